@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "ragfs/fuse/errors.h"
+#include "ragfs/fuse/retry.h"
 
 namespace ragfs::fuse {
 namespace {
@@ -25,8 +26,8 @@ Result<CreatedFile> DirectoryWriter::create(Name name, int flags, uint32_t mode)
   const Result<LockedPaths> locked = lock({name});
   if (!locked) return std::unexpected(locked.error());
   const Path& path = locked->paths[0];
-  const auto file = std::make_shared<File>(services_, FileInfo());
-  const Result<Change> descriptor = file->create(path, flags, mode);
+  const auto file = std::make_shared<File>(services_, std::nullopt);
+  const Result<Descriptor> descriptor = file->create(path, flags, mode);
   if (!descriptor) return std::unexpected(descriptor.error());
   Node node = nodes_.add(path, FileKind::file, file);
   nodes_.set_unstored(node.id, true);
@@ -56,10 +57,19 @@ bool DirectoryWriter::has_unstored_children(PathView path) {
   return std::ranges::any_of(nodes_.unstored_within(path), [&](const Node& node) { return node.path.view() != path; });
 }
 
-void DirectoryWriter::preserve_open_files(PathView path) {
+Result<void> DirectoryWriter::preserve_open_files(PathView path) {
   for (const Node& node : nodes_.within(path)) {
-    if (node.file && node.path.view() == path) node.file->preserve(path);
+    if (!node.file || node.path.view() != path) continue;
+    if (Result<void> preserved = node.file->preserve(path); !preserved) return preserved;
   }
+  return {};
+}
+
+// If only the reply to a removal or a move was lost, the nodes must follow the storage.
+bool DirectoryWriter::is_gone_despite(PathView path, const Error& error) {
+  const FileSystemTraits& traits = tree_.traits(path);
+  if (!error.flags.outcome_unknown) return false;
+  return is_missing(retry_until(tree_.retry_deadline(), traits, [&] { return tree_.stat_uncached(path); }));
 }
 
 // In an object store, a directory without a marker disappears with its last entry. `rm -r` and `git checkout` expect it
@@ -81,8 +91,9 @@ Result<void> DirectoryWriter::remove(Name name, bool is_directory) {
     if (!info->is_dir()) return refuse(ENOTDIR);
     if (has_unstored_children(path)) return refuse(ENOTEMPTY);
   }
-  preserve_open_files(path);
+  if (Result<void> preserved = preserve_open_files(path); !preserved) return preserved;
   Result<void> removed = tree_.fs().remove(call_context(), path);
+  if (!removed && is_gone_despite(path, removed.error())) removed = {};
   if (!removed && (!is_missing(removed) || nodes_.unstored_within(path).empty())) return removed;
   nodes_.unlink(path);
   keep_directory(name.parent, path.view().parent());
@@ -97,19 +108,30 @@ Result<void> DirectoryWriter::rename(Name from_name, Name to_name) {
   if (from == to) return {};
   if (!tree_.in_same_mount(from, to)) return refuse(EXDEV);
   if (has_unstored_children(to)) return refuse(ENOTEMPTY);
-  // Some programs rename a temporary file before they close it. Readers of the target must get the complete file.
-  if (const std::optional<Node> source = nodes_.newest(from); source && source->file) {
-    if (Result<void> flushed = source->file->flush_remaining(from); !flushed) return flushed;
-  }
-  preserve_open_files(to);
-  std::vector<Node> followers = nodes_.within(from);
-  std::erase_if(followers, [](const Node& node) { return !node.file || !node.file->can_follow(node.path); });
-  if (Result<void> moved = move_stored(from, to); !moved) return moved;
+  if (Result<void> prepared = prepare_move(from); !prepared) return prepared;
+  if (Result<void> preserved = preserve_open_files(to); !preserved) return preserved;
+  if (Result<void> moved = move_stored(from, to); !moved && !is_gone_despite(from, moved.error())) return moved;
   nodes_.rename(from, to);
-  for (const Node& follower : followers) {
-    if (const Result<Node> moved = nodes_.get(follower.id)) moved->file->follow(moved->path);
+  for (const Node& node : nodes_.within(to)) {
+    // The sooner, the less can another host's write be mistaken for the moved file. A failure only postpones it.
+    if (node.file && node.file->is_in_use()) (void)node.file->settle(node.path);
   }
   if (from_name.parent != to_name.parent) keep_directory(from_name.parent, from.view().parent());
+  return {};
+}
+
+// Readers of the target must get complete files, also if they are still open or their last upload has failed.
+Result<void> DirectoryWriter::prepare_move(PathView from) {
+  for (const Node& node : nodes_.within(from)) {
+    if (!node.file) continue;
+    Result<void> prepared;
+    if (node.file->has_pending_changes())
+      prepared = node.file->flush(node.path, FlushCause::sync, tree_.retry_deadline());
+    // After ESTALE, the kernel would repeat the rename, and move the other writer's file.
+    if (failed_with(prepared, ErrorCode::stale_handle)) return fail(ErrorCode::io, prepared.error().message);
+    if (prepared) prepared = node.file->expect_change(node.path);
+    if (!prepared) return prepared;
+  }
   return {};
 }
 
@@ -122,7 +144,10 @@ Result<void> DirectoryWriter::move_stored(PathView from, PathView to) {
   }
   Result<void> moved = tree_.fs().rename({.deadline = Deadline::in_ms(kDirectoryTimeoutMs)}, from, to);
   // The files are encrypted for another account. After EXDEV, mv copies them.
-  if (failed_with(moved, ErrorCode::invalid_operation) && tree_.traits(from).reads_whole) return refuse(EXDEV);
+  if (failed_with(moved, ErrorCode::invalid_operation) && moved.error().sys_errno != ENOLCK &&
+      tree_.traits(from).reads_whole) {
+    return refuse(EXDEV);
+  }
   if (!is_missing(moved) || !tree_.traits(from).implicit_directories || nodes_.unstored_within(from).empty())
     return moved;
   return is_missing(tree_.stat(to)) ? Result<void>() : refuse(ENOTEMPTY);

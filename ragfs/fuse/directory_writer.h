@@ -10,7 +10,7 @@
 namespace ragfs::fuse {
 
 struct CreatedFile : NodeInfo {
-  Change descriptor;
+  Descriptor descriptor;
 };
 
 class DirectoryWriter {
@@ -29,7 +29,9 @@ class DirectoryWriter {
   Result<LockedPaths> lock(std::initializer_list<Name> names);
   Result<void> store_directory(PathView path, uint32_t mode);
   bool has_unstored_children(PathView path);
-  void preserve_open_files(PathView path);
+  Result<void> preserve_open_files(PathView path);
+  Result<void> prepare_move(PathView from);
+  bool is_gone_despite(PathView path, const Error& error);
   Result<void> move_stored(PathView from, PathView to);
   void keep_directory(NodeId id, PathView path);
 

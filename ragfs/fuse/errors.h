@@ -21,6 +21,13 @@ bool is_missing(const Result<T>& result) {
   return !result && is_absence(result.error().code);
 }
 
+// Whether a conditional write has found the path in another state than it expected.
+template <typename T>
+bool has_lost_race(const Result<T>& result) {
+  return is_missing(result) || failed_with(result, ErrorCode::stale_handle) ||
+         failed_with(result, ErrorCode::already_exists);
+}
+
 // A failure of the storage is EIO, and never an errno that describes the path.
 inline int errno_of(const Error& error) {
   switch (error.code) {

@@ -4,33 +4,16 @@
 #include <fmt/format.h>
 #include <unistd.h>
 
-#include <algorithm>
-
-#include "ragfs/base/backoff.h"
-#include "ragfs/base/drop_value.h"
 #include "ragfs/base/hash.h"
-#include "ragfs/base/one_shot_event.h"
 #include "ragfs/fuse/errors.h"
+#include "ragfs/fuse/retry.h"
 
 namespace ragfs::fuse {
 namespace {
 
 constexpr uint32_t kFileModeBits = 01777;  // a local backend rejects set-user-ID and set-group-ID
 constexpr uint32_t kOwnerAccess = S_IRUSR | S_IWUSR;
-constexpr uint64_t kMaxAppendBytes = 64 << 20;  // of one call, which needs its data in memory
-
-// Appends to whatever the storage has. Other hosts may create, extend or remove the file meanwhile.
-Result<void> append_or_create(Tree& tree, const Context& ctx, PathView path, std::string_view data) {
-  for (Backoff backoff(/*first_ms=*/2, /*max_ms=*/500);;) {
-    Result<WriteResult> written = tree.fs().write(ctx, path, data, 0, WriteFlag::append);
-    if (failed_with(written, ErrorCode::not_found))
-      written = tree.fs().write(ctx, path, data, 0, WriteFlag::create_new);
-    const bool lost_race =
-        failed_with(written, ErrorCode::already_exists) || failed_with(written, ErrorCode::would_block);
-    if (!lost_race || ctx.deadline.expired()) return drop_value(written);
-    OneShotEvent().wait_until(Deadline::in_ns(backoff.next_ns()));
-  }
-}
+constexpr uint64_t kMaxComparedBytes = 64 << 20;  // of a file that is downloaded to recognize it after a rename
 
 // The kernel splits a write after its first page, if it covers only a part of that page and the rest is not cached.
 bool may_be_split(uint64_t offset, uint64_t size) {
@@ -38,314 +21,427 @@ bool may_be_split(uint64_t offset, uint64_t size) {
   return size < page_bytes && (offset + size) % page_bytes == 0;
 }
 
+// Whether the path can no longer take the changes, however often the upload is repeated.
+bool is_conflict(ErrorCode code) {
+  return code == ErrorCode::stale_handle || is_absence(code) || code == ErrorCode::already_exists ||
+         code == ErrorCode::is_a_directory || code == ErrorCode::invalid_path;
+}
+
 }  // namespace
 
 bool File::Status::matches(const Result<FileInfo>& found) const {
-  if (overrides_storage) return true;
-  if (is_outdated) return false;
-  return stored ? found && is_same_version(*stored, *found) : is_missing(found);
+  if (state == FileState::replaced) return true;
+  if (is_final(state) || expects_change) return false;
+  if (stored_state == StoredFile::State::absent) return is_missing(found);
+  return stored_state == StoredFile::State::current && found && is_same_version(stored, *found);
 }
 
-File::File(const FileServices& services, const FileInfo& info)
+File::File(const FileServices& services, const std::optional<FileInfo>& info)
     : tree_(services.tree),
       monitor_(services.monitor),
-      stored_(tree_,
-              {.size = info.size, .mode = info.mode, .mtime_ns = info.mtime_ns, .version_hash = info.version_hash}),
+      stored_(tree_, info),
       contents_(stored_, services.staging),
-      mode_(info.mode),
-      mtime_ns_(info.mtime_ns) {
-  update_status();
+      appender_(tree_, stored_, contents_),
+      changed_at_ns_(stored_.info().mtime_ns) {
+  publish();
 }
+
+// --- State ---
 
 File::Status File::status() const {
   const MutexLock lock(mutex_);
   return status_;
 }
 
-void File::update_status() {
+bool File::has_pending_changes() const {
+  return needs_upload(state_) || (!is_final(state_) && (pending_.mode || pending_.mtime_ns));
+}
+
+bool File::is_in_doubt() const {
+  return stored_.expects_change() || stored_.expects_upload() || appender_.is_in_doubt();
+}
+
+void File::apply(FileEvent event) {
+  state_ = next_state(state_, event);
+  if (!needs_upload(state_) && state_ != FileState::conflicted) contents_.mark_saved();
+  publish();
+}
+
+// Ends every change of the members: frees the data that is no longer needed, and updates status().
+void File::publish() {
+  if (!is_in_use()) contents_.discard();
+  const FileInfo& stored = stored_.info();
+  const bool equals_stored =
+      !needs_upload(state_) && !is_final(state_) && stored_.state() == StoredFile::State::current;
+  if (equals_stored) changed_at_ns_ = stored.mtime_ns;
   const MutexLock lock(mutex_);
-  status_ = {.shown = {.size = contents_.size(), .mode = mode_, .mtime_ns = mtime_ns_},
-             .stored = is_stored_ ? std::optional(stored_.info()) : std::nullopt,
-             .overrides_storage = change_ == Change::replace && !has_failed_,
-             .is_outdated = is_outdated_ || has_failed_,
-             .may_be_mapped = may_be_mapped_};
+  status_ = {.shown = {.size = contents_.size(),
+                       .mode = pending_.mode.value_or(stored.mode),
+                       .mtime_ns = pending_.mtime_ns.value_or(changed_at_ns_)},
+             .state = state_,
+             .stored = stored,
+             .stored_state = stored_.state(),
+             .expects_change = stored_.expects_change(),
+             .may_be_mapped = descriptors_.may_be_mapped()};
 }
 
 // --- Descriptors ---
 
-Change File::add_descriptor(Change descriptor, int flags) {
-  ++descriptors_;
-  if (descriptor != Change::none) ++writers_;
-  if ((flags & O_ACCMODE) == O_RDWR && !std::exchange(may_be_mapped_, true)) update_status();
+Descriptor File::add_descriptor(int flags) {
+  const Descriptor descriptor = descriptors_.add(access_of(flags));
+  publish();
   return descriptor;
 }
 
-Result<Change> File::open(PathView path, int flags, pid_t thread) {
-  std::erase(reserved_for_, thread);
-  if ((flags & O_TRUNC) != 0) {
-    if (Result<void> emptied = resize(path, 0, Change::replace); !emptied) return std::unexpected(emptied.error());
-    return add_descriptor(Change::replace, flags);
-  }
-  if (const Result<void> opened = contents_.is_all_staged() ? Result<void>() : stored_.open(path); !opened) {
-    const bool only_appends = (flags & (O_ACCMODE | O_APPEND)) == (O_WRONLY | O_APPEND);
-    if (!only_appends || opened.error().code != ErrorCode::stale_handle) return std::unexpected(opened.error());
-    is_outdated_ = true;
-    update_status();
-  }
-  return add_descriptor((flags & O_ACCMODE) == O_RDONLY ? Change::none : Change::edit, flags);
+Result<Descriptor> File::open(PathView path, int flags, pid_t thread) {
+  const Result<void> opened = (flags & O_TRUNC) != 0 ? truncate(path) : open_stored(path, flags);
+  descriptors_.end_reservation(thread);
+  if (!opened) return std::unexpected(opened.error());
+  return add_descriptor(flags);
 }
 
-Result<Change> File::create(PathView path, int flags, uint32_t mode) {
-  is_stored_ = false;
-  is_mode_pending_ = tree_.stores_attributes(path);
-  mode_ = is_mode_pending_ ? mode & kFileModeBits : kDefaultFileMode;
+Result<void> File::open_stored(PathView path, int flags) {
+  // This writer has not asked to replace the file.
+  if (state_ == FileState::emptied && access_of(flags) != Access::read) apply(FileEvent::saved);
+  if (contents_.is_all_staged()) return {};
+  if (Result<void> settled = settle(path); !settled) return settled;
+  Result<void> opened = stored_.open(path);
+  const bool only_appends = (flags & (O_ACCMODE | O_APPEND)) == (O_WRONLY | O_APPEND);
+  if (only_appends && failed_with(opened, ErrorCode::stale_handle)) return {};  // it can append to any version
+  return opened;
+}
+
+Result<Descriptor> File::create(PathView path, int flags, uint32_t mode) {
+  if (tree_.stores_attributes(path)) pending_.mode = mode & kFileModeBits;
   const bool is_exclusive = (flags & O_EXCL) != 0;
-  const bool truncates = (flags & O_TRUNC) != 0;
-  Result<void> created = resize(path, 0, truncates ? Change::replace : Change::append);
   // A private file must have its mode before it has data.
-  const bool is_private = (mode_ & S_IROTH) == 0;
-  if (created && (is_exclusive || is_private)) {
-    created = upload_whole(path, WriteFlag::create_new);
-    // The kernel then repeats the lookup, and opens the other host's file.
-    if (!is_exclusive && failed_with(created, ErrorCode::already_exists)) return refuse(ESTALE);
-    change_ = Change::none;
-    mtime_ns_ = stored_.info().mtime_ns;
+  const bool is_private = pending_.mode && (*pending_.mode & S_IROTH) == 0;
+  const Descriptor descriptor = add_descriptor(flags | O_CREAT);
+
+  const FileEvent event = (flags & (O_EXCL | O_TRUNC)) != 0 ? FileEvent::truncate : FileEvent::append;
+  Result<void> created = change(path, event, [&] { return contents_.resize(path, 0); });
+  if (created && (is_exclusive || is_private)) created = create_stored(path);
+  if (created && is_private) created = store_mode(path, *pending_.mode | kOwnerAccess);
+  if (created) return descriptor;
+
+  apply(FileEvent::unlink);
+  // The kernel then repeats the lookup, and opens the other host's file.
+  if (!is_exclusive && failed_with(created, ErrorCode::already_exists)) return refuse(ESTALE);
+  return std::unexpected(std::move(created.error()));
+}
+
+Result<void> File::create_stored(PathView path) {
+  Result<void> created =
+      retry_until(tree_.retry_deadline(), tree_.traits(path), [&] { return send_whole(path, WriteFlag::create_new); });
+  if (failed_with(created, ErrorCode::already_exists) && stored_.expects_upload()) {
+    return fail(ErrorCode::io, fmt::format("{} exists, but a failed request may have created it", path.text()));
   }
-  if (!created) return std::unexpected(std::move(created.error()));
-  const Change descriptor = add_descriptor(is_exclusive || truncates ? Change::replace : Change::edit, flags);
-  if (is_private) created = store_mode(path, mode_ | kOwnerAccess);
-  if (!created) return std::unexpected(std::move(created.error()));
-  update_status();
-  return descriptor;
+  if (created) apply(FileEvent::saved_empty);
+  return created;
 }
 
 void File::reserve(const FileContent& content, pid_t thread) {
   stored_.accept(content);
-  if (std::ranges::count(reserved_for_, thread) == 0) reserved_for_.push_back(thread);
+  descriptors_.reserve(thread);
 }
 
-void File::close(PathView path, Change descriptor) {
-  if (descriptor != Change::none && --writers_ == 0) {
-    if (const Result<void> flushed = flush_remaining(path); !flushed) monitor_.on_failed_request(flushed.error());
-  }
-  if (--descriptors_ > 0) return;
-  if (std::exchange(change_, Change::none) != Change::none) is_outdated_ = true;
-  appended_bytes_ = 0;
-  may_be_mapped_ = is_outcome_unknown_ = false;
-  if (reserved_for_.empty()) contents_.discard();
-  update_status();
+void File::close(Access access) {
+  descriptors_.remove(access);
+  publish();
 }
 
 // --- Changes ---
 
-void File::on_changed(Change change) {
-  change_ = std::max(change_, change);
-  mtime_ns_ = Clock::system().wall_ns();
-  pending_mtime_ns_.reset();
-  has_failed_ = false;
-  update_status();
-}
-
-Result<void> File::write(PathView path, uint64_t offset, std::string_view data, Change change, pid_t thread) {
-  const bool appends = change == Change::append;
-  partial_appender_ = appends && may_be_split(offset, data.size()) ? std::optional(thread) : std::nullopt;
-  if ((appends ? contents_.size() : offset) + data.size() > tree_.max_file_bytes(path)) return refuse(EFBIG);
-  Result<void> written = appends ? contents_.append(path, data) : contents_.write(path, offset, data);
-  if (!written) {
-    is_outdated_ = true;  // the kernel may have cached the data
-    update_status();
-    return written;
-  }
-  if (appends) appended_bytes_ += data.size();
-  on_changed(change);
+// Records what a user needs to recover the staged data after a kill.
+Result<void> File::describe_changes(PathView path, FileState state) {
+  if (state == FileState::appended) return contents_.mark_unsaved({Path(path), appender_.saved_bytes()});
+  if (needs_upload(state)) return contents_.mark_unsaved({Path(path)});
+  if (state != FileState::conflicted) contents_.mark_saved();
   return {};
 }
 
-Result<void> File::resize(PathView path, uint64_t size, Change change) {
-  if (size > tree_.max_file_bytes(path)) return refuse(EFBIG);
-  Result<void> resized = contents_.resize(path, size);
-  if (resized) on_changed(change);
-  return resized;
+// `stage` changes the contents, for which it may have to copy the stored file.
+Result<void> File::change(PathView path, FileEvent event, const std::function<Result<void>()>& stage) {
+  if (!needs_upload(state_)) appender_.reset();
+  Result<void> staged = retry_until(tree_.retry_deadline(), tree_.traits(path), [&] {
+    Result<void> done = describe_changes(path, next_state(state_, event));
+    if (done) done = stage();
+    if (!failed_with(done, ErrorCode::stale_handle)) return done;
+    // The new version may be the result of our own request, whose reply was lost.
+    done = settle(path);
+    return done ? stage() : done;
+  });
+  if (!staged) {
+    (void)describe_changes(path, state_);
+    descriptors_.suspect_pages();  // they may have the rejected data
+    return staged;
+  }
+  changed_at_ns_ = Clock::system().wall_ns();
+  pending_.mtime_ns.reset();
+  apply(event);
+  return {};
 }
+
+Result<void> File::write(PathView path, uint64_t offset, std::string_view data) {
+  partial_appender_.reset();
+  if (offset + data.size() > tree_.max_file_bytes(path)) return refuse(EFBIG);
+  return change(path, FileEvent::edit, [&] { return contents_.write(path, offset, data); });
+}
+
+Result<void> File::append(PathView path, uint64_t offset, std::string_view data, pid_t thread) {
+  partial_appender_ = may_be_split(offset, data.size()) ? std::optional(thread) : std::nullopt;
+  if (contents_.size() + data.size() > tree_.max_file_bytes(path)) return refuse(EFBIG);
+  return change(path, FileEvent::append, [&] { return contents_.append(path, data); });
+}
+
+Result<void> File::resize(PathView path, uint64_t size) {
+  if (size > tree_.max_file_bytes(path)) return refuse(EFBIG);
+  return change(path, FileEvent::edit, [&] { return contents_.resize(path, size); });
+}
+
+Result<void> File::truncate(PathView path) {
+  return change(path, FileEvent::truncate, [&] { return contents_.resize(path, 0); });
+}
+
+Result<void> File::preserve(PathView path) {
+  if (!descriptors_.any() || stored_.is_pinned() || contents_.is_all_staged()) return {};
+  Result<void> copied = settle(path);
+  if (copied) copied = contents_.resize(path, contents_.size());
+  if (copied || errno_of(copied.error()) == EIO) return copied;
+  // Without the copy, reads fail with ESTALE. That is no reason to refuse a removal that may be meant to free space.
+  monitor_.on_failed_request(copied.error());
+  return {};
+}
+
+void File::on_unlinked() { apply(FileEvent::unlink); }
 
 // --- Attributes ---
 
 Result<void> File::set_mode(PathView path, uint32_t mode) {
   if (!tree_.stores_attributes(path)) return {};
-  if (is_stored_ && !is_unlinked_) {
+  if (is_final(state_) || stored_.state() == StoredFile::State::absent) {
+    pending_.mode = mode & kFileModeBits;
+  } else {
     if (Result<void> stored = store_mode(path, mode & kFileModeBits); !stored) return stored;
+    pending_.mode.reset();
   }
-  is_mode_pending_ = !is_stored_;
-  mode_ = mode & kFileModeBits;
-  update_status();
+  publish();
   return {};
-}
-
-Result<void> File::store_mode(PathView path, uint32_t mode) {
-  const bool follows = can_follow(path);
-  Result<void> changed = tree_.fs().chmod(call_context(), path, mode);
-  if (changed && follows) follow(path);
-  return changed;
 }
 
 Result<void> File::set_mtime(PathView path, std::optional<int64_t> mtime_ns) {
-  const bool stores_times = tree_.stores_attributes(path);
-  if (mtime_ns && !stores_times) return {};
+  if (mtime_ns && !tree_.stores_attributes(path)) return {};
   const int64_t time_ns = mtime_ns.value_or(Clock::system().wall_ns());
-  bool follows = false;
-  if (change_ != Change::none || is_unlinked_) {
-    pending_mtime_ns_ = mtime_ns;  // the upload would overwrite it
+  if (needs_upload(state_) || is_final(state_)) {
+    pending_.mtime_ns = mtime_ns;  // the upload would overwrite it
   } else {
-    follows = can_follow(path);
-    Result<void> changed = stores_times ? tree_.fs().set_mtime(call_context(), path, time_ns)
-                                        : tree_.fs().touch(call_context(contents_.size()), path);
-    if (!changed) return changed;
+    if (Result<void> stored = store_mtime(path, time_ns); !stored) return stored;
+    pending_.mtime_ns.reset();
   }
-  mtime_ns_ = time_ns;
-  if (follows) follow(path, time_ns);
-  if (!is_open()) is_outdated_ = true;  // in S3, the version may stay the same, but the time is not ours
-  update_status();
+  changed_at_ns_ = time_ns;
+  publish();
   return {};
 }
 
+// Here and below: if settle() fails, the next lookup or upload repeats it.
+Result<void> File::store_mode(PathView path, uint32_t mode) {
+  if (Result<void> expected = expect_change(path); !expected) return expected;
+  Result<void> stored = tree_.fs().chmod(call_context(), path, mode);
+  if (stored) (void)settle(path);
+  return stored;
+}
+
+Result<void> File::store_mtime(PathView path, int64_t mtime_ns) {
+  if (Result<void> expected = expect_change(path, mtime_ns); !expected) return expected;
+  Result<void> stored = tree_.stores_attributes(path) ? tree_.fs().set_mtime(call_context(), path, mtime_ns)
+                                                      : tree_.fs().touch(call_context(contents_.size()), path);
+  if (stored) (void)settle(path);
+  return stored;
+}
+
 Result<void> File::store_pending_attributes(PathView path) {
+  // They were not meant for another writer's file.
+  if (stored_.state() == StoredFile::State::superseded) pending_ = {};
   // The time comes first, because the mode may deny access.
-  Result<void> stored;
-  if (pending_mtime_ns_) stored = set_mtime(path, std::exchange(pending_mtime_ns_, std::nullopt));
-  if (!stored || !std::exchange(is_mode_pending_, false) || mode_ == stored_.info().mode) return stored;
-  return store_mode(path, mode_);
+  if (pending_.mtime_ns) {
+    if (Result<void> stored = store_mtime(path, *pending_.mtime_ns); !stored) return stored;
+    pending_.mtime_ns.reset();
+  }
+  if (pending_.mode && (is_in_doubt() || *pending_.mode != stored_.info().mode)) {
+    if (Result<void> stored = store_mode(path, *pending_.mode); !stored) return stored;
+  }
+  pending_.mode.reset();
+  return {};
 }
 
-void File::follow(PathView path, std::optional<int64_t> new_mtime_ns) {
-  if (!stored_.follow(path, new_mtime_ns.value_or(stored_.info().mtime_ns))) is_outdated_ = true;
-  if (change_ == Change::none && !is_outdated_) mtime_ns_ = stored_.info().mtime_ns;
-  update_status();
+// --- Versions ---
+
+Result<void> File::expect_change(PathView path, std::optional<int64_t> new_mtime_ns) {
+  if (is_final(state_) || stored_.state() == StoredFile::State::superseded) return {};
+  // Only its cached pages depend on the data of an unused file, and they can be dropped. So this needs no request.
+  if (!is_in_use()) {
+    stored_.expect_change({.size = stored_.info().size});
+    publish();
+    return {};
+  }
+  // An earlier write by another host must not pass for the result of our change.
+  Result<void> checked = settle(path);
+  if (checked && !stored_.content_hash()) checked = identify(path, tree_.stat(path));
+  if (!checked || stored_.state() != StoredFile::State::current) return checked;
+
+  Fingerprint result{.size = stored_.info().size};
+  if (tree_.stores_attributes(path)) {
+    result.mtime_ns = new_mtime_ns.value_or(stored_.info().mtime_ns);
+  } else if (result.size <= kMaxComparedBytes) {
+    // The storage chooses a new time, so only the data tells the result from another host's write.
+    if (Result<void> hashed = stored_.learn_content_hash(path); !hashed) return hashed;
+  }
+  result.content_hash = stored_.content_hash();
+  stored_.expect_change(result);
+  publish();
+  return {};
 }
 
-// Without the copy, reads fail with ESTALE. That is no reason to refuse the removal, which may be meant to free space.
-void File::preserve(PathView path) {
-  if (!is_open() || stored_.is_pinned() || contents_.is_all_staged()) return;
-  if (const auto copied = contents_.resize(path, contents_.size()); !copied) monitor_.on_failed_request(copied.error());
+Result<void> File::settle(PathView path) {
+  if (is_final(state_) || !is_in_doubt()) return {};
+  const bool follows_failure = stored_.expects_upload() || appender_.is_in_doubt();
+  if (Result<void> resolved = appender_.resolve(path); !resolved) return resolved;
+  return identify(path, follows_failure ? tree_.stat_uncached(path) : tree_.stat(path));
+}
+
+Result<bool> File::reconcile(PathView path, const Result<FileInfo>& found) {
+  if (is_final(state_)) return false;
+  const FileInfo& known = stored_.info();
+  Result<void> checked;
+  if (is_in_doubt()) {
+    checked = settle(path);
+  } else if (is_in_use()) {
+    checked = identify(path, found);
+  } else if (found && found->mode != known.mode && stored_.state() == StoredFile::State::current) {
+    // A chmod elsewhere is no reason to detach the bind mounts and watches of the file.
+    stored_.expect_change({.size = known.size, .mtime_ns = known.mtime_ns});
+    checked = identify(path, found);
+  } else {
+    return false;
+  }
+  if (!checked) return std::unexpected(std::move(checked.error()));
+  return stored_.state() != StoredFile::State::superseded;
+}
+
+Result<void> File::identify(PathView path, const Result<FileInfo>& found) {
+  if (!found && !is_missing(found)) return std::unexpected(found.error());
+  const Result<StoredFile::Match> match = stored_.identify(path, found ? std::optional(*found) : std::nullopt);
+  if (!match) return std::unexpected(match.error());
+  if (*match == StoredFile::Match::probable) descriptors_.suspect_pages();
+  publish();
+  return {};
 }
 
 // --- Uploads ---
 
-Result<void> File::flush_remaining(PathView path) { return has_failed_ ? Result<void>() : flush(path); }
-
-Result<void> File::flush(PathView path) {
+Result<void> File::flush(PathView path, FlushCause cause, Deadline deadline) {
   partial_appender_.reset();
-  if (is_unlinked_) return {};
-  if (change_ == Change::none) return store_pending_attributes(path);
-  Result<void> uploaded = upload(path);
-  // A descriptor may write to a file whose mode forbids it, but a local backend opens the file again.
-  const bool is_protected = is_stored_ && (mode_ & kOwnerAccess) != kOwnerAccess;
-  if (failed_with(uploaded, ErrorCode::permission_denied) && is_protected && store_mode(path, mode_ | kOwnerAccess)) {
-    is_mode_pending_ = true;
-    uploaded = upload(path);
+  if (state_ == FileState::unlinked) return {};
+  if (state_ == FileState::conflicted) return fail_at(ErrorCode::stale_handle, path);
+  const FileSystemTraits& traits = tree_.traits(path);
+  if (needs_upload(state_)) {
+    if (Result<void> uploaded = retry_until(deadline, traits, [&] { return upload(path); }); !uploaded) {
+      on_failed_upload(path, uploaded.error());
+      return uploaded;
+    }
+    monitor_.on_upload(path, has_failed());
+    appender_.reset();
   }
-  has_failed_ = !uploaded;
-  is_outcome_unknown_ = !uploaded && (is_outcome_unknown_ || errno_of(uploaded.error()) == EIO);
-  if (uploaded) {
-    monitor_.on_upload();
-    contents_.staged()->mark_saved();
-    change_ = Change::none;
-    if (!is_outdated_) mtime_ns_ = stored_.info().mtime_ns;
-    if (!is_outdated_ && !is_mode_pending_) mode_ = stored_.info().mode;
-  } else {
-    keep_unsaved(path, uploaded.error());
-  }
-  update_status();
-  if (!uploaded) return uploaded;
-  Result<void> completed = store_pending_attributes(path);
-  if (!completed) is_outdated_ = true;
-  update_status();
+  apply(cause == FlushCause::close && contents_.size() == 0 ? FileEvent::saved_empty : FileEvent::saved);
+
+  Result<void> completed = retry_until(deadline, traits, [&] { return store_pending_attributes(path); });
+  if (!completed && !is_transient(traits, completed.error())) pending_ = {};
+  publish();
   return completed;
 }
 
-void File::keep_unsaved(PathView path, const Error& error) {
-  const std::string remedy =
-      change_ == Change::append
-          ? fmt::format("append the last {} bytes of the kept file{}, then remove it", appended_bytes_,
-                        is_outcome_unknown_ ? ", except those that the path already has" : "")
-          : "copy the kept file to the path, then remove it";
-  monitor_.on_failed_upload(path, error, contents_.staged()->keep(), remedy);
-}
-
-Result<void> File::upload(PathView path) {
-  if (change_ == Change::replace) return upload_whole(path, WriteFlag::create);
-  // If another host was first to create the file, a part of the contents may have been appended already.
-  if (!is_stored_ && (change_ == Change::edit || appended_bytes_ == contents_.size())) {
-    Result<void> created = upload_whole(path, WriteFlag::create_new);
-    if (!failed_with(created, ErrorCode::already_exists)) return created;
-    is_outdated_ = true;
-    is_mode_pending_ = false;
-    if (change_ == Change::edit) return fail(ErrorCode::stale_handle, "another process has created the file");
+void File::on_failed_upload(PathView path, const Error& error) {
+  if (!needs_upload(state_)) return;
+  (void)describe_changes(path, state_);  // a part of the appended data may have been saved
+  const bool is_over = is_conflict(error.code);
+  if (has_failed() && !is_over) {
+    monitor_.on_failed_retry(path, error);
+    (void)contents_.staged()->keep();  // syncs the newer data
+  } else {
+    monitor_.on_failed_upload(path, error, contents_.staged()->keep(), contents_.remedy(), /*will_retry=*/!is_over);
   }
-  return change_ == Change::edit ? upload_whole(path, WriteFlag::create, stored_.version()) : upload_appended(path);
+  apply(is_over ? FileEvent::conflict : FileEvent::failed);
 }
 
-Result<void> File::upload_whole(PathView path, WriteFlag flag, std::string_view expected_version) {
-  const DataSource source{contents_.size(), [&](uint64_t offset, uint64_t size) { return read(path, offset, size); }};
+void File::drop_if_abandoned() {
+  if (has_failed() && !descriptors_.any() && !contents_.staged()->exists()) apply(FileEvent::conflict);
+}
+
+// One attempt.
+Result<void> File::upload(PathView path) {
+  if (Result<void> settled = settle(path); !settled) return settled;
+  Result<void> sent = send_changes(path);
+
+  // A descriptor may write to a file whose mode forbids it, but a local backend opens the file again.
+  const uint32_t mode = stored_.info().mode;
+  if (failed_with(sent, ErrorCode::permission_denied) && (mode & kOwnerAccess) != kOwnerAccess) {
+    pending_.mode = pending_.mode.value_or(mode);
+    if (store_mode(path, mode | kOwnerAccess)) sent = send_changes(path);
+  }
+  if (!has_lost_race(sent) || stored_.state() == StoredFile::State::superseded) return sent;
+
+  // The other version may still have our data: after a touch elsewhere, or if a failed upload has arrived late.
+  if (Result<void> resolved = appender_.resolve(path); !resolved) return resolved;
+  if (Result<void> identified = identify(path, tree_.stat_uncached(path)); !identified) return identified;
+  sent = send_changes(path);
+  // It has changed again since it was identified, so that step must be repeated.
+  if (has_lost_race(sent) && stored_.state() == StoredFile::State::current && state_ == FileState::appended) {
+    return fail_at(ErrorCode::would_block, path);
+  }
+  return sent;
+}
+
+Result<void> File::send_changes(PathView path) {
+  if (state_ == FileState::replaced) return send_whole(path, WriteFlag::create);
+  const bool is_new = stored_.state() == StoredFile::State::absent;
+  if (state_ == FileState::appended) {
+    if (!is_new || contents_.size() <= kMaxAppendBytes) return appender_.upload(path);
+    apply(FileEvent::edit);  // a large new file is streamed, because S3 would rewrite it for each part
+  }
+  if (is_new) return send_whole(path, WriteFlag::create_new);
+  const Result<std::string> version = stored_.version(path);
+  if (!version) return std::unexpected(version.error());
+  return send_whole(path, WriteFlag::create, *version);
+}
+
+Result<void> File::send_whole(PathView path, WriteFlag flag, std::string_view expected_version) {
+  const DataSource source = contents_.source(path, contents_.size());
   Context ctx = call_context(source.size);
   ctx.expected_version = expected_version;
   Result<WriteResult> written;
-  std::optional<uint64_t> content_hash;
+  Fingerprint sent{.size = source.size};
   if (source.size > kMaxPinnedBytes) {
     written = tree_.fs().write_from(ctx, path, source, flag);
   } else {
     const Result<Bytes> data = read(path, 0, source.size);
     if (!data) return std::unexpected(data.error());
-    content_hash = hash64(data->view());
+    sent.content_hash = hash64(data->view());
     written = tree_.fs().write(ctx, path, data->empty() ? "" : data->view(), 0, flag);  // also fills the cache
   }
-  if (!written) return std::unexpected(std::move(written.error()));
-  is_stored_ = true;
-  appended_bytes_ = 0;
-  is_outdated_ =
-      !stored_.on_written(path, written->meta, content_hash) || written->meta.size != source.size || is_outdated_;
-  return {};
-}
+  if (!written && !may_be_applied(tree_.traits(path), written.error())) return std::unexpected(written.error());
 
-Result<void> File::upload_appended(PathView path) {
-  while (appended_bytes_ > 0) {
-    const Result<Bytes> part = read(path, contents_.size() - appended_bytes_, kMaxAppendBytes);
-    if (!part) return std::unexpected(part.error());
-    if (Result<void> appended = append_part(path, part->view()); !appended) return appended;
-    appended_bytes_ -= part->size();
+  const bool has_version = written && !written->meta.version.empty();
+  if (!has_version && !sent.content_hash) {
+    const Result<uint64_t> hash = hash_of(source);
+    if (!hash) return std::unexpected(hash.error());
+    sent.content_hash = *hash;
   }
+  if (!written) {
+    stored_.expect_upload(sent);
+    return std::unexpected(std::move(written.error()));
+  }
+  stored_.on_written(path, written->meta, sent);
   return {};
-}
-
-// The first attempt names the stored version. If it succeeds, the kernel's pages are still right, and the node stays.
-Result<void> File::append_part(PathView path, std::string_view data) {
-  const Context ctx = call_context(contents_.size());
-  if (is_outdated_) return append_to_any_version(ctx, path, data);
-  Context conditional = ctx;
-  conditional.expected_version = stored_.version();
-  Result<WriteResult> written = tree_.fs().write(conditional, path, data, 0, WriteFlag::append);
-  if (is_missing(written) || failed_with(written, ErrorCode::stale_handle) ||
-      failed_with(written, ErrorCode::would_block)) {
-    is_outdated_ = true;
-    return append_to_any_version(ctx, path, data);
-  }
-  if (!written) return std::unexpected(std::move(written.error()));
-  // The encryption layer asks for the version afterwards, so it may belong to a later write.
-  if (tree_.traits(path).reads_whole) written->meta.version.clear();
-  std::optional<uint64_t> content_hash;
-  if (contents_.size() <= kMaxPinnedBytes) {
-    if (const Result<Bytes> all = read(path, 0, kMaxPinnedBytes)) content_hash = hash64(all->view());
-  }
-  is_outdated_ =
-      written->meta.size != stored_.info().size + data.size() || !stored_.on_written(path, written->meta, content_hash);
-  return {};
-}
-
-// After an unknown outcome, only a write with the same condition is safe: at most one of the two can succeed.
-Result<void> File::append_to_any_version(const Context& ctx, PathView path, std::string_view data) {
-  if (!is_outcome_unknown_) return append_or_create(tree_, ctx, path, data);
-  return fail(
-      ErrorCode::io,
-      fmt::format("{}: a failed append may have been applied, so it is not repeated; reopen the file", path.text()));
 }
 
 }  // namespace ragfs::fuse

@@ -1,4 +1,4 @@
-// File: the state of a regular file's node, which all of its descriptors share. It decides what to upload, and when.
+// File: a regular file's node, which all of its descriptors share. It is the state machine of file_state.h.
 //
 // Thread safety: status() may be called from any thread. The other methods need the lock of the node's path
 // (resolver.h), which may be shared for read(). They receive that path, because a rename changes it.
@@ -7,12 +7,14 @@
 #include <sys/types.h>
 
 #include <cstdint>
+#include <functional>
 #include <optional>
 #include <string_view>
-#include <vector>
 
 #include "ragfs/base/sync.h"
-#include "ragfs/fuse/file_contents.h"
+#include "ragfs/fuse/appender.h"
+#include "ragfs/fuse/descriptors.h"
+#include "ragfs/fuse/file_state.h"
 #include "ragfs/fuse/mount_monitor.h"
 
 namespace ragfs::fuse {
@@ -24,104 +26,109 @@ struct FileServices {
   MountMonitor& monitor;
 };
 
-// The difference between a file and its stored version. Of several changes, the later enumerator counts.
-enum class Change : uint8_t {
-  none,
-  append,   // add to whatever is stored, or create the file
-  edit,     // replace the stored version, but no other
-  replace,  // replace whatever is stored
-};
+// A close may be that of a duplicate, after which the program goes on writing.
+enum class FlushCause : uint8_t { close, sync };
 
 class File {
  public:
   struct Status {
-    FileInfo shown;                  // includes the changes
-    std::optional<FileInfo> stored;  // empty until a new file is uploaded
-    bool overrides_storage = false;  // its upload will replace whatever the storage has
-    bool is_outdated = false;        // its data may differ from `stored` in other ways than by pending changes
-    bool may_be_mapped = false;      // for writing, so the kernel may have changes that it has not sent
+    FileInfo shown;  // includes the changes
+    FileState state = FileState::clean;
+    FileInfo stored;
+    StoredFile::State stored_state = StoredFile::State::absent;
+    bool expects_change = false;  // see StoredFile
+    bool may_be_mapped = false;   // see Descriptors
 
-    // Whether a lookup may return this file if a stat of its path has `found` that result.
+    // Whether a lookup may return this file if a stat of its path has `found` that result. If not, it may still do so
+    // after reconcile().
     bool matches(const Result<FileInfo>& found) const;
   };
 
   // `info` is the result of a stat, or empty before create().
-  File(const FileServices& services, const FileInfo& info);
+  File(const FileServices& services, const std::optional<FileInfo>& info);
 
   Status status() const;
-  bool is_open() const { return descriptors_ > 0; }
-
-  // A descriptor is described by the Change that its writes make, which is `none` for a reader.
+  const Descriptors& descriptors() const { return descriptors_; }
+  // Whether flush() has work to do.
+  bool has_pending_changes() const;
+  // Whether the last upload has failed, so that the data is kept in the staging directory.
+  bool has_failed() const { return contents_.is_kept(); }
+  bool is_in_use() const { return descriptors_.any() || descriptors_.has_reservations() || has_pending_changes(); }
 
   // `flags` are those of open(2), and `thread` has called it. Errors: stale_handle if the version is gone.
-  Result<Change> open(PathView path, int flags, pid_t thread);
+  Result<Descriptor> open(PathView path, int flags, pid_t thread);
   // Opens a new file. Usually, the storage gets it with the first flush(). Errors: already_exists for O_EXCL.
-  Result<Change> create(PathView path, int flags, uint32_t mode);
+  Result<Descriptor> create(PathView path, int flags, uint32_t mode);
   // Ensures that the next open() by `thread` has the data. `content` is a result of read_for_open().
   void reserve(const FileContent& content, pid_t thread);
-  // The last writer calls flush_remaining().
-  void close(PathView path, Change descriptor);
+  void suspect_pages() { descriptors_.suspect_pages(); }
+  // Does not upload. Pending changes stay.
+  void close(Access access);
 
+  // Errors: stale_handle if the stored version is gone; settle() may cure that.
   Result<Bytes> read(PathView path, uint64_t offset, uint64_t size) const { return contents_.read(path, offset, size); }
-  // An append goes to the end, whatever the `offset`. `thread` has called write(2).
-  Result<void> write(PathView path, uint64_t offset, std::string_view data, Change change, pid_t thread);
+  Result<void> write(PathView path, uint64_t offset, std::string_view data);
+  // `offset` is where the kernel expects the end. `thread` has called write(2).
+  Result<void> append(PathView path, uint64_t offset, std::string_view data, pid_t thread);
   // Whether the last append may be only the first part of a write(2) that another thread than `thread` is making.
   bool may_have_partial_append(pid_t thread) const { return partial_appender_ && *partial_appender_ != thread; }
-  Result<void> resize(PathView path, uint64_t size, Change change);
+  Result<void> resize(PathView path, uint64_t size);
   // These two do nothing if the backend cannot store the value. An empty time means now.
   Result<void> set_mode(PathView path, uint32_t mode);
   Result<void> set_mtime(PathView path, std::optional<int64_t> mtime_ns);
 
-  // Uploads the changes. After an error they are kept on disk, and the next call tries again, unless that
-  // could append the same data twice.
-  Result<void> flush(PathView path);
-  // Like flush(), but does not repeat an upload whose failure has been reported. The application may have reacted to
-  // it with another write, which the repetition would undo.
-  Result<void> flush_remaining(PathView path);
+  // Uploads the changes, and retries transient errors until `deadline`. After an error, the changes are kept on disk.
+  // They also stay pending, unless the state is `conflicted`.
+  Result<void> flush(PathView path, FlushCause cause, Deadline deadline);
+  // Keeps and reports the changes, as after an upload that has failed with `error`.
+  void on_failed_upload(PathView path, const Error& error);
+  // Gives up the changes of a closed file whose kept data the user has removed.
+  void drop_if_abandoned();
 
   // Call this before the stored file is removed or replaced. It copies the data that open descriptors may need.
-  void preserve(PathView path);
-  void on_unlinked() { is_unlinked_ = true; }
-  // A rename or a change of attributes gives the stored file a new version. If can_follow() was true before, follow()
-  // makes the open descriptors use that version.
-  bool can_follow(PathView path) { return is_open() && is_stored_ && stored_.can_follow(path); }
-  void follow(PathView path, std::optional<int64_t> new_mtime_ns = {});
+  Result<void> preserve(PathView path);
+  void on_unlinked();
+  // Call this before a rename or a change of attributes, which may give the stored file a new version.
+  Result<void> expect_change(PathView path, std::optional<int64_t> new_mtime_ns = {});
+  // Asks the storage what has become of expected changes and failed uploads, if there are any.
+  Result<void> settle(PathView path);
+  // For a lookup that has `found` a result that does not match. Returns whether the path still leads to this file.
+  Result<bool> reconcile(PathView path, const Result<FileInfo>& found);
 
  private:
-  void on_changed(Change change);
-  void update_status();
-  Change add_descriptor(Change descriptor, int flags);
+  // Attributes that the storage does not have yet.
+  struct PendingAttributes {
+    std::optional<uint32_t> mode;
+    std::optional<int64_t> mtime_ns;
+  };
+
+  void apply(FileEvent event);
+  void publish();
+  bool is_in_doubt() const;
+  Descriptor add_descriptor(int flags);
+  Result<void> open_stored(PathView path, int flags);
+  Result<void> create_stored(PathView path);
+  Result<void> truncate(PathView path);
+  Result<void> change(PathView path, FileEvent event, const std::function<Result<void>()>& stage);
+  Result<void> describe_changes(PathView path, FileState state);
+  Result<void> identify(PathView path, const Result<FileInfo>& found);
   Result<void> upload(PathView path);
-  Result<void> upload_whole(PathView path, WriteFlag flag, std::string_view expected_version = {});
-  Result<void> upload_appended(PathView path);
-  Result<void> append_part(PathView path, std::string_view data);
-  Result<void> append_to_any_version(const Context& ctx, PathView path, std::string_view data);
-  void keep_unsaved(PathView path, const Error& error);
+  Result<void> send_changes(PathView path);
+  Result<void> send_whole(PathView path, WriteFlag flag, std::string_view expected_version = {});
   Result<void> store_mode(PathView path, uint32_t mode);
+  Result<void> store_mtime(PathView path, int64_t mtime_ns);
   Result<void> store_pending_attributes(PathView path);
 
   Tree& tree_;
   MountMonitor& monitor_;
+  FileState state_ = FileState::clean;
   StoredFile stored_;
   FileContents contents_;
-  uint32_t mode_;
-  int64_t mtime_ns_;
-
-  uint32_t descriptors_ = 0;
-  uint32_t writers_ = 0;
-  std::vector<pid_t> reserved_for_;
-  bool is_stored_ = true;
-  bool is_unlinked_ = false;
-  bool is_outdated_ = false;
-  bool may_be_mapped_ = false;
-
-  Change change_ = Change::none;
-  uint64_t appended_bytes_ = 0;  // at the end of the contents, and not yet uploaded
+  Appender appender_;
+  Descriptors descriptors_;
+  PendingAttributes pending_;
+  int64_t changed_at_ns_;  // the time that is shown while the stored one does not apply
   std::optional<pid_t> partial_appender_;
-  bool is_mode_pending_ = false;
-  std::optional<int64_t> pending_mtime_ns_;
-  bool has_failed_ = false;          // an upload has failed, and nothing has changed since
-  bool is_outcome_unknown_ = false;  // the storage may have applied a failed upload, or may still do so
 
   mutable Mutex mutex_;
   Status status_ RAGFS_GUARDED_BY(mutex_);

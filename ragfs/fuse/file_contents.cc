@@ -1,8 +1,26 @@
 #include "ragfs/fuse/file_contents.h"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 
+#include "ragfs/base/log_value.h"
+
 namespace ragfs::fuse {
+namespace {
+
+std::string remedy_for(const Destination& destination, uint64_t staged_from) {
+  if (!destination.appended_from && staged_from == 0) return "copy the kept file to the path, then remove it";
+  const uint64_t saved_bytes = destination.appended_from.value_or(staged_from) - staged_from;
+  return fmt::format("append the kept file from offset {} on, except what the path already has, then remove it",
+                     saved_bytes);
+}
+
+}  // namespace
+
+DataSource FileContents::source(PathView path, uint64_t size) const {
+  return {size, [this, path](uint64_t offset, uint64_t bytes) { return read(path, offset, bytes); }};
+}
 
 Result<Bytes> FileContents::read(PathView path, uint64_t offset, uint64_t max_bytes) const {
   if (offset >= size() || max_bytes == 0) return Bytes();
@@ -20,8 +38,7 @@ Result<void> FileContents::append(PathView path, std::string_view data) {
   if (!staged_) {
     auto created = staging_.create(path.name());
     if (!created) return std::unexpected(std::move(created.error()));
-    staged_from_ = size_ = size();
-    staged_ = *std::move(created);
+    if (Result<void> switched = switch_to(*std::move(created), size(), size()); !switched) return switched;
   }
   return write_staged(size_, data);
 }
@@ -57,12 +74,46 @@ Result<void> FileContents::resize(PathView path, uint64_t new_size) {
   }
   if (Result<void> extended = new_size > size() ? (*copy)->resize(new_size) : Result<void>(); !extended)
     return extended;
-  stored_.unpin();
-  staged_ = *std::move(copy);
-  staged_from_ = 0;
-  size_ = new_size;
+  Result<void> switched = switch_to(*std::move(copy), 0, new_size);
+  if (switched) stored_.unpin();
+  return switched;
+}
+
+// The old file stays until the new one has its note, so a kill at any moment leaves the changes in one of them.
+Result<void> FileContents::switch_to(std::unique_ptr<StagedFile> file, uint64_t staged_from, uint64_t size) {
+  if (destination_) {
+    if (Result<void> noted = write_note(*file, staged_from, *destination_); !noted) return noted;
+  }
+  if (is_kept()) (void)file->keep();  // the next failed upload repeats it
+  if (staged_) staged_->mark_saved();
+  staged_ = std::move(file);
+  staged_from_ = staged_from;
+  size_ = size;
   return {};
 }
+
+Result<void> FileContents::write_note(StagedFile& file, uint64_t staged_from, const Destination& destination) const {
+  std::string note = fmt::format("path={} mount={} hint={}", log_value(destination.path.text()),
+                                 log_value(staging_.mount_point()), log_value(remedy_for(destination, staged_from)));
+  for (size_t at = note.find('\n'); at != std::string::npos; at = note.find('\n', at)) note.replace(at, 1, "\\n");
+  return file.mark_changed(note);
+}
+
+Result<void> FileContents::mark_unsaved(Destination destination) {
+  if (destination == destination_) return {};
+  if (staged_) {
+    if (Result<void> noted = write_note(*staged_, staged_from_, destination); !noted) return noted;
+  }
+  destination_ = std::move(destination);
+  return {};
+}
+
+void FileContents::mark_saved() {
+  destination_.reset();
+  if (staged_) staged_->mark_saved();
+}
+
+std::string FileContents::remedy() const { return remedy_for(*destination_, staged_from_); }
 
 void FileContents::discard() {
   staged_.reset();

@@ -7,12 +7,21 @@
 
 #include <cstdint>
 #include <memory>
+#include <optional>
+#include <string>
 #include <string_view>
 
 #include "ragfs/fuse/staging.h"
 #include "ragfs/fuse/stored_file.h"
 
 namespace ragfs::fuse {
+
+// Where the changes of a file belong.
+struct Destination {
+  Path path;
+  std::optional<uint64_t> appended_from = {};  // an offset in the contents; empty if they replace the file
+  friend bool operator==(const Destination&, const Destination&) = default;
+};
 
 // Errors of all methods: those of StoredFile::read() and of StagedFile.
 class FileContents {
@@ -26,14 +35,25 @@ class FileContents {
 
   // Returns fewer than `max_bytes` only at the end of the file.
   Result<Bytes> read(PathView path, uint64_t offset, uint64_t max_bytes) const;
+  // The first `size` bytes. `path` must outlive the result.
+  DataSource source(PathView path, uint64_t size) const;
   Result<void> append(PathView path, std::string_view data);
   Result<void> write(PathView path, uint64_t offset, std::string_view data);
   // Afterwards, the whole file is staged.
   Result<void> resize(PathView path, uint64_t new_size);
-  // Frees the staged and the pinned data.
+  // Frees the pinned data, and the staged data unless it is unsaved.
   void discard();
 
+  // From now until mark_saved(), the staged data outlives the process, with a note that names `destination`.
+  Result<void> mark_unsaved(Destination destination);
+  void mark_saved();
+  bool is_kept() const { return staged_ && staged_->is_kept(); }
+  // Tells the user how to restore the staged data. Requires mark_unsaved().
+  std::string remedy() const;
+
  private:
+  Result<void> write_note(StagedFile& file, uint64_t staged_from, const Destination& destination) const;
+  Result<void> switch_to(std::unique_ptr<StagedFile> file, uint64_t staged_from, uint64_t size);
   Result<void> write_staged(uint64_t offset, std::string_view data);
 
   StoredFile& stored_;
@@ -41,6 +61,7 @@ class FileContents {
   std::unique_ptr<StagedFile> staged_;
   uint64_t staged_from_ = 0;
   uint64_t size_ = 0;
+  std::optional<Destination> destination_;
 };
 
 }  // namespace ragfs::fuse

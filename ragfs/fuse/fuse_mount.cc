@@ -2,6 +2,8 @@
 
 #include <fcntl.h>
 #include <fmt/format.h>
+#include <sys/stat.h>
+#include <sys/sysmacros.h>
 #include <unistd.h>
 
 #include <array>
@@ -38,20 +40,40 @@ fuse_session* new_session(MountParts& parts) {
   return session;
 }
 
-// Makes the kernel send the pages that were changed through mmap(), and returns the number of failures. This takes an
-// fsync() through the mount, because syncfs() does not wait for FUSE.
+// Identifies the mount at `directory`, without a request to it. Returns 0 if that fails.
+dev_t device_at(const std::string& directory) {
+  struct statx status = {};
+  if (::statx(AT_FDCWD, directory.c_str(), AT_STATX_DONT_SYNC, /*mask=*/0, &status) != 0) return 0;
+  return makedev(status.stx_dev_major, status.stx_dev_minor);
+}
+
+// Ends the connection. libfuse unmounts by name, unless poll() reports an error, as it does for a pipe without a
+// reader.
+bool disconnect(fuse_session* session) {
+  std::array<int, 2> ends = {};
+  if (::pipe2(ends.data(), O_CLOEXEC) != 0) return false;
+  const OwnedFd reader(PosixFiles::system(), ends[0]);
+  const OwnedFd writer(PosixFiles::system(), ends[1]);
+  return ::dup3(writer.get(), fuse_session_fd(session), O_CLOEXEC) >= 0;
+}
+
+// Makes the kernel send the pages that were changed through mmap(). This takes an fsync() through the mount, because
+// syncfs() does not wait for FUSE. Returns the number of files that have failed for good.
 size_t sync_mapped_files(const MountParts& parts) {
+  const Deadline deadline = parts.tree.retry_deadline();
   size_t failures = 0;
   const auto sync_all = [&] {
     // The wait for a reply is uninterruptible. If this thread kept /dev/fuse open, SIGKILL could not end the process.
     if (::close_range(STDERR_FILENO + 1, ~0U, CLOSE_RANGE_UNSHARE) != 0) return;
     for (const Node& node : parts.nodes.within(PathView())) {
       const File::Status status = node.file ? node.file->status() : File::Status();
-      if (!status.may_be_mapped || status.is_outdated) continue;
+      if (!status.may_be_mapped || status.stored_state == StoredFile::State::superseded) continue;
       const std::string path = fmt::format("{}{}", parts.options.directory, node.path.text());
       const OwnedFd file(PosixFiles::system(), ::open(path.c_str(), O_RDONLY | O_CLOEXEC));
       if (!file && errno == EIO) return;  // in an outage, keeping the staged data is more urgent
-      if (file && ::fsync(file.get()) != 0) ++failures;
+      if (!file || ::fsync(file.get()) == 0) continue;
+      if (!needs_upload(node.file->status().state)) ++failures;
+      if (deadline.expired()) return;
     }
   };
   if (Thread thread; thread.start("ragfs-fuse-sync", sync_all)) thread.join();
@@ -63,6 +85,10 @@ size_t sync_mapped_files(const MountParts& parts) {
 struct FuseMount::Impl : MountParts {
   using MountParts::MountParts;
   std::unique_ptr<fuse_session, decltype(&fuse_session_destroy)> session{nullptr, fuse_session_destroy};
+  dev_t device = 0;
+
+  // False after a lazy unmount, when the directory may belong to a successor.
+  bool is_at_mount_point() const { return device_at(options.directory) == device; }
 };
 
 Result<std::unique_ptr<FuseMount>> FuseMount::start(Instance& instance, MountOptions options) {
@@ -76,10 +102,13 @@ Result<std::unique_ptr<FuseMount>> FuseMount::start(Instance& instance, MountOpt
     return fail(ErrorCode::config,
                 fmt::format("cannot mount {}; see the message of libfuse above", parts.options.directory));
   }
+  parts.device = device_at(parts.options.directory);
+  parts.monitor.on_start();
   std::unique_ptr<FuseMount> mount(new FuseMount(std::move(impl)));
   if (Result<void> started = parts.loop.start(parts.session.get(), parts.options.on_unmount); !started) {
     return std::unexpected(std::move(started.error()));
   }
+  if (Result<void> started = parts.write_back.start(); !started) return std::unexpected(std::move(started.error()));
   return mount;
 }
 
@@ -89,15 +118,14 @@ FuseMount::~FuseMount() { (void)stop(); }
 
 Result<void> FuseMount::stop() {
   if (!impl_->session) return {};
-  size_t failures = sync_mapped_files(*impl_);
+  impl_->write_back.stop();
+  size_t failures = impl_->is_at_mount_point() ? sync_mapped_files(*impl_) : 0;
   impl_->loop.stop();
-  for (const Node& node : impl_->nodes.within(PathView())) {  // no handler runs, so no locks are needed
-    if (node.file && node.file->is_open() && !node.file->flush_remaining(node.path)) ++failures;
-  }
-  fuse_session_unmount(impl_->session.get());
+  failures += impl_->write_back.drain();
+  if (impl_->is_at_mount_point() || disconnect(impl_->session.get())) fuse_session_unmount(impl_->session.get());
   impl_->session.reset();
   if (failures == 0) return {};
-  return fail(ErrorCode::io, fmt::format("{} of the open files could not be uploaded; their data is in {}", failures,
+  return fail(ErrorCode::io, fmt::format("{} of the changed files could not be uploaded; their data is in {}", failures,
                                          impl_->staging.directory()));
 }
 

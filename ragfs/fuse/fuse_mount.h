@@ -4,12 +4,16 @@
 // Thread safety: call stop() from one thread; the other methods may be called from any thread.
 #pragma once
 
+#include <sys/types.h>
+
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 
 #include "ragfs/error.h"
+#include "ragfs/file_system.h"
 #include "ragfs/runtime/health/health_report.h"
 
 namespace ragfs {
@@ -28,6 +32,13 @@ struct MountOptions {
   bool read_only = false;
   bool allow_other = false;    // also makes the kernel check the modes (default_permissions)
   std::string kernel_options;  // further options for libfuse, separated by commas, such as "noexec,noatime"
+  // The owner of all files; by default, that of the process.
+  std::optional<uid_t> uid;
+  std::optional<gid_t> gid;
+  // These apply where the storage keeps no modes.
+  uint32_t file_mode = kDefaultFileMode;
+  uint32_t dir_mode = kDefaultDirMode;
+  int64_t retry_ms = 60'000;  // how long a request retries the transient errors of an upload
   // Called at most once, on a thread of the mount, if the kernel ends the connection, as after umount. May be empty.
   std::function<void()> on_unmount;
 };
@@ -42,7 +53,7 @@ class FuseMount {
   FuseMount(const FuseMount&) = delete;
   FuseMount& operator=(const FuseMount&) = delete;
 
-  // Finishes the requests in progress, uploads the changes of open files, and unmounts, even if the mount is busy. Each
+  // Finishes the requests in progress, uploads all pending changes, and unmounts, even if the mount is busy. Each
   // call to the storage has a deadline. Final and idempotent.
   // Errors: io if one of these uploads failed; the log says where its data is kept.
   Result<void> stop();

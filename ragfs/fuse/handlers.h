@@ -6,8 +6,7 @@
 #include <sys/types.h>
 
 #include "ragfs/fuse/directory_reader.h"
-#include "ragfs/fuse/directory_writer.h"
-#include "ragfs/fuse/fuse_mount.h"
+#include "ragfs/fuse/operations.h"
 
 struct fuse_lowlevel_ops;
 
@@ -22,13 +21,15 @@ struct MountParts {
   const gid_t gid;
   RequestLoop loop;  // must be stopped before the members below are destroyed
   Tree tree;
-  const StagingArea staging;
+  StagingArea staging;
   MountMonitor monitor;
   const FileServices services{tree, staging, monitor};
   NodeTable nodes;
   Resolver resolver{services, nodes, loop};
   DirectoryWriter writer{services, nodes, resolver};
   DirectoryReader reader;
+  WriteBack write_back{nodes, resolver};
+  Operations operations{options, services, nodes, resolver, writer, write_back};
 };
 
 fuse_lowlevel_ops request_handlers();

@@ -9,13 +9,30 @@
 
 namespace ragfs::fuse {
 
-void MountMonitor::on_failed_upload(PathView path, const Error& error, const Result<std::string>& kept,
-                                    std::string_view remedy) {
+void MountMonitor::on_start() {
+  for (const UnsavedFile& file : staging_.unsaved()) {
+    log_.write(LogLevel::error, fmt::format("action=unsaved_file {} kept={}", file.note, log_value(file.path)));
+  }
+}
+
+void MountMonitor::on_upload(PathView path, bool had_failed) {
+  ++uploads_;
+  if (had_failed) log_.write(LogLevel::info, "action=upload_recovered path=" + log_value(path.text()));
+}
+
+void MountMonitor::on_failed_retry(PathView path, const Error& error) {
   ++failed_uploads_;
-  std::string line =
-      fmt::format("action=upload_failed path={} error={}", log_value(path.text()), log_value(error.text()));
+  log_.write_rate_limited(LogLevel::warn, fmt::format("action=upload_retry_failed path={} error={}",
+                                                      log_value(path.text()), log_value(error.text())));
+}
+
+void MountMonitor::on_failed_upload(PathView path, const Error& error, const Result<std::string>& kept,
+                                    std::string_view remedy, bool will_retry) {
+  ++failed_uploads_;
+  std::string line = fmt::format("action=upload_failed path={} error={} retrying={}", log_value(path.text()),
+                                 log_value(error.text()), will_retry);
   if (kept) line += fmt::format(" kept={} hint={}", log_value(*kept), log_value(remedy));
-  log_.write(LogLevel::error, line);  // without a rate limit, because only this line says where the data belongs
+  log_.write(LogLevel::error, line);  // without a rate limit, because it says where the data belongs
   if (!kept) on_lost_write(path, kept.error());
 }
 
@@ -27,7 +44,8 @@ void MountMonitor::on_lost_write(PathView path, const Error& error) {
 
 void MountMonitor::on_failed_request(const Error& error) {
   const int number = errno_of(error);
-  const bool is_unclear = number == EIO || number == ENOSPC || number == EBUSY || number == EINVAL || number == EACCES;
+  const bool is_unclear =
+      number == EIO || number == ENOSPC || number == EBUSY || number == EINVAL || number == EACCES || number == ENOLCK;
   if (!is_unclear || error.message.empty()) return;
   ++failed_requests_;
   log_.write_rate_limited(LogLevel::warn, "action=request_failed error=" + log_value(error.text()));
@@ -38,15 +56,16 @@ void MountMonitor::add_metrics(MetricsPage& page) const {
   page.add("ragfs_fuse_uploads_total", static_cast<double>(uploads_));
   page.add("ragfs_fuse_upload_errors_total", static_cast<double>(failed_uploads_));
   page.add("ragfs_fuse_lost_writes_total", static_cast<double>(lost_writes_));
-  page.add("ragfs_fuse_unsaved_files", static_cast<double>(staging_.count_unsaved()));
+  page.add("ragfs_fuse_unsaved_files", static_cast<double>(staging_.unsaved().size()));
 }
 
 ComponentHealth MountMonitor::health(const std::string& mount_point) const {
   ComponentHealth health{.name = mount_point, .type = "fuse"};
-  if (const size_t unsaved = staging_.count_unsaved(); unsaved > 0) {
+  if (const size_t unsaved = staging_.unsaved().size(); unsaved > 0) {
     health.reason = "uploads have failed";
     health.detail = fmt::format("unsaved files in {}: {}", staging_.directory(), unsaved);
-    health.hint = "search the log for upload_failed, restore each unsaved file, and remove it";
+    health.hint =
+        "search the log for upload_failed and unsaved_file; restore the files that are not retried, and remove them";
   } else if (lost_writes_ > 0) {
     health.reason = "writes were lost";
     health.hint = "search the log for write_lost, write those files again, and restart the mount";

@@ -24,9 +24,13 @@ class MountMonitor {
   // The arguments must outlive the object.
   MountMonitor(Log& log, const StagingArea& staging) : log_(log), staging_(staging) {}
 
-  void on_upload() { ++uploads_; }
+  // Logs the unsaved files that earlier processes have left.
+  void on_start();
+  void on_upload(PathView path, bool had_failed);
   // `kept` is the result of StagedFile::keep(). `remedy` tells the user what to do with that file.
-  void on_failed_upload(PathView path, const Error& error, const Result<std::string>& kept, std::string_view remedy);
+  void on_failed_upload(PathView path, const Error& error, const Result<std::string>& kept, std::string_view remedy,
+                        bool will_retry);
+  void on_failed_retry(PathView path, const Error& error);
   // Data that the application had already handed over could not be staged or kept.
   void on_lost_write(PathView path, const Error& error);
   // Logs the errors that their errno does not explain.

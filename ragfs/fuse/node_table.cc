@@ -86,26 +86,26 @@ void NodeTable::erase_path(const Node& node) {
 }
 
 void NodeTable::unlink_nodes(PathView path) {
-  for (const NodeId id : ids_within(path)) {
-    Node& node = slots_.at(id).node;
+  for (const Node& node : within(path)) {
     // The directory was empty, so another host has moved or removed this file. Its changes must not vanish silently.
-    if (node.file && node.file->is_open() && node.path.view() != path) continue;
-    erase_path(node);
-    unstored_.erase(id);
-    node.is_unlinked = true;
+    if (node.file && node.file->is_in_use() && node.path.view() != path) continue;
     if (node.file) node.file->on_unlinked();
+    const MutexLock lock(mutex_);
+    erase_path(node);
+    unstored_.erase(node.id);
+    if (const auto found = slots_.find(node.id); found != slots_.end()) found->second.node.is_unlinked = true;
   }
 }
 
 void NodeTable::unlink(PathView path) {
-  const MutexLock lock(mutex_);
   unlink_nodes(path);
+  const MutexLock lock(mutex_);
   numbers_.on_unlink(path);
 }
 
 void NodeTable::rename(PathView from, PathView to) {
-  const MutexLock lock(mutex_);
   unlink_nodes(to);
+  const MutexLock lock(mutex_);
   for (const NodeId id : ids_within(from)) {
     Node& node = slots_.at(id).node;
     Result<Path> moved = Path::concat(to, node.path.view().relative_to(from));
@@ -132,9 +132,9 @@ std::vector<Node> NodeTable::unstored_within(PathView path) {
   for (auto it = unstored_.begin(); it != unstored_.end();) {
     const Node& node = slots_.at(*it).node;
     const File::Status status = node.file ? node.file->status() : File::Status();
-    const bool exists = status.overrides_storage || !status.is_outdated;
-    if (!status.stored && exists && node.path.view().is_within(path)) nodes.push_back(node);
-    it = status.stored ? unstored_.erase(it) : std::next(it);
+    const bool is_unstored = status.stored_state == StoredFile::State::absent && !is_final(status.state);
+    if (is_unstored && node.path.view().is_within(path)) nodes.push_back(node);
+    it = is_unstored ? std::next(it) : unstored_.erase(it);
   }
   return nodes;
 }

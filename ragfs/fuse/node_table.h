@@ -1,8 +1,8 @@
 // NodeTable: the nodes that the kernel knows, by ID and by path, and their inode numbers.
 //
-// A node is a directory, a symlink, or one version of a file with this mount's changes to it. A path has several nodes
-// while the kernel still uses older versions; lookups consider only the newest. A node stays until the kernel forgets
-// it, so the kernel's inode cache bounds the table. IDs are never reused.
+// A node is a directory, a symlink or a file. A file gets a new node only if another writer changes it. Its path then
+// has several nodes while the kernel uses the older ones; lookups consider only the newest. A node stays until the
+// kernel forgets it and its changes are uploaded, so the kernel's inode cache bounds the table. IDs are never reused.
 // Thread safety: all methods may be called from any thread. To add, remove or move a path, hold its lock (resolver.h).
 #pragma once
 
@@ -70,7 +70,7 @@ class NodeTable {
 
   std::vector<NodeId> ids_within(PathView path) const RAGFS_REQUIRES(mutex_);
   void erase_path(const Node& node) RAGFS_REQUIRES(mutex_);
-  void unlink_nodes(PathView path) RAGFS_REQUIRES(mutex_);
+  void unlink_nodes(PathView path) RAGFS_EXCLUDES(mutex_);
 
   mutable Mutex mutex_;
   NodeId next_id_ RAGFS_GUARDED_BY(mutex_) = kRootId;

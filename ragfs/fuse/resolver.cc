@@ -3,8 +3,14 @@
 #include <algorithm>
 
 #include "ragfs/fuse/errors.h"
+#include "ragfs/fuse/retry.h"
 
 namespace ragfs::fuse {
+namespace {
+
+constexpr size_t kMaxThreadRecords = 4096;  // a thread that is killed leaves its record behind
+
+}  // namespace
 
 // --- Locks ---
 
@@ -56,6 +62,19 @@ Result<LockedPaths> Resolver::lock_names(std::initializer_list<Name> names, Path
   }
 }
 
+// If half of an append were uploaded, another host could append in the middle of it. The wait for the second half is
+// bounded, because an append that happens to end at a page boundary has none.
+Result<LockedNode> Resolver::lock_between_appends(NodeId id, pid_t thread) {
+  constexpr int kMaxWaitMs = 1'000;
+  for (int waited_ms = 0;; ++waited_ms) {
+    Result<LockedNode> node = lock(id);
+    if (!node || !node->file || !node->file->may_have_partial_append(thread) || waited_ms == kMaxWaitMs) return node;
+    node->held.release();
+    loop_.before_blocking();
+    pause_until(Deadline::in_ms(1));
+  }
+}
+
 // --- Lookups ---
 
 Result<FileInfo> Resolver::stat(PathView path) {
@@ -90,9 +109,33 @@ std::optional<NodeInfo> Resolver::reuse(const std::optional<Node>& node, const R
 Result<NodeInfo> Resolver::look_up(Name name, pid_t thread) {
   const Result<Path> path = path_of(name);
   if (!path) return std::unexpected(path.error());
+  Result<NodeInfo> found = find(name, *path, thread);
+  if (found || errno_of(found.error()) == ENOENT) {
+    const MutexLock lock(mutex_);
+    lookup_errors_.erase(thread);
+    return found;
+  }
+  const std::optional<Node> known = nodes_.newest(*path);
+  if (!known || !nodes_.add_reference(known->id)) return found;
+  // Every request for a directory or a symlink asks the storage anyway.
+  if (!known->file) return NodeInfo{*known, {.kind = known->kind}, /*is_confirmed=*/false};
+  const MutexLock lock(mutex_);
+  if (lookup_errors_.size() == kMaxThreadRecords) lookup_errors_.clear();
+  lookup_errors_.insert_or_assign(thread, LookupError{known->id, found.error()});
+  return NodeInfo{*known, known->file->status().shown, /*is_confirmed=*/false};
+}
+
+Result<void> Resolver::take_lookup_error(NodeId id, pid_t thread) {
+  const MutexLock lock(mutex_);
+  const auto found = lookup_errors_.find(thread);
+  if (found == lookup_errors_.end() || found->second.id != id) return {};
+  return std::unexpected(std::move(lookup_errors_.extract(found).mapped().error));
+}
+
+Result<NodeInfo> Resolver::find(Name name, PathView path, pid_t thread) {
   // A node that still matches needs no lock, so a long upload does not delay `ls -l`.
-  if (const std::optional<Node> known = nodes_.newest(*path); known && !is_retrying(*path, thread)) {
-    Result<FileInfo> found = stat(*path);
+  if (const std::optional<Node> known = nodes_.newest(path); known && !is_retrying(path, thread)) {
+    Result<FileInfo> found = stat(path);
     if (std::optional<NodeInfo> same = reuse(known, found)) return *std::move(same);
     if (!found && !is_missing(found)) return std::unexpected(std::move(found.error()));
   }
@@ -109,7 +152,13 @@ Result<NodeInfo> Resolver::look_up_locked(PathView path, pid_t thread) {
     found = read ? Result<FileInfo>(file_info_of(read->meta)) : std::unexpected(read.error());
     if (read) content = *std::move(read);
   }
-  std::optional<NodeInfo> result = reuse(nodes_.newest(path), found);
+  const std::optional<Node> known = nodes_.newest(path);
+  std::optional<NodeInfo> result = reuse(known, found);
+  if (!result && known && known->file && (found || is_missing(found))) {
+    const Result<bool> is_same_file = known->file->reconcile(path, found);
+    if (!is_same_file) return std::unexpected(is_same_file.error());
+    if (*is_same_file && nodes_.add_reference(known->id)) result = NodeInfo{*known, known->file->status().shown};
+  }
   if (!result && !found) {
     on_open(path, thread, /*is_stale=*/false);  // none will follow
     return is_missing(found) ? refuse(ENOENT) : std::unexpected(std::move(found.error()));
@@ -123,9 +172,8 @@ Result<NodeInfo> Resolver::look_up_locked(PathView path, pid_t thread) {
 }
 
 void Resolver::on_open(PathView path, pid_t thread, bool is_stale) {
-  constexpr size_t kMaxRetries = 4096;  // a thread that is killed leaves its entry behind
   const MutexLock lock(mutex_);
-  if (retries_.size() == kMaxRetries) retries_.clear();
+  if (retries_.size() == kMaxThreadRecords) retries_.clear();
   if (is_stale) {
     retries_.insert_or_assign(thread, Path(path));
   } else {

@@ -26,6 +26,7 @@ struct Name {
 struct NodeInfo {
   Node node;
   FileInfo info;
+  bool is_confirmed = true;  // otherwise, the kernel must not use `info`; see Resolver::look_up()
 };
 
 struct LockedNode : Node {
@@ -44,7 +45,10 @@ class Resolver {
       : services_(services), nodes_(nodes), loop_(loop) {}
 
   // Returns the node of the current version, with a new reference. `thread` has made the system call.
+  // After an error, the kernel would drop the name and detach the bind mounts at and below it. So if the storage fails,
+  // this returns the known node as unconfirmed, and the thread's next request for that node gets the error.
   Result<NodeInfo> look_up(Name name, pid_t thread);
+  Result<void> take_lookup_error(NodeId id, pid_t thread);
   // Errors: stale_handle for a directory that is gone, so that the kernel looks it up again.
   Result<NodeInfo> describe(NodeId id);
   // Like Tree::stat(), but includes the directories that have only unstored nodes.
@@ -54,9 +58,17 @@ class Resolver {
   void on_open(PathView path, pid_t thread, bool is_stale);
 
   Result<LockedNode> lock(NodeId id, PathLockKind kind = PathLockKind::exact);
+  // For an upload by `thread`, which must not take only the first part of another thread's append.
+  Result<LockedNode> lock_between_appends(NodeId id, pid_t thread);
   Result<LockedPaths> lock_names(std::initializer_list<Name> names, PathLockKind kind);
 
  private:
+  struct LookupError {
+    NodeId id = 0;
+    Error error;
+  };
+
+  Result<NodeInfo> find(Name name, PathView path, pid_t thread);
   Result<Path> path_of(Name name) const;
   Result<PathLockTable::Held> acquire(std::span<const PathLockRequest> requests);
   bool is_retrying(PathView path, pid_t thread);
@@ -69,6 +81,7 @@ class Resolver {
   PathLockTable locks_;
   Mutex mutex_;
   std::unordered_map<pid_t, Path> retries_ RAGFS_GUARDED_BY(mutex_);
+  std::unordered_map<pid_t, LookupError> lookup_errors_ RAGFS_GUARDED_BY(mutex_);
 };
 
 }  // namespace ragfs::fuse

@@ -1,8 +1,13 @@
 // StagingArea: the local directory that holds changes until they are uploaded. StagedFile: one file in it.
 //
-// A file is named "open-*" and locked with flock() while it is in use, so that the next mount can remove the files of a
-// killed process. After a failed upload it is named "unsaved-*", and only a successful retry or the user removes it.
-// Thread safety: a StagingArea may be used from any thread; a StagedFile allows concurrent calls of its const methods.
+//   open-ID     the data of a file that is in use, locked with flock()
+//   note-ID     exists while that data has changes; its last line tells the user where they belong
+//   unsaved-ID  the data after a failed upload or a kill; only an upload, an unlink or the user removes it
+//
+// The ID consists of a hash of the mount point, a random number and the file's name. A note is text for the log, and is
+// never interpreted.
+// Thread safety: a StagingArea may be used from any thread after prepare(). A StagedFile allows concurrent calls of its
+// const methods.
 #pragma once
 
 #include <cstdint>
@@ -10,6 +15,7 @@
 #include <string>
 #include <string_view>
 #include <utility>
+#include <vector>
 
 #include "ragfs/base/file_io.h"
 #include "ragfs/bytes.h"
@@ -17,12 +23,20 @@
 
 namespace ragfs::fuse {
 
+// The host paths that belong to one ID.
+struct StagedPaths {
+  StagedPaths(std::string_view directory, std::string_view id);
+
+  std::string open;
+  std::string note;
+  std::string unsaved;
+};
+
 // Errors of all methods: full, io.
 class StagedFile {
  public:
-  StagedFile(OwnedFd fd, std::string open_path, std::string unsaved_path)
-      : fd_(std::move(fd)), open_path_(std::move(open_path)), unsaved_path_(std::move(unsaved_path)) {}
-  // Removes the file unless it is kept.
+  StagedFile(OwnedFd fd, StagedPaths paths) : fd_(std::move(fd)), paths_(std::move(paths)) {}
+  // Removes the file unless it has changes.
   ~StagedFile();
   StagedFile(const StagedFile&) = delete;
   StagedFile& operator=(const StagedFile&) = delete;
@@ -33,34 +47,50 @@ class StagedFile {
   Result<void> write(uint64_t offset, std::string_view data);
   Result<void> resize(uint64_t size);
 
-  // Makes the file outlive the process, and returns its path.
+  // Makes the file outlive the process. `note` is one line.
+  Result<void> mark_changed(std::string_view note);
+  // Also makes it outlive a power failure, and count as unsaved. Returns its path.
   Result<std::string> keep();
-  // Undoes keep().
+  // Undoes both.
   void mark_saved();
+  bool is_kept() const { return state_ == State::kept; }
+  // False if the user has removed it.
+  bool exists() const;
 
  private:
+  enum class State : uint8_t { saved, changed, kept };
+
   const OwnedFd fd_;
-  const std::string open_path_;
-  const std::string unsaved_path_;
-  bool is_kept_ = false;
+  const StagedPaths paths_;
+  State state_ = State::saved;
+};
+
+struct UnsavedFile {
+  std::string path;
+  std::string note;
 };
 
 class StagingArea {
  public:
   // `mount_point` distinguishes the unsaved files of mounts that share the directory.
-  StagingArea(std::string directory, std::string_view mount_point);
+  StagingArea(std::string directory, std::string mount_point);
 
-  // Creates the directory, tests it, and removes abandoned files. Errors: config.
-  Result<void> prepare() const;
+  // Creates the directory and tests it. Of the files of killed processes, it keeps those with changes. Errors: config.
+  Result<void> prepare();
   // Creates an empty file. `name` helps the user to recognize it if it is kept. Errors: full, io.
   Result<std::unique_ptr<StagedFile>> create(std::string_view name) const;
-  // Lists the directory. Includes the files of earlier mounts at the same mount point.
-  size_t count_unsaved() const;
+  // Lists the directory. Includes the files of earlier mounts at the same mount point, and those that prepare() kept.
+  std::vector<UnsavedFile> unsaved() const;
   const std::string& directory() const { return directory_; }
+  const std::string& mount_point() const { return mount_point_; }
 
  private:
+  void recover(const std::string& id);
+
   const std::string directory_;
-  const std::string unsaved_prefix_;
+  const std::string mount_point_;
+  const std::string id_prefix_;
+  std::vector<std::string> recovered_ids_;
 };
 
 }  // namespace ragfs::fuse

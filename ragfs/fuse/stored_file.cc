@@ -1,5 +1,9 @@
 #include "ragfs/fuse/stored_file.h"
 
+#include <fmt/format.h>
+
+#include <algorithm>
+
 #include "ragfs/base/hash.h"
 #include "ragfs/fuse/errors.h"
 
@@ -37,6 +41,23 @@ Result<FileContent> read_for_open(Tree& tree, PathView path, uint64_t size) {
   return tree.fs().read_file(call_context(size), path);
 }
 
+Result<uint64_t> hash_of(const DataSource& source, uint64_t part_bytes) {
+  XXH3_state_t state = {};
+  XXH3_64bits_reset(&state);
+  for (uint64_t offset = 0; offset < source.size; offset += part_bytes) {
+    const Result<Bytes> part = source.read(offset, std::min(part_bytes, source.size - offset));
+    if (!part) return std::unexpected(part.error());
+    XXH3_64bits_update(&state, part->data(), part->size());
+  }
+  return XXH3_64bits_digest(&state);
+}
+
+StoredFile::StoredFile(Tree& tree, const std::optional<FileInfo>& info) : tree_(tree) {
+  if (info) adopt(*info, std::nullopt);
+}
+
+// --- Reading ---
+
 bool StoredFile::accept(const FileContent& content) {
   if (!is_same_version(info_, file_info_of(content.meta)) || content.meta.size != info_.size) return false;
   version_ = content.meta.version;
@@ -64,47 +85,116 @@ Result<void> StoredFile::open(PathView path) {
 
 Result<Bytes> StoredFile::read(PathView path, uint64_t offset, uint64_t size) const {
   if (pinned_ && offset + size <= pinned_->size()) return pinned_->slice(offset, size);
-  Result<FileContent> content = tree_.fs().read_range(call_context(size), path, {offset, size, version_});
+  if (state_ == State::unnamed) return fail_at(ErrorCode::stale_handle, path);
+  Result<Bytes> data = read_version(path, info_, {offset, size, version_});
+  if (failed_with(data, ErrorCode::stale_handle)) is_gone_ = true;
+  return data;
+}
+
+Result<Bytes> StoredFile::read_version(PathView path, const FileInfo& wanted, const ReadRange& range) const {
+  Result<FileContent> content = tree_.fs().read_range(call_context(range.size), path, range);
   if (!content && !was_replaced(content)) return std::unexpected(std::move(content.error()));
   // The kernel would take a short read for the end of the file.
-  if (content && is_same_version(info_, file_info_of(content->meta)) && content->data.size() == size) {
+  if (content && is_same_version(wanted, file_info_of(content->meta)) && content->data.size() == range.size) {
     return std::move(content->data);
   }
-  is_gone_ = true;
   return fail_at(ErrorCode::stale_handle, path);
 }
 
-void StoredFile::adopt(const FileMeta& meta) {
-  info_ = file_info_of(meta);
-  version_ = meta.version;
+Result<uint64_t> StoredFile::hash_version(PathView path, const FileInfo& wanted) const {
+  const auto read_part = [&](uint64_t offset, uint64_t size) { return read_version(path, wanted, {offset, size}); };
+  const DataSource source{wanted.size, read_part};
+  return tree_.traits(path).reads_whole ? hash_of(source, wanted.size) : hash_of(source);
 }
 
-bool StoredFile::on_written(PathView path, const FileMeta& meta, std::optional<uint64_t> content_hash) {
-  adopt(meta);
+Result<void> StoredFile::learn_content_hash(PathView path) {
+  if (content_hash_) return {};
+  const Result<uint64_t> hash = hash_version(path, info_);
+  if (!hash) return std::unexpected(hash.error());
+  content_hash_ = *hash;
+  return {};
+}
+
+// --- Versions ---
+
+Result<std::string> StoredFile::version(PathView path) {
+  const auto changed = [&] {
+    return fail(ErrorCode::stale_handle, fmt::format("another writer has changed {}", path.text()));
+  };
+  if (state_ != State::current) return changed();
+  if (!version_.empty()) return version_;
+  Context ctx = call_context();
+  ctx.bypass_cache = true;
+  const Result<FileContent> start = tree_.fs().read_range(ctx, path, {.size = 1});
+  if (!start && !was_replaced(start)) return std::unexpected(start.error());
+  if (!start || !is_same_version(info_, file_info_of(start->meta))) return changed();
+  version_ = start->meta.version;
+  return version_;
+}
+
+void StoredFile::adopt(const FileInfo& info, std::optional<uint64_t> content_hash) {
+  state_ = State::current;
+  info_ = {.size = info.size, .mode = info.mode, .mtime_ns = info.mtime_ns, .version_hash = info.version_hash};
+  version_.clear();
   content_hash_ = content_hash;
-  if (!meta.version.empty() || tree_.traits(path).process_local) return true;
-  version_ = "unknown";  // an empty version would make the next write unconditional
-  return follow(path, meta.mtime_ns);
 }
 
-bool StoredFile::can_follow(PathView path) {
-  if (content_hash_) return true;
-  const Result<FileInfo> now = tree_.stat(path);
-  return now && is_same_version(info_, *now);
+void StoredFile::on_written(PathView path, const FileMeta& meta, const Fingerprint& written) {
+  expected_change_.reset();
+  expected_uploads_.clear();
+  const bool lacks_versions = tree_.traits(path).process_local && !tree_.traits(path).reads_whole;
+  if (!meta.version.empty() || lacks_versions) {
+    adopt(file_info_of(meta), written.content_hash);
+    version_ = meta.version;
+    return;
+  }
+  adopt({.size = written.size, .mode = info_.mode, .mtime_ns = meta.mtime_ns}, written.content_hash);
+  state_ = State::unnamed;
+  expected_change_ = written;
 }
 
-// Another host may have written in the meantime. The contents of a small file reveal that. A large file relies on its
-// size and time. An object store gives a copy a new time, so only the size is left: enough for the descriptors that are
-// open, but not for the guarantee.
-bool StoredFile::follow(PathView path, int64_t mtime_ns) {
-  const Result<FileContent> now = read_for_open(tree_, path, info_.size);
-  if (!now || now->meta.size != info_.size) return false;
-  const bool by_content = content_hash_ && now->data.size() == info_.size;
-  const bool by_time = !by_content && !tree_.traits(path).object_store;
-  if (by_content && hash64(now->data.view()) != *content_hash_) return false;
-  if (by_time && now->meta.mtime_ns != mtime_ns) return false;
-  adopt(now->meta);
-  return by_content || by_time;
+void StoredFile::expect_upload(const Fingerprint& result) {
+  constexpr size_t kMaxExpectedUploads = 16;  // each upload follows an identify(), so an old one would be very late
+  std::erase(expected_uploads_, result);
+  if (expected_uploads_.size() == kMaxExpectedUploads) expected_uploads_.erase(expected_uploads_.begin());
+  expected_uploads_.push_back(result);
+}
+
+Result<StoredFile::Match> StoredFile::identify(PathView path, const std::optional<FileInfo>& found) {
+  const Result<Match> match = compare(path, found);
+  if (!match) return match;
+  expected_change_.reset();
+  if (*match == Match::none) state_ = State::superseded;
+  return match;
+}
+
+Result<StoredFile::Match> StoredFile::compare(PathView path, const std::optional<FileInfo>& found) {
+  if (!found) return state_ == State::absent ? Match::certain : Match::none;
+  if (found->kind != FileKind::file) return Match::none;
+  if (state_ == State::current && is_same_version(info_, *found)) return Match::certain;
+
+  const bool has_expected_attributes = expected_change_ && expected_change_->size == found->size &&
+                                       expected_change_->mtime_ns.value_or(found->mtime_ns) == found->mtime_ns;
+  if (has_expected_attributes && !expected_change_->content_hash) {
+    adopt(*found, std::nullopt);
+    return Match::probable;
+  }
+
+  std::vector<Fingerprint> candidates = expected_uploads_;
+  if (state_ != State::superseded && content_hash_) candidates.push_back({info_.size, content_hash_});
+  if (std::ranges::count(candidates, found->size, &Fingerprint::size) == 0) return Match::none;
+  const Result<uint64_t> hash = hash_version(path, *found);
+  if (failed_with(hash, ErrorCode::stale_handle)) return Match::none;
+  // The new mode forbids the comparison.
+  if (failed_with(hash, ErrorCode::permission_denied) && tree_.stores_attributes(path)) {
+    if (!has_expected_attributes) return Match::none;
+    adopt(*found, std::nullopt);
+    return Match::probable;
+  }
+  if (!hash) return std::unexpected(hash.error());
+  if (std::ranges::count(candidates, Fingerprint{found->size, *hash}) == 0) return Match::none;
+  adopt(*found, *hash);
+  return Match::certain;
 }
 
 }  // namespace ragfs::fuse

@@ -1,8 +1,13 @@
 #include "ragfs/fuse/tree.h"
 
-#include <algorithm>
-#include <filesystem>
+#include <unistd.h>
 
+#include <algorithm>
+#include <climits>
+
+#include "ragfs/backend.h"
+#include "ragfs/backends/local/local_root.h"
+#include "ragfs/backends/local/path_resolver.h"
 #include "ragfs/fs/reserved_paths.h"
 #include "ragfs/fs/utf8.h"
 #include "ragfs/fuse/errors.h"
@@ -17,8 +22,8 @@ Context call_context(uint64_t bytes) {
           .prefetch_abstracts = false};
 }
 
-Tree::Tree(Instance& instance, RequestLoop& loop)
-    : instance_(instance), loop_(loop), mounts_(instance.table().mounts()) {}
+Tree::Tree(Instance& instance, RequestLoop& loop, int64_t retry_ms)
+    : instance_(instance), loop_(loop), retry_ms_(retry_ms), mounts_(instance.table().mounts()) {}
 
 FileSystem& Tree::fs() {
   loop_.before_blocking();
@@ -51,24 +56,47 @@ Result<FileInfo> Tree::stat(PathView path) {
   Result<FileInfo> info = fs().stat(call_context(), path);
   // If a symlink appeared as its target, `rm -r` would remove the contents of that target.
   const bool may_be_symlink = flags_of(info).aliased || (!info && !is_missing(info));
-  if (!traits(path).symlinks || !may_be_symlink || !is_symlink(path)) return info;
-  return FileInfo{.name = std::string(path.name()), .mode = 0777, .kind = FileKind::other};
+  if (!traits(path).symlinks || !may_be_symlink) return info;
+  const Result<std::string> target = read_link(path);
+  if (failed_with(target, ErrorCode::io)) return std::unexpected(target.error());
+  if (!target) return info;
+  return FileInfo{.name = std::string(path.name()), .size = target->size(), .mode = 0777, .kind = FileKind::other};
 }
 
-bool Tree::is_symlink(PathView path) {
-  if (const Result<Path> real = fs().resolve(call_context(), path)) return real->view() != path;
-  // Only the listing shows a symlink whose target is missing or outside the tree.
-  const auto entries = read_dir(path.parent());
-  return entries && std::ranges::any_of(*entries, [&](const FileInfo& entry) {
-           return entry.kind == FileKind::other && entry.name == path.name();
-         });
+Result<FileInfo> Tree::stat_uncached(PathView path) {
+  Context ctx = call_context();
+  ctx.bypass_cache = true;
+  return fs().stat(ctx, path);
 }
 
+const LocalRoot* Tree::local_root_of(PathView path) const {
+  const Mount* const mount = mount_of(path);
+  for (const MountedBackend& mounted : instance_.backends()) {
+    if (mount != nullptr && mounted.path == mount->path.text()) return mounted.backend->services().local_root;
+  }
+  return nullptr;
+}
+
+// The kernel follows the link with the caller's rights, so its target may be anywhere.
 Result<std::string> Tree::read_link(PathView path) {
-  const Result<Path> target = fs().resolve(call_context(), path);
-  if (!target) return std::unexpected(target.error());
-  if (target->view() == path) return refuse(EPERM);  // a device, socket or pipe
-  return std::filesystem::path(target->text()).lexically_relative(path.parent().text()).string();
+  const LocalRoot* const root = local_root_of(path);
+  if (root == nullptr) return refuse(EPERM);
+  const PathView within = path.relative_to(mount_of(path)->path);
+  if (within.is_root() || is_reserved_path(within)) return refuse(EPERM);
+  loop_.before_blocking();
+  PosixFiles& files = PosixFiles::system();
+  const std::string_view parent = within.parent().is_root() ? "." : within.parent().text().substr(1);
+  const int fd =
+      resolve_without_openat2(files, root->fd(), parent, O_PATH | O_DIRECTORY | O_CLOEXEC, Symlinks::beneath);
+  if (fd < 0) return std::unexpected(error_from_errno(-fd, path.text()));
+  const OwnedFd directory(files, fd);
+  const std::string name(path.name());
+  std::string target(PATH_MAX, '\0');
+  const ssize_t size = ::readlinkat(directory.get(), name.c_str(), target.data(), target.size());
+  if (size < 0 && errno == EINVAL) return refuse(EPERM);
+  if (size < 0) return std::unexpected(error_from_errno(errno, path.text()));
+  target.resize(static_cast<size_t>(size));
+  return target;
 }
 
 std::optional<std::vector<FileInfo>> Tree::try_read_dir(PathView path) {

@@ -15,7 +15,8 @@
 
 namespace ragfs {
 class Instance;
-}
+class LocalRoot;
+}  // namespace ragfs
 
 namespace ragfs::fuse {
 
@@ -25,22 +26,28 @@ Context call_context(uint64_t bytes = 0);
 class Tree {
  public:
   // The arguments must outlive the object.
-  Tree(Instance& instance, RequestLoop& loop);
+  Tree(Instance& instance, RequestLoop& loop, int64_t retry_ms);
+
+  // The time until which a request that starts now retries transient errors.
+  Deadline retry_deadline() const { return Deadline::in_ms(retry_ms_); }
 
   // For calls that may block.
   FileSystem& fs();
 
   // As in FileSystem, except that a symlink is not followed, and has the kind `other`.
   Result<FileInfo> stat(PathView path);
+  Result<FileInfo> stat_uncached(PathView path);  // follows a symlink
   Result<std::vector<FileInfo>> read_dir(PathView path);
   std::optional<std::vector<FileInfo>> try_read_dir(PathView path);
   std::optional<Bytes> try_read(PathView path);
-  // Returns the final target of a symlink, relative to its directory. Errors: those of FileSystem::resolve().
+  // Returns the text of a symlink. Errors: EPERM for a device, socket or pipe; those of the local directory.
   Result<std::string> read_link(PathView path);
 
   const FileSystemTraits& traits(PathView path) const;
   // Whether the backend stores modes and given times. Those that only map keys to values do not.
-  bool stores_attributes(PathView path) const { return !traits(path).implicit_directories; }
+  bool stores_attributes(PathView path) const {
+    return mount_of(path) != nullptr && !traits(path).implicit_directories;
+  }
   uint64_t max_file_bytes(PathView path) const;
   bool in_same_mount(PathView a, PathView b) const { return mount_of(a) == mount_of(b); }
   // Rejects a path that can never be created, removed or renamed. Does no I/O.
@@ -49,10 +56,11 @@ class Tree {
  private:
   const Mount* mount_of(PathView path) const;  // nullptr above the mounts
   bool has_mounts_below(PathView path) const;
-  bool is_symlink(PathView path);
+  const LocalRoot* local_root_of(PathView path) const;  // nullptr for other backends
 
   Instance& instance_;
   RequestLoop& loop_;
+  const int64_t retry_ms_;
   const std::vector<Mount> mounts_;  // sorted by path
   const Context hit_context_ = {.prefetch_abstracts = false};
 };

@@ -1,0 +1,114 @@
+#include "ragfs/fuse/appender.h"
+
+#include <fmt/format.h>
+
+#include "ragfs/fuse/errors.h"
+#include "ragfs/fuse/retry.h"
+
+namespace ragfs::fuse {
+
+void Appender::reset() {
+  saved_bytes_ = contents_.size();
+  in_doubt_.reset();
+}
+
+Result<void> Appender::upload(PathView path) {
+  while (saved_bytes_ < contents_.size() || stored_.state() == StoredFile::State::absent) {
+    const Result<Request> request = next_request(path);
+    if (!request) return std::unexpected(request.error());
+    if (Result<void> sent = send(path, *request); !sent) return sent;
+  }
+  return {};
+}
+
+Result<Appender::Request> Appender::next_request(PathView path) {
+  if (in_doubt_) return *in_doubt_;
+  const Result<Bytes> data = contents_.read(path, saved_bytes_, kMaxAppendBytes);
+  if (!data) return std::unexpected(data.error());
+  if (stored_.state() == StoredFile::State::absent) return Request{*data, Method::create};
+  if (stored_.state() != StoredFile::State::superseded) {
+    Result<std::string> version = stored_.version(path);
+    if (!version) return std::unexpected(std::move(version.error()));
+    return Request{*data, Method::append, stored_.info().size, *std::move(version)};
+  }
+  // Others write this file too. With a condition, a busy one of them would win every time.
+  const Result<FileInfo> found = tree_.stat_uncached(path);
+  if (is_missing(found)) return Request{*data, Method::create};
+  if (!found) return std::unexpected(found.error());
+  return Request{*data, Method::append, found->size};
+}
+
+Result<void> Appender::send(PathView path, const Request& request) {
+  if (request.method == Method::give_up) {
+    return fail(ErrorCode::stale_handle,
+                fmt::format("{}: a failed append may have been applied, and another writer has changed the file since",
+                            path.text()));
+  }
+  const bool creates = request.method == Method::create;
+  Context ctx = call_context(request.stored_bytes + request.data.size());
+  ctx.expected_version = request.expected_version;
+  const std::string_view data = request.data.empty() ? "" : request.data.view();
+  Result<WriteResult> written =
+      tree_.fs().write(ctx, path, data, 0, creates ? WriteFlag::create_new : WriteFlag::append);
+  if (written) {
+    // The encryption layer asks for the version after an append, so it may belong to a later write.
+    if (!creates && tree_.traits(path).reads_whole) written->meta.version.clear();
+    on_applied(path, data.size(), written->meta);
+    return {};
+  }
+  if (may_be_applied(tree_.traits(path), written.error())) in_doubt_ = request;
+  const bool lacks_parent = creates && is_missing(written);
+  if (stored_.state() == StoredFile::State::superseded && has_lost_race(written) && !lacks_parent) {
+    return fail_at(ErrorCode::would_block, path);
+  }
+  return std::unexpected(std::move(written.error()));
+}
+
+void Appender::on_applied(PathView path, uint64_t bytes, const FileMeta& meta) {
+  in_doubt_.reset();
+  saved_bytes_ += bytes;
+  if (stored_.state() == StoredFile::State::superseded) return;
+  if (!meta.version.empty() && meta.size != saved_bytes_) return stored_.on_superseded();
+  Fingerprint written{.size = saved_bytes_};
+  // The hash of a large file would cost a download.
+  const bool is_at_hand = stored_.is_pinned() || contents_.is_all_staged();
+  if (is_at_hand && (saved_bytes_ <= kMaxPinnedBytes || meta.version.empty())) {
+    const Result<uint64_t> hash = hash_of(contents_.source(path, saved_bytes_));
+    if (hash) written.content_hash = *hash;
+  }
+  stored_.on_written(path, meta, written);
+}
+
+Result<void> Appender::resolve(PathView path) {
+  constexpr uint64_t kMaxTailBytes = 2 * kMaxAppendBytes;
+  if (!in_doubt_ || in_doubt_->method == Method::give_up) return {};
+  Request& request = *in_doubt_;
+  Context ctx = call_context(request.stored_bytes + request.data.size());
+  ctx.bypass_cache = true;
+  const Result<FileContent> tail = tree_.fs().read_range(ctx, path, {request.stored_bytes, kMaxTailBytes});
+  if (is_missing(tail) || failed_with(tail, ErrorCode::is_a_directory)) {
+    if (request.method == Method::append) request.method = Method::give_up;  // the data may have moved with the file
+    return {};
+  }
+  if (!tail) return std::unexpected(tail.error());
+
+  const FileMeta& meta = tail->meta;
+  if (tail->data.view().starts_with(request.data.view())) {
+    saved_bytes_ += request.data.size();
+    in_doubt_.reset();
+    // Not on_applied(), because the contents may have been edited since.
+    const bool is_only_change = stored_.state() != StoredFile::State::superseded && meta.size == saved_bytes_;
+    if (is_only_change) stored_.on_written(path, meta, {.size = meta.size});
+    return {};
+  }
+  // Equal data at a later offset may be ours or another writer's.
+  const bool has_whole_tail = meta.size == request.stored_bytes + tail->data.size();
+  if (!has_whole_tail || tail->data.view().contains(request.data.view())) {
+    request.method = Method::give_up;
+    return {};
+  }
+  request = {request.data, Method::append, meta.size, meta.version};
+  return {};
+}
+
+}  // namespace ragfs::fuse

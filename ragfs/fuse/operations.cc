@@ -1,0 +1,168 @@
+#include "ragfs/fuse/operations.h"
+
+#include <unistd.h>
+
+#include "ragfs/fuse/errors.h"
+
+namespace ragfs::fuse {
+
+Operations::Operations(const MountOptions& options, const FileServices& services, NodeTable& nodes, Resolver& resolver,
+                       DirectoryWriter& writer, WriteBack& write_back)
+    : options_(options),
+      is_root_(::getuid() == 0),
+      tree_(services.tree),
+      monitor_(services.monitor),
+      nodes_(nodes),
+      resolver_(resolver),
+      writer_(writer),
+      write_back_(write_back) {}
+
+// --- Attributes ---
+
+uint32_t Operations::mode_of(const NodeInfo& found) const {
+  if (tree_.stores_attributes(found.node.path)) return found.info.mode & 07777;
+  return found.info.is_dir() ? options_.dir_mode : options_.file_mode;
+}
+
+// With allow_other, the kernel has checked the mode. Otherwise the caller has mounted, and counts as the owner.
+Result<void> Operations::check_access(NodeId id, int wanted, pid_t thread) {
+  if (Result<void> looked_up = resolver_.take_lookup_error(id, thread); !looked_up) return looked_up;
+  const Result<NodeInfo> found = resolver_.describe(id);
+  if (!found) return std::unexpected(found.error());
+  if (options_.allow_other) return {};
+  const uint32_t mode = mode_of(*found);
+  int allowed = static_cast<int>(mode >> 6);
+  if (is_root_) allowed |= R_OK | W_OK;
+  if (is_root_ && (found->info.is_dir() || (mode & 0111) != 0)) allowed |= X_OK;
+  return (wanted & ~allowed) == 0 ? Result<void>() : refuse(EACCES);
+}
+
+bool Operations::stores_directory_attributes(const Node& node) const {
+  return node.kind == FileKind::directory && !node.is_unlinked && tree_.stores_attributes(node.path);
+}
+
+Result<void> Operations::set_mode(NodeId id, uint32_t mode) {
+  const Result<LockedNode> node = resolver_.lock(id);
+  if (!node) return std::unexpected(node.error());
+  if (node->file) return node->file->set_mode(node->path, mode);
+  if (!stores_directory_attributes(*node)) return {};
+  return tree_.fs().chmod(call_context(), node->path, mode & 07777);
+}
+
+Result<void> Operations::set_mtime(NodeId id, std::optional<int64_t> mtime_ns) {
+  const Result<LockedNode> node = resolver_.lock(id);
+  if (!node) return std::unexpected(node.error());
+  if (node->file) return node->file->set_mtime(node->path, mtime_ns);
+  if (!stores_directory_attributes(*node)) return {};
+  return tree_.fs().set_mtime(call_context(), node->path, mtime_ns.value_or(Clock::system().wall_ns()));
+}
+
+Result<void> Operations::truncate(NodeId id, uint64_t size, pid_t thread) {
+  const Result<LockedNode> node = resolver_.lock(id);
+  if (!node) return std::unexpected(node.error());
+  const Result<Descriptor> descriptor = open_locked(*node, size == 0 ? O_WRONLY | O_TRUNC : O_WRONLY, thread);
+  if (!descriptor) return std::unexpected(descriptor.error());
+  Result<void> done = node->file->resize(node->path, size);
+  if (done) done = node->file->flush(node->path, FlushCause::sync, tree_.retry_deadline());
+  node->file->close(descriptor->access);
+  if (!descriptor->keeps_pages) node->file->suspect_pages();  // the kernel has not seen this descriptor
+  write_back_.update(*node);
+  return done;
+}
+
+// --- Descriptors ---
+
+Result<Descriptor> Operations::open_locked(const Node& node, int flags, pid_t thread) {
+  const bool reads = (flags & O_ACCMODE) != O_WRONLY;
+  const bool writes = access_of(flags) != Access::read;
+  Result<void> allowed = check_access(node.id, (reads ? R_OK : 0) | (writes ? W_OK : 0), thread);
+  if (allowed && writes) allowed = tree_.check_changeable(node.path);
+  if (allowed && writes) allowed = write_back_.check_backlog();
+  if (!allowed) return std::unexpected(std::move(allowed.error()));
+  Result<Descriptor> descriptor = node.file->open(node.path, flags, thread);
+  resolver_.on_open(node.path, thread, failed_with(descriptor, ErrorCode::stale_handle));
+  return descriptor;
+}
+
+Result<Descriptor> Operations::open(NodeId id, int flags, pid_t thread) {
+  const Result<LockedNode> node = resolver_.lock(id);
+  if (!node) return std::unexpected(node.error());
+  Result<Descriptor> descriptor = open_locked(*node, flags, thread);
+  if (!descriptor) return descriptor;
+  nodes_.add_reference(id);
+  if (descriptor->access != Access::read) write_back_.update(*node);
+  return descriptor;
+}
+
+Result<CreatedFile> Operations::create(Name name, int flags, uint32_t mode, pid_t thread) {
+  // The storage would report a missing or protected parent only in close().
+  Result<void> allowed = check_access(name.parent, W_OK, thread);
+  if (allowed) allowed = write_back_.check_backlog();
+  if (!allowed) return std::unexpected(std::move(allowed.error()));
+  Result<CreatedFile> created = writer_.create(name, flags, mode);
+  if (!created) return created;
+  nodes_.add_reference(created->node.id);
+  if (const Result<LockedNode> node = resolver_.lock(created->node.id)) write_back_.update(*node);
+  return created;
+}
+
+void Operations::release(NodeId id, Access access) {
+  if (const Result<LockedNode> node = resolver_.lock(id)) {
+    File& file = *node->file;
+    file.close(access);
+    if (access != Access::read) {
+      // Changes through mmap() arrive after the last close(2). No program waits here, so WriteBack does the retries.
+      const bool uploads = !file.descriptors().has_writers() && !file.has_failed();
+      if (uploads) (void)file.flush(node->path, FlushCause::sync, Deadline::at_ns(0));
+      write_back_.update(*node);
+    }
+  }
+  nodes_.forget(id, 1);
+}
+
+// --- Data ---
+
+Result<Bytes> Operations::read(NodeId id, uint64_t offset, uint64_t size) {
+  Result<LockedNode> node = resolver_.lock(id, PathLockKind::shared);
+  if (!node) return std::unexpected(node.error());
+  Result<Bytes> data = node->file->read(node->path, offset, size);
+  if (!failed_with(data, ErrorCode::stale_handle)) return data;
+
+  // The new version may be the result of our own request, whose reply was lost.
+  node->held.release();
+  node = resolver_.lock(id);
+  if (!node) return std::unexpected(node.error());
+  if (Result<void> settled = node->file->settle(node->path); !settled) return std::unexpected(settled.error());
+  return node->file->read(node->path, offset, size);
+}
+
+Result<void> Operations::write(NodeId id, uint64_t offset, std::string_view data, WriteKind kind, pid_t thread) {
+  const Result<LockedNode> node = resolver_.lock(id);
+  if (!node) return std::unexpected(node.error());
+  if (kind == WriteKind::append) return node->file->append(node->path, offset, data, thread);
+  Result<void> written = node->file->write(node->path, offset, data);
+  // There may be no msync() that would receive the error.
+  if (!written && kind == WriteKind::mapped_page) monitor_.on_lost_write(node->path, written.error());
+  return written;
+}
+
+Result<void> Operations::resize(NodeId id, uint64_t size) {
+  const Result<LockedNode> node = resolver_.lock(id);
+  if (!node) return std::unexpected(node.error());
+  return node->file->resize(node->path, size);
+}
+
+Result<void> Operations::flush(NodeId id, FlushCause cause, pid_t thread) {
+  const Result<LockedNode> node = resolver_.lock_between_appends(id, thread);
+  if (!node) return std::unexpected(node.error());
+  if (node->file) {
+    if (Result<void> flushed = node->file->flush(node->path, cause, tree_.retry_deadline()); !flushed) return flushed;
+  }
+  const bool is_durable = tree_.traits(node->path).durability == Durability::sync;
+  if (cause == FlushCause::close || node->is_unlinked || is_durable) return {};
+  Result<void> synced = tree_.fs().sync(call_context(), node->path);
+  if (failed_with(synced, ErrorCode::not_supported) || is_missing(synced)) return {};
+  return synced;
+}
+
+}  // namespace ragfs::fuse

@@ -1,0 +1,50 @@
+// Decides which failures of the storage are worth another attempt, and makes those attempts.
+// Thread safety: the functions have no state.
+#pragma once
+
+#include "ragfs/base/backoff.h"
+#include "ragfs/base/interrupt.h"
+#include "ragfs/base/one_shot_event.h"
+#include "ragfs/file_system.h"
+
+namespace ragfs::fuse {
+
+// Sleeps. Returns false if the thread was interrupted.
+inline bool pause_until(Deadline time) {
+  OneShotEvent never_set;
+  wait_interruptibly(never_set, time);
+  return !is_interrupted();
+}
+
+inline bool is_server(const FileSystemTraits& traits) { return traits.late_apply_bound_ms > 0; }
+
+inline bool is_transient(const FileSystemTraits& traits, const Error& error) {
+  switch (error.code) {
+    case ErrorCode::network:
+    case ErrorCode::timeout:
+    case ErrorCode::unavailable:
+    case ErrorCode::would_block:
+    case ErrorCode::lock_conflict: return true;
+    case ErrorCode::io: return is_server(traits);  // such as the status 503; a disk does not recover that soon
+    default: return false;
+  }
+}
+
+// Whether a mutation may have taken effect despite `error`.
+inline bool may_be_applied(const FileSystemTraits& traits, const Error& error) {
+  if (error.flags.outcome_unknown || error.code == ErrorCode::cache_not_updated) return true;
+  // A disk may fail in the sync that follows the change.
+  return !is_server(traits) && (error.code == ErrorCode::io || error.code == ErrorCode::full);
+}
+
+// Repeats `attempt`, which returns a Result, while its error is transient. No repetition starts after `deadline`.
+auto retry_until(Deadline deadline, const FileSystemTraits& traits, const auto& attempt) {
+  for (Backoff backoff(/*first_ms=*/2, /*max_ms=*/500);;) {
+    auto result = attempt();
+    if (result || !is_transient(traits, result.error())) return result;
+    const bool has_waited = pause_until(Deadline::earlier(deadline, Deadline::in_ns(backoff.next_ns())));
+    if (!has_waited || deadline.expired()) return result;
+  }
+}
+
+}  // namespace ragfs::fuse

@@ -1,0 +1,124 @@
+#include "ragfs/fuse/write_back.h"
+
+#include <fmt/format.h>
+
+namespace ragfs::fuse {
+
+Result<void> WriteBack::start() {
+  const MutexLock lock(mutex_);
+  is_started_ = true;
+  return timer_.wake();
+}
+
+void WriteBack::stop() {
+  timer_.stop();
+  pool_.stop();
+}
+
+void WriteBack::update(const Node& node) {
+  const bool is_closed = !node.file->descriptors().has_writers();
+  if (is_closed && !node.file->has_pending_changes()) return erase(node.id);
+
+  const MutexLock lock(mutex_);
+  const auto [found, is_new] = entries_.try_emplace(node.id);
+  Entry& entry = found->second;
+  if (is_new) nodes_.add_reference(node.id);
+  if (entry.is_closed) --closed_entries_;
+  if (is_closed) ++closed_entries_;
+  entry.is_closed = is_closed;
+  if (entry.due.is_never()) entry.size = node.file->status().shown.size;
+  const Deadline due = is_closed ? Deadline::in_ns(entry.retries.next_ns()) : Deadline::in_ms(kIntervalMs);
+  entry.due = Deadline::earlier(entry.due, due);
+  if (is_started_) (void)timer_.wake_at(entry.due);  // after stop(), drain() takes over
+}
+
+void WriteBack::erase(NodeId id) {
+  {
+    const MutexLock lock(mutex_);
+    const auto found = entries_.find(id);
+    if (found == entries_.end()) return;
+    if (found->second.is_closed) --closed_entries_;
+    entries_.erase(found);
+  }
+  nodes_.forget(id, 1);
+}
+
+Result<void> WriteBack::check_backlog() const {
+  constexpr size_t kMaxClosedFiles = 1'000;  // each holds a descriptor, and may have pinned data
+  const MutexLock lock(mutex_);
+  if (closed_entries_ < kMaxClosedFiles) return {};
+  return fail(ErrorCode::io,
+              fmt::format("{} files wait for their upload, so no more are opened for writing; search the "
+                          "log for upload_failed",
+                          closed_entries_));
+}
+
+Deadline WriteBack::queue_due_files() {
+  const MutexLock lock(mutex_);
+  Deadline next;
+  for (auto& [id, entry] : entries_) {
+    if (entry.due.expired()) {
+      entry.due = Deadline::never();
+      if (std::ranges::count(queue_, id) == 0) queue_.push_back(id);
+      (void)pool_.wake();
+    }
+    next = Deadline::earlier(next, entry.due);
+  }
+  return next;
+}
+
+std::optional<NodeId> WriteBack::take_queued() {
+  const MutexLock lock(mutex_);
+  if (queue_.empty() || timer_.stopping()) return std::nullopt;
+  const NodeId id = queue_.front();
+  queue_.pop_front();
+  return id;
+}
+
+void WriteBack::upload_queued() {
+  const InterruptScope until_stopped([this] { return timer_.stopping().load(); });
+  while (const std::optional<NodeId> id = take_queued()) upload(*id);
+}
+
+void WriteBack::upload(NodeId id) {
+  constexpr int64_t kRetryMs = 1'000;  // enough for a lost race; the programs that use the file wait meanwhile
+  const Result<LockedNode> node = resolver_.lock_between_appends(id, /*thread=*/-1);
+  if (!node) return;  // it was closed and forgotten, or the mount is stopping
+  node->file->drop_if_abandoned();
+  // The file reports a failure, and keeps its changes for the next flush.
+  if (!is_being_copied(*node)) (void)node->file->flush(node->path, FlushCause::sync, Deadline::in_ms(kRetryMs));
+  update(*node);
+}
+
+// Each upload sends the whole file, so uploads during a long copy would make its cost quadratic.
+bool WriteBack::is_being_copied(const Node& node) const {
+  constexpr uint64_t kMinFileBytes = 64 << 20;
+  constexpr uint64_t kMinGrowthBytes = 4 << 20;
+  const uint64_t size = node.file->status().shown.size;
+  const MutexLock lock(mutex_);
+  const auto found = entries_.find(node.id);
+  if (found == entries_.end() || found->second.is_closed) return false;
+  return size > kMinFileBytes && size > found->second.size + kMinGrowthBytes;
+}
+
+size_t WriteBack::drain() {
+  constexpr int64_t kRetryMs = 30'000;  // for all files together; systemd kills a service after 90 s
+  const Deadline deadline = Deadline::in_ms(kRetryMs);
+  std::optional<Error> outage;
+  size_t failures = 0;
+  for (const Node& node : nodes_.within(PathView())) {
+    if (!node.file) continue;
+    node.file->drop_if_abandoned();
+    if (!node.file->has_pending_changes()) continue;
+    if (outage) {
+      node.file->on_failed_upload(node.path, *outage);
+      ++failures;
+    } else if (const Result<void> flushed = node.file->flush(node.path, FlushCause::sync, deadline); !flushed) {
+      if (deadline.expired() && node.file->has_pending_changes()) outage = flushed.error();
+      ++failures;
+    }
+  }
+  return failures;
+}
+
+}  // namespace ragfs::fuse
