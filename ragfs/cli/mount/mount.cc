@@ -3,6 +3,7 @@
 #include <fmt/ranges.h>
 #include <pthread.h>
 #include <signal.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <cstdlib>
@@ -40,6 +41,10 @@ Result<fuse::MountOptions> prepare_mount(const Session& session, const Config& c
   options.source = session.source();
   options.read_only = command.read_only || (config.is_ov_conf && !command.read_write);
   options.allow_other = command.allow_other;
+  options.uid = command.uid;
+  options.gid = command.gid;
+  options.file_mode = command.file_mode.value_or(options.file_mode);
+  options.dir_mode = command.dir_mode.value_or(options.dir_mode);
   options.kernel_options = fmt::format("{}", fmt::join(command.flags, ","));
   options.staging_directory = command.staging_directory.empty() ? StateDir::default_path("staging")
                                                                 : resolve_host_path(command.staging_directory, "./");
@@ -72,10 +77,23 @@ void log_mount_warnings(const Instance& instance, const fuse::MountOptions& opti
   if (instance.config().is_ov_conf && !options.read_only) {
     log.write(LogLevel::warn, "OpenViking does not index the changes that are made through this mount");
   }
+  if (options.uid.value_or(::getuid()) != ::getuid() && !options.allow_other) {
+    log.write(LogLevel::warn, "--uid: that user cannot access the mount without --allow-other");
+  }
+  const bool has_modes = options.file_mode != kDefaultFileMode || options.dir_mode != kDefaultDirMode;
+  for (const Mount& mount : instance.table().mounts()) {
+    const FileSystemTraits& traits = mount.file_system->traits();
+    if (!has_modes || traits.implicit_directories || traits.control) continue;
+    log.write(
+        LogLevel::warn,
+        fmt::format("--file-mode and --dir-mode do not apply to {}, which stores modes; use chmod", mount.path.text()));
+  }
+  const bool is_public = options.allow_other && (options.file_mode & S_IROTH) != 0 && (options.dir_mode & S_IXOTH) != 0;
   for (const MountConfig& mount : instance.config().mounts) {
-    if (!options.allow_other || mount.type != "s3fs") continue;
+    if (!is_public || mount.type != "s3fs") continue;
     log.write(LogLevel::warn,
-              fmt::format("--allow-other: S3 stores no modes, so every user can read all files in {}", mount.path));
+              fmt::format("--allow-other: S3 stores no modes, so every user can read all files in {}; see --file-mode",
+                          mount.path));
   }
 }
 

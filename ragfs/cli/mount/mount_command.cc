@@ -2,6 +2,7 @@
 
 #include <CLI/CLI.hpp>
 #include <algorithm>
+#include <charconv>
 #include <filesystem>
 #include <memory>
 
@@ -17,6 +18,28 @@ constexpr std::string_view kMountFlags[] = {"ro", "allow_other", "exec", "noexec
 // ov.conf writable, and `suid` would let any writer of the storage become root.
 constexpr std::string_view kImplicitFstabOptions[] = {"rw",     "dev",  "suid",  "defaults", "auto",    "noauto",
                                                       "nofail", "user", "users", "_netdev",  "relatime"};
+
+struct NumberFormat {
+  const char* type_name;
+  int base;
+  uint32_t max;
+  const char* advice;
+};
+constexpr NumberFormat kOwnerFormat{"ID", 10, UINT32_MAX - 1, "expected a number, as `id` prints it"};
+constexpr NumberFormat kModeFormat{"MODE", 8, 0777, "expected an octal mode of at most 777"};
+
+void add_number_option(CLI::App& command, const std::string& name, std::optional<uint32_t>& value,
+                       const NumberFormat& format, const std::string& description) {
+  const auto parse = [format](const std::string& text) -> std::optional<uint32_t> {
+    uint32_t number = 0;
+    const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number, format.base);
+    if (error != std::errc() || end != text.data() + text.size() || number > format.max) return std::nullopt;
+    return number;
+  };
+  const auto store = [&value, parse](const std::string& text) { value = parse(text); };
+  const auto check = [format, parse](const std::string& text) { return std::string(parse(text) ? "" : format.advice); };
+  command.add_option_function<std::string>(name, store, description)->type_name(format.type_name)->check(check);
+}
 
 }  // namespace
 
@@ -38,6 +61,11 @@ void add_mount_command(Session& session, const TopLevelCommandAdder& add_command
   mount->add_flag("--read-only", options->read_only, "reject all changes; the default for an ov.conf");
   mount->add_flag("--read-write", options->read_write, "allow changes with an ov.conf; OpenViking does not index them");
   mount->add_flag("--allow-other", options->allow_other, "let other users access the files, as their modes permit");
+  add_number_option(*mount, "--uid", options->uid, kOwnerFormat, "the owner of all files (default: you)");
+  add_number_option(*mount, "--gid", options->gid, kOwnerFormat, "the group of all files (default: yours)");
+  add_number_option(*mount, "--file-mode", options->file_mode, kModeFormat,
+                    "of files, if the storage keeps no modes (default: 644)");
+  add_number_option(*mount, "--dir-mode", options->dir_mode, kModeFormat, "of directories, likewise (default: 755)");
   mount
       ->add_option("--staging-dir", options->staging_directory,
                    "holds changes until their upload (default: ~/.local/state/ragfs/staging)")

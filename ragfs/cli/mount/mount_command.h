@@ -2,6 +2,8 @@
 // Thread safety: not synchronized.
 #pragma once
 
+#include <cstdint>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -18,6 +20,10 @@ struct MountCommandOptions {
   bool read_only = false;
   bool read_write = false;
   bool allow_other = false;
+  std::optional<uint32_t> uid;
+  std::optional<uint32_t> gid;
+  std::optional<uint32_t> file_mode;
+  std::optional<uint32_t> dir_mode;
   std::vector<std::string> flags;  // of mount(8), such as "noexec"
 };
 
