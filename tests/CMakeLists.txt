@@ -79,6 +79,9 @@ ragfs_test(contract FOLDERS tests/contract DEPS ragfs_stress ragfs_test_servers
 ragfs_test(engines INTEGRATION FOLDERS tests/plugins SOURCES plugins/real_engine_checks.cc redis/outage_run.cc
            DEPS ragfs_stress ragfs_test_servers RUNS ragfs-engine-host)
 ragfs_test(faults FOLDERS tests/faults SOURCES faults/fault_disk.cc DEPS ragfs_providers ragfs_backends)
+if(RAGFS_HAVE_FUSE)
+  ragfs_test(fuse FOLDERS tests/fuse DEPS ragfs_fuse)
+endif()
 ragfs_test(mirror FOLDERS ragfs/mirror tests/mirror DEPS ragfs_runtime)
 ragfs_test(mooncake_fence INTEGRATION FOLDERS tests/mooncake_fence SOURCES faults/fault_disk.cc
            DEPS ragfs_test_servers RUNS ragfs)

@@ -58,7 +58,7 @@ set(deployment "^contract[.].*/(seaweedfs|s3fs_versioned)")
 set(seeded "^backends[.]PathResolver[.]Agrees" "^fs[.]Line(Filter[.]NeverRules|Search[.]LiteralSearchAgrees)"
            "^locks[.]PathLockTable[.]RandomBatches" "^providers[.]EngineArena[.]BlocksDoNot" "/BackendCoherence[.]"
            "^faults[.]DiskCrash[.]KilledAtRandom" "^mirror[.]Mirroring[.]RacingWriters" "/RandomRestarts[.]"
-           "^redis[.](Near/RedisCoherence|RedisRestartStress|RedisQueueTest[.]Matches)")
+           "^redis[.](Near/RedisCoherence|RedisRestartStress|RedisQueueTest[.]Matches)" "/ReferenceModel[.]")
 
 # These start first, each in its own process. Otherwise they would run long after all others.
 set(slow "RandomizedCoherence" "^mooncake_fence[.]")
@@ -67,7 +67,7 @@ set(slow "RandomizedCoherence" "^mooncake_fence[.]")
 set(serial "^faults[.]DiskFaults[.](XfsShutdownFences|DeadDeviceIsFenced|MemoryLatencyIsUnaffected)")
 
 # These cases leave the process as they found it, so ./test runs those of one suite together.
-set(batched "^(cache|contract|coherence|fs)[.]" "^mirror[.][A-Z]" "^(s3|sql)[.]")
+set(batched "^(cache|contract|coherence|fs)[.]" "^mirror[.][A-Z]" "^(s3|sql)[.]" "^fuse[.][A-Z]")
 
 # The cache and the store, which ./test --integration also runs under sanitizers. The target core_tests builds them.
 set(core "^(cache|coherence|coordination|store)[.]")

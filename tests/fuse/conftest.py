@@ -6,6 +6,7 @@ import os
 
 import pytest
 
+from faulty_s3 import FaultyS3
 from fuse_mount import Mount
 from s3_servers import KEY, SECRET
 
@@ -17,6 +18,19 @@ def s3_root(minio, monkeypatch):
     for name, value in (("ENDPOINT_URL", minio), ("ACCESS_KEY_ID", KEY), ("SECRET_ACCESS_KEY", SECRET)):
         monkeypatch.setenv(f"AWS_{name}", value)
     return "s3://tree/prefix"
+
+
+@pytest.fixture
+def s3(minio, s3_root):
+    """A FaultyS3. Give its `env` to the mount."""
+    with FaultyS3(minio) as proxy:
+        yield proxy
+
+
+@pytest.fixture
+def staging(tmp_path):
+    (tmp_path / "staging").mkdir(0o700)
+    return tmp_path / "staging"
 
 
 @pytest.fixture
@@ -39,7 +53,7 @@ def root(request):
 @pytest.fixture
 def mount(request, tmp_path):
     """A function mount(tree, *options, prefix=(), env=None) that returns a running Mount at a new directory."""
-    for name in {"root", "s3_root", "minio", "redis"}.intersection(request.fixturenames):
+    for name in {"root", "s3", "s3_root", "minio", "redis"}.intersection(request.fixturenames):
         request.getfixturevalue(name)  # so that the servers stop after the mounts
     paths = (tmp_path / f"mount{number}" for number in itertools.count())
     with contextlib.ExitStack() as stack:

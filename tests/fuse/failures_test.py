@@ -5,7 +5,6 @@ A child process closes the descriptors that it inherits, which uploads their fil
 
 import contextlib
 import errno
-import io
 import mmap
 import os
 import re
@@ -15,17 +14,10 @@ from pathlib import Path
 
 import pytest
 
-from recording_proxy import RecordingProxy
 from s3_servers import minio_process
 from support import reserved_port, run, wait_until
 
 pytestmark = [pytest.mark.integration, pytest.mark.smoke]
-
-
-@pytest.fixture
-def staging(tmp_path):
-    (tmp_path / "staging").mkdir(0o700)
-    return tmp_path / "staging"
 
 
 @pytest.fixture
@@ -59,6 +51,7 @@ def kept_file(m) -> Path:
     return Path(re.findall(r" kept=(\S+)", m.log())[-1])
 
 
+@pytest.mark.full  # waits for the deadline
 def test_close_reports_an_outage_and_keeps_the_data(tmp_path, s3_root, mount):
     with reserved_port() as port:
         with minio_process(tmp_path / "second", port):
@@ -70,12 +63,23 @@ def test_close_reports_an_outage_and_keeps_the_data(tmp_path, s3_root, mount):
         assert raised.value.errno == errno.EIO and kept_file(m).read_bytes() == b"new"
 
 
+def test_failed_upload_is_retried_until_its_data_is_removed(m, failing_writes, staging):
+    with failing_writes():
+        run(["sh", "-c", "echo new > f || true"], cwd=m.path)
+        assert (m / "f").read_text() == "new\n" and m.ragfs("cat", "/f") == "old"
+    assert wait_until(lambda: not os.listdir(staging)) and m.ragfs("cat", "/f") == "new\n"
+    with failing_writes():
+        run(["sh", "-c", "echo unwanted > f || true"], cwd=m.path)
+        next(staging.glob("unsaved-*")).unlink()
+        assert wait_until(lambda: not os.listdir(staging))
+    assert (m / "f").read_text() == "new\n"
+
+
 def test_failure_that_a_shell_misses_shows_until_the_data_is_removed(m, failing_writes):
     with failing_writes():
         run(["sh", "-c", "echo new > f || true"], cwd=m.path)
-    assert (m / "f").read_bytes() == b"old"
-    assert m.json("stats")["fuse"]["ragfs_fuse_upload_errors_total"] > 0
-    m.stop()
+        assert m.json("stats")["fuse"]["ragfs_fuse_upload_errors_total"] > 0
+        assert m.stop() > 0
     m.start()
     assert "uploads have failed" in m.ragfs("doctor", code=None)
     assert kept_file(m).read_bytes() == b"new\n"
@@ -95,48 +99,20 @@ def test_close_repeats_a_failed_fsync(m, failing_writes, staging, mode, expected
     assert wait_until(lambda: not os.listdir(staging))
 
 
-class FailingProxy(RecordingProxy):
-    """While `is_failing` is set, it loses the response to a PUT of the file f, and then denies all requests for f."""
-
-    is_failing = has_lost_response = False
-
-    def __init__(self, target: str):
-        super().__init__(target)
-        proxy = self
-
-        class Handler(self.RequestHandlerClass):
-            def forward(self):
-                if proxy.is_failing and self.path.endswith("/f"):
-                    if proxy.has_lost_response:
-                        return self.send_error(403)
-                    if self.command == "PUT":
-                        proxy.has_lost_response = self.close_connection = True
-                        self.wfile = io.BytesIO()
-                return super().forward()
-
-            do_GET = do_HEAD = do_PUT = forward
-
-        self.RequestHandlerClass = Handler
-
-
 @pytest.mark.parametrize("old, other", [(b"", b""), (b"old", b""), (b"old", b"+")], ids=["new", "stored", "shared"])
-def test_append_without_a_response_is_not_repeated(minio, s3_root, mount, old, other):
-    with FailingProxy(minio) as proxy:
-        a, b = (mount(s3_root, env={"AWS_ENDPOINT_URL": f"http://127.0.0.1:{proxy.port}"}) for _ in range(2))
-        if old:
-            (a / "f").write_bytes(old)
-        with contextlib.suppress(OSError), open(a / "f", "ab", 0) as file:
-            if other:
-                (b / "f").write_bytes(old + other)
-            file.write(b"1")
-            proxy.is_failing = True
-            with pytest.raises(OSError):
-                os.fsync(file)
-            proxy.is_failing = False
-            file.write(b"2")
-        assert (b / "f").read_bytes() == old + other + b"1"
-        assert wait_until(lambda: "may have been applied" in a.log()) and kept_file(a).read_bytes() == b"12"
-        assert a.stop() == b.stop() == 0
+def test_append_without_a_response_is_not_repeated(s3, s3_root, mount, old, other):
+    a, b = (mount(s3_root, env=s3.env) for _ in range(2))
+    if old:
+        (a / "f").write_bytes(old)
+    with open(a / "f", "ab", 0) as file:
+        if other:
+            (b / "f").write_bytes(old + other)
+        file.write(b"1")
+        with s3.failing("deny", after_lost_reply=True), pytest.raises(OSError):
+            os.fsync(file)
+        file.write(b"2")
+    assert (b / "f").read_bytes() == old + other + b"12"
+    assert a.stop() == b.stop() == 0
 
 
 @pytest.mark.parametrize("fails", [False, True])
@@ -193,10 +169,15 @@ def test_kill_leaves_only_flushed_states(root, mount, staging):
     os.fsync(descriptors[0])
     for descriptor in descriptors:
         os.write(descriptor, b"unflushed")
+    descriptors.append(os.open(m / "clean", os.O_WRONLY | os.O_CREAT))
+    os.fsync(descriptors[-1])
     m.stop(signal.SIGKILL)
     for descriptor in descriptors:
         with pytest.raises(OSError):
             os.close(descriptor)
     m.start()
-    assert {path.name: path.read_bytes() for path in m.path.iterdir()} == {"synced": b"synced", "replaced": b"old"}
-    assert os.listdir(staging) == []
+    stored = {path.name: path.read_bytes() for path in m.path.iterdir()}
+    assert stored == {"synced": b"synced", "replaced": b"old", "clean": b""}
+    kept = {path.name.split("-")[-1]: path.read_bytes() for path in staging.glob("unsaved-*")}
+    assert kept == {"synced": b"syncedunflushed", "replaced": b"unflushed", "new": b"unflushed"}
+    assert not list(staging.glob("*-clean"))

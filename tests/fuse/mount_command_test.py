@@ -86,6 +86,26 @@ def test_umount_ends_the_process(sqlite_root, mount):
     assert mounted.process.wait(TIMEOUT_S) == 0
 
 
+def test_lazily_unmounted_process_leaves_its_successor(sqlite_root, directory):
+    with Mount(sqlite_root, directory) as first, os.scandir(directory):
+        run(["umount", "--lazy", directory])
+        with Mount(sqlite_root, directory):
+            assert first.stop() == 0 and len(mounts_at(directory)) == 1 and os.listdir(directory) == []
+
+
+def test_owner_and_modes(tmp_path, root, directory):
+    for path in (tmp_path, tmp_path.parent):
+        path.chmod(0o755)
+    options = f"rw,allow_other,uid={NOBODY},gid=7,file_mode=0750,dir_mode=710"
+    run([BUILD / "ragfs", root, directory, "-o", options])  # as from fstab
+    with ending(json.loads(run([BUILD / "ragfs", "--json", "--root", root, "stats"]))["process"]["pid"]):
+        script = "umask 22; mkdir d; echo 'echo ran' > f; chmod 700 f; ./f; stat -c %u:%g:%a d f"
+        modes = ["710", "750"] if root.startswith("s3:") else ["755", "700"]
+        output = run([*AS_NOBODY, "sh", "-ec", script], cwd=directory)
+        assert output.split() == ["ran", *(f"{NOBODY}:7:{mode}" for mode in modes)]
+        run(["umount", directory])
+
+
 def test_only_a_dead_mount_is_replaced(sqlite_root, directory):
     with Mount(sqlite_root, directory) as mounted:
         (mounted / "a.md").write_text("kept")

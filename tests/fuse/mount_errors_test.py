@@ -18,6 +18,8 @@ CASES = {
     "cache_inside": ("--root tree --cache-dir empty/cache mount empty", USAGE, "inside the mount point"),
     "both_modes": ("--root tree mount -o noexec,ro empty --read-write", USAGE, "not both"),
     "suid": ("--root tree mount -o suid empty", USAGE, "suid"),
+    "mode": ("--root tree mount --file-mode 648 empty", USAGE, "octal"),
+    "fstab_owner": ("sqlite:tree.db empty -o rw,uid=-1", USAGE, "expected a number"),
     "timeout": ("--root tree --timeout 1 mount empty", USAGE, "no effect"),
     "fstab_typo": ("sqlite:tree.db empty -o rw,alow_other,dev,suid", USAGE, "allow-other"),
     "fstab_value": ("sqlite:tree.db empty -o rw,staging_dir=empty/a_b", USAGE, "empty/a_b, which is inside"),

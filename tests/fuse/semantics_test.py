@@ -13,6 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from hosts import Host
 from support import rounds_until, run, wait_until
 
 pytestmark = [pytest.mark.integration, pytest.mark.smoke]
@@ -95,7 +96,7 @@ def test_changes_are_published_by_fsync_msync_and_close(a, b):
 @all_backends
 def test_last_replacement_wins_and_a_conflicting_edit_fails(a, b):
     with open(a / "f", "wb", 0) as file:
-        os.fsync(file)
+        os.close(os.dup(file.fileno()))  # as a shell does
         file.write(b"last")
         (b / "f").write_bytes(b"first")
     assert (b / "f").read_bytes() == b"last"
@@ -103,6 +104,13 @@ def test_last_replacement_wins_and_a_conflicting_edit_fails(a, b):
         file.write(b"edit")
         (b / "f").write_bytes(b"replaced")
     assert (a / "f").read_bytes() == b"replaced"
+    with fails_with(errno.ESTALE), open(a / "f", "wb", 0) as file:
+        file.write(b"log")
+        os.fsync(file)
+        (b / "f").rename(b / "rotated")
+        (b / "f").write_bytes(b"successor")
+        file.write(b"more")
+    assert (a / "f").read_bytes() == b"successor"
 
 
 @all_backends
@@ -135,6 +143,49 @@ def test_exclusive_create_has_one_winner(a, b):
         paths = [a / name, b / name]
         won = in_parallel(create, paths)
         assert sum(won) == 1 and paths[0].read_text() == str(paths[won.index(True)])
+
+
+@all_backends
+def test_mkdir_has_one_winner(a, b):
+    def mkdir(path) -> bool:
+        with contextlib.suppress(FileExistsError):
+            path.mkdir()
+            return True
+        return False
+
+    assert [sum(in_parallel(mkdir, [a / name, b / name])) for name in map(str, range(24))] == [1] * 24
+
+
+@all_backends
+def test_locks_and_bind_mounts_survive_changes(a, b):
+    changes = [os.utime, lambda path: os.utime(path, (1, 1)), lambda path: path.chmod(0o600),
+               lambda path: append(path, b"+"), lambda path: os.truncate(path, path.stat().st_size - 1),
+               lambda path: path.rename(a / "moved").rename(path),
+               lambda path: path.parent.rename(a / "moved").rename(path.parent)]
+    (b / "d").mkdir()
+    for size in 10, 2 << 20:
+        locked, hidden = a / f"d/lock{size}", a / f"d/.env{size}"
+        for path in locked, hidden:
+            (b / "d" / path.name).write_bytes(b"s" * size)
+        with open(locked, "rb") as holder, Host() as sandbox:
+            fcntl.flock(holder, fcntl.LOCK_EX)
+            sandbox.call(run, ["mount", "--bind", "/dev/null", hidden])
+            (b / "d" / hidden.name).chmod(0o640)
+            for change in changes:
+                change(locked)
+                change(hidden)
+                assert len(sandbox.call(hidden.read_bytes)) == 0
+                with open(locked, "rb") as other, fails_with(errno.EAGAIN):
+                    fcntl.flock(other, fcntl.LOCK_EX | fcntl.LOCK_NB)
+
+
+@all_backends
+def test_write_elsewhere_does_not_pass_for_an_own_rename(a, b):
+    (a / "f").write_bytes(b"old")
+    assert (a / "f").read_bytes() == b"old"
+    (a / "f").rename(a / "g")
+    (b / "g").write_bytes(b"new")
+    assert (a / "g").read_bytes() == b"new"
 
 
 @all_backends
@@ -282,9 +333,11 @@ def test_locks_and_sqlite_within_one_mount(a):
 
 
 def test_links_are_shown_but_not_created(local_root, mount):
-    run(["sh", "-c", "mkdir d links; echo x > d/f; ln -s ../d nowhere /etc links"], cwd=local_root)
+    run(["sh", "-c", "mkdir d links; echo x > d/f; ln -s ../d nowhere /etc links; ln -s ./links/d chain"], cwd=local_root)
     m = mount(local_root)
     assert os.readlink(m / "links/d") == "../d" and (m / "links/d/f").read_text() == "x\n"
+    for name, text in ("links/nowhere", "nowhere"), ("links/etc", "/etc"), ("chain", "./links/d"):
+        assert os.readlink(m / name) == text and (m / name).lstat().st_size == len(text)
     shutil.rmtree(m / "links")
     assert (m / "d/f").exists()
     for create in os.link, os.symlink, lambda _, path: os.mkfifo(path):

@@ -1,6 +1,7 @@
 """The workload and the oracle of tests/multi_writer, through two mounts of one tree."""
 
 import contextlib
+import errno
 import functools
 import itertools
 import json
@@ -15,7 +16,7 @@ import history
 from fuse_mount import TIMEOUT_S, Mount
 from hosts import Host
 from nodes import wait_for
-from support import FULL, stress_seed
+from support import FULL, rounds_until, stress_seed
 from workload import FILES, Workload
 
 pytestmark = [pytest.mark.integration, pytest.mark.serial]
@@ -93,3 +94,21 @@ def test_no_stale_read_and_no_lost_write(root, redis, tmp_path):
     print([workload.progress() for workload in workloads], f"hit ratio {hit_ratio:.3f}")
     assert not [(index, history.KIND_NAMES[event.kind], FILES[event.file], age_ns) for index, event, age_ns in stale]
     assert hit_ratio > 0.5
+
+
+def test_rename_without_a_common_lock_names_the_remedy(s3_root, tmp_path):
+    with contextlib.ExitStack() as stack:
+        writers = []
+        for name in "ab":
+            host = stack.enter_context(Host())
+            mount = host.call(Mount(s3_root, tmp_path / name, env=host.variables).__enter__)
+            stack.callback(host.call, mount.__exit__)
+            writers.append((host, mount))
+        with pytest.raises(OSError) as raised:
+            for number in rounds_until(lambda: False):  # a host may take the log over while the other is idle
+                host, mount = writers[number % 2]
+                host.call((mount / "temp").write_text, "new")
+                host.call(os.rename, mount / "temp", mount / "f")
+        assert raised.value.errno == errno.ENOLCK and host.call((mount / "temp").read_text) == "new"
+        report = " ".join(host.call(mount.ragfs, "doctor", code=None).split())
+        assert os.strerror(errno.ENOLCK) in report and "cache.coordination.redis" in report

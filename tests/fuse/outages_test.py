@@ -1,0 +1,173 @@
+"""Acknowledged writes survive outages of S3, locks and kills."""
+
+import contextlib
+import errno
+import json
+import os
+import re
+import signal
+import sqlite3
+import subprocess
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+
+from fuse_mount import TIMEOUT_S
+from lock_peer import Peer
+from support import run, wait_until
+from workers import OURS
+
+pytestmark = pytest.mark.integration
+
+
+@pytest.fixture
+def m(s3, s3_root, mount, staging):
+    return mount(s3_root, "--staging-dir", staging, env=s3.env)
+
+
+@pytest.mark.parametrize("journal", ["wal", "delete"])
+def test_second_sqlite_connection_shares_the_files(m, s3, journal):
+    def insert_elsewhere(row: int) -> None:
+        script = f"import sqlite3; sqlite3.connect('db').executescript('INSERT INTO t VALUES ({row})')"
+        # The child closes our descriptors, which uploads. Without preexec_fn, vfork() would stop the proxy meanwhile.
+        subprocess.run([sys.executable, "-c", script], cwd=m.path, preexec_fn=os.getpid, timeout=TIMEOUT_S, check=True)
+
+    with contextlib.closing(sqlite3.connect(m / "db", isolation_level=None)) as database:
+        database.executescript("CREATE TABLE t (x); CREATE TABLE large AS SELECT zeroblob(2000000);"
+                               f"PRAGMA journal_mode = {journal}; INSERT INTO t VALUES (1)")
+        with s3.failing("deny", only_puts=True), pytest.raises(sqlite3.OperationalError):
+            database.execute("INSERT INTO t VALUES (2)")
+        insert_elsewhere(3)
+        database.execute("INSERT INTO t VALUES (4)")
+        os.utime(m / "db")
+        insert_elsewhere(5)
+        database.execute("INSERT INTO t VALUES (6)")
+    assert m.stop() == 0
+    m.start()
+    with contextlib.closing(sqlite3.connect(m / "db")) as database:
+        assert [row for row, in database.execute("SELECT x FROM t")] == [1, 3, 4, 5, 6]
+
+
+@pytest.mark.smoke
+def test_rename_uploads_first_or_fails(m, s3):
+    (m / "f").write_text("old")
+    script = "{ echo >&2; read go; echo new; } > f.tmp && mv f.tmp f"
+    with subprocess.Popen(["sh", "-c", script], cwd=m.path, stdin=subprocess.PIPE, stderr=subprocess.PIPE) as shell:
+        shell.stderr.readline()  # the empty file is stored
+        with s3.failing("deny", only_puts=True):
+            shell.communicate(b"\n", TIMEOUT_S)
+            run(["mount", "-i", "-o", "remount", m.path])  # the kernel forgets the unused nodes
+    assert shell.returncode != 0 and (m / "f").read_text() == "old"
+    (m / "f.tmp").rename(m / "f")
+    assert m.ragfs("cat", "/f") == "new\n"
+
+
+def test_close_outlasts_an_outage_and_harmless_signals(m, s3):
+    script = """if True:
+        import os, signal, sys
+        with open(sys.argv[1], sys.argv[2]) as file:
+            file.write("new")
+            signal.signal(signal.SIGALRM, lambda *_: None)
+            signal.setitimer(signal.ITIMER_REAL, 0.05, 0.05)
+            os.write(1, b"open\\n"), os.read(0, 1)
+        signal.setitimer(signal.ITIMER_REAL, 0)"""
+    expected, programs = {"w": "new", "r+": "new data", "a": "old datanew"}, []
+    for mode in expected:
+        (m / mode).write_text("old data")
+        programs.append(subprocess.Popen([sys.executable, "-c", script, m / mode, mode], stdin=subprocess.PIPE,
+                                         stdout=subprocess.PIPE, bufsize=0))
+        programs[-1].stdout.readline()
+    with s3.failing("away"):
+        for program in programs:
+            program.stdin.write(b"\n")
+        assert wait_until(lambda: s3.hits > 0)
+        time.sleep(3)  # the length of the outage
+    for program, (name, text) in zip(programs, expected.items()):
+        program.communicate(timeout=TIMEOUT_S)
+        assert program.returncode == 0 and m.ragfs("cat", f"/{name}") == text
+
+
+@pytest.mark.smoke
+def test_waiting_programs_can_be_killed(m, s3, staging):
+    script = "exec 3> $0; echo; read go; exec cat >&3"
+    options = dict(cwd=m.path, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
+    writer = subprocess.Popen(["sh", "-c", script, "f"], **options)
+    writer.stdout.readline()
+    with s3.failing("hang"):
+        writer.stdin.write(b"\nnew")
+        writer.stdin.close()
+        assert wait_until(lambda: s3.hits > 0)
+        reader = subprocess.Popen(["mkdir", m / "d"])
+        assert wait_until(lambda: s3.hits > 1)
+        writer.terminate()
+        reader.kill()
+        assert (writer.wait(40), reader.wait(40)) == (-signal.SIGTERM, -signal.SIGKILL)  # the deadline is 60 s
+    writer.stdout.close()
+    assert wait_until(lambda: not os.listdir(staging)) and m.ragfs("cat", "/f") == "new"
+
+
+def test_kill_during_a_hanging_shutdown_keeps_all_files(m, s3):
+    (m / "d").mkdir()
+    names = [f"d/{number}" for number in range(5)]
+    descriptors = [os.open(m / name, os.O_WRONLY | os.O_CREAT) for name in names]
+    for name, descriptor in zip(names, descriptors):
+        os.write(descriptor, name.encode())
+    with s3.failing("hang"):
+        m.process.terminate()
+        assert wait_until(lambda: s3.hits > 0)
+        m.stop(signal.SIGKILL)
+    for descriptor in descriptors:
+        with pytest.raises(OSError):
+            os.close(descriptor)
+    m.start()
+    assert wait_until(lambda: m.log().count("action=unsaved_file") == len(names))
+    kept = re.findall(r"action=unsaved_file path=/(\S+) .* kept=(\S+)", m.log())
+    assert {name: Path(file).read_text() for name, file in kept} == {name: name for name in names}
+    assert "unsaved files" in m.ragfs("doctor", code=None)
+
+
+def test_open_logs_are_uploaded(local_root, mount):
+    m = mount(local_root)
+    with open(m / "appended", "ab", 0) as appended, open(m / "redirected", "wb", 0) as redirected:
+
+        def are_stored() -> bool:
+            appended.write(b"line\n")
+            redirected.write(b"line\n")
+            return sum(path.read_bytes().startswith(b"line\n") for path in Path(local_root).glob("[ar]*ed")) == 2
+
+        assert wait_until(are_stored, 30)
+
+
+def test_write_waits_for_a_path_lock(tmp_path, mount):
+    tree = tmp_path / "workspace/viking"
+    (tree / "d").mkdir(parents=True)
+    (tree / "d/f").write_text("old")
+    (tmp_path / "ov.conf").write_text(json.dumps({"storage": {"workspace": str(tree.parent)}}))
+    m = mount(["-c", tmp_path / "ov.conf"], "--read-write")
+    holder = Peer({"/local": ("localfs", {"local_dir": str(tree)})}, {}, OURS, "")
+    with holder.process, ThreadPoolExecutor(1) as pool:
+        lease = holder.acquire("/local/d", "tree")
+        shell = pool.submit(run, ["sh", "-c", "echo new > f"], cwd=m / "local/d")
+        assert not wait_until(shell.done, 1) and (tree / "d/f").read_text() == "old"
+        holder.release(lease)
+        shell.result()
+    assert (tree / "d/f").read_text() == "new\n"
+
+
+def test_failed_lookup_keeps_a_bind_mount(m, s3):
+    (m / "d").mkdir()
+    for name in "d/.env", "other":
+        (m / name).write_text("secret")
+    run(["mount", "--bind", "/dev/null", m / "d/.env"])
+    m.ragfs("cache", "off")
+    with s3.failing("deny"):
+        time.sleep(1.1)  # the kernel caches the name of a directory for 1 s
+        assert (m / "d/.env").read_text() == ""
+        for call in (m / "other").stat, (m / "other").read_text, (m / "d").stat:
+            with pytest.raises(OSError) as raised:
+                call()
+            assert raised.value.errno == errno.EACCES
+    assert (m / "d/.env").read_text() == "" and (m / "other").read_text() == "secret"
