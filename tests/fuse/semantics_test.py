@@ -333,7 +333,8 @@ def test_locks_and_sqlite_within_one_mount(a):
 
 
 def test_links_are_shown_but_not_created(local_root, mount):
-    run(["sh", "-c", "mkdir d links; echo x > d/f; ln -s ../d nowhere /etc links; ln -s ./links/d chain"], cwd=local_root)
+    script = "mkdir d links; echo x > d/f; ln -s ../d nowhere /etc links; ln -s ./links/d chain"
+    run(["sh", "-c", script], cwd=local_root)
     m = mount(local_root)
     assert os.readlink(m / "links/d") == "../d" and (m / "links/d/f").read_text() == "x\n"
     for name, text in ("links/nowhere", "nowhere"), ("links/etc", "/etc"), ("chain", "./links/d"):
