@@ -306,7 +306,10 @@ Result<void> File::settle(PathView path) {
   if (is_final(state_) || !is_in_doubt()) return {};
   const bool follows_failure = stored_.expects_upload() || appender_.is_in_doubt();
   if (Result<void> resolved = appender_.resolve(path); !resolved) return resolved;
-  return identify(path, follows_failure ? tree_.stat_uncached(path) : tree_.stat(path));
+  if (follows_failure) return identify(path, tree_.stat_uncached(path));
+  const Result<FileInfo> found = tree_.stat(path);
+  // A cached listing may lack the version, which is all that a chmod to the same mode changes.
+  return identify(path, found && found->version_hash == 0 ? tree_.stat_uncached(path) : found);
 }
 
 Result<bool> File::reconcile(PathView path, const Result<FileInfo>& found) {

@@ -171,7 +171,11 @@ Result<StoredFile::Match> StoredFile::identify(PathView path, const std::optiona
 Result<StoredFile::Match> StoredFile::compare(PathView path, const std::optional<FileInfo>& found) {
   if (!found) return state_ == State::absent ? Match::certain : Match::none;
   if (found->kind != FileKind::file) return Match::none;
-  if (state_ == State::current && is_same_version(info_, *found)) return Match::certain;
+  if (state_ == State::current && is_same_version(info_, *found)) {
+    // Only the attributes were compared, so the change may still have outdated `version_`.
+    if (expected_change_ && info_.version_hash == 0) adopt(*found, content_hash_);
+    return Match::certain;
+  }
 
   const bool has_expected_attributes = expected_change_ && expected_change_->size == found->size &&
                                        expected_change_->mtime_ns.value_or(found->mtime_ns) == found->mtime_ns;
