@@ -50,6 +50,7 @@ nav:
       - internals/design.md
       - internals/large-files.md
       - internals/s3-writes.md
+      - internals/locks.md
       - internals/fuse.md
       - internals/mirror.md
       - internals/formats.md

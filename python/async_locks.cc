@@ -207,7 +207,7 @@ void AsyncLocks::run_attempts() {
     }
     const Queue& queue = attempt.queue->second;
     attempt.start_ns = Clock::system().monotonic_ns();
-    attempt.granted = leases_.try_acquire(queue.requests, queue.owner_lease, /*is_contended=*/queue.poll_ns != 0);
+    attempt.granted = leases_.try_acquire(queue.requests, queue.owner_lease);
     {
       const MutexLock lock(mutex_);
       finished_.push_back(std::move(attempt));

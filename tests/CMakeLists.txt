@@ -57,7 +57,7 @@ endfunction()
 
 ragfs_test(base FOLDERS ragfs/base tests/support/hooks)
 ragfs_test(fs FOLDERS ragfs/fs DEPS ragfs_locks ragfs_backends)
-ragfs_test(locks FOLDERS ragfs/locks DEPS ragfs_runtime ragfs_test_servers)
+ragfs_test(locks FOLDERS ragfs/locks tests/locks DEPS ragfs_runtime ragfs_stress ragfs_test_servers)
 ragfs_test(coordination FOLDERS ragfs/coordination DEPS ragfs_coordination)
 ragfs_test(backends FOLDERS ragfs/backends ragfs/clients ragfs/encryption DEPS ragfs_runtime)
 ragfs_test(cache FOLDERS ragfs/cache tests/support/rules DEPS ragfs_cache)

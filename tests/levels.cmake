@@ -18,6 +18,7 @@ set(integration_variants
   "^command_line[.]BadInput[.]Lists100000" "^contract[.]RedisTls/Provider(Capabilities|Faults|Load)"
   "^recovery[.]Settings/TwoProcesses.*/(first|both)_" "^redis[.]Near/RedisCoherence.*/WithoutNearTier"
   "^store[.]MemoryTier[.](ResidentMemoryStaysInBudgetWith|MillionsOfPuts)"
+  "^locks[.]Stores/LockSimulation"
   "^operations[.]bounded_memory[.]walks" "^packaging[.]engines_build"
   "^python[.]long_lived[.]process[.]flat_memory" "^python[.]upstream_bugs[.][a-z]+[.]s[013]_"
   "^safety[.]fork[.].*([.]sqlite_memory-|-uncached$)" "^safety[.]path_locks[.].*[.-](redis|sqlite|uncached)$")

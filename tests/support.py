@@ -165,3 +165,17 @@ def build_package(kind: str, folder: Path) -> Path:
             run([ROOT / "scripts/build_packages.sh", kind], env={"PYTHON": sys.executable}, timeout=None)
         [package] = (ROOT / "build/packages").glob("*.deb" if kind == "deb" else f"*-cp3{minor}-*.whl")
         return Path(shutil.copy(package, folder))
+
+
+# Runs a command as process 1 of a new PID namespace. Needs root.
+NEW_PID_NAMESPACE = ["unshare", "--pid", "--mount-proc", "--kill-child"]
+
+
+def only_child(pid: int) -> int:
+    children = []
+    for status in Path("/proc").glob("[0-9]*/status"):
+        with contextlib.suppress(OSError):  # the process has ended
+            if f"\nPPid:\t{pid}\n" in status.read_text():
+                children.append(int(status.parent.name))
+    (child,) = children
+    return child

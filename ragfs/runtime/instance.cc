@@ -156,9 +156,7 @@ Result<void> Instance::attach(OpenedMount& mount, const std::string& subject) {
 Result<void> Instance::add_cache(OpenedMount& mount, std::vector<std::string>& warnings) {
   if (mount.backend->traits().control) return {};
   const BackendServices& services = mount.backend->services();
-  // A short command that only reads must create no objects. S3 makes the same test before it writes a lock file.
-  const bool defers_check = !mount.config.watch && ragfs::is_remote(mount.backend->traits());
-  if (config_.pathlock.provider == "filesystem" && services.check_lock_files && !defers_check) {
+  if (config_.pathlock.provider == "filesystem" && services.check_lock_files) {
     if (auto usable = services.check_lock_files(); !usable) return usable;
   }
   return cache()->wrap(mount, warnings);

@@ -5,13 +5,24 @@
 #include <algorithm>
 #include <utility>
 
+#include "ragfs/backends/local/local_root.h"
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/config/storage_location.h"
 #include "ragfs/fs/backend_file_system.h"
 #include "ragfs/fs/stats_file_system.h"
+#include "ragfs/locks/leases/local_lock_storage.h"
 #include "ragfs/mirror/mirror.h"
 
 namespace ragfs {
+namespace {
+
+std::shared_ptr<FileSystem> lock_storage_of(const std::shared_ptr<Backend>& backend) {
+  const LocalRoot* const root = backend->services().local_root;
+  if (root == nullptr) return std::make_shared<BackendFileSystem>(backend);
+  return std::make_shared<LocalLockStorage>(backend, root->fd(), [root] { return root->changes(); });
+}
+
+}  // namespace
 
 std::string detail_of(const MountConfig& mount) {
   if (mount.type == "s3fs") {
@@ -84,8 +95,7 @@ Result<void> MountManager::add(const OpenedMount& mount, std::shared_ptr<FileSys
   // The mount enters table_ last, so that every call finds its lock files and remove() finds its record.
   const bool is_shared = !mount.backend->traits().control && !mount.backend->traits().process_local;
   if (is_shared) {
-    if (auto added = shared_backends_->mount(path, std::make_shared<BackendFileSystem>(mount.backend)); !added)
-      return added;
+    if (auto added = shared_backends_->mount(path, lock_storage_of(mount.backend)); !added) return added;
   }
   {
     const ForkSafeLock lock(mutex_);

@@ -56,9 +56,9 @@ def test_stores_without_conditional_writes(minio, tmp_path):
             succeeds(*options, "touch", "/local/g")
             succeeds(*options, "write", "--append", "/local/g", " two")
             assert "does not enforce conditional writes" in succeeds(*options, "doctor")
-            for message in (module_calls(url, prefix, [])[0][0]["message"],
-                            ragfs(*cli(tmp_path, url, prefix, "filesystem"), "write", "/local/g", "lost").stderr):
-                assert re.search("pathlock.provider filesystem .* memory .* cache", message), message
+            results, log = module_calls(url, prefix, [["write", "/local/h", "x"]])
+            assert not errors(results) and re.search("lock files.*cache.coordination.redis", log), (results, log)
+            succeeds(*cli(tmp_path, url, prefix, "filesystem"), "rm", "/local/h")
             git = {"backend": "s3", "s3": {"bucket": "tree", "region": "us-east-1", "endpoint": url}}
             commit = {**MAIN, "message": "m", "author_name": "N", "author_email": "n@e"}
             assert "git.backend to local" in scenario("call", git, tmp_path / "root", "git_commit", commit)
@@ -66,12 +66,12 @@ def test_stores_without_conditional_writes(minio, tmp_path):
     assert "conditional" not in succeeds(*cli(tmp_path, minio, "full", "filesystem"), "doctor")
 
 
-def test_lock_files_are_refused_if_the_mount_could_not_test_the_store(minio, tmp_path):
+def test_lock_files_work_if_the_mount_could_not_test_the_store(minio, tmp_path):
     ignoring = without(minio, ("if-none-match", "if-match"), ignore=True)
     with endpoint(lambda request: DENIED if "/p/.ragfs" in request.path else ignoring(request)) as url:
         (mounted, written), _ = module_calls(url, "p", [["write", "/local/d/f", "x"]])
-    assert not errors([mounted]) and "pathlock.provider to memory or cache" in written["message"]
-    assert objects_below(minio, "p/d/").keys() <= {""}, "no file; the lock may have created its directory"
+    assert not errors([mounted, written])
+    assert objects_below(minio, "p/d/") == {"": "", "f": "x"}
 
 
 def test_stores_without_other_optional_features(minio, tmp_path):

@@ -16,7 +16,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import oracle
-from support import wait_until
+from support import NEW_PID_NAMESPACE, only_child, wait_until
 from workers import OURS, worker_env
 
 TIMEOUT_S = 120.0
@@ -29,8 +29,9 @@ class PeerError(Exception):
 class Peer:
     """Forwards method calls to Scripts or to the client. `pathlock_*` methods omit the prefix and `ctx`."""
 
-    def __init__(self, mounts: dict, sections: dict, module=OURS, config: str = ""):
-        self.process = subprocess.Popen([sys.executable, __file__], env={**os.environ, **worker_env(module, config)},
+    def __init__(self, mounts: dict, sections: dict, module=OURS, config: str = "", has_own_pids: bool = False):
+        command = [*(NEW_PID_NAMESPACE if has_own_pids else []), sys.executable, __file__]
+        self.process = subprocess.Popen(command, env={**os.environ, **worker_env(module, config)},
                                         stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         self.send("open", mounts, sections)
         try:
@@ -38,6 +39,7 @@ class Peer:
         except PeerError:
             self.exit()
             raise
+        self.pid = only_child(self.process.pid) if has_own_pids else self.process.pid
 
     def send(self, method: str, *arguments, **keywords) -> None:
         pickle.dump((method, arguments, keywords), self.process.stdin)
@@ -67,7 +69,8 @@ class Peer:
         return self.process.wait(TIMEOUT_S)
 
     def kill(self) -> None:
-        self.process.kill()
+        if self.process.poll() is None:
+            os.kill(self.pid, signal.SIGKILL)
         self.process.wait()
 
 

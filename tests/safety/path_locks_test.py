@@ -55,10 +55,11 @@ class Store:
             redis = {"endpoints": [request.getfixturevalue("redis").url], "command_timeout_ms": 5000}
             self.sections["cache"] = {"runtime_enabled": True, "provider": "redis", "redis": redis}
 
-    def start(self, module: str = "ours", config: str = "", mounts: dict | None = None, **pathlock) -> Peer:
+    def start(self, module: str = "ours", config: str = "", mounts: dict | None = None, has_own_pids: bool = False,
+              **pathlock) -> Peer:
         pathlock = {**self.pathlock, **pathlock}
         peer = Peer(mounts or {"/local": self.mount}, {**self.sections, **({"pathlock": pathlock} if pathlock else {})},
-                    OURS if module == "ours" else upstream.directory(), config)
+                    OURS if module == "ours" else upstream.directory(), config, has_own_pids)
         self.peers.append(peer)
         return peer
 

@@ -80,7 +80,7 @@ def test_races_against_upstream_have_at_most_one_winner(tree):
         wins, our_delay_s, step_s = collections.Counter(), 0.0, 0.002
         while wins.total() < RACES or not (wins[True, False] and wins[False, True]):
             assert wins.total() < RACES + 200, f"one side never wins: {wins}"
-            ours.stat(D)  # a known directory allows an optimistic attempt
+            ours.stat(D)
             ours.send("try_acquire", *our_locks, our_delay_s)
             theirs.send("try_acquire", *their_locks, -our_delay_s)
             leases = ours.receive(), lease_of_upstream(theirs)
@@ -114,35 +114,60 @@ def test_upstream_wins_if_it_locks_while_our_put_is_in_transit(tree):
     assert tree.lock_files() == []
 
 
-def test_an_optimistic_attempt_finds_a_holder_that_removes_its_tree_during_the_search(tree):
-    token, inner = f"other:{time.time_ns()}:T", "p/a/d/.path.ovlock"
-    put_objects(tree.minio, {inner: token})
-    has_missed_guard = threading.Event()
+@pytest.mark.parametrize("module, how", [("ours", "rm"), ("ours", "mv"), ("upstream", "rm")])
+def test_a_write_fails_if_its_tree_is_locked_and_removed_during_its_search(tree, module, how):
+    # Another address of the store gives the holder another log, as on another host.
+    holder = tree.start(OURS, endpoint=tree.minio) if module == "ours" else tree.start_upstream()
+    leases, removed, has_missed_guard = [], [], threading.Event()
 
-    def remove_tree(request):
-        if ".exact.ovlock.d." in request.path and not has_missed_guard.is_set():
+    def interleave(request):
+        if is_lock(request, "PUT") and not leases:
+            leases.append(holder.acquire_exact_tree_batch(["/local/a/e"], [D]))
+        elif leases and ".exact.ovlock.d." in request.path:
             reply = send(tree.minio, request)
-            put_objects(tree.minio, {request.path.removeprefix("/tree/"): token})
-            send(tree.minio, Request("DELETE", f"/tree/{inner}", {}, {}))
             has_missed_guard.set()
             return reply
-        if request.path == f"/tree/{inner}":
-            has_missed_guard.wait(1)  # expires if the two files are read in order
-        elif is_lock(request, "DELETE"):
-            has_missed_guard.set()  # the attempt has failed
+        elif leases and request.path == "/tree/p/a/d/.path.ovlock" and not removed:
+            assert has_missed_guard.wait(TIMEOUT_S)
+            removed.append(getattr(holder, how)(D, True if how == "rm" else "/local/a/e", ctx=lease_ctx(leases[0])))
         return None
 
+    tree.before = interleave
+    with pytest.raises(PeerError, match="^LockAcquisitionError"):
+        tree.ours.write(F, b"new")
+    assert removed and objects_below(tree.minio, "p/a/d/") == {}
+
+
+@pytest.mark.parametrize("how", ["rm", "mv"])
+def test_the_lock_of_a_tree_is_deleted_after_its_files(tree, how):
+    left = []
+
+    def look(request):
+        if b"a/d/.path.ovlock" in request.body or (request.method == "DELETE" and "a/d/.path.ovlock" in request.path):
+            left.append(objects_below(tree.minio, "p/a/d/").keys() & {"f", "g"})
+
+    tree.before = look
+    getattr(tree.ours, how)(D, True if how == "rm" else "/local/a/e")
+    assert left == [set()]
+
+
+def test_a_refused_process_creates_no_file_that_could_block_the_holder(tree):
+    holder, methods = tree.start(OURS, endpoint=tree.minio), set()
+    holder.acquire(D, "tree")
     tree.ours.stat(D)
-    tree.before = remove_tree
-    assert tree.ours.try_acquire([F], "exact") is None
+    tree.before = lambda request: methods.add(request.method) if "ovlock" in request.path else None
+    assert tree.ours.try_acquire([F, G], "exact") is None
+    with pytest.raises(PeerError, match="^LockAcquisitionError"):
+        tree.ours.write(F, b"new")
+    assert methods == {"GET"}
 
 
-def test_a_batch_runs_each_phase_in_parallel_and_searches_once(tree):
+def test_a_batch_runs_each_phase_in_parallel(tree):
     outer = tree.ours.acquire(D, "exact")
     paths, sent = [f"{D}/{number}" for number in range(8)], [[]]
     # Two possible files for each path, for D and for /local/a, and one for the mount. That exceeds `max_parallel`.
-    search = ["GET"] * 21
-    phases = [["GET"] * 3 + ["PUT"] * 8, search, ["GET"] * 8, ["DELETE"] * 8]
+    probe, search, own_files = ["GET"] * 21, ["GET"] * 13, ["GET"] * 8
+    phases = [probe, ["PUT"] * 8, search, own_files, own_files, ["DELETE"] * 8]
     barriers = [threading.Barrier(len(phase), lambda: sent.append([]), TIMEOUT_S) for phase in phases]
 
     def wait_for_the_others(request):
@@ -156,7 +181,7 @@ def test_a_batch_runs_each_phase_in_parallel_and_searches_once(tree):
     assert [sorted(phase) for phase in sent] == [*phases, []]
 
 
-def test_an_optimistic_attempt_notices_outside_changes(tree):
+def test_an_attempt_notices_outside_changes(tree):
     def remove(key: str):
         send(tree.minio, Request("DELETE", f"/tree/p/{key}", {}, {}))
 
@@ -175,12 +200,13 @@ def test_an_optimistic_attempt_notices_outside_changes(tree):
 
     # The holder of a tree lock removes our new file, and releases its lock before our search.
     def remove_once(request):
-        if is_lock(request, "GET") and ".exact.ovlock.f." in request.path:
+        if is_lock(request, "GET") and ".exact.ovlock.f." in request.path and tree.lock_files():
             tree.before = lambda _: None
             remove(request.path.removeprefix("/tree/p/"))
 
     tree.ours.stat(D)
     tree.before = remove_once
+    assert tree.ours.try_acquire([F], "exact") is None
     lock_path(F)
 
     # A failed attempt creates no directory in the tree of another holder.

@@ -13,7 +13,7 @@ import zipfile
 from pathlib import Path
 
 from openviking_environment import Environment, loaded_modules
-from support import reserved_port
+from support import NEW_PID_NAMESPACE, only_child, reserved_port
 
 TIMEOUT_S = 300
 
@@ -71,14 +71,18 @@ class Api:
         """Uploads the files and starts to import them as `uri`. Returns the ID of the task."""
         return self.call("POST", "resources", {"temp_file_id": self.upload(files), "to": uri})["task_id"]
 
-    def wait_for_task(self, task_id: str) -> dict:
-        """Waits for a background task, which must succeed. Returns its result."""
+    def finished_task(self, task_id: str) -> dict:
+        """Waits until a background task has ended, and returns its record."""
 
         def finished():
             task = self.call("GET", f"tasks/{task_id}")
             return task if task["status"] in ("completed", "failed", "cancelled") else None
 
-        task = poll(finished, f"task {task_id}")
+        return poll(finished, f"task {task_id}")
+
+    def wait_for_task(self, task_id: str) -> dict:
+        """Waits for a background task, which must succeed. Returns its result."""
+        task = self.finished_task(task_id)
         assert task["status"] == "completed", task
         return task["result"]
 
@@ -103,6 +107,7 @@ class Server(Api):
         self.environment, self.folder = environment, folder
         self.process = None
         self.launcher = []  # a Python script that runs the server's program, with its arguments
+        self.has_own_pids = False  # each start gets a new PID namespace, as in a container
         self._log = folder / "server.log"
         self._variables = {**environment.variables(home=folder), **variables}
         folder.mkdir(parents=True)
@@ -127,16 +132,29 @@ class Server(Api):
         (self.folder / "ov.conf").write_text(json.dumps(self.settings, indent=2))
         command = [self.environment.python, *self.launcher, self.environment.server_program, "--config", "ov.conf",
                    *arguments]
+        if self.has_own_pids:
+            command = [*NEW_PID_NAMESPACE, *command]
         with self._log.open("w") as log:
             self.process = subprocess.Popen(command, env=self._variables, cwd=self.folder, stdin=subprocess.DEVNULL,
                                             stdout=log, stderr=log, start_new_session=True)
         poll(self._is_ready, "the server to start")
-        assert loaded_modules(self.process.pid) == {self.environment.module}
+        assert loaded_modules(self._pid()) == {self.environment.module}
 
     def stop(self) -> None:
         """Shuts the server down, as a service manager does."""
         self.process.terminate()
         assert self.process.wait(TIMEOUT_S) in (0, 128 + signal.SIGTERM)  # with several workers, and with one
+
+    def end_with(self, signal_number: int) -> None:
+        """Sends the signal, and SIGKILL after 10 s, as `docker stop` does."""
+        pid = self._pid()
+        os.kill(pid, signal_number)
+        try:
+            self.process.wait(10)
+        except subprocess.TimeoutExpired:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+            self.process.wait()
 
     def kill(self) -> None:
         """Sends SIGKILL to the server and its workers."""
@@ -147,6 +165,9 @@ class Server(Api):
     def log(self) -> str:
         """The output since the last start()."""
         return self._log.read_text(errors="replace")
+
+    def _pid(self) -> int:
+        return only_child(self.process.pid) if self.has_own_pids else self.process.pid
 
     def _is_ready(self) -> bool:
         assert self.process.poll() is None, f"the server exited with {self.process.returncode}"

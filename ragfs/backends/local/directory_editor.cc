@@ -260,13 +260,20 @@ Result<void> DirectoryEditor::unlink_files(TrackedCall& call, PathView dir_path,
   if (!opened) return std::unexpected(std::move(opened.error()));
   if (opened->via_symlink) return fail(ErrorCode::not_found, std::string(dir_path.text()), ENOENT);
   const int dir_fd = opened->fd.get();
+  // The directory's lock file goes last, because upstream's module sees no other sign of the lock.
+  bool keeps_lock_file = true;
   // A file system may skip entries if the directory changes while it is read. Repeat until a pass removes nothing.
   while (true) {
     bool removed_any = false;
+    bool has_lock_file = false;
     DirReader reader(files_, dir_fd);
     while (const char* const name = reader.next()) {
       if (call.ctx.deadline.expired()) return fail_removal_deadline(dir_path);
       if (auto held = check_lock(call.ctx); !held) return std::unexpected(std::move(held.error()));
+      if (keeps_lock_file && std::string_view(name) == ".path.ovlock") {
+        has_lock_file = true;
+        continue;
+      }
       const int result = retry_interrupted([&] { return files_.unlinkat(dir_fd, name, 0); });
       if (result == 0) removed_any = true;
       if (result == 0 || result == -ENOENT) continue;
@@ -282,7 +289,10 @@ Result<void> DirectoryEditor::unlink_files(TrackedCall& call, PathView dir_path,
       subdirs.push_back(std::move(*child));
     }
     if (reader.error() < 0) return fail_errno(reader.error(), dir_path);
-    if (!removed_any) return {};
+    if (!removed_any) {
+      if (!has_lock_file || !subdirs.empty()) return {};
+      keeps_lock_file = false;
+    }
     subdirs.clear();
     const int rewound = retry_interrupted([&] { return files_.rewind(dir_fd); });
     if (rewound < 0) return fail_errno(rewound, dir_path);

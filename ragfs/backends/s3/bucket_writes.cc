@@ -53,6 +53,19 @@ void add_conditions(const PutOptions& options, S3Request& request) {
   if (!options.only_if_etag.empty()) headers.emplace_back("if-match", fmt::format("\"{}\"", options.only_if_etag));
 }
 
+// Takes the lock file of the topmost locked directory out of `files`.
+std::optional<ListedObject> extract_tree_lock(std::vector<ListedObject>& files) {
+  auto topmost = files.end();
+  for (auto file = files.begin(); file != files.end(); ++file) {
+    if (std::string_view(file->key).substr(file->key.rfind('/') + 1) != ".path.ovlock") continue;
+    if (topmost == files.end() || file->key.size() < topmost->key.size()) topmost = file;
+  }
+  if (topmost == files.end()) return std::nullopt;
+  ListedObject lock = std::move(*topmost);
+  files.erase(topmost);
+  return lock;
+}
+
 // The ETag in the successful response to a write.
 std::string stored_etag(const S3Response& response) {
   if (response.listed) return response.listed->etag;
@@ -187,9 +200,8 @@ std::vector<Result<void>> Bucket::prepare_puts(TrackedCall& call, const std::vec
       results[i] = std::unexpected(supported.error());
     } else if (!*supported) {
       results[i] = fail(ErrorCode::not_supported,
-                        fmt::format("s3 PUT {}: the store does not enforce conditional writes, which "
-                                    "pathlock.provider filesystem needs; for path locks, set "
-                                    "pathlock.provider to memory or cache; for snapshots, set git.backend to local",
+                        fmt::format("s3 PUT {}: the store does not enforce conditional writes, so it cannot "
+                                    "order this write; for snapshots, set git.backend to local",
                                     keys[i]));
     }
   }
@@ -416,9 +428,13 @@ Result<void> Bucket::remove_objects(TrackedCall& call, const std::vector<ListedO
     if (!removed) return std::unexpected(removed.error());
     return *removed ? Result<void>{} : fail(ErrorCode::io, files.front().key + " was modified concurrently");
   }
+  // The lock of a tree must outlast its contents, including the lock files of competitors (docs/internals/locks.md).
+  std::optional<ListedObject> tree_lock = extract_tree_lock(files);
   if (Result<void> removed = remove_many(call, files, only_unchanged); !removed) return removed;
   std::ranges::sort(markers, std::greater(), &ListedObject::key);  // children before parents
-  if (Result<void> removed = remove_many(call, markers, /*only_unchanged=*/false); !removed) return removed;
+  std::vector<ListedObject> last = markers;
+  if (tree_lock) last.insert(last.begin(), *std::move(tree_lock));
+  if (Result<void> removed = remove_many(call, last, /*only_unchanged=*/false); !removed) return removed;
   return overwrite_undeletable_markers(*this, call, markers);
 }
 

@@ -28,6 +28,15 @@ Result<std::string> patched(PathView path, std::string_view old, std::string_vie
   return text;
 }
 
+// On a store without conditions, a lock file is tested and written under the call's IntentLock, like any other file.
+// If the call has none, the write keeps its condition and fails with not_supported.
+Result<void> allow_lock_file_fallback(const Bucket& bucket, const Context& ctx, Bucket::Put& put) {
+  if (put.options.may_drop_condition || ctx.intent_lock == nullptr) return {};
+  const Result<bool> is_enforced = supports_put_conditions(bucket, ctx, put.key);
+  if (is_enforced) put.options.may_drop_condition = !*is_enforced;
+  return drop_value(is_enforced);
+}
+
 // Sends `put` unless its object has changed since it had the metadata `old`. Errors: also stale_handle.
 Bucket::PutResult replace_object(const Bucket& bucket, TrackedCall& call, PathView path, Bucket::Put put,
                                  const ObjectMeta& old) {
@@ -37,6 +46,7 @@ Bucket::PutResult replace_object(const Bucket& bucket, TrackedCall& call, PathVi
     return fail(ErrorCode::io,
                 fmt::format("{} was not changed: S3 sent no ETag; check that no proxy removes it", path.text()));
   }
+  if (auto allowed = allow_lock_file_fallback(bucket, ctx, put); !allowed) return std::unexpected(allowed.error());
   if (put.options.may_drop_condition && ctx.intent_lock != nullptr) {
     const Result<bool> needs_test = protect_conditional_write(bucket, ctx, put.key, put.size());
     if (!needs_test) return std::unexpected(needs_test.error());
@@ -56,8 +66,7 @@ Bucket::PutResult replace_object(const Bucket& bucket, TrackedCall& call, PathVi
 }  // namespace
 
 PutOptions ObjectWriter::put_options(PathView path) const {
-  // If the store lacks conditions, an ordinary file is written unconditionally, and its lock orders only the writers in
-  // this process. A lock file must exclude other processes too, so its conditional write fails on such a store.
+  // A lock file keeps its condition, except in allow_lock_file_fallback().
   // A lock file is never cached, so its modification time is not needed.
   const bool is_lock = is_lock_file_name(path.name());
   PutOptions options{.may_drop_condition = !is_lock, .confirm = !is_lock};
@@ -112,8 +121,11 @@ Result<WriteResult> ObjectWriter::write_whole(TrackedCall& call, PathView path, 
   put.key = *key;
   put.options = put_options(path);
   put.options.only_new = only_new;
+  if (only_new) {
+    const Result<void> allowed = allow_lock_file_fallback(bucket_, call.ctx, put);
+    if (!allowed) return std::unexpected(allowed.error());
+  }
   // If the store may ignore If-None-Match for this write, check first that the file does not exist.
-  // A lock file skips this check: Bucket::put() tests the store's conditions, and fails if they are not enforced.
   if (only_new && put.options.may_drop_condition) {
     if (Result<void> absent = check_absent(call.ctx, path, put); !absent) return std::unexpected(absent.error());
   }

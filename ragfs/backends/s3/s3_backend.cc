@@ -75,8 +75,9 @@ std::vector<std::string> store_warnings(const Bucket& bucket) {
   }
   if (lacks_conditions) {
     warnings.emplace_back(
-        "the store does not enforce conditional writes, so exclusive creates, appends and partial writes are atomic "
-        "only among the processes of one user and host, or those with one cache.coordination.redis; a concurrent "
+        "the store does not enforce conditional writes, so lock files, exclusive creates, appends and partial writes "
+        "are atomic only among the processes of one user and host, or those with one cache.coordination.redis; a "
+        "concurrent "
         "write by any other process can be lost");
   }
   return warnings;
@@ -128,12 +129,6 @@ S3Backend::S3Backend(std::unique_ptr<Endpoint> endpoint)
   services_.key_lister = &pager_;
   services_.proves_content = etag_proves_content;
   services_.is_unfinished_move = std::bind_front(&ObjectMover::is_unfinished_move, &mover_);
-  services_.check_lock_files = [this]() -> Result<void> {
-    if (!lacks_put_conditions(bucket_)) return {};
-    return fail(ErrorCode::config,
-                "pathlock.provider filesystem needs conditional writes (If-None-Match, If-Match), which this S3 store "
-                "does not enforce; set pathlock.provider to memory (one process) or cache (Redis)");
-  };
   services_.warnings = [this] { return store_warnings(bucket_); };
   services_.describe_conditions = [this](const Context& ctx) {
     return bucket_.endpoint().has_responded ? describe_conditions(bucket_, ctx) : Result<std::string>();

@@ -3,12 +3,11 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <set>
 
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/clock.h"
-#include "ragfs/fs/names.h"
+#include "ragfs/locks/leases/held_lock_file.h"
 #include "ragfs/locks/leases/lock_names.h"
 #include "ragfs/locks/leases/lock_steps.h"
 
@@ -17,80 +16,9 @@ namespace ragfs {
 using StaleTokens = LockFileIo::StaleTokens;
 using Update = LockFileIo::Update;
 
-// A lock file of this store. The leases and operations of one owner share it.
-struct FileLeaseStore::File {
-  File(const LockTarget& target, std::string id) : path(target.path), name(target.file), owner(std::move(id)) {}
-
-  const std::string path;  // the locked path
-  const std::string name;
-  const std::string owner;
-  std::atomic<bool> invalid{false};            // lost or released; never reset
-  std::atomic<bool> interrupt_renewal{false};  // asks renew_all() to abort its I/O on this file; see Exclusive
-  // Time of the last token that is known to hold the lock. After a gap it lags behind the token in the file, until
-  // rewrite() has searched for conflicts.
-  std::atomic<int64_t> confirmed_ns{0};
-  std::atomic<int64_t> displaced_renewal_ns{0};  // the last renewal that had no file to write, or only the guard
-  bool busy = true;                              // guarded by FileLeaseStore::mutex_; its setter owns the fields below
-
-  LockToken stored;  // as last written
-  uint32_t references = 0;
-  uint32_t tree_references = 0;    // the part of `references` that locks the subtree
-  uint32_t parked_references = 0;  // the part of `references` that waits for adoption
-  uint32_t removals = 0;           // Removal objects that include it
-  bool displaced = false;          // may be missing because this store removed or renamed its directory
-  bool deleted = false;            // displaced, and known to be missing
-  FilePtr guard;                   // a sidecar that holds the lock while this file is displaced
-};
-
-// Serializes the I/O on one File.
-//
-// Acquisition cannot fail, because an interrupted thread (Ctrl-C) must still release its locks. Such a thread continues
-// to wait, but sets `interrupt_renewal`, so that a background renewal that holds the File ends early.
-class FileLeaseStore::Exclusive {
- public:
-  // With `already_busy`, takes over the flag of a new File.
-  Exclusive(FileLeaseStore& store, File& file, bool already_busy = false) : store_(store), file_(file) {
-    if (already_busy) return;
-    const MutexLock lock(store.mutex_);
-    while (file.busy && wait_interruptibly(store.idle_, store.mutex_, Deadline::never())) {
-    }
-    while (file.busy) {  // only after an interrupt; bounded by the timeout of the holder's backend call
-      file.interrupt_renewal = true;
-      (void)store.idle_.wait_until(store.mutex_, Deadline::never());
-    }
-    file.interrupt_renewal = false;
-    file.busy = true;
-  }
-  ~Exclusive() {
-    const MutexLock lock(store_.mutex_);
-    file_.busy = false;
-    store_.idle_.notify_all();
-  }
-  Exclusive(const Exclusive&) = delete;
-  Exclusive& operator=(const Exclusive&) = delete;
-
- private:
-  FileLeaseStore& store_;
-  File& file_;
-};
-
 namespace {
 
-constexpr size_t kFilesPerRenewalThread = 8;
 constexpr int kBatchRaceAttempts = 3;  // these take longer than the rollback of another process
-
-// Returns the lock files inside the ancestors of the optimistic targets. They are read during the creation, which costs
-// no round trip. The search alone could miss a Removal, by reading its guard too early and the inner file too late.
-std::vector<std::string> files_to_read_early(const LockFileIo& io, const std::vector<LockTarget>& targets) {
-  std::set<std::string> files;
-  for (const LockTarget& target : targets) {
-    for (std::string_view dir = target.path; target.must_exist && dir != "/";) {
-      dir = parent_of_locked(dir);
-      if (io.is_shared(dir)) files.insert(directory_lock_path(dir));
-    }
-  }
-  return {files.begin(), files.end()};
-}
 
 }  // namespace
 
@@ -113,38 +41,25 @@ LockOutcome FileLeaseStore::probe(Requests& requests, const std::string& owner) 
   return planner_.probe(requests, owner);
 }
 
-bool FileLeaseStore::skip_probe(Requests& requests) {
-  reset_hints(requests);
-  return planner_.guess(requests);
-}
-
-LockOutcome FileLeaseStore::create_and_confirm(const std::vector<LockTarget>& targets, const std::string& owner,
+LockOutcome FileLeaseStore::create_and_confirm(std::vector<LockTarget>& targets, const std::string& owner,
                                                size_t threads, References& references) {
   if (auto made = planner_.make_directories(targets, threads); !made) return std::unexpected(std::move(made.error()));
-  const auto create = [&](size_t i) -> LockOutcome {
+  const auto create_one = [&](size_t i) -> LockOutcome {
     if (references[i].file != nullptr) return std::nullopt;
     const auto file = attach(targets[i], owner);
     if (!file) return std::unexpected(LockPlanner::creation_error(file.error(), targets[i]));
     if (*file == nullptr) return LockConflict{targets[i].file, "", targets[i].tree};
     references[i] = {*file, targets[i].tree};
+    targets[i].is_created = !(*file)->displaced;
     return std::nullopt;
   };
-  const std::vector<std::string> early = files_to_read_early(io_, targets);
-  const size_t steps = early.size() + targets.size();
-  LockOutcome outcome = run_until_conflict(steps, threads + std::min(early.size(), threads), [&](size_t i) {
-    if (i >= early.size()) return create(i - early.size());
-    const auto token = io_.read(early[i]);
-    if (!token) return LockOutcome(std::unexpected(token.error()));
-    if (!*token || !(*token)->tree || (*token)->owner_id() == owner) return LockOutcome();
-    return LockOutcome(LockConflict{early[i], "", true});
-  });
-  if (!early.empty() && outcome && *outcome && (*outcome)->tree) return outcome;  // found by an early read
+  LockOutcome outcome = run_until_conflict(targets.size(), threads, create_one);
   // Two processes that create one batch in parallel may each get a part of it. So that not both fail, the one with the
   // first file keeps trying while the other rolls back.
   const bool has_priority = threads > 1 && !targets.empty() && references.front().file != nullptr;
   for (int left = has_priority ? kBatchRaceAttempts : 1; left > 0 && outcome && *outcome; --left) {
     outcome = io_.find_at_or_above(targets, owner, StaleTokens::remove);  // a file may be stale, or already released
-    if (is_free(outcome) || (outcome && left > 1)) outcome = run_until_conflict(targets.size(), threads, create);
+    if (is_free(outcome) || (outcome && left > 1)) outcome = run_until_conflict(targets.size(), threads, create_one);
   }
   return is_free(outcome) ? planner_.confirm(targets, owner, threads) : outcome;
 }
@@ -159,12 +74,8 @@ LockOutcome FileLeaseStore::acquire(const Requests& requests, const std::string&
     request_of.resize(targets.size(), i);
   }
   const size_t threads = planner_.threads_for(requests);
-  const bool has_guesses = !requests.empty() && requests.front().hints.is_optimistic && requests.front().is_lease();
   References references(targets.size());
-  const LockOutcome outcome = run_until_conflict(has_guesses ? 2 : 1, threads, [&](size_t step) {
-    if (has_guesses && step == 0) return planner_.check_guesses(requests);  // first, to hide a wrong guess's errors
-    return create_and_confirm(targets, owner, threads, references);
-  });
+  const LockOutcome outcome = create_and_confirm(targets, owner, threads, references);
   if (!is_free(outcome)) {
     std::erase_if(references, [](const Reference& reference) { return reference.file == nullptr; });
     run_lock_steps(references.size(), threads, [&](size_t i) { detach(references[i], /*parked=*/false); });
@@ -179,13 +90,14 @@ LockOutcome FileLeaseStore::acquire(const Requests& requests, const std::string&
 
 Result<FileLeaseStore::FilePtr> FileLeaseStore::attach(const LockTarget& target, const std::string& owner,
                                                        const LockToken* adopted) {
+  const std::shared_ptr<KernelLocks> kernel_locks = io_.kernel_locks(target.file);
   FilePtr file;
   bool is_new = false;
   {
     const MutexLock lock(mutex_);
     FilePtr& entry = files_[{target.file, owner}];
     is_new = entry == nullptr;
-    if (is_new) entry = std::make_shared<File>(target, owner);
+    if (is_new) entry = std::make_shared<File>(target, owner, kernel_locks);
     file = entry;
   }
   const Exclusive exclusive(*this, *file, is_new);
@@ -194,18 +106,9 @@ Result<FileLeaseStore::FilePtr> FileLeaseStore::attach(const LockTarget& target,
   file->tree_references += target.tree ? 1 : 0;
   Result<bool> held = true;
   if (adopted != nullptr) {
-    // Adoption: a compare-and-swap from the parked token to one with this store's suffix.
-    if (is_new) {
-      file->stored = *adopted;
-      file->confirmed_ns = adopted->time_ns;
-    }
-    held = rewrite(*file, owner + adopter_suffix_);
+    held = is_new ? take_over(*file, *adopted) : rewrite(*file, owner + adopter_suffix_in(file->name));
   } else if (is_new) {
-    file->stored = {owner, Clock::system().wall_ns(), target.tree};
-    file->confirmed_ns = file->stored.time_ns;
-    const auto created = io_.create(file->name, file->stored, target.make_parents);
-    held = created.has_value();
-    if (!created && created.error().code != ErrorCode::already_exists) held = std::unexpected(created.error());
+    held = create(*file, target);
   } else {
     // The owner already has this file. The write confirms that the lock is still held, and upgrades an exact token to a
     // tree token if `target` needs one.
@@ -221,7 +124,49 @@ Result<FileLeaseStore::FilePtr> FileLeaseStore::attach(const LockTarget& target,
   return FilePtr();
 }
 
+Result<bool> FileLeaseStore::create(File& file, const LockTarget& target) {
+  file.stored = {file.holder, Clock::system().wall_ns(), target.tree};
+  file.confirmed_ns = file.stored.time_ns;
+  const Result<void> created = io_.create(file.name, file.stored, target.make_parents);
+  if (created) return true;
+  // On a full disk, the removal that makes room needs a lock too. A later renewal creates the file.
+  if (created.error().code == ErrorCode::full && take_substitute(file)) {
+    file.displaced = true;
+    return true;
+  }
+  if (created.error().code != ErrorCode::already_exists) return std::unexpected(created.error());
+  if (!target.of_lease) return false;
+
+  // A job that was resumed after a restart finds the nested locks of its earlier run. No search removes them, because
+  // they have its own owner.
+  const auto found = io_.read(file.name);
+  if (!found) return std::unexpected(found.error());
+  if (!*found || !is_adoptable(file.name, **found, file.owner)) return false;
+  const bool is_left_over = (*found)->time_ns < opened_ns_ || is_expired(**found);
+  if (!is_left_over) return false;
+  file.stored = **found;
+  return rewrite(file, file.holder);
+}
+
+Result<bool> FileLeaseStore::take_over(File& file, const LockToken& found) {
+  file.stored = found;
+  file.confirmed_ns = found.time_ns;
+  return rewrite(file, file.owner + adopter_suffix_in(file.name));
+}
+
+bool FileLeaseStore::take_substitute(File& file) {
+  if (file.kernel_locks == nullptr) return false;
+  const Path mount = io_.mount_of(file.name);
+  const PathView path = PathView::from_normal(file.path).relative_to(mount);
+  const int64_t start_ns = Clock::system().wall_ns();
+  file.substitute = KernelLocks::Substitute::take(*file.kernel_locks, path, file.tree_references > 0);
+  if (file.substitute == nullptr) return false;
+  file.displaced_renewal_ns = start_ns;
+  return true;
+}
+
 void FileLeaseStore::forget(File& file) {
+  file.substitute.reset();
   if (file.invalid.exchange(true)) return;
   const MutexLock lock(mutex_);
   files_.erase({file.name, file.owner});
@@ -271,6 +216,14 @@ Result<bool> FileLeaseStore::is_locked(const std::string& path, bool ignore_stal
   return found ? Result<bool>(found->has_value()) : std::unexpected(found.error());
 }
 
+LockOutcome FileLeaseStore::find_holder(const Requests& requests) {
+  return run_until_conflict(requests.size(), planner_.threads_for(requests), [&](size_t i) {
+    const LockTarget target{.path = requests[i].path};
+    const LockOutcome above = io_.find_at_or_above({&target, 1}, {}, StaleTokens::ignore);
+    return is_free(above) && requests[i].tree ? io_.find_below(target.path, {}, StaleTokens::ignore) : above;
+  });
+}
+
 // --- renewal ---
 
 Result<bool> FileLeaseStore::restore(File& file, const LockToken& token) {
@@ -285,19 +238,31 @@ Result<bool> FileLeaseStore::restore(File& file, const LockToken& token) {
   }
   if (created.error().code == ErrorCode::already_exists) return false;
   if (created.error().code == ErrorCode::not_found) return true;
+  if (created.error().code == ErrorCode::full && (file.substitute != nullptr || file.guard != nullptr)) return true;
   return fail(ErrorCode::internal, "lock I/O error: " + created.error().text());
+}
+
+Result<bool> FileLeaseStore::renew_stand_ins(File& file, const std::atomic<bool>* stop) {
+  if (file.substitute != nullptr) {
+    // Other processes ignore an expired substitute, and leave no sign of that.
+    const bool has_expired = usable_until(file.displaced_renewal_ns, io_.expire_ms()).expired();
+    if (has_expired || !take_substitute(file)) return false;
+  }
+  if (file.guard == nullptr) return true;
+  const Exclusive exclusive(*this, *file.guard);
+  return rewrite(*file.guard, file.guard->stored.owner, stop);
 }
 
 Result<bool> FileLeaseStore::rewrite(File& file, const std::string& token_owner, const std::atomic<bool>* stop) {
   const int64_t start_ns = Clock::system().wall_ns();
-  // While the file is displaced, its guard holds the lock. Renew the guard first; if it is lost, so is the lock.
-  if (file.guard != nullptr && !file.invalid) {
-    const Exclusive exclusive(*this, *file.guard);
-    const auto guarded = rewrite(*file.guard, file.guard->stored.owner, stop);
-    if (!guarded) return guarded;
-    if (!*guarded) forget(file);
-  }
   if (file.invalid) return false;
+  // While the file is displaced, its guard or substitute holds the lock. If that is lost, so is the lock.
+  const Result<bool> is_covered = renew_stand_ins(file, stop);
+  if (!is_covered) return is_covered;
+  if (!*is_covered) {
+    forget(file);
+    return false;
+  }
   if (file.removals > 0) {  // a write could recreate the file; ~Removal() rewrites it
     file.displaced_renewal_ns = start_ns;
     return true;
@@ -307,7 +272,8 @@ Result<bool> FileLeaseStore::rewrite(File& file, const std::string& token_owner,
   // replace() updates `file.stored` on success. It normally also overwrites an unexpected token of the same owner,
   // which a write that reported an error may have left. `is_parked` disables that: upstream adopts a token without
   // changing its owner, so any change to a parked token counts as an adoption, and the lock is lost.
-  const bool is_parked = file.parked_references > 0 && file.parked_references == file.references;
+  // This includes a token that is being taken over, which has no reference yet. Its holder may just have renewed it.
+  const bool is_parked = file.parked_references == file.references;
   const auto updated = io_.replace(file.name, file.stored, next, is_parked, stop);
   if (!updated) return std::unexpected(updated.error());
   Result<bool> held = *updated == Update::done;
@@ -324,7 +290,7 @@ Result<bool> FileLeaseStore::rewrite(File& file, const std::string& token_owner,
   // - Our token was unchanged. Upstream can take a conflicting lock without removing a stale token.
   // - A guard held the lock. Upstream does not read the sidecars of ancestors, so it can lock a path below ours.
   if (*held && had_gap) {
-    const LockTarget target{file.path, file.name, next.tree};
+    const LockTarget target{.path = file.path, .file = file.name, .tree = next.tree, .is_created = true};
     held = is_free(planner_.confirm({&target, 1}, file.owner, /*threads=*/1));  // an error also loses the lock
     if (!*held) (void)io_.remove(file.name, file.stored);
   }
@@ -334,6 +300,7 @@ Result<bool> FileLeaseStore::rewrite(File& file, const std::string& token_owner,
     forget(file);
   }
   file.displaced = false;
+  file.substitute.reset();
   drop_guard(file);
   return held;
 }
@@ -344,14 +311,17 @@ void FileLeaseStore::renew_all(const std::atomic<bool>& stop) {
     const MutexLock lock(mutex_);
     for (const auto& entry : files_) all.push_back(entry.second);
   }
-  // On remote storage each renewal waits for two round trips.
-  run_lock_steps(all.size(), std::min(all.size() / kFilesPerRenewalThread + 1, kMaxLockThreads), [&](size_t i) {
+  for (const FilePtr& file : all) {
     if (stop) return;
-    const Exclusive exclusive(*this, *all[i]);
-    // The scope ends a wait for the backend's server. `stop` also ends the retries of LockFileIo::replace().
-    const InterruptScope scope([&] { return stop || all[i]->interrupt_renewal; });
-    (void)rewrite(*all[i], all[i]->stored.owner, &stop);  // after an error, the next round tries again
-  });
+    const auto renew_file = [this, file] {
+      const Exclusive exclusive(*this, *file);
+      // The scope ends a wait for the backend's server. The flag also ends the retries of LockFileIo::replace().
+      const InterruptScope scope([&] { return renewals_.stopping() || file->interrupt_renewal; });
+      (void)rewrite(*file, file->stored.owner, &renewals_.stopping());  // after an error, the next round tries again
+    };
+    renewals_.add({io_.mount_of(file->name).text(), file.get(), renew_file});
+  }
+  renewals_.wait(Deadline::in_ms(io_.expire_ms() / 6));  // half of the time until the next round
 }
 
 FileLeaseStore::References FileLeaseStore::references_of(const Requests& requests, const std::string& owner) const {
@@ -392,10 +362,10 @@ Result<bool> FileLeaseStore::verify(const Requests& requests, const std::string&
     if (file.invalid) return false;
     const auto token = io_.read(file.name);
     if (!token) return std::unexpected(token.error());
+    const bool is_ours =
+        *token && ((*token)->owner == file.holder || (*token)->owner == owner + adopter_suffix_in(file.name));
     // Renews the token if less than half of its expiry time remains for the mutation.
-    const bool is_fresh = *token && ((*token)->owner == owner || (*token)->owner == owner + adopter_suffix_) &&
-                          Clock::system().wall_ns() - file.confirmed_ns < io_.expire_ms() * kNsPerMs / 2;
-    if (is_fresh) return true;
+    if (is_ours && Clock::system().wall_ns() - file.confirmed_ns < io_.expire_ms() * kNsPerMs / 2) return true;
     const Exclusive exclusive(*this, file);
     return rewrite(file, file.stored.owner);
   });
@@ -437,7 +407,8 @@ Result<bool> FileLeaseStore::resume(const Requests& requests, const std::string&
   std::ranges::sort(references, {}, [](const Reference& reference) { return reference.file->name; });
   for (const Reference& reference : references) {
     const Exclusive exclusive(*this, *reference.file);
-    if (auto held = rewrite(*reference.file, owner + adopter_suffix_); !held || !*held) return held;
+    const Result<bool> held = rewrite(*reference.file, owner + adopter_suffix_in(reference.file->name));
+    if (!held || !*held) return held;
   }
   for (const Reference& reference : references) {
     const Exclusive exclusive(*this, *reference.file);
@@ -446,14 +417,31 @@ Result<bool> FileLeaseStore::resume(const Requests& requests, const std::string&
   return true;
 }
 
-Result<std::optional<LockRequest>> FileLeaseStore::adopt_one(const LockHandoff& handoff, const std::string& lock_path,
-                                                             References& references) {
+std::string FileLeaseStore::adopter_suffix_in(std::string_view file) const {
+  const std::shared_ptr<KernelLocks> locks = io_.kernel_locks(file);
+  return locks != nullptr ? std::string(kAdopterMark) + locks->name() : adopter_suffix_;
+}
+
+bool FileLeaseStore::is_expired(const LockToken& token) const {
+  return token.time_ns < Clock::system().wall_ns() - io_.expire_ms() * kNsPerMs;
+}
+
+bool FileLeaseStore::is_adoptable(const std::string& file, const LockToken& token, const std::string& owner) const {
+  if (token.owner_id() != owner) return false;
+  // A holder's token counts as offered, because old OpenViking versions do not park a lease.
+  if (token.suffix().empty() || token.suffix().starts_with(kHolderMark)) return true;
+  if (token.suffix() == adopter_suffix_in(file)) return true;  // see LeaseManager::find_handoff()
+  return is_expired(token) || io_.holder_of(file, token) == HolderState::exited;
+}
+
+Result<std::optional<FileLeaseStore::Offer>> FileLeaseStore::read_offer(const LockHandoff& handoff,
+                                                                        const std::string& lock_path) const {
   const std::string name = normalized_lock_path(lock_path);
   auto request = locked_by(name, handoff.covered);
   if (!request) return std::nullopt;
   const auto primary = io_.read(name);
   if (!primary) return std::unexpected(primary.error());
-  if (!*primary) return std::nullopt;
+  if (!*primary || (*primary)->owner_id() != handoff.owner_id) return std::nullopt;
   // A handoff must not claim more than the token provides. Without `covered`, it claims no kind (see locked_by()).
   if (request->tree && !(*primary)->tree && !handoff.covered.empty()) {
     return fail(ErrorCode::invalid_argument, fmt::format("'{}' is not a tree lock", lock_path));
@@ -462,137 +450,64 @@ Result<std::optional<LockRequest>> FileLeaseStore::adopt_one(const LockHandoff& 
   request->lock_path = lock_path;
   const auto targets = planner_.targets_of(*request);
   if (!targets) return std::unexpected(targets.error());
+  Offer offer{.request = *std::move(request)};
   for (const LockTarget& target : *targets) {
     const auto token = target.file == name ? primary : io_.read(target.file);
     if (!token) return std::unexpected(token.error());
-    if (!*token) return std::nullopt;
-    const std::string& holder = (*token)->owner;
-    if (holder != handoff.owner_id && !has_exited_adopter(holder, handoff.owner_id)) return std::nullopt;
-    const auto file = attach(target, handoff.owner_id, &**token);
-    if (!file) return std::unexpected(file.error());
-    if (*file == nullptr) return std::nullopt;
-    references.push_back({*file, target.tree});
+    if (!*token || !is_adoptable(target.file, **token, handoff.owner_id)) return std::nullopt;
+    offer.files.emplace_back(target, **token);
   }
-  return request;
+  return offer;
+}
+
+Result<bool> FileLeaseStore::accept(Offer& offer, const std::string& owner) {
+  for (const auto& [target, token] : offer.files) {
+    const auto file = attach(target, owner, &token);
+    if (!file) return std::unexpected(file.error());
+    if (*file == nullptr) return false;
+    offer.adopted.push_back({*file, target.tree});
+  }
+  return true;
+}
+
+void FileLeaseStore::offer_again(const Offer& offer) {
+  for (const Reference& reference : offer.adopted) {
+    {
+      const Exclusive exclusive(*this, *reference.file);
+      (void)rewrite(*reference.file, reference.file->owner);
+      // Counts this reference as parked, because detach() decrements the count, which other leases may share.
+      ++reference.file->parked_references;
+    }
+    detach(reference, /*parked=*/true);
+  }
 }
 
 Result<std::optional<FileLeaseStore::Requests>> FileLeaseStore::adopt(const LockHandoff& handoff) {
+  // Reads all tokens first. Otherwise each attempt at an incomplete handoff would renew its remaining tokens.
+  std::map<std::string, Offer> offers;
+  for (const std::string& lock_path : handoff.lock_paths) {
+    auto offer = read_offer(handoff, lock_path);
+    if (!offer) return std::unexpected(std::move(offer.error()));
+    if (!*offer) return std::nullopt;
+    offers.emplace(lock_path, std::move(**offer));
+  }
   // Competing adopters process the files in the same order, so the first file determines the winner.
-  std::map<std::string, std::pair<LockRequest, References>> adopted;
-  for (const std::string& lock_path : handoff.lock_paths) adopted[lock_path];
-  for (auto& [lock_path, grant] : adopted) {
-    auto request = adopt_one(handoff, lock_path, grant.second);
-    if (request && *request) {
-      grant.first = std::move(**request);
-      continue;
-    }
-    // Roll back: return the files that were already adopted to the parked state.
-    for (const auto& earlier : adopted) {
-      for (const Reference& reference : earlier.second.second) {
-        {
-          const Exclusive exclusive(*this, *reference.file);
-          (void)rewrite(*reference.file, handoff.owner_id);
-          // Counts this reference as parked, because detach() decrements the count, which other leases may share.
-          ++reference.file->parked_references;
-        }
-        detach(reference, /*parked=*/true);
-      }
-    }
-    if (!request) return std::unexpected(std::move(request.error()));
+  for (auto& [lock_path, offer] : offers) {
+    const Result<bool> accepted = accept(offer, handoff.owner_id);
+    if (accepted && *accepted) continue;
+    for (const auto& entry : offers) offer_again(entry.second);
+    if (!accepted) return std::unexpected(accepted.error());
     return std::nullopt;
   }
   Requests requests;
   const MutexLock lock(mutex_);
   for (const std::string& lock_path : handoff.lock_paths) {
-    auto grant = adopted.extract(lock_path);
-    if (!grant) continue;  // named twice
-    grants_.emplace(key_of(grant.mapped().first, handoff.owner_id), std::move(grant.mapped().second));
-    requests.push_back(std::move(grant.mapped().first));
+    auto offer = offers.extract(lock_path);
+    if (!offer) continue;  // named twice
+    grants_.emplace(key_of(offer.mapped().request, handoff.owner_id), std::move(offer.mapped().adopted));
+    requests.push_back(std::move(offer.mapped().request));
   }
   return requests;
-}
-
-// --- removal of directories that contain lock files ---
-
-Result<FileLeaseStore::Removal> FileLeaseStore::begin_removal(PathView dir) {
-  Removal removal;
-  removal.store_ = this;
-  removal.dir_ = dir.text();
-  const std::string prefix = dir.is_root() ? "/" : removal.dir_ + "/";
-  std::vector<FilePtr> inside;
-  {
-    const MutexLock lock(mutex_);
-    for (auto at = files_.lower_bound({prefix, ""}); at != files_.end() && at->first.first.starts_with(prefix); ++at) {
-      inside.push_back(at->second);
-    }
-  }
-  for (const FilePtr& file : inside) {
-    const Exclusive exclusive(*this, *file);
-    if (file->invalid) continue;
-    ++file->removals;
-    file->displaced = true;
-    removal.files_.push_back(file);
-    if (file->path != removal.dir_ || dir.is_root() || file->guard != nullptr) continue;
-    // This is the lock of the directory itself. Its guard is always a tree lock, which covers both kinds of lock.
-    const LockTarget guard{file->path, sidecar_lock_path(file->path), true};
-    // A process that competed for the lock may keep a file there until its second conflict search.
-    for (int attempt = 0; is_shared(guard.file) && file->guard == nullptr; ++attempt) {
-      if (attempt == kMaxLockFileAttempts) {
-        return fail(ErrorCode::lock_conflict, fmt::format("lock file '{}' belongs to another process", guard.file));
-      }
-      pause_before_retry(attempt);
-      auto attached = attach(guard, file->owner);
-      if (!attached) return std::unexpected(std::move(attached.error()));
-      file->guard = std::move(*attached);
-    }
-  }
-  return removal;
-}
-
-FileLeaseStore::Removal::~Removal() {
-  for (const FilePtr& file : files_) {
-    const Exclusive exclusive(*store_, *file);
-    if (--file->removals == 0 && !file->deleted) (void)store_->rewrite(*file, file->stored.owner);
-  }
-}
-
-void FileLeaseStore::Removal::removed() {
-  for (const FilePtr& file : files_) {
-    const Exclusive exclusive(*store_, *file);
-    if (file->guard == nullptr || file->path != dir_ || !store_->io_.is_object_prefix(dir_)) continue;
-    file->deleted = true;
-    file->displaced_renewal_ns = file->guard->confirmed_ns.load();
-    file->confirmed_ns = 0;
-  }
-}
-
-bool FileLeaseStore::Removal::remove_lock_files() {
-  if (store_ == nullptr) return false;
-  const auto names = store_->io_.list(dir_);
-  if (!names || !std::ranges::all_of(*names, is_lock_file_name)) return false;
-  RAGFS_PAUSE_POINT("lock_files.listed");
-  std::vector<FilePtr> own;
-  for (const std::string& name : *names) {
-    const std::string file = fmt::format("{}/{}", dir_, name);
-    const auto at = std::ranges::find(files_, file, [](const FilePtr& held) { return held->name; });
-    if (at != files_.end()) {
-      own.push_back(*at);
-    } else if (!store_->io_.remove_if_stale(file)) {
-      return false;
-    }
-  }
-  return std::ranges::all_of(own, [&](const FilePtr& file) {
-    const Exclusive exclusive(*store_, *file);
-    return store_->io_.remove(file->name, file->stored).has_value();
-  });
-}
-
-void FileLeaseStore::Removal::renamed_to(PathView target) {
-  if (target.text() == dir_) return;
-  for (const FilePtr& file : files_) {
-    const Exclusive exclusive(*store_, *file);
-    (void)store_->io_.remove(std::string(target.text()) + file->name.substr(dir_.size()), file->stored);
-  }
 }
 
 }  // namespace ragfs

@@ -5,7 +5,7 @@
 // and contents are upstream's (docs/internals/formats.md), so the two modules exclude each other.
 //
 // To take a lock: search for conflicts (probe()), then create the lock file exclusively and search again (acquire()).
-// lock_planner.h explains why that excludes other processes, and when the first search is omitted.
+// lock_planner.h explains why that excludes other processes.
 // A "grant" is a request that acquire() or adopt() has satisfied. An owner that locks the same path twice has two
 // grants. The grants of one owner share their lock files, which are therefore reference-counted.
 //
@@ -21,7 +21,8 @@
 //
 // A handoff passes a lease to another process without releasing it:
 // 1. The holder calls park(), which writes the plain owner ID to the token. It continues to renew the "parked" token.
-// 2. Another process calls adopt(), which appends its adopter_suffix() to that ID with a compare-and-swap. Only one
+// 2. Another process calls adopt(), which appends its suffix (lock_token.h) to that ID with a compare-and-swap. Only
+// one
 //    adopter can succeed. resume() does the same in the process that parked the token.
 // 3. The previous holder's next renewal finds the token changed. That process then treats the lock as lost.
 // An adopter can hand the lease off again, because step 1 removes its suffix.
@@ -44,6 +45,7 @@
 #include "ragfs/locks/leases/lease_store.h"
 #include "ragfs/locks/leases/lock_file_io.h"
 #include "ragfs/locks/leases/lock_planner.h"
+#include "ragfs/locks/leases/renewal_queue.h"
 
 namespace ragfs {
 
@@ -60,13 +62,14 @@ class FileLeaseStore final : public LeaseStore {
   bool is_shared(std::string_view path) const { return io_.is_shared(path); }
 
   LockOutcome probe(Requests& requests, const std::string& owner) override;
-  bool skip_probe(Requests& requests) override;
   // Also returns the backend's error if the lock file cannot be created.
   LockOutcome acquire(const Requests& requests, const std::string& owner) override;
   void release(const Requests& requests, const std::string& owner) override;
   Result<bool> is_locked(const std::string& path, bool ignore_stale) override;
+  LockOutcome find_holder(const Requests& requests) override;
   uint64_t stale_removed() const override { return io_.stale_removed(); }
   void renew_all(const std::atomic<bool>& stop) override;
+  void cancel_renewals() override { renewals_.stop(); }
   bool renew(const Requests& requests, const std::string& owner) override;
   Result<bool> verify(const Requests& requests, const std::string& owner) override;
   int64_t renewed_at_ns(const Requests& requests, const std::string& owner) const override;
@@ -96,11 +99,14 @@ class FileLeaseStore final : public LeaseStore {
 
    private:
     friend class FileLeaseStore;
+    // Creates the guard of `file`, the lock of the directory itself. Requires an Exclusive for it.
+    Result<void> guard(File& file);
+
     FileLeaseStore* store_ = nullptr;
     std::string dir_;
     std::vector<FilePtr> files_;
   };
-  // Errors: as acquire().
+  // Errors: as acquire(); lock_conflict if a competing process does not withdraw its lock file.
   Result<Removal> begin_removal(PathView dir);
 
  private:
@@ -111,6 +117,12 @@ class FileLeaseStore final : public LeaseStore {
     bool tree = false;
   };
   using References = std::vector<Reference>;
+  // One lock of a handoff, with the tokens that were read from its files.
+  struct Offer {
+    LockRequest request;
+    std::vector<std::pair<LockTarget, LockToken>> files;
+    References adopted;
+  };
   using GrantKey = std::tuple<std::string, std::string, bool, std::string>;  // owner and the fields of the request
 
   static GrantKey key_of(const LockRequest& request, const std::string& owner);
@@ -118,7 +130,7 @@ class FileLeaseStore final : public LeaseStore {
   void reset_hints(Requests& requests) const;
   // Creates the files of `targets` and searches for conflicts. Sets an element of `references` for each file that it
   // has attached, even if it fails.
-  LockOutcome create_and_confirm(const std::vector<LockTarget>& targets, const std::string& owner, size_t threads,
+  LockOutcome create_and_confirm(std::vector<LockTarget>& targets, const std::string& owner, size_t threads,
                                  References& references);
   // Adds a reference to the owner's file, which is created or, if `adopted` is given, taken over from that token.
   // Returns nullptr if the file belongs to another owner.
@@ -133,16 +145,31 @@ class FileLeaseStore final : public LeaseStore {
   // Returns whether `test` is true for all those files. In an object store, the calls run in parallel.
   Result<bool> all_files(const Requests& requests, const std::string& owner,
                          const std::function<Result<bool>(File&)>& test);
-  // Adopts the files of one lock and appends them to `references`. Returns nothing if the lock cannot be adopted.
-  Result<std::optional<LockRequest>> adopt_one(const LockHandoff& handoff, const std::string& lock_path,
-                                               References& references);
+  // The suffix of the tokens that this store adopts in the mount of `file`.
+  std::string adopter_suffix_in(std::string_view file) const;
+  bool is_expired(const LockToken& token) const;
+  bool is_adoptable(const std::string& file, const LockToken& token, const std::string& owner) const;
+  // Returns nothing if the lock cannot be adopted.
+  Result<std::optional<Offer>> read_offer(const LockHandoff& handoff, const std::string& lock_path) const;
+  // Adopts the files and adds them to Offer::adopted. Returns false if one has changed.
+  Result<bool> accept(Offer& offer, const std::string& owner);
+  // Undoes accept().
+  void offer_again(const Offer& offer);
 
   // The following require an Exclusive for `file`.
+  // Creates the lock file of a new File. Returns false if it belongs to another process.
+  Result<bool> create(File& file, const LockTarget& target);
+  // Replaces the token `found` of the same owner by one with this store's suffix. Returns false if it has changed.
+  Result<bool> take_over(File& file, const LockToken& found);
+  // Takes or renews the kernel lock that stands for `file` on a full disk. Returns whether it did.
+  bool take_substitute(File& file);
+  // Renews the guard and the substitute, if any. Returns false if the lock is lost.
+  Result<bool> renew_stand_ins(File& file, const std::atomic<bool>* stop);
   // Writes a token with the current time. Returns false if the lock is lost.
   Result<bool> rewrite(File& file, const std::string& token_owner, const std::atomic<bool>* stop = nullptr);
   // Recreates a displaced file, whose directory this store removed or renamed, if that directory exists again.
-  // Returns false if another owner has created the file. Also returns true if the directory is still missing; the file
-  // then stays `displaced`, and its guard, if any, continues to hold the lock.
+  // Returns false if another owner has created the file. Also returns true if the directory is still missing or the
+  // disk is full. The file then stays `displaced`, and its guard or substitute, if any, continues to hold the lock.
   Result<bool> restore(File& file, const LockToken& token);
   // Releases the guard of `file`, if any: the second lock file that a Removal creates beside the directory.
   void drop_guard(File& file);
@@ -151,12 +178,14 @@ class FileLeaseStore final : public LeaseStore {
 
   LockFileIo io_;
   const LockPlanner planner_{io_};
-  const std::string adopter_suffix_ = adopter_suffix();  // marks the tokens that this store has adopted
+  const std::string adopter_suffix_ = adopter_suffix();  // for mounts without KernelLocks
+  const int64_t opened_ns_ = Clock::system().wall_ns();
   mutable Mutex mutex_;
   CondVar idle_;  // a File is no longer busy
   // Both are bounded by the locks that LeaseManager has granted.
   std::map<std::pair<std::string, std::string>, FilePtr> files_ RAGFS_GUARDED_BY(mutex_);  // by name and owner
   std::multimap<GrantKey, References> grants_ RAGFS_GUARDED_BY(mutex_);  // the files of each granted request
+  RenewalQueue renewals_;
 };
 
 }  // namespace ragfs

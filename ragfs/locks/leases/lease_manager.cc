@@ -9,9 +9,9 @@
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/random.h"
 #include "ragfs/clock.h"
+#include "ragfs/locks/leases/adoption.h"
 #include "ragfs/locks/leases/lease_store.h"
 #include "ragfs/locks/leases/lock_names.h"
-#include "ragfs/locks/leases/lock_token.h"
 #include "ragfs/locks/leases/lock_wait.h"
 
 namespace ragfs {
@@ -22,6 +22,7 @@ constexpr int64_t kMinPollIntervalMs = 40;
 constexpr int64_t kMaxPollIntervalMs = 400;
 // While another thread polls the lock. It may have changed so that it only conflicts with that thread's request.
 constexpr int64_t kSharedPollIntervalMs = 2'000;
+constexpr size_t kMaxAdoptionsPerLease = 16;
 
 // The lock file to name in a conflict. An automatic lock has no lock_path, so the name is derived from the locked path.
 std::string reported_lock_path(const std::string& lock_path, std::string_view path, bool tree) {
@@ -70,16 +71,23 @@ Result<void> LeaseManager::start_renewal() {
   return fail(ErrorCode::would_block, "cannot renew path locks: " + started.error().message);
 }
 
+void LeaseManager::stop_renewal() {
+  renewal_.stop();
+  if (store_ != nullptr) store_->cancel_renewals();
+  cleanup_.stop();
+}
+
 Deadline LeaseManager::next_renewal() const { return Deadline::in_ms(std::max<int64_t>(expire_ms_ / 3, 1)); }
 
 Deadline LeaseManager::renew_all() {
   const Deadline next = next_renewal();  // includes the duration of this round
   store_->renew_all(renewal_.stopping());
-  erase_lost_handoffs();
+  const MutexLock lock(mutex_);
+  if (std::ranges::any_of(leases_, [](const auto& entry) { return entry.second.parked; })) (void)cleanup_.wake();
   return next;
 }
 
-void LeaseManager::erase_lost_handoffs() {
+Deadline LeaseManager::erase_lost_handoffs() {
   std::vector<std::pair<std::string, Lease>> parked;
   {
     const MutexLock lock(mutex_);
@@ -97,6 +105,7 @@ void LeaseManager::erase_lost_handoffs() {
     }
     store_->stop_renewing(lease.requests, lease.owner_id);
   }
+  return Deadline::never();
 }
 
 std::optional<LockConflict> LeaseManager::conflict(const LockRequest& request, std::string_view owner) {
@@ -181,17 +190,18 @@ Result<std::string> LeaseManager::owner_of(std::string_view owner_lease) {
   return fail(ErrorCode::invalid_argument, fmt::format("unknown pathlock lease ref '{}'", owner_lease));
 }
 
-LeaseRef LeaseManager::open_lease(const std::vector<LockRequest>& requests, const std::string& owner, bool adopted) {
+LeaseRef LeaseManager::open_lease(const std::vector<LockRequest>& requests, const std::string& owner,
+                                  std::vector<std::string> adoptions) {
   if (on_lease_) on_lease_(requests);
   LeaseRef ref = borrowed_ref(random_uuid(), owner, requests);
   ref.ownership_ref = random_uuid();
   const MutexLock lock(mutex_);
   leases_[ref.lease_ref] = {
-      .owner_id = owner, .ownership_ref = ref.ownership_ref, .requests = requests, .adopted = adopted};
+      .owner_id = owner, .ownership_ref = ref.ownership_ref, .requests = requests, .adoptions = std::move(adoptions)};
   return ref;
 }
 
-LockOutcome LeaseManager::attempt(std::vector<LockRequest>& requests, const std::string& owner, bool is_contended) {
+LockOutcome LeaseManager::attempt(std::vector<LockRequest>& requests, const std::string& owner) {
   {
     const MutexLock lock(mutex_);
     if (auto blocked = conflict(requests, owner)) return blocked;
@@ -199,9 +209,6 @@ LockOutcome LeaseManager::attempt(std::vector<LockRequest>& requests, const std:
       add(requests, owner);
       return std::nullopt;
     }
-  }
-  if (!is_contended && store_->skip_probe(requests)) {
-    if (LockOutcome found = take_tokens(requests, owner); !found || !*found) return found;
   }
   // Probe before add(). While another process holds the lock, each poll would otherwise put the locks into held_ for
   // the duration of its I/O, and other threads would conflict with locks that are never granted.
@@ -232,7 +239,7 @@ LockOutcome LeaseManager::retry_until(Deadline deadline, std::vector<LockRequest
   const LockWait waiting;
   Backoff backoff(kMinPollIntervalMs, kMaxPollIntervalMs);  // its jitter separates processes that block each other
   std::optional<std::string> polled;
-  for (;; outcome = attempt(requests, owner, /*is_contended=*/true)) {
+  for (;; outcome = attempt(requests, owner)) {
     const bool is_done = !outcome || !*outcome || deadline.expired() || is_interrupted();
     const MutexLock lock(mutex_);
     const bool is_remote = !is_done && store_ != nullptr && !conflict(requests, owner);
@@ -259,7 +266,7 @@ LockOutcome LeaseManager::retry_until(Deadline deadline, std::vector<LockRequest
 Result<void> LeaseManager::obtain(std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms) {
   const Deadline deadline = Deadline::in_ms(timeout_ms);
   const uint64_t seen = store_ == nullptr ? 0 : changes();
-  LockOutcome outcome = attempt(requests, owner, /*is_contended=*/false);
+  LockOutcome outcome = attempt(requests, owner);
   if (outcome && *outcome && timeout_ms > 0) outcome = retry_until(deadline, requests, owner, outcome, seen);
   if (!outcome) return std::unexpected(std::move(outcome.error()));
   if (!*outcome) return {};
@@ -285,7 +292,7 @@ Result<LeaseRef> LeaseManager::acquire(std::vector<LockRequest> requests, int64_
 }
 
 Result<std::optional<LeaseRef>> LeaseManager::try_acquire(const std::vector<LockRequest>& requests,
-                                                          std::string_view owner_lease, bool is_contended) {
+                                                          std::string_view owner_lease) {
   std::vector<LockRequest> unique_requests = deduplicated(requests);
   Result<std::string> owner;
   {
@@ -293,7 +300,7 @@ Result<std::optional<LeaseRef>> LeaseManager::try_acquire(const std::vector<Lock
     owner = owner_of(owner_lease);
     if (!owner) return std::unexpected(std::move(owner.error()));
   }
-  const LockOutcome blocked = attempt(unique_requests, *owner, is_contended);
+  const LockOutcome blocked = attempt(unique_requests, *owner);
   if (!blocked) return std::unexpected(blocked.error());
   if (*blocked) return std::optional<LeaseRef>();
   return std::optional<LeaseRef>(open_lease(unique_requests, *owner));
@@ -316,30 +323,6 @@ Result<LeaseManager::Hold> LeaseManager::hold(std::vector<LockRequest> requests,
   std::string owner = store_ == nullptr ? fmt::format("operation-{}", next_operation_.fetch_add(1)) : random_uuid();
   if (auto granted = obtain(requests, owner, timeout_ms); !granted) return std::unexpected(std::move(granted.error()));
   return Hold(this, std::move(owner), std::move(requests));
-}
-
-LeaseManager::Hold::Hold(Hold&& other) noexcept
-    : manager_(std::exchange(other.manager_, nullptr)),
-      owner_(std::move(other.owner_)),
-      requests_(std::move(other.requests_)),
-      of_lease_(other.of_lease_) {}
-
-const Context& LeaseManager::Hold::bound(const Context& ctx) {
-  // NOLINTNEXTLINE(bugprone-return-const-ref-from-parameter): the context outlives its mutation
-  if (manager_ == nullptr || manager_->store_ == nullptr) return ctx;
-  if (bound_ != nullptr) return *bound_;
-  expiry_ = std::make_unique<LockExpiry>(
-      [this] { return usable_until(manager_->store_->renewed_at_ns(requests_, owner_), manager_->expire_ms_); });
-  bound_ = std::make_unique<Context>(ctx);
-  bound_->lock_expiry = expiry_.get();
-  return *bound_;
-}
-
-LeaseManager::Hold::~Hold() {
-  if (manager_ == nullptr || of_lease_) return;
-  if (manager_->store_ != nullptr) manager_->store_->release(requests_, owner_);
-  const MutexLock lock(manager_->mutex_);
-  manager_->remove(requests_, owner_);
 }
 
 LeaseManager::Lease* LeaseManager::find_usable(std::string_view lease_ref) {
@@ -456,10 +439,33 @@ Result<std::string> LeaseManager::find_handoff(const LockHandoff& handoff) {
   if (at == leases_.end()) return std::string();
   const Lease& lease = at->second;
   if (auto valid = check_claims(handoff, lease.requests); !valid) return std::unexpected(std::move(valid.error()));
-  if (lease.busy || (lease.adopted && !lease.parked)) return handoff_error(handoff, "was already adopted");
+  if (lease.busy || (!lease.adoptions.empty() && !lease.parked)) {
+    const bool is_repeated = std::ranges::any_of(leases_, [&](const auto& entry) {
+      return matches(entry.second) && std::ranges::count(entry.second.adoptions, handoff.lease_ref) > 0;
+    });
+    if (is_repeated || handoff.lease_ref.empty() || handoff.lease_ref == at->first) {
+      return handoff_error(handoff, "was already adopted");
+    }
+    // After a restart, a job is delivered again together with the job to which it had passed its lease. Each has its
+    // own handoff. As in upstream, both get a lease, and these share the tokens.
+    return std::string();
+  }
   // Only a handoff without a lease_ref may adopt a lease that was not handed off; see adopt().
   if (!lease.parked && !handoff.lease_ref.empty()) return handoff_error(handoff, "is not pending");
   return at->first;
+}
+
+Result<LeaseRef> LeaseManager::adopt(const LockHandoff& handoff) {
+  if (handoff.lock_paths.empty()) return fail(ErrorCode::invalid_argument, "handoff_ref.lock_paths must not be empty");
+  const std::string key = handoff.owner_id + handoff.lease_ref + std::ranges::min(handoff.lock_paths);
+  {
+    const MutexLock lock(mutex_);
+    if (!adopting_.insert(key).second) return handoff_error(handoff, "was already adopted");
+  }
+  Result<LeaseRef> lease = adopt_once(handoff);
+  const MutexLock lock(mutex_);
+  adopting_.erase(key);
+  return lease;
 }
 
 // There are three cases:
@@ -467,8 +473,7 @@ Result<std::string> LeaseManager::find_handoff(const LockHandoff& handoff) {
 // - A parked lease matches: adopt_local() replaces it with a new lease.
 // - A lease that is still held matches: a second lease joins its owner. Old OpenViking versions adopt without calling
 //   hand_off(), and later release both the first and the second lease.
-Result<LeaseRef> LeaseManager::adopt(const LockHandoff& handoff) {
-  if (handoff.lock_paths.empty()) return fail(ErrorCode::invalid_argument, "handoff_ref.lock_paths must not be empty");
+Result<LeaseRef> LeaseManager::adopt_once(const LockHandoff& handoff) {
   std::string lease_ref;
   Lease source;
   {
@@ -479,14 +484,15 @@ Result<LeaseRef> LeaseManager::adopt(const LockHandoff& handoff) {
     if (!lease_ref.empty()) {
       Lease& lease = leases_[lease_ref];
       lease.busy = lease.parked;  // excludes other adopters; a lease that is still held must stay usable
-      lease.adopted = true;
+      if (lease.adoptions.size() == kMaxAdoptionsPerLease) lease.adoptions.erase(lease.adoptions.begin());
+      lease.adoptions.push_back(handoff.lease_ref);
       source = lease;
     }
   }
   if (lease_ref.empty()) return adopt_remote(handoff);
   if (source.parked) return adopt_local(lease_ref, source, handoff);
   if (auto joined = obtain(source.requests, source.owner_id, 0); !joined) return std::unexpected(joined.error());
-  return open_lease(source.requests, source.owner_id, /*adopted=*/true);
+  return open_lease(source.requests, source.owner_id, source.adoptions);
 }
 
 Result<LeaseRef> LeaseManager::adopt_local(const std::string& lease_ref, const Lease& source,
@@ -502,7 +508,7 @@ Result<LeaseRef> LeaseManager::adopt_local(const std::string& lease_ref, const L
     if (*resumed) add(source.requests, source.owner_id);
     drop_lease(lease_ref);
   }
-  if (*resumed) return open_lease(source.requests, source.owner_id, /*adopted=*/true);
+  if (*resumed) return open_lease(source.requests, source.owner_id, source.adoptions);
   store_->stop_renewing(source.requests, source.owner_id);
   return adopt_remote(handoff);  // the process that adopted it may have parked it again
 }
@@ -510,14 +516,16 @@ Result<LeaseRef> LeaseManager::adopt_local(const std::string& lease_ref, const L
 Result<LeaseRef> LeaseManager::adopt_remote(const LockHandoff& handoff) {
   if (store_ == nullptr) return no_longer_owned(handoff);
   if (auto started = start_renewal(); !started) return std::unexpected(std::move(started.error()));
-  const auto adopted = store_->adopt(handoff);
+  const auto adopted = adopt_or_wait(*store_, handoff, expire_ms_, [this](const std::vector<LockRequest>& locks) {
+    return renewal_.stopping() || has_local_conflict(locks, "");
+  });
   if (!adopted) return std::unexpected(adopted.error());
   if (!*adopted) return no_longer_owned(handoff);
   {
     const MutexLock lock(mutex_);
     add(**adopted, handoff.owner_id);
   }
-  return open_lease(**adopted, handoff.owner_id, /*adopted=*/true);
+  return open_lease(**adopted, handoff.owner_id, {handoff.lease_ref});
 }
 
 Result<LeaseManager::Hold> LeaseManager::check_covers(std::string_view lease_ref,

@@ -85,9 +85,7 @@ class LeaseManager {
   // Errors: lock_conflict `lock acquire timed out after Nms`; invalid_argument; would_block past kMaxLeases.
   Result<LeaseRef> acquire(std::vector<LockRequest> requests, int64_t timeout_ms, std::string_view owner_lease);
   // Like acquire(), but returns nothing on a conflict. The conflict is not counted, because the caller will retry.
-  // `is_contended`: the previous attempt found a conflict.
-  Result<std::optional<LeaseRef>> try_acquire(const std::vector<LockRequest>& requests, std::string_view owner_lease,
-                                              bool is_contended = false);
+  Result<std::optional<LeaseRef>> try_acquire(const std::vector<LockRequest>& requests, std::string_view owner_lease);
   // Whether another owner in this process holds a conflicting lock.
   bool has_local_conflict(const std::vector<LockRequest>& requests, std::string_view owner_lease);
   // Counts a conflict and returns the error for a caller that stops retrying try_acquire().
@@ -132,6 +130,7 @@ class LeaseManager {
   // Parks the lease. It keeps its locks, but cannot be used until it is adopted.
   Result<void> hand_off(std::string_view lease_ref, std::string_view ownership_ref);
   // Takes over a lease that this or another process has handed off. The result has a new lease_ref and ownership_ref.
+  // May wait until the token of another process is renewed or expires (adoption.h).
   // Errors: lock_conflict `handoff/adopt failed: ...`; invalid_argument if the handoff claims more than was locked.
   Result<LeaseRef> adopt(const LockHandoff& handoff);
 
@@ -142,7 +141,7 @@ class LeaseManager {
   Result<bool> is_locked(const std::string& path, bool ignore_stale = true);
   // Ends background renewal permanently. Afterwards a token is renewed only when its lease is used. Idempotent.
   // Called at shutdown, for example by the Python client's close().
-  void stop_renewal() { renewal_.stop(); }
+  void stop_renewal();
   LockReport report();
   // If true, acquiring a lock does I/O and must not run on an event loop.
   bool has_store() const { return store_ != nullptr; }
@@ -165,10 +164,9 @@ class LeaseManager {
     std::string ownership_ref;
     std::vector<LockRequest> requests;
     bool parked = false;  // handed off and not yet adopted
-    // Prevents a second adoption of one handoff. `parked` alone cannot, because a handoff without a lease_ref may adopt
-    // a lease that is not parked. It is matched by owner and lock paths, which the old and the new lease share, so
-    // adopt() sets this flag on both. A lease with the flag can be adopted again only after hand_off() has parked it.
-    bool adopted = false;
+    // The LockHandoff::lease_ref of the last adoptions that led to this lease. None of them can be repeated while the
+    // lease is held. A handoff without a lease_ref marks both the old and the new lease.
+    std::vector<std::string> adoptions;
     // Whether its locks are in held_. False while the lease is parked and its tokens alone exclude other owners.
     // Another process may adopt and release a parked lease, and entries in held_ would then cause false conflicts.
     bool in_table = true;
@@ -184,8 +182,8 @@ class LeaseManager {
   void remove_one(const LockRequest& request, std::string_view owner) RAGFS_REQUIRES(mutex_);
   // Adds the locks and takes their tokens, waiting up to the timeout.
   Result<void> obtain(std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms);
-  // One attempt of obtain(). See try_acquire() for `is_contended`.
-  LockOutcome attempt(std::vector<LockRequest>& requests, const std::string& owner, bool is_contended);
+  // One attempt of obtain().
+  LockOutcome attempt(std::vector<LockRequest>& requests, const std::string& owner);
   // The part of an attempt that follows the probe. Requires store_.
   LockOutcome take_tokens(const std::vector<LockRequest>& requests, const std::string& owner);
   // Repeats an attempt whose result was the conflict `outcome`. `seen` is the value of changes_ before that attempt.
@@ -196,9 +194,11 @@ class LeaseManager {
   Deadline next_renewal() const;
   Deadline renew_all();
   // Erases the parked leases that another process has adopted.
-  void erase_lost_handoffs();
+  Deadline erase_lost_handoffs();
   // The local lease that a handoff refers to; "" if there is none. Errors: as adopt().
   Result<std::string> find_handoff(const LockHandoff& handoff) RAGFS_REQUIRES(mutex_);
+  // adopt(), while no other thread adopts the same handoff.
+  Result<LeaseRef> adopt_once(const LockHandoff& handoff);
   // Replaces the parked lease `lease_ref` with a new lease. `source` is a copy of it; the caller has marked it busy.
   Result<LeaseRef> adopt_local(const std::string& lease_ref, const Lease& source, const LockHandoff& handoff);
   // Takes over the tokens that another process has parked, and opens a lease for them.
@@ -206,8 +206,8 @@ class LeaseManager {
   // Returns the owner ID of `owner_lease`, or a new ID if it is "". Errors: invalid_argument; would_block.
   Result<std::string> owner_of(std::string_view owner_lease) RAGFS_REQUIRES(mutex_);
   // Registers a new lease for locks that are already in held_.
-  LeaseRef open_lease(const std::vector<LockRequest>& requests, const std::string& owner, bool adopted = false)
-      RAGFS_EXCLUDES(mutex_);
+  LeaseRef open_lease(const std::vector<LockRequest>& requests, const std::string& owner,
+                      std::vector<std::string> adoptions = {}) RAGFS_EXCLUDES(mutex_);
   // Returns nullptr if the lease is unknown, parked or busy.
   Lease* find_usable(std::string_view lease_ref) RAGFS_REQUIRES(mutex_);
   Result<Lease*> find_owned(std::string_view lease_ref, std::string_view ownership_ref) RAGFS_REQUIRES(mutex_);
@@ -229,9 +229,12 @@ class LeaseManager {
   uint64_t changes_ RAGFS_GUARDED_BY(mutex_) = 0;
   std::map<std::string, std::vector<Entry>, std::less<>> held_ RAGFS_GUARDED_BY(mutex_);  // by path
   std::unordered_map<std::string, Lease, TextHash, std::equal_to<>> leases_ RAGFS_GUARDED_BY(mutex_);
-  std::set<std::string> polled_ RAGFS_GUARDED_BY(mutex_);  // see retry_until(); at most one lock path per waiter
+  std::set<std::string> polled_ RAGFS_GUARDED_BY(mutex_);    // see retry_until(); at most one lock path per waiter
+  std::set<std::string> adopting_ RAGFS_GUARDED_BY(mutex_);  // the handoffs of the running adopt() calls
   std::deque<LockConflict> conflicts_ RAGFS_GUARDED_BY(mutex_);
   LockReport counts_ RAGFS_GUARDED_BY(mutex_);
+  // Separate from the renewal, because it may wait for a lock file whose storage hangs.
+  PeriodicTask cleanup_{"ragfs-locks", [this] { return erase_lost_handoffs(); }};
   PeriodicTask renewal_{"ragfs-locks", [this] { return renew_all(); }};
 };
 

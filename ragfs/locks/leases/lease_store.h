@@ -29,9 +29,6 @@ class LeaseStore {
   // May also update a non-empty LockRequest::lock_path, the name of the lock file. That name depends on whether the
   // locked path is currently a directory (lock_names.h). Errors: as acquire().
   virtual LockOutcome probe(Requests& /*requests*/, const std::string& /*owner*/) { return std::nullopt; }
-  // Replaces probe() if the locks are probably free, and does no I/O. Returns false if the store needs probe(). The
-  // following acquire() may report a conflict that does not exist, so it must then be repeated after a probe().
-  virtual bool skip_probe(Requests& /*requests*/) { return false; }
   // Takes all locks, or takes none and returns a conflict. Tokens of the same owner are reference-counted.
   // Errors: internal `lock I/O error: ...`.
   virtual LockOutcome acquire(const Requests& requests, const std::string& owner) = 0;
@@ -40,11 +37,16 @@ class LeaseStore {
   // Whether a lock of `path` alone, without its subtree, would conflict with a token. With `ignore_stale`, stale tokens
   // do not count.
   virtual Result<bool> is_locked(const std::string& path, bool ignore_stale) = 0;
+  // Returns a valid token of any owner that conflicts with `requests`. Changes nothing. Errors: as acquire().
+  virtual LockOutcome find_holder(const Requests& requests) = 0;
   // The number of stale tokens that this object has removed.
   virtual uint64_t stale_removed() const = 0;
 
   // Renews all tokens. Must be called more often than the expiry. Returns early when `stop` becomes true.
+  // Slow renewals may continue in the background.
   virtual void renew_all(const std::atomic<bool>& stop) = 0;
+  // Ends those background renewals permanently, and waits for them.
+  virtual void cancel_renewals() {}
   // Renews these tokens. Returns false if one is lost or cannot be confirmed.
   virtual bool renew(const Requests& requests, const std::string& owner) = 0;
   // Asks the storage whether the tokens are still valid; called before each mutation under a lease. Errors: as
@@ -67,7 +69,8 @@ class LeaseStore {
   // and at shutdown, after which another process can still adopt them until they expire.
   virtual void stop_renewing(const Requests& requests, const std::string& owner) = 0;
   // Adopts the tokens of another process and returns the locks that they represent. Returns nothing if a token is
-  // missing or already adopted. Errors: as acquire(); invalid_argument if `handoff.covered` lists a lock that the
+  // missing, or if another process has adopted it and may still be running.
+  // Errors: as acquire(); invalid_argument if `handoff.covered` lists a lock that the
   // tokens do not provide, such as a tree lock where the token is for an exact lock.
   virtual Result<std::optional<Requests>> adopt(const LockHandoff& handoff) = 0;
 };

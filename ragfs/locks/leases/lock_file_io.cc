@@ -1,16 +1,16 @@
 #include "ragfs/locks/leases/lock_file_io.h"
 
 #include <algorithm>
-#include <chrono>
 #include <map>
-#include <thread>
 
+#include "ragfs/base/one_shot_event.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
 #include "ragfs/clock.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/reserved_paths.h"
 #include "ragfs/fs/stats_file_system.h"
+#include "ragfs/locks/leases/local_lock_storage.h"
 #include "ragfs/locks/leases/lock_directories.h"
 #include "ragfs/locks/leases/lock_names.h"
 #include "ragfs/locks/leases/lock_steps.h"
@@ -47,12 +47,28 @@ bool responds_soon(FileSystem& backend, PathView file) {
 
 }  // namespace
 
-void pause_before_retry(int attempt) { std::this_thread::sleep_for(std::chrono::milliseconds(attempt)); }
+void pause_before_retry(int attempt) {
+  if (attempt > 0) (void)OneShotEvent().wait_until(Deadline::in_ms(attempt));
+}
 
 // Where directories are implicit, a lock file makes its parents appear and disappear, so the cache must see it.
 FileSystem& LockFileIo::Location::writer() const {
   if (!backend->traits().implicit_directories) return *backend;
   return static_cast<StatsFileSystem&>(*mount.file_system).inner();
+}
+
+Result<bool> LockFileIo::Location::swap_token(const Context& ctx, std::string_view expected,
+                                              const LockToken& next) const {
+  const std::string text = lock_token_text(next);
+  const Result<bool> swapped = backend->compare_and_write(ctx, within(), expected, text);
+  if (swapped || swapped.error().code != ErrorCode::not_supported) return swapped;
+  // A store without conditional writes needs the IntentLock that the cache provides.
+  return writer().compare_and_write(ctx, within(), expected, text);
+}
+
+std::shared_ptr<KernelLocks> LockFileIo::Location::kernel_locks() const {
+  auto* const local = dynamic_cast<LocalLockStorage*>(backend.get());
+  return local != nullptr ? local->kernel_locks() : nullptr;
 }
 
 std::optional<LockFileIo::Location> LockFileIo::locate(std::string_view text) const {
@@ -119,14 +135,23 @@ bool LockFileIo::is_directory(std::string_view path) const {
   return info && info->is_dir();
 }
 
-bool LockFileIo::has_user_entries(std::string_view dir) const {
-  const auto location = locate(dir);
-  if (!location) return false;
-  Context ctx;
-  ctx.max_listing_entries = 100;  // ends the listing of a large directory after its first page
-  const auto entries = location->backend->read_internal_dir(ctx, location->within());
-  if (!entries) return entries.error().code == ErrorCode::too_large;
-  return !std::ranges::all_of(*entries, is_lock_file_name, &FileInfo::name);
+Path LockFileIo::mount_of(std::string_view path) const {
+  const auto location = locate(path);
+  return location ? location->mount.path : Path();
+}
+
+std::shared_ptr<KernelLocks> LockFileIo::kernel_locks(std::string_view path) const {
+  const auto location = locate(path);
+  return location ? location->kernel_locks() : nullptr;
+}
+
+HolderState LockFileIo::holder_of(std::string_view file, const LockToken& token) const {
+  for (const std::string_view mark : {kHolderMark, kAdopterMark}) {
+    if (!token.suffix().starts_with(mark)) continue;
+    const auto locks = kernel_locks(file);
+    return locks != nullptr ? locks->state_of(token.suffix().substr(mark.size())) : HolderState::unknown;
+  }
+  return state_of_adopter(token.suffix());
 }
 
 bool LockFileIo::is_link(std::string_view path) const {
@@ -139,9 +164,13 @@ bool LockFileIo::is_link(std::string_view path) const {
 // other's new token. A conditional write first selects the one process that may delete.
 bool LockFileIo::remove_stale(const Location& file, std::string_view text, bool tree) {
   RAGFS_PAUSE_POINT("lock_files.stale");
-  const LockToken claim{random_uuid(), Clock::system().wall_ns(), tree};
-  const Result<bool> claimed = file.backend->compare_and_write(Context(), file.within(), text, lock_token_text(claim));
-  if (!claimed || !*claimed || !remove(file.path.text(), claim)) return false;
+  if (file.kernel_locks() != nullptr) {
+    // A local disk enforces the condition, and may have no room for another token.
+    if (!file.backend->compare_and_remove(Context(), file.within(), text).value_or(false)) return false;
+  } else {
+    const LockToken claim{random_uuid(), Clock::system().wall_ns(), tree};
+    if (!file.swap_token(Context(), text, claim).value_or(false) || !remove(file.path.text(), claim)) return false;
+  }
   ++stale_removed_;
   return true;
 }
@@ -154,9 +183,19 @@ void LockFileIo::abandon_token(const std::string& file, const std::string& owner
 }
 
 bool LockFileIo::is_abandoned(const std::string& file, const LockToken& token) {
+  // The token of a dead adopter stays, because its job is delivered again.
+  if (token.suffix().starts_with(kHolderMark) && holder_of(file, token) == HolderState::exited) return true;
   const MutexLock lock(mutex_);
   const auto at = abandoned_.find({file, token.owner});
   return at != abandoned_.end() && token.time_ns <= at->second;
+}
+
+LockConflict LockFileIo::conflict_with(const std::string& file, const LockToken& token) const {
+  return {.lock_path = file,
+          .owner = std::string(token.owner_id()),
+          .tree = token.tree,
+          .renewed_ns = token.time_ns,
+          .is_running = holder_of(file, token) == HolderState::running};
 }
 
 LockOutcome LockFileIo::check(const Location& file, const Result<Bytes>& content, bool trees_only,
@@ -171,9 +210,8 @@ LockOutcome LockFileIo::check(const Location& file, const Result<Bytes>& content
   if (token && stale != StaleTokens::count && is_abandoned(file.path.text(), *token)) {
     if (stale == StaleTokens::ignore || remove_stale(file, content->view(), token->tree)) return std::nullopt;
   }
-  // owner_id() omits the suffix that an adopting process adds (lock_token.h).
   if (token && (token->owner_id() == owner || (trees_only && !token->tree))) return std::nullopt;
-  LockConflict conflict{file.path.text(), token ? std::string(token->owner_id()) : "", !token || token->tree};
+  LockConflict conflict = token ? conflict_with(file.path.text(), *token) : LockConflict{file.path.text(), "", true};
   if (stale == StaleTokens::count) return conflict;
   const int64_t now_ns = Clock::system().wall_ns();
   int64_t renewed_ns = token ? token->time_ns : 0;
@@ -282,22 +320,45 @@ LockOutcome LockFileIo::find_at_or_above(std::span<const LockTarget> targets, st
     }
     for (Candidate& own : std::span(candidates).subspan(first_candidates[target.path], target.path == "/" ? 1 : 2)) {
       own.trees_only = false;
-      if (own.file == target.file) own.must_exist = target.must_exist;
+      if (own.file == target.file) own.must_exist = target.is_created;
     }
   }
+  std::erase_if(candidates, [](const Candidate& candidate) { return candidate.must_exist; });
   // Files outside the shared mounts would take up places in the batches.
   if (candidates.size() > kLockFilesPerBatch) {
     std::erase_if(candidates, [&](const Candidate& candidate) { return !is_shared(candidate.file); });
   }
-  return check_all(candidates, owner, stale);
+  if (LockOutcome found = check_all(candidates, owner, stale); !is_free(found)) return found;
+  // A substitute may stand for a sidecar, so it is also read after the inner file.
+  for (const LockTarget& target : targets) {
+    const auto location = locate(target.path);
+    const auto locks = location ? location->kernel_locks() : nullptr;
+    if (locks != nullptr && locks->has_substitute_at_or_above(location->within(), expire_ms_)) {
+      return LockConflict{.lock_path = target.path, .is_running = true};
+    }
+  }
+  return std::nullopt;
 }
 
-LockOutcome LockFileIo::find_below(const std::string& dir, std::string_view owner) {
+LockOutcome LockFileIo::check_created(std::span<const LockTarget> targets, std::string_view owner) {
+  std::vector<Candidate> created;
+  for (const LockTarget& target : targets) {
+    if (target.is_created) created.push_back({.file = target.file, .must_exist = true});
+  }
+  return check_all(created, owner, StaleTokens::count);
+}
+
+LockOutcome LockFileIo::find_below(const std::string& dir, std::string_view owner, StaleTokens stale) {
+  const auto location = locate(dir);
+  const auto locks = location ? location->kernel_locks() : nullptr;
+  if (locks != nullptr && locks->has_substitute_below(location->within(), expire_ms_)) {
+    return LockConflict{.lock_path = dir, .is_running = true};
+  }
   auto below = lock_files_below(dir);
   if (!below && is_link(dir)) return std::nullopt;  // as in check_batch()
   if (!below) return std::unexpected(below.error());
   std::erase_if(*below, [own = directory_lock_path(dir)](const Candidate& candidate) { return candidate.file == own; });
-  return check_all(*below, owner, StaleTokens::remove);
+  return check_all(*below, owner, stale);
 }
 
 bool LockFileIo::remove_if_stale(const std::string& file) {
@@ -372,10 +433,9 @@ Result<LockFileIo::Update> LockFileIo::update(const std::string& file, LockToken
     }
     if (needs_valid_token) ctx.deadline = usable_until(stored.time_ns, expire_ms_);
     const std::string expected = lock_token_text(stored);
-    const Result<bool> swapped =
-        next != nullptr
-            ? location->backend->compare_and_write(ctx, location->within(), expected, lock_token_text(*next))
-            : location->writer().compare_and_remove(ctx, location->within(), expected);
+    const Result<bool> swapped = next != nullptr
+                                     ? location->swap_token(ctx, expected, *next)
+                                     : location->writer().compare_and_remove(ctx, location->within(), expected);
     if (swapped && *swapped) {
       if (next != nullptr) stored = *next;
       return Update::done;

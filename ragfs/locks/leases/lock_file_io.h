@@ -9,6 +9,7 @@
 // A lock file holds a token (lock_token.h). The token is stale if it has not been renewed for `expire_ms`, or if this
 // object has abandoned it. A token is abandoned when remove() fails, or when create() has an unknown outcome. Its file
 // may then exist although no lock is held, so this process may delete the file without waiting for it to expire.
+// It is also stale if KernelLocks prove that the process that acquired it has exited.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -25,6 +26,7 @@
 
 #include "ragfs/base/sync.h"
 #include "ragfs/fs/mount_table.h"
+#include "ragfs/locks/leases/kernel_locks.h"
 #include "ragfs/locks/leases/lock_request.h"
 #include "ragfs/locks/leases/lock_token.h"
 
@@ -39,8 +41,7 @@ struct LockTarget {
   bool make_parents = true;
   bool has_directory = false;  // the directory of `file` is known to exist
   bool of_lease = false;
-  // A search counts the absence of `file` as a conflict: the holder of a tree lock may have removed it with its tree.
-  bool must_exist = false;
+  bool is_created = false;  // this process has created `file`
 };
 
 // Unless stated otherwise, the error of a method is internal `lock I/O error: ...`.
@@ -68,17 +69,25 @@ class LockFileIo {
   Result<std::optional<FileKind>> kind_of(std::string_view path, bool follow_link) const;
   // Names of all entries of a directory, including lock files.
   Result<std::vector<std::string>> list(std::string_view dir) const;
-  // These three are for object stores, and return false if in doubt. The first asks only the cache and does no I/O. The
-  // second fills the cache. The third asks the backend whether `dir` contains anything but lock files.
+  // These two are for object stores, and return false if in doubt. The first asks only the cache and does no I/O. The
+  // second fills the cache.
   bool is_known_directory(std::string_view path) const;
   bool is_directory(std::string_view path) const;
-  bool has_user_entries(std::string_view dir) const;
+  // The mount point of a shared path; "/" for any other.
+  Path mount_of(std::string_view path) const;
+  // Those of the mount of `path`, or nullptr if it has none.
+  std::shared_ptr<KernelLocks> kernel_locks(std::string_view path) const;
+  // The state of the process that `token` names, which was read from `file`.
+  HolderState holder_of(std::string_view file, const LockToken& token) const;
 
   // Returns another owner's lock of a target's path, or its tree lock of an ancestor. Reads each file once.
+  // Leaves the targets' created files to check_created().
   // Errors: additionally internal `invalid lock token: ...` if a lock file is damaged and not yet stale.
   LockOutcome find_at_or_above(std::span<const LockTarget> targets, std::string_view owner, StaleTokens stale);
-  // Likewise for a lock strictly below `dir`. Removes stale tokens. Does not descend into other mounts.
-  LockOutcome find_below(const std::string& dir, std::string_view owner);
+  // Likewise for a lock strictly below `dir`. Does not descend into other mounts.
+  LockOutcome find_below(const std::string& dir, std::string_view owner, StaleTokens stale = StaleTokens::remove);
+  // Returns a conflict if a created file is missing, or belongs to another owner.
+  LockOutcome check_created(std::span<const LockTarget> targets, std::string_view owner);
   // Removes a lock file if it is stale. Returns whether the file is gone.
   bool remove_if_stale(const std::string& file);
   uint64_t stale_removed() const { return stale_removed_; }
@@ -112,11 +121,13 @@ class LockFileIo {
     // Returns the file system that creates and removes lock files: `backend`, or, if its directories are implicit, the
     // layer below the mount's StatsFileSystem, which includes the cache.
     FileSystem& writer() const;
+    Result<bool> swap_token(const Context& ctx, std::string_view expected, const LockToken& next) const;
+    std::shared_ptr<KernelLocks> kernel_locks() const;
   };
   struct Candidate {
     std::string file;
     bool trees_only = false;  // only a tree lock in this file conflicts; set for the lock files of ancestors
-    bool must_exist = false;  // see LockTarget
+    bool must_exist = false;  // its absence is a conflict
   };
 
   // Returns nullopt if `path` is invalid or not in a shared mount.
@@ -128,12 +139,14 @@ class LockFileIo {
   // Returns the conflict, if any, for one lock file. `content` is the result of reading it.
   LockOutcome check(const Location& file, const Result<Bytes>& content, bool trees_only, std::string_view owner,
                     StaleTokens stale);
+  LockConflict conflict_with(const std::string& file, const LockToken& token) const;
   Result<std::vector<Candidate>> lock_files_below(const std::string& dir) const;
   // Removes the lock file if it still contains `text`. Returns false if it has changed or an error occurred.
   // First replaces `text` with a temporary token, so that only one process deletes. `tree` is the kind of that token.
   bool remove_stale(const Location& file, std::string_view text, bool tree);
   // Marks all tokens that `owner` has written to `file` so far as stale.
   void abandon_token(const std::string& file, const std::string& owner);
+  // Whether the token is stale at any age.
   bool is_abandoned(const std::string& file, const LockToken& token);
   // replace(), or remove() if `next` is nullptr.
   Result<Update> update(const std::string& file, LockToken& stored, const LockToken* next, bool exact,

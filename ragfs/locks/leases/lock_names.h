@@ -28,7 +28,7 @@ std::string guess_locked_path(std::string_view file);
 
 // Returns the element of `covered` whose lock file is `file`. `covered` lists the locks that a handoff claims.
 // Old OpenViking versions send an empty list. The path is then derived from the file name, and the result is a tree
-// lock; adopt_one() reduces it to the kind that the token has.
+// lock; read_offer() reduces it to the kind that the token has.
 std::optional<LockRequest> locked_by(const std::string& file, const std::vector<LockRequest>& covered);
 
 // Upstream names a lock file in the root directory with two leading slashes.

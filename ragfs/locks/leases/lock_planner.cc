@@ -16,35 +16,6 @@ size_t LockPlanner::threads_for(std::span<const LockRequest> requests) const {
   return std::ranges::any_of(requests, is_slow) ? kMaxLockThreads : 1;
 }
 
-bool LockPlanner::guess(std::span<LockRequest> requests) const {
-  for (LockRequest& request : requests) {
-    if (request.tree || !io_.is_in_object_store(request.path)) return false;
-    // The cache knows no directory that a process of its log is removing or moving. That matters, because the creation
-    // of a lock file would wait for such a mutation instead of failing at once.
-    const bool is_inside = request.is_lease() && io_.is_known_directory(request.path);
-    if (!is_inside && !request.hints.has_parent && !io_.is_known_directory(parent_of_locked(request.path)))
-      return false;
-    request.hints = {.is_directory = is_inside, .has_parent = true, .is_optimistic = true};
-    if (request.is_lease()) request.lock_path = lease_lock_path(request.path, is_inside);
-  }
-  return true;
-}
-
-LockOutcome LockPlanner::check_guesses(std::span<const LockRequest> requests) const {
-  return run_until_conflict(requests.size(), kMaxLockThreads, [&](size_t i) -> LockOutcome {
-    const LockRequest& request = requests[i];
-    if (*request.hints.is_directory) {
-      // If another program has removed the directory, our lock file makes it reappear. Only other entries are proof.
-      if (io_.has_user_entries(request.path)) return std::nullopt;
-    } else {
-      const auto kind = io_.kind_of(request.path, /*follow_link=*/true);
-      if (!kind) return std::unexpected(kind.error());
-      if (*kind != FileKind::directory) return std::nullopt;
-    }
-    return LockConflict{request.lock_path, "", false};
-  });
-}
-
 LockOutcome LockPlanner::choose_file(LockRequest& request) const {
   if ((!request.is_lease() && !request.tree) || !io_.is_shared(request.path)) return std::nullopt;
   const auto kind = io_.kind_of(request.path, /*follow_link=*/request.is_lease());
@@ -137,8 +108,7 @@ Result<std::vector<LockTarget>> LockPlanner::targets_of(const LockRequest& reque
                          .tree = request.tree,
                          .make_parents = request.make_parents,
                          .has_directory = file == inner ? is_directory : chosen.hints.has_parent,
-                         .of_lease = request.is_lease(),
-                         .must_exist = request.hints.is_optimistic});
+                         .of_lease = request.is_lease()});
     }
   }
   add_mounts_below(request, targets);
@@ -166,10 +136,12 @@ LockOutcome LockPlanner::confirm(std::span<const LockTarget> targets, std::strin
   for (const LockTarget& target : targets) {
     if (target.tree) trees.push_back(&target);
   }
-  return run_until_conflict(trees.size() + 1, threads, [&](size_t i) {
+  const LockOutcome found = run_until_conflict(trees.size() + 1, threads, [&](size_t i) {
     return i == 0 ? io_.find_at_or_above(targets, owner, LockFileIo::StaleTokens::remove)
                   : io_.find_below(trees[i - 1]->path, owner);
   });
+  // The search misses a tree lock whose file was just removed with its tree. Our files were then removed too.
+  return is_free(found) ? io_.check_created(targets, owner) : found;
 }
 
 // For a lease, the error has upstream's message. For an automatic lock, it is the backend's error, because the mutation

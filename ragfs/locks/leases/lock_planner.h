@@ -5,9 +5,8 @@
 // processes race, at least one of them then finds a file of the other. The steps within each phase need no order, so
 // they run in parallel in an object store.
 //
-// The search before the creation (probe()) keeps a waiter from creating and removing files in another holder's tree. An
-// optimistic attempt omits it to save a round trip. It is limited to exact locks in directories that are known to
-// exist, so a failed attempt blocks no other path and leaves no directory behind.
+// The search before the creation (probe()) keeps a refused process from creating files in another holder's tree, where
+// they would block that holder's nested locks.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -29,19 +28,15 @@ class LockPlanner {
   // The number of threads for one phase of these locks.
   size_t threads_for(std::span<const LockRequest> requests) const;
 
-  // An attempt begins with one of these two. They complete the `hints` of each request, and update its `lock_path`.
-  // guess() does no I/O. It returns false if the locks do not allow an optimistic attempt.
-  bool guess(std::span<LockRequest> requests) const;
+  // Begins an attempt. Completes the `hints` of each request, and updates its `lock_path`.
   LockOutcome probe(std::span<LockRequest> requests, std::string_view owner) const;
-  // Reports a conflict if guess() may have chosen another lock file than upstream would. The file may already exist.
-  LockOutcome check_guesses(std::span<const LockRequest> requests) const;
 
   // Returns the lock file of the path, if it is shared, and for a tree lock those of the shared mounts below it.
   Result<std::vector<LockTarget>> targets_of(const LockRequest& request) const;
   // Creates the missing directory markers (lock_directories.h). Must precede the creation of all lock files, because a
   // lock file makes the directories above it appear. Errors: also those of creation_error().
   Result<void> make_directories(std::span<const LockTarget> targets, size_t threads) const;
-  // Searches for the conflicts of `targets`, whose files have been created.
+  // Searches for the conflicts of `targets`, whose files have been created. Then checks that these still exist.
   LockOutcome confirm(std::span<const LockTarget> targets, std::string_view owner, size_t threads) const;
 
   // Returns the error to report if the backend fails to create the file of `target`.

@@ -15,8 +15,7 @@ namespace ragfs {
 // What the first step of an attempt has learned about a path, so that the later steps need not ask the backend again.
 struct LockHints {
   std::optional<bool> is_directory;
-  bool has_parent = false;     // the parent directory is known to exist
-  bool is_optimistic = false;  // there was no search for conflicts, and `is_directory` is a guess
+  bool has_parent = false;  // the parent directory is known to exist
 };
 
 struct LockRequest {
@@ -34,6 +33,8 @@ struct LockConflict {
   std::string lock_path;
   std::string owner;  // "" if unknown
   bool tree = false;
+  int64_t renewed_ns = 0;   // the time in its token; 0 if unknown
+  bool is_running = false;  // its holder is known to be running
 };
 
 // The result of an attempt or of a search: no conflict, a conflict, or an error.

@@ -42,16 +42,24 @@ Deadline usable_until(int64_t renewed_ns, int64_t expire_ms) {
 }
 
 std::string adopter_suffix() {
-  return fmt::format("~{:016x}-{}-{:016x}", hash64(pid_scope()), ::getpid(), random_u64());
+  return fmt::format("~{:016x}-{}-{}-{:016x}", hash64(pid_scope()), ::getpid(), start_time_of("self"), random_u64());
 }
 
-bool has_exited_adopter(std::string_view holder, std::string_view owner_id) {
+HolderState state_of_adopter(std::string_view suffix) {
+  if (suffix.empty()) return HolderState::unknown;
   const std::string scope = pid_scope();
-  const std::string prefix = fmt::format("{}~{:016x}-", owner_id, hash64(scope));
-  if (scope.empty() || !holder.starts_with(prefix)) return false;
+  const std::string prefix = fmt::format("~{:016x}-", hash64(scope));
+  if (scope.empty() || !suffix.starts_with(prefix)) return HolderState::unknown;
+  suffix.remove_prefix(prefix.size());
   pid_t pid = 0;
-  std::from_chars(holder.data() + prefix.size(), holder.data() + holder.size(), pid);
-  return pid > 0 && has_exited(pid);
+  std::from_chars(suffix.data(), suffix.data() + suffix.size(), pid);
+  if (pid <= 0) return HolderState::unknown;
+  if (has_exited(pid)) return HolderState::exited;
+  // A restarted container often gets the same namespace number and PID. Another start time does not prove an exit,
+  // because /proc may belong to another namespace.
+  const uint64_t start = start_time_of(std::to_string(pid));
+  const bool is_same_process = start != 0 && suffix.starts_with(fmt::format("{}-{}-", pid, start));
+  return is_same_process ? HolderState::running : HolderState::unknown;
 }
 
 }  // namespace ragfs

@@ -162,7 +162,16 @@ std::unexpected<Error> unexpected_lock_reply() {
 
 LockConflict conflict_in(const RespValue& reply) {
   const auto token = parse_lock_token(reply.items[2].text.view());
-  return {reply.items[1].text.str(), std::string(token ? token->owner_id() : ""), token && token->tree};
+  if (!token) return {.lock_path = reply.items[1].text.str()};
+  return {.lock_path = reply.items[1].text.str(),
+          .owner = std::string(token->owner_id()),
+          .tree = token->tree,
+          .renewed_ns = token->time_ns,
+          .is_running = state_of_adopter(token->suffix()) == HolderState::running};
+}
+
+bool has_exited_adopter(std::string_view holder, std::string_view owner) {
+  return holder.starts_with(owner) && state_of_adopter(holder.substr(owner.size())) == HolderState::exited;
 }
 
 }  // namespace

@@ -41,6 +41,7 @@ class RedisLeaseStore final : public LeaseStore {
   LockOutcome acquire(const Requests& requests, const std::string& owner) override;
   void release(const Requests& requests, const std::string& owner) override;
   Result<bool> is_locked(const std::string& path, bool ignore_stale) override;
+  LockOutcome find_holder(const Requests& requests) override { return run_acquire(requests, "", "query"); }
   uint64_t stale_removed() const override { return stale_removed_; }
   void renew_all(const std::atomic<bool>& stop) override;
   bool renew(const Requests& requests, const std::string& owner) override;

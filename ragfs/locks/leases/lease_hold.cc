@@ -1,0 +1,34 @@
+// LeaseManager::Hold.
+#include <utility>
+
+#include "ragfs/locks/leases/lease_manager.h"
+#include "ragfs/locks/leases/lease_store.h"
+#include "ragfs/locks/leases/lock_token.h"
+
+namespace ragfs {
+
+LeaseManager::Hold::Hold(Hold&& other) noexcept
+    : manager_(std::exchange(other.manager_, nullptr)),
+      owner_(std::move(other.owner_)),
+      requests_(std::move(other.requests_)),
+      of_lease_(other.of_lease_) {}
+
+const Context& LeaseManager::Hold::bound(const Context& ctx) {
+  // NOLINTNEXTLINE(bugprone-return-const-ref-from-parameter): the context outlives its mutation
+  if (manager_ == nullptr || manager_->store_ == nullptr) return ctx;
+  if (bound_ != nullptr) return *bound_;
+  expiry_ = std::make_unique<LockExpiry>(
+      [this] { return usable_until(manager_->store_->renewed_at_ns(requests_, owner_), manager_->expire_ms_); });
+  bound_ = std::make_unique<Context>(ctx);
+  bound_->lock_expiry = expiry_.get();
+  return *bound_;
+}
+
+LeaseManager::Hold::~Hold() {
+  if (manager_ == nullptr || of_lease_) return;
+  if (manager_->store_ != nullptr) manager_->store_->release(requests_, owner_);
+  const MutexLock lock(manager_->mutex_);
+  manager_->remove(requests_, owner_);
+}
+
+}  // namespace ragfs

@@ -1,0 +1,59 @@
+// RenewalQueue: runs the renewals of lock files so that one that hangs delays no other.
+//
+// Each renewal gets a thread, up to kMaxThreadsPerMount. A mount whose storage hangs cannot use up those of the others.
+// Bounds: at most one renewal per lock file is queued or running.
+// Thread-safety: all methods may be called from any thread. No mutex is held during a renewal.
+#pragma once
+
+#include <atomic>
+#include <deque>
+#include <functional>
+#include <map>
+#include <optional>
+#include <set>
+#include <string>
+
+#include "ragfs/base/sync.h"
+#include "ragfs/base/thread_pool.h"
+
+namespace ragfs {
+
+class RenewalQueue {
+ public:
+  static constexpr size_t kMaxThreadsPerMount = 64;
+
+  struct Renewal {
+    std::string mount;
+    const void* file = nullptr;  // only identifies the lock file
+    std::function<void()> run;
+  };
+
+  ~RenewalQueue() { stop(); }
+
+  // Does nothing if the previous renewal of that file has not ended.
+  void add(Renewal renewal);
+  // Waits until all renewals have ended, the deadline, or an interrupt.
+  void wait(Deadline deadline);
+  // Starts no further renewal, and waits for the running ones, which must watch stopping(). Final.
+  void stop();
+  const std::atomic<bool>& stopping() const { return stopping_; }
+
+ private:
+  struct MountQueue {
+    std::deque<Renewal> waiting;
+    size_t running = 0;
+  };
+
+  std::optional<Renewal> take();
+  void work();
+
+  std::atomic<bool> stopping_{false};
+  Mutex mutex_;
+  CondVar all_ended_;
+  std::map<std::string, MountQueue> mounts_ RAGFS_GUARDED_BY(mutex_);
+  std::set<const void*> unfinished_ RAGFS_GUARDED_BY(mutex_);
+  ThreadPool pool_{{.name = "ragfs-renewal", .max_threads = 16 * kMaxThreadsPerMount, .idle_ms = 100},
+                   [this] { work(); }};
+};
+
+}  // namespace ragfs

@@ -1,0 +1,250 @@
+"""Path locks after a restart, on a full disk, with hanging storage, and on a store without conditional writes."""
+
+import contextlib
+import fcntl
+import itertools
+import os
+import signal
+import threading
+import time
+
+import pytest
+
+from lock_peer import TIMEOUT_S, Peer, PeerError, lease_ctx
+from path_locks_test import (LONG_EXPIRE_S, D, Store, check_counter, check_exclusion, raises_conflict, raises_lease_lost,
+                             store as store)
+from s3_deployed import endpoint, send
+from s3_stores_test import without
+from support import run, wait_until
+
+pytestmark = pytest.mark.integration
+
+F = f"{D}/f"
+
+
+def container(store: Store, expire_s: float = 3600) -> Peer:
+    return store.start(has_own_pids=True, lock_expire_secs=expire_s)
+
+
+def hand_off(peer: Peer, lease: dict) -> dict:
+    handoff = peer.to_handoff(lease)
+    peer.handoff(lease)
+    return handoff
+
+
+def raises_not_adopted():
+    return pytest.raises(PeerError, match="is no longer owned by")
+
+
+def test_a_kill_frees_held_locks_at_once_and_keeps_those_of_jobs(store):
+    old, new = container(store), container(store)
+    assert old.refresh(old.acquire_exact_tree_batch(["/local/f"], [D])) == "refreshed"
+    jobs = {path: hand_off(old, old.acquire(path, "tree")) for path in ("/local/queued", "/local/running")}
+    old.adopt(jobs["/local/running"])
+    with raises_conflict():
+        new.write(F, b"x")
+    with raises_not_adopted():
+        new.adopt(jobs["/local/running"])
+    old.kill()
+    new.write("/local/f", b"x")
+    new.rm("/local/a", True)
+    for path, handoff in jobs.items():
+        with raises_conflict():
+            new.write(f"{path}/f", b"x")
+        new.release(new.adopt(handoff))
+    assert store.lock_files() == []
+
+
+def test_only_a_proven_exit_frees_a_lock(store):
+    stopped, theirs, killed = (store.start(name, lock_expire_secs=3600) for name in ("ours", "upstream", "ours"))
+    holders = {"/local/stopped": stopped, "/local/upstream": theirs, "/local/other_boot": killed}
+    for path, peer in holders.items():
+        peer.acquire(path, "tree")
+    stopped.suspend()
+    killed.kill()
+    file = store.root / "other_boot/.path.ovlock"
+    owner, mark, rest = file.read_text().partition("~holder-")
+    file.write_text(owner + mark + "0" * 16 + rest[16:])
+    other = container(store)
+    assert not other.acquire_each(list(holders))
+
+
+def test_parent_and_child_of_a_fork_exit_separately(store):
+    parent, other = store.start(lock_expire_secs=3600), container(store)
+    parent.acquire(D, "tree")
+    first, second = parent.fork_holder("/local/first"), parent.fork_holder("/local/second")
+    os.kill(first, signal.SIGKILL)
+    other.acquire("/local/first", "exact", TIMEOUT_S)
+    assert other.is_locked(D)
+    parent.kill()
+    other.acquire(D, "tree")
+    assert other.is_locked("/local/second")
+    os.kill(second, signal.SIGKILL)
+
+
+@pytest.mark.parametrize("store", ["s3", "redis", pytest.param("sqlite", marks=pytest.mark.full)], indirect=True)
+def test_an_adoption_waits_until_the_token_is_renewed_or_expires(store):
+    old = container(store, LONG_EXPIRE_S)
+    handoff = hand_off(old, old.acquire(D, "tree"))
+    lease = old.adopt(handoff)
+    with raises_not_adopted():
+        container(store, LONG_EXPIRE_S).adopt(handoff)
+    old.write(F, b"old", ctx=lease_ctx(lease))
+    old.kill()
+    new = container(store, LONG_EXPIRE_S)
+    if store.pathlock:  # an expired token in Redis is not adopted; OpenViking then acquires the lock
+        with raises_not_adopted():
+            new.adopt(handoff)
+        lease = new.acquire(D, "tree")
+    else:
+        lease = new.adopt(handoff)
+    new.write(F, b"new", ctx=lease_ctx(lease))
+
+
+def test_an_adoption_fails_only_if_the_locks_are_free_or_in_use(store):
+    theirs, ours = (store.start(name, lock_expire_secs=LONG_EXPIRE_S) for name in ("upstream", "ours"))
+    handoff = hand_off(theirs, theirs.acquire(D, "tree"))
+    theirs.release(theirs.adopt(handoff))
+    theirs.acquire(F, "exact")
+    with raises_not_adopted():
+        ours.adopt(handoff)
+    assert ours.is_locked(F)
+    theirs.kill()
+    with raises_not_adopted():
+        ours.adopt(handoff)
+    ours.acquire(D, "tree")
+
+
+@pytest.mark.parametrize("store, module", [("localfs", "ours"), ("localfs", "upstream"), ("sqlite", "ours"),
+                                           ("redis", "ours")], indirect=["store"])
+def test_two_jobs_of_one_lease_resume_with_their_nested_locks(store, module):
+    old = store.start(module, lock_expire_secs=3600)
+    first = hand_off(old, old.acquire(D, "tree"))
+    lease = old.adopt(first)
+    old.acquire_exact_batch([F], 0.0, lease)
+    second = hand_off(old, lease)
+    old.kill()
+    new, other = container(store), container(store)
+    leases = [new.adopt(first), new.adopt(second)]
+    for handoff in (first, second):
+        with pytest.raises(PeerError, match="was already adopted"):
+            new.adopt(handoff)
+    for lease in leases:
+        assert other.is_locked(D)
+        new.release(new.acquire_exact_batch([F], 0.0, lease))
+        new.write(F, b"x", ctx=lease_ctx(lease))
+        new.release(lease)
+    other.rm(D, True)
+
+
+@pytest.mark.parametrize("store", ["s3"], indirect=True)
+@pytest.mark.parametrize("hanging_locks, healthy", [(1, "/local/z"), (70, "/z/f")], ids=["same_mount", "other_mount"])
+def test_a_hanging_renewal_delays_no_other(store, minio, hanging_locks, healthy):
+    responds, has_hung = threading.Event(), threading.Event()
+    responds.set()
+
+    def respond(request):
+        if "ovlock.hangs" in request.path and not responds.is_set():
+            has_hung.set()
+            responds.wait(TIMEOUT_S)
+            return None
+        return send(minio, request)
+
+    with endpoint(respond) as url:
+        mounts = {"/local": ("s3fs", {**store.mount[1], "endpoint": url}),
+                  "/z": ("localfs", {"local_dir": str(store.root)})}
+        holder, rival = (store.start(mounts=mounts, lock_expire_secs=LONG_EXPIRE_S) for _ in range(2))
+        holder.acquire_exact_batch([f"/local/hangs{number}" for number in range(hanging_locks)])
+        holder.acquire(healthy, "exact")
+        responds.clear()
+        try:
+            assert has_hung.wait(TIMEOUT_S)
+            time.sleep(LONG_EXPIRE_S + 0.5)  # the lock would expire without renewal
+            assert rival.try_acquire([healthy], "exact") is None
+            holder.close()
+        finally:
+            responds.set()
+
+
+@pytest.fixture
+def small_disk(store):
+    run(["mount", "-t", "tmpfs", "-o", "size=256k,nr_inodes=200", "tmpfs", store.root])
+    yield store
+    run(["umount", "--lazy", store.root])
+
+
+def fill(store: Store, content: bytes = b"x") -> None:
+    """Uses up the blocks or, with empty files, the inodes."""
+    with pytest.raises(OSError, match="No space left"):
+        for number in itertools.count():
+            (store.root / f"filler{number}").write_bytes(content)
+
+
+@pytest.mark.parametrize("content", [b"x", b""], ids=["blocks", "inodes"])
+def test_a_full_disk_can_be_emptied_under_locks(small_disk, content):
+    killed = small_disk.start()
+    for path in (F, "/local/b/f", "/local/c/f", "/local/stale/f"):
+        killed.write(path, b"x")
+    killed.acquire("/local/stale", "tree")
+    killed.kill()
+    fill(small_disk, content)
+    holder, other = container(small_disk), container(small_disk)
+    lease = holder.acquire(D, "tree")
+    for path, is_tree in (("/local/b", True), ("/local/c/f", False), ("/local/stale", True)):
+        fill(small_disk, content)
+        assert holder.refresh(lease) == "refreshed"
+        other.rm(path, is_tree)
+        for wanted, kind in ((F, "exact"), (D, "exact"), ("/local/a", "tree")):
+            assert other.try_acquire([wanted], kind) is None
+    assert holder.refresh(lease) == "refreshed"
+    assert small_disk.lock_files() == [small_disk.root / "a/d/.path.ovlock"], "written as soon as there is room"
+    fill(small_disk, content)
+    holder.rm(D, True, ctx=lease_ctx(lease))
+    assert other.is_locked(F)
+    holder.release(lease)
+    other.rm("/local/a", True)
+    assert small_disk.lock_files() == []
+
+
+def test_a_lock_on_a_full_disk_expires_if_its_holder_is_stopped(small_disk):
+    holder, other = (small_disk.start(lock_expire_secs=1) for _ in range(2))
+    (small_disk.root / "a/d").mkdir(parents=True)
+    fill(small_disk)
+    lease = holder.acquire(D, "tree")
+    holder.suspend()
+    assert wait_until(lambda: not other.is_locked(D))
+    other.rm(D, True)
+    holder.resume()
+    with raises_lease_lost():
+        holder.rm(D, True, ctx=lease_ctx(lease))
+
+
+def test_a_readers_lock_of_the_root_blocks_nothing(store):
+    with contextlib.ExitStack() as stack:
+        root = os.open(store.root, os.O_RDONLY)
+        stack.callback(os.close, root)
+        fcntl.lockf(root, fcntl.LOCK_SH)
+        check_exclusion(store.start(), store.start())
+
+
+@pytest.mark.parametrize("store", ["s3"], indirect=True)
+@pytest.mark.parametrize("ignore", [True, pytest.param(False, marks=pytest.mark.full)], ids=["ignored", "rejected"])
+def test_a_store_without_conditions_excludes_the_processes_of_a_host(store, minio, ignore):
+    forward = without(minio, ("if-none-match", "if-match"), ignore)
+
+    def respond(request):
+        if request.method == "PUT" and "ovlock.race" in request.path:
+            time.sleep(next(delays_s))  # one PUT arrives after the other process has checked its file
+        return forward(request)
+
+    delays_s = itertools.cycle([0.3, 0])
+    with endpoint(respond) as url:
+        store.mount[1]["endpoint"] = url
+        peers = [store.start() for _ in range(2)]
+        for number in range(4):
+            for peer in peers:
+                peer.send("try_acquire", [f"/local/race{number}"], "exact")
+            [(winner, lease)] = [(peer, lease) for peer in peers if (lease := peer.receive())]
+            assert winner.refresh(lease) == "refreshed"
+        peers[1].release(peers[1].adopt(hand_off(peers[0], peers[0].acquire(D, "tree"))))
+        check_counter(peers, rounds=3)
