@@ -11,8 +11,8 @@ import time
 import pytest
 
 from lock_peer import TIMEOUT_S, Peer, PeerError, lease_ctx
-from path_locks_test import (LONG_EXPIRE_S, D, Store, check_counter, check_exclusion, raises_conflict, raises_lease_lost,
-                             store as store)
+from path_locks_test import (LONG_EXPIRE_S, D, Store, check_counter, check_exclusion, raises_conflict,
+                             raises_lease_lost, store as store)
 from s3_deployed import endpoint, send
 from s3_stores_test import without
 from support import run, wait_until
@@ -138,7 +138,8 @@ def test_two_jobs_of_one_lease_resume_with_their_nested_locks(store, module):
 
 
 @pytest.mark.parametrize("store", ["s3"], indirect=True)
-@pytest.mark.parametrize("hanging_locks, healthy", [(1, "/local/z"), (70, "/z/f")], ids=["same_mount", "other_mount"])
+@pytest.mark.parametrize("hanging_locks, healthy", [(1, "/local/z"), pytest.param(70, "/z/f", marks=pytest.mark.full)],
+                         ids=["same_mount", "other_mount"])
 def test_a_hanging_renewal_delays_no_other(store, minio, hanging_locks, healthy):
     responds, has_hung = threading.Event(), threading.Event()
     responds.set()

@@ -114,7 +114,8 @@ def test_upstream_wins_if_it_locks_while_our_put_is_in_transit(tree):
     assert tree.lock_files() == []
 
 
-@pytest.mark.parametrize("module, how", [("ours", "rm"), ("ours", "mv"), ("upstream", "rm")])
+@pytest.mark.parametrize("module, how", [("ours", "rm"), pytest.param("ours", "mv", marks=pytest.mark.full),
+                                         ("upstream", "rm")])
 def test_a_write_fails_if_its_tree_is_locked_and_removed_during_its_search(tree, module, how):
     # Another address of the store gives the holder another log, as on another host.
     holder = tree.start(OURS, endpoint=tree.minio) if module == "ours" else tree.start_upstream()
@@ -152,8 +153,8 @@ def test_the_lock_of_a_tree_is_deleted_after_its_files(tree, how):
 
 
 def test_a_refused_process_creates_no_file_that_could_block_the_holder(tree):
-    holder, methods = tree.start(OURS, endpoint=tree.minio), set()
-    holder.acquire(D, "tree")
+    methods = set()
+    put_objects(tree.minio, {"p/a/d/.path.ovlock": f"other:{time.time_ns()}:T"})
     tree.ours.stat(D)
     tree.before = lambda request: methods.add(request.method) if "ovlock" in request.path else None
     assert tree.ours.try_acquire([F, G], "exact") is None

@@ -75,7 +75,7 @@ def test_accepted_work_survives_restarts(backend, module, tmp_path, request):
                 assert waiting is None or waiting.wait(TIMEOUT_S)
                 time.sleep(rng.uniform(0, 1.5))
                 server.end_with(signal.SIGTERM if number % 2 else signal.SIGKILL)
-            (tmp_path / f"run{number}.log").write_text(server.log())
+            print(*(line for line in server.log().splitlines() if "ERROR" in line), sep="\n")
             server.start()
         failures = [failure for work in accepted for failure in work.failures()]
     print(f"{module} on {backend}: {len(failures)} of {3 * RESTARTS} tasks failed", json.dumps(failures, indent=2))
