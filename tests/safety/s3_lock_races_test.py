@@ -152,6 +152,21 @@ def test_the_lock_of_a_tree_is_deleted_after_its_files(tree, how):
     assert left == [set()]
 
 
+def test_a_removal_waits_until_a_competitor_above_it_has_withdrawn(tree):
+    lease, competitor, searches = tree.ours.acquire(D, "tree"), "p/a/.path.ovlock", []
+    put_objects(tree.minio, {competitor: f"other:{time.time_ns()}:T"})
+
+    def withdraw_late(request):
+        if request.path == f"/tree/{competitor}":
+            searches.append(".path.ovlock" in objects_below(tree.minio, "p/a/d/"))
+            if len(searches) == 2:
+                send(tree.minio, Request("DELETE", request.path, {}, {}))
+
+    tree.before = withdraw_late
+    tree.ours.rm(D, True, ctx=lease_ctx(lease))
+    assert searches == [True, True]
+
+
 def test_a_refused_process_creates_no_file_that_could_block_the_holder(tree):
     methods = set()
     put_objects(tree.minio, {"p/a/d/.path.ovlock": f"other:{time.time_ns()}:T"})
