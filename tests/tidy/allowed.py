@@ -30,7 +30,6 @@ SLEEPS = {
     "ragfs/backends/local/file_metadata.cc": "waits for the next tick of the kernel's file-time clock",
     "ragfs/encryption/encrypted_file_system.cc": "backoff while another process holds the file's lock",
     "ragfs/encryption/key_record.cc": "backoff while another process holds the guard file's lock",
-    "ragfs/locks/leases/lock_file_io.cc": "another process sends no notification when it has finished with a lock file",
     "plugins/mooncake/mooncake_engine.cc": "the store sends no notification after an eviction",
     "ragfs/store/memory/spin_lock.cc": "backoff after spinning and yielding",
     "bench/bench_trace.cc": "simulates an agent's think time",

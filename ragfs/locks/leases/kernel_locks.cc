@@ -54,7 +54,7 @@ std::shared_ptr<KernelLocks> KernelLocks::open(int root_fd) {
   struct stat status = {};
   if (boot.empty() || !fd || !is_local_disk(fd.get()) || ::fstat(fd.get(), &status) != 0) return nullptr;
 
-  std::shared_ptr<KernelLocks> locks(new KernelLocks(std::move(fd)));
+  std::unique_ptr<KernelLocks> locks(new KernelLocks(std::move(fd)));
   const off_t own_byte = kFirstProcessByte + static_cast<off_t>(random_u64() % kRangeBytes);
   if (!locks->set_byte(own_byte, F_RDLCK)) return nullptr;
   locks->scope_ = fmt::format("{:016x}-", hash64(fmt::format("{}/{}/{}", boot, status.st_dev, status.st_ino)));
