@@ -214,7 +214,8 @@ Result<void> ObjectWriter::mkdir(TrackedCall& call, PathView path) const {
   }
   // Of several processes that pass the probe, only one may succeed. A hierarchical store also finds markers that were
   // removed, so it needs a lock instead of a condition.
-  const bool needs_lock = bucket_.is_known_hierarchical() && markers != "none" && call.ctx.intent_lock != nullptr;
+  const bool is_hierarchical = bucket_.is_known_hierarchical();
+  const bool needs_lock = is_hierarchical && markers != "none" && call.ctx.intent_lock != nullptr;
   if (needs_lock) {
     const Result<bool> locked = call.ctx.intent_lock->make_exclusive(call.ctx.deadline);
     if (!locked) return std::unexpected(locked.error());
@@ -224,7 +225,9 @@ Result<void> ObjectWriter::mkdir(TrackedCall& call, PathView path) const {
   if (!state->is_absent()) return fail_at(ErrorCode::already_exists, path);
   if (Result<void> free = keys_.check_new(call.ctx, path, KeyLookup::NewEntry::directory); !free) return free;
   if (markers == "none") return {};
-  const bool only_new = !bucket_.is_known_hierarchical();
+  // The kind of the store was learned just now, so the lock is missing.
+  if (!is_hierarchical && bucket_.is_known_hierarchical()) return mkdir(call, path);
+  const bool only_new = !is_hierarchical;
   const Bucket::PutResult created = bucket_.put(call, *codec_.directory_key(path), body,
                                                 {.only_new = only_new, .may_drop_condition = true, .confirm = false});
   if (!created) return std::unexpected(created.error());
