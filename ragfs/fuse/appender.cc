@@ -2,6 +2,8 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
+
 #include "ragfs/fuse/errors.h"
 #include "ragfs/fuse/retry.h"
 
@@ -12,13 +14,10 @@ void Appender::reset() {
   in_doubt_.reset();
 }
 
-Result<void> Appender::upload(PathView path) {
-  while (saved_bytes_ < contents_.size() || stored_.state() == StoredFile::State::absent) {
-    const Result<Request> request = next_request(path);
-    if (!request) return std::unexpected(request.error());
-    if (Result<void> sent = send(path, *request); !sent) return sent;
-  }
-  return {};
+Result<void> Appender::upload_part(PathView path) {
+  const Result<Request> request = next_request(path);
+  if (!request) return std::unexpected(request.error());
+  return send(path, *request);
 }
 
 Result<Appender::Request> Appender::next_request(PathView path) {
@@ -29,13 +28,13 @@ Result<Appender::Request> Appender::next_request(PathView path) {
   if (stored_.state() != StoredFile::State::superseded) {
     Result<std::string> version = stored_.version(path);
     if (!version) return std::unexpected(std::move(version.error()));
-    return Request{*data, Method::append, stored_.info().size, *std::move(version)};
+    return Request{*data, Method::append, stored_.info(), *std::move(version)};
   }
   // Others write this file too. With a condition, a busy one of them would win every time.
   const Result<FileInfo> found = tree_.stat_uncached(path);
   if (is_missing(found)) return Request{*data, Method::create};
   if (!found) return std::unexpected(found.error());
-  return Request{*data, Method::append, found->size};
+  return Request{*data, Method::append, *found};
 }
 
 Result<void> Appender::send(PathView path, const Request& request) {
@@ -45,7 +44,7 @@ Result<void> Appender::send(PathView path, const Request& request) {
                             path.text()));
   }
   const bool creates = request.method == Method::create;
-  Context ctx = call_context(request.stored_bytes + request.data.size());
+  Context ctx = call_context(request.stored.size + request.data.size());
   ctx.expected_version = request.expected_version;
   const std::string_view data = request.data.empty() ? "" : request.data.view();
   Result<WriteResult> written =
@@ -83,9 +82,9 @@ Result<void> Appender::resolve(PathView path) {
   constexpr uint64_t kMaxTailBytes = 2 * kMaxAppendBytes;
   if (!in_doubt_ || in_doubt_->method == Method::give_up) return {};
   Request& request = *in_doubt_;
-  Context ctx = call_context(request.stored_bytes + request.data.size());
+  Context ctx = call_context(request.stored.size + request.data.size());
   ctx.bypass_cache = true;
-  const Result<FileContent> tail = tree_.fs().read_range(ctx, path, {request.stored_bytes, kMaxTailBytes});
+  const Result<FileContent> tail = tree_.fs().read_range(ctx, path, {request.stored.size, kMaxTailBytes});
   if (is_missing(tail) || failed_with(tail, ErrorCode::is_a_directory)) {
     if (request.method == Method::append) request.method = Method::give_up;  // the data may have moved with the file
     return {};
@@ -102,13 +101,41 @@ Result<void> Appender::resolve(PathView path) {
     return {};
   }
   // Equal data at a later offset may be ours or another writer's.
-  const bool has_whole_tail = meta.size == request.stored_bytes + tail->data.size();
+  const bool has_whole_tail = meta.size == request.stored.size + tail->data.size();
   if (!has_whole_tail || tail->data.view().contains(request.data.view())) {
     request.method = Method::give_up;
     return {};
   }
-  request = {request.data, Method::append, meta.size, meta.version};
+  const FileInfo now = file_info_of(meta);
+  if (request.method == Method::append) {
+    const Result<bool> may_have_moved = may_be_successor(path, request.stored, now);
+    if (!may_have_moved) return std::unexpected(may_have_moved.error());
+    if (*may_have_moved) {
+      request.method = Method::give_up;
+      return {};
+    }
+  }
+  request = {request.data, Method::append, now, meta.version};
   return {};
+}
+
+// After a rotation, the absence of our data proves nothing. A file to which others have only appended keeps its start.
+Result<bool> Appender::may_be_successor(PathView path, const FileInfo& before, const FileInfo& now) const {
+  if (is_same_version(before, now)) return false;
+  // Our own change of attributes makes a new version too, and so may an append that a full disk has rejected.
+  const bool is_explained =
+      stored_.expects_change() || is_same_version(stored_.info(), now) || !is_server(tree_.traits(path));
+  if (is_explained && now.size == before.size) return false;
+
+  const Result<Bytes> old_start = contents_.read(path, 0, std::min(stored_.info().size, kMaxPinnedBytes));
+  if (failed_with(old_start, ErrorCode::stale_handle)) return true;
+  if (!old_start) return std::unexpected(old_start.error());
+  if (old_start->empty()) return true;
+  Context ctx = call_context(now.size);
+  ctx.bypass_cache = true;
+  const Result<FileContent> start = tree_.fs().read_range(ctx, path, {.size = old_start->size()});
+  if (!start) return std::unexpected(start.error());
+  return start->data.view() != old_start->view();
 }
 
 }  // namespace ragfs::fuse

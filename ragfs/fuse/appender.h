@@ -26,26 +26,28 @@ class Appender {
   void reset();
   // The offset in the contents at which the pending data begins.
   uint64_t saved_bytes() const { return saved_bytes_; }
+  bool is_done() const { return saved_bytes_ >= contents_.size() && stored_.state() != StoredFile::State::absent; }
   bool is_in_doubt() const { return in_doubt_.has_value(); }
 
-  // Must precede upload() while is_in_doubt(). Errors: those of the storage.
+  // Must precede upload_part() while is_in_doubt(). Errors: those of the storage.
   Result<void> resolve(PathView path);
   // Until the stored file is superseded, it appends only to that version, so that the kernel's pages stay right.
   // Errors: stale_handle, not_found or already_exists if that condition fails; afterwards, would_block for a lost race,
   // and stale_handle if an outcome can never be known; those of the storage.
-  Result<void> upload(PathView path);
+  Result<void> upload_part(PathView path);
 
  private:
   enum class Method : uint8_t { create, append, give_up };
   struct Request {
     Bytes data;
     Method method = Method::create;
-    uint64_t stored_bytes = 0;  // before the request
+    FileInfo stored = {};  // before the request
     std::string expected_version = {};
   };
 
   Result<Request> next_request(PathView path);
   Result<void> send(PathView path, const Request& request);
+  Result<bool> may_be_successor(PathView path, const FileInfo& before, const FileInfo& now) const;
   void on_applied(PathView path, uint64_t bytes, const FileMeta& meta);
 
   Tree& tree_;

@@ -68,7 +68,7 @@ Result<void> DirectoryWriter::preserve_open_files(PathView path) {
 // If only the reply to a removal or a move was lost, the nodes must follow the storage.
 bool DirectoryWriter::is_gone_despite(PathView path, const Error& error) {
   const FileSystemTraits& traits = tree_.traits(path);
-  if (!error.flags.outcome_unknown) return false;
+  if (!may_be_applied(traits, error)) return false;
   return is_missing(retry_until(tree_.retry_deadline(), traits, [&] { return tree_.stat_uncached(path); }));
 }
 
@@ -108,16 +108,28 @@ Result<void> DirectoryWriter::rename(Name from_name, Name to_name) {
   if (from == to) return {};
   if (!tree_.in_same_mount(from, to)) return refuse(EXDEV);
   if (has_unstored_children(to)) return refuse(ENOTEMPTY);
-  if (Result<void> prepared = prepare_move(from); !prepared) return prepared;
-  if (Result<void> preserved = preserve_open_files(to); !preserved) return preserved;
-  if (Result<void> moved = move_stored(from, to); !moved && !is_gone_despite(from, moved.error())) return moved;
-  nodes_.rename(from, to);
-  for (const Node& node : nodes_.within(to)) {
-    // The sooner, the less can another host's write be mistaken for the moved file. A failure only postpones it.
-    if (node.file && node.file->is_in_use()) (void)node.file->settle(node.path);
+  Result<void> moved = prepare_move(from);
+  if (moved) moved = preserve_open_files(to);
+  if (moved) {
+    moved = move_stored(from, to);
+    if (!moved && is_gone_despite(from, moved.error())) moved = {};
   }
+  if (!moved) {
+    settle_open_files(from);
+    return moved;
+  }
+  nodes_.rename(from, to);
+  settle_open_files(to);
   if (from_name.parent != to_name.parent) keep_directory(from_name.parent, from.view().parent());
   return {};
+}
+
+// The sooner, the less can another host's write be mistaken for the result of a move. A failure only postpones it.
+void DirectoryWriter::settle_open_files(PathView path) {
+  for (const Node& node : nodes_.within(path)) {
+    if (!node.file || !node.file->is_in_use()) continue;
+    if (!node.file->settle(node.path)) return;  // in an outage, each file would wait for its own timeout
+  }
 }
 
 // Readers of the target must get complete files, also if they are still open or their last upload has failed.

@@ -93,8 +93,21 @@ Descriptor File::add_descriptor(int flags) {
   return descriptor;
 }
 
+// An open through /dev/stdout or a bind mount has no lookup, so it may reach a node that the path no longer leads to.
+Result<void> File::check_open(PathView path, int flags) {
+  if (access_of(flags) == Access::read) return {};
+  if (state_ == FileState::conflicted) return fail_at(ErrorCode::stale_handle, path);
+  // A reservation proves a lookup, which the kernel would not repeat again.
+  const bool may_reopen_descriptor = descriptors_.any() && !descriptors_.has_reservations();
+  if ((flags & O_TRUNC) == 0 || !may_reopen_descriptor || state_ == FileState::unlinked) return {};
+  if (Result<void> refreshed = refresh(path); !refreshed) return refreshed;
+  if (has_lost_path()) return fail_at(ErrorCode::stale_handle, path);
+  return {};
+}
+
 Result<Descriptor> File::open(PathView path, int flags, pid_t thread) {
-  const Result<void> opened = (flags & O_TRUNC) != 0 ? truncate(path) : open_stored(path, flags);
+  Result<void> opened = check_open(path, flags);
+  if (opened) opened = (flags & O_TRUNC) != 0 ? truncate(path) : open_stored(path, flags);
   descriptors_.end_reservation(thread);
   if (!opened) return std::unexpected(opened.error());
   return add_descriptor(flags);
@@ -120,7 +133,9 @@ Result<Descriptor> File::create(PathView path, int flags, uint32_t mode) {
 
   const FileEvent event = (flags & (O_EXCL | O_TRUNC)) != 0 ? FileEvent::truncate : FileEvent::append;
   Result<void> created = change(path, event, [&] { return contents_.resize(path, 0); });
-  if (created && (is_exclusive || is_private)) created = create_stored(path);
+  // O_EXCL gives no right to overwrite a lock file that another host has taken over since.
+  const FileEvent on_stored = is_exclusive ? FileEvent::saved : FileEvent::saved_empty;
+  if (created && (is_exclusive || is_private)) created = create_stored(path, on_stored);
   if (created && is_private) created = store_mode(path, *pending_.mode | kOwnerAccess);
   if (created) return descriptor;
 
@@ -130,13 +145,13 @@ Result<Descriptor> File::create(PathView path, int flags, uint32_t mode) {
   return std::unexpected(std::move(created.error()));
 }
 
-Result<void> File::create_stored(PathView path) {
+Result<void> File::create_stored(PathView path, FileEvent on_success) {
   Result<void> created =
       retry_until(tree_.retry_deadline(), tree_.traits(path), [&] { return send_whole(path, WriteFlag::create_new); });
   if (failed_with(created, ErrorCode::already_exists) && stored_.expects_upload()) {
     return fail(ErrorCode::io, fmt::format("{} exists, but a failed request may have created it", path.text()));
   }
-  if (created) apply(FileEvent::saved_empty);
+  if (created) apply(on_success);
   return created;
 }
 
@@ -222,6 +237,8 @@ Result<void> File::set_mode(PathView path, uint32_t mode) {
   if (is_final(state_) || stored_.state() == StoredFile::State::absent) {
     pending_.mode = mode & kFileModeBits;
   } else {
+    if (Result<void> refreshed = refresh(path); !refreshed) return refreshed;
+    if (has_lost_path()) return fail_at(ErrorCode::stale_handle, path);
     if (Result<void> stored = store_mode(path, mode & kFileModeBits); !stored) return stored;
     pending_.mode.reset();
   }
@@ -235,7 +252,9 @@ Result<void> File::set_mtime(PathView path, std::optional<int64_t> mtime_ns) {
   if (needs_upload(state_) || is_final(state_)) {
     pending_.mtime_ns = mtime_ns;  // the upload would overwrite it
   } else {
-    if (Result<void> stored = store_mtime(path, time_ns); !stored) return stored;
+    Result<void> stored = refresh(path);
+    if (stored && !has_lost_path()) stored = store_mtime(path, time_ns);
+    if (!stored) return stored;
     pending_.mtime_ns.reset();
   }
   changed_at_ns_ = time_ns;
@@ -312,17 +331,29 @@ Result<void> File::settle(PathView path) {
   return identify(path, found && found->version_hash == 0 ? tree_.stat_uncached(path) : found);
 }
 
+// Updates has_lost_path() for a request that may have come through a descriptor, and so without a lookup.
+Result<void> File::refresh(PathView path) {
+  if (!descriptors_.any() || claims_path(state_)) return {};
+  const Result<FileInfo> found = tree_.stat(path);
+  if (status().matches(found)) return {};
+  const Result<bool> reconciled = reconcile(path, found);
+  if (!reconciled) return std::unexpected(reconciled.error());
+  return {};
+}
+
 Result<bool> File::reconcile(PathView path, const Result<FileInfo>& found) {
   if (is_final(state_)) return false;
   const FileInfo& known = stored_.info();
   Result<void> checked;
   if (is_in_doubt()) {
     checked = settle(path);
-  } else if (is_in_use()) {
-    checked = identify(path, found);
   } else if (found && found->mode != known.mode && stored_.state() == StoredFile::State::current) {
     // A chmod elsewhere is no reason to detach the bind mounts and watches of the file.
-    stored_.expect_change({.size = known.size, .mtime_ns = known.mtime_ns});
+    Fingerprint unchanged{.size = known.size, .mtime_ns = known.mtime_ns};
+    if (is_in_use()) unchanged.content_hash = stored_.content_hash();
+    stored_.expect_change(unchanged);
+    checked = identify(path, found);
+  } else if (is_in_use()) {
     checked = identify(path, found);
   } else {
     return false;
@@ -369,15 +400,18 @@ void File::on_failed_upload(PathView path, const Error& error) {
   const bool is_over = is_conflict(error.code);
   if (has_failed() && !is_over) {
     monitor_.on_failed_retry(path, error);
-    (void)contents_.staged()->keep();  // syncs the newer data
+    const Result<std::string> kept = contents_.staged()->keep();  // syncs the newer data
+    if (!kept && descriptors_.any()) monitor_.on_lost_write(path, kept.error());
   } else {
     monitor_.on_failed_upload(path, error, contents_.staged()->keep(), contents_.remedy(), /*will_retry=*/!is_over);
   }
   apply(is_over ? FileEvent::conflict : FileEvent::failed);
 }
 
-void File::drop_if_abandoned() {
-  if (has_failed() && !descriptors_.any() && !contents_.staged()->exists()) apply(FileEvent::conflict);
+void File::drop_if_abandoned(PathView path) {
+  if (!has_failed() || descriptors_.any() || contents_.staged()->exists()) return;
+  monitor_.on_abandoned(path);
+  apply(FileEvent::conflict);
 }
 
 // One attempt.
@@ -408,13 +442,24 @@ Result<void> File::send_changes(PathView path) {
   if (state_ == FileState::replaced) return send_whole(path, WriteFlag::create);
   const bool is_new = stored_.state() == StoredFile::State::absent;
   if (state_ == FileState::appended) {
-    if (!is_new || contents_.size() <= kMaxAppendBytes) return appender_.upload(path);
+    if (!is_new || contents_.size() <= kMaxAppendBytes) return send_appends(path);
     apply(FileEvent::edit);  // a large new file is streamed, because S3 would rewrite it for each part
   }
   if (is_new) return send_whole(path, WriteFlag::create_new);
   const Result<std::string> version = stored_.version(path);
   if (!version) return std::unexpected(version.error());
   return send_whole(path, WriteFlag::create, *version);
+}
+
+Result<void> File::send_appends(PathView path) {
+  while (!appender_.is_done()) {
+    // The condition of this part is the version that the previous one has produced.
+    if (stored_.state() == StoredFile::State::unnamed) {
+      if (Result<void> settled = settle(path); !settled) return settled;
+    }
+    if (Result<void> sent = appender_.upload_part(path); !sent) return sent;
+  }
+  return {};
 }
 
 Result<void> File::send_whole(PathView path, WriteFlag flag, std::string_view expected_version) {

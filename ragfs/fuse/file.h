@@ -54,6 +54,8 @@ class File {
   // Whether the last upload has failed, so that the data is kept in the staging directory.
   bool has_failed() const { return contents_.is_kept(); }
   bool is_in_use() const { return descriptors_.any() || descriptors_.has_reservations() || has_pending_changes(); }
+  // Whether the path is known to lead to another writer's file, or to none.
+  bool has_lost_path() const { return stored_.state() == StoredFile::State::superseded && !claims_path(state_); }
 
   // `flags` are those of open(2), and `thread` has called it. Errors: stale_handle if the version is gone.
   Result<Descriptor> open(PathView path, int flags, pid_t thread);
@@ -74,6 +76,7 @@ class File {
   bool may_have_partial_append(pid_t thread) const { return partial_appender_ && *partial_appender_ != thread; }
   Result<void> resize(PathView path, uint64_t size);
   // These two do nothing if the backend cannot store the value. An empty time means now.
+  // They never change the file of another writer; set_mode() then fails with stale_handle.
   Result<void> set_mode(PathView path, uint32_t mode);
   Result<void> set_mtime(PathView path, std::optional<int64_t> mtime_ns);
 
@@ -83,7 +86,7 @@ class File {
   // Keeps and reports the changes, as after an upload that has failed with `error`.
   void on_failed_upload(PathView path, const Error& error);
   // Gives up the changes of a closed file whose kept data the user has removed.
-  void drop_if_abandoned();
+  void drop_if_abandoned(PathView path);
 
   // Call this before the stored file is removed or replaced. It copies the data that open descriptors may need.
   Result<void> preserve(PathView path);
@@ -106,14 +109,17 @@ class File {
   void publish();
   bool is_in_doubt() const;
   Descriptor add_descriptor(int flags);
+  Result<void> check_open(PathView path, int flags);
   Result<void> open_stored(PathView path, int flags);
-  Result<void> create_stored(PathView path);
+  Result<void> create_stored(PathView path, FileEvent on_success);
   Result<void> truncate(PathView path);
   Result<void> change(PathView path, FileEvent event, const std::function<Result<void>()>& stage);
   Result<void> describe_changes(PathView path, FileState state);
+  Result<void> refresh(PathView path);
   Result<void> identify(PathView path, const Result<FileInfo>& found);
   Result<void> upload(PathView path);
   Result<void> send_changes(PathView path);
+  Result<void> send_appends(PathView path);
   Result<void> send_whole(PathView path, WriteFlag flag, std::string_view expected_version = {});
   Result<void> store_mode(PathView path, uint32_t mode);
   Result<void> store_mtime(PathView path, int64_t mtime_ns);

@@ -60,7 +60,9 @@ Result<void> FileContents::write_staged(uint64_t offset, std::string_view data) 
 
 Result<void> FileContents::resize(PathView path, uint64_t new_size) {
   constexpr uint64_t kCopyBytes = 16 << 20;
-  if (is_all_staged()) {
+  // In `cp KEPT PATH`, the kept file is the source of the program that truncates.
+  const bool would_empty_kept_file = is_kept() && new_size == 0 && size_ > 0;
+  if (is_all_staged() && !would_empty_kept_file) {
     Result<void> resized = staged_->resize(new_size);
     if (resized) size_ = new_size;
     return resized;

@@ -21,10 +21,10 @@ enum class FileEvent : uint8_t {
   append,       // a write with O_APPEND
   edit,         // any other write, or a new size
   truncate,     // an open with O_TRUNC
-  saved,        // the storage has all changes
+  saved,        // the storage has all changes; also ends `emptied` when a second writer opens the file
   saved_empty,  // the same, but the file is empty and the program has not asked for an fsync()
   failed,       // an upload has failed, and may succeed later
-  conflict,     // an upload has failed because of another writer
+  conflict,     // an upload has failed because of another writer, or the user has removed the kept file
   unlink,
 };
 
@@ -50,6 +50,9 @@ constexpr FileState next_state(FileState state, FileEvent event) {
 constexpr bool needs_upload(FileState state) {
   return state == FileState::appended || state == FileState::edited || state == FileState::replaced;
 }
+
+// Whether the file is about to take its path, whatever another writer has stored there.
+constexpr bool claims_path(FileState state) { return state == FileState::replaced || state == FileState::emptied; }
 
 // Whether the file has no further dealings with the storage.
 constexpr bool is_final(FileState state) { return state == FileState::conflicted || state == FileState::unlinked; }

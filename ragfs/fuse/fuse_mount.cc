@@ -2,11 +2,13 @@
 
 #include <fcntl.h>
 #include <fmt/format.h>
+#include <poll.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
 #include <array>
+#include <unordered_set>
 
 #include "ragfs/base/thread.h"
 #include "ragfs/fuse/handlers.h"
@@ -47,6 +49,12 @@ dev_t device_at(const std::string& directory) {
   return makedev(status.stx_dev_major, status.stx_dev_minor);
 }
 
+// False once an unmount is complete. The kernel has then sent all pages, but perhaps not the last RELEASE.
+bool is_connected(fuse_session* session) {
+  pollfd device = {.fd = fuse_session_fd(session), .events = 0, .revents = 0};
+  return ::poll(&device, 1, /*timeout=*/0) <= 0;
+}
+
 // Ends the connection. libfuse unmounts by name, unless poll() reports an error, as it does for a pipe without a
 // reader.
 bool disconnect(fuse_session* session) {
@@ -58,8 +66,9 @@ bool disconnect(fuse_session* session) {
 }
 
 // Makes the kernel send the pages that were changed through mmap(). This takes an fsync() through the mount, because
-// syncfs() does not wait for FUSE. Returns the number of files that have failed for good.
-size_t sync_mapped_files(const MountParts& parts) {
+// syncfs() does not wait for FUSE. Returns the number of files that have failed for good, or were not reached.
+size_t sync_mapped_files(MountParts& parts, bool is_at_mount_point) {
+  std::unordered_set<NodeId> reached;
   const Deadline deadline = parts.tree.retry_deadline();
   size_t failures = 0;
   const auto sync_all = [&] {
@@ -71,12 +80,22 @@ size_t sync_mapped_files(const MountParts& parts) {
       const std::string path = fmt::format("{}{}", parts.options.directory, node.path.text());
       const OwnedFd file(PosixFiles::system(), ::open(path.c_str(), O_RDONLY | O_CLOEXEC));
       if (!file && errno == EIO) return;  // in an outage, keeping the staged data is more urgent
-      if (!file || ::fsync(file.get()) == 0) continue;
+      if (!file) continue;
+      // The lookup has led to another node if another host has changed the file.
+      if (node.file->status().stored_state != StoredFile::State::superseded) reached.insert(node.id);
+      if (::fsync(file.get()) == 0) continue;
       if (!needs_upload(node.file->status().state)) ++failures;
       if (deadline.expired()) return;
     }
   };
-  if (Thread thread; thread.start("ragfs-fuse-sync", sync_all)) thread.join();
+  if (Thread thread; is_at_mount_point && thread.start("ragfs-fuse-sync", sync_all)) thread.join();
+
+  const auto missed = fail(ErrorCode::io, "the mount has stopped; changes through mmap(), if any, were not received");
+  for (const Node& node : parts.nodes.within(PathView())) {
+    if (!node.file || !node.file->status().may_be_mapped || reached.contains(node.id)) continue;
+    parts.monitor.on_lost_write(node.path, missed.error());
+    ++failures;
+  }
   return failures;
 }
 
@@ -119,14 +138,15 @@ FuseMount::~FuseMount() { (void)stop(); }
 Result<void> FuseMount::stop() {
   if (!impl_->session) return {};
   impl_->write_back.stop();
-  size_t failures = impl_->is_at_mount_point() ? sync_mapped_files(*impl_) : 0;
+  size_t failures = is_connected(impl_->session.get()) ? sync_mapped_files(*impl_, impl_->is_at_mount_point()) : 0;
   impl_->loop.stop();
   failures += impl_->write_back.drain();
   if (impl_->is_at_mount_point() || disconnect(impl_->session.get())) fuse_session_unmount(impl_->session.get());
   impl_->session.reset();
   if (failures == 0) return {};
-  return fail(ErrorCode::io, fmt::format("{} of the changed files could not be uploaded; their data is in {}", failures,
-                                         impl_->staging.directory()));
+  return fail(ErrorCode::io,
+              fmt::format("{} of the changed files could not be uploaded; see the log, and the data kept in {}",
+                          failures, impl_->staging.directory()));
 }
 
 void FuseMount::add_metrics(MetricsPage& page) const {

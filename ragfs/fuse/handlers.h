@@ -28,7 +28,7 @@ struct MountParts {
   Resolver resolver{services, nodes, loop};
   DirectoryWriter writer{services, nodes, resolver};
   DirectoryReader reader;
-  WriteBack write_back{nodes, resolver};
+  WriteBack write_back{tree, nodes, resolver};
   Operations operations{options, services, nodes, resolver, writer, write_back};
 };
 

@@ -31,9 +31,15 @@ void MountMonitor::on_failed_upload(PathView path, const Error& error, const Res
   ++failed_uploads_;
   std::string line = fmt::format("action=upload_failed path={} error={} retrying={}", log_value(path.text()),
                                  log_value(error.text()), will_retry);
-  if (kept) line += fmt::format(" kept={} hint={}", log_value(*kept), log_value(remedy));
+  const std::string_view proviso = will_retry ? "leave the kept file alone while this mount runs; afterwards, " : "";
+  const std::string hint = fmt::format("{}{}", proviso, remedy);
+  if (kept) line += fmt::format(" kept={} hint={}", log_value(*kept), log_value(hint));
   log_.write(LogLevel::error, line);  // without a rate limit, because it says where the data belongs
   if (!kept) on_lost_write(path, kept.error());
+}
+
+void MountMonitor::on_abandoned(PathView path) {
+  log_.write(LogLevel::warn, "action=upload_abandoned path=" + log_value(path.text()));
 }
 
 void MountMonitor::on_lost_write(PathView path, const Error& error) {

@@ -31,6 +31,8 @@ class MountMonitor {
   void on_failed_upload(PathView path, const Error& error, const Result<std::string>& kept, std::string_view remedy,
                         bool will_retry);
   void on_failed_retry(PathView path, const Error& error);
+  // The user has removed the kept file.
+  void on_abandoned(PathView path);
   // Data that the application had already handed over could not be staged or kept.
   void on_lost_write(PathView path, const Error& error);
   // Logs the errors that their errno does not explain.

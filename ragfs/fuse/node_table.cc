@@ -87,8 +87,10 @@ void NodeTable::erase_path(const Node& node) {
 
 void NodeTable::unlink_nodes(PathView path) {
   for (const Node& node : within(path)) {
-    // The directory was empty, so another host has moved or removed this file. Its changes must not vanish silently.
-    if (node.file && node.file->is_in_use() && node.path.view() != path) continue;
+    // The changes of a file that another host has moved must not vanish with what has taken its place. A directory was
+    // empty, so that applies to all nodes below it.
+    const bool is_elsewhere = node.file && (node.path.view() != path || node.file->has_lost_path());
+    if (is_elsewhere && node.file->is_in_use()) continue;
     if (node.file) node.file->on_unlinked();
     const MutexLock lock(mutex_);
     erase_path(node);

@@ -21,10 +21,11 @@ constexpr std::string_view kNotePrefix = "note-";
 constexpr std::string_view kUnsavedPrefix = "unsaved-";
 constexpr size_t kMaxShownNameBytes = 200;
 
-// Other errnos, such as ENOENT, would seem to describe the application's own file.
+// Other errnos, such as ENOENT, would seem to describe the application's own file. The code `io` would be retried,
+// like a failure of a server.
 std::unexpected<Error> staging_error(int error_number, std::string_view path) {
   const bool is_full = error_number == ENOSPC || error_number == EDQUOT || error_number == EFBIG;
-  return fail(is_full ? ErrorCode::full : ErrorCode::io,
+  return fail(is_full ? ErrorCode::full : ErrorCode::config,
               fmt::format("staging file {}: {}", path, std::strerror(error_number)));
 }
 

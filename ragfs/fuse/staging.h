@@ -2,7 +2,7 @@
 //
 //   open-ID     the data of a file that is in use, locked with flock()
 //   note-ID     exists while that data has changes; its last line tells the user where they belong
-//   unsaved-ID  the data after a failed upload or a kill; only an upload, an unlink or the user removes it
+//   unsaved-ID  the data after a failed upload or a kill; once the retries have ended, only the user removes it
 //
 // The ID consists of a hash of the mount point, a random number and the file's name. A note is text for the log, and is
 // never interpreted.
@@ -32,7 +32,7 @@ struct StagedPaths {
   std::string unsaved;
 };
 
-// Errors of all methods: full, io.
+// Errors of all methods: full, config.
 class StagedFile {
  public:
   StagedFile(OwnedFd fd, StagedPaths paths) : fd_(std::move(fd)), paths_(std::move(paths)) {}
@@ -77,7 +77,7 @@ class StagingArea {
 
   // Creates the directory and tests it. Of the files of killed processes, it keeps those with changes. Errors: config.
   Result<void> prepare();
-  // Creates an empty file. `name` helps the user to recognize it if it is kept. Errors: full, io.
+  // Creates an empty file. `name` helps the user to recognize it if it is kept. Errors: full, config.
   Result<std::unique_ptr<StagedFile>> create(std::string_view name) const;
   // Lists the directory. Includes the files of earlier mounts at the same mount point, and those that prepare() kept.
   std::vector<UnsavedFile> unsaved() const;

@@ -2,6 +2,12 @@
 
 #include <fmt/format.h>
 
+#include <utility>
+#include <vector>
+
+#include "ragfs/fuse/errors.h"
+#include "ragfs/fuse/retry.h"
+
 namespace ragfs::fuse {
 
 Result<void> WriteBack::start() {
@@ -81,10 +87,10 @@ void WriteBack::upload_queued() {
 }
 
 void WriteBack::upload(NodeId id) {
-  constexpr int64_t kRetryMs = 1'000;  // enough for a lost race; the programs that use the file wait meanwhile
+  constexpr int64_t kRetryMs = 1'000;  // enough for a lost race; programs wait for this, and for a hanging attempt
   const Result<LockedNode> node = resolver_.lock_between_appends(id, /*thread=*/-1);
   if (!node) return;  // it was closed and forgotten, or the mount is stopping
-  node->file->drop_if_abandoned();
+  node->file->drop_if_abandoned(node->path);
   // The file reports a failure, and keeps its changes for the next flush.
   if (!is_being_copied(*node)) (void)node->file->flush(node->path, FlushCause::sync, Deadline::in_ms(kRetryMs));
   update(*node);
@@ -94,7 +100,12 @@ void WriteBack::upload(NodeId id) {
 bool WriteBack::is_being_copied(const Node& node) const {
   constexpr uint64_t kMinFileBytes = 64 << 20;
   constexpr uint64_t kMinGrowthBytes = 4 << 20;
-  const uint64_t size = node.file->status().shown.size;
+  const File::Status status = node.file->status();
+  const uint64_t size = status.shown.size;
+  const FileSystemTraits& traits = tree_.traits(node.path);
+  const bool appends_in_place = !traits.object_store && !traits.database && !traits.reads_whole;
+  if (status.state == FileState::appended && appends_in_place) return false;
+  if (size >= 2 * status.stored.size) return false;  // an upload at each doubling keeps the cost linear
   const MutexLock lock(mutex_);
   const auto found = entries_.find(node.id);
   if (found == entries_.end() || found->second.is_closed) return false;
@@ -103,20 +114,35 @@ bool WriteBack::is_being_copied(const Node& node) const {
 
 size_t WriteBack::drain() {
   constexpr int64_t kRetryMs = 30'000;  // for all files together; systemd kills a service after 90 s
+  constexpr int64_t kPauseMs = 500;
   const Deadline deadline = Deadline::in_ms(kRetryMs);
-  std::optional<Error> outage;
+  std::vector<Node> waiting = nodes_.within(PathView());
+  std::erase_if(waiting, [](const Node& node) { return !node.file; });
+  std::unordered_map<const FileSystemTraits*, Error> outages;  // of the backends that get no further attempt
   size_t failures = 0;
-  for (const Node& node : nodes_.within(PathView())) {
-    if (!node.file) continue;
-    node.file->drop_if_abandoned();
-    if (!node.file->has_pending_changes()) continue;
-    if (outage) {
-      node.file->on_failed_upload(node.path, *outage);
+  // Each round makes one attempt for each file, so that one that keeps failing does not use the time of the others.
+  while (!waiting.empty()) {
+    for (const Node& node : std::exchange(waiting, {})) {
+      node.file->drop_if_abandoned(node.path);
+      if (!node.file->has_pending_changes()) continue;
+      const FileSystemTraits& traits = tree_.traits(node.path);
+      if (const auto outage = outages.find(&traits); outage != outages.end()) {
+        node.file->on_failed_upload(node.path, outage->second);
+        ++failures;
+        continue;
+      }
+      const Result<void> flushed = node.file->flush(node.path, FlushCause::sync, Deadline::at_ns(0));
+      if (flushed) continue;
+      const bool may_recover = is_transient(traits, flushed.error());
+      if (may_recover && !deadline.expired()) {
+        waiting.push_back(node);
+        continue;
+      }
       ++failures;
-    } else if (const Result<void> flushed = node.file->flush(node.path, FlushCause::sync, deadline); !flushed) {
-      if (deadline.expired() && node.file->has_pending_changes()) outage = flushed.error();
-      ++failures;
+      const bool is_locked = errno_of(flushed.error()) == EBUSY;
+      if (may_recover && !is_locked) outages.emplace(&traits, flushed.error());
     }
+    if (!waiting.empty()) pause_until(Deadline::in_ms(kPauseMs));
   }
   return failures;
 }

@@ -18,7 +18,7 @@ namespace ragfs::fuse {
 class WriteBack {
  public:
   // The arguments must outlive the object.
-  WriteBack(NodeTable& nodes, Resolver& resolver) : nodes_(nodes), resolver_(resolver) {}
+  WriteBack(const Tree& tree, NodeTable& nodes, Resolver& resolver) : tree_(tree), nodes_(nodes), resolver_(resolver) {}
   ~WriteBack() { stop(); }
 
   // Without this call, only drain() uploads. Errors: io.
@@ -51,6 +51,7 @@ class WriteBack {
   bool is_being_copied(const Node& node) const;
   void erase(NodeId id);
 
+  const Tree& tree_;
   NodeTable& nodes_;
   Resolver& resolver_;
   mutable Mutex mutex_;

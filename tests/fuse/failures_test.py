@@ -5,11 +5,14 @@ A child process closes the descriptors that it inherits, which uploads their fil
 
 import contextlib
 import errno
+import fcntl
 import mmap
 import os
 import re
+import shutil
 import signal
 import sqlite3
+import time
 from pathlib import Path
 
 import pytest
@@ -181,3 +184,102 @@ def test_kill_leaves_only_flushed_states(root, mount, staging):
     kept = {path.name.split("-")[-1]: path.read_bytes() for path in staging.glob("unsaved-*")}
     assert kept == {"synced": b"syncedunflushed", "replaced": b"unflushed", "new": b"unflushed"}
     assert not list(staging.glob("*-clean"))
+
+
+def test_copying_a_kept_file_during_the_retries_is_harmless(m, failing_writes):
+    with failing_writes():
+        with pytest.raises(OSError):
+            (m / "f").write_bytes(b"new")
+        with pytest.raises(OSError):
+            shutil.copyfile(kept_file(m), m / "f")
+    assert wait_until(lambda: m.ragfs("cat", "/f") == "new")
+
+
+def test_removing_the_kept_data_of_an_open_file_is_reported(m, failing_writes):
+    with open(m / "f", "wb", 0) as file, failing_writes():
+        file.write(b"new")
+        with pytest.raises(OSError):
+            os.fsync(file)
+        kept_file(m).unlink()
+        with pytest.raises(OSError):
+            os.fsync(file)
+    assert wait_until(lambda: "action=write_lost path=/f " in m.log())
+
+
+def rotate(other) -> None:
+    (other / "f").rename(other / "f.1")
+    (other / "f").write_bytes(b"successor")
+
+
+def test_old_descriptor_leaves_the_successor_alone(m, sqlite_root, mount):
+    other = mount(sqlite_root)
+    for change in lambda fd: os.open(f"/proc/self/fd/{fd}", os.O_WRONLY | os.O_TRUNC), lambda fd: os.chmod(fd, 0o777):
+        (m / "f").write_bytes(b"old")
+        with open(m / "f", "ab", 0) as file:
+            rotate(other)
+            before = (other / "f").stat()
+            with pytest.raises(OSError) as raised:
+                change(file.fileno())
+            os.utime(file.fileno(), (1, 1))
+        assert raised.value.errno == errno.ESTALE and (other / "f").stat() == before
+
+
+def test_exclusive_file_does_not_overwrite_its_successor(m, sqlite_root, mount):
+    other = mount(sqlite_root)
+    (m / "f").unlink()
+    with pytest.raises(OSError) as raised, open(m / "f", "xb", 0) as file:
+        rotate(other)
+        file.write(b"new")
+    assert raised.value.errno == errno.ESTALE and (other / "f").read_bytes() == b"successor"
+
+
+def test_removing_the_successor_keeps_the_changes_of_a_rotated_file(m, sqlite_root, mount):
+    other = mount(sqlite_root)
+    with pytest.raises(OSError) as raised, open(m / "f", "r+b", 0) as file:
+        file.write(b"new")
+        rotate(other)
+        (m / "f").unlink()
+    assert raised.value.errno == errno.ESTALE and kept_file(m).read_bytes() == b"new"
+
+
+@pytest.mark.parametrize("old", [b"", b"old"])
+def test_append_without_a_response_is_not_repeated_after_a_rotation(s3, s3_root, mount, old):
+    a, b = (mount(s3_root, env=s3.env) for _ in range(2))
+    (a / "f").write_bytes(old)
+    with pytest.raises(OSError) as raised, open(a / "f", "ab", 0) as file:
+        file.write(b"1")
+        with s3.failing("deny", after_lost_reply=True), pytest.raises(OSError):
+            os.fsync(file)
+        rotate(b)
+    assert raised.value.errno == errno.ESTALE
+    assert [(b / name).read_bytes() for name in ("f.1", "f")] == [old + b"1", b"successor"]
+
+
+def test_chmod_elsewhere_keeps_the_lock_of_a_large_file(m, sqlite_root, mount):
+    other = mount(sqlite_root)
+    (other / "f").write_bytes(bytes(2 << 20))
+    with open(m / "f", "rb") as holder:
+        fcntl.flock(holder, fcntl.LOCK_EX)
+        (other / "f").chmod(0o600)
+        with open(m / "f", "rb") as second, pytest.raises(BlockingIOError):
+            fcntl.flock(second, fcntl.LOCK_EX | fcntl.LOCK_NB)
+
+
+def test_shutdown_reports_mapped_changes_that_it_cannot_reach(m, sqlite_root, mount):
+    other = mount(sqlite_root)
+    with open(m / "f", "r+b", 0) as file:
+        mapped = mmap.mmap(file.fileno(), 0)
+    with mapped:
+        mapped.write(b"new")
+        rotate(other)
+        assert m.stop() > 0
+    assert "action=write_lost path=/f " in m.log()
+
+
+def test_staging_error_is_not_retried(s3_root, mount, staging):
+    m = mount(s3_root, "--staging-dir", staging)
+    staging.rmdir()
+    start = time.monotonic()
+    with pytest.raises(OSError) as raised:
+        (m / "f").write_bytes(b"new")
+    assert raised.value.errno == errno.EIO and time.monotonic() - start < 30  # retries take 60 s

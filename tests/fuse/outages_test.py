@@ -157,6 +157,41 @@ def test_write_waits_for_a_path_lock(tmp_path, mount):
     assert (tree / "d/f").read_text() == "new\n"
 
 
+def test_locked_file_does_not_delay_the_others_at_shutdown(tmp_path, mount):
+    tree = tmp_path / "workspace/viking"
+    for name in "ab":
+        (tree / name).mkdir(parents=True)
+    (tmp_path / "ov.conf").write_text(json.dumps({"storage": {"workspace": str(tree.parent)}}))
+    m = mount(["-c", tmp_path / "ov.conf"], "--read-write")
+    holder = Peer({"/local": ("localfs", {"local_dir": str(tree)})}, {}, OURS, "")
+    with holder.process:
+        lease = holder.acquire("/local/a", "tree")
+        descriptors = [os.open(m / f"local/{name}/f", os.O_WRONLY | os.O_CREAT) for name in "ab"]
+        for descriptor in descriptors:
+            os.write(descriptor, b"new")
+        m.process.terminate()
+        assert wait_until((tree / "b/f").exists, 20) and not (tree / "a/f").exists()
+        holder.release(lease)
+    assert m.process.wait(TIMEOUT_S) == 0
+    for descriptor in descriptors:
+        with pytest.raises(OSError):
+            os.close(descriptor)
+    assert (tree / "a/f").read_text() == (tree / "b/f").read_text() == "new"
+
+
+def test_encrypted_append_of_three_parts(tmp_path, local_root, mount):
+    agfs = {"mounts": [{"path": "/", "type": "localfs", "local_dir": local_root}],
+            "encryption": {"root_key_env": "ROOT_KEY"}}
+    (tmp_path / "ragfs.yaml").write_text(f"storage: {json.dumps({'agfs': agfs})}")
+    m = mount(["-c", tmp_path / "ragfs.yaml"], env={"ROOT_KEY": "ab" * 32})
+    (m / "f").write_bytes(b"old")
+    with open(m / "f", "ab") as file:
+        file.write(bytes(129 << 20))
+    assert m.stop() == 0
+    m.start()
+    assert (m / "f").stat().st_size == 3 + (129 << 20)
+
+
 def test_failed_lookup_keeps_a_bind_mount(m, s3):
     (m / "d").mkdir()
     for name in "d/.env", "other":
