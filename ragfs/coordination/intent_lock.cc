@@ -42,7 +42,10 @@ IntentLock::IntentLock(MutationAnnouncer& announcer, Coordinator::Intent::State&
       exclusive_(exclusive_objects(std::move(objects.subtrees))),
       blocking_(exclusive_objects(objects.enclosing)),
       overlapping_(std::move(objects.entries)) {
-  overlapping_.insert(overlapping_.end(), objects.enclosing.begin(), objects.enclosing.end());
+  // A large batch names a subtree instead of its files. It changes no lock file, and must not delay their renewal.
+  if (!objects.only_lock_files) {
+    overlapping_.insert(overlapping_.end(), objects.enclosing.begin(), objects.enclosing.end());
+  }
   overlapping_.insert(overlapping_.end(), blocking_.begin(), blocking_.end());
   std::ranges::sort(overlapping_);
   intent_.is_lock = true;

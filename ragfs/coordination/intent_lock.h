@@ -20,6 +20,7 @@ struct LockedObjects {
   std::vector<ObjectId> subtrees;   // at the paths
   std::vector<ObjectId> enclosing;  // the subtrees at and above the paths
   std::vector<ObjectId> entries;    // the files and listings at the paths; a change below a path names its listing
+  bool only_lock_files = false;     // all paths are files of path locks
 };
 
 class IntentLock {

@@ -30,7 +30,7 @@ bool is_ascii(char c) { return static_cast<unsigned char>(c) < 0x80; }
 
 }  // namespace
 
-bool is_lock_file_name(std::string_view name) { return name == ".path.ovlock" || name.starts_with(kExactLockPrefix); }
+bool is_lock_file_name(std::string_view name) { return name == kDirectoryLock || name.starts_with(kExactLockPrefix); }
 
 bool is_internal_name(std::string_view name) {
   if (is_mirror_file_name(name)) return true;

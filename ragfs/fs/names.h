@@ -23,6 +23,9 @@ inline bool is_mirror_file_name(std::string_view name) {
 // listings, and users must not create them.
 bool is_internal_name(std::string_view name);
 
+// The lock file of a directory, which is inside that directory.
+inline constexpr std::string_view kDirectoryLock = ".path.ovlock";
+
 // Returns true for the internal names that are path-lock files: ".path.ovlock" and ".exact.ovlock.*".
 bool is_lock_file_name(std::string_view name);
 

@@ -116,6 +116,10 @@ class Scripts:
         asyncio.run(lock_all())
         return granted
 
+    def adopt_in_threads(self, handoffs: list) -> list:
+        with ThreadPoolExecutor(len(handoffs)) as pool:
+            return list(pool.map(lambda handoff: self.client.pathlock_adopt({}, handoff), handoffs))
+
     def increment(self, counter: str, path: str, kind: str, rounds: int) -> None:
         for _ in range(rounds):
             lease = self.acquire(path, kind, TIMEOUT_S)

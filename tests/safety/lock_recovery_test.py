@@ -4,6 +4,7 @@ import contextlib
 import fcntl
 import itertools
 import os
+import resource
 import signal
 import threading
 import time
@@ -137,6 +138,57 @@ def test_two_jobs_of_one_lease_resume_with_their_nested_locks(store, module):
     other.rm(D, True)
 
 
+def kill_with_two_jobs(peer: Peer) -> list:
+    """Returns two handoffs of one lease, both of which the peer had adopted."""
+    first = hand_off(peer, peer.acquire(D, "tree"))
+    second = hand_off(peer, peer.adopt(first))
+    peer.adopt(second)
+    peer.kill()
+    return [first, second]
+
+
+@pytest.mark.parametrize("store", ["sqlite"], indirect=True)
+def test_two_jobs_of_one_lease_wait_together(store):
+    old, new = container(store, LONG_EXPIRE_S), container(store, LONG_EXPIRE_S)
+    for lease in new.adopt_in_threads(kill_with_two_jobs(old)):
+        new.write(F, b"x", ctx=lease_ctx(lease))
+
+
+@pytest.mark.parametrize("store", ["localfs", "redis"], indirect=True)
+def test_a_shared_token_is_offered_when_its_last_job_ends(store):
+    old, new, other = (store.start(lock_expire_secs=3600) for _ in range(3))
+    passed_on, running = map(new.adopt, kill_with_two_jobs(old))
+    handoff = hand_off(new, passed_on)
+    with raises_not_adopted():
+        other.adopt(handoff)
+    assert new.refresh(running) == "refreshed"
+    new.release(running)
+    other.adopt(handoff)
+
+
+@pytest.mark.parametrize("store", ["s3"], indirect=True)
+def test_a_surviving_worker_takes_over_nested_locks_and_the_guard(store, minio):
+    def respond(request):
+        response = send(minio, request)
+        if request.method == "PUT" and "ovlock.d." in request.path:
+            old.kill()
+            return None
+        return response
+
+    survivor = store.start()
+    survivor.write(F, b"x")
+    with endpoint(respond) as url:
+        old = store.start(mounts={"/local": ("s3fs", {**store.mount[1], "endpoint": url})})
+        handoff = hand_off(old, old.acquire(D, "tree"))
+        lease = old.adopt(handoff)
+        old.acquire_exact_batch([F], 0.0, lease)
+        old.send("rm", D, True, ctx=lease_ctx(lease))
+        old.process.wait(TIMEOUT_S)
+    lease = survivor.adopt(handoff)
+    survivor.release(survivor.acquire_exact_batch([F], 0.0, lease))
+    survivor.rm(D, True, ctx=lease_ctx(lease))
+
+
 @pytest.mark.parametrize("store", ["s3"], indirect=True)
 @pytest.mark.parametrize("hanging_locks, healthy", [(1, "/local/z"), pytest.param(70, "/z/f", marks=pytest.mark.full)],
                          ids=["same_mount", "other_mount"])
@@ -220,6 +272,27 @@ def test_a_lock_on_a_full_disk_expires_if_its_holder_is_stopped(small_disk):
         holder.rm(D, True, ctx=lease_ctx(lease))
 
 
+def test_a_handoff_on_a_full_disk_is_completed_when_there_is_room(small_disk):
+    holder = small_disk.start(lock_expire_secs=LONG_EXPIRE_S)
+    lease = holder.acquire(D, "tree")
+    fill(small_disk)
+    hand_off(holder, lease)
+    (small_disk.root / "filler0").unlink()
+    assert wait_until(lambda: "~" not in (small_disk.root / "a/d/.path.ovlock").read_text())
+    holder.kill()
+    assert container(small_disk).is_locked(D)
+
+
+def test_writers_that_race_to_remove_a_dead_holders_lock_all_succeed(store):
+    killed, *writers = (store.start(lock_expire_secs=3600) for _ in range(4))
+    trees = [f"/local/tree{number}" for number in range(200)]
+    killed.acquire_exact_tree_batch([], trees)
+    killed.kill()
+    for writer in writers:
+        writer.send("acquire_each", [f"{tree}/{writer.pid}" for tree in trees])
+    assert [len(writer.receive()) for writer in writers] == [len(trees)] * len(writers)
+
+
 def test_a_readers_lock_of_the_root_blocks_nothing(store):
     with contextlib.ExitStack() as stack:
         root = os.open(store.root, os.O_RDONLY)
@@ -249,3 +322,24 @@ def test_a_store_without_conditions_excludes_the_processes_of_a_host(store, mini
             assert winner.refresh(lease) == "refreshed"
         peers[1].release(peers[1].adopt(hand_off(peers[0], peers[0].acquire(D, "tree"))))
         check_counter(peers, rounds=3)
+
+
+@pytest.mark.parametrize("store", ["s3"], indirect=True)
+def test_a_store_without_conditions_grants_no_lock_without_its_log(store, minio):
+    with endpoint(without(minio, ("if-none-match", "if-match"), True)) as url:
+        store.mount[1]["endpoint"] = url
+        peer = store.start(config="cache: {coordination: {redis: {endpoints: ['redis://127.0.0.1:1']}}}")
+        with pytest.raises(PeerError, match="working cache.coordination.redis"):
+            peer.acquire("/local/f", "exact")
+
+
+def test_kernel_locks_work_after_a_shortage_of_descriptors(store):
+    peer = store.start(lock_expire_secs=3600)
+    limits = resource.prlimit(peer.pid, resource.RLIMIT_NOFILE)
+    resource.prlimit(peer.pid, resource.RLIMIT_NOFILE, (3, limits[1]))
+    with pytest.raises(PeerError, match="Too many open files"):
+        peer.acquire_tree(D)
+    resource.prlimit(peer.pid, resource.RLIMIT_NOFILE, limits)
+    peer.acquire(D, "tree")
+    peer.kill()
+    assert not store.start().is_locked(D)

@@ -79,4 +79,6 @@ def test_accepted_work_survives_restarts(backend, module, tmp_path, request):
             server.start()
         failures = [failure for work in accepted for failure in work.failures()]
     print(f"{module} on {backend}: {len(failures)} of {3 * RESTARTS} tasks failed", json.dumps(failures, indent=2))
-    assert module == "upstream" or failures == []
+    if module == "upstream" and failures:
+        pytest.xfail(f"with upstream's module, {len(failures)} of {3 * RESTARTS} tasks failed")
+    assert failures == []

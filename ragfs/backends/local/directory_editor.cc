@@ -13,6 +13,7 @@
 #include "ragfs/backends/local/stepwise_move.h"
 #include "ragfs/base/drop_value.h"
 #include "ragfs/fs/lock_expiry.h"
+#include "ragfs/fs/names.h"
 
 namespace ragfs {
 namespace {
@@ -270,7 +271,7 @@ Result<void> DirectoryEditor::unlink_files(TrackedCall& call, PathView dir_path,
     while (const char* const name = reader.next()) {
       if (call.ctx.deadline.expired()) return fail_removal_deadline(dir_path);
       if (auto held = check_lock(call.ctx); !held) return std::unexpected(std::move(held.error()));
-      if (keeps_lock_file && std::string_view(name) == ".path.ovlock") {
+      if (keeps_lock_file && std::string_view(name) == kDirectoryLock) {
         has_lock_file = true;
         continue;
       }

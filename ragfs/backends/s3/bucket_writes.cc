@@ -15,6 +15,7 @@
 #include "ragfs/backends/s3/outcome_checks.h"
 #include "ragfs/base/encoding.h"
 #include "ragfs/clients/s3/signature.h"
+#include "ragfs/fs/names.h"
 
 namespace ragfs::s3 {
 namespace {
@@ -57,7 +58,7 @@ void add_conditions(const PutOptions& options, S3Request& request) {
 std::optional<ListedObject> extract_tree_lock(std::vector<ListedObject>& files) {
   auto topmost = files.end();
   for (auto file = files.begin(); file != files.end(); ++file) {
-    if (std::string_view(file->key).substr(file->key.rfind('/') + 1) != ".path.ovlock") continue;
+    if (std::string_view(file->key).substr(file->key.rfind('/') + 1) != kDirectoryLock) continue;
     if (topmost == files.end() || file->key.size() < topmost->key.size()) topmost = file;
   }
   if (topmost == files.end()) return std::nullopt;

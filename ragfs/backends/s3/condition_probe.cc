@@ -7,7 +7,6 @@
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/random.h"
 #include "ragfs/coordination/intent_lock.h"
-#include "ragfs/fs/names.h"
 
 namespace ragfs::s3 {
 namespace {
@@ -215,8 +214,6 @@ Result<bool> protect_conditional_write(const Bucket& bucket, const Context& ctx,
   const Result<bool> excluded = exclude_writers(ctx);
   if (!excluded || *excluded) return excluded;
   if (!enforced) return enforced;
-  // A refusal would prevent every write. The caller's test is still more than upstream does, and the mount has warned.
-  if (is_lock_file_name(key.substr(key.rfind('/') + 1))) return true;
   return refuse_unsafe(in_parts ? "a multipart upload" : "a PUT");
 }
 

@@ -77,8 +77,7 @@ std::vector<std::string> store_warnings(const Bucket& bucket) {
     warnings.emplace_back(
         "the store does not enforce conditional writes, so lock files, exclusive creates, appends and partial writes "
         "are atomic only among the processes of one user and host, or those with one cache.coordination.redis; a "
-        "concurrent "
-        "write by any other process can be lost");
+        "concurrent write by any other process can be lost");
   }
   return warnings;
 }

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "ragfs/base/pause_point.h"
+#include "ragfs/fs/names.h"
 
 namespace ragfs {
 namespace {
@@ -18,6 +19,8 @@ LockedObjects locked_objects_of(const MutationPlan& plan) {
       if (at.is_root()) break;
     }
   }
+  objects.only_lock_files = std::ranges::all_of(
+      plan.locks(), [](const PathLockRequest& lock) { return is_lock_file_name(PathView(lock.path).name()); });
   return objects;
 }
 

@@ -14,7 +14,7 @@
 namespace ragfs {
 
 // Like LeaseStore::adopt(). While a token of an unknown process is in the way, waits until that token is renewed, is
-// removed or expires, which takes about `expire_ms` at most. An interrupt ends the wait. So does `gives_up`, which is
+// removed or expires, but at most twice `expire_ms`. An interrupt ends the wait. So does `gives_up`, which is
 // called with the locks of the handoff.
 Result<std::optional<LeaseStore::Requests>> adopt_or_wait(
     LeaseStore& store, const LockHandoff& handoff, int64_t expire_ms,

@@ -142,13 +142,23 @@ Result<bool> FileLeaseStore::create(File& file, const LockTarget& target) {
   const auto found = io_.read(file.name);
   if (!found) return std::unexpected(found.error());
   if (!*found || !is_adoptable(file.name, **found, file.owner)) return false;
-  const bool is_left_over = (*found)->time_ns < opened_ns_ || is_expired(**found);
-  if (!is_left_over) return false;
+  if (!is_left_over(file, **found)) return false;
   file.stored = **found;
   return rewrite(file, file.holder);
 }
 
+bool FileLeaseStore::is_left_over(const File& file, const LockToken& token) const {
+  if (is_expired(token)) return true;
+  if (io_.holder_of(file.name, token) == HolderState::running) return false;
+  if (token.time_ns < opened_ns_) return true;
+  const MutexLock lock(mutex_);
+  return std::ranges::any_of(files_, [&](const auto& entry) {
+    return entry.second->owner == file.owner && token.time_ns < entry.second->inherited_ns;
+  });
+}
+
 Result<bool> FileLeaseStore::take_over(File& file, const LockToken& found) {
+  if (has_dead_holder(file.name, found)) file.inherited_ns = Clock::system().wall_ns();
   file.stored = found;
   file.confirmed_ns = found.time_ns;
   return rewrite(file, file.owner + adopter_suffix_in(file.name));
@@ -184,6 +194,7 @@ void FileLeaseStore::detach(const Reference& reference, bool parked) {
   if (--file.references > 0) {
     // Downgrade the token to an exact lock. After an error it excludes more than necessary until the next renewal.
     if (file.stored.tree && file.tree_references == 0) (void)rewrite(file, file.stored.owner);
+    finish_parking(file);
     return;
   }
   if (!file.invalid && !file.deleted && !parked) (void)io_.remove(file.name, file.stored);
@@ -317,7 +328,8 @@ void FileLeaseStore::renew_all(const std::atomic<bool>& stop) {
       const Exclusive exclusive(*this, *file);
       // The scope ends a wait for the backend's server. The flag also ends the retries of LockFileIo::replace().
       const InterruptScope scope([&] { return renewals_.stopping() || file->interrupt_renewal; });
-      (void)rewrite(*file, file->stored.owner, &renewals_.stopping());  // after an error, the next round tries again
+      const Result<bool> held = rewrite(*file, file->stored.owner, &renewals_.stopping());
+      if (held.value_or(false)) finish_parking(*file);  // after an error, the next round tries again
     };
     renewals_.add({io_.mount_of(file->name).text(), file.get(), renew_file});
   }
@@ -389,13 +401,25 @@ int64_t FileLeaseStore::renewed_at_ns(const Requests& requests, const std::strin
 
 // --- handoff ---
 
+bool FileLeaseStore::park_reference(File& file) {
+  // An offer would let another process take the token from a job that is still running here.
+  const bool is_adopted = file.stored.suffix() == adopter_suffix_in(file.name);
+  const bool stays_in_use = is_adopted && file.references > file.parked_references + 1;
+  const Result<bool> held = rewrite(file, stays_in_use ? file.stored.owner : file.owner);
+  ++file.parked_references;  // also after a failure, because the handoff proceeds and the lease is parked
+  return held.value_or(false);
+}
+
+void FileLeaseStore::finish_parking(File& file) {
+  if (file.parked_references == file.references && !file.stored.suffix().empty()) (void)rewrite(file, file.owner);
+}
+
 bool FileLeaseStore::park(const Requests& requests, const std::string& owner) {
   // `complete`: every lock has a renewed lock file, so the files alone exclude other owners (LeaseStore::park()).
   std::atomic<bool> complete = std::ranges::all_of(requests, [&](const auto& lock) { return is_shared(lock.path); });
   (void)all_files(requests, owner, [&](File& file) {
     const Exclusive exclusive(*this, file);
-    if (!rewrite(file, owner).value_or(false) || file.displaced) complete = false;
-    ++file.parked_references;  // also after a failure, because the handoff proceeds and the lease is parked
+    if (!park_reference(file) || file.displaced) complete = false;
     return true;
   });
   return complete;
@@ -405,16 +429,23 @@ Result<bool> FileLeaseStore::resume(const Requests& requests, const std::string&
   References references = references_of(requests, owner);
   // Use the same order as adopt(), so that the first file determines the winner of a race with another adopter.
   std::ranges::sort(references, {}, [](const Reference& reference) { return reference.file->name; });
+  Result<bool> held = true;
+  std::vector<FilePtr> resumed;
   for (const Reference& reference : references) {
-    const Exclusive exclusive(*this, *reference.file);
-    const Result<bool> held = rewrite(*reference.file, owner + adopter_suffix_in(reference.file->name));
-    if (!held || !*held) return held;
+    File& file = *reference.file;
+    const Exclusive exclusive(*this, file);
+    held = rewrite(file, owner + adopter_suffix_in(file.name));
+    if (!held.value_or(false)) break;
+    if (file.parked_references == 0) continue;
+    --file.parked_references;  // at once, or a renewal would offer the token again
+    resumed.push_back(reference.file);
   }
-  for (const Reference& reference : references) {
-    const Exclusive exclusive(*this, *reference.file);
-    if (reference.file->parked_references > 0) --reference.file->parked_references;
+  if (held.value_or(false)) return true;
+  for (const FilePtr& file : resumed) {
+    const Exclusive exclusive(*this, *file);
+    ++file->parked_references;
   }
-  return true;
+  return held;
 }
 
 std::string FileLeaseStore::adopter_suffix_in(std::string_view file) const {
@@ -428,9 +459,13 @@ bool FileLeaseStore::is_expired(const LockToken& token) const {
 
 bool FileLeaseStore::is_adoptable(const std::string& file, const LockToken& token, const std::string& owner) const {
   if (token.owner_id() != owner) return false;
-  // A holder's token counts as offered, because old OpenViking versions do not park a lease.
+  // A holder's token counts as offered, because a job can be delivered before its sender has parked the lease.
   if (token.suffix().empty() || token.suffix().starts_with(kHolderMark)) return true;
   if (token.suffix() == adopter_suffix_in(file)) return true;  // see LeaseManager::find_handoff()
+  return has_dead_holder(file, token);
+}
+
+bool FileLeaseStore::has_dead_holder(const std::string& file, const LockToken& token) const {
   return is_expired(token) || io_.holder_of(file, token) == HolderState::exited;
 }
 
@@ -474,9 +509,7 @@ void FileLeaseStore::offer_again(const Offer& offer) {
   for (const Reference& reference : offer.adopted) {
     {
       const Exclusive exclusive(*this, *reference.file);
-      (void)rewrite(*reference.file, reference.file->owner);
-      // Counts this reference as parked, because detach() decrements the count, which other leases may share.
-      ++reference.file->parked_references;
+      (void)park_reference(*reference.file);
     }
     detach(reference, /*parked=*/true);
   }

@@ -21,9 +21,8 @@
 //
 // A handoff passes a lease to another process without releasing it:
 // 1. The holder calls park(), which writes the plain owner ID to the token. It continues to renew the "parked" token.
-// 2. Another process calls adopt(), which appends its suffix (lock_token.h) to that ID with a compare-and-swap. Only
-// one
-//    adopter can succeed. resume() does the same in the process that parked the token.
+// 2. Another process calls adopt(), which appends its suffix (lock_token.h) to that ID with a compare-and-swap.
+//    Only one adopter can succeed. resume() does the same in the process that parked the token.
 // 3. The previous holder's next renewal finds the token changed. That process then treats the lock as lost.
 // An adopter can hand the lease off again, because step 1 removes its suffix.
 //
@@ -148,6 +147,10 @@ class FileLeaseStore final : public LeaseStore {
   // The suffix of the tokens that this store adopts in the mount of `file`.
   std::string adopter_suffix_in(std::string_view file) const;
   bool is_expired(const LockToken& token) const;
+  // Whether the token has expired, or its process has provably exited.
+  bool has_dead_holder(const std::string& file, const LockToken& token) const;
+  // Whether `token`, which has the owner of the new `file`, remains from an earlier run of a resumed job.
+  bool is_left_over(const File& file, const LockToken& token) const;
   bool is_adoptable(const std::string& file, const LockToken& token, const std::string& owner) const;
   // Returns nothing if the lock cannot be adopted.
   Result<std::optional<Offer>> read_offer(const LockHandoff& handoff, const std::string& lock_path) const;
@@ -161,6 +164,10 @@ class FileLeaseStore final : public LeaseStore {
   Result<bool> create(File& file, const LockTarget& target);
   // Replaces the token `found` of the same owner by one with this store's suffix. Returns false if it has changed.
   Result<bool> take_over(File& file, const LockToken& found);
+  // Counts one reference as parked, and offers the token if it can. Returns whether the token was renewed.
+  bool park_reference(File& file);
+  // Makes the offer that park_reference() could not, because the token was in use or the disk was full.
+  void finish_parking(File& file);
   // Takes or renews the kernel lock that stands for `file` on a full disk. Returns whether it did.
   bool take_substitute(File& file);
   // Renews the guard and the substitute, if any. Returns false if the lock is lost.

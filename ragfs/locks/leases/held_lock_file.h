@@ -29,6 +29,7 @@ struct FileLeaseStore::File {
   // rewrite() has searched for conflicts.
   std::atomic<int64_t> confirmed_ns{0};
   std::atomic<int64_t> displaced_renewal_ns{0};  // the last renewal that had no file to write, or only the guard
+  std::atomic<int64_t> inherited_ns{0};          // when it was adopted from a dead process, or 0
   bool busy = true;                              // guarded by FileLeaseStore::mutex_; its setter owns the fields below
 
   LockToken stored;  // as last written

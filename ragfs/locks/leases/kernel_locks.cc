@@ -34,8 +34,10 @@ off_t slot_of(PathByte meaning, PathView path) {
 // Uses every second byte, because the kernel merges adjacent locks.
 off_t byte_in_slot(int64_t wall_ns) { return 2 * std::max<int64_t>(wall_ns / kNsPerSec, 0); }
 
+}  // namespace
+
 // Elsewhere, as on NFS or FUSE, equal device and inode numbers do not prove that two processes see the same locks.
-bool is_local_disk(int fd) {
+bool KernelLocks::is_local_disk(int fd) {
   constexpr uint32_t kZfs = 0x2fc12fc1;
   constexpr uint32_t kBcachefs = 0xca451a4e;
   constexpr uint32_t kTypes[] = {
@@ -44,8 +46,6 @@ bool is_local_disk(int fd) {
   struct statfs status = {};
   return ::fstatfs(fd, &status) == 0 && std::ranges::count(kTypes, static_cast<uint32_t>(status.f_type)) > 0;
 }
-
-}  // namespace
 
 std::shared_ptr<KernelLocks> KernelLocks::open(int root_fd) {
   const std::string boot = boot_id();

@@ -26,7 +26,9 @@ namespace ragfs {
 
 class KernelLocks {
  public:
-  // Does not keep `root_fd`. Returns nullptr if the locks would prove nothing, as on a network file system.
+  // False if locks of `fd` would prove nothing, as on a network file system.
+  static bool is_local_disk(int fd);
+  // Does not keep `root_fd`. Returns nullptr unless is_local_disk(), and if a system call fails.
   static std::shared_ptr<KernelLocks> open(int root_fd);
 
   // "SCOPE-OFFSET". The scope stands for this boot and this directory.

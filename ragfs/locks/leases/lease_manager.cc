@@ -516,8 +516,10 @@ Result<LeaseRef> LeaseManager::adopt_local(const std::string& lease_ref, const L
 Result<LeaseRef> LeaseManager::adopt_remote(const LockHandoff& handoff) {
   if (store_ == nullptr) return no_longer_owned(handoff);
   if (auto started = start_renewal(); !started) return std::unexpected(std::move(started.error()));
-  const auto adopted = adopt_or_wait(*store_, handoff, expire_ms_, [this](const std::vector<LockRequest>& locks) {
-    return renewal_.stopping() || has_local_conflict(locks, "");
+  const auto adopted = adopt_or_wait(*store_, handoff, expire_ms_, [&](const std::vector<LockRequest>& locks) {
+    if (renewal_.stopping()) return true;
+    const MutexLock lock(mutex_);
+    return conflict(locks, handoff.owner_id).has_value();  // another job of this owner shares the tokens
   });
   if (!adopted) return std::unexpected(adopted.error());
   if (!*adopted) return no_longer_owned(handoff);

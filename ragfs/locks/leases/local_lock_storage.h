@@ -19,7 +19,7 @@ class LocalLockStorage final : public BackendFileSystem {
   LocalLockStorage(std::shared_ptr<Backend> backend, int root_fd, std::function<uint64_t()> root_changes)
       : BackendFileSystem(std::move(backend)), root_fd_(root_fd), root_changes_(std::move(root_changes)) {}
 
-  // Returns nullptr if the directory has none. Only the first call for a directory makes system calls.
+  // Returns nullptr if the directory has none. Normally, only the first call for a directory makes system calls.
   std::shared_ptr<KernelLocks> kernel_locks() {
     const uint64_t changes = root_changes_();
     {
@@ -27,6 +27,7 @@ class LocalLockStorage final : public BackendFileSystem {
       if (opened_at_ == changes) return locks_;
     }
     std::shared_ptr<KernelLocks> opened = KernelLocks::open(root_fd_);
+    if (opened == nullptr && KernelLocks::is_local_disk(root_fd_)) return nullptr;  // a failure like EMFILE may pass
     const MutexLock lock(mutex_);
     if (opened_at_ != changes) locks_.swap(opened);
     opened_at_ = changes;

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <map>
+#include <set>
 
 #include "ragfs/base/one_shot_event.h"
 #include "ragfs/base/pause_point.h"
@@ -166,7 +167,17 @@ bool LockFileIo::remove_stale(const Location& file, std::string_view text, bool 
   RAGFS_PAUSE_POINT("lock_files.stale");
   if (file.kernel_locks() != nullptr) {
     // A local disk enforces the condition, and may have no room for another token.
-    if (!file.backend->compare_and_remove(Context(), file.within(), text).value_or(false)) return false;
+    Result<bool> removed = false;
+    for (int attempt = 0; attempt < kMaxLockFileAttempts; ++attempt) {
+      pause_before_retry(attempt);
+      removed = file.backend->compare_and_remove(Context(), file.within(), text);
+      if (removed || removed.error().code != ErrorCode::would_block) break;
+    }
+    if (!removed.value_or(false)) {
+      // Another process may have removed it first.
+      const Result<Bytes> content = file.backend->read(Context(), file.within(), 0, 0);
+      return !content && is_absence(content.error().code);
+    }
   } else {
     const LockToken claim{random_uuid(), Clock::system().wall_ns(), tree};
     if (!file.swap_token(Context(), text, claim).value_or(false) || !remove(file.path.text(), claim)) return false;
@@ -310,6 +321,7 @@ LockOutcome LockFileIo::find_at_or_above(std::span<const LockTarget> targets, st
                                          StaleTokens stale) {
   std::vector<Candidate> candidates;
   std::map<std::string_view, size_t> first_candidates;  // of each path
+  std::set<std::string_view> created;
   for (const LockTarget& target : targets) {
     for (std::string_view at = target.path; first_candidates.emplace(at, candidates.size()).second;
          at = parent_of_locked(at)) {
@@ -320,10 +332,10 @@ LockOutcome LockFileIo::find_at_or_above(std::span<const LockTarget> targets, st
     }
     for (Candidate& own : std::span(candidates).subspan(first_candidates[target.path], target.path == "/" ? 1 : 2)) {
       own.trees_only = false;
-      if (own.file == target.file) own.must_exist = target.is_created;
     }
+    if (target.is_created) created.insert(target.file);
   }
-  std::erase_if(candidates, [](const Candidate& candidate) { return candidate.must_exist; });
+  std::erase_if(candidates, [&](const Candidate& candidate) { return created.contains(candidate.file); });
   // Files outside the shared mounts would take up places in the batches.
   if (candidates.size() > kLockFilesPerBatch) {
     std::erase_if(candidates, [&](const Candidate& candidate) { return !is_shared(candidate.file); });

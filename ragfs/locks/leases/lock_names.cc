@@ -7,12 +7,12 @@
 
 #include "ragfs/base/encoding.h"
 #include "ragfs/base/fork_guard.h"
+#include "ragfs/fs/names.h"
 #include "ragfs/path.h"
 
 namespace ragfs {
 namespace {
 
-constexpr std::string_view kDirectoryLock = ".path.ovlock";
 constexpr std::string_view kSidecarPrefix = ".exact.ovlock.";
 constexpr size_t kMaxSafeName = 80;
 constexpr size_t kHashBytes = 8;  // 16 hex digits

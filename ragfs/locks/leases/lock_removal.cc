@@ -37,7 +37,8 @@ Result<FileLeaseStore::Removal> FileLeaseStore::begin_removal(PathView dir) {
 // Like any new lock file, the guard needs a search. A process that is listing a tree above could otherwise look for the
 // guard too early, and for the inner file too late. While we wait, it finds the inner file and withdraws its own.
 Result<void> FileLeaseStore::Removal::guard(File& file) {
-  LockTarget target{.path = file.path, .file = sidecar_lock_path(file.path), .tree = true};  // covers both kinds
+  // A tree lock covers both kinds. `of_lease` lets a resumed job take over the guard of its earlier run.
+  LockTarget target{.path = file.path, .file = sidecar_lock_path(file.path), .tree = true, .of_lease = true};
   if (!store_->is_shared(target.file)) return {};
   const Deadline deadline = Deadline::in_ms(store_->io_.expire_ms() / 3);  // `file` is not renewed meanwhile
   for (int attempt = 0; !deadline.expired() && !is_interrupted(); ++attempt) {

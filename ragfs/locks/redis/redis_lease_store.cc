@@ -273,6 +273,7 @@ std::vector<std::string> RedisLeaseStore::detach(const Requests& requests, const
 void RedisLeaseStore::release(const Requests& requests, const std::string& owner) {
   const std::vector<std::string> unused = detach(requests, owner, /*parked=*/false);
   if (!unused.empty() && !drop(unused, owner, 0)) release_later(unused, owner);
+  finish_parking(requests, owner);
 }
 
 void RedisLeaseStore::stop_renewing(const Requests& requests, const std::string& owner) {
@@ -416,13 +417,34 @@ bool RedisLeaseStore::renew(const Requests& requests, const std::string& owner) 
   return verify(requests, owner).value_or(false);
 }
 
-bool RedisLeaseStore::park(const Requests& requests, const std::string& owner) {
-  const bool renewed = renew_owned(requests, owner, "park").value_or(false);
-  // LeaseManager parks the lease even if the renewal failed, and later calls resume() or stop_renewing().
+std::vector<RedisLeaseStore::Renewal> RedisLeaseStore::tokens_with_users(const Requests& requests,
+                                                                         const std::string& owner, uint32_t users) {
+  std::vector<Renewal> tokens;
   const MutexLock lock(mutex_);
   for (const LockRequest& request : requests) {
-    if (Held* const held = find(request.path, owner)) ++held->parked;
+    const Held* const held = find(request.path, owner);
+    if (held != nullptr && held->count == held->parked + users) tokens.push_back({request.path, owner});
   }
+  return tokens;
+}
+
+void RedisLeaseStore::finish_parking(const Requests& requests, const std::string& owner) {
+  const std::vector<Renewal> parked = tokens_with_users(requests, owner, 0);
+  if (!parked.empty()) (void)renew_batch(parked, "park");
+}
+
+bool RedisLeaseStore::park(const Requests& requests, const std::string& owner) {
+  // An offer would let another process take a token from a job that is still running here.
+  const bool is_shared = tokens_with_users(requests, owner, 1).size() < requests.size();
+  const bool renewed = renew_owned(requests, owner, is_shared ? "renew" : "park").value_or(false);
+  {
+    // LeaseManager parks the lease even if the renewal failed, and later calls resume() or stop_renewing().
+    const MutexLock lock(mutex_);
+    for (const LockRequest& request : requests) {
+      if (Held* const held = find(request.path, owner)) ++held->parked;
+    }
+  }
+  if (is_shared) finish_parking(requests, owner);
   return renewed;
 }
 

@@ -82,6 +82,10 @@ class RedisLeaseStore final : public LeaseStore {
   Result<void> renew_batch(std::span<const Renewal> batch, std::string_view mode);
   // Renews the tokens of one owner. Returns whether all of them are still held.
   Result<bool> renew_owned(const Requests& requests, const std::string& owner, std::string_view mode);
+  // The held tokens of `requests` that have exactly `users` references that are not parked.
+  std::vector<Renewal> tokens_with_users(const Requests& requests, const std::string& owner, uint32_t users);
+  // Offers the tokens that have only parked references left.
+  void finish_parking(const Requests& requests, const std::string& owner);
   // Adds a reference to a token that Redis confirmed after `start_ns`.
   Held& attach(const std::string& path, const std::string& owner, int64_t start_ns) RAGFS_REQUIRES(mutex_);
   // Drops one reference to each token, and returns the paths of the tokens that have none left. With `parked`, drops
