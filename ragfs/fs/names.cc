@@ -32,7 +32,7 @@ bool is_ascii(char c) { return static_cast<unsigned char>(c) < 0x80; }
 
 }  // namespace
 
-bool is_lock_file_name(std::string_view name) { return name == ".path.ovlock" || name.starts_with(kExactLockPrefix); }
+bool is_lock_file_name(std::string_view name) { return name == kDirectoryLock || name.starts_with(kExactLockPrefix); }
 
 bool is_mirror_directory_name(std::string_view name) {
   const auto is = [&](std::string_view path) { return std::ranges::equal(name, path.substr(1), {}, ascii_lower); };
