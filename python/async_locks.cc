@@ -62,9 +62,9 @@ void deliver(const std::weak_ptr<BoundClient>& weak, const py::object& future, c
   }
   if (done) return;
   if (result) {
-    future.attr("set_result")(lease_dict(*result, true));
+    call_python(future.attr("set_result"), lease_dict(*result, true));
   } else {
-    future.attr("set_exception")(exception_object(openviking::to_lock_error(result.error())));
+    call_python(future.attr("set_exception"), exception_object(openviking::to_lock_error(result.error())));
   }
 }
 
@@ -111,7 +111,7 @@ AsyncLocks::~AsyncLocks() {
     const auto loop = py::reinterpret_steal<py::object>(waiter.loop);
     const auto future = py::reinterpret_steal<py::object>(waiter.future);
     try {
-      loop.attr("call_soon_threadsafe")(future.attr("cancel"));
+      call_python(loop.attr("call_soon_threadsafe"), future.attr("cancel"));
     } catch (py::error_already_set&) {
       // The loop is closed, so the future is no longer awaited.
     }
@@ -136,8 +136,8 @@ bool AsyncLocks::is_stopping() {
 
 py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::vector<LockRequest> requests,
                                int64_t timeout_ms, const std::string& owner_lease) {
-  const py::object loop = py::module_::import("asyncio").attr("get_running_loop")();
-  const py::object future = loop.attr("create_future")();
+  const py::object loop = import_module("asyncio").attr("get_running_loop")();
+  const py::object future = call_python(loop.attr("create_future"));
   // With a LeaseStore, an attempt does I/O and would block the event loop, so another thread makes the first one too.
   if (!leases_.has_store() || is_stopping()) {
     const auto try_now = [&] { return leases_.try_acquire(requests, owner_lease); };

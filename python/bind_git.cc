@@ -191,12 +191,13 @@ py::dict applied_dict(const openviking::RestoreResult& result) {
   const std::string text =
       fmt::format("restore writeback partial: {} write(s) and {} delete(s) failed after ref advanced to {}",
                   result.failed_writes.size(), result.failed_deletes.size(), result.created);
-  const py::object type = py::module_::import("openviking.pyagfs.exceptions").attr("GitRestoreWritebackPartialError");
+  const py::object type = exception_class("GitRestoreWritebackPartialError");
+  py::object exception = call_python(type, text, payload);
   if (interrupt) {
-    PyException_SetCause(interrupt->value().ptr(), type(text, payload).release().ptr());
+    PyException_SetCause(interrupt->value().ptr(), exception.release().ptr());
     throw *interrupt;
   }
-  PyErr_SetObject(type.ptr(), py::make_tuple(text, payload).ptr());
+  PyErr_SetObject(type.ptr(), exception.ptr());
   throw py::error_already_set();
 }
 

@@ -20,12 +20,13 @@ using py::arg;
 // has no log handler.
 void announce(const std::string& line) {
   if (line.empty()) return;
-  const py::module_ logging = py::module_::import("logging");
-  const py::object logger = logging.attr("getLogger")("openviking.ragfs_python");
-  if (!py::bool_(logger.attr("hasHandlers")()) || !py::bool_(logger.attr("isEnabledFor")(logging.attr("WARNING"))))
-    return;
-  logger.attr("handle")(
-      logger.attr("makeRecord")(logger.attr("name"), logging.attr("INFO"), "", 0, line, py::tuple(), py::none()));
+  const py::object logging = import_module("logging");
+  const py::object logger = call_python(logging.attr("getLogger"), "openviking.ragfs_python");
+  if (!py::bool_(call_python(logger.attr("hasHandlers")))) return;
+  if (!py::bool_(call_python(logger.attr("isEnabledFor"), logging.attr("WARNING")))) return;
+  const py::object record = call_python(logger.attr("makeRecord"), logger.attr("name"), logging.attr("INFO"), "", 0,
+                                        line, py::tuple(), py::none());
+  call_python(logger.attr("handle"), record);
 }
 
 // An operation and its name in upstream's statistics.

@@ -4,6 +4,7 @@
 
 #include <chrono>
 #include <nlohmann/json.hpp>
+#include "python/gil.h"
 
 namespace ragfs::python {
 namespace {
@@ -56,13 +57,6 @@ const FileKeys& file_keys() {
   return keys;
 }
 
-py::object exception_class(const std::string& type) {
-  const char* module = "builtins";
-  if (type.starts_with("AGFS") || type == "GitConcurrentCommitError") module = "openviking.pyagfs";
-  if (type == "LockAcquisitionError") module = "openviking.storage.errors";
-  return py::module_::import(module).attr(type.c_str());
-}
-
 bool is_sequence(py::handle object) { return PySequence_Check(object.ptr()) && !PyDict_Check(object.ptr()); }
 
 }  // namespace
@@ -77,16 +71,22 @@ void throw_type_error(const std::string& text) {
   throw py::error_already_set();
 }
 
-void throw_error(const ClientError& error) {
-  py::object type;
+py::object exception_class(const std::string& type) {
+  const char* module = "builtins";
+  if (type.starts_with("AGFS") || type == "GitConcurrentCommitError") module = "openviking.pyagfs";
+  if (type == "GitRestoreWritebackPartialError") module = "openviking.pyagfs.exceptions";
+  if (type == "LockAcquisitionError") module = "openviking.storage.errors";
   try {
-    type = exception_class(error.type);
+    return import_module(module).attr(type.c_str());
   } catch (const py::error_already_set&) {
-    // The class cannot be imported, for example because OpenViking is not installed.
-    type = py::reinterpret_borrow<py::object>(PyExc_RuntimeError);
+    return py::reinterpret_borrow<py::object>(PyExc_RuntimeError);
   }
+}
+
+void throw_error(const ClientError& error) {
+  const py::object type = exception_class(error.type);
   // The message may contain a file name that is not valid UTF-8.
-  PyErr_SetObject(type.ptr(), text_object(error.message).ptr());
+  PyErr_SetObject(type.ptr(), call_python(type, text_object(error.message)).ptr());
   throw py::error_already_set();
 }
 

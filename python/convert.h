@@ -31,6 +31,8 @@ using openviking::ClientResult;
 [[noreturn]] void throw_error(const ClientError& error);
 // Returns the exception object instead of raising it.
 py::object exception_object(const ClientError& error);
+// Returns the class of that name, or RuntimeError if it cannot be imported, as without OpenViking.
+py::object exception_class(const std::string& type);
 [[noreturn]] void throw_type_error(const std::string& text);
 // Raises a TypeError such as "argument 'A': 'int' object cannot be cast as 'str'".
 [[noreturn]] void throw_cast_error(py::handle object, const char* argument, const char* expected);

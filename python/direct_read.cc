@@ -44,7 +44,8 @@ PyObject* direct_read(PyObject* self, PyObject* const* arguments, Py_ssize_t cou
   }
   PyObject* const fallback = PyObject_GetAttrString(self, kFallbackMethod);
   if (fallback == nullptr) return nullptr;
-  PyObject* const result = PyObject_Vectorcall(fallback, arguments, static_cast<size_t>(count), names);
+  PyObject* const result =
+      block_if_finalizing([&] { return PyObject_Vectorcall(fallback, arguments, static_cast<size_t>(count), names); });
   Py_DECREF(fallback);
   return result;
 }

@@ -19,12 +19,33 @@ namespace ragfs::python {
 
 // During finalization, CPython terminates a thread that requests the GIL by unwinding its stack. The destructors on
 // that stack need the GIL, so the thread is blocked here until the process exits.
-inline void take_gil(PyThreadState* state) {
+// `call` must own no Python object.
+template <typename Call>
+auto block_if_finalizing(const Call& call) {
   try {
-    PyEval_RestoreThread(state);
+    return call();
   } catch (const abi::__forced_unwind&) {
     for (;;) ::pause();
   }
+}
+
+inline void take_gil(PyThreadState* state) {
+  block_if_finalizing([state] { PyEval_RestoreThread(state); });
+}
+
+// Python code also releases and requests the GIL, so these two replace pybind11's calls and imports.
+template <typename... Arguments>
+pybind11::object call_python(const pybind11::object& function, const Arguments&... arguments) {
+  const pybind11::tuple packed = pybind11::make_tuple(arguments...);
+  PyObject* const result = block_if_finalizing([&] { return PyObject_CallObject(function.ptr(), packed.ptr()); });
+  if (result == nullptr) throw pybind11::error_already_set();
+  return pybind11::reinterpret_steal<pybind11::object>(result);
+}
+
+inline pybind11::object import_module(const char* name) {
+  PyObject* const module = block_if_finalizing([name] { return PyImport_ImportModule(name); });
+  if (module == nullptr) throw pybind11::error_already_set();
+  return pybind11::reinterpret_steal<pybind11::object>(module);
 }
 
 // Like without_gil(), but does not run signal handlers, so it never throws their exceptions. Python runs the pending

@@ -19,7 +19,7 @@ namespace {
 
 // Returns the section `git` of the TOML file `path`, or null.
 nlohmann::json read_git_section(const std::string& path) {
-  const py::object toml = py::module_::import(PY_VERSION_HEX >= 0x030B0000 ? "tomllib" : "tomli");
+  const py::object toml = import_module(PY_VERSION_HEX >= 0x030B0000 ? "tomllib" : "tomli");
   std::ifstream file(path, std::ios::binary);
   std::string text;
   for (char c = 0; file.get(c);) text += c;
@@ -28,7 +28,7 @@ nlohmann::json read_git_section(const std::string& path) {
   }
   py::object section;
   try {
-    section = toml.attr("loads")(bytes_object(text).attr("decode")()).attr("get")("git");
+    section = call_python(toml.attr("loads"), bytes_object(text).attr("decode")()).attr("get")("git");
   } catch (const py::error_already_set& error) {
     if (!error.matches(PyExc_ValueError)) throw;
     throw_error({"RuntimeError", fmt::format("parse config_path: {}: {}", path, std::string(py::str(error.value())))});
@@ -48,7 +48,7 @@ bool wants_inline_hits() {
 }
 
 std::shared_ptr<BoundClient> make_client(py::handle config_path, py::handle config, py::handle git_config_path) {
-  check_openviking_version(py::module_::import("ragfs_python"), /*importing=*/false);
+  check_openviking_version(import_module("ragfs_python"), /*importing=*/false);
   const std::string path = optional_text(config_path, "config_path").value_or("");
   const std::optional<std::string> git_path = optional_text(git_config_path, "git_config_path");
   nlohmann::json sections;
@@ -66,7 +66,7 @@ std::shared_ptr<BoundClient> make_client(py::handle config_path, py::handle conf
     options.warnings.emplace_back("git_config_path is ignored, because config has the section git");
   // Not on import: OpenViking has then not configured its log, and would use its own module after an ImportError.
   if (wants_inline_hits()) {
-    py::module_::import("ragfs_asyncio.openviking").attr("_install_on_request")(options.cache_enabled);
+    call_python(import_module("ragfs_asyncio.openviking").attr("_install_on_request"), options.cache_enabled);
   }
   auto bound = std::make_shared<BoundClient>();
   bound->client = value_or_throw(without_gil([&] { return openviking::Client::open(std::move(options)); }));

@@ -1,6 +1,7 @@
 #include "python/version_check.h"
 
 #include <string>
+#include "python/gil.h"
 
 namespace ragfs::python {
 namespace {
@@ -22,10 +23,10 @@ void check_openviking_version(pybind11::handle module, bool importing) {
   const pybind11::dict modules = pybind11::module_::import("sys").attr("modules");
   if (!modules.contains(kName)) {
     const pybind11::object script = pybind11::module_::import("types").attr("ModuleType")(kName);
-    pybind11::module_::import("builtins").attr("exec")(version_check_source(), script.attr("__dict__"));
+    call_python(import_module("builtins").attr("exec"), version_check_source(), script.attr("__dict__"));
     modules[kName] = script;
   }
-  modules[kName].attr("check")(module, importing);
+  call_python(modules[kName].attr("check"), module, importing);
 }
 
 }  // namespace ragfs::python
