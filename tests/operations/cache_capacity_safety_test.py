@@ -1,10 +1,14 @@
 """The cache holds what it reports, also with little disk space or address space."""
 
+import contextlib
 import json
 import os
 import random
 
+import pytest
+
 from roots import make_tree, ragfs, ragfs_json, serving
+from support import wait_until
 
 CACHE = 6  # an exit code
 FILES = 120  # more than the memory and the disk's queue hold together
@@ -49,3 +53,21 @@ def test_default_cache_works_in_little_address_space(tmp_path):
     output = ragfs("--json", "--root", tree, "shell", input="cache warm /\ncache warm /\n",
                    prefix=["prlimit", f"--as={4 << 30}"]).stdout
     assert json.loads(output.splitlines()[-1])["cached"] == len(set(sizes))
+
+
+@pytest.mark.integration
+def test_an_idle_disk_shrinks_to_a_lower_capacity(tmp_path):
+    def used_bytes() -> int:
+        total = 0
+        for file in (tmp_path / "disk").iterdir():
+            with contextlib.suppress(FileNotFoundError):
+                total += file.stat().st_size
+        return total
+
+    configure(tmp_path)
+    options = ["--root", tmp_path / "tree", "--cache-dir", tmp_path / "disk", "--cache-size"]
+    ragfs(*options, "256MiB", "cache", "warm", "/")
+    assert used_bytes() > 100 << 20
+    with serving(*options, "64MiB"):
+        assert wait_until(lambda: used_bytes() <= 64 << 20, 30)
+    assert used_bytes() > 1 << 20

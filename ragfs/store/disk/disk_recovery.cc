@@ -120,8 +120,11 @@ bool DiskRecovery::free_some_space() {
 
 // --- the background thread ---
 
-void DiskRecovery::start() {
-  thread_ = Thread("ragfs-recovery", [this] { run(); });
+void DiskRecovery::start(std::function<void()> on_finished) {
+  thread_ = Thread("ragfs-recovery", [this, on_finished = std::move(on_finished)] {
+    run();
+    on_finished();
+  });
 }
 
 void DiskRecovery::join() {

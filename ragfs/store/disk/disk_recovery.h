@@ -17,6 +17,7 @@
 #include <memory>
 #include <vector>
 
+#include <functional>
 #include "ragfs/base/thread.h"
 #include "ragfs/store/disk/bucket_files.h"
 #include "ragfs/store/disk/bucket_set.h"
@@ -44,7 +45,8 @@ class DiskRecovery {
 
   // Also starts `tombstones`. Returns the first unused bucket ID. Errors: full, read_only, io.
   Result<uint32_t> prepare(OwnedDirectory& directory, TombstoneLog& tombstones, DiskProber& prober);
-  void start();
+  // Starts the thread, which calls `on_finished` at its end.
+  void start(std::function<void()> on_finished);
   // Waits for the thread, which exits early if the tier is closing or fenced.
   void join();
 

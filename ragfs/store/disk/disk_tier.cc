@@ -77,7 +77,7 @@ Result<void> DiskTier::start() {
   writer_ = std::make_unique<BucketWriter>(config_, io_, status_, counters_, *index_, buckets_, *files_, prober_,
                                            *reclaimer_, *first_bucket_id);
   reader_ = std::make_unique<DiskReader>(config_, io_, status_, counters_, *index_, buckets_, prober_, *reclaimer_);
-  recovery_->start();
+  recovery_->start([this] { reclaimer_->on_recovered(); });
   return {};
 }
 

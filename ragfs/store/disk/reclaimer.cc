@@ -77,6 +77,10 @@ bool Reclaimer::wait_for_space(uint64_t bytes) {
 
 // --- the background thread ---
 
+void Reclaimer::on_recovered() {
+  if (buckets_.count() > 0 && !status_.closing_or_fenced() && !has_space(0)) wake();
+}
+
 void Reclaimer::on_status_change() {
   const MutexLock lock(mutex_);
   changed_.notify_all();

@@ -51,6 +51,8 @@ class Reclaimer {
   void stop() { task_.stop(); }
   // Requests one pass of the background thread. If that cannot be started, writers find no space until it can.
   void wake() { (void)task_.wake(); }
+  // Starts to evict if the recovered buckets exceed the limits, which may be lower than in the previous run.
+  void on_recovered();
   // Must be called after the status has changed, so that waiting threads check it again.
   void on_status_change();
 
