@@ -8,6 +8,8 @@ import ssl
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 from ragfs_server import HOST, read_all
 from reloading import ReloadableServer, make_certificate, replace_file, text_of
 from support import BUILD, run, wait_until
@@ -192,3 +194,21 @@ def test_sighup_during_the_start_and_the_shutdown(tmp_path):
             upload.sendall(b"x")
             assert read_all(upload).startswith(b"HTTP/1.1 200")
         assert server.process.wait() == 0
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("target, body", [("PUT /api/v1/files?path=/local/f", b"new"),
+                                          ("PUT /api/v1/files?path=/local/f", bytes(2 << 20)),
+                                          ("POST /api/v1/rename?path=/local/f", b'{"newPath": "/local/g"}'),
+                                          ("POST /api/v1/unmount", b'{"path": "/local"}')],
+                         ids=["write", "spooled", "rename", "unmount"])
+def test_read_only_applies_to_a_request_whose_body_is_arriving(target, body):
+    with ReloadableServer("read_only: false\nmax_request_body_bytes: 1048576") as server, server.socket() as client:
+        assert server.write("/local/f", "old")
+        client.sendall(f"{target} HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\n"
+                       f"Content-Length: {len(body)}\r\n\r\n".encode())
+        assert client.recv(1000).startswith(b"HTTP/1.1 100")
+        server.edit("read_only: false", "read_only: true")
+        server.reload()
+        client.sendall(body)
+        assert client.recv(1000).startswith(b"HTTP/1.1 403") and server.read("/local/f") == "old"

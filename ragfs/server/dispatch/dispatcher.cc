@@ -214,15 +214,15 @@ std::optional<HttpResponse> Dispatcher::check_body_size(const Admission& admissi
                                  limit == in_memory ? "max_request_body_bytes" : "max_spooled_bytes"));
 }
 
-Call Dispatcher::make_call(const Admission& admission, HttpRequest& request) const {
-  Call call{request, admission.target, admission.caller, Context(), admission.captures};
-  call.context.account = admission.caller.account;
-  call.context.root = admission.caller.root;
+Call Dispatcher::make_call(const Admission& admission, const Caller& caller, HttpRequest& request) const {
+  Call call{request, admission.target, caller, Context(), admission.captures};
+  call.context.account = caller.account;
+  call.context.root = caller.root;
   // Reading a queuefs file can dequeue a message. HEAD discards the body, so that message would be lost.
   // Sec-Fetch-Site is "none" for a URL that the user has opened, even after a foreign server has redirected it here.
   const std::string* site = has_tokens_ ? nullptr : request.header("sec-fetch-site");
   call.context.allow_destructive_reads =
-      admission.caller.scopes.write && request.method != "HEAD" && (site == nullptr || *site != "none");
+      caller.scopes.write && request.method != "HEAD" && (site == nullptr || *site != "none");
   call.context.max_queue_listing_bytes = services_.config.max_buffered_bytes / 4;
   call.context.deadline = Deadline::earlier(admission.deadline, Deadline::in_ms(services_.live.request_timeout_ms));
   call.context.cancelled = admission.cancelled;
@@ -240,7 +240,14 @@ HttpResponse Dispatcher::redact_reply(const Admission& admission, const HttpRequ
 
 HttpResponse Dispatcher::handle(const Admission& admission, HttpRequest& request) const {
   try {
-    Call call = make_call(admission, request);
+    // A reload may have made the server read-only while the body arrived, or while the request waited for a worker.
+    Caller caller = admission.caller;
+    if (services_.live.read_only) {
+      const Route& route = *admission.route;
+      if (auto rejection = authorize(admission.caller, route.access, route.method)) return *std::move(rejection);
+      caller.scopes.write = false;  // for reads that change something, such as a dequeue
+    }
+    Call call = make_call(admission, caller, request);
     // The deadline passed, or the request was cancelled, while it waited for a worker.
     if (call.context.should_stop())
       return error_reply({ErrorCode::would_block, "the server is busy; nothing was done"});
@@ -256,7 +263,7 @@ HttpResponse Dispatcher::handle(const Admission& admission, HttpRequest& request
 std::optional<HttpResponse> Dispatcher::try_handle(const Admission& admission, HttpRequest& request) const {
   if (!admission.route->fast_path) return std::nullopt;
   try {
-    Call call = make_call(admission, request);
+    Call call = make_call(admission, admission.caller, request);
     std::optional<HttpResponse> response = admission.route->fast_path(services_, call);
     if (response && response->error) return redact_reply(admission, request, *std::move(response));
     return response;

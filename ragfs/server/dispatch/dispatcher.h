@@ -57,7 +57,7 @@ class Dispatcher {
 
  private:
   // Builds the handler's argument, including a Context with the caller's account, root and deadline.
-  Call make_call(const Admission& admission, HttpRequest& request) const;
+  Call make_call(const Admission& admission, const Caller& caller, HttpRequest& request) const;
   // check_origin() and authorize() return the rejection, or nothing if the request may proceed.
   std::optional<HttpResponse> check_origin(const HttpRequest& request) const;
   Caller authenticate(const HttpRequest& request) const;
