@@ -27,6 +27,23 @@ constexpr uint64_t kMaxUntimedSteps = 1'000'000;   // above it, the CPU time is 
 constexpr uint64_t kWindowSteps = 20'000'000;      // above it, a line is searched in windows
 constexpr uint64_t kMaxWindowSteps = 500'000'000;  // above it, the search fails
 
+// Reading the CPU time costs about as much as matching a short line, so only a call that may be expensive is timed.
+// With a large pattern, even a short line can cost more than it earns, and such lines add up.
+bool needs_timing(uint64_t steps_per_byte, uint64_t bytes) {
+  constexpr uint64_t kNewStateFactor = 4;  // a step takes longer if it builds a state of the DFA
+  const uint64_t worst_steps = steps_per_byte * bytes;
+  return worst_steps > kMaxUntimedSteps || worst_steps * kNewStateFactor > (bytes + 1) * SearchBudget::kStepsPerByte;
+}
+
+// For word boundaries, RegexAlphabet encodes a byte as up to five.
+bool is_too_long_to_encode(RegexAlphabet& alphabet, std::string_view line) {
+  constexpr size_t kMaxEncodedBytes = size_t{96} << 20;
+  if (line.size() <= kMaxEncodedBytes / 5) return false;
+  size_t bytes = 0;
+  while (!line.empty() && bytes <= kMaxEncodedBytes) bytes += alphabet.encode(take_utf8_piece(line)).size();
+  return bytes > kMaxEncodedBytes;
+}
+
 int64_t thread_cpu_ns() {
   timespec now{};
   ::clock_gettime(CLOCK_THREAD_CPUTIME_ID, &now);
@@ -223,6 +240,7 @@ bool LinePattern::matches(std::string_view line, SearchBudget& budget) const {
     budget.earn(line.size() + 1);
     return false;
   }
+  if (is_too_long_to_encode(program_->alphabet, line)) return budget.spend(UINT64_MAX);
   const std::string_view text = program_->alphabet.encode(line);
   const size_t window_bytes = kWindowSteps / program_->steps_per_byte;
   for (size_t begin = 0, end = 0;; begin = next_window_start(text, begin, end)) {
@@ -232,7 +250,7 @@ bool LinePattern::matches(std::string_view line, SearchBudget& budget) const {
     if (!budget.earn(new_bytes + 1)) return false;
     const uint64_t worst_steps = program_->steps_per_byte * (end - begin);
     if (worst_steps > kMaxWindowSteps) return budget.spend(UINT64_MAX);
-    const bool timed = worst_steps > kMaxUntimedSteps;
+    const bool timed = needs_timing(program_->steps_per_byte, end - begin);
     const int64_t start_ns = timed ? thread_cpu_ns() : 0;
     const bool found = program_->regex->Match({text.data(), text.size()}, begin, end, re2::RE2::UNANCHORED, nullptr, 0);
     if (timed && !budget.spend(static_cast<uint64_t>(thread_cpu_ns() - start_ns) / SearchBudget::kStepNs)) return false;

@@ -129,7 +129,13 @@ void LineSearch::process_line(std::string_view raw) {
   if (raw.ends_with('\r')) raw.remove_suffix(1);
   std::string replaced;
   if (!is_valid_utf8(raw)) {
-    replaced = lossy_utf8(raw);
+    // An invalid byte becomes three bytes, so the limit must be checked again.
+    replaced.reserve(std::min(3 * raw.size(), kMaxLineBytes));
+    while (!raw.empty()) {
+      const std::string piece = lossy_utf8(take_utf8_piece(raw));
+      if (replaced.size() + piece.size() > kMaxLineBytes) return stop_at_limit(kLineTooLong);
+      replaced += piece;
+    }
     raw = replaced;
   }
   pending_bytes_ += pending_.size() * context_line_bytes(raw);

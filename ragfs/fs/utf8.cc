@@ -103,6 +103,16 @@ bool is_valid_utf8(std::string_view text) {
   return code >= 0;
 }
 
+std::string_view take_utf8_piece(std::string_view& text) {
+  constexpr size_t kPieceBytes = 64 << 10;
+  constexpr size_t kMaxTrailBytes = 3;
+  size_t end = kPieceBytes;
+  while (end < text.size() && end < kPieceBytes + kMaxTrailBytes && (text[end] & 0xC0) == 0x80) ++end;
+  const std::string_view piece = text.substr(0, end);
+  text.remove_prefix(piece.size());
+  return piece;
+}
+
 std::string lossy_utf8(std::string_view text) {
   std::string out;
   out.reserve(text.size() + 8);

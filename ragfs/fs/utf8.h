@@ -21,6 +21,9 @@ void append_utf8(std::string& out, char32_t code);
 // The length of the longest prefix that is ASCII.
 size_t ascii_prefix_bytes(std::string_view text);
 
+// Removes and returns the first 64 KiB of `text`, and the rest of the character that they end in.
+std::string_view take_utf8_piece(std::string_view& text);
+
 bool is_valid_utf8(std::string_view text);
 
 // Replaces each maximal invalid subsequence with U+FFFD, as the Unicode standard recommends and Rust does.

@@ -9,10 +9,49 @@
 #include "ragfs/fs/utf8.h"
 
 namespace ragfs {
+namespace {
+
+constexpr size_t kJsonPieceBytes = 64 << 10;
+
+size_t string_bytes(const Json& json) {
+  if (json.is_string()) return json.get_ref<const std::string&>().size();
+  if (!json.is_structured()) return 0;
+  size_t bytes = 0;
+  for (const Json& element : json) bytes += string_bytes(element);
+  return bytes;
+}
+
+bool dump_long_string(std::string_view text, const TextSink& sink) {
+  if (!sink("\"")) return false;
+  while (!text.empty()) {
+    const std::string quoted = dump(Json(take_utf8_piece(text)));
+    if (!sink(std::string_view(quoted).substr(1, quoted.size() - 2))) return false;
+  }
+  return sink("\"");
+}
+
+bool dump_elements(const Json& json, const TextSink& sink) {
+  if (!sink(json.is_object() ? "{" : "[")) return false;
+  for (auto element = json.begin(); element != json.end(); ++element) {
+    if (element != json.begin() && !sink(",")) return false;
+    if (json.is_object() && !sink(dump(Json(element.key())) + ":")) return false;
+    if (!dump_in_pieces(*element, "", sink)) return false;
+  }
+  return sink(json.is_object() ? "}" : "]");
+}
+
+}  // namespace
 
 Json parse_json(std::string_view text) { return Json::parse(text, nullptr, /*allow_exceptions=*/false); }
 
 std::string dump(const Json& json, int indent) { return json.dump(indent, ' ', false, Json::error_handler_t::replace); }
+
+bool dump_in_pieces(const Json& json, std::string_view suffix, const TextSink& sink) {
+  if (string_bytes(json) <= kJsonPieceBytes) return sink(dump(json).append(suffix));
+  const bool is_complete =
+      json.is_string() ? dump_long_string(json.get_ref<const std::string&>(), sink) : dump_elements(json, sink);
+  return is_complete && (suffix.empty() || sink(suffix));
+}
 
 Json json_number(double value) {
   const bool whole = std::abs(value) < 9e15 && value == std::floor(value);  // exact below 2^53

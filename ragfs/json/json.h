@@ -6,6 +6,7 @@
 #pragma once
 
 #include <cstddef>
+#include <functional>
 #include <nlohmann/json_fwd.hpp>
 #include <string>
 #include <string_view>
@@ -22,6 +23,12 @@ Json parse_json(std::string_view text);
 // Serializes `json` on one line, or with `indent` spaces per level. Invalid UTF-8 becomes U+FFFD instead of an
 // exception.
 std::string dump(const Json& json, int indent = -1);
+
+// Receives consecutive pieces of a text. Returns false to stop.
+using TextSink = std::function<bool(std::string_view)>;
+// Like dump(), followed by `suffix`, but needs less than 1 MiB for strings of any length. Escaping can make them six
+// times as long. A short text is one piece. Returns false if `sink` has stopped.
+bool dump_in_pieces(const Json& json, std::string_view suffix, const TextSink& sink);
 
 // Returns `value` as an integer if it is a whole number, so that it is printed without ".0".
 Json json_number(double value);

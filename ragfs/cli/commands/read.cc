@@ -9,6 +9,7 @@
 #include "ragfs/cli/output/json_list_printer.h"
 #include "ragfs/cli/output/text.h"
 #include "ragfs/fs/file_reader.h"
+#include "ragfs/fs/utf8.h"
 
 namespace ragfs::cli {
 namespace {
@@ -17,13 +18,9 @@ namespace {
 constexpr uint64_t kCatBatchedBytes = 2 << 20;
 constexpr uint64_t kCatChunkBytes = 16 << 20;
 
-Json context_lines_json(const std::vector<GrepLine>& lines) {
+Json context_lines_json(std::vector<GrepLine> lines) {
   Json list = Json::array();
-  for (const GrepLine& line : lines) {
-    Json item = {{"line", line.line}};
-    add_name(item, "content", line.content);
-    list.push_back(std::move(item));
-  }
+  for (GrepLine& line : lines) list.push_back({{"line", line.line}, {"content", std::move(line.content)}});
   return list;
 }
 
@@ -65,9 +62,12 @@ class MatchPrinter {
   void print_line(uint64_t line, std::string_view content, char separator) {
     if (line <= last_line_) return;  // already printed
     last_line_ = line;
-    console_.line(fmt::format(
-        "{}{}{}{}{}", console_.styled(Style::match, console_.name(absolute_match_path(root_, last_file_))), separator,
-        console_.styled(Style::good, fmt::format("{}", line)), separator, console_.name(content)));
+    console_.out(fmt::format("{}{}{}{}",
+                             console_.styled(Style::match, console_.name(absolute_match_path(root_, last_file_))),
+                             separator, console_.styled(Style::good, fmt::format("{}", line)), separator));
+    // In pieces, because escaping for a terminal multiplies the size.
+    while (!content.empty()) console_.out(console_.name(take_utf8_piece(content)));
+    console_.out("\n");
   }
 
   Console& console_;
@@ -178,9 +178,10 @@ ExitCode run_grep(Session& session, const GrepCommandOptions& options) {
       Json item = json_with_name("path", absolute_match_path(path, match.file));
       add_name(item, "file", match.file);
       item["line"] = match.line;
-      add_name(item, "content", match.content);
-      if (request.before_context > 0) item["before"] = context_lines_json(match.before);
-      if (request.after_context > 0) item["after"] = context_lines_json(match.after);
+      item["content"] = nullptr;  // the line comes last, because adding a key may copy the other values
+      if (request.before_context > 0) item["before"] = context_lines_json(std::move(match.before));
+      if (request.after_context > 0) item["after"] = context_lines_json(std::move(match.after));
+      item["content"] = std::move(match.content);
       matches.add(std::move(item));
       return !console.out_closed();
     });

@@ -70,6 +70,11 @@ std::string json_text(Json json) {
   return dump(json);
 }
 
+void write_json_text(Json json, const TextSink& sink) {
+  replace_invalid_strings(json);
+  dump_in_pieces(json, "", sink);
+}
+
 Console::Console(int out_fd, int err_fd)
     : out_fd_(out_fd), err_fd_(err_fd), out_terminal_(is_terminal(out_fd)), err_terminal_(is_terminal(err_fd)) {}
 

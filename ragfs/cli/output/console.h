@@ -18,6 +18,8 @@ enum class Style : uint8_t { plain, directory, other, good, bad, warn, dim, matc
 
 // Serializes `json` for --json. Each byte of a string value that is not valid UTF-8 becomes U+FFFD.
 std::string json_text(Json json);
+// The same in pieces, for strings of any length.
+void write_json_text(Json json, const TextSink& sink);
 
 class Console {
  public:

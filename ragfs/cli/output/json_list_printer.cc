@@ -16,10 +16,11 @@ JsonListPrinter::JsonListPrinter(Console& console, Json first, std::string_view 
 void JsonListPrinter::add(Json element) {
   constexpr size_t kHeldBackBytes = 1 << 20;
   if (!std::exchange(is_empty_, false)) pending_ += ',';
-  pending_ += json_text(std::move(element));
-  if (pending_.size() < kHeldBackBytes) return;
-  console_.out(pending_);
-  pending_.clear();
+  write_json_text(std::move(element), [this](std::string_view piece) {
+    pending_ += piece;
+    if (pending_.size() >= kHeldBackBytes) console_.out(std::exchange(pending_, {}));
+    return !console_.out_closed();
+  });
 }
 
 void JsonListPrinter::finish(Json rest) { console_.line(pending_ + "]," + json_text(std::move(rest)).substr(1)); }

@@ -9,21 +9,25 @@ namespace {
 
 constexpr int64_t kLookAheadMs = 1'000;  // time limit of the search for one match beyond node_limit
 
-std::string grep_line(PathView root, const GrepMatch& match) {
+Json grep_context_json(std::vector<GrepLine> lines) {
+  Json list = Json::array();
+  for (GrepLine& line : lines) list.push_back({{"line", line.line}, {"content", std::move(line.content)}});
+  return list;
+}
+
+Json grep_match_json(PathView root, GrepMatch match) {
   std::string file(root.text());
   if (match.file != ".") file += (root.is_root() ? "" : "/") + match.file;
   Json json = json_with_name("file", file);
   json["line"] = match.line;
-  json["content"] = match.content;
-  const auto lines = [](const std::vector<GrepLine>& context_lines) {
-    Json list = Json::array();
-    for (const GrepLine& line : context_lines) list.push_back({{"line", line.line}, {"content", line.content}});
-    return list;
-  };
+  json["content"] = nullptr;  // the lines come last, because adding a key may copy the other values
   if (!match.before.empty() || !match.after.empty()) {
-    json["metadata"] = {{"before", lines(match.before)}, {"after", lines(match.after)}};
+    Json& metadata = json["metadata"] = {{"before", nullptr}, {"after", nullptr}};
+    metadata["before"] = grep_context_json(std::move(match.before));
+    metadata["after"] = grep_context_json(std::move(match.after));
   }
-  return dump(json);
+  json["content"] = std::move(match.content);
+  return json;
 }
 
 }  // namespace
@@ -34,8 +38,7 @@ std::string GrepSummary::line() const {
   return dump(with_skipped(std::move(json), skipped)) + "\n";
 }
 
-Result<GrepSummary> grep_lines(FileSystem& fs, Context& ctx, PathView root, GrepOptions options,
-                               const std::function<bool(const std::string&)>& sink) {
+Result<GrepSummary> grep_lines(FileSystem& fs, Context& ctx, PathView root, GrepOptions options, const TextSink& sink) {
   const uint64_t limit = options.node_limit.value_or(UINT64_MAX);
   if (limit != UINT64_MAX) options.node_limit = limit + 1;
   GrepSummary summary;
@@ -48,7 +51,7 @@ Result<GrepSummary> grep_lines(FileSystem& fs, Context& ctx, PathView root, Grep
   const Result<void> done = fs.grep(ctx, root, options, [&](GrepMatch&& match) {
     summary.truncated = summary.count == limit;
     if (summary.truncated) return false;
-    stopped = !sink(grep_line(root, match));
+    stopped = !dump_in_pieces(grep_match_json(root, std::move(match)), "\n", sink);
     ++summary.count;
     look_ahead_at_limit();
     return !stopped;
@@ -95,24 +98,24 @@ void GrepSource::abandon() {
   changed_.notify_all();
 }
 
-bool GrepSource::push(const std::string& line) {
+bool GrepSource::push(std::string_view piece) {
   const Deadline deadline = Deadline::in_ms(stall_ms_);
   const MutexLock lock(mutex_);
   while (!abandoned_ && buffer_.size() >= kBufferBytes) {
     if (!changed_.wait_until(mutex_, deadline)) return false;
   }
   if (abandoned_) return false;
-  buffer_ += line;
-  buffer_ += '\n';
+  buffer_ += piece;
+  is_within_line_ = !piece.ends_with('\n');
   changed_.notify_all();
   return true;
 }
 
 Result<void> GrepSource::search() {
-  const auto summary = grep_lines(fs_, context_, root_, options_, [&](const std::string& line) {
+  const auto summary = grep_lines(fs_, context_, root_, options_, [&](std::string_view piece) {
     // Time spent waiting for the client does not count against the deadline.
     const int64_t remaining_ns = context_.deadline.remaining_ns();
-    const bool pushed = push(line);
+    const bool pushed = push(piece);
     if (!context_.deadline.is_never()) context_.deadline = Deadline::in_ns(remaining_ns);
     return pushed;
   });
@@ -139,7 +142,7 @@ Result<Bytes> GrepSource::next() {
   const MutexLock lock(mutex_);
   while (buffer_.empty() && !done_) {
     // Send an empty line as a heartbeat, so that the client sees that the search is still running.
-    if (!changed_.wait_until(mutex_, Deadline::in_ms(stall_ms_ / 4)) && buffer_.empty() && !done_) {
+    if (!changed_.wait_until(mutex_, Deadline::in_ms(stall_ms_ / 4)) && buffer_.empty() && !done_ && !is_within_line_) {
       return Bytes::from_static("\n");
     }
   }

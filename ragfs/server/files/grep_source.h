@@ -14,6 +14,7 @@
 #include "ragfs/base/thread.h"
 #include "ragfs/file_system.h"
 #include "ragfs/fs/skipped_paths.h"
+#include "ragfs/json/json.h"
 #include "ragfs/server/http/http_message.h"
 
 namespace ragfs::server {
@@ -29,8 +30,8 @@ struct GrepSummary {
 // Searches, and passes each match to `sink` as {"file": absolute path, "line", "content", "metadata"?}. Once node_limit
 // is reached, the search looks for one more match to decide GrepSummary::truncated. It shortens `ctx.deadline` to limit
 // that extra work. Errors: those of FileSystem::grep(); cancelled if `sink` returns false.
-Result<GrepSummary> grep_lines(FileSystem& fs, Context& ctx, PathView root, GrepOptions options,
-                               const std::function<bool(const std::string&)>& sink);
+// Each match ends with a newline. A long one arrives in several pieces.
+Result<GrepSummary> grep_lines(FileSystem& fs, Context& ctx, PathView root, GrepOptions options, const TextSink& sink);
 
 class GrepSource final : public BodySource {
  public:
@@ -56,7 +57,7 @@ class GrepSource final : public BodySource {
  private:
   void run();
   Result<void> search();
-  bool push(const std::string& line);
+  bool push(std::string_view piece);
 
   FileSystem& fs_;
   Context context_;
@@ -70,6 +71,7 @@ class GrepSource final : public BodySource {
   Mutex mutex_;
   CondVar changed_;
   std::string buffer_ RAGFS_GUARDED_BY(mutex_);
+  bool is_within_line_ RAGFS_GUARDED_BY(mutex_) = false;
   bool done_ RAGFS_GUARDED_BY(mutex_) = false;
   Result<void> outcome_ RAGFS_GUARDED_BY(mutex_);
   Thread thread_;

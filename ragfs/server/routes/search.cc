@@ -5,6 +5,7 @@
 #include <memory>
 #include <nlohmann/json.hpp>
 
+#include <algorithm>
 #include "ragfs/base/encoding.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/fs/line_search.h"
@@ -74,6 +75,14 @@ Result<GrepRequest> parse_grep(const Call& call) {
   return request;
 }
 
+// Turns the lines of a stream into one JSON document, in place.
+std::string grep_document(std::string lines, const GrepSummary& summary) {
+  if (!lines.empty()) lines.pop_back();
+  std::ranges::replace(lines, '\n', ',');
+  const Json rest = with_skipped({{"count", summary.count}, {"truncated", summary.truncated}}, summary.skipped);
+  return "{\"matches\":[" + std::move(lines) + "]," + dump(rest).substr(1) + "\n";
+}
+
 HttpResponse grep(Services& services, Call& call) {
   auto request = parse_grep(call);
   if (!request) return error_reply(request.error());
@@ -101,24 +110,16 @@ HttpResponse grep(Services& services, Call& call) {
     return response;
   }
   std::string lines;
-  JsonArrayBuffer matches;
-  const auto fits = [&] { return lines.size() + matches.size_bytes() < kMaxGrepResponseBytes; };
+  bool fits = true;
   const auto summary =
-      grep_lines(services.fs(), call.context, request->path, request->options, [&](const std::string& line) {
-        if (request->stream) {
-          lines.append(line).append("\n");
-        } else {
-          matches.add(line);
-        }
-        return fits();
+      grep_lines(services.fs(), call.context, request->path, request->options, [&](std::string_view piece) {
+        fits = lines.size() + piece.size() < kMaxGrepResponseBytes;
+        if (fits) lines += piece;
+        return fits;
       });
-  if (!fits()) return error_reply({ErrorCode::too_large, "too many matches for one response; set limit or stream"});
+  if (!fits) return error_reply({ErrorCode::too_large, "too many matches for one response; set limit or stream"});
   if (!summary) return error_reply(summary.error());
-  const Json document = with_skipped(
-      {{"matches", Json::array()}, {"count", summary->count}, {"truncated", summary->truncated}}, summary->skipped);
-  // A stream ends with a summary line. Otherwise the serialized matches are inserted into the empty "matches" array.
-  std::string text = request->stream ? std::move(lines) + summary->line()
-                                     : std::move(matches).insert_into(dump(document) + "\n", "matches");
+  std::string text = request->stream ? std::move(lines) + summary->line() : grep_document(std::move(lines), *summary);
   response.body = Bytes::from_string(std::move(text));
   return response;
 }
