@@ -50,7 +50,7 @@ IntentLock::IntentLock(MutationAnnouncer& announcer, Coordinator::Intent::State&
 }
 
 IntentLock::~IntentLock() {
-  if (is_kept_ && is_required_ && is_exclusive()) {
+  if (is_kept_ && !is_lost_) {
     LogEntry kept = intent_.entry;
     kept.id = announcer_.follower().next_id();
     kept.ttl_ms = kExpiryMs;

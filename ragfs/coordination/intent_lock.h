@@ -52,7 +52,7 @@ class IntentLock {
   // Must be called before each request that changes data. Takes a lost lock again, unless it is required.
   // Errors: those of renew() and acquire().
   Result<void> confirm(Deadline deadline);
-  // For a request that may still be in transit: a required exclusive lock then outlasts the mutation by kExpiryMs.
+  // For a request that may still be in transit: the lock, shared or exclusive, outlasts the mutation by kExpiryMs.
   void keep_until_expiry() { is_kept_ = true; }
 
  private:

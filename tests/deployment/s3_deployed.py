@@ -85,8 +85,8 @@ def send(store: str, request: Request, service: str = "s3") -> tuple[int, dict, 
                if name not in ("authorization", "content-length", "x-amz-security-token")}
     headers = dict(sorted({**headers, "host": host, "x-amz-date": date, "x-amz-content-sha256": digest}.items()))
     query = urllib.parse.urlencode(sorted(request.query.items()), quote_via=urllib.parse.quote)
-    canonical = "\n".join([request.method, request.path, query, *(f"{name}:{value}" for name, value in headers.items()),
-                           "", ";".join(headers), digest])
+    lines = [f"{name}:{' '.join(value.split())}" for name, value in headers.items()]
+    canonical = "\n".join([request.method, request.path, query, *lines, "", ";".join(headers), digest])
     scope = [date[:8], "us-east-1", service, "aws4_request"]
     key = f"AWS4{SECRET}".encode()
     to_sign = "\n".join(["AWS4-HMAC-SHA256", date, "/".join(scope), hashlib.sha256(canonical.encode()).hexdigest()])

@@ -100,7 +100,7 @@ def test_store_that_ignores_ranges_and_conditions(minio, s3_root, sent):
     sent.ignores_headers = True
     with serve("--root", s3_root) as request:
         assert request() == request() == CONTENT
-        assert len(sent) == 3, "one for each chunk of 8 MiB"
+        assert [method for method, _, _ in sent].count("GET") == 1
 
 
 @pytest.mark.integration

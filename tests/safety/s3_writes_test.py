@@ -1,6 +1,7 @@
 """A mutation in S3 is applied once, is not applied, or has an unknown outcome. Its result says which."""
 
 import contextlib
+import itertools
 import json
 import signal
 import threading
@@ -119,21 +120,48 @@ def store(minio, monkeypatch):
 
 @pytest.mark.parametrize("is_applied", [True, False])
 def test_each_request_is_applied_once_whatever_its_reply(store, is_applied):
+    # Each request has its own directory, because one that may be in transit keeps its paths locked.
+    old = {"f": "old", "d/a": "a", "d/b": "b"}
+    steps = [("POST", "?delete", lambda at: client.remove(f"{at}/d&recursive=true"), {"d/a": None, "d/b": None}),
+             ("PUT", "/f?", lambda at: client.append(f"{at}/f", "+"), {"f": "old+"}),
+             ("PUT", "/f?", lambda at: client.write(f"{at}/f", "new"), {"f": "new"}),
+             ("PUT", "/f?", lambda at: client.write(f"{at}/f", "if", client.etag(f"{at}/f")), {"f": "if"}),
+             ("DELETE", "/f?", lambda at: client.remove(f"{at}/f"), {"f": None}),
+             ("PUT", "/g?", lambda at: client.append(f"{at}/g", "created"), {"g": "created"}),
+             ("PUT", "/g?", lambda at: client.rename(f"{at}/f", f"{at}/g"), {"f": None, "g": "old"}),
+             ("DELETE", "/f?", lambda at: client.rename(f"{at}/f", f"{at}/g"), {"f": None, "g": "old"})]
     client = store.serve()
-    for reply in BAD_REPLIES:
-        put_objects(store.direct, {"p/f": "old", "p/d/a": "a", "p/d/b": "b"})
-        steps = [("POST", "?delete", lambda: client.remove("d&recursive=true"), {"f": "old"}),
-                 ("PUT", "/f?", lambda: client.append("f", "+"), {"f": "old+"}),
-                 ("PUT", "/f?", lambda: client.write("f", "new"), {"f": "new"}),
-                 ("PUT", "/f?", lambda: client.write("f", "if", client.etag("f")), {"f": "if"}),
-                 ("DELETE", "/f?", lambda: client.remove("f"), {}),
-                 ("PUT", "/f?", lambda: client.append("f", "created"), {"f": "created"})]
-        if is_applied or reply is not LOST:  # a request that may be in transit keeps the paths locked
-            steps += [("PUT", "/g?", lambda: client.rename("f", "g"), {"g": "created"}),
-                      ("DELETE", "/g?", lambda: client.rename("g", "f"), {"f": "created"})]
-        for method, part, call, expected in steps:
-            store.fail(method, part, reply, is_applied)
-            assert (call(), store.files(), store.rules) == ("ok", expected, []), reply
+    for at, (reply, (method, part, call, changes)) in enumerate(itertools.product(BAD_REPLIES, steps)):
+        assert [client.write(f"{at}/{name}", text) for name, text in old.items()] == ["ok"] * 3
+        store.fail(method, part, reply, is_applied)
+        expected = {name: text for name, text in {**old, **changes}.items() if text}
+        assert (call(at), objects_below(store.direct, f"p/{at}/"), store.rules) == ("ok", expected, []), (at, reply)
+
+
+def test_a_request_that_a_gateway_delivers_late_undoes_no_later_change(store, redis):
+    cache = json.dumps({"coordination": {"redis": {"endpoints": [redis.url]}}})
+    a, b = (store.serve(store.stack.enter_context(Host()), cache=cache, server="worker_threads: 32") for _ in range(2))
+    races = [("PUT", lambda at: a.append(f"{at}/f", "+"), lambda at: b.remove(f"{at}/f"), {}),
+             ("PUT", lambda at: a.write(f"{at}/f", "new"), lambda at: b.remove(f"{at}&recursive=true"), {}),
+             ("PUT", lambda at: a.append(f"{at}/f", "+"), lambda at: b.rename(f"{at}/f", f"{at}/g"), {"g": "old+"}),
+             ("DELETE", lambda at: a.remove(f"{at}/f"), lambda at: b.write(f"{at}/f", "new"), {"f": "new"})]
+    replies = [(503, {}, b"<p>No upstream"), (500, {}, b"<Error><Code>InternalError</Code></Error>"), LOST]
+
+    def race(at, reply, method, first, second, expected):
+        held = []
+        assert a.write(f"{at}/f", "old") == "ok"
+        store.rules.append((method, f"/{at}/f?", lambda request: held.append(request) or reply))
+        assert first(at) == "ok"
+        following = threads.submit(second, at)
+        wait([following], 2)  # it finishes now only if nothing excludes it
+        send(store.direct, held[0])
+        assert (following.result(), objects_below(store.direct, f"p/{at}/")) == ("ok", expected), (at, reply)
+
+    assert a.write("warm", "") == b.append("warm", "+") == a.append("warm", "+") == "ok"
+    with ThreadPoolExecutor(32) as threads:
+        cases = enumerate(itertools.product(replies, races))
+        for result in [threads.submit(race, at, reply, *case) for at, (reply, case) in cases]:
+            result.result()
 
 
 def test_a_write_that_was_applied_is_not_reported_as_rejected(store):

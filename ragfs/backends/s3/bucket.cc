@@ -15,7 +15,8 @@ ObjectMeta meta_from(const HttpResponse& response, uint64_t size, const S3Config
           .mtime_ns = parse_http_time(response.header("last-modified")),
           .etag = std::string(without_quotes(response.header("etag"))),
           .write_ids = std::string(response.header(kWriteIdHeader)),
-          .kept_headers = headers_to_keep(response, config)};
+          .kept_headers = headers_to_keep(response, config),
+          .has_tags = has_tags(response)};
 }
 
 }  // namespace
@@ -32,8 +33,7 @@ FileMeta ObjectMeta::file_meta() const {
 S3Request Bucket::head_request(std::string key) { return {.method = "HEAD", .key = std::move(key)}; }
 
 S3Request Bucket::get_request(std::string key, uint64_t offset, uint64_t size) {
-  // RequestGroup uses range_offset and range_bytes to trim the body if the store ignores the Range header.
-  S3Request request{.method = "GET", .key = std::move(key), .range_offset = offset, .range_bytes = size};
+  S3Request request{.method = "GET", .key = std::move(key)};
   if (offset == 0 && size == 0) return request;
   const std::string last = size == 0 || offset + size - 1 < offset ? "" : fmt::format("{}", offset + size - 1);
   request.headers.emplace_back("range", fmt::format("bytes={}-{}", offset, last));
@@ -46,7 +46,7 @@ Result<std::optional<ObjectMeta>> Bucket::parse_head(Result<S3Response> response
   if (!response->ok()) return std::unexpected(error_of(*response, "HEAD", config()));
   // The HEAD was denied, and RequestGroup found the object with a listing instead. There are no headers to parse.
   if (const std::optional<ListedObject>& listed = response->listed) {
-    return ObjectMeta{.size = listed->size, .mtime_ns = listed->mtime_ns, .etag = listed->etag};
+    return ObjectMeta{.size = listed->size, .mtime_ns = listed->mtime_ns, .etag = listed->etag, .is_readable = false};
   }
   const std::string_view length = response->http.header("content-length");
   uint64_t size = 0;
@@ -55,27 +55,29 @@ Result<std::optional<ObjectMeta>> Bucket::parse_head(Result<S3Response> response
   return meta_from(response->http, size, config());
 }
 
-Result<std::optional<Bucket::Content>> Bucket::parse_get(Result<S3Response> response) const {
+Result<std::optional<Bucket::Content>> Bucket::parse_body(Result<S3Response> response) const {
   if (!response) return std::unexpected(std::move(response.error()));
   // Unlike HEAD, GET distinguishes a missing bucket from a missing object.
   const bool absent = response->status == 404 && !(response->error && response->error->code == "NoSuchBucket");
   // A hierarchical store answers the GET of a directory's name with status 200, although no object has that key.
   if (absent || response->is_stored_directory()) return std::nullopt;
-  if (response->status == 416) return Content{.meta = {.exact = false}};  // the range is past the end
   if (!response->ok()) return std::unexpected(error_of(*response, "GET", config()));
-  Content content;
-  content.meta = meta_from(response->http, response->http.body.size(), config());
-  if (std::string_view total = response->http.header("content-range"); !total.empty() || response->status == 206) {
-    total.remove_prefix(total.rfind('/') + 1);  // "bytes FIRST-LAST/SIZE", where SIZE may be "*"
-    content.meta.exact =
-        std::from_chars(total.data(), total.data() + total.size(), content.meta.size).ec == std::errc();
+  const ObjectMeta meta = meta_from(response->http, response->http.body.size(), config());
+  return Content{Bytes::from_string(std::move(response->http.body)), meta};
+}
+
+Result<std::optional<Bucket::Content>> Bucket::parse_get(Result<S3Response> response) const {
+  if (response && response->ok()) {
+    const std::string_view range = response->http.header("content-range");
+    const size_t size = response->http.body.size();
+    const bool is_whole =
+        range.empty() ? response->status != 206 : range == fmt::format("bytes 0-{}/{}", size - 1, size);
+    const bool is_empty_object = size == 0 && range.ends_with("/0");
+    if (!is_whole && !is_empty_object) {
+      return fail(ErrorCode::io, "s3 GET: the response holds only a part of the object; check the store's proxies");
+    }
   }
-  // RequestGroup adds this form of the header when it cuts the range out of a whole object.
-  content.range_ignored =
-      response->http.header("content-range").starts_with("bytes */") && content.meta.size > response->http.body.size();
-  if (content.range_ignored) response->http.body.shrink_to_fit();
-  content.data = Bytes::from_string(std::move(response->http.body));
-  return content;
+  return parse_body(std::move(response));
 }
 
 Result<S3Response> Bucket::send(const Context& ctx, S3Request request) const {
@@ -124,6 +126,19 @@ std::vector<Result<void>> Bucket::prepare_copies(TrackedCall& call, std::vector<
 
 Result<std::optional<ObjectMeta>> Bucket::head(const Context& ctx, std::string key) const {
   return parse_head(send(ctx, head_request(std::move(key))));
+}
+
+Result<void> Bucket::keep_metadata(const Context& ctx, const std::string& key, const ObjectMeta& object,
+                                   PutOptions& options) const {
+  options.kept_headers = object.kept_headers.value_or(Pairs());
+  if (!object.has_tags) return {};
+  const Result<S3Response> response = send(ctx, {.key = key, .query = {{"tagging", ""}}});
+  if (!response) return std::unexpected(response.error());
+  if (!response->ok()) return std::unexpected(error_of(*response, "GetObjectTagging " + key, config()));
+  const Result<Pairs> tags = parse_tags(response->http.body);
+  if (!tags) return std::unexpected(tags.error());
+  options.kept_headers.emplace_back("x-amz-tagging", canonical_query(*tags));
+  return {};
 }
 
 }  // namespace ragfs::s3

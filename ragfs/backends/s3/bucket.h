@@ -24,6 +24,7 @@
 #include <vector>
 
 #include "ragfs/backends/s3/request_group.h"
+#include "ragfs/backends/s3/whole_objects.h"
 #include "ragfs/file_system.h"
 
 namespace ragfs::s3 {
@@ -42,6 +43,8 @@ struct ObjectMeta {
 
   std::string key = {};                    // set by the lookup of a path (key_lookup.h)
   std::optional<Pairs> kept_headers = {};  // headers_to_keep(); a listing does not have them
+  bool has_tags = false;
+  bool is_readable = true;  // false if the HEAD was denied, so that a listing has supplied the rest
 };
 
 // Preconditions and metadata of a PUT.
@@ -70,6 +73,7 @@ class Bucket {
   explicit Bucket(std::unique_ptr<Endpoint> endpoint) : endpoint_(std::move(endpoint)) {}
   Endpoint& endpoint() const { return *endpoint_; }
   const S3Config& config() const { return endpoint_->config; }
+  WholeObjects& whole_objects() const { return whole_objects_; }
 
   static S3Request head_request(std::string key);
   // `size == 0` reads to the end of the object.
@@ -86,7 +90,10 @@ class Bucket {
     ObjectMeta meta;             // of the whole object, also for a range
     bool range_ignored = false;  // the store has sent more than the range
   };
+  // For the GET of a whole object. range_reader.h reads ranges.
   Result<std::optional<Content>> parse_get(Result<S3Response> response) const;
+  // Takes the body for the whole object, without checking that.
+  Result<std::optional<Content>> parse_body(Result<S3Response> response) const;
   Result<ListingPage> parse_list(Result<S3Response> response) const;
 
   // Sends one request that only reads. Errors: those of RequestGroup::begin() and RequestGroup::wait().
@@ -96,6 +103,9 @@ class Bucket {
                 const std::function<void(size_t, Result<S3Response>)>& on_response) const;
 
   Result<std::optional<ObjectMeta>> head(const Context& ctx, std::string key) const;
+  // Makes a write that changes or copies the object `key` keep its headers and tags. Only tags cost a request.
+  Result<void> keep_metadata(const Context& ctx, const std::string& key, const ObjectMeta& object,
+                             PutOptions& options) const;
   using PageSink = std::function<bool(ListingPage&&)>;
   // Passes each page to `on_page` until it returns false. Keys up to and including `after` may be skipped.
   // On a hierarchical store, a listing without `by_directory` is assembled from one listing per directory.
@@ -211,6 +221,7 @@ class Bucket {
   Result<ObjectMeta> copy_in_parts(TrackedCall& call, const Copy& copy) const;
 
   const std::unique_ptr<Endpoint> endpoint_;
+  mutable WholeObjects whole_objects_;
 };
 
 }  // namespace ragfs::s3

@@ -32,10 +32,27 @@ std::optional<ErrorCode> file_directory_conflict(const S3Response& response) {
   return std::nullopt;
 }
 
-Pairs write_headers(const PutOptions& options, const std::string& write_ids) {
+// Drops the oldest IDs until they fit beside the user's metadata. An outcome is then unknown more often.
+std::string_view fitting_write_ids(const Pairs& headers, std::string_view ids) {
+  constexpr size_t kMaxMetadataBytes = 2048;
+  size_t used_bytes = std::string_view(kWriteIdHeader).size();
+  for (const auto& [name, value] : headers) {
+    if (name.starts_with("x-amz-meta-")) used_bytes += name.size() + value.size();
+  }
+  while (!ids.empty() && used_bytes + ids.size() > kMaxMetadataBytes) {
+    ids = ids.substr(0, ids.contains(',') ? ids.rfind(',') : 0);
+  }
+  return ids;
+}
+
+Pairs write_headers(const PutOptions& options, std::string_view write_ids) {
   Pairs headers = options.kept_headers;
-  headers.emplace_back("content-type",
-                       options.content_type.empty() ? "application/octet-stream" : options.content_type);
+  std::erase_if(headers, [](const auto& header) { return header.first == kWriteIdHeader; });
+  if (std::ranges::count(headers, "content-type", &Pairs::value_type::first) == 0) {
+    headers.emplace_back("content-type",
+                         options.content_type.empty() ? "application/octet-stream" : options.content_type);
+  }
+  write_ids = fitting_write_ids(headers, write_ids);
   if (!write_ids.empty()) headers.emplace_back(kWriteIdHeader, write_ids);
   return headers;
 }
@@ -65,19 +82,6 @@ std::string multipart_etag(const std::vector<std::string>& part_etags) {
   std::string digests;
   for (const std::string& etag : part_etags) digests += from_hex(etag).value_or(etag);
   return fmt::format("{}-{}", md5_hex(digests), part_etags.size());
-}
-
-// For an upload that replaces a server-side copy. `source` is the response to a GET or HEAD.
-PutOptions options_of_copy(const HttpResponse& source, const S3Config& config) {
-  PutOptions options{.content_type = std::string(source.header("content-type")),
-                     .kept_headers = headers_to_keep(source, config)};
-  for (const auto& [name, value] : source.headers) {
-    if ((name.starts_with("x-amz-meta-") && name != kWriteIdHeader) || name == "cache-control" ||
-        name == "content-disposition" || name == "content-encoding" || name == "content-language") {
-      options.kept_headers.emplace_back(name, value);
-    }
-  }
-  return options;
 }
 
 }  // namespace
@@ -423,6 +427,7 @@ Result<void> Bucket::remove_objects(TrackedCall& call, const std::vector<ListedO
 }
 
 S3Request Bucket::copy_request(const std::string& from, const std::string& to, Pairs headers) const {
+  std::erase_if(headers, [](const auto& header) { return is_metadata_header(header.first); });
   S3Request request{.method = "PUT", .key = to, .headers = std::move(headers), .body = "", .is_slow = true};
   request.headers.emplace_back("x-amz-copy-source",
                                "/" + config().bucket + "/" + uri_encode(from, /*keep_slash=*/true));
@@ -492,11 +497,12 @@ std::vector<Result<ObjectMeta>> Bucket::copy(TrackedCall& call, std::vector<Copy
 }
 
 Result<ObjectMeta> Bucket::copy_through_client(TrackedCall& call, const Copy& copy) const {
-  Result<S3Response> response = send(call.ctx, get_request(copy.from, 0, 0));
-  const PutOptions options = response ? options_of_copy(response->http, config()) : PutOptions();
-  const Result<std::optional<Content>> source = parse_get(std::move(response));
+  const Result<std::optional<Content>> source = parse_get(send(call.ctx, get_request(copy.from, 0, 0)));
   if (!source) return std::unexpected(source.error());
   if (!*source) return fail(ErrorCode::not_found, copy.from);
+  PutOptions options;
+  if (auto kept = keep_metadata(call.ctx, copy.from, (*source)->meta, options); !kept)
+    return std::unexpected(kept.error());
   const PutResult written = put(call, copy.to, (*source)->data.view(), options);
   if (!written) return std::unexpected(written.error());
   if (!*written) return fail(ErrorCode::io, copy.to + ": the store reported a failed precondition");
@@ -532,9 +538,11 @@ Result<ObjectMeta> Bucket::copy_in_parts(TrackedCall& call, const Copy& copy) co
   };
   const size_t parts = (copy.size + part_bytes - 1) / part_bytes;
   // Unlike a single copy, an upload does not inherit the metadata.
-  const Result<S3Response> source = send(call.ctx, head_request(copy.from));
+  const Result<std::optional<ObjectMeta>> source = head(call.ctx, copy.from);
   if (!source) return std::unexpected(source.error());
-  const PutOptions options = source->ok() ? options_of_copy(source->http, config()) : PutOptions();
+  if (!*source) return fail(ErrorCode::not_found, copy.from);
+  PutOptions options;
+  if (auto kept = keep_metadata(call.ctx, copy.from, **source, options); !kept) return std::unexpected(kept.error());
   std::vector<SentWrite> sent;
   Upload upload{copy.to, copy.size, parts, part};
   upload.verify = [&](RequestGroup& group) -> Result<void> {  // the store may ignore the condition of the parts

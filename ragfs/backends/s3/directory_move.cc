@@ -7,6 +7,7 @@
 #include <ranges>
 
 #include "ragfs/backends/s3/key_codec.h"
+#include "ragfs/backends/s3/range_reader.h"
 #include "ragfs/base/drop_value.h"
 #include "ragfs/fs/names.h"
 
@@ -186,7 +187,7 @@ Result<bool> DirectoryMove::has_same_content(const Bucket::Copy& copy, const Lis
   if (!copy.etag.empty() && copy.etag == target.etag) return true;
   for (uint64_t offset = 0; offset < copy.size; offset += kBlockBytes) {
     const auto read = [&](const std::string& key) {
-      return bucket_.parse_get(bucket_.send(call_.ctx, Bucket::get_request(key, offset, kBlockBytes)));
+      return get_range(bucket_, call_.ctx, key, {.offset = offset, .size = kBlockBytes, .data_only = true});
     };
     const auto ours = read(copy.from);
     if (!ours) return std::unexpected(ours.error());

@@ -1,16 +1,14 @@
 #include "ragfs/backends/s3/object_reader.h"
 
-#include <fmt/format.h>
-
 #include <algorithm>
 
+#include "ragfs/backends/s3/range_reader.h"
 #include "ragfs/fs/names.h"
 
 namespace ragfs::s3 {
 namespace {
 
 constexpr uint64_t kMaxOffset = uint64_t{1} << 62;  // stores parse ranges as signed integers; no object is this large
-constexpr int kRangeAttempts = 4;
 
 FileInfo file_info(PathView path, const ObjectMeta& meta) {
   return {std::string(path.name()), meta.size, kDefaultFileMode, meta.mtime_ns, FileKind::file};
@@ -20,47 +18,7 @@ FileInfo directory_info(PathView path) {
   return {path.is_root() ? "/" : std::string(path.name()), 0, kDefaultDirMode, 0, FileKind::directory};
 }
 
-// The inverse of ObjectMeta::file_meta(), whose versions are "ETAG-SIZE-TIME". Empty if there is no strong ETag.
-std::string_view etag_of_version(std::string_view version) {
-  for (int field = 0; field < 2; ++field) version = version.substr(0, version.contains('-') ? version.rfind('-') : 0);
-  return version.find_first_of("\"\r\n") == std::string_view::npos ? version : std::string_view();
-}
-
-// If-Match only saves the transfer of another version; the caller compares the reply's ETag anyway. Some stores reject
-// the header although it matches, so a HEAD confirms a rejection.
-Result<S3Response> send_get(const Bucket& bucket, const Context& ctx, const std::string& key, const ReadRange& range) {
-  if (const std::string_view etag = etag_of_version(range.expected_version); !etag.empty()) {
-    S3Request request = Bucket::get_request(key, range.offset, range.size);
-    request.headers.emplace_back("if-match", fmt::format("\"{}\"", etag));
-    Result<S3Response> response = bucket.send(ctx, std::move(request));
-    if (!response || (response->status != 412 && response->status != 400 && response->status != 501)) return response;
-    const Result<std::optional<ObjectMeta>> meta = bucket.head(ctx, key);
-    if (meta && *meta && (*meta)->etag != etag) {
-      return fail(ErrorCode::stale_handle,
-                  fmt::format("s3 GET {}: changed while it was being read; read it again", key));
-    }
-  }
-  return bucket.send(ctx, Bucket::get_request(key, range.offset, range.size));
-}
-
 }  // namespace
-
-Result<std::optional<Bucket::Content>> ObjectReader::get(const Context& ctx, const std::string& key,
-                                                         const ReadRange& range) const {
-  const bool needs_meta = !range.data_only || !range.expected_version.empty();
-  for (int attempt = 0; attempt < kRangeAttempts; ++attempt) {
-    auto content = bucket_.parse_get(send_get(bucket_, ctx, key, range));
-    if (!content || !*content || (*content)->meta.exact || !needs_meta) return content;
-    // The response does not describe the object, as for a range past its end. A HEAD does, if it agrees with the data.
-    const Result<std::optional<ObjectMeta>> meta = bucket_.head(ctx, key);
-    if (!meta) return std::unexpected(meta.error());
-    if (!*meta) return std::nullopt;
-    const bool agrees =
-        (*content)->data.empty() ? (*meta)->size <= range.offset : (*meta)->etag == (*content)->meta.etag;
-    if (agrees) return Bucket::Content{std::move((*content)->data), **meta};
-  }
-  return fail(ErrorCode::io, fmt::format("s3 GET {}: the object changed during every attempt; retry later", key));
-}
 
 Result<Bucket::Content> ObjectReader::read(const Context& ctx, PathView path, ReadRange range) const {
   if (path.is_root()) return fail_at(ErrorCode::is_a_directory, path);
@@ -68,13 +26,13 @@ Result<Bucket::Content> ObjectReader::read(const Context& ctx, PathView path, Re
   if (!key) return std::unexpected(key.error());
   range.offset = std::min(range.offset, kMaxOffset);
   if (range.size >= kMaxOffset) range.size = 0;
-  auto content = get(ctx, *key, range);
+  auto content = get_range(bucket_, ctx, *key, range);
   if (content && !*content) {
     const Result<std::vector<ObjectMeta>> others = keys_.literal_objects(ctx, path);
     if (!others) return std::unexpected(others.error());
     if (!others->empty()) {
       key = others->front().key;
-      content = get(ctx, *key, range);
+      content = get_range(bucket_, ctx, *key, range);
     }
   }
   if (!content) return std::unexpected(std::move(content.error()));
@@ -128,6 +86,8 @@ Result<ObjectMeta> ObjectReader::head(const Context& ctx, PathView path) const {
 
 Result<FileStatus> ObjectReader::stat(const Context& ctx, PathView path) const {
   const Result<ObjectMeta> file = head(ctx, path);
+  // A version would confirm cached content that may no longer be read.
+  if (file && !file->is_readable) return FileStatus{file_info(path, *file)};
   if (file) return FileStatus{file_info(path, *file), file->file_meta().version};
   if (file.error().code == ErrorCode::is_a_directory) return FileStatus{directory_info(path)};
   return std::unexpected(file.error());

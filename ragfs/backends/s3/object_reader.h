@@ -25,9 +25,6 @@ class ObjectReader {
   std::vector<Result<Bytes>> read_many(const Context& ctx, std::span<const PathView> paths) const;
 
  private:
-  // Returns nullopt if the object does not exist.
-  Result<std::optional<Bucket::Content>> get(const Context& ctx, const std::string& key, const ReadRange& range) const;
-
   const Bucket& bucket_;
   const KeyCodec& codec_;
   const KeyLookup keys_{bucket_, codec_};

@@ -48,6 +48,7 @@ Bucket::PutResult replace_object(const Bucket& bucket, TrackedCall& call, PathVi
     // Some stores ignore If-Match if the key is missing, so the file must not be removed meanwhile.
     if (ctx.lock_expiry == nullptr) ctx.intent_lock->require();
   }
+  if (auto kept = bucket.keep_metadata(ctx, put.key, old, put.options); !kept) return std::unexpected(kept.error());
   put.options.only_if_etag = old.etag;
   put.options.write_ids = old.write_ids;  // an earlier writer whose response was lost searches them for its own ID
   return std::move(bucket.put_many(call, {std::move(put)}).front());
@@ -82,9 +83,7 @@ Result<void> ObjectWriter::check_absent(const Context& ctx, PathView path, const
 
 Bucket::PutResult ObjectWriter::put_if_unchanged(TrackedCall& call, PathView path, std::string_view data,
                                                  const ObjectMeta& old) const {
-  PutOptions options = put_options(path);
-  options.kept_headers = old.kept_headers.value_or(Pairs());
-  return replace_object(bucket_, call, path, {old.key, data, std::move(options)}, old);
+  return replace_object(bucket_, call, path, {old.key, data, put_options(path)}, old);
 }
 
 Result<WriteResult> ObjectWriter::write(TrackedCall& call, PathView path, std::string_view data, uint64_t offset,

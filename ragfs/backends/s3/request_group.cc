@@ -75,20 +75,18 @@ void remove_optional_feature(S3Request& request) {
   }
 }
 
-// A server may ignore the Range header and send the whole object.
-void apply_ignored_range(const S3Request& request, S3Response& response) {
-  if (response.status != 200 || (request.range_offset == 0 && request.range_bytes == 0)) return;
-  // Some servers apply the range, but respond with 200 instead of 206.
-  const bool starts_at_offset =
-      response.http.header("content-range").starts_with(fmt::format("bytes {}-", request.range_offset));
-  std::string& body = response.http.body;
-  if (response.http.header("content-range").empty()) {  // Bucket::parse_get() takes the object's size from it
-    const bool may_be_part = body.size() == request.range_bytes;
-    response.http.headers.emplace_back("content-range",
-                                       may_be_part ? "bytes */*" : fmt::format("bytes */{}", body.size()));
-  }
-  if (!starts_at_offset) body.erase(0, request.range_offset);
-  if (request.range_bytes != 0 && request.range_bytes < body.size()) body.resize(request.range_bytes);
+// The store reports its own failures as InternalError. Any other 5xx may be a gateway's, while the store is silent.
+bool is_gateway_error(const S3Response& response) {
+  const bool is_from_store = response.error && response.error->code == "InternalError";
+  return response.http.status >= 500 && !is_from_store;
+}
+
+// A store may quote the token that it rejects.
+void hide_session_token(const Credentials& credentials, S3Error& error) {
+  constexpr size_t kRecognizedBytes = 16;  // the quotation may be truncated
+  if (credentials.session_token.empty()) return;
+  const size_t at = error.message.find(credentials.session_token.substr(0, kRecognizedBytes));
+  if (at != std::string::npos) error.message.replace(at, std::string::npos, "***");
 }
 
 }  // namespace
@@ -132,8 +130,9 @@ struct RequestGroup::PendingRequest {
   bool auth_corrected = false;
   bool in_flight = false;
   Attempts attempts;
-  bool needs_check = false;   // the request's OutcomeCheck must run before the next attempt, and before its result
-  bool is_undecided = false;  // that check has failed
+  bool needs_check = false;      // the request's OutcomeCheck must run before the next attempt, and before its result
+  bool is_undecided = false;     // that check has failed
+  bool may_arrive_late = false;  // a gateway may still hold an attempt, whatever it has replied
   Error last_error;
   int64_t due_ns = 0;  // earliest monotonic time of the next attempt
   int64_t sent_ns = 0;
@@ -145,6 +144,7 @@ struct RequestGroup::PendingRequest {
     attempts.were_rejected = false;
     attempts.were_throttled = attempts.were_throttled && is_throttled;
     if (is_unanswered) ++attempts.unanswered;
+    if (!is_throttled) may_arrive_late = true;
     needs_check = request.check_outcome != nullptr;
   }
 };
@@ -378,7 +378,9 @@ void RequestGroup::finish(PendingRequest& pending, HttpResponse http) {
   learn_from(*endpoint_, pending.request, response);
   if (response.status >= 300 || pending.request.is_slow || pending.request.check_outcome)
     response.error = parse_error(response.http.body);
-  const bool needs_proof = pending.request.check_outcome || kind_of(pending.request) == S3Call::get;
+  if (response.error) hide_session_token(*pending.signed_with, *response.error);
+  const bool reads_content = kind_of(pending.request) == S3Call::get && pending.request.query.empty();
+  const bool needs_proof = pending.request.check_outcome || reads_content;
   if (response.ok() && !response.error && needs_proof && !proves_success(pending.request, response)) {
     response.error = S3Error{.code = fmt::format("status {}", response.status), .message = "no proof of success"};
   }
@@ -390,7 +392,7 @@ void RequestGroup::finish(PendingRequest& pending, HttpResponse http) {
     // Any other 503 may come from a proxy that has passed the request on.
     const bool is_throttled =
         response.status < 500 || (busy && response.error && response.error->code.starts_with("SlowDown"));
-    pending.add_doubt(/*is_unanswered=*/response.status == 502 || response.status == 504, is_throttled);
+    pending.add_doubt(/*is_unanswered=*/!is_throttled && is_gateway_error(response), is_throttled);
     const std::string_view retry_after = response.http.header("retry-after");
     int64_t retry_after_s = 0;
     std::from_chars(retry_after.data(), retry_after.data() + retry_after.size(), retry_after_s);
@@ -403,7 +405,6 @@ void RequestGroup::finish(PendingRequest& pending, HttpResponse http) {
     pending.due_ns = 0;
     return;
   }
-  apply_ignored_range(pending.request, response);
   response.has_unknown_attempt = !pending.attempts.were_rejected;
   pending.needs_check = pending.request.check_outcome && !response.ok();
   pending.result = std::move(response);
@@ -449,7 +450,10 @@ void RequestGroup::check_outcome(PendingRequest& pending) {
   prior_stalls_ = 0;
   pending.needs_check = false;
   if (outcome && *outcome) {
-    if ((*outcome)->ok() && pending.attempt == 1) pending.attempts.unanswered = 0;
+    if ((*outcome)->ok() && pending.attempt == 1) {  // the only attempt has arrived
+      pending.attempts.unanswered = 0;
+      pending.may_arrive_late = false;
+    }
     pending.result = **std::move(outcome);
   } else if (!outcome && !pending.attempts.were_rejected) {
     pending.is_undecided = true;
@@ -460,7 +464,7 @@ void RequestGroup::check_outcome(PendingRequest& pending) {
 }
 
 void RequestGroup::report_unknown_outcome(const PendingRequest& pending, Result<S3Response>& result) {
-  const bool is_unanswered = pending.in_flight || pending.attempts.unanswered > 0;
+  const bool is_unanswered = pending.in_flight || pending.may_arrive_late;
   const bool is_unchecked = pending.is_undecided || (pending.needs_check && !pending.attempts.were_rejected);
   if (!changes_objects(pending.request) || (!is_unanswered && !is_unchecked && pending.attempts.were_throttled)) return;
   if (flags_ != nullptr) flags_->outcome_unknown = true;

@@ -9,8 +9,7 @@
 // Nothing is sent or awaited after a lock of the call has expired.
 //
 // RequestGroup also hides the differences between stores that concern a single request. It repeats a request without
-// an optional part that the store does not implement, applies a range that the store ignored, and resolves a denied
-// GET or HEAD with a listing.
+// an optional part that the store does not implement, and resolves a denied GET or HEAD with a listing.
 // Thread-safety: a RequestGroup is used by one thread. An Endpoint may be shared by any threads.
 #pragma once
 
@@ -80,10 +79,7 @@ struct S3Request {
   // If-Match and If-None-Match are removed if the store does not implement them.
   bool conditions_are_optional = false;
   OutcomeCheck check_outcome = {};  // empty if the request may be applied any number of times
-  // The byte range of a GET, which `headers` must also request. range_bytes == 0 means up to the end.
-  uint64_t range_offset = 0;
-  uint64_t range_bytes = 0;
-  bool is_key_probe = false;  // sent by key_probe.h, and so exempt from its checks
+  bool is_key_probe = false;        // sent by key_probe.h, and so exempt from its checks
 };
 
 struct S3Response {

@@ -161,6 +161,16 @@ Result<std::vector<FailedKey>> parse_deleted(std::string_view body) {
   return failed;
 }
 
+Result<std::vector<std::pair<std::string, std::string>>> parse_tags(std::string_view body) {
+  pugi::xml_document document;
+  const bool parsed = document.load_buffer(body.data(), body.size(), kParse);
+  const pugi::xml_node set = document.document_element().child("TagSet");
+  if (!parsed || !set) return malformed_response("GetObjectTagging", body);
+  std::vector<std::pair<std::string, std::string>> tags;
+  for (const pugi::xml_node& tag : set.children("Tag")) tags.emplace_back(text(tag, "Key"), text(tag, "Value"));
+  return tags;
+}
+
 Result<std::string> parse_upload_id(std::string_view body) {
   pugi::xml_document document;
   const bool parsed = document.load_buffer(body.data(), body.size(), kParse);

@@ -56,6 +56,9 @@ Result<std::vector<FailedKey>> parse_deleted(std::string_view body);
 
 // Parses the response to CreateMultipartUpload. Errors: invalid_data.
 Result<std::string> parse_upload_id(std::string_view body);
+
+// Returns the keys and values in the response to GetObjectTagging. Errors: invalid_data.
+Result<std::vector<std::pair<std::string, std::string>>> parse_tags(std::string_view body);
 std::string make_complete_body(const std::vector<std::string>& etags);
 // The result of a copy or a completed upload. mtime_ns is 0 if the response has no time.
 struct StoredObject {

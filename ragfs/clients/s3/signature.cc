@@ -36,6 +36,20 @@ bool is_unreserved(char c) {
          c == '_' || c == '~';
 }
 
+// The form in which the value of a header is signed.
+std::string with_single_spaces(std::string_view value) {
+  std::string out;
+  for (const char c : value) {
+    if (c != ' ' && c != '\t') {
+      out += c;
+    } else if (!out.empty() && out.back() != ' ') {
+      out += ' ';
+    }
+  }
+  if (out.ends_with(' ')) out.pop_back();
+  return out;
+}
+
 }  // namespace
 
 std::string uri_encode(std::string_view text, bool keep_slash) {
@@ -90,7 +104,7 @@ std::string authorization(const Signable& request, const Credentials& credential
   std::string names;
   std::string canonical = fmt::format("{}\n{}\n{}\n", request.method, request.path, request.query);
   for (const auto& [name, value] : headers) {
-    canonical += fmt::format("{}:{}\n", name, value);
+    canonical += fmt::format("{}:{}\n", name, with_single_spaces(value));
     if (!names.empty()) names += ';';
     names += name;
   }
