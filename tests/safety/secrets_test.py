@@ -5,6 +5,9 @@ import subprocess
 
 import pytest
 
+from ragfs_server import Server
+from redis_server import RedisServer
+from s3_deployed import endpoint
 from support import BUILD
 from workers import run_python
 
@@ -84,3 +87,35 @@ for call in (lambda: Client(None, config={"service_name": "s", "cache": redis}),
         print("raised", error)
 """, **KEYS)
     assert output.count("raised") == 3 and "service_name" not in output and SECRET not in output, output
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("login", ["password_env: WORD", "username: me, password_env: WORD",
+                                   "mode: sentinel, master_name: m, sentinel_password_env: WORD"])
+def test_a_password_that_redis_repeats_is_not_printed(tmp_path, login):
+    with RedisServer(config='rename-command AUTH ""') as redis:
+        assert SECRET in redis.cli("AUTH", SECRET)
+        (tmp_path / "conf").write_text(cache(f"provider: redis, redis: {{endpoints: ['{redis.url}'], {login}}}"))
+        for password in (SECRET, SECRET * 40):  # the server truncates a long one
+            assert "unknown command" in output_of("-c", tmp_path / "conf", "doctor", WORD=password)
+
+
+@pytest.mark.integration
+def test_a_token_that_s3_repeats_is_not_printed():
+    body = f"<Error><Code>InvalidToken</Code><Message>Bad token {SECRET * 5}</Message></Error>".encode()
+    with endpoint(lambda _: (400, {}, body)) as url:
+        assert "Bad token" in output_of("--root", "s3://abc", "ls", AWS_ENDPOINT_URL=url, AWS_SESSION_TOKEN=SECRET * 9)
+
+
+@pytest.mark.integration
+def test_the_files_of_aws_are_not_served(tmp_path, minio):
+    bucket = f"      - {{path: /s3, type: s3fs, s3: {{bucket: tree, endpoint: '{minio}'}}}}\n"
+    folder = f"      - {{path: /home, type: localfs, local_dir: {tmp_path}/home}}\n"
+    (tmp_path / "home").mkdir()
+    for variable in ("HOME", "AWS_SHARED_CREDENTIALS_FILE", "AWS_CONFIG_FILE", "AWS_WEB_IDENTITY_TOKEN_FILE"):
+        environment = {**KEYS, variable: f"{tmp_path}/home/secret"}
+        with Server(mounts=bucket + folder, environment=environment) as server:
+            assert "AWS credentials" in server.start_error and "move it outside" in server.start_error
+    with Server("allow_local_mounts: true", mounts=bucket, environment=environment) as server:
+        added = {"fstype": "localfs", "path": "/home", "config": {"local_dir": f"{tmp_path}/home"}}
+        assert "move it outside" in str(server.json("POST", "/api/v1/mount", added))

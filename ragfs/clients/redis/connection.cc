@@ -22,6 +22,18 @@ Result<RespValue> run_checked(ClientContext& context, Connection& connection, st
   return std::unexpected(error_of_reply(reply.text.view(), connection.pipeline.server()));
 }
 
+// AUTH without a user name.
+Result<void> send_password(ClientContext& context, Connection& connection, const std::string& password,
+                           Deadline deadline) {
+  const std::string command = encode_command({"AUTH", password});
+  Request request(command, 1, deadline);
+  if (auto done = connection.pipeline.run(request); !done) return done;
+  const RespValue& reply = request.replies[0];
+  if (!reply.is_error()) return {};
+  context.stats.add(classify(reply.text.view()));
+  return std::unexpected(error_of_login_reply(reply.text.view(), connection.pipeline.server()));
+}
+
 // The first command is sent alone, because a server at its client limit sends one error and closes the connection.
 Result<void> log_in(ClientContext& context, Connection& connection, const Credentials& credentials, Deadline deadline) {
   const std::string user = credentials.username.empty() ? "default" : credentials.username;
@@ -36,12 +48,11 @@ Result<void> log_in(ClientContext& context, Connection& connection, const Creden
   if (password.empty() && !is_fatal_login_error(kind)) return {};
   if (is_fatal_login_error(kind) || !credentials.username.empty()) {
     context.stats.add(kind);
-    return std::unexpected(error_of_reply(reply.text.view(), connection.pipeline.server()));
+    const auto to_error = password.empty() ? error_of_reply : error_of_login_reply;
+    return std::unexpected(to_error(reply.text.view(), connection.pipeline.server()));
   }
   // Servers before 6.0 and some proxies do not accept a user name.
-  auto done = run_checked(context, connection, encode_command({"AUTH", password}), deadline);
-  if (!done) return std::unexpected(done.error());
-  return {};
+  return send_password(context, connection, password, deadline);
 }
 
 // Proxies such as twemproxy close the connection when they receive a command that they do not support.
@@ -70,7 +81,7 @@ Result<std::shared_ptr<Connection>> connect_and_log_in(ClientContext& context, c
   if (!transport) return setup_error(transport.error());
   connection = std::make_shared<Connection>(std::move(*transport));
   const std::string password = credentials.password.value();
-  const auto accepted = run_checked(context, *connection, encode_command({"AUTH", password}), deadline);
+  const auto accepted = send_password(context, *connection, password, deadline);
   if (!accepted) return setup_error(accepted.error());
   return connection;
 }

@@ -31,7 +31,8 @@ constexpr Kind kKinds[] = {
      "check redis.username and the password in its variable or file"},
     {"NOPERM", ReplyError::no_perm, "noperm", ErrorCode::unavailable,
      "the ACL of redis.username must allow this; see docs/guides/redis.md"},
-    {"OOM", ReplyError::oom, "oom", ErrorCode::full, "maxmemory is reached; set an allkeys-* maxmemory-policy"},
+    {"OOM", ReplyError::oom, "oom", ErrorCode::full,
+     "maxmemory is reached; raise it, or see docs/guides/redis.md for the maxmemory-policy"},
     {"MISCONF", ReplyError::misconfigured, "misconf", ErrorCode::unavailable, "the server cannot save to its disk"},
     {"NOREPLICAS", ReplyError::misconfigured, "misconf", ErrorCode::unavailable, "too few replicas are connected"},
     {"ERR max number of clients", ReplyError::max_clients, "maxclients", ErrorCode::unavailable,
@@ -92,6 +93,19 @@ Error error_of_reply(std::string_view text, std::string_view server) {
   std::string message = fmt::format("redis {} replied: {}", server, text.substr(0, kMaxShown));
   if (!kind.advice.empty()) message += fmt::format(" ({})", kind.advice);
   return {kind.code, std::move(message)};
+}
+
+Error error_of_login_reply(std::string_view text, std::string_view server) {
+  constexpr std::string_view kHarmless[] = {"ERR AUTH <password> called without any password configured",
+                                            "DENIED Redis is running in protected mode", kOldWrongPass[0],
+                                            kOldWrongPass[1]};
+  for (const std::string_view phrase : kHarmless) {
+    if (text.starts_with(phrase)) return error_of_reply(phrase, server);
+  }
+  const std::string_view prefix = kind_of(text).prefix;
+  Error error = error_of_reply(prefix.empty() ? "an error" : prefix, server);
+  error.message += "; the rest of the reply to AUTH is withheld, because it may contain the password";
+  return error;
 }
 
 }  // namespace ragfs::redis

@@ -48,5 +48,7 @@ std::optional<Redirect> parse_redirect(std::string_view text);
 
 // Converts an error reply into an Error that names `server` and, where possible, a remedy.
 Error error_of_reply(std::string_view text, std::string_view server);
+// The same for the reply to AUTH. It quotes only known phrases, because a server may repeat the password.
+Error error_of_login_reply(std::string_view text, std::string_view server);
 
 }  // namespace ragfs::redis

@@ -118,6 +118,14 @@ class ProfileReader {
     return out;
   }
 
+  std::vector<std::string> secret_files() const {
+    std::vector<std::string> files = {credentials_file_, config_file_, variable("AWS_WEB_IDENTITY_TOKEN_FILE"),
+                                      setting("web_identity_token_file"),
+                                      variable("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")};
+    std::erase(files, "");
+    return files;
+  }
+
  private:
   using Kind = CredentialOrigin::Kind;
 
@@ -224,6 +232,10 @@ class ProfileReader {
 
 Result<AwsProfile> read_aws_profile(const std::string& profile, const Environment& environment, bool has_keys) {
   return ProfileReader(profile, environment).read(has_keys);
+}
+
+std::vector<std::string> aws_secret_files(const std::string& profile, const Environment& environment) {
+  return ProfileReader(profile, environment).secret_files();
 }
 
 }  // namespace ragfs::s3

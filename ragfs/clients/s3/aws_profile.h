@@ -9,6 +9,7 @@
 #include <functional>
 #include <string>
 
+#include <vector>
 #include "ragfs/clients/s3/signature.h"
 #include "ragfs/error.h"
 
@@ -51,5 +52,8 @@ using Environment = std::function<const char*(const char*)>;
 // An empty `profile` selects $AWS_PROFILE, or else "default". Errors: config if a named profile does not exist, unless
 // the environment has keys or `has_keys` says that the caller has its own.
 Result<AwsProfile> read_aws_profile(const std::string& profile, const Environment& environment, bool has_keys = false);
+
+// The files that hold or select the credentials of `profile`, whether or not they exist.
+std::vector<std::string> aws_secret_files(const std::string& profile, const Environment& environment);
 
 }  // namespace ragfs::s3

@@ -5,6 +5,7 @@
 
 #include "ragfs/config/loader.h"
 #include "ragfs/runtime/setup/factories.h"
+#include "ragfs/runtime/setup/private_files.h"
 #include "ragfs/server/routes/api.h"
 #include "ragfs/server/routes/arguments.h"
 
@@ -89,6 +90,10 @@ HttpResponse mount(Services& services, Call& call) {
         "clients may not mount directories, buckets or databases; use the server's configuration file, or set "
         "server.allow_local_mounts");
   }
+  Config extended = services.instance.config();
+  extended.server = services.config;
+  extended.mounts.push_back(*parsed);
+  if (const auto apart = check_secrets_not_served(extended); !apart) return error_reply(apart.error());
   // Excludes writes and handle calls below the path. lock_trees() takes two subtrees for renames; here both are equal.
   const auto lock = services.handles.lock_trees(*path, *path, call.context.deadline);
   if (!lock) return error_reply(lock.error());
