@@ -90,7 +90,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The Redis server of {{ $labels.instance }} is full and rejects new entries.
-          description: Reads stay correct, but more of them miss. Set an allkeys-* maxmemory-policy, or raise maxmemory.
+          description: Reads stay correct, but more of them miss. Raise maxmemory, or see the runbook for its policy.
 
       - alert: RagfsHttpErrors
         expr: >-

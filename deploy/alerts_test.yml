@@ -149,7 +149,7 @@ tests:
             exp_annotations:
               summary: The Redis server of a is full and rejects new entries.
               description: >-
-                Reads stay correct, but more of them miss. Set an allkeys-* maxmemory-policy, or raise maxmemory.
+                Reads stay correct, but more of them miss. Raise maxmemory, or see the runbook for its policy.
       - {alertname: RagfsRedisFull, eval_time: 23m}
 
   - interval: 1m

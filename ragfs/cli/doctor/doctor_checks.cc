@@ -12,6 +12,7 @@
 #include "ragfs/base/random.h"
 #include "ragfs/cli/doctor/module_probe.h"
 #include "ragfs/cli/output/text.h"
+#include "ragfs/clients/redis/redis_client.h"
 #include "ragfs/clock.h"
 #include "ragfs/config/node.h"
 #include "ragfs/config/overlay.h"
@@ -196,6 +197,24 @@ void check_coordination_redis([[maybe_unused]] Instance& instance, [[maybe_unuse
   }
 }
 
+void check_redis_eviction([[maybe_unused]] Instance& instance, [[maybe_unused]] std::vector<Finding>& findings) {
+  if constexpr (feature::kRedis.built) {
+    const Config& config = instance.config();
+    if (instance.is_caching() && config.cache.provider == "redis") return;  // the provider's warnings cover it
+    CacheConfig settings = config.cache;
+    if (!has_queues_or_locks_in_redis(config)) {
+      // An ov.conf that has neither files nor locks in its Redis has its queues there.
+      if (!config.is_ov_conf || config.cache.coordination_redis() == nullptr) return;
+      settings.redis = *config.cache.coordination_redis();
+    }
+    const auto client = open_shared_redis_client(settings);
+    if (!client) return;  // the other checks report it
+    for (const std::string& warning : (*client)->eviction_warnings(Deadline::in_ms(kCheckTimeoutMs))) {
+      findings.push_back({"queues and locks", "warning: " + warning});
+    }
+  }
+}
+
 void check_storage_conditions(Instance& instance, std::vector<Finding>& findings) {
   for (const MountedBackend& mounted : instance.backends()) {
     const auto& describe = mounted.backend->services().describe_conditions;
@@ -234,6 +253,7 @@ void check_instance(Instance& instance, std::vector<Finding>& findings) {
     findings.push_back(finding_of(lock_server_health(reached ? std::optional<Error>() : reached.error())));
   }
   check_coordination_redis(instance, findings);
+  check_redis_eviction(instance, findings);
   findings.push_back(check_provider(instance));
   if (!findings.back().passed() || !instance.is_caching()) return;
   for (const std::string& warning : instance.cache()->provider().warnings(Deadline::in_ms(kCheckTimeoutMs))) {

@@ -9,6 +9,7 @@
 
 #include "ragfs/base/encoding.h"
 #include "ragfs/clients/redis/cluster_router.h"
+#include "ragfs/clients/redis/eviction_policy.h"
 #include "ragfs/clients/redis/key_slot.h"
 #include "ragfs/clients/redis/resp_command.h"
 
@@ -96,5 +97,16 @@ Result<RespValue> RedisClient::run(const RedisScript& script, std::span<const st
 }
 
 Result<void> RedisClient::health(Deadline deadline) { return session_->executor.ping_all(deadline); }
+
+std::vector<std::string> RedisClient::eviction_warnings(Deadline deadline) {
+  if (!health(deadline)) return {};  // connecting also detects a proxy
+  const auto pools = session_->router->primaries(deadline);
+  if (!pools) return {};
+  std::vector<std::string> warnings;
+  for (const auto& pool : *pools) {
+    if (auto warning = eviction_warning(session_->context, *pool, deadline)) warnings.push_back(*std::move(warning));
+  }
+  return warnings;
+}
 
 }  // namespace ragfs::redis

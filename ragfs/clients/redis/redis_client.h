@@ -61,6 +61,8 @@ class RedisClient final : public CommandRunner {
                         std::span<const std::string> arguments, Repeat repeat, Deadline deadline) override;
   // Sends PING to every primary.
   Result<void> health(Deadline deadline);
+  // Returns the eviction_warning() of each primary that has one.
+  std::vector<std::string> eviction_warnings(Deadline deadline);
   // Closes all connections permanently. A later child of fork() inherits the closed state.
   void close();
 

@@ -6,9 +6,11 @@
 #include <cstring>
 #include <utility>
 
+#include "ragfs/base/drop_value.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/random.h"
 #include "ragfs/clients/redis/cluster_router.h"
+#include "ragfs/clients/redis/eviction_policy.h"
 #include "ragfs/clients/redis/key_slot.h"
 #include "ragfs/clients/redis/resp_command.h"
 #include "ragfs/clock.h"
@@ -77,19 +79,20 @@ class CallTimer {
 
 }  // namespace
 
-Result<std::unique_ptr<RedisProvider>> RedisProvider::create(RedisConfig config) {
+Result<std::unique_ptr<RedisProvider>> RedisProvider::create(RedisConfig config, ServerUse use) {
   if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
   auto tls = TlsContext::for_endpoints(config);
   if (!tls) return std::unexpected(std::move(tls.error()));
-  return std::unique_ptr<RedisProvider>(new RedisProvider(std::move(config), std::move(*tls)));
+  return std::unique_ptr<RedisProvider>(new RedisProvider(std::move(config), use, std::move(*tls)));
 }
 
-RedisProvider::RedisProvider(RedisConfig config, std::shared_ptr<const TlsContext> tls)
+RedisProvider::RedisProvider(RedisConfig config, ServerUse use, std::shared_ptr<const TlsContext> tls)
     : context_{.config = std::move(config), .tls = std::move(tls), .stats = {}},
       router_(make_router(context_)),
       executor_(context_, *router_),
       key_base_(base_of(context_.config)),
       capabilities_(redis_capabilities(context_.config)),
+      memory_(context_, *router_, key_base_, use),
       tokens_(random_u64() & ~uint64_t{0xffffffff}) {}  // random high bits keep the tokens of clients distinct
 
 RedisProvider::~RedisProvider() { router_->close(); }
@@ -173,6 +176,12 @@ Result<void> RedisProvider::validate_put(const CacheKey& key, size_t bytes, Dead
   }
   if (bytes + kTrailerBytes <= ValueLimit::kAlwaysAcceptedBytes) return {};  // saves building the key
   return executor_.value_limit().check(redis_key(key), slot_of(key), bytes + kTrailerBytes, deadline);
+}
+
+Result<MemoryGuard::Reservation> RedisProvider::admit_put(const CacheKey& key, size_t bytes, Deadline deadline) {
+  if (closed_) return closed_error();
+  if (auto fits = validate_put(key, bytes, deadline); !fits) return std::unexpected(std::move(fits.error()));
+  return memory_.reserve(key.text(), slot_of(key), bytes, deadline);
 }
 
 size_t RedisProvider::write_suffix_replies() const {
@@ -261,7 +270,8 @@ Result<void> RedisProvider::check_del_reply(const RespValue& reply) {
 Result<void> RedisProvider::put(const CacheKey& key, const ValueParts& value, const PutOptions& options,
                                 Deadline deadline) {
   CallTimer timer(context_.stats, Command::put);
-  if (auto fits = validate_put(key, value.size(), deadline); !fits) return timer.end(std::move(fits));
+  const auto reservation = admit_put(key, value.size(), deadline);
+  if (!reservation) return timer.end(drop_value(reservation));
   std::string commands;
   append_set(commands, key, value, options);
   auto replies = write(slot_of(key), std::move(commands), 1, false, deadline);
@@ -339,8 +349,10 @@ std::vector<Result<void>> RedisProvider::put_many(std::span<const PutItem> items
   if (closed_) return timer.end(std::vector<Result<void>>(items.size(), closed_error()));
   std::vector<Result<void>> results(items.size());
   std::vector<size_t> sent;
+  std::vector<Result<MemoryGuard::Reservation>> reservations;
   for (size_t i = 0; i < items.size(); ++i) {
-    results[i] = validate_put(items[i].key, items[i].value.size(), deadline);
+    reservations.push_back(admit_put(items[i].key, items[i].value.size(), deadline));
+    results[i] = drop_value(reservations.back());
     if (results[i]) sent.push_back(i);
   }
   const auto item = [&](size_t i) -> const PutItem& { return items[sent[i]]; };
@@ -385,6 +397,8 @@ Result<void> RedisProvider::put_atomic(std::span<const PutItem> items, Deadline 
     total_bytes += item.value.size();
     if (auto fits = validate_put(item.key, total_bytes, deadline); !fits) return timer.end(std::move(fits));
   }
+  const auto reservation = admit_put(items[0].key, total_bytes, deadline);
+  if (!reservation) return timer.end(drop_value(reservation));
   std::string commands = encode_command({"MULTI"});
   for (const PutItem& item : items) append_set(commands, item.key, item.value, item.options);
   append_command(commands, {"EXEC"});
@@ -474,6 +488,10 @@ std::vector<std::string> RedisProvider::warnings(Deadline deadline) {
                                encode_command({"CONFIG", "GET", "save"});
   for (const auto& pool : *pools) {
     const std::string server = "redis " + pool->name();
+    const bool holds_only_cache = memory_.detect_use(*pool, deadline) == ServerUse::cache_only;
+    if (!holds_only_cache) {
+      if (auto warning = eviction_warning(context_, *pool, deadline)) out.push_back(*std::move(warning));
+    }
     if (is_behind_proxy()) {
       out.push_back(server + " hides its identity, as proxies do: RAGFS uses one connection; see docs/guides/redis.md");
       continue;
@@ -492,11 +510,12 @@ std::vector<std::string> RedisProvider::warnings(Deadline deadline) {
     }
     if (info_field(memory, "maxmemory") == "0") {
       out.push_back(server + " has no maxmemory: the cache will grow until the host runs out of memory");
-    } else if (info_field(memory, "maxmemory_policy") == "noeviction") {
+    } else if (holds_only_cache && info_field(memory, "maxmemory_policy") == "noeviction") {
       out.push_back(server +
                     " has maxmemory-policy noeviction: a full server accepts no new cache entries; use "
-                    "allkeys-lfu or allkeys-lru");
+                    "allkeys-lfu or allkeys-lru, unless it also holds queues or path locks");
     }
+    if (!holds_only_cache) continue;  // queues need persistence
     if (info_field((*replies)[1].text.view(), "aof_enabled") == "1") {
       out.push_back(server + " writes an append-only file, which a cache does not need");
     }

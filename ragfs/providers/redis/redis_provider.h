@@ -19,13 +19,14 @@
 #include "ragfs/clients/redis/executor.h"
 #include "ragfs/clients/redis/redis_config.h"
 #include "ragfs/provider.h"
+#include "ragfs/providers/redis/memory_guard.h"
 
 namespace ragfs::redis {
 
 class RedisProvider final : public CacheProvider {
  public:
   // Connects on first use, so the server may be down at start-up. Errors: config; the message names the field.
-  static Result<std::unique_ptr<RedisProvider>> create(RedisConfig config);
+  static Result<std::unique_ptr<RedisProvider>> create(RedisConfig config, ServerUse use = ServerUse::cache_only);
   ~RedisProvider() override;
 
   std::string_view name() const override { return "redis"; }
@@ -51,7 +52,7 @@ class RedisProvider final : public CacheProvider {
   const RedisStats& stats() const { return context_.stats; }
 
  private:
-  explicit RedisProvider(RedisConfig config, std::shared_ptr<const TlsContext> tls);
+  RedisProvider(RedisConfig config, ServerUse use, std::shared_ptr<const TlsContext> tls);
 
   std::string redis_key(const CacheKey& key) const;
   uint16_t slot_of(const CacheKey& key) const;  // the Redis Cluster hash slot; 0 outside a cluster
@@ -69,6 +70,8 @@ class RedisProvider final : public CacheProvider {
   std::string next_token();
   // Checks a value of `bytes` for `key`. Errors: invalid_argument, and those of ValueLimit::check().
   Result<void> validate_put(const CacheKey& key, size_t bytes, Deadline deadline);
+  // validate_put(), and then MemoryGuard::reserve().
+  Result<MemoryGuard::Reservation> admit_put(const CacheKey& key, size_t bytes, Deadline deadline);
   // Sends `commands` followed by the write suffix, and checks the replies to the suffix.
   // `repeatable`: the commands are safe to execute twice, so they are resent after a lost connection.
   Result<std::vector<RespValue>> write(uint16_t slot, std::string commands, size_t reply_count, bool repeatable,
@@ -90,6 +93,7 @@ class RedisProvider final : public CacheProvider {
   Executor executor_;
   const std::string key_base_;  // hash tag and key prefix
   const ProviderCapabilities capabilities_;
+  MemoryGuard memory_;
   std::atomic<uint64_t> tokens_{0};
   std::atomic<bool> closed_{false};
 };

@@ -155,9 +155,10 @@ Result<std::shared_ptr<ProcessCache>> ProcessCache::join(const Config& config, s
 
 Result<void> ProcessCache::start_provider(const Config& config, std::vector<std::string>& warnings) {
   const std::string place = config.place("storage.agfs.cache.provider");
-  CacheConfig cache = config.cache;
+  Config with_state = config;
+  CacheConfig& cache = with_state.cache;
   cache.state_dir = state_dir_;  // a provider with disks records their mount points there (mount_check.h)
-  auto provider = ragfs::open_provider(cache, log_);
+  auto provider = open_instance_provider(with_state, log_);
   if (!provider) {
     const Error& error = provider.error();
     // A configuration error is fatal in every mode. Other failures are tolerated in bypass mode.

@@ -146,7 +146,8 @@ struct HealthMonitor::Target {
       full_until_ms = now_ms + kFullWindowMs;
     }
     if (now_ms >= full_until_ms) return std::nullopt;
-    return Error{ErrorCode::full, fmt::format("Redis replied OOM in the last {} s", kFullWindowMs / 1'000)};
+    return Error{ErrorCode::full,
+                 fmt::format("Redis had no memory for an entry (OOM) in the last {} s", kFullWindowMs / 1'000)};
   }
 
   const std::string name;  // a mount path, kProviderTarget or kLockServerTarget

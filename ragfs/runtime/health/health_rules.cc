@@ -82,7 +82,8 @@ ComponentHealth provider_health(const CacheConfig& config, const CacheReport& ca
   if (!cache.on) return as(degraded, "the cache is turned off", "", "run `ragfs cache on`");
   if (is_full) {
     return as(degraded, "the provider is full and rejects new entries", failure->message,
-              name == "redis" ? "set an allkeys-* maxmemory-policy, or raise maxmemory" : provider_hint(name));
+              name == "redis" ? "raise maxmemory; without queues and locks, set an allkeys-* maxmemory-policy"
+                              : provider_hint(name));
   }
   return health;
 }

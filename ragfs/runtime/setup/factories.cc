@@ -224,11 +224,15 @@ Result<redis::RedisConfig> redis_config(const CacheConfig& cache) {
   return out;
 }
 
-Result<std::shared_ptr<CacheProvider>> open_redis(const CacheConfig& cache, const std::shared_ptr<Log>& /*log*/) {
+Result<std::shared_ptr<CacheProvider>> open_redis_for(const CacheConfig& cache, [[maybe_unused]] redis::ServerUse use) {
   auto config = redis_config(cache);
   if (!config) return std::unexpected(config.error());
-  if constexpr (feature::kRedis.built) return redis::RedisProvider::create(*std::move(config));
+  if constexpr (feature::kRedis.built) return redis::RedisProvider::create(*std::move(config), use);
   return feature::kRedis.missing();
+}
+
+Result<std::shared_ptr<CacheProvider>> open_redis(const CacheConfig& cache, const std::shared_ptr<Log>& /*log*/) {
+  return open_redis_for(cache, redis::ServerUse::cache_only);
 }
 
 Result<std::shared_ptr<CacheProvider>> open_engine(Result<engine::EngineConfig> config, const CacheConfig& cache,
@@ -337,6 +341,21 @@ Result<std::shared_ptr<CacheProvider>> open_provider(const CacheConfig& cache, c
   }
   return fail(ErrorCode::config, fmt::format("cache provider \"{}\" is not in this build; available: {}",
                                              cache.provider, fmt::join(available_providers(), ", ")));
+}
+
+bool has_queues_or_locks_in_redis(const Config& config) {
+  const auto is_in_redis = [](const MountConfig& mount) { return mount.queue.in_redis; };
+  return config.pathlock.provider == "cache" || std::ranges::any_of(config.mounts, is_in_redis);
+}
+
+Result<std::shared_ptr<CacheProvider>> open_instance_provider(const Config& config, const std::shared_ptr<Log>& log) {
+  // OpenViking mounts its queues after the cache has started, and so may a program or a client of the server.
+  const bool may_add_queues = config.is_ov_conf || config.mounts.empty() || config.server.allow_local_mounts;
+  const bool is_redis = config.cache.provider == "redis" && config.cache.custom_provider == nullptr;
+  if (is_redis && (may_add_queues || has_queues_or_locks_in_redis(config))) {
+    return open_redis_for(config.cache, redis::ServerUse::with_queues_or_locks);
+  }
+  return open_provider(config.cache, log);
 }
 
 Result<std::shared_ptr<redis::RedisClient>> open_shared_redis_client(const CacheConfig& cache) {

@@ -42,6 +42,9 @@ Result<std::shared_ptr<Backend>> open_backend(const MountConfig& mount, const Ca
 // Errors: config if the provider is unknown or not in this build; those of the provider.
 Result<std::shared_ptr<CacheProvider>> open_provider(const CacheConfig& cache,
                                                      const std::shared_ptr<Log>& log = nullptr);
+// The same, but a cache in Redis leaves room for the queues and path locks that this instance may keep there.
+Result<std::shared_ptr<CacheProvider>> open_instance_provider(const Config& config, const std::shared_ptr<Log>& log);
+bool has_queues_or_locks_in_redis(const Config& config);
 
 // Opens a client for the Redis server in `cache`, for data other than cache entries. Errors: config.
 // Unlike a unique_ptr, the result can be destroyed in a build without Redis.
