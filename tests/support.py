@@ -2,7 +2,6 @@
 
 import contextlib
 import fcntl
-import mmap
 import os
 import random
 import re
@@ -11,6 +10,7 @@ import signal
 import socket
 import subprocess
 import sys
+import tempfile
 import threading
 import time
 from pathlib import Path
@@ -102,9 +102,10 @@ def wait_for_file_events(pid: int | str = "self") -> None:
 
 
 def overwrite_unnoticed(file: Path | str, data: bytes) -> None:
-    """Replaces the content with `data` of the same size. Writing through mmap causes no inotify event."""
-    with open(file, "r+b") as opened, mmap.mmap(opened.fileno(), 0) as mapping:
-        mapping[:] = data
+    """Replaces the content with `data`. A write through another hard link causes no inotify event for `file`."""
+    with tempfile.TemporaryDirectory() as folder:
+        os.link(file, f"{folder}/link")
+        Path(folder, "link").write_bytes(data)
 
 
 class ServerProcess:

@@ -4,6 +4,7 @@
 
 #include "ragfs/cache/blocks/block_reader.h"
 #include "ragfs/cache/prefetch/read_ahead.h"
+#include "ragfs/cache/scan/access_checker.h"
 #include "ragfs/cache/scan/scanner.h"
 
 namespace ragfs {
@@ -37,6 +38,10 @@ CachedFileSystem::CachedFileSystem(std::shared_ptr<FileSystem> backend, std::sha
               domain_->tiers().has_memory_tier(), read_ahead_.get()),
       warmer_(mount_, domain_->tiers(), domain_->reader(), domain_->fills(), reads_, walker_, domain_->read_executor()),
       outside_changes_(mount_) {
+  if (config.checks_access) {
+    access_checker_ = std::make_unique<AccessChecker>(mount_, domain_->tiers(), config.revalidate_ms);
+    mount_.set_access_checker(access_checker_.get());
+  }
   if (Scanner::max_requests(config) == 0) return;
   scanner_ = std::make_unique<Scanner>(mount_, domain_->clock(), config, domain_->active_scanners());
   mount_.set_scanner(scanner_.get());
@@ -68,6 +73,11 @@ std::vector<Result<WriteResult>> CachedFileSystem::copy_many(const Context& ctx,
   return together ? writes_.copy_many(ctx, items) : FileSystem::copy_many(ctx, items);
 }
 
+void CachedFileSystem::discard(PathView file) {
+  constexpr int64_t kTimeoutMs = 100;
+  domain_->tiers().erase_file(mount_.cache_path(file), Deadline::in_ms(kTimeoutMs));
+}
+
 void CachedFileSystem::warm_in_background() {
   if (read_ahead_) read_ahead_->warm(mount_.identity()->hot.top(PathView(), CacheWarmer::kMaxKeys));
 }
@@ -75,6 +85,7 @@ void CachedFileSystem::warm_in_background() {
 bool CachedFileSystem::stop_prefetch(Deadline deadline) {
   blocks_->stop();
   if (scanner_) scanner_->stop();
+  if (access_checker_) access_checker_->stop();
   return !read_ahead_ || read_ahead_->stop(deadline);
 }
 

@@ -154,6 +154,8 @@ class CachedFileSystem final : public FileSystem {
   bool on_outside_change(PathView path, bool is_directory, bool renamed_into_place) {
     return outside_changes_.on_event(path, is_directory, renamed_into_place);
   }
+  // For a file that may have changed without getting a new version.
+  void discard(PathView file);
   void revalidate(const Context& ctx, std::span<const PathView> files) { batches_.revalidate(ctx, files); }
   void suspect(PathView subtree) { outside_changes_.suspect(subtree); }
   Result<void> invalidate(const Context& ctx, PathView path) { return writes_.invalidate(ctx, path); }
@@ -188,8 +190,9 @@ class CachedFileSystem final : public FileSystem {
   const std::shared_ptr<CoherenceDomain> domain_;
   MountState mount_;
   KnownDirectories directories_;
-  std::unique_ptr<Scanner> scanner_;       // nullptr unless the mount scans
-  std::unique_ptr<ReadAhead> read_ahead_;  // nullptr if prefetching is off
+  std::unique_ptr<AccessChecker> access_checker_;  // nullptr without CachedMountConfig::checks_access
+  std::unique_ptr<Scanner> scanner_;               // nullptr unless the mount scans
+  std::unique_ptr<ReadAhead> read_ahead_;          // nullptr if prefetching is off
   WritePath writes_;
   Verifier verifier_;
   const std::unique_ptr<BlockReader> blocks_;

@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "ragfs/base/range_check.h"
+#include "ragfs/cache/scan/access_checker.h"
 #include "ragfs/cache/scan/scanner.h"
 
 namespace ragfs {
@@ -48,6 +49,7 @@ MountState::MountState(FileSystem& backend, const CachedMountConfig& config, Bac
       max_age_ns_(std::min(limit_ns(config.revalidate_ms), limit_ns(clock.ttl_ms()))),
       policy_(config.policy, PathView::from_normal(config.mount_path)),
       blocks_(config.blocks),
+      has_backups_(config.has_backups),
       enabled_(config.enabled),
       confirmations_(backend, clock, revalidate_ns_, max_confirmation_slots(config)) {
   if (config.enabled && cacheable_) identity_->cached.store(true);
@@ -55,6 +57,10 @@ MountState::MountState(FileSystem& backend, const CachedMountConfig& config, Bac
 
 void MountState::report_cached(PathView path, ObjectKind kind) const {
   if (scanner_ != nullptr) scanner_->report(path, kind, Scanner::Event::stored);
+}
+
+void MountState::report_served_by_listing(PathView path) const {
+  if (access_checker_ != nullptr) access_checker_->add(path);
 }
 
 void MountState::add_hot_key(PathView path, ObjectKind kind, uint64_t reads) {

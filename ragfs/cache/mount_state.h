@@ -20,17 +20,21 @@
 
 namespace ragfs {
 
+class AccessChecker;
+
 struct CachedMountConfig {
   std::string mount_path = "/";  // policy prefixes are resolved against it
   std::string identity;          // of a local root that was replaced; "" = the backend's own
   bool enabled = true;
   IdentityUse use;
-  int64_t revalidate_ms = 0;              // older entries are compared with the backend's version; 0 = never
-  bool is_long_running = true;            // false for a single command, whose memory cache is empty
-  bool cached_grep = false;               // grep reads files through the cache and fills it
-  bool cached_encrypted_grep = true;      // the same for a search with a decoder
-  uint32_t verify_one_in = 0;             // compare one in this many file hits with the backend; 0 = none
-  bool has_markers = false;               // mkdir() in an object store writes a key; otherwise it may create nothing
+  int64_t revalidate_ms = 0;          // older entries are compared with the backend's version; 0 = never
+  bool is_long_running = true;        // false for a single command, whose memory cache is empty
+  bool cached_grep = false;           // grep reads files through the cache and fills it
+  bool cached_encrypted_grep = true;  // the same for a search with a decoder
+  uint32_t verify_one_in = 0;         // compare one in this many file hits with the backend; 0 = none
+  bool has_markers = false;           // mkdir() in an object store writes a key; otherwise it may create nothing
+  bool has_backups = false;
+  bool checks_access = false;             // a listing may confirm a file that may not be read; see AccessChecker
   std::shared_ptr<KeyLister> key_lister;  // the backend, if the mount should scan it
   int64_t scan_requests_per_minute = 0;
   CachePolicyConfig policy;
@@ -57,6 +61,7 @@ class MountState {
   CachePath cache_path(PathView path) const { return {*identity_, path, &confirmations_, scanner_}; }
   const MountPolicy& policy() const { return policy_; }
   const BlockConfig& blocks() const { return blocks_; }
+  bool has_backups() const { return has_backups_; }
   // False if the backend has no identity or ignores case. If it ignores case, one file has several cache keys, and a
   // mutation would invalidate only one of them.
   bool is_cacheable() const { return cacheable_; }
@@ -88,6 +93,10 @@ class MountState {
   void set_scanner(ScanListener* scanner) { scanner_ = scanner; }
   // Adds a cached object to the scans, if the mount has any.
   void report_cached(PathView path, ObjectKind kind) const;
+  // The same rules as for set_scanner().
+  void set_access_checker(AccessChecker* checker) { access_checker_ = checker; }
+  // Reports that a file was served because a listing had its version.
+  void report_served_by_listing(PathView path) const;
 
   // Hot keys are the most frequently read entries (HotKeys). They are used for reports, prefetching and warm-up.
   bool tracks_hot_keys() const { return tracks_hot_keys_; }
@@ -120,8 +129,10 @@ class MountState {
   const int64_t max_age_ns_;
   const MountPolicy policy_;
   const BlockConfig blocks_;
+  const bool has_backups_;
   std::atomic<bool> enabled_;
   ScanListener* scanner_ = nullptr;
+  AccessChecker* access_checker_ = nullptr;
   mutable Confirmations confirmations_;
   CacheCounters counters_;
   mutable LatencyHistogram read_latency_;

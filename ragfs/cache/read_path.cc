@@ -264,6 +264,7 @@ std::optional<ListedVersion> ReadPath::listed_version(const Context& ctx, const 
   const ReadStart start{stamp_of(listing->envelope.info), listing->envelope.info.filled_at_ns};
   // The file will take the listing's stamp, which is of no use if the file's own records are newer.
   if (target.check_entry(ObjectKind::file, start.stamp) != Freshness::valid) return std::nullopt;
+  mount_.report_served_by_listing(path);
   return ListedVersion{(*listed)->version_hash, start};
 }
 

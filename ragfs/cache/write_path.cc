@@ -100,7 +100,9 @@ class WritePath::Write {
   // For the backend call: `ctx`, with what the cache knew about the path before the intent.
   Context hinted(Context ctx) const {
     ctx.expects_absent = was_absent_;
-    ctx.expects_no_directory = was_absent_ || was_file_;
+    // Another program may have created a directory at a free name, and a file would hide it. It rarely replaces a file
+    // by one, so an overwrite saves the check, unless a backup would then delete its copy of the hidden directory.
+    ctx.expects_no_directory = was_file_ && !writes_.mount_.has_backups();
     ctx.expects_parent = had_parent_;
     return ctx;
   }

@@ -3,6 +3,7 @@
 // Thread-safety: a value type; concurrent reads are safe.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 
 namespace ragfs {
@@ -11,8 +12,9 @@ struct BlockConfig {
   // A random read transfers one block, and a remote provider must deliver it within its short timeout.
   static constexpr uint64_t kDefaultBlockBytes = 256 << 10;
 
-  uint64_t block_bytes = 0;     // a power of two; 0 = the mount uses no blocks
-  bool is_short_lived = false;  // a single command, which gains nothing from blocks in its own memory
+  uint64_t block_bytes = 0;              // a power of two; 0 = the mount uses no blocks
+  bool is_short_lived = false;           // a single command, which gains nothing from blocks in its own memory
+  uint64_t provider_bytes = UINT64_MAX;  // the capacity of a remote provider, as far as it is known
 
   bool enabled() const { return block_bytes != 0; }
   // The comments give the sizes for kDefaultBlockBytes.
@@ -22,7 +24,7 @@ struct BlockConfig {
   uint64_t max_ahead_bytes() const { return 128 * block_bytes; }     // 32 MiB: in front of one reader
   uint64_t max_buffered_bytes() const { return 256 * block_bytes; }  // 64 MiB: in front of all readers
   // 256 MiB: a sequential reader stores no more in a remote provider, whose eviction may not resist scans.
-  uint64_t sequential_cutoff_bytes() const { return 1024 * block_bytes; }
+  uint64_t sequential_cutoff_bytes() const { return std::min(1024 * block_bytes, provider_bytes / 4); }
 };
 
 // The bytes of a file from `begin` up to, but excluding, `end`.

@@ -105,9 +105,7 @@ uint64_t BlockReader::track(uint64_t key_hash, Extent read) {
 Error BlockReader::on_failure(const Context& ctx, const CachePath& target, Error error) {
   const bool is_gone = error.code == ErrorCode::not_found || error.code == ErrorCode::is_a_directory;
   if (!is_gone && error.code != ErrorCode::stale_handle) return error;
-  const CacheKey key = tiers_.key(target, ObjectKind::file);
-  if (tiers_.near() != nullptr) tiers_.near()->erase(key);
-  (void)tiers_.provider().erase(key, ctx.deadline);  // if this fails, the next read notices the change again
+  tiers_.erase_file(target, ctx.deadline);  // if this fails, the next read notices the change again
   error.code = ErrorCode::stale_handle;
   return error;
 }

@@ -47,4 +47,10 @@ void CacheTiers::erase_blocks(const CacheKey& file, Deadline deadline) {
   (void)provider_.erase_many(keys, deadline);
 }
 
+void CacheTiers::erase_file(const CachePath& at, Deadline deadline) {
+  const CacheKey file = key(at, ObjectKind::file);
+  (void)provider_.erase(file, deadline);  // first, because a reader copies the provider's entry to the near cache
+  if (near_ != nullptr) near_->erase(file);
+}
+
 }  // namespace ragfs

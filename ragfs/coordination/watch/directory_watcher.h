@@ -2,7 +2,8 @@
 //
 // Its handler on_change receives the changed paths. on_state says whether every directory is watched.
 // While that is so, every change is reported after it has happened, with these exceptions:
-// - writes through mmap() or through another hard link, and new mount points;
+// - writes through mmap(), until the file is unmapped and closed;
+// - writes through another hard link, and new mount points;
 // - changes of the temporary files and lock files of RAGFS.
 //
 // Like localfs, a watcher keeps its root directory open. It fails if that directory is no longer at its path.
@@ -27,9 +28,10 @@ namespace ragfs {
 struct WatchHandlers {
   // `file`: a file was created, modified, removed or moved away, or its attributes have changed.
   // `renamed_into_place`: a file was moved to the path.
+  // `closed`: a file that was open for writing was closed. mmap() may have changed it, even without changing its times.
   // `directory`: anything at or below the path may have changed. A new symlink is also reported this way.
   // `directory_attributes`: the same, because of new permissions or times, but the directory has not moved.
-  enum class Change : uint8_t { file, renamed_into_place, directory, directory_attributes };
+  enum class Change : uint8_t { file, renamed_into_place, closed, directory, directory_attributes };
   // `path` is relative to the root. Returns false to receive the event again in 1 ms.
   // The cache does so while the path has an open intent.
   std::function<bool(PathView path, Change change)> on_change;

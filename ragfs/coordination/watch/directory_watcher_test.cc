@@ -57,8 +57,9 @@ class RecordingWatcher {
 
  private:
   bool record(PathView path, WatchHandlers::Change change) {
+    if (change == WatchHandlers::Change::closed) return true;  // follows each write; see tests/safety/mmap_test.py
     if (accept_ && !accept_(path)) return false;
-    constexpr std::array kNames = {"file", "renamed", "directory", "attributes"};
+    constexpr std::array kNames = {"file", "renamed", "closed", "directory", "attributes"};
     const MutexLock lock(mutex_);
     changes_.insert(fmt::format("{} {}", kNames[static_cast<size_t>(change)], path.text()));
     changed_.notify_all();

@@ -16,9 +16,9 @@
 namespace ragfs {
 namespace {
 
-// IN_CLOSE_WRITE is absent, because RAGFS closes its own files after it has renamed them into place.
-constexpr uint32_t kWatchedEvents =
-    IN_CREATE | IN_DELETE | IN_MODIFY | IN_ATTRIB | IN_MOVED_FROM | IN_MOVED_TO | IN_MOVE_SELF | IN_EXCL_UNLINK;
+// IN_CLOSE_WRITE is the only sign of a write through mmap().
+constexpr uint32_t kWatchedEvents = IN_CREATE | IN_DELETE | IN_MODIFY | IN_CLOSE_WRITE | IN_ATTRIB | IN_MOVED_FROM |
+                                    IN_MOVED_TO | IN_MOVE_SELF | IN_EXCL_UNLINK;
 constexpr size_t kBufferBytes = 32 * 1024;
 
 // The names of ragfs/backends/local/temp_files.h, which no path can refer to. "x" is a hexadecimal digit.
@@ -27,6 +27,14 @@ bool is_temp_file_name(std::string_view name) {
   return std::ranges::equal(name, kPattern, [](char actual, char expected) {
     return expected == 'x' ? std::string_view("0123456789abcdef").contains(actual) : actual == expected;
   });
+}
+
+// The next event of a file may never come. Forgetting a file costs at most one cache miss.
+template <typename T>
+void await_next_event(std::set<T>& files, const T& file) {
+  constexpr size_t kMaxFiles = 1024;
+  if (files.size() >= kMaxFiles) files.clear();
+  files.insert(file);
 }
 
 std::string relative_name(const Path& path) { return path.view().is_root() ? "." : path.text().substr(1); }
@@ -160,8 +168,22 @@ void WatchedTree::remove_subtree(const Path& path) {
   }
 }
 
-void WatchedTree::handle_event(const Path& directory, uint32_t mask, std::string_view name, ChangeSet& changes) {
+WatchHandlers::Change WatchedTree::change_of_file(const Path& path, const inotify_event& event) {
   using Change = WatchHandlers::Change;
+  const bool awaited_close = unclosed_files_.erase(path) > 0;
+  if ((event.mask & IN_MOVED_TO) != 0) {
+    if (moved_temp_files_.erase(event.cookie) > 0) await_next_event(unclosed_files_, path);
+    return Change::renamed_into_place;
+  }
+  if ((event.mask & IN_CLOSE_WRITE) == 0) return Change::file;
+  // The close by RAGFS is still reported, because the kernel merges it with an equal event that follows.
+  return awaited_close ? Change::renamed_into_place : Change::closed;
+}
+
+void WatchedTree::handle_event(const Path& directory, const inotify_event& event, std::string_view name,
+                               ChangeSet& changes) {
+  using Change = WatchHandlers::Change;
+  const uint32_t mask = event.mask;
   if (name.empty()) {
     // The event concerns the watched directory itself. Only the root has no parent that reports it too.
     if (directory.view().is_root() && (mask & IN_ATTRIB) != 0) {
@@ -171,6 +193,7 @@ void WatchedTree::handle_event(const Path& directory, uint32_t mask, std::string
     return;
   }
   const bool is_directory = (mask & IN_ISDIR) != 0;
+  if (is_temp_file_name(name) && (mask & IN_MOVED_FROM) != 0) await_next_event(moved_temp_files_, event.cookie);
   if (is_temp_file_name(name) || (!is_directory && is_lock_file_name(name))) return;
   const Result<Path> path = Path::join(directory, name);
   if (!path) return;
@@ -183,9 +206,8 @@ void WatchedTree::handle_event(const Path& directory, uint32_t mask, std::string
   // A new symlink can make paths below it exist.
   const bool is_new_link = !is_directory && (mask & (IN_CREATE | IN_MOVED_TO)) != 0 &&
                            has_type(root_fd_, relative_name(*path).c_str(), S_IFLNK);
-  const Change file_change = (mask & IN_MOVED_TO) != 0 ? Change::renamed_into_place : Change::file;
   const Change directory_change = (mask & IN_ATTRIB) != 0 ? Change::directory_attributes : Change::directory;
-  changes.emplace(*path, is_directory || is_new_link ? directory_change : file_change);
+  changes.emplace(*path, is_directory || is_new_link ? directory_change : change_of_file(*path, event));
 }
 
 bool WatchedTree::read_events(ChangeSet& changes) {
@@ -209,7 +231,7 @@ bool WatchedTree::handle_events(std::string_view records, ChangeSet& changes) {
     directories.clear();
     for (auto [next, last] = paths_.equal_range(event.wd); next != last; ++next) directories.push_back(next->second);
     if (directories.empty() && (event.mask & IN_IGNORED) == 0) has_ancestor_event_ = true;
-    for (const Path& directory : directories) handle_event(directory, event.mask, name, changes);
+    for (const Path& directory : directories) handle_event(directory, event, name, changes);
   }
   return budget_.reserve_watches(unscanned_.size()).has_value();
 }

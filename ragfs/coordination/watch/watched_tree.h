@@ -49,7 +49,8 @@ class WatchedTree {
   Result<void> queue_children(const Path& path, int fd);
   void remove_watch(std::map<std::string, int>::iterator watch);
   void remove_subtree(const Path& path);
-  void handle_event(const Path& directory, uint32_t mask, std::string_view name, ChangeSet& changes);
+  void handle_event(const Path& directory, const inotify_event& event, std::string_view name, ChangeSet& changes);
+  WatchHandlers::Change change_of_file(const Path& path, const inotify_event& event);
 
   const int root_fd_;
   WatchBudget budget_;
@@ -60,6 +61,9 @@ class WatchedTree {
   std::map<std::string, int> watches_;  // by path
   // A watch has several paths with bind mounts, and while the event of a move is waiting.
   std::unordered_multimap<int, Path> paths_;
+  // RAGFS renames a temporary file into place, and then closes it. These follow such files from event to event.
+  std::set<uint32_t> moved_temp_files_;  // by the cookie of the rename
+  std::set<Path> unclosed_files_;
 };
 
 }  // namespace ragfs

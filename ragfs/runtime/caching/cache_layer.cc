@@ -251,11 +251,16 @@ CachedMountConfig CacheLayer::mount_config(const OpenedMount& mount) const {
   config.is_long_running = mount.config.watch;
   config.verify_one_in = static_cast<uint32_t>(config_.cache.verify_sample);
   config.has_markers = mount.config.s3.directory_marker_mode != "none";
+  config.has_backups = !mount.config.backups.empty();
+  config.checks_access = config.key_lister != nullptr && config.revalidate_ms != 0;
   config.policy = policy_config(config_.cache);
   // The kernel caches local files. A limit below the default says that large files should stay out of the cache.
   const BlockConfig blocks{.block_bytes = BlockConfig::kDefaultBlockBytes, .is_short_lived = !mount.config.watch};
   if ((is_remote(traits) || traits.database) && config.policy.max_file_size_bytes >= blocks.small_file_bytes()) {
     config.blocks = blocks;
+    // The size of the cluster is unknown, but it includes this process's segment.
+    const uint64_t segment_bytes = config_.cache.mooncake.global_segment_size;
+    if (config_.cache.provider == "mooncake" && segment_bytes != 0) config.blocks.provider_bytes = segment_bytes;
   }
   for (const std::string& prefix : mount.config.bypass_prefixes) {
     config.policy.bypass_prefixes.push_back(path.text() + "/" + prefix);

@@ -42,10 +42,12 @@ WatchHandlers TreeWatch::handlers() {
   using enum WatchHandlers::Change;
   return {.on_change =
               [this](PathView path, WatchHandlers::Change change) {
-                if (change != directory_attributes) {
-                  return root_->on_outside_change(path, change == directory, change == renamed_into_place);
+                if (change == directory_attributes) {
+                  root_->suspect(path);  // need not wait for an open intent
+                  return true;
                 }
-                root_->suspect(path);  // need not wait for an open intent
+                if (!root_->on_outside_change(path, change == directory, change == renamed_into_place)) return false;
+                if (change == closed) root_->discard(path);
                 return true;
               },
           .on_state = [this](std::string reason) { root_->coordinator().set_unwatched(std::move(reason)); },
