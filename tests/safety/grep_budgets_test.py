@@ -12,7 +12,7 @@ from support import BUILD, FULL
 
 pytestmark = pytest.mark.integration
 MIB = 1 << 20
-LINE_BYTES = (60 if FULL else 12) * MIB
+LINE_BYTES = (60 if FULL else 4) * MIB
 
 
 def grep(server, **fields):

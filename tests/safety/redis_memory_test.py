@@ -36,6 +36,10 @@ def make_files(folder) -> list[str]:
     return [f"/local/{number}" for number in range(len(sizes))]
 
 
+def file_hits(served) -> int:
+    return served.json("GET", "/api/v1/cache/stats")[1]["counters"]["file_hit"]
+
+
 def assert_never_full(redis: RedisServer) -> None:
     assert re.search(r"evicted_keys:0\b", redis.cli("INFO", "stats")) and "OOM" not in redis.cli("INFO", "errorstats")
 
@@ -56,11 +60,11 @@ def test_queues_work_with_a_full_cache(policy, reader):
         assert_never_full(redis)
         assert {queues.json("GET", "/api/v1/files?path=/queue/q/dequeue")[1]["data"] for _ in paths} == set(paths)
 
-        hits = files.metric("ragfs_cache_file_hit_total")
+        hits = file_hits(files)
         for path in paths[:6]:
             for _ in range(2):
                 files.succeed("GET", f"/api/v1/files?path={path}")
-        assert files.metric("ragfs_cache_file_hit_total") >= hits + 6, "a full cache still takes new entries"
+        assert file_hits(files) >= hits + 6, "a full cache still takes new entries"
 
 
 @pytest.mark.parametrize("policy", ["volatile-ttl", "noeviction"])

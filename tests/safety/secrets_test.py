@@ -8,7 +8,7 @@ import pytest
 from ragfs_server import Server
 from redis_server import RedisServer
 from s3_deployed import endpoint
-from support import BUILD
+from support import BUILD, wait_until
 from workers import run_python
 
 SECRET = "hunter2"
@@ -118,4 +118,5 @@ def test_the_files_of_aws_are_not_served(tmp_path, minio):
             assert "AWS credentials" in server.start_error and "move it outside" in server.start_error
     with Server("allow_local_mounts: true", mounts=bucket, environment=environment) as server:
         added = {"fstype": "localfs", "path": "/home", "config": {"local_dir": f"{tmp_path}/home"}}
-        assert "move it outside" in str(server.json("POST", "/api/v1/mount", added))
+        assert server.json("POST", "/api/v1/mount", added)[0] == 400
+        assert wait_until(lambda: "move it outside" in server.stderr())
