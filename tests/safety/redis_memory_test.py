@@ -110,3 +110,27 @@ def test_doctor_recommends_noeviction_for_queues_and_locks(provider, tmp_path):
                 redis.succeed("CONFIG", "SET", "maxmemory-policy", policy)
                 report = succeeds("-c", config_file(tmp_path, cache=cache, **use), "doctor")
                 assert report.count("use noeviction") == (policy != "noeviction") and "use allkeys" not in report
+
+
+@pytest.mark.parametrize("sign", ["statistics", "keys"])
+def test_single_commands_leave_room_for_the_queues_of_others(sign, tmp_path):
+    (tmp_path / "data").mkdir()
+    with RedisServer("--maxmemory", "8mb", "--maxmemory-policy", "allkeys-lfu") as redis:
+        with serve(redis, QUEUE) as queues:
+            queues.succeed("POST", "/api/v1/directories?path=/queue/q")
+        redis.succeed(*{"statistics": ["FLUSHALL"], "keys": ["CONFIG", "RESETSTAT"]}[sign])
+        mount = {"path": "/local", "type": "localfs", "local_dir": tmp_path / "data"}
+        config = config_file(tmp_path, cache=cache_in(redis), mounts=[mount])
+        for number in range(16):
+            (tmp_path / f"data/{number}").write_text("x" * 600_000)
+            succeeds("-c", config, "cat", f"/local/{number}")
+        assert redis.calls("set") >= 12
+        assert_never_full(redis)
+
+
+def test_a_cache_without_queues_or_locks_uses_all_memory():
+    with (limited_redis("allkeys-lfu") as redis,
+          server(server="allow_local_mounts: true", cache=json.dumps(cache_in(redis))) as served):
+        for path in make_files(served.data):
+            served.succeed("GET", f"/api/v1/files?path={path}")
+        assert int(re.search(r"used_memory:(\d+)", redis.cli("INFO", "memory"))[1]) > 16 << 20

@@ -52,6 +52,17 @@ bool is_queue_or_lock_key(std::string_view key) {
   return key.contains("}:ov:queue:") || key.contains("}:ov:pathlock:");
 }
 
+// Queues use sets, and locks use PEXPIRE. The cache and the log use neither. Unlike a sample of the keys, the
+// statistics also show a lock that is held only briefly.
+bool has_served_queues_or_locks(NodePool& pool, Deadline deadline) {
+  const auto replies = pool.run(encode_command({"INFO", "commandstats"}), 1, deadline, /*repeatable=*/true);
+  if (!replies) return false;
+  constexpr std::string_view kFields[] = {
+      "cmdstat_sadd:", "cmdstat_sismember:", "cmdstat_smembers:", "cmdstat_pexpire:"};
+  const std::string_view statistics = replies->front().text.view();
+  return std::ranges::any_of(kFields, [&](std::string_view field) { return statistics.contains(field); });
+}
+
 }  // namespace
 
 Result<MemoryGuard::Reservation> MemoryGuard::reserve(std::string_view key, uint16_t slot, uint64_t bytes,
@@ -110,8 +121,9 @@ Result<void> MemoryGuard::renew_credit(NodePool& pool, Deadline deadline) {
   if (!memory) return std::unexpected(std::move(memory.error()));
   if (memory->max_bytes != 0 && memory->used_bytes > memory->max_bytes / 4) detect_use(pool, deadline);
   // One huge value or batch must not empty the cache.
-  if (free_bytes(*memory) == 0 && reserved_bytes_ < limit_bytes(*memory) / 2)
+  if (free_bytes(*memory) == 0 && reserved_bytes_ < limit_bytes(*memory) / 2) {
     memory = make_room(pool, *memory, deadline);
+  }
 
   const MutexLock lock(mutex_);
   Server& server = server_of(pool);
@@ -171,6 +183,11 @@ Result<MemoryGuard::Memory> MemoryGuard::make_room(NodePool& pool, Memory memory
 
 ServerUse MemoryGuard::detect_use(NodePool& pool, Deadline deadline) {
   if (leaves_headroom() || context_.behind_proxy) return use_;
+  if (has_served_queues_or_locks(pool, deadline)) {
+    use_ = ServerUse::with_queues_or_locks;
+    return use_;
+  }
+  // A restart of the server resets its statistics, but may keep its queues.
   const auto keys = next_keys(pool, kMaxScannedKeys / 4, deadline);
   if (keys && std::ranges::any_of(*keys, is_queue_or_lock_key)) use_ = ServerUse::with_queues_or_locks;
   return use_;

@@ -36,7 +36,7 @@ class MemoryGuard {
   // Call before sending a value of `bytes` for the cache key `key`.
   // Errors: too_large (the file has its share); would_block (no room yet); full; those of NodePool::run().
   Result<Reservation> reserve(std::string_view key, uint16_t slot, uint64_t bytes, Deadline deadline);
-  // Looks for queues and locks among some more keys of `pool`, and returns what is known.
+  // Looks for queues and locks in the statistics and some more keys of `pool`, and returns what is known.
   ServerUse detect_use(NodePool& pool, Deadline deadline);
 
  private:
@@ -46,7 +46,7 @@ class MemoryGuard {
   };
   struct Server {
     Memory memory;
-    uint64_t credit_bytes = 1 << 20;  // may be sent before the next measurement
+    uint64_t credit_bytes = 0;  // may be sent before the next measurement
     Deadline measure_at = Deadline::at_ns(0);
     std::string cursor = "0";  // of SCAN
   };

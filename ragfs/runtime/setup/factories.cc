@@ -349,10 +349,9 @@ bool has_queues_or_locks_in_redis(const Config& config) {
 }
 
 Result<std::shared_ptr<CacheProvider>> open_instance_provider(const Config& config, const std::shared_ptr<Log>& log) {
-  // OpenViking mounts its queues after the cache has started, and so may a program or a client of the server.
-  const bool may_add_queues = config.is_ov_conf || config.mounts.empty() || config.server.allow_local_mounts;
+  // The provider itself detects the queues that are mounted later, as those of OpenViking are.
   const bool is_redis = config.cache.provider == "redis" && config.cache.custom_provider == nullptr;
-  if (is_redis && (may_add_queues || has_queues_or_locks_in_redis(config))) {
+  if (is_redis && has_queues_or_locks_in_redis(config)) {
     return open_redis_for(config.cache, redis::ServerUse::with_queues_or_locks);
   }
   return open_provider(config.cache, log);

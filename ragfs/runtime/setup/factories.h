@@ -42,7 +42,7 @@ Result<std::shared_ptr<Backend>> open_backend(const MountConfig& mount, const Ca
 // Errors: config if the provider is unknown or not in this build; those of the provider.
 Result<std::shared_ptr<CacheProvider>> open_provider(const CacheConfig& cache,
                                                      const std::shared_ptr<Log>& log = nullptr);
-// The same, but a cache in Redis leaves room for the queues and path locks that this instance may keep there.
+// The same, but a cache in Redis leaves room for the queues and path locks that `config` keeps there.
 Result<std::shared_ptr<CacheProvider>> open_instance_provider(const Config& config, const std::shared_ptr<Log>& log);
 bool has_queues_or_locks_in_redis(const Config& config);
 
