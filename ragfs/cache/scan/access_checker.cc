@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <exception>
-#include <utility>
 
 namespace ragfs {
 namespace {
@@ -17,19 +16,13 @@ AccessChecker::AccessChecker(MountState& mount, CacheTiers& tiers, int64_t reval
 
 void AccessChecker::add(PathView path) {
   const MutexLock lock(mutex_);
-  if (queue_.size() < kMaxQueuedFiles) {
-    const auto [file, is_new] = files_.emplace(path);
-    if (is_new) queue_.push_back(file);
-  }
+  queue_.add(path);
   (void)task_.wake_at(Deadline::in_ms(period_ms_));  // or the next call tries again
 }
 
 std::optional<Path> AccessChecker::take_oldest() {
   const MutexLock lock(mutex_);
-  if (queue_.empty()) return std::nullopt;
-  Path path = std::move(files_.extract(queue_.front()).value());
-  queue_.pop_front();
-  return path;
+  return queue_.take();
 }
 
 // The backend reports no version for a file that it may only list.

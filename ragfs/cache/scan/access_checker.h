@@ -6,14 +6,13 @@
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
-#include <deque>
 #include <optional>
-#include <set>
 
 #include "ragfs/base/periodic_task.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/cache/coherence/cache_tiers.h"
 #include "ragfs/cache/mount_state.h"
+#include "ragfs/cache/scan/turn_queue.h"
 
 namespace ragfs {
 
@@ -39,8 +38,7 @@ class AccessChecker {
   CacheTiers& tiers_;
   const int64_t period_ms_;
   Mutex mutex_;
-  std::set<Path> files_ RAGFS_GUARDED_BY(mutex_);
-  std::deque<std::set<Path>::iterator> queue_ RAGFS_GUARDED_BY(mutex_);  // all of files_, the oldest first
+  TurnQueue queue_ RAGFS_GUARDED_BY(mutex_){kMaxQueuedFiles};
   PeriodicTask task_{"ragfs-access", [this] { return run_round(); }};
 };
 

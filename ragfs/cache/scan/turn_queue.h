@@ -1,0 +1,69 @@
+// TurnQueue: a bounded FIFO queue of distinct paths, in which every path that is added repeatedly gets a turn.
+//
+// If a full queue gave each free place to the next caller, the first paths of each scan would get all of them.
+// It admits paths in the cyclic order of their hashes instead, and remembers only the next few of that order.
+// Thread-safety: not synchronized.
+#pragma once
+
+#include <deque>
+#include <functional>
+#include <iterator>
+#include <map>
+#include <optional>
+#include <set>
+#include <string_view>
+#include <utility>
+
+#include "ragfs/path.h"
+
+namespace ragfs {
+
+class TurnQueue {
+ public:
+  explicit TurnQueue(size_t capacity) : capacity_(capacity) {}
+
+  void add(PathView path) {
+    Path owned(path);
+    if (paths_.contains(owned)) return;
+    if (queue_.size() < capacity_) return enqueue(std::move(owned));
+
+    waiting_.emplace(std::hash<std::string_view>()(path.text()), std::move(owned));
+    if (waiting_.size() <= kMaxWaiting) return;
+    const auto next = next_waiting();
+    waiting_.erase(std::prev(next == waiting_.begin() ? waiting_.end() : next));  // the last in the cycle
+  }
+
+  // Removes and returns the oldest path.
+  std::optional<Path> take() {
+    if (queue_.empty()) return std::nullopt;
+    Path oldest = std::move(paths_.extract(queue_.front()).value());
+    queue_.pop_front();
+    if (!waiting_.empty()) {
+      auto admitted = waiting_.extract(next_waiting());
+      admitted_hash_ = admitted.key();
+      enqueue(std::move(admitted.mapped()));
+    }
+    return oldest;
+  }
+
+ private:
+  static constexpr size_t kMaxWaiting = 64;
+
+  void enqueue(Path path) {
+    const auto [stored, is_new] = paths_.insert(std::move(path));
+    if (is_new) queue_.push_back(stored);
+  }
+
+  std::map<size_t, Path>::iterator next_waiting() {
+    const auto next = waiting_.upper_bound(admitted_hash_);
+    return next == waiting_.end() ? waiting_.begin() : next;
+  }
+
+  const size_t capacity_;
+  std::set<Path> paths_;
+  std::deque<std::set<Path>::iterator> queue_;  // all of paths_, the oldest first
+  std::map<size_t, Path> waiting_;              // by hash
+  size_t admitted_hash_ = 0;
+};
+
+}  // namespace ragfs
