@@ -50,10 +50,11 @@ IntentLock::IntentLock(MutationAnnouncer& announcer, Coordinator::Intent::State&
 }
 
 IntentLock::~IntentLock() {
-  if (is_kept_ && !is_lost_) {
+  if (kept_ != Kept::no && !is_lost_) {
     LogEntry kept = intent_.entry;
     kept.id = announcer_.follower().next_id();
     kept.ttl_ms = kExpiryMs;
+    if (kept_ == Kept::exclusive && !is_exclusive_) announcer_.add_objects(kept.objects, exclusive_);
     (void)exchange(&kept);  // if the log has failed, it excludes nobody anyway
   }
   intent_.entry.objects = changed_;

@@ -5,6 +5,7 @@
 // Thread safety: belongs to the thread of the mutation.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <optional>
 #include <vector>
@@ -29,6 +30,9 @@ class IntentLock {
   // Marks the intent that stands for a call with an unknown outcome. Such an intent is not a lock.
   static constexpr ObjectId kLateCallObject = 2;
 
+  // How the lock outlasts its mutation, from the weakest to the strongest.
+  enum class Kept : uint8_t { no, as_held, exclusive };
+
   // See Coordinator::lock_of().
   IntentLock(MutationAnnouncer& announcer, Coordinator::Intent::State& intent, LockedObjects objects);
   // Must run before the intent is committed, which releases the lock.
@@ -52,8 +56,8 @@ class IntentLock {
   // Must be called before each request that changes data. Takes a lost lock again, unless it is required.
   // Errors: those of renew() and acquire().
   Result<void> confirm(Deadline deadline);
-  // For a request that may still be in transit: the lock, shared or exclusive, outlasts the mutation by kExpiryMs.
-  void keep_until_expiry() { is_kept_ = true; }
+  // For a request that may still be in transit: the lock outlasts the mutation by kExpiryMs.
+  void keep_until_expiry(Kept how = Kept::as_held) { kept_ = std::max(kept_, how); }
 
  private:
   // The log in which the intent is a lock, or nullptr.
@@ -86,7 +90,7 @@ class IntentLock {
   bool excludes_all_ = false;
   bool is_required_ = false;
   bool is_lost_ = false;
-  bool is_kept_ = false;
+  Kept kept_ = Kept::no;
 };
 
 }  // namespace ragfs

@@ -75,10 +75,10 @@ void remove_optional_feature(S3Request& request) {
   }
 }
 
-// The store reports its own failures as InternalError. Any other 5xx may be a gateway's, while the store is silent.
-bool is_gateway_error(const S3Response& response) {
-  const bool is_from_store = response.error && response.error->code == "InternalError";
-  return response.http.status >= 500 && !is_from_store;
+// Whether a late arrival would replace the content that a later write has stored. Parts and markers replace none.
+bool overwrites_any_version(const S3Request& request) {
+  const bool puts_file = request.method == "PUT" && request.query.empty() && !request.key.ends_with('/');
+  return puts_file && !has_name(request.headers, "if-match") && !has_name(request.headers, "if-none-match");
 }
 
 // A store may quote the token that it rejects.
@@ -130,21 +130,19 @@ struct RequestGroup::PendingRequest {
   bool auth_corrected = false;
   bool in_flight = false;
   Attempts attempts;
-  bool needs_check = false;      // the request's OutcomeCheck must run before the next attempt, and before its result
-  bool is_undecided = false;     // that check has failed
-  bool may_arrive_late = false;  // a gateway may still hold an attempt, whatever it has replied
+  bool needs_check = false;   // the request's OutcomeCheck must run before the next attempt, and before its result
+  bool is_undecided = false;  // that check has failed
   Error last_error;
   int64_t due_ns = 0;  // earliest monotonic time of the next attempt
   int64_t sent_ns = 0;
   std::optional<Result<S3Response>> result;
 
   bool is_queued() const { return !in_flight && !result && !needs_check; }
-  // Notes an attempt that may have been applied.
-  void add_doubt(bool is_unanswered, bool is_throttled) {
+  // Notes an attempt that may have been applied. A gateway may even still hold it, whatever error it has replied.
+  void add_doubt(bool is_throttled) {
     attempts.were_rejected = false;
     attempts.were_throttled = attempts.were_throttled && is_throttled;
-    if (is_unanswered) ++attempts.unanswered;
-    if (!is_throttled) may_arrive_late = true;
+    if (!is_throttled) ++attempts.unanswered;
     needs_check = request.check_outcome != nullptr;
   }
 };
@@ -368,7 +366,7 @@ void RequestGroup::finish(PendingRequest& pending, HttpResponse http) {
     case HttpFault::stalled:
       ++(http.fault == HttpFault::lost ? stats.lost : stats.stalled);
       if (http.fault == HttpFault::stalled) ++pending.stalled_attempts;
-      pending.add_doubt(/*is_unanswered=*/true, /*is_throttled=*/false);
+      pending.add_doubt(/*is_throttled=*/false);
       const ErrorCode kind = http.fault == HttpFault::lost ? ErrorCode::network : ErrorCode::timeout;
       return retry_or_fail(pending, {kind, fmt::format("{}: {}", description, http.problem)}, 0);
   }
@@ -392,7 +390,7 @@ void RequestGroup::finish(PendingRequest& pending, HttpResponse http) {
     // Any other 503 may come from a proxy that has passed the request on.
     const bool is_throttled =
         response.status < 500 || (busy && response.error && response.error->code.starts_with("SlowDown"));
-    pending.add_doubt(/*is_unanswered=*/!is_throttled && is_gateway_error(response), is_throttled);
+    pending.add_doubt(is_throttled);
     const std::string_view retry_after = response.http.header("retry-after");
     int64_t retry_after_s = 0;
     std::from_chars(retry_after.data(), retry_after.data() + retry_after.size(), retry_after_s);
@@ -452,7 +450,6 @@ void RequestGroup::check_outcome(PendingRequest& pending) {
   if (outcome && *outcome) {
     if ((*outcome)->ok() && pending.attempt == 1) {  // the only attempt has arrived
       pending.attempts.unanswered = 0;
-      pending.may_arrive_late = false;
     }
     pending.result = **std::move(outcome);
   } else if (!outcome && !pending.attempts.were_rejected) {
@@ -464,11 +461,14 @@ void RequestGroup::check_outcome(PendingRequest& pending) {
 }
 
 void RequestGroup::report_unknown_outcome(const PendingRequest& pending, Result<S3Response>& result) {
-  const bool is_unanswered = pending.in_flight || pending.may_arrive_late;
+  const bool is_unanswered = pending.in_flight || pending.attempts.unanswered > 0;
   const bool is_unchecked = pending.is_undecided || (pending.needs_check && !pending.attempts.were_rejected);
   if (!changes_objects(pending.request) || (!is_unanswered && !is_unchecked && pending.attempts.were_throttled)) return;
   if (flags_ != nullptr) flags_->outcome_unknown = true;
-  if (is_unanswered && locks_.intent_lock != nullptr) locks_.intent_lock->keep_until_expiry();
+  if (is_unanswered && locks_.intent_lock != nullptr) {
+    using enum IntentLock::Kept;
+    locks_.intent_lock->keep_until_expiry(overwrites_any_version(pending.request) ? exclusive : as_held);
+  }
   // After a rejection, an earlier attempt may still be applied, unless its condition or its object is gone too.
   if (result && !result->ok() && result->status != 412 && (result->status != 404 || pending.request.is_slow)) {
     result = std::unexpected(error_of(*result, describe_request(pending.request), endpoint_->config));
