@@ -64,6 +64,8 @@ class Instance {
   std::vector<MountStatus> mounts() const;
   std::vector<MountOperations> operations() const;  // call statistics per mount
   std::vector<MountedBackend> backends() const;
+  // Unlike config().mounts, this follows mount() and unmount().
+  std::vector<MountConfig> mount_configs() const { return mounts_.configs(); }
   // The mirrors of all mounts, one for each backup.
   std::vector<std::shared_ptr<Mirror>> mirrors() const { return mounts_.mirrors(); }
   // Warnings of the backends, each prefixed with its mount path.

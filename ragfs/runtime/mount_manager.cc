@@ -76,6 +76,7 @@ Result<void> MountManager::add(const OpenedMount& mount, std::shared_ptr<FileSys
                            .cached = mount.uses_cache,
                            .storage = storage_of(config),
                            .backend = mount.backend},
+                .config = config,
                 .location = storage_location(config),
                 .backend = {path.text(), mount.backend, mount.backend_calls},
                 .cache = mount.cache,
@@ -129,6 +130,13 @@ std::vector<MountStatus> MountManager::statuses() const {
   const ForkSafeLock lock(mutex_);
   for (const Record& record : records_) all.push_back(record.status);
   return all;
+}
+
+std::vector<MountConfig> MountManager::configs() const {
+  const ForkSafeLock lock(mutex_);
+  std::vector<MountConfig> configs;
+  for (const Record& record : records_) configs.push_back(record.config);
+  return configs;
 }
 
 std::vector<MountedBackend> MountManager::backends() const {

@@ -66,12 +66,14 @@ class MountManager {
   // A second table with only the backends whose storage other processes can access. Lock files are stored there.
   const std::shared_ptr<MountTable>& shared_backends() const { return shared_backends_; }
   std::vector<MountStatus> statuses() const;
+  std::vector<MountConfig> configs() const;
   std::vector<MountedBackend> backends() const;
   std::vector<std::shared_ptr<Mirror>> mirrors() const;
 
  private:
   struct Record {
     MountStatus status;
+    MountConfig config;
     std::string location;  // storage_location()
     MountedBackend backend;
     std::shared_ptr<CachedMount> cache;

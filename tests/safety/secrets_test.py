@@ -116,7 +116,9 @@ def test_the_files_of_aws_are_not_served(tmp_path, minio):
         environment = {**KEYS, variable: f"{tmp_path}/home/secret"}
         with Server(mounts=bucket + folder, environment=environment) as server:
             assert "AWS credentials" in server.start_error and "move it outside" in server.start_error
-    with Server("allow_local_mounts: true", mounts=bucket, environment=environment) as server:
+    with Server("allow_local_mounts: true", environment=environment) as server:
+        server.succeed("POST", "/api/v1/mount",
+                       {"fstype": "s3fs", "path": "/s3", "config": {"s3": {"bucket": "tree", "endpoint": minio}}})
         added = {"fstype": "localfs", "path": "/home", "config": {"local_dir": f"{tmp_path}/home"}}
         assert server.json("POST", "/api/v1/mount", added)[0] == 400
         assert wait_until(lambda: "move it outside" in server.stderr())

@@ -8,8 +8,8 @@
 #include <cstdint>
 #include <functional>
 #include <string>
-
 #include <vector>
+
 #include "ragfs/clients/s3/signature.h"
 #include "ragfs/error.h"
 

@@ -3,12 +3,12 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <cstdlib>
 #include <filesystem>
 #include <string>
 #include <string_view>
 #include <vector>
 
-#include <cstdlib>
 #include "ragfs/base/features.h"
 #include "ragfs/cache/state_dir.h"
 #include "ragfs/clients/s3/aws_profile.h"
@@ -30,13 +30,15 @@ struct PrivateFile {
   std::string path;
 };
 
-// The files that the client of a mount's storage finds by itself.
+// The files that the client of a mount's storage finds by itself. A missing file counts, because a client of the
+// server could create it.
 void add_implicit_secrets(const MountConfig& mount, std::vector<PrivateFile>& files) {
   if constexpr (feature::kS3.built) {
     if (mount.type == "s3fs") {
       const auto environment = [](const char* name) { return std::getenv(name); };
       for (const std::string& file : s3::aws_secret_files(mount.s3.profile, environment)) {
-        files.push_back({"AWS credentials", file});
+        files.push_back(
+            {"AWS credentials (located by AWS_SHARED_CREDENTIALS_FILE, AWS_CONFIG_FILE or AWS_*_TOKEN_FILE)", file});
       }
     }
   }
@@ -44,7 +46,7 @@ void add_implicit_secrets(const MountConfig& mount, std::vector<PrivateFile>& fi
     if (const char* file = std::getenv("PGPASSFILE")) {
       files.push_back({"PGPASSFILE", file});
     } else if (const char* home = std::getenv("HOME")) {
-      files.push_back({"PostgreSQL passwords", std::string(home) + "/.pgpass"});
+      files.push_back({"PostgreSQL passwords (located by PGPASSFILE)", std::string(home) + "/.pgpass"});
     }
   }
   for (const MountConfig& backup : mount.backups) add_implicit_secrets(backup, files);

@@ -92,6 +92,7 @@ HttpResponse mount(Services& services, Call& call) {
   }
   Config extended = services.instance.config();
   extended.server = services.config;
+  extended.mounts = services.instance.mount_configs();
   extended.mounts.push_back(*parsed);
   if (const auto apart = check_secrets_not_served(extended); !apart) return error_reply(apart.error());
   // Excludes writes and handle calls below the path. lock_trees() takes two subtrees for renames; here both are equal.

@@ -2,10 +2,10 @@
 #include <fmt/format.h>
 #include <openssl/evp.h>
 
+#include <algorithm>
 #include <memory>
 #include <nlohmann/json.hpp>
 
-#include <algorithm>
 #include "ragfs/base/encoding.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/fs/line_search.h"

@@ -14,10 +14,10 @@
 
 #include <atomic>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <vector>
 
-#include <functional>
 #include "ragfs/base/thread.h"
 #include "ragfs/store/disk/bucket_files.h"
 #include "ragfs/store/disk/bucket_set.h"
