@@ -48,11 +48,14 @@ def test_a_change_keeps_the_metadata_and_tags_of_an_object(minio):
     with serve(minio) as served:
         for name, (_, headers) in objects.items():
             for change in (("POST", f"/api/v1/touch?path=/s3/{name}"), ("PUT", file(name) + "&append=true", "+"),
-                           ("PUT", file(name) + "&offset=1", "x"), ("PUT", file(name), "new", {"If-Match": "*"})):
+                           ("PUT", file(name) + "&offset=1", "x")):
                 served.succeed(*change)
                 check(name, headers)
+            served.succeed("PUT", file(name), "new", {"If-Match": "*"})
+            kept = {**headers, "content-encoding": None}
+            check(name, kept)
             served.succeed("POST", f"/api/v1/rename?path=/s3/{name}", {"newPath": f"/s3/{name}.moved"})
-            check(f"{name}.moved", {key: headers[key] for key in headers.keys() - {"expires"}})  # MinIO's copy drops it
+            check(f"{name}.moved", {key: kept[key] for key in kept.keys() - {"expires"}})  # MinIO's copy drops it
 
 
 @pytest.mark.parametrize("was_file", [False, True])

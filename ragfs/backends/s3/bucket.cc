@@ -4,8 +4,8 @@
 
 #include <charconv>
 
-#include "ragfs/backends/s3/encryption_headers.h"
 #include "ragfs/backends/s3/hierarchy.h"
+#include "ragfs/backends/s3/object_headers.h"
 
 namespace ragfs::s3 {
 namespace {

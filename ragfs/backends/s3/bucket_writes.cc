@@ -10,8 +10,8 @@
 
 #include "ragfs/backends/s3/bucket.h"
 #include "ragfs/backends/s3/condition_probe.h"
-#include "ragfs/backends/s3/encryption_headers.h"
 #include "ragfs/backends/s3/hierarchy.h"
+#include "ragfs/backends/s3/object_headers.h"
 #include "ragfs/backends/s3/outcome_checks.h"
 #include "ragfs/base/encoding.h"
 #include "ragfs/clients/s3/signature.h"

@@ -4,7 +4,7 @@
 #include <map>
 #include <set>
 
-#include "ragfs/backends/s3/encryption_headers.h"
+#include "ragfs/backends/s3/object_headers.h"
 
 namespace ragfs::s3 {
 namespace {

@@ -117,7 +117,11 @@ Result<WriteResult> ObjectWriter::write_whole(TrackedCall& call, PathView path, 
     if (Result<void> absent = check_absent(call.ctx, path, put); !absent) return std::unexpected(absent.error());
   }
   if (!only_new && !call.ctx.expected_version.empty()) {
-    const Bucket::PutResult old = bucket_.head(call.ctx, put.key);
+    Bucket::PutResult old = bucket_.head(call.ctx, put.key);
+    if (old && *old && (*old)->kept_headers) {
+      // It describes the old bytes, so other clients would fail to decode the new ones.
+      std::erase_if(*(*old)->kept_headers, [](const auto& header) { return header.first == "content-encoding"; });
+    }
     const Bucket::PutResult replaced = old && *old ? replace_object(bucket_, call, path, put, **old) : old;
     if (!replaced) return std::unexpected(replaced.error());
     if (!*replaced) return unexpected_version(path);

@@ -6,10 +6,10 @@
 #include <charconv>
 #include <deque>
 
-#include "ragfs/backends/s3/encryption_headers.h"
 #include "ragfs/backends/s3/hierarchy.h"
 #include "ragfs/backends/s3/key_codec.h"
 #include "ragfs/backends/s3/key_probe.h"
+#include "ragfs/backends/s3/object_headers.h"
 #include "ragfs/base/backoff.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/clock.h"

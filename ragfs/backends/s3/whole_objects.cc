@@ -15,10 +15,15 @@ void WholeObjects::add(Object object) {
     const ForkSafeLock lock(mutex_);
     uint64_t bytes = 0;
     for (const Object& older : objects_) bytes += older.data.size();
-    for (; bytes > kMaxBytes; objects_.pop_front()) bytes -= objects_.front().data.size();
+    for (; bytes > kMaxBytes; objects_.pop_front()) {
+      // Readers that evicted each other's objects would download them again for every part.
+      const bool is_being_read = objects_.front().expiry.remaining_ns() > (kUnusedMs - kReadPauseMs) * kNsPerMs;
+      if (is_being_read && bytes <= kMaxBytesBeingRead) break;
+      bytes -= objects_.front().data.size();
+    }
     objects_.push_back(std::move(object));
   }
-  (void)expiry_.wake_at(expiry);  // without a thread, kMaxBytes still applies
+  (void)expiry_.wake_at(expiry);  // without a thread, the limits in bytes still apply
 }
 
 std::optional<WholeObjects::Object> WholeObjects::find(const std::string& key) {

@@ -1,7 +1,8 @@
 // WholeObjects: the large objects that a store has recently sent in full, although only a range was requested.
 //
 // Without it, a file that is read in parts would be downloaded once per part, if the cache is off or too small.
-// Bounds: kMaxBytes besides the latest object. An object is dropped after kUnusedMs without a read.
+// Bounds: kMaxBytes besides the latest object, or kMaxBytesBeingRead while all of them are being read.
+// An object is dropped after kUnusedMs without a read.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -33,6 +34,8 @@ class WholeObjects {
  private:
   static constexpr uint64_t kMinObjectBytes = 1 << 20;
   static constexpr uint64_t kMaxBytes = 128 << 20;
+  static constexpr uint64_t kMaxBytesBeingRead = 1 << 30;
+  static constexpr int64_t kReadPauseMs = 5'000;
   static constexpr int64_t kUnusedMs = 60'000;
 
   Deadline remove_unused();
