@@ -75,7 +75,11 @@ std::vector<Result<WriteResult>> CachedFileSystem::copy_many(const Context& ctx,
 
 void CachedFileSystem::discard(PathView file) {
   constexpr int64_t kTimeoutMs = 100;
-  domain_->tiers().erase_file(mount_.cache_path(file), Deadline::in_ms(kTimeoutMs));
+  if (domain_->tiers().erase_file(mount_.cache_path(file), Deadline::in_ms(kTimeoutMs))) return;
+  // The file's version would confirm the remaining entry after a mark, but not after a commit.
+  const ObjectId object = identity().object_id(file, ObjectKind::file);
+  auto intent = coordinator().begin({object}, /*covering=*/{}, Deadline::in_ms(kTimeoutMs));
+  if (intent) (void)coordinator().commit(*std::move(intent), /*discovered=*/{}, /*may_land_for_ms=*/0, kTimeoutMs);
 }
 
 void CachedFileSystem::warm_in_background() {

@@ -1,14 +1,25 @@
 """A write through mmap is visible once the file is closed, even if it has not changed the file's times."""
 
+import json
 import mmap
 import os
 
 import pytest
 
 from ragfs_server import Server
+from redis_server import RedisServer
 
 pytestmark = pytest.mark.integration
 FILE = "/api/v1/files?path=/local/f"
+
+
+def check_write_that_keeps_the_version(server):
+    with open(server.data / "f", "r+b") as file, mmap.mmap(file.fileno(), 0) as mapping:
+        mapping[:] = b"222"
+        os.utime(server.data / "f", (1e9, 1e9))  # the cache trusts the version of an old file
+        assert server.request("GET", FILE)[2] == b"222"
+        mapping[:] = b"333"  # the page is dirty already, so the version stays the same
+    assert server.request("GET", FILE)[2] == b"333"
 
 
 @pytest.mark.parametrize("author", ["ragfs", "other"])
@@ -24,10 +35,13 @@ def test_a_closed_mapping_is_not_stale(author):
         with open(server.data / "f", "r+b") as file, mmap.mmap(file.fileno(), 0) as mapping:
             mapping[:] = b"111"
         assert server.request("GET", FILE)[2] == b"111"
+        check_write_that_keeps_the_version(server)
 
-        with open(server.data / "f", "r+b") as file, mmap.mmap(file.fileno(), 0) as mapping:
-            mapping[:] = b"222"
-            os.utime(server.data / "f", (1e9, 1e9))  # the cache trusts the version of an old file
-            assert server.request("GET", FILE)[2] == b"222"
-            mapping[:] = b"333"  # the page is dirty already, so the version stays the same
-        assert server.request("GET", FILE)[2] == b"333"
+
+def test_a_closed_mapping_is_not_stale_if_its_entry_cannot_be_deleted():
+    with RedisServer() as redis:
+        cache = {"provider": "redis", "operation_timeout_ms": 5000, "redis": {"endpoints": [redis.url]}}
+        with Server(cache=json.dumps(cache)) as server:
+            server.succeed("PUT", FILE, "000")
+            redis.succeed("ACL", "SETUSER", "default", "-del", "-unlink")
+            check_write_that_keeps_the_version(server)

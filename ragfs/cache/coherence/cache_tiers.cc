@@ -47,10 +47,12 @@ void CacheTiers::erase_blocks(const CacheKey& file, Deadline deadline) {
   (void)provider_.erase_many(keys, deadline);
 }
 
-void CacheTiers::erase_file(const CachePath& at, Deadline deadline) {
+bool CacheTiers::erase_file(const CachePath& at, Deadline deadline) {
   const CacheKey file = key(at, ObjectKind::file);
-  (void)provider_.erase(file, deadline);  // first, because a reader copies the provider's entry to the near cache
+  // The provider is first, because a reader copies its entry to the near cache.
+  const bool is_erased = provider_.erase(file, deadline).has_value();
   if (near_ != nullptr) near_->erase(file);
+  return is_erased;
 }
 
 }  // namespace ragfs

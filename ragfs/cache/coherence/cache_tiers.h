@@ -47,8 +47,8 @@ class CacheTiers {
   // revalidated on every read, and CacheReader does not look for it in the near cache.
   void put_near(Stamp stamp, const CacheKey& key, const ValueParts& value, const PutOptions& options);
   void clear_near();
-  // Deletes the entry of a file from both tiers. Best effort.
-  void erase_file(const CachePath& at, Deadline deadline);
+  // Deletes the entry of a file from both tiers. Returns false if the provider may still have it.
+  bool erase_file(const CachePath& at, Deadline deadline);
   // Deletes all entries of an account and returns their number. Errors: not_supported, timeout, the provider's.
   Result<uint64_t> purge_account(std::string_view account, Deadline deadline);
   uint64_t purges() const { return purges_.load(); }  // how many have begun
