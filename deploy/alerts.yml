@@ -85,7 +85,7 @@ groups:
           description: Reads stay correct, but more of them miss. Check the provider's permissions and load.
 
       - alert: RagfsRedisFull
-        expr: rate(ragfs_cache_provider_error_replies_total{kind="oom"}[5m]) > 0
+        expr: rate(ragfs_cache_provider_errors_total{provider="redis", kind="full"}[5m]) > 0
         for: 10m
         labels: {severity: warning}
         annotations:

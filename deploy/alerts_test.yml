@@ -138,14 +138,16 @@ tests:
 
   - interval: 1m
     input_series:
-      - {series: 'ragfs_cache_provider_error_replies_total{job="ragfs", instance="a", kind="oom"}', values: 0+5x15 75x9}
-      - {series: 'ragfs_cache_provider_error_replies_total{job="ragfs", instance="b", kind="moved"}', values: 0+5x25}
+      - series: 'ragfs_cache_provider_errors_total{job="ragfs", instance="a", provider="redis", kind="full"}'
+        values: 0+5x15 75x9
+      - series: 'ragfs_cache_provider_errors_total{job="ragfs", instance="b", provider="embedded", kind="full"}'
+        values: 0+5x25
     alert_rule_test:
       - {alertname: RagfsRedisFull, eval_time: 9m}
       - alertname: RagfsRedisFull
         eval_time: 13m
         exp_alerts:
-          - exp_labels: {job: ragfs, instance: a, kind: oom, severity: warning}
+          - exp_labels: {job: ragfs, instance: a, provider: redis, kind: full, severity: warning}
             exp_annotations:
               summary: The Redis server of a is full and rejects new entries.
               description: >-
