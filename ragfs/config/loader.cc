@@ -61,4 +61,12 @@ Result<Config> load_config(const std::string& file, MountsNeeded mounts, const C
   return parse_config(*text, file, mounts, complete);
 }
 
+bool has_ov_queues_in_provider(const Config& config) {
+  if (!config.is_ov_conf) return false;
+  const auto text = read_config_text(config.source);
+  if (!text) return true;
+  const Result<JsonDocument> conf = JsonDocument::parse(*text, config.source);
+  return !conf || conf->at("storage.agfs.queuefs.backend") == "cache";
+}
+
 }  // namespace ragfs

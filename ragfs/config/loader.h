@@ -29,4 +29,8 @@ Result<Config> load_config(const std::string& file, MountsNeeded mounts = Mounts
 Result<Config> parse_config(std::string_view text, const std::string& file, MountsNeeded mounts = MountsNeeded::yes,
                             const CompleteConfig& complete = {});
 
+// Whether `config` comes from an ov.conf that keeps OpenViking's queues in the cache provider. They are no mount of the
+// Config, so this reads the file again. Returns true if that fails.
+bool has_ov_queues_in_provider(const Config& config);
+
 }  // namespace ragfs

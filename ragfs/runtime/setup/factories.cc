@@ -24,6 +24,7 @@
 #include "ragfs/base/secret_text.h"
 #include "ragfs/build_config.h"
 #include "ragfs/clients/redis/redis_client.h"
+#include "ragfs/config/loader.h"
 #include "ragfs/locks/path_locks.h"
 #include "ragfs/locks/redis/redis_lease_store.h"
 #include "ragfs/providers/disabled/disabled_provider.h"
@@ -349,9 +350,9 @@ bool has_queues_or_locks_in_redis(const Config& config) {
 }
 
 Result<std::shared_ptr<CacheProvider>> open_instance_provider(const Config& config, const std::shared_ptr<Log>& log) {
-  // The provider itself detects the queues that are mounted later, as those of OpenViking are.
+  // The provider itself detects the queues that are mounted later, as in the Python module.
   const bool is_redis = config.cache.provider == "redis" && config.cache.custom_provider == nullptr;
-  if (is_redis && has_queues_or_locks_in_redis(config)) {
+  if (is_redis && (has_queues_or_locks_in_redis(config) || has_ov_queues_in_provider(config))) {
     return open_redis_for(config.cache, redis::ServerUse::with_queues_or_locks);
   }
   return open_provider(config.cache, log);
