@@ -85,12 +85,12 @@ groups:
           description: Reads stay correct, but more of them miss. Check the provider's permissions and load.
 
       - alert: RagfsRedisFull
-        expr: rate(ragfs_cache_provider_error_replies_total{kind="oom"}[5m]) > 0
+        expr: rate(ragfs_cache_provider_errors_total{provider="redis", kind="full"}[5m]) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: The Redis server of {{ $labels.instance }} is full and rejects new entries.
-          description: Reads stay correct, but more of them miss. Set an allkeys-* maxmemory-policy, or raise maxmemory.
+          description: Reads stay correct, but more of them miss. Raise maxmemory, or see the runbook for its policy.
 
       - alert: RagfsHttpErrors
         expr: >-

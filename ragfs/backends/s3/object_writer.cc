@@ -58,6 +58,7 @@ Bucket::PutResult replace_object(const Bucket& bucket, TrackedCall& call, PathVi
     // Some stores ignore If-Match if the key is missing, so the file must not be removed meanwhile.
     if (ctx.lock_expiry == nullptr) ctx.intent_lock->require();
   }
+  if (auto kept = bucket.keep_metadata(ctx, put.key, old, put.options); !kept) return std::unexpected(kept.error());
   put.options.only_if_etag = old.etag;
   put.options.write_ids = old.write_ids;  // an earlier writer whose response was lost searches them for its own ID
   return std::move(bucket.put_many(call, {std::move(put)}).front());
@@ -91,9 +92,7 @@ Result<void> ObjectWriter::check_absent(const Context& ctx, PathView path, const
 
 Bucket::PutResult ObjectWriter::put_if_unchanged(TrackedCall& call, PathView path, std::string_view data,
                                                  const ObjectMeta& old) const {
-  PutOptions options = put_options(path);
-  options.kept_headers = old.kept_headers.value_or(Pairs());
-  return replace_object(bucket_, call, path, {old.key, data, std::move(options)}, old);
+  return replace_object(bucket_, call, path, {old.key, data, put_options(path)}, old);
 }
 
 Result<WriteResult> ObjectWriter::write(TrackedCall& call, PathView path, std::string_view data, uint64_t offset,
@@ -130,7 +129,11 @@ Result<WriteResult> ObjectWriter::write_whole(TrackedCall& call, PathView path, 
     if (Result<void> absent = check_absent(call.ctx, path, put); !absent) return std::unexpected(absent.error());
   }
   if (!only_new && !call.ctx.expected_version.empty()) {
-    const Bucket::PutResult old = bucket_.head(call.ctx, put.key);
+    Bucket::PutResult old = bucket_.head(call.ctx, put.key);
+    if (old && *old && (*old)->kept_headers) {
+      // It describes the old bytes, so other clients would fail to decode the new ones.
+      std::erase_if(*(*old)->kept_headers, [](const auto& header) { return header.first == "content-encoding"; });
+    }
     const Bucket::PutResult replaced = old && *old ? replace_object(bucket_, call, path, put, **old) : old;
     if (!replaced) return std::unexpected(replaced.error());
     if (!*replaced) return unexpected_version(path);

@@ -6,10 +6,10 @@
 #include <charconv>
 #include <deque>
 
-#include "ragfs/backends/s3/encryption_headers.h"
 #include "ragfs/backends/s3/hierarchy.h"
 #include "ragfs/backends/s3/key_codec.h"
 #include "ragfs/backends/s3/key_probe.h"
+#include "ragfs/backends/s3/object_headers.h"
 #include "ragfs/base/backoff.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/clock.h"
@@ -75,20 +75,18 @@ void remove_optional_feature(S3Request& request) {
   }
 }
 
-// A server may ignore the Range header and send the whole object.
-void apply_ignored_range(const S3Request& request, S3Response& response) {
-  if (response.status != 200 || (request.range_offset == 0 && request.range_bytes == 0)) return;
-  // Some servers apply the range, but respond with 200 instead of 206.
-  const bool starts_at_offset =
-      response.http.header("content-range").starts_with(fmt::format("bytes {}-", request.range_offset));
-  std::string& body = response.http.body;
-  if (response.http.header("content-range").empty()) {  // Bucket::parse_get() takes the object's size from it
-    const bool may_be_part = body.size() == request.range_bytes;
-    response.http.headers.emplace_back("content-range",
-                                       may_be_part ? "bytes */*" : fmt::format("bytes */{}", body.size()));
-  }
-  if (!starts_at_offset) body.erase(0, request.range_offset);
-  if (request.range_bytes != 0 && request.range_bytes < body.size()) body.resize(request.range_bytes);
+// Whether a late arrival would replace the content that a later write has stored. Parts and markers replace none.
+bool overwrites_any_version(const S3Request& request) {
+  const bool puts_file = request.method == "PUT" && request.query.empty() && !request.key.ends_with('/');
+  return puts_file && !has_name(request.headers, "if-match") && !has_name(request.headers, "if-none-match");
+}
+
+// A store may quote the token that it rejects.
+void hide_session_token(const Credentials& credentials, S3Error& error) {
+  constexpr size_t kRecognizedBytes = 16;  // the quotation may be truncated
+  if (credentials.session_token.empty()) return;
+  const size_t at = error.message.find(credentials.session_token.substr(0, kRecognizedBytes));
+  if (at != std::string::npos) error.message.replace(at, std::string::npos, "***");
 }
 
 }  // namespace
@@ -140,11 +138,11 @@ struct RequestGroup::PendingRequest {
   std::optional<Result<S3Response>> result;
 
   bool is_queued() const { return !in_flight && !result && !needs_check; }
-  // Notes an attempt that may have been applied.
-  void add_doubt(bool is_unanswered, bool is_throttled) {
+  // Notes an attempt that may have been applied. A gateway may even still hold it, whatever error it has replied.
+  void add_doubt(bool is_throttled) {
     attempts.were_rejected = false;
     attempts.were_throttled = attempts.were_throttled && is_throttled;
-    if (is_unanswered) ++attempts.unanswered;
+    if (!is_throttled) ++attempts.unanswered;
     needs_check = request.check_outcome != nullptr;
   }
 };
@@ -368,7 +366,7 @@ void RequestGroup::finish(PendingRequest& pending, HttpResponse http) {
     case HttpFault::stalled:
       ++(http.fault == HttpFault::lost ? stats.lost : stats.stalled);
       if (http.fault == HttpFault::stalled) ++pending.stalled_attempts;
-      pending.add_doubt(/*is_unanswered=*/true, /*is_throttled=*/false);
+      pending.add_doubt(/*is_throttled=*/false);
       const ErrorCode kind = http.fault == HttpFault::lost ? ErrorCode::network : ErrorCode::timeout;
       return retry_or_fail(pending, {kind, fmt::format("{}: {}", description, http.problem)}, 0);
   }
@@ -378,7 +376,9 @@ void RequestGroup::finish(PendingRequest& pending, HttpResponse http) {
   learn_from(*endpoint_, pending.request, response);
   if (response.status >= 300 || pending.request.is_slow || pending.request.check_outcome)
     response.error = parse_error(response.http.body);
-  const bool needs_proof = pending.request.check_outcome || kind_of(pending.request) == S3Call::get;
+  if (response.error) hide_session_token(*pending.signed_with, *response.error);
+  const bool reads_content = kind_of(pending.request) == S3Call::get && pending.request.query.empty();
+  const bool needs_proof = pending.request.check_outcome || reads_content;
   if (response.ok() && !response.error && needs_proof && !proves_success(pending.request, response)) {
     response.error = S3Error{.code = fmt::format("status {}", response.status), .message = "no proof of success"};
   }
@@ -390,7 +390,7 @@ void RequestGroup::finish(PendingRequest& pending, HttpResponse http) {
     // Any other 503 may come from a proxy that has passed the request on.
     const bool is_throttled =
         response.status < 500 || (busy && response.error && response.error->code.starts_with("SlowDown"));
-    pending.add_doubt(/*is_unanswered=*/response.status == 502 || response.status == 504, is_throttled);
+    pending.add_doubt(is_throttled);
     const std::string_view retry_after = response.http.header("retry-after");
     int64_t retry_after_s = 0;
     std::from_chars(retry_after.data(), retry_after.data() + retry_after.size(), retry_after_s);
@@ -403,7 +403,6 @@ void RequestGroup::finish(PendingRequest& pending, HttpResponse http) {
     pending.due_ns = 0;
     return;
   }
-  apply_ignored_range(pending.request, response);
   response.has_unknown_attempt = !pending.attempts.were_rejected;
   pending.needs_check = pending.request.check_outcome && !response.ok();
   pending.result = std::move(response);
@@ -449,7 +448,9 @@ void RequestGroup::check_outcome(PendingRequest& pending) {
   prior_stalls_ = 0;
   pending.needs_check = false;
   if (outcome && *outcome) {
-    if ((*outcome)->ok() && pending.attempt == 1) pending.attempts.unanswered = 0;
+    if ((*outcome)->ok() && pending.attempt == 1) {  // the only attempt has arrived
+      pending.attempts.unanswered = 0;
+    }
     pending.result = **std::move(outcome);
   } else if (!outcome && !pending.attempts.were_rejected) {
     pending.is_undecided = true;
@@ -464,7 +465,10 @@ void RequestGroup::report_unknown_outcome(const PendingRequest& pending, Result<
   const bool is_unchecked = pending.is_undecided || (pending.needs_check && !pending.attempts.were_rejected);
   if (!changes_objects(pending.request) || (!is_unanswered && !is_unchecked && pending.attempts.were_throttled)) return;
   if (flags_ != nullptr) flags_->outcome_unknown = true;
-  if (is_unanswered && locks_.intent_lock != nullptr) locks_.intent_lock->keep_until_expiry();
+  if (is_unanswered && locks_.intent_lock != nullptr) {
+    using enum IntentLock::Kept;
+    locks_.intent_lock->keep_until_expiry(overwrites_any_version(pending.request) ? exclusive : as_held);
+  }
   // After a rejection, an earlier attempt may still be applied, unless its condition or its object is gone too.
   if (result && !result->ok() && result->status != 412 && (result->status != 404 || pending.request.is_slow)) {
     result = std::unexpected(error_of(*result, describe_request(pending.request), endpoint_->config));
