@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <atomic>
+#include <cerrno>
 #include <utility>
 
 #include "ragfs/base/one_shot_event.h"
@@ -24,8 +25,8 @@ Result<bool> needs_promotion(const Context& ctx, FileSystem& raw) {
   const Error& error = record.error();
   if (error.code == ErrorCode::invalid_data) return true;  // the advice for a damaged record is to delete it
   if (error.code == ErrorCode::is_a_directory) return false;
-  // S3 denies access to a missing key unless the user may list it.
-  if (error.code == ErrorCode::permission_denied && error.sys_errno == 0) return false;
+  // A writer may be limited to a part of a bucket. S3 then denies access to the record even if there is none.
+  if (raw.traits().object_store && error.sys_errno == EACCES) return false;
   return std::unexpected(error);
 }
 

@@ -54,6 +54,7 @@ def test_writes_resume_after_a_client_stops(database, step):
     with serve(database, busy_timeout_ms=60_000) as other, serve(database, port=proxy.port) as stopped:
         content = bytes((5 << 20) - 10)
         assert other.request("PUT", f"{FILES}/f", content)[0] == 200
+        assert stopped.request("PUT", f"{FILES}/first", b"")[0] == 200  # the first write also reads a file
         proxy.stall_at(trigger)
         with contextlib.closing(stopped.connection()) as connection:
             connection.request(*request)

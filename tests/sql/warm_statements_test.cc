@@ -134,7 +134,7 @@ TEST_P(WarmStatements, MemoryLocksAndParentChecksRunNoneAfterAWrite) {
       {"file", [&] { lock("/m/a/d/f", false); }},    {"missing file", [&] { lock("/m/a/d/none", false); }},
       {"directory", [&] { lock("/m/a/d", false); }}, {"tree", [&] { lock("/m/a/d", true); }},
       {"parents", [&] { ensure("/m/a/d/f"); }},      {"parents in the root", [&] { ensure("/m/top"); }}};
-  EXPECT_EQ(count_statements([&] { lock("/m/a/d/f", false); }), 1U) << "the parent is not yet known";
+  EXPECT_EQ(count_statements([&] { lock("/m/a/d/f", false); }), 2U) << "the parent, and the check for a promotion";
   EXPECT_EQ(count_statements([&] { ensure("/m/top"); }), 1U);
   for (const auto& [name, call] : calls) {
     for (const char* path : {"/m/a/d/f", "/m/a/beside", "/m/top"}) ASSERT_TRUE(ours_->writer().write(ctx_, path, "x"));
