@@ -179,6 +179,7 @@ def test_locked_file_does_not_delay_the_others_at_shutdown(tmp_path, mount):
     assert (tree / "a/f").read_text() == (tree / "b/f").read_text() == "new"
 
 
+@pytest.mark.full
 def test_encrypted_append_of_three_parts(tmp_path, local_root, mount):
     agfs = {"mounts": [{"path": "/", "type": "localfs", "local_dir": local_root}],
             "encryption": {"root_key_env": "ROOT_KEY"}}
