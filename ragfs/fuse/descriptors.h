@@ -28,6 +28,7 @@ class Descriptors {
  public:
   bool any() const { return readers_ > 0 || has_writers(); }
   bool has_writers() const { return writers_ > 0 || read_writers_ > 0; }
+  uint32_t writer_count() const { return writers_ + read_writers_; }
   // For writing, so the kernel may have changes that it has not sent.
   bool may_be_mapped() const { return read_writers_ > 0; }
 

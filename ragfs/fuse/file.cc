@@ -4,6 +4,8 @@
 #include <fmt/format.h>
 #include <unistd.h>
 
+#include <algorithm>
+
 #include "ragfs/base/hash.h"
 #include "ragfs/fuse/errors.h"
 #include "ragfs/fuse/retry.h"
@@ -61,8 +63,16 @@ bool File::is_in_doubt() const {
   return stored_.expects_change() || stored_.expects_upload() || appender_.is_in_doubt();
 }
 
+// Whether a program that has truncated the file may write its data only after this close, which can be that of a
+// duplicate or of a second such program.
+bool File::awaits_replacement() const {
+  return contents_.size() == 0 || replacers_ > 1 || state_ == FileState::emptied;
+}
+
 void File::apply(FileEvent event) {
   state_ = next_state(state_, event);
+  if (event == FileEvent::truncate) ++replacers_;
+  if (!claims_path(state_)) replacers_ = 0;
   if (!needs_upload(state_) && state_ != FileState::conflicted) contents_.mark_saved();
   publish();
 }
@@ -162,6 +172,7 @@ void File::reserve(const FileContent& content, pid_t thread) {
 
 void File::close(Access access) {
   descriptors_.remove(access);
+  replacers_ = std::min(replacers_, descriptors_.writer_count());
   publish();
 }
 
@@ -386,7 +397,7 @@ Result<void> File::flush(PathView path, FlushCause cause, Deadline deadline) {
     monitor_.on_upload(path, has_failed());
     appender_.reset();
   }
-  apply(cause == FlushCause::close && contents_.size() == 0 ? FileEvent::saved_empty : FileEvent::saved);
+  apply(cause == FlushCause::close && awaits_replacement() ? FileEvent::saved_empty : FileEvent::saved);
 
   Result<void> completed = retry_until(deadline, traits, [&] { return store_pending_attributes(path); });
   if (!completed && !is_transient(traits, completed.error())) pending_ = {};

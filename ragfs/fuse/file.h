@@ -108,6 +108,7 @@ class File {
   void apply(FileEvent event);
   void publish();
   bool is_in_doubt() const;
+  bool awaits_replacement() const;
   Descriptor add_descriptor(int flags);
   Result<void> check_open(PathView path, int flags);
   Result<void> open_stored(PathView path, int flags);
@@ -128,6 +129,7 @@ class File {
   Tree& tree_;
   MountMonitor& monitor_;
   FileState state_ = FileState::clean;
+  uint32_t replacers_ = 0;  // open descriptors that have truncated the file since it began to claim its path
   StoredFile stored_;
   FileContents contents_;
   Appender appender_;

@@ -9,7 +9,7 @@ namespace ragfs::fuse {
 
 enum class FileState : uint8_t {
   clean,       // there is nothing to upload
-  emptied,     // like `clean`, but only the empty start of a replacement is stored, as in the middle of `echo x > f`
+  emptied,     // like `clean`, but the data of a replacement is still to come, as in the middle of `echo x > f`
   appended,    // the upload adds to whatever is stored, or creates the file
   edited,      // the upload replaces the version that the file is based on, but no other
   replaced,    // the upload replaces whatever is stored
@@ -22,7 +22,7 @@ enum class FileEvent : uint8_t {
   edit,         // any other write, or a new size
   truncate,     // an open with O_TRUNC
   saved,        // the storage has all changes; also ends `emptied` when a second writer opens the file
-  saved_empty,  // the same, but the file is empty and the program has not asked for an fsync()
+  saved_empty,  // the same, but a program that has emptied the file may not have written yet
   failed,       // an upload has failed, and may succeed later
   conflict,     // an upload has failed because of another writer, or the user has removed the kept file
   unlink,

@@ -224,6 +224,15 @@ def test_old_descriptor_leaves_the_successor_alone(m, sqlite_root, mount):
         assert raised.value.errno == errno.ESTALE and (other / "f").stat() == before
 
 
+def test_last_of_overlapping_replacements_wins(m, sqlite_root, mount):
+    other = mount(sqlite_root)
+    with open(m / "f", "wb", 0) as last:
+        (m / "f").write_bytes(b"1")
+        (other / "f").write_bytes(b"2")
+        last.write(b"3")
+    assert (other / "f").read_bytes() == b"3"
+
+
 def test_exclusive_file_does_not_overwrite_its_successor(m, sqlite_root, mount):
     other = mount(sqlite_root)
     (m / "f").unlink()
@@ -242,7 +251,7 @@ def test_removing_the_successor_keeps_the_changes_of_a_rotated_file(m, sqlite_ro
     assert raised.value.errno == errno.ESTALE and kept_file(m).read_bytes() == b"new"
 
 
-@pytest.mark.parametrize("old", [b"", b"old"])
+@pytest.mark.parametrize("old", [b"", b"old"], ids=["empty", "stored"])
 def test_append_without_a_response_is_not_repeated_after_a_rotation(s3, s3_root, mount, old):
     a, b = (mount(s3_root, env=s3.env) for _ in range(2))
     (a / "f").write_bytes(old)
