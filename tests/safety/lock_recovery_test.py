@@ -328,7 +328,9 @@ def test_a_store_without_conditions_excludes_the_processes_of_a_host(store, mini
 def test_a_store_without_conditions_grants_no_lock_without_its_log(store, minio):
     with endpoint(without(minio, ("if-none-match", "if-match"), True)) as url:
         store.mount[1]["endpoint"] = url
-        peer = store.start(config="cache: {coordination: {redis: {endpoints: ['redis://127.0.0.1:1']}}}")
+        store.start().write("/local/f", b"x")  # the first mount of a bucket needs a lock too
+        config = "storage: {agfs: {cache: {coordination: {redis: {endpoints: ['redis://127.0.0.1:1']}}}}}"
+        peer = store.start(config=config)
         with pytest.raises(PeerError, match="working cache.coordination.redis"):
             peer.acquire("/local/f", "exact")
 
