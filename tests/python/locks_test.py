@@ -2,6 +2,7 @@
 
 import json
 import os
+import signal
 import subprocess
 import sys
 import tempfile
@@ -65,22 +66,25 @@ def test_redis_locks_exclude_upstream(upstream_module, redis):
     assert redis.cli("KEYS", "*pathlock*") == "", "tokens left"
 
 
-def check_expiry(holder: Path, successor: Path, redis: RedisServer | None = None) -> None:
+def check_expiry(holder: Path, successor: Path, redis: RedisServer | None = None, how=signal.SIGKILL) -> None:
     with tempfile.TemporaryDirectory() as root:
         Path(root, "counter").write_text("0")
         Path(root, "d").mkdir()
         start_time = time.monotonic()  # before the lock is taken, so delays cannot shorten the measured time
         killed = start(holder, root, 0, "pathlock_acquire_exact", redis, lock_expire_secs=EXPIRE_S)
         assert killed.stdout.readline().strip() == "locked", "the holder did not get the lock"
-        killed.kill()
-        killed.wait()
+        killed.send_signal(how)
         waiter = start(successor, root, 1, "pathlock_acquire_exact", redis, lock_expire_secs=EXPIRE_S)
-        out, errors = waiter.communicate(timeout=60)
+        try:
+            out, errors = waiter.communicate(timeout=60)
+        finally:
+            killed.kill()
+            killed.wait()
         elapsed = time.monotonic() - start_time
         killed.stdout.close()
         killed.stderr.close()
         assert out.strip() == "done", errors[-2000:]
-        assert EXPIRE_S * 0.9 < elapsed < EXPIRE_S + 15, f"the lock of a killed holder was free after {elapsed:.1f} s"
+        assert EXPIRE_S * 0.9 < elapsed < EXPIRE_S + 15, f"the lock was free after {elapsed:.1f} s"
         assert files_left(root) == [], "lock files left"
 
 
@@ -89,8 +93,8 @@ def test_redis_locks_exclude_other_processes(redis):
     assert redis.cli("KEYS", "*pathlock*") == ""
 
 
-def test_lock_of_a_killed_holder_expires():
-    check_expiry(OURS, OURS)
+def test_lock_of_a_stopped_holder_expires():
+    check_expiry(OURS, OURS, how=signal.SIGSTOP)  # a kill would free it at once
 
 
 @pytest.mark.integration

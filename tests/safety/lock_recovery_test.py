@@ -116,8 +116,8 @@ def test_an_adoption_fails_only_if_the_locks_are_free_or_in_use(store):
     ours.acquire(D, "tree")
 
 
-@pytest.mark.parametrize("store, module", [("localfs", "ours"), ("localfs", "upstream"), ("sqlite", "ours"),
-                                           ("redis", "ours")], indirect=["store"])
+@pytest.mark.parametrize("store, module", [("localfs", "ours"), ("localfs", "upstream"), ("redis", "ours"),
+                                           pytest.param("sqlite", "ours", marks=pytest.mark.full)], indirect=["store"])
 def test_two_jobs_of_one_lease_resume_with_their_nested_locks(store, module):
     old = store.start(module, lock_expire_secs=3600)
     first = hand_off(old, old.acquire(D, "tree"))
@@ -233,7 +233,7 @@ def fill(store: Store, content: bytes = b"x") -> None:
             (store.root / f"filler{number}").write_bytes(content)
 
 
-@pytest.mark.parametrize("content", [b"x", b""], ids=["blocks", "inodes"])
+@pytest.mark.parametrize("content", [b"x", pytest.param(b"", marks=pytest.mark.full)], ids=["blocks", "inodes"])
 def test_a_full_disk_can_be_emptied_under_locks(small_disk, content):
     killed = small_disk.start()
     for path in (F, "/local/b/f", "/local/c/f", "/local/stale/f"):

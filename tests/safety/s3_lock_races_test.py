@@ -139,7 +139,7 @@ def test_a_write_fails_if_its_tree_is_locked_and_removed_during_its_search(tree,
     assert removed and objects_below(tree.minio, "p/a/d/") == {}
 
 
-@pytest.mark.parametrize("how", ["rm", "mv"])
+@pytest.mark.parametrize("how", ["rm", pytest.param("mv", marks=pytest.mark.full)])
 def test_the_lock_of_a_tree_is_deleted_after_its_files(tree, how):
     left = []
 
