@@ -69,12 +69,15 @@ def test_accepted_work_survives_restarts(backend, module, tmp_path, request):
         server.start()
         server.wait_for_queues()
         for number in range(RESTARTS):
-            # The first kill is certain to find a job that holds its lock.
-            with models.stalled() if number == 0 else contextlib.nullcontext() as waiting:
+            how = signal.SIGTERM if number % 2 else signal.SIGKILL
+            # With stalled models, a kill is certain to find a job that holds its lock. On S3, a kill during a commit's
+            # last writes can fail it (docs/internals/locks.md), so only the full level kills at any moment there.
+            stalls = number == 0 or (backend == "s3fs" and how == signal.SIGKILL and not FULL)
+            with models.stalled() if stalls else contextlib.nullcontext() as waiting:
                 accepted.append(Work(server, number))
                 assert waiting is None or waiting.wait(TIMEOUT_S)
                 time.sleep(rng.uniform(0, 1.5))
-                server.end_with(signal.SIGTERM if number % 2 else signal.SIGKILL)
+                server.end_with(how)
             print(*(line for line in server.log().splitlines() if "ERROR" in line), sep="\n")
             server.start()
         failures = [failure for work in accepted for failure in work.failures()]
