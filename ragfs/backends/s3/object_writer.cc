@@ -37,6 +37,12 @@ Result<void> allow_lock_file_fallback(const Bucket& bucket, const Context& ctx, 
   return drop_value(is_enforced);
 }
 
+// For a write that replaces all bytes. With the encoding of the old ones, other clients would fail to decode them.
+void drop_content_encoding(ObjectMeta& old) {
+  if (!old.kept_headers) return;
+  std::erase_if(*old.kept_headers, [](const auto& header) { return header.first == "content-encoding"; });
+}
+
 // Sends `put` unless its object has changed since it had the metadata `old`. Errors: also stale_handle.
 Bucket::PutResult replace_object(const Bucket& bucket, TrackedCall& call, PathView path, Bucket::Put put,
                                  const ObjectMeta& old) {
@@ -130,10 +136,7 @@ Result<WriteResult> ObjectWriter::write_whole(TrackedCall& call, PathView path, 
   }
   if (!only_new && !call.ctx.expected_version.empty()) {
     Bucket::PutResult old = bucket_.head(call.ctx, put.key);
-    if (old && *old && (*old)->kept_headers) {
-      // It describes the old bytes, so other clients would fail to decode the new ones.
-      std::erase_if(*(*old)->kept_headers, [](const auto& header) { return header.first == "content-encoding"; });
-    }
+    if (old && *old) drop_content_encoding(**old);
     const Bucket::PutResult replaced = old && *old ? replace_object(bucket_, call, path, put, **old) : old;
     if (!replaced) return std::unexpected(replaced.error());
     if (!*replaced) return unexpected_version(path);
@@ -205,10 +208,11 @@ Result<void> ObjectWriter::touch(TrackedCall& call, PathView path) const {
 
 Result<bool> ObjectWriter::compare_and_write(TrackedCall& call, PathView path, std::string_view expected,
                                              std::string_view replacement) const {
-  const Result<Bucket::Content> old = reader_.read(call.ctx, path, {});
+  Result<Bucket::Content> old = reader_.read(call.ctx, path, {});
   if (!old && old.error().code == ErrorCode::not_found) return false;
   if (!old) return std::unexpected(old.error());
   if (old->data.view() != expected) return false;
+  drop_content_encoding(old->meta);
   const Bucket::PutResult written = put_if_unchanged(call, path, replacement, old->meta);
   if (!written && written.error().code == ErrorCode::not_found) return false;
   if (!written) return std::unexpected(written.error());
