@@ -34,7 +34,7 @@ assert entered.wait(60)
 """
 
 
-@pytest.mark.parametrize("method", ["read", "stat"])
+@pytest.mark.parametrize("method", ["read", pytest.param("stat", marks=pytest.mark.full)])
 @pytest.mark.parametrize("step", ["import", "constructor"])
 def test_exit_while_a_thread_raises_an_error(step, method):
     run_python("-c", PROGRAM, step, method)

@@ -44,7 +44,10 @@ def assert_never_full(redis: RedisServer) -> None:
     assert re.search(r"evicted_keys:0\b", redis.cli("INFO", "stats")) and "OOM" not in redis.cli("INFO", "errorstats")
 
 
-@pytest.mark.parametrize("policy, reader", [("allkeys-lfu", "same"), ("noeviction", "same"), ("allkeys-lru", "other")])
+@pytest.mark.parametrize("policy, reader", [
+    ("allkeys-lfu", "same"),
+    pytest.param("noeviction", "same", marks=pytest.mark.full),
+    pytest.param("allkeys-lru", "other", marks=pytest.mark.full)])
 def test_queues_work_with_a_full_cache(policy, reader):
     with limited_redis(policy) as redis, serve(redis, QUEUE) as queues, serve(redis) as other:
         files = queues if reader == "same" else other
@@ -67,7 +70,7 @@ def test_queues_work_with_a_full_cache(policy, reader):
         assert file_hits(files) >= hits + 6, "a full cache still takes new entries"
 
 
-@pytest.mark.parametrize("policy", ["volatile-ttl", "noeviction"])
+@pytest.mark.parametrize("policy", [pytest.param("volatile-ttl", marks=pytest.mark.full), "noeviction"])
 def test_locks_of_the_module_work_with_a_full_cache(policy, tmp_path):
     paths = make_files(tmp_path)
     with limited_redis(policy) as redis, python_module() as module:
@@ -112,7 +115,7 @@ def test_doctor_recommends_noeviction_for_queues_and_locks(provider, tmp_path):
                 assert report.count("use noeviction") == (policy != "noeviction") and "use allkeys" not in report
 
 
-@pytest.mark.parametrize("sign", ["statistics", "keys"])
+@pytest.mark.parametrize("sign", ["statistics", pytest.param("keys", marks=pytest.mark.full)])
 def test_single_commands_leave_room_for_the_queues_of_others(sign, tmp_path):
     (tmp_path / "data").mkdir()
     with RedisServer("--maxmemory", "8mb", "--maxmemory-policy", "allkeys-lfu") as redis:

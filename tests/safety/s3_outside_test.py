@@ -72,7 +72,10 @@ def test_a_file_does_not_hide_the_new_directory_of_another_program(minio, tmp_pa
             assert objects_below(minio, f"p/a/{name}") == {"/theirs": "kept"}
 
 
-@pytest.mark.parametrize("revoked, scans", [("/tree/p/", 6000), ("/tree/p/d/7", 6000), ("/tree/p/d/", 0)])
+@pytest.mark.parametrize("revoked, scans", [
+    ("/tree/p/d/7", 6000),
+    pytest.param("/tree/p/", 6000, marks=pytest.mark.full),
+    pytest.param("/tree/p/d/", 0, marks=pytest.mark.full)])
 def test_hits_end_when_only_listing_is_still_allowed(minio, revoked, scans):
     names, denied = [f"d/{number}" for number in range(12)], []
     put_objects(minio, {f"p/{name}": "text" for name in names})
