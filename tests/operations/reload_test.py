@@ -151,7 +151,8 @@ def test_an_invalid_file_keeps_all_old_settings(tmp_path):
 def test_each_changed_setting_is_applied_or_named(tmp_path):
     tokens = tmp_path / "tokens"
     tokens.write_text(f"{ALICE} scopes=read,write,admin\n")
-    mount = {"fstype": "localfs", "path": "/more", "config": {"local_dir": str(tmp_path)}}
+    (tmp_path / "more").mkdir()
+    mount = {"fstype": "localfs", "path": "/more", "config": {"local_dir": str(tmp_path / "more")}}
     with ReloadableServer(f"tokens_file: {tokens}") as server:
         assert server.json("POST", "/api/v1/mount", mount, bearer(ALICE))[0] == 403
         server.edit(f"tokens_file: {tokens}", "worker_threads: 3\n  allow_local_mounts: true")
