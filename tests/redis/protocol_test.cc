@@ -24,8 +24,8 @@ uint64_t calls_of(const RedisServer& server, const std::string& command) {
   return info_number(server.cli({"INFO", "commandstats"}), "cmdstat_" + command + ":calls=");
 }
 
-// Counts write pipelines by their final PING. Two PINGs come from the server's start-up check and from the login.
-uint64_t pipelines_of(const RedisServer& server) { return calls_of(server, "ping") - 2; }
+// Counts write pipelines by their final PING. The server's start-up check, the login and MemoryGuard send one each.
+uint64_t pipelines_of(const RedisServer& server) { return calls_of(server, "ping") - 3; }
 
 void expect_basic_commands_work(const RedisServer& server, redis::Credentials credentials = {}) {
   RedisConfig config = config_for(server.endpoint());
