@@ -465,7 +465,9 @@ void RequestGroup::report_unknown_outcome(const PendingRequest& pending, Result<
   const bool is_unchecked = pending.is_undecided || (pending.needs_check && !pending.attempts.were_rejected);
   if (!changes_objects(pending.request) || (!is_unanswered && !is_unchecked && pending.attempts.were_throttled)) return;
   if (flags_ != nullptr) flags_->outcome_unknown = true;
-  if (is_unanswered && locks_.intent_lock != nullptr) {
+  // A late request for the temporary object of a probe cannot change the locked paths.
+  const bool is_probe = pending.request.key.contains(fmt::format("{}probe-", kReservedPrefix));
+  if (is_unanswered && !is_probe && locks_.intent_lock != nullptr) {
     using enum IntentLock::Kept;
     locks_.intent_lock->keep_until_expiry(overwrites_any_version(pending.request) ? exclusive : as_held);
   }
