@@ -58,6 +58,7 @@ def test_dashboard_and_rules_fit_real_servers(tmp_path, redis, minio):
         # A rule with a misspelled name would never fire, although its unit test passes.
         empty = {name for rule in rules for name in re.findall(r"\b(?:ragfs|process)_\w+", rule["query"])}
         empty.update(dashboard_queries(prometheus))
+        empty.remove("ragfs_cache_provider_errors_total")  # appears with the first error; see below
         assert len(empty) > 40
 
         def every_query_has_data():
@@ -76,6 +77,10 @@ def test_dashboard_and_rules_fit_real_servers(tmp_path, redis, minio):
         assert wait_until(every_query_has_data), empty
         assert wait_until(lambda: all(rule["health"] == "ok" and not rule["alerts"]
                                       for rule in prometheus.api("rules")["groups"][0]["rules"]))
+
+        redis.succeed("CONFIG", "SET", "maxmemory", "1")
+        empty.add(next(rule["query"] for rule in rules if rule["name"] == "RagfsRedisFull"))
+        assert wait_until(every_query_has_data), empty
 
 
 def test_service_is_valid_and_hardened(tmp_path):
