@@ -15,6 +15,7 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 MAX_BATCH_CASES = 40  # they share one timeout
+MAX_REPEATED_LINES = 25  # of the output of a failed batch
 FILTER = "--gtest_filter="
 
 
@@ -129,3 +130,11 @@ def run_tests(build: Path, tests: list[dict]) -> dict[str, str]:
     for batch in batches:
         results |= batch.results(processes.get(batch.name, "failed"))
     return results
+
+
+def failed_outputs(build: Path) -> list[str]:
+    """The name and the last lines of each batch that failed in the latest run_tests()."""
+    report = build / "batches" / "junit.xml"
+    cases = ElementTree.parse(report).iter("testcase") if report.exists() else []
+    return ["\n".join([f"--- {case.get('name')}", *case.findtext("system-out", "").splitlines()[-MAX_REPEATED_LINES:]])
+            for case in cases if case.get("status") == "fail"]

@@ -11,10 +11,9 @@ import signal
 import subprocess
 import sys
 from dataclasses import dataclass
-from itertools import zip_longest
 from pathlib import Path
 
-from ctest_batches import run_tests
+from ctest_batches import failed_outputs, run_tests
 
 HELP = """\
 levels:
@@ -187,9 +186,11 @@ def prepare(stage: Stage, options: argparse.Namespace) -> list[dict]:
 
 
 @contextlib.contextmanager
-def building_in_background(stage: Stage):
-    """Builds the stage with the CPU time that the block leaves unused. prepare() finishes it, and reports errors."""
-    command = ["chrt", "--idle", "0", "scripts/build.sh", stage.preset, *stage.targets]
+def building_in_background(stages: list[Stage]):
+    """Builds the stages with the CPU time that the block leaves unused. prepare() finishes each, and reports errors."""
+    builds = [shlex.join(["scripts/build.sh", stage.preset, *stage.targets]) for stage in stages]
+    # With the trap, the shell exits only after Ninja, so that the next build has the directory to itself.
+    command = ["chrt", "--idle", "0", "sh", "-c", "trap exit TERM; " + " && ".join(builds)]
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
                           start_new_session=True) as build:
         # With autogroups, the priority of a process counts only within its session; see sched(7).
@@ -246,22 +247,25 @@ def main() -> int:
     options = parse_arguments(sys.argv[1:])
     if options.full:
         os.environ["RAGFS_TEST_FULL"] = "1"
-    results, repeat_commands = {}, []
+    results, repeat_commands, earlier_failures = {}, [], []
     try:
         run_script("install_packages", "build", "python", "test")
         if options.integration or options.full:
             seed = seed_of_commit() if options.integration else random.randint(1, MAX_SEED)
             os.environ["RAGFS_STRESS_SEED"] = os.environ.get("RAGFS_STRESS_SEED") or str(seed)
             print(f"Randomized tests use RAGFS_STRESS_SEED={os.environ['RAGFS_STRESS_SEED']}", file=sys.stderr)
-        for stage, next_stage in zip_longest(options.stages, options.stages[1:]):
+        for number, stage in enumerate(options.stages, start=1):
+            later_stages = options.stages[number:]
             with contextlib.ExitStack() as background:
                 # Installations and servers leave a core idle for much of the time.
-                if next_stage and options.integration and not options.patterns:
-                    background.enter_context(building_in_background(next_stage))
+                if later_stages and options.integration and not options.patterns:
+                    background.enter_context(building_in_background(later_stages))
                 stage_results, commands = run_stage(stage, options)
             prefix = "" if stage.preset == "debug" else f"{stage.preset} "
             results |= {prefix + name: result for name, result in stage_results.items()}
             repeat_commands += commands
+            if commands and later_stages:
+                earlier_failures += failed_outputs(Path("build", stage.preset))
     except subprocess.CalledProcessError as error:
         results[" ".join(error.cmd)] = "failed"
     if not results:
@@ -273,6 +277,8 @@ def main() -> int:
             else:
                 print(f"failed: {name}", file=sys.stderr)
         return 1 if "failed" in results.values() else 0
+    for output in earlier_failures:  # again, because thousands of lines have followed
+        print(output)
     return summarize(results, repeat_commands, allow_skips=os.environ.get("CI", "").lower() not in ("1", "true"))
 
 

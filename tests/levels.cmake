@@ -15,23 +15,24 @@ set(integration
 
 # Cases of either kind that need nothing special, but repeat a quick case with other settings or at a larger size.
 set(integration_variants
-  "^command_line[.]BadInput[.]Lists100000" "^contract[.]RedisTls/Provider(Capabilities|Faults|Load)"
+  "^command_line[.]BadInput[.]Lists100000" "^contract[.]RedisTls/Provider(Faults|Values)"
   "^recovery[.]Settings/TwoProcesses.*/(first|both)_" "^redis[.]Near/RedisCoherence.*/WithoutNearTier"
   "^store[.]MemoryTier[.](ResidentMemoryStaysInBudgetWith|MillionsOfPuts)"
   "^mirror[.]MirrorLoss[.]"
   "^locks[.]Stores/LockSimulation"
   "^operations[.]bounded_memory[.]walks" "^packaging[.]engines_build"
-  "^python[.]long_lived[.]process[.]flat_memory" "^python[.]upstream_bugs[.][a-z]+[.]s[013]_"
-  "^safety[.]fork[.].*([.]sqlite_memory-|-uncached$)" "^safety[.]path_locks[.].*[.-](redis|sqlite|uncached)$")
+  "^python[.]long_lived[.]process[.]flat_memory"
+  "^safety[.]fork[.].*[.]sqlite_memory-" "^safety[.]path_locks[.].*[.-](redis|sqlite)$")
 
 # Too slow for the first two levels.
 set(full "^mirror[.]MirrorLoss[.]FileThatGrows"
          "^(coherence|model)[.]Full/" "^contract[.].*/(seaweedfs|s3fs_versioned)"
-         "^s3[.]Settings/S3Coherence.*/(near_tier|embedded$)" "^contract[.]RedisClusterTls/Provider(Capabilities|Load)"
+         "^s3[.]Settings/S3Coherence.*/(near_tier|embedded$)" "^contract[.].*LargeDirectoriesAreMoved.*/s3fs"
          "^redis[.]Near/RedisCoherence[.]SlotsMove.*/WithoutNearTier"
          "^engines[.]Near/.*/WithNearTier" "^contract[.]YuanrongInProcess/Provider(Load|Capabilities)"
          "^contract[.](Mooncake|Yuanrong)/ProviderLoad" "^contract[.]Yuanrong/ProviderCapabilities"
-         "^contract[.]RedisSentinelTls/Provider(Values|Capabilities|Load)"
+         "^contract[.](RedisClusterTls|RedisSentinelTls)/Provider(Values|Capabilities|Load|Batches)"
+         "^contract[.]RedisTls/Provider(Capabilities|Load)" "^contract[.]YuanrongInProcess/ProviderValues"
          "^engines[.](YuanrongClusterCoherence|Near/YuanrongCoherence[.](HostIsKilled|WorkerIsFull))"
          "^engines[.]Near/MooncakeCoherence[.]SegmentOwnerIsKilledWithItsSsd"
          "^command_line[.]EnginesDoctorCommand[.]ReportsMooncake" "^recovery[.]OpenAndClose[.]RepeatedlyLeaksNothing"
@@ -53,12 +54,30 @@ set(full_variants
   "^mirror[.]convergence[.](kill[.]encrypted_s3|loss_of_the_writing_host[.]encrypted_local)"
   "^mirror[.]openviking_backups[.]takeover.*local-s3" "^deployment[.]s3_buckets[.]leading_slash.*seaweedfs"
   "^multi_writer[.].*[.]hosts_that_share_an_engine[.]yuanrong"
-  "^multi_writer[.]races[.]minio[.](one_host|redis_without_conditions)$"
+  "^multi_writer[.]races[.]minio[.](one_host|redis_without_conditions)"
   "^python[.]stalls[.]silent_server[.]mariadb"
-  "^safety[.](fork|path_locks|stopped_writer)[.].*mariadb" "^safety[.]fork[.].*(postgresql|s3|sqlite_memory)-uncached"
-  "^safety[.]path_locks[.](upstream_is_excluded.*-uncached|suspended_holder.*[.]below-upstream)"
+  "^safety[.](fork|path_locks|stopped_writer)[.].*mariadb"
+  "^safety[.]path_locks[.]suspended_holder.*[.]below-upstream"
   "^safety[.]stopped_writer[.].*pgbouncer-(sending|receiving)"
-  "^upstream[.]real_server[.].*(uncached|localfs)")
+  "^upstream[.]real_server[.].*(uncached|localfs)" "^upstream[.]restarts[.].*s3fs"
+  "^deployment[.]aws_credentials[.].*before_they_expire[.](container|process)"
+  "^docs[.]examples[.]openviking_page"
+  "^mirror[.]drills[.]large_loss.*(restore-local-s3|force-local-local)"
+  "^mirror[.]ownership[.]lost_primary.*(stopped-local-s3|running-s3-local|unreadable-local-s3)"
+  "^operations[.]import_export[.]mariadb"
+  "^python[.]fuzz[.].*embedded_cache" "^python[.]git_s3[.]a_commit_downloads.*local"
+  "^python[.]upstream_bugs[.][a-z]+[.]s[013]_"
+  "^safety[.]durability[.](none|encrypted|concurrent|a_|python|atomic|sqlite).*[.]xfs"
+  "^safety[.]fork[.].*(-uncached$|busy[.]sqlite_memory|(first|pool)-(postgresql|s3))"
+  "^safety[.]path_locks[.].*(-uncached|[.-]rm-s3|(rm|mv)-sqlite|ours-ours-s3|upstream-ours-s3)$"
+  "^safety[.]path_locks[.](upstream_is_excluded.*encrypted|held_and_parked.*sqlite|one_process_takes.*sqlite)"
+  "^safety[.]stopped_writer[.].*postgresql-sending")
+
+# Smoke tests that CI runs in only one of the two builds.
+set(only_release "^fuse[.]semantics[.](open_|changes_|last_|all_|exclusive_|readers_|directory_|modes_).*[.]s3$"
+                 "^fuse[.]reference[.]sqlite.*delete")
+set(only_asan "^fuse[.]semantics[.].*[.](sqlite|local)$" "^fuse[.]reference[.](mount_matches|sqlite.*wal)"
+              "^fuse[.]failures[.](append|chmod|close|copying|exclusive|last|old|removing|shutdown)_")
 
 # ./test deployment selects these in addition to tests/deployment.
 set(deployment "^contract[.].*/(seaweedfs|s3fs_versioned)")
@@ -68,10 +87,11 @@ set(deployment "^contract[.].*/(seaweedfs|s3fs_versioned)")
 set(seeded "^backends[.]PathResolver[.]Agrees" "^fs[.]Line(Filter[.]NeverRules|Search[.]LiteralSearchAgrees)"
            "^locks[.]PathLockTable[.]RandomBatches" "^providers[.]EngineArena[.]BlocksDoNot" "/BackendCoherence[.]"
            "^faults[.]DiskCrash[.]KilledAtRandom" "^mirror[.]Mirroring[.]RacingWriters" "/RandomRestarts[.]"
-           "^redis[.](Near/RedisCoherence|RedisRestartStress|RedisQueueTest[.]Matches)" "/ReferenceModel[.]")
+           "^redis[.](Near/RedisCoherence|RedisRestartStress|RedisQueueTest[.]Matches)" "/ReferenceModel[.]"
+           "FindNothingFromManySeeds")
 
 # These start first, each in its own process. Otherwise they would run long after all others.
-set(slow "RandomizedCoherence" "S3Faults[.]LostResponseMakes" "^mooncake_fence[.]")
+set(slow "RandomizedCoherence" "^mooncake_fence[.]")
 
 # Must run alone, because it checks a latency bound.
 set(serial "^faults[.]DiskFaults[.](XfsShutdownFences|DeadDeviceIsFenced|MemoryLatencyIsUnaffected)")
@@ -83,15 +103,20 @@ set(batched "^(cache|contract|coherence|fs)[.]" "^mirror[.][A-Z]" "^(s3|sql)[.]"
 set(core "^(cache|coherence|coordination|store)[.]")
 # Searches for failures of a deliberately broken protocol take minutes under a sanitizer.
 set(not_core "WithoutARule")
-# Each of the following cases runs under one of the two sanitizers.
+# These run the same code as other cases in `core`, with other settings or sizes.
+list(APPEND not_core "CachedTraversal[.]Matches(Localfs$|Memfs)" "FindNothingFromManySeeds" "MemoryTier[.]Resident"
+     "Flat/ImplicitAncestors" "RandomizedCoherence.*/(far_|in_process_quiet|small_near|sqlfs|three_nodes_with_gaps$)")
+# Each of the following cases runs under at most one of the two sanitizers.
 if(SANITIZE STREQUAL "thread")
   list(APPEND not_core  # the first two lines have only one caller at a time
        "RandomScripts|ImplicitAncestors|CachedTraversal[.]Matches|MatchesBackendAfter|AccountShare"
        "MemoryTier[.](Resident|Sparse|Owner|AScan|BehavesLike)|Share/Eviction"
-       "RandomizedCoherence.*/(far_|in_process_|negative_|provider_faults|restarts_disk|small_|sqlfs|three_nodes_with)")
+       "RandomizedCoherence.*/(in_process_|negative_|provider_faults|restarts_disk|small_|three_nodes_with)"
+       "RandomizedCoherence.*/(resurrecting|two_mounts|three_nodes_in|prefetching$|revalidating$)")
 else()
   list(APPEND not_core
-       "RandomizedCoherence.*/(embedded$|near_tier|prefetching|remote_like|restarts$|revalidating|three_nodes_in)")
+       "RandomizedCoherence.*/(embedded$|near_tier|prefetching|remote_like|restarts$|revalidating|three_nodes_in)"
+       "RandomizedCoherence.*/(embedded_disk|three_nodes$)")
 endif()
 
 # The openYuanrong SDK crashes under ThreadSanitizer, so that build has no plugin for it. Inside our process it needs
@@ -194,12 +219,18 @@ include(${BUILD_DIR}/tests/pytest_cases.cmake OPTIONAL)
 get_property(cases GLOBAL PROPERTY pytest_cases)
 ragfs_label(cases integration_variants integration)
 ragfs_label(cases full_variants full)
+ragfs_label(cases only_asan only_asan)
+if(SANITIZE)
+  ragfs_label(cases only_release full)
+endif()
 foreach(name ${cases})
   set(labels ${labels_${name}})
   if(NOT SANITIZE AND "smoke" IN_LIST labels AND NOT "full" IN_LIST labels)
     list(REMOVE_ITEM labels_${name} integration seeded)
-    ragfs_add_pytest(${name}.release "${node_id_${name}}" "${labels_${name}};release" build/release)
-    list(TRANSFORM labels REPLACE "^integration$" full)  # CI runs the debug build of these cases under ASan
+    if(NOT "only_asan" IN_LIST labels OR DEFINED ENV{RAGFS_TEST_FULL})
+      ragfs_add_pytest(${name}.release "${node_id_${name}}" "${labels_${name}};release" build/release)
+    endif()
+    list(TRANSFORM labels REPLACE "^integration$" full)  # CI runs these cases in the other builds
   endif()
   ragfs_add_pytest(${name} "${node_id_${name}}" "${labels}" ${BUILD_DIR})
 endforeach()

@@ -29,7 +29,7 @@ ProviderCase mooncake(std::string name, bool library) {
                   return started;
                 }();
                 const auto config = library ? cluster->library_config(false, 0) : cluster->config(0);
-                const std::shared_ptr<CacheProvider> provider = engine::EngineProvider::create(config).value();
+                const std::shared_ptr<CacheProvider> provider = engine_test::connected_provider(config);
                 EXPECT_TRUE(eventually([&] { return provider->health(Deadline::in_ms(1'000)).has_value(); }));
                 return ProviderHarness{.engine = cluster,
                                        .provider = provider,

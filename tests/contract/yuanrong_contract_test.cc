@@ -27,7 +27,7 @@ ProviderCase yuanrong(std::string name, bool in_process) {
                 // Shared by all tests, each with its own keys, because it takes a second to start.
                 static const auto worker = std::make_shared<YuanrongWorker>();
                 return ProviderHarness{.engine = worker,
-                                       .provider = engine::EngineProvider::create(worker->config(in_process)).value(),
+                                       .provider = engine_test::connected_provider(worker->config(in_process)),
                                        .advance_time = engine_test::wait_ms,
                                        .set_fault = [](EngineFault fault) { inject_fault(*worker, fault); }};
               },

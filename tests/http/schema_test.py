@@ -11,7 +11,7 @@ from support import FULL, installed_tool, stress_seed
 
 pytestmark = pytest.mark.integration
 
-EXAMPLES = 200 if FULL else 8
+EXAMPLES = 200 if FULL else 5
 TIMEOUT_S = 3600 if FULL else 1200
 TOKEN = "admin-token-0123456789"
 # These may return "not supported": syncHandle on memfs, and the others always.

@@ -33,14 +33,11 @@ class MooncakeCoherence : public ::testing::TestWithParam<bool> {
               .default_ttl_ms = default_ttl_ms}
         .run();
   }
-  static std::shared_ptr<CacheProvider> provider_for(engine::EngineConfig config) {
-    return engine::EngineProvider::create(std::move(config)).value();
-  }
 };
 
 TEST_P(MooncakeCoherence, MasterIsSuspendedAndResumed) {
   MooncakeCluster cluster;
-  run(provider_for(cluster.config()), [&](Stack&) {
+  run(connected_provider(cluster.config()), [&](Stack&) {
     for (int i = 0; i < repeated(2, 5); ++i) {
       cluster.pause();
       run_workload_for(300);
@@ -52,7 +49,7 @@ TEST_P(MooncakeCoherence, MasterIsSuspendedAndResumed) {
 
 TEST_P(MooncakeCoherence, MasterIsKilledAndStartsEmpty) {
   MooncakeCluster cluster;
-  run(provider_for(cluster.config()), [&](Stack& stack) {
+  run(connected_provider(cluster.config()), [&](Stack& stack) {
     expect_recovery(stack, [&] {
       cluster.kill();
       run_workload_for(300);
@@ -64,7 +61,7 @@ TEST_P(MooncakeCoherence, MasterIsKilledAndStartsEmpty) {
 // The provider's host owns the only segment.
 TEST_P(MooncakeCoherence, SegmentOwnerIsKilled) {
   const MooncakeCluster cluster;
-  const auto provider = provider_for(cluster.config());
+  const auto provider = connected_provider(cluster.config());
   run(provider, [&](Stack&) {
     for (int i = 0; i < repeated(1, 3); ++i) {
       signal_host(*provider, SIGKILL);
@@ -76,8 +73,8 @@ TEST_P(MooncakeCoherence, SegmentOwnerIsKilled) {
 // When the owner of an SSD restarts, erased objects reappear.
 class MooncakeWithSsd {
  public:
-  MooncakeWithSsd() : owner_(engine::EngineProvider::create(cluster_.config_with_ssd()).value()) {
-    provider_ = engine::EngineProvider::create(cluster_.config(0)).value();
+  MooncakeWithSsd() : owner_(connected_provider(cluster_.config_with_ssd())) {
+    provider_ = connected_provider(cluster_.config(0));
     for (int i = 0; i < 100; ++i) markers_.emplace_back("marker:" + std::to_string(i));
   }
   const std::shared_ptr<CacheProvider>& provider() const { return provider_; }
@@ -154,14 +151,14 @@ void fill_up(CacheProvider& provider, bool leased) {
 
 TEST_P(MooncakeCoherence, SegmentIsFull) {
   const MooncakeCluster cluster;
-  const auto provider = provider_for(cluster.config());
+  const auto provider = connected_provider(cluster.config());
   run(provider, [&](Stack&) { fill_up(*provider, false); });
 }
 
 TEST_P(MooncakeCoherence, SegmentIsFullOfLeasedObjects) {
   // The first lease must last until the segment is full, also under a sanitizer.
   const MooncakeCluster cluster(/*offload=*/false, /*lease_ttl_s=*/10);
-  const auto provider = provider_for(cluster.config(/*segment_bytes=*/uint64_t{32} << 20));
+  const auto provider = connected_provider(cluster.config(/*segment_bytes=*/uint64_t{32} << 20));
   run(provider, [&](Stack&) { fill_up(*provider, true); });
   EXPECT_GT(metric(*provider, "results_total{status=\"full\"}"), 0);
 }

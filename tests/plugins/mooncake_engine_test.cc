@@ -13,30 +13,26 @@
 namespace ragfs::engine_test {
 namespace {
 
-std::shared_ptr<EngineProvider> open(engine::EngineConfig config) {
-  return EngineProvider::create(std::move(config)).value();
-}
-
 TEST(Mooncake, NeverReturnsTornValues) {
   const MooncakeCluster cluster;
   const engine::EngineConfig config = cluster.config();
-  expect_no_torn_reads(*open(config), *open(config));
+  expect_no_torn_reads(*connected_provider(config), *connected_provider(config));
 }
 
 TEST(Mooncake, SuspendedMasterCausesBoundedDelay) {
   MooncakeCluster cluster;
-  expect_bounded_delay(open(cluster.config()), [&] { cluster.pause(); });
+  expect_bounded_delay(connected_provider(cluster.config()), [&] { cluster.pause(); });
 }
 
 TEST(Mooncake, DeadMasterCausesBoundedDelay) {
   MooncakeCluster cluster;
-  expect_bounded_delay(open(cluster.config()), [&] { cluster.kill(); });
+  expect_bounded_delay(connected_provider(cluster.config()), [&] { cluster.kill(); });
 }
 
 // B26: a batch of 6,722 keys outlasted its read leases, and the whole batch failed.
 TEST(CaseB26, LargeBatchesAreSplit) {
   const MooncakeCluster cluster;
-  expect_large_batches(*open(cluster.config()));
+  expect_large_batches(*connected_provider(cluster.config()));
 }
 
 TEST(Mooncake, BypassesCacheUntilEngineStarts) {
@@ -56,7 +52,7 @@ TEST(Mooncake, SupportsHttpAndEtcdMetadata) {
        {std::string("http://127.0.0.1:8080/metadata"), "etcd://" + worker.metadata_address()}) {
     engine::EngineConfig config = cluster.config();
     config.options.push_back("metadata_server=" + server);  // overrides the earlier value
-    const auto provider = open(std::move(config));
+    const auto provider = connected_provider(std::move(config));
     const auto put = provider->put(CacheKey("file:a"), {"", server}, {}, Deadline::in_ms(20'000));
     ASSERT_TRUE(put) << server << ": " << put.error().text();
     EXPECT_EQ(provider->get(CacheKey("file:a"), Deadline::in_ms(20'000)).value().value().str(), server);
@@ -70,7 +66,7 @@ TEST(Mooncake, AcceptsKeysOf255Characters) {
 
 TEST(Mooncake, ErasesExpiredKeysInBackground) {
   const MooncakeCluster cluster;
-  const auto provider = open(cluster.config());
+  const auto provider = connected_provider(cluster.config());
   const Deadline soon = Deadline::in_ms(20'000);
   ASSERT_TRUE(provider->put(CacheKey("file:short"), {"", "v"}, {.ttl_ms = 500}, soon));
   ASSERT_TRUE(provider->put(CacheKey("file:long"), {"", "v"}, {.ttl_ms = 600'000}, soon));

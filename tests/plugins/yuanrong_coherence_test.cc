@@ -23,7 +23,7 @@ class YuanrongCoherence : public ::testing::TestWithParam<bool> {
   void SetUp() override {
     if (const std::string why = missing_plugin("yuanrong"); !why.empty()) GTEST_SKIP() << why;
     worker_ = std::make_unique<YuanrongWorker>();
-    provider_ = engine::EngineProvider::create(worker_->config()).value();
+    provider_ = connected_provider(worker_->config());
   }
   void run(const std::function<void(Stack&)>& inject_fault) {
     OutageRun{.provider = provider_, .near_tier = GetParam(), .inject_fault = inject_fault, .operation_timeout_ms = 200}

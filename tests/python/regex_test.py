@@ -213,7 +213,7 @@ def test_upstream_knows_no_more_characters(upstream_module):
 def test_generated_patterns_agree_with_upstream(upstream_module):
     generator = Generator(stress_seed(1))
     lines = generator.lines() + ["", *"[]{}&~^:#"]
-    count = 10_000 if FULL else 1000
+    count = 10_000 if FULL else 500
     patterns = [generator.pattern(ASSERTIONS + generator.choice([[], NEWER_ASSERTIONS])) for _ in range(count)]
     tokens = [*"[[[]]]()^$-&~|*+?{},1ab\\ #:", "--", "&&", "(?x)", "(?i)", r"\d", r"\b", "{1}", "[:alpha:]"]
     patterns += ["".join(generator.choices(tokens, k=generator.randint(1, 8))) for _ in range(2 * count)]

@@ -115,7 +115,7 @@ TEST_F(S3Faults, LostResponseMakesTheOutcomeUnknown) {
   for (const char* method : {"PUT", "DELETE"}) {
     proxy.set_handler([=, first = std::make_shared<std::atomic<bool>>(true)](const ProxyRequest& request) {
       if (request.method != method && *first) return ProxyAction();
-      return first->exchange(false) ? ProxyAction{.kind = ProxyAction::Kind::drop_response} : ProxyAction::status(503);
+      return first->exchange(false) ? ProxyAction{.kind = ProxyAction::Kind::drop_response} : ProxyAction::status(502);
     });
     const auto expect_unknown = [](const auto& result) {
       EXPECT_EQ(kind(result), "network");

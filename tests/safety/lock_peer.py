@@ -8,6 +8,7 @@ import contextlib
 import ctypes
 import os
 import pickle
+import select
 import signal
 import subprocess
 import sys
@@ -201,7 +202,9 @@ class Scripts:
         if (child := os.fork()) == 0:
             self.acquire(path, "exact")
             os.write(signal_ready, b".")
-            os.read(0, 1)
+            hangup = select.poll()  # a read would take a part of the parent's next request
+            hangup.register(sys.stdin, select.POLLHUP)
+            hangup.poll()
             os._exit(0)
         os.close(signal_ready)
         assert os.read(ready, 1) == b"."

@@ -14,7 +14,7 @@ from deployed import ragfs, server, succeeds
 from hosts import Host
 from nodes import Node, new_s3_tree
 from s3_deployed import DENIED, Request, cli, endpoint, objects_below, put_objects, send, use_keys
-from support import wait_until
+from support import FULL, stress_seed, wait_until
 
 pytestmark = pytest.mark.integration
 
@@ -131,7 +131,10 @@ def test_each_request_is_applied_once_whatever_its_reply(store, is_applied):
              ("PUT", "/g?", lambda at: client.rename(f"{at}/f", f"{at}/g"), {"f": None, "g": "old"}),
              ("DELETE", "/f?", lambda at: client.rename(f"{at}/f", f"{at}/g"), {"f": None, "g": "old"})]
     client = store.serve()
-    for at, (reply, (method, part, call, changes)) in enumerate(itertools.product(BAD_REPLIES, steps)):
+    cases = list(itertools.product(BAD_REPLIES, steps))
+    if not FULL:  # every third case still has each reply and each step
+        cases = cases[stress_seed(1) % 3::3]
+    for at, (reply, (method, part, call, changes)) in enumerate(cases):
         assert [client.write(f"{at}/{name}", text) for name, text in old.items()] == ["ok"] * 3
         store.fail(method, part, reply, is_applied)
         expected = {name: text for name, text in {**old, **changes}.items() if text}

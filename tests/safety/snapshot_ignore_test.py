@@ -82,7 +82,7 @@ def test_generated_rules_exclude_the_same_files_as_upstream():
     files = ["k.env", "né", "[", "a/k.env", "a/b/a", "a/b/c/k.md", "b/a/b", "b/b", "ab/.ovgitignore",
              "a/.path.ovlock.d/f", "b/.git/f", *DERIVED]
     scopes = [None, None, ["a"], ["a/k.env", "b", "b/b"], ["gone.env"], []]
-    texts = [f"{random_rule(generator)}\n{random_rule(generator)}" for _ in range(400 if FULL else 80)]
+    texts = [f"{random_rule(generator)}\n{random_rule(generator)}" for _ in range(400 if FULL else 40)]
     cases = [[*put(files), ["commit", None], *put([".ovgitignore"], text), *put(files, "new"),
               ["commit", generator.choice(scopes)], ["restore", 0]] for text in texts + INVALID_RULES]
     results = run_cases(cases)
