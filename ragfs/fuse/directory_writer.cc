@@ -50,7 +50,8 @@ Result<NodeInfo> DirectoryWriter::mkdir(Name name, uint32_t mode) {
 
 Result<void> DirectoryWriter::store_directory(PathView path, uint32_t mode) {
   if (has_only_keys(tree_.traits(path))) return {};
-  return tree_.fs().mkdir(call_context(), path, mode);
+  return retry_unless_applied(tree_.retry_deadline(), tree_.traits(path),
+                              [&] { return tree_.fs().mkdir(call_context(), path, mode); });
 }
 
 bool DirectoryWriter::has_unstored_children(PathView path) {
@@ -92,7 +93,8 @@ Result<void> DirectoryWriter::remove(Name name, bool is_directory) {
     if (has_unstored_children(path)) return refuse(ENOTEMPTY);
   }
   if (Result<void> preserved = preserve_open_files(path); !preserved) return preserved;
-  Result<void> removed = tree_.fs().remove(call_context(), path);
+  Result<void> removed = retry_unless_applied(tree_.retry_deadline(), tree_.traits(path),
+                                              [&] { return tree_.fs().remove(call_context(), path); });
   if (!removed && is_gone_despite(path, removed.error())) removed = {};
   if (!removed && (!is_missing(removed) || nodes_.unstored_within(path).empty())) return removed;
   nodes_.unlink(path);
@@ -111,7 +113,7 @@ Result<void> DirectoryWriter::rename(Name from_name, Name to_name) {
   Result<void> moved = prepare_move(from);
   if (moved) moved = preserve_open_files(to);
   if (moved) {
-    moved = move_stored(from, to);
+    moved = retry_unless_applied(tree_.retry_deadline(), tree_.traits(from), [&] { return move_stored(from, to); });
     if (!moved && is_gone_despite(from, moved.error())) moved = {};
   }
   if (!moved) {

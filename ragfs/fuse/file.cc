@@ -128,7 +128,9 @@ Result<void> File::open_stored(PathView path, int flags) {
   if (state_ == FileState::emptied && access_of(flags) != Access::read) apply(FileEvent::saved);
   if (contents_.is_all_staged()) return {};
   if (Result<void> settled = settle(path); !settled) return settled;
-  Result<void> opened = stored_.open(path);
+  // A reader learns of an outage at once. A writer waits, because a shell would drop its output.
+  const Deadline deadline = access_of(flags) == Access::read ? Deadline::at_ns(0) : tree_.retry_deadline();
+  Result<void> opened = retry_until(deadline, tree_.traits(path), [&] { return stored_.open(path); });
   const bool only_appends = (flags & (O_ACCMODE | O_APPEND)) == (O_WRONLY | O_APPEND);
   if (only_appends && failed_with(opened, ErrorCode::stale_handle)) return {};  // it can append to any version
   return opened;

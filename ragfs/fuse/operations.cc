@@ -3,6 +3,7 @@
 #include <unistd.h>
 
 #include "ragfs/fuse/errors.h"
+#include "ragfs/fuse/retry.h"
 
 namespace ragfs::fuse {
 
@@ -44,7 +45,10 @@ bool Operations::stores_directory_attributes(const Node& node) const {
 Result<void> Operations::set_mode(NodeId id, uint32_t mode) {
   const Result<LockedNode> node = resolver_.lock(id);
   if (!node) return std::unexpected(node.error());
-  if (node->file) return node->file->set_mode(node->path, mode);
+  if (node->file) {
+    return retry_until(tree_.retry_deadline(), tree_.traits(node->path),
+                       [&] { return node->file->set_mode(node->path, mode); });
+  }
   if (!stores_directory_attributes(*node)) return {};
   return tree_.fs().chmod(call_context(), node->path, mode & 07777);
 }
@@ -52,7 +56,10 @@ Result<void> Operations::set_mode(NodeId id, uint32_t mode) {
 Result<void> Operations::set_mtime(NodeId id, std::optional<int64_t> mtime_ns) {
   const Result<LockedNode> node = resolver_.lock(id);
   if (!node) return std::unexpected(node.error());
-  if (node->file) return node->file->set_mtime(node->path, mtime_ns);
+  if (node->file) {
+    return retry_until(tree_.retry_deadline(), tree_.traits(node->path),
+                       [&] { return node->file->set_mtime(node->path, mtime_ns); });
+  }
   if (!stores_directory_attributes(*node)) return {};
   return tree_.fs().set_mtime(call_context(), node->path, mtime_ns.value_or(Clock::system().wall_ns()));
 }

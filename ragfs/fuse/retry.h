@@ -37,14 +37,27 @@ inline bool may_be_applied(const FileSystemTraits& traits, const Error& error) {
   return !is_server(traits) && (error.code == ErrorCode::io || error.code == ErrorCode::full);
 }
 
-// Repeats `attempt`, which returns a Result, while its error is transient. No repetition starts after `deadline`.
-auto retry_until(Deadline deadline, const FileSystemTraits& traits, const auto& attempt) {
+// Repeats `attempt`, which returns a Result, while `may_repeat` accepts its error. None starts after `deadline`.
+auto retry_while(Deadline deadline, const auto& may_repeat, const auto& attempt) {
   for (Backoff backoff(/*first_ms=*/2, /*max_ms=*/500);;) {
     auto result = attempt();
-    if (result || !is_transient(traits, result.error())) return result;
+    if (result || !may_repeat(result.error())) return result;
     const bool has_waited = pause_until(Deadline::earlier(deadline, Deadline::in_ns(backoff.next_ns())));
     if (!has_waited || deadline.expired()) return result;
   }
+}
+
+// For an attempt that is idempotent, or that first checks whether an earlier one was applied.
+auto retry_until(Deadline deadline, const FileSystemTraits& traits, const auto& attempt) {
+  return retry_while(deadline, [&](const Error& error) { return is_transient(traits, error); }, attempt);
+}
+
+// For a mutation that must not be applied twice: a second removal could hit another host's new file.
+Result<void> retry_unless_applied(Deadline deadline, const FileSystemTraits& traits, const auto& attempt) {
+  const auto may_repeat = [&](const Error& error) {
+    return is_transient(traits, error) && !may_be_applied(traits, error);
+  };
+  return retry_while(deadline, may_repeat, attempt);
 }
 
 }  // namespace ragfs::fuse

@@ -90,6 +90,22 @@ def test_close_outlasts_an_outage_and_harmless_signals(m, s3):
         assert program.returncode == 0 and m.ragfs("cat", f"/{name}") == text
 
 
+@pytest.mark.parametrize("command, expected", [
+    pytest.param("mv a b", {"b": "old"}, id="mv"),
+    pytest.param("rm a", {}, id="rm"),
+    pytest.param("touch a", {"a": "old"}, id="touch", marks=pytest.mark.full),
+    pytest.param("printf + >> a", {"a": "old+"}, id="append", marks=pytest.mark.full)])
+def test_other_changes_outlast_an_outage(m, s3, command, expected):
+    (m / "a").write_text("old")
+    assert os.listdir(m.path) == ["a"]  # a lookup that the cache cannot answer fails at once
+    with s3.failing("away"):
+        program = subprocess.Popen(["sh", "-c", command], cwd=m.path)
+        assert wait_until(lambda: s3.hits > 0)
+        time.sleep(3)  # the length of the outage
+    assert program.wait(TIMEOUT_S) == 0
+    assert {file.name: file.read_text() for file in m.path.iterdir()} == expected
+
+
 @pytest.mark.smoke
 def test_waiting_programs_can_be_killed(m, s3, staging):
     script = "exec 3> $0; echo; read go; exec cat >&3"

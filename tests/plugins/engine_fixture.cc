@@ -53,4 +53,11 @@ engine::EngineConfig ExampleEngine::config(bool in_process) const {
   return config;
 }
 
+std::shared_ptr<engine::EngineProvider> connected_provider(engine::EngineConfig config) {
+  std::shared_ptr<engine::EngineProvider> provider = engine::EngineProvider::create(std::move(config)).value();
+  // If it never answers, the test's first call reports why.
+  (void)eventually([&] { return provider->get(CacheKey("file:absent"), soon()).has_value(); });
+  return provider;
+}
+
 }  // namespace ragfs::engine_test

@@ -6,7 +6,6 @@
 #include <sys/types.h>
 
 #include <memory>
-#include <stdexcept>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -43,13 +42,7 @@ class ExampleEngine {
 inline Deadline soon() { return Deadline::in_ms(20'000); }
 
 // Returns a provider whose engine has answered. On a busy machine, the first attempt to connect can time out.
-inline std::shared_ptr<engine::EngineProvider> connected_provider(engine::EngineConfig config) {
-  std::shared_ptr<engine::EngineProvider> provider = engine::EngineProvider::create(std::move(config)).value();
-  GetResult answer;
-  if (eventually([&] { return (answer = provider->get(CacheKey("file:absent"), soon())).has_value(); }))
-    return provider;
-  throw std::runtime_error("the engine does not answer: " + answer.error().text());
-}
+std::shared_ptr<engine::EngineProvider> connected_provider(engine::EngineConfig config);
 
 inline int64_t ms_since(int64_t start_ns) { return (Clock::system().monotonic_ns() - start_ns) / kNsPerMs; }
 
