@@ -90,7 +90,8 @@ def test_integration_seed_follows_the_commit_and_can_be_repeated(build, run_wrap
     """)
 
     def seed_of(*argv, **variables) -> str:
-        [line] = [line for line in run_wrapper(*argv, **variables)[1] if line.startswith("seed ")]
+        line, *repeats = [line for line in run_wrapper(*argv, **variables)[1] if line.startswith("seed ")]
+        assert repeats == ([line] if "--integration" in argv else [])  # a failure is shown again after the last stage
         return line.removeprefix("seed ")
 
     def commit() -> None:
