@@ -50,7 +50,9 @@ class LockSimulation : public testing::TestWithParam<bool> {
     const uint64_t first_seed = seed_of_run();
     const uint64_t seeds = std::getenv("RAGFS_TEST_FULL") != nullptr ? 200 : 10;
     bucket_.enforces_put_conditions = GetParam();
-    for (uint64_t seed = first_seed; seed < first_seed + seeds; ++seed) {
+    constexpr uint64_t kRegressionSeed = 1706650534;  // a renewal after the removal finds a contender's file
+    for (uint64_t run = 0; run <= seeds; ++run) {
+      const uint64_t seed = run < seeds ? first_seed + run : kRegressionSeed;
       const DeterministicScheduler scheduler(seed);
       const auto log = std::make_shared<stress::SharedLog>();
       SimulatedProcess processes[] = {{bucket_, log}, {bucket_, log}, {bucket_, log}};

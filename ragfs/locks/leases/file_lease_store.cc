@@ -312,7 +312,8 @@ Result<bool> FileLeaseStore::rewrite(File& file, const std::string& token_owner,
   }
   file.displaced = false;
   file.substitute.reset();
-  drop_guard(file);
+  // A lost lock keeps its guard until the release, because a write of its holder may be in transit.
+  if (*held) drop_guard(file);
   return held;
 }
 
