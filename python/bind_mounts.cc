@@ -235,10 +235,15 @@ py::object cache_stats(BoundClient& self) {
   for (const CacheMountReport& mount : report.mounts) {
     if (!mount.coordination) continue;
     const CoordinationStatus& status = *mount.coordination;
+    py::dict floor_rises;
+    for (size_t cause = 0; cause < kFloorCauseNames.size(); ++cause) {
+      floor_rises[text_object(kFloorCauseNames[cause])] = status.floor_rises[cause];
+    }
     coordination[text_object(mount.path)] =
         py::dict(arg("mode") = mode_name(status.mode), arg("reason") = text_object(status.reason),
                  arg("epoch_changes") = status.epoch_changes, arg("gaps") = status.gaps, arg("polls") = status.polls,
-                 arg("record_reads") = status.record_reads);
+                 arg("record_reads") = status.record_reads, arg("exclusive") = mount.is_exclusive,
+                 arg("floor_rises") = floor_rises);
   }
   py::dict counters;
   for (const auto& [name, count] : report.counters) counters[name.c_str()] = count;

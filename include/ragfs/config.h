@@ -88,6 +88,8 @@ struct QueueSection {
   friend bool operator==(const QueueSection&, const QueueSection&) = default;
 };
 
+inline constexpr int64_t kDefaultRevalidateMs = 60'000;
+
 struct MountConfig {
   std::string path;                      // absolute mount point
   std::string type;                      // localfs, memfs, s3fs, sqlfs, kvfs, queuefs, serverinfofs, custom
@@ -100,8 +102,10 @@ struct MountConfig {
   QueueSection queue;                    // queuefs
   bool cache = true;                     // cache this mount
   bool encrypted = true;                 // applies only if EncryptionConfig has a root key
-  int64_t revalidate_ms = 60'000;        // revalidate entries of this age, for changes made outside RAGFS
-  std::optional<bool> cached_grep;       // grep reads through the cache; unset = only for s3fs
+  // Revalidate entries of this age, for changes made outside RAGFS.
+  int64_t revalidate_ms = kDefaultRevalidateMs;
+  std::optional<bool> exclusive;    // only RAGFS is expected to write the storage; unset = see is_exclusive()
+  std::optional<bool> cached_grep;  // grep reads through the cache; unset = only for s3fs
 
   // Storage that receives a copy of this mount in the background. Each element sets `name`, `type`, the section of that
   // type and `encrypted`.
@@ -114,11 +118,20 @@ struct MountConfig {
   std::vector<std::string> bypass_prefixes;
   // Not in the file: look for outside changes in the background (inotify, S3 scans). Too costly for a short command.
   bool watch = true;
+  // Not in the file: this is the storage of OpenViking, which changes the default of `exclusive`.
+  bool is_openviking_storage = false;
   // Not in the file: the storage of a mount with the type "custom" (backend.h).
   std::shared_ptr<Backend> custom_backend;
 
   // Returns whether the data is in a local directory, a database or a bucket.
   bool is_persistent() const;
+  // Returns whether `exclusive` has an effect on this type of mount.
+  bool supports_exclusive() const { return type == "s3fs" || type == "sqlfs" || type == "custom"; }
+  // Returns `exclusive`, or its default. CacheConfig::shared overrides the result.
+  bool is_exclusive() const {
+    const bool is_private = type == "sqlfs" || is_openviking_storage;
+    return supports_exclusive() && exclusive.value_or(is_private && revalidate_ms == kDefaultRevalidateMs);
+  }
 };
 
 // Caches the absence of files with these names, in this process only.
@@ -353,8 +366,9 @@ struct ServerConfig {
 
 // Settings of the Python module.
 struct PythonConfig {
-  std::string durability = "atomic";  // for mounts that do not set it
-  int64_t revalidate_ms = 60'000;     // MountConfig::revalidate_ms of all mounts
+  std::string durability = "atomic";             // for mounts that do not set it
+  int64_t revalidate_ms = kDefaultRevalidateMs;  // MountConfig::revalidate_ms of all mounts
+  std::optional<bool> exclusive;                 // MountConfig::exclusive of all mounts
 
   std::string metrics_listen;  // HOST:PORT that serves GET /metrics; "" = off
 };

@@ -94,6 +94,15 @@ std::string_view consistency_mode(const CacheReport& cache, const std::string& p
   return mount != cache.mounts.end() && mount->coordination ? mode_name(mount->coordination->mode) : "uncached";
 }
 
+// The directory of `mount` in which the snapshots are stored, if there is one. They are written without the log.
+std::optional<std::string> snapshot_directory(const Options& options, const MountConfig& mount) {
+  if (!options.git.s3 || mount.type != "s3fs" || options.git.s3->bucket != mount.s3.bucket) return std::nullopt;
+  const Result<Path> root = Path::parse("/" + mount.s3.prefix);
+  const Result<Path> snapshots = Path::parse("/" + options.git.s3->prefix);
+  if (!root || !snapshots || *snapshots == *root || !snapshots->view().is_within(*root)) return std::nullopt;
+  return std::string(snapshots->view().relative_to(*root).text());
+}
+
 }  // namespace
 
 ClientMounts::ClientMounts(Instance& instance, const Options& options, std::function<void()> changed)
@@ -108,10 +117,18 @@ Result<OpenedMount> ClientMounts::open(MountConfig& config, const nlohmann::json
   const nlohmann::json setting = parameters.value("durability", nlohmann::json(instance_.config().python.durability));
   config.durability = setting.is_string() ? setting.get<std::string>() : setting.dump();
   config.revalidate_ms = instance_.config().python.revalidate_ms;
+  if (config.supports_exclusive()) config.exclusive = instance_.config().python.exclusive;
+  config.is_openviking_storage = config.path == "/local";
   const Result<Durability> durability = parse_durability(config.durability);
   if (!durability) return std::unexpected(durability.error());
   const auto ignored = parse_mount_parameters(parameters, options_.runtime.has_value(), config);
   if (!ignored) return std::unexpected(ignored.error());
+  if (parameters.value("exclusive", nlohmann::json()) == true && instance_.config().cache.shared) {
+    return fail(ErrorCode::config, "exclusive has no effect with cache.shared; remove one of them");
+  }
+  if (const std::optional<std::string> snapshots = snapshot_directory(options_, config)) {
+    config.bypass_prefixes.push_back(*snapshots);
+  }
   // `in_redis` means that a queuefs keeps its queues in OpenViking's cache provider, `options_.runtime`. It is set only
   // if that provider exists. The provider is either Redis, whose client the Instance holds, or `dynamic`: a shared
   // library that executes the Redis commands. The Instance does not have the settings of that library.

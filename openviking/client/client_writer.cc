@@ -13,6 +13,7 @@
 #include <deque>
 #include <utility>
 
+#include "ragfs/fs/confirmed_stat.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/reserved_paths.h"
 #include "ragfs/locks/automatic_locks.h"
@@ -108,7 +109,7 @@ ClientResult<void> ClientWriter::touch(const Context& ctx, std::string_view path
   ResolvedPath location;
   // ClientOp::read reports an invalid name as "not found". It allows lock file names, which lock_and_touch() rejects.
   if (auto resolved = resolver_.resolve(path, ClientOp::read, location); !resolved) return resolved;
-  const auto info = location.mount.file_system->stat(ctx, location.in_mount());
+  const auto info = stat_confirming(Unusual::directory, *location.mount.file_system, ctx, location.in_mount());
   if (timed_out(info)) return timeout_error(info);
   if (info && info->is_dir() && location.plugin() != "queuefs") {
     return to_client_result(Result<void>(fail(ErrorCode::is_a_directory, std::string(location.in_mount().text()))),
@@ -146,7 +147,7 @@ ClientResult<void> ClientWriter::remove(const Context& ctx, std::string_view pat
   const bool is_control = location.mount.file_system->traits().control;
   // A missing file is reported at once, without waiting for its lock.
   if (!recursive && !is_control) {
-    const auto existing = location.mount.file_system->stat(ctx, location.in_mount());
+    const auto existing = stat_confirming(Unusual::absence, *location.mount.file_system, ctx, location.in_mount());
     if (timed_out(existing)) return timeout_error(existing);
     if (!existing && is_missing(existing.error())) return not_found_error(path);
   }
@@ -164,7 +165,7 @@ ClientResult<void> ClientWriter::rename(const Context& ctx, std::string_view fro
   if (auto resolved = resolver_.resolve(from, ClientOp::rename, source); !resolved) return resolved;
   ResolvedPath target;
   if (auto resolved = resolver_.resolve(to, ClientOp::rename, target); !resolved) return resolved;
-  const auto source_info = source.mount.file_system->stat(ctx, source.in_mount());
+  const auto source_info = stat_confirming(Unusual::absence, *source.mount.file_system, ctx, source.in_mount());
   if (timed_out(source_info)) return timeout_error(source_info);
   const bool is_dir = source_info && source_info->is_dir();
   const bool crosses_mounts = source.mount.path != target.mount.path;
@@ -208,7 +209,7 @@ ClientResult<bool> ClientWriter::copy_within_mount(const Context& ctx, std::stri
     return std::unexpected(std::move(resolved.error()));
   if (source.path == target.path) return true;
   if (source.mount.path != target.mount.path) return false;
-  const auto info = source.mount.file_system->stat(ctx, source.in_mount());
+  const auto info = stat_confirming(Unusual::anything_but_a_file, *source.mount.file_system, ctx, source.in_mount());
   if (timed_out(info)) return timeout_error(info);
   const bool is_file = info && !info->is_dir();
   auto guard = locks_.hold(ctx, {{&target, /*tree=*/false}}, ClientOp::copy, /*make_parents=*/is_file);

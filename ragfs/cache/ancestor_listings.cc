@@ -60,12 +60,8 @@ CachedStat AncestorListings::stat_from_parent(PathView path, const CacheHit& par
   if (!view) return std::nullopt;
   CachedStat answer = judge(path, path, view->find(path.name()));
   if (says_absent(answer) && !mount_.trusts_absence(path, parent_listing.envelope.info.filled_at_ns)) answer.reset();
+  if (answer) mount_.on_served(path.parent(), parent_listing);
   return answer;
-}
-
-std::optional<CacheHit> AncestorListings::usable(std::optional<CacheHit> listing) const {
-  if (listing && mount_.is_due_for_revalidation(listing->envelope.info.filled_at_ns)) listing.reset();
-  return listing;
 }
 
 template <typename Find>
@@ -76,7 +72,7 @@ AncestorListings::Search AncestorListings::search(PathView path, const Find& fin
   for (size_t i = 0; i < kMaxAncestors && !child.is_root(); ++i, child = child.parent()) {
     const PathView dir = child.parent();
     if (!mount_.serves(dir)) break;
-    const std::optional<CacheHit> listing = usable(find_listing(dir));
+    const std::optional<CacheHit> listing = find_listing(dir);
     if (!listing) continue;
     const std::optional<ListingView> view = ListingView::parse(listing->envelope.payload);
     if (!view) break;
@@ -84,6 +80,7 @@ AncestorListings::Search AncestorListings::search(PathView path, const Find& fin
     if (says_absent(answer) && !mount_.trusts_absence(path, listing->envelope.info.filled_at_ns)) {
       return {std::nullopt, dir};
     }
+    if (answer) mount_.on_served(dir, *listing);
     if (answer && *answer && (*answer)->is_dir()) {
       directories_.add(path, **answer, stamp_of(listing->envelope.info), listing->envelope.info.filled_at_ns);
     }
@@ -143,7 +140,6 @@ CachedStat AncestorListings::fetch(const Context& ctx, const CachePath& target) 
     hints_.set(history_key(above), kNothing);
     dir = above.parent();
   }
-  target.waited_for_backend = true;
   CachedStat answer = fetch_upward(ctx, path, dir);
   // find() adds the directory to KnownDirectories. That needs a stamp, which only the cached listing has.
   if (answer && *answer && (*answer)->is_dir() && directories_.is_enabled()) (void)find(ctx, target);
@@ -214,18 +210,17 @@ Result<SharedListing> AncestorListings::fetch_listing(const Context& ctx, PathVi
 
 // --- Reads and listings ---
 
-bool AncestorListings::is_absent(const Context& ctx, const CachePath& target) {
+Absence AncestorListings::find_absence(const Context& ctx, const CachePath& target) {
   if (hints_.get(target.absence_id()) < kAbsent) {
-    return lists_at_first_miss_ && target.make_current(ctx.deadline) &&
-           says_absent(remember(target, try_stat(target.path)));
+    if (!lists_at_first_miss_ || !target.make_current(ctx.deadline)) return Absence::unproven;
+    return says_absent(remember(target, try_stat(target.path))) ? Absence::cached : Absence::unproven;
   }
-  CachedStat answer = find(ctx, target);
-  if (!answer) answer = fetch(ctx, target);
-  return says_absent(answer);
+  if (const CachedStat answer = find(ctx, target)) return says_absent(answer) ? Absence::cached : Absence::unproven;
+  return says_absent(fetch(ctx, target)) ? Absence::fetched : Absence::unproven;
 }
 
 void AncestorListings::on_not_found(const Context& ctx, const CachePath& target) {
-  if (hints_.get(target.absence_id()) >= kAbsent) return;  // is_absent() has tried
+  if (hints_.get(target.absence_id()) >= kAbsent) return;  // find_absence() has tried
   hints_.set(target.absence_id(), kAbsent);
   if (lists_at_first_miss_) (void)fetch(ctx, target);
 }

@@ -28,6 +28,13 @@ namespace ragfs {
 // A stat result from the cache: the file's information or not_found. Empty if the backend must be called.
 using CachedStat = std::optional<Result<FileInfo>>;
 
+// What the listings say about a path that is about to be read.
+enum class Absence : uint8_t {
+  unproven,  // it exists, or that is unknown
+  cached,
+  fetched,  // it is absent, and the call has waited for a listing
+};
+
 // All methods require that the mount serves the path and that the call does not bypass the cache.
 class AncestorListings {
  public:
@@ -42,10 +49,9 @@ class AncestorListings {
   // After find() has failed: lists ancestors in the backend, if that is worthwhile.
   CachedStat fetch(const Context& ctx, const CachePath& target);
 
-  // Call before the backend reads or lists `target`. True if a listing proves that it does not exist; false if it
-  // exists or that is unknown. Fetches a listing only if an earlier call found the path absent.
-  bool is_absent(const Context& ctx, const CachePath& target);
-  // Call if that backend call has returned not_found, so that is_absent() can answer the next one.
+  // Call before the backend reads or lists `target`. Fetches a listing only if an earlier call found the path absent.
+  Absence find_absence(const Context& ctx, const CachePath& target);
+  // Call if that backend call has returned not_found, so that find_absence() can answer the next one.
   void on_not_found(const Context& ctx, const CachePath& target);
 
   // Answers from one listing. Empty if it cannot; see judge().
@@ -67,7 +73,6 @@ class AncestorListings {
   template <typename Find>
   Search search(PathView path, const Find& find_listing) const;
   Search search_memory(PathView path) const;
-  std::optional<CacheHit> usable(std::optional<CacheHit> listing) const;
   // Derives the stat result of `path` from one listing. `child` is `path` or an ancestor of it, and `entry` is the
   // entry of `child` in that listing. Empty for a symlink, if `path` is below an existing directory, or if the
   // backend's listings cannot prove the absence.

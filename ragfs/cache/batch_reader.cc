@@ -48,16 +48,16 @@ class BatchReader::Lookups {
   const CachePath& target(size_t slot) const { return targets_[slot]; }
   // nullptr unless the entry can be served without a backend call. Accepts kNoSlot.
   const CacheHit* hit(size_t slot) const {
-    if (slot == kNoSlot || !results_[slot].hit || needs_revalidation(slot)) return nullptr;
+    if (slot == kNoSlot || !results_[slot].hit) return nullptr;
     return &*results_[slot].hit;
   }
   bool is_in_blocks(size_t slot) const {
     const std::optional<CacheHit>& entry = results_[slot].hit ? results_[slot].hit : results_[slot].unconfirmed;
     return entry && !entry->has_content();
   }
-  bool needs_revalidation(size_t slot) const { return reads_.needs_revalidation(results_[slot]); }
-  // Asks the backend for the file's version and returns the entry if it is still current. Consumes the slot.
-  std::optional<CacheHit> revalidate(const Context& ctx, size_t slot) {
+  bool needs_revalidation(size_t slot) const { return results_[slot].unconfirmed.has_value(); }
+  // See ReadPath::accept(). Consumes the slot.
+  ReadPath::Found accept(const Context& ctx, size_t slot) {
     return reads_.accept(ctx, targets_[slot], std::move(results_[slot]));
   }
 
@@ -74,17 +74,15 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
   std::vector<size_t> slots(paths.size(), kNoSlot);
   std::vector<size_t> for_backend;
   Lookups lookups(mount_, reads_);
-  const auto serve = [&](size_t i, Bytes payload) {
-    const CachePath in_memory = mount_.cache_path(paths[i]);
-    reads_.count_hit(slots[i] == kNoSlot ? in_memory : lookups.target(slots[i]), payload,
-                     /*triggers_read_ahead=*/false);
+  const auto serve = [&](size_t i, Bytes payload, bool waited) {
+    reads_.count_hit(paths[i], payload, waited, /*triggers_read_ahead=*/false);
     results[i] = std::move(payload);
   };
   for (size_t i = 0; i < paths.size(); ++i) {
     if (ctx.bypass_cache || !mount_.serves(paths[i])) {
       for_backend.push_back(i);
     } else if (std::optional<Bytes> payload = reads_.try_payload(mount_.cache_path(paths[i]))) {
-      serve(i, *std::move(payload));
+      serve(i, *std::move(payload), /*waited=*/false);
     } else {
       slots[i] = lookups.add(paths[i], ObjectKind::file);
     }
@@ -95,8 +93,9 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
     if (lookups.is_in_blocks(slots[i])) {
       slots[i] = kNoSlot;  // read like a single file
       for_backend.push_back(i);
-    } else if (const CacheHit* const hit = lookups.hit(slots[i])) {
-      serve(i, CacheHit(*hit).payload());  // payload() consumes the hit; the copy shares the buffer
+    } else if (lookups.hit(slots[i]) != nullptr) {
+      ReadPath::Found found = lookups.accept(ctx, slots[i]);
+      serve(i, std::move(*found.entry).payload(), found.waited);
     } else if (reads_.is_known_absent(ctx, lookups.target(slots[i]))) {
       results[i] = fail_at(ErrorCode::not_found, paths[i]);
     } else {
@@ -108,10 +107,9 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
       results[i] = reads_.read(ctx, paths[i], 0, 0);
       return;
     }
-    if (lookups.needs_revalidation(slots[i])) {
-      if (std::optional<CacheHit> hit = lookups.revalidate(ctx, slots[i])) return serve(i, std::move(*hit).payload());
-    }
-    if (reads_.is_unlisted(ctx, lookups.target(slots[i]))) {
+    ReadPath::Found found = lookups.accept(ctx, slots[i]);
+    if (found.entry) return serve(i, std::move(*found.entry).payload(), found.waited);
+    if (reads_.is_unlisted(ctx, lookups.target(slots[i]), found.waited)) {
       results[i] = fail_at(ErrorCode::not_found, paths[i]);
       return;
     }
@@ -131,7 +129,7 @@ void BatchReader::revalidate(const Context& ctx, std::span<const PathView> paths
   lookups.run(reader_, ctx.deadline);
   std::erase_if(slots, [&](size_t slot) { return !lookups.needs_revalidation(slot); });
   if (slots.size() < 2) return;
-  executor_.for_each_read(mount_, slots.size(), [&](size_t i) { (void)lookups.revalidate(ctx, slots[i]); });
+  executor_.for_each_read(mount_, slots.size(), [&](size_t i) { (void)lookups.accept(ctx, slots[i]); });
 }
 
 std::vector<Result<FileInfo>> BatchReader::stat_many(const Context& ctx, std::span<const PathView> paths) {
@@ -156,30 +154,27 @@ std::vector<Result<FileInfo>> BatchReader::stat_many(const Context& ctx, std::sp
     }
   }
   lookups.run(reader_, ctx.deadline);
-  // Serves path `i` from `file`, or from its parent's listing if `file` is nullptr. Returns false if the listing is
-  // not cached or cannot answer.
-  const auto serve = [&](size_t i, const CacheHit* file) {
-    if (file != nullptr) {
-      results[i] = ReadPath::stat_from_file(paths[i], *file);
+  // Serves path `i` from its own entry, or else from its parent's listing. Returns false if neither can answer.
+  const auto serve = [&](size_t i) {
+    const ReadPath::Found file = lookups.accept(ctx, files[i]);
+    if (file.entry) {
+      results[i] = ReadPath::stat_from_file(paths[i], *file.entry);
     } else {
       const CacheHit* const listing = lookups.hit(listings[i]);
       CachedStat listed = listing != nullptr ? reads_.stat_from_listing(paths[i], *listing) : std::nullopt;
       if (!listed) return false;
       results[i] = *std::move(listed);
     }
-    reads_.count_stat_hit(lookups.target(files[i]));
+    reads_.count_stat_hit(file.waited);
     return true;
   };
   for (size_t i = 0; i < paths.size(); ++i) {
     if (files[i] == kNoSlot) continue;
     // As in ReadPath::stat(), the file's own entry takes precedence over the listing, even if it needs revalidation.
-    if (lookups.needs_revalidation(files[i]) || !serve(i, lookups.hit(files[i]))) for_backend.push_back(i);
+    if (lookups.needs_revalidation(files[i]) || !serve(i)) for_backend.push_back(i);
   }
   load_all(executor_, mount_, for_backend, results, [&](size_t i) {
-    if (files[i] != kNoSlot && lookups.needs_revalidation(files[i])) {
-      const std::optional<CacheHit> file = lookups.revalidate(ctx, files[i]);
-      if (serve(i, file ? &*file : nullptr)) return;
-    }
+    if (files[i] != kNoSlot && lookups.needs_revalidation(files[i]) && serve(i)) return;
     results[i] = paths[i].is_root() ? reads_.stat(ctx, paths[i]) : reads_.load_stat(ctx, paths[i]);
   });
   return results;
@@ -191,20 +186,24 @@ std::vector<std::optional<std::vector<FileInfo>>> BatchReader::cached_listings(c
   if (ctx.bypass_cache) return results;
   std::vector<size_t> slots(paths.size(), kNoSlot);
   Lookups lookups(mount_, reads_);
-  const auto serve = [&](size_t i, const CacheHit& hit) {
+  const auto serve = [&](size_t i, const CacheHit& hit, bool waited) {
     const auto view = ListingView::parse(hit.envelope.payload);
     if (!view) return;
-    reads_.count_listing_hit(paths[i], slots[i] != kNoSlot && lookups.target(slots[i]).waited_for_backend);
+    reads_.count_listing_hit(paths[i], waited);
     results[i] = view->entries();
   };
   for (size_t i = 0; i < paths.size(); ++i) {
     if (!mount_.serves(paths[i])) continue;
-    if (const auto hit = reads_.try_find(mount_.cache_path(paths[i]), ObjectKind::listing)) serve(i, *hit);
+    if (const auto hit = reads_.try_find(mount_.cache_path(paths[i]), ObjectKind::listing)) {
+      serve(i, *hit, /*waited=*/false);
+    }
     if (!results[i]) slots[i] = lookups.add(paths[i], ObjectKind::listing);
   }
   lookups.run(reader_, ctx.deadline);
   for (size_t i = 0; i < paths.size(); ++i) {
-    if (const CacheHit* const hit = lookups.hit(slots[i])) serve(i, *hit);
+    if (lookups.hit(slots[i]) == nullptr) continue;
+    const ReadPath::Found found = lookups.accept(ctx, slots[i]);
+    serve(i, *found.entry, found.waited);
   }
   return results;
 }

@@ -4,7 +4,7 @@
 
 #include "ragfs/cache/blocks/block_reader.h"
 #include "ragfs/cache/prefetch/read_ahead.h"
-#include "ragfs/cache/scan/access_checker.h"
+#include "ragfs/cache/scan/background_checker.h"
 #include "ragfs/cache/scan/scanner.h"
 
 namespace ragfs {
@@ -27,27 +27,31 @@ CachedFileSystem::CachedFileSystem(std::shared_ptr<FileSystem> backend, std::sha
       domain_(std::move(domain)),
       mount_(*backend_, config, domain_->backends(), domain_->clock(), domain_->config().hot_keys),
       directories_(mount_, domain_->clock(), config.has_markers),
+      outside_changes_(mount_, config.on_outside_change),
+      replies_(mount_, *domain_, directories_, outside_changes_),
       read_ahead_(make_read_ahead(mount_, *domain_)),
       writes_(mount_, *domain_, directories_, read_ahead_.get()),
       verifier_(mount_, domain_->reader(), writes_, config.verify_one_in),
       blocks_(std::make_unique<BlockReader>(mount_, domain_->tiers(), domain_->clock(), domain_->fills())),
-      reads_(mount_, domain_->reader(), domain_->fills(), domain_->path_hints(), directories_, verifier_, *blocks_,
-             read_ahead_.get()),
+      reads_(mount_, domain_->reader(), domain_->fills(), domain_->path_hints(), directories_, replies_, verifier_,
+             *blocks_, read_ahead_.get()),
       batches_(mount_, domain_->reader(), reads_, domain_->read_executor()),
       walker_(*this, mount_, reads_, batches_, domain_->fills(), domain_->path_hints(), config,
               domain_->tiers().has_memory_tier(), read_ahead_.get()),
-      warmer_(mount_, domain_->tiers(), domain_->reader(), domain_->fills(), reads_, walker_, domain_->read_executor()),
-      outside_changes_(mount_) {
-  if (config.checks_access) {
-    access_checker_ = std::make_unique<AccessChecker>(mount_, domain_->tiers(), config.revalidate_ms);
-    mount_.set_access_checker(access_checker_.get());
+      warmer_(mount_, domain_->tiers(), domain_->reader(), domain_->fills(), reads_, walker_,
+              domain_->read_executor()) {
+  if (config.checks_access || config.exclusive) {
+    checker_ = std::make_unique<BackgroundChecker>(mount_, *domain_, directories_, replies_, config);
+    mount_.set_checker(checker_.get());
   }
   if (Scanner::max_requests(config) == 0) return;
-  scanner_ = std::make_unique<Scanner>(mount_, domain_->clock(), config, domain_->active_scanners());
+  scanner_ = std::make_unique<Scanner>(mount_, domain_->clock(), domain_->fills(), config, domain_->active_scanners());
   mount_.set_scanner(scanner_.get());
 }
 
-CachedFileSystem::~CachedFileSystem() = default;
+CachedFileSystem::~CachedFileSystem() {
+  if (checker_) checker_->stop();  // it and the scanner report to each other
+}
 
 FlaggedResult<void> CachedFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode) {
   // An object store rejects any other mode, even if the directory exists.
@@ -89,7 +93,7 @@ void CachedFileSystem::warm_in_background() {
 bool CachedFileSystem::stop_prefetch(Deadline deadline) {
   blocks_->stop();
   if (scanner_) scanner_->stop();
-  if (access_checker_) access_checker_->stop();
+  if (checker_) checker_->request_stop();
   return !read_ahead_ || read_ahead_->stop(deadline);
 }
 

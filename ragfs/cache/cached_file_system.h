@@ -139,7 +139,7 @@ class CachedFileSystem final : public FileSystem {
     return backend_->read_internal_dir(ctx, path);
   }
   FlaggedResult<std::string> version(const Context& ctx, PathView path) override {
-    return backend_->version(ctx, path);
+    return replies_.version(ctx, mount_.cache_path(path));
   }
   Result<Path> resolve(const Context& ctx, PathView path) override { return backend_->resolve(ctx, path); }
 
@@ -173,6 +173,8 @@ class CachedFileSystem final : public FileSystem {
   // Stops scans and prefetching for this mount, and waits for running prefetches. Returns false at the deadline.
   bool stop_prefetch(Deadline deadline);
 
+  // See AgePolicy::is_exclusive().
+  bool is_exclusive() const { return mount_.ages().is_exclusive(); }
   // See Scanner::warning().
   std::string scan_warning() const;
   uint64_t count(CacheCounter counter) const { return mount_.counters().read(counter); }
@@ -190,9 +192,11 @@ class CachedFileSystem final : public FileSystem {
   const std::shared_ptr<CoherenceDomain> domain_;
   MountState mount_;
   KnownDirectories directories_;
-  std::unique_ptr<AccessChecker> access_checker_;  // nullptr without CachedMountConfig::checks_access
-  std::unique_ptr<Scanner> scanner_;               // nullptr unless the mount scans
-  std::unique_ptr<ReadAhead> read_ahead_;          // nullptr if prefetching is off
+  OutsideChanges outside_changes_;
+  ReplyChecker replies_;
+  std::unique_ptr<BackgroundChecker> checker_;  // nullptr unless the mount is exclusive or checks access
+  std::unique_ptr<Scanner> scanner_;            // nullptr unless the mount scans
+  std::unique_ptr<ReadAhead> read_ahead_;       // nullptr if prefetching is off
   WritePath writes_;
   Verifier verifier_;
   const std::unique_ptr<BlockReader> blocks_;
@@ -200,7 +204,6 @@ class CachedFileSystem final : public FileSystem {
   BatchReader batches_;
   TreeWalker walker_;
   CacheWarmer warmer_;
-  OutsideChanges outside_changes_;
 };
 
 }  // namespace ragfs

@@ -248,27 +248,19 @@ std::vector<DirectoryListing> FillCoordinator::read_dirs_below(const Context& ct
   return *std::move(listings);
 }
 
-Result<Bytes> FillCoordinator::read_caching_absence(const Context& ctx, const CachePath& target, int64_t ttl_ms,
-                                                    const std::function<Result<Bytes>()>& read_backend) {
+Result<FileContent> FillCoordinator::read_caching_absence(const Context& ctx, const CachePath& target, int64_t ttl_ms,
+                                                          const std::function<Result<FileContent>()>& read_backend) {
   const ReadStart fill = begin_fill(target, ctx.deadline);
-  Result<Bytes> result = read_backend();
+  Result<FileContent> result = read_backend();
   const bool absent = !result && result.error().code == ErrorCode::not_found;
   if (absent && !flags_of(result).aliased) store_absence(target, fill, ttl_ms);
   return result;
 }
 
-// Revalidation is a fill too: it takes its stamp before it reads the version.
-bool FillCoordinator::revalidate(const Context& ctx, MountState& mount, const CachePath& target, const CacheHit& entry,
-                                 const std::optional<ListedVersion>& listed) {
+bool FillCoordinator::renew(const Context& ctx, MountState& mount, const CachePath& target, const CacheHit& entry,
+                            uint64_t version_hash, ReadStart fill) {
   const EnvelopeInfo& info = entry.envelope.info;
-  if (info.kind != ObjectKind::file || info.version.empty()) return false;
-  const ReadStart fill = listed ? listed->start : begin_fill(target, ctx.deadline);
-  bool same = listed && listed->version_hash == hash64(info.version);
-  if (!listed) {
-    target.waited_for_backend = true;
-    const FlaggedResult<std::string> version = mount.backend().version(ctx, target.path);
-    same = version && !flags_of(version).aliased && *version == info.version;
-  }
+  const bool same = version_hash == hash64(info.version);
   RAGFS_PAUSE_POINT("revalidate.version_read");
   if (!same || (is_racy(info) && !mount.backend().proves_content(info.version, entry.envelope.payload))) {
     counters_.add(CacheCounter::revalidate_failed);

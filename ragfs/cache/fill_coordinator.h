@@ -40,12 +40,6 @@ using SharedListing = std::shared_ptr<const std::vector<FileInfo>>;
 // Removes RAGFS's own lock files, so that locking does not invalidate listings, and sorts the entries.
 void normalize_listing(std::vector<FileInfo>& entries);
 
-// The version of a file according to a valid listing of its parent.
-struct ListedVersion {
-  uint64_t version_hash = 0;
-  ReadStart start;  // of the listing
-};
-
 struct Prefetched {
   uint64_t bytes = 0;
   bool filled = false;  // by this call; false if it joined another read
@@ -71,12 +65,12 @@ class FillCoordinator {
   std::vector<DirectoryListing> read_dirs_below(const Context& ctx, MountState& mount, PathView dir,
                                                 size_t max_requests);
   // Calls `read_backend` and stores only a not_found, for `ttl_ms`.
-  Result<Bytes> read_caching_absence(const Context& ctx, const CachePath& target, int64_t ttl_ms,
-                                     const std::function<Result<Bytes>()>& read_backend);
-  // True if the backend still has the version of `entry`, which is then confirmed or stored again.
-  // `listed`, if present, saves the backend call. The entry then takes the stamp and the age of that listing.
-  bool revalidate(const Context& ctx, MountState& mount, const CachePath& target, const CacheHit& entry,
-                  const std::optional<ListedVersion>& listed);
+  Result<FileContent> read_caching_absence(const Context& ctx, const CachePath& target, int64_t ttl_ms,
+                                           const std::function<Result<FileContent>()>& read_backend);
+  // Completes a revalidation: a backend read that began at `fill` has found the version with `version_hash`, or none
+  // if that is 0. Returns true if that confirms the file `entry`, which then takes the stamp and the age of `fill`.
+  bool renew(const Context& ctx, MountState& mount, const CachePath& target, const CacheHit& entry,
+             uint64_t version_hash, ReadStart fill);
 
   const InflightTable<FileContent>& file_flights() const { return file_flights_; }
   const InflightTable<SharedListing>& listing_flights() const { return listing_flights_; }

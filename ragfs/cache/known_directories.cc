@@ -24,9 +24,10 @@ KnownDirectories::Shard& KnownDirectories::shard_of(PathView path) { return shar
 
 bool KnownDirectories::is_valid(PathView path, const Entry& entry) const {
   const CachePath directory = mount_.cache_path(path);
+  if (clock_.ttl_ms() != 0 && clock_.has_age(entry.time_ns, clock_.ttl_ms() * kNsPerMs)) return false;
   return directory.is_current() && directory.check_entry(ObjectKind::file, entry.stamp) == Freshness::valid &&
          (is_database_ || mount_.cache_path(entry.known_path).check_path(entry.known_path_stamp) == Freshness::valid) &&
-         !clock_.has_age(entry.time_ns, mount_.max_age_ns());
+         mount_.ages().classify(path, entry.time_ns) != EntryAge::due;
 }
 
 std::optional<KnownDirectories::Entry> KnownDirectories::from_scan(PathView path, const Entry* old) const {
@@ -44,7 +45,7 @@ std::optional<KnownDirectories::Entry> KnownDirectories::from_scan(PathView path
   return is_valid(path, entry) ? std::optional(std::move(entry)) : std::nullopt;
 }
 
-std::optional<FileInfo> KnownDirectories::find(PathView path) {
+std::optional<KnownDirectories::Found> KnownDirectories::look_up(PathView path) {
   if (!is_enabled()) return std::nullopt;
   Shard& shard = shard_of(path);
   const MutexLock lock(shard.mutex);
@@ -56,18 +57,32 @@ std::optional<FileInfo> KnownDirectories::find(PathView path) {
     if (!scanned) return std::nullopt;
   }
   const Entry& entry = scanned ? *scanned : *stored;
-  return FileInfo{.name = std::string(path.is_root() ? "/" : path.name()),
-                  .size = entry.size,
-                  .mode = entry.mode,
-                  .mtime_ns = entry.mtime_ns,
-                  .kind = FileKind::directory};
+  FileInfo info{.name = std::string(path.is_root() ? "/" : path.name()),
+                .size = entry.size,
+                .mode = entry.mode,
+                .mtime_ns = entry.mtime_ns,
+                .kind = FileKind::directory};
+  return Found{std::move(info), mount_.ages().is_recent(entry.time_ns) ? EntryAge::recent : EntryAge::old};
+}
+
+std::optional<FileInfo> KnownDirectories::find(PathView path) {
+  std::optional<Found> found = look_up(path);
+  if (!found) return std::nullopt;
+  if (found->age == EntryAge::old) mount_.check_later(path, ObjectKind::subtree);
+  return std::move(found->info);
+}
+
+EntryAge KnownDirectories::age_of(PathView path) {
+  const std::optional<Found> found = look_up(path);
+  return found ? found->age : EntryAge::due;
 }
 
 bool KnownDirectories::is_expected(PathView path) {
   Shard& shard = shard_of(path);
   const MutexLock lock(shard.mutex);
   const auto found = shard.entries.find(path.text());
-  return found != shard.entries.end() && is_valid(path, found->second);
+  return found != shard.entries.end() && mount_.ages().is_recent(found->second.time_ns) &&
+         is_valid(path, found->second);
 }
 
 void KnownDirectories::add(PathView path, const FileInfo& info, Stamp stamp, int64_t time_ns) {

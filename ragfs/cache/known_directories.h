@@ -40,9 +40,12 @@ class KnownDirectories {
   bool has_markers() const { return has_markers_; }
   bool includes_root() const { return is_database_; }
   // The attributes of the directory `path`. Empty if it is unknown, or if the view of the log is not current.
+  // Queues a check if the entry is old.
   std::optional<FileInfo> find(PathView path);
-  // Like find(), but also true for the parent of a written file. That is only a hint (Context::expects_parent), because
-  // the store may also have a file of that name.
+  // The age of the entry that find() would use; `due` if there is none.
+  EntryAge age_of(PathView path);
+  // True for a recent entry, and for the parent of a written file. That is only a hint (Context::expects_parent),
+  // because the store may also have a file of that name.
   bool is_expected(PathView path);
 
   // A backend read that started at `stamp` and `time_ns` (DomainClock::now_ns()) has found the directory `path`.
@@ -63,6 +66,10 @@ class KnownDirectories {
     Stamp known_path_stamp;
     bool is_hint = false;  // only for is_expected()
   };
+  struct Found {
+    FileInfo info;
+    EntryAge age;
+  };
   struct Shard {
     Mutex mutex;
     std::map<std::string, Entry, std::less<>> entries RAGFS_GUARDED_BY(mutex);
@@ -71,6 +78,7 @@ class KnownDirectories {
   static constexpr size_t kMaxEntriesPerShard = 512;
 
   Shard& shard_of(PathView path);
+  std::optional<Found> look_up(PathView path);
   bool is_valid(PathView path, const Entry& entry) const;
   // Returns a valid entry if a scan has found the directory. `old` is its invalid entry, or nullptr.
   std::optional<Entry> from_scan(PathView path, const Entry* old) const;

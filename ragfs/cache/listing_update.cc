@@ -99,6 +99,7 @@ bool ListingUpdate::collect() {
     const int64_t time_ns = hit->envelope.info.filled_at_ns;
     const std::optional<FileInfo> entry = view->find(child.name());
     if (entry && child != path_ && !entry->is_dir()) return false;
+    is_recent_ = !hit->is_old();
     had_parent_ = child == path_ || (entry && child == path_.parent());
     was_file_ = child == path_ && entry && !entry->is_dir();
     absent_at_ns_ = entry ? std::nullopt : std::optional(time_ns);
@@ -108,7 +109,7 @@ bool ListingUpdate::collect() {
 }
 
 bool ListingUpdate::may_update(const EnvelopeInfo& listing) const {
-  return !mount_.is_due_for_revalidation(listing.filled_at_ns) && listing.stamp >= log_.last_gap_or_foreign_mark();
+  return listing.stamp >= log_.last_gap_or_foreign_mark();
 }
 
 // The commit of this mutation is one change of the listing, and the view has applied all entries up to it. A mutation

@@ -26,11 +26,11 @@ class ListingUpdate {
   // Call with the mutation's locks, before its intent. May poll the log. The arguments must outlive this object.
   ListingUpdate(MountState& mount, CoherenceDomain& domain, PathView path);
 
-  // True if the listings showed that the path did not exist.
-  bool was_absent() const { return absent_at_ns_.has_value(); }
+  // True if recent listings showed that the path did not exist.
+  bool was_absent() const { return is_recent_ && absent_at_ns_.has_value(); }
   // True if they showed that the path was a file, or that its parent was a directory.
-  bool was_file() const { return was_file_; }
-  bool had_parent() const { return had_parent_; }
+  bool was_file() const { return is_recent_ && was_file_; }
+  bool had_parent() const { return is_recent_ && had_parent_; }
 
   // These two follow Mutation::publish() after a success. `commit` must come from Mutation::undisturbed_commit().
   void on_written(const Context& ctx, const FileMeta& meta, Stamp commit);
@@ -67,6 +67,7 @@ class ListingUpdate {
   Stamp before_;                         // all of `listings_` were valid at this stamp; empty if they are of no use
   std::vector<Listing> listings_;        // from the root downward
   std::optional<int64_t> absent_at_ns_;  // the time of the listing that lacked the path or one of its ancestors
+  bool is_recent_ = false;               // the deepest cached listing is, so the mutation may rely on it
   bool was_file_ = false;
   bool had_parent_ = false;
 };

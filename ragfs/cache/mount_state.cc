@@ -5,7 +5,7 @@
 #include <algorithm>
 
 #include "ragfs/base/range_check.h"
-#include "ragfs/cache/scan/access_checker.h"
+#include "ragfs/cache/scan/background_checker.h"
 #include "ragfs/cache/scan/scanner.h"
 
 namespace ragfs {
@@ -47,12 +47,14 @@ MountState::MountState(FileSystem& backend, const CachedMountConfig& config, Bac
       tracks_hot_keys_(tracks_hot_keys && cacheable_),
       revalidate_ns_(due_age_ns(config)),
       max_age_ns_(std::min(limit_ns(config.revalidate_ms), limit_ns(clock.ttl_ms()))),
+      ages_(clock, *identity_, revalidate_ns_, config.exclusive),
       policy_(config.policy, PathView::from_normal(config.mount_path)),
       blocks_(config.blocks),
       has_backups_(config.has_backups),
       enabled_(config.enabled),
-      confirmations_(backend, clock, revalidate_ns_, max_confirmation_slots(config)) {
+      confirmations_(backend, ages_, max_confirmation_slots(config)) {
   if (config.enabled && cacheable_) identity_->cached.store(true);
+  if (config.enabled && config.exclusive) identity_->coordinator->set_idle_timeout_ms(Scanner::kInUseMs);
 }
 
 void MountState::report_cached(PathView path, ObjectKind kind) const {
@@ -60,7 +62,11 @@ void MountState::report_cached(PathView path, ObjectKind kind) const {
 }
 
 void MountState::report_served_by_listing(PathView path) const {
-  if (access_checker_ != nullptr) access_checker_->add(path);
+  if (checker_ != nullptr) checker_->add_access_check(path);
+}
+
+[[gnu::noinline]] void MountState::check_later(PathView path, ObjectKind kind) const {
+  if (checker_ != nullptr) checker_->add_old_entry(path, kind);
 }
 
 void MountState::add_hot_key(PathView path, ObjectKind kind, uint64_t reads) {

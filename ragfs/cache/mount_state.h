@@ -5,12 +5,14 @@
 
 #include <algorithm>
 #include <atomic>
+#include <functional>
 #include <memory>
 #include <string>
 
 #include "ragfs/base/latency_histogram.h"
 #include "ragfs/cache/blocks/block_config.h"
 #include "ragfs/cache/coherence/backend_registry.h"
+#include "ragfs/cache/coherence/cache_hit.h"
 #include "ragfs/cache/coherence/confirmations.h"
 #include "ragfs/cache/coherence/domain_clock.h"
 #include "ragfs/cache/policy.h"
@@ -20,7 +22,7 @@
 
 namespace ragfs {
 
-class AccessChecker;
+class BackgroundChecker;
 
 struct CachedMountConfig {
   std::string mount_path = "/";  // policy prefixes are resolved against it
@@ -28,17 +30,20 @@ struct CachedMountConfig {
   bool enabled = true;
   IdentityUse use;
   int64_t revalidate_ms = 0;              // older entries are compared with the backend's version; 0 = never
+  bool exclusive = false;                 // they are compared after they were served; see AgePolicy
   bool is_long_running = true;            // false for a single command, whose memory cache is empty
   bool cached_grep = false;               // grep reads files through the cache and fills it
   bool cached_encrypted_grep = true;      // the same for a search with a decoder
   uint32_t verify_one_in = 0;             // compare one in this many file hits with the backend; 0 = none
   bool has_markers = false;               // mkdir() in an object store writes a key; otherwise it may create nothing
   bool has_backups = false;               // a mirror copies the changes of this mount
-  bool checks_access = false;             // a listing may confirm a file that may not be read; see AccessChecker
+  bool checks_access = false;             // a listing may confirm a file that may not be read; see BackgroundChecker
   std::shared_ptr<KeyLister> key_lister;  // the backend, if the mount should scan it
   int64_t scan_requests_per_minute = 0;
   CachePolicyConfig policy;
   BlockConfig blocks;
+  // Called from any thread when an exclusive mount finds a change of another program. May be empty.
+  std::function<void(PathView)> on_outside_change;
 
   // Errors: config, naming the field, its value and the allowed range.
   Result<void> validate() const;
@@ -58,7 +63,7 @@ class MountState {
   FileSystem& backend() const { return backend_; }
   const std::shared_ptr<BackendDomain>& identity() const { return identity_; }
   // The result belongs to one call, and borrows the text of `path`.
-  CachePath cache_path(PathView path) const { return {*identity_, path, &confirmations_, scanner_}; }
+  CachePath cache_path(PathView path) const { return {*identity_, path, ages_, confirmations_, scanner_}; }
   const MountPolicy& policy() const { return policy_; }
   const BlockConfig& blocks() const { return blocks_; }
   bool has_backups() const { return has_backups_; }
@@ -74,16 +79,15 @@ class MountState {
   // A cheaper serves() for hits. It omits the test for lock and control files, which are never stored.
   bool may_hit(PathView path) const { return uses_cache() && !policy_.is_excluded(path); }
 
-  // These three limit how long an outside change stays unnoticed.
-  bool is_due_for_revalidation(int64_t filled_at_ns) const {
-    return revalidate_ns_ != 0 && clock_.has_age(filled_at_ns, revalidate_ns_);
-  }
+  // These limit how long an outside change stays unnoticed.
+  AgePolicy& ages() { return ages_; }
+  const AgePolicy& ages() const { return ages_; }
   // False if a listing of this age may no longer prove that `path` is absent.
   bool trusts_absence(PathView path, int64_t listed_at_ns) const {
-    return !has_short_absence(path) || !clock_.has_age(listed_at_ns, kSummaryAbsenceNs);
+    const bool is_too_old = has_short_absence(path) && clock_.has_age(listed_at_ns, kSummaryAbsenceNs);
+    if (!is_too_old && ages_.is_recent(listed_at_ns)) return true;
+    return ages_.relies_on_log(path, listed_at_ns);
   }
-  // The shorter of `revalidate_ms` and the TTL; INT64_MAX = no limit.
-  int64_t max_age_ns() const { return max_age_ns_; }
   // Older reads of `path` are not joined; INT64_MAX = no limit.
   int64_t max_flight_age_ns(PathView path) const {
     return has_short_absence(path) ? std::min(max_age_ns_, kSummaryAbsenceNs) : max_age_ns_;
@@ -94,7 +98,13 @@ class MountState {
   // Adds a cached object to the scans, if the mount has any.
   void report_cached(PathView path, ObjectKind kind) const;
   // The same rules as for set_scanner().
-  void set_access_checker(AccessChecker* checker) { access_checker_ = checker; }
+  void set_checker(BackgroundChecker* checker) { checker_ = checker; }
+  // Must be called for each entry that answers a read.
+  void on_served(PathView path, const CacheHit& entry) const {
+    if (entry.is_old()) check_later(path, entry.envelope.info.kind);
+  }
+  // Queues a check of an old entry. The kind `subtree` stands for a directory in KnownDirectories.
+  void check_later(PathView path, ObjectKind kind) const;
   // Reports that a file was served because a listing had its version.
   void report_served_by_listing(PathView path) const;
 
@@ -126,13 +136,14 @@ class MountState {
   const bool cacheable_;
   const bool tracks_hot_keys_;
   const int64_t revalidate_ns_;
-  const int64_t max_age_ns_;
+  const int64_t max_age_ns_;  // the shorter of `revalidate_ms` and the TTL
+  AgePolicy ages_;
   const MountPolicy policy_;
   const BlockConfig blocks_;
   const bool has_backups_;
   std::atomic<bool> enabled_;
   ScanListener* scanner_ = nullptr;
-  AccessChecker* access_checker_ = nullptr;
+  BackgroundChecker* checker_ = nullptr;
   mutable Confirmations confirmations_;
   CacheCounters counters_;
   mutable LatencyHistogram read_latency_;

@@ -2,8 +2,13 @@
 //
 // It appends a mark to the invalidation log, so that this process revalidates the older entries once. An unchanged file
 // is then served without being read again. Paths are relative to the mount.
+// In an exclusive mount, a proven outside change is committed instead, so that it reaches all nodes.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
+
+#include <functional>
+#include <span>
+#include <utility>
 
 #include "ragfs/cache/coherence/mutation_plan.h"
 #include "ragfs/cache/mount_state.h"
@@ -12,7 +17,8 @@ namespace ragfs {
 
 class OutsideChanges {
  public:
-  explicit OutsideChanges(MountState& mount) : mount_(mount) {}
+  // `warn`: see CachedMountConfig::on_outside_change.
+  OutsideChanges(MountState& mount, std::function<void(PathView)> warn) : mount_(mount), warn_(std::move(warn)) {}
 
   // Handles an event of a DirectoryWatcher. Returns false, and does nothing, while `path` has an open intent: the event
   // may belong to that mutation. Reads bypass the cache until then, and the caller must repeat the call.
@@ -20,12 +26,21 @@ class OutsideChanges {
   // Revalidates everything at and below `path`, and reads the listings above it again.
   void suspect(PathView path);
 
+  // A backend read that began at `start` contradicts `entry`. True if the mount is meant to be exclusive, and if no
+  // mutation can be the cause. Polls the log.
+  bool is_unexplained(const CachePath& target, const CacheHit& entry, Stamp start) const;
+  // True for the files that RAGFS itself writes without the log.
+  bool is_own_file(PathView path) const;
+  // Invalidates the subtrees at `changed` for all nodes, warns, and suspends the exclusive mode. Must not be empty.
+  void announce(std::span<const Path> changed);
+
  private:
   // True if the file has the version that this process wrote last.
   bool is_own_write(PathView path) const;
   void mark(PathView path, bool with_subtree) const;
 
   MountState& mount_;
+  const std::function<void(PathView)> warn_;
 };
 
 }  // namespace ragfs

@@ -1,14 +1,13 @@
 #include "ragfs/cache/read_path.h"
 
-#include <algorithm>
 #include <string>
 #include <utility>
 
 #include "ragfs/base/hash.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/cache/blocks/block_reader.h"
 #include "ragfs/cache/format/listing_codec.h"
 #include "ragfs/cache/prefetch/read_ahead.h"
-#include "ragfs/cache/read_after_stat.h"
 #include "ragfs/cache/verifier.h"
 #include "ragfs/coordination/rules.h"
 #include "ragfs/fs/names.h"
@@ -17,90 +16,67 @@ namespace ragfs {
 namespace {
 
 constexpr int64_t kResponseTimeoutMs = 5'000;
-constexpr uint64_t kMaxRangeFillBytes = 1 << 20;  // a range miss reads at most this much more than was requested
 
-// Both return the data, and store the rest unless `details` is nullptr.
-std::optional<Bytes> data_of_hit(std::optional<CacheHit> hit, FileContent* details) {
-  if (!hit) return std::nullopt;
-  if (details != nullptr) details->meta = hit->meta();
-  return std::move(*hit).payload();
+Bytes slice_to_range(Bytes file, uint64_t offset, uint64_t size) {
+  return std::move(file).slice(offset, size == 0 ? SIZE_MAX : size);
 }
 
-Result<Bytes> data_of_file(Result<FileContent> content, FileContent* details) {
-  if (!content) return std::unexpected(std::move(content.error()));
-  Bytes data = std::move(content->data);
-  if (details != nullptr) *details = *std::move(content);
-  return data;
-}
-
-// The key of the hint that a range of this file cannot fill the cache.
-uint64_t unfillable_hint(const CachePath& target) { return mix64(target.absence_id() + kMaxRangeFillBytes); }
-
-template <typename T>
-bool is_not_found(const Result<T>& result) {
-  return !result && result.error().code == ErrorCode::not_found;
+// A caller may know of an outside change that the entry lacks, so only the backend can reject its expected version.
+bool has_expected_version(const CacheHit& entry, const ReadRange& range) {
+  return range.expected_version.empty() || range.expected_version == entry.envelope.info.version;
 }
 
 }  // namespace
 
 // --- Files ---
 
-Result<Bytes> ReadPath::read(const Context& ctx, PathView path, const ReadRange& range, FileContent* details) {
-  const CachePath target = mount_.cache_path(path);
-  // Try this process's memory first. try_payload() is faster than try_find(), but returns no metadata.
-  // A hit needs only may_hit(). The slower serves() also rejects lock and control files, which are never stored.
-  std::optional<Bytes> data = ctx.bypass_cache || !mount_.may_hit(path) ? std::nullopt
-                              : details == nullptr                      ? try_payload(target)
-                                                   : data_of_hit(try_find(target, ObjectKind::file), details);
-  if (!data && !mount_.serves(path)) return read_uncached(ctx, target, range, details);
-  if (ctx.bypass_cache) {
-    mount_.counters().add(CacheCounter::bypass);
-  } else {
-    if (!data && !reader_.is_certain_miss(target, ObjectKind::file)) {
-      if (auto ok = check_responsive(ctx, target); !ok) return std::unexpected(std::move(ok.error()));
-      std::optional<CacheHit> hit = find_for_read(ctx, target, range);
-      if (hit && !hit->has_content()) return data_of_file(read_blocks(ctx, target, range, hit->meta()), details);
-      data = data_of_hit(std::move(hit), details);
-    }
-    // The caller may know of an outside change that the entry lacks, so only the backend can reject its version.
-    if (details != nullptr && data && !check_expected_version(path, range, details->meta.version)) data.reset();
-    if (data && verifier_.accepts_hit(ctx, path)) {  // a sample of hits is compared with the backend
-      if (!range.is_whole()) data = std::move(*data).slice(range.offset, range.size == 0 ? SIZE_MAX : range.size);
-      if (ReadAfterStat::stat_has_waited()) target.waited_for_backend = true;
-      count_hit(target, *data, /*triggers_read_ahead=*/true);
-      return *std::move(data);
-    }
-    if (is_known_absent(ctx, target) || is_unlisted(ctx, target)) return fail_at(ErrorCode::not_found, path);
-    count_miss(path, /*triggers_read_ahead=*/true);
-  }
-  return data_of_file(load_range(ctx, target, range), details);
+Result<Bytes> ReadPath::read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
+  if (std::optional<Bytes> data = try_read(ctx, path, offset, size)) return *std::move(data);
+  RAGFS_ASSIGN_OR_RETURN(FileContent content,
+                         read_blocking(ctx, path, {.offset = offset, .size = size, .data_only = true}));
+  return std::move(content.data);
 }
 
 Result<FileContent> ReadPath::read_range(const Context& ctx, PathView path, const ReadRange& range) {
-  FileContent content;
-  Result<Bytes> data = read(ctx, path, range, &content);
-  if (!data) return std::unexpected(std::move(data.error()));
-  content.data = *std::move(data);
-  return content;
+  if (!ctx.bypass_cache && mount_.may_hit(path)) {
+    std::optional<CacheHit> hit = try_find(mount_.cache_path(path), ObjectKind::file);
+    if (hit && has_expected_version(*hit, range) && !verifier_.defers_hit())
+      return serve(path, {std::move(hit)}, range);
+  }
+  return read_blocking(ctx, path, range);
 }
 
-std::optional<Bytes> ReadPath::try_read(const Context& ctx, PathView path) {
+std::optional<Bytes> ReadPath::try_read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
   if (ctx.bypass_cache || !mount_.may_hit(path)) return std::nullopt;
-  const CachePath target = mount_.cache_path(path);
-  std::optional<Bytes> data = try_payload(target);
-  if (data && verifier_.defers_hit()) data.reset();  // sampled: the comparison would block, so report a miss
-  if (data) count_hit(target, *data, /*triggers_read_ahead=*/true);
+  std::optional<Bytes> data = try_payload(mount_.cache_path(path));
+  if (!data || verifier_.defers_hit()) return std::nullopt;  // the comparison of a sampled hit would block
+  if (offset != 0 || size != 0) data = slice_to_range(*std::move(data), offset, size);
+  count_hit(path, *data, /*waited=*/false, /*triggers_read_ahead=*/true);
   return data;
 }
 
+Result<FileContent> ReadPath::read_blocking(const Context& ctx, PathView path, const ReadRange& range) {
+  const CachePath target = mount_.cache_path(path);
+  if (!mount_.serves(path)) return read_uncached(ctx, target, range);
+  if (ctx.bypass_cache) {
+    mount_.counters().add(CacheCounter::bypass);
+    return load_range(ctx, target, range);
+  }
+
+  RAGFS_ASSIGN_OR_RETURN(Found found, find_for_read(ctx, target, range));
+  if (found.entry && found.entry->has_content()) return serve(path, std::move(found), range);
+  if (found.entry) return read_blocks(ctx, target, found, range);
+  if (is_known_absent(ctx, target) || is_unlisted(ctx, target, found.waited))
+    return fail_at(ErrorCode::not_found, path);
+
+  count_miss(path, /*triggers_read_ahead=*/true);
+  return load_range(ctx, target, range);
+}
+
 // Reads a path whose content is not cached. Below `negative_only_prefixes`, "not found" is still cached.
-Result<Bytes> ReadPath::read_uncached(const Context& ctx, const CachePath& target, const ReadRange& range,
-                                      FileContent* details) {
+Result<FileContent> ReadPath::read_uncached(const Context& ctx, const CachePath& target, const ReadRange& range) {
   mount_.counters().add(CacheCounter::bypass);
-  const auto read_backend = [&] {
-    return details == nullptr ? mount_.backend().read(ctx, target.path, range.offset, range.size)
-                              : data_of_file(mount_.backend().read_range(ctx, target.path, range), details);
-  };
+  const auto read_backend = [&] { return mount_.backend().read_range(ctx, target.path, range); };
   if (!mount_.policy().has_negative_only() || !mount_.uses_cache()) return read_backend();
   const CacheDecision policy = mount_.policy().cache_policy(target.path, CacheOp::read, ctx);
   if (policy.negative_ttl_ms == 0) return read_backend();
@@ -108,91 +84,59 @@ Result<Bytes> ReadPath::read_uncached(const Context& ctx, const CachePath& targe
   return fills_.read_caching_absence(ctx, target, policy.negative_ttl_ms, read_backend);
 }
 
-// A caller that names the version of a large file has found it with an earlier read. Revalidating each further part
-// would cost a mount without a log one request per part.
-std::optional<CacheHit> ReadPath::find_for_read(const Context& ctx, const CachePath& target, const ReadRange& range) {
-  LookupResult found = reader_.lookup(target, ObjectKind::file, ctx.deadline);
-  std::optional<CacheHit>& entry = found.hit ? found.hit : found.unconfirmed;
-  if (entry && !entry->has_content() && !range.expected_version.empty()) return std::move(entry);
-  return accept(ctx, target, std::move(found));
+Result<ReadPath::Found> ReadPath::find_for_read(const Context& ctx, const CachePath& target, const ReadRange& range) {
+  if (reader_.is_certain_miss(target, ObjectKind::file)) return Found();
+  RAGFS_RETURN_IF_ERROR(check_responsive(ctx, target));
+  LookupResult lookup = reader_.lookup(target, ObjectKind::file, ctx.deadline);
+  // A caller that names the version of a large file has found it with an earlier read. Revalidating each further part
+  // would cost a mount without a log one request per part.
+  if (lookup.unconfirmed && !lookup.unconfirmed->has_content() && !range.expected_version.empty()) {
+    lookup.hit.swap(lookup.unconfirmed);
+  }
+  Found found = accept(ctx, target, std::move(lookup));
+  if (!found.entry) return found;
+  // A sample of the hits is compared with the backend.
+  if (!has_expected_version(*found.entry, range) || !verifier_.accepts_hit(ctx, target.path)) found.entry.reset();
+  return found;
 }
 
-Result<FileContent> ReadPath::read_blocks(const Context& ctx, const CachePath& target, const ReadRange& range,
-                                          FileMeta meta) {
-  // The entry may come from a process with other settings.
-  if (FileBlocks::applies_to(mount_, meta) && check_expected_version(target.path, range, meta.version) &&
-      verifier_.accepts_hit(ctx, target.path)) {
-    Result<FileContent> content = blocks_.read(ctx, target, range, {.meta = std::move(meta)});
-    if (content || content.error().code != ErrorCode::stale_handle || !range.expected_version.empty()) {
-      if (!content || ReadAfterStat::stat_has_waited()) target.waited_for_backend = true;
-      count_answer(target, CacheCounter::file_hit, CacheCounter::file_miss);
-      return content;
-    }
+FileContent ReadPath::serve(PathView path, Found found, const ReadRange& range) {
+  FileContent content;
+  if (!range.data_only) content.meta = found.entry->meta();
+  content.data = slice_to_range(std::move(*found.entry).payload(), range.offset, range.size);
+  count_hit(path, content.data, found.waited, /*triggers_read_ahead=*/true);
+  return content;
+}
+
+Result<FileContent> ReadPath::read_blocks(const Context& ctx, const CachePath& target, const Found& found,
+                                          const ReadRange& range) {
+  const auto load = [&] {
+    count_miss(target.path, /*triggers_read_ahead=*/false);
+    return load_range(ctx, target, range);
+  };
+  FileMeta meta = found.entry->meta();
+  if (!FileBlocks::applies_to(mount_, meta)) return load();  // the entry comes from a process with other settings
+
+  Result<BlockRead> read = blocks_.read(ctx, target, range, {.meta = std::move(meta)});
+  if (read) {
+    mount_.counters().add(found.waited || read->waited ? CacheCounter::file_miss : CacheCounter::file_hit);
+    return std::move(read->content);
   }
-  count_miss(target.path, /*triggers_read_ahead=*/false);
-  return load_range(ctx, target, range);
+  const bool was_replaced = read.error().code == ErrorCode::stale_handle;
+  if (was_replaced && range.expected_version.empty()) return load();
+  mount_.counters().add(CacheCounter::file_miss);
+  return std::unexpected(std::move(read.error()));
 }
 
 Result<Bytes> ReadPath::load_file(const Context& ctx, const CachePath& target) {
-  return data_of_file(load_range(ctx, target, {}), nullptr);
-}
-
-// Asking for the size first would cost a request, so a range is extended to cover any small file, and to whole blocks.
-// The result may end before `range` does: the rest is read in parallel once the version is known.
-std::optional<ReadRange> ReadPath::range_to_fill(const Context& ctx, const CachePath& target, const ReadRange& range) {
-  constexpr uint64_t kMaxBytes = uint64_t{1} << 62;  // no file is larger, and sums cannot overflow
-  const BlockConfig& blocks = mount_.blocks();
-  const std::optional<ReadRange> unchanged = range.is_whole() ? std::optional(ReadRange()) : std::nullopt;
-  if (ctx.bypass_cache || (range.is_whole() && !blocks.enabled())) return unchanged;
-  const CacheDecision policy = mount_.policy().cache_policy(target.path, CacheOp::read, ctx);
-  if (!policy.may_fill || range.offset >= kMaxBytes || hints_.get(unfillable_hint(target)) != 0) return unchanged;
-
-  const uint64_t small_bytes = std::min(kMaxRangeFillBytes, policy.max_bytes);
-  const CachedStat listed = target.path.is_root() ? std::nullopt : ancestors_.try_stat(target.path);
-  const bool is_listed = listed && *listed;
-  const bool is_large = is_listed && (*listed)->size > small_bytes;
-  const bool may_be_small = !is_large && range.offset < small_bytes;
-  Extent extent{range.offset, range.size == 0 ? kMaxBytes : range.offset + std::min(range.size, kMaxBytes)};
-  if (may_be_small) extent = {0, std::max(extent.end, small_bytes)};
-  if (!blocks.enabled()) {
-    return may_be_small ? std::optional(ReadRange{.size = extent.end >= kMaxBytes ? 0 : extent.end}) : std::nullopt;
-  }
-  // A whole read can join a prefetch. It also saves a request for an empty object, of which S3 sends no range.
-  if (may_be_small && (is_listed || range.is_whole())) return ReadRange();
-  extent = extent.aligned(blocks.block_bytes);
-  const uint64_t max_bytes = std::max(blocks.first_request_bytes(), policy.max_bytes);
-  return ReadRange{.offset = extent.begin, .size = std::min(extent.size(), max_bytes)};
+  RAGFS_ASSIGN_OR_RETURN(FileContent content, load_range(ctx, target, {}));
+  return std::move(content.data);
 }
 
 Result<FileContent> ReadPath::load_range(const Context& ctx, const CachePath& target, const ReadRange& range) {
-  // One request always yields one version, so this is also the way to read a file that keeps changing.
-  const auto read_exactly = [&] { return mount_.backend().read_range(ctx, target.path, range); };
-  const std::optional<ReadRange> filled = range_to_fill(ctx, target, range);
-  if (!filled) return read_exactly();
-  Result<FileContent> content = fills_.read_file(ctx, mount_, target, *filled);
-  if (is_not_found(content) && !ctx.bypass_cache) ancestors_.on_not_found(ctx, target);
-  // A flight may be older than an outside change that the caller knows of.
-  if (content && !check_expected_version(target.path, range, content->meta.version)) return read_exactly();
-  if (range.is_whole() && filled->is_whole()) return content;
-
-  // A local file that grows all the time, such as a log, has no snapshot of that length.
-  if (!content && content.error().code == ErrorCode::io && !is_remote(mount_.backend().traits())) {
-    if (!mount_.blocks().enabled()) hints_.set(unfillable_hint(target), 1);
-    return read_exactly();
-  }
-  if (!content) return content;
-  const uint64_t filled_bytes = content->data.size();
-  content->data = content->data.slice(range.offset - filled->offset, range.size == 0 ? SIZE_MAX : range.size);
-  if (FileBlocks::applies_to(mount_, content->meta)) {
-    content = blocks_.read(ctx, target, range, *std::move(content));
-    return content || content.error().code != ErrorCode::stale_handle ? content : read_exactly();
-  }
-  const uint64_t small_bytes = std::min(kMaxRangeFillBytes, mount_.policy().config().max_file_size_bytes);
-  if (content->meta.size > small_bytes || !content->meta.cacheable) hints_.set(unfillable_hint(target), 1);
-  const bool is_at_end = filled->offset + filled_bytes >= content->meta.size;
-  if (!is_at_end && (range.size == 0 || content->data.size() < range.size)) return read_exactly();
-  // A few bytes must not keep the whole buffer alive.
-  if (content->data.size() < filled_bytes / 2) content->data = Bytes::copy(content->data.view());
+  const Stamp start = replies_.begin(ctx, target).stamp;
+  Result<FileContent> content = ranges_.load(ctx, target, range);
+  replies_.check_read(ctx, target, start, content);
   return content;
 }
 
@@ -214,52 +158,62 @@ Result<void> ReadPath::check_responsive(const Context& ctx, const CachePath& tar
 
 // Every memory hit runs this, and the compiler's inlining limits would leave several calls in it.
 [[gnu::flatten]] std::optional<Bytes> ReadPath::try_payload(const CachePath& target) {
-  int64_t filled_at_ns = 0;
-  std::optional<Bytes> payload = reader_.try_payload(target, ObjectKind::file, filled_at_ns);
-  if (payload && mount_.is_due_for_revalidation(filled_at_ns)) payload.reset();
+  Validity validity = Validity::valid;
+  std::optional<Bytes> payload = reader_.try_payload(target, ObjectKind::file, validity);
+  if (validity == Validity::old) mount_.check_later(target.path, ObjectKind::file);
   return payload;
 }
 
 std::optional<CacheHit> ReadPath::try_find(const CachePath& target, ObjectKind kind) {
   std::optional<CacheHit> hit = reader_.try_lookup(target, kind);
-  if (hit && mount_.is_due_for_revalidation(hit->envelope.info.filled_at_ns)) hit.reset();
+  if (hit) mount_.on_served(target.path, *hit);
   return hit;
 }
 
-std::optional<CacheHit> ReadPath::find_file(const Context& ctx, const CachePath& target) {
-  if (reader_.is_certain_miss(target, ObjectKind::file)) return std::nullopt;
-  std::optional<CacheHit> hit = find(ctx, target, ObjectKind::file);
-  if (hit && !hit->has_content()) hit.reset();
-  return hit;
+ReadPath::Found ReadPath::find_file(const Context& ctx, const CachePath& target) {
+  if (reader_.is_certain_miss(target, ObjectKind::file)) return {};
+  Found found = find(ctx, target, ObjectKind::file);
+  if (found.entry && !found.entry->has_content()) found.entry.reset();
+  return found;
 }
 
-std::optional<CacheHit> ReadPath::find(const Context& ctx, const CachePath& target, ObjectKind kind) {
+ReadPath::Found ReadPath::find(const Context& ctx, const CachePath& target, ObjectKind kind) {
   return accept(ctx, target, reader_.lookup(target, kind, ctx.deadline));
 }
 
-bool ReadPath::needs_revalidation(const LookupResult& found) const {
-  return found.hit ? mount_.is_due_for_revalidation(found.hit->envelope.info.filled_at_ns)
-                   : found.unconfirmed.has_value();
+ReadPath::Found ReadPath::accept(const Context& ctx, const CachePath& target, LookupResult lookup) {
+  if (lookup.unconfirmed) return revalidate(ctx, target, *std::move(lookup.unconfirmed));
+  if (lookup.hit) mount_.on_served(target.path, *lookup.hit);
+  return {std::move(lookup.hit), target.waited_for_lease()};
 }
 
-std::optional<CacheHit> ReadPath::accept(const Context& ctx, const CachePath& target, LookupResult found) {
-  std::optional<CacheHit>& entry = found.hit ? found.hit : found.unconfirmed;
-  if (needs_revalidation(found) && rule_enabled(Rule::kRevalidate)) {
-    if (entry->envelope.info.kind != ObjectKind::file) return std::nullopt;  // only a scan confirms a listing
-    if (!fills_.revalidate(ctx, mount_, target, *entry, listed_version(ctx, target))) return std::nullopt;
+ReadPath::Found ReadPath::revalidate(const Context& ctx, const CachePath& target, CacheHit entry) {
+  if (!rule_enabled(Rule::kRevalidate)) return {std::move(entry)};
+  Found found{.waited = target.waited_for_lease()};
+  if (entry.envelope.info.kind != ObjectKind::file) return found;  // only a scan confirms a listing
+
+  bool is_current = false;
+  if (const std::optional<ListedVersion> listed = listed_version(ctx, target)) {
+    is_current = fills_.renew(ctx, mount_, target, entry, listed->version_hash, listed->start);
+  } else {
+    is_current = replies_.revalidate(ctx, target, entry).value_or(false);
+    found.waited = true;
   }
-  return std::move(entry);
+  if (is_current) found.entry = std::move(entry);
+  return found;
 }
 
 // A valid listing has the file's current version, because every mutation of the file invalidates the listing.
-std::optional<ListedVersion> ReadPath::listed_version(const Context& ctx, const CachePath& target) {
+std::optional<ReadPath::ListedVersion> ReadPath::listed_version(const Context& ctx, const CachePath& target) {
   const PathView path = target.path;
   // Fetching a listing from a remote provider may cost more than asking the backend for one version.
   const bool is_cheap = mount_.backend().traits().listings_include_versions && reader_.has_memory_tier();
   if (!is_cheap || path.is_root() || !mount_.serves(path.parent())) return std::nullopt;
   if (!target.make_current(ctx.deadline)) return std::nullopt;
-  const std::optional<CacheHit> listing = find(ctx, mount_.cache_path(path.parent()), ObjectKind::listing);
-  const CachedStat listed = listing ? stat_from_listing(path, *listing) : std::nullopt;
+  const std::optional<CacheHit> listing =
+      reader_.lookup(mount_.cache_path(path.parent()), ObjectKind::listing, ctx.deadline).hit;
+  if (!listing || listing->is_old()) return std::nullopt;
+  const CachedStat listed = stat_from_listing(path, *listing);
   if (!listed || !*listed || (*listed)->kind != FileKind::file || (*listed)->version_hash == 0) return std::nullopt;
   const ReadStart start{stamp_of(listing->envelope.info), listing->envelope.info.filled_at_ns};
   // The file will take the listing's stamp, which is of no use if the file's own records are newer.
@@ -270,13 +224,15 @@ std::optional<ListedVersion> ReadPath::listed_version(const Context& ctx, const 
 
 bool ReadPath::is_known_absent(const Context& ctx, const CachePath& target) {
   if (!reader_.is_known_absent(target, ctx.deadline)) return false;
-  count_answer(target, CacheCounter::negative_hit, CacheCounter::file_miss);
+  mount_.counters().add(target.waited_for_lease() ? CacheCounter::file_miss : CacheCounter::negative_hit);
   return true;
 }
 
-bool ReadPath::is_unlisted(const Context& ctx, const CachePath& target, CacheCounter miss) {
-  if (!ancestors_.is_absent(ctx, target)) return false;
-  count_answer(target, CacheCounter::negative_hit, miss);
+bool ReadPath::is_unlisted(const Context& ctx, const CachePath& target, bool waited, CacheCounter miss) {
+  const Absence absence = ancestors_.find_absence(ctx, target);
+  if (absence == Absence::unproven) return false;
+  const bool is_hit = absence == Absence::cached && !waited && !target.waited_for_lease();
+  mount_.counters().add(is_hit ? CacheCounter::negative_hit : miss);
   return true;
 }
 
@@ -286,9 +242,8 @@ bool ReadPath::try_not_found(const Context& ctx, PathView path, ReadCall call) {
   return true;
 }
 
-void ReadPath::count_hit(const CachePath& target, const Bytes& payload, bool triggers_read_ahead) {
-  const PathView path = target.path;
-  count_answer(target, CacheCounter::file_hit, CacheCounter::file_miss);
+void ReadPath::count_hit(PathView path, const Bytes& payload, bool waited, bool triggers_read_ahead) {
+  mount_.counters().add(waited ? CacheCounter::file_miss : CacheCounter::file_hit);
   mount_.counters().add(CacheCounter::bytes_from_cache, payload.size());
   mount_.track_read(path, ObjectKind::file);
   if (read_ahead_ != nullptr) [[unlikely]]
@@ -338,13 +293,13 @@ Result<SharedListing> ReadPath::list(const Context& ctx, PathView path) {
   const CachePath target = mount_.cache_path(path);
   if (ctx.bypass_cache) {
     mount_.counters().add(CacheCounter::bypass);
-    return fills_.read_dir(ctx, mount_, target);
+    return replies_.read_dir(ctx, target);
   }
-  if (auto ok = check_responsive(ctx, target); !ok) return std::unexpected(std::move(ok.error()));
+  RAGFS_RETURN_IF_ERROR(check_responsive(ctx, target));
   mount_.track_read(path, ObjectKind::listing);
-  if (const std::optional<CacheHit> hit = find(ctx, target, ObjectKind::listing)) {
-    if (const auto view = ListingView::parse(hit->envelope.payload)) {
-      count_listing_hit(path, target.waited_for_backend);
+  if (const Found found = find(ctx, target, ObjectKind::listing); found.entry) {
+    if (const auto view = ListingView::parse(found.entry->envelope.payload)) {
+      count_listing_hit(path, found.waited);
       return std::make_shared<const std::vector<FileInfo>>(view->entries());
     }
   }
@@ -352,16 +307,18 @@ Result<SharedListing> ReadPath::list(const Context& ctx, PathView path) {
 }
 
 Result<SharedListing> ReadPath::load_listing(const Context& ctx, const CachePath& target) {
-  if (is_unlisted(ctx, target, CacheCounter::directory_miss)) return fail_at(ErrorCode::not_found, target.path);
+  if (is_unlisted(ctx, target, /*waited=*/false, CacheCounter::directory_miss)) {
+    return fail_at(ErrorCode::not_found, target.path);
+  }
   mount_.counters().add(CacheCounter::directory_miss);
   if (read_ahead_ != nullptr) read_ahead_->on_listing_miss(target.path);
-  Result<SharedListing> listing = fills_.read_dir(ctx, mount_, target);
-  if (is_not_found(listing)) ancestors_.on_not_found(ctx, target);
+  Result<SharedListing> listing = replies_.read_dir(ctx, target);
+  if (!listing && listing.error().code == ErrorCode::not_found) ancestors_.on_not_found(ctx, target);
   return listing;
 }
 
-void ReadPath::count_listing_hit(PathView path, bool waited_for_backend) {
-  mount_.counters().add(waited_for_backend ? CacheCounter::directory_miss : CacheCounter::directory_hit);
+void ReadPath::count_listing_hit(PathView path, bool waited) {
+  mount_.counters().add(waited ? CacheCounter::directory_miss : CacheCounter::directory_hit);
   if (read_ahead_ != nullptr) read_ahead_->on_listing_hit(path);
 }
 
@@ -377,11 +334,11 @@ FileInfo ReadPath::stat_from_file(PathView path, const CacheHit& file) {
                   .version_hash = info.version.empty() ? 0 : hash64(info.version)};
 }
 
-CachedStat ReadPath::stat_from_cache(const Context& ctx, const CachePath& target) {
-  const PathView path = target.path;
-  if (!may_answer_stat(ctx, path)) return std::nullopt;
-  const std::optional<CacheHit> file = find(ctx, target, ObjectKind::file);
-  return file ? CachedStat(std::in_place, stat_from_file(path, *file)) : ancestors_.find(ctx, target);
+ReadPath::FoundStat ReadPath::stat_from_cache(const Context& ctx, const CachePath& target) {
+  if (!may_answer_stat(ctx, target.path)) return {};
+  const Found file = find(ctx, target, ObjectKind::file);
+  if (file.entry) return {CachedStat(std::in_place, stat_from_file(target.path, *file.entry)), file.waited};
+  return {ancestors_.find(ctx, target), file.waited};
 }
 
 std::optional<FileInfo> ReadPath::try_stat(const Context& ctx, PathView path) {
@@ -389,29 +346,28 @@ std::optional<FileInfo> ReadPath::try_stat(const Context& ctx, PathView path) {
   const std::optional<CacheHit> file = try_find(mount_.cache_path(path), ObjectKind::file);
   CachedStat cached = file ? CachedStat(std::in_place, stat_from_file(path, *file)) : ancestors_.try_stat(path);
   if (!cached || !*cached) return std::nullopt;
-  if (!ReadAfterStat::absorb_stat(false)) mount_.counters().add(CacheCounter::stat_hit);
+  mount_.counters().add(CacheCounter::stat_hit);
   return **std::move(cached);
 }
 
 Result<FileInfo> ReadPath::stat(const Context& ctx, PathView path) {
   const CachePath target = mount_.cache_path(path);
-  if (auto ok = check_responsive(ctx, target); !ok) return std::unexpected(std::move(ok.error()));
-  CachedStat cached = stat_from_cache(ctx, target);
-  if (!cached) return load_stat(ctx, path);
-  if (!*cached || !ReadAfterStat::absorb_stat(target.waited_for_backend)) count_stat_hit(target);
-  return *std::move(cached);
+  RAGFS_RETURN_IF_ERROR(check_responsive(ctx, target));
+  FoundStat cached = stat_from_cache(ctx, target);
+  if (!cached.answer) return load_stat(ctx, path);
+  count_stat_hit(cached.waited);
+  return *std::move(cached.answer);
 }
 
 Result<FileInfo> ReadPath::load_stat(const Context& ctx, PathView path) {
-  mount_.counters().add(CacheCounter::stat_miss);
-  ReadAfterStat::absorb_stat(true);
-  if (!may_answer_stat(ctx, path)) return mount_.backend().stat(ctx, path);
+  mount_.counters().add(ctx.bypass_cache ? CacheCounter::bypass : CacheCounter::stat_miss);
   const CachePath target = mount_.cache_path(path);
-  if (CachedStat listed = ancestors_.fetch(ctx, target)) return *std::move(listed);
-  const ReadStart start = fills_.begin_fill(target, ctx.deadline);
-  Result<FileInfo> info = mount_.backend().stat(ctx, path);
-  if (info && info->is_dir() && !info->aliased) directories_.add(path, *info, start.stamp, start.time_ns);
-  return info;
+  if (may_answer_stat(ctx, path)) {
+    if (CachedStat listed = ancestors_.fetch(ctx, target)) return *std::move(listed);
+  } else if (path.is_root()) {
+    return mount_.backend().stat(ctx, path);  // no entry can contradict it, so it need not wait for the log
+  }
+  return replies_.stat(ctx, target);
 }
 
 Result<bool> ReadPath::exists(const Context& ctx, PathView path) {
@@ -421,19 +377,32 @@ Result<bool> ReadPath::exists(const Context& ctx, PathView path) {
     return true;
   }
   const CachePath target = mount_.cache_path(path);
-  if (auto ok = check_responsive(ctx, target); !ok) return std::unexpected(std::move(ok.error()));
-  CachedStat cached = stat_from_cache(ctx, target);
-  mount_.counters().add(cached && !target.waited_for_backend ? CacheCounter::stat_hit : CacheCounter::stat_miss);
-  if (!cached && may_answer_stat(ctx, path)) cached = ancestors_.fetch(ctx, mount_.cache_path(path));
-  if (!cached) return mount_.backend().exists(ctx, path);
-  return cached->has_value();
+  RAGFS_RETURN_IF_ERROR(check_responsive(ctx, target));
+  if (const FoundStat cached = stat_from_cache(ctx, target); cached.answer) {
+    count_stat_hit(cached.waited);
+    return cached.answer->has_value();
+  }
+  mount_.counters().add(ctx.bypass_cache ? CacheCounter::bypass : CacheCounter::stat_miss);
+  if (may_answer_stat(ctx, path)) {
+    if (const CachedStat listed = ancestors_.fetch(ctx, target)) return listed->has_value();
+  }
+  return replies_.exists(ctx, target);
 }
 
 bool ReadPath::is_known_directory(const Context& ctx, PathView path) {
   if (!ancestors_.lists_at_first_miss() || !may_answer_stat(ctx, path)) return false;
   const CachePath target = mount_.cache_path(path);
   const CachedStat listed = ancestors_.find(ctx, target);  // first, because it adds to KnownDirectories
-  return (listed && *listed && (*listed)->is_dir()) || find(ctx, target, ObjectKind::listing).has_value();
+  if (listed && *listed && (*listed)->is_dir()) {
+    if (!mount_.ages().is_meant_exclusive() || directories_.age_of(path) == EntryAge::recent) return true;
+  } else {
+    const std::optional<CacheHit> listing = reader_.lookup(target, ObjectKind::listing, ctx.deadline).hit;
+    if (!listing) return false;
+    if (!listing->is_old()) return true;
+  }
+  // The entry is old. A check is cheaper than the mutation, which would invalidate the listings above the path.
+  const Result<FileInfo> info = replies_.stat(ctx, target);
+  return info && info->is_dir();
 }
 
 }  // namespace ragfs

@@ -1,9 +1,9 @@
 // ReadPath: reads, listings and stats of single paths in one cached mount.
 //
 // A read tries this process's memory, then the provider, then the negative cache and AncestorListings, and finally the
-// backend through the FillCoordinator. This class decides whether a path may use the cache (MountPolicy), revalidates
-// old entries, and counts hits and misses. The Verifier compares a sample of file hits with the backend.
-// The entry of a large file has only its attributes, and the BlockReader supplies the content of that version.
+// backend. validate_entry() judges each entry, and this class acts on the result: it serves the entry, queues a check,
+// or revalidates it first. It also counts hits and misses. The Verifier compares a sample of file hits with the
+// backend. The entry of a large file has only its attributes, and the BlockReader supplies the content of that version.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -14,6 +14,8 @@
 #include "ragfs/cache/coherence/cache_reader.h"
 #include "ragfs/cache/fill_coordinator.h"
 #include "ragfs/cache/mount_state.h"
+#include "ragfs/cache/range_loader.h"
+#include "ragfs/cache/reply_checker.h"
 
 namespace ragfs {
 
@@ -23,25 +25,35 @@ class Verifier;
 
 class ReadPath {
  public:
+  // The results of blocking lookups. `waited`: for a version check or the epoch record, so that it counts as a miss.
+  struct Found {
+    std::optional<CacheHit> entry;  // it may be served
+    bool waited = false;
+  };
+  struct FoundStat {
+    CachedStat answer;
+    bool waited = false;
+  };
+
   // `read_ahead` may be nullptr.
   ReadPath(MountState& mount, CacheReader& reader, FillCoordinator& fills, PathHints& hints,
-           KnownDirectories& directories, Verifier& verifier, BlockReader& blocks, ReadAhead* read_ahead)
+           KnownDirectories& directories, ReplyChecker& replies, Verifier& verifier, BlockReader& blocks,
+           ReadAhead* read_ahead)
       : mount_(mount),
         reader_(reader),
         fills_(fills),
-        hints_(hints),
         directories_(directories),
         ancestors_(mount, reader, fills, hints, directories),
+        ranges_(mount, fills, hints, ancestors_, blocks),
+        replies_(replies),
         verifier_(verifier),
         blocks_(blocks),
         read_ahead_(read_ahead) {}
 
   // As in FileSystem.
-  Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
-    return read(ctx, path, {.offset = offset, .size = size, .data_only = true}, nullptr);
-  }
+  Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size);
   Result<FileContent> read_range(const Context& ctx, PathView path, const ReadRange& range);
-  std::optional<Bytes> try_read(const Context& ctx, PathView path);
+  std::optional<Bytes> try_read(const Context& ctx, PathView path, uint64_t offset = 0, uint64_t size = 0);
   Result<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path, bool triggers_read_ahead);
   std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path, size_t max_entries);
   Result<FileInfo> stat(const Context& ctx, PathView path);
@@ -62,58 +74,58 @@ class ReadPath {
   std::optional<Bytes> try_payload(const CachePath& target);
   std::optional<CacheHit> try_find(const CachePath& target, ObjectKind kind);
   // The blocking lookup of a file, after a non-blocking one has missed. Misses for a file in blocks.
-  std::optional<CacheHit> find_file(const Context& ctx, const CachePath& target);
-  // True for an entry that is older than `revalidate_ms` or that the log cannot confirm. Such an entry is served only
-  // if the backend still has its version. It then gets a new stamp.
-  bool needs_revalidation(const LookupResult& found) const;
+  Found find_file(const Context& ctx, const CachePath& target);
   // Returns the entry if it may be served, after revalidating it if necessary.
-  std::optional<CacheHit> accept(const Context& ctx, const CachePath& target, LookupResult found);
+  Found accept(const Context& ctx, const CachePath& target, LookupResult lookup);
   // True if the negative cache holds the path. Counts that as a negative hit.
   bool is_known_absent(const Context& ctx, const CachePath& target);
-  // The same for the listings of its ancestors. May list one in the backend, and then counts `miss` instead.
-  bool is_unlisted(const Context& ctx, const CachePath& target, CacheCounter miss = CacheCounter::file_miss);
+  // The same for the listings of its ancestors. Counts `miss` instead if it lists one, or if the caller has `waited`.
+  bool is_unlisted(const Context& ctx, const CachePath& target, bool waited,
+                   CacheCounter miss = CacheCounter::file_miss);
   // Reads the backend after a miss, and fills the cache. The caller counts the miss.
   Result<Bytes> load_file(const Context& ctx, const CachePath& target);
   // The same for a listing; also calls is_unlisted() and counts the miss.
   Result<SharedListing> load_listing(const Context& ctx, const CachePath& target);
 
   // Answers a stat from the file's own entry, or else from an ancestor's listing. May block. Counts nothing.
-  CachedStat stat_from_cache(const Context& ctx, const CachePath& target);
+  FoundStat stat_from_cache(const Context& ctx, const CachePath& target);
   static FileInfo stat_from_file(PathView path, const CacheHit& file);
   CachedStat stat_from_listing(PathView path, const CacheHit& parent_listing) const {
     return ancestors_.stat_from_parent(path, parent_listing);
   }
   // Answers a stat from the backend, possibly by listing an ancestor. Counts the miss.
   Result<FileInfo> load_stat(const Context& ctx, PathView path);
-  // True if the cache shows that `path` is a directory. Always false for a local directory, whose stat is as cheap.
+  // For a mutation: true if the cache shows that `path` is a directory. An old entry is checked first. Always false for
+  // a local directory, whose stat is as cheap.
   bool is_known_directory(const Context& ctx, PathView path);
 
   // These update the counters and notify ReadAhead. `triggers_read_ahead` allows it to start a prefetch, and is false
   // for batches and walks. An answer from the cache counts as a miss if the call has waited for the backend.
-  void count_hit(const CachePath& target, const Bytes& payload, bool triggers_read_ahead);
+  void count_hit(PathView path, const Bytes& payload, bool waited, bool triggers_read_ahead);
   void count_miss(PathView path, bool triggers_read_ahead);
-  void count_listing_hit(PathView path, bool waited_for_backend = false);
-  void count_stat_hit(const CachePath& target) {
-    count_answer(target, CacheCounter::stat_hit, CacheCounter::stat_miss);
-  }
+  void count_listing_hit(PathView path, bool waited = false);
+  void count_stat_hit(bool waited) { mount_.counters().add(waited ? CacheCounter::stat_miss : CacheCounter::stat_hit); }
 
  private:
-  void count_answer(const CachePath& target, CacheCounter hit, CacheCounter miss) {
-    mount_.counters().add(target.waited_for_backend ? miss : hit);
-  }
-  // Stores the rest of the result in `*details`, which may be nullptr if the range has only an offset and a size.
-  Result<Bytes> read(const Context& ctx, PathView path, const ReadRange& range, FileContent* details);
-  Result<Bytes> read_uncached(const Context& ctx, const CachePath& target, const ReadRange& range,
-                              FileContent* details);
-  std::optional<CacheHit> find_for_read(const Context& ctx, const CachePath& target, const ReadRange& range);
-  // Reads a large file whose entry has `meta`, and counts the hit or miss.
-  Result<FileContent> read_blocks(const Context& ctx, const CachePath& target, const ReadRange& range, FileMeta meta);
+  struct ListedVersion {
+    uint64_t version_hash = 0;
+    ReadStart start;  // of the listing
+  };
+
+  // A read that this process's memory could not answer.
+  Result<FileContent> read_blocking(const Context& ctx, PathView path, const ReadRange& range);
+  Result<FileContent> read_uncached(const Context& ctx, const CachePath& target, const ReadRange& range);
+  // Errors: those of check_responsive().
+  Result<Found> find_for_read(const Context& ctx, const CachePath& target, const ReadRange& range);
+  // These two answer from the entry of a small or of a large file, and count the hit or miss.
+  FileContent serve(PathView path, Found found, const ReadRange& range);
+  Result<FileContent> read_blocks(const Context& ctx, const CachePath& target, const Found& found,
+                                  const ReadRange& range);
   // Reads a range from the backend after a miss, and fills the cache.
   Result<FileContent> load_range(const Context& ctx, const CachePath& target, const ReadRange& range);
-  // The first request of load_range(); nullopt if nothing could be stored.
-  std::optional<ReadRange> range_to_fill(const Context& ctx, const CachePath& target, const ReadRange& range);
   Result<SharedListing> list(const Context& ctx, PathView path);
-  std::optional<CacheHit> find(const Context& ctx, const CachePath& target, ObjectKind kind);
+  Found find(const Context& ctx, const CachePath& target, ObjectKind kind);
+  Found revalidate(const Context& ctx, const CachePath& target, CacheHit entry);
   // The file's version according to its parent's cached listing, if that is known. Revalidation uses it to avoid one
   // backend call per file.
   std::optional<ListedVersion> listed_version(const Context& ctx, const CachePath& target);
@@ -124,9 +136,10 @@ class ReadPath {
   MountState& mount_;
   CacheReader& reader_;
   FillCoordinator& fills_;
-  PathHints& hints_;
   KnownDirectories& directories_;
   AncestorListings ancestors_;
+  RangeLoader ranges_;
+  ReplyChecker& replies_;
   Verifier& verifier_;
   BlockReader& blocks_;
   ReadAhead* const read_ahead_;

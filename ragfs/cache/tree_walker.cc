@@ -177,7 +177,7 @@ class TreeWalker::CachedSource : public WalkSource {
   }
 
   bool may_be_directory(PathView path) {
-    const CachedStat info = walker_.reads_.stat_from_cache(ctx(), mount_.cache_path(path));
+    const CachedStat info = walker_.reads_.stat_from_cache(ctx(), mount_.cache_path(path)).answer;
     return !info || (*info && (*info)->is_dir());
   }
 
@@ -366,23 +366,24 @@ std::optional<Bytes> TreeWalker::try_read_for_grep(const Context& ctx, PathView 
   if (ctx.bypass_cache || !mount_.may_hit(path)) return std::nullopt;
   const CachePath target = mount_.cache_path(path);
   std::optional<Bytes> payload = reads_.try_payload(target);
-  if (payload) reads_.count_hit(target, *payload, /*triggers_read_ahead=*/false);
+  if (payload) reads_.count_hit(path, *payload, /*waited=*/false, /*triggers_read_ahead=*/false);
   return payload;
 }
 
 Result<Bytes> TreeWalker::read_for_grep(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
   const CachePath target = mount_.cache_path(path);
   // The size usually comes from the cached listing that led to this file.
-  const CachedStat info = offset == 0 && size != 0 ? reads_.stat_from_cache(ctx, target) : std::nullopt;
+  const auto stat = offset == 0 && size != 0 ? reads_.stat_from_cache(ctx, target) : ReadPath::FoundStat();
+  const CachedStat& info = stat.answer;
   const bool is_small_file =
       info && *info && (*info)->kind == FileKind::file && (*info)->size <= mount_.policy().config().max_file_size_bytes;
   if (!is_small_file) return reads_.read(ctx, path, offset, size);
   std::optional<Bytes> payload = reads_.try_payload(target);
-  if (!payload) {
-    if (std::optional<CacheHit> hit = reads_.find_file(ctx, target)) payload = std::move(*hit).payload();
-  }
+  ReadPath::Found found;
+  if (!payload) found = reads_.find_file(ctx, target);
+  if (found.entry) payload = std::move(*found.entry).payload();
   if (payload) {
-    reads_.count_hit(target, *payload, /*triggers_read_ahead=*/false);
+    reads_.count_hit(path, *payload, stat.waited || found.waited, /*triggers_read_ahead=*/false);
     return std::move(*payload).slice(0, size);
   }
   reads_.count_miss(path, /*triggers_read_ahead=*/false);

@@ -25,7 +25,11 @@ Result<std::string> Verifier::read_backend(const Context& ctx, PathView path, Ob
 // mutation may explain it.
 bool Verifier::verify_entry(const Context& ctx, PathView path, ObjectKind kind, VerifyReport& report) {
   // Each lookup has its own CachePath, so that the second one sees the mutations of other processes in between.
-  const auto look_up = [&] { return reader_.lookup(mount_.cache_path(path), kind, ctx.deadline).hit; };
+  const auto look_up = [&] {
+    LookupResult found = reader_.lookup(mount_.cache_path(path), kind, ctx.deadline);
+    const bool is_due = found.unconfirmed && found.unconfirmed->validity == Validity::due;
+    return is_due ? std::move(found.unconfirmed) : std::move(found.hit);
+  };
   const std::optional<CacheHit> before = look_up();
   if (!before) return true;
   ++report.objects;

@@ -157,7 +157,7 @@ class WritePath::Write {
       if (!writes_.mount_.serves(target)) return false;
       const std::optional<CacheHit> hit =
           writes_.domain_.reader().try_lookup(writes_.mount_.cache_path(target), ObjectKind::file);
-      return hit && !writes_.mount_.is_due_for_revalidation(hit->envelope.info.filled_at_ns);
+      return hit && !hit->is_old();
     };
     was_absent_ = listings_->was_absent();
     was_file_ = listings_->was_file() || (!was_absent_ && is_cached_file());

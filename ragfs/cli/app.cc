@@ -105,6 +105,9 @@ class CommandLine {
         ->check(CLI::IsMember({"sync", "atomic", "none"}).description(""))
         ->type_name("MODE");
     app_.add_flag("--bypass-cache", options.bypass_cache, "read from the backend instead of the cache");
+    app_.add_flag_function(
+        "--exclusive", [&options](int64_t count) { options.exclusive = count > 0; },
+        "only RAGFS writes the bucket or database; --exclusive=false if others do");
   }
 
   void add_list_commands() {
@@ -389,6 +392,7 @@ std::string ignored_global_option(const CLI::App& app) {
   };
   if (app.count("--timeout") > 0 && is_one_of({"serve", "mount"})) return "--timeout";
   if (app.count("--durability") > 0 && is_one_of({"cache", "disk", "stats"})) return "--durability";
+  if (app.count("--exclusive") > 0 && is_one_of({"cache", "disk", "stats"})) return "--exclusive";
   const bool supports_bypass =
       !is_one_of({"serve", "mount", "tour", "cache", "disk", "stats", "config", "version", "completion"});
   return app.count("--bypass-cache") > 0 && !supports_bypass ? "--bypass-cache" : "";

@@ -9,6 +9,7 @@
 #include <filesystem>
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/cli/output/text.h"
 #include "ragfs/cli/stop_signals.h"
 #include "ragfs/config/loader.h"
@@ -17,6 +18,19 @@ namespace ragfs::cli {
 namespace {
 constexpr const char* kDefaultFile = "ragfs.yaml";
 constexpr int64_t kSessionCloseTimeoutMs = 5'000;
+Result<void> override_exclusive(Config& config, bool exclusive) {
+  if (std::ranges::none_of(config.mounts, &MountConfig::supports_exclusive)) {
+    return fail(ErrorCode::invalid_argument, "--exclusive: no mount is in S3 or in a database; remove the option");
+  }
+  if (exclusive && config.cache.shared) {
+    return fail(ErrorCode::invalid_argument, "--exclusive has no effect with cache.shared; remove one of them");
+  }
+  for (MountConfig& mount : config.mounts) {
+    if (mount.supports_exclusive()) mount.exclusive = exclusive;
+  }
+  return {};
+}
+
 }  // namespace
 
 Session::~Session() {
@@ -47,6 +61,7 @@ std::string Session::command_prefix() const {
 Result<Config> Session::load(MountsNeeded mounts) const {
   Result<Config> config = load_without_overrides(mounts);
   if (config && !options_.log_format.empty()) config->log.format = options_.log_format;
+  if (config && options_.exclusive) RAGFS_RETURN_IF_ERROR(override_exclusive(*config, *options_.exclusive));
   if (!config || options_.durability.empty()) return config;
   if (options_.durability != "none" && std::ranges::none_of(config->mounts, &MountConfig::is_persistent)) {
     return fail(

@@ -29,8 +29,9 @@ struct GlobalOptions {
   bool no_color = false;
   double timeout_s = 0;  // 0 = none
   bool bypass_cache = false;
-  std::string durability;  // overrides that of every persistent mount; "" = as configured
-  std::string log_format;  // of `serve`; overrides log.format; "" = as configured
+  std::optional<bool> exclusive;  // overrides that of every mount that supports it
+  std::string durability;         // overrides that of every persistent mount; "" = as configured
+  std::string log_format;         // of `serve`; overrides log.format; "" = as configured
 };
 
 class Session {

@@ -67,8 +67,14 @@ const Section& mount_fields() {
               .help("Encrypt the files of this mount if `storage.agfs.encryption` names a root key."),
           field("revalidate_ms", &MountConfig::revalidate_ms)
               .help("Revalidate cached objects of this age against the backend. This is how long a change made outside "
-                    "RAGFS may stay unnoticed. In a local directory, inotify normally reports it at once.")
+                    "RAGFS may stay unnoticed, unless the mount is `exclusive`. In a local directory, inotify normally "
+                    "reports it at once.")
               .range(1, kDayMs, "ms"),
+          field("exclusive", &MountConfig::exclusive)
+              .help("s3fs and sqlfs: only RAGFS is expected to write this storage. Old cached objects are then served "
+                    "at once and revalidated afterwards, so the first reads after a change by another program can be "
+                    "stale. Default: true for sqlfs and for OpenViking's storage, unless `shared` or `revalidate_ms` "
+                    "is changed."),
           field("cached_grep", &MountConfig::cached_grep)
               .help(
                   "Run `grep` on cached listings and read its files through the cache. If false, it reads the backend "
@@ -467,6 +473,8 @@ const Section& python_fields() {
        field("revalidate_ms", &PythonConfig::revalidate_ms)
            .help("`revalidate_ms` of the module's mounts: how long a change made outside RAGFS may stay unnoticed.")
            .range(1, kDayMs, "ms"),
+       field("exclusive", &PythonConfig::exclusive)
+           .help("`exclusive` of the module's s3fs and sqlfs mounts. Set it to false if other programs write them."),
        field("metrics_listen", &PythonConfig::metrics_listen)
            .help("IP:PORT on which the module serves `GET /metrics`, without authentication; empty: disabled.")},
       {}};

@@ -269,6 +269,7 @@ class Translator {
     }
     read_backups(mount);
     mount.path = "/local";
+    mount.is_openviking_storage = true;
     if (out_.cached_traversal) mount.cached_grep = true;
     // OpenViking matches a prefix relative to the mount. The module also matches it as an absolute path.
     for (const std::string& prefix : std::exchange(cache_.bypass_prefixes, {})) {

@@ -81,6 +81,19 @@ bool Coordinator::needs_epoch_lease() const {
 
 void Coordinator::keep_epoch_lease() { parts_->renewer.note_use(); }
 
+void Coordinator::set_idle_timeout_ms(int64_t timeout_ms) { parts_->renewer.set_idle_timeout_ms(timeout_ms); }
+
+bool Coordinator::learn_all_intents(Deadline deadline) {
+  if (!make_current(deadline) || parts_->follower.is_epoch_new()) return false;
+  const std::shared_ptr<LogSession> session = parts_->follower.session();
+  if (session->grant.log == nullptr) return false;
+  return parts_->follower.exchange(*session, nullptr, LeaseRenewer::kMarkRingTimeoutMs, deadline).has_value();
+}
+
+const UnknownOutcomes& Coordinator::unknown_outcomes() const { return parts_->follower.unknown_outcomes(); }
+
+bool Coordinator::has_unannounced_writes() const noexcept { return parts_->follower.has_unannounced_writes(); }
+
 const LogView& Coordinator::view() const { return parts_->follower.view(); }
 
 Result<Coordinator::Intent> Coordinator::begin(std::vector<ObjectId> objects, std::vector<ObjectId> covering,

@@ -1,19 +1,22 @@
 // Coordinator: keeps the cache of one tree in one process consistent with all other processes that use the tree.
 //
 // A writer calls begin() before the backend call and commit() after it. A reader calls is_current() or make_current(),
-// and then validates its entry against view(). One background thread renews the leases and polls the log.
+// and then validates its entry against view(). Background threads renew the leases and poll the log.
 // Thread safety: all methods may be called concurrently. An Intent belongs to one thread at a time.
 #pragma once
 
+#include <array>
 #include <cstdint>
 #include <functional>
 #include <memory>
 #include <span>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "ragfs/coordination/log_source.h"
 #include "ragfs/coordination/log_view.h"
+#include "ragfs/coordination/unknown_outcomes.h"
 
 namespace ragfs {
 
@@ -23,6 +26,12 @@ struct LockedObjects;
 inline constexpr int64_t kCommitTimeoutMs = 30'000;
 inline constexpr int64_t kFailedCommitTimeoutMs = 1'000;
 
+// Why a node has raised its floor, so that all its entries need revalidation.
+enum class FloorCause : uint8_t { start, new_epoch, gap, presence_lapsed, append_failed, watch_resumed };
+inline constexpr std::array<std::string_view, 6> kFloorCauseNames = {
+    "start", "new_epoch", "gap", "presence_lapsed", "append_failed", "watch_resumed"};
+using FloorRises = std::array<uint64_t, kFloorCauseNames.size()>;  // by FloorCause
+
 struct CoordinationStatus {
   CoordinationMode mode = CoordinationMode::revalidate;
   std::string reason;  // for the mode `revalidate`: the cause and the remedy
@@ -30,6 +39,7 @@ struct CoordinationStatus {
   uint64_t gaps = 0;
   uint64_t polls = 0;
   uint64_t record_reads = 0;
+  FloorRises floor_rises = {};
 };
 
 struct CoordinatorOptions {
@@ -38,6 +48,8 @@ struct CoordinatorOptions {
   const Clock* clock = &boot_clock();
   // Called without a lock when the mode or the reason changes, from any thread and possibly from the constructor.
   std::function<void(const CoordinationStatus&)> on_change;
+  // Likewise for each rise of the floor.
+  std::function<void(FloorCause)> on_floor_rise = {};
 };
 
 class Coordinator {
@@ -54,8 +66,17 @@ class Coordinator {
   const LogView& view() const;
   // True if make_current() would have to wait for a read of the epoch record.
   bool needs_epoch_lease() const;
-  // Keeps the epoch lease renewed for a minute, as a read does.
+  // Keeps the epoch lease renewed, as a read does.
   void keep_epoch_lease();
+  // Sets for how long after a use the epoch lease is renewed. The default is one minute.
+  void set_idle_timeout_ms(int64_t timeout_ms);
+
+  // Polls the log, even within a read lease. True if the view then shows the intent of every mutation that has
+  // reached the backend so far, including the running ones.
+  bool learn_all_intents(Deadline deadline);
+  const UnknownOutcomes& unknown_outcomes() const;
+  // See LogGrant::has_unannounced_writes.
+  bool has_unannounced_writes() const noexcept;
 
   // An announced mutation. If it is destroyed without commit(), it expires. It must not outlive its Coordinator.
   class Intent {

@@ -7,7 +7,6 @@ namespace {
 
 constexpr int64_t kRenewerTickMs = 500;
 constexpr int64_t kRecentReadMs = 1'000;
-constexpr int64_t kRecentUseMs = 60'000;
 // Ticks between two reads of the epoch record. Even an idle node must leave an old epoch, because its presence locks
 // make the other processes on its host revalidate.
 constexpr int64_t kBusyRenewalTicks = 2;
@@ -22,6 +21,13 @@ constexpr int64_t kMaxSlowProbes = 20;
 
 LeaseRenewer::LeaseRenewer(const CoordinatorOptions& options, LogFollower& follower, EpochTracker& epochs)
     : options_(options), follower_(follower), epochs_(epochs) {}
+
+// Each task wakes the other, so both must have stopped before either is destroyed.
+LeaseRenewer::~LeaseRenewer() {
+  epoch_task_.request_stop();
+  task_.stop();
+  epoch_task_.stop();
+}
 
 void LeaseRenewer::start() {
   if (started_.load() || started_.exchange(true)) return;
@@ -66,10 +72,13 @@ void LeaseRenewer::catch_up(int64_t at_ns, int64_t ring_timeout_ms, Deadline wai
 Deadline LeaseRenewer::run() {
   const bool was_read = follower_.take_was_read();
   if (was_read) recently_read_until_ = Deadline::in_ms(kRecentReadMs);
-  if (was_used_.exchange(false) || was_read) recently_used_until_ = Deadline::in_ms(kRecentUseMs);
+  if (was_used_.exchange(false) || was_read) recently_used_until_ = Deadline::in_ms(idle_timeout_ms_);
   if (next_tick_.expired()) {
     next_tick_ = Deadline::in_ms(kRenewerTickMs);
     tick();
+  }
+  if (should_catch_up_.exchange(false) && stays_current() && !task_.stopping()) {
+    catch_up(options_.clock->monotonic_ns(), kReadRingTimeoutMs, Deadline::in_ms(0), Deadline::never());
   }
   const Deadline next_poll = poll_ahead();
   polls_ahead_ = !next_poll.is_never();
@@ -91,12 +100,23 @@ void LeaseRenewer::tick() {
   int64_t interval_ticks = !has_log || follower_.needs_epoch_record() ? kDegradedRenewalTicks : kIdleRenewalTicks;
   if (!recently_used_until_.expired()) interval_ticks = kBusyRenewalTicks;
   if (epochs_.renews_soon()) interval_ticks = 1;
-  if (is_gone || ((is_leased || !has_log) && ++ticks_since_renewal_ >= interval_ticks)) {
-    ticks_since_renewal_ = 0;
-    epochs_.renew_in_background();
-  }
-  if (!stays_current() || task_.stopping()) return;
-  catch_up(options_.clock->monotonic_ns(), kReadRingTimeoutMs, Deadline::in_ms(0), Deadline::never());
+  if (is_gone || ((is_leased || !has_log) && ++ticks_since_renewal_ >= interval_ticks)) request_epoch_renewal();
+  should_catch_up_ = true;
+}
+
+void LeaseRenewer::request_epoch_renewal() {
+  if (is_renewing_epoch_.exchange(true)) return;  // the next tick tries again
+  ticks_since_renewal_ = 0;
+  if (!epoch_task_.wake()) (void)renew_epoch();  // no thread can be started
+}
+
+Deadline LeaseRenewer::renew_epoch() {
+  epochs_.renew_in_background();
+  is_renewing_epoch_ = false;
+  // The other thread joins a new log, because it may still hold the presence locks of the previous session.
+  if (follower_.needs_new_floor()) should_catch_up_ = true;
+  (void)task_.wake();
+  return Deadline::never();
 }
 
 bool LeaseRenewer::stays_current() const {

@@ -3,10 +3,11 @@
 // An idle node wakes twice a second. It then probes for foreign writers, checks that its ring still exists, and polls
 // if it may be behind. The interval between its reads of the epoch record is:
 // - 0.5 s while the nodes are choosing a log;
-// - otherwise 1 s if the node was used during the last minute;
+// - otherwise 1 s if the node was used within its idle timeout;
 // - otherwise 5 s if it has no log, or if the log or the record has failed;
 // - otherwise 30 s. The epoch lease then lapses, and the next read or write renews it.
-// If its probes stay slow, a node that was not used during the last minute lets its presence lease lapse too.
+// A second thread reads the record, so that a slow backend cannot make the presence lease lapse.
+// If its probes stay slow, a node lets its presence lease lapse too after the idle timeout.
 // Thread safety: all methods may be called concurrently.
 #pragma once
 
@@ -26,6 +27,7 @@ class LeaseRenewer {
 
   // The arguments must outlive the renewer. Its destructor interrupts a running request of the background thread.
   LeaseRenewer(const CoordinatorOptions& options, LogFollower& follower, EpochTracker& epochs);
+  ~LeaseRenewer();
 
   // Starts the background thread, unless it is running. Without it, a node is slower but never stale.
   void start();
@@ -33,8 +35,9 @@ class LeaseRenewer {
   void join_log();
   // Renews what is needed to cover a read that starts now. Returns false if that failed.
   bool renew_for_read(int64_t ring_timeout_ms, Deadline deadline);
-  // Keeps the epoch lease renewed for a minute.
+  // Keeps the epoch lease renewed until the idle timeout.
   void note_use() { was_used_.store(true, std::memory_order_relaxed); }
+  void set_idle_timeout_ms(int64_t timeout_ms) { idle_timeout_ms_ = timeout_ms; }
 
  private:
   // Obtains a presence lease, a floor and a read lease that cover `at_ns`, as far as they are missing.
@@ -42,6 +45,8 @@ class LeaseRenewer {
   void catch_up(int64_t at_ns, int64_t ring_timeout_ms, Deadline wait, Deadline deadline);
   Deadline run();
   void tick();
+  void request_epoch_renewal();
+  Deadline renew_epoch();
   // Whether the background thread keeps the presence lease and the view of the log up to date.
   bool stays_current() const;
   // Renews the presence lease, and counts slow probes.
@@ -58,6 +63,9 @@ class LeaseRenewer {
   std::atomic<bool> was_used_{false};
   std::atomic<bool> polls_ahead_{false};
   std::atomic<bool> started_{false};
+  std::atomic<int64_t> idle_timeout_ms_{60'000};
+  std::atomic<bool> is_renewing_epoch_{false};
+  std::atomic<bool> should_catch_up_{false};
 
   // Used by the background thread only.
   Deadline next_tick_;  // start() sets the first one
@@ -67,6 +75,7 @@ class LeaseRenewer {
   int64_t consecutive_slow_probes_ = 0;
 
   PeriodicTask task_{"ragfs-leases", [this] { return run(); }};
+  PeriodicTask epoch_task_{"ragfs-epoch", [this] { return renew_epoch(); }};
 };
 
 }  // namespace ragfs

@@ -91,6 +91,7 @@ std::shared_ptr<LogSession> LogFollower::adopt(LogGrant grant) {
   std::shared_ptr<InvalidationLog> oldest_ring;
   const MutexLock lock(mutex_);
   if (grant.valid_until_ns != INT64_MAX) ++reported_.record_reads;
+  if (grant.has_unannounced_writes) has_unannounced_writes_ = true;
   set_problem(problems_.source, "");
   if (grant.log != nullptr) {
     set_problem(problems_.grant, "");
@@ -116,7 +117,12 @@ std::shared_ptr<LogSession> LogFollower::adopt(LogGrant grant) {
 
 void LogFollower::start_session(LogGrant grant) {
   current_until_ns_ = INT64_MIN;  // before the view changes
-  if (session_ != nullptr && session_->grant.epoch != grant.epoch) ++reported_.epoch_changes;
+  if (session_ != nullptr && session_->grant.epoch != grant.epoch) {
+    ++reported_.epoch_changes;
+    epoch_is_new_until_ns_ = clock_.monotonic_ns() + kIntentTtlMs * kNsPerMs;
+  }
+  request_floor(floors_raised_ == 0 ? FloorCause::start : FloorCause::new_epoch);
+  abandon_open_intents();
   session_ = std::make_shared<LogSession>(std::move(grant));
   const LogGrant& granted = session_->grant;
   view_.reset(granted.log != nullptr ? granted.epoch : 0);
@@ -124,7 +130,6 @@ void LogFollower::start_session(LogGrant grant) {
   if (session_->is_ring) recent_rings_.push_back(granted.log);
   synchronized_at_ns_ = INT64_MIN;
   presence_until_ns_ = granted.presence != nullptr ? INT64_MIN : INT64_MAX;
-  ++floors_required_;
   log_is_lost_ = false;
   problems_.log.clear();
   problems_.presence.clear();
@@ -151,6 +156,11 @@ bool LogFollower::needs_epoch_record() const {
   return !problems_.source.empty() || !problems_.log.empty();
 }
 
+bool LogFollower::is_epoch_new() const {
+  const MutexLock lock(mutex_);
+  return clock_.monotonic_ns() < epoch_is_new_until_ns_;
+}
+
 // --- The log ---
 
 uint64_t LogFollower::next_id() {
@@ -175,14 +185,27 @@ Result<LogReply> LogFollower::exchange(const LogSession& session, const LogEntry
   const MutexLock lock(mutex_);
   if (entry == nullptr) ++reported_.polls;
   if (session_.get() != &session) return reply;
-  if (options_.caches) {
-    if (reply->gap && after != 0) ++reported_.gaps;
-    view_.apply(*reply);
-  }
+  if (options_.caches) apply(*reply);
   synchronized_at_ns_ = std::max(synchronized_at_ns_, sent_ns);
   if (!log_is_lost_ && !problems_.log.empty()) set_problem(problems_.log, "");
   publish();
   return reply;
+}
+
+void LogFollower::apply(const LogReply& reply) {
+  if (reply.gap && view_.position() != 0 && reply.head > view_.position()) {
+    ++reported_.gaps;
+    count_floor_rise(FloorCause::gap);
+    abandon_open_intents();
+  }
+  for (const LogEntry& entry : reply.entries) {
+    if (entry.kind == LogEntryKind::expiry) unknown_outcomes_.add(entry.objects);
+  }
+  view_.apply(reply);
+}
+
+void LogFollower::abandon_open_intents() {
+  for (const auto& [id, objects] : view_.open_intents()) unknown_outcomes_.add(objects);
 }
 
 void LogFollower::note_log_failure(const LogSession& session, const Error& error) {
@@ -222,7 +245,9 @@ void LogFollower::renew_presence_lease(const LogSession& session) {
   set_problem(problems_.presence, probe ? "" : probe.error().message);
   if (probe) {
     // A foreign writer may have come and gone while there was no lease.
-    if (presence_until_ns_ <= answered_ns && rule_enabled(Rule::kLapseRaisesFloor)) ++floors_required_;
+    if (presence_until_ns_ <= answered_ns && rule_enabled(Rule::kLapseRaisesFloor)) {
+      request_floor(FloorCause::presence_lapsed);
+    }
     presence_until_ns_ = std::max(presence_until_ns_, sent_ns + usable_lease_ns(kLeaseMs * kNsPerMs));
   } else {
     presence_until_ns_ = INT64_MIN;
@@ -230,9 +255,20 @@ void LogFollower::renew_presence_lease(const LogSession& session) {
   publish();
 }
 
+void LogFollower::request_floor(FloorCause cause) {
+  if (floors_required_ == floors_raised_) floor_cause_ = cause;
+  ++floors_required_;
+}
+
+void LogFollower::count_floor_rise(FloorCause cause) {
+  ++reported_.floor_rises[static_cast<size_t>(cause)];
+  ++unreported_rises_[static_cast<size_t>(cause)];
+  floor_has_risen_ = true;
+}
+
 void LogFollower::require_new_floor() {
   const MutexLock lock(mutex_);
-  ++floors_required_;
+  request_floor(problems_.unwatched.empty() ? FloorCause::append_failed : FloorCause::watch_resumed);
   publish();
 }
 
@@ -248,6 +284,7 @@ bool LogFollower::raise_floor(const LogSession& session, int64_t ring_timeout_ms
   }();
   if (!append_mark(session, {options_.root}, true, ring_timeout_ms, deadline)) return false;
   const MutexLock lock(mutex_);
+  count_floor_rise(floor_cause_);
   floors_raised_ = std::max(floors_raised_, required);
   publish();
   return true;
@@ -280,7 +317,7 @@ bool LogFollower::append_mark(const LogSession& session, std::vector<ObjectId> o
 
 void LogFollower::set_unwatched(std::string reason) {
   const MutexLock lock(mutex_);
-  if (reason.empty() && !problems_.unwatched.empty()) ++floors_required_;
+  if (reason.empty() && !problems_.unwatched.empty()) request_floor(FloorCause::watch_resumed);
   set_problem(problems_.unwatched, std::move(reason));
   publish();
 }
@@ -305,7 +342,20 @@ CoordinationStatus LogFollower::status() const {
   return current_status();
 }
 
+void LogFollower::report_floor_rises() {
+  FloorRises rises;
+  {
+    const MutexLock lock(mutex_);
+    floor_has_risen_ = false;
+    rises = std::exchange(unreported_rises_, {});
+  }
+  for (size_t cause = 0; cause < rises.size(); ++cause) {
+    for (uint64_t i = 0; i < rises[cause]; ++i) options_.on_floor_rise(static_cast<FloorCause>(cause));
+  }
+}
+
 void LogFollower::report_change() {
+  if (floor_has_risen_.load() && options_.on_floor_rise) report_floor_rises();
   while (status_changed_.load() && options_.on_change) {
     CoordinationStatus status;
     {

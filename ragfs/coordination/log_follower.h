@@ -69,6 +69,8 @@ class LogFollower {
   uint64_t lost_epoch() const;
   // Whether the source or the log has failed, so that the record may have changed or may be readable again.
   bool needs_epoch_record() const;
+  // Whether mutations that were announced in the previous epoch may still be running.
+  bool is_epoch_new() const;
 
   // --- The log ---
 
@@ -93,9 +95,11 @@ class LogFollower {
 
   // --- Changes that are not in the log ---
 
+  const UnknownOutcomes& unknown_outcomes() const { return unknown_outcomes_; }
+  bool has_unannounced_writes() const noexcept { return has_unannounced_writes_.load(std::memory_order_relaxed); }
   bool has_presence_lease(int64_t at_ns) const;
   void renew_presence_lease(const LogSession& session);
-  // No read is covered until raise_floor() has been called afterwards.
+  // For an entry that could not be appended. No read is covered until raise_floor() has been called afterwards.
   void require_new_floor();
   bool needs_new_floor() const;
   // Appends a mark and raises the floor to it. Returns false if the log failed.
@@ -106,7 +110,8 @@ class LogFollower {
   // --- Status ---
 
   CoordinationStatus status() const;
-  // Calls the options' on_change if the mode or the reason has changed. Calls never overlap.
+  // Calls the options' on_change if the mode or the reason has changed; those calls never overlap. Also calls
+  // on_floor_rise.
   void report_change();
   void abandon_in_child() noexcept;
 
@@ -127,6 +132,12 @@ class LogFollower {
            !rule_enabled(Rule::kReadLease);
   }
   void start_session(LogGrant grant) RAGFS_REQUIRES(mutex_);
+  void apply(const LogReply& reply) RAGFS_REQUIRES(mutex_);
+  // Call before the view loses track of its open intents.
+  void abandon_open_intents() RAGFS_REQUIRES(mutex_);
+  void request_floor(FloorCause cause) RAGFS_REQUIRES(mutex_);
+  void count_floor_rise(FloorCause cause) RAGFS_REQUIRES(mutex_);
+  void report_floor_rises();
   // Returns whether the mark has taken effect in the current view.
   bool append_mark(const LogSession& session, std::vector<ObjectId> objects, bool raises_floor, int64_t ring_timeout_ms,
                    Deadline deadline);
@@ -148,6 +159,9 @@ class LogFollower {
   LogView view_;  // changed under mutex_
   std::atomic<uint64_t> id_sequence_;
   std::atomic<bool> status_changed_{false};
+  std::atomic<bool> floor_has_risen_{false};
+  std::atomic<bool> has_unannounced_writes_{false};
+  UnknownOutcomes unknown_outcomes_{clock_};
 
   mutable Mutex mutex_;
   std::shared_ptr<LogSession> session_ RAGFS_GUARDED_BY(mutex_);
@@ -159,6 +173,9 @@ class LogFollower {
   // A mark satisfies only the requests for a new floor that were made before it was sent.
   uint64_t floors_required_ RAGFS_GUARDED_BY(mutex_) = 0;
   uint64_t floors_raised_ RAGFS_GUARDED_BY(mutex_) = 0;
+  FloorCause floor_cause_ RAGFS_GUARDED_BY(mutex_) = FloorCause::start;  // of the first request that is not satisfied
+  FloorRises unreported_rises_ RAGFS_GUARDED_BY(mutex_) = {};
+  int64_t epoch_is_new_until_ns_ RAGFS_GUARDED_BY(mutex_) = INT64_MIN;
   bool log_is_lost_ RAGFS_GUARDED_BY(mutex_) = false;
   Problems problems_ RAGFS_GUARDED_BY(mutex_);
   CoordinationStatus reported_ RAGFS_GUARDED_BY(mutex_);  // the last reported mode and reason; the current counters

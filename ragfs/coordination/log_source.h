@@ -42,6 +42,7 @@ struct LogGrant {
   // Without `log`: a log that readers must not rely on, but in which writers take their IntentLocks. May be nullptr.
   std::shared_ptr<InvalidationLog> lock_log = {};
   bool renews_soon = false;  // the nodes are choosing a log, so even an idle one reads the record twice a second
+  bool has_unannounced_writes = false;  // some RAGFS processes are known to write this tree without its log
 };
 
 // Who asks for a grant: a reader, the background thread of LeaseRenewer, or a writer.

@@ -1,6 +1,7 @@
-// A record is one word: the position in bits 16 to 63, the open flag in bit 15, and a tag in bits 0 to 14. The tag is
-// part of the hash of the object that raised the position last, or kSuspectTag. The position only increases, so it
-// bounds all objects that share the word. The open flag also applies to all of them.
+// The records form a set-associative table. A record is one word: the position in bits 16 to 63, the suspect flag in
+// bit 15, and a part of the object's hash in bits 0 to 14. Objects of one set with equal tags share a record, whose
+// position only increases. A full set evicts its oldest record. The set's first word, its header, has the highest
+// evicted position, which bounds all objects without a record. Its open flag applies to all objects of the set.
 //
 // Only one thread stores at a time. It changes the records, then the summaries, and then the position, each with
 // release order. A thread that has seen a position therefore sees the effects of all entries up to it.
@@ -17,17 +18,28 @@
 namespace ragfs {
 namespace {
 
-constexpr size_t kRecordCount = size_t{1} << 18;
+constexpr size_t kSetsPerKind = size_t{1} << 16;
+constexpr size_t kSetCount = 2 * kSetsPerKind;
+constexpr size_t kWordsPerSet = 16;
+constexpr size_t kRecordCount = kSetCount * kWordsPerSet;
 constexpr size_t kRecordTableBytes = kRecordCount * sizeof(uint64_t);
 constexpr int kRecordPositionShift = 16;
-constexpr uint64_t kRecordOpenFlag = uint64_t{1} << 15;
-constexpr uint64_t kRecordTagMask = kRecordOpenFlag - 1;
-constexpr uint64_t kSuspectTag = 0;  // of no object
+constexpr uint64_t kSetOpenFlag = 1;
+constexpr uint64_t kSuspectFlag = uint64_t{1} << 15;  // the last change was a mark
+constexpr uint64_t kRecordTagMask = kSuspectFlag - 1;
 constexpr size_t kSubtreeKind = 1;
 
 size_t object_kind(ObjectId object) { return object & 1; }
-size_t record_index(ObjectId object) { return object % kRecordCount; }
-uint64_t record_tag(ObjectId object) { return std::max<uint64_t>(object >> 49, 1); }
+uint64_t record_tag(ObjectId object) { return object >> 49; }
+uint64_t position_in(uint64_t word) { return word >> kRecordPositionShift; }
+
+// A set is stored in four distant parts, so that the pages of the later parts stay untouched while sets are small.
+size_t word_index(ObjectId object, size_t word) {
+  constexpr size_t kPartWords = 4;
+  const size_t set = object_kind(object) * kSetsPerKind + object / 2 % kSetsPerKind;
+  return (word / kPartWords * kSetCount + set) * kPartWords + word % kPartWords;
+}
+size_t header_index(ObjectId object) { return word_index(object, 0); }
 
 // Anonymous pages use no memory until they are written.
 std::atomic<uint64_t>* map_record_table() {
@@ -60,20 +72,30 @@ bool LogView::is_unchanged_since(size_t kind, Stamp stamp) const noexcept {
 
 bool LogView::subtrees_changed_since(Stamp stamp) const noexcept { return !is_unchanged_since(kSubtreeKind, stamp); }
 
+uint64_t LogView::find_record(ObjectId object) const noexcept {
+  for (size_t word = 1; word < kWordsPerSet; ++word) {
+    const uint64_t record = records_[word_index(object, word)].load(std::memory_order_acquire);
+    if (record == 0 || (record & kRecordTagMask) == record_tag(object)) return record;
+  }
+  // The header is read last, because an eviction raises it before it replaces the record.
+  return records_[header_index(object)].load(std::memory_order_acquire) | kSuspectFlag;
+}
+
 Freshness LogView::check(ObjectId object, Stamp stamp) const noexcept {
   if (is_unchanged_since(object_kind(object), stamp)) return Freshness::valid;
   const uint64_t resets = resets_.load(std::memory_order_acquire);
-  // The record comes before the floor, because a gap raises the floor before it clears open flags.
-  const uint64_t record = records_[record_index(object)].load(std::memory_order_acquire);
+  // The open flag comes first, because it is cleared only after the record or the floor has been raised.
+  const bool is_open = (records_[header_index(object)].load(std::memory_order_acquire) & kSetOpenFlag) != 0;
+  const uint64_t record = find_record(object);
   const uint64_t floor = floor_.load(std::memory_order_acquire);
   const uint64_t epoch = epoch_.load(std::memory_order_acquire);
-  if ((record & kRecordOpenFlag) != 0 && rule_enabled(Rule::kBypassOpenIntent)) return Freshness::open_intent;
+  if (is_open && rule_enabled(Rule::kBypassOpenIntent)) return Freshness::open_intent;
   if (resets % 2 != 0 || resets != resets_.load(std::memory_order_acquire)) return Freshness::revalidate;
   if (floor == kNoPosition) return Freshness::revalidate;
   if (stamp.epoch != epoch && rule_enabled(Rule::kEntryEpoch)) return Freshness::revalidate;
   if (!rule_enabled(Rule::kStampCheck)) return Freshness::valid;
-  if (stamp.position < record >> kRecordPositionShift) {
-    return (record & kRecordTagMask) == record_tag(object) ? Freshness::changed : Freshness::revalidate;
+  if (stamp.position < position_in(record)) {
+    return (record & kSuspectFlag) != 0 ? Freshness::revalidate : Freshness::changed;
   }
   return stamp.position < floor ? Freshness::revalidate : Freshness::valid;
 }
@@ -118,7 +140,7 @@ void LogView::apply_entry(const LogEntry& entry) {
   if (entry.kind == LogEntryKind::mark) return apply_mark(entry);
   if (entry.kind == LogEntryKind::intent) return open_intent(entry);
   if (entry.kind == LogEntryKind::commit || rule_enabled(Rule::kExpiryInvalidates)) {
-    for (const ObjectId object : entry.objects) raise_record(object, entry.position, record_tag(object));
+    for (const ObjectId object : entry.objects) raise_record(object, entry.position, /*flags=*/0);
   }
   if (const auto intent = open_intents_.extract(entry.id)) close_objects(intent.mapped());
 }
@@ -127,7 +149,7 @@ void LogView::apply_mark(const LogEntry& mark) {
   const auto own = own_marks_.find(mark.id);
   if (own == own_marks_.end()) return gap_or_foreign_mark_.store(mark.position, std::memory_order_release);
   if (own->second) return floor_.store(mark.position, std::memory_order_release);
-  for (const ObjectId object : mark.objects) raise_record(object, mark.position, kSuspectTag);
+  for (const ObjectId object : mark.objects) raise_record(object, mark.position, kSuspectFlag);
 }
 
 void LogView::apply_gap(const LogReply& reply) {
@@ -145,14 +167,23 @@ void LogView::apply_gap(const LogReply& reply) {
   for (const auto& [id, objects] : previous) close_objects(objects);
 }
 
-void LogView::raise_record(ObjectId object, uint64_t position, uint64_t tag) {
+std::atomic<uint64_t>& LogView::claim_record(ObjectId object) {
+  std::atomic<uint64_t>* oldest = &records_[word_index(object, 1)];
+  for (size_t word = 1; word < kWordsPerSet; ++word) {
+    std::atomic<uint64_t>& record = records_[word_index(object, word)];
+    if (record == 0 || (record & kRecordTagMask) == record_tag(object)) return record;
+    if (record < *oldest) oldest = &record;
+  }
+  std::atomic<uint64_t>& header = records_[header_index(object)];
+  header.store(position_in(*oldest) << kRecordPositionShift | (header & kSetOpenFlag), std::memory_order_release);
+  return *oldest;
+}
+
+void LogView::raise_record(ObjectId object, uint64_t position, uint64_t flags) {
   if (LastChanges& changes = last_changes_[object / 2 % kLastChanges]; changes.latest < position) {
     changes.previous.store(std::exchange(changes.latest, position), std::memory_order_release);
   }
-  std::atomic<uint64_t>& record = records_[record_index(object)];
-  const uint64_t old = record.load(std::memory_order_relaxed);
-  if (old >> kRecordPositionShift >= position) return;
-  record.store(position << kRecordPositionShift | (old & kRecordOpenFlag) | tag, std::memory_order_release);
+  claim_record(object).store(position << kRecordPositionShift | flags | record_tag(object), std::memory_order_release);
   uint64_t& highest = summaries_[object_kind(object)].highest_record;
   highest = std::max(highest, position);
 }
@@ -161,17 +192,17 @@ void LogView::open_intent(const LogEntry& intent) {
   if (!open_intents_.try_emplace(intent.id, intent.objects).second) return;
   for (const ObjectId object : intent.objects) {
     ++summaries_[object_kind(object)].open_objects;
-    if (++open_counts_[record_index(object)] == 1) records_[record_index(object)] |= kRecordOpenFlag;
+    if (++open_counts_[header_index(object)] == 1) records_[header_index(object)] |= kSetOpenFlag;
   }
 }
 
 void LogView::close_objects(std::span<const ObjectId> objects) {
   for (const ObjectId object : objects) {
     --summaries_[object_kind(object)].open_objects;
-    const auto count = open_counts_.find(record_index(object));
+    const auto count = open_counts_.find(header_index(object));
     if (--count->second != 0) continue;
     open_counts_.erase(count);
-    records_[record_index(object)] &= ~kRecordOpenFlag;
+    records_[header_index(object)] &= ~kSetOpenFlag;
   }
 }
 

@@ -1,8 +1,8 @@
 // LogView: one node's knowledge of an invalidation log, against which it validates cache entries.
 //
 // It holds a record per object with the position of its last commit, the open intents, and a floor: the position before
-// which the node may have missed changes. Records are never dropped; they share a table of fixed size, and a collision
-// costs a revalidation.
+// which the node may have missed changes. The table of records has a fixed size. After about a million objects have
+// changed, it evicts the oldest records, and entries from before those need a revalidation.
 // Thread safety: the noexcept methods take no lock and may be called from any thread. The caller
 // serializes all other methods.
 #pragma once
@@ -99,7 +99,11 @@ class LogView {
   void apply_entry(const LogEntry& entry);
   void apply_mark(const LogEntry& mark);
   void apply_gap(const LogReply& reply);
-  void raise_record(ObjectId object, uint64_t position, uint64_t tag);
+  // Returns the object's record, or an upper bound if that may have been evicted, or 0.
+  uint64_t find_record(ObjectId object) const noexcept;
+  // Returns the word for the object's next record.
+  std::atomic<uint64_t>& claim_record(ObjectId object);
+  void raise_record(ObjectId object, uint64_t position, uint64_t flags);
   void open_intent(const LogEntry& intent);
   void close_objects(std::span<const ObjectId> objects);
   void note_overlaps(const LogEntry& entry);

@@ -3,6 +3,9 @@
 #include <gtest/gtest.h>
 
 #include <functional>
+#include <utility>
+
+#include "ragfs/base/hash.h"
 
 namespace ragfs {
 namespace {
@@ -78,12 +81,31 @@ TEST_F(LogViewTest, AnObjectIsBypassedUntilItsLastIntentCloses) {
   EXPECT_EQ(check(kFile, 14), changed);
 }
 
-TEST_F(LogViewTest, ACollisionCostsARevalidationButHidesNoChange) {
+TEST_F(LogViewTest, AnEvictionCostsARevalidationButHidesNoChange) {
   append(commit, 1, {kFile});
-  append(commit, 2, {kCollidingFile});
+  EXPECT_EQ(check(kCollidingFile, 10), valid);
+  append(intent, 2, {kCollidingFile});
+  for (uint64_t tag = 1; tag <= 15; ++tag) append(commit, 3, {kCollidingFile + (tag << 49)});
+  EXPECT_EQ(check(kCollidingFile, view.position()), open_intent);
+  append(commit, 2, {});
   EXPECT_EQ(check(kFile, 10), revalidate);
-  EXPECT_EQ(check(kCollidingFile, 11), changed);
-  EXPECT_EQ(check(kFile, 12), valid);
+  EXPECT_EQ(check(kFile, 11), valid);
+}
+
+TEST_F(LogViewTest, AnImportLeavesOtherEntriesValidAndNoChangeIsEverForgotten) {
+  const auto file = [](uint64_t n) { return mix64(n + 1) & ~ObjectId{1}; };
+  const auto change = [&](uint64_t from, uint64_t to) {
+    for (std::vector<ObjectId> objects; from < to; ++from) {
+      objects.push_back(file(from));
+      if (objects.size() == kMaxLogObjects) append(commit, 1, std::exchange(objects, {}));
+    }
+  };
+  change(0, 400'000);  // 100,000 files, with their directories and lock files
+  int voided = 0;
+  for (uint64_t n = 0; n < 10'000; ++n) voided += check(file(5'000'000 + n), 10) != valid;
+  EXPECT_LE(voided, 30);
+  change(400'000, 900'000);
+  for (uint64_t n = 0; n < 900'000; n += 37) ASSERT_NE(check(file(n), 10 + n / kMaxLogObjects), valid) << n;
 }
 
 TEST_F(LogViewTest, OnlySubtreesCountAsChangedSubtrees) {

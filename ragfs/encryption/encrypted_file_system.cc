@@ -487,13 +487,13 @@ FlaggedResult<void> EncryptedFileSystem::rename(const Context& ctx, PathView fro
   if (const auto allowed = check_not_guard(from, to); !allowed) return allowed;
   if (uses_same_key(from, to)) return inner_->rename(ctx, from, to);
   // The accounts differ, or a name is internal. A file must be rewritten unless it is unencrypted under both names.
-  const Result<FileInfo> info = inner_->stat(ctx, from);
+  const Result<FileInfo> info = inner_->stat(bypassing_cache(ctx), from);
   if (!info) return std::unexpected(info.error());
   const bool both_plain = is_internal_name(from.name()) && is_internal_name(to.name());
   if (!info->is_dir()) return both_plain ? inner_->rename(ctx, from, to) : move_by_rewriting(ctx, from, to);
   // The files in a directory are not re-encrypted, so only an empty directory can move to another account.
   if (account_of(from) == account_of(to)) return inner_->rename(ctx, from, to);
-  const auto entries = inner_->read_dir(ctx, from);
+  const auto entries = inner_->read_dir(bypassing_cache(ctx), from);
   if (!entries) return std::unexpected(entries.error());
   if (entries->empty()) return inner_->rename(ctx, from, to);
   return fail(ErrorCode::invalid_operation,

@@ -35,6 +35,8 @@ class KeyLister {
   // Returns the first keys above `after`, in one request. The page includes every write that returned before the call.
   // Errors: those of read_dir(); not_supported if the store cannot start a listing there.
   virtual Result<KeyPage> list_keys(const Context& ctx, const std::string& after) = 0;
+  // True while the store limits the rate of requests, so that optional ones would delay the others.
+  virtual bool is_throttled() const { return false; }
 };
 
 }  // namespace ragfs

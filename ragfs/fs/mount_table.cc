@@ -445,7 +445,9 @@ Result<WriteResult> MountTable::copy(const Context& ctx, PathView from, PathView
     const Result<FileInfo> info = stat(ctx, from);
     if (info && !info->is_dir() && info->size > kMaxUnspooledCopyBytes) return copy_through_spool(*this, ctx, from, to);
   }
-  return FileSystem::copy(ctx, from, to);
+  Context uncached = ctx;
+  uncached.bypass_cache = true;  // a copy of an outdated entry would last
+  return FileSystem::copy(uncached, from, to);
 }
 
 std::vector<Result<WriteResult>> MountTable::copy_many(const Context& ctx, std::span<const CopyItem> items) {

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "ragfs/fs/confirmed_stat.h"
 #include "ragfs/locks/automatic_locks.h"
 
 namespace ragfs {
@@ -137,7 +138,7 @@ FlaggedResult<void> PathLockFileSystem::touch(const Context& ctx, PathView path)
 FlaggedResult<void> PathLockFileSystem::rename(const Context& ctx, PathView from, PathView to) {
   PathLockKind kind = PathLockKind::exact;
   if (!ctx.disable_auto_pathlock) {
-    const Result<FileInfo> source = inner_->stat(ctx, from);
+    const Result<FileInfo> source = stat_confirming(Unusual::absence, *inner_, ctx, from);
     if (source && source->is_dir()) kind = PathLockKind::subtree;
   }
   Result<PathLocks::Guard> guard = lock(ctx, {{from, kind}, {to, PathLockKind::exact}});
@@ -177,7 +178,7 @@ std::vector<Result<WriteResult>> PathLockFileSystem::copy_many(const Context& ct
 Result<WriteResult> PathLockFileSystem::copy(const Context& ctx, PathView from, PathView to) {
   // A copy creates the parents of its target. Its lock file must not create them for a copy that will fail.
   if (locks_->file_store() != nullptr) {
-    auto source = inner_->stat(ctx, from);
+    auto source = stat_confirming(Unusual::anything_but_a_file, *inner_, ctx, from);
     if (!source) return std::unexpected(std::move(source.error()));
     if (source->is_dir()) return fail_at(ErrorCode::is_a_directory, from);
   }

@@ -1727,6 +1727,11 @@ components:
             gaps: {type: integer, minimum: 0}
             polls: {type: integer, minimum: 0}
             record_reads: {type: integer, minimum: 0}
+            exclusive: {type: boolean, description: Whether old entries are checked after they were served.}
+            floor_rises:
+              type: object
+              description: How often all entries came to need revalidation, by cause.
+              additionalProperties: {type: integer, minimum: 0}
             scan_warning: {type: string, description: Why the last scan was incomplete. Absent if it was complete.}
     CacheStats:
       type: object

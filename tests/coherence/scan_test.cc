@@ -293,7 +293,8 @@ TEST_F(Scans, AFailedScanIsRepeatedBeforeEntriesAreDue) {
 
 TEST_F(Scans, ConfirmationsAreBoundedAndTheirSlotsReused) {
   restart();
-  Confirmations table(*store, domain->clock(), kNsPerSec, 4'096);
+  const AgePolicy ages(domain->clock(), cached->identity(), kNsPerSec, /*exclusive=*/false);
+  Confirmations table(*store, ages, 4'096);
   const auto add_many = [&](size_t from) {
     const ReadStart start{cached->coordinator().view().now(), domain->clock().now_ns()};
     size_t found = 0;

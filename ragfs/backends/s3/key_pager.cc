@@ -40,6 +40,10 @@ Result<std::string> KeyPager::key_of(PathView path) const {
   return key;
 }
 
+bool KeyPager::is_throttled() const {
+  return bucket_.endpoint().pacer.has_refused_recently(Clock::system().monotonic_ns());
+}
+
 Result<KeyPage> KeyPager::list_keys(const Context& ctx, const std::string& after) {
   const std::string& base = codec_.base();
   const std::string start = base + after;

@@ -18,6 +18,7 @@ class KeyPager final : public KeyLister {
 
   Result<std::string> key_of(PathView path) const override;
   Result<KeyPage> list_keys(const Context& ctx, const std::string& after) override;
+  bool is_throttled() const override;
 
  private:
   const Bucket& bucket_;

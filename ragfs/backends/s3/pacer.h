@@ -27,6 +27,9 @@ class Pacer {
     return is_taken ? 0 : last_ns + interval_ns;
   }
 
+  // True if the store has refused a request during the last few seconds.
+  bool has_refused_recently(int64_t now_ns) const { return increased_ns_ != 0 && now_ns - increased_ns_ < kIdleNs / 2; }
+
   void on_accepted() {
     if (const int64_t interval_ns = interval_ns_; interval_ns >= kNsPerMs) {
       interval_ns_ = interval_ns - interval_ns / 8;

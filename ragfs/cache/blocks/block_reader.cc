@@ -45,8 +45,8 @@ class RangeBuilder {
 
 }  // namespace
 
-Result<FileContent> BlockReader::read(const Context& ctx, const CachePath& target, const ReadRange& range,
-                                      FileContent known) try {
+Result<BlockRead> BlockReader::read(const Context& ctx, const CachePath& target, const ReadRange& range,
+                                    FileContent known) try {
   const BlockConfig& config = mount_.blocks();
   const FileBlocks file(mount_, tiers_, clock_, target.path, known.meta, fills_.begin_fill(target, ctx.deadline));
   Extent rest{std::min(range.offset, known.meta.size), known.meta.size};
@@ -69,6 +69,7 @@ Result<FileContent> BlockReader::read(const Context& ctx, const CachePath& targe
     rest.begin += std::min<uint64_t>(piece.size(), rest.size());
   };
   append(std::exchange(known.data, Bytes()));
+  bool waited = false;
   for (uint64_t loaded_end = 0; rest.size() != 0;) {
     const uint64_t end = std::min(load_end, segment_end(rest.begin + config.max_ahead_bytes()));
     if (is_parallel && std::exchange(loaded_end, end) != end) loader_.load_ahead(file, {rest.begin, end}, stream_begin);
@@ -77,12 +78,12 @@ Result<FileContent> BlockReader::read(const Context& ctx, const CachePath& targe
     const uint64_t before = rest.begin;
     for (const Bytes& block : loaded->blocks) append(block.slice(rest.begin % file.block_bytes()));
     if (loaded->used_backend) {
-      target.waited_for_backend = true;
+      waited = true;
     } else {
       mount_.counters().add(CacheCounter::bytes_from_cache, rest.begin - before);
     }
   }
-  return std::move(builder).finish(file.meta());
+  return BlockRead{std::move(builder).finish(file.meta()), waited};
 } catch (const std::bad_alloc&) {
   return fail(ErrorCode::too_large, fmt::format("{}: does not fit in memory; read it in parts", target.path.text()));
 }
@@ -103,6 +104,7 @@ uint64_t BlockReader::track(uint64_t key_hash, Extent read) {
 }
 
 Error BlockReader::on_failure(const Context& ctx, const CachePath& target, Error error) {
+  if (error.code == ErrorCode::permission_denied) tiers_.erase_file(target, ctx.deadline);
   const bool is_gone = error.code == ErrorCode::not_found || error.code == ErrorCode::is_a_directory;
   if (!is_gone && error.code != ErrorCode::stale_handle) return error;
   tiers_.erase_file(target, ctx.deadline);  // if this fails, the next read notices the change again

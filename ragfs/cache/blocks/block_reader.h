@@ -13,15 +13,20 @@
 
 namespace ragfs {
 
+struct BlockRead {
+  FileContent content;
+  bool waited = false;  // some blocks came from the backend
+};
+
 class BlockReader {
  public:
   BlockReader(MountState& mount, CacheTiers& tiers, const DomainClock& clock, FillCoordinator& fills)
       : mount_(mount), tiers_(tiers), clock_(clock), fills_(fills), loader_(mount) {}
 
   // Reads `range` of the version `known.meta`, to which FileBlocks must apply. `known.data` is the beginning of the
-  // range, if the caller has read it. Sets `target.waited_for_backend` unless all blocks were cached.
+  // range, if the caller has read it.
   // Errors: stale_handle if that version is gone, which also deletes the file's entry; timeout; the backend's.
-  Result<FileContent> read(const Context& ctx, const CachePath& target, const ReadRange& range, FileContent known);
+  Result<BlockRead> read(const Context& ctx, const CachePath& target, const ReadRange& range, FileContent known);
   void stop() { loader_.stop(); }
 
  private:

@@ -43,9 +43,10 @@ Freshness FileBlocks::check(Stamp stamp) const {
 }
 
 bool FileBlocks::is_valid(const EnvelopeInfo& block) const {
-  const Validity validity = validate_entry(block, check(stamp_of(block)), Freshness::valid, clock_);
-  if (validity == Validity::valid && !mount_.is_due_for_revalidation(block.filled_at_ns)) return true;
-  if (validity != Validity::valid && validity != Validity::unconfirmed) return false;
+  const Validity validity = validate_entry(mount_.cache_path(path_), block, check(stamp_of(block)), Freshness::valid);
+  if (validity == Validity::valid) return true;
+  // The file's own entry stands for the version, so a block is neither revalidated nor checked later.
+  if (validity != Validity::old && !needs_revalidation(validity)) return false;
   // Without the whole content, only a version that is never reused is a proof.
   return !is_racy(block) || mount_.backend().proves_content(block.version, "");
 }

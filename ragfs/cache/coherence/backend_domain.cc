@@ -4,10 +4,10 @@
 
 namespace ragfs {
 
-bool CachePath::renew_leases(Deadline deadline) const {
-  if (is_shared()) return false;
-  if (backend->coordinator->needs_epoch_lease()) waited_for_backend = true;
-  return backend->coordinator->make_current(deadline);
+CachePath::Renewal CachePath::renew_leases(Deadline deadline) const {
+  if (is_shared()) return {};
+  const bool waits = backend->coordinator->needs_epoch_lease();
+  return {.is_current = backend->coordinator->make_current(deadline), .waited = waits};
 }
 
 Freshness CachePath::check_subtrees(Stamp stamp) const {

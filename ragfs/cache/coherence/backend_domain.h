@@ -23,6 +23,7 @@
 
 namespace ragfs {
 
+class AgePolicy;
 class Confirmations;
 
 // How a mount uses its backend identity.
@@ -64,23 +65,24 @@ struct BackendDomain {
 // A path of one call. Its text must outlive this object. All methods need the identity to be attached.
 class CachePath {
  public:
-  CachePath(const BackendDomain& backend_in, PathView path_in, Confirmations* confirmations_in = nullptr,
-            ScanListener* scanner_in = nullptr)
-      : backend(&backend_in), path(path_in), confirmations(confirmations_in), scanner(scanner_in) {}
+  // A path outside a mount. It can be compared with the log, but not looked up.
+  CachePath(const BackendDomain& backend_in, PathView path_in) : backend(&backend_in), path(path_in) {}
+  CachePath(const BackendDomain& backend_in, PathView path_in, const AgePolicy& ages_in,
+            Confirmations& confirmations_in, ScanListener* scanner_in)
+      : backend(&backend_in), path(path_in), ages(&ages_in), confirmations(&confirmations_in), scanner(scanner_in) {}
 
   // True if the view shows every write that was acknowledged before this call began, so that it can validate entries.
   // Otherwise only the backend can. is_current() never blocks. make_current() may renew leases and poll the log. It
   // does so at most once per CachePath, because a lease also covers all earlier moments.
   bool is_current() const noexcept { return !is_shared() && backend->coordinator->is_current(); }
   bool make_current(Deadline deadline) const {
-    if (!made_current_) made_current_ = is_current() || renew_leases(deadline);
-    return *made_current_;
+    if (!renewal_) renewal_ = is_current() ? Renewal{.is_current = true} : renew_leases(deadline);
+    return renewal_->is_current;
   }
+  // True if make_current() had to read the epoch record.
+  bool waited_for_lease() const { return renewal_ && renewal_->waited; }
   // Takes the result of make_current() from another path of the same call and identity.
-  void make_current_like(const CachePath& other) const {
-    made_current_ = other.made_current_;
-    waited_for_backend = other.waited_for_backend;
-  }
+  void make_current_like(const CachePath& other) const { renewal_ = other.renewal_; }
   const LogView& view() const { return backend->coordinator->view(); }
 
   // What the view knows about content with this stamp, according to different records:
@@ -98,19 +100,24 @@ class CachePath {
   uint64_t absence_id() const { return hash64(path.text(), backend->absence_seed); }
 
   const BackendDomain* backend;
-  PathView path;                 // relative to the backend's root
-  Confirmations* confirmations;  // of the mount; nullptr outside a mount
-  ScanListener* scanner;         // of the mount; nullptr unless it scans
-  // The call has waited for a version check, a listing or the epoch record. It then counts as a miss.
-  mutable bool waited_for_backend = false;
+  PathView path;  // relative to the backend's root
+  // These belong to the mount.
+  const AgePolicy* ages = nullptr;
+  Confirmations* confirmations = nullptr;
+  ScanListener* scanner = nullptr;  // nullptr unless it scans
 
  private:
-  bool renew_leases(Deadline deadline) const;
+  struct Renewal {
+    bool is_current = false;
+    bool waited = false;
+  };
+
+  Renewal renew_leases(Deadline deadline) const;
   bool is_shared() const {
     return backend->shared.load(std::memory_order_relaxed) && rule_enabled(Rule::kSharedVerifies);
   }
 
-  mutable std::optional<bool> made_current_;
+  mutable std::optional<Renewal> renewal_;
 };
 
 }  // namespace ragfs

@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "ragfs/bytes.h"
+#include "ragfs/cache/coherence/validation.h"
 #include "ragfs/cache/format/envelope.h"
 #include "ragfs/file_system.h"
 
@@ -15,7 +16,10 @@ namespace ragfs {
 struct CacheHit {
   Bytes object;  // owns the memory that `envelope` points into
   DecodedEnvelope envelope;
+  Validity validity = Validity::valid;  // at the time of the lookup
 
+  // An old entry may answer a read (MountState::on_served()), but no mutation may rely on it.
+  bool is_old() const { return validity == Validity::old; }
   // False for a large file, whose entry has only its attributes. Non-blocking lookups never return such an entry.
   bool has_content() const { return envelope.info.part == FilePart::whole; }
   // The payload is the last part of `object`. The result shares its memory.

@@ -44,17 +44,24 @@ void copy_stamp_and_age(const auto& from, auto& to) {
   to.filled_at_ns = from.filled_at_ns;
 }
 
-inline bool may_need_confirmation(const CachePath& at, Validity validity, int64_t filled_at_ns) {
-  return at.confirmations != nullptr && !at.confirmations->empty() &&
-         (validity != Validity::valid || at.confirmations->is_due(filled_at_ns));
+inline bool may_need_confirmation(const CachePath& at, Validity validity) {
+  return validity != Validity::valid && !at.confirmations->empty();
 }
 
-// True if the entry needs revalidation for a reason that the entries around it probably share: its age, its epoch or
-// the floor. A mark for its own path or a collision of records is no such reason.
-bool calls_for_scan(const CachePath& at, Validity validity, const EnvelopeInfo& entry) {
-  if (validity == Validity::valid) return at.confirmations->is_due(entry.filled_at_ns);
-  return validity == Validity::unconfirmed &&
-         CachePath(*at.backend, PathView()).check_subtrees(stamp_of(entry)) == Freshness::revalidate;
+// Reports an entry that needs revalidation for a reason that the entries around it probably share: its age, its epoch
+// or the floor. A mark for its own path or an evicted record is no such reason.
+void report_to_scanner(const CachePath& at, const CacheHit& entry) {
+  const EnvelopeInfo& info = entry.envelope.info;
+  if (entry.validity == Validity::due) return at.scanner->report(at.path, info.kind, ScanListener::Event::due);
+  if (entry.validity != Validity::unconfirmed) return;
+  if (CachePath(*at.backend, PathView()).check_subtrees(stamp_of(info)) == Freshness::revalidate) {
+    at.scanner->report(at.path, info.kind, ScanListener::Event::unconfirmed);
+  }
+}
+
+// The provider may have a newer entry than one that the log cannot confirm.
+bool settles_lookup(const LookupResult& near) {
+  return near.hit || (near.unconfirmed && near.unconfirmed->validity == Validity::due);
 }
 
 }  // namespace
@@ -67,30 +74,39 @@ inline Validity CacheReader::validate(const CachePath& at, ObjectId id, const By
                                       const Header& header) const {
   const Stamp stamp = stamp_of(header);
   const Freshness above = check_subtrees_once(at, stamp, object);
-  return validate_entry(header, at.view().check(id, stamp), above, clock_);
+  return validate_entry(at, header, at.view().check(id, stamp), above);
 }
 
 Validity CacheReader::apply_confirmation(const CachePath& at, Validity validity, DecodedEnvelope& entry) const {
   // In an object store, a write invalidates the listings of all its ancestors, although most of them stay the same.
-  const bool may_confirm = validity == Validity::valid || validity == Validity::unconfirmed ||
+  const bool may_confirm = validity == Validity::old || needs_revalidation(validity) ||
                            (validity == Validity::stale_path && entry.info.kind == ObjectKind::listing);
   const std::optional<ReadStart> start = may_confirm ? at.confirmations->find_for(at, entry) : std::nullopt;
   if (!start) return validity;
-  const Validity confirmed =
-      validate_entry(entry.info, at.check_own(entry.info.kind, start->stamp), at.check_subtrees(start->stamp), clock_);
-  if (confirmed != Validity::valid && rule_enabled(Rule::kConfirmationStamp)) return confirmed;
-  entry.info.epoch = start->stamp.epoch;
-  entry.info.stamp = start->stamp.position;
-  entry.info.filled_at_ns = start->time_ns;
-  return Validity::valid;
+  if (validity == Validity::old && start->time_ns <= entry.info.filled_at_ns) return validity;
+
+  EnvelopeInfo renewed = entry.info;
+  renewed.epoch = start->stamp.epoch;
+  renewed.stamp = start->stamp.position;
+  renewed.filled_at_ns = start->time_ns;
+  Validity confirmed =
+      validate_entry(at, renewed, at.check_own(renewed.kind, start->stamp), at.check_subtrees(start->stamp));
+  if (!rule_enabled(Rule::kConfirmationStamp)) confirmed = Validity::valid;
+  if (is_servable(confirmed)) {
+    entry.info = renewed;
+    return confirmed;
+  }
+  // The confirmation's stamp can reveal a commit that the entry's own cannot, if that is of another epoch.
+  return validity == Validity::unconfirmed && !needs_revalidation(confirmed) ? confirmed : validity;
 }
 
-[[gnu::noinline]] bool CacheReader::try_confirm(const CachePath& at, Validity validity, const Bytes& object,
-                                                PeekedHeader& header) const {
+[[gnu::noinline]] Validity CacheReader::try_confirm(const CachePath& at, Validity validity, const Bytes& object,
+                                                    PeekedHeader& header) const {
   std::optional<DecodedEnvelope> entry = decode_envelope(object.view(), false);
-  if (!entry || apply_confirmation(at, validity, *entry) != Validity::valid) return false;
+  if (!entry) return Validity::unconfirmed;
+  validity = apply_confirmation(at, validity, *entry);
   copy_stamp_and_age(entry->info, header);
-  return true;
+  return validity;
 }
 
 bool CacheReader::should_verify_checksum(Tier tier) const {
@@ -110,7 +126,8 @@ void CacheReader::drop_damaged(const CacheKey& key, Tier tier, Deadline deadline
 
 // The envelope names the kind, identity and path, so the hash of the key is enough to find the entry. Entries that can
 // expire are left to lookup(), which also counts rejections.
-bool CacheReader::try_find(const CachePath& at, ObjectKind kind, Bytes& object, PeekedHeader& header) {
+bool CacheReader::try_find(const CachePath& at, ObjectKind kind, Bytes& object, PeekedHeader& header,
+                           Validity& validity) {
   if (!tiers_.has_memory_tier() || !at.is_current()) return false;
   const uint64_t key_hash = tiers_.key_hash(at, kind);
   RAGFS_PAUSE_POINT("lookup.before_get");
@@ -118,11 +135,9 @@ bool CacheReader::try_find(const CachePath& at, ObjectKind kind, Bytes& object, 
   RAGFS_PAUSE_POINT("lookup.after_get");
   if (!peek_header(object.view(), kind, at.backend->identity_hash, at.path.text(), header)) return false;
   if (header.expires_at_ns != 0) return false;
-  const Validity validity = validate(at, object_id_of(key_hash, kind), object, header);
-  const bool is_valid = may_need_confirmation(at, validity, header.filled_at_ns)
-                            ? try_confirm(at, validity, object, header)
-                            : validity == Validity::valid;
-  if (!is_valid) return false;
+  validity = validate(at, object_id_of(key_hash, kind), object, header);
+  if (may_need_confirmation(at, validity)) validity = try_confirm(at, validity, object, header);
+  if (!is_servable(validity)) return false;
   const Tier tier = near_ ? Tier::near : Tier::provider;
   if (should_verify_checksum(tier) && !decode_envelope(object.view(), true)) {
     drop_damaged(tiers_.key(at, kind), tier, Deadline::in_ms(0));
@@ -132,11 +147,10 @@ bool CacheReader::try_find(const CachePath& at, ObjectKind kind, Bytes& object, 
   return true;
 }
 
-std::optional<Bytes> CacheReader::try_payload(const CachePath& at, ObjectKind kind, int64_t& filled_at_ns) {
+std::optional<Bytes> CacheReader::try_payload(const CachePath& at, ObjectKind kind, Validity& validity) {
   std::optional<Bytes> payload(std::in_place);
   PeekedHeader header;
-  if (try_find(at, kind, *payload, header)) {
-    filled_at_ns = header.filled_at_ns;
+  if (try_find(at, kind, *payload, header, validity)) {
     payload->remove_prefix(header.payload_at);
   } else {
     payload.reset();
@@ -147,11 +161,12 @@ std::optional<Bytes> CacheReader::try_payload(const CachePath& at, ObjectKind ki
 std::optional<CacheHit> CacheReader::try_lookup(const CachePath& at, ObjectKind kind) {
   Bytes object;
   PeekedHeader header;
-  if (!try_find(at, kind, object, header)) return std::nullopt;
+  Validity validity{};
+  if (!try_find(at, kind, object, header, validity)) return std::nullopt;
   std::optional<DecodedEnvelope> decoded = decode_envelope(object.view(), false);
   if (!decoded) return std::nullopt;
   copy_stamp_and_age(header, decoded->info);
-  return CacheHit{std::move(object), *decoded};
+  return CacheHit{std::move(object), *decoded, validity};
 }
 
 bool CacheReader::is_certain_miss(const CachePath& at, ObjectKind kind) {
@@ -165,7 +180,7 @@ CacheReader::Query CacheReader::make_query(const CachePath& at, ObjectKind kind,
   return {at, kind, tiers_.key(at, kind), deadline, at.make_current(deadline), near_copy};
 }
 
-LookupResult CacheReader::evaluate(const Query& query, Tier tier, GetResult fetched) {
+std::optional<CacheHit> CacheReader::decode(const Query& query, Tier tier, GetResult fetched) {
   if (!fetched || !fetched->has_value()) return {};
   Bytes object = std::move(**fetched);
   std::optional<DecodedEnvelope> decoded = decode_envelope(object.view(), should_verify_checksum(tier));
@@ -174,26 +189,30 @@ LookupResult CacheReader::evaluate(const Query& query, Tier tier, GetResult fetc
     drop_damaged(query.key, tier, query.deadline);
     return {};
   }
-  const Freshness without_view = rule_enabled(Rule::kNoHitWithoutLog) ? Freshness::revalidate : Freshness::valid;
-  Validity validity = query.is_current
-                          ? validate(query.at, object_id_of(query.key.hash(), query.kind), object, decoded->info)
-                          : validate_entry(decoded->info, without_view, without_view, clock_);
-  if (query.is_current && may_need_confirmation(query.at, validity, decoded->info.filled_at_ns)) {
-    validity = apply_confirmation(query.at, validity, *decoded);
+  if (!query.is_current) {
+    const Freshness unknown = rule_enabled(Rule::kNoHitWithoutLog) ? Freshness::revalidate : Freshness::valid;
+    return CacheHit{std::move(object), *decoded, validate_entry(query.at, decoded->info, unknown, unknown)};
   }
-  const bool scan_may_help = query.at.scanner != nullptr && query.is_current;
-  if (scan_may_help && calls_for_scan(query.at, validity, decoded->info)) {
-    query.at.scanner->report(query.at.path, query.kind, ScanListener::Event::unconfirmed);
-  }
-  if (validity == Validity::valid) return {.hit = CacheHit{std::move(object), *decoded}};
+  Validity validity = validate(query.at, object_id_of(query.key.hash(), query.kind), object, decoded->info);
+  if (may_need_confirmation(query.at, validity)) validity = apply_confirmation(query.at, validity, *decoded);
+  return CacheHit{std::move(object), *decoded, validity};
+}
+
+LookupResult CacheReader::evaluate(const Query& query, Tier tier, GetResult fetched) {
+  std::optional<CacheHit> entry = decode(query, tier, std::move(fetched));
+  if (!entry) return {};
+  const Validity validity = entry->validity;
+  if (is_servable(validity)) return {.hit = std::move(entry)};
+  if (query.at.scanner != nullptr && query.is_current) report_to_scanner(query.at, *entry);
+  if (validity == Validity::due) return {.unconfirmed = std::move(entry)};
+
   counters_.add(rejection_counter(validity));
   if (tier == Tier::near) near_->count(NearCounter::stale);
   const bool has_version = query.kind == ObjectKind::file;
   if (validity != Validity::unconfirmed || !has_version) return {};
-  return {.unconfirmed = CacheHit{std::move(object), *decoded}};
+  return {.unconfirmed = std::move(entry)};
 }
 
-// Only a hit counts, because the provider may have a newer entry than one that needs revalidation.
 LookupResult CacheReader::lookup_near(const Query& query) {
   if (near_ == nullptr || !query.is_current) return {};
   const bool prefetch = query.near_copy == NearCopy::prefetch;
@@ -230,7 +249,7 @@ void CacheReader::copy_to_near(const Query& query, const CacheHit& hit) {
 LookupResult CacheReader::lookup(const CachePath& at, ObjectKind kind, Deadline deadline) {
   tiers_.provider().prefetch(tiers_.key_hash(at, kind));  // a hint for the CPU cache; does no I/O
   const Query query = make_query(at, kind, deadline, NearCopy::yes);
-  if (LookupResult result = lookup_near(query); result.hit) return result;
+  if (LookupResult result = lookup_near(query); settles_lookup(result)) return result;
   RAGFS_PAUSE_POINT("lookup.before_get");
   GetResult fetched = tiers_.provider().get(query.key, deadline);
   RAGFS_PAUSE_POINT("lookup.after_get");
@@ -246,7 +265,7 @@ std::vector<LookupResult> CacheReader::lookup_many(std::span<const LookupKey> ke
     if (i > 0) keys[i].at->make_current_like(*keys[0].at);
     const Query query = make_query(*keys[i].at, keys[i].kind, deadline, near_copy);
     results[i] = lookup_near(query);
-    if (results[i].hit) continue;
+    if (settles_lookup(results[i])) continue;
     remote.emplace_back(i, query);
     remote_keys.push_back(query.key);
   }
@@ -260,6 +279,21 @@ std::vector<LookupResult> CacheReader::lookup_many(std::span<const LookupKey> ke
     results[remote[n].first] = accept_from_provider(remote[n].second, std::move(fetched[n]));
   }
   return results;
+}
+
+std::optional<CacheHit> CacheReader::peek(const CachePath& at, ObjectKind kind, Reach reach, Deadline deadline) {
+  if (reach == Reach::memory && !(tiers_.has_memory_tier() && tiers_.may_hold_in_memory(at, kind))) return std::nullopt;
+  const Query query = make_query(at, kind, deadline, NearCopy::no);
+  const auto unless_rejected = [&](Tier tier, GetResult fetched) {
+    std::optional<CacheHit> entry = decode(query, tier, std::move(fetched));
+    if (entry && !is_servable(entry->validity) && !needs_revalidation(entry->validity)) entry.reset();
+    return entry;
+  };
+  if (near_ != nullptr) {
+    std::optional<CacheHit> entry = unless_rejected(Tier::near, near_->get(query.key, /*prefetch=*/true));
+    if (reach == Reach::memory || (entry && entry->validity != Validity::unconfirmed)) return entry;
+  }
+  return unless_rejected(Tier::provider, std::move(tiers_.provider().peek_many({&query.key, 1}, deadline).front()));
 }
 
 // --- Negative entries ---

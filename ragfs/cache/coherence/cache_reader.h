@@ -29,8 +29,8 @@ struct LookupKey {
 };
 
 struct LookupResult {
-  std::optional<CacheHit> hit;
-  // An intact file entry that the view cannot validate. It may be served once the backend confirms its version.
+  std::optional<CacheHit> hit;  // see is_servable()
+  // An entry that needs revalidation. A file may be served once the backend confirms its version.
   std::optional<CacheHit> unconfirmed;
   bool copied_to_near = false;
 };
@@ -38,6 +38,9 @@ struct LookupResult {
 // Whether a lookup copies the provider's entries to the near cache. With `prefetch`, the lookup does not count as a
 // use and the copies are the first to be evicted.
 enum class NearCopy : uint8_t { no, yes, prefetch };
+
+// Where a lookup searches.
+enum class Reach : uint8_t { memory, provider };
 
 class CacheReader {
  public:
@@ -51,12 +54,15 @@ class CacheReader {
 
   // Looks only in this process's memory and never blocks. lookup() may still find what these miss.
   std::optional<CacheHit> try_lookup(const CachePath& at, ObjectKind kind);
-  // The same without decoding the envelope. Sets `filled_at_ns` on a hit.
-  std::optional<Bytes> try_payload(const CachePath& at, ObjectKind kind, int64_t& filled_at_ns);
+  // The same without decoding the envelope. Sets `validity` on a hit.
+  std::optional<Bytes> try_payload(const CachePath& at, ObjectKind kind, Validity& validity);
   bool has_memory_tier() const { return tiers_.has_memory_tier(); }
   // After a non-blocking lookup missed: true if lookup() would certainly miss too. That requires a provider that can
   // rule out the key without blocking (CacheProvider::is_absent()). Always false with a near cache.
   bool is_certain_miss(const CachePath& at, ObjectKind kind);
+
+  // Returns an entry that may be served or revalidated, in order to compare it. That is not counted as a use.
+  std::optional<CacheHit> peek(const CachePath& at, ObjectKind kind, Reach reach, Deadline deadline);
 
   // True if the negative cache has a valid entry for `at`.
   bool is_known_absent(const CachePath& at, Deadline deadline);
@@ -76,20 +82,22 @@ class CacheReader {
   template <typename Header>
   Validity validate(const CachePath& at, ObjectId id, const Bytes& object, const Header& header) const;
 
-  // For an entry that is due or has this `validity`: if its version has been confirmed since, gives `entry` the stamp
+  // For an entry that has this `validity`: if its version has been confirmed since, gives `entry` the stamp
   // and the age of that confirmation. Returns the new validity. The stored envelope is unchanged.
   Validity apply_confirmation(const CachePath& at, Validity validity, DecodedEnvelope& entry) const;
-  // The same for try_find(); true if the entry is valid.
-  bool try_confirm(const CachePath& at, Validity validity, const Bytes& object, PeekedHeader& header) const;
+  // The same for try_find().
+  Validity try_confirm(const CachePath& at, Validity validity, const Bytes& object, PeekedHeader& header) const;
 
   // The common part of try_lookup() and try_payload(). On a hit, `object` is the whole envelope.
-  bool try_find(const CachePath& at, ObjectKind kind, Bytes& object, PeekedHeader& header);
+  bool try_find(const CachePath& at, ObjectKind kind, Bytes& object, PeekedHeader& header, Validity& validity);
 
   Query make_query(const CachePath& at, ObjectKind kind, Deadline deadline, NearCopy near_copy) const;
   LookupResult lookup_near(const Query& query);
   // Validates the provider's response, and copies a valid entry to the near cache.
   LookupResult accept_from_provider(const Query& query, GetResult fetched);
-  // Decodes and validates the result of a get, and counts a rejected entry.
+  // Decodes and validates the result of a get. Empty unless it is an intact entry.
+  std::optional<CacheHit> decode(const Query& query, Tier tier, GetResult fetched);
+  // The same, and counts and reports a rejected entry.
   LookupResult evaluate(const Query& query, Tier tier, GetResult fetched);
   void copy_to_near(const Query& query, const CacheHit& hit);
 

@@ -1,6 +1,7 @@
 // A hash table with linear probing. A slot's checksum covers its other words, the version and the epoch. One comparison
 // therefore rejects another version, another epoch, and a slot that is being overwritten, so readers need no lock.
 // A table that has been replaced stays mapped for late readers. Its memory is released, and they find empty slots.
+// A bulk confirmation consists of the same checksum alone.
 #include "ragfs/cache/coherence/confirmations.h"
 
 #include <sys/mman.h>
@@ -49,8 +50,8 @@ struct Confirmations::Slot {
   uint64_t id() const { return flagged_id & ~kSlotUsedFlag; }
 };
 
-Confirmations::Confirmations(const FileSystem& backend, const DomainClock& clock, int64_t max_age_ns, size_t max_slots)
-    : backend_(backend), clock_(clock), max_age_ns_(max_age_ns), max_slots_(std::min(max_slots, kMaxSlots)) {}
+Confirmations::Confirmations(const FileSystem& backend, const AgePolicy& ages, size_t max_slots)
+    : backend_(backend), ages_(ages), max_slots_(std::min(max_slots, kMaxSlots)) {}
 
 Confirmations::~Confirmations() {
   for (size_t i = 0; i < table_count_; ++i) ::munmap(tables_[i], (kMinSlots << i) * sizeof(Slot));
@@ -62,7 +63,32 @@ std::span<Confirmations::Slot> Confirmations::current_table() const {
 }
 
 std::optional<ReadStart> Confirmations::find(const CachePath& at, ObjectKind kind, uint64_t version_hash) const {
-  return find_id(confirmation_id(at, static_cast<uint64_t>(kind)), version_hash, at.view().now().epoch);
+  const uint64_t id = confirmation_id(at, static_cast<uint64_t>(kind));
+  const uint64_t epoch = at.view().now().epoch;
+  const std::optional<ReadStart> single = find_id(id, version_hash, epoch);
+  if (single && single->time_ns >= bulk_time_ns_) return single;
+  const std::optional<ReadStart> bulk = find_bulk(id, version_hash, epoch);
+  return bulk ? bulk : single;
+}
+
+std::optional<ReadStart> Confirmations::find_bulk(uint64_t id, uint64_t version_hash, uint64_t epoch) const {
+  const ReadStart start{{epoch, bulk_position_}, bulk_time_ns_};
+  if (!bulk_.contains(slot_checksum(id, version_hash, start)) || ages_.is_expired(start.time_ns)) return std::nullopt;
+  return start;
+}
+
+void Confirmations::reset_bulk(const ReadStart& start) {
+  const MutexLock lock(mutex_);
+  bulk_.clear();
+  bulk_epoch_ = start.stamp.epoch;
+  bulk_position_ = start.stamp.position;
+  bulk_time_ns_ = start.time_ns;
+}
+
+bool Confirmations::add_bulk(const CachePath& at, ObjectKind kind, uint64_t version_hash) {
+  const uint64_t id = confirmation_id(at, static_cast<uint64_t>(kind));
+  const MutexLock lock(mutex_);
+  return bulk_.insert(slot_checksum(id, version_hash, {{bulk_epoch_, bulk_position_}, bulk_time_ns_}));
 }
 
 std::optional<ReadStart> Confirmations::find_for(const CachePath& at, const DecodedEnvelope& entry) {
@@ -85,7 +111,7 @@ std::optional<ReadStart> Confirmations::find_id(uint64_t id, uint64_t version_ha
     if (slot.id() == 0) break;
     if (slot.id() != id) continue;
     const ReadStart start{{epoch, slot.position}, slot.time_ns};
-    if (slot.checksum != slot_checksum(id, version_hash, start) || is_due(start.time_ns)) break;
+    if (slot.checksum != slot_checksum(id, version_hash, start) || ages_.is_expired(start.time_ns)) break;
     if ((slot.flagged_id & kSlotUsedFlag) == 0) slot.flagged_id |= kSlotUsedFlag;
     return start;
   }
@@ -114,7 +140,7 @@ Confirmations::Slot* Confirmations::slot_for(std::span<Slot> table, uint64_t id)
     Slot& slot = table[probe_index(id, probe, table.size())];
     if (slot.id() == id) return &slot;
     if (slot.id() == 0) return expired != nullptr ? expired : &slot;
-    if (expired == nullptr && is_due(slot.time_ns)) expired = &slot;
+    if (expired == nullptr && ages_.is_expired(slot.time_ns)) expired = &slot;
   }
   return expired;
 }
@@ -128,7 +154,7 @@ bool Confirmations::grow() {
   if (memory == MAP_FAILED) return false;
   const std::span<Slot> table(static_cast<Slot*>(memory), slots);
   for (const Slot& from : old) {
-    Slot* const to = from.id() == 0 || is_due(from.time_ns) ? nullptr : slot_for(table, from.id());
+    Slot* const to = from.id() == 0 || ages_.is_expired(from.time_ns) ? nullptr : slot_for(table, from.id());
     if (to == nullptr) continue;
     to->flagged_id = from.flagged_id.load();
     to->checksum = from.checksum.load();

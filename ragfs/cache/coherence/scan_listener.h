@@ -14,7 +14,8 @@ class ScanListener {
   enum class Event : uint8_t {
     stored,
     used,
-    unconfirmed,  // a reader found an entry that is due, below the floor, or of another epoch
+    due,          // a reader found an entry that was too old
+    unconfirmed,  // a reader found an entry below the floor, or of another epoch
   };
 
   virtual ~ScanListener() = default;

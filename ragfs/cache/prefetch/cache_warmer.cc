@@ -120,7 +120,7 @@ void CacheWarmer::warm_batch(const Context& ctx, std::span<const HotKey> hot_key
   std::vector<LookupResult> found = reader_.lookup_many(keys, ctx.deadline, NearCopy::yes);
   std::vector<size_t> missing;
   for (size_t i = 0; i < keys.size(); ++i) {
-    if (!found[i].hit || reads_.needs_revalidation(found[i])) missing.push_back(i);
+    if (!found[i].hit) missing.push_back(i);
   }
   std::atomic<uint64_t> revalidated{0};
   std::atomic<uint64_t> read{0};
@@ -129,7 +129,7 @@ void CacheWarmer::warm_batch(const Context& ctx, std::span<const HotKey> hot_key
   executor_.for_each_read(mount_, missing.size(), [&](size_t n) {
     const size_t i = missing[n];
     // accept() revalidates an old or unconfirmed entry and, if it is unchanged, stores it as a current one.
-    if (reads_.accept(ctx, batch.targets[i], std::move(found[i]))) {
+    if (reads_.accept(ctx, batch.targets[i], std::move(found[i])).entry) {
       ++revalidated;
     } else if (const Result<Prefetched> loaded = fills_.prefetch(ctx, mount_, batch.targets[i], keys[i].kind)) {
       ++read;

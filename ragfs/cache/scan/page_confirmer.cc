@@ -71,6 +71,10 @@ void PageConfirmer::confirm_listing(PathView directory, const ListingVersion& ve
 bool PageConfirmer::confirm(PathView path, ObjectKind kind, uint64_t version_hash, const ReadStart& start) {
   if (!mount_.serves(path)) return false;
   const CachePath target = mount_.cache_path(path);
+  if (mode_ == Mode::bulk) {
+    if (!target.confirmations->add_bulk(target, kind, version_hash)) outcome_.is_full = true;
+    return false;
+  }
   const bool was_used = target.confirmations->add(target, kind, version_hash, start) == Confirmations::Added::used;
   outcome_.uses += was_used ? 1 : 0;
   return was_used;

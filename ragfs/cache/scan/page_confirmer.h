@@ -25,9 +25,13 @@ class PageConfirmer {
   struct Outcome {
     size_t uses = 0;  // objects whose previous confirmation has served a read
     std::vector<Listing> listings;
+    bool is_full = false;  // a bulk confirmation found no space
   };
 
-  explicit PageConfirmer(const MountState& mount) : mount_(mount) {}
+  // With `bulk`, all pages have the stamp that was passed to Confirmations::reset_bulk().
+  enum class Mode : uint8_t { scan, bulk };
+
+  explicit PageConfirmer(const MountState& mount, Mode mode = Mode::scan) : mount_(mount), mode_(mode) {}
 
   // `page` is the result of KeyLister::list_keys(after), and `start` the moment before that call.
   Outcome add_page(const std::string& after, const KeyPage& page, const ReadStart& start);
@@ -50,6 +54,7 @@ class PageConfirmer {
   bool confirm(PathView path, ObjectKind kind, uint64_t version_hash, const ReadStart& start);
 
   const MountState& mount_;
+  const Mode mode_;
   std::vector<OpenDirectory> open_;  // the directories above the last key, from the root down
   std::string next_after_;           // of the last page
   Outcome outcome_;                  // of the running call

@@ -12,7 +12,6 @@ namespace ragfs {
 namespace {
 
 constexpr int64_t kNsPerMinute = 60 * kNsPerSec;
-constexpr int64_t kInUseNs = 15 * kNsPerMinute;
 constexpr int64_t kKeepLeaseEveryNs = 30 * kNsPerSec;  // LeaseRenewer continues for a minute
 constexpr int64_t kMinScanPeriodNs = 100 * kNsPerMs;
 constexpr int64_t kScannerTickNs = 5 * kNsPerSec;
@@ -21,6 +20,10 @@ constexpr size_t kMaxScanRequests = 2'000;  // their confirmations fit in Confir
 // The last quarter of `revalidate_ms` is for scans that take longer than the previous one, and for a retry.
 int64_t scan_period_ns(const CachedMountConfig& config) {
   return std::max(config.revalidate_ms * kNsPerMs / 4 * 3, kMinScanPeriodNs);
+}
+
+bool has_waited(ScanListener::Event event) {
+  return event == ScanListener::Event::due || event == ScanListener::Event::unconfirmed;
 }
 
 }  // namespace
@@ -32,8 +35,8 @@ size_t Scanner::max_requests(const CachedMountConfig& config) {
   return std::min(static_cast<size_t>(config.scan_requests_per_minute * seconds / 60), kMaxScanRequests);
 }
 
-Scanner::Scanner(MountState& mount, const DomainClock& clock, const CachedMountConfig& config,
-                 std::atomic<int>& active_scanners)
+Scanner::Scanner(MountState& mount, const DomainClock& clock, const FillCoordinator& fills,
+                 const CachedMountConfig& config, std::atomic<int>& active_scanners)
     : mount_(mount),
       clock_(clock),
       lister_(config.key_lister),
@@ -41,6 +44,7 @@ Scanner::Scanner(MountState& mount, const DomainClock& clock, const CachedMountC
       max_requests_(max_requests(config)),
       period_ns_(scan_period_ns(config)),
       active_scanners_(active_scanners),
+      bulk_(mount, fills, config),
       tokens_(2.0 * static_cast<double>(max_requests_)),
       refilled_at_ns_(clock.now_ns()) {}
 
@@ -50,16 +54,21 @@ Scanner::~Scanner() {
 }
 
 void Scanner::report(PathView path, ObjectKind kind, Event event) {
+  if (mount_.ages().is_exclusive()) {
+    if (event == Event::unconfirmed) bulk_.request();
+    return;
+  }
   const MutexLock lock(mutex_);
   if (reports_.size() < kMaxReports) reports_.push_back({Path(path), kind, event});
   if (!task_.has_thread()) {
     next_scan_ns_ = clock_.now_ns() + period_ns_;
     (void)task_.wake_at(Deadline::in_ns(std::min(period_ns_, kScannerTickNs)));  // or the next call tries again
   }
-  if (event == Event::unconfirmed || reports_.size() >= kMaxReports / 4) (void)task_.wake();
+  if (has_waited(event) || reports_.size() >= kMaxReports / 4) (void)task_.wake();
 }
 
 std::string Scanner::warning() const {
+  if (mount_.ages().is_exclusive()) return bulk_.warning();
   const MutexLock lock(mutex_);
   return warning_;
 }
@@ -94,7 +103,7 @@ void Scanner::step(const std::vector<Report>& reports) {
     const double uses = event == Event::stored ? 0 : 1;
     plan_.add_key(*key, kind != ObjectKind::file, uses, now_ns);
     if (kind == ObjectKind::listing) plan_.add_listing(path, uses, now_ns);
-    if (event == Event::unconfirmed) unconfirmed.push_back(path);
+    if (has_waited(event)) unconfirmed.push_back(path);
   }
   update_use(!unconfirmed.empty(), now_ns);
   const double refill = requests_in(now_ns - std::exchange(refilled_at_ns_, now_ns));
@@ -120,8 +129,8 @@ void Scanner::update_use(bool was_read, int64_t now_ns) {
        {file_hit, file_miss, directory_hit, directory_miss, stat_hit, stat_miss, negative_hit}) {
     lookups += mount_.counters().read(counter);
   }
-  if (std::exchange(lookups_, lookups) != lookups || was_read) in_use_until_ns_ = now_ns + kInUseNs;
-  const bool is_in_use = now_ns < in_use_until_ns_ && mount_.uses_cache();
+  if (std::exchange(lookups_, lookups) != lookups || was_read) in_use_until_ns_ = now_ns + kInUseMs * kNsPerMs;
+  const bool is_in_use = now_ns < in_use_until_ns_ && mount_.uses_cache() && !mount_.ages().is_exclusive();
   if (std::exchange(is_in_use_, is_in_use) != is_in_use) {
     active_scanners_ += is_in_use ? 1 : -1;
     set_warning("");
@@ -171,8 +180,9 @@ void Scanner::scan_plan() {
   } else if (missed > 0) {
     const bool budget_helps = !ctx.deadline.expired() && allowed < kMaxScanRequests;
     set_warning(fmt::format(
-        "scans cover only the most used entries, and other reads wait for a version check; raise {}revalidate_ms",
-        budget_helps ? "cache.scan_requests_per_minute or " : ""));
+        "scans cover only the most used entries, and other reads wait for a version check; raise {}revalidate_ms{}",
+        budget_helps ? "cache.scan_requests_per_minute or " : "",
+        mount_.ages().is_meant_exclusive() ? "" : ", or set `exclusive: true` if only RAGFS writes this storage"));
   } else {
     set_warning("");
   }

@@ -3,8 +3,9 @@
 //
 // Readers report what they cache and use. While the mount is in use, one thread runs a Scan of those objects before
 // they are due, and keeps the epoch lease. If a reader has needed the backend all the same, it scans the surrounding
-// tree. Bounds: a token bucket limits the requests. Reports are dropped while kMaxReports are queued. Thread-safety:
-// all methods may be called from any thread. Only the destructor waits for a scan.
+// tree. While the mount is exclusive, there are no such scans, and unconfirmed entries go to the BulkConfirmer.
+// Bounds: a token bucket limits the requests. Reports are dropped while kMaxReports are queued.
+// Thread-safety: all methods may be called from any thread. Only the destructor waits for a scan.
 #pragma once
 
 #include <atomic>
@@ -15,25 +16,32 @@
 #include "ragfs/base/periodic_task.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/cache/mount_state.h"
+#include "ragfs/cache/scan/bulk_confirmer.h"
 #include "ragfs/cache/scan/scan_plan.h"
 
 namespace ragfs {
 
 class Scanner final : public ScanListener {
  public:
+  // A mount is in use for this long after a read.
+  static constexpr int64_t kInUseMs = 15 * 60'000;
+
   // The most requests of one scan. 0 if the mount does not scan.
   static size_t max_requests(const CachedMountConfig& config);
 
   // The references must outlive this object. `active_scanners` counts the mounts in use, which share the budget
   // equally.
-  Scanner(MountState& mount, const DomainClock& clock, const CachedMountConfig& config,
+  Scanner(MountState& mount, const DomainClock& clock, const FillCoordinator& fills, const CachedMountConfig& config,
           std::atomic<int>& active_scanners);
   ~Scanner() override;
 
   // The kind `subtree` stands for a directory in KnownDirectories. The first call starts the thread.
   void report(PathView path, ObjectKind kind, Event event) override;
   // Interrupts a running scan, and starts no further one.
-  void stop() { task_.request_stop(); }
+  void stop() {
+    task_.request_stop();
+    bulk_.stop();
+  }
   // Why the last scan was incomplete and what to do, or "". Names no server or path.
   std::string warning() const;
 
@@ -62,6 +70,7 @@ class Scanner final : public ScanListener {
   const size_t max_requests_;
   const int64_t period_ns_;
   std::atomic<int>& active_scanners_;
+  BulkConfirmer bulk_;
 
   // Used by the thread only.
   ScanPlan plan_;

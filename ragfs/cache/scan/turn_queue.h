@@ -22,6 +22,8 @@ class TurnQueue {
  public:
   explicit TurnQueue(size_t capacity) : capacity_(capacity) {}
 
+  bool empty() const { return queue_.empty(); }
+
   void add(PathView path) {
     Path owned(path);
     if (paths_.contains(owned)) return;

@@ -34,6 +34,8 @@ enum class CacheCounter : uint8_t {
   prefetch_low_yield,  // triggers skipped because similar prefetches were rarely used
   prefetch_failed,     // failed backend reads of prefetches
   scan_requests,       // listing requests of scans
+  background_check,    // entries that were compared with the backend after they had been served
+  outside_change,      // changes of other programs that were found in an exclusive mount
   bypass,              // calls that skipped the cache: by policy, on request, or because it is off
   stale_record,        // entries rejected by a path record
   stale_generation,    // entries rejected by a subtree record
@@ -86,6 +88,8 @@ inline constexpr std::array<std::string_view, kCacheCounterCount> kCacheCounterN
     "prefetch_low_yield",
     "prefetch_failed",
     "scan_requests",
+    "background_check",
+    "outside_change",
     "bypass",
     "stale_record",
     "stale_generation",

@@ -33,6 +33,8 @@ namespace {
 constexpr int64_t kEpochLeaseNs = kLeaseMs * kNsPerMs;
 constexpr int64_t kHeldEpochLeaseNs = kEpochLeaseNs - kEpochLeaseNs / 100;  // allows for clock drift
 constexpr int64_t kMaxAcquireMs = 60'000;
+// A renewal starts one second before the lease ends, which leaves time for a second attempt.
+constexpr int64_t kRepeatReadAfterMs = 400;
 constexpr int kMaxSwapsPerAcquire = 16;
 constexpr int64_t kPendingPollNs = 250 * kNsPerMs;
 
@@ -82,7 +84,8 @@ class RecordLogSource final : public LogSource {
     bool swap_failed = false;
     has_amended_ = false;
     for (int swaps = 0;;) {
-      if (Result<void> read = read_record(deadline); !read) return std::unexpected(std::move(read.error()));
+      if (Result<void> read = read_record_promptly(need, deadline); !read)
+        return std::unexpected(std::move(read.error()));
       Result<LogGrant> grant = make_grant(need, std::exchange(failed, 0), deadline);
       if (!grant) return grant;
       const bool is_blocked = need == LogNeed::write && !grant->may_write;
@@ -102,6 +105,7 @@ class RecordLogSource final : public LogSource {
       }
       if (!is_blocked) {
         warn_if_unannounced(deadline);
+        grant->has_unannounced_writes = has_warned_of_denial_ || is_nested_;
         grant->renews_soon = is_unsettled();
         if (need == LogNeed::write) has_granted_write_ = true;
         return grant;
@@ -136,7 +140,7 @@ class RecordLogSource final : public LogSource {
   }
 
   void warn_if_unannounced(Deadline deadline) {
-    constexpr std::string_view kEffect = "may serve old content for up to their revalidate_ms";
+    constexpr std::string_view kEffect = "may serve old content, as after a change by another program";
     if (!options_.warn) return;
     if (seen_.denial && is_writer() && !options_.single_host && !std::exchange(has_warned_of_denial_, true)) {
       options_.warn(
@@ -149,11 +153,25 @@ class RecordLogSource final : public LogSource {
     const std::string outer =
         options_.store->find_enclosing_tree(Deadline::earlier(deadline, Deadline::in_ms(kLeaseMs)));
     if (outer.empty()) return;
+    is_nested_ = true;
     options_.warn(
         fmt::format("this prefix is inside the tree {}, which has its own epoch record. After a write through "
                     "one of them, hosts that mount the other {}. Mount the same prefix everywhere, or set "
                     "cache.shared: true. Ignore this if nothing mounts that tree any more",
                     outer, kEffect));
+  }
+
+  // A few requests to a fast backend take seconds. A new request is then answered sooner than the slow one.
+  Result<void> read_record_promptly(LogNeed need, Deadline deadline) {
+    if (need == LogNeed::background && was_read_prompt_) {
+      const Deadline repeat_at = Deadline::in_ms(kRepeatReadAfterMs);
+      Result<void> read = read_record(Deadline::earlier(deadline, repeat_at));
+      if (read || read.error().code != ErrorCode::timeout || is_interrupted()) return read;
+    }
+    const Deadline prompt_until = Deadline::in_ms(kRepeatReadAfterMs);
+    Result<void> read = read_record(deadline);
+    was_read_prompt_ = read && !prompt_until.expired();
+    return read;
   }
 
   Result<void> read_record(Deadline deadline) {
@@ -372,6 +390,8 @@ class RecordLogSource final : public LogSource {
   bool own_log_failed_ = false;  // since this node last used a log
   bool has_warned_of_denial_ = false;
   bool has_checked_nesting_ = false;
+  bool is_nested_ = false;
+  bool was_read_prompt_ = false;
   std::optional<EpochRecord> own_claim_;  // names this node's own log, or none if its last test failed
   std::string swap_error_;                // of the last swap that failed
   std::atomic<int64_t> written_at_ns_{kLongAgoNs};

@@ -25,12 +25,13 @@ Json coordination_json(const CacheReport& report) {
   for (const CacheMountReport& mount : report.mounts) {
     if (!mount.coordination) continue;
     const CoordinationStatus& status = *mount.coordination;
-    json[mount.path] = {{"mode", mode_name(status.mode)},
-                        {"reason", status.reason},
-                        {"epoch_changes", status.epoch_changes},
-                        {"gaps", status.gaps},
-                        {"polls", status.polls},
-                        {"record_reads", status.record_reads}};
+    json[mount.path] = {
+        {"mode", mode_name(status.mode)},        {"reason", status.reason}, {"exclusive", mount.is_exclusive},
+        {"epoch_changes", status.epoch_changes}, {"gaps", status.gaps},     {"polls", status.polls},
+        {"record_reads", status.record_reads}};
+    for (size_t cause = 0; cause < kFloorCauseNames.size(); ++cause) {
+      json[mount.path]["floor_rises"][std::string(kFloorCauseNames[cause])] = status.floor_rises[cause];
+    }
     if (!mount.scan_warning.empty()) json[mount.path]["scan_warning"] = mount.scan_warning;
   }
   return json;

@@ -96,6 +96,16 @@ SlowCalls log_slow_calls(const std::shared_ptr<Log>& log, int64_t threshold_ms, 
   return slow;
 }
 
+std::function<void(PathView)> log_outside_changes(const std::shared_ptr<Log>& log, const Path& mount) {
+  return [log, mount](PathView path) {
+    constexpr std::string_view kReason =
+        "another program has changed this exclusive mount, so reads may have been stale. For an hour, old entries are "
+        "checked before they are served. If that program is expected, set `exclusive: false`";
+    log->write_rate_limited(LogLevel::warn, fmt::format("action=outside_change mount={} path={} reason=\"{}\"",
+                                                        log_value(mount.text()), log_value(path.text()), kReason));
+  };
+}
+
 // Grants no log, so that reads revalidate and mutations fail.
 class FailedLogSource final : public LogSource {
  public:
@@ -125,6 +135,12 @@ class ModeLog {
         revalidates ? LogLevel::warn : LogLevel::info,
         fmt::format("action=coordination mount={} mode={}{}", log_value(mount_), mode_name(status.mode),
                     revalidates ? " reason=" + dump(Json(status.reason)) : ""));
+  }
+  void write_floor_rise(FloorCause cause) {
+    const bool is_routine = !is_started_ || is_quiet_ || cause == FloorCause::start;
+    log_->write(is_routine ? LogLevel::debug : LogLevel::info,
+                fmt::format("action=floor_raised mount={} cause={}", log_value(mount_),
+                            kFloorCauseNames[static_cast<size_t>(cause)]));
   }
 
  private:
@@ -241,6 +257,8 @@ CachedMountConfig CacheLayer::mount_config(const OpenedMount& mount) const {
   if (services.local_root != nullptr && !mount.config.watch) {
     config.revalidate_ms = std::min(config.revalidate_ms, kUnwatchedRevalidateMs);
   }
+  config.exclusive = mount.config.is_exclusive() && !config.use.shared && !traits.process_local;
+  config.on_outside_change = log_outside_changes(log_, path);
   if (mount.config.watch) config.key_lister = std::shared_ptr<KeyLister>(mount.backend, services.key_lister);
   config.scan_requests_per_minute = config_.cache.scan_requests_per_minute;
   // A database's own search needs fewer statements than a single command's first one, or than a version check per file.
@@ -278,6 +296,7 @@ MountCache CacheLayer::open_mount(const MountPlan& plan, std::unique_ptr<LogSour
   config.use.make_coordinator = [&](CoordinatorOptions options) {
     options.caches = process->caches();
     options.on_change = [mode_log](const CoordinationStatus& status) { mode_log->write(status); };
+    options.on_floor_rise = [mode_log](FloorCause cause) { mode_log->write_floor_rise(cause); };
     return std::make_shared<Coordinator>(std::move(source), std::move(options));
   };
   MountCache parts{.file_system = std::make_shared<CachedFileSystem>(plan.backend, domain, config)};
@@ -404,6 +423,7 @@ void CacheLayer::report_mounts(ProcessCache& process, CacheReport& report) const
     CacheMountReport& own = report.mounts.emplace_back(CacheMountReport{.path = mount.path.text()});
     if (mount.uses_cache) {
       own.coordination = cache.coordinator().status();
+      own.is_exclusive = cache.is_exclusive();
       own.scan_warning = cache.scan_warning();
       own.is_degraded = own.coordination->mode == CoordinationMode::revalidate && !config_.cache.shared;
     }

@@ -48,6 +48,7 @@ struct CacheMountReport {
   std::vector<std::pair<std::string, uint64_t>> counters;
   std::optional<CoordinationStatus> coordination;  // empty unless the mount is cached
   bool is_degraded = false;                        // every hit is revalidated, although `cache.shared` is not set
+  bool is_exclusive = false;                       // see AgePolicy::is_exclusive()
   std::string scan_warning;                        // see Scanner::warning()
 };
 

@@ -113,6 +113,11 @@ void add_coordination_metrics(MetricsPage& page, const CacheMountReport& mount) 
   page.add("ragfs_cache_coordination_degraded", mount.is_degraded ? 1 : 0, labels);
   page.add("ragfs_cache_coordination_epoch_changes_total", static_cast<double>(status.epoch_changes), labels);
   page.add("ragfs_cache_coordination_gaps_total", static_cast<double>(status.gaps), labels);
+  page.add("ragfs_cache_exclusive", mount.is_exclusive ? 1 : 0, labels);
+  for (size_t cause = 0; cause < kFloorCauseNames.size(); ++cause) {
+    page.add("ragfs_cache_coordination_floor_rises_total", static_cast<double>(status.floor_rises[cause]),
+             {{"mount", mount.path}, {"cause", std::string(kFloorCauseNames[cause])}});
+  }
 }
 
 // Omits operations that were never called.

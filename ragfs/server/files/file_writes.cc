@@ -5,6 +5,7 @@
 #include "ragfs/base/backoff.h"
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/one_shot_event.h"
+#include "ragfs/fs/confirmed_stat.h"
 #include "ragfs/fs/data_source.h"
 #include "ragfs/server/limits/request_memory.h"
 #include "ragfs/server/routes/arguments.h"
@@ -268,7 +269,7 @@ Result<bool> remove_if(Services& services, Call& call, const Path& path, const P
 }
 
 Result<void> check_write_offset(Services& services, const Context& ctx, PathView path, uint64_t offset) {
-  const auto info = services.fs().stat(ctx, path);
+  const auto info = stat_confirming(Unusual::absence, services.fs(), ctx, path);
   if (!info) return std::unexpected(info.error());
   if (offset > info->size && offset - info->size > services.config.max_request_body_bytes) {
     return fail(ErrorCode::invalid_argument, "the offset is too far past the end of the file");

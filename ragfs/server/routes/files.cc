@@ -9,7 +9,6 @@
 #include <nlohmann/json.hpp>
 
 #include "ragfs/base/encoding.h"
-#include "ragfs/cache/read_after_stat.h"
 #include "ragfs/fs/file_reader.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/server/dispatch/request_rules.h"
@@ -187,11 +186,8 @@ Result<TaggedFile> read_for_request(Services& services, const Call& call, const 
                                     FirstChunk& first) {
   FileSystem& fs = services.fs();
   const Path& path = request.path;
-  if (call.request.method != "GET" || !services.instance.is_remote(path) || services.instance.reads_whole(path)) {
-    return read_tagged(fs, call.context, path);
-  }
-  const std::optional<FileInfo> known = fs.try_stat(call.context, path);
-  if (known && known->size <= kMaxHashedBytes) return read_tagged(fs, call.context, path);
+  if (!services.instance.is_remote(path)) return read_tagged(fs, call.context, path, SizeSource::backend);
+  if (call.request.method != "GET" || services.instance.reads_whole(path)) return read_tagged(fs, call.context, path);
 
   const Span span = expected_span(request);
   const uint64_t wanted = span.size.value_or(UINT64_MAX);
@@ -200,9 +196,13 @@ Result<TaggedFile> read_for_request(Services& services, const Call& call, const 
   Result<FileContent> chunk =
       fs.read_range(call.context, path, {.offset = span.offset, .size = size, .may_split = first.permit != nullptr});
   if (!chunk) return std::unexpected(std::move(chunk.error()));
+  if (chunk->meta.size <= kMaxHashedBytes && chunk->data.size() != chunk->meta.size) {
+    // The tag needs the whole content, with which the range has filled the cache.
+    chunk = fs.read_range(call.context, path, {.size = kMaxHashedBytes});
+    if (!chunk || chunk->data.size() != chunk->meta.size) return read_tagged(fs, call.context, path);
+  }
   const FileMeta meta = chunk->meta;
   if (meta.size <= kMaxHashedBytes) {
-    if (chunk->data.size() != meta.size) return read_tagged(fs, call.context, path);  // the range has filled the cache
     return TaggedFile{{.size = meta.size}, content_etag(chunk->data.view()), chunk->data};
   }
   first.offset = span.offset;
@@ -215,7 +215,6 @@ HttpResponse read_file(Services& services, Call& call) {
   auto request = parse_read(call);
   if (!request) return error_reply(request.error());
   if (services.instance.is_control(request->path)) return read_control_file(services, call, *request);
-  const ReadAfterStat counts_once;
   FirstChunk first;
   auto file = read_for_request(services, call, *request, first);
   if (!file) return error_reply(file.error());

@@ -55,7 +55,9 @@ Result<uint32_t> open_mode(const Call& call) {
 // Creates or truncates the file as the flags require. The caller holds HandleTable::lock_file().
 Result<void> open_file(Services& services, const Context& context, const Path& path, int64_t flags, uint32_t mode) {
   FileSystem& fs = services.fs();
-  auto info = fs.stat(context, path);
+  Context lookup = context;
+  if ((flags & kOpenCreate) != 0) lookup.bypass_cache = true;  // an outdated entry must not decide whether to create
+  auto info = fs.stat(lookup, path);
   if (!info && info.error().code != ErrorCode::not_found) return std::unexpected(info.error());
   if (info && info->is_dir()) return fail(ErrorCode::is_a_directory, path.text());
   if (info && (flags & kOpenCreate) != 0 && (flags & kOpenExclusive) != 0) {

@@ -1,0 +1,37 @@
+#include "ragfs/cache/coherence/age_policy.h"
+
+namespace ragfs {
+namespace {
+
+// OpenViking keeps its API keys and tasks there. A revoked key must not work again after a pause.
+bool is_in_system_directory(PathView path) { return path.name() == "_system" || path.text().contains("/_system/"); }
+
+}  // namespace
+
+bool AgePolicy::is_meant_exclusive() const {
+  return is_configured_exclusive_ && !tree_.coordinator->has_unannounced_writes();
+}
+
+bool AgePolicy::is_exclusive() const {
+  if (!is_meant_exclusive()) return false;
+  const int64_t until_ns = suspended_until_ns_;
+  return until_ns == 0 || clock_.now_ns() >= until_ns;
+}
+
+bool AgePolicy::relies_on_log(PathView path, int64_t time_ns) const {
+  return may_be_unchecked(time_ns) && !is_in_system_directory(path) && !may_have_late_write(path, time_ns);
+}
+
+bool AgePolicy::may_have_late_write(PathView path, int64_t time_ns) const {
+  const int64_t age_ns = clock_.age_ns(time_ns);
+  const auto is_affected = [&](PathView at, ObjectKind kind) {
+    return tree_.coordinator->unknown_outcomes().may_have_changed(tree_.object_id(at, kind), age_ns);
+  };
+  if (is_affected(path, ObjectKind::file) || is_affected(path, ObjectKind::listing)) return true;
+  for (PathView above = path;; above = above.parent()) {
+    if (is_affected(above, ObjectKind::subtree)) return true;
+    if (above.is_root()) return false;
+  }
+}
+
+}  // namespace ragfs

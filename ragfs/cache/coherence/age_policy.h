@@ -1,0 +1,60 @@
+// AgePolicy: limits how long an outside change stays unnoticed in one mount (docs/internals/consistency.md, "Exclusive
+// mounts"). It judges only the age of what the backend has reported. The log covers the writes of RAGFS.
+//
+// Thread-safety: all methods may be called from any thread; lock-free.
+#pragma once
+
+#include <atomic>
+
+#include "ragfs/cache/coherence/backend_domain.h"
+#include "ragfs/cache/coherence/domain_clock.h"
+
+namespace ragfs {
+
+enum class EntryAge : uint8_t {
+  recent,  // younger than `revalidate_ms`
+  old,     // may answer a read, which must queue a check; only in an exclusive mount
+  due,     // must be checked before it is used
+};
+
+// Each `time_ns` is the DomainClock::now_ns() before a backend call.
+class AgePolicy {
+ public:
+  static constexpr int64_t kMaxUncheckedNs = 24 * 3600 * kNsPerSec;
+  static constexpr int64_t kSuspensionNs = 3600 * kNsPerSec;
+
+  // The references must outlive this object, and `tree` must stay attached. `revalidate_ns`: 0 = entries stay recent.
+  AgePolicy(const DomainClock& clock, const BackendDomain& tree, int64_t revalidate_ns, bool exclusive)
+      : clock_(clock), tree_(tree), revalidate_ns_(revalidate_ns), is_configured_exclusive_(exclusive) {}
+
+  const DomainClock& clock() const { return clock_; }
+  bool is_recent(int64_t time_ns) const { return revalidate_ns_ == 0 || !clock_.has_age(time_ns, revalidate_ns_); }
+  EntryAge classify(PathView path, int64_t time_ns) const {
+    if (is_recent(time_ns)) return EntryAge::recent;
+    return relies_on_log(path, time_ns) ? EntryAge::old : EntryAge::due;
+  }
+  // True if classify() returns `due` for every path.
+  bool is_expired(int64_t time_ns) const { return !is_recent(time_ns) && !may_be_unchecked(time_ns); }
+  // True if the log is expected to show every change of `path` since `time_ns`.
+  bool relies_on_log(PathView path, int64_t time_ns) const;
+  // True if a write with an unknown outcome may have changed `path` since `time_ns`.
+  bool may_have_late_write(PathView path, int64_t time_ns) const;
+
+  // True if only processes that use the log are expected to write the backend.
+  bool is_meant_exclusive() const;
+  // The same, but false during a suspension.
+  bool is_exclusive() const;
+  // Makes the mount work as a non-exclusive one for kSuspensionNs.
+  void suspend() { suspended_until_ns_ = clock_.now_ns() + kSuspensionNs; }
+
+ private:
+  bool may_be_unchecked(int64_t time_ns) const { return is_exclusive() && !clock_.has_age(time_ns, kMaxUncheckedNs); }
+
+  const DomainClock& clock_;
+  const BackendDomain& tree_;
+  const int64_t revalidate_ns_;
+  const bool is_configured_exclusive_;
+  std::atomic<int64_t> suspended_until_ns_{0};  // 0 = never suspended
+};
+
+}  // namespace ragfs

@@ -1,0 +1,58 @@
+// BulkConfirmer: confirms all entries of an exclusive mount by one listing of the tree, after its floor has risen.
+//
+// It decides when a ParallelListing runs. Only a reader that has found an unconfirmed entry starts one.
+// Bounds: listings are 10 s apart. Beyond a burst of ParallelListing::kMaxRequests, the next listing waits until
+// `scan_requests_per_minute` has covered the previous ones.
+// Thread-safety: all methods may be called from any thread. Only the destructor waits for a listing.
+#pragma once
+
+#include <atomic>
+#include <memory>
+#include <string>
+
+#include "ragfs/base/periodic_task.h"
+#include "ragfs/cache/fill_coordinator.h"
+#include "ragfs/cache/mount_state.h"
+
+namespace ragfs {
+
+class BulkConfirmer {
+ public:
+  // The references must outlive this object. `config` must allow scans.
+  BulkConfirmer(MountState& mount, const FillCoordinator& fills, const CachedMountConfig& config)
+      : mount_(mount),
+        fills_(fills),
+        lister_(config.key_lister),
+        requests_per_minute_(config.scan_requests_per_minute) {}
+
+  // Starts a listing, unless the last one is still valid.
+  void request();
+  // Interrupts a running listing, and starts no further one.
+  void stop() { task_.request_stop(); }
+  // Why the last listing was incomplete and what to do, or "".
+  std::string warning() const;
+
+ private:
+  Deadline run();
+  void confirm_tree();
+  size_t allowed_workers() const;
+  void delay_next_listing(size_t requests, int64_t min_pause_ns);
+
+  MountState& mount_;
+  const FillCoordinator& fills_;
+  const std::shared_ptr<KeyLister> lister_;
+  const int64_t requests_per_minute_;
+  std::atomic<bool> is_requested_{false};
+
+  // Used by the thread only.
+  Stamp confirmed_at_;  // of the last listing, unless repeating it could confirm more
+  Deadline next_listing_ = Deadline::at_ns(0);
+  Deadline expiry_;         // of the confirmations
+  int64_t paid_at_ns_ = 0;  // when the budget will have covered the requests so far, on the clock of Deadline
+
+  mutable Mutex mutex_;
+  std::string warning_ RAGFS_GUARDED_BY(mutex_);
+  PeriodicTask task_{"ragfs-confirm", [this] { return run(); }};
+};
+
+}  // namespace ragfs

@@ -1,0 +1,26 @@
+// stat_confirming(): a stat for a mutation that gives up, or takes other locks, if it finds something unusual.
+//
+// The cache may not have noticed an outside change. If the mutation proceeds, its backend call finds the true state.
+// Otherwise there is no such call, so the backend must confirm the answer.
+// Thread safety: as the file system.
+#pragma once
+
+#include "ragfs/file_system.h"
+
+namespace ragfs {
+
+enum class Unusual : uint8_t { absence, directory, anything_but_a_file };
+
+inline Result<FileInfo> stat_confirming(Unusual unusual, FileSystem& fs, const Context& ctx, PathView path) {
+  Context uncached = ctx;
+  uncached.bypass_cache = true;
+  const bool confirms_absence = unusual != Unusual::directory;
+  const bool confirms_directory = unusual != Unusual::absence;
+  // An ordinary stat may reach the backend, and a confirmation would then be a second request.
+  std::optional<FileInfo> cached = fs.try_stat(ctx, path);
+  if (cached && !(cached->is_dir() && confirms_directory)) return *std::move(cached);
+  if (!confirms_absence && fs.try_not_found(ctx, path, ReadCall::stat)) return fail_at(ErrorCode::not_found, path);
+  return fs.stat(uncached, path);
+}
+
+}  // namespace ragfs
