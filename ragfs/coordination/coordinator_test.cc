@@ -15,6 +15,46 @@ class CoordinatorTest : public SimulatedTree {
   using enum CoordinationMode;
 };
 
+// --- Keeping entries valid ---
+
+TEST_F(CoordinatorTest, ASlowEpochReadKeepsTheFloorAndEachRiseHasACause) {
+  Node& reader = add_node();
+  const Stamp old = reader.fill();
+  reader.record_delay_ms = 4'000;
+  sleep_ms(2'000);
+  reader.record_delay_ms = 0;
+  sleep_ms(5'000);
+  EXPECT_TRUE(reader.serves(old));
+  EXPECT_EQ(reader->status().floor_rises, (FloorRises{1}));
+
+  pause_all_ms(3'000);
+  EXPECT_FALSE(reader.serves(old));
+  change_epoch(private_ring());
+  reader.fill();
+  EXPECT_EQ(reader->status().floor_rises, (FloorRises{/*start*/ 1, /*new_epoch*/ 1, /*gap*/ 0, /*presence_lapsed*/ 1}));
+}
+
+TEST_F(CoordinatorTest, TheEpochLeaseIsKeptUntilTheIdleTimeout) {
+  Node& reader = add_node();
+  reader->set_idle_timeout_ms(100'000);
+  reader.fill();
+  sleep_ms(130'000);
+  EXPECT_NEAR(reader.record_reads, 102, 2);
+}
+
+TEST_F(CoordinatorTest, LearningAllIntentsIgnoresTheReadLease) {
+  Node& reader = add_node();
+  Node& writer = add_node();
+  const Stamp old = reader.fill();
+  const Coordinator::Intent intent = writer.begin();
+  ASSERT_TRUE(reader->learn_all_intents({}));
+  EXPECT_EQ(reader->view().check(kFile, old), Freshness::open_intent);
+  change_epoch(private_ring());
+  EXPECT_FALSE(reader->learn_all_intents({}));
+  EXPECT_TRUE(reader->unknown_outcomes().may_have_changed(kFile, 0));
+  EXPECT_FALSE(reader->unknown_outcomes().may_have_changed(kOtherFile, 0));
+}
+
 // --- Writers ---
 
 TEST_F(CoordinatorTest, OnARingAWriteIsVisibleAtOnceAndHitsNeedNoRequest) {

@@ -29,6 +29,10 @@ def expect(node: Node, path: str, content: bytes | None) -> None:
         node.wait_for_hit(path, content)
 
 
+def not_exclusive(tree: tuple[str, dict]) -> tuple[str, dict]:
+    return tree[0], {**tree[1], "exclusive": False}
+
+
 def git(root: Path, *arguments: str) -> None:
     run(["git", "-c", "user.name=Test", "-c", "user.email=test@example.com", *arguments], cwd=root,
         env={"GIT_CONFIG_GLOBAL": os.devnull, "GIT_CONFIG_SYSTEM": os.devnull})
@@ -158,15 +162,16 @@ def test_at_most_half_of_the_watches_are_used(tmp_path, stack):
 def test_writes_of_upstreams_module(backend, request, tmp_path):
     tree = (new_s3_tree(request.getfixturevalue("minio")) if backend == "s3"
             else ("sqlfs", {"backend": "sqlite", "db_path": f"{tmp_path}/tree.db"}))
-    with Node(tree) as node, Node((tree[0], {**tree[1], "cache_enabled": False}), module=upstream.directory()) as other:
+    with (Node(tree) as node, Node(not_exclusive(tree)) as polling,
+          Node((tree[0], {**tree[1], "cache_enabled": False}), module=upstream.directory()) as other):
         node.call("write", "/local/docs/a.md", b"old")
         node.wait_for_hit("/local/docs/a.md", b"old")
         for name in (".abstract.md", ".overview.md"):
-            assert name not in node.names("/local/docs")
-            assert node.content(f"/local/docs/{name}") is None
+            assert name not in polling.names("/local/docs")
+            assert polling.content(f"/local/docs/{name}") is None
             other.call("write", f"/local/docs/{name}", b"summary")
             time.sleep(1)
-            assert node.content(f"/local/docs/{name}") == b"summary"
+            assert polling.content(f"/local/docs/{name}") == b"summary"
 
         for number, (acquire, path) in enumerate((("pathlock_acquire_exact", "/local/docs/a.md"),
                                                   ("pathlock_acquire_tree", "/local/docs"))):
@@ -184,12 +189,17 @@ def test_changes_in_s3_and_sql_appear_within_a_minute(postgresql, mariadb, tmp_p
     port = stack.enter_context(reserved_port())
     stack.enter_context(minio_process(tmp_path / "minio", port))
     s3 = new_s3_tree(f"http://127.0.0.1:{port}")
-    nodes = [stack.enter_context(Node(tree)) for tree in (s3, ("sqlfs", dict(postgresql)), ("sqlfs", dict(mariadb)))]
+    trees = [s3, ("sqlfs", dict(postgresql)), ("sqlfs", dict(mariadb))]
+    nodes = [stack.enter_context(Node(not_exclusive(tree))) for tree in trees]
+    exclusive_nodes = [stack.enter_context(Node(tree)) for tree in trees]
     for node in nodes:
         for name in ("changed", "removed"):
             node.call("write", f"/local/{name}", b"old")
             node.wait_for_hit(f"/local/{name}", b"old")
         assert "removed" in node.names("/local")
+    for node in exclusive_nodes:
+        node.wait_for_hit("/local/changed", b"old")
+        node.wait_for_hit("/local/removed", b"old")
 
     with Node(s3, module=upstream.directory()) as other:
         other.call("write", "/local/changed", b"new")
@@ -208,3 +218,6 @@ def test_changes_in_s3_and_sql_appear_within_a_minute(postgresql, mariadb, tmp_p
         assert node.content("/local/changed") == b"new"
         assert node.content("/local/removed") is None and "removed" not in node.names("/local")
         node.wait_for_hit("/local/changed", b"new")
+    for node in exclusive_nodes:  # the first reads may be stale
+        expect(node, "/local/changed", b"new")
+        assert node.content("/local/removed") is None

@@ -105,6 +105,7 @@ def test_stats_and_doctor_name_the_setting(sent, tmp_path):
         read(request, FILES)
         for command in ("stats", "doctor"):
             assert wait_until(lambda: "raise cache.scan_requests_per_minute" in ragfs(*options, command).stdout)
+        assert wait_until(lambda: "exclusive: true" in ragfs(*options, "doctor").stdout)
 
 
 MODULE_SCRIPT = """

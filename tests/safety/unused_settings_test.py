@@ -57,6 +57,7 @@ MOUNT_KEYS = [
     ("encrypted", "type: memfs, encrypted: true", "type: memfs, encrypted: false"),
     ("cache", "type: queuefs, cache: true", "type: queuefs, cache: false"),
     ("cache", "type: serverinfofs, cache: true", "type: memfs, cache: true"),
+    ("exclusive", "type: memfs, exclusive: true", "type: sqlfs, exclusive: true"),
     ("revalidate_ms", "type: queuefs, revalidate_ms: 5", "type: sqlfs, revalidate_ms: 5"),
     ("sql.tls", "type: sqlfs, sql: {tls: verify}", POSTGRES + "tls: verify}"),
     ("sql.ca_file", POSTGRES + "ca_file: c}", POSTGRES + "ca_file: c, tls: verify}"),

@@ -53,6 +53,7 @@ class SimulatedTree : public ::testing::Test {
 
     int64_t reply_delay_ms = 0;
     int64_t probe_delay_ms = 0;
+    int64_t record_delay_ms = 0;
     std::shared_ptr<InvalidationLog> unreachable_log;
     bool record_is_unreachable = false;
     bool sees_foreign_writer = false;
@@ -137,6 +138,7 @@ class SimulatedTree : public ::testing::Test {
     Source(SimulatedTree& tree, Node& node) : tree_(tree), node_(node) {}
     Result<LogGrant> acquire(LogNeed need, uint64_t failed, Deadline) override {
       ++node_.record_reads;
+      if (node_.record_delay_ms > 0) sleep_ms(node_.record_delay_ms);
       if (node_.record_is_unreachable) return fail(ErrorCode::network, "the backend is down");
       const Record& current = tree_.record;
       if (need == LogNeed::write && failed == current.epoch) tree_.change_epoch(nullptr);

@@ -11,8 +11,8 @@
 namespace ragfs::stress {
 namespace {
 
-constexpr std::array<std::string_view, kTraitCount> kTraitNames{"remote",     "near",      "expires",  "negative_cache",
-                                                                "revalidate", "two_nodes", "restarts", "scans"};
+constexpr std::array<std::string_view, kTraitCount> kTraitNames{
+    "remote", "near", "expires", "negative_cache", "revalidate", "two_nodes", "restarts", "scans", "exclusive"};
 constexpr std::array<std::string_view, kStepKindCount> kStepNames{"operation",
                                                                   "wait",
                                                                   "drain",

@@ -43,8 +43,9 @@ enum class Trait : uint8_t {
   two_nodes,       // threads with even numbers use a second node, with the same log and provider
   restarts,        // entries of earlier runs are revalidated instead of discarded
   scans,           // like revalidate, and each node scans the backend in the background
+  exclusive,       // like revalidate, but old entries are checked after the read; with scans, also bulk confirmations
 };
-inline constexpr size_t kTraitCount = static_cast<size_t>(Trait::scans) + 1;
+inline constexpr size_t kTraitCount = static_cast<size_t>(Trait::exclusive) + 1;
 inline constexpr int64_t kScriptAgeMs = 1'000;
 inline constexpr size_t kMaxScriptThreads = 32;  // per run
 constexpr uint32_t bit(Trait trait) { return 1U << static_cast<uint32_t>(trait); }
@@ -121,7 +122,7 @@ struct Script {
   std::vector<ScriptRun> runs;
 
   bool has(Trait trait) const { return (traits & bit(trait)) != 0; }
-  bool revalidates() const { return has(Trait::revalidate) || has(Trait::scans); }
+  bool revalidates() const { return has(Trait::revalidate) || has(Trait::scans) || has(Trait::exclusive); }
   size_t steps() const;
   std::string text() const;
   // Checks that the script stays within the cache's guarantees. Errors: invalid_argument, with the reason.

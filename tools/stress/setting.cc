@@ -177,6 +177,10 @@ void add_revalidating_settings(std::vector<StressSetting>& settings) {
   by_listings.mount.revalidate_ms = 5;
   by_listings.backend_faults.recursive_listing = true;
   settings.push_back(by_listings);
+  StressSetting exclusive = by_listings;
+  exclusive.name = "exclusive";
+  exclusive.mount.exclusive = true;
+  settings.push_back(exclusive);
 }
 
 void add_in_process_settings(std::vector<StressSetting>& settings) {

@@ -96,6 +96,7 @@ CoherenceConfig domain_config(const Script& script) {
 CachedMountConfig mount_config(const Script& script) {
   CachedMountConfig config;
   if (script.revalidates()) config.revalidate_ms = kScriptAgeMs;
+  config.exclusive = script.has(Trait::exclusive);
   if (script.has(Trait::negative_cache)) {
     config.policy.negative_ttl_ms = kScriptAgeMs;
     config.policy.negative_names = {".abstract.md", ".overview.md", "d0", "d1", "hot"};
@@ -140,6 +141,8 @@ class Simulation {
   void wait_for_threads();
   void verify_all_paths();
   void verify_after_drain();
+  // In an exclusive mount, the reads of old entries must make all external edits visible.
+  void verify_after_checks();
   void run_thread(Actor& actor, const std::vector<Step>& steps);
   void run_step(const Step& step, size_t reader);
   void record_violation(std::optional<Violation> violation);
@@ -159,6 +162,7 @@ class Simulation {
   std::shared_ptr<WatchedFileSystem> backend_;
   std::shared_ptr<SimulatedProvider> provider_;
   int64_t edits_expire_ns_ = 0;  // when reads must reflect the last external edit; 0 = none pending
+  bool has_external_edit_ = false;
   std::vector<OverdueWrite> overdue_writes_;
 
   // State of the current run.
@@ -271,6 +275,7 @@ void Simulation::run_step(const Step& step, size_t reader) {
     case StepKind::external_edit: break;
   }
   const Path& path = oracle_.path(step.op.path);
+  has_external_edit_ = true;
   backend_->edit(path, content_of(path.text(), number));
   edits_expire_ns_ = scheduler_.monotonic_ns() + kScriptAgeMs * kNsPerMs;
 }
@@ -292,6 +297,7 @@ void Simulation::run_thread(Actor& actor, const std::vector<Step>& steps) {
 }
 
 void Simulation::expire_external_edits() {
+  if (script_.has(Trait::exclusive)) return;  // time alone is not enough; see verify_after_checks()
   if (edits_expire_ns_ == 0 || scheduler_.monotonic_ns() <= edits_expire_ns_) return;
   oracle_.expire_old_versions();
   edits_expire_ns_ = 0;
@@ -321,6 +327,10 @@ Node Simulation::start_node(const ScriptRun& run) {
   }
   CachedMountConfig mount = mount_config(script_);
   mount.enabled = run.start_mode != StartMode::cache_off;
+  mount.on_outside_change = [this](PathView path) {
+    if (has_external_edit_) return;
+    record_violation(Violation{.path = std::string(path.text()), .operation = "check", .kind = "false outside change"});
+  };
   if (log_) mount.use.make_coordinator = std::bind_front(&SharedLog::join, log_);
   if (script_.has(Trait::scans)) {
     mount.key_lister = std::make_shared<EmulatedKeyLister>(backend_, kScanPageKeys);
@@ -370,6 +380,14 @@ void Simulation::verify_after_drain() {
   verify_all_paths();
 }
 
+void Simulation::verify_after_checks() {
+  scheduler_.advance_ns(2 * kScriptAgeMs * kNsPerMs);
+  verify_all_paths();
+  (void)scheduler_.wait_for(this, scheduler_.monotonic_ns() + kScriptAgeMs / 2 * kNsPerMs);
+  oracle_.expire_old_versions();
+  verify_all_paths();
+}
+
 void Simulation::simulate_run(const ScriptRun& run) {
   report_.trace.emplace_back();
   background_ = {};
@@ -385,9 +403,10 @@ void Simulation::simulate_run(const ScriptRun& run) {
     scheduler_.set_new_thread_priority(kScriptThreadPriority - static_cast<int>(actor.thread));
     threads_.emplace_back("script", [this, &actor, &steps] { run_thread(actor, steps); });
   }
-  // A scanner's thread starts with the first fill.
+  // A scanner's thread starts with the first fill, and that of the background checks with the first old entry.
+  const bool starts_threads = script_.has(Trait::scans) || script_.has(Trait::exclusive);
   const int background = run.late_background ? kLateBackgroundPriority : kBackgroundPriority;
-  scheduler_.set_new_thread_priority(script_.has(Trait::scans) ? std::optional(background) : std::nullopt);
+  scheduler_.set_new_thread_priority(starts_threads ? std::optional(background) : std::nullopt);
   wait_for_threads();
   verify_all_paths();
   stop_process(run);
@@ -404,6 +423,7 @@ void Simulation::stop_process(const ScriptRun& run) {
   current_run_ = nullptr;
   provider_->set_down(false);
   if (is_last) verify_after_drain();
+  if (is_last && script_.has(Trait::exclusive)) verify_after_checks();
   nodes_.clear();
 }
 

@@ -1,0 +1,238 @@
+// Exclusive mounts over hours of simulated time. A write to `store` is an outside change.
+#include "ragfs/fs/confirmed_stat.h"
+#include "tests/coherence/scan_fixture.h"
+#include "tools/stress/shared_log.h"
+
+namespace ragfs {
+namespace {
+
+class Exclusive : public Scans {
+ protected:
+  static constexpr int64_t kHourMs = 3'600'000;
+
+  Exclusive() { config.exclusive = true; }
+  void skip_ms(int64_t ms) { scheduler.advance_ns(ms * kNsPerMs); }
+  void make_old() { skip_ms(61'000); }
+  void run_checks() { sleep_ms(10); }
+  std::string text(const Path& path) { return cached->read(ctx, path, 0, 0).value_or(Bytes::copy("absent")).str(); }
+  uint64_t checks() const { return cached->count(CacheCounter::background_check); }
+  uint64_t alarms() const { return cached->count(CacheCounter::outside_change); }
+  // Caches a tree, and starts a new process on the same provider.
+  void restart_with_entries(size_t files) {
+    create_tree(files);
+    read_files(0, files);
+    restart();
+  }
+
+  const Context bypass{.bypass_cache = true};
+};
+
+TEST_F(Exclusive, OldEntriesAreServedAndThenCheckedOnceForADay) {
+  create_tree(20);
+  read_files(0, 20);
+  walk_all();  // 7 listings
+  for (const uint64_t day : {1, 2}) {
+    skip_ms(23 * kHourMs);
+    for (int round = 0; round < 2; ++round, run_checks()) EXPECT_EQ(read_files(0, 20) + walk_all(), 0U);
+    EXPECT_EQ(checks(), 27 * day);
+  }
+  skip_ms(24 * kHourMs);
+  EXPECT_EQ(read_files(0, 20), 20U);
+  sleep_ms(120'000);
+  EXPECT_EQ(requests() + alarms(), 0U);
+}
+
+TEST_F(Exclusive, EveryKindOfReadQueuesACheck) {
+  create_tree(5);
+  const Path path = file(0);
+  const Path missing = at("/r/g00/d0/.abstract.md");
+  const PathView paths[] = {path};
+  const PathView directories[] = {path.view().parent()};
+  const std::vector<std::function<bool()>> reads = {
+      [&] { return cached->read_range(ctx, path, {}).has_value(); },
+      [&] { return cached->try_read(ctx, path).has_value(); },
+      [&] { return cached->read_many(ctx, paths)[0].has_value(); },
+      [&] { return cached->stat(ctx, path).has_value(); },
+      [&] { return cached->stat_many(ctx, paths)[0].has_value(); },
+      [&] { return cached->read_dir_many(ctx, directories)[0].has_value(); },
+      [&] { return cached->exists(ctx, file(1)).value(); },
+      [&] { return text(missing) == "absent"; },
+      [&] { return cached->stat(ctx, directories[0]).has_value(); }};
+  for (size_t i = 0; i < reads.size(); ++i) {
+    ASSERT_TRUE(reads[i]()) << i;
+    run_checks();
+    make_old();
+    const uint64_t before = checks();
+    store->waits = 0;
+    EXPECT_TRUE(reads[i]() && store->waits == 0) << i;
+    run_checks();
+    EXPECT_EQ(checks(), before + 1) << i;
+  }
+}
+
+TEST_F(Exclusive, AnOutsideChangeReachesAllNodesAndSuspendsTheModeForAnHour) {
+  config.use.make_coordinator = std::bind_front(&stress::SharedLog::join, std::make_shared<stress::SharedLog>());
+  create_tree(3);
+  CachedFileSystem other(
+      store, std::make_shared<CoherenceDomain>(CoherenceConfig(), EmbeddedProvider::create({}).value()), config);
+  read_files(0, 3);
+  make_old();
+  ASSERT_TRUE(other.read(ctx, file(0), 0, 0));
+  put(*store, file(0), "new");
+  put(*store, file(1), "new");
+  EXPECT_EQ(content(0), "old");
+  run_checks();
+  EXPECT_EQ(alarms(), 1U);
+  EXPECT_EQ(other.read(ctx, file(0), 0, 0).value().str(), "new");
+  EXPECT_EQ(content(0) + content(1), "newnew");
+  EXPECT_EQ(read_twice_a_second(0, 2, 130), 0U);
+  EXPECT_GT(requests(), 0U);
+  skip_ms(kHourMs - 140'000);
+  EXPECT_FALSE(cached->is_exclusive());
+  sleep_ms(20'000);
+  EXPECT_TRUE(cached->is_exclusive());
+  const uint64_t before = requests();
+  EXPECT_EQ(read_twice_a_second(0, 2, 130), 0U);
+  EXPECT_EQ(requests(), before);
+}
+
+TEST_F(Exclusive, OnlyTheNamesOfOtherProgramsCount) {
+  create_tree(1);
+  walk_all();
+  for (const std::string_view name : {"/.path.ovlock", "/ragfs-mirror.id", "/.ragfs-mirror/pairings", "/.ovgit/a/HEAD",
+                                      "/locked/below/.path.ovlock", "/backend_meta.json", "/theirs/f"}) {
+    EXPECT_EQ(alarms(), 0U) << "before " << name;
+    put(*store, at(name), "x");
+    ASSERT_TRUE(cached->read_dir(ctx, PathView()));
+    make_old();
+    for (int round = 0; round < 2; ++round, run_checks()) ASSERT_TRUE(cached->read_dir(ctx, PathView()));
+  }
+  EXPECT_EQ(alarms(), 1U);
+}
+
+TEST_F(Exclusive, SystemDirectoriesAreCheckedFirst) {
+  for (const bool existed : {true, false}) {
+    const Path keys = at(existed ? "/_system/accounts.json" : "/r/_system/users.json");
+    if (existed) put(*store, keys, "old");
+    create_tree(1);
+    walk_all();
+    text(keys);
+    put(*store, keys, "new");
+    make_old();
+    EXPECT_EQ(text(keys), "new");
+  }
+}
+
+TEST_F(Exclusive, TheLateWriteOfAKilledProcessIsNoOutsideChange) {
+  create_tree(2);
+  ASSERT_TRUE(cached->coordinator().begin({cached->identity().object_id(file(0), ObjectKind::file)}, {}, {}));
+  skip_ms(kIntentTtlMs + 1'000);
+  read_files(0, 2);
+  ASSERT_EQ(read_files(0, 2), 0U);
+  put(*store, file(0), "new");
+  skip_ms(5 * kHourMs);
+  EXPECT_EQ(content(0), "new");
+  make_old();
+  EXPECT_EQ(read_files(0, 2), 0U);
+  EXPECT_EQ(alarms(), 0U);
+}
+
+TEST_F(Exclusive, NoMutationReliesOnAnOldEntry) {
+  create_tree(10);
+  walk_all();
+  const Path directory = at("/r/g00/d1");
+  ASSERT_TRUE(cached->stat(ctx, directory));
+  ASSERT_TRUE(store->remove_all(ctx, directory));
+  put(*store, at("/r/theirs"), "x");
+  make_old();
+  EXPECT_TRUE(stat_confirming(Unusual::absence, *cached, ctx, at("/r/theirs")));
+  EXPECT_TRUE(cached->mkdir(ctx, directory, kDefaultDirMode));
+}
+
+TEST_F(Exclusive, InEveryModeAReplyInvalidatesWhatItContradicts) {
+  const Path path = file(0);
+  const std::vector<std::function<void()>> calls = {
+      [&] { (void)cached->stat(bypass, path); }, [&] { (void)cached->read(bypass, path, 0, 0); },
+      [&] { (void)cached->read(bypass, path, 1, 1); }, [&] { (void)cached->version(ctx, path); },
+      [&] { (void)cached->read_dir(bypass, path.view().parent()); }};
+  for (size_t i = 0; i < 2 * calls.size(); ++i) {
+    config.exclusive = i % 2 == 0;
+    create_tree(2);
+    for (const std::string next : {"changed", "absent", "created again"}) {
+      walk_all();
+      text(path);
+      ASSERT_TRUE(store->remove(ctx, path) || next == "created again");
+      if (next != "absent") put(*store, path, next);
+      calls[i / 2]();
+      EXPECT_EQ(cached->stat(ctx, path).value_or(FileInfo()).size, next == "absent" ? 0 : next.size()) << i;
+      EXPECT_EQ(text(path), next) << i;
+    }
+  }
+}
+
+TEST_F(Exclusive, OneParallelListingConfirmsTheEntriesOfAnEarlierRun) {
+  restart_with_entries(2'500);  // 306 pages, or 35 s in a row
+  put(*store, file(2'499), "new");
+  sleep_ms(60'000);
+  EXPECT_EQ(requests(), 0U);
+  EXPECT_EQ(read_files(1, 2), 1U);
+  sleep_ms(1'000);
+  put(*cached, file(0), "new");  // after its page
+  sleep_ms(11'000);
+  EXPECT_EQ(read_files(0, 2'499), 0U);
+  EXPECT_EQ(content(0) + content(2'499), "newnew");
+  EXPECT_EQ(read_twice_a_second(0, 2'500, 130), 0U);
+  EXPECT_LE(requests(), 400U);
+  EXPECT_EQ(alarms(), 0U);
+}
+
+TEST_F(Exclusive, AMarkOutranksTheBulkConfirmation) {
+  restart_with_entries(20);
+  read_files(0, 1);
+  sleep_ms(20'000);
+  const uint64_t pages = requests();
+  put(*store, file(7), "new");
+  cached->suspect(file(7).view().parent());  // as a path lock does
+  EXPECT_EQ(content(7), "new");
+  sleep_ms(20'000);
+  EXPECT_EQ(requests(), pages);
+  for (int second = 0; second < 15; ++second, sleep_ms(1'000)) {
+    put(*store, file(9), std::to_string(second));
+    cached->suspect(PathView());
+    EXPECT_EQ(content(9), std::to_string(second));
+  }
+  EXPECT_EQ(requests(), 3 * pages);
+}
+
+TEST_F(Exclusive, TheListingYieldsToThrottlingAndOutlastsErrors) {
+  restart_with_entries(50);
+  lister->throttles = true;
+  read_files(0, 1);
+  sleep_ms(5'000);
+  EXPECT_EQ(requests(), 0U);
+  lister->throttles = false;
+  lister->on_page = [&](Result<KeyPage>& page) {
+    if (requests() % 2 == 0) page = fail(ErrorCode::network, "reset");
+  };
+  sleep_ms(20'000);
+  EXPECT_EQ(read_files(0, 50), 0U);
+
+  lister->on_page = [](Result<KeyPage>& page) { page = fail(ErrorCode::permission_denied, "denied"); };
+  restart();
+  read_twice_a_second(0, 50, 60);
+  EXPECT_EQ(requests(), 1U);
+  EXPECT_TRUE(cached->scan_warning().contains("failed"));
+}
+
+TEST(FingerprintSet, SpansSeveralTablesAndCanBeCleared) {
+  constexpr uint64_t kCount = 230'000;
+  FingerprintSet set;
+  for (uint64_t n = 1; n <= kCount; ++n) ASSERT_TRUE(set.insert(mix64(n)));
+  for (uint64_t n = 1; n <= 2 * kCount; n += 7) ASSERT_EQ(set.contains(mix64(n)), n <= kCount);
+  set.clear();
+  ASSERT_TRUE(set.insert(mix64(2)));
+  EXPECT_FALSE(set.contains(mix64(1)));
+}
+
+}  // namespace
+}  // namespace ragfs

@@ -1,0 +1,167 @@
+"""Exclusive mounts on real storage. tests/coherence/exclusive_test.cc has their longer timers."""
+
+import contextlib
+import json
+import sqlite3
+import threading
+import time
+import uuid
+
+import pytest
+
+from nodes import UNLOCKED, Node, Run, new_s3_tree, wait_for
+from roots import serving
+from s3_deployed import DENIED, endpoint, put_objects, send, use_keys
+from support import FULL, stress_seed
+
+pytestmark = pytest.mark.integration
+REVALIDATE_S = 0.05
+
+
+@pytest.fixture
+def start(stack, tmp_path):
+    """Starts an exclusive node whose entries are soon old."""
+    def start_node(tree, cache=None, revalidate_s=REVALIDATE_S, **settings) -> Node:
+        config = tmp_path / f"{uuid.uuid4()}.yaml"
+        config.write_text(f"python: {{exclusive: true, revalidate_ms: {int(revalidate_s * 1000)}}}\n"
+                          f"storage: {json.dumps({'agfs': {'cache': cache or {'provider': 'embedded'}}})}")
+        return stack.enter_context(Node(tree, RAGFS_CONFIG=str(config), **settings))
+    return start_node
+
+
+def count(node: Node, counter: str) -> int:
+    return node.call("cache_stats")["counters"][counter]
+
+
+def test_defaults(minio, tmp_path, monkeypatch):
+    s3, sql = new_s3_tree(minio), ("sqlfs", {"db_path": f"{tmp_path}/tree.db"})
+    inner = {"prefix": s3[1]["prefix"] + "/inner"}  # warns of unannounced writes
+    cases = [("/local", s3, {}, True), ("/local", s3, {"cache_ttl": 30, "stat_cache_ttl": 60}, True),
+             ("/local", s3, {"cache_ttl": 3600}, False), ("/local", s3, {"exclusive": False}, False),
+             ("/local", s3, inner, False), ("/other", s3, {}, False), ("/other", s3, {"exclusive": True}, True),
+             ("/other", sql, {}, True), ("/other", sql, {"cache_ttl_seconds": 1}, False)]
+    with Node(("localfs", {"local_dir": str(tmp_path)})) as node:
+        assert not node.coordination()["exclusive"]
+        node.call("unmount", "/local")
+        for path, (plugin, parameters), extra, expected in cases:
+            node.call("mount", plugin, path, parameters | extra)
+            assert node.call("cache_stats")["coordination"][path]["exclusive"] == expected, (path, plugin, extra)
+            node.call("unmount", path)
+    for text in ("python: {revalidate_ms: 70000}", "python: {exclusive: false}",
+                 "storage: {agfs: {cache: {shared: true}}}"):
+        (tmp_path / "module.yaml").write_text(text)
+        with Node(sql, RAGFS_CONFIG=f"{tmp_path}/module.yaml") as node:
+            assert not node.coordination()["exclusive"], text
+
+    use_keys(monkeypatch)
+    monkeypatch.setenv("AWS_ENDPOINT_URL", minio)
+    bucket, database = "s3://tree/program", f"sqlite://{tmp_path}/tree.db"
+    for *options, expected in ((bucket, False), (bucket, "--exclusive", True), (database, True),
+                               (database, "--exclusive=false", False)):
+        with serving("--root", *options) as (_, request):
+            assert json.loads(request("/api/v1/cache/stats"))["coordination"]["/"]["exclusive"] == expected, options
+
+
+def test_a_read_does_not_wait_for_its_check_and_a_denial_ends_the_hits(minio, start):
+    checking, released = threading.Event(), threading.Event()
+
+    def store(request):
+        if request.path.endswith("/file") and (request.method == "HEAD" or released.is_set()):
+            checking.set()
+            released.wait()
+            return DENIED
+        return send(minio, request)
+
+    with endpoint(store) as url, contextlib.ExitStack() as cleanup:
+        cleanup.callback(released.set)
+        tree = new_s3_tree(url)
+        put_objects(minio, {f"{tree[1]['prefix']}/file": "text"})
+        node = start(tree)
+        wait_for(lambda: node.content("/local/file") and checking.is_set(), node.log)
+        assert node.content("/local/file") == b"text" and count(node, "background_check") == 0
+        released.set()
+        wait_for(lambda: count(node, "background_check"), node.log)
+        with pytest.raises(RuntimeError, match="(?i)denied"):
+            node.content("/local/file")
+        assert node.coordination()["exclusive"]
+
+
+@pytest.mark.parametrize("backend", ["s3", "sqlite"])
+def test_an_outside_change_reaches_all_nodes(backend, request, start, tmp_path):
+    minio = request.getfixturevalue("minio") if backend == "s3" else None
+    tree = new_s3_tree(minio) if minio else ("sqlfs", {"db_path": f"{tmp_path}/tree.db"})
+    finder, other = start(tree), start(tree, revalidate_s=3600)
+    names = ("first", "second", "keys")
+    for name in names:
+        finder.call("write", f"/local/{name}", b"old")
+        other.wait_for_hit(f"/local/{name}", b"old")
+    if minio:
+        put_objects(minio, {f"{tree[1]['prefix']}/{name}": "new" for name in names})
+    else:
+        with contextlib.closing(sqlite3.connect(tree[1]["db_path"])) as database, database:
+            database.execute("UPDATE files SET data = ? WHERE size = 3", (b"new",))
+    time.sleep(REVALIDATE_S)
+    assert finder.content("/local/first") == b"old"
+    wait_for(lambda: count(finder, "outside_change") and "action=outside_change" in finder.log(), finder.log)
+    assert not finder.coordination()["exclusive"]
+    assert other.content("/local/first") == finder.content("/local/second") == b"new"
+
+    other.call("stat", "/local/keys", {"bypass_cache": "true"})  # as OpenViking's key watcher does
+    assert other.content("/local/keys") == b"new"
+
+
+@pytest.mark.parametrize("backend", ["s3", pytest.param("postgresql", marks=pytest.mark.full)])
+def test_ragfs_writers_cause_no_stale_read_and_no_warning(backend, request, redis, start):
+    tree = (new_s3_tree(request.getfixturevalue("minio")) if backend == "s3"
+            else ("sqlfs", dict(request.getfixturevalue("postgresql"))))
+    cache = {"coordination": {"redis": {"endpoints": [redis.url]}}}
+    nodes = [start(tree, cache, options=UNLOCKED) for _ in range(3)]
+    run = Run(nodes, stress_seed(1))
+    wait_for(lambda: all(count(node, "background_check") >= 100 for node in nodes), nodes[0].log)
+    if FULL:  # the paths of a killed writer are blocked for 12 s, and uncached for 30 s
+        run.kill(nodes[0])
+        run.restart(nodes[0])
+    run.advance(seconds=40 if FULL else 0)
+    assert [count(node, "outside_change") for node in nodes] == [0, 0, 0]
+    assert run.stop() == []
+
+
+def test_one_listing_confirms_the_entries_of_another_process(minio, redis, stack):
+    tree, paths = new_s3_tree(minio), [f"/local/{number}/file" for number in range(20)]
+    cache = {"provider": "redis", "operation_timeout_ms": 5000, "redis": {"endpoints": [redis.url]}}
+    first = stack.enter_context(Node(tree, cache=cache, options=UNLOCKED))
+    for path in paths:
+        first.call("write", path, b"old")
+    put_objects(minio, {f"{tree[1]['prefix']}/0/file": "new"})
+    second = stack.enter_context(Node(tree, cache=cache))
+    unread = sorted(paths[1:])  # the last key is confirmed last
+    wait_for(lambda: second.is_hit(unread.pop(), b"old"), second.log, interval_s=0.5)
+    checks = count(second, "revalidated")
+    assert {second.content(path) for path in unread} == {b"old"} and count(second, "revalidated") == checks
+    assert second.content(paths[0]) == b"new"
+    assert (count(first, "scan_requests"), count(second, "scan_requests")) == (0, 1)
+    assert second.coordination()["exclusive"]
+
+
+def test_a_slow_epoch_read_is_repeated_and_voids_nothing(minio):
+    slow, released = threading.Semaphore(0), threading.Event()
+    reads = []  # the times of the slow read and of the later ones
+
+    def store(request):
+        if request.path.endswith("-epoch") and (reads or slow.acquire(blocking=False)):
+            reads.append(time.monotonic())
+            if len(reads) == 1:
+                released.wait()
+                return None
+        return send(minio, request)
+
+    with endpoint(store) as url, Node(new_s3_tree(url)) as node, contextlib.ExitStack() as cleanup:
+        cleanup.callback(released.set)
+        node.call("write", "/local/file", b"text")
+        node.wait_for_hit("/local/file", b"text")
+        before = node.coordination()
+        wait_for(lambda: node.coordination()["record_reads"] > before["record_reads"], node.log)
+        slow.release()
+        wait_for(lambda: len(reads) >= 3, node.log)
+        assert reads[1] - reads[0] < 4.5, "the read was repeated only after its timeout of 5 s"
+        assert node.coordination()["floor_rises"] == before["floor_rises"]
