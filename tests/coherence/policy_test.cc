@@ -70,10 +70,10 @@ TEST_F(CachePolicyTest, NegativeOnlyPathsCacheOnlyNotFound) {
   open_with({.negative_only_prefixes = {"/new"}, .negative_ttl_ms = 1'000});
   put_in_backend("/new/there", "data");
   for (int i = 0; i < 3; ++i) EXPECT_EQ(read("/new/any.name"), "ERROR not_found");
-  EXPECT_EQ(hooked->calls("read"), 1U);
+  EXPECT_EQ(hooked->calls("read_file"), 1U);
   EXPECT_EQ(cached->count(CacheCounter::negative_hit), 2U);
   for (int i = 0; i < 3; ++i) EXPECT_EQ(read("/new/there"), "data");
-  EXPECT_EQ(hooked->calls("read"), 4U);
+  EXPECT_EQ(hooked->calls("read_file"), 4U);
   // The negative entry is invalidated by creating the path.
   EXPECT_TRUE(write("/new/any.name", "x"));
   EXPECT_EQ(read("/new/any.name"), "x");
@@ -92,7 +92,7 @@ TEST_F(CachePolicyTest, NegativeOnlyPathsCacheOnlyNotFound) {
   clock.advance_ms(100);
   EXPECT_EQ(read("/new/late"), "behind");
   // Other errors are not cached.
-  fail_operation("read", ErrorCode::io);
+  fail_operation("read_file", ErrorCode::io);
   EXPECT_EQ(read("/new/err"), "ERROR io");
   hooked->set_before({});
   put_in_backend("/new/err", "here");
@@ -104,7 +104,7 @@ TEST_F(CachePolicyTest, ConcurrentCreationPreventsANegativeEntry) {
   put_in_backend("/new/other", "1");
   bool once = true;
   hooked->set_after([&](std::string_view operation, PathView) -> std::optional<Error> {
-    if (operation == "read" && std::exchange(once, false)) {
+    if (operation == "read_file" && std::exchange(once, false)) {
       EXPECT_TRUE(write("/new/f", "made meanwhile"));
     }
     return std::nullopt;
