@@ -8,9 +8,25 @@
 namespace ragfs::s3 {
 namespace {
 
-ListedKey describe_key(const KeyCodec& codec, const ListedObject& object) {
+// Gives `listed` the deepest directory that it shares with `previous`, and returns the rest of its key.
+// Decoding a name is slow, and consecutive keys share most of theirs.
+std::string_view skip_shared_directories(const ListedKey& previous, ListedKey& listed) {
+  const std::string_view key = listed.key;
+  const PathView known = previous.directory;
+  size_t depth = 0;
+  size_t key_bytes = 0;
+  for (const size_t max_depth = known.depth(); depth < max_depth; ++depth) {
+    const size_t slash = key.find('/', key_bytes);
+    if (slash == std::string_view::npos || !previous.key.starts_with(key.substr(0, slash + 1))) break;
+    key_bytes = slash + 1;
+  }
+  if (depth > 0) listed.directory = Path(PathView::from_normal(known.text().substr(0, known.prefix_bytes(depth))));
+  return key.substr(key_bytes);
+}
+
+ListedKey describe_key(const KeyCodec& codec, const ListedObject& object, const ListedKey& previous) {
   ListedKey listed{object.key.substr(codec.base().size()), Path(), {.kind = FileKind::other}};
-  for (std::string_view rest = listed.key; !rest.empty();) {
+  for (std::string_view rest = skip_shared_directories(previous, listed); !rest.empty();) {
     const size_t slash = rest.find('/');
     const std::optional<std::string> name = codec.name(rest.substr(0, slash));
     Result<Path> child = Path::join(listed.directory, name.value_or(""));
@@ -63,8 +79,11 @@ Result<KeyPage> KeyPager::list_keys(const Context& ctx, const std::string& after
     page.next_after = objects.back().key.substr(base.size());
   }
   const std::string epoch_record = codec_.epoch_key();
+  const ListedKey root{};
+  page.keys.reserve(objects.size());
   for (const ListedObject& object : objects) {
-    if (object.key != epoch_record) page.keys.push_back(describe_key(codec_, object));
+    if (object.key == epoch_record) continue;
+    page.keys.push_back(describe_key(codec_, object, page.keys.empty() ? root : page.keys.back()));
   }
   return page;
 }
