@@ -110,8 +110,8 @@ class LogFollower {
   // --- Status ---
 
   CoordinationStatus status() const;
-  // Calls the options' on_change if the mode or the reason has changed; those calls never overlap. Also calls
-  // on_floor_rise.
+  // Calls the options' on_change if the mode or the reason has changed; those calls never overlap.
+  // Also calls on_floor_rise.
   void report_change();
   void abandon_in_child() noexcept;
 

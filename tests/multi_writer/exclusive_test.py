@@ -146,21 +146,26 @@ def test_one_listing_confirms_the_entries_of_another_process(minio, redis, stack
 def test_a_slow_epoch_read_is_repeated_and_voids_nothing(minio):
     slow, released = threading.Semaphore(0), threading.Event()
     reads = []  # the times of the slow read and of the later ones
+    records = []  # only a fast store gets a second request, so the reads do not wait for MinIO
 
     def store(request):
-        if request.path.endswith("-epoch") and (reads or slow.acquire(blocking=False)):
+        if request.method != "GET" or not request.path.endswith("-epoch") or request.path.count("/") < 3:
+            return send(minio, request)
+        if reads or slow.acquire(blocking=False):
             reads.append(time.monotonic())
             if len(reads) == 1:
                 released.wait()
                 return None
-        return send(minio, request)
+        if not records or records[-1][0] != 200:  # it does not exist yet
+            records.append(send(minio, request))
+        return records[-1]
 
     with endpoint(store) as url, Node(new_s3_tree(url)) as node, contextlib.ExitStack() as cleanup:
         cleanup.callback(released.set)
         node.call("write", "/local/file", b"text")
         node.wait_for_hit("/local/file", b"text")
         before = node.coordination()
-        wait_for(lambda: node.coordination()["record_reads"] > before["record_reads"], node.log)
+        wait_for(lambda: node.coordination()["record_reads"] > before["record_reads"] + 1, node.log)
         slow.release()
         wait_for(lambda: len(reads) >= 3, node.log)
         assert reads[1] - reads[0] < 4.5, "the read was repeated only after its timeout of 5 s"

@@ -18,7 +18,8 @@ bool AgePolicy::is_exclusive() const {
   return until_ns == 0 || clock_.now_ns() >= until_ns;
 }
 
-bool AgePolicy::relies_on_log(PathView path, int64_t time_ns) const {
+// Not inlined, because hits of recent entries do not need it.
+[[gnu::noinline]] bool AgePolicy::relies_on_log(PathView path, int64_t time_ns) const {
   return may_be_unchecked(time_ns) && !is_in_system_directory(path) && !may_have_late_write(path, time_ns);
 }
 

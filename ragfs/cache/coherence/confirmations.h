@@ -52,8 +52,7 @@ class Confirmations {
   void reset_bulk(const ReadStart& start);
   // Returns false if there is no space.
   bool add_bulk(const CachePath& at, ObjectKind kind, uint64_t version_hash);
-  // Returns the newest unexpired confirmation of the current epoch. The caller validates its stamp like that of an
-  // entry.
+  // Returns the newest unexpired confirmation of the current epoch. The caller validates its stamp like an entry's.
   std::optional<ReadStart> find(const CachePath& at, ObjectKind kind, uint64_t version_hash) const;
   // The same for the version of `entry`. A racy file is hashed once per confirmation, which briefly takes a lock.
   std::optional<ReadStart> find_for(const CachePath& at, const DecodedEnvelope& entry);
