@@ -12,7 +12,6 @@ import statistics
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -22,7 +21,7 @@ sys.path += [str(ROOT / "tests" / folder) for folder in ("", "python", "multi_wr
 import engine_servers  # noqa: E402
 from delayed_s3 import LATENCY_MS, DelayedBucket  # noqa: E402
 from pace_hosts import LISTING_PAGE_MS, PREFIX, FileServer, create_tree  # noqa: E402
-from paired import in_parallel, print_table, progress  # noqa: E402
+from paired import in_parallel, print_table, progress, ticks  # noqa: E402
 from redis_server import RedisServer  # noqa: E402
 
 READ_INTERVAL_S, WRITE_INTERVAL_S = 0.5, 1
@@ -32,14 +31,6 @@ REWRITTEN_FILES = 10
 PROVIDERS = ("redis", "mooncake", "yuanrong")
 TARGETS = {"steady_waited": "<= 0.02", "restart_waited": "<= 0.1", "new_host_waited": "<= 0.1",
            "scan_requests_per_minute": "<= 60", "outside_change_seconds": "<= 60", "stale_reads": "0"}
-
-
-def ticks(interval_s: float, seconds: float) -> Iterator[float]:
-    """Yields the scheduled time since the start, at each interval."""
-    start_s = time.monotonic()
-    for number in range(round(seconds / interval_s)):
-        time.sleep(max(0, start_s + number * interval_s - time.monotonic()))
-        yield number * interval_s
 
 
 def sibling(path: str, name: str) -> str:

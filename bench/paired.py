@@ -11,7 +11,7 @@ import statistics
 import sys
 import time
 from collections import Counter
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 
@@ -55,6 +55,14 @@ def in_parallel(work: Callable, items: Collection) -> list:
         return list(pool.map(work, items))
     finally:
         pool.shutdown(wait=False)
+
+
+def ticks(interval_s: float, seconds: float) -> Iterator[float]:
+    """Yields the scheduled time since the start, at each interval."""
+    start_s = time.monotonic()
+    for number in range(round(seconds / interval_s)):
+        time.sleep(max(0, start_s + number * interval_s - time.monotonic()))
+        yield number * interval_s
 
 
 def is_precise(first: Samples, second: Samples) -> bool:

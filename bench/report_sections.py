@@ -58,6 +58,25 @@ def pace(result: dict) -> list[str]:
                        "rclone", "speed-up")]
 
 
+FLEET_ROWS = [Row(label, key, target=target) for label, key, target in [
+    ("share of reads that wait for S3, minutes 2 to 5", "steady_waited", "<= 0.02"),
+    ("the same on PostgreSQL", "postgres_waited", "<= 0.02"),
+    ("minutes 2 and 3 after a restart with a cache disk", "restart_waited", "<= 0.05"),
+    ("minutes 2 and 3 on a new host with Redis", "new_host_waited", "<= 0.05"),
+    ("the first minute after an import", "after_import_waited", "<= 0.02"),
+    ("requests of eight readers, dollars a month", "dollars_8_processes", "<= 15"),
+    ("growth of memory during a bulk confirmation, MiB", "confirmation_mib", "<= 64"),
+    ("requests of a cold tree of 10 nodes", "limited_tree_requests", "<= 12"),
+    ("stale reads of the writer's files", "stale_reads", "<= 0"),
+    ("`openviking-server`: share of reads and listings that wait", "server_waited", "<= 0.05"),
+    ("`openviking-server`: all requests, dollars a month", "server_dollars", "")]]
+
+
+def fleet(result: dict) -> list[str]:
+    return [f"Objects: {result['keys']:,}, of which {result['files']:,} are read.",
+            figures(result, *(row for row in FLEET_ROWS if row.key in result))]
+
+
 def python(result: dict) -> list[str]:
     calls = {"first_read": ("first read", ""), "read": ("read", ">= 10"), "read_1_mib": ("read of 1 MiB", ""),
              "stat": ("stat", ">= 8"), "ls_small": ("ls of a small directory", ">= 5"),

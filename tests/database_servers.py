@@ -30,6 +30,10 @@ def database_server(command: list, ready_check: list, stop_signal: int, **parame
 
 @pytest.fixture
 def postgresql(tmp_path):
+    yield from serve_postgresql(tmp_path)
+
+
+def serve_postgresql(tmp_path):
     programs = max(Path("/usr/lib/postgresql").glob("*/bin"))
     user = []
     if os.geteuid() == 0:  # PostgreSQL refuses to run as root

@@ -1,0 +1,222 @@
+#!/usr/bin/env python3
+# Waits and request costs of the Python module on a bucket with two million objects, and on PostgreSQL. Needs root.
+"""Measures whether hits last at production size, in real time; see bench/README.md."""
+
+import argparse
+import contextlib
+import json
+import os
+import random
+import re
+import signal
+import statistics
+import sys
+import tempfile
+import threading
+import time
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[1]
+os.environ.setdefault("RAGFS_BUILD_DIR", "build/release")
+sys.path += [str(ROOT / "tests" / folder) for folder in ("", "python", "multi_writer", "upstream")]
+
+from database_servers import serve_postgresql  # noqa: E402
+from fleet_server import real_server  # noqa: E402
+from fleet_storage import (  # noqa: E402
+    LATENCY_S,
+    PREFIX,
+    UNDELAYED_CLIENT,
+    Bucket,
+    DelayedDatabase,
+    dollars_per_month,
+    key_at,
+)
+from hosts import Host  # noqa: E402
+from nodes import UNLOCKED, Node  # noqa: E402
+from paired import in_parallel, progress, ticks  # noqa: E402
+from redis_server import RedisServer  # noqa: E402
+from report_sections import FLEET_ROWS  # noqa: E402
+from synthetic_s3 import GENERATED  # noqa: E402
+from workers import worker_env  # noqa: E402
+
+READ_INTERVAL_S, WRITE_INTERVAL_S = 0.5, 1
+REWRITTEN_FILES, WRITTEN_NAME = 10, "written.md"
+FILES_PER_CALL = 1000
+
+
+class Process(Node):
+    """A process with the Python module, whose requests to `storage` are those of the client `name`. Thread-safe."""
+
+    def __init__(self, storage: Bucket | DelayedDatabase, name: str, **settings):
+        self.name, self._lock = name, threading.Lock()
+        super().__init__(storage.mount(name), PYTHONPATH=f"{worker_env()['PYTHONPATH']}:{ROOT / 'bench'}", **settings)
+
+    def run(self, function: str, *arguments):
+        with self._lock:
+            return self.call("run", "fleet_calls", function, *arguments)
+
+    def memory_mib(self) -> float:
+        return int(re.search(r"RssAnon:\s*(\d+)", Path(f"/proc/{self.pid}/status").read_text())[1]) / 1024
+
+
+class Fleet:
+    """The processes of one row, on storage of their own. `stack` stops them."""
+
+    def __init__(self, stack: contextlib.ExitStack, options, storage: Bucket | DelayedDatabase):
+        self._stack, self._minute_s = stack, options.minute_s
+        self.storage = stack.enter_context(storage)
+        self.paths = ["/local" + key_at(number).removeprefix(PREFIX)
+                      for number in random.sample(range(options.keys), options.files)]
+        self.stale_reads = 0
+        self.growth_mib = 0  # the most that a reader's memory has grown during measure()
+
+    def start(self, name: str, **settings) -> Process:
+        return self._stack.enter_context(Process(self.storage, name, **settings))
+
+    def start_warm(self, name: str, **settings) -> Process:
+        reader = self.start(name, **settings)
+        assert reader.run("read_all", self.paths) == {GENERATED.data}
+        return reader
+
+    def import_files(self, paths: list[str]) -> None:
+        importer = self.start(UNDELAYED_CLIENT, options=UNLOCKED)
+        for first in range(0, len(paths), FILES_PER_CALL):
+            importer.run("write_all", paths[first:first + FILES_PER_CALL], GENERATED.data)
+        importer.call("close")
+
+    def measure(self, readers: list[Process], writer: Process, first_minute: int, last_minute: int) -> float:
+        """Reads and writes until the end of `last_minute`. Returns the share of waits since `first_minute`."""
+        from_s, seconds = (first_minute - 1) * self._minute_s, last_minute * self._minute_s
+        return in_parallel(lambda task: task(), [lambda: self._read(readers, from_s, seconds),
+                                                 lambda: self._write(readers, writer, seconds)])[0]
+
+    def _read(self, readers: list[Process], from_s: float, seconds: float) -> float:
+        time.sleep(random.uniform(0, READ_INTERVAL_S))  # the rows share the CPUs, so they should not read together
+        initial_mib, waits = {reader: reader.memory_mib() for reader in readers}, []
+        for at_s in ticks(READ_INTERVAL_S, seconds):
+            reader = random.choice(readers)
+            data, start_s, end_s = reader.run("timed_read", random.choice(self.paths))
+            assert data == GENERATED.data
+            self.growth_mib = max(self.growth_mib, round(reader.memory_mib() - initial_mib[reader], 1))
+            if at_s >= from_s:
+                waits.append(end_s - start_s >= LATENCY_S and
+                             any(start_s < reply_s < end_s for reply_s in self.storage.reply_times_s(reader.name)))
+        return round(statistics.fmean(waits), 3)
+
+    def _write(self, readers: list[Process], writer: Process, seconds: float) -> None:
+        """Alternately creates a file beside one that is read, and rewrites one. A reader then reads it at once."""
+        for number, _ in enumerate(ticks(WRITE_INTERVAL_S, seconds)):
+            neighbour = random.choice(self.paths[:REWRITTEN_FILES] if number % 2 else self.paths)
+            path, data = f"{neighbour.rpartition('/')[0]}/{WRITTEN_NAME}", b"%020d" % time.monotonic_ns()
+            writer.call("write", path, data)
+            self.stale_reads += random.choice(readers).run("timed_read", path)[0] != data
+
+
+def steady(stack: contextlib.ExitStack, _work: Path, options) -> dict:
+    fleet = Fleet(stack, options, Bucket(options.keys))
+    writer = fleet.start("writer")
+    waited = fleet.measure([fleet.start_warm("reader")], writer, 2, 5)
+    return {"steady_waited": waited, "stale_reads": fleet.stale_reads}
+
+
+def postgres(stack: contextlib.ExitStack, work: Path, options) -> dict:
+    database = DelayedDatabase(stack.enter_context(contextlib.contextmanager(serve_postgresql)(work)))
+    fleet = Fleet(stack, options, database)
+    writer = fleet.start("writer")
+    fleet.import_files(fleet.paths)
+    database.latency_s = LATENCY_S
+    waited = fleet.measure([fleet.start_warm("reader")], writer, 2, 5)
+    return {"postgres_waited": waited, "stale_reads": fleet.stale_reads}
+
+
+def dollars(stack: contextlib.ExitStack, _work: Path, options) -> dict:
+    fleet = Fleet(stack, options, Bucket(options.keys))
+    writer = fleet.start("writer")
+    readers = in_parallel(fleet.start_warm, [f"reader{number}" for number in range(8)])
+    from_s = time.monotonic() + options.minute_s
+    waited = fleet.measure(readers, writer, 2, 5)
+    # The reads of the written files only look for stale results, and are not a part of the load.
+    requests = [request for request in fleet.storage.requests
+                if request.time_s >= from_s and request.client != writer.name and WRITTEN_NAME not in request.key]
+    return {"dollars_8_processes": dollars_per_month(requests, time.monotonic() - from_s),
+            "waited_8_processes": waited, "stale_reads": fleet.stale_reads}
+
+
+def restart(stack: contextlib.ExitStack, work: Path, options) -> dict:
+    fleet = Fleet(stack, options, Bucket(options.keys))
+    writer = fleet.start("writer")
+    reader = fleet.start_warm("reader", cache={"embedded": {"disk": {"directories": [str(work)]}}})
+    reader.call("close")
+    reader.kill()
+    reader.start()
+    waited = fleet.measure([reader], writer, 2, 3)
+    return {"restart_waited": waited, "confirmation_mib": fleet.growth_mib, "stale_reads": fleet.stale_reads}
+
+
+def new_host(stack: contextlib.ExitStack, _work: Path, options) -> dict:
+    fleet = Fleet(stack, options, Bucket(options.keys))
+    cache = {"provider": "redis", "redis": {"endpoints": [stack.enter_context(RedisServer()).url]}}
+    # The fill saturates the machine. With the default timeout, Redis would not get all files.
+    writer = fleet.start_warm("writer", cache={**cache, "operation_timeout_ms": 5000})
+    waited = fleet.measure([fleet.start("reader", cache=cache, host=stack.enter_context(Host()))], writer, 2, 3)
+    return {"new_host_waited": waited, "confirmation_mib": fleet.growth_mib, "stale_reads": fleet.stale_reads}
+
+
+def after_import(stack: contextlib.ExitStack, _work: Path, options) -> dict:
+    fleet = Fleet(stack, options, Bucket(options.keys))
+    writer, reader = fleet.start("writer"), fleet.start_warm("reader")
+    fleet.import_files([f"/local/default/resources/new/s{number // 1000:03}/d{number // 4 % 250:03}/p{number % 4}.md"
+                        for number in range(options.imported)])
+    return {"after_import_waited": fleet.measure([reader], writer, 1, 1), "stale_reads": fleet.stale_reads}
+
+
+def limited_tree(stack: contextlib.ExitStack, _work: Path, options) -> dict:
+    fleet = Fleet(stack, options, Bucket(options.keys))
+    reader = fleet.start("reader")
+    start_s = time.monotonic()
+    assert len(reader.call("tree_directory", "/local", False, 10)) == 10
+    time.sleep(3)  # the prefetches that the call has started count too
+    return {"limited_tree_requests": sum(request.time_s >= start_s and not request.is_epoch
+                                         for request in fleet.storage.requests)}
+
+
+# The rows of one stage mostly sleep, so they run at the same time.
+STAGES = [[limited_tree, steady, postgres, dollars], [restart, new_host], [after_import], [real_server]]
+
+
+def run_row(row, options) -> dict:
+    with contextlib.ExitStack() as stack:
+        work = Path(stack.enter_context(tempfile.TemporaryDirectory()), "work")
+        work.mkdir()
+        result = row(stack, work, options)
+    progress(f"{row.__name__}: {result}")
+    return result
+
+
+def main() -> None:
+    names = [row.__name__ for stage in STAGES for row in stage]
+    parser = argparse.ArgumentParser(prog="bench/run fleet", description=__doc__)
+    parser.add_argument("--quick", action="store_true", help="omit the row real_server")
+    parser.add_argument("--rows", nargs="+", choices=names, default=names)
+    parser.add_argument("--keys", type=int, default=2_000_000, help="the number of objects in the bucket")
+    parser.add_argument("--files", type=int, default=2000, help="how many of them are read")
+    parser.add_argument("--imported", type=int, default=100_000, help="the number of files that after_import writes")
+    parser.add_argument("--minute-s", type=float, default=60, help="shortens the phases, but not the timers of RAGFS")
+    options = parser.parse_args()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    selected = set(options.rows) - ({"real_server"} if options.quick else set())
+    results = []
+    for stage in STAGES:
+        if rows := [row for row in stage if row.__name__ in selected]:
+            results += in_parallel(lambda row: run_row(row, options), rows)
+    summary = {key: (sum if key == "stale_reads" else max)(result.get(key, 0) for result in results)
+               for row in results for key in row}
+    print(f"\n{'':26}{'ragfs':>9}  target")
+    for row in FLEET_ROWS:
+        if row.key in summary:
+            print(f"{row.key:26}{summary[row.key]:>9}  {row.target}")
+    print(json.dumps({"bench": "fleet", "keys": options.keys, "files": options.files, **summary}))
+
+
+if __name__ == "__main__":
+    main()
