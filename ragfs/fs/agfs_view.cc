@@ -50,7 +50,8 @@ class MultiMountGrep {
   }
   GrepOptions options_for(PathView part_root) const {
     GrepOptions options = options_;
-    options.node_limit.reset();  // counted in sink_for(), after shadowed matches are dropped
+    // sink_for() counts the matches that are not shadowed. The part only needs to know that it may end early.
+    if (options.node_limit) options.node_limit = UINT64_MAX;
     if (options.level_limit) *options.level_limit -= std::min(*options.level_limit, depth_of(part_root));
     return options;
   }
@@ -112,6 +113,21 @@ FlaggedResult<std::vector<FileInfo>> AgfsView::read_dir(const Context& ctx, Path
   }
   if (!nested.empty()) sort_entries(*entries);
   return entries;
+}
+
+std::optional<std::vector<FileInfo>> AgfsView::try_read_dir(const Context& ctx, PathView path, size_t max_entries) {
+  if (!mounts_->mounts_below(path).empty()) return std::nullopt;
+  return inner_->try_read_dir(ctx, path, max_entries);
+}
+
+std::optional<FileInfo> AgfsView::try_stat(const Context& ctx, PathView path) {
+  std::optional<FileInfo> info = inner_->try_stat(ctx, path);
+  if (info && !path.is_root() && info->name == "/") info->name = path.name();
+  return info;
+}
+
+bool AgfsView::try_not_found(const Context& ctx, PathView path, ReadCall call) {
+  return mounts_->mounts_below(path).empty() && inner_->try_not_found(ctx, path, call);
 }
 
 Result<FileInfo> AgfsView::stat(const Context& ctx, PathView path) {

@@ -24,6 +24,7 @@ class AgfsView final : public FileSystemWrapper {
   FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
   // Names the root of a mount after its mount point instead of "/".
   Result<FileInfo> stat(const Context& ctx, PathView path) override;
+  std::optional<FileInfo> try_stat(const Context& ctx, PathView path) override;
   std::vector<Result<FileInfo>> stat_many(const Context& ctx, std::span<const PathView> paths) override;
   std::vector<Result<std::vector<FileInfo>>> read_dir_many(const Context& ctx,
                                                            std::span<const PathView> paths) override;
@@ -34,14 +35,12 @@ class AgfsView final : public FileSystemWrapper {
   // Searches the mount that contains `path` and, if the search is recursive, each mount below it.
   Result<void> grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) override;
 
+  // These two give no answer if there are mounts below `path`.
+  std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path, size_t max_entries) override;
+  bool try_not_found(const Context& ctx, PathView path, ReadCall call) override;
+
   // Not forwarded: the inner file system does not know the directories that lead to mounts.
   Result<bool> exists(const Context& ctx, PathView path) override { return FileSystem::exists(ctx, path); }
-  std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path, size_t max_entries) override {
-    return FileSystem::try_read_dir(ctx, path, max_entries);
-  }
-  bool try_not_found(const Context& ctx, PathView path, ReadCall call) override {
-    return FileSystem::try_not_found(ctx, path, call);
-  }
   bool try_tree(const Context& ctx, PathView path, const TreeOptions& options, const TreeSink& sink) override {
     return FileSystem::try_tree(ctx, path, options, sink);
   }

@@ -73,7 +73,8 @@ TEST_F(DispatcherTest, FastPathDeclinesRequestsThatMayBlock) {
   EXPECT_FALSE(try_fast_path("/api/v1/files?path=/m/a&offset=x")) << "errors are left to the regular handler";
   EXPECT_FALSE(try_fast_path("/api/v1/files?path=/m/a&size=3", "bytes=0-1"));
   EXPECT_EQ(handle_on_worker().status, 400U);
-  EXPECT_FALSE(try_fast_path("/api/v1/stat?path=/m/a"));
+  EXPECT_FALSE(try_fast_path("/api/v1/stat?path=/m/none"));
+  EXPECT_FALSE(try_fast_path("/api/v1/directories?path=/")) << "it has mounts";
 }
 
 TEST_F(DispatcherTest, FastPathNeedsNoWorker) {

@@ -246,12 +246,21 @@ HttpResponse read_file(Services& services, Call& call) {
   return response;
 }
 
+// The reply to `failing_call` if a listing in memory proves that `path` does not exist. Never blocks.
+std::optional<HttpResponse> cached_absence(Services& services, const Call& call, PathView path, ReadCall failing_call) {
+  if (!services.fs().try_not_found(call.context, path, failing_call)) return std::nullopt;
+  const Result<Mount> mount = services.instance.table().mount_of(path);
+  if (!mount) return std::nullopt;
+  return error_reply(fail_at(ErrorCode::not_found, path.relative_to(mount->path)).error());  // as the mount reports it
+}
+
 // The fast path of read_file(): serves a memory hit directly from the cache's buffer.
 std::optional<HttpResponse> read_cached_file(Services& services, Call& call) {
   auto request = parse_read(call);
   if (!request || request->stream) return std::nullopt;
   std::optional<Bytes> content = services.fs().try_read(call.context, request->path);
-  if (!content || content->size() > kMaxHashedBytes) return std::nullopt;
+  if (!content) return cached_absence(services, call, request->path, ReadCall::read);
+  if (content->size() > kMaxHashedBytes) return std::nullopt;
   HttpResponse response = begin_read(*request, content_etag(content->view()), content->size());
   if (has_content(response)) response.body = std::move(*content).slice(request->span.offset, *request->span.size);
   return response;
@@ -330,6 +339,21 @@ Result<std::span<const FileInfo>> entries_after(std::span<const FileInfo> entrie
   return std::span(first, entries.end());
 }
 
+// `entries` is the whole listing, of which the request may select a page.
+HttpResponse listing_reply(Services& services, const Call& call, std::span<const FileInfo> entries,
+                           std::optional<int64_t> page_size) {
+  const auto remaining = entries_after(entries, call.target.parameter("continuation_token"));
+  if (!remaining) return error_reply(remaining.error());
+  const auto page = remaining->first(std::min(remaining->size(), static_cast<size_t>(page_size.value_or(INT64_MAX))));
+  ListReply reply(services, call, "files");
+  for (const FileInfo& info : page) {
+    if (!reply.add(file_json(info))) break;
+  }
+  Json rest = Json::object();
+  if (page_size) rest["next_token"] = page.size() < remaining->size() ? Json(listing_token(page.back())) : Json();
+  return std::move(reply).finish(rest);
+}
+
 HttpResponse list_directory(Services& services, Call& call) {
   const auto path = path_parameter(call);
   if (!path) return error_reply(path.error());
@@ -337,16 +361,27 @@ HttpResponse list_directory(Services& services, Call& call) {
   if (!page_size) return error_reply(page_size.error());
   const auto entries = services.fs().read_dir(call.context, *path);
   if (!entries) return error_reply(entries.error());
-  const auto remaining = entries_after(*entries, call.target.parameter("continuation_token"));
-  if (!remaining) return error_reply(remaining.error());
-  const auto page = remaining->first(std::min(remaining->size(), static_cast<size_t>(page_size->value_or(INT64_MAX))));
-  ListReply reply(services, call, "files");
-  for (const FileInfo& info : page) {
-    if (!reply.add(file_json(info))) break;
-  }
-  Json rest = Json::object();
-  if (*page_size) rest["next_token"] = page.size() < remaining->size() ? Json(listing_token(page.back())) : Json();
-  return std::move(reply).finish(rest);
+  return listing_reply(services, call, *entries, *page_size);
+}
+
+// The fast path of list_directory().
+std::optional<HttpResponse> list_cached_directory(Services& services, Call& call) {
+  constexpr size_t kMaxEntries = 256;  // a longer reply would delay the other connections of the event loop
+  const auto path = path_parameter(call);
+  const auto page_size = integer_parameter(call, "page_size", 1, INT64_MAX);
+  if (!path || !page_size) return std::nullopt;
+  const auto entries = services.fs().try_read_dir(call.context, *path, kMaxEntries);
+  if (!entries) return cached_absence(services, call, *path, ReadCall::read_dir);
+  return listing_reply(services, call, *entries, *page_size);
+}
+
+// The fast path of stat().
+std::optional<HttpResponse> stat_cached(Services& services, Call& call) {
+  const auto path = path_parameter(call);
+  if (!path) return std::nullopt;
+  const std::optional<FileInfo> info = services.fs().try_stat(call.context, *path);
+  if (!info) return cached_absence(services, call, *path, ReadCall::stat);
+  return json_reply(file_json(*info));
 }
 
 HttpResponse stat(Services& services, Call& call) {
@@ -432,10 +467,10 @@ void add_file_routes(Router& router) {
   router.add({"PUT", "/api/v1/files", Access::write, write_file, RunOn::worker, nullptr, streams_upload});
   router.add({"POST", "/api/v1/files", Access::write, create_file});
   router.add({"DELETE", "/api/v1/files", Access::write, remove});
-  router.add({"GET", "/api/v1/directories", Access::read, list_directory});
+  router.add({"GET", "/api/v1/directories", Access::read, list_directory, RunOn::worker, list_cached_directory});
   router.add({"POST", "/api/v1/directories", Access::write, make_directory});
   router.add({"DELETE", "/api/v1/directories", Access::write, remove});
-  router.add({"GET", "/api/v1/stat", Access::read, stat});
+  router.add({"GET", "/api/v1/stat", Access::read, stat, RunOn::worker, stat_cached});
   router.add({"POST", "/api/v1/rename", Access::write, rename});
   router.add({"POST", "/api/v1/chmod", Access::write, chmod});
   router.add({"POST", "/api/v1/truncate", Access::write, truncate});
@@ -444,7 +479,7 @@ void add_file_routes(Router& router) {
   router.add({"GET", "/api/v1/readlink", Access::read, symlinks_not_supported});
   router.add({"POST", "/api/v1/mkdir", Access::write, make_directory});
   router.add({"POST", "/api/v1/write", Access::write, write_alias, RunOn::worker, nullptr, streams_upload});
-  router.add({"GET", "/api/v1/list", Access::read, list_directory});
+  router.add({"GET", "/api/v1/list", Access::read, list_directory, RunOn::worker, list_cached_directory});
 }
 
 }  // namespace ragfs::server
