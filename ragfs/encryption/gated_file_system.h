@@ -1,23 +1,21 @@
 // GatedFileSystem: lets no call read or change a file until a check has passed once.
 //
-// Until then, each such call runs the check and fails with its error. Listings and metadata are not held back.
-// Thread safety: that of the inner file system. The check may run on several threads at once.
+// Until then, each such call waits for the check and fails with its error. Listings and metadata are not held back.
+// Thread safety: that of the inner file system.
 #pragma once
 
 #include <algorithm>
-#include <atomic>
-#include <functional>
 #include <memory>
 #include <utility>
 
+#include "ragfs/encryption/shared_check.h"
 #include "ragfs/fs/file_system_wrapper.h"
 
 namespace ragfs {
 
 class GatedFileSystem final : public ForwardingFileSystem<GatedFileSystem> {
  public:
-  using Check = std::function<Result<void>(Deadline)>;
-  GatedFileSystem(std::shared_ptr<FileSystem> inner, Check check)
+  GatedFileSystem(std::shared_ptr<FileSystem> inner, SharedCheck::Check check)
       : ForwardingFileSystem(std::move(inner)), check_(std::move(check)) {}
 
  private:
@@ -34,7 +32,7 @@ class GatedFileSystem final : public ForwardingFileSystem<GatedFileSystem> {
     return passed ? call(*inner_) : Results(count, typename Results::value_type(std::unexpected(passed.error())));
   }
   auto try_forward(Operation operation, const auto& call) {
-    return has_passed_ || !is_gated(operation) ? call(*inner_) : decltype(call(*inner_))();
+    return check_.has_passed() || !is_gated(operation) ? call(*inner_) : decltype(call(*inner_))();
   }
 
   static bool is_gated(Operation operation) {
@@ -54,14 +52,10 @@ class GatedFileSystem final : public ForwardingFileSystem<GatedFileSystem> {
     return std::ranges::count(kUngated, operation) == 0;
   }
   Result<void> pass(Operation operation, const Context& ctx) {
-    if (has_passed_ || !is_gated(operation)) return {};
-    Result<void> checked = check_(ctx.deadline);
-    if (checked) has_passed_ = true;
-    return checked;
+    return is_gated(operation) ? check_.pass(ctx.deadline) : Result<void>();
   }
 
-  const Check check_;
-  std::atomic<bool> has_passed_{false};
+  SharedCheck check_;
 };
 
 }  // namespace ragfs
