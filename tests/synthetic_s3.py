@@ -32,6 +32,7 @@ class Request:
     time_s: float  # of time.monotonic()
     reply_s: float = float("inf")
     listed: int = 0  # the number of keys and prefixes in the reply
+    is_continuation: bool = False  # of a listing
 
     @property
     def is_epoch(self) -> bool:
@@ -234,7 +235,7 @@ class SyntheticS3(LoopbackServer):
         after = bytes.fromhex(query.get("continuation-token", "")).decode() or query.get("start-after", "")
         entries = self._objects.listing(request.key, after + "\0", bool(delimiter))
         page = list(itertools.islice(entries, min(int(query.get("max-keys", PAGE_KEYS)), PAGE_KEYS)))
-        request.listed = len(page)
+        request.listed, request.is_continuation = len(page), "continuation-token" in query
         rest = ""
         if page and next(entries, None):
             token = page[-1][0].encode().hex()

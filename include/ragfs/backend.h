@@ -126,7 +126,7 @@ class Backend {
   virtual std::vector<Result<std::vector<FileInfo>>> read_dir_many(const Context& ctx, std::span<const PathView> paths);
   // Needed with traits().recursive_listing.
   virtual FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
-                                                                       size_t max_requests);
+                                                                       const ListingRange& range);
   // The library has checked that the paths are distinct.
   virtual std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items);
   // A single copy is a batch of one. The default reads each file into memory and writes it.

@@ -200,6 +200,9 @@ struct TreeEntry {
   FileInfo info;
 };
 
+// Returns true if `a` comes before `b`, another entry of the same directory. Must be a strict weak ordering.
+using SiblingOrder = std::function<bool(const FileInfo& a, const FileInfo& b)>;
+
 struct TreeOptions {
   bool show_hidden = false;             // include hidden files; hidden directories are always included
   std::optional<uint64_t> node_limit;   // maximum number of entries
@@ -209,6 +212,7 @@ struct TreeOptions {
   // If set, tree() passes each entry here instead of returning it, so that memory does not grow with the tree. Returns
   // false to stop. Runs on the caller's thread.
   std::function<bool(TreeEntry&&)> on_entry = {};
+  SiblingOrder sibling_order = {};  // if set, it takes precedence over the order of sort_entries()
 };
 
 // An entry of try_tree(). The views are valid only until the sink returns.
@@ -227,6 +231,13 @@ struct TreeNode {
 // Receives the entries of try_tree(); returns false to stop.
 using TreeSink = std::function<bool(const TreeNode&)>;
 
+// The part of a subtree that read_dirs_below() lists.
+struct ListingRange {
+  size_t max_requests = 1;  // to the storage
+  // The name of a subdirectory. The storage may skip everything that it lists before that one. Not owned.
+  std::string_view first_child = {};
+};
+
 struct DirectoryListing {
   Path path;
   std::vector<FileInfo> entries;  // as returned by read_dir()
@@ -244,7 +255,7 @@ struct GlobOptions {
   std::optional<uint64_t> page_size;    // entries per page, at least 1; unset = one page with all entries
   std::optional<uint64_t> level_limit;  // maximum depth; 1 = direct children
   std::string token;                    // GlobPage::next_token of the previous page; empty for the first
-  UnreadableSink on_unreadable;         // as in TreeOptions; a page also reports the paths of earlier pages
+  UnreadableSink on_unreadable;         // as in TreeOptions; several pages may report the same path
   // As in TreeOptions. If it stops the search, GlobPage::next_token is empty.
   std::function<bool(GlobEntry&&)> on_entry = {};
 };
@@ -421,11 +432,11 @@ class FileSystem {
   virtual std::vector<Result<Bytes>> read_many(const Context& ctx, std::span<const PathView> paths);
   virtual std::vector<Result<FileInfo>> stat_many(const Context& ctx, std::span<const PathView> paths);
   virtual std::vector<Result<std::vector<FileInfo>>> read_dir_many(const Context& ctx, std::span<const PathView> paths);
-  // Prefetches listings for a tree walk: returns as many complete directories at or below `path` as `max_requests`
-  // storage requests yield. The backend chooses them, and bounds their total size. Returns none unless
+  // Prefetches listings for a tree walk: returns as many complete directories at or below `path` as `range`
+  // covers. The backend chooses them, and bounds their total size. Returns none unless
   // traits().recursive_listing is set. Errors: as read_dir().
   virtual FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
-                                                                       size_t max_requests);
+                                                                       const ListingRange& range);
   // Batch form of exists(), built on stat_many().
   std::vector<Result<bool>> exists_many(const Context& ctx, std::span<const PathView> paths);
   // Writes each item with WriteFlag::create and returns one result per item, in order. A failure does not stop the

@@ -26,50 +26,23 @@ bool comes_before(const FileInfo& a, const FileInfo& b, SortBy sort_by, bool des
   return descending ? order > 0 : order < 0;
 }
 
-// Sorts the siblings in a depth-first listing. Children still follow their directory.
-class TreeSorter {
- public:
-  TreeSorter(std::vector<TreeEntry> entries, SortBy sort_by, bool descending)
-      : entries_(std::move(entries)), sort_by_(sort_by), descending_(descending) {}
-
-  std::vector<TreeEntry> sorted() {
-    size_t next = 0;
-    emit(children(next, 0));
-    return std::move(out_);
+// Returns the options of a walk that appends the result of `query` to `entries`, and ends when that is complete.
+TreeOptions collecting_options(const TreeQuery& query, std::vector<TreeEntry>& entries) {
+  TreeOptions options = query.options;
+  // The limit applies after the filter and the offset. The walk only needs to know that it may end early.
+  if (options.node_limit.value_or(0) > 0) options.node_limit = UINT64_MAX;
+  if (query.sort_by != SortBy::none) {
+    options.sibling_order = [&query](const FileInfo& a, const FileInfo& b) {
+      return comes_before(a, b, query.sort_by, query.descending);
+    };
   }
-
- private:
-  struct Node {
-    size_t index;
-    std::vector<Node> children;
+  options.on_entry = [&query, &entries, seen = uint64_t{0}](TreeEntry&& entry) mutable {
+    if (query.directories_only && !entry.info.is_dir()) return true;
+    if (++seen > query.offset) entries.push_back(std::move(entry));
+    return entries.size() != query.options.node_limit;
   };
-
-  static size_t depth(const TreeEntry& entry) { return static_cast<size_t>(std::ranges::count(entry.rel_path, '/')); }
-
-  std::vector<Node> children(size_t& next, size_t level) {
-    std::vector<Node> nodes;
-    while (next < entries_.size() && depth(entries_[next]) == level) {
-      const size_t index = next++;
-      nodes.push_back({index, children(next, level + 1)});
-    }
-    std::ranges::stable_sort(nodes, [&](const Node& a, const Node& b) {
-      return comes_before(entries_[a.index].info, entries_[b.index].info, sort_by_, descending_);
-    });
-    return nodes;
-  }
-
-  void emit(const std::vector<Node>& nodes) {
-    for (const Node& node : nodes) {
-      out_.push_back(std::move(entries_[node.index]));
-      emit(node.children);
-    }
-  }
-
-  std::vector<TreeEntry> entries_;
-  const SortBy sort_by_;
-  const bool descending_;
-  std::vector<TreeEntry> out_;
-};
+  return options;
+}
 
 template <typename T>
 void apply_offset_and_limit(std::vector<T>& entries, uint64_t offset, std::optional<uint64_t> limit) {
@@ -205,24 +178,16 @@ ClientResult<std::vector<TreeEntry>> ClientReader::tree(const Context& ctx, std:
   ResolvedPath location;
   if (auto resolved = resolver_.resolve(path, ClientOp::list, location); !resolved)
     return std::unexpected(std::move(resolved.error()));
-  TreeOptions options = query.options;
-  const bool needs_all_entries = query.sort_by != SortBy::none || query.directories_only;
-  // The limit applies after sorting and filtering.
-  if (needs_all_entries) options.node_limit.reset();
-  if (options.node_limit && *options.node_limit > 0) *options.node_limit += query.offset;
+  std::vector<TreeEntry> entries;
+  const TreeOptions options = collecting_options(query, entries);
   if (options.node_limit == uint64_t{0} && options.level_limit != uint64_t{0}) {
     // With node_limit 0 the walk does not list the path, but a path that is not a directory must still be an error.
     // With level_limit 0 the path is never checked, whatever the node_limit.
     if (auto listed = table_.read_dir(ctx, location.path); !listed) return list_error(listed.error(), location);
   }
-  auto entries = table_.tree(ctx, location.path, options);
-  if (!entries) return list_error(entries.error(), location);
-  if (query.directories_only) std::erase_if(*entries, [](const TreeEntry& entry) { return !entry.info.is_dir(); });
-  if (query.sort_by != SortBy::none)
-    *entries = TreeSorter(std::move(*entries), query.sort_by, query.descending).sorted();
-  apply_offset_and_limit(*entries, query.offset, query.options.node_limit);
-  for (TreeEntry& entry : *entries) location.apply_upstream_mode(entry.info);
-  return std::move(*entries);
+  if (auto walked = table_.tree(ctx, location.path, options); !walked) return list_error(walked.error(), location);
+  for (TreeEntry& entry : entries) location.apply_upstream_mode(entry.info);
+  return entries;
 }
 
 ClientResult<GlobPage> ClientReader::glob(const Context& ctx, std::string_view path, std::string_view pattern,

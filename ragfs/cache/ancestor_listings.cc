@@ -21,6 +21,7 @@ constexpr size_t kLocalEntriesPerMiss = 16;
 // The number of misses in a directory before it is fetched again.
 constexpr uint32_t kMissesAfterFailure = 100;
 constexpr uint32_t kMissesIfUncacheable = 10'000;
+constexpr int64_t kBackgroundFetchTimeoutMs = 120'000;
 
 CachedStat cached_not_found(PathView path) { return CachedStat(std::in_place, fail_at(ErrorCode::not_found, path)); }
 
@@ -177,20 +178,39 @@ Result<SharedListing> AncestorListings::fetch_listing(const Context& ctx, PathVi
     hints_.set(key, misses_left - 1);
     return fail_at(ErrorCode::would_block, dir);
   }
-  // The listing could not be stored while a mutation is running.
-  if (target.check_entry(ObjectKind::listing, target.view().now()) == Freshness::open_intent) {
-    return fail_at(ErrorCode::would_block, dir);
-  }
-  const uint64_t max_bytes = mount_.policy().config().max_listing_bytes;
-  const uint32_t limit = std::max(hints_.get(mix64(key)), kFirstFetchEntries);
+  const uint32_t limit = hints_.get(mix64(key));
+  if (limit <= kFirstFetchEntries) return fetch_bounded(ctx, target, path, kFirstFetchEntries);
+  fetch_in_background(dir, limit);
+  return fail_at(ErrorCode::would_block, dir);
+}
+
+// If another fetch is running, the next miss tries again.
+void AncestorListings::fetch_in_background(PathView dir, uint32_t limit) {
+  (void)background_.try_start([this, path = Path(dir), limit] {
+    Context ctx;
+    ctx.deadline = Deadline::in_ms(kBackgroundFetchTimeoutMs);
+    (void)fetch_bounded(ctx, mount_.cache_path(path), path, limit);
+  });
+}
+
+Result<SharedListing> AncestorListings::fetch_bounded(const Context& ctx, const CachePath& dir, PathView path,
+                                                      uint32_t limit) {
   Context bounded = ctx;
   bounded.max_listing_entries = limit;
-  if (limit > kFirstFetchEntries) {
-    hints_.set(key, kMissesIfUncacheable);  // other misses do not wait for a long listing
-    // Leave time for the call that the listing should replace.
-    if (!ctx.deadline.is_never()) bounded.deadline = Deadline::in_ns(ctx.deadline.remaining_ns() / 2);
+  // A recheck keeps the listing's age, which may be too high to prove that a summary is absent.
+  if (mount_.max_flight_age_ns(path) == mount_.max_flight_age_ns(PathView())) {
+    if (std::optional<RecheckedListing> rechecked = fills_.recheck_listing(bounded, mount_, dir)) {
+      return std::make_shared<const std::vector<FileInfo>>(std::move(rechecked->entries));
+    }
   }
-  Result<SharedListing> listing = fills_.read_ancestor(bounded, mount_, target, path);
+  // The listing could not be stored while a mutation of one of its entries is running.
+  const Stamp now = dir.view().now();
+  if (dir.check_entry(ObjectKind::listing, now) == Freshness::open_intent && !may_pass_recheck(dir, now)) {
+    return fail_at(ErrorCode::would_block, dir.path);
+  }
+  const uint64_t key = ~dir.absence_id();
+  const uint64_t max_bytes = mount_.policy().config().max_listing_bytes;
+  Result<SharedListing> listing = fills_.read_ancestor(bounded, mount_, dir, path);
   if (listing) {
     const size_t entries = (*listing)->size();
     const size_t cost = entries / (is_remote(traits_) ? kRemoteEntriesPerMiss : kLocalEntriesPerMiss);

@@ -10,6 +10,7 @@
 //   program has just created.
 // - A directory that was fetched is not fetched again until the misses in it have cost as much as its listing.
 // - The first fetch stops at 1,000 entries. In a remote backend, further misses raise that limit tenfold each time.
+//   Those longer fetches run in the background, one at a time, and no call waits for them.
 // - A directory that is too large or cannot be cached is not fetched during the next 10,000 misses in it.
 // Each search first asks KnownDirectories. If a listing shows that the path is a directory, it is added there.
 // Thread-safety: all methods may be called from any thread.
@@ -17,6 +18,7 @@
 
 #include <optional>
 
+#include "ragfs/cache/background_call.h"
 #include "ragfs/cache/coherence/cache_reader.h"
 #include "ragfs/cache/fill_coordinator.h"
 #include "ragfs/cache/known_directories.h"
@@ -51,6 +53,8 @@ class AncestorListings {
   // Answers from one listing. Empty if it cannot; see judge().
   CachedStat stat_from_parent(PathView path, const CacheHit& parent_listing) const;
   bool lists_at_first_miss() const { return lists_at_first_miss_; }
+  // Interrupts the background fetch, and waits for it. Final.
+  void stop() { background_.stop(); }
 
  private:
   // The outcome of the last calls for a path. The code compares these values by their order.
@@ -76,6 +80,9 @@ class AncestorListings {
   CachedStat fetch_upward(const Context& ctx, PathView path, PathView dir);
   // Errors: not_found, not_a_directory; any other means that the listing is of no use.
   Result<SharedListing> fetch_listing(const Context& ctx, PathView dir, PathView path);
+  void fetch_in_background(PathView dir, uint32_t limit);
+  // Fetches at most `limit` entries, and decides when the directory is fetched again.
+  Result<SharedListing> fetch_bounded(const Context& ctx, const CachePath& dir, PathView path, uint32_t limit);
   // Updates the History of `target` and returns `answer`.
   CachedStat remember(const CachePath& target, CachedStat answer);
   uint64_t history_key(PathView path) const { return mount_.cache_path(path).absence_id(); }
@@ -89,6 +96,7 @@ class AncestorListings {
   KnownDirectories& directories_;
   const FileSystemTraits& traits_;
   const bool lists_at_first_miss_;
+  BackgroundCall background_{"ragfs-listing"};
 };
 
 }  // namespace ragfs

@@ -87,6 +87,7 @@ void CachedFileSystem::warm_in_background() {
 }
 
 bool CachedFileSystem::stop_prefetch(Deadline deadline) {
+  reads_.stop_listings();
   blocks_->stop();
   if (scanner_) scanner_->stop();
   if (access_checker_) access_checker_->stop();

@@ -149,8 +149,9 @@ Result<SharedListing> FillCoordinator::read_dir(const Context& ctx, MountState& 
 
 Result<SharedListing> FillCoordinator::read_ancestor(const Context& ctx, MountState& mount, const CachePath& target,
                                                      PathView descendant) {
-  FlightTicket<SharedListing> ticket =
-      admit(ctx, mount, target, ObjectKind::listing, listing_flights_, mount.max_flight_age_ns(descendant));
+  // Only listings with the same limit share a flight, so that a stat never waits for all pages of a large directory.
+  FlightTicket<SharedListing> ticket = admit(ctx, mount, target, ObjectKind::listing, listing_flights_,
+                                             mount.max_flight_age_ns(descendant), mix64(ctx.max_listing_entries));
   Result<SharedListing> listing = load_listing(ctx, mount, target, ticket);
   if (ticket.aliased) return fail_at(ErrorCode::not_supported, target.path);
   return listing;
@@ -229,13 +230,13 @@ Result<SharedListing> FillCoordinator::load_listing(const Context& ctx, MountSta
 }
 
 std::vector<DirectoryListing> FillCoordinator::read_dirs_below(const Context& ctx, MountState& mount, PathView dir,
-                                                               size_t max_requests) {
+                                                               const ListingRange& range) {
   std::optional<ReadStart> fill;
   if (mount.serves(dir)) fill = begin_fill(mount.cache_path(dir), ctx.deadline);
   const Result<DirectRead> direct_read = begin_direct_read(ctx.deadline);
   if (!direct_read) return {};
   RAGFS_PAUSE_POINT("walk.before_backend_list");
-  FlaggedResult<std::vector<DirectoryListing>> listings = mount.backend().read_dirs_below(ctx, dir, max_requests);
+  FlaggedResult<std::vector<DirectoryListing>> listings = mount.backend().read_dirs_below(ctx, dir, range);
   RAGFS_PAUSE_POINT("walk.after_backend_list");
   if (!listings) return {};
   if (flags_of(listings).aliased) fill.reset();
@@ -307,7 +308,9 @@ void FillCoordinator::store(const CachePath& at, ObjectKind kind, const ReadStar
   if (fill.stamp.epoch == 0) {
     if (meta.version.empty()) return;  // neither the view nor the backend could ever confirm the entry
   } else if (at.check_entry(kind, fill.stamp) >= Freshness::changed) {
-    return counters_.add(CacheCounter::inflight_fill_aborted_by_mutation);
+    // A large directory with busy subdirectories would otherwise never be stored.
+    const bool is_useful = kind == ObjectKind::listing && may_pass_recheck(at, fill.stamp);
+    if (!is_useful) return counters_.add(CacheCounter::inflight_fill_aborted_by_mutation);
   }
   if (at.scanner != nullptr) at.scanner->report(at.path, kind, ScanListener::Event::stored);
   RAGFS_PAUSE_POINT("fill.before_put");

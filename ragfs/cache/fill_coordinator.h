@@ -27,13 +27,12 @@
 #include "ragfs/cache/coherence/domain_clock.h"
 #include "ragfs/cache/coherence/single_flight.h"
 #include "ragfs/cache/coherence_config.h"
+#include "ragfs/cache/listing_recheck.h"
 #include "ragfs/cache/stats/cache_counters.h"
 #include "ragfs/cache/tiers/negative_cache.h"
 #include "ragfs/file_system.h"
 
 namespace ragfs {
-
-class MountState;
 
 using SharedListing = std::shared_ptr<const std::vector<FileInfo>>;
 
@@ -65,11 +64,15 @@ class FillCoordinator {
   // Errors: as read_dir(); not_supported if the listing is aliased.
   Result<SharedListing> read_ancestor(const Context& ctx, MountState& mount, const CachePath& target,
                                       PathView descendant);
+  // See listing_recheck.h. A result saves read_dir().
+  std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountState& mount, const CachePath& target) {
+    return ragfs::recheck_listing(ctx, mount, tiers_, clock_, target);
+  }
   // Like read_file() or read_dir(), for a caller that does not need the data.
   Result<Prefetched> prefetch(const Context& ctx, MountState& mount, const CachePath& target, ObjectKind kind);
   // FileSystem::read_dirs_below() as one fill. Empty after an error.
   std::vector<DirectoryListing> read_dirs_below(const Context& ctx, MountState& mount, PathView dir,
-                                                size_t max_requests);
+                                                const ListingRange& range);
   // Calls `read_backend` and stores only a not_found, for `ttl_ms`.
   Result<Bytes> read_caching_absence(const Context& ctx, const CachePath& target, int64_t ttl_ms,
                                      const std::function<Result<Bytes>()>& read_backend);

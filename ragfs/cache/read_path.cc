@@ -353,6 +353,10 @@ Result<SharedListing> ReadPath::list(const Context& ctx, PathView path) {
 
 Result<SharedListing> ReadPath::load_listing(const Context& ctx, const CachePath& target) {
   if (is_unlisted(ctx, target, CacheCounter::directory_miss)) return fail_at(ErrorCode::not_found, target.path);
+  if (std::optional<RecheckedListing> rechecked = fills_.recheck_listing(ctx, mount_, target)) {
+    count_listing_hit(target.path, rechecked->waited || target.waited_for_backend);
+    return std::make_shared<const std::vector<FileInfo>>(std::move(rechecked->entries));
+  }
   mount_.counters().add(CacheCounter::directory_miss);
   if (read_ahead_ != nullptr) read_ahead_->on_listing_miss(target.path);
   Result<SharedListing> listing = fills_.read_dir(ctx, mount_, target);

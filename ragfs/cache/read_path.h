@@ -54,6 +54,9 @@ class ReadPath {
   Result<void> check_responsive(const Context& ctx, const CachePath& target);
   Result<void> check_responsive(const Context& ctx) { return check_responsive(ctx, mount_.cache_path(PathView())); }
 
+  // Ends the listings that stats have started in the background. Final.
+  void stop_listings() { ancestors_.stop(); }
+
   // The remaining methods are the steps of those calls, for batches, walks and warm-up.
 
   // Non-blocking lookups in this process's memory. They miss if the entry needs revalidation. try_payload() returns

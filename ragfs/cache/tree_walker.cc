@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <optional>
-#include <set>
 #include <string>
 #include <utility>
 
@@ -28,18 +27,21 @@ class PinnedTree {
   // False if a listing is not in memory or needs revalidation, or if the tree is too large.
   bool pin(PathView root) {
     std::vector<Level> levels;
+    uint64_t nodes = 0;
     if (!enter(levels, Path(root))) return false;
     while (!levels.empty()) {
       Level& level = levels.back();
       const Listing& listing = listings_[level.listing];
-      // Directories are sorted first.
-      const PackedEntry entry =
-          level.next < listing.view.size() ? listing.view.packed_entry(level.next) : PackedEntry();
-      if (entry.kind != FileKind::directory) {
+      if (level.next == listing.view.size()) {
         levels.pop_back();
         continue;
       }
-      ++level.next;
+      const PackedEntry entry = listing.view.packed_entry(level.next++);
+      if (options_.node_limit) {
+        if (is_shown(entry) && ++nodes == *options_.node_limit) return true;  // emit() ends here too
+      } else if (entry.kind != FileKind::directory) {
+        level.next = listing.view.size();  // directories are sorted first
+      }
       if (!descends_into(entry, levels.size())) continue;
       Result<Path> child = Path::join(listing.dir, entry.name);
       if (!child || !enter(levels, *std::move(child))) return false;
@@ -66,8 +68,7 @@ class PinnedTree {
         continue;
       }
       const PackedEntry entry = listing.view.packed_entry(level.next++);
-      const bool is_dir = entry.kind == FileKind::directory;
-      if (is_internal_name(entry.name) || (!is_dir && !options_.show_hidden && is_hidden_name(entry.name))) continue;
+      if (!is_shown(entry)) continue;
       const TreeNode node{listing.dir.text(), entry.name, entry.size, entry.mode, entry.mtime_ns, entry.kind};
       if (!sink(node) || --remaining == 0) return;
       if (descends_into(entry, levels.size())) levels.push_back({entered++, 0});
@@ -87,6 +88,11 @@ class PinnedTree {
     size_t listing = 0;
     size_t next = 0;
   };
+
+  bool is_shown(const PackedEntry& entry) const {
+    if (is_internal_name(entry.name)) return false;
+    return entry.kind == FileKind::directory || options_.show_hidden || !is_hidden_name(entry.name);
+  }
 
   bool descends_into(const PackedEntry& entry, uint64_t depth) const {
     return entry.kind == FileKind::directory && !is_internal_name(entry.name) &&
@@ -126,39 +132,27 @@ class TreeWalker::CachedSource : public WalkSource {
   }
 
   // If the listing of `root` is not cached, a recursive listing replaces the request for it.
-  Result<Listings> prefetch_root(PathView root, WalkReach reach) override {
+  Result<Listings> prefetch_root(PathView root, WalkReach reach, WalkExtent extent) override {
     constexpr size_t kGrepRequests = 2;  // in a larger tree, the walk fetches the other directories later
     const bool is_grep = reach == WalkReach::all_files;
-    Listings listings;
-    if (!fs().traits().recursive_listing) return listings;
+    if (!fs().traits().recursive_listing) return Listings();
     // Later walks find most listings below `root` in the cache.
-    if (!is_grep && !(reach == WalkReach::all_listings && begins_first_walk(root))) return listings;
-    if (take_cached({&root, 1}, listings).empty()) {
+    if (!is_grep && !(reach == WalkReach::all_listings && begins_first_walk(root))) return Listings();
+    if (Listings cached = cached_listings({&root, 1}); !cached.empty()) {
       mount_.track_read(root, ObjectKind::listing);
-    } else if (is_grep || may_be_directory(root)) {
-      fetch_below(root, is_grep ? kGrepRequests : 1, listings);
+      return cached;
     }
-    return listings;
+    if (!is_grep && !may_be_directory(root)) return Listings();
+    return fetch_below(root, {.max_requests = is_grep && extent == WalkExtent::unlimited ? kGrepRequests : 1});
   }
 
-  // Takes the cached listings first, then lists the others recursively. That is limited to one request per missing
-  // directory, so even if it fails, the total is at most twice the cost of listing them one by one.
-  Result<Listings> prefetch_siblings(std::span<const PathView> dirs, size_t obtained) override {
-    Listings listings;
-    const std::vector<PathView> missing = take_cached(dirs, listings);
-    // Listing everything below the parent pays off if at least half of the siblings are missing. It also does if
-    // half of them came from the last recursive listing, and that took far fewer requests than are still needed.
-    const size_t siblings = dirs.size() + obtained;
-    const bool pays_off = missing.size() * 2 >= siblings ||
-                          ((missing.size() + obtained) * 2 >= siblings && missing.size() > 2 * last_requests_);
-    if (missing.size() == 1) {
-      fetch_below(missing.front(), 1, listings);  // the one request that it needs may also return its descendants
-    } else if (pays_off) {
-      fetch_below(missing.front().parent(), missing.size(), listings);
-    }
-    return listings;
+  Result<Listings> prefetch_siblings(std::span<const PathView> dirs) override { return cached_listings(dirs); }
+
+  Result<Listings> prefetch_page(PathView dir, std::string_view first_child) override {
+    return fetch_below(dir, {.max_requests = 1, .first_child = first_child});
   }
 
+  bool has_pages(WalkReach /*reach*/) const override { return fs().traits().recursive_listing; }
   size_t max_siblings() const override { return fs().traits().recursive_listing ? SIZE_MAX : 0; }
 
  protected:
@@ -181,36 +175,28 @@ class TreeWalker::CachedSource : public WalkSource {
     return !info || (*info && (*info)->is_dir());
   }
 
-  // Adds the cached listings of `dirs` to `listings`, and returns the other directories.
-  std::vector<PathView> take_cached(std::span<const PathView> dirs, Listings& listings) {
+  Listings cached_listings(std::span<const PathView> dirs) {
     std::vector<std::optional<std::vector<FileInfo>>> cached = walker_.batches_.cached_listings(ctx(), dirs);
-    std::vector<PathView> missing;
+    Listings listings;
     for (size_t i = 0; i < dirs.size(); ++i) {
       if (cached[i]) {
         listings.push_back({Path(dirs[i]), *std::move(cached[i])});
-      } else {
-        missing.push_back(dirs[i]);
+      } else if (auto rechecked = walker_.fills_.recheck_listing(ctx(), mount_, mount_.cache_path(dirs[i]))) {
+        mount_.counters().add(rechecked->waited ? CacheCounter::directory_miss : CacheCounter::directory_hit);
+        listings.push_back({Path(dirs[i]), std::move(rechecked->entries)});
       }
     }
-    return missing;
+    return listings;
   }
 
-  // Lists the subtree of `dir` recursively into `listings` and the cache. Ignores errors: list() reports them.
-  void fetch_below(PathView dir, size_t max_requests, Listings& listings) {
-    if (dir == last_dir_.view() && max_requests <= last_requests_) return;  // it would return the same directories
-    last_dir_ = Path(dir);
-    last_requests_ = max_requests;
-    std::set<std::string> hits;
-    for (const DirectoryListing& hit : listings) hits.insert(hit.path.text());
-    for (DirectoryListing& listing : walker_.fills_.read_dirs_below(ctx(), mount_, dir, max_requests)) {
-      if (hits.contains(listing.path.text())) continue;
+  // Lists the subtree of `dir` recursively, and fills the cache. Ignores errors: list() reports them.
+  Listings fetch_below(PathView dir, const ListingRange& range) {
+    Listings listings = walker_.fills_.read_dirs_below(ctx(), mount_, dir, range);
+    for (const DirectoryListing& listing : listings) {
       if (!ctx().bypass_cache && mount_.serves(listing.path)) mount_.counters().add(CacheCounter::directory_miss);
-      listings.push_back(std::move(listing));
     }
+    return listings;
   }
-
-  Path last_dir_;  // the arguments of the last recursive listing
-  size_t last_requests_ = 0;
 };
 
 // Also supplies files, to several threads.
@@ -238,9 +224,12 @@ class TreeWalker::SearchSource final : public CachedSource {
     return read_file(ctx(), file, offset, size);
   }
 
-  ReadBatching read_batching(const GrepOptions& /*options*/) const override {
+  ReadBatching read_batching(const GrepOptions& options) const override {
     if (!reads_batches_) return {};
-    return {.first_files = 48, .max_files = 256, .max_file_bytes = mount_.policy().config().max_file_size_bytes};
+    // Each file after the last match is a wasted request.
+    const size_t first_files = std::clamp<uint64_t>(options.node_limit.value_or(UINT64_MAX), 16, 48);
+    return {
+        .first_files = first_files, .max_files = 256, .max_file_bytes = mount_.policy().config().max_file_size_bytes};
   }
 
   size_t search_threads() const override {
@@ -318,7 +307,7 @@ Result<void> TreeWalker::walk(const Context& ctx, PathView root, const WalkRules
 
 bool TreeWalker::try_tree(const Context& ctx, PathView path, const TreeOptions& options, const TreeSink& sink) {
   const bool is_empty = options.node_limit == uint64_t{0} || options.level_limit == uint64_t{0};
-  if (ctx.bypass_cache || is_empty) return false;
+  if (ctx.bypass_cache || is_empty || options.sibling_order) return false;
   PinnedTree tree(mount_, reads_, options);
   if (!tree.pin(path)) return false;
   tree.count_hits();

@@ -251,13 +251,13 @@ FlaggedResult<void> WritePath::truncate(const Context& ctx, PathView path, uint6
 
 FlaggedResult<void> WritePath::mkdir(const Context& ctx, PathView path, uint32_t mode) {
   const Change change{.path = path, .is_mkdir = true};
-  Write write(*this, ctx, plan_path(path));
+  Write write(*this, ctx, plan_creation(path));
   return write.run(std::span(&change, 1),
                    [&](const Context& locked) { return backend_.mkdir(write.hinted(locked), path, mode); });
 }
 
 FlaggedResult<void> WritePath::touch(const Context& ctx, PathView path) {
-  return Write(*this, ctx, plan_path(path)).run(path, [&](const Context& locked) {
+  return Write(*this, ctx, plan_creation(path)).run(path, [&](const Context& locked) {
     return backend_.touch(locked, path);
   });
 }
@@ -356,6 +356,7 @@ std::vector<Result<WriteResult>> WritePath::write_many(const Context& ctx, std::
     plan.lock(item.path, PathLockKind::exact);
     plan.affect_file(item.path);
   }
+  plan.declare_no_removal();
   return Write(*this, ctx, std::move(plan)).run(changes, [&](const Context& locked) {
     return backend_.write_many(locked, items);
   });
@@ -379,6 +380,7 @@ MutationPlan WritePath::plan_file(PathView target) const {
   MutationPlan plan = new_plan();
   plan.lock(target, PathLockKind::exact);
   plan.affect_file(target);
+  plan.declare_no_removal();
   return plan;
 }
 
@@ -386,6 +388,12 @@ MutationPlan WritePath::plan_path(PathView target) const {
   MutationPlan plan = new_plan();
   plan.lock(target, PathLockKind::exact);
   plan.affect_path(target);
+  return plan;
+}
+
+MutationPlan WritePath::plan_creation(PathView target) const {
+  MutationPlan plan = plan_path(target);
+  plan.declare_no_removal();
   return plan;
 }
 
@@ -402,6 +410,7 @@ void WritePath::plan_copy(PathView source, PathView target, MutationPlan& plan) 
   plan.lock(target, PathLockKind::exact);
   plan.affect_file(target);
   plan.affect_ancestors(target);  // a copy creates the missing ones
+  plan.declare_no_removal();
 }
 
 std::optional<NewValue> WritePath::value_to_store(const Context& ctx, const Change& change,

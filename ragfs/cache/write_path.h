@@ -64,9 +64,10 @@ class WritePath {
 
   MutationPlan new_plan() const { return MutationPlan(*mount_.identity(), backend_.traits()); }
   // A plan lists the paths that a mutation locks and the entries that it "affects", that is, invalidates.
-  MutationPlan plan_file(PathView target) const;   // for an operation that applies only to files
-  MutationPlan plan_path(PathView target) const;   // `target` may be a directory, so its listing is affected
-  MutationPlan plan_subtree(PathView path) const;  // locks and affects everything at and below the path
+  MutationPlan plan_file(PathView target) const;      // for an operation that creates or changes a file
+  MutationPlan plan_path(PathView target) const;      // `target` may be a directory, so its listing is affected
+  MutationPlan plan_creation(PathView target) const;  // the same for an operation that removes nothing
+  MutationPlan plan_subtree(PathView path) const;     // locks and affects everything at and below the path
   // Adds one copy to `plan`. The source gets a shared lock and is not affected.
   static void plan_copy(PathView source, PathView target, MutationPlan& plan);
 

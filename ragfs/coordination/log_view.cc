@@ -92,6 +92,7 @@ void LogView::reset(uint64_t epoch) {
   gap_or_foreign_mark_ = kNoPosition;
   summaries_ = {};
   publish_summaries();
+  listing_history_.restart(epoch, kNoPosition, {});
   open_intents_.clear();
   open_counts_.clear();
   for (OverlapCheck& overlap : overlap_checks_) overlap.found = true;
@@ -115,6 +116,7 @@ void LogView::apply(const LogReply& reply) {
 
 void LogView::apply_entry(const LogEntry& entry) {
   note_overlaps(entry);
+  listing_history_.add(entry);
   if (entry.kind == LogEntryKind::mark) return apply_mark(entry);
   if (entry.kind == LogEntryKind::intent) return open_intent(entry);
   if (entry.kind == LogEntryKind::commit || rule_enabled(Rule::kExpiryInvalidates)) {
@@ -131,6 +133,7 @@ void LogView::apply_mark(const LogEntry& mark) {
 }
 
 void LogView::apply_gap(const LogReply& reply) {
+  listing_history_.restart(epoch_, reply.head, reply.entries);
   gap_or_foreign_mark_.store(reply.head, std::memory_order_release);
   if (rule_enabled(Rule::kGapRaisesFloor)) {
     floor_.store(reply.head, std::memory_order_release);

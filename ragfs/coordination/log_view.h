@@ -15,6 +15,7 @@
 #include <vector>
 
 #include "ragfs/coordination/invalidation_log.h"
+#include "ragfs/coordination/listing_history.h"
 
 namespace ragfs {
 
@@ -56,6 +57,8 @@ class LogView {
   // The position of the last gap, or of the last mark of another node. Some node may doubt the entries below it,
   // although check() accepts them here.
   uint64_t last_gap_or_foreign_mark() const noexcept { return gap_or_foreign_mark_.load(std::memory_order_acquire); }
+  // Includes all entries up to now().
+  const ListingHistory& listing_history() const noexcept { return listing_history_; }
   bool has_open_intents() const { return !open_intents_.empty(); }
   const std::unordered_map<uint64_t, std::vector<ObjectId>>& open_intents() const { return open_intents_; }  // by ID
 
@@ -116,6 +119,7 @@ class LogView {
 
   std::array<LastChanges, kLastChanges> last_changes_;
   std::array<Summary, 2> summaries_;
+  ListingHistory listing_history_;
   std::unordered_map<uint64_t, std::vector<ObjectId>> open_intents_;  // by ID; the log expires them
   std::unordered_map<size_t, uint32_t> open_counts_;                  // by index in records_
   std::unordered_map<uint64_t, bool> own_marks_;                      // by ID: whether it raises the floor

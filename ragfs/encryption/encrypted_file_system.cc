@@ -435,8 +435,8 @@ std::vector<Result<std::vector<FileInfo>>> EncryptedFileSystem::read_dir_many(co
 }
 
 FlaggedResult<std::vector<DirectoryListing>> EncryptedFileSystem::read_dirs_below(const Context& ctx, PathView path,
-                                                                                  size_t max_requests) {
-  auto listings = inner_->read_dirs_below(ctx, path, max_requests);
+                                                                                  const ListingRange& range) {
+  auto listings = inner_->read_dirs_below(ctx, path, range);
   if (!listings) return listings;
   for (auto& [dir, entries] : *listings) to_plaintext_listing(dir, entries);
   return listings;

@@ -66,7 +66,7 @@ class EncryptedFileSystem final : public FileSystemWrapper {
   std::vector<Result<std::vector<FileInfo>>> read_dir_many(const Context& ctx,
                                                            std::span<const PathView> paths) override;
   FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
-                                                               size_t max_requests) override;
+                                                               const ListingRange& range) override;
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override;
   // A file that moves to another account is re-encrypted with that account's key. Moving a non-empty directory to
   // another account fails with invalid_operation.

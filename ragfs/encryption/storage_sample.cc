@@ -18,7 +18,7 @@ Result<StorageSample> sample_storage(FileSystem& storage, size_t max_files) {
   StorageSample sample;
   WalkSource source(storage, ctx);
   // This user need not be able to read everything. For example, lost+found belongs to root.
-  WalkRules rules{.on_unreadable = [](PathView) {}};
+  WalkRules rules{.on_unreadable = [](PathView) {}, .may_end_early = true};
   rules.enter = [](const WalkItem& item) { return !is_task_directory(item.path); };
   const Result<void> walked = walk(source, PathView(), rules, [&](const WalkItem& item) -> Result<bool> {
     if (item.info->kind != FileKind::file || item.info->size == 0) return true;

@@ -141,7 +141,7 @@ std::vector<Result<std::vector<FileInfo>>> Backend::read_dir_many(const Context&
 }
 
 FlaggedResult<std::vector<DirectoryListing>> Backend::read_dirs_below(const Context& /*ctx*/, PathView /*path*/,
-                                                                      size_t /*max_requests*/) {
+                                                                      const ListingRange& /*range*/) {
   return std::vector<DirectoryListing>();
 }
 

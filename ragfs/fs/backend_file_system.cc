@@ -224,8 +224,8 @@ std::vector<Result<std::vector<FileInfo>>> BackendFileSystem::read_dir_many(cons
 }
 
 FlaggedResult<std::vector<DirectoryListing>> BackendFileSystem::read_dirs_below(const Context& ctx, PathView path,
-                                                                                size_t max_requests) {
-  return run(Operation::read_dirs_below, path, [&] { return backend_->read_dirs_below(ctx, path, max_requests); });
+                                                                                const ListingRange& range) {
+  return run(Operation::read_dirs_below, path, [&] { return backend_->read_dirs_below(ctx, path, range); });
 }
 
 std::vector<Result<WriteResult>> BackendFileSystem::write_many(const Context& ctx, std::span<const WriteItem> items) {

@@ -56,7 +56,7 @@ class BackendFileSystem : public FileSystem {
   std::vector<Result<std::vector<FileInfo>>> read_dir_many(const Context& ctx,
                                                            std::span<const PathView> paths) override;
   FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
-                                                               size_t max_requests) override;
+                                                               const ListingRange& range) override;
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override;
   FlaggedResult<std::string> version(const Context& ctx, PathView path) override;
   bool proves_content(std::string_view version, std::string_view data) const override;

@@ -234,7 +234,7 @@ std::vector<Result<std::vector<FileInfo>>> FileSystem::read_dir_many(const Conte
 }
 
 FlaggedResult<std::vector<DirectoryListing>> FileSystem::read_dirs_below(const Context& /*ctx*/, PathView /*path*/,
-                                                                         size_t /*max_requests*/) {
+                                                                         const ListingRange& /*range*/) {
   return std::vector<DirectoryListing>();
 }
 

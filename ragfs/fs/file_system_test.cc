@@ -149,7 +149,7 @@ TEST_F(KnownTree, UpcomingDirectoriesAreAnnouncedInOrder) {
       events.push_back("list " + std::string(dir.text()));
       return WalkSource::list(dir);
     }
-    Result<Listings> prefetch_siblings(std::span<const PathView> dirs, size_t /*obtained*/) override {
+    Result<Listings> prefetch_siblings(std::span<const PathView> dirs) override {
       for (const PathView dir : dirs) events.push_back("soon " + std::string(dir.text()));
       return Listings();
     }

@@ -123,9 +123,9 @@ class ForwardingFileSystem : public FileSystem {
                                 [&](FileSystem& fs) { return fs.read_dir_many(ctx, paths); });
   }
   FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
-                                                               size_t max_requests) override {
+                                                               const ListingRange& range) override {
     return self().forward(Operation::read_dirs_below, ctx,
-                          [&](FileSystem& fs) { return fs.read_dirs_below(ctx, path, max_requests); });
+                          [&](FileSystem& fs) { return fs.read_dirs_below(ctx, path, range); });
   }
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override {
     return self().forward_batch(Operation::write, ctx, items.size(),

@@ -99,8 +99,8 @@ class CallRecorder final : public FileSystem {
     return record<std::vector<Result<std::vector<FileInfo>>>>("read_dir_many", ctx, paths);
   }
   FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
-                                                               size_t max_requests) override {
-    return record<FlaggedResult<std::vector<DirectoryListing>>>("read_dirs_below", ctx, path, max_requests);
+                                                               const ListingRange& range) override {
+    return record<FlaggedResult<std::vector<DirectoryListing>>>("read_dirs_below", ctx, path, range.max_requests);
   }
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override {
     return record<std::vector<Result<WriteResult>>>("write_many", ctx, items);
@@ -208,7 +208,7 @@ TEST(FileSystemWrapper, ForwardsEveryCallWithItsArguments) {
     (void)fs.read_many(ctx, paths);
     (void)fs.stat_many(ctx, paths);
     (void)fs.read_dir_many(ctx, paths);
-    (void)fs.read_dirs_below(ctx, from, 7U);
+    (void)fs.read_dirs_below(ctx, from, {.max_requests = 7U});
     (void)fs.write_many(ctx, writes);
     (void)fs.version(ctx, from);
     (void)fs.proves_content("v1", "data");

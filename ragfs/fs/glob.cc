@@ -37,6 +37,12 @@ WalkReach reach_of(std::string_view pattern) {
   return pattern.contains('/') || pattern.contains("**") ? WalkReach::some_listings : WalkReach::unknown;
 }
 
+// Whether the walk leaves the directory `dir` before it reaches `path`. Both are relative to its root.
+bool ends_before(std::string_view dir, std::string_view path) {
+  const bool contains_path = path.starts_with(dir) && path.substr(dir.size()).starts_with('/');
+  return !contains_path && is_walked_before(dir, path);
+}
+
 }  // namespace
 
 std::string make_glob_token(const GlobScope& scope, std::string_view last_rel_path) {
@@ -69,7 +75,10 @@ Result<GlobPage> walk_glob(WalkSource& source, PathView root, std::string_view p
   rules.level_limit = options.level_limit;
   rules.reach = reach_of(pattern);
   rules.on_unreadable = options.on_unreadable;
-  rules.enter = [&](const WalkItem& item) { return compiled->match(item.rel_path).below_may_match; };
+  rules.may_end_early = options.page_size.has_value();
+  rules.enter = [&, resume_after = last_rel_path](const WalkItem& item) {
+    return !ends_before(item.rel_path, resume_after) && compiled->match(item.rel_path).below_may_match;
+  };
   GlobPage page;
   uint64_t count = 0;
   const Result<void> walked = walk(source, root, rules, [&](const WalkItem& item) -> Result<bool> {

@@ -81,6 +81,7 @@ class FileSelector {
     rules.order = WalkOrder::by_name;
     rules.level_limit = options_.level_limit;
     rules.reach = WalkReach::all_files;
+    rules.may_end_early = options_.node_limit.has_value();
     rules.on_unreadable = on_unreadable;
     if (!options_.recursive && rules.level_limit != 0) rules.level_limit = 1;
     rules.enter = [&](const WalkItem& item) { return !should_skip(item); };

@@ -69,7 +69,8 @@ class TreeComparison final : private WalkSource {
       : WalkSource(source.fs(), context), source_(source), target_(target), options_(options), visit_(visit) {}
 
   Result<void> run(PathView root) {
-    Result<Listings> listings = WalkSource(target_.fs(), ctx()).prefetch_root(root, WalkReach::all_listings);
+    Result<Listings> listings =
+        WalkSource(target_.fs(), ctx()).prefetch_root(root, WalkReach::all_listings, WalkExtent::unlimited);
     if (!listings && !is_absence(listings.error().code)) return std::unexpected(listings.error());
     if (listings) {
       for (auto& [dir, entries] : *listings) prefetched_.try_emplace(dir.text(), std::move(entries));

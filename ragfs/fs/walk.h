@@ -38,12 +38,14 @@ struct WalkRules {
   WalkOrder order = WalkOrder::by_name;
   std::optional<uint64_t> level_limit;   // maximum depth; 0 visits nothing
   WalkReach reach = WalkReach::unknown;  // within `level_limit`
-  // Optional. Returns whether to descend into a directory. It may be called twice for an item: to select the
-  // directories to prefetch, and before descending. Both calls must give the same result.
+  // Optional. Returns whether to descend into a directory. It may be called repeatedly for an item: to select the
+  // directories to prefetch, and before descending. All calls must give the same result.
   std::function<bool(const WalkItem&)> enter;
   // Optional. Receives each listing before its entries are visited. An error counts as that of the listing.
   std::function<Result<void>(PathView dir, const std::vector<FileInfo>&)> on_listing;
-  UnreadableSink on_unreadable;  // as in TreeOptions
+  UnreadableSink on_unreadable;     // as in TreeOptions
+  bool may_end_early = false;       // the visitor has a limit on its results
+  SiblingOrder sibling_order = {};  // as in TreeOptions
 };
 
 // Returns false to end the walk successfully. An error ends the walk with that error.

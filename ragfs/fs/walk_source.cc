@@ -4,12 +4,21 @@
 
 namespace ragfs {
 
-Result<WalkSource::Listings> WalkSource::prefetch_root(PathView root, WalkReach reach) {
-  if (!fs_.traits().recursive_listing || reach == WalkReach::unknown) return Listings();
-  return fs_.read_dirs_below(ctx_, root, SIZE_MAX);  // the backend bounds the size of the result
+Result<WalkSource::Listings> WalkSource::prefetch_root(PathView root, WalkReach reach, WalkExtent extent) {
+  if (!has_pages(reach)) return Listings();
+  if (extent == WalkExtent::limited || reach == WalkReach::some_listings) return prefetch_page(root, "");
+  return fs_.read_dirs_below(ctx_, root, {.max_requests = SIZE_MAX});  // the backend bounds the size of the result
 }
 
-Result<WalkSource::Listings> WalkSource::prefetch_siblings(std::span<const PathView> dirs, size_t /*obtained*/) {
+Result<WalkSource::Listings> WalkSource::prefetch_page(PathView dir, std::string_view first_child) {
+  return fs_.read_dirs_below(ctx_, dir, {.max_requests = 1, .first_child = first_child});
+}
+
+bool WalkSource::has_pages(WalkReach reach) const {
+  return fs_.traits().recursive_listing && reach != WalkReach::unknown;
+}
+
+Result<WalkSource::Listings> WalkSource::prefetch_siblings(std::span<const PathView> dirs) {
   std::vector<Result<std::vector<FileInfo>>> results = fs_.read_dir_many(ctx_, dirs);
   if (!results.front()) return std::unexpected(std::move(results.front().error()));
   Listings listings;

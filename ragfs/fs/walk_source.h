@@ -1,6 +1,6 @@
 // WalkSource: supplies the listings and files of one tree, glob or grep, with as few requests as the storage allows.
 //
-// This class reads from a FileSystem and chooses by its traits. An object store lists the whole subtree at once, a
+// This class reads from a FileSystem and chooses by its traits. An object store lists many directories per page, a
 // database lists sibling directories in one statement, and both read files in batches. The cache derives a source that
 // requests only its misses (cache/tree_walker.cc). A source affects the cost of a walk, not its results.
 // Thread safety: belongs to one thread, except for read_concurrently().
@@ -21,6 +21,9 @@ enum class WalkReach : uint8_t {
   all_listings,
   all_files,  // and all listings; the root is known to be a directory
 };
+
+// Whether a limit on the results or on the depth may leave out most of the tree.
+enum class WalkExtent : uint8_t { unlimited, limited };
 
 // The sizes of the read_many() calls of a grep. They start small, so that a search that ends early wastes little.
 struct ReadBatching {
@@ -46,14 +49,17 @@ class WalkSource {
     return fs_.read(ctx_, file, offset, size);
   }
 
-  // The two prefetch methods return any complete listings. The walk calls list() for the directories that it still
-  // lacks. An error counts as that of listing `root`, or the first of `dirs`.
-  virtual Result<Listings> prefetch_root(PathView root, WalkReach reach);
+  // The three prefetch methods return any complete listings. The walk calls list() for the directories that it still
+  // lacks. An error counts as that of listing the directory that the walk needs next.
+  virtual Result<Listings> prefetch_root(PathView root, WalkReach reach, WalkExtent extent);
   // `dirs`: the next subdirectories of one directory that the walk needs, at most max_siblings() of them.
-  // `obtained`: for how many of their siblings it needs no listing any more.
-  virtual Result<Listings> prefetch_siblings(std::span<const PathView> dirs, size_t obtained);
+  virtual Result<Listings> prefetch_siblings(std::span<const PathView> dirs);
   // 0 if prefetch_siblings() saves no requests.
   virtual size_t max_siblings() const;
+  // One page of the recursive listing of `dir`. It starts at the subdirectory `first_child`, unless that is empty.
+  virtual Result<Listings> prefetch_page(PathView dir, std::string_view first_child);
+  // False if a walk with this reach should not call prefetch_page().
+  virtual bool has_pages(WalkReach reach) const;
 
   virtual ReadBatching read_batching(const GrepOptions& options) const;
 

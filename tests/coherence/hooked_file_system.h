@@ -99,10 +99,10 @@ class HookedFileSystem final : public FileSystemWrapper {
     return run("read_dir", path, [&] { return inner_->read_dir(ctx, path); });
   }
   FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
-                                                               size_t max_requests) override {
+                                                               const ListingRange& range) override {
     return run("read_dirs_below", path, [&] {
-      return inner_->traits().recursive_listing ? inner_->read_dirs_below(ctx, path, max_requests)
-                                                : emulate_read_dirs_below(ctx, *inner_, path, max_requests);
+      return inner_->traits().recursive_listing ? inner_->read_dirs_below(ctx, path, range)
+                                                : emulate_read_dirs_below(ctx, *inner_, path, range.max_requests);
     });
   }
   Result<std::vector<FileInfo>> read_internal_dir(const Context& ctx, PathView path) override {

@@ -135,8 +135,12 @@ def test_a_directory_of_50000_entries_proves_absence(minio, provider):
         return 200, [], f"<ListBucketResult>{page}</ListBucketResult>".encode()
 
     with recorded(minio, intercept) as (store, requests), serve(s3_mount(store), **provider) as server:
-        for number in range(15):
-            call(server, "stat", f"/big/missing{number}", status=404)
+        def is_listed() -> bool:  # misses start the listing in the background
+            name = f"missing{time.monotonic_ns()}"
+            call(server, "stat", f"/big/{name}", status=404)
+            return not [r for r in requests if name in r]
+
+        wait_for(is_listed, server.stderr)
         for written in (f"/big/{7:036}/message", "/big/new/message"):
             call(server, "files", written, b"x")
             requests.clear()

@@ -46,7 +46,7 @@ TEST_F(S3EpochRecord, IsInvisibleAndSurvivesEveryFileOperation) {
   EXPECT_TRUE(names("/").empty());
   EXPECT_TRUE(fs->tree(ctx, root, {.show_hidden = true}).value().empty());
   EXPECT_TRUE(fs->glob(ctx, root, "**/*", {.show_hidden = true}).value().entries.empty());
-  const auto listings = fs->read_dirs_below(ctx, root, 10);
+  const auto listings = fs->read_dirs_below(ctx, root, {.max_requests = 10});
   for (const DirectoryListing& listing : listings.value()) EXPECT_TRUE(listing.entries.empty());
 
   put("/d/f", "needle\n");

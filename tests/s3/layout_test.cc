@@ -99,7 +99,7 @@ TEST_F(CaseA35, WalksNeedOneRequestPerPage) {
   EXPECT_LE(count_requests([&] { tree = *fs->tree(ctx, P("/w"), {}); }), pages + 1);
   EXPECT_EQ(tree.size(), kObjects + kObjects / 3);
   EXPECT_LE(count_requests([&] { EXPECT_EQ(fs->glob(ctx, P("/"), "w/*/*.md", {})->entries.size(), kObjects); }),
-            pages + 1);
+            pages + 2);  // the pattern may select a small part, so / and /w are listed on their own
   EXPECT_LE(count_requests([&] { EXPECT_EQ(fs->glob(ctx, P("/w"), "*", {})->entries.size(), kObjects / 3); }), 3U);
   uint64_t found = 0;
   const uint64_t request_count = count_requests([&] {

@@ -185,7 +185,8 @@ TEST_P(S3ListingUpdatesByLog, SkipAListingThatAnotherNodeHasChanged) {
   EXPECT_EQ(compare({"/", "/d"}), 0U);
   write(*theirs, "/d/h");
   write(*ours, "/d/i");
-  EXPECT_EQ(compare({"/", "/d"}), 2U);
+  EXPECT_EQ(compare({"/d"}), 1U);
+  EXPECT_EQ(compare({"/"}), 0U) << "a write inside /d cannot change it";
 }
 
 TEST_P(S3ListingUpdatesByLog, RandomConcurrentWritersSeeEveryAcknowledgedWrite) {

@@ -364,10 +364,11 @@ void WatchedFileSystem::add_versions(const Context& ctx, PathView dir, std::vect
 }
 
 FlaggedResult<std::vector<DirectoryListing>> WatchedFileSystem::read_dirs_below(const Context& ctx, PathView path,
-                                                                                size_t max_requests) {
+                                                                                const ListingRange& range) {
   return run_read([&] {
-    if (inner_->traits().recursive_listing) return inner_->read_dirs_below(ctx, path, max_requests);
-    FlaggedResult<std::vector<DirectoryListing>> found = emulate_read_dirs_below(ctx, *inner_, path, max_requests);
+    if (inner_->traits().recursive_listing) return inner_->read_dirs_below(ctx, path, range);
+    FlaggedResult<std::vector<DirectoryListing>> found =
+        emulate_read_dirs_below(ctx, *inner_, path, range.max_requests);
     if (!found) return found;
     for (DirectoryListing& listing : *found) add_versions(ctx, listing.path, listing.entries);
     return found;

@@ -88,7 +88,7 @@ class WatchedFileSystem final : public FileSystemWrapper {
   FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode) override;
   FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
   FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
-                                                               size_t max_requests) override;
+                                                               const ListingRange& range) override;
   Result<std::vector<FileInfo>> read_internal_dir(const Context& ctx, PathView path) override;
   Result<FileInfo> stat(const Context& ctx, PathView path) override;
   Result<bool> exists(const Context& ctx, PathView path) override;

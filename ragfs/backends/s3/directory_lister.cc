@@ -4,12 +4,14 @@
 
 #include "ragfs/backends/s3/hierarchy.h"
 #include "ragfs/backends/s3/key_tree.h"
+#include "ragfs/base/result_macros.h"
 
 namespace ragfs::s3 {
 
 Result<bool> DirectoryLister::list_prefix(const Context& ctx, const std::string& prefix,
                                           ListingBuilder& entries) const {
   constexpr size_t kEntriesPerProbe = 16;  // for Context::max_listing_entries
+  constexpr size_t kMinEntriesOfNextPage = 10;
   bool exists = false;
   std::vector<std::string> prefixes;
   bool is_too_large = false;
@@ -21,7 +23,10 @@ Result<bool> DirectoryLister::list_prefix(const Context& ctx, const std::string&
     std::ranges::move(page.prefixes, std::back_inserter(prefixes));
     // A hierarchical store needs one more request per subdirectory, below.
     const size_t weight = bucket_.is_known_hierarchical() ? kEntriesPerProbe : 1;
-    is_too_large = entries.get().size() + prefixes.size() * weight > ctx.max_listing_entries;
+    const size_t size = entries.get().size() + prefixes.size() * weight;
+    // Another page is not worth its time if hardly any of it fits. Markers and our own objects make a full page short.
+    const size_t expected = page.next.empty() ? 0 : kMinEntriesOfNextPage;
+    is_too_large = size + expected > ctx.max_listing_entries;
     return !is_too_large;
   });
   if (!listed) return std::unexpected(listed.error());
@@ -58,11 +63,12 @@ Result<void> DirectoryLister::load_tree(const Context& ctx, PathView root, size_
   for (const std::string& prefix : *prefixes) {
     size_t requests_left = max_requests;
     bool complete = true;
-    const Result<void> listed = bucket_.list(ctx, prefix, /*by_directory=*/false, [&](ListingPage&& page) {
+    const auto add_page = [&](ListingPage&& page) {
       const bool more = tree.add(page.objects) && --requests_left > 0;
       complete = more || page.next.empty();  // reaching a limit on the last page loses no keys
       return more;
-    });
+    };
+    const Result<void> listed = bucket_.list(ctx, prefix, /*by_directory=*/false, add_page, tree.after());
     // A policy may allow listings only with a delimiter. The directories are then listed one by one.
     if (!listed || !complete) return is_denied(listed) ? Result<void>() : listed;
   }
@@ -71,12 +77,22 @@ Result<void> DirectoryLister::load_tree(const Context& ctx, PathView root, size_
 }
 
 FlaggedResult<std::vector<DirectoryListing>> DirectoryLister::read_dirs_below(const Context& ctx, PathView path,
-                                                                              size_t max_requests) const {
-  const Result<std::string> key = codec_.directory_key(path);
-  if (!key) return std::unexpected(key.error());
-  KeyTree tree(codec_, *key);
-  if (Result<void> loaded = load_tree(ctx, path, max_requests, tree); !loaded) return std::unexpected(loaded.error());
+                                                                              const ListingRange& range) const {
   std::vector<DirectoryListing> listings;
+  // Such a store needs a request for each directory, so that a single page could take hundreds.
+  if (range.max_requests == 1 && bucket_.is_known_hierarchical()) return listings;
+  RAGFS_ASSIGN_OR_RETURN(const std::string key, codec_.directory_key(path));
+  std::string after;
+  if (!range.first_child.empty()) {
+    RAGFS_ASSIGN_OR_RETURN(const Path child, Path::join(path, range.first_child));
+    RAGFS_ASSIGN_OR_RETURN(after, codec_.file_key(child));
+    // A directory with an escaped key is complete only in a listing of all its spellings.
+    if (after.find('!', codec_.base().size()) != std::string::npos) {
+      return read_dirs_below(ctx, child, {.max_requests = range.max_requests});
+    }
+  }
+  KeyTree tree(codec_, key, std::move(after));
+  RAGFS_RETURN_IF_ERROR(load_tree(ctx, path, range.max_requests, tree));
   tree.extract([&](std::string_view relative_key, std::vector<FileInfo> entries) {
     if (std::optional<Path> dir = path_below(path, relative_key))
       listings.push_back({*std::move(dir), std::move(entries)});

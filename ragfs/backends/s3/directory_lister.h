@@ -20,7 +20,7 @@ class DirectoryLister {
   // As in Backend.
   FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) const;
   FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
-                                                               size_t max_requests) const;
+                                                               const ListingRange& range) const;
 
  private:
   // Adds the keys in `prefix` to `entries`. Returns whether there are any.

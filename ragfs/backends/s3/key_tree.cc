@@ -31,6 +31,15 @@ bool KeyTree::add(const std::vector<ListedObject>& objects) {
   return key_count_ < kMaxKeysKept;
 }
 
+bool KeyTree::is_complete(const std::string& directory) const {
+  if (complete_ && after_.empty()) return true;
+  // Another spelling of an escaped key may be anywhere in the part that was not listed.
+  if (directory.find('!', codec_.base().size()) != std::string::npos) return false;
+  if (directory <= after_) return false;
+  // Keys arrive in order, so a directory is complete once a later key outside it has arrived.
+  return complete_ || (last_key_ > directory && !last_key_.starts_with(directory));
+}
+
 void KeyTree::extract(const std::function<void(std::string_view, std::vector<FileInfo>)>& visit) {
   for (auto& [key, entries] : std::exchange(directories_, {})) {
     if (is_complete(key)) visit(std::string_view(key).substr(root_.size()), std::move(entries).build());

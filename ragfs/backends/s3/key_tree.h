@@ -20,12 +20,15 @@ inline constexpr size_t kMaxKeysKept = 500'000;
 
 class KeyTree {
  public:
-  // `root` is a directory's key: "a/b/", or "" for a whole bucket.
-  KeyTree(const KeyCodec& codec, std::string root) : codec_(codec), root_(std::move(root)) {}
+  // `root` is a directory's key: "a/b/", or "" for a whole bucket. The listing may lack the keys up to `after`.
+  KeyTree(const KeyCodec& codec, std::string root, std::string after)
+      : codec_(codec), root_(std::move(root)), after_(std::move(after)) {}
+
+  const std::string& after() const { return after_; }
 
   // Objects must arrive in key order. Adds all of them, and returns false once kMaxKeysKept is reached.
   bool add(const std::vector<ListedObject>& objects);
-  // Marks all directories as complete. Call it only after the last page of the listing has been added.
+  // Call it only after the last page of the listing has been added.
   void finish() { complete_ = true; }
 
   // Passes each completely listed directory to `visit`, with its key relative to the root, and empties the tree.
@@ -34,15 +37,11 @@ class KeyTree {
  private:
   // Returns the directory that `prefix` is a spelling of, or nullptr if no path reaches it. Adds it to its ancestors.
   ListingBuilder* directory(std::string_view prefix);
-  // Keys arrive in order, so a directory is complete once a later key outside it has arrived. That does not hold
-  // for an escaped key, because another spelling may follow.
-  bool is_complete(const std::string& directory) const {
-    return complete_ || (directory.find('!', codec_.base().size()) == std::string::npos && last_key_ > directory &&
-                         !last_key_.starts_with(directory));
-  }
+  bool is_complete(const std::string& directory) const;
 
   const KeyCodec& codec_;
   const std::string root_;
+  const std::string after_;
   bool complete_ = false;
   size_t key_count_ = 0;
   std::string last_key_;

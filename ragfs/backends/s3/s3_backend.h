@@ -43,8 +43,8 @@ class S3Backend final : public Backend {
     return lister_.read_dir(ctx, path);
   }
   FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
-                                                               size_t max_requests) override {
-    return lister_.read_dirs_below(ctx, path, max_requests);
+                                                               const ListingRange& range) override {
+    return lister_.read_dirs_below(ctx, path, range);
   }
 
   Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,

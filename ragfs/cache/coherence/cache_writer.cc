@@ -31,8 +31,10 @@ Result<void> CacheWriter::publish(const MutationPlan& plan, Stamp commit, std::s
   if (stopped_.load()) return {};
   Update update{plan, commit, deadline};
   update.outdated.reserve(plan.objects().size());
+  const size_t kept_levels = plan.kept_listing_levels();
   for (const AffectedObject& object : plan.objects()) {
     if (object.kind == ObjectKind::subtree) continue;
+    if (object.kind == ObjectKind::listing && object.path.depth() < kept_levels) continue;
     update.outdated.push_back(tiers_.key(CachePath(plan.backend(), object.path), object.kind));
     if (tiers_.near() != nullptr) tiers_.near()->erase(update.outdated.back());
     if (object.kind == ObjectKind::file) tiers_.erase_blocks(update.outdated.back(), deadline);

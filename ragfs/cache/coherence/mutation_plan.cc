@@ -2,8 +2,10 @@
 
 #include <algorithm>
 #include <optional>
+#include <utility>
 
 #include "ragfs/coordination/rules.h"
+#include "ragfs/fs/names.h"
 
 namespace ragfs {
 
@@ -64,7 +66,57 @@ PathView MutationPlan::common_ancestor() const {
   return ancestor.value_or(PathView());
 }
 
+bool MutationPlan::affects(PathView path, ObjectKind kind) const {
+  return std::ranges::any_of(objects_, [&](const AffectedObject& one) { return one.kind == kind && one.path == path; });
+}
+
+bool MutationPlan::is_lock_file(PathView path) const {
+  return is_lock_file_name(path.name()) && affects(path, ObjectKind::file);
+}
+
+size_t MutationPlan::kept_listing_levels() const {
+  if (!traits_.object_store) return 0;
+  const PathView top = common_ancestor();
+  // The parent's listing may show the name of deleted data.
+  const bool may_remove_top = effect_on_ancestors_ == ChainMarker::child_may_change && affects(top, ObjectKind::file);
+  if (may_remove_top && !top.is_root() && !is_lock_file(top)) return top.depth() - 1;
+  return top.depth();
+}
+
+std::vector<ObjectId> MutationPlan::chain() const {
+  const auto listing_of = [&](PathView dir) { return backend_.object_id(dir, ObjectKind::listing); };
+  std::vector<ObjectId> ids;
+  PathView dir = common_ancestor();
+  if (!dir.is_root() && affects(dir, ObjectKind::file)) {
+    // This path is itself changed. If it is a plain file, no marker applies to the listing of its parent.
+    if (is_lock_file(dir)) {
+      ids = {std::to_underlying(ChainMarker::child_is_unlisted)};
+    } else if (affects(dir, ObjectKind::listing)) {
+      ids = {listing_of(dir), std::to_underlying(ChainMarker::child_may_change)};
+    }
+    dir = dir.parent();
+  }
+  ids.push_back(listing_of(dir));
+  const ObjectId marker = std::to_underlying(effect_on_ancestors_);
+  if (std::ranges::find(ids, marker) == ids.end()) ids.push_back(marker);
+  while (!dir.is_root()) {
+    dir = dir.parent();
+    ids.push_back(listing_of(dir));
+  }
+  return ids;
+}
+
 std::vector<ObjectId> MutationPlan::log_objects() const {
+  std::vector<ObjectId> ids = unordered_log_objects();
+  if (!traits_.object_store) return ids;
+  const std::vector<ObjectId> tail = chain();
+  if (ids.size() + tail.size() > kMaxLogObjects) return ids;  // the chain only saves requests
+  std::erase_if(ids, [&](ObjectId id) { return std::ranges::find(tail, id) != tail.end(); });
+  ids.insert(ids.end(), tail.begin(), tail.end());
+  return ids;
+}
+
+std::vector<ObjectId> MutationPlan::unordered_log_objects() const {
   std::vector<ObjectId> ids;
   ids.reserve(std::min(objects_.size(), kMaxLogObjects));
   if (objects_.size() <= kMaxLogObjects) {

@@ -39,6 +39,8 @@ class MutationPlan {
   // Declares that the affected subtree at `path` probably has entries. It then gets a `subtree:` key, and a sweep
   // deletes its entries. Validity depends on neither, so the caller may use a lookup to decide.
   void expect_entries_below(PathView path) { directories_.push_back(path); }
+  // Declares that the operation removes nothing, so that all directories above its paths remain.
+  void declare_no_removal() { effect_on_ancestors_ = ChainMarker::child_may_appear; }
 
   BackendDomain& backend() const { return backend_; }
   const FileSystemTraits& traits() const { return traits_; }
@@ -46,8 +48,12 @@ class MutationPlan {
   std::span<const AffectedObject> objects() const { return objects_; }
   std::span<const PathView> directories() const { return directories_; }  // from expect_entries_below()
 
-  // The objects for a log entry: at most kMaxLogObjects, which together cover all affected ones.
+  // The objects for a log entry: at most kMaxLogObjects, which together cover all affected ones. In an object
+  // store, they end with a chain (listing_history.h).
   std::vector<ObjectId> log_objects() const;
+  // The affected listings of directories whose depth is below this number are probably unchanged. They are not deleted,
+  // so that recheck_listing() finds them.
+  size_t kept_listing_levels() const;
   // The affected files and the subtrees at and above them. If another mutation names one of these while this one runs,
   // only the backend knows which came last.
   std::vector<ObjectId> covering_objects() const;
@@ -57,12 +63,18 @@ class MutationPlan {
   void add_listings_above(PathView path);
   // The deepest path that contains all affected files and subtrees.
   PathView common_ancestor() const;
+  bool affects(PathView path, ObjectKind kind) const;
+  bool is_lock_file(PathView path) const;
+  std::vector<ObjectId> unordered_log_objects() const;
+  // The listings at and above the common ancestor, with their markers.
+  std::vector<ObjectId> chain() const;
 
   BackendDomain& backend_;
   const FileSystemTraits& traits_;
   std::vector<PathLockRequest> locks_;
   std::vector<AffectedObject> objects_;
   std::vector<PathView> directories_;
+  ChainMarker effect_on_ancestors_ = ChainMarker::child_may_change;
 };
 
 }  // namespace ragfs

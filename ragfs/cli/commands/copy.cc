@@ -88,8 +88,8 @@ class InTreeCopier final : public Copier {
     };
     // Saves a request per directory where the backend supports it.
     if (const Result<Mount> mount = instance.table().mount_of(root_)) {
-      Result<std::vector<DirectoryListing>> below =
-          mount->file_system->read_dirs_below(context_, root_.relative_to(mount->path), pending.size());
+      Result<std::vector<DirectoryListing>> below = mount->file_system->read_dirs_below(
+          context_, root_.relative_to(mount->path), {.max_requests = pending.size()});
       for (const auto& [within, entries] : std::move(below).value_or(std::vector<DirectoryListing>())) {
         const Result<Path> dir = Path::concat(mount->path, within);
         if (!dir) continue;

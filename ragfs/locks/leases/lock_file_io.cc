@@ -288,7 +288,7 @@ Result<std::vector<LockFileIo::Candidate>> LockFileIo::lock_files_below(const st
   std::map<Path, std::vector<FileInfo>> listed;
   if (top->backend->traits().recursive_listing) {
     // Only saves round trips: after a failure the loop below lists each directory.
-    if (auto all = top->backend->read_dirs_below(ctx, top->within(), kMaxListingPages)) {
+    if (auto all = top->backend->read_dirs_below(ctx, top->within(), {.max_requests = kMaxListingPages})) {
       for (DirectoryListing& listing : *all) listed.emplace(std::move(listing.path), std::move(listing.entries));
     }
   }

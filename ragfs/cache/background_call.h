@@ -1,0 +1,54 @@
+// BackgroundCall: runs one optional call at a time on a thread that exists only while it is needed. It has no queue.
+//
+// Thread-safety: all methods may be called from any thread.
+#pragma once
+
+#include <atomic>
+#include <functional>
+#include <utility>
+
+#include "ragfs/base/interrupt.h"
+#include "ragfs/base/sync.h"
+#include "ragfs/base/thread_pool.h"
+
+namespace ragfs {
+
+class BackgroundCall {
+ public:
+  explicit BackgroundCall(const char* thread_name) : pool_({.name = thread_name}, [this] { run(); }) {}
+  ~BackgroundCall() { stop(); }
+
+  // Returns false if the previous call has not ended, or after stop(). `call` must not throw.
+  bool try_start(std::function<void()> call) {
+    const MutexLock lock(mutex_);
+    if (call_ || !pool_.wake()) return false;
+    call_ = std::move(call);
+    return true;
+  }
+
+  // Interrupts the call, and waits for it. Final.
+  void stop() {
+    stopped_ = true;
+    pool_.stop();
+  }
+
+ private:
+  std::function<void()> current_call() {
+    const MutexLock lock(mutex_);
+    return call_;
+  }
+
+  void run() {
+    const InterruptScope scope([this] { return stopped_.load(); });
+    current_call()();
+    const MutexLock lock(mutex_);
+    call_ = nullptr;
+  }
+
+  std::atomic<bool> stopped_{false};
+  Mutex mutex_;
+  std::function<void()> call_ RAGFS_GUARDED_BY(mutex_);
+  ThreadPool pool_;
+};
+
+}  // namespace ragfs

@@ -1,0 +1,82 @@
+#include "ragfs/coordination/listing_history.h"
+
+#include <algorithm>
+
+namespace ragfs {
+namespace {
+
+bool is_chain_marker(ObjectId object) {
+  const ChainMarker marker{object};
+  return marker == ChainMarker::child_may_appear || marker == ChainMarker::child_may_change ||
+         marker == ChainMarker::child_is_unlisted;
+}
+
+// Adds the child of `listing` in the chain of one item. Returns false if the item names `listing` outside its chain.
+bool add_changed_child(const std::vector<ObjectId>& objects, ObjectId listing, ListingHistory::Children& children) {
+  const auto named = std::ranges::find(objects, listing);
+  if (named == objects.end()) return true;
+  const auto marker = std::find_if(std::reverse_iterator(named), objects.rend(), is_chain_marker);
+  const auto child = std::find_if_not(std::reverse_iterator(named), objects.rend(), is_chain_marker);
+  if (marker == objects.rend() || child == objects.rend()) return false;
+  switch (ChainMarker{*marker}) {
+    case ChainMarker::child_may_appear: children.try_emplace(*child, ChainMarker::child_may_appear); break;
+    case ChainMarker::child_may_change: children[*child] = ChainMarker::child_may_change; break;
+    case ChainMarker::child_is_unlisted: break;
+  }
+  return true;
+}
+
+}  // namespace
+
+void ListingHistory::restart(uint64_t epoch, uint64_t position, const std::vector<LogEntry>& open_intents) {
+  const MutexLock lock(mutex_);
+  epoch_ = epoch;
+  complete_after_ = position;
+  items_.clear();
+  objects_ = 0;
+  open_intents_.clear();
+  for (const LogEntry& intent : open_intents) open_intents_.try_emplace(intent.id, intent.objects);
+}
+
+void ListingHistory::add(const LogEntry& entry) {
+  const MutexLock lock(mutex_);
+  if (entry.kind == LogEntryKind::intent) {
+    open_intents_.try_emplace(entry.id, entry.objects);
+    return;
+  }
+  if (entry.kind != LogEntryKind::mark) open_intents_.erase(entry.id);
+  if (entry.objects.empty()) return;
+  // The logs of other backends have no chains, and need no memory here.
+  if (items_.empty() && std::ranges::none_of(entry.objects, is_chain_marker)) {
+    complete_after_ = entry.position;
+    return;
+  }
+  items_.push_back({entry.position, entry.objects});
+  objects_ += entry.objects.size();
+  while (objects_ > kMaxObjects) {
+    complete_after_ = items_.front().position;
+    objects_ -= items_.front().objects.size();
+    items_.pop_front();
+  }
+}
+
+std::optional<ListingHistory::Children> ListingHistory::changed_children(ObjectId listing,
+                                                                         const std::vector<ObjectId>& enclosing,
+                                                                         uint64_t epoch, uint64_t position) const {
+  const MutexLock lock(mutex_);
+  if (epoch != epoch_ || position < complete_after_) return std::nullopt;
+  Children children;
+  const auto add_item = [&](const std::vector<ObjectId>& objects) {
+    const bool covers_directory = std::ranges::find_first_of(objects, enclosing) != objects.end();
+    return !covers_directory && add_changed_child(objects, listing, children);
+  };
+  for (const auto& [id, objects] : open_intents_) {
+    if (!add_item(objects)) return std::nullopt;
+  }
+  for (auto item = items_.rbegin(); item != items_.rend() && item->position > position; ++item) {
+    if (!add_item(item->objects)) return std::nullopt;
+  }
+  return children;
+}
+
+}  // namespace ragfs
