@@ -119,6 +119,7 @@ class LoopbackServer:
 
     def __enter__(self):
         started = threading.Event()
+        self._connections = set()  # the event loop keeps only weak references to tasks
         self._thread = threading.Thread(target=asyncio.run, args=(self._run(started),), daemon=True)
         self._thread.start()
         started.wait()
@@ -139,8 +140,10 @@ class LoopbackServer:
             await self._stopped.wait()
 
     async def _accept(self, reader, writer) -> None:
+        self._connections.add(asyncio.current_task())
         with contextlib.closing(writer), contextlib.suppress(OSError, EOFError, asyncio.CancelledError):
             await self.serve(reader, writer)
+        self._connections.remove(asyncio.current_task())
 
 
 class SyntheticS3(LoopbackServer):

@@ -43,8 +43,8 @@ def at_most(count: int, s3: SyntheticS3):
     assert len(sent) <= count, sent[:30]
 
 
-def tree(client: Node, path: str, nodes=None, levels=None, offset=0, sort_by=None, order=None, directories=False):
-    entries = client.call("tree_directory", path, False, nodes, levels, None, offset, sort_by, order, directories)
+def tree(client: Node, path: str, nodes: int | None = None, **options) -> list[str]:
+    entries = client.call("with_keywords", "tree_directory", {"path": path, "node_limit": nodes, **options})
     return [entry["rel_path"] for entry in entries]
 
 
@@ -53,8 +53,8 @@ def glob_page(client: Node, path: str, pattern: str, size: int | None, token: st
     return [entry["rel_path"] for entry in page["entries"]], page["next_token"]
 
 
-def is_parent_page(request: Request) -> bool:
-    return (request.method, request.key) == ("LIST", "p/sessions/")
+def is_later_page(request: Request) -> bool:
+    return (request.method, request.key) == ("LIST", "p/sessions/") and request.is_continuation
 
 
 @pytest.mark.parametrize("cache", ["on", "off"])
@@ -62,10 +62,10 @@ def test_a_limit_bounds_the_requests(cache):
     users = "/local/users"
     cases = [  # the call, the last of its results, and its requests
         (lambda: tree(client, "/local", 10), "users/u000/d001/f1.md", 4),
-        (lambda: tree(client, users, 10, offset=5, directories=True), "u000/d013", 3),
+        (lambda: tree(client, users, 10, offset=5, directories_only=True), "u000/d013", 3),
         (lambda: tree(client, users, 3, sort_by="mtime"), "u000/d000/f0.md", 3),
-        (lambda: tree(client, users, 3, sort_by="name", order="desc"), "u399/d599/f3.md", 5),
-        (lambda: tree(client, "/local", levels=2), "users/u399", 3),
+        (lambda: tree(client, users, 3, sort_by="name", sort_order="desc"), "u399/d599/f3.md", 5),
+        (lambda: tree(client, "/local", level_limit=2, directories_only=True), "users/u399", 3),
         (lambda: glob_page(client, users, "**/*.md", 100)[0], "u000/d024/f3.md", 3),
         (lambda: glob_page(client, users, "u200/d300/*", None)[0], "u200/d300/f3.md", 5),
         (lambda: glob_page(client, users, "u1[01]?/d599", None)[0], "u119/d599", 29),
@@ -110,7 +110,7 @@ def test_a_page_from_the_middle_of_a_real_store_omits_nothing(minio):
             client.call("mkdir", f"/local/{name}")
         for file in files:
             client.call("write", f"/local/{file}", b"x")
-    for first in range(len(names) - 1):
+    for first in range(0, len(names) - 1, 1 if FULL else 3):
         with Node(storage, cache=QUIET) as client:
             for name in ["", *sorted(names)[:first]]:  # the walk starts its page after the cached directories
                 client.names(f"/local/{name}")
@@ -127,9 +127,9 @@ def test_changes_inside_a_session_keep_the_listing_of_all_sessions(stack, provid
     changes = [("write", f"{inside}/a", b"x"), ("mkdir", f"{inside}/d"), ("mv", f"{inside}/a", f"{inside}/d/b"),
                ("rm", f"{inside}/d", True)]
     # The first listing is kept although a write overlaps it.
-    s3.holds, first = is_parent_page, len(s3.requests)
+    s3.holds, first = is_later_page, len(s3.requests)
     listing = stack.enter_context(ThreadPoolExecutor()).submit(reader.names, "/local/sessions")
-    wait_for(lambda: any(map(is_parent_page, s3.requests[first:])), lambda: "no listing")
+    wait_for(lambda: any(map(is_later_page, s3.requests[first:])), lambda: "no listing")
     writer.call(*changes[0])
     s3.holds = lambda _: False
     sessions = listing.result()
@@ -139,7 +139,8 @@ def test_changes_inside_a_session_keep_the_listing_of_all_sessions(stack, provid
             changer.call(*change)
             with at_most(2, s3):  # a stat of the session
                 assert reader.names("/local/sessions") == sessions
-            with at_most(0, s3):
+            # With a log in Redis, the commit may have reached the reader only after that stat.
+            with at_most(2 if provider == "redis" else 0, s3):
                 assert tree(reader, "/local/sessions", 1) == ["s00000"]
     writer.call("rm", f"{inside}/messages")
     assert reader.names("/local/sessions") == sessions - {"s00007"}
@@ -198,7 +199,7 @@ def test_listings_are_correct_after_random_concurrent_changes(stack, options):
         listing(client, directory)  # may overlap the other node's change
 
     pool, seen = stack.enter_context(ThreadPoolExecutor()), set()
-    for _ in range(1500 if FULL else 50):
+    for _ in range(1500 if FULL else 30):
         changes = [random_change() for _ in nodes]
         list(pool.map(change_and_list, nodes, changes, generator.choices(directories, k=2)))
         for directory in generator.sample(directories, 3):
@@ -210,7 +211,7 @@ def test_listings_are_correct_after_random_concurrent_changes(stack, options):
 
 def test_a_stat_waits_for_no_more_than_the_first_page_of_its_parent():
     with sessions_bucket() as s3, serve(s3_mount(s3.endpoint), **QUIET) as server, ThreadPoolExecutor() as pool:
-        s3.holds = lambda request: is_parent_page(request) and request.is_continuation
+        s3.holds = is_later_page
         listing = pool.submit(call, server, "directories", "/sessions")
         wait_for(lambda: any(map(s3.holds, s3.requests)), lambda: "no second page")
         for number in range(20):

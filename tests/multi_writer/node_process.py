@@ -28,6 +28,9 @@ class Commands:
     def run(self, module: str, function: str, *arguments):
         return getattr(__import__(module), function)(self.client, *arguments)
 
+    def with_keywords(self, method: str, arguments: dict):
+        return getattr(self.client, method)(**arguments)
+
     def chdir(self, directory: str) -> None:
         os.chdir(directory)
 
