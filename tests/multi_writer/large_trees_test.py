@@ -27,7 +27,7 @@ def users_bucket() -> SyntheticS3:
 
 
 def sessions_bucket(sessions: int = SESSIONS) -> SyntheticS3:
-    return SyntheticS3(sessions, lambda n: f"p/sessions/s{n:05}/messages")
+    return SyntheticS3(sessions, lambda n: f"p/sessions/s{n:05}/chat.md")
 
 
 def node(s3: SyntheticS3, cache: dict | None = None, **settings) -> Node:
@@ -142,7 +142,7 @@ def test_changes_inside_a_session_keep_the_listing_of_all_sessions(stack, provid
             # With a log in Redis, the commit may have reached the reader only after that stat.
             with at_most(2 if provider == "redis" else 0, s3):
                 assert tree(reader, "/local/sessions", 1) == ["s00000"]
-    writer.call("rm", f"{inside}/messages")
+    writer.call("rm", f"{inside}/chat.md")
     assert reader.names("/local/sessions") == sessions - {"s00007"}
     writer.call(*changes[0])
     assert reader.names("/local/sessions") == sessions
@@ -226,14 +226,14 @@ def test_readers_share_the_check_that_a_slow_mount_has_postponed():
     with sessions_bucket(1) as s3, ThreadPoolExecutor(16) as pool:
         s3.holds = lambda request: request.key == "p/backend_meta.json"
         with serve(s3_mount(s3.endpoint), **QUIET) as server, at_most(4, s3):
-            reads = [pool.submit(call, server, "files", "/sessions/s00000/messages") for _ in range(12)]
+            reads = [pool.submit(call, server, "files", "/sessions/s00000/chat.md") for _ in range(12)]
             wait_for(lambda: server.metric("ragfs_http_workers_busy") >= len(reads), server.stderr)
             s3.holds = lambda _: False
             assert {read.result() for read in reads} == {GENERATED.data}
 
 
 def test_cached_metadata_needs_no_worker():
-    calls = [("stat", "/sessions/s00000", 200), ("stat", "/sessions/s00000/messages", 200), ("list", "/sessions", 200),
+    calls = [("stat", "/sessions/s00000", 200), ("stat", "/sessions/s00000/chat.md", 200), ("list", "/sessions", 200),
              ("directories", "/sessions&page_size=3", 200),
              *((route, f"/sessions/s0000{n}/none", 404) for n, route in enumerate(["stat", "directories", "files"], 1))]
     with sessions_bucket(30) as s3, serve(s3_mount(s3.endpoint), **QUIET) as server, ThreadPoolExecutor(20) as pool:
@@ -241,8 +241,8 @@ def test_cached_metadata_needs_no_worker():
             return [call(server, route, path, status=status) for route, path, status in calls]
 
         expected = replies()
-        s3.holds = lambda request: request.key.endswith("/messages")
-        misses = [pool.submit(call, server, "files", f"/sessions/s{n:05}/messages") for n in range(10, 30)]
+        s3.holds = lambda request: request.key.endswith("/chat.md")
+        misses = [pool.submit(call, server, "files", f"/sessions/s{n:05}/chat.md") for n in range(10, 30)]
         wait_for(lambda: sum(map(s3.holds, s3.requests)) >= 16, lambda: "some workers are idle")
         assert replies() == expected
         assert not any(miss.done() for miss in misses)
