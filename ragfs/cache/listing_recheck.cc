@@ -62,32 +62,37 @@ bool are_still_directories(const Context& ctx, FileSystem& backend, const std::v
 bool may_pass_recheck(const CachePath& dir, Stamp stamp) { return children_changed_since(dir, stamp).has_value(); }
 
 std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountState& mount, CacheTiers& tiers,
-                                                const DomainClock& clock, const CachePath& dir) {
+                                                const CachePath& dir) {
   if (!mount.backend().traits().object_store || ctx.bypass_cache || !mount.serves(dir.path)) return std::nullopt;
   const std::optional<CacheHit> cached = listing_in_memory(tiers, dir);
   if (!cached || !dir.make_current(ctx.deadline)) return std::nullopt;
-  const EnvelopeInfo& info = cached->envelope.info;
+  EnvelopeInfo info = cached->envelope.info;
   const std::optional<ListingView> listing = ListingView::parse(cached->envelope.payload);
   // An empty directory may have disappeared with a lock file.
   if (!listing || listing->size() == 0 || listing->size() > ctx.max_listing_entries) return std::nullopt;
 
   // A scan or an earlier recheck may have covered some of the mutations.
-  ReadStart known{stamp_of(info), info.filled_at_ns};
   const std::optional<ReadStart> confirmed = dir.confirmations->find_for(dir, cached->envelope);
-  if (confirmed && (confirmed->stamp.epoch != info.epoch || confirmed->stamp.position >= info.stamp))
-    known = *confirmed;
-  if (clock.has_age(known.time_ns, mount.max_age_ns())) return std::nullopt;
+  if (confirmed && (confirmed->stamp.epoch != info.epoch || confirmed->stamp.position >= info.stamp)) {
+    info.epoch = confirmed->stamp.epoch;
+    info.stamp = confirmed->stamp.position;
+    info.filled_at_ns = confirmed->time_ns;
+  }
+  const Validity by_age = validate_entry(dir, info, Freshness::valid, Freshness::valid);
+  if (!is_servable(by_age)) return std::nullopt;
 
   const Stamp now = dir.view().now();  // as in a fill, before the history and the backend are read
-  std::optional<ListingHistory::Children> children = children_changed_since(dir, known.stamp);
-  if (!children || now.epoch != known.stamp.epoch) return std::nullopt;
+  std::optional<ListingHistory::Children> children = children_changed_since(dir, stamp_of(info));
+  if (!children || now.epoch != info.epoch) return std::nullopt;
   const std::optional<std::vector<Path>> in_doubt = subdirectories_in_doubt(dir, *listing, *std::move(children));
   if (!in_doubt || in_doubt->size() > listing->size() / kEntriesPerRecheckStat) return std::nullopt;
   if (!are_still_directories(ctx, mount.backend(), *in_doubt)) return std::nullopt;
 
   // A confirmation saves storing megabytes again.
-  (void)dir.confirmations->add(dir, ObjectKind::listing, hash64(info.version), {now, known.time_ns});
-  return RecheckedListing{.entries = listing->entries(), .waited = !in_doubt->empty()};
+  (void)dir.confirmations->add(dir, ObjectKind::listing, hash64(info.version), {now, info.filled_at_ns});
+  if (by_age == Validity::old) mount.check_later(dir.path, ObjectKind::listing);
+  return RecheckedListing{
+      .entries = listing->entries(), .listed_at_ns = info.filled_at_ns, .waited = !in_doubt->empty()};
 }
 
 }  // namespace ragfs

@@ -16,13 +16,14 @@ namespace ragfs {
 
 struct RecheckedListing {
   std::vector<FileInfo> entries;
-  bool waited = false;  // for the backend
+  int64_t listed_at_ns = 0;  // of DomainClock
+  bool waited = false;       // for the backend
 };
 
 // Call after a lookup has missed. Returns the invalidated listing in this process's memory if it is still correct, and
 // confirms it with its old age. Returns nullopt if the directory must be listed, which includes all errors.
 std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountState& mount, CacheTiers& tiers,
-                                                const DomainClock& clock, const CachePath& dir);
+                                                const CachePath& dir);
 
 // Whether a listing with this stamp is worth storing for recheck_listing(), although the view rejects it.
 bool may_pass_recheck(const CachePath& dir, Stamp stamp);
