@@ -91,6 +91,7 @@ void CachedFileSystem::warm_in_background() {
 }
 
 bool CachedFileSystem::stop_prefetch(Deadline deadline) {
+  reads_.stop_listings();
   blocks_->stop();
   if (scanner_) scanner_->stop();
   if (checker_) checker_->request_stop();

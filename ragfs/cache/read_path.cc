@@ -310,6 +310,10 @@ Result<SharedListing> ReadPath::load_listing(const Context& ctx, const CachePath
   if (is_unlisted(ctx, target, /*waited=*/false, CacheCounter::directory_miss)) {
     return fail_at(ErrorCode::not_found, target.path);
   }
+  if (std::optional<RecheckedListing> rechecked = fills_.recheck_listing(ctx, mount_, target)) {
+    count_listing_hit(target.path, rechecked->waited);
+    return std::make_shared<const std::vector<FileInfo>>(std::move(rechecked->entries));
+  }
   mount_.counters().add(CacheCounter::directory_miss);
   if (read_ahead_ != nullptr) read_ahead_->on_listing_miss(target.path);
   Result<SharedListing> listing = replies_.read_dir(ctx, target);
