@@ -11,6 +11,7 @@
 #include "ragfs/base/hash.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fs/data_source.h"
 #include "ragfs/fs/lock_expiry.h"
 #include "ragfs/fs/names.h"
@@ -94,9 +95,10 @@ Result<FileReplacer::Staged> FileReplacer::stage(TrackedCall& call, PathView pat
     const int error = write_fully(files_, staged.temp->fd(), part->view()).error;
     if (error != 0) return fail_errno(error, path);
   }
+  staged.result.bytes = data.size;
+  if (is_lock_file_name(path.name())) return staged;  // compared by its content, never by its version
   // The mtime that the kernel sets is too coarse to give every write a different version.
   if (const int result = update_mtime(files_, staged.temp->fd()); result < 0) return fail_errno(result, path);
-  staged.result.bytes = data.size;
   return staged;
 }
 
@@ -343,7 +345,8 @@ Result<std::optional<LockedFile>> FileReplacer::lock_and_compare(TrackedCall& ca
   auto target = paths_.find_target(call, path);
   if (!target && !is_absence(target.error().code)) return std::unexpected(std::move(target.error()));
   if (!target || !target->exists) return std::nullopt;
-  if (auto allowed = check_writable(path, *target); !allowed) return std::unexpected(std::move(allowed.error()));
+  RAGFS_RETURN_IF_ERROR(check_regular_file(path, target->status));
+  // This opens the file for writing, which also checks the permission.
   auto lock = EntryLock::try_acquire_contents(files_, call.ctx, path, target->entry);
   if (!lock) return std::unexpected(std::move(lock.error()));
   if (*lock == nullptr || static_cast<uint64_t>((*lock)->status().st_size) != expected.size()) return std::nullopt;

@@ -191,6 +191,11 @@ Error LocalPaths::lookup_error(int negated_errno, PathView path) const {
   }
 }
 
+OwnedFd LocalPaths::open_without_links(PathView path, int flags) const {
+  if (TempNames::in_path(path)) return {*files_, -ENOENT};
+  return {*files_, resolve(root_fd(), RelativePath(path).c_str(), safe_flags(flags), Symlinks::reject)};
+}
+
 Result<OpenedPath> LocalPaths::open(TrackedCall& call, PathView path, int flags) const {
   if (auto usable = root_->check(path); !usable) return std::unexpected(std::move(usable.error()));
   if (TempNames::in_path(path)) return fail_at(ErrorCode::not_found, path);

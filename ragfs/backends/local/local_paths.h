@@ -98,6 +98,9 @@ class LocalPaths {
   // name of a lock file or leads to an internal file.
   Result<Target> find_target(TrackedCall& call, PathView path) const;
 
+  // Only step 1 of the file comment. On failure, get() is a negated errno, which is -ELOOP if `path` has a symlink.
+  // The caller must have checked the root.
+  OwnedFd open_without_links(PathView path, int flags) const;
   // Whether `status` is that of the root directory.
   bool is_root(const struct stat& status) const;
   // Returns `path` with all symlinks resolved. Errors: those of open().

@@ -10,6 +10,7 @@
 #include "ragfs/backends/local/dir_reader.h"
 #include "ragfs/backends/local/local_status.h"
 #include "ragfs/backends/local/stable_read.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fs/names.h"
 
 namespace ragfs {
@@ -80,11 +81,18 @@ Result<OpenedPath> LocalReader::open_noatime(TrackedCall& call, PathView path) {
 }
 
 Result<OpenFile> LocalReader::open_lock_file(TrackedCall& call, PathView path) const {
-  // Most lock files are missing, which this finds with one system call.
-  if (auto found = paths_.open(call, path, O_PATH); !found && found.error().code == ErrorCode::not_found) {
-    return std::unexpected(std::move(found.error()));
+  RAGFS_RETURN_IF_ERROR(paths_.root().check(path));
+  OpenFile file{.fd = paths_.open_without_links(path, O_RDONLY)};
+  // Most lock files are missing. Unlike lookup_error(), this does not ask whether the root was removed, because a
+  // search has just followed the root (LocalBackend::read_many).
+  if (file.fd.get() == -ENOENT || file.fd.get() == -ENOTDIR) return fail_at(ErrorCode::not_found, path);
+  if (file.fd) {
+    if (const int result = stat_fd(files_, file.fd.get(), file.status); result < 0) return fail_errno(result, path);
+    if (!may_be_lock_file(file.status)) return fail_at(ErrorCode::not_found, path);
+    return file;
   }
-  OpenFile file;
+
+  // An ancestor may be a link, which is followed. Or the name belongs to something else, such as a link or a socket.
   const auto entry = paths_.find_entry(call, path, file.status);
   if (!entry) return std::unexpected(entry.error());
   if (!may_be_lock_file(file.status)) return fail_at(ErrorCode::not_found, path);

@@ -43,7 +43,7 @@ bool is_unsupported(int result) {
 TempNames::TempNames() : machine_(machine_token()), instance_id_(static_cast<uint32_t>(random_u64())) {}
 
 std::string TempNames::next() {
-  return fmt::format("{}{}-{:08x}-{:08x}{:08x}", kPrefix, machine_, static_cast<uint32_t>(::getpid()), instance_id_,
+  return fmt::format("{}{}-{:08x}-{:08x}{:08x}", kPrefix, machine_, static_cast<uint32_t>(pid_), instance_id_,
                      counter_.fetch_add(1, std::memory_order_relaxed));
 }
 
@@ -71,7 +71,7 @@ bool TempNames::is_stale(std::string_view name, int64_t mtime_ns, int64_t now_ns
   if (name.substr(kPrefix.size(), kMachineDigits) == machine_) {
     const std::string digits(name.substr(kPidOffset, kPidDigits));
     const auto pid = static_cast<pid_t>(std::strtoul(digits.c_str(), nullptr, 16));
-    if (pid > 0 && pid != ::getpid() && has_exited(pid)) return true;
+    if (pid > 0 && pid != pid_ && has_exited(pid)) return true;
   }
   return now_ns - mtime_ns > stale_age_ns;
 }

@@ -8,6 +8,8 @@
 // Thread-safety: TempNames and TempCleaner may be used from any thread. A TempFile belongs to one thread.
 #pragma once
 
+#include <unistd.h>
+
 #include <atomic>
 #include <functional>
 #include <set>
@@ -15,6 +17,7 @@
 #include <string_view>
 
 #include "ragfs/base/file_io.h"
+#include "ragfs/base/fork_guard.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/path.h"
 
@@ -45,6 +48,8 @@ class TempNames {
   std::string machine_;  // 8 hex digits
   uint32_t instance_id_;
   std::atomic<uint32_t> counter_{0};
+  pid_t pid_ = ::getpid();
+  const ForkGuard fork_guard_{[this] { pid_ = ::getpid(); }};
 };
 
 // Removes the temporary files that crashed processes have left behind. That changes the times of their directory, so

@@ -284,7 +284,8 @@ Result<std::vector<LockFileIo::Candidate>> LockFileIo::lock_files_below(const st
   std::vector<Candidate> found;
   const auto top = locate(dir);
   if (!top) return found;
-  const Context ctx;
+  Context ctx;
+  ctx.names_only = true;  // saves a local directory one system call per entry
   std::map<Path, std::vector<FileInfo>> listed;
   if (top->backend->traits().recursive_listing) {
     // Only saves round trips: after a failure the loop below lists each directory.
