@@ -83,7 +83,7 @@ def rounds_until(condition, at_least: int = 0, seconds: float = 120):
 def wait_for_file_events(pid: int | str = "self") -> None:
     """Waits until a RAGFS process without running calls has handled the inotify events of all earlier changes.
 
-    An event wakes the watcher's thread at once, so it has been handled when all threads sleep again.
+    The watcher's thread wakes within 10 ms of an event, which is less than the time between two polls.
     """
     idle_polls = 0
 
@@ -96,7 +96,7 @@ def wait_for_file_events(pid: int | str = "self") -> None:
         nonlocal idle_polls
         threads = set(Path(f"/proc/{pid}/task").iterdir()) - {Path(f"/proc/{pid}/task/{threading.get_native_id()}")}
         idle_polls = 0 if any(map(is_awake, threads)) else idle_polls + 1
-        return idle_polls == 2  # the watcher also sleeps for a moment before it handles a deferred event
+        return idle_polls == 2  # the watcher also sleeps for a moment between two batches of events
 
     assert wait_until(stays_idle), f"process {pid} stays busy"
 

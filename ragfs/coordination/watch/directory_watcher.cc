@@ -18,6 +18,9 @@ namespace ragfs {
 // An event is always in the kernel's queue, or `is_handling_` is set, or on_change has seen it. It passes through these
 // states in this order, and is_idle() tests them in the same order, so it cannot miss an event. A caller that finds one
 // waits for a round of the thread that began after its call.
+//
+// One write causes about ten events, mostly of its lock file and its temporary file. After a round with events, further
+// ones therefore do not wake the thread for kBatchMs. No reader waits for that, because catch_up() starts a round.
 class DirectoryWatcher::Impl {
  public:
   Impl(std::string root, WatchHandlers handlers, WatchOptions options)
@@ -43,10 +46,15 @@ class DirectoryWatcher::Impl {
       const MutexLock lock(mutex_);
       while (answered_ < request && round_ended_.wait_until(mutex_, deadline)) {
       }
-      if (answered_ < request) return Progress::behind;
+      if (answered_ < request) {
+        is_overdue_ = true;
+        return Progress::behind;
+      }
     }
     return is_watching_ ? Progress::current : Progress::unwatched;
   }
+
+  Progress try_catch_up() { return is_overdue_ ? Progress::behind : catch_up(kTryCatchUpMs); }
 
   void close_in_child() { events_.close(); }
 
@@ -59,6 +67,10 @@ class DirectoryWatcher::Impl {
   static constexpr std::string_view kRootIsGone = "it was moved, removed or replaced.";
   // No event reports a new mount, the move of an unreadable ancestor, or the removal of a directory that is still open.
   static constexpr int kRootCheckMs = 500;
+  // Far less than a program needs to fill the kernel's queue, which has 16,384 events by default.
+  static constexpr int kBatchMs = 10;
+  // A round normally takes microseconds, which is less than handing a non-blocking call to another thread.
+  static constexpr int64_t kTryCatchUpMs = 1;
 
   uint64_t log_position() const { return handlers_.log_position ? handlers_.log_position() : 0; }
 
@@ -98,7 +110,7 @@ class DirectoryWatcher::Impl {
   bool open_root() {
     if (root_fd_) return true;
     OwnedFd opened(PosixFiles::system(), ::open(root_.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC));
-    if (!opened) {
+    if (!opened || ::fstat(opened.get(), &root_status_) != 0) {
       give_up(error_from_errno(errno, "opening it").message);
     } else if (options_.is_root && !options_.is_root(opened.get())) {
       give_up(kRootIsGone);
@@ -109,10 +121,9 @@ class DirectoryWatcher::Impl {
   }
 
   bool check_root() {
-    struct stat opened = {};
     struct stat named = {};
-    if (::fstat(root_fd_.get(), &opened) == 0 && ::stat(root_.c_str(), &named) == 0 && named.st_dev == opened.st_dev &&
-        named.st_ino == opened.st_ino) {
+    if (::stat(root_.c_str(), &named) == 0 && named.st_dev == root_status_.st_dev &&
+        named.st_ino == root_status_.st_ino) {
       return true;
     }
     give_up(kRootIsGone);
@@ -159,8 +170,9 @@ class DirectoryWatcher::Impl {
   }
 
   void step() {
-    is_handling_ = queued_event_bytes(tree_->fd()) > 0;
-    if ((is_handling_ && !tree_->read_events(changes_)) || changes_.size() > kMaxDeferredChanges) {
+    const int queued_bytes = queued_event_bytes(tree_->fd());
+    is_handling_ = queued_bytes > 0;
+    if ((is_handling_ && !tree_->read_events(queued_bytes, changes_)) || changes_.size() > kMaxDeferredChanges) {
       report_incomplete();
       return start();
     }
@@ -179,12 +191,13 @@ class DirectoryWatcher::Impl {
     if (tree_ == nullptr && !wakeup_) return kRootCheckMs;  // only a timeout notices the destructor
     if (tree_ == nullptr) return static_cast<int>(retry_at_.remaining_ns() / kNsPerMs) + 1;
     if (!tree_->is_complete()) return 0;
-    return changes_.empty() ? kRootCheckMs : 1;
+    return is_batching_ ? kBatchMs : kRootCheckMs;
   }
 
   void run() {
     while (true) {
-      std::array<pollfd, 2> fds = {{{wakeup_.get(), POLLIN, 0}, {tree_ ? tree_->fd() : -1, POLLIN, 0}}};
+      const bool wakes_on_event = tree_ != nullptr && !is_batching_;
+      std::array<pollfd, 2> fds = {{{wakeup_.get(), POLLIN, 0}, {wakes_on_event ? tree_->fd() : -1, POLLIN, 0}}};
       ::poll(fds.data(), fds.size(), wait_ms());
       if (eventfd_t count = 0; fds[0].revents != 0) ::eventfd_read(wakeup_.get(), &count);
       if (stopping_) return;
@@ -194,9 +207,13 @@ class DirectoryWatcher::Impl {
       } else if (retry_at_.expired()) {
         start();
       }
+      is_batching_ = is_handling_ || !changes_.empty();
       is_handling_ = false;
-      const MutexLock lock(mutex_);
-      answered_ = requests;
+      {
+        const MutexLock lock(mutex_);
+        answered_ = requests;
+        is_overdue_ = false;
+      }
       round_ended_.notify_all();
     }
   }
@@ -209,6 +226,7 @@ class DirectoryWatcher::Impl {
   std::atomic<bool> stopping_{false};
   std::atomic<bool> is_watching_{false};
   std::atomic<bool> is_handling_{false};
+  std::atomic<bool> is_overdue_{false};                  // catch_up() has timed out since the last round
   std::atomic<uint64_t> deferred_at_{kNothingDeferred};  // log_position() before the last delivery
   std::atomic<uint64_t> requests_{0};                    // of catch_up()
   Mutex mutex_;
@@ -216,6 +234,8 @@ class DirectoryWatcher::Impl {
   uint64_t answered_ RAGFS_GUARDED_BY(mutex_) = 0;
   // Only the thread uses these, once it has started.
   OwnedFd root_fd_;
+  struct stat root_status_ = {};
+  bool is_batching_ = false;           // the last round had events, or has deferred some
   std::unique_ptr<WatchedTree> tree_;  // nullptr after a failure
   ChangeSet changes_;                  // not yet accepted by the handler
   std::optional<std::string> state_;
@@ -229,6 +249,8 @@ DirectoryWatcher::DirectoryWatcher(std::string root, WatchHandlers handlers, Wat
 DirectoryWatcher::~DirectoryWatcher() = default;
 
 DirectoryWatcher::Progress DirectoryWatcher::catch_up(int64_t timeout_ms) { return impl_->catch_up(timeout_ms); }
+
+DirectoryWatcher::Progress DirectoryWatcher::try_catch_up() { return impl_->try_catch_up(); }
 
 void DirectoryWatcher::abandon_in_child() noexcept {
   if (impl_ != nullptr) impl_.release()->close_in_child();

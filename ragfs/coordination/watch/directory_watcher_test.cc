@@ -50,6 +50,12 @@ class RecordingWatcher {
     } while (changed_.wait_until(mutex_, deadline));
     return false;
   }
+  // Returns the changes since the last call, after DirectoryWatcher::catch_up().
+  std::set<std::string> caught_up() {
+    EXPECT_EQ(watcher_.catch_up(60'000), DirectoryWatcher::Progress::current);
+    const MutexLock lock(mutex_);
+    return std::exchange(changes_, {});
+  }
   std::string first_state() {
     const MutexLock lock(mutex_);
     return states_.at(0);
@@ -147,6 +153,14 @@ TEST_F(DirectoryWatcherTest, FollowsDirectoriesThatAppearMoveAndDisappear) {
   EXPECT_EQ(watcher.until("file /6"), Changes{"file /6"});
   std::filesystem::remove(root + "/a");
   EXPECT_TRUE(watcher.sees("directory /a"));
+}
+
+TEST_F(DirectoryWatcherTest, CatchingUpIncludesTheEventsOfAnOpenBatch) {
+  RecordingWatcher watcher(root, options);
+  for (int index = 0; index < 50; ++index) {
+    touch(fmt::format("/{}", index));
+    ASSERT_EQ(watcher.caught_up(), Changes{fmt::format("file /{}", index)});
+  }
 }
 
 TEST_F(DirectoryWatcherTest, RepeatsADeferredChangeWithoutDelayingOthers) {

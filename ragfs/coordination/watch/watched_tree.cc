@@ -210,9 +210,9 @@ void WatchedTree::handle_event(const Path& directory, const inotify_event& event
   changes.emplace(*path, is_directory || is_new_link ? directory_change : change_of_file(*path, event));
 }
 
-bool WatchedTree::read_events(ChangeSet& changes) {
+bool WatchedTree::read_events(int queued_bytes, ChangeSet& changes) {
   std::array<char, kBufferBytes> buffer;
-  for (ssize_t left = queued_event_bytes(fd()); left > 0;) {
+  for (ssize_t left = queued_bytes; left > 0;) {
     const ssize_t size = ::read(fd(), buffer.data(), buffer.size());
     if (size <= 0 || !handle_events({buffer.data(), static_cast<size_t>(size)}, changes)) return false;
     left -= size;

@@ -39,7 +39,8 @@ class WatchedTree {
   // Whether such an event may have been read since the last call.
   bool take_ancestor_event() { return std::exchange(has_ancestor_event_, false); }
   // Adds the waiting events to `changes`, without blocking. Returns false if events were lost.
-  bool read_events(ChangeSet& changes);
+  // `queued_bytes` is a result of queued_event_bytes().
+  bool read_events(int queued_bytes, ChangeSet& changes);
 
  private:
   WatchedTree(int root_fd, const WatchLimits& limits) : root_fd_(root_fd), budget_(limits) {}

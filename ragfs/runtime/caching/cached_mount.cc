@@ -10,12 +10,10 @@ namespace {
 
 using WatchProgress = DirectoryWatcher::Progress;
 
-// An event normally takes microseconds, which is less than handing a non-blocking call to another thread.
-constexpr int64_t kTryCatchUpMs = 1;
 constexpr int64_t kCatchUpMs = 1'000;
 
-WatchProgress catch_up(const MountCache& parts, int64_t timeout_ms) {
-  return parts.watch == nullptr ? WatchProgress::unwatched : parts.watch->catch_up(timeout_ms);
+WatchProgress catch_up(const MountCache& parts) {
+  return parts.watch == nullptr ? WatchProgress::unwatched : parts.watch->catch_up(kCatchUpMs);
 }
 
 // A watcher stops when its own path leads to another directory. A second mount may have another path.
@@ -58,7 +56,7 @@ void CachedMount::reopen_if_outdated() {
 void CachedMount::prepare(bool reads_cache) {
   if (root_ != nullptr) {
     const Pin parts = parts_.pin();
-    const WatchProgress progress = reads_cache ? catch_up(*parts, kCatchUpMs) : WatchProgress::unwatched;
+    const WatchProgress progress = reads_cache ? catch_up(*parts) : WatchProgress::unwatched;
     if (progress == WatchProgress::behind) parts->file_system->suspect(PathView());
     if (!proves_same_root(*parts, progress, *root_)) root_->follow();
   }
@@ -66,13 +64,14 @@ void CachedMount::prepare(bool reads_cache) {
 }
 
 bool CachedMount::try_catch_up(const MountCache& parts) const {
-  const WatchProgress progress = catch_up(parts, kTryCatchUpMs);
-  if (progress == WatchProgress::behind || !parts.file_system->enabled()) return false;
-  if (!proves_same_root(parts, progress, *root_)) {
-    // There is no hit on a network file system, where the lookup could block.
-    if (!parts.file_system->coordinator().is_current()) return false;
-    root_->follow();
+  if (!parts.file_system->enabled()) return false;
+  if (parts.watch != nullptr) {
+    // Without the watcher's proof, the root must be looked up, which could block an event loop on a stalled disk.
+    return proves_same_root(parts, parts.watch->try_catch_up(), *root_) && !is_outdated(parts);
   }
+  // Only a short-lived process has hits without a watcher. On a network file system, it has none either.
+  if (!parts.file_system->coordinator().is_current()) return false;
+  root_->follow();
   return !is_outdated(parts);
 }
 

@@ -1,0 +1,20 @@
+"""A write to a local directory stays cheap. `bench/run python` compares the same counts with upstream's."""
+
+import pytest
+
+import write_syscalls
+from workers import OURS
+
+pytestmark = pytest.mark.integration
+
+REPETITIONS = 30
+BATCH_S = 0.01  # of DirectoryWatcher
+
+
+def test_writes_sync_with_few_system_calls_and_wake_ups():
+    new_file, overwrite, message = write_syscalls.measure(OURS, REPETITIONS).values()
+    assert (new_file.syncs, overwrite.syncs, message.syncs) == (1, 1, 2)
+    assert new_file.calling_thread <= 75 and overwrite.calling_thread <= 92 and message.calling_thread <= 300
+    for cost in (new_file, overwrite):
+        # At worst, each interval is started by one event, and ends without another.
+        assert 0 < cost.polls <= 2 * (cost.seconds / BATCH_S + 2 / REPETITIONS)
