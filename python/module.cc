@@ -38,13 +38,21 @@ nlohmann::json read_git_section(const std::string& path) {
   return config_of(section);
 }
 
-// Whether the environment asks for the adapter that makes OpenViking answer cache hits on its event loop.
-bool wants_inline_hits() {
+// Installs the adapter that makes OpenViking answer cache hits on its event loop, unless the environment forbids it.
+void set_up_inline_hits(bool has_cache) {
   const char* const variable = std::getenv("RAGFS_INLINE_HITS");
-  const std::string_view value = variable == nullptr ? "" : variable;
-  if (value.empty() || value == "0") return false;
-  if (value != "1") throw_error({"RuntimeError", fmt::format("RAGFS_INLINE_HITS must be 0 or 1, not '{}'", value)});
-  return true;
+  const std::string value = variable == nullptr ? "" : variable;
+  if (value == "0") return;
+  if (value == "1") {
+    call_python(import_module("ragfs_asyncio.openviking").attr("_install_on_request"), has_cache);
+    return;
+  }
+  if (!value.empty()) throw_error({"RuntimeError", fmt::format("RAGFS_INLINE_HITS must be 0 or 1, not '{}'", value)});
+  // Another program must not import OpenViking only because it is installed.
+  if (!has_cache || !is_called_by_openviking()) return;
+  // The module's file also works alone, without the rest of the wheel.
+  if (call_python(import_module("importlib.util").attr("find_spec"), "ragfs_asyncio").is_none()) return;
+  call_python(import_module("ragfs_asyncio.openviking").attr("_install_by_default"));
 }
 
 std::shared_ptr<BoundClient> make_client(py::handle config_path, py::handle config, py::handle git_config_path) {
@@ -65,9 +73,7 @@ std::shared_ptr<BoundClient> make_client(py::handle config_path, py::handle conf
   if (git_path && has_git)
     options.warnings.emplace_back("git_config_path is ignored, because config has the section git");
   // Not on import: OpenViking has then not configured its log, and would use its own module after an ImportError.
-  if (wants_inline_hits()) {
-    call_python(import_module("ragfs_asyncio.openviking").attr("_install_on_request"), options.cache_enabled);
-  }
+  set_up_inline_hits(options.cache_enabled);
   auto bound = std::make_shared<BoundClient>();
   bound->client = value_or_throw(without_gil([&] { return openviking::Client::open(std::move(options)); }));
   bound->async_locks = make_async_locks(bound);

@@ -4,7 +4,6 @@
 #include "python/gil.h"
 
 namespace ragfs::python {
-namespace {
 
 bool is_called_by_openviking() {
   auto frame = pybind11::reinterpret_borrow<pybind11::object>(reinterpret_cast<PyObject*>(PyEval_GetFrame()));
@@ -14,8 +13,6 @@ bool is_called_by_openviking() {
   }
   return false;
 }
-
-}  // namespace
 
 void check_openviking_version(pybind11::handle module, bool importing) {
   if (!is_called_by_openviking()) return;

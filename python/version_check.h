@@ -8,6 +8,9 @@
 
 namespace ragfs::python {
 
+// Whether a function of the package `openviking` is on the Python call stack.
+bool is_called_by_openviking();
+
 // Does nothing unless the Python caller belongs to OpenViking. `module` must be fully defined.
 // Throws ImportError if `importing` and OpenViking should use its own module, and RuntimeError if it should stop.
 void check_openviking_version(pybind11::handle module, bool importing);

@@ -7,6 +7,7 @@ method. Every call that is not a hit still goes through OpenViking's code.
 import functools
 import importlib
 import logging
+import sys
 from typing import Any
 
 from ._inline import try_inline
@@ -50,6 +51,12 @@ def install() -> bool:
     if _log.isEnabledFor(logging.WARNING):
         _log.handle(_log.makeRecord(_log.name, logging.INFO, "", 0, f"inline_hits=on openviking={version}", (), None))
     return True
+
+
+def _install_by_default() -> None:
+    """Called when OpenViking constructs a RAGFSBindingClient with a cache, if RAGFS_INLINE_HITS is not set."""
+    if getattr(sys.modules.get("openviking"), "__version__", None) in SUPPORTED_VERSIONS:
+        install()
 
 
 def _install_on_request(has_cache: bool) -> None:

@@ -18,6 +18,17 @@ def test_async_client_keeps_sampling_hits():
     run_script("async_client_worker.py", "sampling", config=EMBEDDED + "      verify_sample: 50\n")
 
 
+@pytest.mark.integration
+def test_event_loop_does_not_wait_for_a_stalled_disk():
+    run_script("stalled_loop_worker.py", "disk")
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("server", ["s3", "redis_log", "redis_cache"])
+def test_event_loop_does_not_wait_for_a_stalled_server(server, minio, redis):
+    run_script("stalled_loop_worker.py", server, minio.rpartition(":")[2], str(redis.port))
+
+
 ADAPTER = """
 import json, logging, sys
 import upstream
@@ -28,7 +39,8 @@ openviking.__version__, original, messages = sys.argv[1], AsyncAGFSClient.run, [
 logging.getLogger("openviking.ragfs_python").addFilter(lambda record: messages.append(record.getMessage()))
 try:
     for _ in range(2):
-        ragfs_python.RAGFSBindingClient(config={"service_name": "t"}).close()
+        exec("Client(config={'service_name': 't'}).close()",
+             {"__name__": sys.argv[2], "Client": ragfs_python.RAGFSBindingClient})
 except RuntimeError as error:
     messages.append(str(error))
 print(json.dumps([AsyncAGFSClient.run is not original, messages]))
@@ -36,14 +48,17 @@ print(json.dumps([AsyncAGFSClient.run is not original, messages]))
 
 
 @pytest.mark.integration
-def test_adapter_patches_only_a_known_version_on_request():
-    def start(value: str, version: str = "0.5.2", config: str = EMBEDDED) -> tuple[bool, list[str]]:
+def test_adapter_patches_only_a_known_version():
+    def start(value: str, version: str = "0.5.2", config: str = "", caller: str = "__main__") -> tuple[bool, list]:
         env = {**worker_env(config=config), "RAGFS_INLINE_HITS": value}
         env["PYTHONPATH"] += f":{upstream.package()}"
-        return tuple(json.loads(run([installed_tool("venv/bin/python3"), "-c", ADAPTER, version], env=env, cwd=HERE)))
+        command = [installed_tool("venv/bin/python3"), "-c", ADAPTER, version, caller]
+        return tuple(json.loads(run(command, env=env, cwd=HERE)))
 
-    assert start("1") == (True, ["inline_hits=on openviking=0.5.2"])
-    assert start("") == (False, [])
+    server = "openviking.utils"
+    assert start("1") == start("", caller=server) == (True, ["inline_hits=on openviking=0.5.2"])
+    assert start("") == start("0", caller=server) == (False, [])
+    assert start("", version="0.5.1", caller=server) == start("", config=NO_CACHE, caller=server) == (False, [])
     for (patched, messages), text in [(start("1", version="0.5.3"), "OpenViking 0.5.2, but this is version 0.5.3"),
                                       (start("1", config=NO_CACHE), "without a cache"),
                                       (start("yes"), "must be 0 or 1")]:

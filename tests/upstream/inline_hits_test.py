@@ -1,4 +1,4 @@
-"""The real openviking-server answers cache hits on its event loop if RAGFS_INLINE_HITS is 1."""
+"""The real openviking-server answers cache hits on its event loop, with default settings."""
 
 import re
 
@@ -7,7 +7,6 @@ import pytest
 from fake_models import FakeModels
 from openviking_environment import Environment, site_packages
 from openviking_server import Server
-from workers import EMBEDDED
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.wheel]
 
@@ -38,8 +37,8 @@ def test_warm_requests_use_no_thread_and_see_writes(tmp_path):
     def thread_calls() -> list[str]:
         return [line for line in calls.read_text().splitlines() if "/resources/watched" in line]
 
-    with FakeModels() as models, Server(environment, tmp_path / "server", models.settings(), EMBEDDED,
-                                        RAGFS_INLINE_HITS="1", THREAD_CALLS=str(calls)) as server:
+    with FakeModels() as models, Server(environment, tmp_path / "server", models.settings(),
+                                        THREAD_CALLS=str(calls)) as server:
         def check(content: str) -> None:
             assert server.call("GET", "content/read", uri=note) == content
             assert server.call("GET", "fs/stat", uri=note)["size"] == len(content)
