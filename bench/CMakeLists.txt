@@ -32,6 +32,9 @@ add_dependencies(bench_http ragfs)
 target_sources(bench_backends PRIVATE s3_bench.cc)
 target_link_libraries(bench_backends PRIVATE ragfs_test_servers)
 
+# bench_hit starts an S3 server.
+target_link_libraries(bench_hit PRIVATE ragfs_test_servers)
+
 # bench_engines starts real engines, and a program that calls each engine's native client.
 target_link_libraries(bench_engines PRIVATE ragfs_test_servers)
 add_dependencies(bench_engines ragfs-engine-host)

@@ -1,5 +1,6 @@
-// Cache hit latency in a local directory, compared with RocksDB's HyperClockCache (65,536 files of 4 KiB, Zipf 1.0).
+// Cache hits in a local directory and in S3, against RocksDB's HyperClockCache (65,536 files of 4 KiB, Zipf 1.0).
 //
+// A hit in a local directory needs a system call, which looks for outside changes. The *_s3 results have none.
 // All variants look up the same paths in the same order and read the first byte of the value. HyperClockCache accepts
 // only 16-byte keys, so its lookup includes the XXH3-128 hash of the path; the *_prehashed results exclude it. The
 // *_quiet results are measured without mutations. The others are measured with 65,536 subtree records and 10,000 path
@@ -16,6 +17,7 @@
 #include "bench/stack.h"
 #include "bench/support.h"
 #include "ragfs/base/hash.h"
+#include "tests/s3/s3_server.h"
 
 namespace ragfs::bench {
 namespace {
@@ -75,7 +77,7 @@ constexpr size_t kSampleEvery = 61;
 
 class RagfsCache {
  public:
-  RagfsCache() {
+  explicit RagfsCache(MountConfig mount) : stack_(std::move(mount), memory_cache(uint64_t{600} << 20)) {
     value_.assign(kFileBytes, 'v');
     for (uint32_t i = 0; i < kFiles; ++i) {
       paths_.add(path_of(i));
@@ -122,8 +124,7 @@ class RagfsCache {
 
  private:
   Context ctx_;
-  TempDirectory root_;
-  Stack stack_{local_mount(root_.path()), memory_cache(uint64_t{600} << 20)};
+  Stack stack_;
   StringArray paths_;
   std::string value_;
 };
@@ -248,19 +249,35 @@ void measure(RagfsCache& ours, HyperClock& hyperclock, const std::array<Draws, 2
   report.add_ratio(key("ratio_per_s_2t"), rates_2[0], rates_2[1]);
 }
 
+MountConfig s3_mount(const s3_test::S3Server& server) {
+  MountConfig mount{.type = "s3fs", .revalidate_ms = 3'600'000};  // no entry becomes due during a run
+  mount.s3.endpoint = server.endpoint();
+  mount.s3.bucket = s3_test::S3Server::kBucket;
+  mount.s3.access_key_id = s3_test::S3Server::kAccessKey;
+  mount.s3.secret_access_key_env = "RAGFS_BENCH_S3_SECRET";
+  ::setenv(mount.s3.secret_access_key_env.c_str(), s3_test::S3Server::kSecretKey, 1);
+  return mount;
+}
+
 int run(int argc, char** argv) {
   const Options options = start(argc, argv);
   const int passes = options.quick ? 5 : 21;
   const size_t draws_per_pass = options.quick ? 300'000 : 1'000'000;
   const std::array<Draws, 2> draws{zipf_draws(kFiles, 1.0, draws_per_pass, 1),
                                    zipf_draws(kFiles, 1.0, draws_per_pass, 2)};
-  RagfsCache ours;
   HyperClock hyperclock;
   Report report("hit");
-  measure(ours, hyperclock, draws, passes, false, "_quiet", report);
-  ours.add_records();
-  measure(ours, hyperclock, draws, passes, true, "", report);
-  report.add("misses", static_cast<double>(ours.misses()));
+  const auto measure_mount = [&](MountConfig mount, const std::string& suffix) {
+    RagfsCache ours(std::move(mount));
+    measure(ours, hyperclock, draws, passes, false, suffix + "_quiet", report);
+    ours.add_records();
+    measure(ours, hyperclock, draws, passes, true, suffix, report);
+    report.add("misses" + suffix, static_cast<double>(ours.misses()));
+  };
+  const TempDirectory root;
+  measure_mount(local_mount(root.path()), "");
+  const s3_test::S3Server server;
+  measure_mount(s3_mount(server), "_s3");
   report.print();
   return 0;
 }

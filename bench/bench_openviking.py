@@ -24,12 +24,12 @@ from paired import Samples, in_parallel, measure, print_table, progress, take_tu
 
 # paired.py explains rows, rounds and the control. VARIANTS describes the servers; "floor" has no storage latency.
 # Each ratio is the time of the first server divided by the time of the second in the same round.
-RATIOS = {"control": ("upstream", "control"), "speedup": ("upstream", "ours"), "inline": ("upstream", "inline"),
-          "vs_redis": ("redis", "ours"), "default": ("upstream_default", "ours_default"),
-          "over_floor": ("ours", "floor")}
+RATIOS = {"control": ("upstream", "control"), "speedup": ("upstream", "ours"), "vs_redis": ("redis", "ours"),
+          "default": ("upstream_default", "ours_default"), "over_floor": ("ours", "floor")}
 TARGETS = {"s3_warm_requests": "0", "s3_warm_over_floor": "<= 1.2", "s3_cold_ls_speedup": ">= 2",
-           "s3_import_speedup": ">= 2", "local_speedup": ">= 1.3", "worst_speedup": ">= 0.9",
-           "worst_control_error": "<= 0.05", "s3_paused_over_floor": "<= 1.3"}
+           "s3_import_speedup": ">= 2", "s3_paused_over_floor": "<= 1.3",
+           "local_default_read_speedup": ">= 1.4", "local_default_write_speedup": ">= 0.95",
+           "worst_speedup": ">= 0.9", "worst_control_error": "<= 0.05"}
 PAUSE_S = 130  # more than twice revalidate_ms
 PAUSED_RATIOS = {"paused": ("upstream_default", "ours_default"), "paused_over_floor": ("ours_default", "floor")}
 PAUSED_TREES = 5  # for each row
@@ -76,22 +76,24 @@ def measure_paused(rows: list[Row], servers: Servers, results: dict, options) ->
 
 
 def measure_group(row: Row, backend: str, group: dict[str, BenchServer], options) -> dict:
-    """Times one row on the servers of `group`. Those with default settings get less time: no target depends on them."""
-    defaults = any(VARIANTS[name].defaults for name in group)
+    """Times one row on the servers of `group`. On S3, those with default settings have no target and get less time."""
+    is_brief = backend == "s3" and any(VARIANTS[name].defaults for name in group)
     in_parallel(row.prepare, group.values())
     if (backend, row.kind) == ("local", "cold"):
         for number in range(cold_rounds(backend, options)):
             for server in group.values():
                 server.load_page_cache(row.target(number))
-    if defaults:
+    if is_brief:
         least = 1 if options.quick else 3
     else:
         least = 2 if options.quick and backend == "s3" else 7
-    seconds = row.weight * (4 if options.quick else 40) / (4 if defaults else 1)
+    seconds = row.weight * (4 if options.quick else 40) / (4 if is_brief else 1)
+    pairs = [RATIOS[name] for name in ("control", "default") if RATIOS[name][1] in group]
+    control = pairs[0] if pairs else RATIOS["over_floor"]  # the row ends when this ratio is precise
     return measure(lambda name, number: row.request(group[name], row.target(number)),
                    {name: server.requests for name, server in group.items()}, warm=row.kind == "warm",
                    rounds=range(least, cold_rounds(backend, options) if row.kind == "cold" else 2000),
-                   seconds=seconds, control=RATIOS["control" if "control" in group else "over_floor"])
+                   seconds=seconds, control=control)
 
 
 def speedups(samples: dict, ratios: dict = RATIOS) -> dict[str, list[float]]:
@@ -211,8 +213,10 @@ def summarize(results: dict) -> dict:
         "s3_paused_over_floor": (statistics.geometric_mean, ratios("paused_over_floor")),
         "s3_cold_ls_speedup": (min, ratios("speedup", backend="s3", name="cold_ls")),
         "s3_import_speedup": (min, ratios("speedup", backend="s3", name="import")),
-        "local_speedup": (statistics.geometric_mean, ratios("inline", backend="local", kind="warm")),
-        "worst_speedup": (min, ratios("speedup") + ratios("inline")),
+        "local_default_read_speedup": (statistics.geometric_mean, ratios("default", backend="local", kind="warm")),
+        "local_default_write_speedup": (min, ratios("default", backend="local", name="session_add_message")
+                                        + ratios("default", backend="local", name="session_create")),
+        "worst_speedup": (min, ratios("speedup")),
         "worst_default_speedup": (min, ratios("default")),
         "worst_control_error": (max, [abs(ratio - 1) for ratio in ratios("control")])}
     return {key: round(combine(values), 3) if values else None for key, (combine, values) in summary.items()}
@@ -250,7 +254,7 @@ def main() -> None:
     summary = summarize(results)
     print("\n" + "; ".join(f"{ratio} = {' / '.join(pair)}" for ratio, pair in (RATIOS | PAUSED_RATIOS).items()))
     for key, value in summary.items():
-        print(f"{key:26}{'not run' if value is None else value:>9}  {TARGETS.get(key, '')}".rstrip())
+        print(f"{key:28}{'not run' if value is None else value:>9}  {TARGETS.get(key, '')}".rstrip())
     if (summary["worst_control_error"] or 0) > 0.05:
         print("Identical servers differ by more than 5 % in a row. Repeat it with --rows, idle and without --quick.")
     print(json.dumps({"bench": "openviking", **summary, "s3_latency_ms": LATENCY_MS, "rows": results}))

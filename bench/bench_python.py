@@ -16,9 +16,12 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
 TESTS = ROOT / "tests" / "python"
+os.environ.setdefault("RAGFS_BUILD_DIR", "build/release")
 sys.path[:0] = [str(TESTS), str(TESTS.parent)]
 import upstream  # noqa: E402
+import write_syscalls  # noqa: E402
 from redis_server import RedisServer  # noqa: E402
+from workers import OURS  # noqa: E402
 
 NO_SYNC = "python:\n  durability: none\n"  # upstream does not sync either
 PYTHON = "/usr/bin/python3"
@@ -104,13 +107,24 @@ def run(module: Path, root: str, rounds: int, config: str, redis_url: str) -> di
     return json.loads(result.stdout)
 
 
+def compare_syscalls() -> dict:
+    """Prints the system calls per write of both modules, and returns their part of the JSON."""
+    ours, theirs = write_syscalls.measure(OURS), write_syscalls.measure(upstream.directory())
+    rows = {name: {"upstream": theirs[name].all_threads, "ours": ours[name].all_threads} for name in ours}
+    print(f"\n{'system calls of all threads':36}{'upstream':>10}{'ours':>10}")
+    for name, row in rows.items():
+        print(f"{name:36}{row['upstream']:10.1f}{row['ours']:10.1f}")
+    worst = max(row["ours"] / row["upstream"] for row in rows.values())
+    return {"write_syscall_ratio": round(worst, 2), "syscalls": rows}
+
+
 def main() -> None:
     if "--help" in sys.argv:
         print(__doc__)
         return
     quick = "--quick" in sys.argv
     source = next((word for word in sys.argv[1:] if not word.startswith("--")), None)
-    ours, upstream_dir = ROOT / "build" / "release" / "python", upstream.directory()
+    ours, upstream_dir = OURS, upstream.directory()
     with tempfile.TemporaryDirectory() as work, RedisServer() as redis:
         config = Path(work, "ragfs.yaml")
         config.write_text(NO_SYNC)
@@ -138,7 +152,7 @@ def main() -> None:
         ratios[key] = round(table[peer][call] / table["ours_cached"][call], 2)
         rounds = [theirs[call] / own[call] for theirs, own in zip(results[peer], results["ours_cached"], strict=True)]
         spread[key] = [round(min(rounds), 2), round(max(rounds), 2)]
-    print(json.dumps({"bench": "python", **ratios, "spread": spread, "median_us": table}))
+    print(json.dumps({"bench": "python", **ratios, **compare_syscalls(), "spread": spread, "median_us": table}))
 
 
 if __name__ == "__main__":

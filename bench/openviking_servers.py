@@ -32,7 +32,6 @@ VARIANTS = {
     "upstream": Variant("upstream's module"),
     "control": Variant("the same again"),
     "ours": Variant("our module", ours=True),
-    "inline": Variant("our module with RAGFS_INLINE_HITS=1", ours=True, backends=("local",)),
     "redis": Variant("upstream's module with its Redis cache and cached_traversal", backends=("s3",)),
     "floor": Variant("our module on memfs", ours=True),
     "upstream_default": Variant("upstream's module with default settings", defaults=True),
@@ -109,8 +108,7 @@ class Servers:
             agfs["cachefs"] = {"backend": "cache", "traversal_mode": "cached_traversal"}
         server = BenchServer(self._environments[variant.ours], self._work / name,
                              {**settings, "storage": {"agfs": agfs}},
-                             NO_SYNC if variant.ours and not variant.defaults else "",
-                             **({"RAGFS_INLINE_HITS": "1"} if name == "inline" else {}))
+                             NO_SYNC if variant.ours and not variant.defaults else "")
         if proxy:
             server.requests = proxy.requests
             for tree in self._trees:

@@ -15,8 +15,7 @@ ROOT = Path(__file__).resolve().parents[1]
 RESULTS, PAGE, CHART = ROOT / "bench/results.json", ROOT / "bench/RESULTS.md", ROOT / "docs/img/openviking.png"
 # The label, colour and marker of each series of the chart, by the name of its ratio in bench_openviking.py.
 SERIES = {"default": ("default settings", "#1f6fb4", "o"), "paused": ("the same, after a 130 s pause", "#8e44ad", "D"),
-          "speedup": ("locks in memory, no sync", "#d9730d", "s"),
-          "inline": ("the same, with inline hits", "#2e8b57", "^")}
+          "speedup": ("locks in memory, no sync", "#d9730d", "s")}
 
 
 def section(name: str, entry: dict | None) -> list[str]:

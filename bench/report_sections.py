@@ -22,23 +22,25 @@ def openviking(result: dict) -> list[str]:
     blocks = ["![Speed-up of each request over upstream, on a local disk and on S3](../docs/img/openviking.png)",
               "A speed-up is upstream's time divided by ours. The control compares upstream with itself, so it shows "
               "the error."]
-    tuned = {"speedup": "speed-up", "inline": "with inline hits", "vs_redis": "over upstream with its Redis cache",
-             "control": "control"}
+    tuned = {"speedup": "speed-up", "vs_redis": "over upstream with its Redis cache", "control": "control"}
     for backend, title in (("local", "Local disk"), ("s3", f"S3 with {result['s3_latency_ms']} ms per request")):
         blocks += [f"{title}, with default settings:",
                    requests(backend, {"default": "speed-up", "paused": "after a 130 s pause"}, "ours_default",
                             "upstream_default", "default_rounds"),
                    f"{title}, with path locks in memory and without syncing:",
                    requests(backend, tuned, "ours", "upstream", "rounds")]
-    blocks += ["With default settings, after a pause of 130 s:", figures(result, Row(
-        "time on S3 / time on memfs, geometric mean of the warm rows", "s3_paused_over_floor", target="<= 1.3"))]
+    blocks += ["With default settings:", figures(
+        result,
+        Row("local speed-up, geometric mean of the warm rows", "local_default_read_speedup", target=">= 1.4"),
+        Row("local speed-up of a message or a new session, the worse", "local_default_write_speedup", target=">= 0.95"),
+        Row("time on S3 / time on memfs after a pause of 130 s, geometric mean of the warm rows",
+            "s3_paused_over_floor", target="<= 1.3"))]
     return [*blocks, "The other targets apply with path locks in memory and without syncing:", figures(
         result,
         Row("S3 data requests, sum of the warm rows", "s3_warm_requests", target="<= 0"),
         Row("time on S3 / time on memfs, worst warm row", "s3_warm_over_floor", target="<= 1.2"),
         Row("speed-up of the first ls on S3", "s3_cold_ls_speedup", target=">= 2"),
         Row("speed-up of the import on S3", "s3_import_speedup", target=">= 2"),
-        Row("local speed-up with inline hits, geometric mean of the warm rows", "local_speedup", target=">= 1.3"),
         Row("speed-up in the worst row", "worst_speedup", target=">= 0.9"),
         Row("largest deviation of the control from 1", "worst_control_error", target="<= 0.05"))]
 
@@ -76,17 +78,38 @@ def python(result: dict) -> list[str]:
             "Above, neither module syncs its writes. By default, RAGFS does. Upstream's cache is in a local Redis.",
             table(["call", "upstream with a cache, µs", "RAGFS with default settings, µs"],
                   ([label, result[f"upstream_cached.{call}"], result[f"ours_default.{call}"]]
-                   for call, (label, _) in calls.items()))]
+                   for call, (label, _) in calls.items())),
+            "System calls of all threads, with default settings:",
+            table(["work", "RAGFS", "upstream"],
+                  ([name, row["ours"], row["upstream"]] for name, row in result.get("syscalls", {}).items())),
+            figures(result, Row("RAGFS / upstream, in the worst row", "write_syscall_ratio", target="<= 1.5"))]
+
+
+def faults(result: dict) -> list[str]:
+    return [table(["measurement", "RAGFS", "upstream"],
+                  ([label, row["ours"], row["upstream"]] for label, row in result["rows"].items())),
+            "The default [durability](../docs/operations/durability.md) lets a power cut undo the last writes as a "
+            "whole. These do not count as lost.",
+            comparison(result, [Row("lost files", "lost_files", "", "upstream_lost_files", "<= 0")],
+                       "upstream", "RAGFS")]
 
 
 def hit(result: dict) -> list[str]:
-    return [comparison(result, (row for suffix, load in (("", "with writes"), ("_quiet", "no writes")) for row in (
-        Row(f"p50, {load}, ns", f"ratio_p50{suffix}", f"hit_p50_ns{suffix}", f"hyperclock_p50_ns{suffix}", "<= 1.5"),
-        Row(f"mean, {load}, ns", f"ratio_mean{suffix}", f"hit_mean_ns{suffix}", f"hyperclock_mean_ns{suffix}"),
-        Row(f"p50, {load}, the peer's keys hashed in advance, ns", f"ratio_p50_prehashed{suffix}",
-            f"hit_p50_ns{suffix}", f"hyperclock_p50_ns_prehashed{suffix}"),
-        Row(f"hits per second on 2 threads, {load}", f"ratio_per_s_2t{suffix}", f"hits_per_s_2t{suffix}",
-            f"hyperclock_per_s_2t{suffix}", ">= 0.8"))), "HyperClockCache")]
+    def rows(suffix: str, load: str) -> list[Row]:
+        return [
+            Row(f"p50, {load}, ns", f"ratio_p50{suffix}", f"hit_p50_ns{suffix}", f"hyperclock_p50_ns{suffix}",
+                "<= 1.5"),
+            Row(f"mean, {load}, ns", f"ratio_mean{suffix}", f"hit_mean_ns{suffix}", f"hyperclock_mean_ns{suffix}"),
+            Row(f"p50, {load}, the peer's keys hashed in advance, ns", f"ratio_p50_prehashed{suffix}",
+                f"hit_p50_ns{suffix}", f"hyperclock_p50_ns_prehashed{suffix}"),
+            Row(f"hits per second on 2 threads, {load}", f"ratio_per_s_2t{suffix}", f"hits_per_s_2t{suffix}",
+                f"hyperclock_per_s_2t{suffix}", ">= 0.8")]
+
+    def backend(suffix: str) -> str:
+        return comparison(result, rows(suffix, "with writes") + rows(f"{suffix}_quiet", "no writes"), "HyperClockCache")
+
+    return ["In a local directory, where each hit makes a system call to look for outside changes:", backend(""),
+            "In S3:", backend("_s3")]
 
 
 def miss(result: dict) -> list[str]:

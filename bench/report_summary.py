@@ -37,6 +37,7 @@ RATIOS = [
     Ratio("grep", "ripgrep on a local copy", "search of a cached S3 tree", "cached_over_ripgrep", is_time=True),
     Ratio("http", "nginx", "HTTP reads", "ratio_nginx"),
     Ratio("hit", "a lookup in HyperClockCache", "C++ on a disk: repeated read", "ratio_p50", is_time=True),
+    Ratio("hit", "a lookup in HyperClockCache", "C++ on S3: repeated read", "ratio_p50_s3", is_time=True),
     Ratio("disk_peers", "foyer", "cache disk: 4 KiB hit", "foyer_4k_hit_ratio", is_time=True),
     Ratio("disk_peers", "foyer", "cache disk: 4 KiB fills", "foyer_4k_fill_ratio"),
 ]

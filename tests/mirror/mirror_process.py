@@ -5,6 +5,7 @@ import pickle
 import random
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import oracle
 
@@ -46,6 +47,19 @@ def store(path: str, data: bytes) -> None:
     ctx = {"account_id": path.split("/")[2], "disable_auto_pathlock": "true"}
     client.ensure_parent_dirs(path, ctx=ctx)
     client.write(path, data, ctx=ctx)
+
+
+def overwrite_in_parallel(paths: list[str], contents: list[bytes], count: int) -> None:
+    """One thread for each of `contents` makes `count` successful writes to random paths."""
+    def overwrite(content: bytes) -> None:
+        written = 0
+        while written < count:
+            with contextlib.suppress(sys.modules["openviking.storage.errors"].LockAcquisitionError):
+                client.write(random.choice(paths), content)
+                written += 1
+
+    with ThreadPoolExecutor(len(contents)) as threads:
+        list(threads.map(overwrite, contents))
 
 
 def timed_write(path: str, data: bytes) -> tuple[float, float]:
