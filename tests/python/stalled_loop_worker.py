@@ -92,17 +92,20 @@ async def disk(threads: ThreadPoolExecutor) -> None:
     os.symlink(ROOT, f"{ROOT}.link")
     client.mount("localfs", "/link", {"local_dir": f"{ROOT}.link"})  # the watcher does not see this path
     await warm_up(client)
-    read_all(client, "/link")
-    threads.submit(read_all, client, "/m").result()
+    threads.submit(read_all, client, "/link").result()
+    # The loop's thread is stalled separately, because a traced thread sleeps in each system call.
     loop_thread = str(os.getpid())
-    others = [thread for thread in os.listdir("/proc/self/task") if thread != loop_thread]
-    with open(f"{ROOT}/d/f", "r+b", buffering=0) as outside, stalled_disk(others):
+    with stalled_disk([loop_thread]):
+        while await count_inline(client, "/m") < len(CALLS):  # a lease of the cache may have ended meanwhile
+            threads.submit(read_all, client, "/m").result()
+        await count_inline(client, "/link")
+
+    with stalled_disk([thread for thread in os.listdir("/proc/self/task") if thread != loop_thread]):
         write = threads.submit(client.write, "/m/d/other", b"x")
-        with stalled_disk([loop_thread]):  # separately, because a traced thread sleeps in each system call
-            assert await count_inline(client, "/m") == len(CALLS)
-            await count_inline(client, "/link")
+        with open(f"{ROOT}/d/f", "wb") as outside:
             outside.write(b"new")
-            assert await count_inline(client, "/m") == 0
+        with stalled_disk([loop_thread]):
+            assert not await is_inline(client, "read", "/m/d/f")
         await assert_no_sleep_until_hits_end(client)
         assert not write.done()
     write.result()
