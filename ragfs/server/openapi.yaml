@@ -1403,6 +1403,8 @@ components:
             'on': {type: boolean}
             provider: {type: string}
             availability: {type: string}
+            provider_hits: {type: integer, description: Keys that a remote provider has returned.}
+            provider_misses: {type: integer, description: Keys that a remote provider did not have.}
             coordination: {$ref: '#/components/schemas/Coordination'}
             hits: {type: integer, minimum: 0}
             misses: {type: integer, minimum: 0}

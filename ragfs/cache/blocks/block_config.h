@@ -11,10 +11,13 @@ namespace ragfs {
 struct BlockConfig {
   // A random read transfers one block, and a remote provider must deliver it within its short timeout.
   static constexpr uint64_t kDefaultBlockBytes = 256 << 10;
+  // A batch of blocks has one timeout. Each block needs this much of it, while other workers use the network too.
+  static constexpr int64_t kTimeoutPerBlockMs = 12;
 
   uint64_t block_bytes = 0;              // a power of two; 0 = the mount uses no blocks
   bool is_short_lived = false;           // a single command, which gains nothing from blocks in its own memory
   uint64_t provider_bytes = UINT64_MAX;  // the capacity of a remote provider, as far as it is known
+  uint64_t blocks_per_get = 1;           // for a provider with the capability `batch_get`
 
   bool enabled() const { return block_bytes != 0; }
   // The comments give the sizes for kDefaultBlockBytes.

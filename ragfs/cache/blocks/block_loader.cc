@@ -154,13 +154,10 @@ void BlockLoader::run(const Context& ctx, const std::shared_ptr<Load>& load) {
 
 Result<LoadedBlocks> BlockLoader::read_blocks(const Context& ctx, const Load& load) {
   const FileBlocks& file = load.file;
-  LoadedBlocks loaded;
+  LoadedBlocks loaded{.blocks = file.get_all(load.extent, ctx.deadline)};
   Extent missing;
-  GetResult cached;
   for (uint64_t offset = load.extent.begin; offset < load.extent.end; offset += file.block_bytes()) {
-    if (cached) cached = file.get(offset, /*is_use=*/true, ctx.deadline);  // a failed provider is not asked again
-    loaded.blocks.push_back(cached && *cached ? **cached : Bytes());
-    if (!loaded.blocks.back().empty()) continue;
+    if (!loaded.blocks[(offset - load.extent.begin) / file.block_bytes()].empty()) continue;
     if (!std::exchange(loaded.used_backend, true)) missing.begin = offset;
     missing.end = std::min(offset + file.block_bytes(), load.extent.end);
   }

@@ -67,22 +67,58 @@ bool FileBlocks::is_in_memory(uint64_t offset) const {
   return tiers_.near() != nullptr ? tiers_.near()->may_hold(hash) : tiers_.provider().may_hold(hash);
 }
 
+std::optional<Bytes> FileBlocks::get_near(const CacheKey& key, uint64_t offset, bool is_use) const {
+  NearTier* const near = tiers_.near();
+  if (near == nullptr) return std::nullopt;
+  std::optional<Bytes> block = accept(near->get(key, !is_use), offset, false);
+  if (block) near->count(NearCounter::hits);
+  return block;
+}
+
+std::optional<Bytes> FileBlocks::accept_from_provider(const CacheKey& key, const std::optional<Bytes>& object,
+                                                      uint64_t offset) const {
+  // The embedded provider verifies what it reads from a disk.
+  std::optional<Bytes> block = accept(object, offset, !tiers_.provider().capabilities().zero_copy);
+  if (block && tiers_.near() != nullptr && !mount_.blocks().is_short_lived) {
+    tiers_.near()->put(key, {.payload = object->view()}, {.ttl_ms = clock_.ttl_ms()});
+  }
+  return block;
+}
+
 GetResult FileBlocks::get(uint64_t offset, bool is_use, Deadline deadline) const {
   const CacheKey key = KeySpace::block_key(key_, offset / block_bytes_);
-  NearTier* const near = tiers_.near();
-  if (std::optional<Bytes> block = near ? accept(near->get(key, !is_use), offset, false) : std::nullopt) {
-    near->count(NearCounter::hits);
-    return block;
-  }
+  if (std::optional<Bytes> block = get_near(key, offset, is_use)) return block;
   GuardedProvider& provider = tiers_.provider();
   GetResult object = is_use ? provider.get(key, deadline) : std::move(provider.peek_many({&key, 1}, deadline).front());
   if (!object) return object;
-  // The embedded provider verifies what it reads from a disk.
-  std::optional<Bytes> block = accept(*object, offset, !provider.capabilities().zero_copy);
-  if (block && near != nullptr && !mount_.blocks().is_short_lived) {
-    near->put(key, {.payload = (*object)->view()}, {.ttl_ms = clock_.ttl_ms()});
+  return accept_from_provider(key, *object, offset);
+}
+
+std::vector<Bytes> FileBlocks::get_all(Extent extent, Deadline deadline) const {
+  std::vector<Bytes> blocks;
+  std::vector<CacheKey> keys;  // of the blocks that the near cache lacks
+  std::vector<uint64_t> offsets;
+  for (uint64_t offset = extent.begin; offset < extent.end; offset += block_bytes_) {
+    const CacheKey key = KeySpace::block_key(key_, offset / block_bytes_);
+    blocks.push_back(get_near(key, offset, /*is_use=*/true).value_or(Bytes()));
+    if (!blocks.back().empty()) continue;
+    keys.push_back(key);
+    offsets.push_back(offset);
   }
-  return block;
+  GuardedProvider& provider = tiers_.provider();
+  const size_t batch_size = provider.capabilities().batch_get ? mount_.blocks().blocks_per_get : 1;
+  for (size_t next = 0; next < keys.size();) {
+    const auto batch = std::span<const CacheKey>(keys).subspan(next, std::min(batch_size, keys.size() - next));
+    const std::vector<GetResult> objects = batch.size() == 1 ? std::vector<GetResult>{provider.get(batch[0], deadline)}
+                                                             : provider.get_many(batch, deadline);
+    for (const GetResult& object : objects) {
+      if (!object) return blocks;
+      const uint64_t index = (offsets[next] - extent.begin) / block_bytes_;
+      blocks[index] = accept_from_provider(keys[next], *object, offsets[next]).value_or(Bytes());
+      ++next;
+    }
+  }
+  return blocks;
 }
 
 void FileBlocks::put(uint64_t offset, std::string_view data, uint64_t streamed_bytes, Deadline deadline) const {

@@ -12,6 +12,7 @@
 #include <algorithm>
 #include <optional>
 #include <string_view>
+#include <vector>
 
 #include "ragfs/cache/coherence/cache_tiers.h"
 #include "ragfs/cache/format/envelope.h"
@@ -47,6 +48,8 @@ class FileBlocks {
   // Shares the cache's buffer. Only with `is_use` does the hit protect the block from eviction.
   // Errors: the provider's.
   GetResult get(uint64_t offset, bool is_use, Deadline deadline) const;
+  // Returns each block of `extent`, or empty Bytes in its place. After an error, the provider is not asked again.
+  std::vector<Bytes> get_all(Extent extent, Deadline deadline) const;
   // Stores the complete blocks in `data`, unless a mutation or a purge has intervened. `streamed_bytes` is how much the
   // reader has read sequentially before `offset`. Best effort.
   void put(uint64_t offset, std::string_view data, uint64_t streamed_bytes, Deadline deadline) const;
@@ -58,6 +61,10 @@ class FileBlocks {
   bool is_valid(const EnvelopeInfo& block) const;
   // Returns the payload if `object` is the valid block at `offset`.
   std::optional<Bytes> accept(const std::optional<Bytes>& object, uint64_t offset, bool verify) const;
+  std::optional<Bytes> get_near(const CacheKey& key, uint64_t offset, bool is_use) const;
+  // Like accept(), and copies a valid block to the near cache.
+  std::optional<Bytes> accept_from_provider(const CacheKey& key, const std::optional<Bytes>& object,
+                                            uint64_t offset) const;
 
   const MountState& mount_;
   CacheTiers& tiers_;

@@ -112,6 +112,11 @@ CacheKey KeySpace::block_key(const CacheKey& file, uint64_t index) {
   return CacheKey(fmt::format("{}-{}", file.text(), index), block_key_hash(file, index));
 }
 
+bool KeySpace::is_block_key(const CacheKey& key) {
+  const std::string_view text = key.text();
+  return text.substr(text.rfind(':') + 1).contains('-');  // other keys end in a hexadecimal hash
+}
+
 std::array<std::string, 2> KeySpace::object_prefixes(std::string_view account) const {
   const std::string part = encode_key_part(account);
   std::array<std::string, 2> out;

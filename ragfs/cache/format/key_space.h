@@ -53,6 +53,7 @@ class KeySpace {
   // The key of a file's block, and its hash. It extends the file's key, so purges and account shares cover it.
   static CacheKey block_key(const CacheKey& file, uint64_t index);
   static uint64_t block_key_hash(const CacheKey& file, uint64_t index) { return mix64(file.hash() + index + 1); }
+  static bool is_block_key(const CacheKey& key);
   // The key prefixes of an account's files and listings. `subtree:` keys hold no user data and are excluded.
   std::array<std::string, 2> object_prefixes(std::string_view account) const;
   bool owns(std::string_view key) const;  // true for the keys of this namespace

@@ -198,7 +198,10 @@ std::unexpected<Error> GuardedProvider::shed_stuck_key() {
 
 void GuardedProvider::record_get(const CacheKey& key, const GetResult& result) {
   if (in_process_) return;
-  if (result) return stuck_keys_.on_answer(key.hash());
+  if (result) {
+    (result->has_value() ? hits_ : misses_).fetch_add(1, std::memory_order_relaxed);
+    return stuck_keys_.on_answer(key.hash());
+  }
   if (result.error().code == ErrorCode::timeout) stuck_keys_.on_timeout(key.hash(), successes_.load());
 }
 
@@ -296,6 +299,8 @@ Result<uint64_t> GuardedProvider::erase_prefixes(std::span<const std::string> pr
 GuardCounts GuardedProvider::counts() const {
   GuardCounts counts;
   counts.calls = calls_.load();
+  counts.hits = hits_.load();
+  counts.misses = misses_.load();
   counts.shed = shed_.load();
   counts.opened = opened_.load();
   {

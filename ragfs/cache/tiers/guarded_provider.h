@@ -52,9 +52,11 @@ struct GuardLatencies {
 
 struct GuardCounts {
   uint64_t calls = 0;
-  uint64_t shed = 0;                               // calls rejected by the open breaker or by StuckKeys
-  uint64_t opened = 0;                             // transitions from closed to open
-  uint64_t open_ns = 0;                            // total time during which the breaker was not closed
+  uint64_t hits = 0;     // keys that a remote provider has returned, whether or not their entries were valid
+  uint64_t misses = 0;   // keys that it did not have
+  uint64_t shed = 0;     // calls rejected by the open breaker or by StuckKeys
+  uint64_t opened = 0;   // transitions from closed to open
+  uint64_t open_ns = 0;  // total time during which the breaker was not closed
   std::array<uint64_t, kErrorCodeCount> errors{};  // by ErrorCode
 };
 
@@ -144,6 +146,8 @@ class GuardedProvider {
 
   std::atomic<BreakerState> state_{BreakerState::closed};
   std::atomic<uint64_t> calls_{0};
+  std::atomic<uint64_t> hits_{0};
+  std::atomic<uint64_t> misses_{0};
   std::atomic<uint64_t> shed_{0};
   std::atomic<uint64_t> opened_{0};
   std::atomic<bool> last_call_failed_{false};

@@ -46,6 +46,9 @@ Json summarize_status(const Json& before, const Json& now) {
           {"requests_per_second", per_second("/requests/total")},
           {"errors_per_second", per_second("/requests/errors")},
           {"hit_ratio", lookups == 0 ? Json() : Json(static_cast<double>(hits) / static_cast<double>(lookups))},
+          {"provider", now.at("cache").at("provider")},
+          {"provider_hits", increase("/cache/provider_hits")},
+          {"provider_misses", increase("/cache/provider_misses")},
           {"p50_ns", quantile(0.5)},
           {"p99_ns", quantile(0.99)},
           {"backend_requests_per_second", per_second("/backend/requests")},
@@ -78,6 +81,15 @@ std::string usage_text(const Json& tiers, bool disks) {
   return fmt::format("{} {:>3}%", format_bytes(used_bytes), 100 * used_bytes / capacity_bytes);
 }
 
+// Only a remote provider has these counts.
+void print_provider_hits(Console& console, const Json& summary) {
+  const auto hits = summary.at("provider_hits").get<uint64_t>();
+  const auto misses = summary.at("provider_misses").get<uint64_t>();
+  if (hits + misses == 0) return;
+  console.line(fmt::format("provider    {}: {}, {}", console.name(summary.at("provider").get<std::string>()),
+                           format_quantity(hits, "hit", "hits"), format_quantity(misses, "miss", "misses")));
+}
+
 void print_summary(Console& console, const Json& summary) {
   const auto uptime_s = summary.at("interval_ms").get<uint64_t>() / 1000;
   console.line(fmt::format("uptime      {}:{:02}:{:02}", uptime_s / 3600, uptime_s / 60 % 60, uptime_s % 60));
@@ -85,6 +97,7 @@ void print_summary(Console& console, const Json& summary) {
                            rate_text(summary.at("requests_per_second"))));
   console.line(fmt::format("errors      {} per second", rate_text(summary.at("errors_per_second"))));
   console.line("hit ratio   " + ratio_text(summary.at("hit_ratio")));
+  print_provider_hits(console, summary);
   console.line(summary.at("p50_ns").is_null()
                    ? "latency     -"
                    : fmt::format("latency     p50 < {}, p99 < {}", latency_text(summary.at("p50_ns")),

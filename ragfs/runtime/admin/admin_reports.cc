@@ -163,7 +163,9 @@ Json status_json(const Instance& instance, int64_t uptime_ms, const LatencyHisto
             {"availability", report.availability},
             {"coordination", coordination_json(report)},
             {"hits", report.hits},
-            {"misses", report.misses}}},
+            {"misses", report.misses},
+            {"provider_hits", report.provider_hits},
+            {"provider_misses", report.provider_misses}}},
           {"backend", backend_json(instance, report)},
           {"tiers", tiers_json(report, details)}};
 }

@@ -163,6 +163,8 @@ void report_provider_calls(CoherenceDomain& domain, CacheReport& report) {
     errors += calls.errors[i];
     report.provider_errors.emplace_back(kind_name(static_cast<ErrorCode>(i)), calls.errors[i]);
   }
+  report.provider_hits = calls.hits;
+  report.provider_misses = calls.misses;
   count("error", errors);
   count("provider_bypassed", calls.shed);
   count("breaker_opened", calls.opened);
@@ -258,6 +260,9 @@ CachedMountConfig CacheLayer::mount_config(const OpenedMount& mount) const {
   const BlockConfig blocks{.block_bytes = BlockConfig::kDefaultBlockBytes, .is_short_lived = !mount.config.watch};
   if ((is_remote(traits) || traits.database) && config.policy.max_file_size_bytes >= blocks.small_file_bytes()) {
     config.blocks = blocks;
+    const int64_t timeout_ms = config_.cache.effective_operation_timeout_ms();
+    config.blocks.blocks_per_get =
+        static_cast<uint64_t>(std::max<int64_t>(1, timeout_ms / BlockConfig::kTimeoutPerBlockMs));
     // The size of the cluster is unknown, but it includes this process's segment.
     const uint64_t segment_bytes = config_.cache.mooncake.global_segment_size;
     if (config_.cache.provider == "mooncake" && segment_bytes != 0) config.blocks.provider_bytes = segment_bytes;

@@ -70,6 +70,8 @@ struct CacheReport {
   bool outlives_process = false;                           // entries can survive a restart
   std::string state;                                       // circuit breaker: closed, open or probing
   std::vector<std::pair<std::string, uint64_t>> counters;  // totals, including unmounted mounts
+  uint64_t provider_hits = 0;                              // see GuardCounts
+  uint64_t provider_misses = 0;
   std::vector<CacheMountReport> mounts;
   std::vector<std::pair<std::string, uint64_t>> provider_errors;  // by kind
   std::vector<CacheLatency> latencies;
