@@ -2,6 +2,7 @@
 
 #include <pthread.h>
 
+#include <condition_variable>
 #include <thread>
 #include <utility>
 
@@ -46,7 +47,18 @@ Status FailoverClient::connect() {
     done = connect_to(index, &unused);
     if (unused != nullptr) destroy_in_background(std::move(unused));
   } while (!done.IsOk() && ++index < addresses_.size());
+  if (done.IsOk()) detector_thread_ = std::jthread([this](const std::stop_token& stop) { run_detector(stop); });
   return done;
+}
+
+void FailoverClient::run_detector(const std::stop_token& stop) {
+  ::pthread_setname_np(::pthread_self(), "ragfs-split");
+  std::mutex timer_mutex;
+  std::condition_variable_any timer;
+  std::unique_lock lock(timer_mutex);
+  while (!timer.wait_for(lock, stop, SplitDetector::kPeriod, [&] { return stop.stop_requested(); })) {
+    detector_.step(*client());
+  }
 }
 
 std::shared_ptr<KVClient> FailoverClient::client() const {
@@ -81,7 +93,9 @@ void FailoverClient::start_failover() {
 
 void FailoverClient::shut_down() {
   std::shared_ptr<KVClient> client;
+  detector_thread_.request_stop();
   const bool reachable = probe().IsOk();
+  detector_thread_.join();  // after the probe, so that both wait for a dead worker at the same time
   {
     const std::lock_guard lock(mutex_);
     client = std::move(client_);

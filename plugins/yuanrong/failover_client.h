@@ -16,7 +16,10 @@
 #include <memory>
 #include <mutex>
 #include <string>
+#include <thread>
 #include <vector>
+
+#include "plugins/yuanrong/split_detector.h"
 
 namespace ragfs::yuanrong {
 
@@ -36,6 +39,8 @@ class FailoverClient : public std::enable_shared_from_this<FailoverClient> {
   std::shared_ptr<datasystem::KVClient> client() const;
   // Checks the worker with a get of an absent key. Takes at most the SDK's request timeout.
   datasystem::Status probe() const;
+  // The latest result of a SplitDetector, which runs on a thread from connect() until shut_down().
+  bool is_cluster_split() const { return detector_.is_split(); }
   // Tries each other worker once, on a background thread. Does nothing if a failover is already running.
   void start_failover();
   // Shuts the client down, in the background if its worker is unreachable.
@@ -45,10 +50,13 @@ class FailoverClient : public std::enable_shared_from_this<FailoverClient> {
   // Connects to addresses_[index] and makes it the current worker. *unused receives the client that the caller must
   // destroy: the previous one on success, the new one on failure.
   datasystem::Status connect_to(size_t index, std::shared_ptr<datasystem::KVClient>* unused);
+  void run_detector(const std::stop_token& stop);
 
   const datasystem::ConnectOptions options_;
   const std::vector<WorkerAddress> addresses_;
   std::atomic<bool> failing_over_{false};
+  SplitDetector detector_;
+  std::jthread detector_thread_;
   mutable std::mutex mutex_;  // guards the members below
   std::shared_ptr<datasystem::KVClient> client_;
   size_t current_index_ = 0;

@@ -249,8 +249,15 @@ int32_t put_if_absent_tx(Handle* handle, Item* items, size_t count, int64_t) {
 int32_t health(Handle* handle, int64_t) {
   last_failure.clear();
   const int32_t status = record_status(handle->connection->probe());
-  if (status != RAGFS_ENGINE_OK) handle->connection->start_failover();
-  return status;
+  if (status != RAGFS_ENGINE_OK) {
+    handle->connection->start_failover();
+    return status;
+  }
+  if (!handle->connection->is_cluster_split()) return RAGFS_ENGINE_OK;
+  last_failure =
+      "the workers see only a part of each other's keys. If all of them run, their metadata service has lost its data: "
+      "restart all workers, and use etcd (docs/guides/yuanrong.md)";
+  return RAGFS_ENGINE_UNAVAILABLE;
 }
 
 void last_error(Handle*, char* out, size_t out_size) { copy_string(last_failure, out, out_size); }
