@@ -1,3 +1,9 @@
+# The process in which an engine plugin runs.
+add_executable(ragfs-engine-host host/main.cc)
+target_link_libraries(ragfs-engine-host PRIVATE ragfs_plugin_host)
+set_target_properties(ragfs-engine-host PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${PROJECT_BINARY_DIR})
+ragfs_use_profile(ragfs-engine-host warm)
+
 # Engine plugins: libragfs_engine_NAME.so, next to the program. They are loaded with dlopen(), never linked.
 function(ragfs_engine_plugin name)
   add_library(ragfs_engine_${name} MODULE ${ARGN})
@@ -10,15 +16,22 @@ ragfs_engine_plugin(example example/example_engine.cc)
 install(TARGETS ragfs_engine_example DESTINATION ${RAGFS_PLUGIN_DIR})
 
 # The Mooncake host that uses the client from the Python wheel.
-foreach(script mooncake_host.py mooncake_adapter.py)
+foreach(script mooncake_host.py mooncake_adapter.py mooncake_disk.py mooncake_network.py)
   configure_file(mooncake/${script} ${PROJECT_BINARY_DIR}/${script} COPYONLY)
   install(FILES mooncake/${script} DESTINATION ${RAGFS_PLUGIN_DIR})
+  install(FILES mooncake/${script} DESTINATION ragfs COMPONENT python EXCLUDE_FROM_ALL)
 endforeach()
 
 # The openYuanrong plugin needs the SDK from its wheel (tests/requirements.txt). YUANRONG_HOME may name another
 # directory that contains include/ and lib/.
 set(RAGFS_WITH_YUANRONG AUTO CACHE STRING "The openYuanrong plugin: ON, OFF or AUTO (if its SDK is found)")
-file(GLOB yuanrong_places ${PROJECT_SOURCE_DIR}/build/venv/lib/python3*/site-packages/yr/datasystem)
+file(GLOB yuanrong_places ${PROJECT_SOURCE_DIR}/build/venv/lib/python3*/site-packages/yr/datasystem
+     ${PROJECT_SOURCE_DIR}/build/yuanrong/yr/datasystem)
+if(RAGFS_WHEEL)  # pip has installed the SDK for this build (pyproject.toml)
+  execute_process(COMMAND ${Python_EXECUTABLE} -c "import sys; print(*sys.path, sep=';', end='')" OUTPUT_VARIABLE paths)
+  list(TRANSFORM paths APPEND /yr/datasystem)
+  list(APPEND yuanrong_places ${paths})
+endif()
 find_path(YUANRONG_HOME include/datasystem/kv_client.h HINTS ENV YUANRONG_HOME PATHS ${yuanrong_places} NO_CACHE
           NO_DEFAULT_PATH)
 if(RAGFS_WITH_YUANRONG AND NOT RAGFS_WITH_YUANRONG MATCHES "^(AUTO|auto)$" AND NOT YUANRONG_HOME)
@@ -42,6 +55,8 @@ if(YUANRONG_HOME AND RAGFS_WITH_YUANRONG AND NOT RAGFS_SANITIZE STREQUAL "thread
   install(TARGETS ragfs_engine_yuanrong DESTINATION ${RAGFS_PLUGIN_DIR})
   install(DIRECTORY ${YUANRONG_HOME}/lib DESTINATION ${RAGFS_PLUGIN_DIR}/yuanrong)
   install(FILES ${YUANRONG_HOME}/VERSION DESTINATION ${RAGFS_PLUGIN_DIR}/yuanrong)
+  # The wheel has no copy of the SDK. RAGFS finds one at run time (ragfs/runtime/setup/engine_configs.cc).
+  install(TARGETS ragfs-engine-host ragfs_engine_yuanrong DESTINATION ragfs COMPONENT python EXCLUDE_FROM_ALL OPTIONAL)
 endif()
 
 # The native Mooncake plugin needs a libmooncake_store that the user has built. The wheel lacks its C API.

@@ -31,12 +31,8 @@ endforeach()
 # The wheel (pyproject.toml).
 install(TARGETS ragfs_python LIBRARY DESTINATION . COMPONENT python EXCLUDE_FROM_ALL)
 if(RAGFS_WHEEL)
-  add_dependencies(ragfs_python ragfs)
+  add_dependencies(ragfs_python ragfs ragfs-engine-host)
   install(PROGRAMS $<TARGET_FILE:ragfs> DESTINATION ${SKBUILD_SCRIPTS_DIR} COMPONENT python EXCLUDE_FROM_ALL)
   install(CODE "execute_process(COMMAND \"${CMAKE_STRIP}\" \"${SKBUILD_SCRIPTS_DIR}/ragfs\")" COMPONENT python
           EXCLUDE_FROM_ALL)
-  foreach(folder ragfs ${SKBUILD_DATA_DIR}/${RAGFS_PLUGIN_DIR})  # for the module, and for the program in PREFIX/bin
-    install(FILES ../plugins/mooncake/mooncake_host.py ../plugins/mooncake/mooncake_adapter.py DESTINATION ${folder}
-            COMPONENT python EXCLUDE_FROM_ALL)
-  endforeach()
 endif()

@@ -47,6 +47,16 @@ bool wants_inline_hits() {
   return true;
 }
 
+// Mooncake's package is installed next to this module, and a service's PATH rarely names that environment.
+void default_to_own_interpreter(CacheConfig& cache) {
+  MooncakeSection& mooncake = cache.mooncake;
+  if (cache.provider != "mooncake" || mooncake.client != "wheel" || !mooncake.python.empty()) return;
+  const char* const from_env = std::getenv("MOONCAKE_PYTHON");
+  if (from_env != nullptr && *from_env != '\0') return;
+  const py::object executable = import_module("sys").attr("executable");
+  mooncake.python = optional_text(executable, "sys.executable").value_or("");
+}
+
 std::shared_ptr<BoundClient> make_client(py::handle config_path, py::handle config, py::handle git_config_path) {
   check_openviking_version(import_module("ragfs_python"), /*importing=*/false);
   const std::string path = optional_text(config_path, "config_path").value_or("");
@@ -62,6 +72,7 @@ std::shared_ptr<BoundClient> make_client(py::handle config_path, py::handle conf
   const bool has_git = sections.contains("git");
   const nlohmann::json git_section = git_path && !has_git ? read_git_section(*git_path) : nlohmann::json();
   openviking::Options options = value_or_throw(openviking::parse_options(path, sections, git_section));
+  default_to_own_interpreter(options.config.cache);
   if (git_path && has_git)
     options.warnings.emplace_back("git_config_path is ignored, because config has the section git");
   // Not on import: OpenViking has then not configured its log, and would use its own module after an ImportError.

@@ -28,6 +28,7 @@ build_wheel() {
   tag=$("$1" -I -c 'import sys; print("cp%d%d" % sys.version_info[:2])')
   work=$(mktemp -d -p "$scratch")
   if [[ ! -d $tools ]]; then
+    scripts/install_test_tools.sh yuanrong  # pip finds no SDK for Python 3.13 and later
     scripts/build.sh release ragfs ragfs_openviking_client  # for cmake/ReleaseLibraries.cmake
     "$1" -I -m venv "$scratch/tools"
     "$tools/pip" install --quiet --disable-pip-version-check 'auditwheel>=6.4' patchelf 'pip>=22.3' 'wheel>=0.45'
@@ -36,7 +37,7 @@ build_wheel() {
   CXX=${CXX:-c++} "$tools/pip" --python "$(command -v "$1")" wheel --verbose --disable-pip-version-check --no-deps \
     --wheel-dir "$work" --config-settings=build-dir="build/wheel/$tag" .
   # Copies the shared libraries into the wheel, and tags it with the oldest glibc that it runs on.
-  PATH=$tools:$PATH auditwheel repair --wheel-dir "$work/repaired" "$work"/*.whl
+  PATH=$tools:$PATH auditwheel repair --exclude libdatasystem.so --wheel-dir "$work/repaired" "$work"/*.whl
   "$tools/wheel" unpack --dest "$work/unpacked" "$work"/repaired/*.whl
   "$tools/python3" scripts/add_wheel_licenses.py "$work"/unpacked/*
   rm -f "$output"/*-"$tag"-*.whl

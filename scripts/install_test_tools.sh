@@ -1,11 +1,13 @@
 #!/usr/bin/env bash
 # Installs the integration test dependencies that are not in packages/. Does nothing when they are up to date.
 #
-#   scripts/install_test_tools.sh [PART...]     (default: the first three)
+#   scripts/install_test_tools.sh [PART...]     (default: the first four)
 #
 #   servers     build/servers: test servers and actionlint from conda-forge; needs micromamba, mamba or conda
 #   venv        build/venv: the Python packages in tests/requirements.txt, including the cache engines
 #   prometheus  build/prometheus: prometheus and promtool from Debian, unless both are on the PATH
+#   etcd        build/etcd: etcd from Debian, unless it is on the PATH
+#   yuanrong    build/yuanrong: openYuanrong's SDK and worker, with any version of Python
 #   cargo       build/cargo: the file system test suites fsx and pjdfstest from crates.io; needs Rust 1.85 or later
 #   rclone      build/rclone: a newer rclone than Debian's, from conda-forge, for `bench/run mount`
 #   guest       build/guest: Debian's kernel and an initramfs, for the QEMU guest of tests/rdma
@@ -55,22 +57,48 @@ install_venv() {
   echo "$digest" >"$marker"
 }
 
-# The packages are only unpacked, because installing them would start a service that listens on all addresses.
-install_prometheus() {
-  local marker=build/prometheus/packages.txt packages=(prometheus) file
-  if [[ -f $marker ]] || type -P prometheus promtool >/dev/null; then return; fi
-  # Since Debian 13, promtool is a separate package.
-  if [[ $(LC_ALL=C apt-cache policy promtool) == *'Candidate: '[0-9]* ]]; then packages+=(promtool); fi
-  echo "Unpacking Debian's ${packages[*]} into build/prometheus"
-  rm -rf build/prometheus
-  mkdir build/prometheus
-  (cd build/prometheus && apt-get -qq download "${packages[@]}") ||
-    die "cannot download ${packages[*]}. Run 'apt-get update', or put prometheus and promtool on the PATH."
-  for file in build/prometheus/*.deb; do
-    dpkg-deb --extract "$file" build/prometheus
+# The SDK and the worker do not use Python, so the package for 3.11 also serves the versions that have none.
+install_yuanrong() {
+  local marker=build/yuanrong/packages.txt package
+  package=$(grep -o '^openyuanrong[^;]*' tests/requirements.txt)
+  up_to_date "$marker" "$package" && return
+  echo "Installing $package into build/yuanrong"
+  rm -rf build/yuanrong
+  "$PYTHON" -I -m venv build/yuanrong/installer || die "cannot create an environment. Install the package python3-venv."
+  build/yuanrong/installer/bin/python3 -I -m pip install --quiet --disable-pip-version-check --no-compile --no-deps \
+    --python-version 3.11 --target build/yuanrong "$package"
+  rm -r build/yuanrong/installer
+  echo "$package" >"$marker"
+}
+
+# unpack_from_debian FOLDER PACKAGE...
+# The packages are only unpacked, because installing them would start a service.
+unpack_from_debian() {
+  local folder=$1 file
+  shift
+  echo "Unpacking Debian's $* into $folder"
+  rm -rf "$folder"
+  mkdir "$folder"
+  (cd "$folder" && apt-get -qq download "$@") ||
+    die "cannot download $*. Run 'apt-get update', or put the programs on the PATH."
+  for file in "$folder"/*.deb; do
+    dpkg-deb --extract "$file" "$folder"
     rm "$file"
   done
-  echo "${packages[*]}" >"$marker"
+  echo "$*" >"$folder/packages.txt"
+}
+
+install_prometheus() {
+  local packages=(prometheus)
+  if [[ -f build/prometheus/packages.txt ]] || type -P prometheus promtool >/dev/null; then return; fi
+  # Since Debian 13, promtool is a separate package.
+  if [[ $(LC_ALL=C apt-cache policy promtool) == *'Candidate: '[0-9]* ]]; then packages+=(promtool); fi
+  unpack_from_debian build/prometheus "${packages[@]}"
+}
+
+install_etcd() {
+  if [[ -f build/etcd/packages.txt ]] || type -P etcd >/dev/null; then return; fi
+  unpack_from_debian build/etcd etcd-server
 }
 
 # A debug build compiles several times faster, and these programs mostly wait for the file system.
@@ -139,10 +167,10 @@ install_sysroot() {
 mkdir -p build
 exec 9>build/test_tools.lock
 flock 9
-(($#)) || set -- servers venv prometheus
+(($#)) || set -- servers venv prometheus etcd
 for part in "$@"; do
   case $part in
-    servers | venv | prometheus | cargo | rclone | guest | sysroot) "install_$part" ;;
+    servers | venv | prometheus | etcd | yuanrong | cargo | rclone | guest | sysroot) "install_$part" ;;
     # The build string excludes the free-threaded interpreter, whose wheels are different.
     python3.*) install_from_conda "build/$part" "python=${part#python}" "python_abi=*=*_cp3${part#*.}" ;;
     *) die "unknown argument '$part'; the top of this script lists the parts" ;;

@@ -1,6 +1,7 @@
 """Starts the engines of build/venv for a test. Each context manager yields the `cache` section that selects it."""
 
 import contextlib
+import ctypes
 import os
 import subprocess
 import sys
@@ -8,12 +9,27 @@ from pathlib import Path
 
 import pytest
 
-from support import BUILD, installed_tool, reserved_port, wait_until
+from support import BUILD, installed_tool, reserved_port, run, wait_until
+
+CLONE_NEWNET = 0x40000000
 
 
 def engine_package(name: str) -> Path:
     venv = installed_tool("venv/requirements.sha256").parent
     return next(venv.glob("lib/python3*/site-packages")) / name
+
+
+@contextlib.contextmanager
+def private_network():
+    """Moves this thread, and the threads and processes that it starts, into a new network namespace. Needs root."""
+    libc = ctypes.CDLL(None)
+    with open("/proc/thread-self/ns/net", "rb") as original:
+        assert libc.unshare(CLONE_NEWNET) == 0, "a network namespace needs root"
+        try:
+            run(["ip", "link", "set", "lo", "up"])
+            yield
+        finally:
+            libc.setns(original.fileno(), CLONE_NEWNET)
 
 
 @contextlib.contextmanager
@@ -49,9 +65,8 @@ def mooncake(home: Path):
         python.chmod(0o700)
         (home / "ssd").mkdir()
         yield {"provider": "mooncake", "default_ttl_seconds": 600, "mooncake": {
-            "python": str(python), "master_server_addr": "127.0.0.1:50051", "metadata_server": "P2PHANDSHAKE",
-            "global_segment_size": "16MiB", "local_buffer_size": "2MiB", "replica_num": 1, "ssd_dir": f"{home}/ssd",
-            "environment": ["MOONCAKE_OFFLOAD_LOCAL_BUFFER_SIZE_BYTES=67108864"]}}
+            "python": str(python), "master_server_addr": "127.0.0.1:50051", "global_segment_size": "16MiB",
+            "ssd_dir": f"{home}/ssd"}}
 
 
 @contextlib.contextmanager
@@ -79,7 +94,6 @@ def shared(name: str, home: Path, memory_mib: int = 64):
     home.mkdir()
     with mooncake(home) if name == "mooncake" else yuanrong(home, memory_mib) as cache:
         if name == "mooncake":
-            connection = {key: cache[name][key] for key in ("python", "master_server_addr", "metadata_server")}
-            cache = {"provider": name, name: {**connection, "replica_num": 1, "global_segment_size": memory_mib << 20,
-                                              "local_buffer_size": memory_mib << 18}}
+            connection = {key: cache[name][key] for key in ("python", "master_server_addr")}
+            cache = {"provider": name, name: {**connection, "global_segment_size": memory_mib << 20}}
         yield cache

@@ -35,7 +35,7 @@ set(full "^mirror[.]MirrorLoss[.]FileThatGrows"
          "^engines[.](YuanrongClusterCoherence|Near/YuanrongCoherence[.](HostIsKilled|WorkerIsFull))"
          "^engines[.]Near/MooncakeCoherence[.]SegmentOwnerIsKilledWithItsSsd"
          "^command_line[.]EnginesDoctorCommand[.]ReportsMooncake" "^recovery[.]OpenAndClose[.]RepeatedlyLeaksNothing"
-         "^mooncake_fence[.]MooncakeDiskFailure[.](Ext4Shutdown|RemovedDirectory|BadBucketFiles|FenceOutlastsUnmount)"
+         "^mooncake_fence[.]MooncakeDiskFailure[.](Ext4Shutdown|RemovedDirectory|BadFiles|FenceOutlastsUnmount)"
          "^mooncake_fence[.]MooncakeDiskFailure[.](HostIsRestartedIf|KeysWrittenJustBefore|.*DoNotBlockTheSegment)"
          "^mooncake_fence[.]MooncakeDiskReplacement[.]Drain")
 

@@ -209,23 +209,25 @@ struct CoordinationSection {
 struct MooncakeSection {
   std::string client = "wheel";       // wheel (the Python package), library (libmooncake_store)
   std::string isolation = "process";  // where the client runs: process (a separate host process), in_process
-  std::string python;                 // "" = $MOONCAKE_PYTHON, or python3
-  std::string local_hostname = "127.0.0.1";
-  std::string metadata_server = "http://127.0.0.1:8080/metadata";
+  std::string python;                 // "" = $MOONCAKE_PYTHON, or that of RAGFS's own environment
+  std::string local_hostname;         // "" = the address of the route to the master
+  std::string metadata_server = "P2PHANDSHAKE";
   std::string master_server_addr = "127.0.0.1:50051";
   std::string protocol = "tcp";
   std::string device_name;
-  uint64_t global_segment_size = 512ULL << 20;  // bytes
-  uint64_t local_buffer_size = 128ULL << 20;    // bytes
-  int64_t replica_num = 2;
+  uint64_t global_segment_size = 0;           // bytes; 0 = storage nodes hold all objects
+  uint64_t local_buffer_size = 128ULL << 20;  // bytes
+  int64_t replica_num = 1;
   std::string preferred_segment;
-  std::string pin = "soft";              // preferred objects: none, soft, hard
-  std::string ssd_dir;                   // "" = this process's segment does not offload to an SSD
+  std::string pin = "soft";  // preferred objects: none, soft, hard
+  std::string ssd_dir;       // "" = this process's segment does not offload to an SSD
+  uint64_t ssd_capacity_bytes = 16ULL << 30;
   std::vector<std::string> environment;  // NAME=VALUE
 };
 
 // The openYuanrong provider (docs/guides/engines.md).
 struct YuanrongSection {
+  std::string sdk_dir;  // the SDK, or a Python environment that has it; "" = search
   std::string host = "127.0.0.1";
   int64_t port = 31501;
   std::vector<std::string> other_workers;  // HOST:PORT

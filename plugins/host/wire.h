@@ -35,7 +35,12 @@ enum class Op : uint16_t {
   // Only for a Mooncake host that offloads objects to a directory (ragfs/providers/plugin/offload_disk.h).
   unmount_disk = 9,  // succeeds when the engine has stopped using the disk for good
   probe_space = 10,  // status FULL if the engine has no room for a new value
+  // Only with EngineConfig::erases_prefixes. Each key is a prefix, and the size in its result counts the erased
+  // objects.
+  erase_prefix = 11,
 };
+// Whether the items of `op` need space in the arena.
+constexpr bool has_values(Op op) { return op != Op::erase && op != Op::erase_prefix; }
 inline constexpr uint16_t kReplyBit = 0x8000;
 
 struct FrameHeader {

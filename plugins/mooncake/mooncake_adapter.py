@@ -17,6 +17,7 @@ import heapq
 import importlib.metadata
 import itertools
 import os
+import re
 import sys
 import threading
 import time
@@ -24,6 +25,9 @@ import uuid
 from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import NamedTuple
+
+import mooncake_disk
+from mooncake_network import NO_SPACE, NO_TRANSFER, PEER_TO_PEER, NodeProbe, Unreachable, captured_errors, check_servers
 
 # The values of ragfs_engine_v1_status.
 OK, MISS, TOO_SMALL, UNAVAILABLE, TIMEOUT, INVALID, INVALID_DATA, TOO_LARGE, FULL, NOT_SUPPORTED, EXISTS, INTERNAL = \
@@ -40,7 +44,7 @@ SPACE_PROBE_BYTES = 1 << 20
 
 # Mooncake's error codes. plugins/mooncake/status.h has the same table with the name of each code, and
 # tests/engine_host/mooncake_mapping_test.cc compares the two. Codes missing from STATUS map to INTERNAL.
-NOT_FOUND, NO_SPACE, NO_TRANSFER, BAD_PARAMETERS = -704, -200, -800, -600
+NOT_FOUND, BAD_PARAMETERS, NO_OFFLOAD = -704, -600, -1300
 HAS_TASK = -708  # the object is being copied, or is queued for offloading
 SSD_UNREADABLE = {-1101, -1102}  # the object is listed, but its SSD copy cannot be read
 BUSY = {-703, -706, HAS_TASK, -714}  # transient: the object is being copied, is leased, or is incomplete
@@ -79,10 +83,6 @@ def flatten(results: Iterable[Result]) -> list[int]:
 
 class InvalidOptions(Exception):
     """A permanent configuration error."""
-
-
-class Unreachable(Exception):
-    """The store cannot be reached. A retry may succeed."""
 
 
 def metadata_problem(server: str, client: str) -> str:
@@ -201,8 +201,6 @@ class OffloadCandidates:
 class Store:
     """Adapts Mooncake's client to the engine interface: put overwrites, and every key gets its own status."""
 
-    PROBE_KEY = "ragfs:life"
-
     def __init__(self, options: dict[str, str], arena: int, arena_bytes: int):
         """Connects to the store. Raises InvalidOptions or Unreachable.
 
@@ -212,11 +210,11 @@ class Store:
         take = options.pop
         protocol, device = take("protocol", "tcp"), take("device", "")
         self.pin = take("pin", "soft")  # for PREFERRED values: none, soft (evicted last) or hard (never evicted)
-        self.ssd_dir = take("ssd_dir", "")
-        master = take("master", "127.0.0.1:50051")
+        self.ssd_dir, ssd_bytes = take("ssd_dir", ""), int(take("ssd_bytes", "0"))
+        self.master = take("master", "127.0.0.1:50051")
         segment_bytes, buffer_bytes = int(take("segment_bytes", "0")), int(take("buffer_bytes", "0"))
         replicas, preferred_segment = int(take("replicas", "1")), take("preferred_segment", "")
-        host, metadata = take("local_hostname", "127.0.0.1"), take("metadata_server", "P2PHANDSHAKE")
+        host, self.metadata = take("local_hostname", ""), take("metadata_server", PEER_TO_PEER)
         if options:
             raise InvalidOptions(f"option {next(iter(options))}: unknown option")
         if problem := device_problem(protocol, device):
@@ -225,28 +223,22 @@ class Store:
             if not Path(self.ssd_dir).is_dir():
                 raise InvalidOptions(f"ssd_dir: {self.ssd_dir} is not a directory")
             self.real_ssd_dir = os.path.realpath(self.ssd_dir)  # resolved now, because a failed disk may hang
-            # The client also reads the offload directory from this variable. An inherited value is overwritten,
-            # because RAGFS monitors only `ssd_dir` for disk failures.
-            os.environ["MOONCAKE_OFFLOAD_FILE_STORAGE_PATH"] = self.ssd_dir
+            mooncake_disk.configure(self.ssd_dir, ssd_bytes, buffer_bytes)
         self.store_module = self.load()
-        if problem := metadata_problem(metadata, self.store_module.__file__):
+        if problem := metadata_problem(self.metadata, self.store_module.__file__):
             raise InvalidOptions(problem)
         self.client = self.store_module.MooncakeDistributedStore()
-        setup = {"enable_ssd_offload": True, "ssd_offload_path": self.ssd_dir} if self.ssd_dir else {}
         # With offloading, close() does not unmount the segment of setup(), so the segment is mounted separately.
         setup_bytes = 0 if self.ssd_dir else segment_bytes
-        try:
-            code = self.client.setup(host, metadata, setup_bytes, buffer_bytes, protocol, device, master, **setup)
-        except ValueError as error:
-            raise InvalidOptions(f"the store's client rejected its configuration: {error}") from error
-        if code != 0:
-            hint = ", or lacks --enable_offload=true" if self.ssd_dir else ""
-            raise Unreachable(f"the master at {master} cannot be reached{hint} (setup: {code})")
+        self.connect(host, setup_bytes, buffer_bytes, protocol, device)
         self.segment_ids = self.mount_segment(segment_bytes, protocol) if segment_bytes > setup_bytes else []
         self.has_segment = segment_bytes > 0
-        self.scratch = ctypes.create_string_buffer(64)
+        self.scratch = ctypes.create_string_buffer(64)  # for announce_segment()
+        self.nodes = NodeProbe(self.client, self.store_module.ReplicateConfig(), self.has_segment)
+        self.was_healthy = True
+        probe_memory = ctypes.addressof(self.nodes.buffers), ctypes.sizeof(self.nodes.buffers)
         # RDMA transfers only registered memory. With TCP, registering saves a copy.
-        for address, size in ((arena, arena_bytes), (ctypes.addressof(self.scratch), len(self.scratch))):
+        for address, size in ((arena, arena_bytes), probe_memory):
             if self.client.register_buffer(address, size) != 0 and protocol == "rdma":
                 self.close()
                 raise Unreachable(f"{size} bytes cannot be registered with {device}; check `ulimit -l`")
@@ -257,6 +249,31 @@ class Store:
         self.preferred_config = self.config(replicas, preferred_segment, True)
         self.expiry = Expiry(self.force_remove)
         self.candidates = OffloadCandidates(segment_bytes) if self.ssd_dir else None
+
+    def connect(self, host: str, segment_bytes: int, buffer_bytes: int, protocol: str, device: str) -> None:
+        routed = check_servers(self.master, self.metadata)
+        if self.ssd_dir:
+            mooncake_disk.delete_damaged_files(self.ssd_dir)
+        disk = {"enable_ssd_offload": True, "ssd_offload_path": self.ssd_dir} if self.ssd_dir else {}
+        try:
+            with captured_errors() as errors:
+                code = self.client.setup(host or routed, self.metadata, segment_bytes, buffer_bytes, protocol, device,
+                                         self.master, **disk)
+        except ValueError as error:
+            raise InvalidOptions(f"the store's client rejected its configuration: {[*errors, error][0]}") from error
+        if code == NO_OFFLOAD:
+            raise Unreachable(f"ssd_dir needs offloading; start the master at {self.master} with --enable_offload=true")
+        if code != 0:
+            raise Unreachable(f"cannot join the store at {self.master} (error {code}): {'; '.join(errors[:2])}")
+
+    def announce_segment(self) -> None:
+        """Restores the segment's address in a metadata server that has lost its data, for clients that start later.
+
+        The client sends that record only when its registered memory changes. Only one thread may call this.
+        """
+        if self.has_segment and self.metadata != PEER_TO_PEER:
+            self.client.register_buffer(ctypes.addressof(self.scratch), len(self.scratch))
+            self.client.unregister_buffer(ctypes.addressof(self.scratch))
 
     @staticmethod
     def load():
@@ -271,8 +288,8 @@ class Store:
             import mooncake.store as module
         except ImportError as error:
             raise InvalidOptions(f"{sys.executable} has no Mooncake client ({error}); pip install "
-                                 f"mooncake-transfer-engine-non-cuda==0.3.13.post1, and set that interpreter in "
-                                 f"mooncake.python or MOONCAKE_PYTHON") from error
+                                 "mooncake-transfer-engine-non-cuda==0.3.13.post1 there, or name an interpreter that "
+                                 "has it in mooncake.python") from error
         return module
 
     @staticmethod
@@ -368,33 +385,26 @@ class Store:
         for preferred in (False, True):
             pending = [i for i, flags in enumerate(items.flags) if bool(flags & PREFERRED) == preferred]
             config = self.preferred_config if preferred else self.default_config
-            for attempt in range(1, 4):
-                self.upsert(items, pending, config, codes)
-                # An object that is queued for offloading cannot be overwritten, so remove it first. Waiting does not
-                # help: if the client that holds it has unmounted its disk, it stays queued for ten minutes or more.
-                queued = [i for i in pending if codes[i] == HAS_TASK]
-                self.force_remove([items.keys[i] for i in queued])
-                self.upsert(items, queued, config, codes)
+            for _ in range(3):
+                self.replace(items, pending, config, codes)
                 # These codes mean that nothing was stored, so a retry cannot apply the put twice. NOT_FOUND: a
                 # concurrent put or erase of the key has discarded the unfinished object.
                 pending = [i for i in pending if codes[i] in (NO_SPACE, NO_TRANSFER, NOT_FOUND) or codes[i] in BUSY]
                 if not pending or time.monotonic() + RETRY_S > deadline:
                     break
                 time.sleep(RETRY_S)
-                # If an object exists only on an SSD, an upsert of the same size can fail with NO_SPACE and leave it
-                # unreadable. A plain retry usually repairs that. The code does not distinguish this case from a full
-                # store, so all keys that have failed twice are removed. The last attempt then creates new objects.
-                if attempt == 2:
-                    self.force_remove([items.keys[i] for i in pending])
         for key, ttl_ms, code in zip(items.keys, items.ttls_ms, codes):
             if code == 0 and ttl_ms > 0:
                 self.expiry.track(key, ttl_ms)
         return flatten((OK if code == 0 else self.put_status(code), 0, code, 0) for code in codes)
 
-    def upsert(self, items: Items, indexes: list[int], config, codes: list[int]) -> None:
+    def replace(self, items: Items, indexes: list[int], config, codes: list[int]) -> None:
         """Stores the items at `indexes`, and sets their entries of `codes`."""
         if not indexes:
             return
+        # An upsert alone is refused while the old value is queued for offloading. If that value is on an SSD, the new
+        # one never gets there. A plain put would report success, but keep a value that a concurrent put has stored.
+        self.force_remove([items.keys[i] for i in indexes])
         done = self.client.batch_upsert_from([items.keys[i] for i in indexes], [items.addresses[i] for i in indexes],
                                              [items.sizes[i] for i in indexes], config)
         for i, code in zip(indexes, done):
@@ -418,6 +428,16 @@ class Store:
                 time.sleep(BUSY_S)
         return flatten((OK, 0, 0, 0) if codes[key] in (0, NOT_FOUND)
                        else (self.put_status(codes[key]), 0, codes[key], 0) for key in items.keys)
+
+    def erase_prefixes(self, items: Items) -> list[int]:
+        """The size in each result counts the removed objects. Of their files, only those of this node are deleted."""
+        results = []
+        for prefix in items.keys:
+            count = self.client.remove_by_regex(f"^{re.escape(prefix)}", True)
+            results.append((OK, count, 0, 0) if count >= 0 else (self.put_status(count), 0, count, 0))
+            if self.candidates and not self.candidates.unmounted:
+                mooncake_disk.erase_files(self.ssd_dir, prefix)
+        return flatten(results)
 
     def unmount_disk(self) -> tuple[int, str]:
         """Returns OK once the master has confirmed the unmount and no file on the disk is open."""
@@ -447,16 +467,16 @@ class Store:
         return (FULL, "the store is full") if code == NO_SPACE else (OK, "")
 
     def health(self) -> tuple[int, str]:
-        """Healthy means reachable and writable. After a master restart, segments take time to register again."""
-        code = self.client.is_exist(self.PROBE_KEY)  # 0 for a missing key
-        if code == 0:
-            pinned = self.store_module.ReplicateConfig()
-            pinned.with_hard_pin = True
-            self.client.put_from(self.PROBE_KEY, ctypes.addressof(self.scratch), len(self.scratch), pinned)
-            code = self.client.is_exist(self.PROBE_KEY)  # another client may have stored it first
-        if code < 0:
-            return self.put_status(code), f"the master returned error {code}"
-        return (OK, "") if code > 0 else (UNAVAILABLE, "the store has no writable segment")
+        """Healthy means that the master and all nodes respond. After a master restart, segments take time to return."""
+        try:
+            if not self.was_healthy:  # the client takes seconds to fail, and does not say which server is down
+                check_servers(self.master, self.metadata)
+            self.was_healthy = False
+            self.nodes.check()
+        except Unreachable as error:
+            return UNAVAILABLE, str(error)
+        self.was_healthy = True
+        return OK, ""
 
     def warnings(self) -> list[str]:
         out = []

@@ -17,6 +17,7 @@
 #include <vector>
 
 #include "plugins/mooncake/devices.h"
+#include "plugins/mooncake/route.h"
 #include "plugins/mooncake/status.h"
 #include "plugins/support/options.h"
 
@@ -27,7 +28,9 @@ struct ragfs_engine_v1_handle {
   bool soft_pin = false;  // evict preferred values last
   // The region passed to register_memory(), which contains the buffers of all items.
   void* registered = nullptr;
-  std::array<char, 16> probe_value{};    // stored by health()
+  std::array<char, 16> probe_value{};  // stored and read by health()
+  std::mutex probe_mutex;              // held while probe_value receives a value; never waited for
+  std::atomic<bool> transfer_failed{false};
   std::atomic<bool> unreachable{false};  // the last call failed to reach the master; another would block for seconds
 
   ~ragfs_engine_v1_handle() {
@@ -67,7 +70,7 @@ int32_t create(const ragfs_engine_v1_option* raw, size_t count, Handle** out, ch
   *out = nullptr;
   Options options(raw, count);
   auto handle = std::make_unique<Handle>();
-  const std::string host = options.text("local_hostname", "127.0.0.1");
+  std::string host = options.text("local_hostname");
   const std::string metadata = options.text("metadata_server", "P2PHANDSHAKE");
   const std::string master = options.text("master", "127.0.0.1:50051");
   const std::string protocol = options.text("protocol", "tcp");
@@ -89,6 +92,12 @@ int32_t create(const ragfs_engine_v1_option* raw, size_t count, Handle** out, ch
     copy_string(first_error, error, error_size);
     return RAGFS_ENGINE_INVALID_ARGUMENT;
   }
+  if (host.empty()) host = local_address_towards(master);
+  if (host.empty()) {
+    copy_string("there is no IPv4 route to the master at " + master + "; check it, or set local_hostname", error,
+                error_size);
+    return RAGFS_ENGINE_UNAVAILABLE;
+  }
   // The client's default timeouts are too long for a cache.
   for (const char* name : {"MC_RPC_TIMEOUT_MS", "MC_RPC_CONNECT_TIMEOUT_MS"}) ::setenv(name, "500", 0);
   for (const char* name :
@@ -102,8 +111,9 @@ int32_t create(const ragfs_engine_v1_option* raw, size_t count, Handle** out, ch
           : mooncake_store_setup(handle->store, host.c_str(), metadata.c_str(), static_cast<uint64_t>(segment_bytes),
                                  static_cast<uint64_t>(buffer_bytes), protocol.c_str(), device.c_str(), master.c_str());
   if (code != 0) {
-    copy_string("the master at " + master + " cannot be reached (setup: " + std::to_string(code) + ")", error,
-                error_size);
+    copy_string(
+        "cannot join the store at " + master + " (error " + std::to_string(code) + "); Mooncake has logged the cause",
+        error, error_size);
     return RAGFS_ENGINE_UNAVAILABLE;
   }
   // RDMA transfers only registered memory. If this fails, so does the put in health().
@@ -185,11 +195,21 @@ int64_t remove(Handle& handle, const char* key, Clock::time_point deadline) {
   }
 }
 
+// Mooncake's pull request 3881 replaced the field with_soft_pin. This template compiles with either header.
+template <typename ReplicateConfig>
+void enable_soft_pin(ReplicateConfig& config) {
+  if constexpr (requires { config.soft_pin_action; }) {
+    config.soft_pin_action = 1;  // MOONCAKE_SOFT_PIN_ENABLE, which the older header lacks
+  } else {
+    config.with_soft_pin = 1;
+  }
+}
+
 int64_t put_one(Handle& handle, const Item& item, const char* key, Clock::time_point deadline) {
   const char* segment = handle.segment.c_str();
   mooncake_replicate_config_t config{};
   config.replica_num = handle.replicas;
-  config.with_soft_pin = handle.soft_pin && (item.flags & RAGFS_ENGINE_PREFERRED) != 0 ? 1 : 0;
+  if (handle.soft_pin && (item.flags & RAGFS_ENGINE_PREFERRED) != 0) enable_soft_pin(config);
   config.preferred_segments = &segment;
   config.preferred_segments_count = handle.segment.empty() ? 0 : 1;
   if (const int64_t removed = remove(handle, key, deadline); removed < 0) return removed;
@@ -223,7 +243,21 @@ void erase_many(Handle* handle, Item* items, size_t count, int64_t timeout_ms) {
   }
 }
 
-// The store is healthy if the master responds and the probe key exists or can be stored again.
+// The master answers normally while the nodes cannot reach each other, so only a transfer shows that.
+int32_t read_probe_value(Handle& handle) {
+  constexpr int64_t kTransferFailed = -800;
+  const std::unique_lock reading(handle.probe_mutex, std::try_to_lock);
+  if (reading) {  // otherwise another check is running, and the last result stands
+    auto& value = handle.probe_value;
+    handle.transfer_failed =
+        mooncake_store_get_into(handle.store, kProbeKey, value.data(), value.size()) == kTransferFailed;
+  }
+  if (!handle.transfer_failed) return RAGFS_ENGINE_OK;
+  last_failure = "a storage node cannot be read (TRANSFER_FAIL); check its local_hostname and the metadata server";
+  return RAGFS_ENGINE_UNAVAILABLE;
+}
+
+// The store is healthy if the master responds, and the probe key can be read or stored again.
 // mooncake_store_is_exist() returns 1 if the key exists, 0 if it is absent, and a negative error code otherwise.
 int32_t health(Handle* handle, int64_t) {
   last_failure.clear();
@@ -234,7 +268,7 @@ int32_t health(Handle* handle, int64_t) {
     code = mooncake_store_is_exist(handle->store, kProbeKey);  // another client may have stored it first
   }
   handle->unreachable = code < 0;
-  if (code > 0) return RAGFS_ENGINE_OK;
+  if (code > 0) return read_probe_value(*handle);
   last_failure = code < 0 ? "the master returned error " + std::to_string(code) : "the store has no writable segment";
   return code < 0 ? status_of(code) : static_cast<int32_t>(RAGFS_ENGINE_UNAVAILABLE);
 }

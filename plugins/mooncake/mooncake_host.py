@@ -30,7 +30,7 @@ sys.dont_write_bytecode = True  # the installation directory must not change
 sys.path.insert(0, os.path.dirname(__file__))  # PYTHONSAFEPATH omits it
 from mooncake_adapter import (  # noqa: E402
     INTERNAL, INVALID, MAX_KEYS, NOT_SUPPORTED, OK, RESULT_FIELDS, UNAVAILABLE,
-    InvalidOptions, Items, Store, Unreachable,
+    InvalidOptions, Items, Store,
 )
 
 WIRE_VERSION = 1
@@ -43,12 +43,13 @@ RESULT = "iIiI"  # status, size, Mooncake's error code, reserved
 CHECKSUM = struct.Struct("<I")  # the header's last field; zero while the checksum is computed
 HELLO_REPLY = struct.Struct("<6IQ")  # the fields of HelloReply in plugins/host/wire.h
 REPLY_BIT = 0x8000
-HELLO, PING, HEALTH, GET, PUT, ERASE, PUT_TX, WARNINGS, UNMOUNT_DISK, PROBE_SPACE = range(1, 11)
+HELLO, PING, HEALTH, GET, PUT, ERASE, PUT_TX, WARNINGS, UNMOUNT_DISK, PROBE_SPACE, ERASE_PREFIX = range(1, 12)
 MAX_PACKET = HEADER.size + (96 << 10)
 
 WORKERS = 8
 MAX_FRAMES = 64  # per call of receive_frames()
 HANDOVER_S = 0.01  # after a call has run this long, another thread takes over reading
+ANNOUNCE_S = 3
 CLOSE_S = 8.0  # a call to a dead master takes four seconds to fail; the parent enforces its own deadline
 
 
@@ -76,7 +77,8 @@ class Server:
         """Serves until the parent disconnects or SIGTERM arrives. Returns False if a call is still running."""
         threads = [threading.Thread(target=self.work, daemon=True) for _ in range(WORKERS)]
         threads += [threading.Thread(target=self.hand_over, daemon=True),
-                    threading.Thread(target=self.erase_expired, daemon=True)]
+                    threading.Thread(target=self.erase_expired, daemon=True),
+                    threading.Thread(target=self.announce_segment, daemon=True)]
         for thread in threads:
             thread.start()
         self.ended.wait()
@@ -92,6 +94,10 @@ class Server:
         """Mooncake has no time to live, so this thread erases the expired objects that this process has put."""
         while not self.ended.wait(1):
             self.store.expiry.erase_expired()
+
+    def announce_segment(self) -> None:
+        while not self.ended.wait(ANNOUNCE_S):
+            self.store.announce_segment()
 
     def hand_over(self) -> None:
         """Releases reader_lock for a reader whose call is slow, so that an idle worker becomes the reader.
@@ -160,6 +166,8 @@ class Server:
                 self.call_and_reply([frame], self.store.put, items, deadline)
             elif header[2] == ERASE:
                 self.call_and_reply([frame], self.store.erase, items, deadline)
+            elif header[2] == ERASE_PREFIX:
+                self.call_and_reply([frame], self.store.erase_prefixes, items)
             elif header[2] == HEALTH:
                 self.reply(header, [], *self.store.health())
             elif header[2] == UNMOUNT_DISK:
@@ -257,7 +265,7 @@ def main() -> int:
     except (InvalidOptions, ValueError) as error:
         send_hello_reply(INVALID, (0,) * 7, f"engine mooncake: {error}")
         return 1
-    except Unreachable as error:
+    except Exception as error:  # Unreachable, an error of the disk, or any exception of the client
         send_hello_reply(UNAVAILABLE, (0,) * 7, f"engine mooncake: {error}")
         return 1
     # wire_version, native_ttl, atomic_put, whole_values, outlives_process, max_batch_keys, max_value_bytes.

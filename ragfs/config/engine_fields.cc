@@ -25,10 +25,12 @@ const Section& mooncake_fields() {
               .help(std::string(kIsolationHelp) + " The wheel client always runs in a separate process.")
               .one_of({"process", "in_process"}),
           field("python", &MooncakeSection::python)
-              .help("wheel: Python interpreter that has the package; empty: $MOONCAKE_PYTHON, or python3.")
+              .help("wheel: Python interpreter that has the package; empty: $MOONCAKE_PYTHON, or that of the "
+                    "environment in which RAGFS is installed, or python3.")
               .is_command(),
           field("local_hostname", &MooncakeSection::local_hostname)
-              .help("Name of this machine in the cluster. Use HOST:PORT if other nodes need a fixed port."),
+              .help("Address at which other nodes reach this machine, as HOST or HOST:PORT; empty: the address of the "
+                    "route to the master."),
           field("metadata_server", &MooncakeSection::metadata_server)
               .help("Service for node discovery: P2PHANDSHAKE, http://HOST:PORT/metadata, etcd://HOST:PORT or "
                     "redis://HOST:PORT.")
@@ -46,7 +48,7 @@ const Section& mooncake_fields() {
                     "provide it.")
               .range(0, kTiB),
           field("local_buffer_size", &MooncakeSection::local_buffer_size)
-              .help("Size of the transfer buffer.")
+              .help("Size of the transfer buffer. With ssd_dir, a second one of this size serves reads of the SSD.")
               .range(1 << 20, kTiB),
           field("replica_num", &MooncakeSection::replica_num).help("Number of replicas of each object.").range(1, 16),
           field("preferred_segment", &MooncakeSection::preferred_segment)
@@ -59,6 +61,9 @@ const Section& mooncake_fields() {
               .help("Existing directory to which the segment of this process offloads objects. Offloading must be "
                     "enabled on the master. Empty: no offloading.")
               .is_host_path(),
+          field("ssd_capacity_bytes", &MooncakeSection::ssd_capacity_bytes)
+              .help("Total size of the objects in ssd_dir, above which the oldest are deleted.")
+              .range(16 << 20, 256 * kTiB),
           field("environment", &MooncakeSection::environment).help(kEnvironmentHelp),
       },
       {}};
@@ -89,6 +94,10 @@ const Section& yuanrong_fields() {
     Section s;
     s.description = "Provider `yuanrong`: an openYuanrong DataSystem worker (docs/guides/yuanrong.md).";
     s.fields = {
+        field("sdk_dir", &YuanrongSection::sdk_dir)
+            .help("Python environment that has the package openyuanrong-datasystem, or its folder yr/datasystem; "
+                  "empty: the installation of RAGFS.")
+            .is_host_path(),
         field("host", &YuanrongSection::host).help("Address of the worker.").not_empty(),
         field("port", &YuanrongSection::port).help("Port of the worker.").range(1, 65535),
         field("other_workers", &YuanrongSection::other_workers)

@@ -165,6 +165,7 @@ class UnusedKeyRules {
     const MooncakeSection& mooncake = config_.cache.mooncake;
     unused_if(mooncake.client != "wheel", {"mooncake.python"}, "with client library; set `client: wheel`");
     unused_if(mooncake.protocol == "tcp", {"mooncake.device_name"}, "with protocol tcp; choose rdma or ub");
+    unused_if(mooncake.ssd_dir.empty(), {"mooncake.ssd_capacity_bytes"}, "without ssd_dir; set that");
     const bool etcd = !config_.cache.yuanrong.etcd_address.empty();
     unused_if(etcd, {"yuanrong.host", "yuanrong.port", "yuanrong.other_workers"}, "with etcd_address; unset that");
     unused_if(!etcd, {"yuanrong.cluster_name"}, "without etcd_address; set that");

@@ -35,7 +35,7 @@ TEST_F(MooncakeDiskReplacement, DrainsAndAttaches) {
   EXPECT_EQ(state(), State::drained);
 
   ASSERT_TRUE(disk_->mount());
-  std::ofstream(directory + "/notes.meta") << "not a bucket";
+  std::ofstream(directory + "/notes.meta") << "not an object";
   const int hung_probe = ::open(directory.c_str(), O_RDONLY | O_CLOEXEC);
   ASSERT_EQ(::flock(hung_probe, LOCK_EX), 0);
   EXPECT_FALSE(owner_->attach_disk(directory, Deadline::in_ms(200)));
@@ -47,12 +47,12 @@ TEST_F(MooncakeDiskReplacement, DrainsAndAttaches) {
   ASSERT_TRUE(attached) << attached.error().text();
   fmt::print("attached in {} ms\n", ms_since(start_ns));
   EXPECT_EQ(state(), State::serving);
-  EXPECT_TRUE(buckets().empty());
+  EXPECT_TRUE(object_files().empty());
   EXPECT_TRUE(std::filesystem::exists(directory + "/notes.meta"));
   EXPECT_FALSE(advertised());
   EXPECT_EQ(hits(*peer_, in_memory_), Keys{}) << "the old host's segment must be gone, without read errors";
   EXPECT_EQ(put_all(*owner_, keys("again", 100), kLargeBytes), "");
-  EXPECT_TRUE(eventually([&] { return !buckets().empty(); }));
+  EXPECT_TRUE(eventually([&] { return !object_files().empty(); }));
 
   ASSERT_TRUE(disk_->shut_down());
   EXPECT_TRUE(eventually([&] { return unmounted(); })) << "an attached disk is monitored too";

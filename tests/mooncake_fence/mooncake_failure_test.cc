@@ -42,7 +42,7 @@ class MooncakeDiskFailure : public MooncakeFence {
   // Fences the disk while the master has queued `count` objects of `client` for it.
   void fence_with_queued(CacheProvider& client, size_t count, size_t bytes) {
     ASSERT_EQ(put_all(client, keys("queued", count), bytes), "");
-    ASSERT_TRUE(buckets().empty());
+    ASSERT_TRUE(object_files().empty());
     ASSERT_TRUE(disk_->shut_down());
     ASSERT_TRUE(eventually([&] { return unmounted(); }));
   }
@@ -86,15 +86,17 @@ TEST_F(MooncakeDiskFailure, HungDeviceIsFenced) {
   EXPECT_TRUE(eventually([&] { return disk_->unmount(); }));
 }
 
-TEST_F(MooncakeDiskFailure, BadBucketFilesCauseNoFence) {
+TEST_F(MooncakeDiskFailure, BadFilesCauseNoFence) {
   ASSERT_NO_FATAL_FAILURE(start_with_objects());
-  std::vector<std::filesystem::path> files = buckets();
-  std::ranges::sort(files);                   // oldest first
-  std::filesystem::resize_file(files[0], 1);  // reads fail
-  std::filesystem::remove(files[1]);          // opens fail
+  const std::vector<std::filesystem::path> files = object_files("old");
+  ASSERT_EQ(files.size(), on_disk_.size());
+  for (size_t i = 0; i < 20; ++i) {
+    std::filesystem::resize_file(files[i], 1);  // reads fail
+    std::filesystem::remove(files[20 + i]);     // opens fail
+  }
   Keys readable;
   for (const Deadline until = Deadline::in_ms(2'000); !until.expired();) readable = hits(*owner_, on_disk_);
-  EXPECT_EQ(readable.size(), on_disk_.size() - 40) << "a bucket has 20 objects";
+  EXPECT_EQ(readable.size(), on_disk_.size() - 40);
   EXPECT_GE(metric(*owner_, "disk_read_errors_total"), 40);
   EXPECT_EQ(state(), State::serving);
   EXPECT_EQ(metric(*owner_, "disk_syncfs_total"), 0);

@@ -49,8 +49,8 @@ class MooncakeFence : public testing::Test {
     start_owner();
     const Keys old = keys("old", 100);
     ASSERT_EQ(put_all(*owner_, old, kLargeBytes), "");
-    // A bucket has 20 objects. An object that still waits for its offload cannot be evicted.
-    ASSERT_TRUE(eventually([&] { return buckets().size() >= old.size() / 20; }));
+    // An object that still waits for its offload cannot be evicted.
+    ASSERT_TRUE(eventually([&] { return object_files().size() >= old.size(); }));
     // These evict `old` from memory. The segment is full whenever the offload lags behind.
     for (const std::string& key : keys("filler", kLargePerSegment + 30)) {
       ASSERT_TRUE(eventually([&] { return put_all(*owner_, {key}, kLargeBytes).empty(); }));
@@ -94,10 +94,13 @@ class MooncakeFence : public testing::Test {
     return !hits(*peer_, on_disk_).empty() || metric(*peer_, "disk_read_errors_total") > errors;
   }
 
-  std::vector<std::filesystem::path> buckets() const {
+  // The files of the objects on the owner's disk whose keys contain `part`, except for those of the health check.
+  std::vector<std::filesystem::path> object_files(std::string_view part = "") const {
     std::vector<std::filesystem::path> out;
-    for (const auto& entry : std::filesystem::directory_iterator(disk_->directory())) {
-      if (entry.path().extension() == ".bucket") out.push_back(entry.path());
+    for (const auto& entry : std::filesystem::recursive_directory_iterator(disk_->directory())) {
+      const std::string name = entry.path().filename();
+      if (name.starts_with("default_") && name.contains(part) && !name.contains("ragfs-probe"))
+        out.push_back(entry.path());
     }
     return out;
   }

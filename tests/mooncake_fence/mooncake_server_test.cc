@@ -37,11 +37,8 @@ storage:
       state_dir: state
       mooncake:
         python: {}
-        metadata_server: P2PHANDSHAKE
         global_segment_size: 16MiB
         ssd_dir: {}
-        environment: [MOONCAKE_OFFLOAD_LOCAL_BUFFER_SIZE_BYTES=67108864, MOONCAKE_OFFLOAD_BUCKET_KEYS_LIMIT=20,
-                      MOONCAKE_OFFLOAD_HEARTBEAT_INTERVAL_SECONDS=1]
 )",
                                                      cluster_.python(), disk_->directory());
     server_ = redis_test::start_program(
@@ -72,7 +69,7 @@ storage:
     EXPECT_TRUE(eventually([&] {
       EXPECT_TRUE(all_files_are_correct());
       wait_ms(500);
-      return HasFailure() || !buckets().empty();
+      return HasFailure() || !object_files().empty();
     }));
   }
 

@@ -31,3 +31,12 @@ def test_incompatible_client_library_fails_linking(tmp_path):
                            timeout=600, check=False)
     assert built.returncode != 0, "a plugin without Mooncake's functions was built"
     assert "mooncake_store_setup" in built.stdout, f"the error does not name the cause: {built.stdout[-400:]}"
+
+
+def test_plugin_compiles_without_the_field_with_soft_pin(tmp_path):
+    """Mooncake's pull request 3881 has replaced it. The regular build covers the older header."""
+    header = (ROOT / "tests/plugins/mooncake_library/store_c.h").read_text()
+    assert "int with_soft_pin;" in header
+    (tmp_path / "store_c.h").write_text(header.replace("int with_soft_pin;", "int soft_pin_action;"))
+    subprocess.run(["g++", "-std=c++23", "-fsyntax-only", f"-I{tmp_path}", f"-I{ROOT}", f"-I{ROOT}/include",
+                    ROOT / "plugins/mooncake/mooncake_engine.cc"], check=True)

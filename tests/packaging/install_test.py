@@ -64,6 +64,9 @@ class Installation:
         """Installs the example plugin under the name of another. Returns the cache section that selects it."""
         run(*self.compiler, "-shared", "-fPIC", f'-DEXAMPLE="{self.plugins}/libragfs_engine_example.so"',
             "-o", self.plugins / "libragfs_engine_yuanrong.so", stdin=PLUGIN_WRAPPER)
+        if not (sdk := self.plugins / "yuanrong/lib").exists():  # RAGFS looks for it, but this plugin needs none
+            sdk.mkdir(parents=True)
+            (sdk / "libdatasystem.so").touch()
         return {"provider": "yuanrong", "operation_timeout_ms": 10_000}
 
     def check_plugin_host(self):
@@ -91,7 +94,8 @@ def test_installed_build_works(tmp_path):
                                "share/ragfs/dashboard.json"}
     optional = {"libragfs_engine_mooncake.so", "libragfs_engine_yuanrong.so", "yuanrong"}
     assert set(os.listdir(installed.plugins)) - optional == {"ragfs-engine-host", "libragfs_engine_example.so",
-                                                             "mooncake_host.py", "mooncake_adapter.py"}
+                                                             "mooncake_host.py", "mooncake_adapter.py",
+                                                             "mooncake_disk.py", "mooncake_network.py"}
     for shell, file in completions.items():
         assert (installed.prefix / file).read_text() == run(installed.program, "completion", shell)
     for binary in installed.binaries():

@@ -105,10 +105,7 @@ namespace {
 MooncakeSection section_for(uint64_t segment_bytes) {
   MooncakeSection section;
   section.python = engine_python();
-  section.metadata_server = "P2PHANDSHAKE";
   section.global_segment_size = segment_bytes;
-  section.local_buffer_size = 1 << 20;
-  section.replica_num = 1;
   return section;
 }
 
@@ -132,6 +129,7 @@ engine::EngineConfig MooncakeCluster::library_config(bool in_process, uint64_t s
   std::string host;
   for (const std::string& word : config.command) host += (host.empty() ? "" : "\n") + word;
   config.in_process = in_process;
+  config.erases_prefixes = false;
   config.plugin = built("libragfs_engine_mooncake_tested.so");
   config.command = {"env", "RAGFS_TEST_MOONCAKE_HOST=" + host, built("ragfs-engine-host"), config.plugin};
   if (in_process) ::setenv("RAGFS_TEST_MOONCAKE_HOST", host.c_str(), 1);
@@ -142,9 +140,9 @@ engine::EngineConfig MooncakeCluster::config_with_ssd(const std::string& directo
   MooncakeSection section = section_for(uint64_t{16} << 20);
   section.ssd_dir = directory.empty() ? dir_ / "ssd" : directory;
   if (directory.empty()) std::filesystem::create_directories(section.ssd_dir);
-  section.environment = {"MOONCAKE_OFFLOAD_LOCAL_BUFFER_SIZE_BYTES=67108864",
-                         "MOONCAKE_OFFLOAD_HEARTBEAT_INTERVAL_SECONDS=" + std::to_string(interval_s),
-                         "MOONCAKE_OFFLOAD_BUCKET_KEYS_LIMIT=20"};
+  if (interval_s != 1) {  // the product's own interval
+    section.environment = {"MOONCAKE_OFFLOAD_HEARTBEAT_INTERVAL_SECONDS=" + std::to_string(interval_s)};
+  }
   return config_of(section);
 }
 

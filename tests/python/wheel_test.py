@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from engine_servers import mooncake
+from engine_servers import mooncake, yuanrong
 from fake_models import FakeModels
 from openviking_environment import Environment
 from openviking_server import Server
@@ -87,18 +87,21 @@ def test_wheel_replaces_the_module_of_the_real_server_until_it_is_uninstalled(tm
 @pytest.mark.integration
 @pytest.mark.slow
 @pytest.mark.wheel
-def test_module_and_program_of_the_wheel_use_mooncake(tmp_path):
+def test_module_and_program_of_the_wheel_use_both_engines(tmp_path):
     programs = tmp_path / "venv" / "bin"
     run([sys.executable, "-I", "-m", "venv", programs.parent])
     run([programs / "pip", "install", "--disable-pip-version-check", "--no-index", build_package("wheel", tmp_path)])
     config = tmp_path / "ragfs.yaml"
-    with mooncake(tmp_path) as cache:
-        agfs = {"cache": cache | {"failure_mode": "strict", "operation_timeout_ms": 60_000}}
-        config.write_text(f"storage: {json.dumps({'agfs': agfs})}")
-        assert run([programs / "python3", "-I", "-c", PRINT_PROVIDER], env={"RAGFS_CONFIG": config}) == "mooncake\n"
-        agfs["mounts"] = [{"path": "/", "type": "memfs"}]
-        config.write_text(f"storage: {json.dumps({'agfs': agfs})}")
-        assert "stored and read back" in run([programs / "ragfs", "--config", config, "doctor"])
+    for engine, settings in ((mooncake, {}), (yuanrong, {"sdk_dir": str(ROOT / "build/venv")})):
+        with engine(tmp_path) as cache:
+            name = cache["provider"]
+            agfs = {"cache": cache | {"failure_mode": "strict", "operation_timeout_ms": 60_000,
+                                      name: cache[name] | settings}}
+            config.write_text(f"storage: {json.dumps({'agfs': agfs})}")
+            assert run([programs / "python3", "-I", "-c", PRINT_PROVIDER], env={"RAGFS_CONFIG": config}) == f"{name}\n"
+            agfs["mounts"] = [{"path": "/", "type": "memfs"}]
+            config.write_text(f"storage: {json.dumps({'agfs': agfs})}")
+            assert "stored and read back" in run([programs / "ragfs", "--config", config, "doctor"])
 
 
 def libraries_of(module: Path) -> list[Path]:

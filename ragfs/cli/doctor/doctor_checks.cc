@@ -139,6 +139,7 @@ void check_memory(const CacheConfig& cache, std::vector<Finding>& findings) {
     keys = "embedded.dram_bytes";
   } else if (cache.provider == "mooncake") {
     bytes += cache.mooncake.global_segment_size + cache.mooncake.local_buffer_size;
+    if (!cache.mooncake.ssd_dir.empty()) bytes += cache.mooncake.local_buffer_size;  // for reads of the SSD
     keys = "mooncake.global_segment_size, mooncake.local_buffer_size or near_cache_bytes";
   }
   if (bytes < limit_bytes) return;

@@ -46,12 +46,13 @@ void add_cache_maintenance_commands(CLI::App& cache, Session& session, const Add
                    [&session, values] { return run_cache_warm(session, values->subtree); });
   warm->add_option("PATH", values->subtree, "file or subtree to load (default: the paths of `cache top`)")
       ->check(check_path_given, "");
-  auto* purge = add(cache, "purge", "erase the cached data of one account",
-                    "examples:\n"
-                    "  ragfs -c ragfs.yaml cache purge --account acct1\n"
-                    "Erases the data from memory, cache disks and Redis. The account's files are not changed,\n"
-                    "and later reads cache them again. An account is the first path component below a mount.",
-                    [&session, values] { return run_cache_purge(session, values->account); });
+  auto* purge =
+      add(cache, "purge", "erase the cached data of one account",
+          "examples:\n"
+          "  ragfs -c ragfs.yaml cache purge --account acct1\n"
+          "Erases the data from memory, cache disks, Redis and Mooncake. The account's files are not changed,\n"
+          "and later reads cache them again. An account is the first path component below a mount.",
+          [&session, values] { return run_cache_purge(session, values->account); });
   purge->add_option("--account", values->account, "name of the account")->required();
 }
 

@@ -6,8 +6,8 @@
 #include <sys/stat.h>
 
 #include <cerrno>
+#include <filesystem>
 #include <utility>
-#include <vector>
 
 #include "ragfs/base/thread.h"
 #include "ragfs/store/disk/disk_config.h"
@@ -21,6 +21,13 @@ constexpr int64_t kStatIntervalMs = 100;
 constexpr int64_t kDiskProbeIntervalMs = 500;
 constexpr int64_t kEarlyProbeIntervalMs = 200;  // after check_soon()
 constexpr int64_t kMinCheckIntervalMs = 5;
+constexpr int kCountedFilesPerCheck = 250;
+constexpr int64_t kCountPauseMs = 1'000;
+// Mooncake stores each object in a file below this folder, and names the file after the key (mooncake_disk.py).
+constexpr const char* kObjectFolder = "/file_per_key_dir";
+constexpr const char* kProbeFilePrefix = "default_ragfs-probe_";  // the host's own test objects
+
+using FileWalk = std::filesystem::recursive_directory_iterator;
 
 }  // namespace
 
@@ -76,6 +83,26 @@ class DiskMonitor::Directory {
     }
   }
 
+  // Continues to count the objects, in a step that is too short to delay the next check. Mooncake has no such count.
+  void count_some_files() {
+    std::error_code error;  // ends the walk; check() judges the disk
+    if (walk_ == FileWalk()) {
+      if (!next_count_.expired()) return;
+      walk_ = FileWalk(path_ + kObjectFolder, error);
+    }
+    for (int step = 0; step < kCountedFilesPerCheck && walk_ != FileWalk(); ++step, walk_.increment(error)) {
+      struct stat file = {};
+      if (walk_->path().filename().string().starts_with(kProbeFilePrefix)) continue;
+      if (files_.fstatat(AT_FDCWD, walk_->path().c_str(), &file, 0) != 0 || !S_ISREG(file.st_mode)) continue;
+      ++counted_.objects;
+      counted_.bytes += static_cast<uint64_t>(file.st_blocks) * S_BLKSIZE;
+    }
+    if (walk_ != FileWalk()) return;
+    next_count_ = Deadline::in_ms(kCountPauseMs);
+    const MutexLock lock(monitor_.mutex_);
+    monitor_.usage_ = std::exchange(counted_, {});
+  }
+
   bool has_drain_file() { return io_.exists(DiskTierConfig::kDrainName); }
   bool create_drain_file() {
     OwnedFd file;
@@ -97,16 +124,16 @@ class DiskMonitor::Directory {
 
   // Returns 0 or a negated errno.
   int delete_old_files() {
-    std::vector<std::string> names;
-    if (const int listed = io_.list(names); listed < 0) return listed;
-    for (const std::string& name : names) {
-      const size_t dot = name.find_first_not_of("0123456789");  // a bucket is ID.bucket and ID.meta
-      const std::string suffix = dot == 0 || dot == std::string::npos ? "" : name.substr(dot);
-      if (suffix != ".bucket" && suffix != ".meta" && name != DiskTierConfig::kDrainName) continue;
+    std::error_code error;
+    for (FileWalk file(path_ + kObjectFolder, error); file != FileWalk(); file.increment(error)) {
       if (stopping()) return -ECANCELED;  // this attach has timed out, and a later one may be using the directory
-      if (const int deleted = io_.unlink(name); deleted < 0 && deleted != -ENOENT) return deleted;
+      if (!file->is_directory(error)) std::filesystem::remove(file->path(), error);
+      if (error) break;
     }
-    return 0;
+    if (error && error.value() != ENOENT) return -error.value();
+    if (stopping()) return -ECANCELED;
+    const int deleted = io_.unlink(DiskTierConfig::kDrainName);
+    return deleted == -ENOENT ? 0 : deleted;
   }
 
   bool stopping() const {
@@ -124,6 +151,9 @@ class DiskMonitor::Directory {
   struct stat identity_ = {};  // of the directory when it was opened
   Deadline next_probe_ = Deadline::in_ms(0);
   Deadline next_early_probe_ = Deadline::in_ms(0);
+  FileWalk walk_;  // of the count in progress
+  Usage counted_;
+  Deadline next_count_ = Deadline::in_ms(0);
 };
 
 std::shared_ptr<DiskMonitor> DiskMonitor::start(Config config, std::function<void()> changed) {
@@ -151,6 +181,7 @@ void DiskMonitor::run() {
     create_requested_drain_file(directory);
     directory.check(*requested);
     if (directory.has_drain_file()) found_drain_file_ = true;
+    if (!failure()) directory.count_some_files();
   }
   create_requested_drain_file(directory);
   const FenceStats last = directory.stats();
@@ -219,6 +250,11 @@ std::optional<FenceReason> DiskMonitor::failure() const {
 FenceStats DiskMonitor::stats() const {
   const MutexLock lock(mutex_);
   return stats_;
+}
+
+DiskMonitor::Usage DiskMonitor::usage() const {
+  const MutexLock lock(mutex_);
+  return usage_;
 }
 
 void DiskMonitor::stop() {

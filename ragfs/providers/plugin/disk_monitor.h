@@ -35,11 +35,16 @@ class DiskMonitor {
   struct Config {
     std::string directory;
     std::shared_ptr<MountCheck> mount_check;
-    // The disk returns to service and must start empty. After the first probe, the monitor deletes Mooncake's bucket
+    // The disk returns to service and must start empty. After the first probe, the monitor deletes Mooncake's
     // files and the file DRAIN (see found_drain_file()).
     bool attach = false;
     int64_t hang_timeout_ms = 0;  // a check that takes longer counts as a failure
     StoreLog log;
+  };
+
+  struct Usage {
+    uint64_t objects = 0;
+    uint64_t bytes = 0;  // allocated by the file system
   };
 
   // `changed` is called after a failure and after the descriptors are closed, but not after unwatch() has returned.
@@ -55,6 +60,8 @@ class DiskMonitor {
   // cannot call `changed`.
   std::optional<FenceReason> failure() const;
   FenceStats stats() const;
+  // The latest complete count of Mooncake's files. Counting takes a second for every 2,500 files.
+  Usage usage() const;
   // The file DRAIN keeps the directory out of service across restarts, as in the embedded provider.
   bool found_drain_file() const { return found_drain_file_.load(); }
   // Makes the thread create that file, before its next check or its exit. Does not wait.
@@ -84,6 +91,7 @@ class DiskMonitor {
   CondVar changed_;
   std::optional<Result<void>> opened_ RAGFS_GUARDED_BY(mutex_);
   std::optional<FenceReason> failure_ RAGFS_GUARDED_BY(mutex_);
+  Usage usage_ RAGFS_GUARDED_BY(mutex_);
   FenceStats stats_ RAGFS_GUARDED_BY(mutex_);
   // The time at which the running check counts as hung. Deadline::never() while no check is running.
   Deadline hung_at_ RAGFS_GUARDED_BY(mutex_);

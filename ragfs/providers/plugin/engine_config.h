@@ -34,6 +34,7 @@ struct OffloadDiskConfig {
   // A disk that hangs for this long is fenced. After a fence or a drain, the host is asked to remove the disk from
   // Mooncake (Op::unmount_disk). If that request keeps failing for this long, the host is restarted without the disk.
   int64_t timeout_ms = 30'000;
+  uint64_t capacity_bytes = 0;  // the engine deletes its oldest objects above this total size
 };
 
 struct EngineConfig {
@@ -41,6 +42,7 @@ struct EngineConfig {
   std::vector<std::string> command;  // starts the host; it gets the socket as descriptor 3 and the arena as 4
   std::string plugin;                // path of the plugin, if in_process
   bool in_process = false;
+  bool erases_prefixes = false;        // the host implements Op::erase_prefix
   std::vector<std::string> options;    // "name=value" options for the engine
   std::string key_prefix;              // keys become "prefix:key"; "" = no prefix
   uint64_t arena_bytes = 64ULL << 20;  // size of the arena: the memory shared with the host for values

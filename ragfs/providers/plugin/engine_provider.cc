@@ -6,6 +6,9 @@
 #include <bit>
 #include <unordered_map>
 
+#include "ragfs/base/result_macros.h"
+#include "ragfs/cache/blocks/block_config.h"
+#include "ragfs/cache/format/key_space.h"
 #include "ragfs/providers/plugin/direct_channel.h"
 #include "ragfs/providers/plugin/host_channel.h"
 #include "ragfs/providers/plugin/offload_disk.h"
@@ -123,9 +126,9 @@ Result<void> EngineProvider::set_capabilities() {
   return {};
 }
 
-std::string EngineProvider::stored_key(const CacheKey& key) const {
-  if (config_.key_prefix.empty()) return std::string(key.text());
-  return fmt::format("{}:{}", config_.key_prefix, key.text());
+std::string EngineProvider::stored_key(std::string_view key) const {
+  if (config_.key_prefix.empty()) return std::string(key);
+  return fmt::format("{}:{}", config_.key_prefix, key);
 }
 
 Result<void> EngineProvider::check(const CacheKey& key, const ValueParts* value) const {
@@ -137,6 +140,12 @@ Result<void> EngineProvider::check(const CacheKey& key, const ValueParts* value)
                                                   config_.name, capabilities_.max_value_bytes));
   }
   return {};
+}
+
+uint64_t EngineProvider::first_buffer_bytes(const CacheKey& key) const {
+  if (!KeySpace::is_block_key(key)) return expected_bytes(key.hash());
+  // There is no hint for a block that another node has stored. With its envelope, it needs the next power of two.
+  return std::min<uint64_t>(2 * BlockConfig::kDefaultBlockBytes, capabilities_.max_value_bytes + kTagBytes);
 }
 
 uint64_t EngineProvider::expected_bytes(uint64_t key_hash) const {
@@ -220,8 +229,8 @@ std::vector<GetResult> EngineProvider::get_many(std::span<const CacheKey> keys, 
       out[i] = std::unexpected(valid.error());
       continue;
     }
-    indexes[i] = batch.add(stored_key(keys[i]), keys[i].hash());
-    batch.items[indexes[i]].capacity = expected_bytes(keys[i].hash());
+    indexes[i] = batch.add(stored_key(keys[i].text()), keys[i].hash());
+    batch.items[indexes[i]].capacity = first_buffer_bytes(keys[i]);
   }
   if (batch.items.empty()) return out;
   std::vector<size_t> pending(batch.items.size());
@@ -283,7 +292,7 @@ std::vector<Result<void>> EngineProvider::put_many(std::span<const PutItem> item
       out[i] = valid;
       continue;
     }
-    indexes[i] = batch.add(stored_key(items[i].key), items[i].key.hash());
+    indexes[i] = batch.add(stored_key(items[i].key.text()), items[i].key.hash());
     batch.set_value(indexes[i], tag_kind_, items[i].value, items[i].options);  // the last duplicate wins
     record_size(items[i].key.hash(), items[i].value.size() + kTagBytes);
   }
@@ -299,7 +308,7 @@ std::vector<Result<void>> EngineProvider::erase_many(std::span<const CacheKey> k
     if (auto valid = check(keys[i], nullptr); !valid) {
       out[i] = valid;
     } else {
-      indexes[i] = batch.add(stored_key(keys[i]), keys[i].hash());
+      indexes[i] = batch.add(stored_key(keys[i].text()), keys[i].hash());
     }
   }
   write_batch(Op::erase, batch, indexes, out, deadline);
@@ -318,7 +327,7 @@ Result<void> EngineProvider::put_atomic(std::span<const PutItem> items, Deadline
   Batch batch(items.size());
   for (const PutItem& item : items) {
     if (auto valid = check(item.key, &item.value); !valid) return valid;
-    batch.set_value(batch.add(stored_key(item.key), item.key.hash()), tag_kind_, item.value, item.options);
+    batch.set_value(batch.add(stored_key(item.key.text()), item.key.hash()), tag_kind_, item.value, item.options);
     record_size(item.key.hash(), item.value.size() + kTagBytes);
   }
   for (int attempt = 0; attempt < kAtomicTries; ++attempt) {
@@ -337,6 +346,24 @@ Result<void> EngineProvider::put_atomic(std::span<const PutItem> items, Deadline
   }
   return fail(ErrorCode::unavailable,
               fmt::format("{}: the atomic put kept conflicting with concurrent puts", config_.name));
+}
+
+Result<uint64_t> EngineProvider::erase_prefixes(std::span<const std::string> prefixes, Deadline deadline) {
+  if (!config_.erases_prefixes) {
+    return fail(ErrorCode::not_supported,
+                fmt::format("{}: this client cannot erase keys by prefix, so the entries stay until they are evicted "
+                            "or expire; `ragfs cache flush` invalidates them",
+                            config_.name));
+  }
+  Batch batch(prefixes.size());
+  for (const std::string& prefix : prefixes) batch.add(stored_key(prefix), /*hash=*/0);
+  RAGFS_ASSIGN_OR_RETURN(const std::string message, channel_->call(Op::erase_prefix, batch.items, deadline));
+  uint64_t erased = 0;
+  for (const ChannelItem& item : batch.items) {
+    RAGFS_RETURN_IF_ERROR(result_of(item, message));
+    erased += item.size;
+  }
+  return erased;
 }
 
 std::vector<ProviderDisk> EngineProvider::disks() const {

@@ -43,6 +43,7 @@ class EngineProvider final : public CacheProvider {
   std::vector<Result<void>> put_many(std::span<const PutItem> items, Deadline deadline) override;
   std::vector<Result<void>> erase_many(std::span<const CacheKey> keys, Deadline deadline) override;
   Result<void> put_atomic(std::span<const PutItem> items, Deadline deadline) override;
+  Result<uint64_t> erase_prefixes(std::span<const std::string> prefixes, Deadline deadline) override;
   std::vector<ProviderDisk> disks() const override;
   Result<void> drain_disk(std::string_view directory, int64_t grace_ms, Deadline deadline) override;
   Result<void> attach_disk(std::string_view directory, Deadline deadline) override;
@@ -58,11 +59,13 @@ class EngineProvider final : public CacheProvider {
   struct Batch;
   EngineProvider(EngineConfig config, std::unique_ptr<OffloadDisk> disk);
   // The key in the engine: `key` preceded by EngineConfig::key_prefix, if that is set.
-  std::string stored_key(const CacheKey& key) const;
+  std::string stored_key(std::string_view key) const;
   // Errors: invalid_argument, too_large.
   Result<void> check(const CacheKey& key, const ValueParts* value) const;
   // Errors: config if the engine's maximum value size is too small for a cache.
   Result<void> set_capabilities();
+  // The size of the buffer for the first attempt to get `key`.
+  uint64_t first_buffer_bytes(const CacheKey& key) const;
   // These two read and update size_hints_.
   uint64_t expected_bytes(uint64_t key_hash) const;
   void record_size(uint64_t key_hash, uint64_t size);

@@ -25,7 +25,7 @@ size_t chunk_size(Op op, std::span<const ChannelItem> items, const EngineConfig&
   size_t count = 0;
   for (; count < items.size() && count < max_keys; ++count) {
     // Block sizes are powers of two, so a value may occupy twice its size.
-    if (op != Op::erase) bytes += 2 * (op == Op::get ? items[count].capacity : items[count].put_bytes());
+    if (has_values(op)) bytes += 2 * (op == Op::get ? items[count].capacity : items[count].put_bytes());
     if (count > 0 && bytes > max_bytes) break;
   }
   return std::max<size_t>(count, 1);
@@ -219,7 +219,7 @@ bool HostChannel::run_host() {
   };
   const auto cancelled = [this] {
     const MutexLock lock(mutex_);
-    return closing_;
+    return closing_ || restart_requested_;  // the host may be reading a disk that has been fenced since
   };
   auto started = HostSession::start(config, stats_, Deadline::in_ms(config_.connect_timeout_ms), ended, cancelled);
   if (started) {

@@ -136,7 +136,7 @@ Result<void> HostSession::handshake(const EngineConfig& config, Deadline deadlin
   header.timeout_ms = deadline.remaining_ns() / kNsPerMs;
   if (auto sent = send_frame(make_frame(header, body), deadline); !sent) return sent;
   while (!wait_for(socket_, POLLIN, Deadline::earlier(deadline, Deadline::in_ms(kCancelPollMs)))) {
-    if (cancelled()) return fail(ErrorCode::unavailable, "the provider was closed while its engine host was starting");
+    if (cancelled()) return fail(ErrorCode::unavailable, "the start of the engine host was cancelled");
     if (deadline.expired()) return fail(ErrorCode::timeout, "the engine host did not reply in time");
   }
   const ssize_t got = ::recv(socket_, packet_.data(), packet_.size(), 0);
@@ -193,7 +193,7 @@ Result<void> HostSession::try_to_send(const std::shared_ptr<Request>& request, O
                                       std::span<const ChannelItem> items, Deadline space_deadline, Deadline deadline) {
   if (ended_) return fail(ErrorCode::unavailable, "the engine host has exited");
   std::vector<uint64_t> sizes;
-  if (op != Op::erase) {
+  if (has_values(op)) {
     for (const ChannelItem& item : items) sizes.push_back(op == Op::get ? item.capacity : item.put_bytes());
   }
   auto blocks = arena_->allocate(sizes, space_deadline);
@@ -208,7 +208,7 @@ Result<void> HostSession::try_to_send(const std::shared_ptr<Request>& request, O
     wire[i] = {.ttl_ms = item.ttl_ms,
                .flags = item.preferred ? RAGFS_ENGINE_PREFERRED : 0,
                .key_size = static_cast<uint32_t>(item.key.size())};
-    if (op == Op::erase) continue;
+    if (!has_values(op)) continue;
     wire[i].offset = request->blocks[i].offset;
     if (op == Op::get) {
       wire[i].capacity = static_cast<uint32_t>(request->blocks[i].size);

@@ -94,7 +94,7 @@ std::vector<std::string> OffloadDisk::on_host_start() {
   queued_until_ = Deadline::in_ms(0);  // the queued objects were in the previous host's segment
   changed_.notify_all();
   if (!mounted_) return {};
-  return {"ssd_dir=" + config_.directory};
+  return {"ssd_dir=" + config_.directory, fmt::format("ssd_bytes={}", config_.capacity_bytes)};
 }
 
 void OffloadDisk::on_read_error(int32_t engine_code) {
@@ -208,7 +208,13 @@ void OffloadDisk::restart_host(std::string_view why) {
 
 ProviderDisk OffloadDisk::describe() const {
   const MutexLock lock(mutex_);
-  return {.directory = config_.directory, .state = state_, .reason = reason_};
+  ProviderDisk disk{.directory = config_.directory, .state = state_, .reason = reason_};
+  if (state_ != State::serving && state_ != State::draining) return disk;
+  const DiskMonitor::Usage usage = monitor_->usage();
+  disk.objects = usage.objects;
+  disk.used_bytes = usage.bytes;
+  disk.capacity_bytes = config_.capacity_bytes;
+  return disk;
 }
 
 Result<void> OffloadDisk::drain(int64_t grace_ms, Deadline deadline) {

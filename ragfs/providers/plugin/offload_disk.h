@@ -54,7 +54,7 @@ class OffloadDisk {
   // descriptors on the disk. Close the host first. Idempotent.
   void close(Deadline deadline);
 
-  // Called before each host starts (HostChannel::StartOptions). Returns the engine option that names the directory, or
+  // Called before each host starts (HostChannel::StartOptions). Returns the engine options for the directory, or
   // no option if the state is not `serving`.
   std::vector<std::string> on_host_start();
   // Takes Mooncake's error code of a failed get. A file error may come from this disk or from that of another machine,
@@ -71,7 +71,7 @@ class OffloadDisk {
   using State = ProviderDisk::State;
   enum class Task : uint8_t { unmount, probe_space, exit };
 
-  // Starts a monitor and waits for its first probe. With `attach`, the monitor also deletes Mooncake's old bucket files
+  // Starts a monitor and waits for its first probe. With `attach`, the monitor also deletes Mooncake's old files
   // and the file DRAIN. Errors: those of DiskMonitor::wait_until_open().
   Result<std::shared_ptr<DiskMonitor>> open_monitor(bool attach, Deadline deadline);
   Result<void> begin_attach();

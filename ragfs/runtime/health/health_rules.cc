@@ -160,8 +160,8 @@ std::string storage_hint(Storage storage, ErrorCode code) {
 
 std::string provider_hint(std::string_view provider) {
   if (provider == "redis") return "check that Redis is running at redis.endpoints, and its password, load and memory";
-  if (provider == "mooncake") return "check that the Mooncake master and its metadata server are running";
-  if (provider == "yuanrong") return "check that the openYuanrong worker is running at yuanrong.host and yuanrong.port";
+  if (provider == "mooncake") return "check that Mooncake's master, storage nodes and metadata server are reachable";
+  if (provider == "yuanrong") return "check that the worker at yuanrong.host, the other workers and etcd are running";
   if (provider == "embedded") return "check embedded.dram_bytes and the memory limit of this process";
   return "check the provider's settings, and the store that it connects to";
 }

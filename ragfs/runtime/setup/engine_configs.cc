@@ -6,10 +6,25 @@
 #include <cstdlib>
 #include <filesystem>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/cache/state_dir.h"
 
 namespace ragfs {
 namespace {
+
+// Finds `name` among the packages of the Python environment `prefix`. Returns "" if it is absent.
+std::filesystem::path find_in_packages(const std::filesystem::path& prefix, const std::string& name) {
+  std::error_code error;
+  for (std::filesystem::directory_iterator version(prefix / "lib", error), end; version != end;
+       version.increment(error)) {
+    if (!version->path().filename().string().starts_with("python3")) continue;
+    for (const char* packages : {"site-packages", "dist-packages"}) {
+      const std::filesystem::path candidate = version->path() / packages / name;
+      if (std::filesystem::exists(candidate, error)) return candidate;
+    }
+  }
+  return {};
+}
 
 // Finds a plugin or host relative to this binary, in the build tree or the installation. Returns "" if it is absent.
 std::string find_installed_file(const std::string& name) {
@@ -28,7 +43,7 @@ std::string find_installed_file(const std::string& name) {
                                 directory / "..", directory / "../ragfs"}) {
     if (std::filesystem::exists(candidate / name, error)) return (candidate / name).lexically_normal();
   }
-  return {};
+  return find_in_packages(directory.parent_path(), "ragfs/" + name);  // the program of `pip install .`
 }
 
 std::unexpected<Error> missing_engine_file(
@@ -62,6 +77,45 @@ Result<void> use_plugin(engine::EngineConfig& config, const std::string& isolati
   return {};
 }
 
+// Returns the directory of the SDK's libraries in `place`, or "". `place` is the SDK, a directory of Python packages,
+// or a Python environment.
+std::filesystem::path find_yuanrong_libraries(const std::filesystem::path& place) {
+  std::error_code error;
+  for (const auto& libraries : {place / "lib", place / "yr/datasystem/lib"}) {
+    if (std::filesystem::exists(libraries / "libdatasystem.so", error)) return libraries;
+  }
+  return find_in_packages(place, "yr/datasystem/lib/libdatasystem.so").parent_path();
+}
+
+// Like use_plugin(), and lets the host find the SDK. Errors: config.
+Result<void> use_yuanrong_plugin(engine::EngineConfig& config, const YuanrongSection& section) {
+  RAGFS_RETURN_IF_ERROR(use_plugin(config, section.isolation, section.environment));
+  const std::filesystem::path plugins = std::filesystem::path(config.plugin).parent_path();
+  // A build from source has a copy in the plugin's RPATH, which the dynamic linker prefers to any other.
+  if (const auto copy = find_yuanrong_libraries(plugins / "yuanrong"); !copy.empty()) {
+    std::error_code error;
+    if (section.sdk_dir.empty()) return {};
+    if (std::filesystem::equivalent(copy, find_yuanrong_libraries(section.sdk_dir), error)) return {};
+    return fail(
+        ErrorCode::config,
+        fmt::format("yuanrong.sdk_dir: this installation always uses the SDK in {}; remove the key", copy.string()));
+  }
+  if (config.in_process) {
+    return fail(ErrorCode::config, "yuanrong.isolation: in_process needs a build from source; use `process`");
+  }
+  const std::string place = section.sdk_dir.empty() ? plugins.parent_path().string() : section.sdk_dir;
+  const std::filesystem::path libraries = find_yuanrong_libraries(place);
+  if (libraries.empty()) {
+    return fail(ErrorCode::config,
+                fmt::format("openYuanrong's SDK is not in {}; pip install openyuanrong-datasystem==0.8.1 there, or set "
+                            "yuanrong.sdk_dir to an environment that has it",
+                            place));
+  }
+  std::vector<std::string> environment = section.environment;
+  environment.insert(environment.begin(), "LD_LIBRARY_PATH=" + libraries.string());
+  return use_plugin(config, section.isolation, environment);
+}
+
 void add_option(engine::EngineConfig& config, std::string_view name, const std::string& value) {
   if (!value.empty()) config.options.push_back(fmt::format("{}={}", name, value));
 }
@@ -71,9 +125,7 @@ void add_option(engine::EngineConfig& config, std::string_view name, const std::
 Result<engine::EngineConfig> yuanrong_engine(const YuanrongSection& section, const YuanrongSecrets& secrets) {
   engine::EngineConfig config;
   config.name = "yuanrong";
-  if (auto found = use_plugin(config, section.isolation, section.environment); !found) {
-    return std::unexpected(found.error());
-  }
+  RAGFS_RETURN_IF_ERROR(use_yuanrong_plugin(config, section));
   std::string workers = fmt::format("{}:{}", section.host, section.port);
   for (const std::string& other : section.other_workers) workers += "," + other;
   std::string log_dir = section.log_dir.empty() ? StateDir::default_path("yuanrong-log") : section.log_dir;
@@ -103,8 +155,13 @@ std::string mooncake_python(const std::string& configured, const std::string& ho
   if (!configured.empty()) return configured;
   const char* const from_env = std::getenv("MOONCAKE_PYTHON");
   if (from_env != nullptr && *from_env != '\0') return from_env;
-  const std::filesystem::path venv = std::filesystem::path(host).parent_path().parent_path() / "venv";
+  const std::filesystem::path parent = std::filesystem::path(host).parent_path().parent_path();
   std::error_code error;
+  if (parent.filename() == "site-packages") {  // the wheel, in PREFIX/lib/python3.N/site-packages/ragfs
+    const std::filesystem::path python = (parent / "../../../bin/python3").lexically_normal();
+    if (std::filesystem::exists(python, error)) return python;
+  }
+  const std::filesystem::path venv = parent / "venv";
   // scripts/install_test_tools.sh writes this file last, so it marks a complete installation.
   if (std::filesystem::exists(venv / "requirements.sha256", error)) return venv / "bin/python3";
   return "python3";
@@ -123,6 +180,7 @@ Result<engine::EngineConfig> mooncake_engine(const MooncakeSection& section, con
     config.command = {"env", "--"};
     config.command.insert(config.command.end(), section.environment.begin(), section.environment.end());
     config.command.insert(config.command.end(), {mooncake_python(section.python, host), host});
+    config.erases_prefixes = true;
   }
   add_option(config, "local_hostname", section.local_hostname);
   add_option(config, "metadata_server", section.metadata_server);
@@ -134,8 +192,9 @@ Result<engine::EngineConfig> mooncake_engine(const MooncakeSection& section, con
   add_option(config, "replicas", std::to_string(section.replica_num));
   add_option(config, "preferred_segment", section.preferred_segment);
   add_option(config, "pin", section.pin);
-  config.disk = {.directory = section.ssd_dir, .state_dir = state_dir};
+  config.disk = {.directory = section.ssd_dir, .state_dir = state_dir, .capacity_bytes = section.ssd_capacity_bytes};
   config.connect_timeout_ms = 20'000;  // to start the host and connect to Mooncake; the section has no such setting
+  if (!section.ssd_dir.empty()) config.connect_timeout_ms = 600'000;  // Mooncake first reads all files of the disk
   return config;
 }
 
@@ -143,7 +202,7 @@ Result<void> check_engine_files(const CacheConfig& cache) {
   if (cache.provider == "yuanrong") {  // yuanrong_engine() would create the log directory
     engine::EngineConfig config;
     config.name = cache.provider;
-    return use_plugin(config, cache.yuanrong.isolation, cache.yuanrong.environment);
+    return use_yuanrong_plugin(config, cache.yuanrong);
   }
   if (cache.provider == "mooncake") {
     if (const auto config = mooncake_engine(cache.mooncake); !config) return std::unexpected(config.error());

@@ -17,7 +17,7 @@ struct YuanrongSecrets {
 };
 
 // Also creates the SDK's log directory.
-// Errors: config if the plugin or host is not installed, or if `environment` is set with `isolation: in_process`.
+// Errors: config if the plugin, host or SDK is not found, or if `environment` is set with `isolation: in_process`.
 Result<engine::EngineConfig> yuanrong_engine(const YuanrongSection& section, const YuanrongSecrets& secrets);
 // Writes no file. `state_dir` is only copied to the result: the provider later records the mount point of `ssd_dir`
 // there, to detect after a restart that the disk is no longer mounted (MountCheck). "" keeps that record in memory.
@@ -25,7 +25,8 @@ Result<engine::EngineConfig> yuanrong_engine(const YuanrongSection& section, con
 Result<engine::EngineConfig> mooncake_engine(const MooncakeSection& section, const std::string& state_dir = {});
 
 // Selects the interpreter for the script `host`, which uses the client from Mooncake's wheel. In order of preference:
-// `configured`, $MOONCAKE_PYTHON, the interpreter in build/venv if `host` is in a build directory, and "python3".
+// `configured`, $MOONCAKE_PYTHON, that of the environment in which `host` is installed, the one in build/venv if `host`
+// is in a build directory, and "python3".
 std::string mooncake_python(const std::string& configured, const std::string& host);
 
 // Checks that the plugin and host of `cache.provider` are installed, if it needs any. Errors: config.

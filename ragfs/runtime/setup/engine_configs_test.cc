@@ -39,6 +39,12 @@ TEST_F(MooncakePython, PrefersConfigThenEnvironmentThenCompleteVenv) {
   EXPECT_EQ(mooncake_python("", host), dir_ / "venv/bin/python3") << "an empty variable is ignored";
 }
 
+TEST_F(MooncakePython, IsThatOfTheEnvironmentOfTheWheel) {
+  std::filesystem::create_directories(dir_ / "bin");
+  std::ofstream(dir_ / "bin/python3") << "";
+  EXPECT_EQ(mooncake_python("", dir_ / "lib/python3.13/site-packages/ragfs/mooncake_host.py"), dir_ / "bin/python3");
+}
+
 TEST_F(MooncakePython, RunsTheHost) {
   ::setenv("MOONCAKE_PYTHON", "/named/python3", 1);
   const auto config = mooncake_engine({});
