@@ -1,0 +1,198 @@
+"""Real engines and `ragfs serve`, set up as in the guides and with default timeouts."""
+
+import contextlib
+import json
+import re
+import shutil
+import tempfile
+import venv
+from pathlib import Path
+
+import pytest
+
+from demo_engines import MASTER_FLAGS, WORKER_FLAGS, MooncakeMaster, Worker, installed_package, start_etcd
+from demo_nodes import Failure, Node, Site, wait_for
+from engine_servers import private_network, yuanrong
+from openviking_environment import site_packages
+from support import BUILD, ROOT, build_lock, run
+
+pytestmark = pytest.mark.integration
+FILE_BYTES = 64 << 10
+
+
+@pytest.fixture
+def site():
+    with private_network(), tempfile.TemporaryDirectory() as home, Site(Path(home), BUILD / "ragfs") as started:
+        run(["ip", "-batch", "-"], stdin="link add v0 type veth peer name v1\naddress add 10.0.0.1/24 dev v0\n"
+                                         "link set v0 up\nlink set v1 up\n")
+        yield started
+
+
+def disk_of(node: Node) -> dict:
+    return json.loads(node.ragfs("disk", "list", "--json"))["disks"][0]
+
+
+def stored_files(site: Site) -> list[Path]:
+    return list(site.home.glob("storage-ssd/*/*/*/default_file_*"))
+
+
+def assert_engine_has(node: Node, files: dict) -> None:
+    """A busy machine may time out some gets, so this counts the misses, and not the reads of the backend."""
+    before = node.healthy().get("status")["cache"]
+    assert node.read(files) < 1
+    assert node.get("status")["cache"]["provider_misses"] - before["provider_misses"] <= 1 + len(files) // 20
+
+
+def fill(node: Node, files: dict) -> None:
+    """Writes the files until the SSD has their contents. A put is dropped while the segment is full or slow."""
+
+    def is_stored() -> bool:
+        for file in stored_files(node.site):
+            with contextlib.suppress(FileNotFoundError):
+                missing.pop(file.read_bytes()[-32:], None)
+        return not missing
+
+    missing = {content[-32:]: path for path, content in files.items()}
+    for _ in range(10):
+        for path in missing.values():
+            node.write(path, files[path])
+        with contextlib.suppress(Failure):
+            return wait_for("the offload", is_stored, seconds=3)
+    pytest.fail(f"{len(missing)} of {len(files)} files have not reached the SSD")
+
+
+def test_guides_have_the_flags_of_the_tests():
+    for guide, flags in (("mooncake", MASTER_FLAGS), ("yuanrong", WORKER_FLAGS)):
+        text = (ROOT / f"docs/guides/{guide}.md").read_text().replace("=", " ")
+        assert [flag for flag in flags if flag.replace("=", " ") not in text] == []
+
+
+def test_ssd_keeps_rewritten_files_across_restarts_until_a_purge(site):
+    master = MooncakeMaster(site)
+    storage = master.storage_node(ssd_capacity_bytes="16MiB").healthy()
+    application = Node(site, "application", master.cache()).healthy()
+    files, others = site.add_files(30, FILE_BYTES), site.add_files(3)
+    fill(application, files | others)
+    files = {path: content[::-1] for path, content in files.items()}
+    fill(application, files)
+    wait_for("the count", lambda: disk_of(storage)["objects"] >= 33)
+    disk = disk_of(storage)
+    assert disk["capacity_bytes"] == 16 << 20 and 30 * FILE_BYTES < disk["used_bytes"] < 40 * FILE_BYTES
+
+    whole = stored_files(site)[0]
+    for number, damaged in enumerate([b"", bytes(4096), b"\x0a" + b"\xff" * 64, whole.read_bytes()[:-1]]):
+        whole.with_name(f"default_torn_{number}").write_bytes(damaged)  # as after a power cut
+    storage.restart()  # only the SSD keeps its objects
+    storage.healthy()
+    application.restart()
+    assert_engine_has(application, files)
+    assert re.search(r"^provider +mooncake: [1-9]\d* hits?, \d+ miss", application.ragfs("stats"), re.MULTILINE)
+
+    assert json.loads(storage.ragfs("cache", "purge", "--account", "files0", "--json"))["erased"] >= 25
+    assert sum("_files1_" in file.name for file in stored_files(site)) == len(others)
+    assert sum("_files0_" in file.name for file in stored_files(site)) <= 5, "only a late offload may remain"
+
+    for _ in range(3):
+        fill(application, site.add_files(32, 256 << 10))  # 8 MiB
+    wait_for("the eviction", lambda: 48 <= len(stored_files(site)) <= 64)
+
+
+def test_blocks_of_another_node_take_one_request_for_several(site):
+    master = MooncakeMaster(site)
+    master.storage_node().healthy()
+    first, second = (Node(site, name, master.cache()) for name in ("first", "second"))
+
+    def gets() -> int:
+        return second.get("cache/stats")["latencies"]["get"]["samples"]
+
+    def is_shared() -> bool:
+        files, before = site.add_files(1, 4 << 20), gets()
+        first.healthy().read(files)
+        return second.read(files) == 0 and gets() - before < 12  # for 16 blocks, the entry and its listing
+
+    second.healthy()
+    wait_for("a read without a timeout", is_shared)
+    assert second.get("cache/stats")["provider_metrics"]["buffer_retries_total"] == 0
+
+
+def test_nodes_on_two_machines_share_or_say_why_not(site):
+    master = MooncakeMaster(site)
+    master.storage_node(host="10.0.0.1").healthy()
+    first = Node(site, "first", master.cache("10.0.0.1")).healthy()
+    fill(first, files := site.add_files(30))
+    first_machine = ["nsenter", "-n", "-t", str(master.process.pid)]
+    with private_network():
+        second = Node(site, "second", master.cache("10.0.0.1")).ready()
+        wait_for("the reason", lambda: re.search("the master at .* Network is unreachable", second.provider_problem()))
+        run([*first_machine, "ip", "link", "set", "v1", "netns", str(second.process.pid)])
+        run(["ip", "-batch", "-"], stdin="address add 10.0.0.2/24 dev v1\nlink set v1 up\n")
+        assert_engine_has(second, files)
+        hidden = master.storage_node("hidden", host="10.0.0.1", local_hostname="127.0.0.1").healthy()
+    wait_for("the reason", lambda: "the storage node at 127.0.0.1:" in first.provider_problem())
+    hidden.kill()
+    first.healthy()
+
+
+def test_sharing_recovers_after_etcd_has_lost_its_data(site):
+    master, etcd = MooncakeMaster(site), start_etcd(site)
+    settings = {"host": "10.0.0.1", "metadata_server": f"etcd://127.0.0.1:{etcd.port}"}
+    master.storage_node(**settings).healthy()
+    application = Node(site, "application", master.cache(**settings)).healthy()
+    fill(application, files := site.add_files(40))
+    etcd.kill()
+    shutil.rmtree(etcd.folder / "data")
+    application.restart()
+    wait_for("the reason", lambda: re.search("the metadata server at .* refused", application.provider_problem()))
+    etcd.restart()
+    assert_engine_has(application, files)
+
+
+def test_failed_start_gives_its_reason(site):
+    master = MooncakeMaster(site, flags=[])
+    application = Node(site, "application", master.cache()).ready()
+    no_metadata = master.cache("10.0.0.1", metadata_server=f"http://127.0.0.1:{application.port}/metadata")
+    for node, reason in [(application, "start a storage node"), (master.storage_node(), "--enable_offload=true"),
+                         (Node(site, "other", no_metadata), f"PUT http://127.0.0.1:{application.port}/metadata")]:
+        node.ready()
+        wait_for(reason, lambda: reason in node.provider_problem())
+
+
+@pytest.mark.full
+@pytest.mark.serial
+def test_workers_that_have_lost_their_metadata_are_reported(site):
+    metastore = f"--metastore_address=127.0.0.1:{site.port()}"
+    first = Worker(site, "first", metastore, "--start_metastore_service=true").ready()
+    second = Worker(site, "second", metastore).ready()
+    nodes = [Node(site, f"node-{worker.name}", worker.cache).healthy() for worker in (first, second)]
+    first.kill()
+    first.restart()
+    wait_for("the reason", lambda: all("part of each other's keys" in node.provider_problem() for node in nodes), 180)
+
+
+def test_files_of_the_wheel_find_both_engines(site, tmp_path):
+    """The environment is not activated. tests/python/wheel_test.py installs the real wheel."""
+    venv.create(environment := tmp_path / "venv", symlinks=True)
+    packages = site_packages(environment)
+    with build_lock("openviking-install"):
+        run(["cmake", "--install", BUILD, "--component", "python", "--prefix", packages])
+    site.program = shutil.copy(BUILD / "ragfs", environment / "bin")
+
+    def check(cache: dict) -> None:
+        assert "stored and read back" in site.ragfs("-c", site.config("program", site.mount, cache), "doctor")
+        config = tmp_path / "module.yaml"
+        config.write_text("storage: " + json.dumps({"agfs": {"cache": cache | {"failure_mode": "strict"}}}))
+        code = ("import ragfs_python; client = ragfs_python.RAGFSBindingClient(); client.mount('memfs', '/m', {});"
+                "print(client.cache_stats()['provider'], end='')")
+        assert run([environment / "bin/python3", "-I", "-c", code], env={"RAGFS_CONFIG": config}) == cache["provider"]
+
+    with yuanrong(site.home) as cache:
+        with pytest.raises(Failure, match="pip install openyuanrong-datasystem"):
+            check(cache)
+        check(cache | {"yuanrong": cache["yuanrong"] | {"sdk_dir": str(ROOT / "build/venv")}})
+        (packages / "yr").symlink_to(installed_package("yr"))
+        check(cache)
+
+    master = MooncakeMaster(site)
+    master.storage_node().healthy()
+    (packages / "engines.pth").write_text(str(installed_package("mooncake").parent))
+    check({"provider": "mooncake", "mooncake": {"master_server_addr": f"127.0.0.1:{master.port}"}})

@@ -1,0 +1,45 @@
+"""Runs each `./run --demo` with the existing build and the installed engines. A demo checks its own results."""
+
+import contextlib
+import os
+import subprocess
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from support import BUILD, ROOT, run, wait_until
+
+pytestmark = pytest.mark.integration
+
+
+@pytest.fixture
+def variables():
+    """Afterwards, no file, process or loop device of the demo may be left."""
+    with tempfile.TemporaryDirectory() as folder:
+        yield {"RAGFS_SKIP_INSTALL": "1", "RAGFS_PROGRAM": str(BUILD / "ragfs"), "TMPDIR": folder}
+
+        def is_of_demo(process: Path) -> bool:
+            with contextlib.suppress(OSError):
+                return os.readlink(process / "cwd").startswith(folder)
+            return False
+
+        assert wait_until(lambda: not any(map(is_of_demo, Path("/proc").glob("[0-9]*"))))
+        assert wait_until(lambda: folder not in run(["losetup", "--list"]))
+        assert os.listdir(folder) == []
+
+
+@pytest.mark.parametrize("name", ["redis", "mooncake", pytest.param("yuanrong", marks=pytest.mark.serial), "fence"])
+def test_demo(name, variables):
+    output = run([ROOT / "run", "--demo", name], env=variables)
+    print(output)
+    assert "its own network namespace" in output and "All results were correct" in output
+
+
+def test_wrong_result_fails_the_demo(variables, tmp_path):
+    program = tmp_path / "ragfs"
+    program.write_text(f'#!/bin/sh\n[ "$3" = import ] && echo wrong > "$4/7.md"\nexec "{BUILD}/ragfs" "$@"\n')
+    program.chmod(0o755)
+    done = subprocess.run([ROOT / "run", "--demo", "redis"], env={**os.environ, **variables, "RAGFS_PROGRAM": program},
+                          capture_output=True, text=True, check=False)
+    assert done.returncode == 1 and "A returned wrong content for /files0/7.md" in done.stderr

@@ -1,0 +1,179 @@
+"""Usage: demo.py PROGRAM redis|mooncake|yuanrong|fence. `./run --demo` installs what it needs, and starts it."""
+
+import contextlib
+import random
+import signal
+import subprocess
+import sys
+import tempfile
+import textwrap
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "tests"))
+
+from demo_engines import ENGINES
+from demo_nodes import Failure, Files, Node, Site, wait_for
+from loop_disk import LoopDisk
+
+LIMIT_S = 105  # leaves time to clean up within two minutes
+FILES = 50
+MAX_FROM_BACKEND = 0.1  # on a busy machine, a few reads do not wait for the provider
+
+
+def show_reads(node: Node, files: Files) -> float:
+    before = node.get("status")["backend"]["requests"]
+    share = node.read(files)
+    requests = node.get("status")["backend"]["requests"] - before
+    print(f"   {node.name} reads {len(files)} files correctly: {round(share * len(files))} from the backend, "
+          f"{requests} backend requests")
+    return share
+
+
+def show_sharing(a: Node, b: Node) -> Files:
+    """Prints every attempt, each with new files. An engine's first calls can be slow, while it opens connections."""
+    for _ in range(10):
+        files = a.site.add_files(FILES)
+        show_reads(a.healthy(), files)
+        if show_reads(b.healthy(), files) <= MAX_FROM_BACKEND:
+            return files
+    raise Failure("B is not served from the fills of A")
+
+
+def show_write(a: Node, b: Node, path: str, text: str) -> None:
+    a.write(path, text.encode())
+    b.check(path, text.encode())
+    print(f'   A overwrites {path}, and the next read of B returns "{text}"')
+
+
+def show_provider(site: Site, name: str) -> None:
+    print(f"Starting {ENGINES[name].description}.")
+    engine = ENGINES[name](site)
+    print("Starting the nodes A and B: two `ragfs serve`, whose backend is one SQLite database.")
+    a, b = (Node(site, node, cache).ready() for node, cache in zip("AB", engine.caches))
+
+    print("\n1. B is served from the fills of A.")
+    path = next(iter(show_sharing(a, b)))
+    print("\n2. A write is seen at once, although B has cached the file.")
+    show_write(a, b, path, "second version")
+
+    print(f"\n3. {engine.server.name} is killed. Reads stay correct.")
+    files = site.add_files(FILES)
+    engine.server.kill()
+    for node in (a, b):
+        show_reads(node, files)
+    show_write(a, b, path, "third version")
+    wait_for("A to report the failure", a.provider_problem)
+    print(f"   The health check of A says: {textwrap.shorten(a.provider_problem(), 160)}")
+
+    print(f"\n4. {engine.server.name} starts again. The nodes recover by themselves.")
+    engine.server.restart()
+    show_sharing(a, b)
+    b.check(path, b"third version")
+
+
+@contextlib.contextmanager
+def load(node: Node, files: Files):
+    """Reads and overwrites random files during the `with` block. Yields a function that reports on the next reads."""
+    stop, reads = threading.Event(), 0
+
+    def run() -> None:
+        nonlocal reads
+        while not stop.is_set():
+            path = random.choice(list(files))
+            if reads % 20 == 0:
+                files[path] = random.randbytes(len(files[path]))
+                node.write(path, files[path])
+            node.check(path, files[path])
+            reads += 1
+
+    def report() -> None:
+        first, before = reads, node.get("cache/stats")
+        requests = node.get("status")["backend"]["requests"]
+        wait_for("reads", lambda: client.done() or reads >= first + len(files))
+        if client.done():
+            client.result()
+        after = node.get("cache/stats")
+        disk_hits = after["provider_metrics"]["disk_hits_total"] - before["provider_metrics"]["disk_hits_total"]
+        print(f"   {reads - first} correct reads, with {disk_hits} hits on the cache disks and "
+              f"{node.get('status')['backend']['requests'] - requests} backend requests")
+        if disk_hits == 0:
+            raise Failure("the cache disks serve no reads")
+
+    with ThreadPoolExecutor(1) as pool:
+        client = pool.submit(run)
+        try:
+            yield report
+        finally:
+            stop.set()
+        client.result()
+
+
+def show_command(node: Node, *arguments) -> None:
+    print("   $ ragfs", *arguments)
+    print(textwrap.indent(node.ragfs(*arguments), "   "), end="")
+
+
+def show_fence(site: Site) -> None:
+    print("Starting `ragfs serve` with 4 MiB of memory and two cache disks, which are XFS on loop devices.")
+    broken, other = (site.enter_context(LoopDisk("xfs")) for _ in range(2))
+    files = site.add_files(300, 64 << 10)
+    disks = {"directories": [str(broken.path), str(other.path)], "capacity_bytes": "256MiB", "min_free_bytes": 0,
+             "bucket_bytes": "1MiB"}
+    node = Node(site, "node", {"embedded": {"dram_bytes": "4MiB", "disk": disks}}).ready()
+    node.read(files)
+
+    def states() -> list[str]:
+        return [disk["state"] for disk in node.get("disks")["disks"]]
+
+    with load(node, files) as report:
+        print("\n1. A client reads and overwrites 19 MiB of files from now on, and checks every read.")
+        report()
+        show_command(node, "disk", "list")
+
+        print("\n2. The first disk fails. RAGFS fences it, and the other one keeps serving.")
+        broken.cut_power()
+        wait_for("the fence", lambda: states() == ["fenced", "serving"])
+        report()
+        show_command(node, "disk", "list")
+
+        print("\n3. The disk is replaced, without a restart.")
+        show_command(node, "disk", "drain", broken.path)
+        for command in (["umount", broken.path], ["mkfs.xfs", "-qf", broken.device],
+                        ["mount", broken.device, broken.path]):
+            print("   $", *command)
+            subprocess.run(command, check=True)
+        show_command(node, "disk", "attach", broken.path)
+        wait_for("objects on the new disk", lambda: node.get("disks")["disks"][0]["objects"] > 0)
+        report()
+        show_command(node, "disk", "list")
+
+
+def end(number: int, _frame) -> None:
+    sys.exit(f"demo: not finished after {LIMIT_S} s" if number == signal.SIGALRM else 128 + number)
+
+
+def main() -> None:
+    program, name = sys.argv[1:]
+    for number in (signal.SIGALRM, signal.SIGHUP, signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, end)
+    signal.alarm(LIMIT_S)
+    start_s = time.monotonic()
+    with tempfile.TemporaryDirectory(prefix="ragfs-") as home, Site(Path(home), Path(program).absolute()) as site:
+        try:
+            if name == "fence":
+                show_fence(site)
+            else:
+                show_provider(site, name)
+        except Failure as failure:
+            sys.exit(f"demo: {failure}")
+        finally:
+            signal.alarm(0)
+    guide = "disk-cache" if name == "fence" else name
+    print(f"\nAll results were correct ({time.monotonic() - start_s:.0f} s). To set this up: docs/guides/{guide}.md")
+
+
+if __name__ == "__main__":
+    main()
