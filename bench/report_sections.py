@@ -58,6 +58,17 @@ def pace(result: dict) -> list[str]:
                        "rclone", "speed-up")]
 
 
+def shared_cache(result: dict) -> list[str]:
+    times = {"s3_ms": "first host (S3), ms", "second_host_ms": "second host, ms",
+             "after_deploy_ms": "after both have restarted, ms"}
+    return [table(["median read", *times.values()],
+                  ([name, *(row[key] for key in times)] for name, row in result["providers"].items())),
+            "The share of the file contents that came from S3:",
+            figures(result, Row("second host, worst provider", "second_host_from_backend", target="<= 0.02"),
+                    Row("after both have restarted, worst provider", "after_deploy_from_backend", target="<= 0.02"),
+                    Row("second pass through Mooncake's SSD", "mooncake_ssd_from_backend", target="<= 0.05"))]
+
+
 def python(result: dict) -> list[str]:
     calls = {"first_read": ("first read", ""), "read": ("read", ">= 10"), "read_1_mib": ("read of 1 MiB", ""),
              "stat": ("stat", ">= 8"), "ls_small": ("ls of a small directory", ">= 5"),
