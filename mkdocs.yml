@@ -55,3 +55,4 @@ nav:
       - internals/mirror.md
       - internals/formats.md
       - internals/cases.md
+      - internals/origins.md
