@@ -309,7 +309,10 @@ class Store:
 
     def close(self) -> None:
         """No other call may be running."""
-        if self.segment_ids:
+        # The master keeps one SSD copy of an object. While it lists ours, it ignores those that our successor reports.
+        has_disk = self.candidates and not self.candidates.unmounted
+        is_master_up = not has_disk or self.client.unmount_local_disk_segment(0) == 0
+        if self.segment_ids and is_master_up:
             self.client.unmount_and_free_segment(self.segment_ids)
         self.client.close()
 

@@ -37,10 +37,14 @@ def stored_files(site: Site) -> list[Path]:
 
 
 def assert_engine_has(node: Node, files: dict) -> None:
-    """A busy machine may time out some gets, so this counts the misses, and not the reads of the backend."""
-    before = node.healthy().get("status")["cache"]
-    assert node.read(files) < 1
-    assert node.get("status")["cache"]["provider_misses"] - before["provider_misses"] <= 1 + len(files) // 20
+    """A file may come from the backend only because a call has timed out, as happens on a busy machine."""
+    before = node.healthy().get("cache/stats")["counters"]
+    for path, content in files.items():
+        node.healthy().check(path, content)
+    added = {name: count - before[name] for name, count in node.get("cache/stats")["counters"].items()}
+    print({name: count for name, count in added.items() if count})
+    fetched = added["bytes_from_backend"] / len(content)
+    assert fetched < len(files) and fetched <= added["error"] + added["provider_bypassed"]
 
 
 def fill(node: Node, files: dict) -> None:
@@ -106,9 +110,9 @@ def test_blocks_of_another_node_take_one_request_for_several(site):
         return second.get("cache/stats")["latencies"]["get"]["samples"]
 
     def is_shared() -> bool:
-        files, before = site.add_files(1, 4 << 20), gets()
+        files, before = site.add_files(1, 2 << 20), gets()
         first.healthy().read(files)
-        return second.read(files) == 0 and gets() - before < 12  # for 16 blocks, the entry and its listing
+        return second.healthy().read(files) == 0 and gets() - before < 8  # for 8 blocks, the entry and its listing
 
     second.healthy()
     wait_for("a read without a timeout", is_shared)

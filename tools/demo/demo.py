@@ -24,11 +24,13 @@ MAX_FROM_BACKEND = 0.1  # on a busy machine, a few reads do not wait for the pro
 
 
 def show_reads(node: Node, files: Files) -> float:
+    errors_before = node.get("cache/stats")["counters"]["error"]
     before = node.get("status")["backend"]["requests"]
     share = node.read(files)
     requests = node.get("status")["backend"]["requests"] - before
+    errors = node.get("cache/stats")["counters"]["error"] - errors_before
     print(f"   {node.name} reads {len(files)} files correctly: {round(share * len(files))} from the backend, "
-          f"{requests} backend requests")
+          f"{requests} backend requests" + (f", {errors} failed or slow provider calls" if errors else ""))
     return share
 
 

@@ -86,9 +86,10 @@ class Service:
 
     def launch(self) -> None:
         with open(self.folder / "log", "ab") as log:
-            # The process also ends if its parent is killed.
+            # Like a daemon, it has its own session, which Ctrl-C does not reach. It ends if its parent is killed.
             self.process = subprocess.Popen(["setpriv", "--pdeathsig", "KILL", *self.command], cwd=self.folder,
-                                            env=self.site.variables, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+                                            env=self.site.variables, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
+                                            start_new_session=True)
 
     def is_ready(self) -> bool:
         with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", self.port), 5):
