@@ -46,7 +46,8 @@ SPACE_PROBE_BYTES = 1 << 20
 # tests/engine_host/mooncake_mapping_test.cc compares the two. Codes missing from STATUS map to INTERNAL.
 NOT_FOUND, BAD_PARAMETERS, NO_OFFLOAD = -704, -600, -1300
 HAS_TASK = -708  # the object is being copied, or is queued for offloading
-SSD_UNREADABLE = {-1101, -1102}  # the object is listed, but its SSD copy cannot be read
+RPC_FAILED, READ_FAILED = -900, -1102
+SSD_UNREADABLE = {-1101, READ_FAILED}  # the object is listed, but its SSD copy cannot be read
 BUSY = {-703, -706, HAS_TASK, -714}  # transient: the object is being copied, is leased, or is incomplete
 STATUS = {
     **dict.fromkeys([NOT_FOUND, -703, -707, -710, -712, -702], MISS),
@@ -227,6 +228,8 @@ class Store:
         self.store_module = self.load()
         if problem := metadata_problem(self.metadata, self.store_module.__file__):
             raise InvalidOptions(problem)
+        self.candidates = OffloadCandidates(segment_bytes) if self.ssd_dir else None
+        self.abort_guard = mooncake_disk.AbortGuard() if self.ssd_dir else None
         self.client = self.store_module.MooncakeDistributedStore()
         # With offloading, close() does not unmount the segment of setup(), so the segment is mounted separately.
         setup_bytes = 0 if self.ssd_dir else segment_bytes
@@ -248,7 +251,6 @@ class Store:
         self.default_config = self.config(replicas, preferred_segment, False)
         self.preferred_config = self.config(replicas, preferred_segment, True)
         self.expiry = Expiry(self.force_remove)
-        self.candidates = OffloadCandidates(segment_bytes) if self.ssd_dir else None
 
     def connect(self, host: str, segment_bytes: int, buffer_bytes: int, protocol: str, device: str) -> None:
         routed = check_servers(self.master, self.metadata)
@@ -314,7 +316,8 @@ class Store:
         is_master_up = not has_disk or self.client.unmount_local_disk_segment(0) == 0
         if self.segment_ids and is_master_up:
             self.client.unmount_and_free_segment(self.segment_ids)
-        self.client.close()
+        if not (self.abort_guard and self.abort_guard.has_blocked_thread):  # close() would wait for that thread
+            self.client.close()
 
     def config(self, replicas: int, segment: str, preferred: bool):
         config = self.store_module.ReplicateConfig()
@@ -335,8 +338,18 @@ class Store:
             results = [OK] * (RESULT_FIELDS * len(codes))
             results[1::RESULT_FIELDS] = codes  # a positive code is the size of the value
             return results
+        if RPC_FAILED in codes and self.master_responds(items.keys[0]):
+            # The only other RPC of a get reads a node's SSD. An I/O error or a damaged file makes that RPC fail.
+            codes = [READ_FAILED if code == RPC_FAILED else code for code in codes]
         return flatten((OK, code, 0, 0) if code > 0 else self.handle_failed_get(code, *one)
                        for code, *one in zip(codes, items.keys, items.addresses, items.capacities))
+
+    def master_responds(self, key: str) -> bool:
+        try:
+            check_servers(self.master, PEER_TO_PEER)  # the client would take seconds to fail
+        except Unreachable:
+            return False
+        return self.client.is_exist(key) >= 0
 
     def handle_failed_get(self, code: int, key: str, address: int, capacity: int) -> Result:
         if code == LEASE_EXPIRED:
@@ -451,6 +464,7 @@ class Store:
         if not self.candidates.unmounted and self.client.unmount_local_disk_segment(0) != 0:
             return UNAVAILABLE, "the master did not confirm the unmount"
         self.candidates.unmounted = True
+        self.abort_guard.unmounted.set()
         for descriptor in os.listdir("/proc/self/fd"):
             with contextlib.suppress(OSError):
                 if (path := os.readlink(f"/proc/self/fd/{descriptor}")).startswith(self.real_ssd_dir + "/"):

@@ -5,8 +5,10 @@ from any thread.
 """
 
 import contextlib
+import ctypes
 import os
 import shutil
+import threading
 from pathlib import Path
 
 OBJECT_FOLDER = "file_per_key_dir"  # also in disk_monitor.cc
@@ -38,6 +40,31 @@ def configure(directory: str, capacity_bytes: int, buffer_bytes: int) -> None:
         variable = f"MOONCAKE_OFFLOAD_{name}"
         if os.environ.setdefault(variable, str(value)) != str(value) and name in required:
             raise ValueError(f"{variable} conflicts with ssd_dir and ssd_capacity_bytes; unset that variable")
+
+
+class AbortGuard:
+    """Keeps the memory segment alive when the disk fails.
+
+    On an I/O error, Mooncake's offload thread throws an exception that nothing catches, which would abort the process.
+    This handler of std::terminate() blocks that thread instead. RAGFS then fences and unmounts the disk, after which
+    the thread has no more work. If no unmount follows, the error had another cause, and the process aborts after all.
+    """
+
+    FENCE_WAIT_S = 30
+
+    def __init__(self):
+        self.unmounted = threading.Event()
+        self.has_blocked_thread = False
+        self.handler = ctypes.CFUNCTYPE(None)(self.on_terminate)
+        ctypes.CDLL("libstdc++.so.6")._ZSt13set_terminatePFvvE(self.handler)  # std::set_terminate()
+
+    def on_terminate(self) -> None:
+        if self.has_blocked_thread:  # there is only one offload thread
+            os.abort()
+        self.has_blocked_thread = True
+        if not self.unmounted.wait(self.FENCE_WAIT_S):
+            os.abort()
+        threading.Event().wait()
 
 
 def read_field_size(file, tag: bytes) -> int:

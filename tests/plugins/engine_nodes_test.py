@@ -4,6 +4,7 @@ import contextlib
 import json
 import re
 import shutil
+import signal
 import tempfile
 import venv
 from pathlib import Path
@@ -13,6 +14,7 @@ import pytest
 from demo_engines import MASTER_FLAGS, WORKER_FLAGS, MooncakeMaster, Worker, installed_package, start_etcd
 from demo_nodes import Failure, Node, Site, wait_for
 from engine_servers import private_network, yuanrong
+from loop_disk import LoopDisk
 from openviking_environment import site_packages
 from support import BUILD, ROOT, build_lock, run
 
@@ -101,6 +103,21 @@ def test_ssd_keeps_rewritten_files_across_restarts_until_a_purge(site):
     wait_for("the eviction", lambda: 48 <= len(stored_files(site)) <= 64)
 
 
+def test_memory_survives_an_offload_to_a_disk_that_is_not_fenced_yet(site):
+    disk, master = site.enter_context(LoopDisk("xfs")), MooncakeMaster(site)
+    cache = master.cache(global_segment_size="64MiB", ssd_dir=str(disk.path))
+    storage = Node(site, "storage", cache, {"path": "/", "type": "memfs"}).healthy()
+    application = Node(site, "application", master.cache()).healthy()
+    files = site.add_files(30)
+    storage.process.send_signal(signal.SIGSTOP)  # delays the fence; its engine host keeps running
+    disk.cut_power()
+    application.read(files, pause_s=0.1)  # lasts for three offloads
+    storage.process.send_signal(signal.SIGCONT)
+    storage.ragfs("disk", "drain", disk.path)
+    disk.restart()
+    assert storage.healthy().get("cache/stats")["provider_metrics"]["host_starts_total"] == 1
+
+
 def test_blocks_of_another_node_take_one_request_for_several(site):
     master = MooncakeMaster(site)
     master.storage_node().healthy()
@@ -164,13 +181,15 @@ def test_failed_start_gives_its_reason(site):
 @pytest.mark.full
 @pytest.mark.serial
 def test_workers_that_have_lost_their_metadata_are_reported(site):
-    metastore = f"--metastore_address=127.0.0.1:{site.port()}"
-    first = Worker(site, "first", metastore, "--start_metastore_service=true").ready()
-    second = Worker(site, "second", metastore).ready()
-    nodes = [Node(site, f"node-{worker.name}", worker.cache).healthy() for worker in (first, second)]
+    port = site.port()
+    metastore = f"--metastore_address=127.0.0.1:{port}"
+    first = Worker(site, "first", metastore, "--start_metastore_service=true")
+    wait_for("the metadata service", lambda: f":{port} " in run(["ss", "-ltn"]))
+    second = Worker(site, "second", metastore)  # a worker that joins later owns no keys at first
+    nodes = [Node(site, f"node-{worker.name}", worker.ready().cache).healthy() for worker in (first, second)]
     first.kill()
     first.restart()
-    wait_for("the reason", lambda: all("part of each other's keys" in node.provider_problem() for node in nodes), 180)
+    wait_for("the reason", lambda: all("part of each other's keys" in node.provider_problem() for node in nodes))
 
 
 def test_files_of_the_wheel_find_both_engines(site, tmp_path):
