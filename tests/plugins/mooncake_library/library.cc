@@ -29,7 +29,7 @@ struct Store {
     return item.engine_code != 0 ? item.engine_code : kInternal;
   }
   int64_t call(Op op, ChannelItem item) {
-    const auto done = channel->call(op, {&item, 1}, Deadline::in_ms(1'000));
+    const auto done = channel->call(op, {&item, 1}, Deadline::in_ms(10'000));
     return done ? code_of(item) : -900;
   }
 };
@@ -98,7 +98,7 @@ int mooncake_store_batch_get_into(mooncake_store_t store, const char** keys, voi
     items[i].key = keys[i];
     items[i].capacity = sizes[i];
   }
-  if (!as_store(store).channel->call(Op::get, items, Deadline::in_ms(1'000))) return -900;
+  if (!as_store(store).channel->call(Op::get, items, Deadline::in_ms(10'000))) return -900;
   for (size_t i = 0; i < count; ++i) {
     results_out[i] = as_store(store).code_of(items[i]);
     // An arena block may be larger than the caller's buffer.
@@ -115,7 +115,7 @@ int64_t mooncake_store_get_size(mooncake_store_t store, const char* key) {
   std::vector<ChannelItem> items(1);
   items[0].key = key;
   items[0].capacity = 1;
-  if (!as_store(store).channel->call(Op::get, items, Deadline::in_ms(1'000))) return -900;
+  if (!as_store(store).channel->call(Op::get, items, Deadline::in_ms(10'000))) return -900;
   return items[0].status == RAGFS_ENGINE_TOO_SMALL ? static_cast<int64_t>(items[0].size)
                                                    : as_store(store).code_of(items[0]);
 }
