@@ -10,6 +10,7 @@
 //   program has just created.
 // - A directory that was fetched is not fetched again until the misses in it have cost as much as its listing.
 // - The first fetch stops at 1,000 entries. In a remote backend, further misses raise that limit tenfold each time.
+//   Those longer fetches run in the background, one at a time, and no call waits for them.
 // - A directory that is too large or cannot be cached is not fetched during the next 10,000 misses in it.
 // Each search first asks KnownDirectories. If a listing shows that the path is a directory, it is added there.
 // Thread-safety: all methods may be called from any thread.
@@ -17,6 +18,7 @@
 
 #include <optional>
 
+#include "ragfs/cache/background_call.h"
 #include "ragfs/cache/coherence/cache_reader.h"
 #include "ragfs/cache/fill_coordinator.h"
 #include "ragfs/cache/known_directories.h"
@@ -27,6 +29,13 @@ namespace ragfs {
 
 // A stat result from the cache: the file's information or not_found. Empty if the backend must be called.
 using CachedStat = std::optional<Result<FileInfo>>;
+
+// What the listings say about a path that is about to be read.
+enum class Absence : uint8_t {
+  unproven,  // it exists, or that is unknown
+  cached,
+  fetched,  // it is absent, and the call has waited for a listing
+};
 
 // All methods require that the mount serves the path and that the call does not bypass the cache.
 class AncestorListings {
@@ -42,15 +51,16 @@ class AncestorListings {
   // After find() has failed: lists ancestors in the backend, if that is worthwhile.
   CachedStat fetch(const Context& ctx, const CachePath& target);
 
-  // Call before the backend reads or lists `target`. True if a listing proves that it does not exist; false if it
-  // exists or that is unknown. Fetches a listing only if an earlier call found the path absent.
-  bool is_absent(const Context& ctx, const CachePath& target);
-  // Call if that backend call has returned not_found, so that is_absent() can answer the next one.
+  // Call before the backend reads or lists `target`. Fetches a listing only if an earlier call found the path absent.
+  Absence find_absence(const Context& ctx, const CachePath& target);
+  // Call if that backend call has returned not_found, so that find_absence() can answer the next one.
   void on_not_found(const Context& ctx, const CachePath& target);
 
   // Answers from one listing. Empty if it cannot; see judge().
   CachedStat stat_from_parent(PathView path, const CacheHit& parent_listing) const;
   bool lists_at_first_miss() const { return lists_at_first_miss_; }
+  // Interrupts the background fetch, and waits for it. Final.
+  void stop() { background_.stop(); }
 
  private:
   // The outcome of the last calls for a path. The code compares these values by their order.
@@ -67,7 +77,6 @@ class AncestorListings {
   template <typename Find>
   Search search(PathView path, const Find& find_listing) const;
   Search search_memory(PathView path) const;
-  std::optional<CacheHit> usable(std::optional<CacheHit> listing) const;
   // Derives the stat result of `path` from one listing. `child` is `path` or an ancestor of it, and `entry` is the
   // entry of `child` in that listing. Empty for a symlink, if `path` is below an existing directory, or if the
   // backend's listings cannot prove the absence.
@@ -76,6 +85,9 @@ class AncestorListings {
   CachedStat fetch_upward(const Context& ctx, PathView path, PathView dir);
   // Errors: not_found, not_a_directory; any other means that the listing is of no use.
   Result<SharedListing> fetch_listing(const Context& ctx, PathView dir, PathView path);
+  void fetch_in_background(PathView dir, uint32_t limit);
+  // Fetches at most `limit` entries, and decides when the directory is fetched again.
+  Result<SharedListing> fetch_bounded(const Context& ctx, const CachePath& dir, PathView path, uint32_t limit);
   // Updates the History of `target` and returns `answer`.
   CachedStat remember(const CachePath& target, CachedStat answer);
   uint64_t history_key(PathView path) const { return mount_.cache_path(path).absence_id(); }
@@ -89,6 +101,7 @@ class AncestorListings {
   KnownDirectories& directories_;
   const FileSystemTraits& traits_;
   const bool lists_at_first_miss_;
+  BackgroundCall background_{"ragfs-listing"};
 };
 
 }  // namespace ragfs

@@ -1403,6 +1403,8 @@ components:
             'on': {type: boolean}
             provider: {type: string}
             availability: {type: string}
+            provider_hits: {type: integer, description: Keys that a remote provider has returned.}
+            provider_misses: {type: integer, description: Keys that a remote provider did not have.}
             coordination: {$ref: '#/components/schemas/Coordination'}
             hits: {type: integer, minimum: 0}
             misses: {type: integer, minimum: 0}
@@ -1727,6 +1729,11 @@ components:
             gaps: {type: integer, minimum: 0}
             polls: {type: integer, minimum: 0}
             record_reads: {type: integer, minimum: 0}
+            exclusive: {type: boolean, description: Whether old entries are checked after they were served.}
+            floor_rises:
+              type: object
+              description: How often all entries came to need revalidation, by cause.
+              additionalProperties: {type: integer, minimum: 0}
             scan_warning: {type: string, description: Why the last scan was incomplete. Absent if it was complete.}
     CacheStats:
       type: object

@@ -16,6 +16,7 @@ pytestmark = pytest.mark.integration
 FEATURES = {
     "./run": r"run\.run\.serves_a_directory",
     "./run on S3": r"run\.run\.shows_the_requests_saved_on_s3",
+    **{f"./run --demo {name}": rf"run\.demos\.demo\.{name}" for name in ("redis", "mooncake", "yuanrong", "fence")},
     "the README's examples": r"docs\.examples\.page\.README",
     "the installed program": r"packaging\.install\.installed_build_works",
     "the command line": r"command_line\.",
@@ -40,6 +41,7 @@ FEATURES = {
     "several processes on one host": r"multi_writer\.one_host\.",
     "outside changes of a directory": r"multi_writer\.outside_changes\.editors_and_git",
     "outside changes of S3 and SQL": r"multi_writer\.outside_changes\.changes_in_s3_and_sql",
+    "exclusive mounts": r"multi_writer\.exclusive\.an_outside_change",
     "shared: true": r"recovery\.Settings/TwoProcesses\..*_shared",
     "a failover of the cache": r"redis\.Near/RedisCoherence\.Failover",
     "hits after a pause": r"operations\.scans\..*only_hits_after_a_pause",

@@ -88,8 +88,8 @@ class InTreeCopier final : public Copier {
     };
     // Saves a request per directory where the backend supports it.
     if (const Result<Mount> mount = instance.table().mount_of(root_)) {
-      Result<std::vector<DirectoryListing>> below =
-          mount->file_system->read_dirs_below(context_, root_.relative_to(mount->path), pending.size());
+      Result<std::vector<DirectoryListing>> below = mount->file_system->read_dirs_below(
+          context_, root_.relative_to(mount->path), {.max_requests = pending.size()});
       for (const auto& [within, entries] : std::move(below).value_or(std::vector<DirectoryListing>())) {
         const Result<Path> dir = Path::concat(mount->path, within);
         if (!dir) continue;
@@ -184,7 +184,9 @@ CopyCounts copy_directory(Session& session, Instance& instance, const Context& c
 template <typename Resolve, typename Body>
 ExitCode with_two_paths(Session& session, std::string_view command, const std::string& raw_from,
                         const std::string& raw_to, const Resolve& resolve, const Body& body) {
-  return with_path(session, command, raw_from, [&](Instance& instance, const Context& context, PathView from) {
+  return with_path(session, command, raw_from, [&](Instance& instance, Context context, PathView from) {
+    // The listings decide what is copied, and those of a shell may be old.
+    if (session.in_shell()) context.bypass_cache = true;
     const StopSignals signals;
     const auto to = Path::parse(raw_to);
     if (!to) return session.console().report(command, to.error());
