@@ -88,9 +88,13 @@ class WritePath::Write {
     for (size_t i = 0; i < results.size(); ++i) {
       if (proves_existence && results[i].has_value() && !aliased && !late) add_known_path(changes[i], began_ns);
     }
-    if (const Result<void> published = mutation_.publish(values, ctx_.deadline); !published) {
+    Result<void> finished = mutation_.publish(values, ctx_.deadline);
+
+    // Step 5: outwait a request that may be in transit. A lock file does not, because its token could expire meanwhile.
+    if (finished && succeeded && late && !is_lock_file_) finished = mutation_.wait_for_late_requests(ctx_.deadline);
+    if (!finished) {
       for (auto& one : results) {
-        if (one.has_value()) one = std::unexpected(published.error());
+        if (one.has_value()) one = std::unexpected(finished.error());
       }
     }
     if (listings_ && results.front().has_value() && !aliased && !late) update_listings(results.front(), began_ns);

@@ -53,15 +53,22 @@ IntentLock::IntentLock(MutationAnnouncer& announcer, Coordinator::Intent::State&
 }
 
 IntentLock::~IntentLock() {
-  if (kept_ != Kept::no && !is_lost_) {
-    LogEntry kept = intent_.entry;
-    kept.id = announcer_.follower().next_id();
-    kept.ttl_ms = kExpiryMs;
-    if (kept_ == Kept::exclusive && !is_exclusive_) announcer_.add_objects(kept.objects, exclusive_);
-    (void)exchange(&kept);  // if the log has failed, it excludes nobody anyway
-  }
   intent_.entry.objects = changed_;
   if (intent_.session->grant.log == nullptr) close(intent_.entry.id);  // the Coordinator has no log to commit it in
+}
+
+Deadline IntentLock::guard_late_requests() {
+  const Deadline at_once = Deadline::at_ns(0);
+  if (kept_ == Kept::no) return at_once;
+  if (is_lost_) return Deadline::in_ms(kExpiryMs);
+  LogEntry kept = intent_.entry;
+  kept.id = announcer_.follower().next_id();
+  kept.ttl_ms = kExpiryMs;
+  if (kept_ == Kept::exclusive && !is_exclusive_) announcer_.add_objects(kept.objects, exclusive_);
+  const bool is_kept = exchange(&kept).has_value();
+  // A ring ends with the last process of its host, and other hosts do not see it.
+  const bool outlives_process = is_kept && intent_.session->grant.mode == CoordinationMode::redis;
+  return outlives_process ? at_once : Deadline::in_ms(kExpiryMs);
 }
 
 InvalidationLog* IntentLock::log() const {

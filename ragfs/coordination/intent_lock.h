@@ -59,6 +59,9 @@ class IntentLock {
   Result<void> confirm(Deadline deadline);
   // For a request that may still be in transit: the lock outlasts the mutation by kExpiryMs.
   void keep_until_expiry(Kept how = Kept::as_held) { kept_ = std::max(kept_, how); }
+  // Must be called once, after the last request. Leaves the lock that keep_until_expiry() has asked for. Returns the
+  // time from which the mutation may be acknowledged. That is the lock's expiry if a later writer could miss the lock.
+  Deadline guard_late_requests();
 
  private:
   // The log in which the intent is a lock, or nullptr.

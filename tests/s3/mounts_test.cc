@@ -173,7 +173,8 @@ TEST_F(S3Mounts, MetricsCountRequests) {
   instance_.reset();
   start(mount("/s3", config.prefix) + "      - {path: /memory, type: memfs}\n", "      provider: embedded\n");
   proxy.set_handler([first = std::make_shared<std::atomic<bool>>(true)](const ProxyRequest& request) {
-    return request.method == "PUT" && first->exchange(false) ? ProxyAction::status(503) : ProxyAction();
+    const bool is_throttled = request.method == "PUT" && first->exchange(false);
+    return is_throttled ? ProxyAction::status(503, "<Error><Code>SlowDown</Code></Error>") : ProxyAction();
   });
   write("/s3/f.md", "twelve bytes");
   EXPECT_EQ(kind(instance_->fs().copy(ctx, P("/s3/f.md"), P("/s3/g.md"))), "ok");

@@ -119,7 +119,7 @@ def store(minio, monkeypatch):
 
 
 @pytest.mark.parametrize("is_applied", [True, False])
-def test_each_request_is_applied_once_whatever_its_reply(store, is_applied):
+def test_each_request_is_applied_once_whatever_its_reply(store, redis, is_applied):
     # Each request has its own directory, because one that may be in transit keeps its paths locked.
     old = {"f": "old", "d/a": "a", "d/b": "b"}
     steps = [("POST", "?delete", lambda at: client.remove(f"{at}/d&recursive=true"), {"d/a": None, "d/b": None}),
@@ -130,7 +130,8 @@ def test_each_request_is_applied_once_whatever_its_reply(store, is_applied):
              ("PUT", "/g?", lambda at: client.append(f"{at}/g", "created"), {"g": "created"}),
              ("PUT", "/g?", lambda at: client.rename(f"{at}/f", f"{at}/g"), {"f": None, "g": "old"}),
              ("DELETE", "/f?", lambda at: client.rename(f"{at}/f", f"{at}/g"), {"f": None, "g": "old"})]
-    client = store.serve()
+    # Without Redis, each retried request would delay its reply by 12 s.
+    client = store.serve(cache=json.dumps({"coordination": {"redis": {"endpoints": [redis.url]}}}))
     cases = list(itertools.product(BAD_REPLIES, steps))
     if not FULL:  # every third case still has each reply and each step
         cases = cases[stress_seed(1) % 3::3]
@@ -166,6 +167,17 @@ def test_a_request_that_a_gateway_delivers_late_undoes_no_later_change(store, re
         cases = enumerate(itertools.product(replies, races))
         for result in [threads.submit(race, at, reply, *case) for at, (reply, case) in cases]:
             result.result()
+
+
+def test_a_late_request_of_a_process_that_exits_undoes_no_later_write(store, tmp_path):
+    held, command = [], [*cli(tmp_path, store.url, "p"), "write", "/local/f"]
+    store.rules.append(("PUT", "/p/f?", lambda request: held.append(request) or (503, {}, b"")))
+    writes = store.in_background(lambda: [succeeds(*command, text) for text in ("1", "2")])
+    assert wait_until(lambda: held)
+    wait([writes], 6)  # they finish now only if the first does not wait
+    send(store.direct, held[0])
+    writes.result()
+    assert store.files()["f"] == "2"
 
 
 def test_a_write_that_was_applied_is_not_reported_as_rejected(store):

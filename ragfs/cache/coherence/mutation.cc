@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "ragfs/base/interrupt.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/fs/names.h"
 
@@ -60,6 +61,7 @@ void Mutation::discover(PathView directory) {
 
 void Mutation::commit(Outcome outcome) {
   RAGFS_PAUSE_POINT("mutation.before_commit");
+  if (intent_lock_ != nullptr) settled_ = intent_lock_->guard_late_requests();
   intent_lock_.reset();
   const int64_t may_land_for_ms = outcome.may_land_late ? plan_.traits().late_apply_bound_ms : 0;
   const int64_t timeout_ms = outcome.succeeded ? kCommitTimeoutMs : kFailedCommitTimeoutMs;
@@ -77,6 +79,22 @@ Result<void> Mutation::publish(std::span<const NewValue> values, Deadline deadli
   const Result<void> published = writer_.publish(plan_, stamp, values, deadline);
   if (!committed_) return std::unexpected(committed_.error());
   return published;
+}
+
+Result<void> Mutation::wait_for_late_requests(Deadline deadline) const {
+  if (settled_.expired()) return {};
+  OneShotEvent never_set;
+  while (!settled_.expired()) {
+    if (deadline.expired() || is_interrupted()) {
+      return std::unexpected(Error{.code = ErrorCode::timeout,
+                                   .message = "outcome unknown: the change was made, but an earlier attempt may still "
+                                              "arrive and repeat it; wait 12 s before you change this path again",
+                                   .client_safe = true,
+                                   .flags = {.outcome_unknown = true}});
+    }
+    (void)wait_interruptibly(never_set, Deadline::earlier(settled_, deadline));
+  }
+  return {};
 }
 
 }  // namespace ragfs

@@ -59,6 +59,8 @@ class Mutation {
   // Stores `values`, the new contents of written files, unless another mutation may have replaced them. Deletes the
   // other affected entries. Errors: cache_not_updated, if the commit failed or, in strict mode, the provider did.
   Result<void> publish(std::span<const NewValue> values, Deadline deadline);
+  // After commit(): waits up to 12 s, until no unanswered request can undo a later mutation. Errors: timeout.
+  Result<void> wait_for_late_requests(Deadline deadline) const;
 
  private:
   const MutationGate::Pass pass_;
@@ -67,6 +69,7 @@ class Mutation {
   std::optional<PathLockTable::Held> lock_;
   std::optional<Coordinator::Intent> intent_;  // between begin() and commit()
   std::unique_ptr<IntentLock> intent_lock_;
+  Deadline settled_ = Deadline::at_ns(0);  // see IntentLock::guard_late_requests()
   std::vector<ObjectId> discovered_;
   Result<Coordinator::Committed> committed_;
 };
