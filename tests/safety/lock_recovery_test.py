@@ -283,6 +283,19 @@ def test_a_handoff_on_a_full_disk_is_completed_when_there_is_room(small_disk):
     assert container(small_disk).is_locked(D)
 
 
+def test_a_job_resumes_on_a_full_disk(small_disk):
+    old, new, other = (container(small_disk) for _ in range(3))
+    handoff = hand_off(old, old.acquire(D, "tree"))
+    old.kill()
+    fill(small_disk)
+    assert new.refresh(new.adopt(handoff)) == "refreshed"
+    with raises_not_adopted():
+        other.adopt(handoff)
+    new.kill()
+    other.release(other.adopt(handoff))
+    assert small_disk.lock_files() == []
+
+
 def test_writers_that_race_to_remove_a_dead_holders_lock_all_succeed(store):
     killed, *writers = (store.start(lock_expire_secs=3600) for _ in range(4))
     trees = [f"/local/tree{number}" for number in range(200)]

@@ -372,12 +372,14 @@ FlaggedResult<bool> FileReplacer::compare_and_swap(TrackedCall& call, PathView p
       return std::unexpected(std::move(synced.error()));
     return true;
   }
-  if (is_lock_file_name(path.name()) && replacement->size() == expected.size() && found->target.status.st_nlink == 1) {
-    // Renews a path lock in place. A rename would make ext4 write the file to disk each time.
+  const bool is_token = is_lock_file_name(path.name()) && found->target.status.st_nlink == 1;
+  const auto overwrite_token = [&]() -> FlaggedResult<bool> {
     const WriteProgress progress = pwrite_fully(files_, found->lock->fd(), *replacement, 0);
     if (progress.error != 0) return fail_errno(progress.error, path);
     return true;
-  }
+  };
+  // Renews a path lock in place. A rename would make ext4 write the file to disk each time.
+  if (is_token && replacement->size() == expected.size()) return overwrite_token();
   RAGFS_PAUSE_POINT("localfs.compared");
   // `found` keeps the directory open, because the lock uses it.
   Target target{.entry = {.dir_fd = entry.dir_fd, .name = entry.name, .via_symlink = entry.via_symlink},
@@ -385,6 +387,9 @@ FlaggedResult<bool> FileReplacer::compare_and_swap(TrackedCall& call, PathView p
                 .status = found->target.status};
   auto written = commit_one(call, stage(call, path, std::move(target), source_of(*replacement), /*compared=*/true));
   if (!written && written.error().code == ErrorCode::not_found) return false;  // its directory was removed
+  // An adopter's longer token fits into the file's block. A shorter one would need a truncation, which a kill can omit.
+  const bool is_full = !written && written.error().code == ErrorCode::full;
+  if (is_full && is_token && replacement->size() > expected.size()) return overwrite_token();
   if (!written) return std::unexpected(std::move(written.error()));
   return true;
 }
