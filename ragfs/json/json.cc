@@ -1,7 +1,9 @@
 #include "ragfs/json/json.h"
 
+#include <array>
 #include <cmath>
 #include <cstdint>
+#include <cstring>
 #include <nlohmann/json.hpp>
 #include <utility>
 
@@ -21,11 +23,49 @@ size_t string_bytes(const Json& json) {
   return bytes;
 }
 
+std::string dump_without_quotes(std::string_view text) {
+  const std::string quoted = dump(Json(text));
+  return quoted.substr(1, quoted.size() - 2);
+}
+
+// Gives the result of dump_without_quotes() from a table. nlohmann-json calls snprintf() for each control character.
+class JsonEscaper {
+ public:
+  JsonEscaper() {
+    for (size_t byte = 0; byte < escapes_.size(); ++byte) {
+      std::string text(1, static_cast<char>(byte));
+      if (byte < 0x80) text = dump_without_quotes(text);
+      escapes_[byte].size = text.copy(escapes_[byte].text.data(), kMaxEscapeBytes);
+    }
+  }
+
+  std::string escape(std::string_view text) const {
+    if (!is_valid_utf8(text)) return escape(lossy_utf8(text));
+    std::string escaped(text.size() * kMaxEscapeBytes, '\0');
+    size_t size = 0;
+    for (const char byte : text) {
+      const Escape& entry = escapes_[static_cast<unsigned char>(byte)];
+      std::memcpy(escaped.data() + size, entry.text.data(), kMaxEscapeBytes);
+      size += entry.size;
+    }
+    escaped.resize(size);
+    return escaped;
+  }
+
+ private:
+  static constexpr size_t kMaxEscapeBytes = 6;
+  struct Escape {
+    std::array<char, kMaxEscapeBytes> text;
+    size_t size;
+  };
+  std::array<Escape, 256> escapes_ = {};
+};
+
 bool dump_long_string(std::string_view text, const TextSink& sink) {
   if (!sink("\"")) return false;
+  const JsonEscaper escaper;
   while (!text.empty()) {
-    const std::string quoted = dump(Json(take_utf8_piece(text)));
-    if (!sink(std::string_view(quoted).substr(1, quoted.size() - 2))) return false;
+    if (!sink(escaper.escape(take_utf8_piece(text)))) return false;
   }
   return sink("\"");
 }

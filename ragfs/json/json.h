@@ -26,7 +26,7 @@ std::string dump(const Json& json, int indent = -1);
 
 // Receives consecutive pieces of a text. Returns false to stop.
 using TextSink = std::function<bool(std::string_view)>;
-// Like dump(), followed by `suffix`, but needs less than 1 MiB for strings of any length. Escaping can make them six
+// Like dump(), followed by `suffix`, but needs less than 2 MiB for strings of any length. Escaping can make them six
 // times as long. A short text is one piece. Returns false if `sink` has stopped.
 bool dump_in_pieces(const Json& json, std::string_view suffix, const TextSink& sink);
 

@@ -15,6 +15,17 @@ TEST(JsonOutput, InvalidUtf8IsReplacedAndRepeatedInBase64) {
   EXPECT_EQ(dump(json), "{\"valid\":\"\xc3\xa9\",\"name\":\"x\xef\xbf\xbd\",\"name_b64\":\"eP8=\"}");
 }
 
+TEST(JsonOutput, LongStringsAreEscapedLikeShortOnes) {
+  std::string text = "\xff";
+  for (int i = 0; i < 50'000; ++i) text.append(1, static_cast<char>(i % 128)).append("\xc3\xa9");
+  std::string joined;
+  EXPECT_TRUE(dump_in_pieces(Json(text), "", [&](std::string_view piece) {
+    joined += piece;
+    return true;
+  }));
+  EXPECT_TRUE(joined == dump(Json(text)));
+}
+
 TEST(JsonOutput, ArrayBufferFillsItsArrayOnly) {
   Json json = {{"path", "\"items\":[]"}, {"other_items", Json::array()}, {"items", Json::array()}, {"count", 2}};
   const std::string empty = dump(json);

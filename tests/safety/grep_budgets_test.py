@@ -4,6 +4,7 @@ import json
 import os
 import random
 import subprocess
+import time
 
 import pytest
 
@@ -66,3 +67,12 @@ def test_short_lines_count_against_the_cpu_budget(tmp_path):
                         for _ in range(450))
     assert "too expensive" in errors and cpu_s < 4, cpu_s
     assert run("".join(generator.choices("abcdef", k=12)) for _ in range(450))[0] == "", "a list of words is cheap"
+
+
+def test_the_timeout_ends_the_output_of_a_long_line(tmp_path):
+    (tmp_path / "f").write_text("x" + "\1" * MIB)
+    with subprocess.Popen([BUILD / "ragfs", "--json", "--timeout", "2", "--root", tmp_path, "grep", "x", "/f"],
+                          stdout=subprocess.PIPE) as command:
+        command.stdout.read(1)
+        time.sleep(2)  # the timeout passes while the pipe is full
+        assert len(command.stdout.read()) < 3 * MIB and command.wait() > 2

@@ -169,7 +169,8 @@ ExitCode run_grep(Session& session, const GrepCommandOptions& options) {
     add_name(first, "pattern", options.pattern);
     JsonListPrinter matches(console, std::move(first), "matches");
     uint64_t count = 0;
-    const auto result = instance.fs().grep(context, path, request, [&](GrepMatch&& match) {
+    bool is_in_time = true;
+    Result<void> result = instance.fs().grep(context, path, request, [&](GrepMatch&& match) {
       ++count;
       if (!console.json()) {
         printer.print(std::move(match));
@@ -182,9 +183,10 @@ ExitCode run_grep(Session& session, const GrepCommandOptions& options) {
       if (request.before_context > 0) item["before"] = context_lines_json(std::move(match.before));
       if (request.after_context > 0) item["after"] = context_lines_json(std::move(match.after));
       item["content"] = std::move(match.content);
-      matches.add(std::move(item));
-      return !console.out_closed();
+      is_in_time = matches.add(std::move(item), context.deadline);
+      return is_in_time && !console.out_closed();
     });
+    if (!is_in_time) result = fail(ErrorCode::timeout, "the matches were not printed in time; raise --timeout");
     if (!result) return report_path_error(session, "grep", path, result.error());
     if (console.json()) matches.finish({{"count", count}, {"more", count == options.limit}});
     if (count == options.limit && !console.json()) {

@@ -10,6 +10,7 @@
 #include <string_view>
 
 #include "ragfs/cli/output/console.h"
+#include "ragfs/context.h"
 
 namespace ragfs::cli {
 
@@ -18,6 +19,8 @@ class JsonListPrinter {
   // The fields of `first`, which must have at least one, precede the array `key`.
   JsonListPrinter(Console& console, Json first, std::string_view key);
 
+  // Returns false if `deadline` has cut the output short. The command must then fail.
+  bool add(Json element, Deadline deadline);
   void add(Json element);
   // The fields of `rest`, which must have at least one, follow the array.
   void finish(Json rest);
