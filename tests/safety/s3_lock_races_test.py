@@ -251,3 +251,19 @@ def test_waiters_of_one_lock_keep_their_order_and_delay_no_other_lock(tree):
 
     tree.before = stall
     assert tree.ours.acquire_in_tasks([F] * WAITERS + [G]) == [WAITERS, *range(WAITERS)]
+
+
+def test_a_lock_file_that_a_late_put_restores_does_not_block_its_creator(tree):
+    held = []
+
+    def hold_first_put(request):
+        if is_lock(request, "PUT") and not held:
+            held.append(request)
+            return 503, {}, b""
+        return None
+
+    tree.before = hold_first_put
+    tree.ours.write(F, b"1")
+    assert send(tree.minio, held[0])[0] == 200 and tree.lock_files()
+    tree.ours.write(F, b"2")
+    assert tree.lock_files() == []

@@ -193,10 +193,20 @@ void LockFileIo::abandon_token(const std::string& file, const std::string& owner
   if (abandoned_.size() < kMaxAbandonedTokens) abandoned_[{file, owner}] = now_ns;
 }
 
+void LockFileIo::remember_release(const std::string& file, const LockToken& token) {
+  const MutexLock lock(mutex_);
+  if (released_.size() == kMaxAbandonedTokens) released_.pop_front();
+  released_.emplace_back(file, token);
+}
+
 bool LockFileIo::is_abandoned(const std::string& file, const LockToken& token) {
   // The token of a dead adopter stays, because its job is delivered again.
   if (token.suffix().starts_with(kHolderMark) && holder_of(file, token) == HolderState::exited) return true;
   const MutexLock lock(mutex_);
+  // Only the same time counts. An earlier one may come from an adopter of this owner whose clock is behind.
+  for (const auto& [name, released] : released_) {
+    if (released.time_ns == token.time_ns && released.owner == token.owner && name == file) return true;
+  }
   const auto at = abandoned_.find({file, token.owner});
   return at != abandoned_.end() && token.time_ns <= at->second;
 }
@@ -479,6 +489,7 @@ Result<LockFileIo::Update> LockFileIo::replace(const std::string& file, LockToke
 
 Result<LockFileIo::Update> LockFileIo::remove(const std::string& file, LockToken stored) {
   Result<Update> removed = update(file, stored, nullptr, false, nullptr);
+  if (removed && *removed == Update::done && is_in_object_store(file)) remember_release(file, stored);
   // A DELETE that is still in transit could remove the next holder's file from an object store. The token must expire.
   const auto location = removed ? std::nullopt : locate(file);
   if (location && !(removed.error().flags.outcome_unknown && location->backend->traits().implicit_directories)) {

@@ -9,12 +9,14 @@
 // A lock file holds a token (lock_token.h). The token is stale if it has not been renewed for `expire_ms`, or if this
 // object has abandoned it. A token is abandoned when remove() fails, or when create() has an unknown outcome. Its file
 // may then exist although no lock is held, so this process may delete the file without waiting for it to expire.
-// It is also stale if KernelLocks prove that the process that acquired it has exited.
+// It is also stale if KernelLocks prove that the process that acquired it has exited, or if this object has
+// already removed it from an object store, where a late PUT can bring it back.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
 #include <atomic>
 #include <cstdint>
+#include <deque>
 #include <map>
 #include <memory>
 #include <optional>
@@ -146,6 +148,7 @@ class LockFileIo {
   bool remove_stale(const Location& file, std::string_view text, bool tree);
   // Marks all tokens that `owner` has written to `file` so far as stale.
   void abandon_token(const std::string& file, const std::string& owner);
+  void remember_release(const std::string& file, const LockToken& token);
   // Whether the token is stale at any age.
   bool is_abandoned(const std::string& file, const LockToken& token);
   // replace(), or remove() if `next` is nullptr.
@@ -159,6 +162,8 @@ class LockFileIo {
   Mutex mutex_;
   // By file and owner: the wall clock time of abandon_token(). Bounded; a token without an entry expires as usual.
   std::map<std::pair<std::string, std::string>, int64_t> abandoned_ RAGFS_GUARDED_BY(mutex_);
+  // The latest files and tokens that were removed from object stores. Bounded likewise.
+  std::deque<std::pair<std::string, LockToken>> released_ RAGFS_GUARDED_BY(mutex_);
 };
 
 // The maximum number of attempts of an operation on a lock file that another process is changing.
