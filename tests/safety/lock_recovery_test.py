@@ -88,17 +88,12 @@ def test_an_adoption_waits_until_the_token_is_renewed_or_expires(store):
     old = container(store, LONG_EXPIRE_S)
     handoff = hand_off(old, old.acquire(D, "tree"))
     lease = old.adopt(handoff)
+    new = container(store, LONG_EXPIRE_S)
     with raises_not_adopted():
-        container(store, LONG_EXPIRE_S).adopt(handoff)
+        new.adopt(handoff)
     old.write(F, b"old", ctx=lease_ctx(lease))
     old.kill()
-    new = container(store, LONG_EXPIRE_S)
-    if store.pathlock:  # an expired token in Redis is not adopted; OpenViking then acquires the lock
-        with raises_not_adopted():
-            new.adopt(handoff)
-        lease = new.acquire(D, "tree")
-    else:
-        lease = new.adopt(handoff)
+    lease = new.adopt(handoff)
     new.write(F, b"new", ctx=lease_ctx(lease))
 
 

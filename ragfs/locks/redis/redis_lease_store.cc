@@ -99,16 +99,18 @@ return newest
 )lua";
 
 // KEYS: one per path. ARGV: owner, owner with adopter suffix, expiry in ms, the paths, a holder that has exited or "",
-// then the mode: "adopt", or "query" to change nothing. Returns the kinds, or nothing if a token is missing or stale.
-// If another store has adopted a token, returns its holder as a string.
+// then the mode: "adopt", or "query" to change nothing. Returns the kinds, or nothing if a token is missing.
+// If another store has adopted a token that is not stale, returns its holder as a string.
 constexpr std::string_view kAdoptScript = R"lua(
 local time = redis.call('TIME')
 local oldest = time[1] + time[2] / 1e6 - ARGV[3] / 1000
 local kinds = {}
 for i = 1, #KEYS do
   local holder, ns, kind = string.match(redis.call('HGET', KEYS[i], ARGV[i + 3]) or '', '^(.*):(%d+):([ET])$')
-  if not holder or holder == '' or ns / 1e9 < oldest then return {} end
-  if holder ~= ARGV[1] and holder ~= ARGV[2] and holder ~= ARGV[#ARGV - 1] then return holder end
+  if not holder or holder == '' then return {} end
+  local is_offered = holder == ARGV[1] or holder == ARGV[2] or holder == ARGV[#ARGV - 1]
+  local has_expired = ns / 1e9 < oldest and string.match(holder, '^[^~]*') == ARGV[1]
+  if not is_offered and not has_expired then return holder end
   kinds[i] = kind
 end
 if ARGV[#ARGV] == 'query' then return kinds end
@@ -510,6 +512,13 @@ Result<std::optional<RedisLeaseStore::Requests>> RedisLeaseStore::adopt(const Lo
   const int64_t start_ns = Clock::system().wall_ns();
   auto adopted = run_adopt(handoff, "adopt");
   if (!adopted || !*adopted) return adopted;
+  // A token may have been stale. Upstream can then have taken a conflicting lock without removing it.
+  const LockOutcome conflict = run_acquire(**adopted, handoff.owner_id, "check");
+  if (!conflict) return std::unexpected(conflict.error());
+  if (conflict->has_value()) {
+    (void)drop(handoff.lock_paths, handoff.owner_id, 0);  // after a failure, they expire again
+    return std::nullopt;
+  }
   const MutexLock lock(mutex_);
   for (const LockRequest& request : **adopted) attach(request.path, handoff.owner_id, start_ns).tree = request.tree;
   return adopted;

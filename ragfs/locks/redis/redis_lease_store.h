@@ -10,7 +10,7 @@
 // `~ID`, which is random per RedisLeaseStore. The owner field of a token changes as follows:
 //   acquire()  OWNER     a new token
 //   park()     OWNER     offered for adoption; this store's suffix is removed, and the token is still renewed
-//   adopt()    OWNER~ID  taken over; no other store can adopt, renew or release it until it is parked again
+//   adopt()    OWNER~ID  taken over; no other store can adopt, renew or release it until it is parked or stale
 //   resume()   OWNER~ID  the same, when the adopter is the store that parked the token
 // Thread-safety: all methods may be called from any thread; no mutex is held across I/O.
 #pragma once
