@@ -69,4 +69,15 @@ bool has_ov_queues_in_provider(const Config& config) {
   return !conf || conf->at("storage.agfs.queuefs.backend") == "cache";
 }
 
+std::optional<CacheConfig> ov_queue_provider(const Config& config) {
+  if (!has_ov_queues_in_provider(config)) return std::nullopt;
+  const auto text = read_config_text(config.source);
+  if (!text) return std::nullopt;
+  const Result<JsonDocument> conf = JsonDocument::parse(*text, config.source);
+  if (!conf) return std::nullopt;
+  const auto settings = translate_ov_conf(*conf, OvScope::command);
+  if (!settings) return std::nullopt;
+  return settings->runtime;
+}
+
 }  // namespace ragfs

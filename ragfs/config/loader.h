@@ -8,6 +8,7 @@
 
 #include <cstdint>
 #include <functional>
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -32,5 +33,7 @@ Result<Config> parse_config(std::string_view text, const std::string& file, Moun
 // Whether `config` comes from an ov.conf that keeps OpenViking's queues in the cache provider. They are no mount of the
 // Config, so this reads the file again. Returns true if that fails.
 bool has_ov_queues_in_provider(const Config& config);
+// The settings of that provider, which `config` lacks if it holds only queues. Nothing if the file cannot be read.
+std::optional<CacheConfig> ov_queue_provider(const Config& config);
 
 }  // namespace ragfs

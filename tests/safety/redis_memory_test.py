@@ -139,13 +139,14 @@ def test_a_cache_without_queues_or_locks_uses_all_memory():
         assert int(re.search(r"used_memory:(\d+)", redis.cli("INFO", "memory"))[1]) > 16 << 20
 
 
-@pytest.mark.parametrize("queues", ["cache", "sqlite"])
-def test_doctor_knows_where_openviking_keeps_its_queues(queues, tmp_path):
+@pytest.mark.parametrize("files, queues", [("cache", "cache"), ("cache", "sqlite"), ("local", "cache")])
+def test_doctor_knows_where_openviking_keeps_its_queues(files, queues, tmp_path):
     (tmp_path / "data/viking").mkdir(parents=True)
     with limited_redis("allkeys-lfu") as redis:
-        agfs = {"cachefs": {"backend": "cache"}, "queuefs": {"backend": queues}}
+        agfs = {"cachefs": {"backend": files}, "queuefs": {"backend": queues}}
         (tmp_path / "ov.conf").write_text(json.dumps({
             "service_name": "s", "storage": {"workspace": f"{tmp_path}/data", "agfs": agfs},
             "cache": {"provider": "redis", "params": {"endpoints": [redis.url]}}}))
         report = ragfs("-c", tmp_path / "ov.conf", "doctor").stdout
-        assert "stored and read back" in report and ("use noeviction" in report) == (queues == "cache"), report
+        assert files == "local" or "stored and read back" in report, report
+        assert ("use noeviction" in report) == (queues == "cache"), report

@@ -14,6 +14,7 @@
 #include "ragfs/cli/output/text.h"
 #include "ragfs/clients/redis/redis_client.h"
 #include "ragfs/clock.h"
+#include "ragfs/config/loader.h"
 #include "ragfs/config/node.h"
 #include "ragfs/config/overlay.h"
 #include "ragfs/coordination/redis/redis_log.h"
@@ -212,9 +213,9 @@ void check_redis_eviction([[maybe_unused]] Instance& instance, [[maybe_unused]] 
     if (instance.is_caching() && config.cache.provider == "redis") return;  // the provider's warnings cover it
     CacheConfig settings = config.cache;
     if (!has_queues_or_locks_in_redis(config)) {
-      // An ov.conf that has neither files nor locks in its Redis has its queues there.
-      if (!config.is_ov_conf || config.cache.coordination_redis() == nullptr) return;
-      settings.redis = *config.cache.coordination_redis();
+      const std::optional<CacheConfig> queues = ov_queue_provider(config);
+      if (!queues || queues->provider != "redis") return;
+      settings.redis = queues->redis;
     }
     const auto client = open_shared_redis_client(settings);
     if (!client) return;  // the other checks report it
