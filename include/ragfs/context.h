@@ -78,7 +78,7 @@ struct Context {
 
   // Set by the cache for mkdir(): a valid listing lacks the path, so only another program can have created it.
   bool expects_absent = false;
-  // Likewise for a write or mkdir(): valid entries show that the path is not a directory, or that its parent is one.
+  // For a write or mkdir(): the cache or the mirror knows that the path is not a directory, or that its parent is one.
   bool expects_no_directory = false;
   bool expects_parent = false;
 

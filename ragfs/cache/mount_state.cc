@@ -50,7 +50,6 @@ MountState::MountState(FileSystem& backend, const CachedMountConfig& config, Bac
       ages_(clock, *identity_, revalidate_ns_, config.exclusive),
       policy_(config.policy, PathView::from_normal(config.mount_path)),
       blocks_(config.blocks),
-      has_backups_(config.has_backups),
       enabled_(config.enabled),
       confirmations_(backend, ages_, max_confirmation_slots(config)) {
   if (config.enabled && cacheable_) identity_->cached.store(true);

@@ -36,7 +36,6 @@ struct CachedMountConfig {
   bool cached_encrypted_grep = true;      // the same for a search with a decoder
   uint32_t verify_one_in = 0;             // compare one in this many file hits with the backend; 0 = none
   bool has_markers = false;               // mkdir() in an object store writes a key; otherwise it may create nothing
-  bool has_backups = false;               // a mirror copies the changes of this mount
   bool checks_access = false;             // a listing may confirm a file that may not be read; see BackgroundChecker
   std::shared_ptr<KeyLister> key_lister;  // the backend, if the mount should scan it
   int64_t scan_requests_per_minute = 0;
@@ -66,7 +65,6 @@ class MountState {
   CachePath cache_path(PathView path) const { return {*identity_, path, ages_, confirmations_, scanner_}; }
   const MountPolicy& policy() const { return policy_; }
   const BlockConfig& blocks() const { return blocks_; }
-  bool has_backups() const { return has_backups_; }
   // False if the backend has no identity or ignores case. If it ignores case, one file has several cache keys, and a
   // mutation would invalidate only one of them.
   bool is_cacheable() const { return cacheable_; }
@@ -140,7 +138,6 @@ class MountState {
   AgePolicy ages_;
   const MountPolicy policy_;
   const BlockConfig blocks_;
-  const bool has_backups_;
   std::atomic<bool> enabled_;
   ScanListener* scanner_ = nullptr;
   BackgroundChecker* checker_ = nullptr;

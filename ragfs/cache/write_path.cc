@@ -104,9 +104,6 @@ class WritePath::Write {
   // For the backend call: `ctx`, with what the cache knew about the path before the intent.
   Context hinted(Context ctx) const {
     ctx.expects_absent = was_absent_;
-    // Another program may have created a directory at a free name, and a file would hide it. It rarely replaces a file
-    // by one, so an overwrite saves the check, unless a backup would then delete its copy of the hidden directory.
-    ctx.expects_no_directory = was_file_ && !writes_.mount_.has_backups();
     ctx.expects_parent = had_parent_;
     return ctx;
   }
@@ -164,8 +161,8 @@ class WritePath::Write {
       return hit && !hit->is_old();
     };
     was_absent_ = listings_->was_absent();
-    was_file_ = listings_->was_file() || (!was_absent_ && is_cached_file());
-    had_parent_ = was_file_ || listings_->had_parent() || writes_.directories_.is_expected(target.parent());
+    const bool was_file = listings_->was_file() || (!was_absent_ && is_cached_file());
+    had_parent_ = was_file || listings_->had_parent() || writes_.directories_.is_expected(target.parent());
   }
 
   // Tells KnownDirectories that the changed path exists.
@@ -212,7 +209,6 @@ class WritePath::Write {
   std::optional<ListingUpdate> listings_;  // for one file write, mkdir or lock file in an object store
   bool is_lock_file_ = false;
   bool was_absent_ = false;
-  bool was_file_ = false;
   bool had_parent_ = false;
 };
 

@@ -79,7 +79,7 @@ TEST_F(S3ListingUpdates, WritesWithoutAHeadReturnTheStoredVersion) {
     ASSERT_FALSE(until.expired());
     FileMeta meta;
     const auto overwrite = [&] { meta = ours->write(ctx, P("/d/f"), "x", 0, WriteFlag::create).value().meta; };
-    if (count_requests(overwrite) == 1) ++without_head;
+    if (count_requests(overwrite) == 2) ++without_head;  // a listing and the PUT
     ASSERT_EQ(meta.version, fs->version(ctx, P("/d/f")).value());
     compare({"/d"});
   }

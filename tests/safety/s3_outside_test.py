@@ -59,10 +59,8 @@ def test_a_change_keeps_the_metadata_and_tags_of_an_object(minio):
 
 
 @pytest.mark.parametrize("was_file", [False, True])
-def test_a_file_does_not_hide_the_new_directory_of_another_program(minio, tmp_path, was_file):
-    (tmp_path / "backup").mkdir()
-    backups = [{"name": "b", "type": "localfs", "local_dir": f"{tmp_path}/backup"}] if was_file else []
-    with serve(minio, backups=backups) as served:
+def test_a_file_does_not_hide_the_new_directory_of_another_program(minio, was_file):
+    with serve(minio) as served:
         for name, query, headers in (("d", "", {}), ("e", "&append=true", {}), ("f", "", {"If-None-Match": "*"})):
             served.succeed("PUT", file(f"a/{name}" if was_file else "a/sibling"), "x")
             served.succeed("GET", "/api/v1/directories?path=/s3/a")

@@ -269,7 +269,6 @@ CachedMountConfig CacheLayer::mount_config(const OpenedMount& mount) const {
   config.is_long_running = mount.config.watch;
   config.verify_one_in = static_cast<uint32_t>(config_.cache.verify_sample);
   config.has_markers = mount.config.s3.directory_marker_mode != "none";
-  config.has_backups = !mount.config.backups.empty();
   config.checks_access = config.key_lister != nullptr && config.revalidate_ms != 0;
   config.policy = policy_config(config_.cache);
   // The kernel caches local files. A limit below the default says that large files should stay out of the cache.
