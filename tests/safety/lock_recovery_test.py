@@ -88,17 +88,12 @@ def test_an_adoption_waits_until_the_token_is_renewed_or_expires(store):
     old = container(store, LONG_EXPIRE_S)
     handoff = hand_off(old, old.acquire(D, "tree"))
     lease = old.adopt(handoff)
+    new = container(store, LONG_EXPIRE_S)
     with raises_not_adopted():
-        container(store, LONG_EXPIRE_S).adopt(handoff)
+        new.adopt(handoff)
     old.write(F, b"old", ctx=lease_ctx(lease))
     old.kill()
-    new = container(store, LONG_EXPIRE_S)
-    if store.pathlock:  # an expired token in Redis is not adopted; OpenViking then acquires the lock
-        with raises_not_adopted():
-            new.adopt(handoff)
-        lease = new.acquire(D, "tree")
-    else:
-        lease = new.adopt(handoff)
+    lease = new.adopt(handoff)
     new.write(F, b"new", ctx=lease_ctx(lease))
 
 
@@ -281,6 +276,19 @@ def test_a_handoff_on_a_full_disk_is_completed_when_there_is_room(small_disk):
     assert wait_until(lambda: "~" not in (small_disk.root / "a/d/.path.ovlock").read_text())
     holder.kill()
     assert container(small_disk).is_locked(D)
+
+
+def test_a_job_resumes_on_a_full_disk(small_disk):
+    old, new, other = (container(small_disk) for _ in range(3))
+    handoff = hand_off(old, old.acquire(D, "tree"))
+    old.kill()
+    fill(small_disk)
+    assert new.refresh(new.adopt(handoff)) == "refreshed"
+    with raises_not_adopted():
+        other.adopt(handoff)
+    new.kill()
+    other.release(other.adopt(handoff))
+    assert small_disk.lock_files() == []
 
 
 def test_writers_that_race_to_remove_a_dead_holders_lock_all_succeed(store):
