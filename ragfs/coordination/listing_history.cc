@@ -5,12 +5,6 @@
 namespace ragfs {
 namespace {
 
-bool is_chain_marker(ObjectId object) {
-  const ChainMarker marker{object};
-  return marker == ChainMarker::child_may_appear || marker == ChainMarker::child_may_change ||
-         marker == ChainMarker::child_is_unlisted;
-}
-
 // Adds the child of `listing` in the chain of one item. Returns false if the item names `listing` outside its chain.
 bool add_changed_child(const std::vector<ObjectId>& objects, ObjectId listing, ListingHistory::Children& children) {
   const auto named = std::ranges::find(objects, listing);
@@ -33,6 +27,7 @@ void ListingHistory::restart(uint64_t epoch, uint64_t position, const std::vecto
   epoch_ = epoch;
   complete_after_ = position;
   items_.clear();
+  index_.clear();
   objects_ = 0;
   open_intents_.clear();
   for (const LogEntry& intent : open_intents) open_intents_.try_emplace(intent.id, intent.objects);
@@ -53,9 +48,11 @@ void ListingHistory::add(const LogEntry& entry) {
   }
   items_.push_back({entry.position, entry.objects});
   objects_ += entry.objects.size();
+  for (const ObjectId object : entry.objects) index_.emplace(object, entry.position);
   while (objects_ > kMaxObjects) {
     complete_after_ = items_.front().position;
     objects_ -= items_.front().objects.size();
+    for (const ObjectId object : items_.front().objects) index_.erase({object, complete_after_});
     items_.pop_front();
   }
 }
@@ -66,15 +63,17 @@ std::optional<ListingHistory::Children> ListingHistory::changed_children(ObjectI
   const MutexLock lock(mutex_);
   if (epoch != epoch_ || position < complete_after_) return std::nullopt;
   Children children;
-  const auto add_item = [&](const std::vector<ObjectId>& objects) {
-    const bool covers_directory = std::ranges::find_first_of(objects, enclosing) != objects.end();
-    return !covers_directory && add_changed_child(objects, listing, children);
-  };
   for (const auto& [id, objects] : open_intents_) {
-    if (!add_item(objects)) return std::nullopt;
+    const bool covers_directory = std::ranges::find_first_of(objects, enclosing) != objects.end();
+    if (covers_directory || !add_changed_child(objects, listing, children)) return std::nullopt;
   }
-  for (auto item = items_.rbegin(); item != items_.rend() && item->position > position; ++item) {
-    if (!add_item(item->objects)) return std::nullopt;
+  for (const ObjectId subtree : enclosing) {
+    const auto next = index_.upper_bound({subtree, position});
+    if (next != index_.end() && next->first == subtree) return std::nullopt;
+  }
+  for (auto next = index_.upper_bound({listing, position}); next != index_.end() && next->first == listing; ++next) {
+    const auto item = std::ranges::lower_bound(items_, next->second, {}, &Item::position);
+    if (!add_changed_child(item->objects, listing, children)) return std::nullopt;
   }
   return children;
 }

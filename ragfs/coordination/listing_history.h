@@ -11,7 +11,9 @@
 
 #include <deque>
 #include <optional>
+#include <set>
 #include <unordered_map>
+#include <utility>
 #include <vector>
 
 #include "ragfs/base/sync.h"
@@ -25,6 +27,12 @@ enum class ChainMarker : ObjectId {
   child_may_change = 6,   // in any way
   child_is_unlisted = 8,  // the child is a lock file, so only the directory itself may appear or disappear
 };
+
+inline bool is_chain_marker(ObjectId object) {
+  const ChainMarker marker{object};
+  return marker == ChainMarker::child_may_appear || marker == ChainMarker::child_may_change ||
+         marker == ChainMarker::child_is_unlisted;
+}
 
 class ListingHistory {
  public:
@@ -53,7 +61,8 @@ class ListingHistory {
   uint64_t epoch_ RAGFS_GUARDED_BY(mutex_) = 0;
   uint64_t complete_after_ RAGFS_GUARDED_BY(mutex_) = UINT64_MAX;  // a position
   std::deque<Item> items_ RAGFS_GUARDED_BY(mutex_);
-  size_t objects_ RAGFS_GUARDED_BY(mutex_) = 0;                                                // in items_
+  std::set<std::pair<ObjectId, uint64_t>> index_ RAGFS_GUARDED_BY(mutex_);  // of items_: object, position
+  size_t objects_ RAGFS_GUARDED_BY(mutex_) = 0;                             // in items_
   std::unordered_map<uint64_t, std::vector<ObjectId>> open_intents_ RAGFS_GUARDED_BY(mutex_);  // by ID
 };
 

@@ -4,6 +4,8 @@
 
 #include <utility>
 
+#include "ragfs/coordination/unknown_outcomes.h"
+
 namespace ragfs {
 namespace {
 
@@ -55,6 +57,25 @@ TEST_F(ListingHistoryTest, GivesNoAnswerBeyondItsReach) {
   for (int i = 0; i < 300; ++i) add(LogEntryKind::commit, std::vector(kMaxLogObjects, kAppears));
   EXPECT_FALSE(since(10));
   EXPECT_TRUE(since(head_ - 1));
+}
+
+TEST_F(ListingHistoryTest, ALateRemovalDirectlyAffectsOnlyTheParentInItsChain) {
+  constexpr ObjectId kGrandparent = 98;
+  UnknownOutcomes outcomes(Clock::system());
+  outcomes.add(std::vector{kChild, kChanges, kParent, kGrandparent});
+  EXPECT_TRUE(outcomes.may_have_changed(kParent, 0, LateEffect::direct));
+  EXPECT_FALSE(outcomes.may_have_changed(kGrandparent, 0, LateEffect::direct));
+  EXPECT_TRUE(outcomes.may_have_changed(kGrandparent, 0, LateEffect::any));
+}
+
+TEST(UnknownOutcomes, AreExactUntilTheyOverflowAndNeverForgotten) {
+  UnknownOutcomes outcomes(Clock::system());
+  ObjectId object = 100;
+  for (; object < 100 + 2 * UnknownOutcomes::kGenerationObjects; ++object) outcomes.add({&object, 1});
+  EXPECT_TRUE(outcomes.may_have_changed(100, 0));
+  EXPECT_FALSE(outcomes.may_have_changed(object, 0));
+  outcomes.add({&object, 1});
+  EXPECT_TRUE(outcomes.may_have_changed(100, 0));
 }
 
 }  // namespace

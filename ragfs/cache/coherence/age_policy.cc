@@ -20,13 +20,14 @@ bool AgePolicy::is_exclusive() const {
 
 // Not inlined, because hits of recent entries do not need it.
 [[gnu::noinline]] bool AgePolicy::relies_on_log(PathView path, int64_t time_ns) const {
-  return may_be_unchecked(time_ns) && !is_in_system_directory(path) && !may_have_late_write(path, time_ns);
+  return may_be_unchecked(time_ns) && !is_in_system_directory(path) &&
+         !may_have_late_write(path, time_ns, LateEffect::direct);
 }
 
-bool AgePolicy::may_have_late_write(PathView path, int64_t time_ns) const {
+bool AgePolicy::may_have_late_write(PathView path, int64_t time_ns, LateEffect effect) const {
   const int64_t age_ns = clock_.age_ns(time_ns);
   const auto is_affected = [&](PathView at, ObjectKind kind) {
-    return tree_.coordinator->unknown_outcomes().may_have_changed(tree_.object_id(at, kind), age_ns);
+    return tree_.coordinator->unknown_outcomes().may_have_changed(tree_.object_id(at, kind), age_ns, effect);
   };
   if (is_affected(path, ObjectKind::file) || is_affected(path, ObjectKind::listing)) return true;
   for (PathView above = path;; above = above.parent()) {

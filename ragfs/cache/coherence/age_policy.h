@@ -1,13 +1,14 @@
 // AgePolicy: limits how long an outside change stays unnoticed in one mount (docs/internals/consistency.md, "Exclusive
 // mounts"). It judges only the age of what the backend has reported. The log covers the writes of RAGFS.
 //
-// Thread-safety: all methods may be called from any thread; lock-free.
+// Thread-safety: all methods may be called from any thread.
 #pragma once
 
 #include <atomic>
 
 #include "ragfs/cache/coherence/backend_domain.h"
 #include "ragfs/cache/coherence/domain_clock.h"
+#include "ragfs/coordination/unknown_outcomes.h"
 
 namespace ragfs {
 
@@ -38,7 +39,7 @@ class AgePolicy {
   // True if the log is expected to show every change of `path` since `time_ns`.
   bool relies_on_log(PathView path, int64_t time_ns) const;
   // True if a write with an unknown outcome may have changed `path` since `time_ns`.
-  bool may_have_late_write(PathView path, int64_t time_ns) const;
+  bool may_have_late_write(PathView path, int64_t time_ns, LateEffect effect = LateEffect::any) const;
 
   // True if only processes that use the log are expected to write the backend.
   bool is_meant_exclusive() const;
