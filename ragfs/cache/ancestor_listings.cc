@@ -22,6 +22,10 @@ constexpr size_t kLocalEntriesPerMiss = 16;
 constexpr uint32_t kMissesAfterFailure = 100;
 constexpr uint32_t kMissesIfUncacheable = 10'000;
 constexpr int64_t kBackgroundFetchTimeoutMs = 120'000;
+constexpr size_t kMaxStatsBetweenFetches = 4;  // of a recheck that a call waits for
+
+// In PathHints; not 0 if a recheck of `dir` has failed since its last fetch.
+uint64_t failed_recheck_key(const CachePath& dir) { return mix64(dir.absence_id() + 1); }
 
 CachedStat cached_not_found(PathView path) { return CachedStat(std::in_place, fail_at(ErrorCode::not_found, path)); }
 
@@ -170,14 +174,34 @@ CachedStat AncestorListings::fetch_upward(const Context& ctx, PathView path, Pat
 Result<SharedListing> AncestorListings::fetch_listing(const Context& ctx, PathView dir, PathView path) {
   const CachePath target = mount_.cache_path(dir);
   const uint64_t key = ~target.absence_id();
-  if (const uint32_t misses_left = hints_.get(key); misses_left > 0) {
-    hints_.set(key, misses_left - 1);
-    return fail_at(ErrorCode::would_block, dir);
-  }
+  const uint32_t misses_left = hints_.get(key);
   const uint32_t limit = hints_.get(mix64(key));
-  if (limit <= kFirstFetchEntries) return fetch_bounded(ctx, target, path, kFirstFetchEntries);
-  fetch_in_background(dir, limit);
+  if (misses_left == 0 && limit <= kFirstFetchEntries) return fetch_bounded(ctx, target, path, kFirstFetchEntries);
+  if (std::optional<SharedListing> rechecked = recheck_between_fetches(ctx, target, path)) return *std::move(rechecked);
+  if (misses_left > 0) {
+    hints_.set(key, misses_left - 1);
+  } else {
+    fetch_in_background(dir, limit);
+  }
   return fail_at(ErrorCode::would_block, dir);
+}
+
+std::optional<SharedListing> AncestorListings::recheck(const Context& ctx, const CachePath& dir, PathView path,
+                                                       size_t max_stats) {
+  std::optional<RecheckedListing> rechecked = fills_.recheck_listing(ctx, mount_, dir, max_stats);
+  // A recheck keeps the listing's age, which may be too high to prove that this path is absent.
+  if (!rechecked || !mount_.trusts_absence(path, rechecked->listed_at_ns)) return std::nullopt;
+  hints_.set(failed_recheck_key(dir), 0);
+  return std::make_shared<const std::vector<FileInfo>>(std::move(rechecked->entries));
+}
+
+std::optional<SharedListing> AncestorListings::recheck_between_fetches(const Context& ctx, const CachePath& dir,
+                                                                       PathView path) {
+  // Even a recheck that fails reads the whole listing.
+  if (!traits_.object_store || hints_.get(failed_recheck_key(dir)) != 0) return std::nullopt;
+  std::optional<SharedListing> listing = recheck(ctx, dir, path, kMaxStatsBetweenFetches);
+  if (!listing) hints_.set(failed_recheck_key(dir), 1);
+  return listing;
 }
 
 // If another fetch is running, the next miss tries again.
@@ -193,11 +217,7 @@ Result<SharedListing> AncestorListings::fetch_bounded(const Context& ctx, const 
                                                       uint32_t limit) {
   Context bounded = ctx;
   bounded.max_listing_entries = limit;
-  // A recheck keeps the listing's age, which may be too high to prove that this path is absent.
-  std::optional<RecheckedListing> rechecked = fills_.recheck_listing(bounded, mount_, dir);
-  if (rechecked && mount_.trusts_absence(path, rechecked->listed_at_ns)) {
-    return std::make_shared<const std::vector<FileInfo>>(std::move(rechecked->entries));
-  }
+  if (std::optional<SharedListing> rechecked = recheck(bounded, dir, path, SIZE_MAX)) return *std::move(rechecked);
   // The listing could not be stored while a mutation of one of its entries is running.
   const Stamp now = dir.view().now();
   if (dir.check_entry(ObjectKind::listing, now) == Freshness::open_intent && !may_pass_recheck(dir, now)) {
@@ -207,6 +227,7 @@ Result<SharedListing> AncestorListings::fetch_bounded(const Context& ctx, const 
   const uint64_t max_bytes = mount_.policy().config().max_listing_bytes;
   Result<SharedListing> listing = fills_.read_ancestor(bounded, mount_, dir, path);
   if (listing) {
+    hints_.set(failed_recheck_key(dir), 0);
     const size_t entries = (*listing)->size();
     const size_t cost = entries / (is_remote(traits_) ? kRemoteEntriesPerMiss : kLocalEntriesPerMiss);
     uint64_t bytes = 0;

@@ -85,6 +85,10 @@ class AncestorListings {
   CachedStat fetch_upward(const Context& ctx, PathView path, PathView dir);
   // Errors: not_found, not_a_directory; any other means that the listing is of no use.
   Result<SharedListing> fetch_listing(const Context& ctx, PathView dir, PathView path);
+  // Returns the invalidated listing of `dir` if it is still correct, and can answer for `path`.
+  std::optional<SharedListing> recheck(const Context& ctx, const CachePath& dir, PathView path, size_t max_stats);
+  // recheck() for a directory that the call may not fetch. After a failure, it does nothing until the next fetch.
+  std::optional<SharedListing> recheck_between_fetches(const Context& ctx, const CachePath& dir, PathView path);
   void fetch_in_background(PathView dir, uint32_t limit);
   // Fetches at most `limit` entries, and decides when the directory is fetched again.
   Result<SharedListing> fetch_bounded(const Context& ctx, const CachePath& dir, PathView path, uint32_t limit);

@@ -4,6 +4,7 @@
 #pragma once
 
 #include <atomic>
+#include <exception>
 #include <functional>
 #include <utility>
 
@@ -18,7 +19,7 @@ class BackgroundCall {
   explicit BackgroundCall(const char* thread_name) : pool_({.name = thread_name}, [this] { run(); }) {}
   ~BackgroundCall() { stop(); }
 
-  // Returns false if the previous call has not ended, or after stop(). `call` must not throw.
+  // Returns false if the previous call has not ended, or after stop(). An exception only ends `call`.
   bool try_start(std::function<void()> call) {
     const MutexLock lock(mutex_);
     if (call_ || !pool_.wake()) return false;
@@ -40,7 +41,10 @@ class BackgroundCall {
 
   void run() {
     const InterruptScope scope([this] { return stopped_.load(); });
-    current_call()();
+    try {
+      current_call()();
+    } catch (const std::exception&) {  // NOLINT(bugprone-empty-catch): out of memory, and the call is optional
+    }
     const MutexLock lock(mutex_);
     call_ = nullptr;
   }

@@ -59,8 +59,9 @@ class FillCoordinator {
   Result<SharedListing> read_ancestor(const Context& ctx, MountState& mount, const CachePath& target,
                                       PathView descendant);
   // See listing_recheck.h. A result saves read_dir().
-  std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountState& mount, const CachePath& target) {
-    return ragfs::recheck_listing(ctx, mount, tiers_, target);
+  std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountState& mount, const CachePath& target,
+                                                  size_t max_stats = SIZE_MAX) {
+    return ragfs::recheck_listing(ctx, mount, tiers_, target, max_stats);
   }
   // Like read_file() or read_dir(), for a caller that does not need the data.
   Result<Prefetched> prefetch(const Context& ctx, MountState& mount, const CachePath& target, ObjectKind kind);

@@ -62,7 +62,7 @@ bool are_still_directories(const Context& ctx, FileSystem& backend, const std::v
 bool may_pass_recheck(const CachePath& dir, Stamp stamp) { return children_changed_since(dir, stamp).has_value(); }
 
 std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountState& mount, CacheTiers& tiers,
-                                                const CachePath& dir) {
+                                                const CachePath& dir, size_t max_stats) {
   if (!mount.backend().traits().object_store || ctx.bypass_cache || !mount.serves(dir.path)) return std::nullopt;
   const std::optional<CacheHit> cached = listing_in_memory(tiers, dir);
   if (!cached || !dir.make_current(ctx.deadline)) return std::nullopt;
@@ -76,7 +76,8 @@ std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountState& 
   if (confirmed && (confirmed->stamp.epoch != info.epoch || confirmed->stamp.position >= info.stamp)) {
     info.epoch = confirmed->stamp.epoch;
     info.stamp = confirmed->stamp.position;
-    info.filled_at_ns = confirmed->time_ns;
+    // A background check may have stored the same listing again since then.
+    info.filled_at_ns = std::max(info.filled_at_ns, confirmed->time_ns);
   }
   const Validity by_age = validate_entry(dir, info, Freshness::valid, Freshness::valid);
   if (!is_servable(by_age)) return std::nullopt;
@@ -85,7 +86,8 @@ std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountState& 
   std::optional<ListingHistory::Children> children = children_changed_since(dir, stamp_of(info));
   if (!children || now.epoch != info.epoch) return std::nullopt;
   const std::optional<std::vector<Path>> in_doubt = subdirectories_in_doubt(dir, *listing, *std::move(children));
-  if (!in_doubt || in_doubt->size() > listing->size() / kEntriesPerRecheckStat) return std::nullopt;
+  if (!in_doubt || in_doubt->size() > std::min(max_stats, listing->size() / kEntriesPerRecheckStat))
+    return std::nullopt;
   if (!are_still_directories(ctx, mount.backend(), *in_doubt)) return std::nullopt;
 
   // A confirmation saves storing megabytes again.

@@ -22,8 +22,9 @@ struct RecheckedListing {
 
 // Call after a lookup has missed. Returns the invalidated listing in this process's memory if it is still correct, and
 // confirms it with its old age. Returns nullopt if the directory must be listed, which includes all errors.
+// It also gives up if it would need more than `max_stats` stats.
 std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountState& mount, CacheTiers& tiers,
-                                                const CachePath& dir);
+                                                const CachePath& dir, size_t max_stats);
 
 // Whether a listing with this stamp is worth storing for recheck_listing(), although the view rejects it.
 bool may_pass_recheck(const CachePath& dir, Stamp stamp);

@@ -1,4 +1,6 @@
 // Exclusive mounts over hours of simulated time. A write to `store` is an outside change.
+#include "ragfs/cache/background_call.h"
+#include "ragfs/cache/scan/most_used_queue.h"
 #include "ragfs/fs/confirmed_stat.h"
 #include "tests/coherence/scan_fixture.h"
 #include "tools/stress/shared_log.h"
@@ -22,6 +24,24 @@ class Exclusive : public Scans {
     create_tree(files);
     read_files(0, files);
     restart();
+  }
+  // Returns the number of listings in the backend.
+  size_t list_once_a_minute(const Path& directory, int minutes) {
+    store->listings = 0;
+    for (int minute = 0; minute < minutes; ++minute, run_checks()) {
+      make_old();
+      EXPECT_TRUE(cached->read_dir(ctx, directory));
+    }
+    return store->listings;
+  }
+  // Uses up the budget for listings, and leaves about 100 of them queued.
+  void walk_many_old_directories() {
+    for (size_t n = 0; n < 360; ++n) put(*store, file(5 * n), "old");
+    restart();
+    walk_all();
+    make_old();
+    ASSERT_EQ(walk_all(), 0U);
+    run_checks();
   }
 
   const Context bypass{.bypass_cache = true};
@@ -137,6 +157,68 @@ TEST_F(Exclusive, TheLateWriteOfAKilledProcessIsNoOutsideChange) {
   EXPECT_EQ(alarms(), 0U);
 }
 
+TEST_F(Exclusive, AKilledBatchDelaysNeitherOtherFilesNorTheListingsFurtherUp) {
+  create_tree(50);
+  FileSystemTraits traits = store->traits();
+  traits.object_store = true;
+  std::vector<Path> batch;
+  for (int n = 0; n < 400; ++n) batch.push_back(at(fmt::format("/r/g00/d0/new{}", n)));
+  MutationPlan plan(cached->identity(), traits);
+  plan.declare_no_removal();
+  for (const Path& path : batch) plan.affect_file(path);
+  ASSERT_TRUE(cached->coordinator().begin(plan.log_objects(), {}, {}));
+  skip_ms(kIntentTtlMs + 1'000);
+  read_files(0, 50);
+  walk_all();
+  make_old();
+  EXPECT_EQ(read_files(0, 50), 0U);
+  for (const std::string_view above : {"/", "/r", "/r/g00"}) EXPECT_TRUE(cached->read_dir(ctx, at(above)));
+  EXPECT_EQ(store->waits, 0U);
+  put(*store, batch[0], "late");
+  EXPECT_EQ(cached->read_dir(ctx, at("/r/g00/d0")).value().size(), 6U);
+  EXPECT_EQ(alarms(), 0U);
+}
+
+TEST_F(Exclusive, AWalkKeepsToTheBudgetAndDoesNotDelayAListingInUse) {
+  walk_many_old_directories();
+  EXPECT_LE(checks(), 305U);
+  const Path directory = at("/in_use");
+  put(*cached, at("/in_use/ours"), "x");
+  ASSERT_TRUE(cached->read_dir(ctx, directory));
+  put(*store, at("/in_use/theirs"), "x");
+  sleep_ms(61'000);
+  EXPECT_LE(checks(), 315U);
+  for (int read = 0; read < 5; ++read) ASSERT_TRUE(cached->read_dir(ctx, directory));
+  sleep_ms(11'000);
+  EXPECT_EQ(alarms(), 1U);
+}
+
+TEST_F(Exclusive, ALongListingIsCheckedLessOftenWhileTheBudgetIsLow) {
+  walk_many_old_directories();
+  const Path directory = at("/long");
+  put(*cached, at("/long/0"), "x");
+  for (int n = 1; n < 2'100; ++n) put(*store, at(fmt::format("/long/{}", n)), "x");
+  skip_ms(20 * 60'000);  // pays for the queued checks
+  run_checks();
+  ASSERT_TRUE(cached->read_dir(ctx, directory));
+  EXPECT_EQ(list_once_a_minute(directory, 9), 3U);
+}
+
+TEST_F(Exclusive, AFailingListingCheckBacksOffAndRecovers) {
+  create_tree(1);
+  walk_all();
+  store->fails_listings = true;
+  EXPECT_LE(list_once_a_minute(at("/r"), 60), 12U);
+  store->fails_listings = false;
+  skip_ms(kHourMs);
+  EXPECT_EQ(list_once_a_minute(at("/r"), 3), 3U);
+}
+
+TEST_F(Exclusive, ABackgroundCallMayRunOutOfMemory) {
+  BackgroundCall background("test");
+  for (int call = 0; call < 2; ++call, run_checks()) EXPECT_TRUE(background.try_start([] { throw std::bad_alloc(); }));
+}
+
 TEST_F(Exclusive, NoMutationReliesOnAnOldEntry) {
   create_tree(10);
   walk_all();
@@ -186,6 +268,15 @@ TEST_F(Exclusive, OneParallelListingConfirmsTheEntriesOfAnEarlierRun) {
   EXPECT_EQ(alarms(), 0U);
 }
 
+TEST_F(Exclusive, TheListingYieldsToVersionChecks) {
+  restart_with_entries(1'500);
+  read_files(0, 1);
+  sleep_ms(3'500);  // the first 32 pages are sequential anyway
+  for (size_t end = 1'500; end > 500; end -= 8, sleep_ms(16)) read_files(end - 8, end);
+  EXPECT_GT(requests(), 0U);
+  EXPECT_LE(requests(), 52U);  // one worker for 5.5 s
+}
+
 TEST_F(Exclusive, AMarkOutranksTheBulkConfirmation) {
   restart_with_entries(20);
   read_files(0, 1);
@@ -222,6 +313,18 @@ TEST_F(Exclusive, TheListingYieldsToThrottlingAndOutlastsErrors) {
   read_twice_a_second(0, 50, 60);
   EXPECT_EQ(requests(), 1U);
   EXPECT_TRUE(cached->scan_warning().contains("failed"));
+}
+
+TEST(MostUsedQueue, AFrequentPathOvertakesAFloodOfOthers) {
+  MostUsedQueue queue(8);
+  const Path frequent = Path::parse("/frequent").value();
+  for (int n = 0; n < 200; ++n) {
+    if (n > 100 && n % 4 == 0) queue.add(frequent);
+    queue.add(Path::parse(fmt::format("/{}", n)).value());
+  }
+  EXPECT_TRUE(queue.take() == frequent);
+  for (int n = 1; n < 8; ++n) EXPECT_TRUE(queue.take());
+  EXPECT_TRUE(queue.empty());
 }
 
 TEST(FingerprintSet, SpansSeveralTablesAndCanBeCleared) {

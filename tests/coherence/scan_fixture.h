@@ -37,6 +37,8 @@ class ScannedStore final : public FileSystemWrapper {
   }
   FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override {
     auto entries = counted().read_dir(ctx, path);
+    ++listings;
+    if (fails_listings) return fail(ErrorCode::network, "reset");
     if (!entries) return entries;
     for (FileInfo& entry : *entries) {
       if (entry.is_dir()) {
@@ -49,6 +51,8 @@ class ScannedStore final : public FileSystemWrapper {
   }
 
   size_t waits = 0;
+  size_t listings = 0;  // of all threads
+  bool fails_listings = false;
   bool has_content_hashes = true;
 
  private:

@@ -209,6 +209,39 @@ def test_listings_are_correct_after_random_concurrent_changes(stack, options):
     assert len(seen) > len(directories), "too few changes succeeded"
 
 
+def test_rechecked_listings_are_correct_after_generated_changes(stack):
+    """Sessions appear and vanish with their files. In the second half, the replies to some PUTs are lost."""
+    s3, generator = stack.enter_context(sessions_bucket(1100)), random.Random(stress_seed(1))
+    writer, reader = (stack.enter_context(node(s3, options=UNLOCKED)) for _ in range(2))
+    uncached = stack.enter_context(node(s3, RAGFS_CACHE="off"))
+    files, losses, rechecks, rounds = set(), [], 0, 600 if FULL else 40
+    s3.loses_reply = lambda request: bool(request.method == "PUT" and not request.is_epoch and losses and losses.pop())
+    for number in range(rounds):
+        for _ in range(generator.randint(1, 2)):
+            file = f"{generator.choice('ab')}/{generator.choice(['f', 'd/f'])}"
+            if file in files:
+                writer.call("rm", f"/local/sessions/{file}")
+            else:
+                losses[:] = [number > rounds // 2 and generator.random() < 0.2]
+                writer.call("write", f"/local/sessions/{file}", b"x")
+            files ^= {file}
+        expected = uncached.names("/local/sessions")
+        first = len(s3.requests)
+        assert reader.names("/local/sessions") == expected, number
+        rechecks += not any(map(is_later_page, s3.requests[first:]))
+    assert 0 < rechecks < rounds
+
+
+def test_stats_use_a_rechecked_parent_at_once():
+    with sessions_bucket(900) as s3, node(s3, options=UNLOCKED) as writer, node(s3, options=UNLOCKED) as reader:
+        writer.call("write", "/local/sessions/s00007/first", b"x")
+        reader.call("stat", "/local/sessions/s00100")  # fetches the parent, and postpones its next fetch
+        writer.call("write", "/local/sessions/s00007/second", b"x")
+        with at_most(0, s3):
+            for number in range(101, 105):
+                assert reader.call("stat", f"/local/sessions/s{number:05}")["isDir"]
+
+
 def test_a_stat_waits_for_no_more_than_the_first_page_of_its_parent():
     with sessions_bucket() as s3, serve(s3_mount(s3.endpoint), **QUIET) as server, ThreadPoolExecutor() as pool:
         s3.holds = is_later_page

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <exception>
 
+#include "ragfs/cache/format/listing_codec.h"
+
 namespace ragfs {
 namespace {
 
@@ -10,9 +12,12 @@ constexpr int64_t kCheckTimeoutMs = 30'000;
 constexpr int64_t kPauseAfterErrorMs = 1'000;
 constexpr int64_t kMinAccessPeriodMs = 100;
 constexpr size_t kAccessChecksPerPeriod = 8;
-// In S3, a listing costs as much as twelve version checks.
-constexpr int64_t kNsPerListingRequest = kNsPerSec;
-constexpr int64_t kListingBurstRequests = 300;
+constexpr int64_t kCheckTimeoutPerPageMs = 1'000;
+constexpr int64_t kMaxBudgetPeriodMs = 60'000;
+constexpr int64_t kBurstPeriods = 50;  // an unused budget accumulates for this long
+constexpr int64_t kMaxCheckBackoffMs = 3'600'000;
+
+int64_t pages_for_entries(size_t entries) { return static_cast<int64_t>(1 + entries / kKeysPerPage); }
 
 }  // namespace
 
@@ -23,14 +28,16 @@ BackgroundChecker::BackgroundChecker(MountState& mount, CoherenceDomain& domain,
       directories_(directories),
       replies_(replies),
       checks_access_(config.checks_access),
-      access_period_ms_(std::max(config.revalidate_ms / 2, kMinAccessPeriodMs)) {}
+      access_period_ms_(std::max(config.revalidate_ms / 2, kMinAccessPeriodMs)),
+      budget_period_ms_(std::min(config.revalidate_ms, kMaxBudgetPeriodMs)) {}
 
 // --- Queues ---
 
 void BackgroundChecker::add_old_entry(PathView path, ObjectKind kind) {
   const MutexLock lock(mutex_);
   if (kind == ObjectKind::file) return add(files_, path);
-  add(kind == ObjectKind::listing ? listings_ : known_directories_, path);
+  if (kind == ObjectKind::subtree) return add(known_directories_, path);
+  if (!is_postponed(path)) add(listings_, path);
 }
 
 void BackgroundChecker::add_access_check(PathView path) {
@@ -40,19 +47,21 @@ void BackgroundChecker::add_access_check(PathView path) {
   add(access_, path);
 }
 
+template <typename Queue>
 void BackgroundChecker::add(Queue& queue, PathView path) {
   const bool is_scheduled = !queue.paths.empty() && task_.has_thread();
   queue.paths.add(path);
   if (!is_scheduled) (void)task_.wake_at(queue.paused_until);  // or the next call tries again
 }
 
+template <typename Queue>
 std::optional<Path> BackgroundChecker::take(Queue& queue) {
   const MutexLock lock(mutex_);
   if (task_.stopping() || !queue.paused_until.expired()) return std::nullopt;
   return queue.paths.take();
 }
 
-void BackgroundChecker::pause(Queue& queue, Deadline until) {
+void BackgroundChecker::pause(OldEntries& queue, Deadline until) {
   const MutexLock lock(mutex_);
   if (until.at_monotonic_ns() > queue.paused_until.at_monotonic_ns()) queue.paused_until = until;
 }
@@ -64,8 +73,8 @@ Deadline BackgroundChecker::run() {
     return Deadline::in_ms(kPauseAfterErrorMs);  // out of memory; the path is added again at its next use
   }
   const MutexLock lock(mutex_);
-  Deadline next = Deadline::never();
-  for (const Queue* queue : {&files_, &listings_, &known_directories_, &access_}) {
+  Deadline next = access_.paths.empty() ? Deadline::never() : access_.paused_until;
+  for (const OldEntries* queue : {&files_, &listings_, &known_directories_}) {
     if (!queue->paths.empty()) next = Deadline::earlier(next, queue->paused_until);
   }
   return next;
@@ -78,13 +87,36 @@ void BackgroundChecker::run_checks() {
   if (const std::optional<Path> path = take(access_)) check_access(*path);
 }
 
-void BackgroundChecker::charge_listings(size_t requests) {
+// --- Budgets ---
+
+void BackgroundChecker::charge(OldEntries& queue, int64_t requests) {
   if (!mount_.backend().traits().recursive_listing) return;
-  listings_paid_at_ns_ = std::max(listings_paid_at_ns_, Clock::system().monotonic_ns());
-  listings_paid_at_ns_ += static_cast<int64_t>(requests) * kNsPerListingRequest;
-  const Deadline next = Deadline::at_ns(listings_paid_at_ns_ - kListingBurstRequests * kNsPerListingRequest);
-  pause(listings_, next);
-  pause(known_directories_, next);
+  const int64_t period_ns = budget_period_ms_ * kNsPerMs;
+  queue.paid_at_ns = std::max(queue.paid_at_ns, Clock::system().monotonic_ns());
+  queue.paid_at_ns += requests * period_ns / queue.requests_per_period;
+  pause(queue, Deadline::at_ns(queue.paid_at_ns - kBurstPeriods * period_ns));
+}
+
+bool BackgroundChecker::is_postponed(PathView listing) const {
+  const auto found = postponed_.find(Path(listing));
+  return found != postponed_.end() && !found->second.until.expired();
+}
+
+void BackgroundChecker::schedule_next_check(const Path& listing, int64_t pages, bool has_failed) {
+  const int64_t unpaid_ms = (listings_.paid_at_ns - Clock::system().monotonic_ns()) / kNsPerMs;
+  const bool is_budget_low = unpaid_ms > kBurstPeriods * budget_period_ms_ / 2;
+  const MutexLock lock(mutex_);
+  listings_.paths.erase(listing);  // the reads during the check have queued it again
+  if (postponed_.size() >= kMaxQueuedPaths) postponed_.clear();
+
+  Postponement& next = postponed_[listing];
+  const int64_t backoff_ms = std::max(2 * next.backoff_ms, pages * kPauseAfterErrorMs);
+  next.backoff_ms = has_failed ? std::min(backoff_ms, kMaxCheckBackoffMs) : 0;
+  int64_t delay_ms = next.backoff_ms;
+  // A long listing then costs no more than a short one, and leaves the rest of the budget to those.
+  if (is_budget_low && pages > 1) delay_ms = std::max(delay_ms, pages * budget_period_ms_);
+  next.until = Deadline::in_ms(delay_ms);
+  if (delay_ms == 0) postponed_.erase(listing);
 }
 
 // --- Checks ---
@@ -104,6 +136,7 @@ void BackgroundChecker::check_file(PathView path) {
   };
   const std::optional<CacheHit> entry = find_old();
   if (!entry) return;
+  charge(files_, 1);
   const Result<bool> is_current = replies_.revalidate(ctx, target, *entry);
   if (!is_current) return pause(files_, Deadline::in_ms(kPauseAfterErrorMs));
   // An entry that was neither confirmed nor invalidated has no version, or a racy one. Only a new fill helps.
@@ -114,16 +147,36 @@ void BackgroundChecker::check_file(PathView path) {
   mount_.counters().add(CacheCounter::background_check);
 }
 
+std::optional<int64_t> BackgroundChecker::pages_of_old_listing(const CachePath& target) {
+  Context ctx = check_context();
+  if (const auto entry = domain_.reader().peek(target, ObjectKind::listing, Reach::provider, ctx.deadline)) {
+    const std::optional<ListingView> view = ListingView::parse(entry->envelope.payload);
+    if (!view || !entry->is_old()) return std::nullopt;
+    return pages_for_entries(view->size());
+  }
+  // A write below the directory may have invalidated the listing while it was queued. Readers would still use it.
+  // The recheck is not charged, because it saves that of the next reader.
+  ctx.bypass_cache = false;
+  const std::optional<RecheckedListing> rechecked = domain_.fills().recheck_listing(ctx, mount_, target);
+  if (!rechecked || mount_.ages().is_recent(rechecked->listed_at_ns)) return std::nullopt;
+  return pages_for_entries(rechecked->entries.size());
+}
+
 void BackgroundChecker::check_listing(PathView path) {
   if (!mount_.serves(path)) return;
-  const Context ctx = check_context();
   const CachePath target = mount_.cache_path(path);
-  const std::optional<CacheHit> entry =
-      domain_.reader().peek(target, ObjectKind::listing, Reach::provider, ctx.deadline);
-  if (!entry || !entry->is_old()) return;
+  const std::optional<int64_t> cached_pages = pages_of_old_listing(target);
+  if (!cached_pages) return;
+  Context ctx = check_context();
+  ctx.deadline = Deadline::in_ms(kCheckTimeoutMs + *cached_pages * kCheckTimeoutPerPageMs);
   const Result<SharedListing> listing = replies_.read_dir(ctx, target);
-  charge_listings(listing ? 1 + (*listing)->size() / kKeysPerPage : 1);
-  if (!listing && !is_absence(listing.error().code)) return pause(listings_, Deadline::in_ms(kPauseAfterErrorMs));
+
+  const bool has_failed = !listing && !is_absence(listing.error().code);
+  const int64_t pages =
+      listing ? pages_for_entries((*listing)->size()) : *cached_pages;  // the last one may have failed
+  charge(listings_, pages);
+  schedule_next_check(Path(path), pages, has_failed);
+  if (has_failed) return pause(listings_, Deadline::in_ms(kPauseAfterErrorMs));
   mount_.counters().add(CacheCounter::background_check);
 }
 
@@ -132,7 +185,7 @@ void BackgroundChecker::check_directory(PathView path) {
   const CachePath target = mount_.cache_path(path);
   if (!target.make_current(ctx.deadline) || directories_.age_of(path) != EntryAge::old) return;
   const Result<FileInfo> info = replies_.stat(ctx, target);
-  charge_listings(1);
+  charge(known_directories_, 1);
   if (!info && !is_absence(info.error().code)) return pause(known_directories_, Deadline::in_ms(kPauseAfterErrorMs));
   mount_.counters().add(CacheCounter::background_check);
 }

@@ -5,18 +5,18 @@
 #include <algorithm>
 #include <exception>
 
-#include "ragfs/cache/scan/parallel_listing.h"
-
 namespace ragfs {
 namespace {
 
 constexpr int64_t kBulkTimeoutNs = 3600 * kNsPerSec;
 constexpr int64_t kBulkPauseNs = 10 * kNsPerSec;
 constexpr int64_t kBulkPauseAfterErrorNs = 300 * kNsPerSec;
+constexpr int64_t kTypicalVersionCheckNs = 20 * kNsPerMs;
 
 }  // namespace
 
 void BulkConfirmer::request() {
+  check_ends_ns_[checks_++ % check_ends_ns_.size()] = Clock::system().monotonic_ns() + kTypicalVersionCheckNs;
   if (!is_requested_.exchange(true) && !task_.wake()) is_requested_ = false;  // the next call tries again
 }
 
@@ -74,9 +74,13 @@ void BulkConfirmer::confirm_tree() {
 
 size_t BulkConfirmer::allowed_workers() const {
   if (lister_->is_throttled()) return 0;
-  // Each running miss takes the place of a worker. One remains, because the listing ends the version checks.
-  const size_t misses = fills_.file_flights().active() + fills_.listing_flights().active();
-  return ParallelListing::kMaxWorkers - std::min(misses, ParallelListing::kMaxWorkers - 1);
+  // Each waiting read takes the place of a worker. One remains, because the listing ends the version checks.
+  size_t reads = fills_.file_flights().active() + fills_.listing_flights().active();
+  const int64_t now_ns = Clock::system().monotonic_ns();
+  for (const std::atomic<int64_t>& end_ns : check_ends_ns_) {
+    if (end_ns > now_ns) ++reads;
+  }
+  return ParallelListing::kMaxWorkers - std::min(reads, ParallelListing::kMaxWorkers - 1);
 }
 
 void BulkConfirmer::delay_next_listing(size_t requests, int64_t min_pause_ns) {

@@ -6,6 +6,7 @@
 // Thread-safety: all methods may be called from any thread. Only the destructor waits for a listing.
 #pragma once
 
+#include <array>
 #include <atomic>
 #include <memory>
 #include <string>
@@ -13,6 +14,7 @@
 #include "ragfs/base/periodic_task.h"
 #include "ragfs/cache/fill_coordinator.h"
 #include "ragfs/cache/mount_state.h"
+#include "ragfs/cache/scan/parallel_listing.h"
 
 namespace ragfs {
 
@@ -25,7 +27,7 @@ class BulkConfirmer {
         lister_(config.key_lister),
         requests_per_minute_(config.scan_requests_per_minute) {}
 
-  // Starts a listing, unless the last one is still valid.
+  // Call for each read that finds an unconfirmed entry. Starts a listing, unless the last one is still valid.
   void request();
   // Interrupts a running listing, and starts no further one.
   void stop() { task_.request_stop(); }
@@ -43,6 +45,9 @@ class BulkConfirmer {
   const std::shared_ptr<KeyLister> lister_;
   const int64_t requests_per_minute_;
   std::atomic<bool> is_requested_{false};
+  // A ring with the estimated ends of the version checks that follow the latest calls of request().
+  std::array<std::atomic<int64_t>, ParallelListing::kMaxWorkers> check_ends_ns_{};
+  std::atomic<size_t> checks_{0};
 
   // Used by the thread only.
   Stamp confirmed_at_;  // of the last listing, unless repeating it could confirm more
