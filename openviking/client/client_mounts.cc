@@ -10,6 +10,7 @@
 #include "openviking/client/module_log.h"
 #include "openviking/client/mount_parameters.h"
 #include "ragfs/build_config.h"
+#include "ragfs/config/snapshot_directory.h"
 #include "ragfs/encryption/encrypted_file_system.h"
 #include "ragfs/encryption/sealed_file.h"
 #include "ragfs/encryption/storage_sample.h"
@@ -94,15 +95,6 @@ std::string_view consistency_mode(const CacheReport& cache, const std::string& p
   return mount != cache.mounts.end() && mount->coordination ? mode_name(mount->coordination->mode) : "uncached";
 }
 
-// The directory of `mount` in which the snapshots are stored, if there is one. They are written without the log.
-std::optional<std::string> snapshot_directory(const Options& options, const MountConfig& mount) {
-  if (!options.git.s3 || mount.type != "s3fs" || options.git.s3->bucket != mount.s3.bucket) return std::nullopt;
-  const Result<Path> root = Path::parse("/" + mount.s3.prefix);
-  const Result<Path> snapshots = Path::parse("/" + options.git.s3->prefix);
-  if (!root || !snapshots || *snapshots == *root || !snapshots->view().is_within(*root)) return std::nullopt;
-  return std::string(snapshots->view().relative_to(*root).text());
-}
-
 }  // namespace
 
 ClientMounts::ClientMounts(Instance& instance, const Options& options, std::function<void()> changed)
@@ -126,8 +118,9 @@ Result<OpenedMount> ClientMounts::open(MountConfig& config, const nlohmann::json
   if (parameters.value("exclusive", nlohmann::json()) == true && instance_.config().cache.shared) {
     return fail(ErrorCode::config, "exclusive has no effect with cache.shared; remove one of them");
   }
-  if (const std::optional<std::string> snapshots = snapshot_directory(options_, config)) {
-    config.bypass_prefixes.push_back(*snapshots);
+  if (options_.git.s3) {
+    const auto snapshots = snapshot_directory(config, options_.git.s3->bucket, options_.git.s3->prefix);
+    if (snapshots) config.bypass_prefixes.push_back(*snapshots);
   }
   // `in_redis` means that a queuefs keeps its queues in OpenViking's cache provider, `options_.runtime`. It is set only
   // if that provider exists. The provider is either Redis, whose client the Instance holds, or `dynamic`: a shared

@@ -13,6 +13,7 @@
 #include "ragfs/config/fields.h"
 #include "ragfs/config/json_document.h"
 #include "ragfs/config/section_parser.h"
+#include "ragfs/config/snapshot_directory.h"
 #include "ragfs/config/unused_keys.h"
 #include "ragfs/path.h"
 
@@ -279,10 +280,21 @@ class Translator {
     const std::string backend = values_.choice("storage.agfs.backend", {"local", "memory", "s3"});
     values_.record_place("storage.agfs.backend", "storage.agfs.mounts[0].type");
     mount.type = backend == "memory" ? "memfs" : backend + "fs";
-    if (backend == "s3") read_s3("storage.agfs.s3", "storage.agfs.mounts[0].s3", mount.s3);
+    if (backend == "s3") {
+      read_s3("storage.agfs.s3", "storage.agfs.mounts[0].s3", mount.s3);
+      bypass_snapshots(mount);
+    }
     if (backend != "local") return;
     mount.local_dir = workspace_path(values_.text("storage.workspace", "./data")) + "/viking";
     values_.record_place("storage.workspace", "storage.agfs.mounts[0].local_dir");
+  }
+
+  void bypass_snapshots(MountConfig& mount) {
+    if (!values_.boolean("git.enabled", true) || values_.text("git.backend") == "local") return;
+    std::string bucket = values_.text("git.s3.bucket");
+    if (bucket.empty()) bucket = mount.s3.bucket;
+    const auto snapshots = snapshot_directory(mount, bucket, values_.text("git.s3.prefix", ".ovgit"));
+    if (snapshots) mount.bypass_prefixes.push_back(*snapshots);
   }
 
   void read_backups(MountConfig& mount) {

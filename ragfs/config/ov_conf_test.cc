@@ -47,6 +47,15 @@ std::string ov_conf_error(const std::string& text) {
   return config ? "(accepted)" : config.error().message;
 }
 
+TEST(OvConf, SnapshotsInsideTheStorageAreNotCached) {
+  const auto config = parse_config(R"({"git": {"s3": {"prefix": "ov/history/"}}, "storage": {"agfs": {"backend": "s3",
+      "s3": {"bucket": "b", "prefix": "ov", "region": "r", "endpoint": "http://s3", "access_key": "a",
+             "secret_key": "s"}}}})",
+                                   "ov.conf");
+  ASSERT_TRUE(config) << config.error().message;
+  EXPECT_EQ(config->mounts[0].bypass_prefixes, std::vector<std::string>{"/history"});
+}
+
 TEST(OvConf, TranslatesCompleteFile) {
   const auto config = parse_config(kCompleteOvConf, "ov.conf");
   ASSERT_TRUE(config) << config.error().message;
