@@ -165,7 +165,7 @@ ClientResult<void> ClientWriter::rename(const Context& ctx, std::string_view fro
   if (auto resolved = resolver_.resolve(from, ClientOp::rename, source); !resolved) return resolved;
   ResolvedPath target;
   if (auto resolved = resolver_.resolve(to, ClientOp::rename, target); !resolved) return resolved;
-  const auto source_info = stat_confirming(Unusual::absence, *source.mount.file_system, ctx, source.in_mount());
+  const auto source_info = stat_for_lock(*source.mount.file_system, ctx, source.in_mount());
   if (timed_out(source_info)) return timeout_error(source_info);
   const bool is_dir = source_info && source_info->is_dir();
   const bool crosses_mounts = source.mount.path != target.mount.path;

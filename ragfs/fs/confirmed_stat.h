@@ -1,4 +1,4 @@
-// stat_confirming(): a stat for a mutation that gives up, or takes other locks, if it finds something unusual.
+// stat_confirming(): a stat for a mutation that gives up if it finds something unusual.
 //
 // The cache may not have noticed an outside change. If the mutation proceeds, its backend call finds the true state.
 // Otherwise there is no such call, so the backend must confirm the answer.
@@ -20,6 +20,16 @@ inline Result<FileInfo> stat_confirming(Unusual unusual, FileSystem& fs, const C
   std::optional<FileInfo> cached = fs.try_stat(ctx, path);
   if (cached && !(cached->is_dir() && confirms_directory)) return *std::move(cached);
   if (!confirms_absence && fs.try_not_found(ctx, path, ReadCall::stat)) return fail_at(ErrorCode::not_found, path);
+  return fs.stat(uncached, path);
+}
+
+// A stat that chooses between the lock of a subtree and that of one path. The backend must confirm the weaker lock,
+// because another program may have replaced a cached file by a directory.
+inline Result<FileInfo> stat_for_lock(FileSystem& fs, const Context& ctx, PathView path) {
+  std::optional<FileInfo> cached = fs.try_stat(ctx, path);
+  if (cached && (cached->is_dir() || ctx.disable_auto_pathlock)) return *std::move(cached);
+  Context uncached = ctx;
+  uncached.bypass_cache = true;
   return fs.stat(uncached, path);
 }
 

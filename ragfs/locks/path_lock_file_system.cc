@@ -138,7 +138,7 @@ FlaggedResult<void> PathLockFileSystem::touch(const Context& ctx, PathView path)
 FlaggedResult<void> PathLockFileSystem::rename(const Context& ctx, PathView from, PathView to) {
   PathLockKind kind = PathLockKind::exact;
   if (!ctx.disable_auto_pathlock) {
-    const Result<FileInfo> source = stat_confirming(Unusual::absence, *inner_, ctx, from);
+    const Result<FileInfo> source = stat_for_lock(*inner_, ctx, from);
     if (source && source->is_dir()) kind = PathLockKind::subtree;
   }
   Result<PathLocks::Guard> guard = lock(ctx, {{from, kind}, {to, PathLockKind::exact}});
