@@ -2,6 +2,7 @@
 
 #include <string>
 
+#include "ragfs/cache/listing_recheck.h"
 #include "ragfs/fs/reserved_paths.h"
 
 namespace ragfs {
@@ -24,33 +25,43 @@ bool OutsideChanges::on_event(PathView path, bool is_directory, bool renamed_int
 
 void OutsideChanges::suspect(PathView path) { mark(path, /*with_subtree=*/true); }
 
-bool OutsideChanges::is_unexplained(const CachePath& target, const CacheHit& entry, Stamp start) const {
-  if (!mount_.ages().is_meant_exclusive() || entry.validity == Validity::unconfirmed) return false;
+std::vector<Path> OutsideChanges::unexplained(const CachePath& target, const CacheHit& entry, Stamp start,
+                                              std::vector<Path> changed, Deadline deadline) const {
+  if (!mount_.ages().is_meant_exclusive() || entry.validity == Validity::unconfirmed) return {};
+  std::erase_if(changed, [&](const Path& path) { return is_own_file(path); });
+  if (changed.empty()) return {};
   // A read lease may hide a mutation that has changed the backend, but has not returned yet.
-  if (!mount_.identity()->coordinator->learn_all_intents(Deadline::in_ms(kLeaseMs))) return false;
+  deadline = Deadline::earlier(deadline, Deadline::in_ms(kLeaseMs));
+  if (!mount_.identity()->coordinator->learn_all_intents(deadline)) return {};
   // Either the entry or the reply may be the older one.
   const EnvelopeInfo& info = entry.envelope.info;
   for (const Stamp stamp : {stamp_of(info), start}) {
-    if (target.check_entry(info.kind, stamp) != Freshness::valid) return false;
+    if (target.check_entry(info.kind, stamp) == Freshness::valid) continue;
+    // A mutation inside a subdirectory explains only that child.
+    if (info.kind != ObjectKind::listing || !may_pass_recheck(target, stamp)) return {};
+    erase_mutated(changed, stamp);
   }
-  return !mount_.ages().may_have_late_write(target.path, info.filled_at_ns);
+  if (mount_.ages().may_have_late_write(target.path, info.filled_at_ns)) return {};
+  return changed;
+}
+
+void OutsideChanges::erase_mutated(std::vector<Path>& paths, Stamp since) const {
+  std::erase_if(paths, [&](const Path& path) { return mount_.cache_path(path).check_path(since) != Freshness::valid; });
 }
 
 bool OutsideChanges::is_own_file(PathView path) const {
-  // This is the default place of OpenViking's snapshots. The Python module excludes any other from the cache.
+  // This is the default place of OpenViking's snapshots. Any other is excluded from the cache.
   if (path.name() == ".ovgit" || path.text().contains("/.ovgit/")) return true;
   return is_reserved_path(path) || !mount_.serves(path);
 }
 
-void OutsideChanges::announce(std::span<const Path> changed) {
-  constexpr int64_t kTimeoutMs = 2 * kLeaseMs;  // a node's first write may wait for one lease
-  mount_.ages().suspend();
+void OutsideChanges::announce(const CacheHit& entry, std::span<const Path> changed, Deadline deadline) {
   MutationPlan plan(*mount_.identity(), mount_.backend().traits());
   for (const Path& path : changed) plan.affect_subtree(path);
-  // If this fails, each node finds the change by its own checks.
   Coordinator& log = *mount_.identity()->coordinator;
-  auto intent = log.begin(plan.log_objects(), /*covering=*/{}, Deadline::in_ms(kTimeoutMs));
-  if (intent) (void)log.commit(*std::move(intent), /*discovered=*/{}, /*may_land_for_ms=*/0, kTimeoutMs);
+  log.invalidate(plan.log_objects(), deadline);  // if this fails, each node finds the change by its own checks
+  if (log.may_have_missed_write(mount_.ages().clock().age_ns(entry.envelope.info.filled_at_ns))) return;
+  mount_.ages().suspend();
   if (warn_) warn_(changed.front());
   mount_.counters().add(CacheCounter::outside_change);
 }

@@ -9,6 +9,7 @@
 #include <functional>
 #include <span>
 #include <utility>
+#include <vector>
 
 #include "ragfs/cache/coherence/mutation_plan.h"
 #include "ragfs/cache/mount_state.h"
@@ -26,13 +27,18 @@ class OutsideChanges {
   // Revalidates everything at and below `path`, and reads the listings above it again.
   void suspect(PathView path);
 
-  // A backend read that began at `start` contradicts `entry`. True if the mount is meant to be exclusive, and if no
-  // mutation can be the cause. Polls the log.
-  bool is_unexplained(const CachePath& target, const CacheHit& entry, Stamp start) const;
+  // A backend read that began at `start` contradicts `entry` of `target` about `changed`: the file itself, or children
+  // of the listing. Returns those for which no mutation can be the cause, and none unless the mount is meant to be
+  // exclusive. Polls the log.
+  std::vector<Path> unexplained(const CachePath& target, const CacheHit& entry, Stamp start, std::vector<Path> changed,
+                                Deadline deadline) const;
+  // Removes the paths that a mutation in the view may have created, changed or removed. Does not poll.
+  void erase_mutated(std::vector<Path>& paths, Stamp since) const;
   // True for the files that RAGFS itself writes without the log.
   bool is_own_file(PathView path) const;
   // Invalidates the subtrees at `changed` for all nodes, warns, and suspends the exclusive mode. Must not be empty.
-  void announce(std::span<const Path> changed);
+  // It only invalidates if a write that this node has missed may have changed `entry`.
+  void announce(const CacheHit& entry, std::span<const Path> changed, Deadline deadline);
 
  private:
   // True if the file has the version that this process wrote last.

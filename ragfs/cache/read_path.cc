@@ -134,9 +134,9 @@ Result<Bytes> ReadPath::load_file(const Context& ctx, const CachePath& target) {
 }
 
 Result<FileContent> ReadPath::load_range(const Context& ctx, const CachePath& target, const ReadRange& range) {
-  const Stamp start = replies_.begin(ctx, target).stamp;
+  const ReplyChecker::PendingRead pending = replies_.begin_read(ctx, target);
   Result<FileContent> content = ranges_.load(ctx, target, range);
-  replies_.check_read(ctx, target, start, content);
+  replies_.check_read(ctx, target, pending, content);
   return content;
 }
 

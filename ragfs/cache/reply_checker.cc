@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "ragfs/cache/format/listing_codec.h"
+#include "ragfs/cache/listing_recheck.h"
 
 namespace ragfs {
 namespace {
@@ -37,6 +38,17 @@ std::vector<Path> changed_children(PathView directory, const ListingView& cached
     if (Result<Path> path = Path::join(directory, std::get<std::string_view>(child))) paths.insert(*std::move(path));
   }
   return {paths.begin(), paths.end()};
+}
+
+// Whether each of `changed` is a directory that is in `entries`, but not in `cached`.
+bool are_new_directories(const std::vector<Path>& changed, const ListingView& cached,
+                         const std::vector<FileInfo>& entries) {
+  std::set<std::string_view> names;
+  for (const Path& child : changed) names.insert(child.view().name());
+  for (const FileInfo& entry : entries) {
+    if (entry.is_dir() && names.contains(entry.name) && !cached.find(entry.name)) names.erase(entry.name);
+  }
+  return names.empty();
 }
 
 }  // namespace
@@ -97,11 +109,21 @@ FlaggedResult<std::string> ReplyChecker::version(const Context& ctx, const Cache
   return version;
 }
 
-void ReplyChecker::check_read(const Context& ctx, const CachePath& target, Stamp start,
+ReplyChecker::PendingRead ReplyChecker::begin_read(const Context& ctx, const CachePath& target) const {
+  const Stamp start = begin(ctx, target).stamp;
+  if (start.epoch == 0 || !mount_.ages().is_meant_exclusive()) return {start, std::nullopt};
+  return {start, peek(ctx, target, ObjectKind::file, reach_of(ctx))};
+}
+
+void ReplyChecker::check_read(const Context& ctx, const CachePath& target, const PendingRead& read,
                               const Result<FileContent>& content) {
-  if (!content) return compare(ctx, target, {start, finding_of(content.error())});
+  if (!content) return compare(ctx, target, {read.start, finding_of(content.error())});
   if (content->meta.version.empty() || flags_of(content).aliased) return;
-  compare(ctx, target, {start, Finding::file, hash64(content->meta.version)});
+  const std::string_view previous = read.entry ? read.entry->envelope.info.version : std::string_view();
+  if (!previous.empty() && previous != content->meta.version) {
+    announce_file_if_unexplained(ctx, target, *read.entry, read.start);
+  }
+  compare(ctx, target, {read.start, Finding::file, hash64(content->meta.version)});
 }
 
 // Revalidation is a fill too: it takes its stamp before it reads the version.
@@ -125,7 +147,10 @@ Result<SharedListing> ReplyChecker::read_dir(const Context& ctx, const CachePath
   if (start.epoch == 0) return domain_.fills().read_dir(ctx, mount_, target);
   const std::optional<CacheHit> cached = peek(ctx, target, ObjectKind::listing, reach_of(ctx));  // the fill replaces it
   Result<SharedListing> listing = domain_.fills().read_dir(ctx, mount_, target);
-  if (target.check_path(start) != Freshness::valid) return listing;
+  // A listing is stored despite mutations inside its subdirectories, so it must also be compared.
+  const bool is_comparable =
+      target.check_path(start) == Freshness::valid || (listing && may_pass_recheck(target, start));
+  if (!is_comparable) return listing;
 
   Objects stale;
   const Finding finding = listing ? Finding::directory : finding_of(listing.error());
@@ -177,10 +202,7 @@ void ReplyChecker::compare_file(const Context& ctx, const CachePath& target, con
   if (is_file && (version.empty() || reply.version_hash == hash64(version))) return;
 
   const bool is_denied = reply.finding == Finding::denied || (is_file && reply.version_hash == 0);
-  if (!is_denied && !outside_.is_own_file(target.path) && outside_.is_unexplained(target, entry, reply.start)) {
-    const Path changed(target.path);
-    outside_.announce({&changed, 1});
-  }
+  if (!is_denied) announce_file_if_unexplained(ctx, target, entry, reply.start);
   // A listing could confirm a denied file again after the mark.
   domain_.tiers().erase_file(target, ctx.deadline);
   if (entry.validity != Validity::unconfirmed)
@@ -235,6 +257,7 @@ void ReplyChecker::compare_listing(const Context& ctx, const CachePath& target, 
   const std::optional<ListingView> view = ListingView::parse(cached.envelope.payload);
   if (!view) return;
   std::vector<Path> changed = changed_children(target.path, *view, entries);
+  if (target.check_path(start) != Freshness::valid) outside_.erase_mutated(changed, start);
   if (changed.empty()) return;
   for (const Path& child : changed) {
     if (view->find(child.view().name())) stale.push_back(target.backend->object_id(child, ObjectKind::subtree));
@@ -242,10 +265,14 @@ void ReplyChecker::compare_listing(const Context& ctx, const CachePath& target, 
   // The fill may have been unable to replace it.
   if (is_servable(cached.validity)) stale.push_back(target.backend->object_id(target.path, ObjectKind::listing));
 
-  if (!outside_.is_unexplained(target, cached, start)) return;
-  if (std::ranges::all_of(changed, [&](const Path& child) { return has_only_own_files(ctx, child); })) return;
+  changed = outside_.unexplained(target, cached, start, std::move(changed), ctx.deadline);
+  if (changed.empty()) return;
+  // An implicit directory also appears with a lock file or a snapshot.
+  const bool may_be_own =
+      mount_.backend().traits().implicit_directories && are_new_directories(changed, *view, entries);
+  if (may_be_own && !has_foreign_content(ctx, changed)) return;
   if (changed.size() > kMaxChangedChildren) changed = {Path(target.path)};
-  outside_.announce(changed);
+  outside_.announce(cached, changed, ctx.deadline);
 }
 
 void ReplyChecker::compare_children(const Context& ctx, const CachePath& target, const std::vector<FileInfo>& entries,
@@ -265,22 +292,29 @@ void ReplyChecker::compare_children(const Context& ctx, const CachePath& target,
   }
 }
 
-bool ReplyChecker::has_only_own_files(const Context& ctx, Path path) const {
-  constexpr int kMaxDepth = 8;
-  if (outside_.is_own_file(path)) return true;
-  if (!mount_.backend().traits().implicit_directories) return false;
+void ReplyChecker::announce_file_if_unexplained(const Context& ctx, const CachePath& target, const CacheHit& entry,
+                                                Stamp start) {
+  const std::vector<Path> changed = outside_.unexplained(target, entry, start, {Path(target.path)}, ctx.deadline);
+  if (!changed.empty()) outside_.announce(entry, changed, ctx.deadline);
+}
+
+bool ReplyChecker::has_foreign_content(const Context& ctx, std::vector<Path> directories) const {
+  constexpr int kMaxListings = 32;
   Context bounded = ctx;
   bounded.max_listing_entries = kMaxChangedChildren;
-  for (int depth = 0; depth < kMaxDepth; ++depth) {
-    const Result<std::vector<FileInfo>> entries = mount_.backend().read_internal_dir(bounded, path);
-    if (!entries || entries->empty()) return false;
-    std::vector<Path> others;
+  for (int i = 0; i < kMaxListings && !directories.empty(); ++i) {
+    const Path directory = std::move(directories.back());
+    directories.pop_back();
+    const Result<std::vector<FileInfo>> entries = mount_.backend().read_internal_dir(bounded, directory);
+    if (!entries && is_absence(entries.error().code)) continue;         // a lock may have been released
+    if (!entries) return entries.error().code == ErrorCode::too_large;  // any other error proves nothing
+    if (entries->empty()) return true;                                  // it was created explicitly
     for (const FileInfo& entry : *entries) {
-      Result<Path> child = Path::join(path, entry.name);
-      if (child && !outside_.is_own_file(*child)) others.push_back(*std::move(child));
+      Result<Path> child = Path::join(directory, entry.name);
+      if (!child || outside_.is_own_file(*child)) continue;
+      if (!entry.is_dir()) return true;
+      directories.push_back(*std::move(child));
     }
-    if (others.size() != 1) return others.empty();
-    path = std::move(others.front());
   }
   return false;
 }

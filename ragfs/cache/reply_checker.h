@@ -34,9 +34,14 @@ class ReplyChecker {
   // Errors: the backend's, if the reply says nothing about the file.
   Result<bool> revalidate(const Context& ctx, const CachePath& target, const CacheHit& entry);
 
-  // For a caller that reads a file itself: begin() precedes the read. Its stamp is empty if nothing need be compared.
-  ReadStart begin(const Context& ctx, const CachePath& target) const;
-  void check_read(const Context& ctx, const CachePath& target, Stamp start, const Result<FileContent>& content);
+  // For a caller that reads a file itself: begin_read() precedes the read, and check_read() follows it.
+  struct PendingRead {
+    Stamp start;
+    std::optional<CacheHit> entry;  // the read's fill replaces it; only in an exclusive mount
+  };
+  PendingRead begin_read(const Context& ctx, const CachePath& target) const;
+  void check_read(const Context& ctx, const CachePath& target, const PendingRead& read,
+                  const Result<FileContent>& content);
 
  private:
   enum class Finding : uint8_t { nothing, file, directory, file_or_directory, absent, no_directory, denied };
@@ -53,6 +58,8 @@ class ReplyChecker {
   // Whether the reply contradicts this entry of the parent's listing.
   static bool contradicts(const Reply& reply, const FileInfo& listed);
 
+  // Precedes a backend call. The stamp is empty if nothing need be compared.
+  ReadStart begin(const Context& ctx, const CachePath& target) const;
   // Returns an entry that is valid according to the log.
   std::optional<CacheHit> peek(const Context& ctx, const CachePath& at, ObjectKind kind, Reach reach) const;
   void compare(const Context& ctx, const CachePath& target, const Reply& reply);
@@ -64,8 +71,9 @@ class ReplyChecker {
                        const std::vector<FileInfo>& entries, Objects& stale);
   void compare_children(const Context& ctx, const CachePath& target, const std::vector<FileInfo>& entries,
                         Objects& stale);
-  // True if `path` is one of RAGFS's own files, or a directory that exists only because of such files.
-  bool has_only_own_files(const Context& ctx, Path path) const;
+  void announce_file_if_unexplained(const Context& ctx, const CachePath& target, const CacheHit& entry, Stamp start);
+  // True if these directories are proven to hold more than RAGFS's own files. Lists a bounded number of directories.
+  bool has_foreign_content(const Context& ctx, std::vector<Path> directories) const;
   void mark(const CachePath& target, const Objects& stale) const;
 
   MountState& mount_;

@@ -83,6 +83,8 @@ void Coordinator::keep_epoch_lease() { parts_->renewer.note_use(); }
 
 void Coordinator::set_idle_timeout_ms(int64_t timeout_ms) { parts_->renewer.set_idle_timeout_ms(timeout_ms); }
 
+bool Coordinator::may_have_missed_write(int64_t age_ns) const { return parts_->follower.may_have_missed_write(age_ns); }
+
 bool Coordinator::learn_all_intents(Deadline deadline) {
   if (!make_current(deadline) || parts_->follower.is_epoch_new()) return false;
   const std::shared_ptr<LogSession> session = parts_->follower.session();
@@ -115,6 +117,11 @@ Result<Coordinator::Committed> Coordinator::commit(Intent intent, std::span<cons
   auto committed = parts_->announcer.commit(*intent.state_, discovered, may_land_for_ms, Deadline::in_ms(timeout_ms));
   parts_->follower.report_change();
   return committed;
+}
+
+void Coordinator::invalidate(std::vector<ObjectId> objects, Deadline deadline) {
+  parts_->announcer.invalidate(std::move(objects), deadline);
+  parts_->follower.report_change();
 }
 
 void Coordinator::suspect(std::span<const ObjectId> objects) {

@@ -74,6 +74,9 @@ class Coordinator {
   // Polls the log, even within a read lease. True if the view then shows the intent of every mutation that has
   // reached the backend so far, including the running ones.
   bool learn_all_intents(Deadline deadline);
+  // Whether a write whose intent this node missed, in a gap or with a previous log, may have taken effect during the
+  // last `age_ns`. A start does not count.
+  bool may_have_missed_write(int64_t age_ns) const;
   const UnknownOutcomes& unknown_outcomes() const;
   // See LogGrant::has_unannounced_writes.
   bool has_unannounced_writes() const noexcept;
@@ -110,6 +113,9 @@ class Coordinator {
   Result<Committed> commit(Intent intent, std::span<const ObjectId> discovered, int64_t may_land_for_ms,
                            int64_t timeout_ms = kCommitTimeoutMs);
 
+  // Tells the nodes of the current log that `objects` have changed outside it, by a commit without an intent. This node
+  // does not become a writer: it takes no presence lock, and never changes the epoch. A failure is ignored.
+  void invalidate(std::vector<ObjectId> objects, Deadline deadline);
   // Reports that `objects` may have changed outside the log. Appends a mark, so that this node revalidates their older
   // entries. If that fails, is_current() is false until the floor has been raised.
   void suspect(std::span<const ObjectId> objects);

@@ -306,6 +306,30 @@ TEST_F(CoordinatorTest, TheIntentOfADeadWriterExpiresAndInvalidates) {
 
 // --- Changes that are not in the log ---
 
+TEST_F(CoordinatorTest, AnInvalidationReachesAllNodesButMakesNoWriter) {
+  is_ring = true;
+  Node& finder = add_node();
+  Node& other = add_node();
+  const Stamp old = other.fill();
+  finder.sees_foreign_reader = true;
+  EXPECT_EQ(duration_ms([&] { finder->invalidate({kFile}, {}); }), 0);
+  EXPECT_FALSE(other.serves(old));
+  finder.unreachable_log = record.log;
+  finder->invalidate({kFile}, {});
+  EXPECT_EQ(record.epoch, 1u);
+}
+
+TEST_F(CoordinatorTest, AWriteMayBeMissedAfterANewEpochButNotAfterAStart) {
+  Node& reader = add_node();
+  reader.fill();
+  EXPECT_FALSE(reader->may_have_missed_write(60 * kNsPerSec));
+  change_epoch(private_ring());
+  reader.fill();
+  sleep_ms(60'000);
+  EXPECT_TRUE(reader->may_have_missed_write(60 * kNsPerSec));
+  EXPECT_FALSE(reader->may_have_missed_write(20 * kNsPerSec));
+}
+
 TEST_F(CoordinatorTest, TheFirstWriteWaitsForAForeignReader) {
   is_ring = true;
   Node& writer = add_node();

@@ -120,6 +120,8 @@ void LogFollower::start_session(LogGrant grant) {
   if (session_ != nullptr && session_->grant.epoch != grant.epoch) {
     ++reported_.epoch_changes;
     epoch_is_new_until_ns_ = clock_.monotonic_ns() + kIntentTtlMs * kNsPerMs;
+    const bool is_starting = floors_raised_ == 0;
+    if (!is_starting) missed_writes_until_ns_ = epoch_is_new_until_ns_;
   }
   request_floor(floors_raised_ == 0 ? FloorCause::start : FloorCause::new_epoch);
   abandon_open_intents();
@@ -161,6 +163,11 @@ bool LogFollower::is_epoch_new() const {
   return clock_.monotonic_ns() < epoch_is_new_until_ns_;
 }
 
+bool LogFollower::may_have_missed_write(int64_t age_ns) const {
+  const MutexLock lock(mutex_);
+  return clock_.monotonic_ns() - age_ns < missed_writes_until_ns_;
+}
+
 // --- The log ---
 
 uint64_t LogFollower::next_id() {
@@ -195,6 +202,7 @@ Result<LogReply> LogFollower::exchange(const LogSession& session, const LogEntry
 void LogFollower::apply(const LogReply& reply) {
   if (reply.gap && view_.position() != 0 && reply.head > view_.position()) {
     ++reported_.gaps;
+    missed_writes_until_ns_ = clock_.monotonic_ns() + kIntentTtlMs * kNsPerMs;
     count_floor_rise(FloorCause::gap);
     abandon_open_intents();
   }

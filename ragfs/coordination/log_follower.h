@@ -71,6 +71,8 @@ class LogFollower {
   bool needs_epoch_record() const;
   // Whether mutations that were announced in the previous epoch may still be running.
   bool is_epoch_new() const;
+  // As the method of Coordinator.
+  bool may_have_missed_write(int64_t age_ns) const;
 
   // --- The log ---
 
@@ -176,6 +178,7 @@ class LogFollower {
   FloorCause floor_cause_ RAGFS_GUARDED_BY(mutex_) = FloorCause::start;  // of the first request that is not satisfied
   FloorRises unreported_rises_ RAGFS_GUARDED_BY(mutex_) = {};
   int64_t epoch_is_new_until_ns_ RAGFS_GUARDED_BY(mutex_) = INT64_MIN;
+  int64_t missed_writes_until_ns_ RAGFS_GUARDED_BY(mutex_) = INT64_MIN;
   bool log_is_lost_ RAGFS_GUARDED_BY(mutex_) = false;
   Problems problems_ RAGFS_GUARDED_BY(mutex_);
   CoordinationStatus reported_ RAGFS_GUARDED_BY(mutex_);  // the last reported mode and reason; the current counters

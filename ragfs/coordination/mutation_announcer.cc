@@ -189,6 +189,15 @@ Result<MutationAnnouncer::Appended> MutationAnnouncer::append_commit(IntentState
                   waits_again ? after_read_lease(session) : intent.seen_by_all};
 }
 
+void MutationAnnouncer::invalidate(std::vector<ObjectId> objects, Deadline deadline) {
+  const std::shared_ptr<LogSession> session = follower_.session();
+  if (session == nullptr || session->grant.log == nullptr) return;
+  limit_objects(objects);
+  const LogEntry entry{.kind = LogEntryKind::commit, .id = follower_.next_id(), .objects = std::move(objects)};
+  if (!follower_.exchange(*session, &entry, kWriteRingTimeoutMs, deadline)) return;
+  sleep_before_deadline(after_read_lease(*session), deadline);
+}
+
 Result<std::shared_ptr<LogSession>> MutationAnnouncer::confirm_session(const LogSession* failed, Deadline deadline) {
   const int64_t now_ns = options_.clock->monotonic_ns();
   while (true) {

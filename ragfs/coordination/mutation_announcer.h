@@ -42,6 +42,7 @@ class MutationAnnouncer {
                                              Deadline deadline);
   Result<Coordinator::Committed> commit(IntentState& intent, std::span<const ObjectId> discovered,
                                         int64_t may_land_for_ms, Deadline deadline);
+  void invalidate(std::vector<ObjectId> objects, Deadline deadline);
 
   // --- For IntentLock ---
 

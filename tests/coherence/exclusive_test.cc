@@ -1,5 +1,6 @@
 // Exclusive mounts over hours of simulated time. A write to `store` is an outside change.
 #include "ragfs/fs/confirmed_stat.h"
+#include "tests/coherence/hooked_file_system.h"
 #include "tests/coherence/scan_fixture.h"
 #include "tools/stress/shared_log.h"
 
@@ -22,6 +23,14 @@ class Exclusive : public Scans {
     create_tree(files);
     read_files(0, files);
     restart();
+  }
+  // Mounts `store` again, with the chains of an object store.
+  std::shared_ptr<HookedFileSystem> mount_with_hooks() {
+    auto hooked = std::make_shared<HookedFileSystem>(store);
+    hooked->mutable_traits().object_store = true;
+    cached.reset();
+    cached = std::make_unique<CachedFileSystem>(hooked, domain, config);
+    return hooked;
   }
 
   const Context bypass{.bypass_cache = true};
@@ -108,6 +117,68 @@ TEST_F(Exclusive, OnlyTheNamesOfOtherProgramsCount) {
     for (int round = 0; round < 2; ++round, run_checks()) ASSERT_TRUE(cached->read_dir(ctx, PathView()));
   }
   EXPECT_EQ(alarms(), 1U);
+}
+
+TEST_F(Exclusive, ANewDirectoryCountsOnlyIfItIsProvenForeign) {
+  create_tree(1);
+  const auto hooked = mount_with_hooks();
+  const auto alarms_after = [&](std::initializer_list<std::string_view> names) {
+    EXPECT_TRUE(cached->read_dir(ctx, PathView()));
+    for (const std::string_view name : names) put(*store, at(name), "x");
+    EXPECT_TRUE(cached->read_dir(bypass, PathView()));
+    return alarms();
+  };
+  hooked->set_after([&](std::string_view operation, PathView) {
+    if (operation == "read_dir") (void)store->remove_all(ctx, at("/released"));
+    return std::optional<Error>();
+  });
+  EXPECT_EQ(alarms_after({"/two/a/.path.ovlock", "/two/b/.path.ovlock"}), 0U);
+  EXPECT_EQ(alarms_after({"/released/.path.ovlock"}), 0U);
+  EXPECT_EQ(alarms_after({"/mixed/a/theirs", "/mixed/b/.path.ovlock"}), 1U);
+}
+
+TEST_F(Exclusive, AWriteDuringAListingExplainsOnlyItsOwnSubdirectory) {
+  create_tree(10);
+  const auto hooked = mount_with_hooks();
+  const Path parent = at("/r/g00");
+  const auto list_during_write_of = [&](const Path& written) {
+    bool is_first = true;
+    hooked->set_before([&](std::string_view operation, PathView) {
+      if (operation == "read_dir" && std::exchange(is_first, false)) put(*cached, written, "x");
+      return std::optional<Error>();
+    });
+    EXPECT_TRUE(cached->read_dir(bypass, parent));
+    hooked->set_before({});
+  };
+  ASSERT_TRUE(cached->read_dir(ctx, parent));
+  list_during_write_of(at("/r/g00/ours/below/f"));
+  EXPECT_EQ(alarms(), 0U);
+
+  ASSERT_TRUE(cached->read_dir(bypass, parent));
+  EXPECT_EQ(text(file(5)), "old");
+  ASSERT_TRUE(store->remove_all(ctx, at("/r/g00/d1")));
+  list_during_write_of(at("/r/g00/ours/below/g"));
+  EXPECT_EQ(alarms(), 1U);
+  EXPECT_EQ(text(file(5)), "absent");
+}
+
+TEST_F(Exclusive, AReadThatBypassesTheCacheAnnouncesWhatItFinds) {
+  create_tree(2);
+  read_files(0, 2);
+  for (const size_t size : {0, 1}) {  // the whole file, and a range
+    put(*store, file(size), "new");
+    ASSERT_TRUE(cached->read(bypass, file(size), 0, size));
+    EXPECT_EQ(alarms(), size + 1);
+  }
+}
+
+TEST_F(Exclusive, AnOldEntryDoesNotChooseTheLockOfARename) {
+  create_tree(1);
+  read_files(0, 1);
+  ASSERT_TRUE(store->remove(ctx, file(0)));
+  ASSERT_TRUE(store->mkdir(ctx, file(0), kDefaultDirMode));
+  make_old();
+  EXPECT_TRUE(stat_for_lock(*cached, ctx, file(0)).value().is_dir());
 }
 
 TEST_F(Exclusive, SystemDirectoriesAreCheckedFirst) {
