@@ -34,31 +34,14 @@ def show_reads(node: Node, files: Files) -> float:
     return share
 
 
-def try_sharing(a: Node, b: Node, attempts: int) -> Files:
-    """Prints every attempt, each with new files. Returns the files that B got from A, or none."""
-    for _ in range(attempts):  # an engine's first calls can be slow, while it opens connections
+def show_sharing(a: Node, b: Node, attempts: int) -> Files:
+    """Prints every attempt, each with new files. Returns the files that B got from A."""
+    for _ in range(attempts):
         files = a.site.add_files(FILES)
         show_reads(a.healthy(), files)
         if show_reads(b.healthy(), files) <= MAX_FROM_BACKEND:
             return files
-    return {}
-
-
-def show_sharing(a: Node, b: Node) -> Files:
-    if files := try_sharing(a, b, attempts=10):
-        return files
     raise Failure("B is not served from the fills of A")
-
-
-def show_first_sharing(a: Node, b: Node) -> Files:
-    if files := try_sharing(a, b, attempts=2):
-        return files
-    if b.get("cache/stats")["counters"]["error"] > 0:
-        print("   The provider misses its default timeout here. Restarting A and B with operation_timeout_ms: 500.")
-        for node in (a, b):
-            node.site.config(node.name, node.site.mount, node.cache | {"operation_timeout_ms": 500})
-            node.restart()
-    return show_sharing(a, b)
 
 
 def show_write(a: Node, b: Node, path: str, text: str) -> None:
@@ -74,7 +57,7 @@ def show_provider(site: Site, name: str) -> None:
     a, b = (Node(site, node, cache).ready() for node, cache in zip("AB", engine.caches))
 
     print("\n1. B is served from the fills of A.")
-    path = next(iter(show_first_sharing(a, b)))
+    path = next(iter(show_sharing(a, b, attempts=3)))  # the first calls open connections
     print("\n2. A write is seen at once, although B has cached the file.")
     show_write(a, b, path, "second version")
 
@@ -89,7 +72,7 @@ def show_provider(site: Site, name: str) -> None:
 
     print(f"\n4. {engine.server.name} starts again. The nodes recover by themselves.")
     engine.server.restart()
-    show_sharing(a, b)
+    show_sharing(a, b, attempts=10)  # the engine's nodes find each other one by one
     b.check(path, b"third version")
 
 

@@ -119,7 +119,7 @@ class Node(Service):
 
     def __init__(self, site: Site, name: str, cache: dict, mount: dict | None = None):
         port = site.port()
-        self.cache, self.config = cache, site.config(name, mount or site.mount, cache)
+        self.config = site.config(name, mount or site.mount, cache)
         super().__init__(site, name, port, [site.program, "-c", self.config, "serve", "--address", f"127.0.0.1:{port}"])
 
     def kill(self) -> None:
