@@ -86,6 +86,10 @@ class InvalidOptions(Exception):
     """A permanent configuration error."""
 
 
+class FilesRemain(Exception):
+    """A purge could not delete the files of the objects that it has removed."""
+
+
 def metadata_problem(server: str, client: str) -> str:
     """Returns why the client library cannot use `server`, or "". The client itself would exit without a message."""
     if not server.startswith("redis://") or b"RedisStoragePlugin" in Path(client).read_bytes():
@@ -237,7 +241,9 @@ class Store:
         self.segment_ids = self.mount_segment(segment_bytes, protocol) if segment_bytes > setup_bytes else []
         self.has_segment = segment_bytes > 0
         self.scratch = ctypes.create_string_buffer(64)  # for announce_segment()
-        self.nodes = NodeProbe(self.client, self.store_module.ReplicateConfig(), self.has_segment)
+        storage = "disk" if self.ssd_dir else "memory"
+        self.nodes = NodeProbe(self.client, self.store_module.ReplicateConfig(),
+                               storage if self.has_segment else "nothing")
         self.was_healthy = True
         probe_memory = ctypes.addressof(self.nodes.buffers), ctypes.sizeof(self.nodes.buffers)
         # RDMA transfers only registered memory. With TCP, registering saves a copy.
@@ -255,7 +261,7 @@ class Store:
     def connect(self, host: str, segment_bytes: int, buffer_bytes: int, protocol: str, device: str) -> None:
         routed = check_servers(self.master, self.metadata)
         if self.ssd_dir:
-            mooncake_disk.delete_damaged_files(self.ssd_dir)
+            mooncake_disk.prepare_files(self.ssd_dir)
         disk = {"enable_ssd_offload": True, "ssd_offload_path": self.ssd_dir} if self.ssd_dir else {}
         try:
             with captured_errors() as errors:
@@ -446,14 +452,20 @@ class Store:
                        else (self.put_status(codes[key]), 0, codes[key], 0) for key in items.keys)
 
     def erase_prefixes(self, items: Items) -> list[int]:
-        """The size in each result counts the removed objects. Of their files, only those of this node are deleted."""
-        results = []
-        for prefix in items.keys:
-            count = self.client.remove_by_regex(f"^{re.escape(prefix)}", True)
-            results.append((OK, count, 0, 0) if count >= 0 else (self.put_status(count), 0, count, 0))
-            if self.candidates and not self.candidates.unmounted:
+        """The size in each result counts the removed objects. Raises FilesRemain or Unreachable."""
+        counts = [self.client.remove_by_regex(f"^{re.escape(prefix)}", True) for prefix in items.keys]
+        if min(counts) < 0:
+            raise Unreachable(f"the master returned error {min(counts)}")
+        if self.candidates and not self.candidates.unmounted:  # EngineProvider reports a disk that is out of service
+            if not any(counts) and mooncake_disk.has_only_other_namespaces(self.ssd_dir, items.keys):
+                raise FilesRemain(f"all files in {self.ssd_dir} belong to other namespaces; give this node the "
+                                  "`namespace` of the applications")
+            for prefix in items.keys:
                 mooncake_disk.erase_files(self.ssd_dir, prefix)
-        return flatten(results)
+        if others := self.nodes.other_disks():
+            raise FilesRemain(f"{sum(counts)} objects were removed, but each storage node must delete its own files; "
+                              f"unless you have done so, also run the purge on {', '.join(others)}")
+        return flatten((OK, count, 0, 0) for count in counts)
 
     def unmount_disk(self) -> tuple[int, str]:
         """Returns OK once the master has confirmed the unmount and no file on the disk is open."""
@@ -464,7 +476,7 @@ class Store:
         if not self.candidates.unmounted and self.client.unmount_local_disk_segment(0) != 0:
             return UNAVAILABLE, "the master did not confirm the unmount"
         self.candidates.unmounted = True
-        self.abort_guard.unmounted.set()
+        self.abort_guard.on_unmount()
         for descriptor in os.listdir("/proc/self/fd"):
             with contextlib.suppress(OSError):
                 if (path := os.readlink(f"/proc/self/fd/{descriptor}")).startswith(self.real_ssd_dir + "/"):

@@ -1,19 +1,23 @@
 """The settings and the files of Mooncake's SSD tier. docs/internals/design.md compares its storage backends.
 
-Thread safety: configure() and delete_damaged_files() must run before the client starts. erase_files() may be called
+Thread safety: configure() and prepare_files() must run before the client starts. The other functions may be called
 from any thread.
 """
 
 import contextlib
 import ctypes
+import math
 import os
 import shutil
 import threading
+import time
+from collections.abc import Iterator
 from pathlib import Path
 
 OBJECT_FOLDER = "file_per_key_dir"  # also in disk_monitor.cc
 TENANT = "default"
 MAX_KEY_BYTES = 4096
+READ_LIMIT_S = 240  # the files are read twice, and the host has 600 s to start (engine_configs.cc)
 QUOTA_SHARE = 0.9  # Mooncake's quota is always this share of the file system
 
 
@@ -47,18 +51,27 @@ class AbortGuard:
 
     On an I/O error, Mooncake's offload thread throws an exception that nothing catches, which would abort the process.
     This handler of std::terminate() blocks that thread instead. RAGFS then fences and unmounts the disk, after which
-    the thread has no more work. If no unmount follows, the error had another cause, and the process aborts after all.
+    the thread has no more work. If no unmount follows, or if it was long ago, the error had another cause, and the
+    process aborts after all.
     """
 
     FENCE_WAIT_S = 30
+    LATE_ERROR_S = 5  # an offload may still be running at the unmount
 
     def __init__(self):
         self.unmounted = threading.Event()
+        self.guards_until = math.inf
         self.has_blocked_thread = False
         self.handler = ctypes.CFUNCTYPE(None)(self.on_terminate)
         ctypes.CDLL("libstdc++.so.6")._ZSt13set_terminatePFvvE(self.handler)  # std::set_terminate()
 
+    def on_unmount(self) -> None:
+        self.guards_until = time.monotonic() + self.LATE_ERROR_S
+        self.unmounted.set()
+
     def on_terminate(self) -> None:
+        if time.monotonic() > self.guards_until:
+            os.abort()
         if self.has_blocked_thread:  # there is only one offload thread
             os.abort()
         self.has_blocked_thread = True
@@ -89,15 +102,45 @@ def key_of(path: Path) -> bytes:
     return b""
 
 
-def delete_damaged_files(directory: str) -> None:
-    """Mooncake does not sync its files, and does not start if a crash has left one that it cannot parse."""
+def is_intact(file: Path) -> bool:
+    """Reads the whole file, which takes as long as it will take Mooncake."""
+    with contextlib.suppress(OSError):
+        return bool(key_of(file) and file.read_bytes())
+    return False
+
+
+def prepare_files(directory: str, limit_s: float = READ_LIMIT_S) -> None:
+    """Deletes the files that would prevent the start, at which Mooncake reads all of them.
+
+    These are the damaged ones, since Mooncake does not sync its files, and those that cannot be read within `limit_s`.
+    """
+    for bucket in Path(directory).glob("*.bucket"):  # of RAGFS 0.3; no purge or eviction would ever delete them
+        if bucket.stem.isdigit():
+            bucket.with_suffix(".meta").unlink(missing_ok=True)
+            bucket.unlink(missing_ok=True)
+    deadline = time.monotonic() + limit_s
     for file in Path(directory, OBJECT_FOLDER).glob("*/*/*"):
-        if not key_of(file):
+        if time.monotonic() >= deadline or not is_intact(file):
             file.unlink(missing_ok=True)
+
+
+def files_named(directory: str, prefix: str) -> Iterator[Path]:
+    """Includes the files of all keys that begin with `prefix`. A name is ambiguous if the key contains "_"."""
+    return Path(directory, OBJECT_FOLDER).glob(f"*/*/{TENANT}_{prefix.replace(':', '_')}*")
+
+
+def has_only_other_namespaces(directory: str, prefixes: list[str]) -> bool:
+    """`prefixes` have the form KIND:NAMESPACE:ACCOUNT: (docs/internals/formats.md, "Keys")."""
+
+    def has_files(fields: int) -> bool:
+        return any(any(files_named(directory, ":".join(prefix.split(":")[:fields]) + ":")) for prefix in prefixes)
+
+    return has_files(fields=1) and not has_files(fields=2)
 
 
 def erase_files(directory: str, prefix: str) -> None:
     """Deletes the files of the keys that begin with `prefix`. Mooncake leaves the file when it removes an object."""
-    for file in Path(directory, OBJECT_FOLDER).glob(f"*/*/{TENANT}_{prefix.replace(':', '_')}*"):
-        if key_of(file).startswith(f"{TENANT}\0{prefix}".encode()):  # the name is ambiguous if the key contains "_"
+    for file in files_named(directory, prefix):
+        key = key_of(file)
+        if not key or key.startswith(f"{TENANT}\0{prefix}".encode()):  # a damaged file still holds data
             file.unlink(missing_ok=True)

@@ -30,7 +30,7 @@ sys.dont_write_bytecode = True  # the installation directory must not change
 sys.path.insert(0, os.path.dirname(__file__))  # PYTHONSAFEPATH omits it
 from mooncake_adapter import (  # noqa: E402
     INTERNAL, INVALID, MAX_KEYS, NOT_SUPPORTED, OK, RESULT_FIELDS, UNAVAILABLE,
-    InvalidOptions, Items, Store,
+    FilesRemain, InvalidOptions, Items, Store, Unreachable,
 )
 
 WIRE_VERSION = 1
@@ -175,7 +175,7 @@ class Server:
             elif header[2] == PROBE_SPACE:
                 self.reply(header, [], *self.store.probe_space())
             elif header[2] == WARNINGS:
-                self.reply(header, [], OK, "\n".join(self.store.warnings()))
+                self.reply(header, [], OK, "\n".join(self.store.warnings() + self.store.nodes.warnings()))
             elif header[2] != GET:
                 self.reply(header, [NOT_SUPPORTED, 0, 0, 0] * header[6], OK if header[2] == PING else NOT_SUPPORTED)
 
@@ -183,6 +183,9 @@ class Server:
         message = ""
         try:
             results = call(*arguments)
+        except (FilesRemain, Unreachable) as error:
+            results = [UNAVAILABLE, 0, 0, 0] * sum(header[6] for header, _ in frames)
+            message = str(error)
         except Exception as error:  # a failed call must not stop the host
             results = [INTERNAL, 0, 0, 0] * sum(header[6] for header, _ in frames)
             message = f"{type(error).__name__}: {error}"

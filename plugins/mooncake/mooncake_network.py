@@ -1,6 +1,6 @@
 """Finds out whether this client and the other nodes of a Mooncake Store can reach each other, and if not, why.
 
-Thread safety: NodeProbe.check() may be called from any thread. captured_errors() changes the whole process.
+Thread safety: NodeProbe may be used from any thread. captured_errors() changes the whole process.
 """
 
 import contextlib
@@ -11,11 +11,13 @@ import socket
 import threading
 import urllib.parse
 from collections.abc import Iterator
+from typing import NamedTuple
 
 PEER_TO_PEER = "P2PHANDSHAKE"  # the metadata_server that needs no server
 CONNECT_S = 1
 NO_SPACE, NO_TRANSFER = -200, -800
 MASTER_FAILED = (-900, -901)
+ABSENT = (-702, -703, -704, -710, -712)  # the object has just been removed, or is being written
 
 
 class Unreachable(Exception):
@@ -32,10 +34,17 @@ def route_to(role: str, address: str) -> str:
     for member in re.split("[;,]", members):
         url = urllib.parse.urlsplit(f"//{member}")
         try:
-            with socket.create_connection((url.hostname, url.port or default_port), CONNECT_S) as connection:
-                return connection.getsockname()[0]
+            found = socket.getaddrinfo(url.hostname, url.port or default_port, type=socket.SOCK_STREAM)
+            # Mooncake's clients listen on IPv4 by default.
+            targets = [target for family, *_, target in found if family == socket.AF_INET] or [found[0][-1][:2]]
         except OSError as error:
-            reason = error.strerror or error
+            targets, reason = [], error.strerror
+        for target in targets:
+            try:
+                with socket.create_connection(target, CONNECT_S) as connection:
+                    return connection.getsockname()[0]
+            except OSError as error:
+                reason = error.strerror or error
     raise Unreachable(f"the {role} at {address} cannot be reached: {reason}")
 
 
@@ -64,41 +73,79 @@ def captured_errors() -> Iterator[list[str]]:
             errors += [line for line in lines if line != "Local segment descriptor not found"]  # logged at every start
 
 
+class Writer(NamedTuple):
+    """The content of a test object."""
+
+    name: str
+    storage: str  # what that client contributes: "nothing", "memory", or also a "disk"
+
+
 class NodeProbe:
     """Tests a transfer from each node, because the master answers normally while nodes cannot reach each other.
 
     A client cannot list the nodes. So each one with a segment keeps a pinned test object there, under the first free
     one of KEYS, and every client reads all of these. If there is none, as in a pool of mooncake_client, any client
-    stores one. A test object contains the name of its writer, and disappears with its segment.
+    stores one. A test object describes its writer, and disappears with its segment.
     """
 
     KEYS = [f"ragfs-probe:{number}" for number in range(64)]
-    VALUE_BYTES = 320  # a host name and a port
+    VALUE_BYTES = 320  # for a Writer
 
-    def __init__(self, client, config, has_segment: bool):
+    def __init__(self, client, config, storage: str):
         """`config` is a new ReplicateConfig. The caller registers `buffers` with the client."""
-        self.client, self.config, self.has_segment = client, config, has_segment
-        self.name = client.get_hostname().encode()
+        self.client, self.config, self.has_segment = client, config, storage != "nothing"
+        self.writer = Writer(client.get_hostname(), storage)
+        self.has_free_key = True
         config.with_hard_pin = True
-        config.preferred_segment = client.get_hostname() if has_segment else ""
+        config.preferred_segment = client.get_hostname() if self.has_segment else ""
         self.buffers = (ctypes.c_char * self.VALUE_BYTES * len(self.KEYS))()
         self.lock = threading.Lock()  # guards `buffers`
 
-    def check(self) -> None:
-        """Raises Unreachable."""
-        nodes = self.find_nodes()
+    @contextlib.contextmanager
+    def locked(self) -> Iterator[None]:
         if not self.lock.acquire(timeout=CONNECT_S):
             raise Unreachable("a storage node does not respond")
         try:
-            writers, failed = self.read(nodes)
-            # Our own object may be among those that have failed, and must not be stored again at every check.
-            if not failed and (not nodes or (self.has_segment and self.name not in writers)):
-                self.store(nodes)
+            yield
         finally:
             self.lock.release()
-        if failed:
-            raise Unreachable(f"the storage node at {', '.join(failed)} cannot be read (TRANSFER_FAIL); check that it "
-                              "runs, its local_hostname and firewall, and that all nodes have one metadata_server")
+
+    def check(self) -> None:
+        """Raises Unreachable."""
+        with self.locked():
+            nodes = self.find_nodes()
+            self.has_free_key = len(nodes) < len(self.KEYS)
+            writers, failed = self.read(nodes)
+            # Our own object may be among those that have failed, and must not be stored again at every check.
+            if not failed and (key := self.key_to_store(nodes, writers)):
+                self.store(key, nodes)
+        if not failed:
+            return
+        advice = "check that it runs, its local_hostname and firewall, and that all nodes have one metadata_server"
+        if any(node.startswith("127.") for node in failed):
+            advice += "; a node announces a loopback address if its master_server_addr is one"
+        raise Unreachable(f"the storage node at {', '.join(failed)} cannot be read (error {min(failed.values())}); "
+                          + advice)
+
+    def key_to_store(self, nodes: dict[str, str], writers: dict[str, Writer]) -> str:
+        """Returns "" if this client need not store a test object, or if no key is free."""
+        if nodes and not self.has_segment:
+            return ""
+        own = next((key for key in writers if writers[key] == self.writer), "")
+        if not own:
+            return next((key for key in self.KEYS if key not in nodes), "")
+        # The master chooses another node while ours is full, or is not yet mounted again after the master's restart.
+        neighbors = {writer for key, writer in writers.items() if nodes[key] == nodes[own]} - {self.writer}
+        return own if any(writer.storage != "nothing" for writer in neighbors) else ""
+
+    def other_disks(self) -> list[str]:
+        """Returns the other nodes that have a disk, or cannot be asked. Raises Unreachable."""
+        with self.locked():
+            writers, failed = self.read(self.find_nodes())
+        return sorted([*failed, *(one.name for one in set(writers.values()) - {self.writer} if one.storage == "disk")])
+
+    def warnings(self) -> list[str]:
+        return [] if self.has_free_key else [f"health checks and purges know only {len(self.KEYS)} storage nodes"]
 
     def find_nodes(self) -> dict[str, str]:
         """Returns the address of the segment of each test object. A copy on an SSD may be left from an earlier run."""
@@ -110,20 +157,23 @@ class NodeProbe:
         return {key: replica.get_memory_descriptor().buffer_descriptor.transport_endpoint
                 for key in replicas for replica in replicas[key] if replica.is_memory_replica()}
 
-    def read(self, nodes: dict[str, str]) -> tuple[list[bytes], list[str]]:
-        """Returns the contents of the test objects, and the addresses of the nodes that have failed."""
+    def read(self, nodes: dict[str, str]) -> tuple[dict[str, Writer], dict[str, int]]:
+        """Returns the writer of each key, and the error code for the address of each node that has failed."""
         buffers = self.buffers[:len(nodes)]
         codes = self.client.batch_get_into(list(nodes), [ctypes.addressof(buffer) for buffer in buffers],
                                            [self.VALUE_BYTES] * len(nodes))
-        return ([buffer.value for buffer, code in zip(buffers, codes) if code > 0],
-                [node for node, code in zip(nodes.values(), codes) if code == NO_TRANSFER])
+        writers, failed = {}, {}
+        for key, buffer, code in zip(nodes, buffers, codes):
+            if code > 0:
+                name, _, storage = buffer.value.decode(errors="replace").partition(" ")
+                writers[key] = Writer(name, storage)
+            elif code not in ABSENT:
+                failed[nodes[key]] = code
+        return writers, failed
 
-    def store(self, nodes: dict[str, str]) -> None:
+    def store(self, key: str, nodes: dict[str, str]) -> None:
         """If two clients choose the same key, one of them takes another at its next check."""
-        key = next((key for key in self.KEYS if key not in nodes), None)
-        if key is None:
-            return
-        self.buffers[0].value = self.name
+        self.buffers[0].value = " ".join(self.writer).encode()
         self.client.remove(key, True)
         code = self.client.put_from(key, ctypes.addressof(self.buffers[0]), self.VALUE_BYTES, self.config)
         if code == NO_TRANSFER:

@@ -95,6 +95,8 @@ def test_ssd_keeps_rewritten_files_across_restarts_until_a_purge(site):
     assert re.search(r"^provider +mooncake: [1-9]\d* hits?, \d+ miss", application.ragfs("stats"), re.MULTILINE)
 
     assert json.loads(storage.ragfs("cache", "purge", "--account", "files0", "--json"))["erased"] >= 25
+    with pytest.raises(Failure, match="also run the purge on 127.0.0.1"):
+        application.ragfs("cache", "purge", "--account", "files0")
     assert sum("_files1_" in file.name for file in stored_files(site)) == len(others)
     assert sum("_files0_" in file.name for file in stored_files(site)) <= 5, "only a late offload may remain"
 
@@ -114,6 +116,8 @@ def test_memory_survives_an_offload_to_a_disk_that_is_not_fenced_yet(site):
     application.read(files, pause_s=0.1)  # lasts for three offloads
     storage.process.send_signal(signal.SIGCONT)
     storage.ragfs("disk", "drain", disk.path)
+    with pytest.raises(Failure, match="its files cannot be purged"):
+        storage.ragfs("cache", "purge", "--account", "files0")
     disk.restart()
     assert storage.healthy().get("cache/stats")["provider_metrics"]["host_starts_total"] == 1
 
@@ -211,7 +215,8 @@ def test_files_of_the_wheel_find_both_engines(site, tmp_path):
     with yuanrong(site.home) as cache:
         with pytest.raises(Failure, match="pip install openyuanrong-datasystem"):
             check(cache)
-        check(cache | {"yuanrong": cache["yuanrong"] | {"sdk_dir": str(ROOT / "build/venv")}})
+        check(cache | {"yuanrong": cache["yuanrong"] | {"sdk_dir": str(ROOT / "build/venv"),
+                                                        "environment": ["LD_LIBRARY_PATH=/opt/other"]}})
         (packages / "yr").symlink_to(installed_package("yr"))
         check(cache)
 

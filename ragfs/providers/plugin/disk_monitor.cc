@@ -23,6 +23,7 @@ constexpr int64_t kEarlyProbeIntervalMs = 200;  // after check_soon()
 constexpr int64_t kMinCheckIntervalMs = 5;
 constexpr int kCountedFilesPerCheck = 250;
 constexpr int64_t kCountPauseMs = 1'000;
+constexpr int64_t kCountPausePerStepMs = 4 * kStatIntervalMs;  // a large disk is counted a fifth of the time
 // Mooncake stores each object in a file below this folder, and names the file after the key (mooncake_disk.py).
 constexpr const char* kObjectFolder = "/file_per_key_dir";
 constexpr const char* kProbeFilePrefix = "default_ragfs-probe_";  // the host's own test objects
@@ -89,6 +90,8 @@ class DiskMonitor::Directory {
     if (walk_ == FileWalk()) {
       if (!next_count_.expired()) return;
       walk_ = FileWalk(path_ + kObjectFolder, error);
+      counted_ = {};
+      count_pause_ms_ = kCountPauseMs;
     }
     for (int step = 0; step < kCountedFilesPerCheck && walk_ != FileWalk(); ++step, walk_.increment(error)) {
       struct stat file = {};
@@ -97,10 +100,12 @@ class DiskMonitor::Directory {
       ++counted_.objects;
       counted_.bytes += static_cast<uint64_t>(file.st_blocks) * S_BLKSIZE;
     }
-    if (walk_ != FileWalk()) return;
-    next_count_ = Deadline::in_ms(kCountPauseMs);
+    next_count_ = Deadline::in_ms(count_pause_ms_);
+    count_pause_ms_ += kCountPausePerStepMs;
+    const bool is_complete = walk_ == FileWalk() && !error;
+    // A partial count is a lower bound, and is better than none while the first walk lasts.
     const MutexLock lock(monitor_.mutex_);
-    monitor_.usage_ = std::exchange(counted_, {});
+    if (is_complete || counted_.objects > monitor_.usage_.objects) monitor_.usage_ = counted_;
   }
 
   bool has_drain_file() { return io_.exists(DiskTierConfig::kDrainName); }
@@ -153,6 +158,7 @@ class DiskMonitor::Directory {
   Deadline next_early_probe_ = Deadline::in_ms(0);
   FileWalk walk_;  // of the count in progress
   Usage counted_;
+  int64_t count_pause_ms_ = 0;
   Deadline next_count_ = Deadline::in_ms(0);
 };
 

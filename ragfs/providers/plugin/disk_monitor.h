@@ -60,7 +60,8 @@ class DiskMonitor {
   // cannot call `changed`.
   std::optional<FenceReason> failure() const;
   FenceStats stats() const;
-  // The latest complete count of Mooncake's files. Counting takes a second for every 2,500 files.
+  // The latest complete count of Mooncake's files, or the running one if that is higher. Counting takes a second for
+  // every 2,500 files, and then pauses four times as long.
   Usage usage() const;
   // The file DRAIN keeps the directory out of service across restarts, as in the embedded provider.
   bool found_drain_file() const { return found_drain_file_.load(); }

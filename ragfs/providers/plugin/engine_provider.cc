@@ -358,6 +358,12 @@ Result<uint64_t> EngineProvider::erase_prefixes(std::span<const std::string> pre
   Batch batch(prefixes.size());
   for (const std::string& prefix : prefixes) batch.add(stored_key(prefix), /*hash=*/0);
   RAGFS_ASSIGN_OR_RETURN(const std::string message, channel_->call(Op::erase_prefix, batch.items, deadline));
+  for (const ProviderDisk& disk : disks()) {
+    if (disk.state == ProviderDisk::State::serving) continue;
+    return fail(ErrorCode::unavailable,
+                fmt::format("{} is {}, so its files cannot be purged; `ragfs disk attach` deletes all of them",
+                            disk.directory, disk.state_name()));
+  }
   uint64_t erased = 0;
   for (const ChannelItem& item : batch.items) {
     RAGFS_RETURN_IF_ERROR(result_of(item, message));

@@ -1,0 +1,48 @@
+"""Tests how the Mooncake host treats the files of its disk, and fatal errors. Needs no store."""
+
+import runpy
+import signal
+import subprocess
+import sys
+import types
+from pathlib import Path
+
+from support import ROOT
+
+SOURCE = ROOT / "plugins/mooncake/mooncake_disk.py"
+disk = types.SimpleNamespace(**runpy.run_path(SOURCE))
+
+
+def store(directory: Path, key: str, value: bytes = b"whole") -> Path:
+    """A shorter value makes a torn file."""
+    file = directory / disk.OBJECT_FOLDER / "a/b" / f"default_{key.replace(':', '_')}"
+    file.parent.mkdir(parents=True, exist_ok=True)
+    name = f"default\0{key}".encode()
+    file.write_bytes(bytes([0x0A, len(name), *name, 0x12, len(b"whole"), *value]))
+    return file
+
+
+def test_purge_deletes_torn_files_and_notices_a_wrong_namespace(tmp_path):
+    assert not disk.has_only_other_namespaces(tmp_path, ["file:n:a:"])
+    files = [store(tmp_path, "file:n:a:1"), store(tmp_path, "file:n:a:2", b"torn"), store(tmp_path, "file:n:a_b:3")]
+    disk.erase_files(tmp_path, "file:n:a:")
+    assert [file.exists() for file in files] == [False, False, True]
+    assert not disk.has_only_other_namespaces(tmp_path, ["file:n:a:", "dir:n:a:"])
+    assert disk.has_only_other_namespaces(tmp_path, ["file:m:a:", "dir:m:a:"])
+
+
+def test_start_deletes_old_buckets_and_what_it_cannot_read_in_time(tmp_path):
+    file = store(tmp_path, "file:n:a:1")
+    for name in ("17.bucket", "17.meta", "notes.meta"):
+        (tmp_path / name).touch()
+    disk.prepare_files(tmp_path)
+    assert file.exists() and [path.name for path in tmp_path.glob("*.*")] == ["notes.meta"]
+    disk.prepare_files(tmp_path, limit_s=0)
+    assert not file.exists()
+
+
+def test_fatal_error_long_after_an_unmount_ends_the_host(tmp_path):
+    code = (f"import ctypes, runpy; guard = runpy.run_path('{SOURCE}')['AbortGuard'](); guard.LATE_ERROR_S = 0;"
+            "guard.on_unmount(); ctypes.CDLL('libstdc++.so.6')._ZSt9terminatev()")
+    done = subprocess.run([sys.executable, "-c", code], cwd=tmp_path, timeout=20, check=False)
+    assert done.returncode == -signal.SIGABRT
