@@ -74,10 +74,15 @@ class SplitDetector {
 
   void write_group(datasystem::KVClient& client, int64_t period) {
     datasystem::MSetParam param{};
-    param.writeMode = datasystem::WriteMode::NONE_L2_CACHE_EVICT;
+    param.writeMode = datasystem::WriteMode::NONE_L2_CACHE;  // an eviction would leave a partial group
     param.ttlSecond = kTtlSeconds;
     std::vector<std::string> failed_keys;
-    (void)client.MSet(group_of(period), std::vector(kGroupKeys, datasystem::StringView("1")), failed_keys, param);
+    const std::vector<std::string> keys = group_of(period);
+    const auto stored = client.MSet(keys, std::vector(kGroupKeys, datasystem::StringView("1")), failed_keys, param);
+    if (!stored.IsOk() || !failed_keys.empty()) {  // a full worker may have stored a part
+      failed_keys.clear();
+      (void)client.Del(keys, failed_keys);
+    }
     written_period_ = period;
   }
 

@@ -87,6 +87,19 @@ std::filesystem::path find_yuanrong_libraries(const std::filesystem::path& place
   return find_in_packages(place, "yr/datasystem/lib/libdatasystem.so").parent_path();
 }
 
+// Returns the host's `environment` with `directory` in front of the library path that the host would otherwise have.
+std::vector<std::string> with_library_directory(std::vector<std::string> environment, const std::string& directory) {
+  constexpr std::string_view kAssignment = "LD_LIBRARY_PATH=";
+  const char* const inherited = std::getenv("LD_LIBRARY_PATH");
+  std::string others = inherited == nullptr ? "" : inherited;
+  for (const std::string& variable : environment) {
+    if (variable.starts_with(kAssignment)) others = variable.substr(kAssignment.size());
+  }
+  // The last assignment wins. An empty entry would mean the working directory.
+  environment.push_back(fmt::format("{}{}{}{}", kAssignment, directory, others.empty() ? "" : ":", others));
+  return environment;
+}
+
 // Like use_plugin(), and lets the host find the SDK. Errors: config.
 Result<void> use_yuanrong_plugin(engine::EngineConfig& config, const YuanrongSection& section) {
   RAGFS_RETURN_IF_ERROR(use_plugin(config, section.isolation, section.environment));
@@ -111,9 +124,7 @@ Result<void> use_yuanrong_plugin(engine::EngineConfig& config, const YuanrongSec
                             "yuanrong.sdk_dir to an environment that has it",
                             place));
   }
-  std::vector<std::string> environment = section.environment;
-  environment.insert(environment.begin(), "LD_LIBRARY_PATH=" + libraries.string());
-  return use_plugin(config, section.isolation, environment);
+  return use_plugin(config, section.isolation, with_library_directory(section.environment, libraries.string()));
 }
 
 void add_option(engine::EngineConfig& config, std::string_view name, const std::string& value) {
