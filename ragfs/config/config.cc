@@ -344,6 +344,8 @@ class Validator {
 
 int64_t CacheConfig::effective_operation_timeout_ms() const {
   if (provider == "redis") return redis.command_timeout_ms.value_or(operation_timeout_ms.value_or(20));
+  // A call to an engine passes through up to three other processes, each of which may have to wait for a CPU.
+  if (provider == "mooncake" || provider == "yuanrong") return operation_timeout_ms.value_or(500);
   return operation_timeout_ms.value_or(50);
 }
 

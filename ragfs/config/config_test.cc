@@ -41,6 +41,11 @@ TEST(Config, HasDocumentedDefaults) {
   EXPECT_EQ(redis.effective_operation_timeout_ms(), 20);
   redis.operation_timeout_ms = 7;
   EXPECT_EQ(redis.effective_operation_timeout_ms(), 7);
+  for (const char* name : {"mooncake", "yuanrong"}) {
+    CacheConfig engine;
+    engine.provider = name;
+    EXPECT_EQ(engine.effective_operation_timeout_ms(), 500);
+  }
 }
 
 TEST(Config, DefaultCacheSizeIsAtMostAQuarterOfTheMemoryLimit) {

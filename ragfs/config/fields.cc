@@ -377,7 +377,7 @@ const Section& cache_fields() {
             .help("Behavior when the provider fails. `bypass`: use the backend. `strict`: return an error.")
             .one_of({"bypass", "strict"}),
         field("operation_timeout_ms", &CacheConfig::operation_timeout_ms)
-            .help("Time limit for one provider call. Default: 50, or 20 for redis.")
+            .help("Time limit for one provider call. Default: 20 for redis, 500 for mooncake and yuanrong, else 50.")
             .range(1, kMaxProviderTimeoutMs, "ms"),
         field("sdk_concurrency", &CacheConfig::sdk_concurrency)
             .help("Maximum number of concurrent calls into a provider's SDK.")

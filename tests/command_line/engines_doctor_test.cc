@@ -16,7 +16,7 @@ class EnginesDoctorCommand : public CommandLineTest {
     dir_.write("tree/f.md", "content\n");
     dir_.write("ragfs.yaml",
                fmt::format("storage:\n  agfs:\n    mounts:\n      - {{path: /, type: localfs, local_dir: tree}}\n"
-                           "    cache:\n      provider: {}\n      operation_timeout_ms: 2000\n      {}\n",
+                           "    cache:\n      provider: {}\n      {}\n",
                            provider, section));
     return run({"--config", dir_.file("ragfs.yaml"), "doctor"});
   }

@@ -29,7 +29,7 @@ class MooncakeCoherence : public ::testing::TestWithParam<bool> {
     OutageRun{.provider = provider,
               .near_tier = GetParam(),
               .inject_fault = inject_fault,
-              .operation_timeout_ms = 200,
+              .guard = redis_test::default_guard("mooncake"),
               .default_ttl_ms = default_ttl_ms}
         .run();
   }
@@ -40,7 +40,7 @@ TEST_P(MooncakeCoherence, MasterIsSuspendedAndResumed) {
   run(connected_provider(cluster.config()), [&](Stack&) {
     for (int i = 0; i < repeated(2, 5); ++i) {
       cluster.pause();
-      run_workload_for(300);
+      run_workload_for(600);  // longer than the timeout
       cluster.resume();
       run_workload_for(300);
     }
@@ -118,7 +118,7 @@ TEST_P(MooncakeCoherence, SegmentOwnerIsKilledWithItsSsd) {
 TEST(MooncakeSsdCoherence, RemovedFilesStayRemovedWhenObjectsReappear) {
   MooncakeWithSsd store;
   CoherenceConfig config;
-  config.guard.operation_timeout_ms = 5'000;
+  config.guard = redis_test::default_guard("mooncake");
   config.default_ttl_ms = 600'000;
   const auto domain = std::make_shared<CoherenceDomain>(config, store.provider());
   CachedFileSystem files(as_file_system(MemBackend::open({})).value(), domain, {});

@@ -102,7 +102,7 @@ void expect_late_connection(const std::string& provider, const std::string& sect
                             const std::function<void()>& start) {
   const auto config = parse_config(
       fmt::format("storage:\n  agfs:\n    mounts:\n      - {{path: /m, type: memfs}}\n    cache:\n      provider: {}\n"
-                  "      near_cache_bytes: 0\n      operation_timeout_ms: 500\n      {}\n",
+                  "      near_cache_bytes: 0\n      {}\n",
                   provider, section),
       "t.yaml");
   ASSERT_TRUE(config) << config.error().message;

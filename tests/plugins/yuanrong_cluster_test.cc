@@ -64,7 +64,7 @@ TEST_F(YuanrongClusterCoherence, FailsOverWhenWorkerIsKilled) {
   engine::EngineConfig config = yuanrong_engine(section, {}).value();
   config.start_wait_ms = 20'000;
   const std::shared_ptr<CacheProvider> provider = EngineProvider::create(std::move(config)).value();
-  redis_test::OutageRun outage{.provider = provider, .operation_timeout_ms = 200};
+  redis_test::OutageRun outage{.provider = provider, .guard = redis_test::default_guard("yuanrong")};
   outage.inject_fault = [&](stress::Stack& stack) { redis_test::expect_recovery(stack, [&] { second_->kill(); }); };
   outage.run();
 }

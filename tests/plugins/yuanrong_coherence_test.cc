@@ -26,7 +26,10 @@ class YuanrongCoherence : public ::testing::TestWithParam<bool> {
     provider_ = connected_provider(worker_->config());
   }
   void run(const std::function<void(Stack&)>& inject_fault) {
-    OutageRun{.provider = provider_, .near_tier = GetParam(), .inject_fault = inject_fault, .operation_timeout_ms = 200}
+    OutageRun{.provider = provider_,
+              .near_tier = GetParam(),
+              .inject_fault = inject_fault,
+              .guard = redis_test::default_guard("yuanrong")}
         .run();
   }
 
@@ -38,7 +41,7 @@ TEST_P(YuanrongCoherence, WorkerIsSuspendedAndResumed) {
   run([&](Stack&) {
     for (int i = 0; i < repeated(2, 5); ++i) {
       worker_->pause();
-      run_workload_for(300);
+      run_workload_for(600);  // longer than the timeout
       worker_->resume();
       run_workload_for(300);
     }

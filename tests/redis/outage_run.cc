@@ -7,6 +7,7 @@
 #include <cstdlib>
 #include <thread>
 
+#include "ragfs/config.h"
 #include "tests/redis/redis_fixture.h"
 #include "tests/support/seed.h"
 
@@ -71,13 +72,19 @@ void run_workload_for(int64_t ms) {
 
 int repeated(int few, int many) { return std::getenv("RAGFS_TEST_FULL") == nullptr ? few : many; }
 
+GuardConfig default_guard(const char* name) {
+  CacheConfig cache;
+  cache.provider = name;
+  return GuardConfig::for_engine(cache.effective_operation_timeout_ms());
+}
+
 void OutageRun::run() const {
   stress::StressSetting setting = stress::setting_for_provider(provider);
   setting.name = ::testing::UnitTest::GetInstance()->current_test_info()->name();
   setting.near_bytes = near_tier ? uint64_t{1} << 20 : 0;
   setting.mount.use.process_local = true;
   setting.provider_faults = {};  // no simulated faults; the test injects real ones
-  setting.domain.guard = {.operation_timeout_ms = operation_timeout_ms, .concurrency = 16};
+  setting.domain.guard = guard;
   setting.domain.default_ttl_ms = default_ttl_ms;
   setting.workload.cold_files = 300;
   setting.workload.mutations_per_mille = 100;

@@ -9,6 +9,7 @@
 #include <functional>
 #include <memory>
 
+#include "ragfs/cache/tiers/guarded_provider.h"
 #include "tools/stress/runner.h"
 
 namespace ragfs::redis_test {
@@ -23,12 +24,15 @@ int repeated(int few, int many);
 // briefly.
 void expect_recovery(stress::Stack& stack, const std::function<void()>& restart);
 
+// The timeout and the circuit breaker that the product gives the engine `name`.
+GuardConfig default_guard(const char* name);
+
 struct OutageRun {
   std::shared_ptr<CacheProvider> provider;
   bool near_tier = false;
   std::function<void(stress::Stack&)> inject_fault;
   bool recovers = true;  // require the hit rate to return to at least half of its initial value
-  int64_t operation_timeout_ms = 50;
+  GuardConfig guard = {};
   int64_t default_ttl_ms = 0;
 
   // Reports violations as failures of the current test.

@@ -13,6 +13,8 @@ struct BlockConfig {
   static constexpr uint64_t kDefaultBlockBytes = 256 << 10;
   // A batch of blocks has one timeout. Each block needs this much of it, while other workers use the network too.
   static constexpr int64_t kTimeoutPerBlockMs = 12;
+  static constexpr int64_t kMaxBlocksPerGet = 4;          // the rest of a long timeout is a reserve for a busy machine
+  static constexpr uint64_t kSmallPoolBytes = 256 << 20;  // assumed for a Mooncake Store of unknown size
 
   uint64_t block_bytes = 0;              // a power of two; 0 = the mount uses no blocks
   bool is_short_lived = false;           // a single command, which gains nothing from blocks in its own memory

@@ -17,6 +17,13 @@ bool counts_as_failure(const Error& error) {
 
 }  // namespace
 
+GuardConfig GuardConfig::for_engine(int64_t timeout_ms) {
+  GuardConfig config{.operation_timeout_ms = timeout_ms, .probes_with_puts = true};
+  // The consecutive timeouts of a single caller must fit into the window, or the breaker would never open.
+  config.window_ms = std::max(config.window_ms, 2 * timeout_ms * config.failures_to_open);
+  return config;
+}
+
 Result<void> GuardConfig::validate() const {
   if (auto ok = require_at_least("operation_timeout_ms", operation_timeout_ms, 1); !ok) return ok;
   if (auto ok = require_at_least("sdk_concurrency", concurrency, 1); !ok) return ok;
@@ -81,6 +88,14 @@ Result<GuardedProvider::Slot> GuardedProvider::acquire_slot(Deadline deadline) {
   return Slot(this);
 }
 
+Result<void> GuardedProvider::probe() {
+  const Deadline deadline = Deadline::in_ms(config_.operation_timeout_ms);
+  const uint64_t number = probes_.fetch_add(1, std::memory_order_relaxed);
+  if (!config_.probes_with_puts || number % 2 == 0) return provider_->health(deadline);
+  const CacheKey key(fmt::format("ragfs-probe:put:{}", number));  // a fixed key might belong to the failed node
+  return provider_->put(key, {"", "probe"}, {.ttl_ms = 1'000}, deadline);
+}
+
 bool GuardedProvider::probe_if_due() {
   {
     MutexLock lock(mutex_);
@@ -88,7 +103,7 @@ bool GuardedProvider::probe_if_due() {
     if (state_.load() != BreakerState::open || Clock::system().monotonic_ns() < probe_at_ns_) return false;
     state_.store(BreakerState::probing);
   }
-  const Result<void> healthy = provider_->health(Deadline::in_ms(config_.operation_timeout_ms));
+  const Result<void> healthy = probe();
   MutexLock lock(mutex_);
   if (!healthy) {
     count_error(healthy.error());

@@ -5,7 +5,8 @@
 //   quarter of the calls in that window. A busy provider that loses one call in twenty therefore stays in use.
 // - open: calls fail immediately with would_block. Nothing was sent, so the outcome of a put is not in doubt.
 // - probing: after a jittered backoff, which doubles up to `max_pause_ms`, one caller runs health(). Success closes the
-//   breaker and failure opens it again.
+//   breaker and failure opens it again. An engine's health() fails if any of its nodes does, so every second probe of
+//   an engine is a put instead, which needs only one working node.
 //
 // Only unavailable, timeout and internal count as failures. Other errors are the caller's fault or show that the
 // provider works. An in-process provider (zero_copy) gets no deadline and no concurrency limit. It makes no network
@@ -36,6 +37,10 @@ struct GuardConfig {
   int64_t window_ms = 1'000;
   int64_t first_pause_ms = 100;  // before the first probe
   int64_t max_pause_ms = 5'000;
+  bool probes_with_puts = false;
+
+  // For Mooncake and openYuanrong.
+  static GuardConfig for_engine(int64_t timeout_ms);
 
   // Errors: config, naming the field, its value and the allowed range.
   Result<void> validate() const;
@@ -123,7 +128,8 @@ class GuardedProvider {
   std::vector<GetResult> get_in_batches(std::span<const CacheKey> keys, Deadline deadline, const Call& call);
   std::unexpected<Error> shed_stuck_key();
   void record_get(const CacheKey& key, const GetResult& result);
-  // Runs health() if the breaker is open and its pause has ended. Returns true if the breaker is closed afterwards.
+  Result<void> probe();
+  // Runs probe() if the breaker is open and its pause has ended. Returns true if the breaker is closed afterwards.
   bool probe_if_due();
   // These update the counters and the breaker. A batch counts as one call.
   template <typename T>
@@ -149,6 +155,7 @@ class GuardedProvider {
   std::atomic<uint64_t> hits_{0};
   std::atomic<uint64_t> misses_{0};
   std::atomic<uint64_t> shed_{0};
+  std::atomic<uint64_t> probes_{0};
   std::atomic<uint64_t> opened_{0};
   std::atomic<bool> last_call_failed_{false};
   std::atomic<uint64_t> successes_{0};  // calls to a remote provider that did not count as failures

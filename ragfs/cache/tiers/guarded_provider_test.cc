@@ -122,6 +122,19 @@ TEST_F(GuardedProviderTest, IgnoresCallerErrorsAndAFullProvider) {
   EXPECT_EQ(guard->state(), BreakerState::closed);
 }
 
+TEST_F(GuardedProviderTest, UsesAnEngineAgainWhileOneOfItsNodesIsUnhealthy) {
+  create_guard({.failures_to_open = 1, .first_pause_ms = 1, .max_pause_ms = 1, .probes_with_puts = true});
+  fake->works = false;
+  fake->healthy = false;
+  const Deadline until = Deadline::in_ms(10'000);
+  while (fake->probes < 3 && !until.expired()) EXPECT_FALSE(get());
+  EXPECT_EQ(fake->gets, 1U) << "the breaker stays open while no node works";
+  fake->works = true;
+  while (!get() && !until.expired()) {
+  }
+  EXPECT_EQ(guard->state(), BreakerState::closed);
+}
+
 TEST_F(GuardedProviderTest, ClosesAfterASuccessfulProbe) {
   create_guard({.failures_to_open = 1, .first_pause_ms = 1, .max_pause_ms = 1});
   fake->works = false;

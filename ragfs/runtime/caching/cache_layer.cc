@@ -277,12 +277,12 @@ CachedMountConfig CacheLayer::mount_config(const OpenedMount& mount) const {
   const BlockConfig blocks{.block_bytes = BlockConfig::kDefaultBlockBytes, .is_short_lived = !mount.config.watch};
   if ((is_remote(traits) || traits.database) && config.policy.max_file_size_bytes >= blocks.small_file_bytes()) {
     config.blocks = blocks;
-    const int64_t timeout_ms = config_.cache.effective_operation_timeout_ms();
-    config.blocks.blocks_per_get =
-        static_cast<uint64_t>(std::max<int64_t>(1, timeout_ms / BlockConfig::kTimeoutPerBlockMs));
+    const int64_t count = config_.cache.effective_operation_timeout_ms() / BlockConfig::kTimeoutPerBlockMs;
+    config.blocks.blocks_per_get = static_cast<uint64_t>(std::clamp<int64_t>(count, 1, BlockConfig::kMaxBlocksPerGet));
     // The size of the cluster is unknown, but it includes this process's segment.
     const uint64_t segment_bytes = config_.cache.mooncake.global_segment_size;
-    if (config_.cache.provider == "mooncake" && segment_bytes != 0) config.blocks.provider_bytes = segment_bytes;
+    const uint64_t pool_bytes = segment_bytes == 0 ? BlockConfig::kSmallPoolBytes : segment_bytes;
+    if (config_.cache.provider == "mooncake") config.blocks.provider_bytes = pool_bytes;
   }
   for (const std::string& prefix : mount.config.bypass_prefixes) {
     config.policy.bypass_prefixes.push_back(path.text() + "/" + prefix);

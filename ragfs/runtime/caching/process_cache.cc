@@ -68,6 +68,9 @@ CoherenceConfig coherence_config(const CacheConfig& cache) {
   out.hot_keys = cache.hot_keys;
   out.warm_on_start = cache.warm_on_start && cache.hot_keys && wants_cache(cache);
   out.guard.operation_timeout_ms = cache.effective_operation_timeout_ms();
+  if (cache.provider == "mooncake" || cache.provider == "yuanrong") {
+    out.guard = GuardConfig::for_engine(out.guard.operation_timeout_ms);
+  }
   out.guard.concurrency = static_cast<uint32_t>(cache.sdk_concurrency);
   return out;
 }
