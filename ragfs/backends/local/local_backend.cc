@@ -7,6 +7,7 @@
 #include "ragfs/backends/local/local_status.h"
 #include "ragfs/base/drop_value.h"
 #include "ragfs/fs/data_source.h"
+#include "ragfs/fs/default_calls.h"
 
 namespace ragfs {
 
@@ -88,7 +89,14 @@ Result<FileContent> LocalBackend::read(const Context& ctx, PathView path, const 
 
 std::vector<Result<Bytes>> LocalBackend::read_many(const Context& ctx, std::span<const PathView> paths) {
   paths_.root().follow();
-  return Backend::read_many(ctx, paths);
+  // A search for locks reads many names, most of which are missing. A single one is a holder's own file.
+  const bool expects_misses = paths.size() > 1;
+  return one_by_one<Bytes>(paths, [&](PathView path) -> Result<Bytes> {
+    if (expects_misses && reader_.is_missing_lock_file(path)) return fail_at(ErrorCode::not_found, path);
+    Result<FileContent> content = read(ctx, path, {.data_only = true});
+    if (!content) return std::unexpected(std::move(content.error()));
+    return std::move(content->data);
+  });
 }
 
 FlaggedResult<std::vector<FileInfo>> LocalBackend::read_dir(const Context& ctx, PathView path) {

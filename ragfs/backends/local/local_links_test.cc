@@ -1,4 +1,8 @@
 // Tests localfs with symlinks, hard links and special files.
+#include <sys/inotify.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
 #include <sys/socket.h>
 #include <sys/un.h>
 #include <unistd.h>
@@ -28,6 +32,21 @@ TEST_F(LocalLinks, WriteThroughALinkReachesATargetThatIsReplacedMeanwhile) {
       host::remove(root / "link");
     }
   }
+}
+
+TEST_F(LocalLinks, FifoWithALockNameIsNotOpened) {
+  const host::path fifo = root / ".path.ovlock";
+  ASSERT_EQ(::mkfifo(fifo.c_str(), 0600), 0);
+  const OwnedFd events(PosixFiles::system(), ::inotify_init1(IN_NONBLOCK | IN_CLOEXEC));
+  ASSERT_GE(::inotify_add_watch(events.get(), fifo.c_str(), IN_OPEN), 0);
+  EXPECT_EQ(kind(fs->read(ctx, P("/.path.ovlock"), 0, 0)), "not_found");
+  inotify_event event;
+  EXPECT_EQ(::read(events.get(), &event, sizeof event), -1);
+}
+
+TEST_F(LocalLinks, RemovedRootIsNotAMissingLockFile) {
+  host::remove_all(root);
+  EXPECT_EQ(kind(fs->read(ctx, P("/.path.ovlock"), 0, 0)), "io");
 }
 
 TEST_F(LocalLinks, SymlinkSetsAliasedFlagOnSuccessAndFailure) {

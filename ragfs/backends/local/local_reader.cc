@@ -80,19 +80,25 @@ Result<OpenedPath> LocalReader::open_noatime(TrackedCall& call, PathView path) {
   return paths_.open(call, path, O_RDONLY);
 }
 
+bool LocalReader::is_missing_lock_file(PathView path) const {
+  if (!is_lock_file_name(path.name()) || !paths_.root().check(path)) return false;
+  const OwnedFd found = paths_.open_without_links(path, O_PATH);
+  return found.get() == -ENOENT || found.get() == -ENOTDIR;
+}
+
 Result<OpenFile> LocalReader::open_lock_file(TrackedCall& call, PathView path) const {
   RAGFS_RETURN_IF_ERROR(paths_.root().check(path));
-  OpenFile file{.fd = paths_.open_without_links(path, O_RDONLY)};
-  // Most lock files are missing. Unlike lookup_error(), this does not ask whether the root was removed, because a
-  // search has just followed the root (LocalBackend::read_many).
-  if (file.fd.get() == -ENOENT || file.fd.get() == -ENOTDIR) return fail_at(ErrorCode::not_found, path);
-  if (file.fd) {
-    if (const int result = stat_fd(files_, file.fd.get(), file.status); result < 0) return fail_errno(result, path);
-    if (!may_be_lock_file(file.status)) return fail_at(ErrorCode::not_found, path);
-    return file;
+  // The type is checked first, because opening a FIFO or a device has side effects. This lookup follows the links among
+  // the ancestors, so it counts only if the open finds none. has_changed() notices a replacement between the two.
+  OpenFile file;
+  const int found = retry_interrupted(
+      [&] { return files_.fstatat(paths_.root_fd(), RelativePath(path).c_str(), &file.status, AT_SYMLINK_NOFOLLOW); });
+  if (found == 0 && may_be_lock_file(file.status)) {
+    file.fd = paths_.open_without_links(path, O_RDONLY);
+    if (file.fd) return file;
   }
 
-  // An ancestor may be a link, which is followed. Or the name belongs to something else, such as a link or a socket.
+  // The file is missing, an ancestor is a link, or the name belongs to something else.
   const auto entry = paths_.find_entry(call, path, file.status);
   if (!entry) return std::unexpected(entry.error());
   if (!may_be_lock_file(file.status)) return fail_at(ErrorCode::not_found, path);

@@ -24,6 +24,9 @@ class LocalReader {
 
   // Returns data and metadata of one state of the file. Errors: those of FileSystem::read_range().
   Result<FileContent> read_snapshot(TrackedCall& call, PathView path, const ReadRange& range);
+  // Whether one system call proves that `path` is a lock file's name and does not exist. The caller must just have
+  // followed the root, because a removed root looks empty.
+  bool is_missing_lock_file(PathView path) const;
   // For ReadRange::data_only. It also succeeds while appends, offset writes or other programs keep changing the file.
   Result<FileContent> read_data(TrackedCall& call, PathView path, const ReadRange& range) const;
   FlaggedResult<std::vector<FileInfo>> list(TrackedCall& call, PathView path);
