@@ -167,7 +167,7 @@ Result<EntryLock::Held> EntryLock::try_acquire_contents(PosixFiles& files, const
 EntryLock::~EntryLock() {
   // Closing the descriptor is not enough if a spawned child has a copy.
   struct flock held = range(F_UNLCK);
-  if (fd_) (void)::fcntl(fd_.get(), F_OFD_SETLK, &held);
+  if (fd_ && has_name_) (void)::fcntl(fd_.get(), F_OFD_SETLK, &held);
 }
 
 }  // namespace ragfs

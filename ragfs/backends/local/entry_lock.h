@@ -64,6 +64,8 @@ class EntryLock {
   const struct stat& status() const { return status_; }
   // After try_acquire_contents(): the file, open for reading and writing.
   int fd() const { return fd_.get(); }
+  // Says that the entry was removed or replaced. A file without a name needs no explicit unlock.
+  void note_unlinked() { has_name_ = status_.st_nlink != 1; }
 
  private:
   EntryLock(PosixFiles& files, off_t start, off_t length) : files_(files), start_(start), length_(length) {}
@@ -84,6 +86,7 @@ class EntryLock {
   ForkGuard fork_guard_;
   OwnedFd fd_;
   struct stat status_ = {};
+  bool has_name_ = true;
   std::unique_ptr<WriteOnlyLock> among_readers_;
   Held other_;
 };

@@ -254,6 +254,7 @@ Result<WriteResult> FileReplacer::publish(TrackedCall& call, Staged& staged, Dir
     call.flags.aliased = true;  // a bind-mounted file has another name
     return in_place_.rewrite(call, path, staged.target, {staged.result.bytes, read});
   }
+  if (lock != nullptr) lock->note_unlinked();
   lock.reset();
   // A listing may have found temporary files of a crashed process here. Removing them changes the directory's times,
   // so it is left to the next write, which invalidates the cached times anyway.
@@ -368,6 +369,7 @@ FlaggedResult<bool> FileReplacer::compare_and_swap(TrackedCall& call, PathView p
     const int result = retry_interrupted([&] { return files_.unlinkat(entry.dir_fd, entry.name.c_str(), 0); });
     if (result == -ENOENT) return false;
     if (result < 0) return fail_errno(result, path);
+    found->lock->note_unlinked();
     if (auto synced = syncer_.sync_parent(path, entry.dir_fd); !synced)
       return std::unexpected(std::move(synced.error()));
     return true;
