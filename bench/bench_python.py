@@ -114,7 +114,7 @@ def compare_syscalls() -> dict:
     print(f"\n{'system calls of all threads':36}{'upstream':>10}{'ours':>10}")
     for name, row in rows.items():
         print(f"{name:36}{row['upstream']:10.1f}{row['ours']:10.1f}")
-    worst = max(row["ours"] / row["upstream"] for row in rows.values())
+    worst = max(row["ours"] / row["upstream"] for name, row in rows.items() if name != write_syscalls.SPACED)
     return {"write_syscall_ratio": round(worst, 2), "syscalls": rows}
 
 

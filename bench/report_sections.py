@@ -112,7 +112,7 @@ def python(result: dict) -> list[str]:
             "System calls of all threads, with default settings:",
             table(["work", "RAGFS", "upstream"],
                   ([name, row["ours"], row["upstream"]] for name, row in result.get("syscalls", {}).items())),
-            figures(result, Row("RAGFS / upstream, in the worst row", "write_syscall_ratio", target="<= 1.5"))]
+            figures(result, Row("RAGFS / upstream, worst row without pauses", "write_syscall_ratio", target="<= 1.5"))]
 
 
 def faults(result: dict) -> list[str]:

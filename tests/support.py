@@ -83,8 +83,9 @@ def rounds_until(condition, at_least: int = 0, seconds: float = 120):
 def wait_for_file_events(pid: int | str = "self") -> None:
     """Waits until a RAGFS process without running calls has handled the inotify events of all earlier changes.
 
-    The watcher's thread wakes within 10 ms of an event, which is less than the time between two polls.
+    The watcher's thread wakes within 30 ms of an event, and looks idle until then.
     """
+    time.sleep(0.03)
     idle_polls = 0
 
     def is_awake(thread: Path) -> bool:

@@ -7,6 +7,7 @@ import os
 import re
 import sys
 import tempfile
+import time
 from pathlib import Path
 from typing import NamedTuple
 
@@ -18,6 +19,8 @@ SESSION = "/local/default/user/default/sessions/s"  # each ancestor adds to the 
 FILES = [f"{SESSION}/messages.jsonl", f"{SESSION}/.meta.json"]
 CONTENT = b"some words\n" * 50
 MARK = "/syscall-mark"
+PAUSE_S = 0.07  # lets our watcher become idle
+SPACED = "overwrite after a pause"
 
 
 def add_message(client, _number: int) -> None:
@@ -32,9 +35,15 @@ def add_message(client, _number: int) -> None:
     client.pathlock_release({}, session)
 
 
+def overwrite_after_pause(client, _number: int) -> None:
+    time.sleep(PAUSE_S)
+    client.write(FILES[0], CONTENT)
+
+
 WORK = {"new file": lambda client, number: client.write(f"{SESSION}/new{number}", CONTENT),
         "overwrite": lambda client, _number: client.write(FILES[0], CONTENT),
-        "a lease, two reads and two writes": add_message}
+        "a lease, two reads and two writes": add_message,
+        SPACED: overwrite_after_pause}
 
 
 class Cost(NamedTuple):

@@ -54,7 +54,11 @@ class DirectoryWatcher::Impl {
     return is_watching_ ? Progress::current : Progress::unwatched;
   }
 
-  Progress try_catch_up() { return is_overdue_ ? Progress::behind : catch_up(kTryCatchUpMs); }
+  Progress try_catch_up() {
+    if (!is_overdue_) return catch_up(kTryCatchUpMs);
+    if (is_watching_ && !is_idle()) return Progress::behind;
+    return is_watching_ ? Progress::current : Progress::unwatched;
+  }
 
   void close_in_child() { events_.close(); }
 
@@ -67,8 +71,8 @@ class DirectoryWatcher::Impl {
   static constexpr std::string_view kRootIsGone = "it was moved, removed or replaced.";
   // No event reports a new mount, the move of an unreadable ancestor, or the removal of a directory that is still open.
   static constexpr int kRootCheckMs = 500;
-  // Far less than a program needs to fill the kernel's queue, which has 16,384 events by default.
-  static constexpr int kBatchMs = 10;
+  // Less than a program needs to fill the kernel's queue, which has 16,384 events by default.
+  static constexpr int kBatchMs = 30;
   // A round normally takes microseconds, which is less than handing a non-blocking call to another thread.
   static constexpr int64_t kTryCatchUpMs = 1;
 
@@ -121,6 +125,7 @@ class DirectoryWatcher::Impl {
   }
 
   bool check_root() {
+    root_check_at_ = Deadline::in_ms(kRootCheckMs);
     struct stat named = {};
     if (::stat(root_.c_str(), &named) == 0 && named.st_dev == root_status_.st_dev &&
         named.st_ino == root_status_.st_ino) {
@@ -169,15 +174,18 @@ class DirectoryWatcher::Impl {
     changes_.merge(merged);
   }
 
-  void step() {
+  void step(bool is_requested) {
     const int queued_bytes = queued_event_bytes(tree_->fd());
     is_handling_ = queued_bytes > 0;
     if ((is_handling_ && !tree_->read_events(queued_bytes, changes_)) || changes_.size() > kMaxDeferredChanges) {
       report_incomplete();
       return start();
     }
-    if (tree_->take_ancestor_event()) tree_->watch_ancestors(root_);  // a link may be a new one
-    if (!check_root()) return;
+    const bool may_have_moved = tree_->take_ancestor_event();
+    if (may_have_moved) tree_->watch_ancestors(root_);  // a link may be a new one
+    // Many rounds find only the events of lock files and temporary files, or none.
+    const bool needs_root = is_requested || may_have_moved || !changes_.empty() || root_check_at_.expired();
+    if (needs_root && !check_root()) return;
     const uint64_t position = changes_.empty() ? 0 : log_position();
     // A directory is reported after it is watched, or else a change between the report and the watch would be missed.
     deliver(false);
@@ -191,10 +199,11 @@ class DirectoryWatcher::Impl {
     if (tree_ == nullptr && !wakeup_) return kRootCheckMs;  // only a timeout notices the destructor
     if (tree_ == nullptr) return static_cast<int>(retry_at_.remaining_ns() / kNsPerMs) + 1;
     if (!tree_->is_complete()) return 0;
-    return is_batching_ ? kBatchMs : kRootCheckMs;
+    return is_batching_ ? kBatchMs : static_cast<int>(root_check_at_.remaining_ns() / kNsPerMs) + 1;
   }
 
   void run() {
+    uint64_t earlier_requests = 0;
     while (true) {
       const bool wakes_on_event = tree_ != nullptr && !is_batching_;
       std::array<pollfd, 2> fds = {{{wakeup_.get(), POLLIN, 0}, {wakes_on_event ? tree_->fd() : -1, POLLIN, 0}}};
@@ -202,8 +211,11 @@ class DirectoryWatcher::Impl {
       if (eventfd_t count = 0; fds[0].revents != 0) ::eventfd_read(wakeup_.get(), &count);
       if (stopping_) return;
       const uint64_t requests = requests_;
+      const bool is_requested = requests != earlier_requests;
+      earlier_requests = requests;
+      const Deadline slow_at = Deadline::in_ms(kTryCatchUpMs);
       if (tree_ != nullptr) {
-        step();
+        step(is_requested);
       } else if (retry_at_.expired()) {
         start();
       }
@@ -212,7 +224,8 @@ class DirectoryWatcher::Impl {
       {
         const MutexLock lock(mutex_);
         answered_ = requests;
-        is_overdue_ = false;
+        // A requested round always accesses the disk, so it shows whether that is fast again.
+        if (is_requested && !slow_at.expired()) is_overdue_ = false;
       }
       round_ended_.notify_all();
     }
@@ -226,7 +239,7 @@ class DirectoryWatcher::Impl {
   std::atomic<bool> stopping_{false};
   std::atomic<bool> is_watching_{false};
   std::atomic<bool> is_handling_{false};
-  std::atomic<bool> is_overdue_{false};                  // catch_up() has timed out since the last round
+  std::atomic<bool> is_overdue_{false};                  // catch_up() has timed out since the last fast round
   std::atomic<uint64_t> deferred_at_{kNothingDeferred};  // log_position() before the last delivery
   std::atomic<uint64_t> requests_{0};                    // of catch_up()
   Mutex mutex_;
@@ -240,6 +253,7 @@ class DirectoryWatcher::Impl {
   ChangeSet changes_;                  // not yet accepted by the handler
   std::optional<std::string> state_;
   Deadline retry_at_;
+  Deadline root_check_at_;
   Thread thread_;  // blocks in poll(), so a simulation cannot use a watcher
 };
 

@@ -6,7 +6,7 @@
 // - writes through another hard link, and new mount points;
 // - changes of the temporary files and lock files of RAGFS.
 //
-// Changes that follow each other are reported together every 10 ms, or when catch_up() asks for them.
+// Changes that follow each other are reported together every 30 ms, or when catch_up() asks for them.
 // Like localfs, a watcher keeps its root directory open. It fails if that directory is no longer at its path.
 // After a failure, it passes the reason to on_state and tries again later, unless it could not start its thread.
 // After lost events, it scans the tree again at once.
@@ -33,7 +33,7 @@ struct WatchHandlers {
   // `directory`: anything at or below the path may have changed. A new symlink is also reported this way.
   // `directory_attributes`: the same, because of new permissions or times, but the directory has not moved.
   enum class Change : uint8_t { file, renamed_into_place, closed, directory, directory_attributes };
-  // `path` is relative to the root. Returns false to receive the event again within 10 ms.
+  // `path` is relative to the root. Returns false to receive the event again within 30 ms.
   // The cache does so while the path has an open intent.
   std::function<bool(PathView path, Change change)> on_change;
   // `reason` says why changes may be missed; "" = every directory is watched. Called only if the state differs.
@@ -64,8 +64,8 @@ class DirectoryWatcher {
   // Waits at most `timeout_ms` until on_change has seen all events that the kernel has queued. If there is none, it
   // makes one system call and takes no lock.
   Progress catch_up(int64_t timeout_ms);
-  // For an event loop. Waits at most 1 ms, and not at all while the watcher is known to be behind, as on a stalled
-  // disk.
+  // For an event loop. Waits at most 1 ms. After a timeout, as on a slow disk, it does not wait again until the watcher
+  // has answered a request within that time.
   Progress try_catch_up();
   // For a child of fork(). Afterwards, the object must be neither used nor destroyed.
   void abandon_in_child() noexcept;

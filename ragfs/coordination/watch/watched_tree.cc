@@ -186,6 +186,7 @@ void WatchedTree::handle_event(const Path& directory, const inotify_event& event
   const uint32_t mask = event.mask;
   if (name.empty()) {
     // The event concerns the watched directory itself. Only the root has no parent that reports it too.
+    if (directory.view().is_root()) has_ancestor_event_ = true;  // it may have moved
     if (directory.view().is_root() && (mask & IN_ATTRIB) != 0) {
       unscanned_.push_back(directory);
       changes.emplace(directory, Change::directory_attributes);
