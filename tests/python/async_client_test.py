@@ -19,6 +19,11 @@ def test_async_client_keeps_sampling_hits():
 
 
 @pytest.mark.integration
+def test_written_files_are_inline_hits():
+    run_script("async_client_worker.py", "writes")
+
+
+@pytest.mark.integration
 def test_event_loop_does_not_wait_for_a_stalled_disk():
     run_script("stalled_loop_worker.py", "disk")
 

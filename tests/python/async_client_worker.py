@@ -238,17 +238,34 @@ async def sampling(client: AsyncClient) -> None:
     assert [await client.read(FILE) for _ in range(60)][-1] == b"edit"
 
 
+def assert_cached(client, path: str, content: bytes) -> None:
+    wait_for_file_events()
+    client.ls("/local")  # renews the cache's leases
+    assert client._try_read(path) == content, path
+
+
+async def writes(client: AsyncClient) -> None:
+    """A write fills the cache, even if its directory is new."""
+    sync = client.sync
+    for name, create in (("made", sync.mkdir), ("moved", lambda path: sync.mv("/local/a/made", path)),
+                         ("ensured", lambda path: sync.ensure_parent_dirs(f"{path}/f")), ("implied", lambda _: None)):
+        sync.write(FILE, b"text")  # the watcher now lets events collect
+        create(f"/local/a/{name}")
+        sync.write(f"/local/a/{name}/f", b"new")
+        assert_cached(sync, f"/local/a/{name}/f", b"new")
+
+
 def main() -> None:
     faulthandler.dump_traceback_later(200, exit=True)  # starvation would be an endless loop
     encryption = {"encryption": {"root_key": bytes(range(32)), "provider_type": 1}} if ENCRYPTED else {}
     client = AsyncClient(ragfs_python.RAGFSBindingClient(config={"service_name": "t", **encryption}))
     asyncio.run(client.mount("localfs", "/local", {"local_dir": ROOT}))
     asyncio.run(client.write(FILE, b"text"))
-    wait_for_file_events()  # those of the new directories make the file's next read a miss
+    wait_for_file_events()
     if SCENARIO in ("plain", "encrypted"):
         same_results(client)
     else:
-        asyncio.run({"fairness": fairness, "locks": locks, "sampling": sampling}[SCENARIO](client))
+        asyncio.run({"fairness": fairness, "locks": locks, "sampling": sampling, "writes": writes}[SCENARIO](client))
     print("done")
 
 

@@ -103,6 +103,7 @@ int DirectoryEditor::make_directory(const NamedEntry& entry, uint32_t mode) cons
   const char* const name = entry.name.c_str();
   mode &= kPermissionBits;
   int result = retry_interrupted([&] { return files_.mkdirat(entry.dir_fd, name, is_default ? kNewDirMode : mode); });
+  if (result == 0) paths_.root().note_new_directory();
   if (result < 0 || is_default) return result;
   struct stat status = {};
   result = stat_entry(files_, entry, status);
@@ -363,6 +364,7 @@ Result<void> DirectoryEditor::rename_entry(const Context& ctx, PathView from, co
   }
   const auto move = [&] { return files_.renameat2(old_entry.dir_fd, old_name, new_entry.dir_fd, new_name, 0); };
   int result = retry_interrupted(move);
+  if (S_ISDIR(source.st_mode)) paths_.root().note_new_directory();
   // Three failures are recoverable:
   // - The target is the partial result of an interrupted StepwiseMove: continue that move. This is tested first,
   //   because the move's marker is a temporary file that the TempCleaner could delete.

@@ -28,6 +28,11 @@ class LocalRoot {
   // Errors: io, naming `file`, if follow() has found no directory that may be served.
   Result<void> check(PathView file) const;
 
+  // Records that this process has created or moved a directory, which a watcher has yet to see.
+  void note_new_directory() { has_new_directory_ = true; }
+  // Whether that has happened since the last call.
+  bool take_new_directory() { return has_new_directory_.exchange(false); }
+
  private:
   // Returns why the new directory `fd` must not be served, or nullptr.
   const char* reason_to_refuse(int fd, const struct stat& status) const;
@@ -42,6 +47,7 @@ class LocalRoot {
   std::atomic<uint64_t> inode_hash_{0};  // of the served directory; 0 if there is a problem
   std::atomic<const char*> problem_{nullptr};
   std::atomic<uint64_t> changes_{0};
+  std::atomic<bool> has_new_directory_{false};
 };
 
 }  // namespace ragfs

@@ -53,10 +53,12 @@ void CachedMount::reopen_if_outdated() {
   is_inherited_.store(false, std::memory_order_release);
 }
 
-void CachedMount::prepare(bool reads_cache) {
+void CachedMount::prepare(Operation operation) {
   if (root_ != nullptr) {
     const Pin parts = parts_.pin();
-    const WatchProgress progress = reads_cache ? catch_up(*parts) : WatchProgress::unwatched;
+    // The event of a new directory covers its subtree. If it came after this write, the file's next read would miss.
+    if (operation == Operation::write && root_->take_new_directory()) (void)catch_up(*parts);
+    const WatchProgress progress = may_hit(operation) ? catch_up(*parts) : WatchProgress::unwatched;
     if (progress == WatchProgress::behind) parts->file_system->suspect(PathView());
     if (!proves_same_root(*parts, progress, *root_)) root_->follow();
   }

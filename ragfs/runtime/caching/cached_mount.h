@@ -45,8 +45,7 @@ class CachedMount final : public ForwardingFileSystem<CachedMount> {
   using Pin = StripedSnapshot<MountCache>::Pin;
 
   auto forward(Operation operation, const Context&, const auto& call) {
-    const bool reads_cache = may_hit(operation);
-    if (!reads_cache || root_ != nullptr || is_inherited_.load(std::memory_order_acquire)) prepare(reads_cache);
+    if (!may_hit(operation) || root_ != nullptr || is_inherited_.load(std::memory_order_acquire)) prepare(operation);
     return call(*parts_.pin()->file_system);
   }
   auto try_forward(Operation, const auto& call) {
@@ -60,7 +59,7 @@ class CachedMount final : public ForwardingFileSystem<CachedMount> {
            operation == Operation::exists || operation == Operation::read_dirs_below || operation == Operation::tree ||
            operation == Operation::glob || operation == Operation::grep;
   }
-  void prepare(bool reads_cache);
+  void prepare(Operation operation);
   // Whether a non-blocking call may use `parts`.
   bool is_ready(const MountCache& parts) const {
     return parts.file_system != nullptr && (root_ == nullptr || try_catch_up(parts));
