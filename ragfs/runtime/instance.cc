@@ -209,7 +209,7 @@ void Instance::suspect_leased(const std::vector<LockRequest>& requests) {
   if (!caching_) return;
   std::vector<Path> paths;
   for (const LockRequest& request : requests) {
-    if (auto path = Path::parse(request.path)) cache()->suspect(paths.emplace_back(*std::move(path)));
+    if (auto path = Path::parse(request.path)) cache()->suspect_unless_watched(paths.emplace_back(*std::move(path)));
   }
   if (paths.size() > 1) cache()->revalidate(paths);
 }

@@ -254,6 +254,17 @@ async def writes(client: AsyncClient) -> None:
         sync.write(f"/local/a/{name}/f", b"new")
         assert_cached(sync, f"/local/a/{name}/f", b"new")
 
+    # A lease keeps the hits, but the write of a previous holder without our cache is seen.
+    lease = await sync.pathlock_acquire_batch_async({}, [{"path": FILE, "kind": "exact"}])
+    assert_cached(sync, FILE, b"text")
+    for number in range(20):
+        sync.pathlock_release({}, lease)
+        with open(f"{ROOT}/a/d/f.md", "wb") as outside:
+            outside.write(b"%04d" % number)
+        lease = await sync.pathlock_acquire_batch_async({}, [{"path": FILE, "kind": "exact"}])
+        assert await client.read(FILE) == b"%04d" % number
+    sync.pathlock_release({}, lease)
+
 
 def main() -> None:
     faulthandler.dump_traceback_later(200, exit=True)  # starvation would be an endless loop

@@ -60,6 +60,8 @@ class DirectoryWatcher::Impl {
     return is_watching_ ? Progress::current : Progress::unwatched;
   }
 
+  bool is_watching() const { return is_watching_; }
+
   void close_in_child() { events_.close(); }
 
  private:
@@ -265,6 +267,8 @@ DirectoryWatcher::~DirectoryWatcher() = default;
 DirectoryWatcher::Progress DirectoryWatcher::catch_up(int64_t timeout_ms) { return impl_->catch_up(timeout_ms); }
 
 DirectoryWatcher::Progress DirectoryWatcher::try_catch_up() { return impl_->try_catch_up(); }
+
+bool DirectoryWatcher::is_watching() const { return impl_->is_watching(); }
 
 void DirectoryWatcher::abandon_in_child() noexcept {
   if (impl_ != nullptr) impl_.release()->close_in_child();

@@ -67,6 +67,8 @@ class DirectoryWatcher {
   // For an event loop. Waits at most 1 ms. After a timeout, as on a slow disk, it does not wait again until the watcher
   // has answered a request within that time.
   Progress try_catch_up();
+  // Whether every directory is watched. Does not wait.
+  bool is_watching() const;
   // For a child of fork(). Afterwards, the object must be neither used nor destroyed.
   void abandon_in_child() noexcept;
 

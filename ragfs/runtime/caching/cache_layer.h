@@ -136,8 +136,8 @@ class CacheLayer {
   Result<void> flush(Deadline deadline);
   // Invalidates `path` and everything below it. Errors: timeout.
   Result<void> invalidate(PathView path);
-  // Makes this process revalidate its entries at and below `path` once.
-  void suspect(PathView path);
+  // Makes this process revalidate its entries at and below `path` once, unless a watcher reports their changes.
+  void suspect_unless_watched(PathView path);
   // Revalidates the cached files among `paths` together, so that their reads need not do it one after the other.
   void revalidate(const std::vector<Path>& paths);
   // Compares the entries at and below `path` with the backends, and invalidates those that differ.

@@ -82,6 +82,11 @@ std::shared_ptr<CachedFileSystem> CachedMount::cache() {
   return parts_.pin()->file_system;
 }
 
+bool CachedMount::is_watched() {
+  const Pin parts = parts_.pin();
+  return parts->watch != nullptr && parts->watch->is_watching();
+}
+
 void CachedMount::stop_caching(Deadline deadline) {
   MountCache parts;  // the watch is destroyed after the lock is released
   {

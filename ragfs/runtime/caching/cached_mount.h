@@ -37,6 +37,8 @@ class CachedMount final : public ForwardingFileSystem<CachedMount> {
 
   // Blocks if the cache must be opened again. Otherwise it makes no system call.
   std::shared_ptr<CachedFileSystem> cache();
+  // Whether each read first learns of the changes by other programs.
+  bool is_watched();
   // Stops serving hits, watching the directory and prefetching. Mutations are still announced.
   void stop_caching(Deadline deadline);
 
