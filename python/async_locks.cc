@@ -155,6 +155,10 @@ py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::
       return future;
     }
   }
+  const bool may_be_free = leases_.has_store() && !leases_.has_local_conflict(requests, owner_lease);
+  Queue arrival{.requests = std::move(requests), .owner_lease = owner_lease};
+  arrival.waiters.push_back(
+      {timeout_ms, Clock::system().monotonic_ns(), Deadline::in_ms(timeout_ms), loop.ptr(), future.ptr()});
   const char* refusal = nullptr;
   {
     const MutexLock lock(mutex_);
@@ -162,13 +166,12 @@ py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::
       refusal = "cannot wait for a path lock while the interpreter exits";
     } else if (waiter_count_ >= kMaxWaiters) {
       refusal = "too many requests are waiting for path locks";
-    } else if (!scheduler_.wake()) {
+    } else if (!enqueue(std::move(arrival), may_be_free)) {
       refusal = "cannot start the thread that waits for path locks; raise the limit on threads";
     } else {
       if (client_.expired()) client_ = client;  // only once, because complete() reads it without the mutex
-      Queue& queue = arrivals_.emplace_back(Queue{.requests = std::move(requests), .owner_lease = owner_lease});
-      queue.waiters.push_back({timeout_ms, Clock::system().monotonic_ns(), Deadline::in_ms(timeout_ms),
-                               loop.inc_ref().ptr(), future.inc_ref().ptr()});
+      loop.inc_ref();
+      future.inc_ref();
       ++waiter_count_;
     }
   }
@@ -177,11 +180,26 @@ py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::
   return future;
 }
 
+bool AsyncLocks::enqueue(Queue arrival, bool may_be_free) {
+  const bool is_alone = !is_scheduling_ && queues_.empty();
+  // report() relies on the scheduler's thread, which the first request starts.
+  if (is_alone && may_be_free && scheduler_.threads() > 0 && attempts_.wake()) {
+    const std::string key = queue_key(arrival.requests, arrival.owner_lease);
+    arrival.is_attempting = true;
+    ready_.push_back({.queue = queues_.emplace(key, std::move(arrival)).first});
+    return true;
+  }
+  if (!is_scheduling_ && !scheduler_.wake()) return false;
+  is_scheduling_ = true;
+  arrivals_.push_back(std::move(arrival));
+  return true;
+}
+
 void AsyncLocks::complete(Waiter& waiter, const Result<LeaseRef>& result) {
   --waiter_count_;
   const py::gil_scoped_acquire gil;
   // The garbage collector must not destroy the client on this thread, which would then join itself.
-  const bool gc_was_enabled = PyGC_Disable() != 0;
+  if (completions_++ == 0) gc_was_enabled_ = PyGC_Disable() != 0;
   const auto loop = py::reinterpret_steal<py::object>(waiter.loop);
   const auto future = py::reinterpret_steal<py::object>(waiter.future);
   try {
@@ -191,7 +209,7 @@ void AsyncLocks::complete(Waiter& waiter, const Result<LeaseRef>& result) {
     // The loop is closed, so the future is no longer awaited.
     if (result) (void)leases_.release(result->lease_ref, result->ownership_ref);
   }
-  if (gc_was_enabled) PyGC_Enable();
+  if (--completions_ == 0 && gc_was_enabled_) PyGC_Enable();
 }
 
 void AsyncLocks::run_attempts() {
@@ -208,12 +226,24 @@ void AsyncLocks::run_attempts() {
     const Queue& queue = attempt.queue->second;
     attempt.start_ns = Clock::system().monotonic_ns();
     attempt.granted = leases_.try_acquire(queue.requests, queue.owner_lease);
-    {
-      const MutexLock lock(mutex_);
-      finished_.push_back(std::move(attempt));
-    }
-    leases_.wake();
+    report(attempt);
   }
+}
+
+void AsyncLocks::report(const Attempt& attempt) {
+  std::list<Waiter> served;
+  {
+    const MutexLock lock(mutex_);
+    if (!is_scheduling_ && !stopping_ && attempt.granted && *attempt.granted) {
+      served.swap(attempt.queue->second.waiters);
+      queues_.erase(attempt.queue);
+    } else {
+      finished_.push_back(attempt);
+      if (!is_scheduling_) is_scheduling_ = scheduler_.wake().has_value();  // fails only after stop()
+    }
+  }
+  if (!served.empty()) return complete(served.front(), **attempt.granted);
+  leases_.wake();
 }
 
 void AsyncLocks::finish(const Attempt& attempt) {
@@ -291,6 +321,8 @@ void AsyncLocks::schedule() {
     {
       const MutexLock lock(mutex_);
       if (stopping_) return;
+      is_scheduling_ = !queues_.empty() || !arrivals_.empty();
+      if (!is_scheduling_) return;
       arrivals.swap(arrivals_);
       finished.swap(finished_);
     }
@@ -301,7 +333,7 @@ void AsyncLocks::schedule() {
       queue.waiters.splice(queue.waiters.end(), waiter);
     }
     for (const Attempt& attempt : finished) finish(attempt);
-    if (queues_.empty()) return;
+    if (queues_.empty()) continue;
     const Deadline next = start_attempts();
     leases_.wait_for_change(seen, leases_.has_store() ? Deadline::earlier(next, Deadline::in_ms(kStorePollMs)) : next);
   }

@@ -7,6 +7,8 @@
 // is thus polled once, however many tasks wait for it. One scheduler thread owns the queues, decides which are due, and
 // passes each result to the waiter's event loop. Helper threads make the attempts, in parallel unless their locks
 // overlap. Polls use at most half of the helpers, so they do not delay requests for free locks.
+// A request that is alone goes straight to a helper, which also passes on the lease. The scheduler starts only if that
+// attempt fails or another request arrives.
 // A lock that is granted after its waiter was cancelled is released.
 //
 // The first attempt depends on whether the manager has a LeaseStore (lock files or Redis, to exclude other processes):
@@ -78,8 +80,14 @@ class AsyncLocks {
   };
 
   bool is_stopping();
-  // Makes the attempts in ready_, and moves them to finished_.
+  // Hands `arrival` to a helper or to the scheduler. Returns false if no thread can be started.
+  bool enqueue(Queue arrival, bool may_be_free) RAGFS_REQUIRES(mutex_);
+  // Makes the attempts in ready_.
   void run_attempts();
+  // Completes the waiter if it is alone and has its lease. Otherwise passes the attempt to the scheduler.
+  void report(const Attempt& attempt);
+  // Passes the result to the waiter's event loop and drops the waiter's references.
+  void complete(Waiter& waiter, const Result<LeaseRef>& result);
 
   // The remaining methods run on the scheduler thread. schedule() returns when no waiter is left.
   void schedule();
@@ -88,11 +96,10 @@ class AsyncLocks {
   // Starts an attempt for the queues that are due. Returns the time at which the next one is due.
   Deadline start_attempts();
   void finish(const Attempt& attempt);
-  // Passes the result to the waiter's event loop and drops the waiter's references.
-  void complete(Waiter& waiter, const Result<LeaseRef>& result);
 
   Mutex mutex_;
-  Queues queues_;  // belongs to the scheduler thread
+  bool is_scheduling_ RAGFS_GUARDED_BY(mutex_) = false;  // schedule() is running or about to run
+  Queues queues_;  // belongs to schedule() while is_scheduling_; otherwise it needs mutex_ and has at most one waiter
   // kMaxWaiters bounds these three and queues_.
   std::list<Queue> arrivals_ RAGFS_GUARDED_BY(mutex_);  // each with one waiter
   std::list<Attempt> ready_ RAGFS_GUARDED_BY(mutex_);
@@ -101,10 +108,13 @@ class AsyncLocks {
   bool stopping_ RAGFS_GUARDED_BY(mutex_) = false;
   // Weak, because the scheduler thread would join itself if it dropped the last reference. Needs the GIL.
   std::weak_ptr<BoundClient> client_;
+  // The calls of complete() that are running, and the state before the first of them. Both need the GIL.
+  size_t completions_ = 0;
+  bool gc_was_enabled_ = false;
   LeaseManager& leases_;
   const pid_t owner_pid_ = ::getpid();
   ThreadPool attempts_{{.name = "ragfs-lock-try", .max_threads = kMaxAttempts}, [this] { run_attempts(); }};
-  ThreadPool scheduler_{{.name = "ragfs-lock-wait"}, [this] { schedule(); }};
+  ThreadPool scheduler_{{.name = "ragfs-lock-wait", .kept_threads = 1}, [this] { schedule(); }};
 };
 
 }  // namespace ragfs::python
