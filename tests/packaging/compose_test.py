@@ -82,6 +82,10 @@ class Example:
         with urllib.request.urlopen(request, context=self.tls, timeout=120) as response:
             return response.read()
 
+    def coordination_mode(self, service: str) -> str:
+        self.request(service, "directories?path=/")  # an idle mount does not read the epoch record
+        return json.loads(self.request(service, "cache/stats"))["coordination"]["/"]["mode"]
+
 
 @pytest.mark.integration
 def test_two_servers_share_the_bucket_and_require_credentials(tmp_path):
@@ -94,6 +98,8 @@ def test_two_servers_share_the_bucket_and_require_credentials(tmp_path):
             run(example.command("create-bucket", "entrypoint"))
         for service in ("ragfs-1", "ragfs-2"):
             example.start_server(service)
+            # SeaweedFS allocates its volumes at the first write, which is that of the epoch record.
+            assert wait_until(lambda: example.coordination_mode(service) == "redis")
 
         def reads_from_cache(service: str, expected: bytes) -> bool:
             def hits() -> int:
@@ -109,7 +115,7 @@ def test_two_servers_share_the_bucket_and_require_credentials(tmp_path):
             example.request(writer, "files?path=/note.md", text)
             assert wait_until(lambda: reads_from_cache(reader, text))
         # The processes run on one host here, but containers share no memory.
-        assert json.loads(example.request("ragfs-1", "cache/stats"))["coordination"]["/"]["mode"] == "redis"
+        assert example.coordination_mode("ragfs-1") == "redis"
 
         with pytest.raises(urllib.error.HTTPError, match="401"):
             example.request("ragfs-1", "files?path=/note.md", token="0" * 48)

@@ -131,9 +131,9 @@ def test_blocks_of_another_node_take_one_request_for_several(site):
         return second.get("cache/stats")["latencies"]["get"]["samples"]
 
     def is_shared() -> bool:
-        files, before = site.add_files(1, 2 << 20), gets()
+        files, before = site.add_files(1, 4 << 20), gets()
         first.healthy().read(files)
-        return second.healthy().read(files) == 0 and gets() - before < 8  # for 8 blocks, the entry and its listing
+        return second.healthy().read(files) == 0 and gets() - before <= 12  # 16 blocks, the entry and its listing
 
     second.healthy()
     wait_for("a read without a timeout", is_shared)

@@ -26,7 +26,8 @@ def call(name: str, *args, **kwargs) -> tuple:
     return name, args, kwargs
 
 
-TREES = [call("tree_directory", "/local/a/d"), call("tree_directory", "/local/a/d", True, node_limit=2)]
+TREES = [call("tree_directory", "/local/a/d"), call("tree_directory", "/local/a/d", True, node_limit=2),
+         call("tree_directory", "/local/a", node_limit=1)]
 HITS = [
     call("read", FILE), call("cat", FILE, 1, size=2), call("read", path=FILE, offset=99, ctx={"account_id": "a"}),
     call("read", "/local/a/d/empty"), call("read", "/local/a/d/\u9bc9"), call("read", f" {FILE}/"), call("stat", FILE),
@@ -38,7 +39,7 @@ OTHERS = [
     call("read", "/local/a/d"), call("ls", FILE), call("tree_directory", "/local/a/d/sub/none", level_limit=0),
     call("read", "/none/f"), call("read", "/local/../f"), call("read", 7), call("read"), call("stat", FILE, other=1),
     call("read", FILE, ctx={"bypass_cache": "true"}), call("ls", "/local/a/d", {"bypass_cache": "true"}),
-    call("ls", "/local/a/wide", limit=1), call("tree_directory", "/local/a", node_limit=1),
+    call("ls", "/local/a/wide", limit=1), call("tree_directory", "/local/a/wide", node_limit=1),
     call("tree_directory", "/local/a/d", sort_by="name"), call("glob_directory", "/local/a/d", "*.md"),
     call("grep", FILE, "t"), call("mkdir", "/none/d"), *(TREES if ENCRYPTED else [])]
 INVALID = [call("read", FILE, stream=True), call("ls", "/local/a/d", limit=0), call("read", FILE, 1 << 70)]

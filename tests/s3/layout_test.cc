@@ -95,6 +95,7 @@ TEST_F(CaseA35, WalksNeedOneRequestPerPage) {
   server.put_objects(objects);
   proxy.set_handler([](const ProxyRequest&) { return ProxyAction{.delay_ms = 20}; });
   const uint64_t pages = (kObjects + 999) / 1000;
+  ASSERT_TRUE(fs->read_dir(ctx, P("/")));  // includes the mount's only GetBucketVersioning
   std::vector<TreeEntry> tree;
   EXPECT_LE(count_requests([&] { tree = *fs->tree(ctx, P("/w"), {}); }), pages + 1);
   EXPECT_EQ(tree.size(), kObjects + kObjects / 3);

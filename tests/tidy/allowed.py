@@ -10,6 +10,7 @@ RAW_NEW = {
 # `throw`.
 THROWS = {
     "ragfs/base/thread_pool_test.cc": "simulates a task that fails",
+    "tests/coherence/exclusive_test.cc": "simulates an allocation failure",
     "tests/s3/s3_server.cc": "fails the test if its server does not start",
     "tests/redis/redis_groups.cc": "a test whose servers do not start fails, whatever it is about",
     "tests/redis/redis_server.cc": "fails the test if its server does not start",
