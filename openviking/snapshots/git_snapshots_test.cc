@@ -7,6 +7,7 @@
 #include <nlohmann/json.hpp>
 
 #include "ragfs/base/interrupt.h"
+#include "ragfs/base/sleep.h"
 #include "tests/redis/redis_server.h"
 #include "tests/support/faulty_files.h"
 
@@ -157,8 +158,8 @@ TEST_F(GitSnapshotsTest, InterruptDoesNotAbandonTheWritesOfARestore) {
   put("a.md/obstacle", "makes the first write fail");
 
   const InterruptScope scope([] { return true; });
-  OneShotEvent never;
-  ASSERT_FALSE(wait_interruptibly(never, Deadline::never()));
+  sleep_interruptibly(Deadline::never());
+  ASSERT_TRUE(is_interrupted());
   const auto result = git().restore({.branch = kBranch, .source = first->oid, .author = {"N", "n@e", 0}});
   ASSERT_TRUE(result.has_value());
   EXPECT_EQ(result->failed_writes.size(), 1U);

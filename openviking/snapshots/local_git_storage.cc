@@ -9,9 +9,7 @@
 #include <fmt/format.h>
 #include <string.h>
 
-#include <chrono>
 #include <filesystem>
-#include <thread>
 #include <utility>
 
 #include "openviking/snapshots/git_storage.h"
@@ -20,6 +18,7 @@
 #include "ragfs/base/file_io.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/random.h"
+#include "ragfs/base/sleep.h"
 
 namespace ragfs::openviking {
 namespace {
@@ -56,7 +55,7 @@ int lock_exclusively(WriteOnlyLock& lock) {
   while (const int error = lock.try_lock()) {
     if (error != -EAGAIN) return error;
     if (deadline.expired() || should_abandon_wait()) return -ETIMEDOUT;
-    std::this_thread::sleep_for(std::chrono::milliseconds(2));
+    sleep_until(Deadline::in_ms(2));
   }
   return 0;
 }

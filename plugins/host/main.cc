@@ -21,6 +21,7 @@
 #include "plugins/host/plugin.h"
 #include "plugins/host/wire.h"
 #include "ragfs/base/one_shot_event.h"
+#include "ragfs/base/sleep.h"
 #include "ragfs/base/thread.h"
 
 namespace ragfs::engine {
@@ -122,7 +123,7 @@ int serve(const std::string& file) {
          [self] {  // detects a disconnect even if every worker hangs in the engine
            pollfd watched{
                .fd = kSocket, .events = POLLRDHUP, .revents = 0};  // reported even if frames are still queued
-           while (::poll(&watched, 1, -1) <= 0) ::poll(nullptr, 0, 200);
+           while (::poll(&watched, 1, -1) <= 0) sleep_until(Deadline::in_ms(200));
            ::kill(self, SIGUSR1);
          })
       .detach();

@@ -11,6 +11,7 @@
 #include <thread>
 
 #include "ragfs/base/one_shot_event.h"
+#include "ragfs/base/sleep.h"
 #include "tests/support/eventually.h"
 
 namespace ragfs {
@@ -69,7 +70,7 @@ TEST(SafetyForkGuard, DeferForkMayWaitForALaterDeferFork) {
     {
       const DeferFork defer_fork;
       entered.set();
-      OneShotEvent().wait_until(Deadline::in_ms(100));  // lets fork() begin to wait
+      sleep_until(Deadline::in_ms(100));  // lets fork() begin to wait
       std::jthread([&] {
         const DeferFork inner;
         finished = true;

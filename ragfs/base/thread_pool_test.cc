@@ -13,6 +13,7 @@
 
 #include "ragfs/base/one_shot_event.h"
 #include "ragfs/base/periodic_task.h"
+#include "ragfs/base/sleep.h"
 #include "tests/support/hooks/deterministic_scheduler.h"
 #include "tests/support/hooks/pause_points.h"
 
@@ -20,7 +21,7 @@ namespace ragfs {
 namespace {
 
 // Under a DeterministicScheduler, lets the other threads run for that much virtual time.
-void pass_virtual_ms(int64_t ms) { OneShotEvent().wait_until(Deadline::in_ms(ms)); }
+void pass_virtual_ms(int64_t ms) { sleep_until(Deadline::in_ms(ms)); }
 
 void refuse_new_threads() {
   PausePoints::set_handler("thread.start", [] { throw std::system_error(EAGAIN, std::generic_category()); });
@@ -150,8 +151,7 @@ TEST(PeriodicTask, StopInterruptsTheRunAndStartsNoOther) {
   int runs = 0;
   PeriodicTask task("test", [&] {
     ++runs;
-    OneShotEvent never_set;
-    wait_interruptibly(never_set, timeout);
+    sleep_interruptibly(timeout);
     return Deadline::in_ms(0);
   });
   EXPECT_TRUE(task.wake());

@@ -14,6 +14,7 @@
 #include "ragfs/base/hash.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/random.h"
+#include "ragfs/base/sleep.h"
 #include "ragfs/coordination/mutation_announcer.h"
 
 namespace ragfs {
@@ -127,8 +128,7 @@ std::optional<std::vector<uint64_t>> IntentLock::holders_of(const std::vector<Ob
 bool IntentLock::poll(int attempt) {
   // The random part separates two mutations that have given way to each other.
   const auto limit_ns = static_cast<uint64_t>(std::min(2 + attempt, kMaxLockPollMs) * kNsPerMs);
-  OneShotEvent never_set;
-  wait_interruptibly(never_set, Deadline::in_ns(static_cast<int64_t>(random_u64() % limit_ns)));
+  sleep_interruptibly(Deadline::in_ns(static_cast<int64_t>(random_u64() % limit_ns)));
   (void)is_interrupted();  // the pause may be too short to run the check
   Result<LogReply> reply = exchange(nullptr);
   if (!reply) return false;

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "ragfs/base/pause_point.h"
+#include "ragfs/base/sleep.h"
 #include "ragfs/coordination/intent_lock.h"
 
 namespace ragfs {
@@ -18,10 +19,9 @@ constexpr size_t kMaxSeenIntents = 16'384;
 
 // Returns false if `deadline` or an interrupt comes before `until`.
 bool sleep_before_deadline(Deadline until, Deadline deadline) {
-  OneShotEvent never_set;
   while (!until.expired()) {
     if (caller_gave_up(deadline)) return false;
-    wait_interruptibly(never_set, Deadline::earlier(until, deadline));
+    sleep_interruptibly(Deadline::earlier(until, deadline));
   }
   return true;
 }

@@ -8,8 +8,8 @@
 
 #include <algorithm>
 
-#include "ragfs/base/one_shot_event.h"
 #include "ragfs/base/random.h"
+#include "ragfs/base/sleep.h"
 
 namespace ragfs {
 namespace {
@@ -93,8 +93,7 @@ bool LockBackoff::wait(Deadline deadline) {
   if (++attempts_ <= kYields) {
     ::sched_yield();
   } else {
-    OneShotEvent never;
-    never.wait_until(Deadline::earlier(deadline, Deadline::in_ns(std::min((attempts_ - kYields) * kStepNs, kNsPerMs))));
+    sleep_until(Deadline::earlier(deadline, Deadline::in_ns(std::min((attempts_ - kYields) * kStepNs, kNsPerMs))));
   }
   return true;
 }

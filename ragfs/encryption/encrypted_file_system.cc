@@ -4,12 +4,11 @@
 
 #include <algorithm>
 #include <array>
-#include <chrono>
 #include <optional>
-#include <thread>
 #include <utility>
 
 #include "ragfs/base/interrupt.h"
+#include "ragfs/base/sleep.h"
 #include "ragfs/encryption/gated_file_system.h"
 #include "ragfs/encryption/storage_sample.h"
 #include "ragfs/fs/byte_range.h"
@@ -240,7 +239,7 @@ Result<bool> EncryptedFileSystem::read_modify_write(const Context& ctx, PathView
     if (replaced && *replaced) return true;
     if (!replaced && replaced.error().code != ErrorCode::would_block) return replaced;
     // would_block: another writer has locked the file until its sync finishes. Back off; a mismatch is retried at once.
-    if (!replaced) std::this_thread::sleep_for(std::chrono::microseconds(10 * attempt));
+    if (!replaced) sleep_until(Deadline::in_ns(int64_t{10'000} * attempt));
   }
   return fail(ErrorCode::would_block, fmt::format("{}: too many concurrent modifications; retry later", path.text()));
 }

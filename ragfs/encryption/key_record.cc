@@ -5,10 +5,10 @@
 #include <algorithm>
 #include <array>
 #include <charconv>
-#include <chrono>
 #include <string>
-#include <thread>
 #include <utility>
+
+#include "ragfs/base/sleep.h"
 
 namespace ragfs {
 namespace {
@@ -80,7 +80,7 @@ Result<RootKeyId> KeyRecord::sealing_key(Deadline deadline) {
       return key;
     }
     if (deadline.expired()) break;
-    std::this_thread::sleep_for(std::chrono::milliseconds(attempt));  // the other writer may still be syncing
+    sleep_until(Deadline::in_ms(attempt));  // the other writer may still be syncing
   }
   return fail(ErrorCode::would_block, fmt::format("{}: too many concurrent modifications; retry later", guard_.text()));
 }

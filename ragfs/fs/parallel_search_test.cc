@@ -8,6 +8,7 @@
 #include <thread>
 
 #include "ragfs/base/interrupt.h"
+#include "ragfs/base/sleep.h"
 #include "ragfs/fs/grep.h"
 #include "tests/support/fake_file_system.h"
 
@@ -92,8 +93,7 @@ TEST_F(ParallelGrep, CancellationInterruptsAWaitingWorker) {
     if (std::this_thread::get_id() == caller_) return worker_started.wait_until(limit);
     cancelled = true;
     worker_started.set();
-    OneShotEvent never;
-    wait_interruptibly(never, limit);
+    sleep_interruptibly(limit);
     EXPECT_FALSE(limit.expired());
     return false;
   };

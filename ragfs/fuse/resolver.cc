@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "ragfs/base/sleep.h"
 #include "ragfs/fuse/errors.h"
 #include "ragfs/fuse/retry.h"
 
@@ -71,7 +72,7 @@ Result<LockedNode> Resolver::lock_between_appends(NodeId id, pid_t thread) {
     if (!node || !node->file || !node->file->may_have_partial_append(thread) || waited_ms == kMaxWaitMs) return node;
     node->held.release();
     loop_.before_blocking();
-    pause_until(Deadline::in_ms(1));
+    sleep_interruptibly(Deadline::in_ms(1));
   }
 }
 

@@ -4,17 +4,10 @@
 
 #include "ragfs/base/backoff.h"
 #include "ragfs/base/interrupt.h"
-#include "ragfs/base/one_shot_event.h"
+#include "ragfs/base/sleep.h"
 #include "ragfs/file_system.h"
 
 namespace ragfs::fuse {
-
-// Sleeps. Returns false if the thread was interrupted.
-inline bool pause_until(Deadline time) {
-  OneShotEvent never_set;
-  wait_interruptibly(never_set, time);
-  return !is_interrupted();
-}
 
 inline bool is_server(const FileSystemTraits& traits) { return traits.late_apply_bound_ms > 0; }
 
@@ -42,8 +35,8 @@ auto retry_while(Deadline deadline, const auto& may_repeat, const auto& attempt)
   for (Backoff backoff(/*first_ms=*/2, /*max_ms=*/500);;) {
     auto result = attempt();
     if (result || !may_repeat(result.error())) return result;
-    const bool has_waited = pause_until(Deadline::earlier(deadline, Deadline::in_ns(backoff.next_ns())));
-    if (!has_waited || deadline.expired()) return result;
+    sleep_interruptibly(Deadline::earlier(deadline, Deadline::in_ns(backoff.next_ns())));
+    if (is_interrupted() || deadline.expired()) return result;
   }
 }
 

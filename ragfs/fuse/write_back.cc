@@ -5,6 +5,7 @@
 #include <utility>
 #include <vector>
 
+#include "ragfs/base/sleep.h"
 #include "ragfs/fuse/errors.h"
 #include "ragfs/fuse/retry.h"
 
@@ -142,7 +143,7 @@ size_t WriteBack::drain() {
       const bool is_locked = errno_of(flushed.error()) == EBUSY;
       if (may_recover && !is_locked) outages.emplace(&traits, flushed.error());
     }
-    if (!waiting.empty()) pause_until(Deadline::in_ms(kPauseMs));
+    if (!waiting.empty()) sleep_interruptibly(Deadline::in_ms(kPauseMs));
   }
   return failures;
 }

@@ -5,8 +5,8 @@
 #include <cerrno>
 #include <utility>
 
-#include "ragfs/base/one_shot_event.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/base/sleep.h"
 #include "ragfs/fs/file_system_wrapper.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/reserved_paths.h"
@@ -112,7 +112,7 @@ Result<void> promote(const Context& ctx, FileSystem& raw) {
   RAGFS_RETURN_IF_ERROR(store_role(ctx, raw, BackupRole::promoting));
   // This wait ignores the deadline. Callers with short ones would otherwise never complete the promotion.
   const Deadline end = Deadline::in_ms(kPromotionWaitMs);
-  OneShotEvent().wait_until(end);
+  sleep_until(end);
   if (!end.expired()) return fail(ErrorCode::cancelled, "interrupted while a backup was promoted; try again");
   return store_role({.cancelled = ctx.cancelled}, raw, BackupRole::promoted);
 }

@@ -4,8 +4,8 @@
 
 #include <utility>
 
-#include "ragfs/base/one_shot_event.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/base/sleep.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/mirror/ownership.h"
 #include "ragfs/mirror/parallel.h"
@@ -187,7 +187,7 @@ Result<void> Reconciler::settle_loss() {
     return pruner_.remove_lost();  // only directories are left if the hold has ended
   }
   for (int i = 0; i < kLossRechecks && is_large_loss(); ++i) {
-    OneShotEvent().wait_until(Deadline::in_ms(kLossRecheckPauseMs));
+    sleep_until(Deadline::in_ms(kLossRecheckPauseMs));
     RAGFS_RETURN_IF_ERROR(pruner_.recheck_lost());
   }
   if (is_large_loss()) return set_hold(counts().lost_files);

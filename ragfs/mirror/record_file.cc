@@ -6,8 +6,8 @@
 
 #include "ragfs/base/backoff.h"
 #include "ragfs/base/hash.h"
-#include "ragfs/base/one_shot_event.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/base/sleep.h"
 
 namespace ragfs {
 namespace {
@@ -93,7 +93,7 @@ Result<void> update_file(const Context& ctx, FileSystem& files, PathView path, c
     }
     RAGFS_ASSIGN_OR_RETURN(const bool is_swapped, swap_contents(ctx, files, path, stored, edited));
     if (is_swapped) return make_durable(ctx, files, path);
-    OneShotEvent().wait_until(Deadline::earlier(ctx.deadline, Deadline::in_ns(backoff.next_ns())));
+    sleep_until(Deadline::earlier(ctx.deadline, Deadline::in_ns(backoff.next_ns())));
   }
   return fail(ErrorCode::would_block, fmt::format("{}: too many concurrent modifications", path.text()));
 }

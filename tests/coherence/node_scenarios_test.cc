@@ -10,6 +10,7 @@
 #include <utility>
 
 #include "ragfs/backends/mem/mem_backend.h"
+#include "ragfs/base/sleep.h"
 #include "ragfs/base/thread.h"
 #include "ragfs/cache/cached_file_system.h"
 #include "ragfs/coordination/epoch/record_log_source.h"
@@ -65,7 +66,7 @@ class RemoteEpochStore final : public EpochStore {
 
   Result<StoredEpoch> read_epoch(Deadline /*deadline*/) override {
     if (links_.reaches_record) return record_;
-    stress::idle_until(Deadline::in_ms(1'600));  // a lease ends meanwhile, before the node learns of the failure
+    sleep_until(Deadline::in_ms(1'600));  // a lease ends meanwhile, before the node learns of the failure
     return fail(ErrorCode::timeout, "the record is unreachable");
   }
   Result<bool> swap_epoch(std::string_view version, std::string_view bytes, Deadline /*deadline*/) override {
@@ -244,7 +245,7 @@ bool write_is_overtaken_in_a_new_epoch() {
     cluster.primary.log = private_ring();
     fast.write("second");
     // The slow node must join the new epoch before its commit. A later floor would hide the stored value.
-    stress::idle_until(Deadline::in_ms(kLeaseMs));
+    sleep_until(Deadline::in_ms(kLeaseMs));
     (void)slow.fs->read(Context(), PathView::from_normal("/g"), 0, 0);
   });
   slow.write("first");
@@ -278,7 +279,7 @@ bool flight_without_a_log() {
   TestCluster::at_next("fill.after_backend_read", [&] {
     writer.write("new");
     follower = Thread("follower", [&] { seen = reader.read(); });
-    stress::idle_until(Deadline::in_ms(1));
+    sleep_until(Deadline::in_ms(1));
   });
   (void)reader.read();
   follower.join();
@@ -293,7 +294,7 @@ bool writer_with_another_ring(bool leaves) {
   writer.write("new");
   if (leaves) {
     writer.fs.reset();
-    stress::idle_until(Deadline::in_ms(kLeaseMs));
+    sleep_until(Deadline::in_ms(kLeaseMs));
   }
   return reader.read() != "new";
 }

@@ -1,6 +1,7 @@
 // Runs the real lock files and IntentLock of several processes under DeterministicScheduler. A seed repeats a run.
 #include <gtest/gtest.h>
 
+#include "ragfs/base/sleep.h"
 #include "tests/support/hooks/deterministic_scheduler.h"
 
 #if defined(RAGFS_TEST_HOOKS)
@@ -83,7 +84,7 @@ class LockSimulation : public testing::TestWithParam<bool> {
     const Context ctx;
     work(hold->bound(ctx));
     // Stays long enough for the delayed requests of the others, unless it has noticed the loss of its lock.
-    if (check_lock(hold->bound(ctx)) && !one_in(4)) (void)OneShotEvent().wait_until(Deadline::in_ms(1'000));
+    if (check_lock(hold->bound(ctx)) && !one_in(4)) sleep_until(Deadline::in_ms(1'000));
     held_.erase(entry);
     ++successes_;
   }

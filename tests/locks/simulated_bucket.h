@@ -14,8 +14,8 @@
 #include <vector>
 
 #include "ragfs/backend.h"
-#include "ragfs/base/one_shot_event.h"
 #include "ragfs/base/random.h"
+#include "ragfs/base/sleep.h"
 #include "ragfs/coordination/intent_lock.h"
 #include "ragfs/fs/lock_expiry.h"
 
@@ -33,7 +33,7 @@ inline bool one_in(uint64_t n) { return random_u64() % n == 0; }
 // Most pauses are short. Some outlast a whole operation of another process, but none outlasts a lock.
 inline void simulated_pause() {
   const uint64_t limit_ms = one_in(25) ? 400 : 2;
-  (void)OneShotEvent().wait_until(Deadline::in_ns(static_cast<int64_t>(random_u64() % (limit_ms * kNsPerMs))));
+  sleep_until(Deadline::in_ns(static_cast<int64_t>(random_u64() % (limit_ms * kNsPerMs))));
 }
 
 class SimulatedBucket final : public Backend {

@@ -5,7 +5,7 @@
 
 #include <functional>
 
-#include "ragfs/base/one_shot_event.h"
+#include "ragfs/base/sleep.h"
 
 namespace ragfs {
 
@@ -14,7 +14,7 @@ namespace ragfs {
   const Deadline deadline = Deadline::in_ms(60'000);
   while (!condition()) {
     if (deadline.expired()) return false;
-    OneShotEvent().wait_until(Deadline::in_ms(5));
+    sleep_until(Deadline::in_ms(5));
   }
   return true;
 }

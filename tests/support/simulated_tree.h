@@ -11,7 +11,7 @@
 #include <memory>
 #include <vector>
 
-#include "ragfs/base/interrupt.h"
+#include "ragfs/base/sleep.h"
 #include "ragfs/coordination/coordinator.h"
 #include "ragfs/coordination/ring_log.h"
 #include "tests/support/hooks/deterministic_scheduler.h"
@@ -65,10 +65,7 @@ class SimulatedTree : public ::testing::Test {
     std::unique_ptr<Coordinator> coordinator;  // last, because its thread uses the other members
   };
 
-  static void sleep_ms(int64_t ms) {
-    OneShotEvent never_set;
-    wait_interruptibly(never_set, Deadline::in_ms(ms));
-  }
+  static void sleep_ms(int64_t ms) { sleep_interruptibly(Deadline::in_ms(ms)); }
   template <typename Work>
   static int64_t duration_ms(Work work) {
     const int64_t start_ns = boot_clock().monotonic_ns();

@@ -18,6 +18,14 @@ def blank(match: re.Match) -> str:
 EVERY = r".*"
 # unique_ptr<T>(new T(...)) is needed to call a private constructor.
 OWNED_NEW = re.compile(r"(?:unique_ptr<[^;()]*>|Ref(?<!\wRef))\s*\w*\(new\b")
+# A wait that only its timeout can end.
+DISGUISED_SLEEP = "|".join([
+    r"\b(?:OneShotEvent|CondVar)(?:\(\)|\{\})\s*\.",  # on a temporary
+    # On a variable whose later uses in the file are all waits. Another file may signal a member, whose name ends in _.
+    r"\b(?:OneShotEvent|CondVar) (?P<name>\w*[^\W_])(?:\{\})?;"
+    r"(?=[\s\S]*\b(?P=name)\b)(?![\s\S]*(?<!wait_interruptibly\()(?<!::)\b(?P=name)\b(?!\.wait))",
+    r"\bp?poll\(\s*(?:nullptr|NULL|0)\s*,|(?<![\w.>])p?select\(\s*0\s*,",  # on no descriptor
+])
 # (keyword, pattern, advice, exempt files, pattern of the files to check). The slow pattern runs only on files that
 # contain the keyword. Plugins and examples cannot use ragfs/base.
 BANNED = [
@@ -32,8 +40,10 @@ BANNED = [
     ("std::c[oel]", r"\bstd::(cout|cerr|clog)\b", "only the CLI may write to the console", allowed.CONSOLE,
      r"(?!ragfs/cli/|examples/).*"),
     ("using", r"\busing\s+namespace\s+(?!std::(\w+::)?\w*literals)", "qualify the names instead", set(), EVERY),
-    ("sleep", r"\b(sleep_for|sleep_until|usleep|nanosleep)\b|(?<![\w.:>])sleep\s*\(",
+    ("sleep", r"\b(sleep_for|sleep_until|sleep_interruptibly|clock_nanosleep|usleep|nanosleep)\b|(?<![\w.:>])sleep\s*\(",
      "use a deadline, or in tests a pause point (tests/support/hooks/pause_points.h)", allowed.SLEEPS, EVERY),
+    ("OneShotEvent|CondVar|poll|select", DISGUISED_SLEEP, "this wait is a sleep; use ragfs/base/sleep.h",
+     {"ragfs/base/sleep.h", "tests/support/hooks/deterministic_scheduler_test.cc"}, EVERY),
     ("DISABLED_", r"\bDISABLED_", "fix or delete the test", set(), EVERY),
     ("GTEST_SKIP", r"\bGTEST_SKIP\s*\(\s*\)\s*;", "give a reason: GTEST_SKIP() << reason", set(), EVERY),
 ]

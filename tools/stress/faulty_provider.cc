@@ -5,8 +5,8 @@
 #include <cstdlib>
 #include <utility>
 
+#include "ragfs/base/sleep.h"
 #include "tools/stress/random.h"
-#include "tools/stress/scratch.h"
 
 namespace ragfs::stress {
 namespace {
@@ -51,7 +51,7 @@ FaultyProvider::Fault FaultyProvider::draw_fault() {
 
 void FaultyProvider::maybe_stall() {
   if (!chance(faults_.slow)) return;
-  idle_until(Deadline::in_ns(static_cast<int64_t>(draw()) % faults_.max_slow_us * 1'000));
+  sleep_until(Deadline::in_ns(static_cast<int64_t>(draw()) % faults_.max_slow_us * 1'000));
 }
 
 bool FaultyProvider::persist(const DelayedWrite& write) {

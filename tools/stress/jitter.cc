@@ -5,9 +5,9 @@
 #include <string_view>
 #include <thread>
 
+#include "ragfs/base/sleep.h"
 #include "tests/support/hooks/pause_points.h"
 #include "tools/stress/random.h"
-#include "tools/stress/scratch.h"
 
 namespace ragfs::stress {
 namespace {
@@ -19,7 +19,7 @@ constexpr uint64_t kMaxSleepUs = 2'000;
 void maybe_pause(std::atomic<uint64_t>& state) {
   Random random(state.fetch_add(1, std::memory_order_relaxed));
   if (random.below(kSleepOneIn) == 0) {
-    idle_until(Deadline::in_ns(static_cast<int64_t>(random.below(kMaxSleepUs)) * 1'000));
+    sleep_until(Deadline::in_ns(static_cast<int64_t>(random.below(kMaxSleepUs)) * 1'000));
   } else if (random.below(kYieldOneIn) == 0) {
     std::this_thread::yield();
   }

@@ -8,8 +8,6 @@
 #include <ctime>
 #include <filesystem>
 
-#include "ragfs/base/sync.h"
-
 namespace ragfs::stress {
 namespace {
 
@@ -58,14 +56,6 @@ ScratchDirectory::~ScratchDirectory() {
   std::error_code ignored;
   std::filesystem::remove_all(path_, ignored);
   if (lock_fd_ >= 0) ::close(lock_fd_);
-}
-
-void idle_until(Deadline until) {
-  Mutex mutex;
-  CondVar never;
-  const MutexLock lock(mutex);
-  while (never.wait_until(mutex, until)) {
-  }
 }
 
 }  // namespace ragfs::stress

@@ -1,4 +1,4 @@
-// ScratchDirectory, a temporary directory that its destructor removes, and idle_until().
+// ScratchDirectory, a temporary directory that its destructor removes.
 //
 // The directory is in /dev/shm if that has enough space. Its owner holds a file lock on it. A later process removes any
 // directory that is no longer locked, which cleans up after killed processes.
@@ -31,8 +31,5 @@ class ScratchDirectory {
   const std::string path_;
   const int lock_fd_;
 };
-
-// Sleeps until the deadline. Under DeterministicScheduler it uses simulated time and lets other threads run.
-void idle_until(Deadline until);
 
 }  // namespace ragfs::stress

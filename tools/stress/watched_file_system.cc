@@ -5,10 +5,10 @@
 #include <utility>
 
 #include "ragfs/base/hash.h"
+#include "ragfs/base/sleep.h"
 #include "ragfs/clock.h"
 #include "ragfs/coordination/intent_lock.h"
 #include "tools/stress/read_dirs_below.h"
-#include "tools/stress/scratch.h"
 
 namespace ragfs::stress {
 namespace {
@@ -47,7 +47,7 @@ uint32_t WatchedFileSystem::draw() {
 void WatchedFileSystem::maybe_stall() {
   if (!chance(faults_.slow)) return;
   const int64_t us = static_cast<int64_t>(draw()) % faults_.max_slow_us;
-  idle_until(Deadline::in_ns(us * 1'000));
+  sleep_until(Deadline::in_ns(us * 1'000));
 }
 
 void WatchedFileSystem::observe(size_t index, uint64_t from, uint64_t to) {

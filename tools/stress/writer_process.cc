@@ -6,7 +6,7 @@
 #include <sstream>
 #include <utility>
 
-#include "tools/stress/scratch.h"
+#include "ragfs/base/sleep.h"
 
 namespace ragfs::stress {
 namespace {
@@ -45,7 +45,7 @@ class WriterProcess {
   void control_workload(Stack& stack) {
     uint64_t done = 0;
     while (done < plan_.operations && !has_violation() && !config_.deadline.expired()) {
-      idle_until(Deadline::in_ms(kProgressPollMs));
+      sleep_until(Deadline::in_ms(kProgressPollMs));
       counts_.publish(stack);
       done = counts_.all.operations.load() - earlier_operations_;
       if (!offline_ || done < plan_.outage_operations) continue;
@@ -55,7 +55,7 @@ class WriterProcess {
     counts_.phase.store(ProcessPhase::workload_done);
     const Deadline kill_deadline = Deadline::in_ms(kKillTimeoutMs);
     while (plan_.kill_phase == ProcessPhase::workload_done && !has_violation() && !kill_deadline.expired()) {
-      idle_until(Deadline::in_ms(kProgressPollMs));
+      sleep_until(Deadline::in_ms(kProgressPollMs));
       counts_.publish(stack);
     }
   }

@@ -8,6 +8,7 @@
 #include "ragfs/backends/local/temp_files.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/random.h"
+#include "ragfs/base/sleep.h"
 #include "ragfs/fs/lock_expiry.h"
 
 namespace ragfs {
@@ -143,7 +144,7 @@ Result<EntryLock::Held> EntryLock::acquire(PosixFiles& files, const Context& ctx
       return fail(ErrorCode::would_block,
                   fmt::format("{}: another process is changing the file; try again", path.text()), EAGAIN);
     }
-    OneShotEvent().wait_until(Deadline::in_ns(static_cast<int64_t>(random_u64() % kMaxEntryPauseNs)));
+    sleep_until(Deadline::in_ns(static_cast<int64_t>(random_u64() % kMaxEntryPauseNs)));
   }
 }
 

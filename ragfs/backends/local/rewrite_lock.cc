@@ -2,18 +2,16 @@
 
 #include <fmt/format.h>
 
-#include <chrono>
-#include <thread>
-
 #include "ragfs/backends/local/local_paths.h"
 #include "ragfs/base/interrupt.h"
+#include "ragfs/base/sleep.h"
 
 namespace ragfs {
 namespace {
 
 constexpr int64_t kMaxRewriteWaitMs = 30'000;
 constexpr int64_t kMaxReaderWaitMs = 5'000;
-constexpr std::chrono::microseconds kRewritePollInterval(200);
+constexpr int64_t kRewritePollNs = 200'000;
 
 struct flock rewrite_range(short type) {
   struct flock range = {};
@@ -50,7 +48,7 @@ Result<std::unique_ptr<RewriteLock>> RewriteLock::acquire(PosixFiles& files, int
       return fail(ErrorCode::would_block,
                   fmt::format("{}: the file is locked by another process; try again", path.text()), EAGAIN);
     }
-    std::this_thread::sleep_for(kRewritePollInterval);
+    sleep_until(Deadline::in_ns(kRewritePollNs));
   }
 }
 

@@ -4,6 +4,7 @@
 
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/pause_point.h"
+#include "ragfs/base/sleep.h"
 #include "ragfs/fs/names.h"
 
 namespace ragfs {
@@ -83,7 +84,6 @@ Result<void> Mutation::publish(std::span<const NewValue> values, Deadline deadli
 
 Result<void> Mutation::wait_for_late_requests(Deadline deadline) const {
   if (settled_.expired()) return {};
-  OneShotEvent never_set;
   while (!settled_.expired()) {
     if (deadline.expired() || is_interrupted()) {
       return std::unexpected(Error{.code = ErrorCode::timeout,
@@ -92,7 +92,7 @@ Result<void> Mutation::wait_for_late_requests(Deadline deadline) const {
                                    .client_safe = true,
                                    .flags = {.outcome_unknown = true}});
     }
-    (void)wait_interruptibly(never_set, Deadline::earlier(settled_, deadline));
+    sleep_interruptibly(Deadline::earlier(settled_, deadline));
   }
   return {};
 }

@@ -6,7 +6,7 @@
 #include <nlohmann/json.hpp>
 
 #include "ragfs/backend.h"
-#include "ragfs/base/one_shot_event.h"
+#include "ragfs/base/sleep.h"
 #include "ragfs/cli/commands/command_support.h"
 #include "ragfs/cli/commands/commands.h"
 #include "ragfs/cli/output/progress.h"
@@ -62,7 +62,7 @@ void wait_for_watchers(const Instance& instance, const Context& context) {
   const Deadline deadline = Deadline::in_ms(10'000);
   while (std::ranges::any_of(instance.cache_report().mounts, is_starting)) {
     if (deadline.expired() || context.should_stop()) return;
-    OneShotEvent().wait_until(Deadline::in_ms(20));
+    sleep_until(Deadline::in_ms(20));
   }
 }
 

@@ -17,6 +17,7 @@
 #include <vector>
 
 #include "ragfs/base/interrupt.h"
+#include "ragfs/base/sleep.h"
 
 namespace ragfs::s3 {
 namespace {
@@ -130,7 +131,7 @@ Result<std::string> run_credential_process(const std::string& command, Deadline 
       if (too_large) return too_much_output();
       return fail(ErrorCode::timeout, words[0] + " did not exit in time");
     }
-    ::poll(nullptr, 0, kExitPollMs);
+    sleep_until(Deadline::in_ms(kExitPollMs));
   }
   if (output.is_too_large()) return too_much_output();
   if (status == 0) return output.text();

@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "ragfs/base/interrupt.h"
+#include "ragfs/base/sleep.h"
 #include "ragfs/clock.h"
 
 namespace ragfs::sql {
@@ -65,7 +66,7 @@ Cell sqlite_cell(sqlite3_stmt* statement, int column) {
 bool may_retry_busy(Deadline busy_end) {
   if (busy_end.expired() || should_abandon_wait()) return false;
   // Sleep for 1 ms (the event is never set), because SQLite reports some conflicts without waiting.
-  OneShotEvent().wait_until(Deadline::in_ms(1));
+  sleep_until(Deadline::in_ms(1));
   return true;
 }
 

@@ -23,6 +23,7 @@
 
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/random.h"
+#include "ragfs/base/sleep.h"
 #include "ragfs/coordination/epoch/epoch_record.h"
 #include "ragfs/coordination/epoch/log_opener.h"
 #include "ragfs/coordination/rules.h"
@@ -374,8 +375,7 @@ class RecordLogSource final : public LogSource {
   // Sleeps until this node may make the record active, or until another node may have done so.
   Result<void> wait_while_pending(Deadline deadline) const {
     const Deadline wake = Deadline::in_ns(std::min(seen_.first_seen_ns + kEpochLeaseNs - now_ns(), kPendingPollNs));
-    OneShotEvent never;
-    wait_interruptibly(never, Deadline::earlier(wake, deadline));
+    sleep_interruptibly(Deadline::earlier(wake, deadline));
     if (!deadline.expired() && !is_interrupted()) return {};
     return fail(ErrorCode::timeout, "timed out while the users of this backend changed to another log; try again");
   }

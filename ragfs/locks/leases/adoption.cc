@@ -2,6 +2,7 @@
 
 #include "ragfs/base/backoff.h"
 #include "ragfs/base/interrupt.h"
+#include "ragfs/base/sleep.h"
 #include "ragfs/locks/leases/lock_names.h"
 #include "ragfs/locks/leases/lock_wait.h"
 
@@ -43,8 +44,7 @@ Result<std::optional<LeaseStore::Requests>> adopt_or_wait(
     const bool was_renewed = holder.lock_path == previous.lock_path && holder.renewed_ns != previous.renewed_ns;
     if (holder.is_running || was_renewed) break;
     previous = holder;
-    OneShotEvent never_set;
-    (void)wait_interruptibly(never_set, Deadline::in_ns(backoff.next_ns()));
+    sleep_interruptibly(Deadline::in_ns(backoff.next_ns()));
   }
   return std::nullopt;
 }

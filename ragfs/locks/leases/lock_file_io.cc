@@ -4,9 +4,9 @@
 #include <map>
 #include <set>
 
-#include "ragfs/base/one_shot_event.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
+#include "ragfs/base/sleep.h"
 #include "ragfs/clock.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/reserved_paths.h"
@@ -49,7 +49,7 @@ bool responds_soon(FileSystem& backend, PathView file) {
 }  // namespace
 
 void pause_before_retry(int attempt) {
-  if (attempt > 0) (void)OneShotEvent().wait_until(Deadline::in_ms(attempt));
+  if (attempt > 0) sleep_until(Deadline::in_ms(attempt));
 }
 
 // Where directories are implicit, a lock file makes its parents appear and disappear, so the cache must see it.

@@ -17,6 +17,7 @@
 #include <cstring>
 #include <utility>
 
+#include "ragfs/base/sleep.h"
 #include "ragfs/providers/plugin/get_batcher.h"
 #include "ragfs/ragfs_engine_v1.h"
 
@@ -306,7 +307,7 @@ void HostSession::watch() {
       uint64_t count = 0;
       (void)!::read(handover_fd_, &count, sizeof count);
     } else if (!begin_reading()) {
-      ::poll(nullptr, 0, 1);  // the host has hung up, but a caller is still reading; retry in 1 ms
+      sleep_until(Deadline::in_ms(1));  // the host has hung up, but a caller is still reading; retry in 1 ms
       continue;
     }
     do {
@@ -364,7 +365,7 @@ bool HostSession::reap(Deadline deadline) {
     // ECHILD also means that the host has exited: the application has reaped it, or ignores SIGCHLD.
     reaped_ = ended == pid_ || (ended < 0 && errno != EINTR);
     if (reaped_ || deadline.expired()) return reaped_;
-    ::poll(nullptr, 0, kReapMs);  // poll, because older kernels lack pidfd
+    sleep_until(Deadline::in_ms(kReapMs));  // poll, because older kernels lack pidfd
   }
 }
 

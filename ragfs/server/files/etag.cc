@@ -5,7 +5,7 @@
 #include <algorithm>
 
 #include "ragfs/base/hash.h"
-#include "ragfs/base/one_shot_event.h"
+#include "ragfs/base/sleep.h"
 #include "ragfs/server/routes/reply.h"
 
 namespace ragfs::server {
@@ -68,7 +68,7 @@ Result<TaggedFile> read_tagged(FileSystem& fs, const Context& ctx, PathView path
   // just modified, sleep until that tick has ended. Any write after this function returns then changes the tag, so the
   // caller can detect it by comparing tags.
   const int64_t age_ns = Clock::system().wall_ns() - std::max<int64_t>(info->mtime_ns, 0);
-  if (age_ns >= 0 && age_ns < kTimestampTickNs) OneShotEvent().wait_until(Deadline::in_ns(kTimestampTickNs - age_ns));
+  if (age_ns >= 0 && age_ns < kTimestampTickNs) sleep_until(Deadline::in_ns(kTimestampTickNs - age_ns));
   const FileMeta meta{.size = info->size, .mtime_ns = info->mtime_ns, .version = version};
   return TaggedFile{*std::move(info), version_etag(meta), std::nullopt, meta};
 }

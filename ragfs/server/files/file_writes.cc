@@ -4,7 +4,7 @@
 
 #include "ragfs/base/backoff.h"
 #include "ragfs/base/drop_value.h"
-#include "ragfs/base/one_shot_event.h"
+#include "ragfs/base/sleep.h"
 #include "ragfs/fs/confirmed_stat.h"
 #include "ragfs/fs/data_source.h"
 #include "ragfs/server/limits/request_memory.h"
@@ -55,8 +55,7 @@ Result<void> begin_attempt(const Call& call, PathView path, int attempt) {
                             fmt::format("{}: another process keeps changing the file; try again", path.text()));
   }
   if (attempt == 0) return {};
-  // The event is never set, so this is a sleep.
-  OneShotEvent().wait_until(Deadline::earlier(call.context.deadline, Deadline::in_ns(kSwapBackoff.delay_ns(attempt))));
+  sleep_until(Deadline::earlier(call.context.deadline, Deadline::in_ns(kSwapBackoff.delay_ns(attempt))));
   return {};
 }
 

@@ -5,7 +5,7 @@
 
 #include <cerrno>
 
-#include "ragfs/base/one_shot_event.h"
+#include "ragfs/base/sleep.h"
 #include "ragfs/store/disk/fence_rules.h"
 #include "tests/mutants/mutants.h"
 #include "tests/support/faulty_files.h"
@@ -186,8 +186,7 @@ TEST(DiskFence, FenceDiscardsTheDeferredSyncfs) {
   clock.clock.advance_ms(10'001);
   fence.fence("operator", DiskOp::write, EROFS);
   const uint64_t before = clock.calls;
-  OneShotEvent never;
-  EXPECT_FALSE(never.wait_until(Deadline::in_ms(50)));
+  sleep_until(Deadline::in_ms(50));
   EXPECT_LT(clock.calls - before, 20U);
 }
 

@@ -8,8 +8,8 @@
 #include <string>
 #include <utility>
 
-#include "ragfs/base/one_shot_event.h"
 #include "ragfs/base/pause_point.h"
+#include "ragfs/base/sleep.h"
 #include "ragfs/store/disk/aligned_buffer.h"
 
 namespace ragfs {
@@ -55,8 +55,7 @@ DiskReader::DiskReader(const DiskTierConfig& config, DiskIo& io, const DiskStatu
 
 void DiskReader::stop() {
   pool_.stop();
-  OneShotEvent timer;  // never set
-  while (reap() > 0) (void)timer.wait_until(Deadline::in_ms(kReapIntervalMs));
+  while (reap() > 0) sleep_until(Deadline::in_ms(kReapIntervalMs));
 }
 
 std::optional<DiskHit> DiskReader::read(std::string_view key, uint64_t hash, Deadline deadline) {
