@@ -11,7 +11,7 @@
 #include "openviking/snapshots/snapshot_index.h"
 #include "ragfs/base/features.h"
 #include "ragfs/base/interrupt.h"
-#include "ragfs/cache/read_executor.h"
+#include "ragfs/base/parallel_loop.h"
 #include "ragfs/clock.h"
 #include "ragfs/fs/utf8.h"
 
@@ -41,9 +41,8 @@ std::vector<ClientResult<FileContent>> read_contents(ClientReader& reader, const
                                                      const std::vector<std::string>& paths, bool with_versions) {
   std::vector<ClientResult<FileContent>> contents(paths.size());
   if (with_versions) {
-    ReadExecutor(kParallelReads).for_each(paths.size(), [&](size_t i) {
-      contents[i] = reader.read_file(ctx, paths[i]);
-    });
+    parallel_for("ragfs-read", paths.size(), kParallelReads,
+                 [&](size_t i) { contents[i] = reader.read_file(ctx, paths[i]); });
     return contents;
   }
   std::ranges::transform(reader.read_many(ctx, paths), contents.begin(), [](const ClientResult<Bytes>& data) {

@@ -4,8 +4,8 @@
 #include <exception>
 #include <utility>
 
+#include "ragfs/base/parallel_loop.h"
 #include "ragfs/base/pause_point.h"
-#include "ragfs/cache/read_executor.h"
 #include "ragfs/cache/scan/scan_plan.h"
 
 namespace ragfs {
@@ -54,7 +54,7 @@ size_t ParallelListing::requests() const {
 Result<void> ParallelListing::run() {
   work(0, kSequentialRequests);
   if (requests() == kSequentialRequests) {
-    ReadExecutor(kMaxWorkers).for_each(kMaxWorkers, [&](size_t worker) { work(worker, kMaxRequests); });
+    parallel_for("ragfs-read", kMaxWorkers, kMaxWorkers, [&](size_t worker) { work(worker, kMaxRequests); });
   }
   const MutexLock lock(mutex_);
   if (result_ && !ranges_.empty()) return fail(ErrorCode::too_large, "too many pages");

@@ -1,4 +1,4 @@
-#include "ragfs/cache/read_executor.h"
+#include "ragfs/base/parallel_loop.h"
 
 #include <gtest/gtest.h>
 
@@ -7,23 +7,25 @@
 #include <thread>
 #include <vector>
 
+#include "tests/support/eventually.h"
+
 namespace ragfs {
 namespace {
 
-TEST(ReadExecutor, RunsEachItemOnce) {
-  ReadExecutor executor(4);
+TEST(ParallelLoop, RunsEachItemOnce) {
+  ParallelLoop loop({.name = "test", .width = 4, .max_width = 12});
   for (const size_t count : {0U, 1U, 3U, 1000U}) {
     std::vector<std::atomic<int>> done(count);
-    executor.for_each(count, [&](size_t i) { ++done[i]; });
+    loop.for_each(count, 4, [&](size_t i) { ++done[i]; });
     for (size_t i = 0; i < count; ++i) EXPECT_EQ(done[i].load(), 1) << i;
   }
 }
 
-TEST(ReadExecutor, LimitsConcurrencyToItsWidth) {
-  ReadExecutor executor(3);
+TEST(ParallelLoop, LimitsConcurrencyToItsWidth) {
+  ParallelLoop loop({.name = "test", .width = 3, .max_width = 9});
   std::atomic<int> active{0};
   std::atomic<int> peak{0};
-  executor.for_each(200, [&](size_t) {
+  loop.for_each(200, 3, [&](size_t) {
     const int running = ++active;
     int seen = peak.load();
     while (seen < running && !peak.compare_exchange_weak(seen, running)) {
@@ -34,35 +36,45 @@ TEST(ReadExecutor, LimitsConcurrencyToItsWidth) {
   EXPECT_LE(peak.load(), 3);
 }
 
-TEST(ReadExecutor, CallersDoNotBlockEachOther) {
-  ReadExecutor executor(2);
+TEST(ParallelLoop, CallersDoNotBlockEachOther) {
+  ParallelLoop loop({.name = "test", .width = 2, .max_width = 6});
   std::atomic<bool> released{false};
   std::atomic<int> waiting{0};
   std::thread stuck([&] {
-    executor.for_each(2, [&](size_t) {
+    loop.for_each(2, 2, [&](size_t) {
       ++waiting;
       while (!released.load()) std::this_thread::yield();
     });
   });
   while (waiting.load() < 2) std::this_thread::yield();  // the only worker is busy
   std::atomic<int> done{0};
-  executor.for_each(10, [&](size_t) { ++done; });
+  loop.for_each(10, 2, [&](size_t) { ++done; });
   EXPECT_EQ(done.load(), 10);
   released = true;
   stuck.join();
 }
 
-TEST(ReadExecutor, SupportsConcurrentCallers) {
-  ReadExecutor executor(4);
+TEST(ParallelLoop, SupportsConcurrentCallers) {
+  ParallelLoop loop({.name = "test", .width = 4, .max_width = 12});
   std::atomic<uint64_t> done{0};
   std::vector<std::thread> callers;
   for (int t = 0; t < 8; ++t) {
     callers.emplace_back([&] {
-      for (int round = 0; round < 50; ++round) executor.for_each(20, [&](size_t) { ++done; });
+      for (int round = 0; round < 50; ++round) loop.for_each(20, 4, [&](size_t) { ++done; });
     });
   }
   for (std::thread& caller : callers) caller.join();
   EXPECT_EQ(done.load(), 8U * 50 * 20);
+}
+
+TEST(ParallelLoop, InterruptOfTheCallerReachesTheWorkers) {
+  constexpr size_t kWidth = 3;
+  std::atomic<size_t> started{0};
+  const InterruptScope scope([&] { return started == kWidth; });
+  parallel_for("test", kWidth, kWidth, [&](size_t) {
+    ++started;
+    EXPECT_TRUE(eventually([] { return is_interrupted(); }));
+  });
 }
 
 }  // namespace
