@@ -46,6 +46,16 @@ inline int64_t Deadline::remaining_ns() const {
   return left > 0 ? left : 0;
 }
 
+// Tells running calls that their result is no longer needed. Any thread or a signal handler may request it. Final.
+class Cancellation {
+ public:
+  void request() { is_requested_ = true; }
+  bool is_requested() const { return is_requested_; }
+
+ private:
+  std::atomic<bool> is_requested_{false};
+};
+
 class IntentLock;
 class LockExpiry;
 
@@ -98,13 +108,11 @@ struct Context {
   // FileMeta::version. Not owned. Other callers leave it empty.
   std::string_view expected_version = {};
 
-  // Optional cancellation flag, set when the result is no longer needed. Not owned; must outlive the call.
-  const std::atomic<bool>* cancelled = nullptr;
+  // Optional. Not owned; must outlive the call.
+  const Cancellation* cancellation = nullptr;
 
   // Long operations check this between steps and fail with timeout when it returns true.
-  bool should_stop() const {
-    return deadline.expired() || (cancelled != nullptr && cancelled->load(std::memory_order_relaxed));
-  }
+  bool should_stop() const { return deadline.expired() || (cancellation != nullptr && cancellation->is_requested()); }
 };
 
 }  // namespace ragfs

@@ -295,7 +295,7 @@ ClientResult<CommitResult> GitSnapshots::commit(CommitRequest request) {
 void GitSnapshots::write_back(RestoreResult& result) {
   using Files = std::vector<std::pair<std::string, Oid>>;
   // The branch has moved, so repeating the restore would not finish it. An interrupt has to wait.
-  const InterruptScope uninterruptible([] { return false; });
+  const UninterruptibleScope uninterruptible;
   StallDetector steps;
   // Returns the files that could not be written.
   const auto write = [&](Files files) {

@@ -2,7 +2,6 @@
 
 #include <gtest/gtest.h>
 
-#include <atomic>
 #include <limits>
 
 namespace ragfs {
@@ -34,16 +33,16 @@ TEST(Deadline, EarlierReturnsTheMinimum) {
 }
 
 TEST(Context, ShouldStopAfterCancellationOrTheDeadline) {
-  std::atomic<bool> cancelled{false};
+  Cancellation cancellation;
   Context context;
   EXPECT_FALSE(context.should_stop());
-  context.cancelled = &cancelled;
+  context.cancellation = &cancellation;
   const Context copy = context;
   EXPECT_FALSE(copy.should_stop());
-  cancelled = true;
+  cancellation.request();
   EXPECT_TRUE(context.should_stop());
   EXPECT_TRUE(copy.should_stop());
-  context.cancelled = nullptr;
+  context.cancellation = nullptr;
   context.deadline = Deadline::in_ms(-1);
   EXPECT_TRUE(context.should_stop());
 }

@@ -30,9 +30,18 @@ InterruptScope::InterruptScope(std::function<bool()> check)
       outer_(std::exchange(innermost_scope, this)),
       next_event_(Deadline::in_ms(kInterruptCheckMs)) {}
 
+InterruptScope::InterruptScope(const Cancellation& cancellation)
+    : InterruptScope([&cancellation] { return cancellation.is_requested(); }) {}
+
 InterruptScope::~InterruptScope() { innermost_scope = outer_; }
 
-InterruptScope* InterruptScope::current() { return innermost_scope; }
+UninterruptibleScope::UninterruptibleScope() : suspended_(std::exchange(innermost_scope, nullptr)) {}
+
+UninterruptibleScope::~UninterruptibleScope() { innermost_scope = suspended_; }
+
+const Cancellation* thread_cancellation() { return innermost_scope != nullptr ? &innermost_scope->noticed_ : nullptr; }
+
+bool has_noticed_interrupt() { return innermost_scope != nullptr && innermost_scope->interrupted(); }
 
 bool is_interrupted() {
   InterruptScope* const scope = innermost_scope;
@@ -40,7 +49,7 @@ bool is_interrupted() {
   // The check may take Python's GIL, which would deadlock inside a DeferFork: os.fork() holds the GIL while it waits.
   if (!scope->interrupted() && scope->next_event_.expired() && !DeferFork::is_active()) {
     innermost_scope = nullptr;  // the check may call this library
-    scope->interrupted_ = scope->check_();
+    if (scope->check_()) scope->noticed_.request();
     innermost_scope = scope;
     scope->next_event_ = Deadline::in_ms(scope->interrupted() ? kInterruptGraceMs : kInterruptCheckMs);
   }

@@ -25,7 +25,7 @@ void ParallelLoop::for_each(size_t count, size_t width, const std::function<void
   auto batch = std::make_shared<Batch>();
   batch->work = &work;
   batch->count = count;
-  batch->caller = InterruptScope::current();
+  batch->cancellation = thread_cancellation();
   {
     MutexLock lock(mutex_);
     request_workers(batch, std::min(width, count) - 1);
@@ -59,7 +59,7 @@ void ParallelLoop::run() {
   std::shared_ptr<Batch> batch;
   while ((batch = next_batch(batch)) != nullptr) {
     std::optional<InterruptScope> scope;
-    if (batch->caller != nullptr) scope.emplace([caller = batch->caller] { return caller->interrupted(); });
+    if (batch->cancellation != nullptr) scope.emplace(*batch->cancellation);
     batch->run_items();
   }
 }

@@ -39,7 +39,7 @@ class ParallelLoop {
   struct Batch {
     const std::function<void(size_t)>* work = nullptr;
     size_t count = 0;
-    const InterruptScope* caller = nullptr;  // its interrupt also applies to the workers
+    const Cancellation* cancellation = nullptr;  // of the caller's thread
     std::atomic<size_t> next{0};
     size_t workers = 0;  // workers running this batch; guarded by mutex_
     void run_items() {

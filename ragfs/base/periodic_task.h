@@ -5,7 +5,6 @@
 // Thread safety: all methods may be called from any thread. The function must not call stop().
 #pragma once
 
-#include <atomic>
 #include <functional>
 #include <utility>
 
@@ -27,23 +26,24 @@ class PeriodicTask {
   // The same, but the run may begin as late as `time`. Any earlier run satisfies the request.
   Result<void> wake_at(Deadline time) { return pool_.wake_at(time); }
   // Interrupts the waits of the current run (interrupt.h), and starts no further run. Final. Does not wait.
-  void request_stop() { stopping_ = true; }
+  void request_stop() { stop_.request(); }
   // The same, and waits for the current run.
   void stop() {
     request_stop();
     pool_.stop();
   }
-  const std::atomic<bool>& stopping() const { return stopping_; }
+  bool stopping() const { return stop_.is_requested(); }
+  const Cancellation& cancellation() const { return stop_; }
   bool has_thread() const { return pool_.threads() > 0; }
 
  private:
   void run() {
-    const InterruptScope until_stopped([this] { return stopping_.load(); });
-    if (!stopping_) (void)wake_at(step_());  // fails only after stop()
+    const InterruptScope until_stopped(stop_);
+    if (!stop_.is_requested()) (void)wake_at(step_());  // fails only after stop()
   }
 
   const std::function<Deadline()> step_;
-  std::atomic<bool> stopping_{false};
+  Cancellation stop_;
   ThreadPool pool_;
 };
 

@@ -3,7 +3,6 @@
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
-#include <atomic>
 #include <exception>
 #include <functional>
 #include <utility>
@@ -11,6 +10,7 @@
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/base/thread_pool.h"
+#include "ragfs/context.h"
 
 namespace ragfs {
 
@@ -29,7 +29,7 @@ class BackgroundCall {
 
   // Interrupts the call, and waits for it. Final.
   void stop() {
-    stopped_ = true;
+    stop_.request();
     pool_.stop();
   }
 
@@ -40,7 +40,7 @@ class BackgroundCall {
   }
 
   void run() {
-    const InterruptScope scope([this] { return stopped_.load(); });
+    const InterruptScope scope(stop_);
     try {
       current_call()();
     } catch (const std::exception&) {  // NOLINT(bugprone-empty-catch): out of memory, and the call is optional
@@ -49,7 +49,7 @@ class BackgroundCall {
     call_ = nullptr;
   }
 
-  std::atomic<bool> stopped_{false};
+  Cancellation stop_;
   Mutex mutex_;
   std::function<void()> call_ RAGFS_GUARDED_BY(mutex_);
   ThreadPool pool_;

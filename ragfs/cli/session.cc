@@ -129,7 +129,7 @@ Context Session::context() const {
   Context context;
   if (options_.timeout_s > 0) context.deadline = Deadline::in_ms(std::llround(options_.timeout_s * 1000));
   context.bypass_cache = options_.bypass_cache;
-  context.cancelled = &stop_flag();
+  context.cancellation = &stop_flag();
   return context;
 }
 

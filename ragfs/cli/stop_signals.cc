@@ -15,7 +15,7 @@ constexpr int64_t kDuplicateSignalMs = 100;
 constexpr int64_t kFinishRequestsMs = 300;
 
 // Global, because a signal handler can reach nothing else.
-constinit std::atomic<bool> stop_is_requested{false};
+constinit Cancellation command_cancellation;
 constinit std::atomic<int> first_stop_signal{0};
 constinit std::atomic<int64_t> first_stop_signal_ms{0};
 
@@ -34,7 +34,7 @@ void on_stop_signal(int number) {
     return;
   }
   first_stop_signal = number;
-  stop_is_requested = true;
+  command_cancellation.request();
   std::signal(SIGALRM, [](int) { die_by_signal(first_stop_signal); });
   ::alarm(kMaxCleanupSeconds);
 }
@@ -56,7 +56,7 @@ StopSignals::~StopSignals() {
   for (size_t i = 0; i < kSignals.size(); ++i) ::sigaction(kSignals[i], &previous_[i], nullptr);
 }
 
-const std::atomic<bool>& stop_flag() { return stop_is_requested; }
+const Cancellation& stop_flag() { return command_cancellation; }
 
 std::function<bool()> stop_check() {
   return [abandon_at = Deadline::never()]() mutable {

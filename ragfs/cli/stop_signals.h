@@ -6,7 +6,6 @@
 #pragma once
 
 #include <array>
-#include <atomic>
 #include <csignal>
 #include <functional>
 
@@ -27,9 +26,9 @@ class StopSignals {
   const InterruptScope waits_;
 };
 
-// For Context::cancelled. Once set, it stays set.
-const std::atomic<bool>& stop_flag();
-inline bool stop_requested() { return stop_flag().load(); }
+// For Context::cancellation. Once set, it stays set.
+const Cancellation& stop_flag();
+inline bool stop_requested() { return stop_flag().is_requested(); }
 
 // Returns the check for the InterruptScope of a thread that works for the command.
 std::function<bool()> stop_check();

@@ -25,10 +25,7 @@ LogSession::LogSession(LogGrant granted)
       is_ring(grant.log != nullptr && grant.log->shared_head() != nullptr),
       epoch_lease_until_ns(grant.valid_until_ns) {}
 
-bool caller_gave_up(Deadline deadline) {
-  const InterruptScope* const scope = InterruptScope::current();
-  return deadline.expired() || (scope != nullptr && scope->interrupted());
-}
+bool caller_gave_up(Deadline deadline) { return deadline.expired() || has_noticed_interrupt(); }
 
 const std::string& LogFollower::Problems::first() const {
   for (const std::string* problem : {&unwatched, &source, &grant, &log}) {

@@ -128,8 +128,7 @@ Result<void> MutationAnnouncer::append_intent(IntentState& intent, Deadline dead
 
 Result<Coordinator::Committed> MutationAnnouncer::commit(IntentState& intent, std::span<const ObjectId> discovered,
                                                          int64_t may_land_for_ms, Deadline deadline) {
-  std::optional<InterruptScope> uninterrupted;
-  if (InterruptScope::current() != nullptr) uninterrupted.emplace([] { return false; });
+  const UninterruptibleScope uninterruptible;
   intent.entry.kind = LogEntryKind::commit;
   for (const ObjectId object : discovered) {
     if (std::ranges::find(intent.entry.objects, object) != intent.entry.objects.end()) continue;

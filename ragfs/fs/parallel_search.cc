@@ -27,12 +27,12 @@ ParallelSearch::ParallelSearch(WalkSource& source, const GrepOptions& options, c
       threads_(threads),
       pool_({.name = "ragfs-search", .max_threads = threads - 1}, [this] { run_worker(); }) {
   line_options_.max_buffered_bytes = kMaxTaskBytes;
-  worker_ctx_.cancelled = &cancelled_;
+  worker_ctx_.cancellation = &cancellation_;
 }
 
 ParallelSearch::~ParallelSearch() {
   const MutexLock lock(mutex_);
-  cancelled_ = true;
+  cancellation_.request();
   task_added_.notify_all();
 }
 
@@ -82,7 +82,7 @@ Result<std::vector<GrepFile>> ParallelSearch::take(bool drain) {
 }
 
 void ParallelSearch::run_worker() try {
-  const InterruptScope scope([this] { return cancelled_.load(); });
+  const InterruptScope scope(cancellation_);
   const Result<LinePattern> pattern = LinePattern::compile(options_.pattern, options_.case_insensitive);
   if (!pattern) return;
   SearchBudget budget(worker_ctx_);
@@ -93,8 +93,8 @@ void ParallelSearch::run_worker() try {
 
 ParallelSearch::Task* ParallelSearch::wait_for_task() {
   const MutexLock lock(mutex_);
-  while (!cancelled_ && started_ == tasks_.size()) task_added_.wait_until(mutex_, Deadline::never());
-  return cancelled_ ? nullptr : &tasks_[started_++];
+  while (!cancellation_.is_requested() && started_ == tasks_.size()) task_added_.wait_until(mutex_, Deadline::never());
+  return cancellation_.is_requested() ? nullptr : &tasks_[started_++];
 }
 
 void ParallelSearch::run_task(Task& task, const Context& ctx, const LinePattern& pattern, SearchBudget& budget) {

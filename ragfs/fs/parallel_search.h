@@ -7,7 +7,6 @@
 // Thread safety: belongs to one thread, which also searches while it waits for the others.
 #pragma once
 
-#include <atomic>
 #include <deque>
 #include <optional>
 #include <vector>
@@ -65,7 +64,7 @@ class ParallelSearch {
   const LinePattern& pattern_;
   LineSearchOptions line_options_;
   const size_t threads_;
-  std::atomic<bool> cancelled_{false};
+  Cancellation cancellation_;
   Context worker_ctx_ = source_.ctx();  // a copy, because the grep's sink may shorten the deadline
   SearchBudget budget_{source_.ctx()};  // for the tasks that the caller runs
   std::vector<GrepFile> next_files_;

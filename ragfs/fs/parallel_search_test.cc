@@ -85,13 +85,13 @@ TEST_F(ParallelGrep, ReadsABoundedNumberOfFilesAhead) {
 }
 
 TEST_F(ParallelGrep, CancellationInterruptsAWaitingWorker) {
-  std::atomic<bool> cancelled{false};
-  ctx_.cancelled = &cancelled;
+  Cancellation cancellation;
+  ctx_.cancellation = &cancellation;
   OneShotEvent worker_started;
   source_.accepts = [&](PathView) {
     const Deadline limit = Deadline::in_ms(60'000);
     if (std::this_thread::get_id() == caller_) return worker_started.wait_until(limit);
-    cancelled = true;
+    cancellation.request();
     worker_started.set();
     sleep_interruptibly(limit);
     EXPECT_FALSE(limit.expired());

@@ -83,7 +83,7 @@ std::optional<NodeId> WriteBack::take_queued() {
 }
 
 void WriteBack::upload_queued() {
-  const InterruptScope until_stopped([this] { return timer_.stopping().load(); });
+  const InterruptScope until_stopped(timer_.cancellation());
   while (const std::optional<NodeId> id = take_queued()) upload(*id);
 }
 

@@ -235,7 +235,7 @@ Deadline Mirror::copy_changes() {
   }
   if (retries) changes.merge(std::exchange(retry_.failed, {}));
   if (!changes.empty() || (is_flush && backup_.has_unsaved_digests())) {
-    const Context ctx{.cancelled = &copier_.stopping()};
+    const Context ctx{.cancellation = &copier_.cancellation()};
     const RoundResult done = run_round(ctx, Authority::copying, [&](Round& round) -> Result<void> {
       RAGFS_RETURN_IF_ERROR(apply_changes(round, changes, ended));
       if (is_flush && round.lease.renew()) backup_.save_digests(ctx, round.trees.target.fs());
@@ -258,7 +258,7 @@ Deadline Mirror::compare_or_poll() {
     const MutexLock lock(mutex_);
     state_.comparing.is_running = true;
   }
-  const Context ctx{.cancelled = &comparer_.stopping()};
+  const Context ctx{.cancellation = &comparer_.cancellation()};
   const bool still_waits = polls_until_ && !polls_until_->expired() && !check(ctx);
   Deadline next = still_waits ? *polls_until_ : compare_all(ctx);
   if (polls_until_) next = Deadline::earlier(*polls_until_, Deadline::in_ms(kOperatorPollMs));

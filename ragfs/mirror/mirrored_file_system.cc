@@ -124,7 +124,7 @@ class MirroredFileSystem final : public FileSystemWrapper {
   std::invoke_result_t<Mutation> run_removal(const Context& ctx, Removal removal, const Mutation& mutate) const {
     removal.path = real_path(ctx, removal.path);
     if (removal.moved_to) removal.moved_to = real_path(ctx, *removal.moved_to);
-    const Context log_ctx{.deadline = ctx.deadline, .cancelled = ctx.cancelled};  // without the locks and conditions
+    const Context log_ctx{.deadline = ctx.deadline, .cancellation = ctx.cancellation};  // without locks and conditions
     std::vector<std::pair<RemovalLog*, std::string>> records;
     const auto cancel_records = [&] {
       for (const auto& [log, name] : records) log->cancel(log_ctx, name);

@@ -95,7 +95,7 @@ class PromotingFileSystem final : public ForwardingFileSystem<PromotingFileSyste
 
   Result<void> promote_once(const Context& ctx) {
     if (is_primary_) return {};
-    RAGFS_RETURN_IF_ERROR(promote({.deadline = ctx.deadline, .cancelled = ctx.cancelled}, *raw_));
+    RAGFS_RETURN_IF_ERROR(promote({.deadline = ctx.deadline, .cancellation = ctx.cancellation}, *raw_));
     is_primary_ = true;
     return {};
   }
@@ -114,7 +114,7 @@ Result<void> promote(const Context& ctx, FileSystem& raw) {
   const Deadline end = Deadline::in_ms(kPromotionWaitMs);
   sleep_until(end);
   if (!end.expired()) return fail(ErrorCode::cancelled, "interrupted while a backup was promoted; try again");
-  return store_role({.cancelled = ctx.cancelled}, raw, BackupRole::promoted);
+  return store_role({.cancellation = ctx.cancellation}, raw, BackupRole::promoted);
 }
 
 std::shared_ptr<FileSystem> with_promotion(std::shared_ptr<FileSystem> files, std::shared_ptr<FileSystem> raw) {

@@ -162,7 +162,7 @@ Result<RequestGroup> RequestGroup::begin(Endpoint& endpoint, TrackedCall& call) 
 RequestGroup::RequestGroup(Endpoint& endpoint, const Context& ctx, HttpSessionPool::Lease session)
     : endpoint_(&endpoint),
       deadline_(ctx.deadline),
-      cancelled_(ctx.cancelled),
+      cancellation_(ctx.cancellation),
       locks_{.lock_expiry = ctx.lock_expiry, .intent_lock = ctx.intent_lock},
       session_(std::move(session)) {}
 RequestGroup::RequestGroup(RequestGroup&&) noexcept = default;
@@ -516,8 +516,8 @@ void RequestGroup::run_cleanup(S3Request request) {
   constexpr int64_t kCleanupMs = 3'000;
   session_->cancel_all();  // abandoned transfers would occupy every connection
   in_flight_ = 0;
-  std::optional<InterruptScope> uninterrupted;
-  if (cancelled_ != nullptr && cancelled_->load()) uninterrupted.emplace([] { return false; });
+  std::optional<UninterruptibleScope> uninterrupted;
+  if (cancellation_ != nullptr && cancellation_->is_requested()) uninterrupted.emplace();
   if (uninterrupted || deadline_.remaining_ns() < kCleanupMs * kNsPerMs) deadline_ = Deadline::in_ms(kCleanupMs);
   locks_ = {};
   (void)run(std::move(request));

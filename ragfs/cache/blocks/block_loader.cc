@@ -80,7 +80,7 @@ Deadline BlockLoader::remove_unused() {
 // --- Readers ---
 
 void BlockLoader::load_ahead(const FileBlocks& file, Extent extent, uint64_t stream_begin) {
-  if (ranges_ignored_ || stopping_) return;
+  if (ranges_ignored_ || stop_.is_requested()) return;
   extent = extent.aligned(file.block_bytes());
   const MutexLock lock(mutex_);
   uint64_t buffered_bytes = 0;
@@ -184,14 +184,14 @@ Result<LoadedBlocks> BlockLoader::read_blocks(const Context& ctx, const Load& lo
 std::shared_ptr<BlockLoader::Load> BlockLoader::take_queued() {
   const MutexLock lock(mutex_);
   for (const std::shared_ptr<Load>& load : loads_) {
-    if (!stopping_ && !load->is_started.exchange(true)) return load;
+    if (!stop_.is_requested() && !load->is_started.exchange(true)) return load;
   }
   return nullptr;
 }
 
 void BlockLoader::work() {
-  const InterruptScope until_stopped([this] { return stopping_.load(); });
-  while (const std::shared_ptr<Load> load = take_queued()) run({.cancelled = &stopping_}, load);
+  const InterruptScope until_stopped(stop_);
+  while (const std::shared_ptr<Load> load = take_queued()) run({.cancellation = &stop_}, load);
 }
 
 }  // namespace ragfs

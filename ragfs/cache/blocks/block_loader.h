@@ -42,7 +42,7 @@ class BlockLoader {
   // If the storage sends the whole file for each range, a read makes one request, and nothing is loaded ahead.
   void set_ranges_ignored() { ranges_ignored_ = true; }
   // Interrupts the workers and starts no others. Reads still work. Does not wait.
-  void stop() { stopping_ = true; }
+  void stop() { stop_.request(); }
 
  private:
   static constexpr int64_t kUnusedMs = 10'000;
@@ -62,7 +62,7 @@ class BlockLoader {
 
   MountState& mount_;
   std::atomic<bool> ranges_ignored_{false};
-  std::atomic<bool> stopping_{false};
+  Cancellation stop_;
   Mutex mutex_;
   std::vector<std::shared_ptr<Load>> loads_ RAGFS_GUARDED_BY(mutex_);  // the oldest first
   PeriodicTask expiry_;

@@ -62,7 +62,7 @@ ReadAhead::~ReadAhead() {
 }
 
 bool ReadAhead::stop(Deadline deadline) {
-  stopped_ = true;
+  stop_.request();
   return executor_.stop(mount_.counters(), deadline);
 }
 
@@ -91,7 +91,7 @@ bool ReadAhead::try_trigger(Trigger trigger, PathView path) {
 
 void ReadAhead::submit(PrefetchPriority priority, std::function<void()> task) {
   executor_.submit(mount_.counters(), priority, [this, task = std::move(task)] {
-    const InterruptScope scope([this] { return stopped_.load(); });  // a stalled backend must not delay the shutdown
+    const InterruptScope scope(stop_);  // a stalled backend must not delay the shutdown
     task();
   });
 }

@@ -177,7 +177,7 @@ class ReadAhead {
   const bool predicts_;      // false: only warm() prefetches
   const bool predicts_all_;  // false: only abstracts and siblings are predicted
   const bool predicts_siblings_;
-  std::atomic<bool> stopped_{false};
+  Cancellation stop_;
   CooldownTable cooldown_;
   UnreadPrefetches unread_;
   PrefetchYield yield_;

@@ -122,7 +122,7 @@ void BackgroundChecker::schedule_next_check(const Path& listing, int64_t pages, 
 // --- Checks ---
 
 Context BackgroundChecker::check_context() const {
-  return {.deadline = Deadline::in_ms(kCheckTimeoutMs), .bypass_cache = true, .cancelled = &task_.stopping()};
+  return {.deadline = Deadline::in_ms(kCheckTimeoutMs), .bypass_cache = true, .cancellation = &task_.cancellation()};
 }
 
 void BackgroundChecker::check_file(PathView path) {

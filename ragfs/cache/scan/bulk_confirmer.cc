@@ -39,7 +39,7 @@ Deadline BulkConfirmer::run() try {
 }
 
 void BulkConfirmer::confirm_tree() {
-  const Context ctx{.deadline = Deadline::in_ns(kBulkTimeoutNs), .cancelled = &task_.stopping()};
+  const Context ctx{.deadline = Deadline::in_ns(kBulkTimeoutNs), .cancellation = &task_.cancellation()};
   const CachePath root = mount_.cache_path(PathView());
   const ReadStart start = fills_.begin_fill(root, ctx.deadline);
   if (start.stamp.epoch == 0 || !mount_.ages().is_exclusive()) return;

@@ -149,7 +149,7 @@ double Scanner::requests_in(int64_t duration_ns) const {
 Context Scanner::scan_context() const {
   Context ctx;
   ctx.deadline = Deadline::in_ns(next_scan_ns_ - clock_.now_ns());
-  ctx.cancelled = &task_.stopping();
+  ctx.cancellation = &task_.cancellation();
   return ctx;
 }
 

@@ -131,7 +131,7 @@ AdminTarget target_in_this_process(const Admin& admin) {
   return {.call = [&admin](std::string_view operation, const Json& arguments, Deadline deadline) {
     Context ctx;
     ctx.deadline = deadline;
-    ctx.cancelled = &stop_flag();
+    ctx.cancellation = &stop_flag();
     return admin.call(operation, arguments, ctx);
   }};
 }

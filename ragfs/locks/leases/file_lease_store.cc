@@ -253,7 +253,7 @@ Result<bool> FileLeaseStore::restore(File& file, const LockToken& token) {
   return fail(ErrorCode::internal, "lock I/O error: " + created.error().text());
 }
 
-Result<bool> FileLeaseStore::renew_stand_ins(File& file, const std::atomic<bool>* stop) {
+Result<bool> FileLeaseStore::renew_stand_ins(File& file, const Cancellation* stop) {
   if (file.substitute != nullptr) {
     // Other processes ignore an expired substitute, and leave no sign of that.
     const bool has_expired = usable_until(file.displaced_renewal_ns, io_.expire_ms()).expired();
@@ -264,7 +264,7 @@ Result<bool> FileLeaseStore::renew_stand_ins(File& file, const std::atomic<bool>
   return rewrite(*file.guard, file.guard->stored.owner, stop);
 }
 
-Result<bool> FileLeaseStore::rewrite(File& file, const std::string& token_owner, const std::atomic<bool>* stop) {
+Result<bool> FileLeaseStore::rewrite(File& file, const std::string& token_owner, const Cancellation* stop) {
   const int64_t start_ns = Clock::system().wall_ns();
   if (file.invalid) return false;
   // While the file is displaced, its guard or substitute holds the lock. If that is lost, so is the lock.
@@ -317,19 +317,19 @@ Result<bool> FileLeaseStore::rewrite(File& file, const std::string& token_owner,
   return held;
 }
 
-void FileLeaseStore::renew_all(const std::atomic<bool>& stop) {
+void FileLeaseStore::renew_all(const Cancellation& stop) {
   std::vector<FilePtr> all;
   {
     const MutexLock lock(mutex_);
     for (const auto& entry : files_) all.push_back(entry.second);
   }
   for (const FilePtr& file : all) {
-    if (stop) return;
+    if (stop.is_requested()) return;
     const auto renew_file = [this, file] {
       const Exclusive exclusive(*this, *file);
       // The scope ends a wait for the backend's server. The flag also ends the retries of LockFileIo::replace().
       const InterruptScope scope([&] { return renewals_.stopping() || file->interrupt_renewal; });
-      const Result<bool> held = rewrite(*file, file->stored.owner, &renewals_.stopping());
+      const Result<bool> held = rewrite(*file, file->stored.owner, &renewals_.cancellation());
       if (held.value_or(false)) finish_parking(*file);  // after an error, the next round tries again
     };
     renewals_.add({io_.mount_of(file->name).text(), file.get(), renew_file});

@@ -29,7 +29,6 @@
 // Thread-safety: all methods may be called from any thread; no mutex is held across I/O.
 #pragma once
 
-#include <atomic>
 #include <cstdint>
 #include <functional>
 #include <map>
@@ -67,7 +66,7 @@ class FileLeaseStore final : public LeaseStore {
   Result<bool> is_locked(const std::string& path, bool ignore_stale) override;
   LockOutcome find_holder(const Requests& requests) override;
   uint64_t stale_removed() const override { return io_.stale_removed(); }
-  void renew_all(const std::atomic<bool>& stop) override;
+  void renew_all(const Cancellation& stop) override;
   void cancel_renewals() override { renewals_.stop(); }
   bool renew(const Requests& requests, const std::string& owner) override;
   Result<bool> verify(const Requests& requests, const std::string& owner) override;
@@ -171,9 +170,9 @@ class FileLeaseStore final : public LeaseStore {
   // Takes or renews the kernel lock that stands for `file` on a full disk. Returns whether it did.
   bool take_substitute(File& file);
   // Renews the guard and the substitute, if any. Returns false if the lock is lost.
-  Result<bool> renew_stand_ins(File& file, const std::atomic<bool>* stop);
+  Result<bool> renew_stand_ins(File& file, const Cancellation* stop);
   // Writes a token with the current time. Returns false if the lock is lost.
-  Result<bool> rewrite(File& file, const std::string& token_owner, const std::atomic<bool>* stop = nullptr);
+  Result<bool> rewrite(File& file, const std::string& token_owner, const Cancellation* stop = nullptr);
   // Recreates a displaced file, whose directory this store removed or renamed, if that directory exists again.
   // Returns false if another owner has created the file. Also returns true if the directory is still missing or the
   // disk is full. The file then stays `displaced`, and its guard or substitute, if any, continues to hold the lock.

@@ -196,7 +196,7 @@ TEST_F(FileLeaseStoreTest, RefreshRenewsTheToken) {
   ASSERT_FALSE((*ours_.acquire({request("/local/f")}, "us")).has_value());
   const Path file = path(sidecar_lock_path("/local/f"));
   const auto before = parse_lock_token(our_table_->read(Context(), file, 0, 0)->view());
-  ours_.renew_all(std::atomic<bool>(false));
+  ours_.renew_all(Cancellation());
   const auto after = parse_lock_token(our_table_->read(Context(), file, 0, 0)->view());
   EXPECT_GT(after->time_ns, before->time_ns);
   ours_.release({request("/local/f")}, "us");
@@ -263,7 +263,7 @@ TEST_F(FileLeaseStoreTest, WidenedTokenIsRenewedAndReleased) {
   const Path file = path(directory_lock_path("/local/d"));
   const auto before = parse_lock_token(our_table_->read(Context(), file, 0, 0)->view());
   EXPECT_TRUE(before->tree);
-  ours_.renew_all(std::atomic<bool>(false));
+  ours_.renew_all(Cancellation());
   EXPECT_GT(parse_lock_token(our_table_->read(Context(), file, 0, 0)->view())->time_ns, before->time_ns);
   ours_.release({tree}, "us");
   EXPECT_TRUE(exists(file.text()));

@@ -81,7 +81,7 @@ Deadline LeaseManager::next_renewal() const { return Deadline::in_ms(std::max<in
 
 Deadline LeaseManager::renew_all() {
   const Deadline next = next_renewal();  // includes the duration of this round
-  store_->renew_all(renewal_.stopping());
+  store_->renew_all(renewal_.cancellation());
   const MutexLock lock(mutex_);
   if (std::ranges::any_of(leases_, [](const auto& entry) { return entry.second.parked; })) (void)cleanup_.wake();
   return next;

@@ -7,12 +7,12 @@
 // Thread-safety: all methods may be called from any thread. A child of fork() must not use or destroy the object.
 #pragma once
 
-#include <atomic>
 #include <cstdint>
 #include <optional>
 #include <string>
 #include <vector>
 
+#include "ragfs/context.h"
 #include "ragfs/error.h"
 #include "ragfs/locks/leases/lock_request.h"
 
@@ -44,7 +44,7 @@ class LeaseStore {
 
   // Renews all tokens. Must be called more often than the expiry. Returns early when `stop` becomes true.
   // Slow renewals may continue in the background.
-  virtual void renew_all(const std::atomic<bool>& stop) = 0;
+  virtual void renew_all(const Cancellation& stop) = 0;
   // Ends those background renewals permanently, and waits for them.
   virtual void cancel_renewals() {}
   // Renews these tokens. Returns false if one is lost or cannot be confirmed.

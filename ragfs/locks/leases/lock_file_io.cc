@@ -440,11 +440,11 @@ Result<void> LockFileIo::create(const std::string& file, const LockToken& token,
 }
 
 Result<LockFileIo::Update> LockFileIo::update(const std::string& file, LockToken& stored, const LockToken* next,
-                                              bool exact, const std::atomic<bool>* stop) const {
+                                              bool exact, const Cancellation* stop) const {
   const auto location = locate(file);
   if (!location) return Update::missing;
   Context ctx;
-  ctx.cancelled = stop;
+  ctx.cancellation = stop;
   for (int attempt = 0; attempt < kMaxLockFileAttempts && !ctx.should_stop(); ++attempt) {
     pause_before_retry(attempt);
     // An object store may ignore the condition of a DELETE, so the token must be valid until the request has arrived.
@@ -483,7 +483,7 @@ Result<LockFileIo::Update> LockFileIo::update(const std::string& file, LockToken
 }
 
 Result<LockFileIo::Update> LockFileIo::replace(const std::string& file, LockToken& stored, const LockToken& next,
-                                               bool exact, const std::atomic<bool>* stop) const {
+                                               bool exact, const Cancellation* stop) const {
   return update(file, stored, &next, exact, stop);
 }
 

@@ -109,7 +109,7 @@ class LockFileIo {
   // belong to the new holder. Replacing it would let both processes consider the lock theirs.
   // `stop` is a cancellation flag or nullptr. Once it is true, the call stops retrying and returns an error.
   Result<Update> replace(const std::string& file, LockToken& stored, const LockToken& next, bool exact,
-                         const std::atomic<bool>* stop) const;
+                         const Cancellation* stop) const;
   // Removes the file if it still belongs to the owner of `stored`.
   Result<Update> remove(const std::string& file, LockToken stored);
 
@@ -153,7 +153,7 @@ class LockFileIo {
   bool is_abandoned(const std::string& file, const LockToken& token);
   // replace(), or remove() if `next` is nullptr.
   Result<Update> update(const std::string& file, LockToken& stored, const LockToken* next, bool exact,
-                        const std::atomic<bool>* stop) const;
+                        const Cancellation* stop) const;
 
   const std::shared_ptr<MountTable> table_;
   const std::shared_ptr<MountTable> backends_;

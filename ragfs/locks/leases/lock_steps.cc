@@ -10,9 +10,8 @@
 namespace ragfs {
 
 void run_lock_steps(size_t count, size_t max_threads, const std::function<void(size_t)>& step) {
-  const InterruptScope* const caller = InterruptScope::current();
   // After an interrupt, only this thread has the grace period in which to release locks.
-  const size_t threads = caller != nullptr && caller->interrupted() ? 1 : max_threads;
+  const size_t threads = has_noticed_interrupt() ? 1 : max_threads;
   parallel_for("ragfs-locks", count, threads, step);
 }
 

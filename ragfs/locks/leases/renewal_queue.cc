@@ -9,7 +9,7 @@ namespace ragfs {
 void RenewalQueue::add(Renewal renewal) {
   {
     const MutexLock lock(mutex_);
-    if (stopping_ || !unfinished_.insert(renewal.file).second) return;
+    if (stop_.is_requested() || !unfinished_.insert(renewal.file).second) return;
     MountQueue& mount = mounts_[renewal.mount];
     mount.waiting.push_back(std::move(renewal));
     if (mount.running + mount.waiting.size() > kMaxThreadsPerMount) return;  // one of the mount's threads takes it
@@ -19,7 +19,7 @@ void RenewalQueue::add(Renewal renewal) {
 
 std::optional<RenewalQueue::Renewal> RenewalQueue::take() {
   const MutexLock lock(mutex_);
-  if (stopping_) return std::nullopt;
+  if (stop_.is_requested()) return std::nullopt;
   for (auto& [path, mount] : mounts_) {
     if (mount.waiting.empty() || mount.running == kMaxThreadsPerMount) continue;
     Renewal renewal = std::move(mount.waiting.front());
@@ -48,7 +48,7 @@ void RenewalQueue::wait(Deadline deadline) {
 }
 
 void RenewalQueue::stop() {
-  stopping_ = true;
+  stop_.request();
   pool_.stop();
 }
 

@@ -5,7 +5,6 @@
 // Thread-safety: all methods may be called from any thread. No mutex is held during a renewal.
 #pragma once
 
-#include <atomic>
 #include <deque>
 #include <functional>
 #include <map>
@@ -36,7 +35,8 @@ class RenewalQueue {
   void wait(Deadline deadline);
   // Starts no further renewal, and waits for the running ones, which must watch stopping(). Final.
   void stop();
-  const std::atomic<bool>& stopping() const { return stopping_; }
+  bool stopping() const { return stop_.is_requested(); }
+  const Cancellation& cancellation() const { return stop_; }
 
  private:
   struct MountQueue {
@@ -47,7 +47,7 @@ class RenewalQueue {
   std::optional<Renewal> take();
   void work();
 
-  std::atomic<bool> stopping_{false};
+  Cancellation stop_;
   Mutex mutex_;
   CondVar all_ended_;
   std::map<std::string, MountQueue> mounts_ RAGFS_GUARDED_BY(mutex_);

@@ -323,8 +323,8 @@ bool RedisLeaseStore::finish_release(const LockConflict& conflict) {
   return false;
 }
 
-void RedisLeaseStore::retry_releases(const std::atomic<bool>& stop) {
-  while (!stop) {
+void RedisLeaseStore::retry_releases(const Cancellation& stop) {
+  while (!stop.is_requested()) {
     PendingRelease pending;
     {
       const MutexLock lock(mutex_);
@@ -471,7 +471,7 @@ int64_t RedisLeaseStore::renewed_at_ns(const Requests& requests, const std::stri
   return oldest_ns;
 }
 
-void RedisLeaseStore::renew_all(const std::atomic<bool>& stop) {
+void RedisLeaseStore::renew_all(const Cancellation& stop) {
   std::vector<Renewal> all;
   {
     const MutexLock lock(mutex_);
@@ -479,7 +479,7 @@ void RedisLeaseStore::renew_all(const std::atomic<bool>& stop) {
   }
   for (size_t at = 0; at < all.size(); at += kMaxRenewalBatch) {
     const auto batch = std::span(all).subspan(at, std::min(all.size() - at, kMaxRenewalBatch));
-    if (stop || !renew_batch(batch, "renew")) return;
+    if (stop.is_requested() || !renew_batch(batch, "renew")) return;
   }
   retry_releases(stop);
 }

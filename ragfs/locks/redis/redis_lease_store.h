@@ -43,7 +43,7 @@ class RedisLeaseStore final : public LeaseStore {
   Result<bool> is_locked(const std::string& path, bool ignore_stale) override;
   LockOutcome find_holder(const Requests& requests) override { return run_acquire(requests, "", "query"); }
   uint64_t stale_removed() const override { return stale_removed_; }
-  void renew_all(const std::atomic<bool>& stop) override;
+  void renew_all(const Cancellation& stop) override;
   bool renew(const Requests& requests, const std::string& owner) override;
   Result<bool> verify(const Requests& requests, const std::string& owner) override;
   int64_t renewed_at_ns(const Requests& requests, const std::string& owner) const override;
@@ -101,7 +101,7 @@ class RedisLeaseStore final : public LeaseStore {
   bool forget_release(const std::string& path, const std::string& owner) RAGFS_REQUIRES(mutex_);
   // Removes the conflicting token if it was passed to release_later(). Returns whether it did.
   bool finish_release(const LockConflict& conflict);
-  void retry_releases(const std::atomic<bool>& stop);
+  void retry_releases(const Cancellation& stop);
 
   const std::shared_ptr<redis::RedisClient> redis_;
   const std::string service_name_;

@@ -106,7 +106,7 @@ TEST_F(RedisLeaseStoreTest, RetriesFailedRelease) {
   server_.pause();
   ours_.release({{"/local/a/f", false, {}}}, "us");
   server_.resume();
-  ours_.renew_all(std::atomic<bool>(false));
+  ours_.renew_all(Cancellation());
   EXPECT_EQ(server_.cli({"EXISTS", kHash}), "0");
 }
 
@@ -119,7 +119,7 @@ TEST_F(RedisLeaseStoreTest, FailedAcquireKeepsATokenThatTheOwnerHolds) {
   server_.resume();
   ours_.stop_renewing(requests, "us");
   server_.cli({"HSET", kHash, "/local/a/f", fmt::format("us:{}:E", Clock::system().wall_ns() - 10 * kNsPerSec)});
-  ours_.renew_all(std::atomic<bool>(false));
+  ours_.renew_all(Cancellation());
   EXPECT_EQ(server_.cli({"EXISTS", kHash}), "1");
 }
 

@@ -23,9 +23,9 @@ namespace ragfs {
 struct ControlConnection {
   OwnedFd fd;
   ForkGuard fd_guard;
-  std::atomic<bool> closed{false};  // by either side; cancels the request
-  std::atomic<bool> done{false};    // `thread` is about to end
-  Thread thread;                    // last, so that it is joined first
+  Cancellation cancellation;      // requested when either side closes the connection
+  std::atomic<bool> done{false};  // `thread` is about to end
+  Thread thread;                  // last, so that it is joined first
 };
 
 namespace {
@@ -43,7 +43,7 @@ Result<Json> run_control_request(const Admin& admin, ControlConnection& connecti
   const auto request = receive_message(fd, kMaxControlRequestBytes, Deadline::in_ms(kControlTransferTimeoutMs));
   if (!request) return request;
   Context ctx;
-  ctx.cancelled = &connection.closed;
+  ctx.cancellation = &connection.cancellation;
   if (request->contains("timeout_ms")) {
     ctx.deadline =
         Deadline::in_ms(std::clamp<int64_t>(request->at("timeout_ms").get<int64_t>(), 0, kMaxControlTimeoutMs));
@@ -120,7 +120,7 @@ class ControlSocket::Server {
     }
     unregister();
     for (const ControlConnection& connection : connections_) ::shutdown(connection.fd.get(), SHUT_RDWR);
-    for (ControlConnection& connection : connections_) connection.closed = true;
+    for (ControlConnection& connection : connections_) connection.cancellation.request();
     connections_.clear();
   }
 
@@ -191,13 +191,13 @@ class ControlSocket::Server {
     std::vector<pollfd> fds = {{wake_.get(), POLLIN, 0}, {accepts ? listener_.get() : -1, POLLIN, 0}};
     int timeout_ms = kRegistryCheckMs;
     for (const ControlConnection& connection : connections_) {
-      fds.push_back({connection.closed ? -1 : connection.fd.get(), 0, 0});
-      if (connection.closed) timeout_ms = kControlRetryMs;  // nothing signals the end of its thread
+      fds.push_back({connection.cancellation.is_requested() ? -1 : connection.fd.get(), 0, 0});
+      if (connection.cancellation.is_requested()) timeout_ms = kControlRetryMs;  // nothing signals its thread's end
     }
     if (::poll(fds.data(), fds.size(), timeout_ms) < 0) return back_off();
     size_t index = 2;
     for (ControlConnection& connection : connections_) {
-      if (fds[index++].revents != 0) connection.closed = true;
+      if (fds[index++].revents != 0) connection.cancellation.request();
     }
     if (fds[1].revents != 0 && !accept()) back_off();
   }

@@ -2,7 +2,6 @@
 
 #include <fmt/format.h>
 
-#include <atomic>
 #include <exception>
 #include <utility>
 
@@ -39,7 +38,7 @@ HealthCheck redis_check(std::weak_ptr<redis::RedisClient> client) {
 struct HealthProbe::Run {
   void execute(const HealthCheck& check, Deadline deadline) noexcept {
     try {
-      const InterruptScope scope([this] { return interrupted.load(); });
+      const InterruptScope scope(cancellation);
       if (Result<void> result = check(deadline); !result) outcome.error = std::move(result.error());
     } catch (const std::exception& exception) {
       outcome.error = Error{ErrorCode::internal, exception.what()};
@@ -49,7 +48,7 @@ struct HealthProbe::Run {
   }
 
   Deadline overdue;
-  std::atomic<bool> interrupted{false};
+  Cancellation cancellation;
   OneShotEvent finished;
   Outcome outcome;  // may be read after `finished`
 };
@@ -61,7 +60,7 @@ HealthProbe::HealthProbe(HealthCheck check, int64_t timeout_ms)
 
 HealthProbe::~HealthProbe() {
   if (run_ == nullptr) return;
-  run_->interrupted = true;
+  run_->cancellation.request();
   if (!run_->finished.wait_until(Deadline::in_ms(kInterruptTimeoutMs))) thread_.detach();
 }
 

@@ -225,7 +225,7 @@ Call Dispatcher::make_call(const Admission& admission, const Caller& caller, Htt
       caller.scopes.write && request.method != "HEAD" && (site == nullptr || *site != "none");
   call.context.max_queue_listing_bytes = services_.config.max_buffered_bytes / 4;
   call.context.deadline = Deadline::earlier(admission.deadline, Deadline::in_ms(services_.live.request_timeout_ms));
-  call.context.cancelled = admission.cancelled;
+  call.context.cancellation = admission.cancellation;
   return call;
 }
 

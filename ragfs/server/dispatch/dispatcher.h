@@ -28,7 +28,7 @@ struct Admission {
   bool may_spool = false;               // the body may exceed max_request_body_bytes; see Route::accepts_spool
   // Set by the connection when the request is queued for a worker.
   Deadline deadline;
-  const std::atomic<bool>* cancelled = nullptr;  // becomes true when the connection closes
+  const Cancellation* cancellation = nullptr;  // requested when the connection closes
 };
 
 class Dispatcher {

@@ -81,7 +81,7 @@ GrepSource::GrepSource(FileSystem& fs, Context context, Path root, GrepOptions o
       options_(std::move(options)),
       stall_ms_(stall_ms),
       slot_(std::move(slot)) {
-  context_.cancelled = &abandoned_;
+  context_.cancellation = &cancellation_;
   thread_ = Thread("ragfs-grep", [this] { run(); });
 }
 
@@ -93,7 +93,7 @@ GrepSource::~GrepSource() {
 void GrepSource::abandon() {
   {
     const MutexLock lock(mutex_);  // prevents a lost wakeup in push()
-    abandoned_ = true;
+    cancellation_.request();
   }
   changed_.notify_all();
 }
@@ -101,10 +101,10 @@ void GrepSource::abandon() {
 bool GrepSource::push(std::string_view piece) {
   const Deadline deadline = Deadline::in_ms(stall_ms_);
   const MutexLock lock(mutex_);
-  while (!abandoned_ && buffer_.size() >= kBufferBytes) {
+  while (!cancellation_.is_requested() && buffer_.size() >= kBufferBytes) {
     if (!changed_.wait_until(mutex_, deadline)) return false;
   }
-  if (abandoned_) return false;
+  if (cancellation_.is_requested()) return false;
   buffer_ += piece;
   is_within_line_ = !piece.ends_with('\n');
   changed_.notify_all();

@@ -66,8 +66,8 @@ class GrepSource final : public BodySource {
   const int64_t stall_ms_;
   const SearchSlot slot_;
 
-  // context_.cancelled points to this flag, so it also stops a search that finds no match and never calls push().
-  std::atomic<bool> abandoned_{false};
+  // context_.cancellation points to this flag, so it also stops a search that finds no match and never calls push().
+  Cancellation cancellation_;
   Mutex mutex_;
   CondVar changed_;
   std::string buffer_ RAGFS_GUARDED_BY(mutex_);

@@ -144,7 +144,7 @@ void Connection::evict() {
 
 void Connection::close() {
   closed_ = true;
-  cancelled_ = true;
+  cancellation_.request();
   transport_.close();  // pending reads and writes fail
   if (source_ != nullptr) source_->abandon();
 }
@@ -310,7 +310,7 @@ Connection::Awaitable<HttpResponse> Connection::execute(Admission& admission) {
     request.spool.reset();  // before the response, so that the client's next upload finds the space free
   };
   admission.deadline = Deadline::in_ms(services_.live.request_timeout_ms);
-  admission.cancelled = &cancelled_;
+  admission.cancellation = &cancellation_;
   job_class_ = {admission.caller.id, admission.rules->is_scan()};
   const bool accepted = co_await on_worker(std::move(job), false);
   if (!accepted) response = error_reply({ErrorCode::would_block, "the server is busy; nothing was done; try again"});

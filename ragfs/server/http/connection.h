@@ -17,6 +17,7 @@
 #include <memory>
 #include <string>
 
+#include "ragfs/context.h"
 #include "ragfs/server/dispatch/dispatcher.h"
 #include "ragfs/server/http/access_log.h"
 #include "ragfs/server/http/loop.h"
@@ -115,7 +116,7 @@ class Connection {
   BodySource* source_ = nullptr;  // of the response that is being sent
   // Selects the WorkerPool queue for the request's handler and for the parts of its response.
   JobClass job_class_;
-  std::atomic<bool> cancelled_{false};  // read by the worker that executes the request
+  Cancellation cancellation_;  // read by the worker that executes the request
   size_t caller_id_ = 0;
   std::string body_error_;  // why `source_` could not produce the rest of the response; "" = no error
   bool closed_ = false;
