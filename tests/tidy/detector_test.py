@@ -11,7 +11,7 @@ def test_detects_banned_words():
     bad = ["std::mutex m;", "auto* p = new Foo();", "throw 1;", 'printf("x");', "std::cout << 1;",
            "using namespace std;", "std::this_thread::sleep_for(1ms);", "TEST(A, DISABLED_B)", "GTEST_SKIP();",
            "sleep_interruptibly(t);", "OneShotEvent().wait_until(t);", "::poll(nullptr, 0, 1);",
-           "OneShotEvent e; wait_interruptibly(e, t);", "CondVar never; never.wait_until(m, Deadline::never());"]
+           "OneShotEvent e; wait_interruptibly(e, t);", "CondVar c; c.wait_until(m, t);"]
     good = ["MutexLock lock(mutex);", "int renew = 1;", "rethrow();", "fmt::print(x);",
             "using namespace std::literals;", "std::unique_ptr<A>(new A(b))", "std::unique_ptr<A> a(new A);",
             'GTEST_SKIP() << "no disk";', "asleep();", "cond.new_value = 1;", "::poll(&fd, 1, 1);",

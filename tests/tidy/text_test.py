@@ -21,9 +21,10 @@ OWNED_NEW = re.compile(r"(?:unique_ptr<[^;()]*>|Ref(?<!\wRef))\s*\w*\(new\b")
 # A wait that only its timeout can end.
 DISGUISED_SLEEP = "|".join([
     r"\b(?:OneShotEvent|CondVar)(?:\(\)|\{\})\s*\.",  # on a temporary
-    # On a variable whose later uses in the file are all waits. Another file may signal a member, whose name ends in _.
+    r"\b(?:OneShotEvent|CondVar) never",
+    # On a local variable whose later uses in the file are all waits.
     r"\b(?:OneShotEvent|CondVar) (?P<name>\w*[^\W_])(?:\{\})?;"
-    r"(?=[\s\S]*\b(?P=name)\b)(?![\s\S]*(?<!wait_interruptibly\()(?<!::)\b(?P=name)\b(?!\.wait))",
+    r"(?=[\s\S]*[\s(!)](?P=name)\b)(?![\s\S]*(?<!wait_interruptibly\()(?<!::)\b(?P=name)\b(?!\.wait))",
     r"\bp?poll\(\s*(?:nullptr|NULL|0)\s*,|(?<![\w.>])p?select\(\s*0\s*,",  # on no descriptor
 ])
 # (keyword, pattern, advice, exempt files, pattern of the files to check). The slow pattern runs only on files that

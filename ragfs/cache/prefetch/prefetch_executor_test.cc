@@ -7,6 +7,8 @@
 #include <string>
 #include <thread>
 
+#include "ragfs/base/sleep.h"
+
 namespace ragfs {
 namespace {
 
@@ -56,8 +58,7 @@ class PrefetchExecutorTest : public ::testing::Test {
       owner.add(CacheCounter::file_hit, reads_per_ms);
       rate_clock.advance_ms(1);
       // Wait for a tick of the monitor, which sends no notification.
-      MutexLock lock(mutex);
-      (void)never_notified.wait_until(mutex, Deadline::in_ms(2));
+      sleep_until(Deadline::in_ms(2));
     }
     return condition();
   }
@@ -73,7 +74,6 @@ class PrefetchExecutorTest : public ::testing::Test {
   std::atomic<bool> blocked{false};
   std::atomic<bool> released{false};
   Mutex mutex;
-  CondVar never_notified;
   std::string done;
   std::unique_ptr<PrefetchExecutor> executor;
 };
