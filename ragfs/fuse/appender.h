@@ -2,7 +2,7 @@
 //
 // If an append fails with an unknown outcome, resolve() looks for its data in the stored file. Only if it is not there
 // is it sent again, on the condition that the file is still as resolve() found it. So if the first request arrives
-// late, only one of the two succeeds.
+// late, only one of the two succeeds. That needs a record of each request, so append_or_create() does not fit here.
 // Thread safety: not synchronized.
 #pragma once
 

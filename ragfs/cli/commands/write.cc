@@ -13,6 +13,7 @@
 #include "ragfs/cli/commands/commands.h"
 #include "ragfs/cli/output/text.h"
 #include "ragfs/cli/stop_signals.h"
+#include "ragfs/fs/append_or_create.h"
 #include "ragfs/fs/data_source.h"
 
 namespace ragfs::cli {
@@ -98,16 +99,6 @@ class WriteInput {
   DataSource source_;
 };
 
-// Creates the file if it is missing, like `>>`. If two processes race to create it, the loser appends, so no data is
-// lost.
-Result<WriteResult> append(FileSystem& fs, const Context& context, PathView path, std::string_view data) {
-  auto result = fs.write(context, path, data, 0, WriteFlag::append);
-  if (result || result.error().code != ErrorCode::not_found) return result;
-  result = fs.write(context, path, data, 0, WriteFlag::create_new);
-  if (result || result.error().code != ErrorCode::already_exists) return result;
-  return fs.write(context, path, data, 0, WriteFlag::append);
-}
-
 Result<WriteResult> write_with_options(FileSystem& fs, const Context& context, PathView path, const WriteInput& input,
                                        const WriteOptions& options) {
   if (options.parents) {
@@ -119,7 +110,7 @@ Result<WriteResult> write_with_options(FileSystem& fs, const Context& context, P
     return fs.write_from(context, path, *source, options.create_new ? WriteFlag::create_new : WriteFlag::create);
   }
   const std::string_view data = input.text();
-  if (options.append) return append(fs, context, path, data);
+  if (options.append) return append_or_create(fs, context, path, data);
   if (options.create_new) return fs.write(context, path, data, 0, WriteFlag::create_new);
   if (options.offset) return fs.write(context, path, data, *options.offset, WriteFlag::none);
   return fs.write(context, path, data, 0, WriteFlag::create);

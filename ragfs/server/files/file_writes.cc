@@ -4,7 +4,9 @@
 
 #include "ragfs/base/backoff.h"
 #include "ragfs/base/drop_value.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/sleep.h"
+#include "ragfs/fs/append_or_create.h"
 #include "ragfs/fs/confirmed_stat.h"
 #include "ragfs/fs/data_source.h"
 #include "ragfs/server/limits/request_memory.h"
@@ -94,10 +96,6 @@ Result<WriteResult> write_body(Services& services, const Call& call, const Write
 }
 
 Result<void> write_unconditionally(Services& services, const Call& call, const WriteRequest& request) {
-  const auto write = [&](WriteFlag flag) -> Result<void> {
-    auto written = write_body(services, call, request, flag);
-    return written ? Result<void>() : std::unexpected(std::move(written.error()));
-  };
   if (request.offset) {
     const auto allowed = check_write_offset(services, call.context, request.path, *request.offset);
     if (!allowed) return allowed;
@@ -107,16 +105,8 @@ Result<void> write_unconditionally(Services& services, const Call& call, const W
     memory = reserve_for_change(services, call.context, request.path, request.offset, call.request.body.size());
     if (!memory) return std::unexpected(memory.error());
   }
-  if (request.offset) return write(WriteFlag::none);
-  if (!request.append) return write(WriteFlag::create);
-  // WriteFlag::append needs an existing file. Create a missing one; if another writer creates it first, append again.
-  for (int attempt = 0; attempt < kMaxSwapAttempts; ++attempt) {
-    Result<void> done = write(WriteFlag::append);
-    if (done || done.error().code != ErrorCode::not_found) return done;
-    done = write(WriteFlag::create_new);
-    if (done || done.error().code != ErrorCode::already_exists) return done;
-  }
-  return write(WriteFlag::append);
+  if (request.append) return drop_value(append_or_create(services.fs(), call.context, request.path, call.request.body));
+  return drop_value(write_body(services, call, request, request.offset ? WriteFlag::none : WriteFlag::create));
 }
 
 // Runs a conditional `change` so that the backend applies it only to the version on which the conditions were checked.
