@@ -2,6 +2,8 @@
 
 #include <fmt/format.h>
 
+#include <functional>
+
 #include "ragfs/base/backoff.h"
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/result_macros.h"
@@ -43,22 +45,6 @@ Result<WriteRequest> parse_write(const Call& call) {
 std::unexpected<Error> unsupported_on_control_file(PathView path) {
   return fail(ErrorCode::invalid_argument,
               fmt::format("{}: control files support no conditions or offsets", path.text()));
-}
-
-// Called before each check of a request's conditions. Backs off before a retry, because another process may be in
-// the middle of its own compare-and-swap. Conditions need the read scope, because their outcome would let a write-only
-// caller test guesses at the content.
-Result<void> begin_attempt(const Call& call, PathView path, int attempt) {
-  if (!call.caller.scopes.read) {
-    return fail_client_safe(ErrorCode::permission_denied, "If-Match and If-None-Match need the read scope");
-  }
-  if (attempt == kMaxSwapAttempts) {
-    return fail_client_safe(ErrorCode::would_block,
-                            fmt::format("{}: another process keeps changing the file; try again", path.text()));
-  }
-  if (attempt == 0) return {};
-  sleep_until(Deadline::earlier(call.context.deadline, Deadline::in_ns(kSwapBackoff.delay_ns(attempt))));
-  return {};
 }
 
 // Returns the backend's current metadata and ETag of a path, or nothing if it does not exist. The content is included
@@ -109,82 +95,133 @@ Result<void> write_unconditionally(Services& services, const Call& call, const W
   return drop_value(write_body(services, call, request, request.offset ? WriteFlag::none : WriteFlag::create));
 }
 
-// Runs a conditional `change` so that the backend applies it only to the version on which the conditions were checked.
-// This covers the changes that cannot be a compare-and-swap, such as appends and large uploads.
-template <typename Change>
-Result<bool> at_one_version(Services& services, Call& call, PathView path, const Change& change) {
+// The result of checking a request's conditions once, and making its change.
+enum class ChangeOutcome : uint8_t { applied, conditions_failed, lost_swap };
+
+// Returns the version to which the backend must restrict a change. It is empty if no other process can change the file.
+Result<std::string> version_to_expect(Services& services, const Context& ctx, PathView path) {
   const Result<Mount> mount = services.instance.table().mount_of(path);
-  if (!mount || mount->file_system->traits().process_local || mount->file_system->traits().control) return change();
-  for (int attempt = 0;; ++attempt) {
-    if (auto begun = begin_attempt(call, path, attempt); !begun) return std::unexpected(begun.error());
-    const Result<std::string> found = services.fs().version(call.context, path);
-    if (!found && (found.error().code == ErrorCode::timeout || found.error().code == ErrorCode::network)) {
-      return std::unexpected(found.error());
-    }
-    const std::string version = found.value_or("none");
+  if (!mount || mount->file_system->traits().process_local) return std::string();
+  Result<std::string> found = services.fs().version(ctx, path);
+  if (found || found.error().code == ErrorCode::timeout || found.error().code == ErrorCode::network) return found;
+  return "none";  // matches no file; the attempt reports any other error
+}
+
+// Waits before the next attempt, because another process may be in the middle of its own change.
+Result<void> back_off_or_give_up(const Context& ctx, PathView path, int failures) {
+  if (failures == kMaxSwapAttempts) {
+    return fail_client_safe(ErrorCode::would_block,
+                            fmt::format("{}: another process keeps changing the file; try again", path.text()));
+  }
+  sleep_until(Deadline::earlier(ctx.deadline, Deadline::in_ns(kSwapBackoff.delay_ns(failures))));
+  return {};
+}
+
+// Repeats `attempt` while other processes interfere. Returns false if the request's conditions do not hold.
+// The backend applies the change only to the version that the file had before the conditions were checked. This covers
+// the changes that cannot be a compare-and-swap, such as appends and large uploads.
+Result<bool> change_conditionally(Services& services, Call& call, PathView path,
+                                  const std::function<Result<ChangeOutcome>()>& attempt) {
+  // The outcome of a condition would let a write-only caller test guesses at the content.
+  if (!call.caller.scopes.read) {
+    return fail_client_safe(ErrorCode::permission_denied, "If-Match and If-None-Match need the read scope");
+  }
+  RAGFS_ASSIGN_OR_RETURN(std::string version, version_to_expect(services, call.context, path));
+  int stale_versions = 0;
+  int lost_swaps = 0;  // counted per version, because each writer may keep the file locked for a while
+  while (true) {
     call.context.expected_version = version;
-    Result<bool> changed = change();
+    const Result<ChangeOutcome> outcome = attempt();
     call.context.expected_version = {};
-    if (changed || changed.error().code != ErrorCode::stale_handle) return changed;
+    if (outcome == ChangeOutcome::applied) return true;
+    if (outcome == ChangeOutcome::conditions_failed) return false;
+    if (outcome == ChangeOutcome::lost_swap) {
+      RAGFS_RETURN_IF_ERROR(back_off_or_give_up(call.context, path, ++lost_swaps));
+      continue;
+    }
+    const bool is_stale = !version.empty() && outcome.error().code == ErrorCode::stale_handle;
+    if (!is_stale) return std::unexpected(outcome.error());
+    RAGFS_RETURN_IF_ERROR(back_off_or_give_up(call.context, path, ++stale_versions));
+    RAGFS_ASSIGN_OR_RETURN(version, version_to_expect(services, call.context, path));
+    lost_swaps = 0;
   }
 }
 
-// Returns false if the conditions do not hold. The loop repeats when another process wins a compare-and-swap. `break`
-// means that no swap is possible: a plain write follows, protected by at_one_version() and the server's own lock.
-Result<bool> write_if(Services& services, const Call& call, const WriteRequest& request) {
-  FileSystem& fs = services.fs();
-  const bool may_swap = !request.in_place() && !call.request.spool;
-  for (int attempt = 0; !request.conditions.empty(); ++attempt) {
-    if (auto begun = begin_attempt(call, request.path, attempt); !begun) return std::unexpected(begun.error());
-    MemoryBudget::Reservation memory;
-    const auto current = read_current(services, call.context, request.path, may_swap, memory);
-    if (!current) return std::unexpected(current.error());
-    const std::optional<TaggedFile>& file = *current;
-    if (file && file->info.is_dir()) return fail(ErrorCode::is_a_directory, request.path.text());
-    if (request.conditions.evaluate(file ? &file->etag : nullptr) != Preconditions::Outcome::passed) return false;
-    if (!file && !request.offset) {
-      const auto created = write_body(services, call, request, WriteFlag::create_new);
-      if (created) return true;
-      if (created.error().code == ErrorCode::already_exists) continue;
-      return std::unexpected(created.error());
-    }
-    if (!may_swap || !file->content) break;
-    Result<bool> swapped = fs.compare_and_write(call.context, request.path, file->content->view(), call.request.body);
-    if (!swapped && swapped.error().code == ErrorCode::not_supported) break;
-    // Retry if the content has changed (false) or another process has locked the file (would_block).
-    if (swapped ? *swapped : swapped.error().code != ErrorCode::would_block) return swapped;
-  }
-  // A file that has met the conditions and has been removed since must not be created again.
-  const auto done = request.append && !request.conditions.empty()
-                        ? drop_value(write_body(services, call, request, WriteFlag::append))
-                        : write_unconditionally(services, call, request);
-  if (!done && done.error().code == ErrorCode::not_found && request.append && !call.context.expected_version.empty()) {
+// A swap is lost if the content has changed (false) or another process has locked the file (would_block).
+Result<ChangeOutcome> outcome_of_swap(const Result<bool>& swapped) {
+  if (swapped) return *swapped ? ChangeOutcome::applied : ChangeOutcome::lost_swap;
+  if (swapped.error().code == ErrorCode::would_block) return ChangeOutcome::lost_swap;
+  return std::unexpected(swapped.error());
+}
+
+Result<ChangeOutcome> create_if_still_absent(Services& services, const Call& call, const WriteRequest& request) {
+  const Result<WriteResult> created = write_body(services, call, request, WriteFlag::create_new);
+  if (created) return ChangeOutcome::applied;
+  if (created.error().code == ErrorCode::already_exists) return ChangeOutcome::lost_swap;
+  return std::unexpected(created.error());
+}
+
+// A file that has met the conditions and has been removed since must not be created again.
+Result<ChangeOutcome> append_if_still_present(Services& services, const Call& call, const WriteRequest& request) {
+  const Result<WriteResult> appended = write_body(services, call, request, WriteFlag::append);
+  if (appended) return ChangeOutcome::applied;
+  if (appended.error().code == ErrorCode::not_found && !call.context.expected_version.empty()) {
     return fail(ErrorCode::stale_handle, request.path.text());
   }
-  return done ? Result<bool>(true) : std::unexpected(done.error());
+  return std::unexpected(appended.error());
 }
 
-Result<bool> check_and_remove(Services& services, const Call& call, const Path& path, const Preconditions& conditions,
-                              bool recursive) {
-  FileSystem& fs = services.fs();
-  for (int attempt = 0; !conditions.empty(); ++attempt) {
-    if (services.instance.is_control(path)) return unsupported_on_control_file(path);
-    if (auto begun = begin_attempt(call, path, attempt); !begun) return std::unexpected(begun.error());
+// One attempt of change_conditionally().
+Result<ChangeOutcome> check_and_write(Services& services, const Call& call, const WriteRequest& request) {
+  {  // frees the old content and its reservation before a plain write
+    const bool may_swap = !request.in_place() && !call.request.spool;
     MemoryBudget::Reservation memory;
-    const auto current = read_current(services, call.context, path, /*for_swap=*/true, memory);
-    if (!current) return std::unexpected(current.error());
-    if (!*current) return fail(ErrorCode::not_found, path.text());
-    const TaggedFile& file = **current;
-    if (conditions.evaluate(&file.etag) != Preconditions::Outcome::passed) return false;
-    recursive = recursive && file.info.is_dir();  // not every backend checks the version in remove_all()
-    // compare_and_remove() follows a symbolic link, but remove() must delete the link itself.
-    if (const auto real = fs.resolve(call.context, path); !file.content || !real || *real != path) break;
-    Result<bool> removed = fs.compare_and_remove(call.context, path, file.content->view());
-    if (!removed && removed.error().code == ErrorCode::not_supported) break;
-    if (removed ? *removed : removed.error().code != ErrorCode::would_block) return removed;
+    RAGFS_ASSIGN_OR_RETURN(const auto file, read_current(services, call.context, request.path, may_swap, memory));
+    if (file && file->info.is_dir()) return fail(ErrorCode::is_a_directory, request.path.text());
+    if (request.conditions.evaluate(file ? &file->etag : nullptr) != Preconditions::Outcome::passed) {
+      return ChangeOutcome::conditions_failed;
+    }
+    if (!file && !request.offset) return create_if_still_absent(services, call, request);
+    if (may_swap && file->content) {
+      const Result<bool> swapped =
+          services.fs().compare_and_write(call.context, request.path, file->content->view(), call.request.body);
+      if (swapped || swapped.error().code != ErrorCode::not_supported) return outcome_of_swap(swapped);
+    }
   }
-  const auto done = recursive ? fs.remove_all(call.context, path) : fs.remove(call.context, path);
-  return done ? Result<bool>(true) : std::unexpected(done.error());
+  // No swap is possible. The expected version and the server's own lock protect the write.
+  if (request.append) return append_if_still_present(services, call, request);
+  RAGFS_RETURN_IF_ERROR(write_unconditionally(services, call, request));
+  return ChangeOutcome::applied;
+}
+
+// Returns false if the conditions do not hold.
+Result<bool> write_if(Services& services, Call& call, const WriteRequest& request) {
+  if (request.conditions.empty()) {
+    RAGFS_RETURN_IF_ERROR(write_unconditionally(services, call, request));
+    return true;
+  }
+  return change_conditionally(services, call, request.path, [&] { return check_and_write(services, call, request); });
+}
+
+// One attempt of change_conditionally().
+Result<ChangeOutcome> check_and_remove(Services& services, const Call& call, const Path& path,
+                                       const Preconditions& conditions, bool recursive) {
+  FileSystem& fs = services.fs();
+  {  // frees the old content and its reservation before a plain removal
+    MemoryBudget::Reservation memory;
+    RAGFS_ASSIGN_OR_RETURN(const auto file, read_current(services, call.context, path, /*for_swap=*/true, memory));
+    if (!file) return fail(ErrorCode::not_found, path.text());
+    if (conditions.evaluate(&file->etag) != Preconditions::Outcome::passed) return ChangeOutcome::conditions_failed;
+    recursive = recursive && file->info.is_dir();  // not every backend checks the version in remove_all()
+    // compare_and_remove() follows a symbolic link, but remove() must delete the link itself.
+    const Result<Path> real = fs.resolve(call.context, path);
+    if (file->content && real && *real == path) {
+      const Result<bool> removed = fs.compare_and_remove(call.context, path, file->content->view());
+      if (removed || removed.error().code != ErrorCode::not_supported) return outcome_of_swap(removed);
+    }
+  }
+  RAGFS_RETURN_IF_ERROR(recursive ? fs.remove_all(call.context, path) : fs.remove(call.context, path));
+  return ChangeOutcome::applied;
 }
 
 }  // namespace
@@ -223,8 +260,7 @@ HttpResponse write_file(Services& services, Call& call) {
                         ? services.handles.lock_trees(real, real, call.context.deadline)
                         : services.handles.lock_file(real, call.context.deadline);
   if (!lock) return error_reply(lock.error());
-  const auto write = [&] { return write_if(services, call, *request); };
-  const auto written = request->conditions.empty() ? write() : at_one_version(services, call, path, write);
+  const Result<bool> written = write_if(services, call, *request);
   if (!written) return error_reply(written.error());
   if (!*written) return precondition_failed(path);
   HttpResponse response = message_reply(fmt::format("Written {} bytes", call.request.body_bytes()));
@@ -253,8 +289,14 @@ bool streams_upload(Services& services, const Target& target) {
 
 Result<bool> remove_if(Services& services, Call& call, const Path& path, const Preconditions& conditions,
                        bool recursive) {
-  const auto remove = [&] { return check_and_remove(services, call, path, conditions, recursive); };
-  return conditions.empty() ? remove() : at_one_version(services, call, path, remove);
+  if (conditions.empty()) {
+    FileSystem& fs = services.fs();
+    RAGFS_RETURN_IF_ERROR(recursive ? fs.remove_all(call.context, path) : fs.remove(call.context, path));
+    return true;
+  }
+  if (services.instance.is_control(path)) return unsupported_on_control_file(path);
+  const auto attempt = [&] { return check_and_remove(services, call, path, conditions, recursive); };
+  return change_conditionally(services, call, path, attempt);
 }
 
 Result<void> check_write_offset(Services& services, const Context& ctx, PathView path, uint64_t offset) {
