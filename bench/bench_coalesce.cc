@@ -35,13 +35,23 @@ class SlowBackend final : public Backend {
     return content;
   }
   Result<FileStatus> stat(const Context&, PathView) override { return unsupported(); }
-  FlaggedResult<std::vector<FileInfo>> read_dir(const Context&, PathView) override { return unsupported(); }
-  Result<WriteResult> write(const Context&, PathView, std::string_view, uint64_t, WriteFlag) override {
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context&, PathView, const ReadDirOptions& /*options*/) override {
     return unsupported();
   }
-  FlaggedResult<void> mkdir(const Context&, PathView, uint32_t) override { return unsupported(); }
-  FlaggedResult<void> remove(const Context&, PathView) override { return unsupported(); }
-  FlaggedResult<void> rename(const Context&, PathView, PathView, RenameSource) override { return unsupported(); }
+  Result<WriteResult> write(const Context&, PathView, std::string_view, uint64_t, WriteFlag,
+                            const WriteOptions& /*options*/) override {
+    return unsupported();
+  }
+  FlaggedResult<void> mkdir(const Context&, PathView, uint32_t, CreationHints /*hints*/) override {
+    return unsupported();
+  }
+  FlaggedResult<void> remove(const Context&, PathView, const VersionCondition& /*condition*/) override {
+    return unsupported();
+  }
+  FlaggedResult<void> rename(const Context&, PathView, PathView, RenameSource,
+                             const VersionCondition& /*condition*/) override {
+    return unsupported();
+  }
 
  private:
   static std::unexpected<Error> unsupported() { return fail(ErrorCode::not_supported, "the benchmark only reads"); }

@@ -20,6 +20,7 @@ class MapBackend : public Backend {
     traits_.identity = "map:" + std::to_string(uint64_t{random()} << 32 | random());  // names the data in cache keys
     traits_.process_local = true;
     traits_.listings_prove_absence = true;
+    traits_.conditional_file_changes = true;  // see satisfies(); the library refuses a condition on rename()
     nodes_["/"].is_dir = true;
   }
 
@@ -34,7 +35,7 @@ class MapBackend : public Backend {
                        .kind = node->is_dir ? FileKind::directory : FileKind::file},
                       node->meta.version};
   }
-  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override {
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path, const ReadDirOptions&) override {
     const std::scoped_lock lock(mutex_);
     const Node* dir = find(path);
     if (dir == nullptr || !dir->is_dir) return fail_at(dir ? ErrorCode::not_a_directory : ErrorCode::not_found, path);
@@ -51,12 +52,15 @@ class MapBackend : public Backend {
     if (node == nullptr || node->is_dir) return fail_at(node ? ErrorCode::is_a_directory : ErrorCode::not_found, path);
     return FileContent{node->data.slice(range.offset, range.size == 0 ? SIZE_MAX : range.size), node->meta};
   }
-  Result<WriteResult> write(const Context&, PathView path, std::string_view data, uint64_t offset,
-                            WriteFlag flag) override {
+  Result<WriteResult> write(const Context&, PathView path, std::string_view data, uint64_t offset, WriteFlag flag,
+                            const WriteOptions& options) override {
     const std::scoped_lock lock(mutex_);
     const Node* old = find(path);
     if (old != nullptr && flag == WriteFlag::create_new) return fail_at(ErrorCode::already_exists, path);
     if (old != nullptr && old->is_dir) return fail_at(ErrorCode::is_a_directory, path);
+    if (flag != WriteFlag::create_new && !satisfies(old, options.condition)) {
+      return fail_at(ErrorCode::stale_handle, path);
+    }
     const bool may_create = flag == WriteFlag::create || flag == WriteFlag::create_new;
     if (old == nullptr && !may_create) return fail_at(ErrorCode::not_found, path);
     if (const auto parent = check_parent(path); !parent) return std::unexpected(parent.error());
@@ -70,7 +74,7 @@ class MapBackend : public Backend {
     nodes_[std::string(path.text())] = {.data = Bytes::from_string(std::move(text)), .meta = meta};
     return WriteResult{data.size(), meta};
   }
-  FlaggedResult<void> mkdir(const Context&, PathView path, uint32_t mode) override {
+  FlaggedResult<void> mkdir(const Context&, PathView path, uint32_t mode, CreationHints) override {
     const std::scoped_lock lock(mutex_);
     if (auto supported = check_fixed_mode(traits_, path, mode, kDefaultDirMode); !supported) return supported;
     if (find(path) != nullptr) return fail_at(ErrorCode::already_exists, path);
@@ -78,14 +82,16 @@ class MapBackend : public Backend {
     nodes_[std::string(path.text())].is_dir = true;
     return {};
   }
-  FlaggedResult<void> remove(const Context&, PathView path) override {
+  FlaggedResult<void> remove(const Context&, PathView path, const VersionCondition& condition) override {
     const std::scoped_lock lock(mutex_);
+    if (!satisfies(find(path), condition)) return fail_at(ErrorCode::stale_handle, path);
     if (!below(path).empty()) return fail_at(ErrorCode::directory_not_empty, path);
     if (path.is_root()) return fail_at(ErrorCode::invalid_operation, path);
     if (nodes_.erase(std::string(path.text())) == 0) return fail_at(ErrorCode::not_found, path);
     return {};
   }
-  FlaggedResult<void> rename(const Context&, PathView from, PathView to, RenameSource allowed) override {
+  FlaggedResult<void> rename(const Context&, PathView from, PathView to, RenameSource allowed,
+                             const VersionCondition&) override {
     const std::scoped_lock lock(mutex_);
     const Node* source = find(from);
     if (source == nullptr) return fail_at(ErrorCode::not_found, from);
@@ -105,13 +111,15 @@ class MapBackend : public Backend {
     return {};
   }
   FlaggedResult<bool> compare_and_swap(const Context& ctx, PathView path, std::string_view expected,
-                                       std::optional<std::string_view> replacement) override {
+                                       std::optional<std::string_view> replacement,
+                                       const VersionCondition& condition) override {
     const std::scoped_lock lock(mutex_);
     const Node* node = find(path);
     if (node != nullptr && node->is_dir) return fail_at(ErrorCode::is_a_directory, path);
     if (node == nullptr || node->data.view() != expected) return false;
-    if (!replacement) return remove(ctx, path).has_value();
-    const Result<WriteResult> written = write(ctx, path, *replacement, 0, WriteFlag::truncate);
+    if (!satisfies(node, condition)) return fail_at(ErrorCode::stale_handle, path);
+    if (!replacement) return remove(ctx, path, {}).has_value();
+    const Result<WriteResult> written = write(ctx, path, *replacement, 0, WriteFlag::truncate, {});
     return written ? Result<bool>(true) : std::unexpected(written.error());
   }
 
@@ -124,6 +132,10 @@ class MapBackend : public Backend {
   };
   using Nodes = std::map<std::string, Node, std::less<>>;  // by path
 
+  static bool satisfies(const Node* node, const VersionCondition& condition) {
+    if (node == nullptr) return !condition.is_set();
+    return node->is_dir || condition.matches(node->meta.version);
+  }
   const Node* find(PathView path) const {
     const auto found = nodes_.find(path.text());
     return found == nodes_.end() ? nullptr : &found->second;

@@ -6,6 +6,7 @@
 //
 // - A method has the semantics and errors of the FileSystem method with the same name, and the rules at the top of
 //   file_system.h apply. Above all, a storage failure must never appear as not_found or as an empty result.
+// - A backend receives a VersionCondition only if its traits declare that it checks it.
 // - An exception fails the call with `internal`.
 // Thread safety: all methods may be called concurrently. A call blocks the caller's thread until it is complete.
 #pragma once
@@ -38,6 +39,7 @@ struct AttributeChange {
   std::optional<uint32_t> mode = {};     // as FileSystem::chmod()
   bool touch = false;                    // as FileSystem::touch(), which also creates a missing file
   std::optional<int64_t> mtime_ns = {};  // as FileSystem::set_mtime()
+  VersionCondition condition = {};       // only with `size`
 };
 
 // The precondition of rename().
@@ -91,27 +93,31 @@ class Backend {
   // Required.
 
   virtual Result<FileStatus> stat(const Context& ctx, PathView path) = 0;
-  virtual FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) = 0;
+  virtual FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path,
+                                                        const ReadDirOptions& options = {}) = 0;
   // As FileSystem::read_range(). It may ignore range.expected_version, which the library compares with the result.
   virtual Result<FileContent> read(const Context& ctx, PathView path, const ReadRange& range) = 0;
   // The library has checked that a whole-file write has the offset 0, unless traits().control is set.
   virtual Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
-                                    WriteFlag flag) = 0;
-  virtual FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) = 0;
-  virtual FlaggedResult<void> remove(const Context& ctx, PathView path) = 0;
-  virtual FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to, RenameSource allowed) = 0;
+                                    WriteFlag flag, const WriteOptions& options = {}) = 0;
+  virtual FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints hints = {}) = 0;
+  virtual FlaggedResult<void> remove(const Context& ctx, PathView path, const VersionCondition& condition = {}) = 0;
+  virtual FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to, RenameSource allowed,
+                                     const VersionCondition& condition = {}) = 0;
 
   // Optional.
 
   virtual FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode);
   // The default removes the entries one by one.
-  virtual FlaggedResult<void> remove_all(const Context& ctx, PathView path);
+  virtual FlaggedResult<void> remove_all(const Context& ctx, PathView path, const VersionCondition& condition = {});
   // The default reads all of `source` into memory. The library has checked that `flag` writes a whole file.
-  virtual Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag);
+  virtual Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag,
+                                         const WriteOptions& options = {});
   // As FileSystem::compare_and_write(); without a replacement, it removes the file. Path-lock files need it. The
   // default fails with not_supported.
   virtual FlaggedResult<bool> compare_and_swap(const Context& ctx, PathView path, std::string_view expected,
-                                               std::optional<std::string_view> replacement);
+                                               std::optional<std::string_view> replacement,
+                                               const VersionCondition& condition = {});
   // The default stores no modes or given times. It rewrites the file, so it can undo a write by another process.
   virtual FlaggedResult<void> set_attributes(const Context& ctx, PathView path, const AttributeChange& change);
   // The default succeeds only if traits().durability is `sync`.

@@ -71,32 +71,13 @@ struct Context {
   Path root;
   bool is_confined() const { return !root.view().is_root(); }
 
-  // The call is speculative: objects that it caches must not evict objects that have been used.
-  bool is_prefetch = false;
-  // read_dir() may prefetch the abstracts of the subdirectories. OpenViking reads them next; ls and find do not.
-  bool prefetch_abstracts = true;
-
-  // Set by the cache for mkdir(): a valid listing lacks the path, so only another program can have created it.
-  bool expects_absent = false;
-  // For a write or mkdir(): the cache or the mirror knows that the path is not a directory, or that its parent is one.
-  bool expects_no_directory = false;
-  bool expects_parent = false;
-
   // Set by the library for the duration of a mutation: the expiry of its path lock, and the lock that orders it among
   // the mutations of other processes. Not owned. A wrapper passes them on; other callers leave them null.
   const LockExpiry* lock_expiry = nullptr;
   IntentLock* intent_lock = nullptr;
 
-  // Set by the library for Backend::read_dir(): only the name and kind of each entry are used.
-  bool names_only = false;
-  // The caller has no use for a larger listing, so read_dir() may stop early and fail with too_large.
-  uint32_t max_listing_entries = std::numeric_limits<uint32_t>::max();
   // Reading the file `messages` of a queue fails with too_large if the result would be larger.
   uint64_t max_queue_listing_bytes = std::numeric_limits<uint64_t>::max();
-
-  // Set by the HTTP server and by FUSE: a write or removal fails with stale_handle unless the file still has this
-  // FileMeta::version. Not owned. Other callers leave it empty.
-  std::string_view expected_version = {};
 
   // Optional cancellation flag, set when the result is no longer needed. Not owned; must outlive the call.
   const std::atomic<bool>* cancelled = nullptr;

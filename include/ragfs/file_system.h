@@ -24,6 +24,7 @@
 #include <vector>
 
 #include "ragfs/bytes.h"
+#include "ragfs/call_options.h"
 #include "ragfs/context.h"
 #include "ragfs/durability.h"
 #include "ragfs/error.h"
@@ -335,6 +336,9 @@ struct FileSystemTraits {
   bool reads_whole = false;                // a range read costs as much as reading the whole file
   bool streams_writes = false;             // write_from() does not hold the whole file in memory
   bool process_local = false;              // the data is private to this process and is lost when it exits
+  // The calls that check a VersionCondition. The library refuses a condition on the others.
+  bool conditional_file_changes = false;  // write(), write_from(), truncate(), remove() and compare-and-swap
+  bool conditional_tree_changes = false;  // remove_all() and rename()
   // How long a mutation with an unknown outcome may still take effect after the call returned; 0 if it cannot.
   int64_t late_apply_bound_ms = 0;
   Durability durability = Durability::none;  // guaranteed for every acknowledged mutation
@@ -354,16 +358,16 @@ class FileSystem {
   virtual FlaggedResult<void> create(const Context& ctx, PathView path) = 0;
   // Creates one directory. kDefaultDirMode selects the backend's default; any other mode is applied exactly.
   // Errors: already_exists, not_found (parent), not_a_directory (parent), not_supported (a backend without modes).
-  virtual FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) = 0;
+  virtual FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints hints = {}) = 0;
   // Creates all missing ancestors of `path`, but not `path` itself. Succeeds if they exist or are created concurrently.
   // Errors: not_a_directory (an ancestor is a file), not_supported (as mkdir()).
   virtual FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode);
   // Removes a file or an empty directory.
   // Errors: not_found, directory_not_empty, invalid_operation (the root).
-  virtual FlaggedResult<void> remove(const Context& ctx, PathView path) = 0;
+  virtual FlaggedResult<void> remove(const Context& ctx, PathView path, const VersionCondition& condition = {}) = 0;
   // Removes a file, or a directory and everything below it. The root is emptied but not removed. Not atomic.
   // Errors: not_found.
-  virtual FlaggedResult<void> remove_all(const Context& ctx, PathView path) = 0;
+  virtual FlaggedResult<void> remove_all(const Context& ctx, PathView path, const VersionCondition& condition = {}) = 0;
 
   // Reads up to `size` bytes at `offset`; `size == 0` reads to the end. The result is empty past the end of the file.
   // It may share the cache's buffer and stays valid after eviction.
@@ -383,20 +387,23 @@ class FileSystem {
   // Errors: not_found, is_a_directory, already_exists (create_new), invalid_operation (a whole-file write with a
   // nonzero offset).
   virtual Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
-                                    WriteFlag flag) = 0;
+                                    WriteFlag flag, const WriteOptions& options = {}) = 0;
   // A whole-file write() of the contents of `source`. If `source` fails, the file is unchanged. Without
   // traits().streams_writes, all of `source` is read into memory first.
   // Errors: those of write() and of `source`; invalid_operation (`flag` is none or append).
-  virtual Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag);
+  virtual Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag,
+                                         const WriteOptions& options = {});
   // Atomically replaces the contents if they equal `expected`. Returns false if they differ or the file is missing.
   // Errors: would_block (a concurrent compare-and-swap; retry), not_supported.
   virtual FlaggedResult<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                                std::string_view replacement);
+                                                std::string_view replacement, const VersionCondition& condition = {});
   // Like compare_and_write(), but removes the file.
-  virtual FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected);
+  virtual FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected,
+                                                 const VersionCondition& condition = {});
   // Sets the size of a file, extending it with zeros if needed.
   // Errors: not_found, is_a_directory.
-  virtual FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size) = 0;
+  virtual FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size,
+                                       const VersionCondition& condition = {}) = 0;
   // Sets the modification time to now, or creates an empty file.
   // Errors: not_found (parent).
   virtual FlaggedResult<void> touch(const Context& ctx, PathView path) = 0;
@@ -412,11 +419,14 @@ class FileSystem {
 
   // Returns the direct children of a directory, in unspecified order.
   // Errors: not_found, not_a_directory.
-  virtual FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) = 0;
-  // Non-blocking read_dir(); see try_read(). Also returns nullopt if the directory has more than `max_entries` entries.
-  virtual std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path, size_t max_entries);
+  virtual FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path,
+                                                        const ReadDirOptions& options = {}) = 0;
+  // Non-blocking read_dir(); see try_read(). Also returns nullopt if the directory exceeds options.max_entries.
+  virtual std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path,
+                                                            const ReadDirOptions& options);
   // Like read_dir(), but bypasses the cache and includes internal names such as lock files.
-  virtual Result<std::vector<FileInfo>> read_internal_dir(const Context& ctx, PathView path);
+  virtual Result<std::vector<FileInfo>> read_internal_dir(const Context& ctx, PathView path,
+                                                          const ReadDirOptions& options = {});
   // Returns the attributes of a file or directory, following symlinks.
   // Errors: not_found.
   virtual Result<FileInfo> stat(const Context& ctx, PathView path) = 0;
@@ -460,7 +470,8 @@ class FileSystem {
   // Renaming a path to itself does nothing.
   // Errors: not_found; directory_not_empty, is_a_directory, not_a_directory (`to` cannot be replaced);
   // invalid_operation (a directory into itself).
-  virtual FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to) = 0;
+  virtual FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to,
+                                     const VersionCondition& condition = {}) = 0;
   // Like rename(), for files only.
   // Errors: not_found, invalid_operation (`from` is a directory), is_a_directory (`to`).
   virtual FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to);

@@ -94,7 +94,7 @@ std::optional<std::vector<FileInfo>> ClientReader::try_list(const Context& ctx, 
                                                             const ListOptions& options, size_t max_entries) {
   ResolvedPath location;
   if (!resolve_cached(path, ClientOp::list, location)) return std::nullopt;
-  auto entries = table_.try_read_dir(ctx, location.path, max_entries);
+  auto entries = table_.try_read_dir(ctx, location.path, {.max_entries = max_entries});
   if (entries) apply_list_options(*entries, options, location);
   return entries;
 }

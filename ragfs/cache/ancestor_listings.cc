@@ -187,8 +187,8 @@ Result<SharedListing> AncestorListings::fetch_listing(const Context& ctx, PathVi
 }
 
 std::optional<SharedListing> AncestorListings::recheck(const Context& ctx, const CachePath& dir, PathView path,
-                                                       size_t max_stats) {
-  std::optional<RecheckedListing> rechecked = fills_.recheck_listing(ctx, mount_, dir, max_stats);
+                                                       size_t max_stats, size_t max_entries) {
+  std::optional<RecheckedListing> rechecked = fills_.recheck_listing(ctx, mount_, dir, max_stats, max_entries);
   // A recheck keeps the listing's age, which may be too high to prove that this path is absent.
   if (!rechecked || !mount_.trusts_absence(path, rechecked->listed_at_ns)) return std::nullopt;
   hints_.set(failed_recheck_key(dir), 0);
@@ -215,9 +215,7 @@ void AncestorListings::fetch_in_background(PathView dir, uint32_t limit) {
 
 Result<SharedListing> AncestorListings::fetch_bounded(const Context& ctx, const CachePath& dir, PathView path,
                                                       uint32_t limit) {
-  Context bounded = ctx;
-  bounded.max_listing_entries = limit;
-  if (std::optional<SharedListing> rechecked = recheck(bounded, dir, path, SIZE_MAX)) return *std::move(rechecked);
+  if (std::optional<SharedListing> rechecked = recheck(ctx, dir, path, SIZE_MAX, limit)) return *std::move(rechecked);
   // The listing could not be stored while a mutation of one of its entries is running.
   const Stamp now = dir.view().now();
   if (dir.check_entry(ObjectKind::listing, now) == Freshness::open_intent && !may_pass_recheck(dir, now)) {
@@ -225,14 +223,14 @@ Result<SharedListing> AncestorListings::fetch_bounded(const Context& ctx, const 
   }
   const uint64_t key = ~dir.absence_id();
   const uint64_t max_bytes = mount_.policy().config().max_listing_bytes;
-  Result<SharedListing> listing = fills_.read_ancestor(bounded, mount_, dir, path);
+  Result<SharedListing> listing = fills_.read_ancestor(ctx, mount_, dir, path, limit);
   if (listing) {
     hints_.set(failed_recheck_key(dir), 0);
     const size_t entries = (*listing)->size();
     const size_t cost = entries / (is_remote(traits_) ? kRemoteEntriesPerMiss : kLocalEntriesPerMiss);
     uint64_t bytes = 0;
     for (const FileInfo& entry : **listing) bytes += kPackedEntryBytes + entry.name.size();
-    // A backend may ignore max_listing_entries and return more.
+    // A backend may ignore the limit and return more.
     hints_.set(key, static_cast<uint32_t>(cost) + (entries > limit || bytes > max_bytes ? kMissesIfUncacheable : 0));
   } else if (listing.error().code == ErrorCode::too_large && is_remote(traits_) &&
              limit < max_bytes / kTypicalEntryBytes) {

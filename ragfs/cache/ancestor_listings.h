@@ -86,7 +86,8 @@ class AncestorListings {
   // Errors: not_found, not_a_directory; any other means that the listing is of no use.
   Result<SharedListing> fetch_listing(const Context& ctx, PathView dir, PathView path);
   // Returns the invalidated listing of `dir` if it is still correct, and can answer for `path`.
-  std::optional<SharedListing> recheck(const Context& ctx, const CachePath& dir, PathView path, size_t max_stats);
+  std::optional<SharedListing> recheck(const Context& ctx, const CachePath& dir, PathView path, size_t max_stats,
+                                       size_t max_entries = SIZE_MAX);
   // recheck() for a directory that the call may not fetch. After a failure, it does nothing until the next fetch.
   std::optional<SharedListing> recheck_between_fetches(const Context& ctx, const CachePath& dir, PathView path);
   void fetch_in_background(PathView dir, uint32_t limit);

@@ -53,11 +53,11 @@ CachedFileSystem::~CachedFileSystem() {
   if (checker_) checker_->stop();  // it and the scanner report to each other
 }
 
-FlaggedResult<void> CachedFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> CachedFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints hints) {
   // An object store rejects any other mode, even if the directory exists.
   const bool may_skip = directories_.uses_known_paths() && mode == kDefaultDirMode && !ctx.bypass_cache;
   if (may_skip && reads_.is_known_directory(ctx, path)) return fail_at(ErrorCode::already_exists, path);
-  FlaggedResult<void> made = writes_.mkdir(ctx, path, mode);
+  FlaggedResult<void> made = writes_.mkdir(ctx, path, mode, hints);
   // The error does not say whether the path is a directory. The stat finds out, for the next call.
   const bool exists = !made && made.error().code == ErrorCode::already_exists;
   if (may_skip && exists && mount_.serves(path)) (void)reads_.stat(ctx, path);

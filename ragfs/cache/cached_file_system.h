@@ -42,12 +42,14 @@ class CachedFileSystem final : public FileSystem {
   Result<FileContent> read_range(const Context& ctx, PathView path, const ReadRange& range) override {
     return reads_.read_range(ctx, path, range);
   }
-  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override {
-    return reads_.read_dir(ctx, path, /*triggers_read_ahead=*/true);
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path,
+                                                const ReadDirOptions& options = {}) override {
+    return reads_.read_dir(ctx, path, /*triggers_read_ahead=*/true, options);
   }
   Result<FileInfo> stat(const Context& ctx, PathView path) override { return reads_.stat(ctx, path); }
-  std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path, size_t max_entries) override {
-    return reads_.try_read_dir(ctx, path, max_entries);
+  std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path,
+                                                    const ReadDirOptions& options) override {
+    return reads_.try_read_dir(ctx, path, options);
   }
   std::optional<FileInfo> try_stat(const Context& ctx, PathView path) override { return reads_.try_stat(ctx, path); }
   bool try_not_found(const Context& ctx, PathView path, ReadCall call) override {
@@ -88,29 +90,36 @@ class CachedFileSystem final : public FileSystem {
   }
 
   FlaggedResult<void> create(const Context& ctx, PathView path) override { return writes_.create(ctx, path); }
-  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
+  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints hints = {}) override;
   FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override {
     if (!traits().implicit_directories && reads_.is_known_directory(ctx, path.parent())) return {};
     return writes_.ensure_parent_dirs(ctx, path, mode);
   }
-  FlaggedResult<void> remove(const Context& ctx, PathView path) override { return writes_.remove(ctx, path); }
-  FlaggedResult<void> remove_all(const Context& ctx, PathView path) override { return writes_.remove_all(ctx, path); }
-  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
-                            WriteFlag flag) override {
-    return writes_.write(ctx, path, data, offset, flag);
+  FlaggedResult<void> remove(const Context& ctx, PathView path, const VersionCondition& condition = {}) override {
+    return writes_.remove(ctx, path, condition);
   }
-  Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag) override {
-    return writes_.write_from(ctx, path, source, flag);
+  FlaggedResult<void> remove_all(const Context& ctx, PathView path, const VersionCondition& condition = {}) override {
+    return writes_.remove_all(ctx, path, condition);
+  }
+  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset, WriteFlag flag,
+                            const WriteOptions& options = {}) override {
+    return writes_.write(ctx, path, data, offset, flag, options);
+  }
+  Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag,
+                                 const WriteOptions& options = {}) override {
+    return writes_.write_from(ctx, path, source, flag, options);
   }
   FlaggedResult<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                        std::string_view replacement) override {
-    return writes_.compare_and_write(ctx, path, expected, replacement);
+                                        std::string_view replacement, const VersionCondition& condition = {}) override {
+    return writes_.compare_and_write(ctx, path, expected, replacement, condition);
   }
-  FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override {
-    return writes_.compare_and_remove(ctx, path, expected);
+  FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected,
+                                         const VersionCondition& condition = {}) override {
+    return writes_.compare_and_remove(ctx, path, expected, condition);
   }
-  FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size) override {
-    return writes_.truncate(ctx, path, size);
+  FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size,
+                               const VersionCondition& condition = {}) override {
+    return writes_.truncate(ctx, path, size, condition);
   }
   FlaggedResult<void> touch(const Context& ctx, PathView path) override { return writes_.touch(ctx, path); }
   FlaggedResult<void> set_mtime(const Context& ctx, PathView path, int64_t mtime_ns) override {
@@ -119,8 +128,9 @@ class CachedFileSystem final : public FileSystem {
   FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode) override {
     return writes_.chmod(ctx, path, mode);
   }
-  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to) override {
-    return writes_.rename(ctx, from, to);
+  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to,
+                             const VersionCondition& condition = {}) override {
+    return writes_.rename(ctx, from, to, condition);
   }
   FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to) override {
     return writes_.replace(ctx, from, to);
@@ -135,8 +145,9 @@ class CachedFileSystem final : public FileSystem {
 
   const FileSystemTraits& traits() const override { return backend_->traits(); }
   Result<void> sync(const Context& ctx, PathView path) override { return backend_->sync(ctx, path); }
-  Result<std::vector<FileInfo>> read_internal_dir(const Context& ctx, PathView path) override {
-    return backend_->read_internal_dir(ctx, path);
+  Result<std::vector<FileInfo>> read_internal_dir(const Context& ctx, PathView path,
+                                                  const ReadDirOptions& options = {}) override {
+    return backend_->read_internal_dir(ctx, path, options);
   }
   FlaggedResult<std::string> version(const Context& ctx, PathView path) override {
     return replies_.version(ctx, mount_.cache_path(path));

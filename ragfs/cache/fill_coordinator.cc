@@ -44,6 +44,7 @@ struct FillCoordinator::FlightTicket {
   std::optional<Result<T>> result;  // present: do not read the backend
   int64_t began_ns = 0;
   bool aliased = false;  // of a listing, once it is known
+  FillKind fill_kind = FillKind::ordinary;
 };
 
 FillCoordinator::FillCoordinator(const CoherenceConfig& config, const DomainClock& clock, CacheTiers& tiers,
@@ -95,8 +96,8 @@ FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, cons
       // Whether a symlink may be followed depends on the caller's root, and the leader's root may differ.
       const bool denied = !result && result.error().code == ErrorCode::permission_denied;
       const bool depends_on_root = entry.flight->aliased() && (ctx.is_confined() || denied);
-      // The leader was interrupted, or its Context had a lower limit on the size.
-      const bool wants_all = kind == ObjectKind::file || ctx.max_listing_entries == UINT32_MAX;
+      // The leader was interrupted, or it had a lower limit on the size.
+      const bool wants_all = kind == ObjectKind::file || range_hash == 0;
       const bool leader_interrupted = !result && (result.error().code == ErrorCode::cancelled ||
                                                   (wants_all && result.error().code == ErrorCode::too_large));
       ticket.aliased = entry.flight->aliased();
@@ -148,24 +149,26 @@ Result<SharedListing> FillCoordinator::read_dir(const Context& ctx, MountState& 
 }
 
 Result<SharedListing> FillCoordinator::read_ancestor(const Context& ctx, MountState& mount, const CachePath& target,
-                                                     PathView descendant) {
+                                                     PathView descendant, size_t max_entries) {
   // Only listings with the same limit share a flight, so that a stat never waits for all pages of a large directory.
   FlightTicket<SharedListing> ticket = admit(ctx, mount, target, ObjectKind::listing, listing_flights_,
-                                             mount.max_flight_age_ns(descendant), mix64(ctx.max_listing_entries));
-  Result<SharedListing> listing = load_listing(ctx, mount, target, ticket);
+                                             mount.max_flight_age_ns(descendant), mix64(max_entries));
+  Result<SharedListing> listing = load_listing(ctx, mount, target, ticket, {.max_entries = max_entries});
   if (ticket.aliased) return fail_at(ErrorCode::not_supported, target.path);
   return listing;
 }
 
 Result<Prefetched> FillCoordinator::prefetch(const Context& ctx, MountState& mount, const CachePath& target,
-                                             ObjectKind kind) {
+                                             ObjectKind kind, FillKind fill_kind) {
   if (kind == ObjectKind::file) {
     FlightTicket<FileContent> ticket = admit(ctx, mount, target, kind, file_flights_);
+    ticket.fill_kind = fill_kind;
     const Result<FileContent> content = load_file(ctx, mount, target, ticket);
     if (!content) return std::unexpected(content.error());
     return Prefetched{content->data.size(), ticket.fill.has_value()};
   }
   FlightTicket<SharedListing> ticket = admit(ctx, mount, target, kind, listing_flights_);
+  ticket.fill_kind = fill_kind;
   const Result<SharedListing> listing = load_listing(ctx, mount, target, ticket);
   if (!listing) return std::unexpected(listing.error());
   return Prefetched{pack_listing(**listing).size(), ticket.fill.has_value()};
@@ -195,23 +198,24 @@ Result<FileContent> FillCoordinator::load_file(const Context& ctx, MountState& m
   const bool fits_whole = is_complete && bytes <= policy.max_bytes;
   if (FileBlocks::applies_to(mount, content->meta) &&
       (!fits_whole || bytes > tiers_.provider().capabilities().max_value_bytes)) {
-    if (ctx.is_prefetch) return content;
+    if (ticket.fill_kind == FillKind::speculative) return content;
     // The attributes come last, so that other readers join this flight until the blocks are stored.
     FileBlocks(mount, tiers_, clock_, target.path, content->meta, *ticket.fill)
         .put(range.offset, content->data.view(), 0, ctx.deadline);
     store(target, ObjectKind::file, *ticket.fill, content->meta, "", {.preferred = true}, ctx.deadline);
   } else if (fits_whole) {
     store(target, ObjectKind::file, *ticket.fill, content->meta, content->data.view(),
-          {.preferred = policy.preferred, .prefetched = ctx.is_prefetch}, ctx.deadline);
+          {.preferred = policy.preferred, .prefetched = ticket.fill_kind == FillKind::speculative}, ctx.deadline);
   }
   return content;
 }
 
 Result<SharedListing> FillCoordinator::load_listing(const Context& ctx, MountState& mount, const CachePath& target,
-                                                    FlightTicket<SharedListing>& ticket) {
+                                                    FlightTicket<SharedListing>& ticket,
+                                                    const ReadDirOptions& options) {
   if (ticket.result) return *std::move(ticket.result);
   RAGFS_PAUSE_POINT("fill.before_backend_list");
-  FlaggedResult<std::vector<FileInfo>> entries = mount.backend().read_dir(ctx, target.path);
+  FlaggedResult<std::vector<FileInfo>> entries = mount.backend().read_dir(ctx, target.path, options);
   mount.list_latency().add(clock_.now_ns() - ticket.began_ns);
   RAGFS_PAUSE_POINT("fill.after_backend_list");
   bool aliased = flags_of(entries).aliased;
@@ -225,7 +229,7 @@ Result<SharedListing> FillCoordinator::load_listing(const Context& ctx, MountSta
   }
   ticket.aliased = aliased;
   if (ticket.lead) publish_to_followers(*ticket.lead, listing, aliased);
-  if (listing && ticket.fill && !aliased) store_listing(ctx, mount, target, *ticket.fill, **listing);
+  if (listing && ticket.fill && !aliased) store_listing(ctx, mount, target, *ticket.fill, **listing, ticket.fill_kind);
   return listing;
 }
 
@@ -284,15 +288,15 @@ bool FillCoordinator::renew(const Context& ctx, MountState& mount, const CachePa
 // --- Storing ---
 
 void FillCoordinator::store_listing(const Context& ctx, const MountState& mount, const CachePath& target,
-                                    const ReadStart& fill, const std::vector<FileInfo>& entries) {
+                                    const ReadStart& fill, const std::vector<FileInfo>& entries, FillKind fill_kind) {
   const CacheDecision policy = mount.policy().cache_policy(target.path, CacheOp::list, ctx);
   const std::string packed = pack_listing(entries);
   if (!policy.may_fill || packed.size() > policy.max_bytes) return;
   FileMeta meta;
   if (mount.backend().traits().recursive_listing && fill.stamp.epoch != 0)
     meta.version = ListingVersion(entries).text();
-  store(target, ObjectKind::listing, fill, meta, packed, {.preferred = policy.preferred, .prefetched = ctx.is_prefetch},
-        ctx.deadline);
+  store(target, ObjectKind::listing, fill, meta, packed,
+        {.preferred = policy.preferred, .prefetched = fill_kind == FillKind::speculative}, ctx.deadline);
 }
 
 void FillCoordinator::store(const CachePath& at, ObjectKind kind, const ReadStart& fill, const FileMeta& meta,

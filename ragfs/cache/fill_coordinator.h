@@ -39,6 +39,11 @@ using SharedListing = std::shared_ptr<const std::vector<FileInfo>>;
 // Removes RAGFS's own lock files, so that locking does not invalidate listings, and sorts the entries.
 void normalize_listing(std::vector<FileInfo>& entries);
 
+enum class FillKind : uint8_t {
+  ordinary,
+  speculative,  // the entry must not evict entries that have been used
+};
+
 struct Prefetched {
   uint64_t bytes = 0;
   bool filled = false;  // by this call; false if it joined another read
@@ -55,16 +60,17 @@ class FillCoordinator {
                                 const ReadRange& range = {});
   Result<SharedListing> read_dir(const Context& ctx, MountState& mount, const CachePath& target);
   // read_dir() in order to find `descendant`, whose limit on the age of a flight applies.
-  // Errors: as read_dir(); not_supported if the listing is aliased.
+  // Errors: as read_dir(); not_supported if the listing is aliased; too_large (`max_entries`).
   Result<SharedListing> read_ancestor(const Context& ctx, MountState& mount, const CachePath& target,
-                                      PathView descendant);
+                                      PathView descendant, size_t max_entries);
   // See listing_recheck.h. A result saves read_dir().
   std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountState& mount, const CachePath& target,
-                                                  size_t max_stats = SIZE_MAX) {
-    return ragfs::recheck_listing(ctx, mount, tiers_, target, max_stats);
+                                                  size_t max_stats = SIZE_MAX, size_t max_entries = SIZE_MAX) {
+    return ragfs::recheck_listing(ctx, mount, tiers_, target, max_stats, max_entries);
   }
   // Like read_file() or read_dir(), for a caller that does not need the data.
-  Result<Prefetched> prefetch(const Context& ctx, MountState& mount, const CachePath& target, ObjectKind kind);
+  Result<Prefetched> prefetch(const Context& ctx, MountState& mount, const CachePath& target, ObjectKind kind,
+                              FillKind fill_kind = FillKind::ordinary);
   // FileSystem::read_dirs_below() as one fill. Empty after an error.
   std::vector<DirectoryListing> read_dirs_below(const Context& ctx, MountState& mount, PathView dir,
                                                 const ListingRange& range);
@@ -83,7 +89,7 @@ class FillCoordinator {
   ReadStart begin_fill(const CachePath& at, Deadline deadline) const;
   // Step 3 of a fill, if the policy admits the listing. `entries` must be normalized.
   void store_listing(const Context& ctx, const MountState& mount, const CachePath& target, const ReadStart& fill,
-                     const std::vector<FileInfo>& entries);
+                     const std::vector<FileInfo>& entries, FillKind fill_kind = FillKind::ordinary);
   // Stores `listing` again with its old age. The caller knows that it includes every commit up to `stamp`.
   void restamp_listing(const Context& ctx, const MountState& mount, const CachePath& target, Stamp stamp,
                        const CacheHit& listing);
@@ -97,7 +103,8 @@ class FillCoordinator {
   struct FlightTicket;
 
   // Steps 1 and 2, up to the backend read. A follower waits here, and its ticket holds the leader's result. Otherwise
-  // the ticket permits a read, as a leader or directly, or holds a timeout.
+  // the ticket permits a read, as a leader or directly, or holds a timeout. `range_hash` identifies a file's range or a
+  // listing's limit, and is 0 for the whole object.
   template <typename T>
   FlightTicket<T> admit(const Context& ctx, const MountState& mount, const CachePath& target, ObjectKind kind,
                         InflightTable<T>& flights, int64_t max_flight_age_ns = INT64_MAX, uint64_t range_hash = 0);
@@ -106,7 +113,7 @@ class FillCoordinator {
   Result<FileContent> load_file(const Context& ctx, MountState& mount, const CachePath& target,
                                 FlightTicket<FileContent>& ticket, const ReadRange& range = {});
   Result<SharedListing> load_listing(const Context& ctx, MountState& mount, const CachePath& target,
-                                     FlightTicket<SharedListing>& ticket);
+                                     FlightTicket<SharedListing>& ticket, const ReadDirOptions& options = {});
   void store(const CachePath& at, ObjectKind kind, const ReadStart& fill, const FileMeta& meta,
              std::string_view payload, PutOptions options, Deadline deadline);
   void store_absence(const CachePath& at, const ReadStart& fill, int64_t ttl_ms);

@@ -44,7 +44,7 @@ class KnownDirectories {
   std::optional<FileInfo> find(PathView path);
   // The age of the entry that find() would use; `due` if there is none.
   EntryAge age_of(PathView path);
-  // True for a recent entry, and for the parent of a written file. That is only a hint (Context::expects_parent),
+  // True for a recent entry, and for the parent of a written file. That is only a hint (CreationHints::has_parent),
   // because the store may also have a file of that name.
   bool is_expected(PathView path);
 

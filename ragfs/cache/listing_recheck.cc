@@ -62,14 +62,14 @@ bool are_still_directories(const Context& ctx, FileSystem& backend, const std::v
 bool may_pass_recheck(const CachePath& dir, Stamp stamp) { return children_changed_since(dir, stamp).has_value(); }
 
 std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountState& mount, CacheTiers& tiers,
-                                                const CachePath& dir, size_t max_stats) {
+                                                const CachePath& dir, size_t max_stats, size_t max_entries) {
   if (!mount.backend().traits().object_store || ctx.bypass_cache || !mount.serves(dir.path)) return std::nullopt;
   const std::optional<CacheHit> cached = listing_in_memory(tiers, dir);
   if (!cached || !dir.make_current(ctx.deadline)) return std::nullopt;
   EnvelopeInfo info = cached->envelope.info;
   const std::optional<ListingView> listing = ListingView::parse(cached->envelope.payload);
   // An empty directory may have disappeared with a lock file.
-  if (!listing || listing->size() == 0 || listing->size() > ctx.max_listing_entries) return std::nullopt;
+  if (!listing || listing->size() == 0 || listing->size() > max_entries) return std::nullopt;
 
   // A scan or an earlier recheck may have covered some of the mutations.
   const std::optional<ReadStart> confirmed = dir.confirmations->find_for(dir, cached->envelope);

@@ -22,9 +22,9 @@ struct RecheckedListing {
 
 // Call after a lookup has missed. Returns the invalidated listing in this process's memory if it is still correct, and
 // confirms it with its old age. Returns nullopt if the directory must be listed, which includes all errors.
-// It also gives up if it would need more than `max_stats` stats.
+// It also gives up if it would need more than `max_stats` stats, or if the listing exceeds `max_entries`.
 std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountState& mount, CacheTiers& tiers,
-                                                const CachePath& dir, size_t max_stats);
+                                                const CachePath& dir, size_t max_stats, size_t max_entries);
 
 // Whether a listing with this stamp is worth storing for recheck_listing(), although the view rejects it.
 bool may_pass_recheck(const CachePath& dir, Stamp stamp);

@@ -169,7 +169,7 @@ void ListingUpdate::on_written(const Context& ctx, const FileMeta& meta, Stamp c
 
 void ListingUpdate::on_mkdir(const Context& ctx, Stamp commit, int64_t began_ns) {
   if (!store_ancestors(ctx, object_store_directory(path_), commit) || !was_alone_in(path_)) return;
-  // With Context::expects_absent, the backend has not looked for keys below the path.
+  // With CreationHints::is_absent, the backend has not looked for keys below the path.
   store_updated_listing(ctx, domain_, mount_, mount_.cache_path(path_), {commit, absent_at_ns_.value_or(began_ns)}, {});
 }
 

@@ -259,32 +259,34 @@ void ReadPath::count_miss(PathView path, bool triggers_read_ahead) {
 
 // --- Listings ---
 
-Result<std::vector<FileInfo>> ReadPath::read_dir(const Context& ctx, PathView path, bool triggers_read_ahead) {
+Result<std::vector<FileInfo>> ReadPath::read_dir(const Context& ctx, PathView path, bool triggers_read_ahead,
+                                                 const ReadDirOptions& options) {
   if (!mount_.serves(path)) {
     mount_.counters().add(CacheCounter::bypass);
-    Result<std::vector<FileInfo>> entries = mount_.backend().read_dir(ctx, path);
+    Result<std::vector<FileInfo>> entries = mount_.backend().read_dir(ctx, path, options);
     if (entries) std::erase_if(*entries, [](const FileInfo& entry) { return is_lock_file_name(entry.name); });
     return entries;
   }
-  Result<SharedListing> listing = list(ctx, path);
+  Result<SharedListing> listing = list(ctx, path);  // complete despite `options`, because other callers share it
   if (!listing) return std::unexpected(std::move(listing.error()));
   if (read_ahead_ != nullptr && triggers_read_ahead && !ctx.bypass_cache) {
-    read_ahead_->on_listing(ctx, path, *listing);
+    read_ahead_->on_listing(path, *listing, options);
   }
   return **listing;
 }
 
-std::optional<std::vector<FileInfo>> ReadPath::try_read_dir(const Context& ctx, PathView path, size_t max_entries) {
+std::optional<std::vector<FileInfo>> ReadPath::try_read_dir(const Context& ctx, PathView path,
+                                                            const ReadDirOptions& options) {
   if (ctx.bypass_cache || !mount_.serves(path)) return std::nullopt;
   const std::optional<CacheHit> hit = try_find(mount_.cache_path(path), ObjectKind::listing);
   if (!hit) return std::nullopt;
   const std::optional<ListingView> view = ListingView::parse(hit->envelope.payload);
-  if (!view || view->size() > max_entries) return std::nullopt;
+  if (!view || view->size() > options.max_entries) return std::nullopt;
   mount_.track_read(path, ObjectKind::listing);
   count_listing_hit(path);
   std::vector<FileInfo> entries = view->entries();
   if (read_ahead_ != nullptr) {
-    read_ahead_->on_listing(ctx, path, std::make_shared<const std::vector<FileInfo>>(entries));
+    read_ahead_->on_listing(path, std::make_shared<const std::vector<FileInfo>>(entries), options);
   }
   return entries;
 }

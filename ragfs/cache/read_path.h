@@ -54,8 +54,9 @@ class ReadPath {
   Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size);
   Result<FileContent> read_range(const Context& ctx, PathView path, const ReadRange& range);
   std::optional<Bytes> try_read(const Context& ctx, PathView path, uint64_t offset = 0, uint64_t size = 0);
-  Result<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path, bool triggers_read_ahead);
-  std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path, size_t max_entries);
+  Result<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path, bool triggers_read_ahead,
+                                         const ReadDirOptions& options = {});
+  std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path, const ReadDirOptions& options);
   Result<FileInfo> stat(const Context& ctx, PathView path);
   std::optional<FileInfo> try_stat(const Context& ctx, PathView path);
   bool try_not_found(const Context& ctx, PathView path, ReadCall call);

@@ -300,12 +300,11 @@ void ReplyChecker::announce_file_if_unexplained(const Context& ctx, const CacheP
 
 bool ReplyChecker::has_foreign_content(const Context& ctx, std::vector<Path> directories) const {
   constexpr int kMaxListings = 32;
-  Context bounded = ctx;
-  bounded.max_listing_entries = kMaxChangedChildren;
   for (int i = 0; i < kMaxListings && !directories.empty(); ++i) {
     const Path directory = std::move(directories.back());
     directories.pop_back();
-    const Result<std::vector<FileInfo>> entries = mount_.backend().read_internal_dir(bounded, directory);
+    const Result<std::vector<FileInfo>> entries =
+        mount_.backend().read_internal_dir(ctx, directory, {.max_entries = kMaxChangedChildren});
     if (!entries && is_absence(entries.error().code)) continue;         // a lock may have been released
     if (!entries) return entries.error().code == ErrorCode::too_large;  // any other error proves nothing
     if (entries->empty()) return true;                                  // it was created explicitly

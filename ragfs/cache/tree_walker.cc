@@ -215,9 +215,7 @@ class TreeWalker::SearchSource final : public CachedSource {
 
   Result<std::vector<FileInfo>> list(PathView dir) override {
     if (mode_ != Mode::uncached) return CachedSource::list(dir);
-    Context listing = ctx();
-    listing.names_only = true;
-    return mount_.backend().read_dir(listing, dir);
+    return mount_.backend().read_dir(ctx(), dir, {.names_only = true});
   }
 
   Result<Bytes> read(PathView file, uint64_t offset, uint64_t size) override {

@@ -101,11 +101,15 @@ class WritePath::Write {
     return result;
   }
 
-  // For the backend call: `ctx`, with what the cache knew about the path before the intent.
-  Context hinted(Context ctx) const {
-    ctx.expects_absent = was_absent_;
-    ctx.expects_parent = had_parent_;
-    return ctx;
+  // For the backend call: `hints`, with what the cache knew about the path before the intent.
+  CreationHints hinted(CreationHints hints) const {
+    hints.is_absent = was_absent_;
+    hints.has_parent = had_parent_;
+    return hints;
+  }
+  WriteOptions hinted(WriteOptions options) const {
+    options.hints = hinted(options.hints);
+    return options;
   }
 
   template <typename Call>
@@ -221,39 +225,43 @@ FlaggedResult<void> WritePath::create(const Context& ctx, PathView path) {
 }
 
 Result<WriteResult> WritePath::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
-                                     WriteFlag flag) {
+                                     WriteFlag flag, const WriteOptions& options) {
   const bool whole_file = flag == WriteFlag::create || flag == WriteFlag::create_new || flag == WriteFlag::truncate;
   const Change change{path, whole_file ? std::optional(data) : std::nullopt};
   Write write(*this, ctx, plan_file(path));
   return write.run(std::span(&change, 1), [&](const Context& locked) {
-    return backend_.write(write.hinted(locked), path, data, offset, flag);
+    return backend_.write(locked, path, data, offset, flag, write.hinted(options));
   });
 }
 
-Result<WriteResult> WritePath::write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag) {
+Result<WriteResult> WritePath::write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag,
+                                          const WriteOptions& options) {
   Write write(*this, ctx, plan_file(path));
-  return write.run(
-      path, [&](const Context& locked) { return backend_.write_from(write.hinted(locked), path, source, flag); });
+  return write.run(path, [&](const Context& locked) {
+    return backend_.write_from(locked, path, source, flag, write.hinted(options));
+  });
 }
 
 FlaggedResult<bool> WritePath::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                                 std::string_view replacement) {
+                                                 std::string_view replacement, const VersionCondition& condition) {
   Write write(*this, ctx, plan_file(path));
-  return write.run(
-      path, [&](const Context& locked) { return backend_.compare_and_write(locked, path, expected, replacement); });
-}
-
-FlaggedResult<void> WritePath::truncate(const Context& ctx, PathView path, uint64_t size) {
-  return Write(*this, ctx, plan_file(path)).run(path, [&](const Context& locked) {
-    return backend_.truncate(locked, path, size);
+  return write.run(path, [&](const Context& locked) {
+    return backend_.compare_and_write(locked, path, expected, replacement, condition);
   });
 }
 
-FlaggedResult<void> WritePath::mkdir(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> WritePath::truncate(const Context& ctx, PathView path, uint64_t size,
+                                        const VersionCondition& condition) {
+  return Write(*this, ctx, plan_file(path)).run(path, [&](const Context& locked) {
+    return backend_.truncate(locked, path, size, condition);
+  });
+}
+
+FlaggedResult<void> WritePath::mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints hints) {
   const Change change{.path = path, .is_mkdir = true};
   Write write(*this, ctx, plan_creation(path));
   return write.run(std::span(&change, 1),
-                   [&](const Context& locked) { return backend_.mkdir(write.hinted(locked), path, mode); });
+                   [&](const Context& locked) { return backend_.mkdir(locked, path, mode, write.hinted(hints)); });
 }
 
 FlaggedResult<void> WritePath::touch(const Context& ctx, PathView path) {
@@ -274,20 +282,22 @@ FlaggedResult<void> WritePath::chmod(const Context& ctx, PathView path, uint32_t
   });
 }
 
-FlaggedResult<bool> WritePath::compare_and_remove(const Context& ctx, PathView path, std::string_view expected) {
+FlaggedResult<bool> WritePath::compare_and_remove(const Context& ctx, PathView path, std::string_view expected,
+                                                  const VersionCondition& condition) {
   Write write(*this, ctx, plan_path(path));
-  return write.run(path, [&](const Context& locked) { return backend_.compare_and_remove(locked, path, expected); });
+  return write.run(
+      path, [&](const Context& locked) { return backend_.compare_and_remove(locked, path, expected, condition); });
 }
 
-FlaggedResult<void> WritePath::remove(const Context& ctx, PathView path) {
+FlaggedResult<void> WritePath::remove(const Context& ctx, PathView path, const VersionCondition& condition) {
   return Write(*this, ctx, plan_path(path)).run(path, [&](const Context& locked) {
-    return backend_.remove(locked, path);
+    return backend_.remove(locked, path, condition);
   });
 }
 
-FlaggedResult<void> WritePath::remove_all(const Context& ctx, PathView path) {
+FlaggedResult<void> WritePath::remove_all(const Context& ctx, PathView path, const VersionCondition& condition) {
   return Write(*this, ctx, plan_subtree(path)).run(path, [&](const Context& locked) {
-    return backend_.remove_all(locked, path);
+    return backend_.remove_all(locked, path, condition);
   });
 }
 
@@ -316,7 +326,8 @@ FlaggedResult<void> WritePath::ensure_parent_dirs(const Context& ctx, PathView p
 
 // --- Operations on several paths ---
 
-FlaggedResult<void> WritePath::rename(const Context& ctx, PathView from, PathView to) {
+FlaggedResult<void> WritePath::rename(const Context& ctx, PathView from, PathView to,
+                                      const VersionCondition& condition) {
   const Result<FileInfo> info = backend_.stat(ctx, from);
   MutationPlan plan = new_plan();
   for (const PathView side : {from, to}) {
@@ -325,7 +336,7 @@ FlaggedResult<void> WritePath::rename(const Context& ctx, PathView from, PathVie
     if (info && info->kind != FileKind::file) plan.expect_entries_below(side);
   }
   return Write(*this, ctx, std::move(plan)).run(from, to, [&](const Context& locked) {
-    return backend_.rename(locked, from, to);
+    return backend_.rename(locked, from, to, condition);
   });
 }
 

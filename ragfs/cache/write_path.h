@@ -28,20 +28,23 @@ class WritePath {
 
   // As in FileSystem, with the additional errors of Mutation.
   FlaggedResult<void> create(const Context& ctx, PathView path);
-  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode);
+  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints hints);
   FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode);
-  FlaggedResult<void> remove(const Context& ctx, PathView path);
-  FlaggedResult<void> remove_all(const Context& ctx, PathView path);
-  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset, WriteFlag flag);
-  Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag);
+  FlaggedResult<void> remove(const Context& ctx, PathView path, const VersionCondition& condition);
+  FlaggedResult<void> remove_all(const Context& ctx, PathView path, const VersionCondition& condition);
+  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset, WriteFlag flag,
+                            const WriteOptions& options);
+  Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag,
+                                 const WriteOptions& options);
   FlaggedResult<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                        std::string_view replacement);
-  FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected);
-  FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size);
+                                        std::string_view replacement, const VersionCondition& condition);
+  FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected,
+                                         const VersionCondition& condition);
+  FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size, const VersionCondition& condition);
   FlaggedResult<void> touch(const Context& ctx, PathView path);
   FlaggedResult<void> set_mtime(const Context& ctx, PathView path, int64_t mtime_ns);
   FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode);
-  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to);
+  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to, const VersionCondition& condition);
   FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to);
   Result<WriteResult> copy(const Context& ctx, PathView from, PathView to);
 

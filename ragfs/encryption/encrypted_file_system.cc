@@ -224,7 +224,8 @@ Result<Bytes> EncryptedFileSystem::unseal(const Context& ctx, PathView path, con
   return content;
 }
 
-Result<bool> EncryptedFileSystem::read_modify_write(const Context& ctx, PathView path, const Transform& transform) {
+Result<bool> EncryptedFileSystem::read_modify_write(const Context& ctx, PathView path,
+                                                    const VersionCondition& condition, const Transform& transform) {
   const Context uncached = bypassing_cache(ctx);
   for (int attempt = 0; attempt < kMaxAttempts && !ctx.deadline.expired(); ++attempt) {
     const Result<Bytes> stored = inner_->read(uncached, path, 0, 0);
@@ -236,7 +237,7 @@ Result<bool> EncryptedFileSystem::read_modify_write(const Context& ctx, PathView
     if (!*next) return false;
     const Result<std::string> sealed = seal(ctx, path, **next);
     if (!sealed) return std::unexpected(sealed.error());
-    Result<bool> replaced = inner_->compare_and_write(ctx, path, stored->view(), *sealed);
+    Result<bool> replaced = inner_->compare_and_write(ctx, path, stored->view(), *sealed, condition);
     if (replaced && *replaced) return true;
     if (!replaced && replaced.error().code != ErrorCode::would_block) return replaced;
     // would_block: another writer has locked the file until its sync finishes. Back off; a mismatch is retried at once.
@@ -251,9 +252,9 @@ FlaggedResult<void> EncryptedFileSystem::create(const Context& ctx, PathView pat
   return created ? Result<void>{} : std::unexpected(std::move(created.error()));
 }
 
-FlaggedResult<void> EncryptedFileSystem::remove(const Context& ctx, PathView path) {
+FlaggedResult<void> EncryptedFileSystem::remove(const Context& ctx, PathView path, const VersionCondition& condition) {
   if (const auto allowed = check_not_guard(path); !allowed) return allowed;
-  if (!path.is_root()) return inner_->remove(ctx, path);
+  if (!path.is_root()) return inner_->remove(ctx, path, condition);
   // The hidden guard file must not make the root appear non-empty.
   const auto entries = read_dir(ctx, path);
   if (!entries) return std::unexpected(entries.error());
@@ -261,9 +262,10 @@ FlaggedResult<void> EncryptedFileSystem::remove(const Context& ctx, PathView pat
   return fail(ErrorCode::invalid_operation, "the root cannot be removed");
 }
 
-FlaggedResult<void> EncryptedFileSystem::remove_all(const Context& ctx, PathView path) {
+FlaggedResult<void> EncryptedFileSystem::remove_all(const Context& ctx, PathView path,
+                                                    const VersionCondition& condition) {
   if (const auto allowed = check_not_guard(path); !allowed) return allowed;
-  if (!path.is_root()) return inner_->remove_all(ctx, path);
+  if (!path.is_root()) return inner_->remove_all(ctx, path, condition);
   // Remove everything except the guard file, which read_internal_dir() omits.
   const auto entries = read_internal_dir(ctx, path);
   if (!entries) return std::unexpected(entries.error());
@@ -306,26 +308,27 @@ Result<FileContent> EncryptedFileSystem::read_range(const Context& ctx, PathView
 }
 
 Result<WriteResult> EncryptedFileSystem::write(const Context& ctx, PathView path, std::string_view data,
-                                               uint64_t offset, WriteFlag flag) {
-  if (is_internal_name(path.name())) return inner_->write(ctx, path, data, offset, flag);
+                                               uint64_t offset, WriteFlag flag, const WriteOptions& options) {
+  if (is_internal_name(path.name())) return inner_->write(ctx, path, data, offset, flag, options);
   // `none` (a write at `offset`) and `append` change part of an existing file. All other flags write the whole file.
   if (flag != WriteFlag::none && flag != WriteFlag::append) {
     const Result<std::string> sealed = seal(ctx, path, data);
     if (!sealed) return std::unexpected(sealed.error());
-    return plaintext_write_result(inner_->write(ctx, path, *sealed, offset, flag), data.size());
+    return plaintext_write_result(inner_->write(ctx, path, *sealed, offset, flag, options), data.size());
   }
-  auto modified = read_modify_write(ctx, path, [&](std::string_view content) -> Result<std::optional<std::string>> {
-    const uint64_t at = flag == WriteFlag::append ? content.size() : offset;
-    if (at > kMaxPartialWriteBytes || data.size() > kMaxPartialWriteBytes) {
-      return fail(ErrorCode::full,
-                  fmt::format("{}: partial writes to an encrypted file are limited to 1 GiB; write the whole file",
-                              path.text()));
-    }
-    std::string next(content);
-    if (!data.empty()) next.resize(std::max<size_t>(next.size(), at + data.size()));
-    std::ranges::copy(data, next.begin() + static_cast<std::ptrdiff_t>(data.empty() ? 0 : at));
-    return next;
-  });
+  auto modified = read_modify_write(
+      ctx, path, options.condition, [&](std::string_view content) -> Result<std::optional<std::string>> {
+        const uint64_t at = flag == WriteFlag::append ? content.size() : offset;
+        if (at > kMaxPartialWriteBytes || data.size() > kMaxPartialWriteBytes) {
+          return fail(ErrorCode::full,
+                      fmt::format("{}: partial writes to an encrypted file are limited to 1 GiB; write the whole file",
+                                  path.text()));
+        }
+        std::string next(content);
+        if (!data.empty()) next.resize(std::max<size_t>(next.size(), at + data.size()));
+        std::ranges::copy(data, next.begin() + static_cast<std::ptrdiff_t>(data.empty() ? 0 : at));
+        return next;
+      });
   if (!modified) return std::unexpected(std::move(modified.error()));
   const Result<FileInfo> info = stat(ctx, path);
   if (!info) return WriteResult{data.size(), {.cacheable = false}};  // an error would make the caller write again
@@ -337,9 +340,10 @@ Result<WriteResult> EncryptedFileSystem::write(const Context& ctx, PathView path
 }
 
 FlaggedResult<bool> EncryptedFileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                                           std::string_view replacement) {
-  if (is_internal_name(path.name())) return inner_->compare_and_write(ctx, path, expected, replacement);
-  auto modified = read_modify_write(ctx, path, [&](std::string_view content) {
+                                                           std::string_view replacement,
+                                                           const VersionCondition& condition) {
+  if (is_internal_name(path.name())) return inner_->compare_and_write(ctx, path, expected, replacement, condition);
+  auto modified = read_modify_write(ctx, path, condition, [&](std::string_view content) {
     return Result<std::optional<std::string>>(content == expected ? std::optional(std::string(replacement))
                                                                   : std::nullopt);
   });
@@ -348,25 +352,28 @@ FlaggedResult<bool> EncryptedFileSystem::compare_and_write(const Context& ctx, P
 }
 
 FlaggedResult<bool> EncryptedFileSystem::compare_and_remove(const Context& ctx, PathView path,
-                                                            std::string_view expected) {
+                                                            std::string_view expected,
+                                                            const VersionCondition& condition) {
   if (const auto allowed = check_not_guard(path); !allowed) return std::unexpected(allowed.error());
-  if (is_internal_name(path.name())) return inner_->compare_and_remove(ctx, path, expected);
+  if (is_internal_name(path.name())) return inner_->compare_and_remove(ctx, path, expected, condition);
   const Result<Bytes> stored = inner_->read(bypassing_cache(ctx), path, 0, 0);
   if (!stored && stored.error().code == ErrorCode::not_found) return false;
   if (!stored) return std::unexpected(stored.error());
   const Result<Bytes> content = unseal(ctx, path, *stored);
   if (!content) return std::unexpected(content.error());
-  return content->view() == expected ? inner_->compare_and_remove(ctx, path, stored->view()) : false;
+  return content->view() == expected ? inner_->compare_and_remove(ctx, path, stored->view(), condition) : false;
 }
 
-FlaggedResult<void> EncryptedFileSystem::truncate(const Context& ctx, PathView path, uint64_t size) {
-  if (is_internal_name(path.name())) return inner_->truncate(ctx, path, size);
-  auto modified = read_modify_write(ctx, path, [&](std::string_view content) -> Result<std::optional<std::string>> {
-    if (size > kMaxPartialWriteBytes && size > content.size()) return fail_at(ErrorCode::full, path);
-    std::string next(content.substr(0, size));
-    next.resize(size);
-    return next;
-  });
+FlaggedResult<void> EncryptedFileSystem::truncate(const Context& ctx, PathView path, uint64_t size,
+                                                  const VersionCondition& condition) {
+  if (is_internal_name(path.name())) return inner_->truncate(ctx, path, size, condition);
+  auto modified =
+      read_modify_write(ctx, path, condition, [&](std::string_view content) -> Result<std::optional<std::string>> {
+        if (size > kMaxPartialWriteBytes && size > content.size()) return fail_at(ErrorCode::full, path);
+        std::string next(content.substr(0, size));
+        next.resize(size);
+        return next;
+      });
   return modified ? Result<void>{} : std::unexpected(std::move(modified.error()));
 }
 
@@ -378,21 +385,23 @@ FlaggedResult<void> EncryptedFileSystem::touch(const Context& ctx, PathView path
   return inner_->touch(ctx, path);
 }
 
-FlaggedResult<std::vector<FileInfo>> EncryptedFileSystem::read_dir(const Context& ctx, PathView path) {
-  auto entries = inner_->read_dir(ctx, path);
+FlaggedResult<std::vector<FileInfo>> EncryptedFileSystem::read_dir(const Context& ctx, PathView path,
+                                                                   const ReadDirOptions& options) {
+  auto entries = inner_->read_dir(ctx, path, options);
   if (entries) to_plaintext_listing(path, *entries);
   return entries;
 }
 
 std::optional<std::vector<FileInfo>> EncryptedFileSystem::try_read_dir(const Context& ctx, PathView path,
-                                                                       size_t max_entries) {
-  auto entries = inner_->try_read_dir(ctx, path, max_entries);
+                                                                       const ReadDirOptions& options) {
+  auto entries = inner_->try_read_dir(ctx, path, options);
   if (entries) to_plaintext_listing(path, *entries);
   return entries;
 }
 
-Result<std::vector<FileInfo>> EncryptedFileSystem::read_internal_dir(const Context& ctx, PathView path) {
-  auto entries = inner_->read_internal_dir(ctx, path);
+Result<std::vector<FileInfo>> EncryptedFileSystem::read_internal_dir(const Context& ctx, PathView path,
+                                                                     const ReadDirOptions& options) {
+  auto entries = inner_->read_internal_dir(ctx, path, options);
   if (entries) to_plaintext_listing(path, *entries);
   return entries;
 }
@@ -483,19 +492,24 @@ Result<void> EncryptedFileSystem::move_by_rewriting(const Context& ctx, PathView
   return fail(ErrorCode::would_block, fmt::format("{}: too many concurrent modifications; retry later", from.text()));
 }
 
-FlaggedResult<void> EncryptedFileSystem::rename(const Context& ctx, PathView from, PathView to) {
+FlaggedResult<void> EncryptedFileSystem::rename(const Context& ctx, PathView from, PathView to,
+                                                const VersionCondition& condition) {
   if (const auto allowed = check_not_guard(from, to); !allowed) return allowed;
-  if (uses_same_key(from, to)) return inner_->rename(ctx, from, to);
+  if (uses_same_key(from, to)) return inner_->rename(ctx, from, to, condition);
   // The accounts differ, or a name is internal. A file must be rewritten unless it is unencrypted under both names.
   const Result<FileInfo> info = inner_->stat(bypassing_cache(ctx), from);
   if (!info) return std::unexpected(info.error());
   const bool both_plain = is_internal_name(from.name()) && is_internal_name(to.name());
-  if (!info->is_dir()) return both_plain ? inner_->rename(ctx, from, to) : move_by_rewriting(ctx, from, to);
+  if (!info->is_dir()) {
+    if (both_plain) return inner_->rename(ctx, from, to, condition);
+    if (!condition.is_set()) return move_by_rewriting(ctx, from, to);
+    return fail(ErrorCode::not_supported, fmt::format("{}: a move to another key cannot check a version", from.text()));
+  }
   // The files in a directory are not re-encrypted, so only an empty directory can move to another account.
-  if (account_of(from) == account_of(to)) return inner_->rename(ctx, from, to);
+  if (account_of(from) == account_of(to)) return inner_->rename(ctx, from, to, condition);
   const auto entries = inner_->read_dir(bypassing_cache(ctx), from);
   if (!entries) return std::unexpected(entries.error());
-  if (entries->empty()) return inner_->rename(ctx, from, to);
+  if (entries->empty()) return inner_->rename(ctx, from, to, condition);
   return fail(ErrorCode::invalid_operation,
               fmt::format("{}: its files are encrypted for {}; copy them to {} and remove the source", from.text(),
                           account_of(from), to.text()));

@@ -41,25 +41,31 @@ class EncryptedFileSystem final : public FileSystemWrapper {
 
   // Methods that decrypt can also fail with invalid_data (a corrupt file) or permission_denied (no key matches).
   FlaggedResult<void> create(const Context& ctx, PathView path) override;
-  FlaggedResult<void> remove(const Context& ctx, PathView path) override;
-  FlaggedResult<void> remove_all(const Context& ctx, PathView path) override;
+  FlaggedResult<void> remove(const Context& ctx, PathView path, const VersionCondition& condition = {}) override;
+  FlaggedResult<void> remove_all(const Context& ctx, PathView path, const VersionCondition& condition = {}) override;
   Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) override;
   std::optional<Bytes> try_read(const Context& ctx, PathView path) override;
   Result<FileContent> read_range(const Context& ctx, PathView path, const ReadRange& range) override;
-  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
-                            WriteFlag flag) override;
-  Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag) override {
-    return FileSystem::write_from(ctx, path, source, flag);  // a file is sealed as a whole
+  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset, WriteFlag flag,
+                            const WriteOptions& options = {}) override;
+  Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag,
+                                 const WriteOptions& options = {}) override {
+    return FileSystem::write_from(ctx, path, source, flag, options);  // a file is sealed as a whole
   }
   FlaggedResult<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                        std::string_view replacement) override;
-  FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override;
-  FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size) override;
+                                        std::string_view replacement, const VersionCondition& condition = {}) override;
+  FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected,
+                                         const VersionCondition& condition = {}) override;
+  FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size,
+                               const VersionCondition& condition = {}) override;
   FlaggedResult<void> touch(const Context& ctx, PathView path) override;
-  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
-  Result<std::vector<FileInfo>> read_internal_dir(const Context& ctx, PathView path) override;
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path,
+                                                const ReadDirOptions& options = {}) override;
+  Result<std::vector<FileInfo>> read_internal_dir(const Context& ctx, PathView path,
+                                                  const ReadDirOptions& options = {}) override;
   Result<FileInfo> stat(const Context& ctx, PathView path) override;
-  std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path, size_t max_entries) override;
+  std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path,
+                                                    const ReadDirOptions& options) override;
   std::optional<FileInfo> try_stat(const Context& ctx, PathView path) override;
   std::vector<Result<Bytes>> read_many(const Context& ctx, std::span<const PathView> paths) override;
   std::vector<Result<FileInfo>> stat_many(const Context& ctx, std::span<const PathView> paths) override;
@@ -70,7 +76,8 @@ class EncryptedFileSystem final : public FileSystemWrapper {
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override;
   // A file that moves to another account is re-encrypted with that account's key. Moving a non-empty directory to
   // another account fails with invalid_operation.
-  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to) override;
+  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to,
+                             const VersionCondition& condition = {}) override;
   FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to) override;
   Result<WriteResult> copy(const Context& ctx, PathView from, PathView to) override;
   std::vector<Result<WriteResult>> copy_many(const Context& ctx, std::span<const CopyItem> items) override;
@@ -102,7 +109,8 @@ class EncryptedFileSystem final : public FileSystemWrapper {
   Result<Bytes> unseal(const Context& ctx, PathView path, const Bytes& stored, bool may_block = true) const;
   // Applies `transform` with compare-and-swap, retrying after concurrent writes. Returns false if `transform` left the
   // file unchanged. Errors: would_block after too many attempts.
-  Result<bool> read_modify_write(const Context& ctx, PathView path, const Transform& transform);
+  Result<bool> read_modify_write(const Context& ctx, PathView path, const VersionCondition& condition,
+                                 const Transform& transform);
   // Moves a file by writing its content to `to` and removing the source. Retries if the source changes meanwhile.
   Result<void> move_by_rewriting(const Context& ctx, PathView from, PathView to);
 

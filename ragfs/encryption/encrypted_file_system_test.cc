@@ -252,7 +252,8 @@ TEST(EncryptedStorage, RejectsMixingWithPlaintextOrOtherKeys) {
 class StorageWithReadOnlyGuard final : public FileSystemWrapper {
  public:
   explicit StorageWithReadOnlyGuard(std::shared_ptr<FileSystem> inner) : FileSystemWrapper(std::move(inner)) {}
-  FlaggedResult<bool> compare_and_write(const Context&, PathView path, std::string_view, std::string_view) override {
+  FlaggedResult<bool> compare_and_write(const Context&, PathView path, std::string_view, std::string_view,
+                                        const VersionCondition& /*condition*/ = {}) override {
     return fail(ErrorCode::permission_denied, std::string(path.text()));
   }
 };

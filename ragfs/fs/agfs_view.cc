@@ -94,9 +94,10 @@ class MultiMountGrep {
 AgfsView::AgfsView(std::shared_ptr<FileSystem> top, std::shared_ptr<const MountTable> mounts)
     : FileSystemWrapper(std::move(top)), mounts_(std::move(mounts)) {}
 
-FlaggedResult<std::vector<FileInfo>> AgfsView::read_dir(const Context& ctx, PathView path) {
+FlaggedResult<std::vector<FileInfo>> AgfsView::read_dir(const Context& ctx, PathView path,
+                                                        const ReadDirOptions& options) {
   const std::vector<Mount> nested = mounts_->mounts_below(path);
-  Result<std::vector<FileInfo>> entries = inner_->read_dir(ctx, path);
+  Result<std::vector<FileInfo>> entries = inner_->read_dir(ctx, path, options);
   if (!entries) {
     if (!is_virtual(entries.error(), nested)) return entries;
     if (nested.empty() && !path.is_root()) return fail_at(ErrorCode::not_found, path);
@@ -115,9 +116,10 @@ FlaggedResult<std::vector<FileInfo>> AgfsView::read_dir(const Context& ctx, Path
   return entries;
 }
 
-std::optional<std::vector<FileInfo>> AgfsView::try_read_dir(const Context& ctx, PathView path, size_t max_entries) {
+std::optional<std::vector<FileInfo>> AgfsView::try_read_dir(const Context& ctx, PathView path,
+                                                            const ReadDirOptions& options) {
   if (!mounts_->mounts_below(path).empty()) return std::nullopt;
-  return inner_->try_read_dir(ctx, path, max_entries);
+  return inner_->try_read_dir(ctx, path, options);
 }
 
 std::optional<FileInfo> AgfsView::try_stat(const Context& ctx, PathView path) {

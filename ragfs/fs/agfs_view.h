@@ -21,7 +21,8 @@ class AgfsView final : public FileSystemWrapper {
   AgfsView(std::shared_ptr<FileSystem> top, std::shared_ptr<const MountTable> mounts);
 
   // Adds the child mount points and virtual directories, which replace entries of the same name.
-  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path,
+                                                const ReadDirOptions& options = {}) override;
   // Names the root of a mount after its mount point instead of "/".
   Result<FileInfo> stat(const Context& ctx, PathView path) override;
   std::optional<FileInfo> try_stat(const Context& ctx, PathView path) override;
@@ -36,7 +37,8 @@ class AgfsView final : public FileSystemWrapper {
   Result<void> grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) override;
 
   // These two give no answer if there are mounts below `path`.
-  std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path, size_t max_entries) override;
+  std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path,
+                                                    const ReadDirOptions& options) override;
   bool try_not_found(const Context& ctx, PathView path, ReadCall call) override;
 
   // Not forwarded: the inner file system does not know the directories that lead to mounts.

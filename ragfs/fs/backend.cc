@@ -32,14 +32,15 @@ Result<void> remove_leaves(Backend& backend, TrackedCall& call, PathView dir, st
   return {};
 }
 
-Result<void> resize_by_writing(Backend& backend, TrackedCall& call, PathView path, uint64_t size) {
+Result<void> resize_by_writing(Backend& backend, TrackedCall& call, PathView path, uint64_t size,
+                               const WriteOptions& options) {
   const Result<FileContent> file = call.merge(backend.read(call.ctx, path, {}));
   if (!file) return std::unexpected(file.error());
   const std::string_view data = file->data.view();
   // To extend a file, write only its last byte. The backend fills the gap, or rejects the size.
-  return drop_value(call.merge(size > data.size()
-                                   ? backend.write(call.ctx, path, std::string(1, '\0'), size - 1, WriteFlag::none)
-                                   : backend.write(call.ctx, path, data.substr(0, size), 0, WriteFlag::truncate)));
+  return drop_value(call.merge(
+      size > data.size() ? backend.write(call.ctx, path, std::string(1, '\0'), size - 1, WriteFlag::none, options)
+                         : backend.write(call.ctx, path, data.substr(0, size), 0, WriteFlag::truncate, options)));
 }
 
 Result<void> touch_by_writing(Backend& backend, TrackedCall& call, PathView path) {
@@ -73,10 +74,10 @@ FlaggedResult<void> Backend::ensure_parent_dirs(const Context& ctx, PathView pat
 }
 
 // Only a directory that remove() has rejected is listed, so symlinks are never followed.
-FlaggedResult<void> Backend::remove_all(const Context& ctx, PathView path) {
+FlaggedResult<void> Backend::remove_all(const Context& ctx, PathView path, const VersionCondition& condition) {
   return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
     if (!path.is_root()) {
-      const auto removed = call.merge(remove(ctx, path));
+      const auto removed = call.merge(remove(ctx, path, condition));
       if (removed || removed.error().code != ErrorCode::directory_not_empty) return removed;
     }
     std::vector<Path> dirs = {Path(path)};  // parents before their children
@@ -92,21 +93,23 @@ FlaggedResult<void> Backend::remove_all(const Context& ctx, PathView path) {
   });
 }
 
-Result<WriteResult> Backend::write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag) {
+Result<WriteResult> Backend::write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag,
+                                        const WriteOptions& options) {
   const Result<Bytes> data = source.read(0, source.size);
   if (!data) return std::unexpected(data.error());
-  return write(ctx, path, data->view(), 0, flag);
+  return write(ctx, path, data->view(), 0, flag, options);
 }
 
 FlaggedResult<bool> Backend::compare_and_swap(const Context& /*ctx*/, PathView path, std::string_view /*expected*/,
-                                              std::optional<std::string_view> replacement) {
+                                              std::optional<std::string_view> replacement,
+                                              const VersionCondition& /*condition*/) {
   return fail(ErrorCode::not_supported,
               fmt::format("compare_and_{} is not supported: {}", replacement ? "write" : "remove", path.text()));
 }
 
 FlaggedResult<void> Backend::set_attributes(const Context& ctx, PathView path, const AttributeChange& change) {
   return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
-    if (change.size) return resize_by_writing(*this, call, path, *change.size);
+    if (change.size) return resize_by_writing(*this, call, path, *change.size, {.condition = change.condition});
     if (change.mtime_ns) {
       return fail(ErrorCode::not_supported, fmt::format("{}: {} cannot set a time", path.text(), traits_.type));
     }

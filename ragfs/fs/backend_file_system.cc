@@ -6,7 +6,11 @@
 
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/hash.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/clock.h"
+#include "ragfs/fs/glob.h"
+#include "ragfs/fs/grep.h"
+#include "ragfs/fs/walk_source.h"
 
 namespace ragfs {
 namespace {
@@ -33,6 +37,13 @@ auto catch_exceptions(const Backend& backend, PathView path, const Call& call) -
   } catch (...) {
     return current_exception_error(backend.traits(), path.text());
   }
+}
+
+// A backend that ignored a condition would overwrite another writer's change.
+Result<void> check_declared(bool is_declared, const VersionCondition& condition, PathView path) {
+  if (is_declared || !condition.is_set()) return {};
+  return fail(ErrorCode::not_supported,
+              fmt::format("{}: the backend cannot check a version in this call", path.text()));
 }
 
 }  // namespace
@@ -87,8 +98,9 @@ Result<FileContent> BackendFileSystem::read_range(const Context& ctx, PathView p
   return content;
 }
 
-FlaggedResult<std::vector<FileInfo>> BackendFileSystem::read_dir(const Context& ctx, PathView path) {
-  return run(Operation::read_dir, path, [&] { return backend_->read_dir(ctx, path); });
+FlaggedResult<std::vector<FileInfo>> BackendFileSystem::read_dir(const Context& ctx, PathView path,
+                                                                 const ReadDirOptions& options) {
+  return run(Operation::read_dir, path, [&] { return backend_->read_dir(ctx, path, options); });
 }
 
 Result<FileInfo> BackendFileSystem::stat(const Context& ctx, PathView path) {
@@ -127,51 +139,62 @@ FlaggedResult<void> BackendFileSystem::create(const Context& ctx, PathView path)
   return result;
 }
 
-FlaggedResult<void> BackendFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode) {
-  return run(Operation::mkdir, path, [&] { return backend_->mkdir(ctx, path, mode); });
+FlaggedResult<void> BackendFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints hints) {
+  return run(Operation::mkdir, path, [&] { return backend_->mkdir(ctx, path, mode, hints); });
 }
 
 FlaggedResult<void> BackendFileSystem::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
   return run(Operation::ensure_parent_dirs, path, [&] { return backend_->ensure_parent_dirs(ctx, path, mode); });
 }
 
-FlaggedResult<void> BackendFileSystem::remove(const Context& ctx, PathView path) {
-  return run(Operation::remove, path, [&] { return backend_->remove(ctx, path); });
+FlaggedResult<void> BackendFileSystem::remove(const Context& ctx, PathView path, const VersionCondition& condition) {
+  RAGFS_RETURN_IF_ERROR(check_declared(traits().conditional_file_changes, condition, path));
+  return run(Operation::remove, path, [&] { return backend_->remove(ctx, path, condition); });
 }
 
-FlaggedResult<void> BackendFileSystem::remove_all(const Context& ctx, PathView path) {
-  return run(Operation::remove_all, path, [&] { return backend_->remove_all(ctx, path); });
+FlaggedResult<void> BackendFileSystem::remove_all(const Context& ctx, PathView path,
+                                                  const VersionCondition& condition) {
+  RAGFS_RETURN_IF_ERROR(check_declared(traits().conditional_tree_changes, condition, path));
+  return run(Operation::remove_all, path, [&] { return backend_->remove_all(ctx, path, condition); });
 }
 
 Result<WriteResult> BackendFileSystem::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
-                                             WriteFlag flag) {
+                                             WriteFlag flag, const WriteOptions& options) {
+  RAGFS_RETURN_IF_ERROR(check_declared(traits().conditional_file_changes, options.condition, path));
   if (offset != 0 && flag != WriteFlag::none && flag != WriteFlag::append && !traits().control) {
     return fail(ErrorCode::invalid_operation,
                 fmt::format("{}: offset {} with a whole-file write", path.text(), offset));
   }
-  return run(Operation::write, path, [&] { return backend_->write(ctx, path, data, offset, flag); });
+  return run(Operation::write, path, [&] { return backend_->write(ctx, path, data, offset, flag, options); });
 }
 
 Result<WriteResult> BackendFileSystem::write_from(const Context& ctx, PathView path, const DataSource& source,
-                                                  WriteFlag flag) {
+                                                  WriteFlag flag, const WriteOptions& options) {
+  RAGFS_RETURN_IF_ERROR(check_declared(traits().conditional_file_changes, options.condition, path));
   if (Result<void> whole = check_whole_file(path, flag); !whole) return std::unexpected(std::move(whole.error()));
-  return run(Operation::write, path, [&] { return backend_->write_from(ctx, path, source, flag); });
+  return run(Operation::write, path, [&] { return backend_->write_from(ctx, path, source, flag, options); });
 }
 
 FlaggedResult<bool> BackendFileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                                         std::string_view replacement) {
+                                                         std::string_view replacement,
+                                                         const VersionCondition& condition) {
+  RAGFS_RETURN_IF_ERROR(check_declared(traits().conditional_file_changes, condition, path));
   return run(Operation::compare_and_write, path,
-             [&] { return backend_->compare_and_swap(ctx, path, expected, replacement); });
+             [&] { return backend_->compare_and_swap(ctx, path, expected, replacement, condition); });
 }
 
-FlaggedResult<bool> BackendFileSystem::compare_and_remove(const Context& ctx, PathView path,
-                                                          std::string_view expected) {
+FlaggedResult<bool> BackendFileSystem::compare_and_remove(const Context& ctx, PathView path, std::string_view expected,
+                                                          const VersionCondition& condition) {
+  RAGFS_RETURN_IF_ERROR(check_declared(traits().conditional_file_changes, condition, path));
   return run(Operation::compare_and_remove, path,
-             [&] { return backend_->compare_and_swap(ctx, path, expected, std::nullopt); });
+             [&] { return backend_->compare_and_swap(ctx, path, expected, std::nullopt, condition); });
 }
 
-FlaggedResult<void> BackendFileSystem::truncate(const Context& ctx, PathView path, uint64_t size) {
-  return run(Operation::truncate, path, [&] { return backend_->set_attributes(ctx, path, {.size = size}); });
+FlaggedResult<void> BackendFileSystem::truncate(const Context& ctx, PathView path, uint64_t size,
+                                                const VersionCondition& condition) {
+  RAGFS_RETURN_IF_ERROR(check_declared(traits().conditional_file_changes, condition, path));
+  return run(Operation::truncate, path,
+             [&] { return backend_->set_attributes(ctx, path, {.size = size, .condition = condition}); });
 }
 
 FlaggedResult<void> BackendFileSystem::touch(const Context& ctx, PathView path) {
@@ -190,8 +213,10 @@ Result<void> BackendFileSystem::sync(const Context& ctx, PathView path) {
   return run(Operation::sync, path, [&] { return backend_->sync(ctx, path); });
 }
 
-FlaggedResult<void> BackendFileSystem::rename(const Context& ctx, PathView from, PathView to) {
-  return run(Operation::rename, from, [&] { return backend_->rename(ctx, from, to, RenameSource::any); });
+FlaggedResult<void> BackendFileSystem::rename(const Context& ctx, PathView from, PathView to,
+                                              const VersionCondition& condition) {
+  RAGFS_RETURN_IF_ERROR(check_declared(traits().conditional_tree_changes, condition, from));
+  return run(Operation::rename, from, [&] { return backend_->rename(ctx, from, to, RenameSource::any, condition); });
 }
 
 FlaggedResult<void> BackendFileSystem::replace(const Context& ctx, PathView from, PathView to) {
@@ -247,16 +272,15 @@ Result<std::vector<TreeEntry>> BackendFileSystem::tree(const Context& ctx, PathV
 
 Result<GlobPage> BackendFileSystem::glob(const Context& ctx, PathView path, std::string_view pattern,
                                          const GlobOptions& options) {
-  Context search = ctx;
-  search.names_only = true;
-  return run_uncounted(Operation::glob, path, [&] { return FileSystem::glob(search, path, pattern, options); });
+  WalkSource source(*this, ctx, {.names_only = true});
+  return run_uncounted(Operation::glob, path, [&] { return walk_glob(source, path, pattern, options); });
 }
 
 Result<void> BackendFileSystem::grep(const Context& ctx, PathView path, const GrepOptions& options,
                                      const GrepSink& sink) {
-  Context search = ctx;
-  search.names_only = !traits().recursive_listing && !traits().database;  // batches are bounded by the listed sizes
-  return run_uncounted(Operation::grep, path, [&] { return FileSystem::grep(search, path, options, sink); });
+  const bool names_only = !traits().recursive_listing && !traits().database;  // batches need the listed sizes
+  WalkSource source(*this, ctx, {.names_only = names_only});
+  return run_uncounted(Operation::grep, path, [&] { return walk_grep(source, path, options, sink); });
 }
 
 }  // namespace ragfs

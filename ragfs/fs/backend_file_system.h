@@ -32,24 +32,28 @@ class BackendFileSystem : public FileSystem {
 
   const FileSystemTraits& traits() const override { return backend_->traits(); }
   FlaggedResult<void> create(const Context& ctx, PathView path) override;
-  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
+  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints hints = {}) override;
   FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override;
-  FlaggedResult<void> remove(const Context& ctx, PathView path) override;
-  FlaggedResult<void> remove_all(const Context& ctx, PathView path) override;
+  FlaggedResult<void> remove(const Context& ctx, PathView path, const VersionCondition& condition = {}) override;
+  FlaggedResult<void> remove_all(const Context& ctx, PathView path, const VersionCondition& condition = {}) override;
   Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) override;
   Result<FileContent> read_range(const Context& ctx, PathView path, const ReadRange& range) override;
-  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
-                            WriteFlag flag) override;
-  Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag) override;
+  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset, WriteFlag flag,
+                            const WriteOptions& options = {}) override;
+  Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag,
+                                 const WriteOptions& options = {}) override;
   FlaggedResult<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                        std::string_view replacement) override;
-  FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override;
-  FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size) override;
+                                        std::string_view replacement, const VersionCondition& condition = {}) override;
+  FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected,
+                                         const VersionCondition& condition = {}) override;
+  FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size,
+                               const VersionCondition& condition = {}) override;
   FlaggedResult<void> touch(const Context& ctx, PathView path) override;
   FlaggedResult<void> set_mtime(const Context& ctx, PathView path, int64_t mtime_ns) override;
   FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode) override;
   Result<void> sync(const Context& ctx, PathView path) override;
-  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path,
+                                                const ReadDirOptions& options = {}) override;
   Result<FileInfo> stat(const Context& ctx, PathView path) override;
   std::vector<Result<Bytes>> read_many(const Context& ctx, std::span<const PathView> paths) override;
   std::vector<Result<FileInfo>> stat_many(const Context& ctx, std::span<const PathView> paths) override;
@@ -61,7 +65,8 @@ class BackendFileSystem : public FileSystem {
   FlaggedResult<std::string> version(const Context& ctx, PathView path) override;
   bool proves_content(std::string_view version, std::string_view data) const override;
   Result<Path> resolve(const Context& ctx, PathView path) override;
-  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to) override;
+  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to,
+                             const VersionCondition& condition = {}) override;
   FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to) override;
   Result<WriteResult> copy(const Context& ctx, PathView from, PathView to) override;
   std::vector<Result<WriteResult>> copy_many(const Context& ctx, std::span<const CopyItem> items) override;

@@ -127,24 +127,27 @@ FlaggedResult<void> FileSystem::ensure_parent_dirs(const Context& ctx, PathView 
                                             .mkdir = [&](PathView dir) { return mkdir(ctx, dir, mode); }});
 }
 
-Result<WriteResult> FileSystem::write_from(const Context& ctx, PathView path, const DataSource& source,
-                                           WriteFlag flag) {
+Result<WriteResult> FileSystem::write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag,
+                                           const WriteOptions& options) {
   if (Result<void> whole = check_whole_file(path, flag); !whole) return std::unexpected(std::move(whole.error()));
   const Result<Bytes> data = source.read(0, source.size);
   if (!data) return std::unexpected(data.error());
-  return write(ctx, path, data->view(), 0, flag);
+  return write(ctx, path, data->view(), 0, flag, options);
 }
 
-FlaggedResult<bool> FileSystem::compare_and_write(const Context&, PathView path, std::string_view, std::string_view) {
+FlaggedResult<bool> FileSystem::compare_and_write(const Context&, PathView path, std::string_view, std::string_view,
+                                                  const VersionCondition& /*condition*/) {
   return fail(ErrorCode::not_supported, fmt::format("compare_and_write is not supported: {}", path.text()));
 }
 
-FlaggedResult<bool> FileSystem::compare_and_remove(const Context&, PathView path, std::string_view) {
+FlaggedResult<bool> FileSystem::compare_and_remove(const Context&, PathView path, std::string_view,
+                                                   const VersionCondition& /*condition*/) {
   return fail(ErrorCode::not_supported, fmt::format("compare_and_remove is not supported: {}", path.text()));
 }
 
-Result<std::vector<FileInfo>> FileSystem::read_internal_dir(const Context& ctx, PathView path) {
-  return read_dir(ctx, path);
+Result<std::vector<FileInfo>> FileSystem::read_internal_dir(const Context& ctx, PathView path,
+                                                            const ReadDirOptions& options) {
+  return read_dir(ctx, path, options);
 }
 
 Result<bool> FileSystem::exists(const Context& ctx, PathView path) {
@@ -160,7 +163,7 @@ bool FileSystem::try_tree(const Context& /*ctx*/, PathView /*path*/, const TreeO
 }
 
 std::optional<std::vector<FileInfo>> FileSystem::try_read_dir(const Context& /*ctx*/, PathView /*path*/,
-                                                              size_t /*max_entries*/) {
+                                                              const ReadDirOptions& /*options*/) {
   return std::nullopt;
 }
 

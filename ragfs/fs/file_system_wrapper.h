@@ -31,18 +31,19 @@ class ForwardingFileSystem : public FileSystem {
   FlaggedResult<void> create(const Context& ctx, PathView path) override {
     return self().forward(Operation::create, ctx, [&](FileSystem& fs) { return fs.create(ctx, path); });
   }
-  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override {
-    return self().forward(Operation::mkdir, ctx, [&](FileSystem& fs) { return fs.mkdir(ctx, path, mode); });
+  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints hints = {}) override {
+    return self().forward(Operation::mkdir, ctx, [&](FileSystem& fs) { return fs.mkdir(ctx, path, mode, hints); });
   }
   FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override {
     return self().forward(Operation::ensure_parent_dirs, ctx,
                           [&](FileSystem& fs) { return fs.ensure_parent_dirs(ctx, path, mode); });
   }
-  FlaggedResult<void> remove(const Context& ctx, PathView path) override {
-    return self().forward(Operation::remove, ctx, [&](FileSystem& fs) { return fs.remove(ctx, path); });
+  FlaggedResult<void> remove(const Context& ctx, PathView path, const VersionCondition& condition = {}) override {
+    return self().forward(Operation::remove, ctx, [&](FileSystem& fs) { return fs.remove(ctx, path, condition); });
   }
-  FlaggedResult<void> remove_all(const Context& ctx, PathView path) override {
-    return self().forward(Operation::remove_all, ctx, [&](FileSystem& fs) { return fs.remove_all(ctx, path); });
+  FlaggedResult<void> remove_all(const Context& ctx, PathView path, const VersionCondition& condition = {}) override {
+    return self().forward(Operation::remove_all, ctx,
+                          [&](FileSystem& fs) { return fs.remove_all(ctx, path, condition); });
   }
   Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) override {
     return self().forward(Operation::read, ctx, [&](FileSystem& fs) { return fs.read(ctx, path, offset, size); });
@@ -53,26 +54,31 @@ class ForwardingFileSystem : public FileSystem {
   Result<FileContent> read_range(const Context& ctx, PathView path, const ReadRange& range) override {
     return self().forward(Operation::read, ctx, [&](FileSystem& fs) { return fs.read_range(ctx, path, range); });
   }
-  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
-                            WriteFlag flag) override {
+  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset, WriteFlag flag,
+                            const WriteOptions& options = {}) override {
     return self().forward(Operation::write, ctx,
-                          [&](FileSystem& fs) { return fs.write(ctx, path, data, offset, flag); });
+                          [&](FileSystem& fs) { return fs.write(ctx, path, data, offset, flag, options); });
   }
-  Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag) override {
+  Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag,
+                                 const WriteOptions& options = {}) override {
     return self().forward(Operation::write, ctx,
-                          [&](FileSystem& fs) { return fs.write_from(ctx, path, source, flag); });
+                          [&](FileSystem& fs) { return fs.write_from(ctx, path, source, flag, options); });
   }
   FlaggedResult<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                        std::string_view replacement) override {
-    return self().forward(Operation::compare_and_write, ctx,
-                          [&](FileSystem& fs) { return fs.compare_and_write(ctx, path, expected, replacement); });
+                                        std::string_view replacement, const VersionCondition& condition = {}) override {
+    return self().forward(Operation::compare_and_write, ctx, [&](FileSystem& fs) {
+      return fs.compare_and_write(ctx, path, expected, replacement, condition);
+    });
   }
-  FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override {
+  FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected,
+                                         const VersionCondition& condition = {}) override {
     return self().forward(Operation::compare_and_remove, ctx,
-                          [&](FileSystem& fs) { return fs.compare_and_remove(ctx, path, expected); });
+                          [&](FileSystem& fs) { return fs.compare_and_remove(ctx, path, expected, condition); });
   }
-  FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size) override {
-    return self().forward(Operation::truncate, ctx, [&](FileSystem& fs) { return fs.truncate(ctx, path, size); });
+  FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size,
+                               const VersionCondition& condition = {}) override {
+    return self().forward(Operation::truncate, ctx,
+                          [&](FileSystem& fs) { return fs.truncate(ctx, path, size, condition); });
   }
   FlaggedResult<void> touch(const Context& ctx, PathView path) override {
     return self().forward(Operation::touch, ctx, [&](FileSystem& fs) { return fs.touch(ctx, path); });
@@ -86,19 +92,21 @@ class ForwardingFileSystem : public FileSystem {
   Result<void> sync(const Context& ctx, PathView path) override {
     return self().forward(Operation::sync, ctx, [&](FileSystem& fs) { return fs.sync(ctx, path); });
   }
-  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override {
-    return self().forward(Operation::read_dir, ctx, [&](FileSystem& fs) { return fs.read_dir(ctx, path); });
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path,
+                                                const ReadDirOptions& options = {}) override {
+    return self().forward(Operation::read_dir, ctx, [&](FileSystem& fs) { return fs.read_dir(ctx, path, options); });
   }
-  Result<std::vector<FileInfo>> read_internal_dir(const Context& ctx, PathView path) override {
+  Result<std::vector<FileInfo>> read_internal_dir(const Context& ctx, PathView path,
+                                                  const ReadDirOptions& options = {}) override {
     return self().forward(Operation::read_internal_dir, ctx,
-                          [&](FileSystem& fs) { return fs.read_internal_dir(ctx, path); });
+                          [&](FileSystem& fs) { return fs.read_internal_dir(ctx, path, options); });
   }
   Result<FileInfo> stat(const Context& ctx, PathView path) override {
     return self().forward(Operation::stat, ctx, [&](FileSystem& fs) { return fs.stat(ctx, path); });
   }
-  std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path, size_t max_entries) override {
-    return self().try_forward(Operation::read_dir,
-                              [&](FileSystem& fs) { return fs.try_read_dir(ctx, path, max_entries); });
+  std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path,
+                                                    const ReadDirOptions& options) override {
+    return self().try_forward(Operation::read_dir, [&](FileSystem& fs) { return fs.try_read_dir(ctx, path, options); });
   }
   std::optional<FileInfo> try_stat(const Context& ctx, PathView path) override {
     return self().try_forward(Operation::stat, [&](FileSystem& fs) { return fs.try_stat(ctx, path); });
@@ -140,8 +148,9 @@ class ForwardingFileSystem : public FileSystem {
   Result<Path> resolve(const Context& ctx, PathView path) override {
     return self().forward(Operation::resolve, ctx, [&](FileSystem& fs) { return fs.resolve(ctx, path); });
   }
-  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to) override {
-    return self().forward(Operation::rename, ctx, [&](FileSystem& fs) { return fs.rename(ctx, from, to); });
+  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to,
+                             const VersionCondition& condition = {}) override {
+    return self().forward(Operation::rename, ctx, [&](FileSystem& fs) { return fs.rename(ctx, from, to, condition); });
   }
   FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to) override {
     return self().forward(Operation::replace, ctx, [&](FileSystem& fs) { return fs.replace(ctx, from, to); });

@@ -21,17 +21,17 @@ class CallRecorder final : public FileSystem {
   FlaggedResult<void> create(const Context& ctx, PathView path) override {
     return record<FlaggedResult<void>>("create", ctx, path);
   }
-  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override {
-    return record<FlaggedResult<void>>("mkdir", ctx, path, mode);
+  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints hints = {}) override {
+    return record<FlaggedResult<void>>("mkdir", ctx, path, mode, hints.has_parent);
   }
   FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override {
     return record<FlaggedResult<void>>("ensure_parent_dirs", ctx, path, mode);
   }
-  FlaggedResult<void> remove(const Context& ctx, PathView path) override {
-    return record<FlaggedResult<void>>("remove", ctx, path);
+  FlaggedResult<void> remove(const Context& ctx, PathView path, const VersionCondition& condition = {}) override {
+    return record<FlaggedResult<void>>("remove", ctx, path, condition);
   }
-  FlaggedResult<void> remove_all(const Context& ctx, PathView path) override {
-    return record<FlaggedResult<void>>("remove_all", ctx, path);
+  FlaggedResult<void> remove_all(const Context& ctx, PathView path, const VersionCondition& condition = {}) override {
+    return record<FlaggedResult<void>>("remove_all", ctx, path, condition);
   }
   Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) override {
     return record<Result<Bytes>>("read", ctx, path, offset, size);
@@ -42,22 +42,25 @@ class CallRecorder final : public FileSystem {
   Result<FileContent> read_range(const Context& ctx, PathView path, const ReadRange& range) override {
     return record<Result<FileContent>>("read_range", ctx, path, range.offset, range.size, range.expected_version);
   }
-  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
-                            WriteFlag flag) override {
-    return record<Result<WriteResult>>("write", ctx, path, data, offset, flag);
+  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset, WriteFlag flag,
+                            const WriteOptions& options = {}) override {
+    return record<Result<WriteResult>>("write", ctx, path, data, offset, flag, options);
   }
-  Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag) override {
-    return record<Result<WriteResult>>("write_from", ctx, path, source.size, flag);
+  Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag,
+                                 const WriteOptions& options = {}) override {
+    return record<Result<WriteResult>>("write_from", ctx, path, source.size, flag, options);
   }
   FlaggedResult<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                        std::string_view replacement) override {
-    return record<FlaggedResult<bool>>("compare_and_write", ctx, path, expected, replacement);
+                                        std::string_view replacement, const VersionCondition& condition = {}) override {
+    return record<FlaggedResult<bool>>("compare_and_write", ctx, path, expected, replacement, condition);
   }
-  FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override {
-    return record<FlaggedResult<bool>>("compare_and_remove", ctx, path, expected);
+  FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected,
+                                         const VersionCondition& condition = {}) override {
+    return record<FlaggedResult<bool>>("compare_and_remove", ctx, path, expected, condition);
   }
-  FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size) override {
-    return record<FlaggedResult<void>>("truncate", ctx, path, size);
+  FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size,
+                               const VersionCondition& condition = {}) override {
+    return record<FlaggedResult<void>>("truncate", ctx, path, size, condition);
   }
   FlaggedResult<void> touch(const Context& ctx, PathView path) override {
     return record<FlaggedResult<void>>("touch", ctx, path);
@@ -69,17 +72,20 @@ class CallRecorder final : public FileSystem {
     return record<FlaggedResult<void>>("chmod", ctx, path, mode);
   }
   Result<void> sync(const Context& ctx, PathView path) override { return record<Result<void>>("sync", ctx, path); }
-  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override {
-    return record<FlaggedResult<std::vector<FileInfo>>>("read_dir", ctx, path);
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path,
+                                                const ReadDirOptions& options = {}) override {
+    return record<FlaggedResult<std::vector<FileInfo>>>("read_dir", ctx, path, options);
   }
-  Result<std::vector<FileInfo>> read_internal_dir(const Context& ctx, PathView path) override {
-    return record<Result<std::vector<FileInfo>>>("read_internal_dir", ctx, path);
+  Result<std::vector<FileInfo>> read_internal_dir(const Context& ctx, PathView path,
+                                                  const ReadDirOptions& options = {}) override {
+    return record<Result<std::vector<FileInfo>>>("read_internal_dir", ctx, path, options);
   }
   Result<FileInfo> stat(const Context& ctx, PathView path) override {
     return record<Result<FileInfo>>("stat", ctx, path);
   }
-  std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path, size_t max_entries) override {
-    return record<std::optional<std::vector<FileInfo>>>("try_read_dir", ctx, path, max_entries);
+  std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path,
+                                                    const ReadDirOptions& options) override {
+    return record<std::optional<std::vector<FileInfo>>>("try_read_dir", ctx, path, options);
   }
   std::optional<FileInfo> try_stat(const Context& ctx, PathView path) override {
     return record<std::optional<FileInfo>>("try_stat", ctx, path);
@@ -114,8 +120,9 @@ class CallRecorder final : public FileSystem {
   Result<Path> resolve(const Context& ctx, PathView path) override {
     return record<Result<Path>>("resolve", ctx, path);
   }
-  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to) override {
-    return record<FlaggedResult<void>>("rename", ctx, from, to);
+  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to,
+                             const VersionCondition& condition = {}) override {
+    return record<FlaggedResult<void>>("rename", ctx, from, to, condition);
   }
   FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to) override {
     return record<FlaggedResult<void>>("replace", ctx, from, to);
@@ -180,28 +187,31 @@ TEST(FileSystemWrapper, ForwardsEveryCallWithItsArguments) {
   const GlobOptions glob_options;
   const GrepOptions grep_options;
   const GrepSink grep_sink;
+  const VersionCondition condition = VersionCondition::no_file();
+  const WriteOptions write_options;
+  const ReadDirOptions dir_options;
   const auto call_all = [&](FileSystem& fs) {
     (void)fs.create(ctx, from);
-    (void)fs.mkdir(ctx, from, 0700U);
+    (void)fs.mkdir(ctx, from, 0700U, {.has_parent = true});
     (void)fs.ensure_parent_dirs(ctx, from, 0700U);
-    (void)fs.remove(ctx, from);
-    (void)fs.remove_all(ctx, from);
+    (void)fs.remove(ctx, from, condition);
+    (void)fs.remove_all(ctx, from, condition);
     (void)fs.read(ctx, from, 3U, 5U);
     (void)fs.try_read(ctx, from);
     (void)fs.read_range(ctx, from, {3U, 5U, "v1"});
-    (void)fs.write(ctx, from, "data", 3U, WriteFlag::append);
-    (void)fs.write_from(ctx, from, {.size = 7U}, WriteFlag::create_new);
-    (void)fs.compare_and_write(ctx, from, "old", "new");
-    (void)fs.compare_and_remove(ctx, from, "old");
-    (void)fs.truncate(ctx, from, 5U);
+    (void)fs.write(ctx, from, "data", 3U, WriteFlag::append, write_options);
+    (void)fs.write_from(ctx, from, {.size = 7U}, WriteFlag::create_new, write_options);
+    (void)fs.compare_and_write(ctx, from, "old", "new", condition);
+    (void)fs.compare_and_remove(ctx, from, "old", condition);
+    (void)fs.truncate(ctx, from, 5U, condition);
     (void)fs.touch(ctx, from);
     (void)fs.set_mtime(ctx, from, 9);
     (void)fs.chmod(ctx, from, 0700U);
     (void)fs.sync(ctx, from);
-    (void)fs.read_dir(ctx, from);
-    (void)fs.read_internal_dir(ctx, from);
+    (void)fs.read_dir(ctx, from, dir_options);
+    (void)fs.read_internal_dir(ctx, from, dir_options);
     (void)fs.stat(ctx, from);
-    (void)fs.try_read_dir(ctx, from, 7U);
+    (void)fs.try_read_dir(ctx, from, dir_options);
     (void)fs.try_stat(ctx, from);
     (void)fs.try_not_found(ctx, from, ReadCall::tree);
     (void)fs.exists(ctx, from);
@@ -213,7 +223,7 @@ TEST(FileSystemWrapper, ForwardsEveryCallWithItsArguments) {
     (void)fs.version(ctx, from);
     (void)fs.proves_content("v1", "data");
     (void)fs.resolve(ctx, from);
-    (void)fs.rename(ctx, from, to);
+    (void)fs.rename(ctx, from, to, condition);
     (void)fs.replace(ctx, from, to);
     (void)fs.copy(ctx, from, to);
     (void)fs.copy_many(ctx, copies);

@@ -273,9 +273,9 @@ FlaggedResult<void> MountTable::create(const Context& ctx, PathView path) {
   return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->create(ctx, p); });
 }
 
-FlaggedResult<void> MountTable::mkdir(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> MountTable::mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints hints) {
   if (is_reserved(*this, path)) return fail_reserved(path);
-  return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->mkdir(ctx, p, mode); });
+  return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->mkdir(ctx, p, mode, hints); });
 }
 
 FlaggedResult<void> MountTable::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
@@ -283,23 +283,26 @@ FlaggedResult<void> MountTable::ensure_parent_dirs(const Context& ctx, PathView 
   return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->ensure_parent_dirs(ctx, p, mode); });
 }
 
-FlaggedResult<void> MountTable::remove(const Context& ctx, PathView path) {
+FlaggedResult<void> MountTable::remove(const Context& ctx, PathView path, const VersionCondition& condition) {
   if (is_lock_file(*this, ctx, path)) return fail_reserved(path);
-  return dispatch(path,
-                  [&](const Mount& m, PathView p) { return with_full_path(m.file_system->remove(ctx, p), path, p); });
+  return dispatch(path, [&](const Mount& m, PathView p) {
+    return with_full_path(m.file_system->remove(ctx, p, condition), path, p);
+  });
 }
 
-FlaggedResult<void> MountTable::remove_all(const Context& ctx, PathView path) {
+FlaggedResult<void> MountTable::remove_all(const Context& ctx, PathView path, const VersionCondition& condition) {
   if (is_lock_file(*this, ctx, path)) return fail_reserved(path);
-  return dispatch(
-      path, [&](const Mount& m, PathView p) { return with_full_path(m.file_system->remove_all(ctx, p), path, p); });
+  return dispatch(path, [&](const Mount& m, PathView p) {
+    return with_full_path(m.file_system->remove_all(ctx, p, condition), path, p);
+  });
 }
 
-std::optional<std::vector<FileInfo>> MountTable::try_read_dir(const Context& ctx, PathView path, size_t max_entries) {
+std::optional<std::vector<FileInfo>> MountTable::try_read_dir(const Context& ctx, PathView path,
+                                                              const ReadDirOptions& options) {
   const auto table = table_.pin();
   const Mount* const found = table->find(path);
   if (found == nullptr) return std::nullopt;
-  auto entries = found->file_system->try_read_dir(ctx, path.relative_to(found->path), max_entries);
+  auto entries = found->file_system->try_read_dir(ctx, path.relative_to(found->path), options);
   if (entries) drop_internal_and_sort(*entries);
   return entries;
 }
@@ -331,34 +334,38 @@ Result<FileContent> MountTable::read_range(const Context& ctx, PathView path, co
 }
 
 Result<WriteResult> MountTable::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
-                                      WriteFlag flag) {
+                                      WriteFlag flag, const WriteOptions& options) {
   if (is_reserved(*this, path, /*leaves_empty=*/data.empty() && offset == 0)) return fail_reserved(path);
-  return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->write(ctx, p, data, offset, flag); });
+  return dispatch(
+      path, [&](const Mount& m, PathView p) { return m.file_system->write(ctx, p, data, offset, flag, options); });
 }
 
-Result<WriteResult> MountTable::write_from(const Context& ctx, PathView path, const DataSource& source,
-                                           WriteFlag flag) {
+Result<WriteResult> MountTable::write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag,
+                                           const WriteOptions& options) {
   if (is_reserved(*this, path, /*leaves_empty=*/source.size == 0)) return fail_reserved(path);
-  return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->write_from(ctx, p, source, flag); });
+  return dispatch(path,
+                  [&](const Mount& m, PathView p) { return m.file_system->write_from(ctx, p, source, flag, options); });
 }
 
 FlaggedResult<bool> MountTable::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                                  std::string_view replacement) {
+                                                  std::string_view replacement, const VersionCondition& condition) {
   if (is_reserved(*this, path)) return fail_reserved(path);
   return dispatch(path, [&](const Mount& m, PathView p) {
-    return m.file_system->compare_and_write(ctx, p, expected, replacement);
+    return m.file_system->compare_and_write(ctx, p, expected, replacement, condition);
   });
 }
 
-FlaggedResult<bool> MountTable::compare_and_remove(const Context& ctx, PathView path, std::string_view expected) {
+FlaggedResult<bool> MountTable::compare_and_remove(const Context& ctx, PathView path, std::string_view expected,
+                                                   const VersionCondition& condition) {
   if (is_lock_file(*this, ctx, path)) return fail_reserved(path);
-  return dispatch(path,
-                  [&](const Mount& m, PathView p) { return m.file_system->compare_and_remove(ctx, p, expected); });
+  return dispatch(
+      path, [&](const Mount& m, PathView p) { return m.file_system->compare_and_remove(ctx, p, expected, condition); });
 }
 
-FlaggedResult<void> MountTable::truncate(const Context& ctx, PathView path, uint64_t size) {
+FlaggedResult<void> MountTable::truncate(const Context& ctx, PathView path, uint64_t size,
+                                         const VersionCondition& condition) {
   if (is_reserved(*this, path)) return fail_reserved(path);
-  return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->truncate(ctx, p, size); });
+  return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->truncate(ctx, p, size, condition); });
 }
 
 FlaggedResult<void> MountTable::touch(const Context& ctx, PathView path) {
@@ -380,17 +387,19 @@ FlaggedResult<void> MountTable::chmod(const Context& ctx, PathView path, uint32_
   return dispatch(path, [&](const Mount& m, PathView p) { return m.file_system->chmod(ctx, p, mode); });
 }
 
-FlaggedResult<std::vector<FileInfo>> MountTable::read_dir(const Context& ctx, PathView path) {
+FlaggedResult<std::vector<FileInfo>> MountTable::read_dir(const Context& ctx, PathView path,
+                                                          const ReadDirOptions& options) {
   return dispatch(path, [&](const Mount& m, PathView p) {
-    FlaggedResult<std::vector<FileInfo>> entries = m.file_system->read_dir(ctx, p);
+    FlaggedResult<std::vector<FileInfo>> entries = m.file_system->read_dir(ctx, p, options);
     if (entries) drop_internal_and_sort(*entries);
     return entries;
   });
 }
 
-Result<std::vector<FileInfo>> MountTable::read_internal_dir(const Context& ctx, PathView path) {
+Result<std::vector<FileInfo>> MountTable::read_internal_dir(const Context& ctx, PathView path,
+                                                            const ReadDirOptions& options) {
   return dispatch(path, [&](const Mount& m, PathView p) {
-    Result<std::vector<FileInfo>> entries = m.file_system->read_internal_dir(ctx, p);
+    Result<std::vector<FileInfo>> entries = m.file_system->read_internal_dir(ctx, p, options);
     if (entries) sort_entries(*entries);
     return entries;
   });
@@ -416,9 +425,10 @@ Result<Path> MountTable::resolve(const Context& ctx, PathView path) {
   });
 }
 
-FlaggedResult<void> MountTable::rename(const Context& ctx, PathView from, PathView to) {
+FlaggedResult<void> MountTable::rename(const Context& ctx, PathView from, PathView to,
+                                       const VersionCondition& condition) {
   return dispatch_same_mount(from, to, "rename",
-                             [&](FileSystem& fs, PathView f, PathView t) { return fs.rename(ctx, f, t); });
+                             [&](FileSystem& fs, PathView f, PathView t) { return fs.rename(ctx, f, t, condition); });
 }
 
 FlaggedResult<void> MountTable::replace(const Context& ctx, PathView from, PathView to) {

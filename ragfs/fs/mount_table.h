@@ -45,30 +45,36 @@ class MountTable final : public FileSystem {
 
   const FileSystemTraits& traits() const override;
   FlaggedResult<void> create(const Context& ctx, PathView path) override;
-  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
+  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints hints = {}) override;
   FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override;
   // For remove() and remove_all(), a not_found error names the full path.
-  FlaggedResult<void> remove(const Context& ctx, PathView path) override;
-  FlaggedResult<void> remove_all(const Context& ctx, PathView path) override;
+  FlaggedResult<void> remove(const Context& ctx, PathView path, const VersionCondition& condition = {}) override;
+  FlaggedResult<void> remove_all(const Context& ctx, PathView path, const VersionCondition& condition = {}) override;
   Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) override;
   std::optional<Bytes> try_read(const Context& ctx, PathView path) override;
   Result<FileContent> read_range(const Context& ctx, PathView path, const ReadRange& range) override;
-  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
-                            WriteFlag flag) override;
-  Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag) override;
+  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset, WriteFlag flag,
+                            const WriteOptions& options = {}) override;
+  Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag,
+                                 const WriteOptions& options = {}) override;
   FlaggedResult<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                        std::string_view replacement) override;
-  FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override;
-  FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size) override;
+                                        std::string_view replacement, const VersionCondition& condition = {}) override;
+  FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected,
+                                         const VersionCondition& condition = {}) override;
+  FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size,
+                               const VersionCondition& condition = {}) override;
   FlaggedResult<void> touch(const Context& ctx, PathView path) override;
   FlaggedResult<void> set_mtime(const Context& ctx, PathView path, int64_t mtime_ns) override;
   FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode) override;
   Result<void> sync(const Context& ctx, PathView path) override;
-  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path,
+                                                const ReadDirOptions& options = {}) override;
   // Sorted.
-  Result<std::vector<FileInfo>> read_internal_dir(const Context& ctx, PathView path) override;
+  Result<std::vector<FileInfo>> read_internal_dir(const Context& ctx, PathView path,
+                                                  const ReadDirOptions& options = {}) override;
   Result<FileInfo> stat(const Context& ctx, PathView path) override;
-  std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path, size_t max_entries) override;
+  std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path,
+                                                    const ReadDirOptions& options) override;
   bool try_not_found(const Context& ctx, PathView path, ReadCall call) override;
   std::optional<FileInfo> try_stat(const Context& ctx, PathView path) override;
   Result<bool> exists(const Context& ctx, PathView path) override;
@@ -80,7 +86,8 @@ class MountTable final : public FileSystem {
   FlaggedResult<std::string> version(const Context& ctx, PathView path) override;
   Result<Path> resolve(const Context& ctx, PathView path) override;
   // rename() and replace() fail with invalid_operation across mounts.
-  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to) override;
+  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to,
+                             const VersionCondition& condition = {}) override;
   FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to) override;
   // Within a mount, the backend makes the copy. Across mounts, the content is read and then written.
   Result<WriteResult> copy(const Context& ctx, PathView from, PathView to) override;

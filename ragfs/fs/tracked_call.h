@@ -12,6 +12,7 @@ namespace ragfs {
 struct TrackedCall {
   const Context& ctx;
   ResultFlags flags = {};
+  VersionCondition condition = {};  // of a mutation; the step that applies the change checks it
 
   // Adds the flags of a nested FileSystem call to this call, and returns its result.
   template <typename R>
@@ -23,11 +24,16 @@ struct TrackedCall {
 
 // Returns the result of `body(call)` with the flags that it collected.
 template <typename Body>
-auto track_flags(const Context& ctx, const Body& body) {
-  TrackedCall call{ctx};
+auto track_flags(const Context& ctx, const VersionCondition& condition, const Body& body) {
+  TrackedCall call{.ctx = ctx, .condition = condition};
   auto result = body(call);
   add_flags(result, call.flags);
   return result;
+}
+
+template <typename Body>
+auto track_flags(const Context& ctx, const Body& body) {
+  return track_flags(ctx, VersionCondition(), body);
 }
 
 }  // namespace ragfs

@@ -223,10 +223,11 @@ void ComparedTree::remember_listed(PathView path, const FileInfo& info, std::str
   digests_.add(hash64(path.text(), seed_), info.version_hash, hash64(content));
 }
 
-Result<WriteResult> ComparedTree::write(const Context& ctx, PathView path, const DataSource& content) const {
+Result<WriteResult> ComparedTree::write(const Context& ctx, PathView path, const DataSource& content,
+                                        CreationHints hints) const {
   std::optional<uint64_t> digest;
-  Result<WriteResult> written =
-      fs_.write_from(ctx, path, with_digest(content, [&](uint64_t value) { digest = value; }), WriteFlag::create);
+  Result<WriteResult> written = fs_.write_from(ctx, path, with_digest(content, [&](uint64_t value) { digest = value; }),
+                                               WriteFlag::create, {.hints = hints});
   if (written && digest) remember_digest(path, written->meta, *digest);
   return written;
 }

@@ -23,9 +23,10 @@ class ObservedTree final : public FileSystemWrapper {
     ++reads;
     return inner_->read_range(ctx, path, range);
   }
-  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override {
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path,
+                                                const ReadDirOptions& options = {}) override {
     if (path.text() == failing_directory) return fail_at(ErrorCode::io, path);
-    return inner_->read_dir(ctx, path);
+    return inner_->read_dir(ctx, path, options);
   }
 
   int reads = 0;

@@ -37,14 +37,15 @@ class WalkSource {
   using Listings = std::vector<DirectoryListing>;
 
   // `fs` and `ctx` must outlive this object.
-  WalkSource(FileSystem& fs, const Context& ctx) : fs_(fs), ctx_(ctx) {}
+  WalkSource(FileSystem& fs, const Context& ctx, const ReadDirOptions& list_options = {})
+      : fs_(fs), ctx_(ctx), list_options_(list_options) {}
   virtual ~WalkSource() = default;
 
   FileSystem& fs() const { return fs_; }
   const Context& ctx() const { return ctx_; }
 
   // As FileSystem::read_dir() and read().
-  virtual Result<std::vector<FileInfo>> list(PathView dir) { return fs_.read_dir(ctx_, dir); }
+  virtual Result<std::vector<FileInfo>> list(PathView dir) { return fs_.read_dir(ctx_, dir, list_options_); }
   virtual Result<Bytes> read(PathView file, uint64_t offset, uint64_t size) {
     return fs_.read(ctx_, file, offset, size);
   }
@@ -73,6 +74,7 @@ class WalkSource {
  private:
   FileSystem& fs_;
   const Context& ctx_;
+  const ReadDirOptions list_options_;
 };
 
 }  // namespace ragfs

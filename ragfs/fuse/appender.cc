@@ -44,11 +44,11 @@ Result<void> Appender::send(PathView path, const Request& request) {
                             path.text()));
   }
   const bool creates = request.method == Method::create;
-  Context ctx = call_context(request.stored.size + request.data.size());
-  ctx.expected_version = request.expected_version;
+  const Context ctx = call_context(request.stored.size + request.data.size());
+  const WriteOptions options = tree_.if_unchanged(path, request.expected_version);
   const std::string_view data = request.data.empty() ? "" : request.data.view();
   Result<WriteResult> written =
-      tree_.fs().write(ctx, path, data, 0, creates ? WriteFlag::create_new : WriteFlag::append);
+      tree_.fs().write(ctx, path, data, 0, creates ? WriteFlag::create_new : WriteFlag::append, options);
   if (written) {
     // The encryption layer asks for the version after an append, so it may belong to a later write.
     if (!creates && tree_.traits(path).reads_whole) written->meta.version.clear();

@@ -477,17 +477,17 @@ Result<void> File::send_appends(PathView path) {
 
 Result<void> File::send_whole(PathView path, WriteFlag flag, std::string_view expected_version) {
   const DataSource source = contents_.source(path, contents_.size());
-  Context ctx = call_context(source.size);
-  ctx.expected_version = expected_version;
+  const Context ctx = call_context(source.size);
+  const WriteOptions options = tree_.if_unchanged(path, expected_version);
   Result<WriteResult> written;
   Fingerprint sent{.size = source.size};
   if (source.size > kMaxPinnedBytes) {
-    written = tree_.fs().write_from(ctx, path, source, flag);
+    written = tree_.fs().write_from(ctx, path, source, flag, options);
   } else {
     const Result<Bytes> data = read(path, 0, source.size);
     if (!data) return std::unexpected(data.error());
     sent.content_hash = hash64(data->view());
-    written = tree_.fs().write(ctx, path, data->empty() ? "" : data->view(), 0, flag);  // also fills the cache
+    written = tree_.fs().write(ctx, path, data->empty() ? "" : data->view(), 0, flag, options);  // also fills the cache
   }
   if (!written && !may_be_applied(tree_.traits(path), written.error())) return std::unexpected(written.error());
 

@@ -59,7 +59,7 @@ class StoredFile {
   // Prepares read().
   Result<void> open(PathView path);
   Result<Bytes> read(PathView path, uint64_t offset, uint64_t size) const;
-  // For Context::expected_version.
+  // For a VersionCondition.
   Result<std::string> version(PathView path);
   // Reads the whole file, unless content_hash() is known.
   Result<void> learn_content_hash(PathView path);

@@ -18,8 +18,7 @@ namespace ragfs::fuse {
 Context call_context(uint64_t bytes) {
   constexpr int64_t kTimeoutMs = 60'000;
   constexpr uint64_t kMinBytesPerMs = 100;
-  return {.deadline = Deadline::in_ms(kTimeoutMs + static_cast<int64_t>(bytes / kMinBytesPerMs)),
-          .prefetch_abstracts = false};
+  return {.deadline = Deadline::in_ms(kTimeoutMs + static_cast<int64_t>(bytes / kMinBytesPerMs))};
 }
 
 Tree::Tree(Instance& instance, RequestLoop& loop, int64_t retry_ms)
@@ -102,17 +101,22 @@ Result<std::string> Tree::read_link(PathView path) {
 std::optional<std::vector<FileInfo>> Tree::try_read_dir(PathView path) {
   constexpr size_t kMaxEntries = 10'000;  // a larger listing would delay other requests
   if (has_mounts_below(path)) return std::nullopt;
-  return instance_.table().try_read_dir(hit_context_, path, kMaxEntries);
+  return instance_.table().try_read_dir(hit_context_, path, {.max_entries = kMaxEntries, .prefetch_abstracts = false});
 }
 
 Result<std::vector<FileInfo>> Tree::read_dir(PathView path) {
-  Result<std::vector<FileInfo>> entries = fs().read_dir(call_context(), path);
+  Result<std::vector<FileInfo>> entries = fs().read_dir(call_context(), path, {.prefetch_abstracts = false});
   if (!entries || (!has_mounts_below(path) && !traits(path).control)) return entries;
   std::erase_if(*entries, [&](const FileInfo& entry) {
     const Result<Path> child = Path::join(path, entry.name);
     return child && traits(*child).control;
   });
   return entries;
+}
+
+WriteOptions Tree::if_unchanged(PathView path, std::string_view version) const {
+  if (!traits(path).conditional_file_changes) return {};
+  return {.condition = VersionCondition::equals(std::string(version))};
 }
 
 std::optional<Bytes> Tree::try_read(PathView path) { return instance_.table().try_read(hit_context_, path); }

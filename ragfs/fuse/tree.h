@@ -33,6 +33,8 @@ class Tree {
 
   // For calls that may block.
   FileSystem& fs();
+  // The options of a write that must find `version`. They have no condition if the storage cannot check one.
+  WriteOptions if_unchanged(PathView path, std::string_view version) const;
 
   // As in FileSystem, except that a symlink is not followed, and has the kind `other`.
   Result<FileInfo> stat(PathView path);
@@ -62,7 +64,7 @@ class Tree {
   RequestLoop& loop_;
   const int64_t retry_ms_;
   const std::vector<Mount> mounts_;  // sorted by path
-  const Context hit_context_ = {.prefetch_abstracts = false};
+  const Context hit_context_ = {};
 };
 
 }  // namespace ragfs::fuse

@@ -68,24 +68,25 @@ FlaggedResult<void> PathLockFileSystem::create(const Context& ctx, PathView path
   return inner_->create(guard->granted.bound(ctx), path);
 }
 
-FlaggedResult<void> PathLockFileSystem::remove(const Context& ctx, PathView path) {
+FlaggedResult<void> PathLockFileSystem::remove(const Context& ctx, PathView path, const VersionCondition& condition) {
   Result<PathLocks::Guard> guard = lock_exact(ctx, path);
   if (!guard) return std::unexpected(std::move(guard.error()));
   // Unlike inner_->remove(), this treats a directory that contains only lock files as empty.
-  return locks_->remove(*inner_, guard->granted.bound(ctx), path, /*recursive=*/false);
+  return locks_->remove(*inner_, guard->granted.bound(ctx), path, /*recursive=*/false, condition);
 }
 
-FlaggedResult<void> PathLockFileSystem::remove_all(const Context& ctx, PathView path) {
+FlaggedResult<void> PathLockFileSystem::remove_all(const Context& ctx, PathView path,
+                                                   const VersionCondition& condition) {
   Result<PathLocks::Guard> guard = lock(ctx, {{path, PathLockKind::subtree}});
   if (!guard) return std::unexpected(std::move(guard.error()));
-  return locks_->remove(*inner_, guard->granted.bound(ctx), path, /*recursive=*/true);
+  return locks_->remove(*inner_, guard->granted.bound(ctx), path, /*recursive=*/true, condition);
 }
 
 Result<WriteResult> PathLockFileSystem::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
-                                              WriteFlag flag) {
+                                              WriteFlag flag, const WriteOptions& options) {
   Result<PathLocks::Guard> guard = lock_exact(ctx, path);
   if (!guard) return std::unexpected(std::move(guard.error()));
-  return inner_->write(guard->granted.bound(ctx), path, data, offset, flag);
+  return inner_->write(guard->granted.bound(ctx), path, data, offset, flag, options);
 }
 
 std::vector<Result<WriteResult>> PathLockFileSystem::write_many(const Context& ctx, std::span<const WriteItem> items) {
@@ -103,30 +104,32 @@ std::vector<Result<WriteResult>> PathLockFileSystem::write_many(const Context& c
 }
 
 Result<WriteResult> PathLockFileSystem::write_from(const Context& ctx, PathView path, const DataSource& source,
-                                                   WriteFlag flag) {
+                                                   WriteFlag flag, const WriteOptions& options) {
   Result<PathLocks::Guard> guard = lock_exact(ctx, path);
   if (!guard) return std::unexpected(std::move(guard.error()));
-  return inner_->write_from(guard->granted.bound(ctx), path, source, flag);
+  return inner_->write_from(guard->granted.bound(ctx), path, source, flag, options);
 }
 
 FlaggedResult<bool> PathLockFileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                                          std::string_view replacement) {
+                                                          std::string_view replacement,
+                                                          const VersionCondition& condition) {
   Result<PathLocks::Guard> guard = lock_exact(ctx, path);
   if (!guard) return unlocked_swap_result(std::move(guard.error()));
-  return inner_->compare_and_write(guard->granted.bound(ctx), path, expected, replacement);
+  return inner_->compare_and_write(guard->granted.bound(ctx), path, expected, replacement, condition);
 }
 
-FlaggedResult<bool> PathLockFileSystem::compare_and_remove(const Context& ctx, PathView path,
-                                                           std::string_view expected) {
+FlaggedResult<bool> PathLockFileSystem::compare_and_remove(const Context& ctx, PathView path, std::string_view expected,
+                                                           const VersionCondition& condition) {
   Result<PathLocks::Guard> guard = lock_exact(ctx, path);
   if (!guard) return unlocked_swap_result(std::move(guard.error()));
-  return inner_->compare_and_remove(guard->granted.bound(ctx), path, expected);
+  return inner_->compare_and_remove(guard->granted.bound(ctx), path, expected, condition);
 }
 
-FlaggedResult<void> PathLockFileSystem::truncate(const Context& ctx, PathView path, uint64_t size) {
+FlaggedResult<void> PathLockFileSystem::truncate(const Context& ctx, PathView path, uint64_t size,
+                                                 const VersionCondition& condition) {
   Result<PathLocks::Guard> guard = lock_exact(ctx, path);
   if (!guard) return std::unexpected(std::move(guard.error()));
-  return inner_->truncate(guard->granted.bound(ctx), path, size);
+  return inner_->truncate(guard->granted.bound(ctx), path, size, condition);
 }
 
 FlaggedResult<void> PathLockFileSystem::touch(const Context& ctx, PathView path) {
@@ -135,7 +138,8 @@ FlaggedResult<void> PathLockFileSystem::touch(const Context& ctx, PathView path)
   return inner_->touch(guard->granted.bound(ctx), path);
 }
 
-FlaggedResult<void> PathLockFileSystem::rename(const Context& ctx, PathView from, PathView to) {
+FlaggedResult<void> PathLockFileSystem::rename(const Context& ctx, PathView from, PathView to,
+                                               const VersionCondition& condition) {
   PathLockKind kind = PathLockKind::exact;
   if (!ctx.disable_auto_pathlock) {
     const Result<FileInfo> source = stat_for_lock(*inner_, ctx, from);
@@ -147,7 +151,7 @@ FlaggedResult<void> PathLockFileSystem::rename(const Context& ctx, PathView from
   // renewed, because a renewal could recreate a lock file at its old path.
   auto removal = locks_->begin_removal(from);
   if (!removal) return std::unexpected(std::move(removal.error()));
-  FlaggedResult<void> renamed = inner_->rename(guard->granted.bound(ctx), from, to);
+  FlaggedResult<void> renamed = inner_->rename(guard->granted.bound(ctx), from, to, condition);
   if (renamed) removal->renamed_to(to);  // deletes the moved lock files
   return renamed;
 }

@@ -91,9 +91,9 @@ class ObservedRemoval final : public FileSystemWrapper {
  public:
   using FileSystemWrapper::FileSystemWrapper;
 
-  FlaggedResult<void> remove_all(const Context& ctx, PathView path) override {
+  FlaggedResult<void> remove_all(const Context& ctx, PathView path, const VersionCondition& condition = {}) override {
     observe();
-    FlaggedResult<void> removed = inner_->remove_all(ctx, path);
+    FlaggedResult<void> removed = inner_->remove_all(ctx, path, condition);
     observe();
     return removed;
   }

@@ -78,17 +78,18 @@ Result<FileLeaseStore::Removal> PathLocks::begin_removal(PathView path) {
   return files->begin_removal(path);
 }
 
-FlaggedResult<void> PathLocks::remove(FileSystem& tree, const Context& ctx, PathView path, bool recursive) {
+FlaggedResult<void> PathLocks::remove(FileSystem& tree, const Context& ctx, PathView path, bool recursive,
+                                      const VersionCondition& condition) {
   auto removal = begin_removal(path);
   if (!removal) return std::unexpected(std::move(removal.error()));
-  FlaggedResult<void> removed = recursive ? tree.remove_all(ctx, path) : tree.remove(ctx, path);
+  FlaggedResult<void> removed = recursive ? tree.remove_all(ctx, path, condition) : tree.remove(ctx, path, condition);
   if (removed && recursive) removal->removed();
   if (recursive) return removed;
   // A directory that contains only lock files counts as empty: delete those files and try again.
   if (removed || removed.error().code != ErrorCode::directory_not_empty || !removal->remove_lock_files()) {
     return removed;
   }
-  removed = tree.remove(ctx, path);
+  removed = tree.remove(ctx, path, condition);
   // In a backend such as S3, a directory may exist only as the prefix of its files. Deleting the lock files has then
   // already removed it.
   if (!removed && removed.error().code == ErrorCode::not_found) return {};

@@ -58,7 +58,8 @@ class PathLocks {
   Result<LeaseManager::Hold> check_covers(std::string_view lease_ref, std::span<const PathLockRequest> requests);
 
   // Removes a locked path from `tree`. Lock files do not count as contents of a directory.
-  FlaggedResult<void> remove(FileSystem& tree, const Context& ctx, PathView path, bool recursive);
+  FlaggedResult<void> remove(FileSystem& tree, const Context& ctx, PathView path, bool recursive,
+                             const VersionCondition& condition = {});
   // Call this before removing or renaming a locked path, and keep the result until that operation ends. A directory may
   // contain lock files of this process. The result keeps their locks valid, and suspends their renewal, which could
   // recreate them. It does nothing unless the provider is `filesystem`. Errors: as FileLeaseStore::begin_removal().

@@ -229,10 +229,8 @@ Result<void> Copier::write(const CopyTask& task, const DataSource& content) cons
     return chunk;
   };
   // We have just looked at the path, so an object store need not repeat these checks.
-  Context ctx = trees_.ctx;
-  ctx.expects_no_directory = true;
-  ctx.expects_parent = task.copy.has_value();
-  RAGFS_RETURN_IF_ERROR(trees_.target.write(ctx, task.path, {content.size, read}));
+  const CreationHints hints{.is_not_directory = true, .has_parent = task.copy.has_value()};
+  RAGFS_RETURN_IF_ERROR(trees_.target.write(trees_.ctx, task.path, {content.size, read}, hints));
   ++trees_.counters.copied;
   return {};
 }

@@ -34,34 +34,38 @@ class MirroredFileSystem final : public FileSystemWrapper {
   FlaggedResult<void> create(const Context& ctx, PathView path) override {
     return report(inner_->create(ctx, path), path);
   }
-  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override {
-    return report(inner_->mkdir(ctx, path, mode), path);
+  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints hints = {}) override {
+    return report(inner_->mkdir(ctx, path, mode, hints), path);
   }
-  FlaggedResult<void> remove(const Context& ctx, PathView path) override {
-    return run_removal(ctx, {Path(path)}, [&] { return inner_->remove(ctx, path); });
+  FlaggedResult<void> remove(const Context& ctx, PathView path, const VersionCondition& condition = {}) override {
+    return run_removal(ctx, {Path(path)}, [&] { return inner_->remove(ctx, path, condition); });
   }
-  FlaggedResult<void> remove_all(const Context& ctx, PathView path) override {
-    return run_removal(ctx, {Path(path), ChangeScope::subtree}, [&] { return inner_->remove_all(ctx, path); });
+  FlaggedResult<void> remove_all(const Context& ctx, PathView path, const VersionCondition& condition = {}) override {
+    return run_removal(ctx, {Path(path), ChangeScope::subtree},
+                       [&] { return inner_->remove_all(ctx, path, condition); });
   }
-  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
-                            WriteFlag flag) override {
+  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset, WriteFlag flag,
+                            const WriteOptions& options = {}) override {
     const ChangeCause cause = flag == WriteFlag::append ? ChangeCause::appended : ChangeCause::written;
-    return report(inner_->write(ctx, path, data, offset, flag), path, cause);
+    return report(inner_->write(ctx, path, data, offset, flag, options), path, cause);
   }
-  Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag) override {
-    return report(inner_->write_from(ctx, path, source, flag), path, ChangeCause::written);
+  Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag,
+                                 const WriteOptions& options = {}) override {
+    return report(inner_->write_from(ctx, path, source, flag, options), path, ChangeCause::written);
   }
   FlaggedResult<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                        std::string_view replacement) override {
-    FlaggedResult<bool> written = inner_->compare_and_write(ctx, path, expected, replacement);
+                                        std::string_view replacement, const VersionCondition& condition = {}) override {
+    FlaggedResult<bool> written = inner_->compare_and_write(ctx, path, expected, replacement, condition);
     if (!written.value_or(true)) return written;
     return report(std::move(written), path, ChangeCause::written);
   }
-  FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override {
-    return run_removal(ctx, {Path(path)}, [&] { return inner_->compare_and_remove(ctx, path, expected); });
+  FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected,
+                                         const VersionCondition& condition = {}) override {
+    return run_removal(ctx, {Path(path)}, [&] { return inner_->compare_and_remove(ctx, path, expected, condition); });
   }
-  FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size) override {
-    return report(inner_->truncate(ctx, path, size), path, ChangeCause::written);
+  FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size,
+                               const VersionCondition& condition = {}) override {
+    return report(inner_->truncate(ctx, path, size, condition), path, ChangeCause::written);
   }
   FlaggedResult<void> touch(const Context& ctx, PathView path) override {
     return report(inner_->touch(ctx, path), path);
@@ -72,9 +76,10 @@ class MirroredFileSystem final : public FileSystemWrapper {
   FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override {
     return report(inner_->ensure_parent_dirs(ctx, path, mode), path.parent());
   }
-  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to) override {
+  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to,
+                             const VersionCondition& condition = {}) override {
     const Removal move{Path(from), ChangeScope::subtree, Path(to)};
-    return run_removal(ctx, move, [&] { return inner_->rename(ctx, from, to); });
+    return run_removal(ctx, move, [&] { return inner_->rename(ctx, from, to, condition); });
   }
   FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to) override {
     const Removal move{Path(from), ChangeScope::path, Path(to)};
@@ -124,7 +129,7 @@ class MirroredFileSystem final : public FileSystemWrapper {
   std::invoke_result_t<Mutation> run_removal(const Context& ctx, Removal removal, const Mutation& mutate) const {
     removal.path = real_path(ctx, removal.path);
     if (removal.moved_to) removal.moved_to = real_path(ctx, *removal.moved_to);
-    const Context log_ctx{.deadline = ctx.deadline, .cancelled = ctx.cancelled};  // without the locks and conditions
+    const Context log_ctx{.deadline = ctx.deadline, .cancelled = ctx.cancelled};  // without the locks
     std::vector<std::pair<RemovalLog*, std::string>> records;
     const auto cancel_records = [&] {
       for (const auto& [log, name] : records) log->cancel(log_ctx, name);

@@ -60,16 +60,17 @@ class PromotingFileSystem final : public ForwardingFileSystem<PromotingFileSyste
   PromotingFileSystem(std::shared_ptr<FileSystem> inner, std::shared_ptr<FileSystem> raw)
       : ForwardingFileSystem(std::move(inner)), raw_(std::move(raw)) {}
 
-  FlaggedResult<void> remove(const Context& ctx, PathView path) override {
+  FlaggedResult<void> remove(const Context& ctx, PathView path, const VersionCondition& condition = {}) override {
     if (is_mirror_file_name(path.text().substr(1))) return fail_reserved(path);
-    return ForwardingFileSystem::remove(ctx, path);
+    return ForwardingFileSystem::remove(ctx, path, condition);
   }
-  FlaggedResult<void> remove_all(const Context& ctx, PathView path) override {
+  FlaggedResult<void> remove_all(const Context& ctx, PathView path, const VersionCondition& condition = {}) override {
     if (is_mirror_file_name(path.text().substr(1))) return fail_reserved(path);
     RAGFS_RETURN_IF_ERROR(promote_once(ctx));
-    if (!path.is_root()) return inner_->remove_all(ctx, path);
+    if (!path.is_root()) return inner_->remove_all(ctx, path, condition);
     RAGFS_ASSIGN_OR_RETURN(const std::vector<FileInfo> entries, inner_->read_internal_dir(ctx, path));
-    if (std::ranges::none_of(entries, is_mirror_file_name, &FileInfo::name)) return inner_->remove_all(ctx, path);
+    if (std::ranges::none_of(entries, is_mirror_file_name, &FileInfo::name))
+      return inner_->remove_all(ctx, path, condition);
     for (const FileInfo& entry : entries) {
       RAGFS_ASSIGN_OR_RETURN(const Path child, Path::join(path, entry.name));
       if (is_reserved_path(child)) continue;

@@ -101,11 +101,10 @@ Result<std::string> RemovalLog::begin(const Context& ctx, Removal removal) {
 }
 
 Result<void> RemovalLog::store(const Context& ctx, const std::string& name, const Removal& removal) const {
-  Context unchecked = ctx;  // saves all but one request to an object store
-  unchecked.expects_no_directory = true;
-  unchecked.expects_parent = true;
+  // The hints save all but one request to an object store.
+  const WriteOptions options{.hints = {.is_not_directory = true, .has_parent = true}};
   const Path file = file_of(name);
-  const auto write = [&] { return primary_.write(unchecked, file, removal.encode(), 0, WriteFlag::create); };
+  const auto write = [&] { return primary_.write(ctx, file, removal.encode(), 0, WriteFlag::create, options); };
   Result<WriteResult> written = write();
   if (!written && written.error().code == ErrorCode::not_found) {
     RAGFS_RETURN_IF_ERROR(primary_.ensure_parent_dirs(ctx, file, kDefaultDirMode));

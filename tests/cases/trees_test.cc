@@ -79,9 +79,7 @@ TEST_P(CaseD35Cached, SingleFileOperationsDoNotListDirectory) {
   hooked->forget_calls();
   for (int i = 0; i < 100; ++i) EXPECT_EQ(stat_size("/d/absent"), "ERROR not_found");
   EXPECT_EQ(hooked->calls("read_dir"), 0U);
-  Context bounded = ctx;
-  bounded.max_listing_entries = 1'000;
-  const auto listing = backend->read_dir(bounded, path_of("/d"));
+  const auto listing = backend->read_dir(ctx, path_of("/d"), {.max_entries = 1'000});
   EXPECT_TRUE(!listing && listing.error().code == ErrorCode::too_large);
   EXPECT_EQ(names("/d").size(), 20'000U);
 }

@@ -53,17 +53,17 @@ class HookedFileSystem final : public FileSystemWrapper {
   FlaggedResult<void> create(const Context& ctx, PathView path) override {
     return run("create", path, [&] { return inner_->create(ctx, path); });
   }
-  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override {
-    return run("mkdir", path, [&] { return inner_->mkdir(ctx, path, mode); });
+  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints hints = {}) override {
+    return run("mkdir", path, [&] { return inner_->mkdir(ctx, path, mode, hints); });
   }
   FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override {
     return run("ensure_parent_dirs", path, [&] { return inner_->ensure_parent_dirs(ctx, path, mode); });
   }
-  FlaggedResult<void> remove(const Context& ctx, PathView path) override {
-    return run("remove", path, [&] { return inner_->remove(ctx, path); });
+  FlaggedResult<void> remove(const Context& ctx, PathView path, const VersionCondition& condition = {}) override {
+    return run("remove", path, [&] { return inner_->remove(ctx, path, condition); });
   }
-  FlaggedResult<void> remove_all(const Context& ctx, PathView path) override {
-    return run("remove_all", path, [&] { return inner_->remove_all(ctx, path); });
+  FlaggedResult<void> remove_all(const Context& ctx, PathView path, const VersionCondition& condition = {}) override {
+    return run("remove_all", path, [&] { return inner_->remove_all(ctx, path, condition); });
   }
   Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) override {
     return run("read", path, [&] { return inner_->read(ctx, path, offset, size); });
@@ -75,19 +75,22 @@ class HookedFileSystem final : public FileSystemWrapper {
       return content;
     });
   }
-  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
-                            WriteFlag flag) override {
-    return run("write", path, [&] { return inner_->write(ctx, path, data, offset, flag); });
+  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset, WriteFlag flag,
+                            const WriteOptions& options = {}) override {
+    return run("write", path, [&] { return inner_->write(ctx, path, data, offset, flag, options); });
   }
   FlaggedResult<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                        std::string_view replacement) override {
-    return run("compare_and_write", path, [&] { return inner_->compare_and_write(ctx, path, expected, replacement); });
+                                        std::string_view replacement, const VersionCondition& condition = {}) override {
+    return run("compare_and_write", path,
+               [&] { return inner_->compare_and_write(ctx, path, expected, replacement, condition); });
   }
-  FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override {
-    return run("compare_and_remove", path, [&] { return inner_->compare_and_remove(ctx, path, expected); });
+  FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected,
+                                         const VersionCondition& condition = {}) override {
+    return run("compare_and_remove", path, [&] { return inner_->compare_and_remove(ctx, path, expected, condition); });
   }
-  FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size) override {
-    return run("truncate", path, [&] { return inner_->truncate(ctx, path, size); });
+  FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size,
+                               const VersionCondition& condition = {}) override {
+    return run("truncate", path, [&] { return inner_->truncate(ctx, path, size, condition); });
   }
   FlaggedResult<void> touch(const Context& ctx, PathView path) override {
     return run("touch", path, [&] { return inner_->touch(ctx, path); });
@@ -95,8 +98,9 @@ class HookedFileSystem final : public FileSystemWrapper {
   FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode) override {
     return run("chmod", path, [&] { return inner_->chmod(ctx, path, mode); });
   }
-  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override {
-    return run("read_dir", path, [&] { return inner_->read_dir(ctx, path); });
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path,
+                                                const ReadDirOptions& options = {}) override {
+    return run("read_dir", path, [&] { return inner_->read_dir(ctx, path, options); });
   }
   FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
                                                                const ListingRange& range) override {
@@ -105,8 +109,9 @@ class HookedFileSystem final : public FileSystemWrapper {
                                                 : emulate_read_dirs_below(ctx, *inner_, path, range.max_requests);
     });
   }
-  Result<std::vector<FileInfo>> read_internal_dir(const Context& ctx, PathView path) override {
-    return run("read_internal_dir", path, [&] { return inner_->read_internal_dir(ctx, path); });
+  Result<std::vector<FileInfo>> read_internal_dir(const Context& ctx, PathView path,
+                                                  const ReadDirOptions& options = {}) override {
+    return run("read_internal_dir", path, [&] { return inner_->read_internal_dir(ctx, path, options); });
   }
   Result<FileInfo> stat(const Context& ctx, PathView path) override {
     return run("stat", path, [&] { return inner_->stat(ctx, path); });
@@ -124,8 +129,9 @@ class HookedFileSystem final : public FileSystemWrapper {
   Result<Path> resolve(const Context& ctx, PathView path) override {
     return run("resolve", path, [&] { return inner_->resolve(ctx, path); });
   }
-  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to) override {
-    return run("rename", from, [&] { return inner_->rename(ctx, from, to); });
+  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to,
+                             const VersionCondition& condition = {}) override {
+    return run("rename", from, [&] { return inner_->rename(ctx, from, to, condition); });
   }
   FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to) override {
     return run("replace", from, [&] { return inner_->replace(ctx, from, to); });
@@ -162,8 +168,9 @@ class HookedFileSystem final : public FileSystemWrapper {
     return FileSystem::copy_many(ctx, items);
   }
   std::optional<Bytes> try_read(const Context& ctx, PathView path) override { return FileSystem::try_read(ctx, path); }
-  std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path, size_t max_entries) override {
-    return FileSystem::try_read_dir(ctx, path, max_entries);
+  std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path,
+                                                    const ReadDirOptions& options) override {
+    return FileSystem::try_read_dir(ctx, path, options);
   }
   std::optional<FileInfo> try_stat(const Context& ctx, PathView path) override {
     return FileSystem::try_stat(ctx, path);

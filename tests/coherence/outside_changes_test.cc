@@ -21,8 +21,9 @@ class VersionedListings final : public FileSystemWrapper {
     traits_.listings_include_versions = true;
   }
   const FileSystemTraits& traits() const override { return traits_; }
-  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override {
-    FlaggedResult<std::vector<FileInfo>> entries = inner_->read_dir(ctx, path);
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path,
+                                                const ReadDirOptions& options = {}) override {
+    FlaggedResult<std::vector<FileInfo>> entries = inner_->read_dir(ctx, path, options);
     if (!entries) return entries;
     for (FileInfo& entry : *entries) {
       if (!entry.is_dir()) entry.version_hash = hash64(*inner_->version(ctx, *Path::join(path, entry.name)));

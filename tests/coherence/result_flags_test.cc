@@ -25,36 +25,41 @@ class FlaggingFileSystem final : public FileSystemWrapper {
 
   const FileSystemTraits& traits() const override { return traits_; }
   FlaggedResult<void> create(const Context& ctx, PathView path) override { return flag(inner_->create(ctx, path)); }
-  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override {
-    return flag(inner_->mkdir(ctx, path, mode));
+  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints hints = {}) override {
+    return flag(inner_->mkdir(ctx, path, mode, hints));
   }
   FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override {
     return flag(inner_->ensure_parent_dirs(ctx, path, mode));
   }
-  FlaggedResult<void> remove(const Context& ctx, PathView path) override { return flag(inner_->remove(ctx, path)); }
-  FlaggedResult<void> remove_all(const Context& ctx, PathView path) override {
-    return flag(inner_->remove_all(ctx, path));
+  FlaggedResult<void> remove(const Context& ctx, PathView path, const VersionCondition& condition = {}) override {
+    return flag(inner_->remove(ctx, path, condition));
   }
-  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
-                            WriteFlag mode) override {
-    return flag(inner_->write(ctx, path, data, offset, mode));
+  FlaggedResult<void> remove_all(const Context& ctx, PathView path, const VersionCondition& condition = {}) override {
+    return flag(inner_->remove_all(ctx, path, condition));
+  }
+  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset, WriteFlag mode,
+                            const WriteOptions& options = {}) override {
+    return flag(inner_->write(ctx, path, data, offset, mode, options));
   }
   FlaggedResult<bool> compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                        std::string_view replacement) override {
-    return flag(inner_->compare_and_write(ctx, path, expected, replacement));
+                                        std::string_view replacement, const VersionCondition& condition = {}) override {
+    return flag(inner_->compare_and_write(ctx, path, expected, replacement, condition));
   }
-  FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected) override {
-    return flag(inner_->compare_and_remove(ctx, path, expected));
+  FlaggedResult<bool> compare_and_remove(const Context& ctx, PathView path, std::string_view expected,
+                                         const VersionCondition& condition = {}) override {
+    return flag(inner_->compare_and_remove(ctx, path, expected, condition));
   }
-  FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size) override {
-    return flag(inner_->truncate(ctx, path, size));
+  FlaggedResult<void> truncate(const Context& ctx, PathView path, uint64_t size,
+                               const VersionCondition& condition = {}) override {
+    return flag(inner_->truncate(ctx, path, size, condition));
   }
   FlaggedResult<void> touch(const Context& ctx, PathView path) override { return flag(inner_->touch(ctx, path)); }
   FlaggedResult<void> chmod(const Context& ctx, PathView path, uint32_t mode) override {
     return flag(inner_->chmod(ctx, path, mode));
   }
-  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to) override {
-    return flag(inner_->rename(ctx, from, to));
+  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to,
+                             const VersionCondition& condition = {}) override {
+    return flag(inner_->rename(ctx, from, to, condition));
   }
   FlaggedResult<void> replace(const Context& ctx, PathView from, PathView to) override {
     return flag(inner_->replace(ctx, from, to));

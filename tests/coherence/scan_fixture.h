@@ -35,8 +35,9 @@ class ScannedStore final : public FileSystemWrapper {
   FlaggedResult<std::string> version(const Context& ctx, PathView path) override {
     return counted().version(ctx, path);
   }
-  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override {
-    auto entries = counted().read_dir(ctx, path);
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path,
+                                                const ReadDirOptions& options = {}) override {
+    auto entries = counted().read_dir(ctx, path, options);
     ++listings;
     if (fails_listings) return fail(ErrorCode::network, "reset");
     if (!entries) return entries;

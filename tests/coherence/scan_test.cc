@@ -115,7 +115,7 @@ TEST_F(Scans, CoverScatteredObjectsOfALargeTree) {
   ASSERT_TRUE(cached->read_dir(ctx, at("/r")));
   sleep_ms(200'000);
   EXPECT_EQ(read_files(0, 1'500, 40), 0U);
-  EXPECT_TRUE(cached->try_read_dir(ctx, at("/r"), 100));
+  EXPECT_TRUE(cached->try_read_dir(ctx, at("/r"), {.max_entries = 100}));
   EXPECT_LE(requests(), 4 * 40U);
 }
 

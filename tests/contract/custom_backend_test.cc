@@ -25,7 +25,7 @@ TEST(CustomBackend, IsMountedBehindTheCache) {
     const TempDir state;
     const auto backend = std::make_shared<ObservedMapBackend>();
     backend->mutable_traits().process_local = process_local;
-    ASSERT_EQ(kind(backend->write({}, P("/f"), "old", 0, WriteFlag::create)), "ok");
+    ASSERT_EQ(kind(backend->write({}, P("/f"), "old", 0, WriteFlag::create, {})), "ok");
     Config config;
     config.cache.state_dir = state.path();
     config.mounts.push_back({.path = "/m", .type = "custom", .custom_backend = backend});

@@ -56,7 +56,8 @@ class SimulatedBucket final : public Backend {
     return status;
   }
 
-  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override {
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path,
+                                                const ReadDirOptions& /*options*/ = {}) override {
     std::vector<std::string> keys;
     if (auto sent = send(ctx, [&] { keys = keys_below(path); }); !sent) return std::unexpected(sent.error());
     std::vector<FileInfo> entries;
@@ -83,7 +84,8 @@ class SimulatedBucket final : public Backend {
   }
 
   // Only creates new files.
-  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t, WriteFlag) override {
+  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t, WriteFlag,
+                            const WriteOptions& /*options*/ = {}) override {
     const Result<bool> created = put_if(ctx, path, std::nullopt, data);
     if (!created) return std::unexpected(created.error());
     if (!*created) return fail_at(ErrorCode::already_exists, path);
@@ -91,14 +93,16 @@ class SimulatedBucket final : public Backend {
   }
 
   FlaggedResult<bool> compare_and_swap(const Context& ctx, PathView path, std::string_view expected,
-                                       std::optional<std::string_view> replacement) override {
+                                       std::optional<std::string_view> replacement,
+                                       const VersionCondition& /*condition*/ = {}) override {
     if (replacement) return put_if(ctx, path, expected, *replacement);
     if (Result<bool> same = has_content(ctx, path, expected); !same || !*same) return same;
     if (auto erased = erase(ctx, std::string(path.text())); !erased) return std::unexpected(erased.error());
     return true;
   }
 
-  FlaggedResult<void> remove_all(const Context& ctx, PathView path) override {
+  FlaggedResult<void> remove_all(const Context& ctx, PathView path,
+                                 const VersionCondition& /*condition*/ = {}) override {
     if (auto locked = ctx.intent_lock->make_exclusive(ctx.deadline); !locked) return std::unexpected(locked.error());
     std::vector<std::string> keys;
     if (auto sent = send(ctx, [&] { keys = keys_below(path); }); !sent) return sent;
@@ -110,9 +114,12 @@ class SimulatedBucket final : public Backend {
     return has_tree_lock ? erase(ctx, tree_lock) : Result<void>();
   }
 
-  FlaggedResult<void> mkdir(const Context&, PathView, uint32_t) override { return {}; }
-  FlaggedResult<void> remove(const Context&, PathView path) override { return fail_at(ErrorCode::not_supported, path); }
-  FlaggedResult<void> rename(const Context&, PathView from, PathView, RenameSource) override {
+  FlaggedResult<void> mkdir(const Context&, PathView, uint32_t, CreationHints /*hints*/ = {}) override { return {}; }
+  FlaggedResult<void> remove(const Context&, PathView path, const VersionCondition& /*condition*/ = {}) override {
+    return fail_at(ErrorCode::not_supported, path);
+  }
+  FlaggedResult<void> rename(const Context&, PathView from, PathView, RenameSource,
+                             const VersionCondition& /*condition*/ = {}) override {
     return fail_at(ErrorCode::not_supported, from);
   }
 

@@ -70,8 +70,7 @@ TEST_F(S3WarmRequests, AreZeroAndResultsAreEqual) {
 
 TEST_F(S3WarmRequests, ABoundedListingFails) {
   for (const char* path : {"/d/1", "/d/2", "/d/3"}) put(path, "x");
-  ctx.max_listing_entries = 2;
-  EXPECT_EQ(kind(fs->read_dir(ctx, P("/d"))), "too_large");
+  EXPECT_EQ(kind(fs->read_dir(ctx, P("/d"), {.max_entries = 2})), "too_large");
 }
 
 }  // namespace

@@ -169,12 +169,12 @@ TEST_P(WarmStatements, KnownDirectoriesFollowEveryChange) {
 }
 
 TEST_P(WarmStatements, AnAncestorIsListedOnlyIfItIsSmall) {
-  Context bounded;
-  bounded.max_listing_entries = 2;
-  EXPECT_EQ(outside_->read_dir(bounded, P("/a/d")).value().size(), 2U);
-  bounded.max_listing_entries = 1;
-  EXPECT_EQ(kind(outside_->read_dir(bounded, P("/a/d"))), "too_large");
-  EXPECT_EQ(kind(outside_->read_dir(bounded, P("/a/none"))), "not_found");
+  ReadDirOptions bounded;
+  bounded.max_entries = 2;
+  EXPECT_EQ(outside_->read_dir(ctx_, P("/a/d"), bounded).value().size(), 2U);
+  bounded.max_entries = 1;
+  EXPECT_EQ(kind(outside_->read_dir(ctx_, P("/a/d"), bounded)), "too_large");
+  EXPECT_EQ(kind(outside_->read_dir(ctx_, P("/a/none"), bounded)), "not_found");
 
   std::vector<Path> paths;
   for (int i = 0; i < 1'000; ++i) paths.push_back(Path::parse(fmt::format("/a/e/{}", i)).value());

@@ -58,7 +58,7 @@ class FakeFileSystem : public FileSystem {
     const Result<WriteResult> result = put_file(path, "", 0, WriteFlag::create_new);
     return result ? Result<void>{} : std::unexpected(result.error());
   }
-  FlaggedResult<void> mkdir(const Context&, PathView path, uint32_t) override {
+  FlaggedResult<void> mkdir(const Context&, PathView path, uint32_t, CreationHints /*hints*/ = {}) override {
     if (auto error = begin_call("mkdir", path)) return std::unexpected(*error);
     const MutexLock lock(mutex_);
     if (nodes_.contains(path.text())) return fail(ErrorCode::already_exists, text(path));
@@ -66,7 +66,7 @@ class FakeFileSystem : public FileSystem {
     nodes_[text(path)] = {true, {}, ++time_};
     return {};
   }
-  FlaggedResult<void> remove(const Context&, PathView path) override {
+  FlaggedResult<void> remove(const Context&, PathView path, const VersionCondition& /*condition*/ = {}) override {
     if (auto error = begin_call("remove", path)) return std::unexpected(*error);
     const MutexLock lock(mutex_);
     if (path.is_root()) return fail(ErrorCode::invalid_operation, "/");
@@ -75,7 +75,7 @@ class FakeFileSystem : public FileSystem {
     nodes_.erase(text(path));
     return {};
   }
-  FlaggedResult<void> remove_all(const Context&, PathView path) override {
+  FlaggedResult<void> remove_all(const Context&, PathView path, const VersionCondition& /*condition*/ = {}) override {
     if (auto error = begin_call("remove_all", path)) return std::unexpected(*error);
     const MutexLock lock(mutex_);
     if (!nodes_.contains(path.text())) return fail(ErrorCode::not_found, text(path));
@@ -101,12 +101,13 @@ class FakeFileSystem : public FileSystem {
       return std::unexpected(same.error());
     return FileContent{byte_range(Bytes::copy(node.data), range.offset, range.size), meta(node)};
   }
-  Result<WriteResult> write(const Context&, PathView path, std::string_view data, uint64_t offset,
-                            WriteFlag flag) override {
+  Result<WriteResult> write(const Context&, PathView path, std::string_view data, uint64_t offset, WriteFlag flag,
+                            const WriteOptions& /*options*/ = {}) override {
     if (auto error = begin_call("write", path)) return std::unexpected(*error);
     return put_file(path, data, offset, flag);
   }
-  FlaggedResult<void> truncate(const Context&, PathView path, uint64_t size) override {
+  FlaggedResult<void> truncate(const Context&, PathView path, uint64_t size,
+                               const VersionCondition& /*condition*/ = {}) override {
     if (auto error = begin_call("truncate", path)) return std::unexpected(*error);
     const MutexLock lock(mutex_);
     if (auto error = check_file(path)) return std::unexpected(*error);
@@ -126,7 +127,8 @@ class FakeFileSystem : public FileSystem {
     if (!nodes_.contains(path.text())) return fail(ErrorCode::not_found, text(path));
     return {};
   }
-  FlaggedResult<std::vector<FileInfo>> read_dir(const Context&, PathView path) override {
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context&, PathView path,
+                                                const ReadDirOptions& /*options*/ = {}) override {
     if (auto error = begin_call("read_dir", path)) return std::unexpected(*error);
     const MutexLock lock(mutex_);
     const auto found = nodes_.find(path.text());
@@ -146,7 +148,8 @@ class FakeFileSystem : public FileSystem {
     if (found == nodes_.end()) return fail(ErrorCode::not_found, text(path));
     return info(path, found->second);
   }
-  FlaggedResult<void> rename(const Context&, PathView from, PathView to) override {
+  FlaggedResult<void> rename(const Context&, PathView from, PathView to,
+                             const VersionCondition& /*condition*/ = {}) override {
     if (auto error = begin_call("rename", from)) return std::unexpected(*error);
     const MutexLock lock(mutex_);
     if (!nodes_.contains(from.text())) return fail(ErrorCode::not_found, text(from));

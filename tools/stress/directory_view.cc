@@ -38,19 +38,19 @@ FlaggedResult<void> DirectoryView::create(const Context& ctx, PathView path) {
   return translate(path, [&](PathView p) { return inner_->create(ctx, p); });
 }
 
-FlaggedResult<void> DirectoryView::mkdir(const Context& ctx, PathView path, uint32_t mode) {
-  return translate(path, [&](PathView p) { return inner_->mkdir(ctx, p, mode); });
+FlaggedResult<void> DirectoryView::mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints hints) {
+  return translate(path, [&](PathView p) { return inner_->mkdir(ctx, p, mode, hints); });
 }
 
-FlaggedResult<void> DirectoryView::remove(const Context& ctx, PathView path) {
-  if (!path.is_root()) return translate(path, [&](PathView p) { return inner_->remove(ctx, p); });
+FlaggedResult<void> DirectoryView::remove(const Context& ctx, PathView path, const VersionCondition& condition) {
+  if (!path.is_root()) return translate(path, [&](PathView p) { return inner_->remove(ctx, p, condition); });
   const Result<std::vector<FileInfo>> entries = read_dir(ctx, path);
   if (!entries) return std::unexpected(entries.error());
   return fail(entries->empty() ? ErrorCode::invalid_operation : ErrorCode::directory_not_empty, "/");
 }
 
-FlaggedResult<void> DirectoryView::remove_all(const Context& ctx, PathView path) {
-  if (!path.is_root()) return translate(path, [&](PathView p) { return inner_->remove_all(ctx, p); });
+FlaggedResult<void> DirectoryView::remove_all(const Context& ctx, PathView path, const VersionCondition& condition) {
+  if (!path.is_root()) return translate(path, [&](PathView p) { return inner_->remove_all(ctx, p, condition); });
   const Result<std::vector<FileInfo>> entries = read_dir(ctx, path);
   if (!entries) return std::unexpected(entries.error());
   return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
@@ -73,21 +73,24 @@ Result<FileContent> DirectoryView::read_range(const Context& ctx, PathView path,
 }
 
 Result<WriteResult> DirectoryView::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
-                                         WriteFlag flag) {
-  return translate(path, [&](PathView p) { return inner_->write(ctx, p, data, offset, flag); });
+                                         WriteFlag flag, const WriteOptions& options) {
+  return translate(path, [&](PathView p) { return inner_->write(ctx, p, data, offset, flag, options); });
 }
 
 FlaggedResult<bool> DirectoryView::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                                     std::string_view replacement) {
-  return translate(path, [&](PathView p) { return inner_->compare_and_write(ctx, p, expected, replacement); });
+                                                     std::string_view replacement, const VersionCondition& condition) {
+  return translate(path,
+                   [&](PathView p) { return inner_->compare_and_write(ctx, p, expected, replacement, condition); });
 }
 
-FlaggedResult<bool> DirectoryView::compare_and_remove(const Context& ctx, PathView path, std::string_view expected) {
-  return translate(path, [&](PathView p) { return inner_->compare_and_remove(ctx, p, expected); });
+FlaggedResult<bool> DirectoryView::compare_and_remove(const Context& ctx, PathView path, std::string_view expected,
+                                                      const VersionCondition& condition) {
+  return translate(path, [&](PathView p) { return inner_->compare_and_remove(ctx, p, expected, condition); });
 }
 
-FlaggedResult<void> DirectoryView::truncate(const Context& ctx, PathView path, uint64_t size) {
-  return translate(path, [&](PathView p) { return inner_->truncate(ctx, p, size); });
+FlaggedResult<void> DirectoryView::truncate(const Context& ctx, PathView path, uint64_t size,
+                                            const VersionCondition& condition) {
+  return translate(path, [&](PathView p) { return inner_->truncate(ctx, p, size, condition); });
 }
 
 FlaggedResult<void> DirectoryView::touch(const Context& ctx, PathView path) {
@@ -102,8 +105,9 @@ FlaggedResult<void> DirectoryView::chmod(const Context& ctx, PathView path, uint
   return translate(path, [&](PathView p) { return inner_->chmod(ctx, p, mode); });
 }
 
-FlaggedResult<std::vector<FileInfo>> DirectoryView::read_dir(const Context& ctx, PathView path) {
-  return translate(path, [&](PathView p) { return inner_->read_dir(ctx, p); });
+FlaggedResult<std::vector<FileInfo>> DirectoryView::read_dir(const Context& ctx, PathView path,
+                                                             const ReadDirOptions& options) {
+  return translate(path, [&](PathView p) { return inner_->read_dir(ctx, p, options); });
 }
 
 Result<FileInfo> DirectoryView::stat(const Context& ctx, PathView path) {
@@ -116,8 +120,9 @@ FlaggedResult<std::string> DirectoryView::version(const Context& ctx, PathView p
   return translate(path, [&](PathView p) { return inner_->version(ctx, p); });
 }
 
-FlaggedResult<void> DirectoryView::rename(const Context& ctx, PathView from, PathView to) {
-  return translate(from, to, [&](PathView f, PathView t) { return inner_->rename(ctx, f, t); });
+FlaggedResult<void> DirectoryView::rename(const Context& ctx, PathView from, PathView to,
+                                          const VersionCondition& condition) {
+  return translate(from, to, [&](PathView f, PathView t) { return inner_->rename(ctx, f, t, condition); });
 }
 
 FlaggedResult<void> DirectoryView::replace(const Context& ctx, PathView from, PathView to) {

@@ -235,10 +235,10 @@ FlaggedResult<void> WatchedFileSystem::create(const Context& ctx, PathView path)
                                      [this, target](const Context& c) { return inner_->create(c, target); });
 }
 
-FlaggedResult<void> WatchedFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> WatchedFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints hints) {
   const Path target(path);
-  return mutate<FlaggedResult<void>>(ctx, {{target}},
-                                     [this, target, mode](const Context& c) { return inner_->mkdir(c, target, mode); });
+  return mutate<FlaggedResult<void>>(
+      ctx, {{target}}, [this, target, mode, hints](const Context& c) { return inner_->mkdir(c, target, mode, hints); });
 }
 
 FlaggedResult<void> WatchedFileSystem::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
@@ -247,13 +247,14 @@ FlaggedResult<void> WatchedFileSystem::ensure_parent_dirs(const Context& ctx, Pa
       ctx, {{target}}, [this, target, mode](const Context& c) { return inner_->ensure_parent_dirs(c, target, mode); });
 }
 
-FlaggedResult<void> WatchedFileSystem::remove(const Context& ctx, PathView path) {
+FlaggedResult<void> WatchedFileSystem::remove(const Context& ctx, PathView path, const VersionCondition& condition) {
   const Path target(path);
-  return mutate<FlaggedResult<void>>(ctx, {{target}},
-                                     [this, target](const Context& c) { return inner_->remove(c, target); });
+  return mutate<FlaggedResult<void>>(
+      ctx, {{target}}, [this, target, condition](const Context& c) { return inner_->remove(c, target, condition); });
 }
 
-FlaggedResult<void> WatchedFileSystem::remove_all(const Context& ctx, PathView path) {
+FlaggedResult<void> WatchedFileSystem::remove_all(const Context& ctx, PathView path,
+                                                  const VersionCondition& condition) {
   const Path target(path);
   const auto partial = [this, target](const Context& c) {
     const Result<std::vector<FileInfo>> entries = inner_->read_dir(c, target);
@@ -263,39 +264,45 @@ FlaggedResult<void> WatchedFileSystem::remove_all(const Context& ctx, PathView p
     if (const Result<Path> child = Path::join(target, entries->front().name)) (void)inner_->remove_all(c, *child);
   };
   return mutate<FlaggedResult<void>>(
-      ctx, {{target, true}}, [this, target](const Context& c) { return inner_->remove_all(c, target); }, partial);
+      ctx, {{target, true}},
+      [this, target, condition](const Context& c) { return inner_->remove_all(c, target, condition); }, partial);
 }
 
 Result<WriteResult> WatchedFileSystem::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
-                                             WriteFlag flag) {
+                                             WriteFlag flag, const WriteOptions& options) {
   const Path target(path);
-  return mutate<Result<WriteResult>>(ctx, {{target}},
-                                     [this, target, bytes = std::string(data), offset, flag](const Context& c) {
-                                       return inner_->write(c, target, bytes, offset, flag);
-                                     });
-}
-
-FlaggedResult<bool> WatchedFileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
-                                                         std::string_view replacement) {
-  const Path target(path);
-  return mutate<FlaggedResult<bool>>(
-      ctx, {{target}}, [this, target, old = std::string(expected), next = std::string(replacement)](const Context& c) {
-        return inner_->compare_and_write(c, target, old, next);
+  return mutate<Result<WriteResult>>(
+      ctx, {{target}}, [this, target, bytes = std::string(data), offset, flag, options](const Context& c) {
+        return inner_->write(c, target, bytes, offset, flag, options);
       });
 }
 
-FlaggedResult<bool> WatchedFileSystem::compare_and_remove(const Context& ctx, PathView path,
-                                                          std::string_view expected) {
+FlaggedResult<bool> WatchedFileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
+                                                         std::string_view replacement,
+                                                         const VersionCondition& condition) {
   const Path target(path);
-  return mutate<FlaggedResult<bool>>(ctx, {{target}}, [this, target, old = std::string(expected)](const Context& c) {
-    return inner_->compare_and_remove(c, target, old);
-  });
+  return mutate<FlaggedResult<bool>>(
+      ctx, {{target}},
+      [this, target, old = std::string(expected), next = std::string(replacement), condition](const Context& c) {
+        return inner_->compare_and_write(c, target, old, next, condition);
+      });
 }
 
-FlaggedResult<void> WatchedFileSystem::truncate(const Context& ctx, PathView path, uint64_t size) {
+FlaggedResult<bool> WatchedFileSystem::compare_and_remove(const Context& ctx, PathView path, std::string_view expected,
+                                                          const VersionCondition& condition) {
   const Path target(path);
-  return mutate<FlaggedResult<void>>(
-      ctx, {{target}}, [this, target, size](const Context& c) { return inner_->truncate(c, target, size); });
+  return mutate<FlaggedResult<bool>>(ctx, {{target}},
+                                     [this, target, old = std::string(expected), condition](const Context& c) {
+                                       return inner_->compare_and_remove(c, target, old, condition);
+                                     });
+}
+
+FlaggedResult<void> WatchedFileSystem::truncate(const Context& ctx, PathView path, uint64_t size,
+                                                const VersionCondition& condition) {
+  const Path target(path);
+  return mutate<FlaggedResult<void>>(ctx, {{target}}, [this, target, size, condition](const Context& c) {
+    return inner_->truncate(c, target, size, condition);
+  });
 }
 
 FlaggedResult<void> WatchedFileSystem::touch(const Context& ctx, PathView path) {
@@ -310,12 +317,13 @@ FlaggedResult<void> WatchedFileSystem::chmod(const Context& ctx, PathView path, 
                                      [this, target, mode](const Context& c) { return inner_->chmod(c, target, mode); });
 }
 
-FlaggedResult<void> WatchedFileSystem::rename(const Context& ctx, PathView from, PathView to) {
+FlaggedResult<void> WatchedFileSystem::rename(const Context& ctx, PathView from, PathView to,
+                                              const VersionCondition& condition) {
   const Path source(from);
   const Path target(to);
-  return mutate<FlaggedResult<void>>(ctx, {{source, true}, {target, true}}, [this, source, target](const Context& c) {
-    return inner_->rename(c, source, target);
-  });
+  return mutate<FlaggedResult<void>>(
+      ctx, {{source, true}, {target, true}},
+      [this, source, target, condition](const Context& c) { return inner_->rename(c, source, target, condition); });
 }
 
 FlaggedResult<void> WatchedFileSystem::replace(const Context& ctx, PathView from, PathView to) {
@@ -343,9 +351,10 @@ Result<FileContent> WatchedFileSystem::read_range(const Context& ctx, PathView p
   return run_read([&] { return inner_->read_range(ctx, path, range); });
 }
 
-FlaggedResult<std::vector<FileInfo>> WatchedFileSystem::read_dir(const Context& ctx, PathView path) {
+FlaggedResult<std::vector<FileInfo>> WatchedFileSystem::read_dir(const Context& ctx, PathView path,
+                                                                 const ReadDirOptions& options) {
   return run_read([&] {
-    FlaggedResult<std::vector<FileInfo>> entries = inner_->read_dir(ctx, path);
+    FlaggedResult<std::vector<FileInfo>> entries = inner_->read_dir(ctx, path, options);
     if (entries) add_versions(ctx, path, *entries);
     return entries;
   });
@@ -375,8 +384,9 @@ FlaggedResult<std::vector<DirectoryListing>> WatchedFileSystem::read_dirs_below(
   });
 }
 
-Result<std::vector<FileInfo>> WatchedFileSystem::read_internal_dir(const Context& ctx, PathView path) {
-  return run_read([&] { return inner_->read_internal_dir(ctx, path); });
+Result<std::vector<FileInfo>> WatchedFileSystem::read_internal_dir(const Context& ctx, PathView path,
+                                                                   const ReadDirOptions& options) {
+  return run_read([&] { return inner_->read_internal_dir(ctx, path, options); });
 }
 
 Result<FileInfo> WatchedFileSystem::stat(const Context& ctx, PathView path) {

@@ -64,7 +64,7 @@ void KvBackend::erase(Values::const_iterator it) {
   values_.erase(it);
 }
 
-FlaggedResult<void> KvBackend::mkdir(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> KvBackend::mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints /*hints*/) {
   if (auto fixed = check_fixed_mode(traits_, path, mode, kDefaultDirMode); !fixed) return fixed;
   return drop_value(write(ctx, path, "", 0, WriteFlag::create_new));
 }
@@ -73,7 +73,7 @@ FlaggedResult<void> KvBackend::ensure_parent_dirs(const Context& /*ctx*/, PathVi
   return check_fixed_mode(traits_, path.parent(), mode, kDefaultDirMode);
 }
 
-FlaggedResult<void> KvBackend::remove(const Context& /*ctx*/, PathView path) {
+FlaggedResult<void> KvBackend::remove(const Context& /*ctx*/, PathView path, const VersionCondition& /*condition*/) {
   const ForkSafeWriterLock lock(lock_);
   const auto it = find(path);
   if (!it && it.error().code == ErrorCode::is_a_directory) return fail_at(ErrorCode::directory_not_empty, path);
@@ -82,7 +82,8 @@ FlaggedResult<void> KvBackend::remove(const Context& /*ctx*/, PathView path) {
   return {};
 }
 
-FlaggedResult<void> KvBackend::remove_all(const Context& /*ctx*/, PathView path) {
+FlaggedResult<void> KvBackend::remove_all(const Context& /*ctx*/, PathView path,
+                                          const VersionCondition& /*condition*/) {
   const ForkSafeWriterLock lock(lock_);
   const auto exact = values_.find(path.text());
   bool found = exact != values_.end() || path.is_root();
@@ -102,7 +103,7 @@ Result<FileContent> KvBackend::read(const Context& /*ctx*/, PathView path, const
 }
 
 Result<WriteResult> KvBackend::write(const Context& /*ctx*/, PathView path, std::string_view data, uint64_t offset,
-                                     WriteFlag flag) {
+                                     WriteFlag flag, const WriteOptions& /*options*/) {
   const bool in_place = flag == WriteFlag::append || flag == WriteFlag::none;
   const ForkSafeWriterLock lock(lock_);
   const auto found = values_.find(path.text());
@@ -125,7 +126,8 @@ Result<WriteResult> KvBackend::write(const Context& /*ctx*/, PathView path, std:
 }
 
 FlaggedResult<bool> KvBackend::compare_and_swap(const Context& /*ctx*/, PathView path, std::string_view expected,
-                                                std::optional<std::string_view> replacement) {
+                                                std::optional<std::string_view> replacement,
+                                                const VersionCondition& /*condition*/) {
   const ForkSafeWriterLock lock(lock_);
   const auto it = values_.find(path.text());
   if (it == values_.end() || it->second.bytes.view() != expected) return false;
@@ -149,7 +151,8 @@ FlaggedResult<void> KvBackend::set_attributes(const Context& ctx, PathView path,
   return drop_value(put(path, Bytes::from_string(std::move(content))));
 }
 
-FlaggedResult<std::vector<FileInfo>> KvBackend::read_dir(const Context& /*ctx*/, PathView path) {
+FlaggedResult<std::vector<FileInfo>> KvBackend::read_dir(const Context& /*ctx*/, PathView path,
+                                                         const ReadDirOptions& /*options*/) {
   const ForkSafeReaderLock lock(lock_);
   std::vector<FileInfo> entries;
   const std::string prefix = prefix_of(path);
@@ -182,7 +185,8 @@ Result<FileStatus> KvBackend::stat(const Context& /*ctx*/, PathView path) {
   return FileStatus{directory_info(path.name())};
 }
 
-FlaggedResult<void> KvBackend::rename(const Context& /*ctx*/, PathView from, PathView to, RenameSource allowed) {
+FlaggedResult<void> KvBackend::rename(const Context& /*ctx*/, PathView from, PathView to, RenameSource allowed,
+                                      const VersionCondition& /*condition*/) {
   const ForkSafeWriterLock lock(lock_);
   const bool has_value = values_.contains(from.text());
   if (!has_value && first_below(from) == values_.end()) return fail_at(ErrorCode::not_found, from);

@@ -26,21 +26,24 @@ class KvBackend final : public Backend {
   explicit KvBackend(uint64_t capacity_bytes = kDefaultCapacityBytes);
 
   // Creates a key with an empty value. Empty directories do not exist.
-  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
+  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints hints = {}) override;
   // Only checks the mode, because directories are implicit.
   FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override;
-  FlaggedResult<void> remove(const Context& ctx, PathView path) override;
-  FlaggedResult<void> remove_all(const Context& ctx, PathView path) override;
+  FlaggedResult<void> remove(const Context& ctx, PathView path, const VersionCondition& condition = {}) override;
+  FlaggedResult<void> remove_all(const Context& ctx, PathView path, const VersionCondition& condition = {}) override;
   Result<FileContent> read(const Context& ctx, PathView path, const ReadRange& range) override;
-  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
-                            WriteFlag flag) override;
+  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset, WriteFlag flag,
+                            const WriteOptions& options = {}) override;
   FlaggedResult<bool> compare_and_swap(const Context& ctx, PathView path, std::string_view expected,
-                                       std::optional<std::string_view> replacement) override;
+                                       std::optional<std::string_view> replacement,
+                                       const VersionCondition& condition = {}) override;
   FlaggedResult<void> set_attributes(const Context& ctx, PathView path, const AttributeChange& change) override;
-  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path,
+                                                const ReadDirOptions& options = {}) override;
   Result<FileStatus> stat(const Context& ctx, PathView path) override;
   // Also moves all keys below `from`. Errors: already_exists if any key is at or below `to`.
-  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to, RenameSource allowed) override;
+  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to, RenameSource allowed,
+                             const VersionCondition& condition = {}) override;
 
  private:
   struct Value {

@@ -176,7 +176,7 @@ FlaggedResult<void> DirectoryEditor::remove(TrackedCall& call, PathView path) {
   auto entry = paths_.open_parent_of_existing(call, path);
   if (!entry) return std::unexpected(std::move(entry.error()));
   const char* const name = entry->name.c_str();
-  auto lock = EntryLock::acquire(files_, call.ctx, path, *entry);
+  auto lock = EntryLock::acquire(files_, call, path, *entry);
   if (!lock) return std::unexpected(lock.error());
   int result = (*lock)->exists() ? retry_interrupted([&] { return files_.unlinkat(entry->dir_fd, name, 0); }) : -ENOENT;
   if (result == -EISDIR) {
@@ -205,7 +205,7 @@ FlaggedResult<void> DirectoryEditor::remove_all(TrackedCall& call, PathView path
   const char* const name = entry->name.c_str();
   for (int attempt = 0; attempt < kMaxRaceAttempts; ++attempt) {
     // Files below a directory need no lock. If a compare-and-swap brings one back, it is removed again.
-    const auto lock = EntryLock::acquire(files_, call.ctx, path, *entry);
+    const auto lock = EntryLock::acquire(files_, call, path, *entry);
     if (!lock) return std::unexpected(lock.error());
     int result =
         (*lock)->exists() ? retry_interrupted([&] { return files_.unlinkat(entry->dir_fd, name, 0); }) : -ENOENT;
@@ -321,7 +321,7 @@ FlaggedResult<void> DirectoryEditor::rename(TrackedCall& call, PathView from, Pa
   if (from.is_within(to)) return fail(ErrorCode::directory_not_empty, std::string(to.text()), ENOTEMPTY);
   auto new_entry = paths_.open_parent(call, to);
   if (!new_entry) return std::unexpected(std::move(new_entry.error()));
-  return rename_entry(call.ctx, from, old_entry, source, to, *new_entry);
+  return rename_entry(call, from, old_entry, source, to, *new_entry);
 }
 
 bool DirectoryEditor::is_unfinished_move(const Context& ctx, PathView from, PathView to) const {
@@ -338,11 +338,11 @@ Result<void> DirectoryEditor::sync_before_replacing(PathView from, const NamedEn
   return check_synced(syncer_.sync_file(fd.get()), from);
 }
 
-Result<void> DirectoryEditor::rename_entry(const Context& ctx, PathView from, const NamedEntry& old_entry,
+Result<void> DirectoryEditor::rename_entry(const TrackedCall& call, PathView from, const NamedEntry& old_entry,
                                            const struct stat& source, PathView to, const NamedEntry& new_entry) {
   const char* const old_name = old_entry.name.c_str();
   const char* const new_name = new_entry.name.c_str();
-  auto lock = EntryLock::acquire(files_, ctx, from, old_entry, &new_entry);
+  auto lock = EntryLock::acquire(files_, call, from, old_entry, &new_entry);
   if (!lock) return std::unexpected(std::move(lock.error()));
   struct stat target = {};
   if (source.st_nlink > 1 && !S_ISDIR(source.st_mode) &&
@@ -374,7 +374,8 @@ Result<void> DirectoryEditor::rename_entry(const Context& ctx, PathView from, co
     const bool resumes = S_ISDIR(source.st_mode) && StepwiseMove::was_interrupted(files_, from, new_entry);
     if (!resumes && temp_cleaner_.clean(new_entry.dir_fd, new_name)) result = retry_interrupted(move);
     if (resumes || result == -EXDEV) {
-      StepwiseMove stepwise(files_, temp_names_, durability == Durability::none ? nullptr : &syncer_, ctx, from, to);
+      StepwiseMove stepwise(files_, temp_names_, durability == Durability::none ? nullptr : &syncer_, call.ctx, from,
+                            to);
       if (auto moved = stepwise.run(old_entry, source, new_entry); !moved) return moved;
       result = 0;
     }

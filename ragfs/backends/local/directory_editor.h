@@ -41,8 +41,8 @@ class DirectoryEditor {
   // Syncs a file that is about to replace another, so that a power cut cannot leave the target empty.
   Result<void> sync_before_replacing(PathView from, const NamedEntry& entry, const struct stat& source);
   // Renames an entry whose status is `source`, and syncs as far as the durability requires.
-  Result<void> rename_entry(const Context& ctx, PathView from, const NamedEntry& old_entry, const struct stat& source,
-                            PathView to, const NamedEntry& new_entry);
+  Result<void> rename_entry(const TrackedCall& call, PathView from, const NamedEntry& old_entry,
+                            const struct stat& source, PathView to, const NamedEntry& new_entry);
 
   const LocalPaths& paths_;
   PosixFiles& files_ = paths_.files();

@@ -111,20 +111,20 @@ int EntryLock::try_lock_entry(const NamedEntry& entry, const EntryLock* held) {
   return is_transient_failure(result) ? result : 0;
 }
 
-Result<void> EntryLock::check_version(const Context& ctx, PathView path) const {
-  if (ctx.expected_version.empty() || (exists() && !S_ISREG(status_.st_mode))) return {};  // only files have one
-  if (exists() && version_of(status_) == ctx.expected_version) return {};
+Result<void> EntryLock::check_version(const VersionCondition& condition, PathView path) const {
+  if (!condition.is_set() || (exists() && !S_ISREG(status_.st_mode))) return {};  // only files have one
+  if (exists() && condition.matches(version_of(status_))) return {};
   return fail(ErrorCode::stale_handle, fmt::format("{}: another process has changed the file", path.text()));
 }
 
-Result<EntryLock::Held> EntryLock::acquire(PosixFiles& files, const Context& ctx, PathView path,
+Result<EntryLock::Held> EntryLock::acquire(PosixFiles& files, const TrackedCall& call, PathView path,
                                            const NamedEntry& entry, const NamedEntry* other) {
-  const Deadline deadline = Deadline::earlier(ctx.deadline, Deadline::in_ms(kMaxEntryWaitMs));
+  const Deadline deadline = Deadline::earlier(call.ctx.deadline, Deadline::in_ms(kMaxEntryWaitMs));
   // Polls, because a blocking fcntl() lock has no timeout. Nothing is held meanwhile, so renames cannot deadlock.
   for (const int64_t began_ns = Clock::system().monotonic_ns();;) {
-    if (auto held = check_lock(ctx); !held) return std::unexpected(std::move(held.error()));
+    if (auto held = check_lock(call.ctx); !held) return std::unexpected(std::move(held.error()));
     const int64_t waited_s = (Clock::system().monotonic_ns() - began_ns) / kNsPerSec;
-    const bool is_conditional = !ctx.expected_version.empty();
+    const bool is_conditional = call.condition.is_set();
     const off_t start = kFirstEntryByte + (is_conditional ? 0 : waited_s % kEntryLockBytes);
     const off_t length = is_conditional ? kEntryLockBytes : 1;
     Held lock = std::unique_ptr<EntryLock>(new EntryLock(files, start, length));
@@ -134,7 +134,7 @@ Result<EntryLock::Held> EntryLock::acquire(PosixFiles& files, const Context& ctx
       result = lock->other_->try_lock_entry(*other, lock.get());
     }
     if (result == 0) {
-      if (auto same = lock->check_version(ctx, path); !same) return std::unexpected(std::move(same.error()));
+      if (auto same = lock->check_version(call.condition, path); !same) return std::unexpected(std::move(same.error()));
       return lock;
     }
     if (result != -EAGAIN) return fail_errno(result, path);
@@ -147,7 +147,7 @@ Result<EntryLock::Held> EntryLock::acquire(PosixFiles& files, const Context& ctx
   }
 }
 
-Result<EntryLock::Held> EntryLock::try_acquire_contents(PosixFiles& files, const Context& ctx, PathView path,
+Result<EntryLock::Held> EntryLock::try_acquire_contents(PosixFiles& files, const TrackedCall& call, PathView path,
                                                         const NamedEntry& entry) {
   Held lock = std::unique_ptr<EntryLock>(new EntryLock(files, 0, RewriteLock::kOffset));
   const int result = lock->open_and_lock(entry, O_RDWR);
@@ -160,7 +160,7 @@ Result<EntryLock::Held> EntryLock::try_acquire_contents(PosixFiles& files, const
         ENOLCK);
   }
   if (result < 0) return fail_errno(result, path);
-  if (auto same = lock->check_version(ctx, path); !same) return std::unexpected(std::move(same.error()));
+  if (auto same = lock->check_version(call.condition, path); !same) return std::unexpected(std::move(same.error()));
   return lock;
 }
 

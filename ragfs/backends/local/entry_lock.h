@@ -17,6 +17,7 @@
 
 #include "ragfs/backends/local/local_paths.h"
 #include "ragfs/base/fork_guard.h"
+#include "ragfs/fs/tracked_call.h"
 
 namespace ragfs {
 
@@ -48,12 +49,12 @@ class EntryLock {
 
   // Locks `entry`, and also `other` unless it is null. Their directories must stay open. Waits until the deadline, and
   // for 30 s at most. An entry that is missing, is no regular file or cannot be locked by this user stays unlocked.
-  // Errors: would_block, io, stale_handle (Context::expected_version).
-  static Result<Held> acquire(PosixFiles& files, const Context& ctx, PathView path, const NamedEntry& entry,
+  // Errors: would_block, io, stale_handle (call.condition).
+  static Result<Held> acquire(PosixFiles& files, const TrackedCall& call, PathView path, const NamedEntry& entry,
                               const NamedEntry* other = nullptr);
   // For a compare-and-swap; does not wait. Returns null if the file is missing or has just been replaced.
   // Errors: would_block, not_supported, stale_handle, those of open(2).
-  static Result<Held> try_acquire_contents(PosixFiles& files, const Context& ctx, PathView path,
+  static Result<Held> try_acquire_contents(PosixFiles& files, const TrackedCall& call, PathView path,
                                            const NamedEntry& entry);
   ~EntryLock();
   EntryLock(const EntryLock&) = delete;
@@ -78,7 +79,7 @@ class EntryLock {
   // Returns -EBUSY if another program has a write lock, -ENOENT if the name has changed.
   int open_and_lock(const NamedEntry& entry, int access);
   int set_lock(short type) const;
-  Result<void> check_version(const Context& ctx, PathView path) const;
+  Result<void> check_version(const VersionCondition& condition, PathView path) const;
 
   PosixFiles& files_;
   const off_t start_;

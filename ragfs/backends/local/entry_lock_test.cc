@@ -14,22 +14,22 @@ class SafetyEntryLock : public LocalTestTree {
  protected:
   struct Change {
     const char* last_call;  // the system call that applies it
-    std::function<std::string(const Context&)> run;
+    std::function<std::string(const Context&, const VersionCondition&)> run;
   };
 
   std::map<std::string, Change> changes() {
     const auto write = [this](WriteFlag flag) {
-      return [this, flag](const Context& c) { return kind(fs->write(c, P("/f"), "x", 0, flag)); };
+      return [this, flag](auto& c, auto& v) { return kind(fs->write(c, P("/f"), "x", 0, flag, {.condition = v})); };
     };
     return {
         {"overwrite", {"renameat2", write(WriteFlag::create)}},
         {"append", {"write", write(WriteFlag::append)}},
         {"offset write", {"pwrite", write(WriteFlag::none)}},
-        {"truncate", {"ftruncate", [this](const Context& c) { return kind(fs->truncate(c, P("/link"), 1)); }}},
-        {"remove", {"unlinkat", [this](const Context& c) { return kind(fs->remove(c, P("/f"))); }}},
-        {"remove_all", {"unlinkat", [this](const Context& c) { return kind(fs->remove_all(c, P("/f"))); }}},
-        {"move away", {"renameat2", [this](const Context& c) { return kind(fs->rename(c, P("/f"), P("/h"))); }}},
-        {"move onto", {"renameat2", [this](const Context& c) { return kind(fs->rename(c, P("/g"), P("/f"))); }}},
+        {"truncate", {"ftruncate", [this](auto& c, auto& v) { return kind(fs->truncate(c, P("/link"), 1, v)); }}},
+        {"remove", {"unlinkat", [this](auto& c, auto& v) { return kind(fs->remove(c, P("/f"), v)); }}},
+        {"remove_all", {"unlinkat", [this](auto& c, auto& v) { return kind(fs->remove_all(c, P("/f"), v)); }}},
+        {"move away", {"renameat2", [this](auto& c, auto& v) { return kind(fs->rename(c, P("/f"), P("/h"), v)); }}},
+        {"move onto", {"renameat2", [this](auto& c, auto& v) { return kind(fs->rename(c, P("/g"), P("/f"), v)); }}},
     };
   }
 
@@ -54,7 +54,7 @@ TEST_F(SafetyEntryLock, NoMutationRunsWithinAConditionalOne) {
       std::string outcomes;
       const auto interfere_before = [&](const char* call) {
         OwnedFd reader = reset(with_read_lock);
-        files.add(Fault(call).run([&] { outcomes += change.second.run(impatient) + " "; }));
+        files.add(Fault(call).run([&] { outcomes += change.second.run(impatient, {}) + " "; }));
         return reader;
       };
       OwnedFd reader = interfere_before("renameat2");
@@ -62,10 +62,10 @@ TEST_F(SafetyEntryLock, NoMutationRunsWithinAConditionalOne) {
       reader = interfere_before("unlinkat");
       EXPECT_TRUE(fs->compare_and_remove(ctx, P("/f"), "old").value());
       reader = interfere_before("write");
-      const std::string version = fs->version(ctx, P("/f")).value();
-      EXPECT_EQ(kind(fs->write({.expected_version = version}, P("/f"), "+", 0, WriteFlag::append)), "ok");
+      const auto unchanged = VersionCondition::equals(fs->version(ctx, P("/f")).value());
+      EXPECT_EQ(kind(fs->write(ctx, P("/f"), "+", 0, WriteFlag::append, {.condition = unchanged})), "ok");
       EXPECT_EQ(outcomes, "would_block would_block would_block ");
-      EXPECT_EQ(change.second.run({.expected_version = version}), "stale_handle");
+      EXPECT_EQ(change.second.run(ctx, unchanged), "stale_handle");
       EXPECT_EQ(get("/f"), "old+");
       EXPECT_EQ(host_names(root), (std::set<std::string>{"f", "g", "link"}));
     }
@@ -78,7 +78,7 @@ TEST_F(SafetyEntryLock, NoCompareAndSwapRunsWithinAnotherMutation) {
       const OwnedFd reader = reset(with_read_lock);
       std::string outcome;
       files.add(Fault(change.last_call).run([&] { outcome = kind(fs->compare_and_write(ctx, P("/f"), "old", "")); }));
-      EXPECT_EQ(change.run(ctx), "ok") << name;
+      EXPECT_EQ(change.run(ctx, {}), "ok") << name;
       EXPECT_EQ(outcome, "would_block") << name;
     }
   }

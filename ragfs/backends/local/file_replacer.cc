@@ -81,7 +81,7 @@ Result<FileReplacer::Staged> FileReplacer::stage(TrackedCall& call, PathView pat
   Staged staged{
       .path = path, .target = std::move(target), .temp = std::move(*temp), .compared = compared, .result = {}};
   if (staged.temp == nullptr) {
-    const auto lock = compared ? nullptr : EntryLock::acquire(files_, call.ctx, path, staged.target.entry);
+    const auto lock = compared ? nullptr : EntryLock::acquire(files_, call, path, staged.target.entry);
     if (!lock) return std::unexpected(lock.error());
     auto written = in_place_.rewrite(call, path, staged.target, data);
     if (!written) return std::unexpected(std::move(written.error()));
@@ -199,17 +199,17 @@ int FileReplacer::clear_lock_name(const NamedEntry& entry) const {
   return result < 0 ? result : -ENOENT;
 }
 
-Result<bool> FileReplacer::rename_into_place(const Context& ctx, Staged& staged, EntryLock::Held& lock) {
+Result<bool> FileReplacer::rename_into_place(const TrackedCall& call, Staged& staged, EntryLock::Held& lock) {
   const NamedEntry& entry = staged.target.entry;
   const char* const name = entry.name.c_str();
   TempFile& temp = *staged.temp;
   // The sync of the temporary file may have outlasted the path lock.
-  if (auto held = check_lock(ctx); !held) return std::unexpected(std::move(held.error()));
-  bool exists = staged.target.exists || !ctx.expected_version.empty();
+  if (auto held = check_lock(call.ctx); !held) return std::unexpected(std::move(held.error()));
+  bool exists = staged.target.exists || call.condition.is_set();
   int result = staged.exclusive ? temp.rename_to(name, /*exclusive=*/true) : -EEXIST;
   for (int attempt = 0; !staged.exclusive && result == -EEXIST && attempt < kMaxPublishAttempts; ++attempt) {
     if (!staged.compared && (exists || attempt > 0)) {
-      auto locked = EntryLock::acquire(files_, ctx, staged.path, entry);
+      auto locked = EntryLock::acquire(files_, call, staged.path, entry);
       if (!locked) return std::unexpected(std::move(locked.error()));
       lock = *std::move(locked);
       exists = lock->exists();
@@ -247,7 +247,7 @@ Result<WriteResult> FileReplacer::publish(TrackedCall& call, Staged& staged, Dir
     }
   }
   EntryLock::Held lock;
-  const Result<bool> renamed = rename_into_place(call.ctx, staged, lock);
+  const Result<bool> renamed = rename_into_place(call, staged, lock);
   if (!renamed) return std::unexpected(renamed.error());
   if (!*renamed) {
     const auto read = [&](uint64_t offset, uint64_t size) { return read_at(files_, path, temp.fd(), offset, size); };
@@ -348,7 +348,7 @@ Result<std::optional<LockedFile>> FileReplacer::lock_and_compare(TrackedCall& ca
   if (!target || !target->exists) return std::nullopt;
   RAGFS_RETURN_IF_ERROR(check_regular_file(path, target->status));
   // This opens the file for writing, which also checks the permission.
-  auto lock = EntryLock::try_acquire_contents(files_, call.ctx, path, target->entry);
+  auto lock = EntryLock::try_acquire_contents(files_, call, path, target->entry);
   if (!lock) return std::unexpected(std::move(lock.error()));
   if (*lock == nullptr || static_cast<uint64_t>((*lock)->status().st_size) != expected.size()) return std::nullopt;
   auto content = read_at(files_, path, (*lock)->fd(), 0, expected.size());

@@ -64,7 +64,7 @@ class FileReplacer {
   Result<Staged> stage_copy(TrackedCall& call, PathView from, PathView to, DirectorySyncs& directories);
   Result<WriteResult> publish(TrackedCall& call, Staged& staged, DirectorySyncs& directories);
   // Renames the temporary file under `lock`. Returns false if the target, which then exists, must be rewritten instead.
-  Result<bool> rename_into_place(const Context& ctx, Staged& staged, EntryLock::Held& lock);
+  Result<bool> rename_into_place(const TrackedCall& call, Staged& staged, EntryLock::Held& lock);
   // Frees the name of a lock file unless may_be_lock_file(). Returns -ENOENT if it is free, 0 if it is not, or an
   // errno.
   int clear_lock_name(const NamedEntry& entry) const;

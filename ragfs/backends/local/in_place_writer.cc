@@ -53,7 +53,7 @@ Result<LockedFile> InPlaceWriter::lock_existing(TrackedCall& call, PathView path
     if (target.error().sys_errno == EXDEV) return LockedFile();
     return std::unexpected(std::move(target.error()));
   }
-  auto lock = EntryLock::acquire(files_, call.ctx, path, target->entry);
+  auto lock = EntryLock::acquire(files_, call, path, target->entry);
   if (!lock) return std::unexpected(std::move(lock.error()));
   if (!(*lock)->exists()) return std::unexpected(paths_.lookup_error(-ENOENT, path));
   return LockedFile{.target = *std::move(target), .lock = *std::move(lock)};

@@ -47,6 +47,8 @@ LocalBackend::LocalBackend(const LocalConfig& config, const Clock& clock, LocalP
   traits_.ripgrep_semantics = true;
   traits_.streams_writes = true;
   traits_.durability = config.durability;
+  traits_.conditional_file_changes = true;
+  traits_.conditional_tree_changes = true;
   services_.local_root = &paths_.root();
   services_.check_lock_files = [this] { return check_file_locks(); };
   services_.is_unfinished_move = std::bind_front(&DirectoryEditor::is_unfinished_move, &editor_);
@@ -99,21 +101,25 @@ std::vector<Result<Bytes>> LocalBackend::read_many(const Context& ctx, std::span
   });
 }
 
-FlaggedResult<std::vector<FileInfo>> LocalBackend::read_dir(const Context& ctx, PathView path) {
-  return track_flags(ctx, [&](TrackedCall& call) { return reader_.list(call, path); });
+FlaggedResult<std::vector<FileInfo>> LocalBackend::read_dir(const Context& ctx, PathView path,
+                                                            const ReadDirOptions& options) {
+  return track_flags(ctx, [&](TrackedCall& call) { return reader_.list(call, path, options); });
 }
 
 Result<Path> LocalBackend::resolve(const Context& ctx, PathView path) { return paths_.real_path(ctx, path); }
 
 Result<WriteResult> LocalBackend::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
-                                        WriteFlag flag) {
-  if (flag != WriteFlag::none && flag != WriteFlag::append) return write_from(ctx, path, source_of(data), flag);
-  return track_flags(ctx, [&](TrackedCall& call) { return in_place_.write(call, path, data, offset, flag); });
+                                        WriteFlag flag, const WriteOptions& options) {
+  if (flag != WriteFlag::none && flag != WriteFlag::append)
+    return write_from(ctx, path, source_of(data), flag, options);
+  return track_flags(ctx, options.condition,
+                     [&](TrackedCall& call) { return in_place_.write(call, path, data, offset, flag); });
 }
 
 Result<WriteResult> LocalBackend::write_from(const Context& ctx, PathView path, const DataSource& source,
-                                             WriteFlag flag) {
-  return track_flags(ctx, [&](TrackedCall& call) { return replacer_.write_from(call, path, source, flag); });
+                                             WriteFlag flag, const WriteOptions& options) {
+  return track_flags(ctx, options.condition,
+                     [&](TrackedCall& call) { return replacer_.write_from(call, path, source, flag); });
 }
 
 std::vector<Result<WriteResult>> LocalBackend::write_many(const Context& ctx, std::span<const WriteItem> items) {
@@ -125,13 +131,14 @@ std::vector<Result<WriteResult>> LocalBackend::copy_many(const Context& ctx, std
 }
 
 FlaggedResult<bool> LocalBackend::compare_and_swap(const Context& ctx, PathView path, std::string_view expected,
-                                                   std::optional<std::string_view> replacement) {
-  return track_flags(ctx,
+                                                   std::optional<std::string_view> replacement,
+                                                   const VersionCondition& condition) {
+  return track_flags(ctx, condition,
                      [&](TrackedCall& call) { return replacer_.compare_and_swap(call, path, expected, replacement); });
 }
 
 FlaggedResult<void> LocalBackend::set_attributes(const Context& ctx, PathView path, const AttributeChange& change) {
-  return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
+  return track_flags(ctx, change.condition, [&](TrackedCall& call) -> FlaggedResult<void> {
     if (change.size) return in_place_.truncate(call, path, *change.size);
     if (change.mtime_ns) return in_place_.set_time(call, path, *change.mtime_ns);
     if (change.mode) return in_place_.chmod(call, path, *change.mode);
@@ -166,7 +173,7 @@ Result<void> LocalBackend::sync(const Context& ctx, PathView path) {
   return check_synced(directories.flush(), path);
 }
 
-FlaggedResult<void> LocalBackend::mkdir(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> LocalBackend::mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints /*hints*/) {
   return track_flags(ctx, [&](TrackedCall& call) { return editor_.mkdir(call, path, mode); });
 }
 
@@ -178,8 +185,9 @@ FlaggedResult<void> LocalBackend::ensure_parent_dirs(const Context& ctx, PathVie
   });
 }
 
-FlaggedResult<void> LocalBackend::remove(const Context& ctx, PathView path) {
-  if (!path.is_root()) return track_flags(ctx, [&](TrackedCall& call) { return editor_.remove(call, path); });
+FlaggedResult<void> LocalBackend::remove(const Context& ctx, PathView path, const VersionCondition& condition) {
+  if (!path.is_root())
+    return track_flags(ctx, condition, [&](TrackedCall& call) { return editor_.remove(call, path); });
   // The root is never removed. The listing only selects the error: directory_not_empty takes precedence.
   auto entries = read_dir({}, path);
   if (!entries) return std::unexpected(std::move(entries.error()));
@@ -187,12 +195,13 @@ FlaggedResult<void> LocalBackend::remove(const Context& ctx, PathView path) {
   return fail(ErrorCode::invalid_operation, "the root cannot be removed");
 }
 
-FlaggedResult<void> LocalBackend::remove_all(const Context& ctx, PathView path) {
-  return track_flags(ctx, [&](TrackedCall& call) { return editor_.remove_all(call, path); });
+FlaggedResult<void> LocalBackend::remove_all(const Context& ctx, PathView path, const VersionCondition& condition) {
+  return track_flags(ctx, condition, [&](TrackedCall& call) { return editor_.remove_all(call, path); });
 }
 
-FlaggedResult<void> LocalBackend::rename(const Context& ctx, PathView from, PathView to, RenameSource allowed) {
-  return track_flags(ctx, [&](TrackedCall& call) { return editor_.rename(call, from, to, allowed); });
+FlaggedResult<void> LocalBackend::rename(const Context& ctx, PathView from, PathView to, RenameSource allowed,
+                                         const VersionCondition& condition) {
+  return track_flags(ctx, condition, [&](TrackedCall& call) { return editor_.rename(call, from, to, allowed); });
 }
 
 Result<void> LocalBackend::health(Deadline deadline) {

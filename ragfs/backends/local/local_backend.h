@@ -44,24 +44,28 @@ class LocalBackend final : public Backend {
   Result<FileContent> read(const Context& ctx, PathView path, const ReadRange& range) override;
   // Follows the root first, because path locks use the backend directly and begin with this call.
   std::vector<Result<Bytes>> read_many(const Context& ctx, std::span<const PathView> paths) override;
-  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path,
+                                                const ReadDirOptions& options = {}) override;
   Result<Path> resolve(const Context& ctx, PathView path) override;
 
-  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
-                            WriteFlag flag) override;
-  Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag) override;
+  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset, WriteFlag flag,
+                            const WriteOptions& options = {}) override;
+  Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag,
+                                 const WriteOptions& options = {}) override;
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override;
   std::vector<Result<WriteResult>> copy_many(const Context& ctx, std::span<const CopyItem> items) override;
   FlaggedResult<bool> compare_and_swap(const Context& ctx, PathView path, std::string_view expected,
-                                       std::optional<std::string_view> replacement) override;
+                                       std::optional<std::string_view> replacement,
+                                       const VersionCondition& condition = {}) override;
   FlaggedResult<void> set_attributes(const Context& ctx, PathView path, const AttributeChange& change) override;
   Result<void> sync(const Context& ctx, PathView path) override;
 
-  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
+  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints hints = {}) override;
   FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override;
-  FlaggedResult<void> remove(const Context& ctx, PathView path) override;
-  FlaggedResult<void> remove_all(const Context& ctx, PathView path) override;
-  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to, RenameSource allowed) override;
+  FlaggedResult<void> remove(const Context& ctx, PathView path, const VersionCondition& condition = {}) override;
+  FlaggedResult<void> remove_all(const Context& ctx, PathView path, const VersionCondition& condition = {}) override;
+  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to, RenameSource allowed,
+                             const VersionCondition& condition = {}) override;
 
   Result<void> health(Deadline deadline) override;
 

@@ -207,7 +207,8 @@ Result<FileContent> LocalReader::read_data(TrackedCall& call, PathView path, con
   return read_once();
 }
 
-FlaggedResult<std::vector<FileInfo>> LocalReader::list(TrackedCall& call, PathView path) {
+FlaggedResult<std::vector<FileInfo>> LocalReader::list(TrackedCall& call, PathView path,
+                                                       const ReadDirOptions& options) {
   auto opened = paths_.open(call, path, O_RDONLY | O_DIRECTORY);
   if (!opened) return std::unexpected(std::move(opened.error()));
   const int dir_fd = opened->fd.get();
@@ -219,9 +220,9 @@ FlaggedResult<std::vector<FileInfo>> LocalReader::list(TrackedCall& call, PathVi
       has_stale_temps = has_stale_temps || temp_cleaner_.is_stale(dir_fd, name);
       continue;
     }
-    if (entries.size() >= call.ctx.max_listing_entries) return fail_at(ErrorCode::too_large, path);
+    if (entries.size() >= options.max_entries) return fail_at(ErrorCode::too_large, path);
     // Most file systems return the kind without a stat call per entry.
-    if (call.ctx.names_only && reader.type() != DT_UNKNOWN) {
+    if (options.names_only && reader.type() != DT_UNKNOWN) {
       entries.push_back({.name = name, .kind = kind_of(reader.type())});
       continue;
     }
@@ -233,7 +234,7 @@ FlaggedResult<std::vector<FileInfo>> LocalReader::list(TrackedCall& call, PathVi
   }
   if (reader.error() < 0) return fail_errno(reader.error(), path);
   if (has_stale_temps) temp_cleaner_.mark(path);
-  Result<bool> is_proof = call.ctx.names_only ? false : proves_absence(files_, path, dir_fd, entries);
+  Result<bool> is_proof = options.names_only ? false : proves_absence(files_, path, dir_fd, entries);
   if (!is_proof) return std::unexpected(std::move(is_proof.error()));
   if (!*is_proof) call.flags.aliased = true;  // keeps the listing out of the cache
   return entries;

@@ -29,7 +29,7 @@ class LocalReader {
   bool is_missing_lock_file(PathView path) const;
   // For ReadRange::data_only. It also succeeds while appends, offset writes or other programs keep changing the file.
   Result<FileContent> read_data(TrackedCall& call, PathView path, const ReadRange& range) const;
-  FlaggedResult<std::vector<FileInfo>> list(TrackedCall& call, PathView path);
+  FlaggedResult<std::vector<FileInfo>> list(TrackedCall& call, PathView path, const ReadDirOptions& options);
 
   // The steps of read_snapshot(), for a copy that does not pass through memory.
   int snapshot_attempts() const { return snapshot_attempts_; }

@@ -170,7 +170,7 @@ Result<void> MemBackend::write_part(PathView path, MemNode& node, std::string_vi
   return {};
 }
 
-FlaggedResult<void> MemBackend::mkdir(const Context& /*ctx*/, PathView path, uint32_t mode) {
+FlaggedResult<void> MemBackend::mkdir(const Context& /*ctx*/, PathView path, uint32_t mode, CreationHints /*hints*/) {
   const ForkSafeWriterLock lock(lock_);
   if (path.is_root()) return fail_at(ErrorCode::already_exists, path);
   auto parent = mem_find_parent(*root_, path);
@@ -184,7 +184,7 @@ FlaggedResult<void> MemBackend::ensure_parent_dirs(const Context& /*ctx*/, PathV
   return add_parents(path, mode);
 }
 
-FlaggedResult<void> MemBackend::remove(const Context& /*ctx*/, PathView path) {
+FlaggedResult<void> MemBackend::remove(const Context& /*ctx*/, PathView path, const VersionCondition& /*condition*/) {
   std::unique_ptr<MemNode> removed;
   {
     const ForkSafeWriterLock lock(lock_);
@@ -198,7 +198,8 @@ FlaggedResult<void> MemBackend::remove(const Context& /*ctx*/, PathView path) {
   return {};
 }
 
-FlaggedResult<void> MemBackend::remove_all(const Context& /*ctx*/, PathView path) {
+FlaggedResult<void> MemBackend::remove_all(const Context& /*ctx*/, PathView path,
+                                           const VersionCondition& /*condition*/) {
   if (path.is_root()) {
     MemNode::Children removed;
     {
@@ -227,7 +228,7 @@ Result<FileContent> MemBackend::read(const Context& /*ctx*/, PathView path, cons
 }
 
 Result<WriteResult> MemBackend::write(const Context& /*ctx*/, PathView path, std::string_view data, uint64_t offset,
-                                      WriteFlag flag) {
+                                      WriteFlag flag, const WriteOptions& /*options*/) {
   const bool whole_file = flag != WriteFlag::append && flag != WriteFlag::none;
   if (data.size() > config_.capacity_bytes) {  // avoids a pointless copy; the exact check follows under the lock
     return fail(ErrorCode::full, fmt::format("{}: {} bytes exceed memfs capacity_bytes", path.text(), data.size()));
@@ -261,7 +262,8 @@ Result<WriteResult> MemBackend::write(const Context& /*ctx*/, PathView path, std
 }
 
 FlaggedResult<bool> MemBackend::compare_and_swap(const Context& /*ctx*/, PathView path, std::string_view expected,
-                                                 std::optional<std::string_view> replacement) {
+                                                 std::optional<std::string_view> replacement,
+                                                 const VersionCondition& /*condition*/) {
   MemContent content;
   if (replacement && !content.assign(*replacement)) {
     return fail(ErrorCode::full, fmt::format("{}: out of memory", path.text()));
@@ -327,12 +329,13 @@ Result<void> MemBackend::chmod(PathView path, uint32_t mode) {
   return {};
 }
 
-FlaggedResult<std::vector<FileInfo>> MemBackend::read_dir(const Context& ctx, PathView path) {
+FlaggedResult<std::vector<FileInfo>> MemBackend::read_dir(const Context& /*ctx*/, PathView path,
+                                                          const ReadDirOptions& options) {
   const ForkSafeReaderLock lock(lock_);
   const MemNode* node = mem_find(*root_, path);
   if (node == nullptr) return fail_at(ErrorCode::not_found, path);
   if (!node->is_dir) return fail_at(ErrorCode::not_a_directory, path);
-  if (node->children.size() > ctx.max_listing_entries) return fail_at(ErrorCode::too_large, path);
+  if (node->children.size() > options.max_entries) return fail_at(ErrorCode::too_large, path);
   std::vector<FileInfo> entries;
   entries.reserve(node->children.size());
   for (const auto& [name, child] : node->children) entries.push_back(child->info(name));
@@ -346,7 +349,8 @@ Result<FileStatus> MemBackend::stat(const Context& /*ctx*/, PathView path) {
   return FileStatus{node->info(path.is_root() ? "/" : path.name()), node->is_dir ? "" : node->meta().version};
 }
 
-FlaggedResult<void> MemBackend::rename(const Context& /*ctx*/, PathView from, PathView to, RenameSource allowed) {
+FlaggedResult<void> MemBackend::rename(const Context& /*ctx*/, PathView from, PathView to, RenameSource allowed,
+                                       const VersionCondition& /*condition*/) {
   std::unique_ptr<MemNode> replaced;
   {
     const ForkSafeWriterLock lock(lock_);

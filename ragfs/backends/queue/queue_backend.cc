@@ -141,7 +141,7 @@ QueueBackend::QueueBackend(std::unique_ptr<QueueStore> store, Durability durabil
           FileSystemTraits{.type = "queuefs", .control = true, .destructive_reads = true, .durability = durability}),
       store_(std::move(store)) {}
 
-FlaggedResult<void> QueueBackend::mkdir(const Context& /*ctx*/, PathView path, uint32_t mode) {
+FlaggedResult<void> QueueBackend::mkdir(const Context& /*ctx*/, PathView path, uint32_t mode, CreationHints /*hints*/) {
   if (auto fixed = check_fixed_mode(traits_, path, mode, kDefaultDirMode); !fixed) return fixed;
   if (path.is_root()) return {};
   const Target target = target_of(path);
@@ -160,9 +160,13 @@ FlaggedResult<void> QueueBackend::ensure_parent_dirs(const Context& /*ctx*/, Pat
   return {};
 }
 
-FlaggedResult<void> QueueBackend::remove(const Context& /*ctx*/, PathView /*path*/) { return unsupported("remove"); }
+FlaggedResult<void> QueueBackend::remove(const Context& /*ctx*/, PathView /*path*/,
+                                         const VersionCondition& /*condition*/) {
+  return unsupported("remove");
+}
 
-FlaggedResult<void> QueueBackend::remove_all(const Context& /*ctx*/, PathView path) {
+FlaggedResult<void> QueueBackend::remove_all(const Context& /*ctx*/, PathView path,
+                                             const VersionCondition& /*condition*/) {
   if (path.is_root()) return fail(ErrorCode::invalid_operation, "cannot remove root directory");
   const Target target = target_of(path);
   if (target.control != nullptr) return unsupported("remove");
@@ -208,7 +212,7 @@ Result<FileContent> QueueBackend::read(const Context& ctx, PathView path, const 
 }
 
 Result<WriteResult> QueueBackend::write(const Context& /*ctx*/, PathView path, std::string_view data,
-                                        uint64_t /*offset*/, WriteFlag /*flag*/) {
+                                        uint64_t /*offset*/, WriteFlag /*flag*/, const WriteOptions& /*options*/) {
   const Target target = target_of(path);
   if (target.control == nullptr) return missing_control_file(target);
   if (target.queue.empty()) return missing_queue_name();
@@ -235,7 +239,8 @@ FlaggedResult<void> QueueBackend::set_attributes(const Context& /*ctx*/, PathVie
   return fail(ErrorCode::invalid_operation, "QueueFS only supports control files");
 }
 
-FlaggedResult<std::vector<FileInfo>> QueueBackend::read_dir(const Context& /*ctx*/, PathView path) {
+FlaggedResult<std::vector<FileInfo>> QueueBackend::read_dir(const Context& /*ctx*/, PathView path,
+                                                            const ReadDirOptions& /*options*/) {
   const Target target = target_of(path);
   if (target.control != nullptr) return fail(ErrorCode::not_a_directory, std::string(path.text()));
   const auto names = store_->names();
@@ -269,7 +274,7 @@ Result<FileStatus> QueueBackend::stat(const Context& /*ctx*/, PathView path) {
 }
 
 FlaggedResult<void> QueueBackend::rename(const Context& /*ctx*/, PathView /*from*/, PathView /*to*/,
-                                         RenameSource /*allowed*/) {
+                                         RenameSource /*allowed*/, const VersionCondition& /*condition*/) {
   return unsupported("rename");
 }
 

@@ -21,22 +21,24 @@ class QueueBackend final : public Backend {
   // `durability` is the guarantee that `store` provides.
   explicit QueueBackend(std::unique_ptr<QueueStore> store, Durability durability = Durability::none);
 
-  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
+  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints hints = {}) override;
   // Creates the queue that the parent of `path` names, if it is missing.
   FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override;
   // Always fails with invalid_operation. Use remove_all() to delete a queue.
-  FlaggedResult<void> remove(const Context& ctx, PathView path) override;
+  FlaggedResult<void> remove(const Context& ctx, PathView path, const VersionCondition& condition = {}) override;
   // Errors: invalid_operation for the root.
-  FlaggedResult<void> remove_all(const Context& ctx, PathView path) override;
+  FlaggedResult<void> remove_all(const Context& ctx, PathView path, const VersionCondition& condition = {}) override;
   // Ignores `range`: a control file is always read in full.
   Result<FileContent> read(const Context& ctx, PathView path, const ReadRange& range) override;
-  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
-                            WriteFlag flag) override;
+  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset, WriteFlag flag,
+                            const WriteOptions& options = {}) override;
   // Touching a control file does nothing. Every other change fails, and so does rename().
   FlaggedResult<void> set_attributes(const Context& ctx, PathView path, const AttributeChange& change) override;
-  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path,
+                                                const ReadDirOptions& options = {}) override;
   Result<FileStatus> stat(const Context& ctx, PathView path) override;
-  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to, RenameSource allowed) override;
+  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to, RenameSource allowed,
+                             const VersionCondition& condition = {}) override;
   Result<void> health(Deadline deadline) override;
 
  private:

@@ -31,7 +31,7 @@ Result<void> protect_conditional_removal(const Bucket& bucket, const Context& ct
 // For a conditional write of `bytes` to `key`. Returns true if the caller must test the condition itself.
 Result<bool> protect_conditional_write(const Bucket& bucket, const Context& ctx, std::string_view key, uint64_t bytes);
 
-// The error for a file that no longer has Context::expected_version.
+// The error for a file that does not match a VersionCondition.
 inline std::unexpected<Error> unexpected_version(PathView path) {
   return fail(ErrorCode::stale_handle, std::string(path.text()) + ": another process has changed the file");
 }

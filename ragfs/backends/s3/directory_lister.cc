@@ -8,9 +8,9 @@
 
 namespace ragfs::s3 {
 
-Result<bool> DirectoryLister::list_prefix(const Context& ctx, const std::string& prefix,
+Result<bool> DirectoryLister::list_prefix(const Context& ctx, const std::string& prefix, size_t max_entries,
                                           ListingBuilder& entries) const {
-  constexpr size_t kEntriesPerProbe = 16;  // for Context::max_listing_entries
+  constexpr size_t kEntriesPerProbe = 16;  // for `max_entries`
   constexpr size_t kMinEntriesOfNextPage = 10;
   bool exists = false;
   std::vector<std::string> prefixes;
@@ -26,7 +26,7 @@ Result<bool> DirectoryLister::list_prefix(const Context& ctx, const std::string&
     const size_t size = entries.get().size() + prefixes.size() * weight;
     // Another page is not worth its time if hardly any of it fits. Markers and our own objects make a full page short.
     const size_t expected = page.next.empty() ? 0 : kMinEntriesOfNextPage;
-    is_too_large = size + expected > ctx.max_listing_entries;
+    is_too_large = size + expected > max_entries;
     return !is_too_large;
   });
   if (!listed) return std::unexpected(listed.error());
@@ -40,13 +40,14 @@ Result<bool> DirectoryLister::list_prefix(const Context& ctx, const std::string&
   return exists || !prefixes.empty();
 }
 
-FlaggedResult<std::vector<FileInfo>> DirectoryLister::read_dir(const Context& ctx, PathView path) const {
+FlaggedResult<std::vector<FileInfo>> DirectoryLister::read_dir(const Context& ctx, PathView path,
+                                                               const ReadDirOptions& options) const {
   const Result<std::vector<std::string>> prefixes = keys_.prefixes(ctx, path);
   if (!prefixes) return std::unexpected(prefixes.error());
   ListingBuilder entries(codec_);
   bool exists = path.is_root();
   for (const std::string& prefix : *prefixes) {
-    const Result<bool> found = list_prefix(ctx, prefix, entries);
+    const Result<bool> found = list_prefix(ctx, prefix, options.max_entries, entries);
     if (!found && !(exists && is_denied(found) && prefix != prefixes->front())) return std::unexpected(found.error());
     exists = exists || *found;
   }

@@ -18,13 +18,14 @@ class DirectoryLister {
   DirectoryLister(const Bucket& bucket, const KeyCodec& codec) : bucket_(bucket), codec_(codec) {}
 
   // As in Backend.
-  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) const;
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path, const ReadDirOptions& options) const;
   FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
                                                                const ListingRange& range) const;
 
  private:
   // Adds the keys in `prefix` to `entries`. Returns whether there are any.
-  Result<bool> list_prefix(const Context& ctx, const std::string& prefix, ListingBuilder& entries) const;
+  Result<bool> list_prefix(const Context& ctx, const std::string& prefix, size_t max_entries,
+                           ListingBuilder& entries) const;
   // Adds up to `max_requests` pages of each prefix of `root` to `tree`.
   Result<void> load_tree(const Context& ctx, PathView root, size_t max_requests, KeyTree& tree) const;
   // Converts a directory key relative to `root` into a path. Returns nullopt if no path maps to it.

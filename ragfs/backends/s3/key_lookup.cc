@@ -156,7 +156,8 @@ std::vector<Result<std::string>> KeyLookup::keys_to_write(const Context& ctx, st
   return keys;
 }
 
-Result<std::vector<std::string>> KeyLookup::conflicts_of(const Context& ctx, PathView path, NewEntry entry) const {
+Result<std::vector<std::string>> KeyLookup::conflicts_of(const Context& ctx, PathView path, NewEntry entry,
+                                                         CreationHints hints) const {
   const Result<std::string> own = entry == NewEntry::directory ? codec_.directory_key(path) : codec_.file_key(path);
   if (!own) return std::unexpected(own.error());
   const Result<void> listable = check_store_names(bucket_.endpoint(), ctx, *own);
@@ -169,13 +170,13 @@ Result<std::vector<std::string>> KeyLookup::conflicts_of(const Context& ctx, Pat
               : bucket_.is_known_hierarchical() && !codec_.is_escaped(path)) {
     return keys;
   }
-  if (entry == NewEntry::file && !is_lock && !ctx.expects_no_directory) {
+  if (entry == NewEntry::file && !is_lock && !hints.is_not_directory) {
     Result<std::vector<std::string>> below = prefixes(ctx, path);
     if (!below) return below;
     keys = *std::move(below);
   }
   if (entry == NewEntry::directory && features.is_versioned) keys.push_back(own->substr(0, own->size() - 1));
-  for (PathView dir = path.parent(); !dir.is_root() && !ctx.expects_parent; dir = dir.parent()) {
+  for (PathView dir = path.parent(); !dir.is_root() && !hints.has_parent; dir = dir.parent()) {
     Result<std::vector<std::string>> above = prefixes(ctx, dir);
     if (!above) return above;
     for (const std::string& prefix : *above) keys.push_back(prefix.substr(0, prefix.size() - 1));
@@ -183,12 +184,12 @@ Result<std::vector<std::string>> KeyLookup::conflicts_of(const Context& ctx, Pat
   return keys;
 }
 
-std::vector<Result<void>> KeyLookup::check_new(const Context& ctx, std::span<const PathView> paths,
-                                               NewEntry entry) const {
+std::vector<Result<void>> KeyLookup::check_new(const Context& ctx, std::span<const PathView> paths, NewEntry entry,
+                                               CreationHints hints) const {
   std::vector<Result<std::vector<std::string>>> conflicts;
   std::set<std::string> distinct;
   for (const PathView path : paths) {
-    conflicts.push_back(conflicts_of(ctx, path, entry));
+    conflicts.push_back(conflicts_of(ctx, path, entry, hints));
     if (conflicts.back()) distinct.insert(conflicts.back()->begin(), conflicts.back()->end());
   }
   drop_unlisted_keys(bucket_, ctx, distinct);

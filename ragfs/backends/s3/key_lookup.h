@@ -45,16 +45,18 @@ class KeyLookup {
     directory,    // the caller knows that the path is not a file
   };
   // Call before creating `paths`. A flat store accepts a file and a directory of one name, but then one hides the
-  // other. Usually takes one round trip, or none with the hints in `ctx`. A check that is denied is omitted.
+  // other. Usually takes one round trip, or none with `hints`. A check that is denied is omitted.
   // Errors: is_a_directory; not_a_directory (an ancestor is a file); invalid_path (the store would not list the key).
-  std::vector<Result<void>> check_new(const Context& ctx, std::span<const PathView> paths, NewEntry entry) const;
-  Result<void> check_new(const Context& ctx, PathView path, NewEntry entry) const {
-    return check_new(ctx, std::span(&path, 1), entry).front();
+  std::vector<Result<void>> check_new(const Context& ctx, std::span<const PathView> paths, NewEntry entry,
+                                      CreationHints hints = {}) const;
+  Result<void> check_new(const Context& ctx, PathView path, NewEntry entry, CreationHints hints = {}) const {
+    return check_new(ctx, std::span(&path, 1), entry, hints).front();
   }
 
  private:
   // The checks that one path needs: prefixes that must have no keys, and keys that must not be files.
-  Result<std::vector<std::string>> conflicts_of(const Context& ctx, PathView path, NewEntry entry) const;
+  Result<std::vector<std::string>> conflicts_of(const Context& ctx, PathView path, NewEntry entry,
+                                                CreationHints hints) const;
 
   const Bucket& bucket_;
   const KeyCodec& codec_;

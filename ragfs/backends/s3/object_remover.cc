@@ -9,9 +9,9 @@
 namespace ragfs::s3 {
 namespace {
 
-// Removes `file` if it has Context::expected_version. Errors: also stale_handle.
+// Removes `file` if it matches call.condition. Errors: also stale_handle.
 Result<void> remove_expected_version(const Bucket& bucket, TrackedCall& call, PathView path, const ObjectMeta& file) {
-  if (call.ctx.expected_version != file.file_meta().version) return unexpected_version(path);
+  if (!call.condition.matches(file.file_meta().version)) return unexpected_version(path);
   if (Result<void> safe = protect_conditional_removal(bucket, call.ctx, file.key); !safe) return safe;
   const Result<bool> removed = bucket.remove(call, file.key, file.etag);
   return removed && !*removed ? unexpected_version(path) : drop_value(removed);
@@ -24,7 +24,7 @@ Result<void> ObjectRemover::remove(TrackedCall& call, PathView path) const {
   const Result<PathState> state = prober_.probe(call.ctx, path);
   if (!state) return std::unexpected(state.error());
   if (state->is_absent()) return fail_at(ErrorCode::not_found, path);
-  if (state->is_file() && !call.ctx.expected_version.empty()) {
+  if (state->is_file() && call.condition.is_set()) {
     return remove_expected_version(bucket_, call, path, *state->object);
   }
   std::vector<ListedObject> keys;
@@ -103,6 +103,7 @@ Result<bool> ObjectRemover::compare_and_remove(TrackedCall& call, PathView path,
   if (!old && old.error().code == ErrorCode::not_found) return false;
   if (!old) return std::unexpected(old.error());
   if (old->data.view() != expected) return false;
+  if (!call.condition.matches(old->meta.file_meta().version)) return unexpected_version(path);
   return bucket_.remove(call, old->meta.key, old->meta.etag);
 }
 

@@ -47,7 +47,7 @@ void drop_content_encoding(ObjectMeta& old) {
 Bucket::PutResult replace_object(const Bucket& bucket, TrackedCall& call, PathView path, Bucket::Put put,
                                  const ObjectMeta& old) {
   const Context& ctx = call.ctx;
-  if (!ctx.expected_version.empty() && ctx.expected_version != old.file_meta().version) return unexpected_version(path);
+  if (!call.condition.matches(old.file_meta().version)) return unexpected_version(path);
   if (old.etag.empty()) {  // the write would have no condition
     return fail(ErrorCode::io,
                 fmt::format("{} was not changed: S3 sent no ETag; check that no proxy removes it", path.text()));
@@ -102,8 +102,8 @@ Bucket::PutResult ObjectWriter::put_if_unchanged(TrackedCall& call, PathView pat
 }
 
 Result<WriteResult> ObjectWriter::write(TrackedCall& call, PathView path, std::string_view data, uint64_t offset,
-                                        WriteFlag flag) const {
-  if (flag != WriteFlag::none && flag != WriteFlag::append) return write_whole(call, path, {.data = data}, flag);
+                                        WriteFlag flag, CreationHints hints) const {
+  if (flag != WriteFlag::none && flag != WriteFlag::append) return write_whole(call, path, {.data = data}, flag, hints);
   Result<WriteResult> written = rewrite(call, path, [&](std::string_view old) {
     return patched(path, old, data, flag == WriteFlag::append ? old.size() : offset);
   });
@@ -111,7 +111,8 @@ Result<WriteResult> ObjectWriter::write(TrackedCall& call, PathView path, std::s
   return written;
 }
 
-Result<WriteResult> ObjectWriter::write_whole(TrackedCall& call, PathView path, Bucket::Put put, WriteFlag flag) const {
+Result<WriteResult> ObjectWriter::write_whole(TrackedCall& call, PathView path, Bucket::Put put, WriteFlag flag,
+                                              CreationHints hints) const {
   const bool only_new = flag == WriteFlag::create_new;
   if (path.is_root()) return fail_at(only_new ? ErrorCode::already_exists : ErrorCode::is_a_directory, path);
   const Result<std::string> key = keys_.key_to_write(call.ctx, path);
@@ -119,7 +120,7 @@ Result<WriteResult> ObjectWriter::write_whole(TrackedCall& call, PathView path, 
   if (flag == WriteFlag::truncate) {  // requires an existing file, but a PUT would create one
     const Result<ObjectMeta> exists = reader_.head(call.ctx, path);
     if (!exists) return std::unexpected(exists.error());
-  } else if (const Result<void> free = keys_.check_new(call.ctx, path, KeyLookup::NewEntry::file); !free) {
+  } else if (const Result<void> free = keys_.check_new(call.ctx, path, KeyLookup::NewEntry::file, hints); !free) {
     const bool occupied = only_new && free.error().code == ErrorCode::is_a_directory;
     return occupied ? fail_at(ErrorCode::already_exists, path) : std::unexpected(free.error());
   }
@@ -134,7 +135,7 @@ Result<WriteResult> ObjectWriter::write_whole(TrackedCall& call, PathView path, 
   if (only_new && put.options.may_drop_condition) {
     if (Result<void> absent = check_absent(call.ctx, path, put); !absent) return std::unexpected(absent.error());
   }
-  if (!only_new && !call.ctx.expected_version.empty()) {
+  if (!only_new && call.condition.is_set()) {
     Bucket::PutResult old = bucket_.head(call.ctx, put.key);
     if (old && *old) drop_content_encoding(**old);
     const Bucket::PutResult replaced = old && *old ? replace_object(bucket_, call, path, put, **old) : old;
@@ -198,7 +199,7 @@ Result<void> ObjectWriter::truncate(TrackedCall& call, PathView path, uint64_t s
 }
 
 Result<void> ObjectWriter::touch(TrackedCall& call, PathView path) const {
-  const Result<WriteResult> created = write(call, path, "", 0, WriteFlag::create_new);
+  const Result<WriteResult> created = write(call, path, "", 0, WriteFlag::create_new, CreationHints());
   if (created || created.error().code != ErrorCode::already_exists) return drop_value(created);
   // Rewrite the object, because some stores keep the modification time when an object is copied onto itself.
   const Result<WriteResult> written =
@@ -219,13 +220,13 @@ Result<bool> ObjectWriter::compare_and_write(TrackedCall& call, PathView path, s
   return written->has_value();
 }
 
-Result<void> ObjectWriter::mkdir(TrackedCall& call, PathView path) const {
+Result<void> ObjectWriter::mkdir(TrackedCall& call, PathView path, CreationHints hints) const {
   const std::string_view markers = bucket_.config().directory_marker_mode;
   const std::string_view body = markers == "nonempty" ? "\n" : "";
   const Result<std::string> key = codec_.file_key(path);
   const bool is_flat = bucket_.endpoint().features.key_namespace == Namespace::flat;
-  const bool has_parent = call.ctx.expects_parent || path.parent().is_root();
-  if (call.ctx.expects_absent && has_parent && key && is_flat && markers != "none" && !path.is_root()) {
+  const bool has_parent = hints.has_parent || path.parent().is_root();
+  if (hints.is_absent && has_parent && key && is_flat && markers != "none" && !path.is_root()) {
     if (Result<void> listable = check_store_names(bucket_.endpoint(), call.ctx, *key + "/"); !listable) return listable;
     const Result<std::optional<bool>> created = bucket_.put_marker_unless_file(call, *key, body);
     if (!created) return std::unexpected(created.error());
@@ -242,10 +243,10 @@ Result<void> ObjectWriter::mkdir(TrackedCall& call, PathView path) const {
   const Result<PathState> state = prober_.probe(call.ctx, path);
   if (!state) return std::unexpected(state.error());
   if (!state->is_absent()) return fail_at(ErrorCode::already_exists, path);
-  if (Result<void> free = keys_.check_new(call.ctx, path, KeyLookup::NewEntry::directory); !free) return free;
+  if (Result<void> free = keys_.check_new(call.ctx, path, KeyLookup::NewEntry::directory, hints); !free) return free;
   if (markers == "none") return {};
   // The kind of the store was learned just now, so the lock is missing.
-  if (!is_hierarchical && bucket_.is_known_hierarchical()) return mkdir(call, path);
+  if (!is_hierarchical && bucket_.is_known_hierarchical()) return mkdir(call, path, hints);
   const bool only_new = !is_hierarchical;
   const Bucket::PutResult created = bucket_.put(call, *codec_.directory_key(path), body,
                                                 {.only_new = only_new, .may_drop_condition = true, .confirm = false});

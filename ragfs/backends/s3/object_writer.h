@@ -18,16 +18,17 @@ class ObjectWriter {
   ObjectWriter(const Bucket& bucket, const KeyCodec& codec) : bucket_(bucket), codec_(codec) {}
 
   // Writes a whole file: the `data` or `source` of `put`.
-  Result<WriteResult> write_whole(TrackedCall& call, PathView path, Bucket::Put put, WriteFlag flag) const;
+  Result<WriteResult> write_whole(TrackedCall& call, PathView path, Bucket::Put put, WriteFlag flag,
+                                  CreationHints hints) const;
   // As in FileSystem. All paths of a batch must pass KeyCodec::has_file_key().
-  Result<WriteResult> write(TrackedCall& call, PathView path, std::string_view data, uint64_t offset,
-                            WriteFlag flag) const;
+  Result<WriteResult> write(TrackedCall& call, PathView path, std::string_view data, uint64_t offset, WriteFlag flag,
+                            CreationHints hints) const;
   std::vector<Result<WriteResult>> write_many(TrackedCall& call, std::span<const WriteItem> items) const;
   Result<bool> compare_and_write(TrackedCall& call, PathView path, std::string_view expected,
                                  std::string_view replacement) const;
   Result<void> truncate(TrackedCall& call, PathView path, uint64_t size) const;
   Result<void> touch(TrackedCall& call, PathView path) const;
-  Result<void> mkdir(TrackedCall& call, PathView path) const;
+  Result<void> mkdir(TrackedCall& call, PathView path, CreationHints hints) const;
 
  private:
   // Read-modify-write: replaces the content with the result of `change`. Retries if another writer intervened.

@@ -123,6 +123,7 @@ S3Backend::S3Backend(std::unique_ptr<Endpoint> endpoint)
   traits_.durability = Durability::sync;  // the store acknowledges an object once it is stored
   traits_.listings_include_versions = true;
   traits_.late_apply_bound_ms = kLateApplyMs;
+  traits_.conditional_file_changes = true;
 
   services_.epoch_store = &epoch_;
   services_.key_lister = &pager_;
@@ -155,24 +156,27 @@ std::vector<Result<Bytes>> S3Backend::read_many(const Context& ctx, std::span<co
 }
 
 template <typename R, typename Body>
-R S3Backend::mutate(const Context& ctx, const std::vector<PathLockRequest>& requests, const Body& body) {
+R S3Backend::mutate(const Context& ctx, const std::vector<PathLockRequest>& requests, const VersionCondition& condition,
+                    const Body& body) {
   const Result<PathLockTable::Held> held = locks_.acquire(requests, ctx.deadline);
   if (!held) return std::unexpected(held.error());
-  return track_flags(ctx, [&](TrackedCall& call) -> R { return body(call); });
+  return track_flags(ctx, condition, [&](TrackedCall& call) -> R { return body(call); });
 }
 
 Result<WriteResult> S3Backend::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
-                                     WriteFlag flag) {
-  return mutate<Result<WriteResult>>(ctx, {{path, PathLockKind::exact}},
-                                     [&](TrackedCall& call) { return writer_.write(call, path, data, offset, flag); });
+                                     WriteFlag flag, const WriteOptions& options) {
+  return mutate<Result<WriteResult>>(ctx, {{path, PathLockKind::exact}}, options.condition, [&](TrackedCall& call) {
+    return writer_.write(call, path, data, offset, flag, options.hints);
+  });
 }
 
-Result<WriteResult> S3Backend::write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag) {
+Result<WriteResult> S3Backend::write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag,
+                                          const WriteOptions& options) {
   const auto lacks_parts = [&] { return bucket_.endpoint().features.lacks(StoreFeature::multipart_upload); };
   if (source.size > bucket_.config().part_bytes && !lacks_parts()) {
-    auto written = mutate<Result<WriteResult>>(ctx, {{path, PathLockKind::exact}}, [&](TrackedCall& call) {
-      return writer_.write_whole(call, path, {.source = &source}, flag);
-    });
+    auto written = mutate<Result<WriteResult>>(
+        ctx, {{path, PathLockKind::exact}}, options.condition,
+        [&](TrackedCall& call) { return writer_.write_whole(call, path, {.source = &source}, flag, options.hints); });
     // The attempt may have shown that the store has no multipart uploads.
     if (written || !lacks_parts()) return written;
   }
@@ -180,7 +184,7 @@ Result<WriteResult> S3Backend::write_from(const Context& ctx, PathView path, con
     return fail(ErrorCode::too_large,
                 fmt::format("{} exceeds 1 GiB, the s3fs limit for a store without multipart uploads", path.text()));
   }
-  return Backend::write_from(ctx, path, source, flag);
+  return Backend::write_from(ctx, path, source, flag, options);
 }
 
 std::vector<Result<WriteResult>> S3Backend::write_many(const Context& ctx, std::span<const WriteItem> items) {
@@ -195,8 +199,9 @@ std::vector<Result<WriteResult>> S3Backend::write_many(const Context& ctx, std::
 }
 
 FlaggedResult<bool> S3Backend::compare_and_swap(const Context& ctx, PathView path, std::string_view expected,
-                                                std::optional<std::string_view> replacement) {
-  return mutate<FlaggedResult<bool>>(ctx, {{path, PathLockKind::exact}}, [&](TrackedCall& call) {
+                                                std::optional<std::string_view> replacement,
+                                                const VersionCondition& condition) {
+  return mutate<FlaggedResult<bool>>(ctx, {{path, PathLockKind::exact}}, condition, [&](TrackedCall& call) {
     return replacement ? writer_.compare_and_write(call, path, expected, *replacement)
                        : remover_.compare_and_remove(call, path, expected);
   });
@@ -204,32 +209,33 @@ FlaggedResult<bool> S3Backend::compare_and_swap(const Context& ctx, PathView pat
 
 FlaggedResult<void> S3Backend::set_attributes(const Context& ctx, PathView path, const AttributeChange& change) {
   if (!change.size && !change.touch) return Backend::set_attributes(ctx, path, change);
-  return mutate<FlaggedResult<void>>(ctx, {{path, PathLockKind::exact}}, [&](TrackedCall& call) {
+  return mutate<FlaggedResult<void>>(ctx, {{path, PathLockKind::exact}}, change.condition, [&](TrackedCall& call) {
     return change.size ? writer_.truncate(call, path, *change.size) : writer_.touch(call, path);
   });
 }
 
-FlaggedResult<void> S3Backend::mkdir(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> S3Backend::mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints hints) {
   if (auto fixed = check_fixed_mode(traits_, path, mode, kDefaultDirMode); !fixed) return fixed;
   return mutate<FlaggedResult<void>>(ctx, {{path, PathLockKind::exact}},
-                                     [&](TrackedCall& call) { return writer_.mkdir(call, path); });
+                                     [&](TrackedCall& call) { return writer_.mkdir(call, path, hints); });
 }
 
 FlaggedResult<void> S3Backend::ensure_parent_dirs(const Context& /*ctx*/, PathView path, uint32_t mode) {
   return check_fixed_mode(traits_, path.parent(), mode, kDefaultDirMode);
 }
 
-FlaggedResult<void> S3Backend::remove(const Context& ctx, PathView path) {
-  return mutate<FlaggedResult<void>>(ctx, {{path, PathLockKind::subtree}},
+FlaggedResult<void> S3Backend::remove(const Context& ctx, PathView path, const VersionCondition& condition) {
+  return mutate<FlaggedResult<void>>(ctx, {{path, PathLockKind::subtree}}, condition,
                                      [&](TrackedCall& call) { return remover_.remove(call, path); });
 }
 
-FlaggedResult<void> S3Backend::remove_all(const Context& ctx, PathView path) {
+FlaggedResult<void> S3Backend::remove_all(const Context& ctx, PathView path, const VersionCondition& /*condition*/) {
   return mutate<FlaggedResult<void>>(ctx, {{path, PathLockKind::subtree}},
                                      [&](TrackedCall& call) { return remover_.remove_all(call, path); });
 }
 
-FlaggedResult<void> S3Backend::rename(const Context& ctx, PathView from, PathView to, RenameSource allowed) {
+FlaggedResult<void> S3Backend::rename(const Context& ctx, PathView from, PathView to, RenameSource allowed,
+                                      const VersionCondition& /*condition*/) {
   const PathLockKind kind = allowed == RenameSource::file ? PathLockKind::exact : PathLockKind::subtree;
   return mutate<FlaggedResult<void>>(ctx, {{from, kind}, {to, kind}},
                                      [&](TrackedCall& call) { return mover_.rename(call, from, to, allowed); });

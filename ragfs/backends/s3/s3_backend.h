@@ -39,27 +39,31 @@ class S3Backend final : public Backend {
   std::vector<Result<FileInfo>> stat_many(const Context& ctx, std::span<const PathView> paths) override;
   Result<FileContent> read(const Context& ctx, PathView path, const ReadRange& range) override;
   std::vector<Result<Bytes>> read_many(const Context& ctx, std::span<const PathView> paths) override;
-  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override {
-    return lister_.read_dir(ctx, path);
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path,
+                                                const ReadDirOptions& options = {}) override {
+    return lister_.read_dir(ctx, path, options);
   }
   FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
                                                                const ListingRange& range) override {
     return lister_.read_dirs_below(ctx, path, range);
   }
 
-  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
-                            WriteFlag flag) override;
-  Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag) override;
+  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset, WriteFlag flag,
+                            const WriteOptions& options = {}) override;
+  Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag,
+                                 const WriteOptions& options = {}) override;
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override;
   FlaggedResult<bool> compare_and_swap(const Context& ctx, PathView path, std::string_view expected,
-                                       std::optional<std::string_view> replacement) override;
+                                       std::optional<std::string_view> replacement,
+                                       const VersionCondition& condition = {}) override;
   FlaggedResult<void> set_attributes(const Context& ctx, PathView path, const AttributeChange& change) override;
-  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
+  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints hints = {}) override;
   // Sends no request, because directories exist implicitly.
   FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override;
-  FlaggedResult<void> remove(const Context& ctx, PathView path) override;
-  FlaggedResult<void> remove_all(const Context& ctx, PathView path) override;
-  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to, RenameSource allowed) override;
+  FlaggedResult<void> remove(const Context& ctx, PathView path, const VersionCondition& condition = {}) override;
+  FlaggedResult<void> remove_all(const Context& ctx, PathView path, const VersionCondition& condition = {}) override;
+  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to, RenameSource allowed,
+                             const VersionCondition& condition = {}) override;
   std::vector<Result<WriteResult>> copy_many(const Context& ctx, std::span<const CopyItem> items) override;
 
   Result<void> health(Deadline deadline) override;
@@ -71,7 +75,12 @@ class S3Backend final : public Backend {
   // Returns `body(call)`, which runs while `requests` are locked. The result has the flags of all its S3 requests, such
   // as an unknown outcome.
   template <typename R, typename Body>
-  R mutate(const Context& ctx, const std::vector<PathLockRequest>& requests, const Body& body);
+  R mutate(const Context& ctx, const std::vector<PathLockRequest>& requests, const VersionCondition& condition,
+           const Body& body);
+  template <typename R, typename Body>
+  R mutate(const Context& ctx, const std::vector<PathLockRequest>& requests, const Body& body) {
+    return mutate<R>(ctx, requests, VersionCondition(), body);
+  }
   // A batch for which this is false runs one item at a time, so that only its invalid paths fail.
   bool have_file_keys(std::span<const PathView> paths) const;
 

@@ -80,7 +80,8 @@ Result<FileStatus> ServerInfoBackend::stat(const Context& /*ctx*/, PathView path
   return FileStatus{{.name = std::string(path.name()), .size = text->size(), .mode = kFileMode, .mtime_ns = now_ns}};
 }
 
-FlaggedResult<std::vector<FileInfo>> ServerInfoBackend::read_dir(const Context& ctx, PathView path) {
+FlaggedResult<std::vector<FileInfo>> ServerInfoBackend::read_dir(const Context& ctx, PathView path,
+                                                                 const ReadDirOptions& /*options*/) {
   if (!path.is_root()) return fail(ErrorCode::not_a_directory, std::string(path.text()));
   std::vector<FileInfo> entries;
   for (const std::string_view name : kNames) {
@@ -93,13 +94,20 @@ FlaggedResult<std::vector<FileInfo>> ServerInfoBackend::read_dir(const Context& 
   return entries;
 }
 
-FlaggedResult<void> ServerInfoBackend::mkdir(const Context& /*ctx*/, PathView /*path*/, uint32_t /*mode*/) {
+FlaggedResult<void> ServerInfoBackend::mkdir(const Context& /*ctx*/, PathView /*path*/, uint32_t /*mode*/,
+                                             CreationHints /*hints*/) {
   return read_only();
 }
-FlaggedResult<void> ServerInfoBackend::remove(const Context& /*ctx*/, PathView /*path*/) { return read_only(); }
-FlaggedResult<void> ServerInfoBackend::remove_all(const Context& /*ctx*/, PathView /*path*/) { return read_only(); }
+FlaggedResult<void> ServerInfoBackend::remove(const Context& /*ctx*/, PathView /*path*/,
+                                              const VersionCondition& /*condition*/) {
+  return read_only();
+}
+FlaggedResult<void> ServerInfoBackend::remove_all(const Context& /*ctx*/, PathView /*path*/,
+                                                  const VersionCondition& /*condition*/) {
+  return read_only();
+}
 Result<WriteResult> ServerInfoBackend::write(const Context& /*ctx*/, PathView /*path*/, std::string_view /*data*/,
-                                             uint64_t /*offset*/, WriteFlag /*flag*/) {
+                                             uint64_t /*offset*/, WriteFlag /*flag*/, const WriteOptions& /*options*/) {
   return read_only();
 }
 FlaggedResult<void> ServerInfoBackend::set_attributes(const Context& /*ctx*/, PathView /*path*/,
@@ -107,7 +115,7 @@ FlaggedResult<void> ServerInfoBackend::set_attributes(const Context& /*ctx*/, Pa
   return read_only();
 }
 FlaggedResult<void> ServerInfoBackend::rename(const Context& /*ctx*/, PathView /*from*/, PathView /*to*/,
-                                              RenameSource /*allowed*/) {
+                                              RenameSource /*allowed*/, const VersionCondition& /*condition*/) {
   return read_only();
 }
 

@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "ragfs/base/drop_value.h"
+#include "ragfs/base/result_macros.h"
 
 namespace ragfs {
 namespace {
@@ -24,12 +25,12 @@ Result<SqlEntry> lock_entry(FileTable& table, PathView path) {
   return **found;
 }
 
-// Locks the row of `path` if the call has a Context::expected_version. Errors: stale_handle.
-Result<void> check_row_version(FileTable& table, const Context& ctx, PathView path) {
-  if (ctx.expected_version.empty()) return {};
+// Locks the row of `path` if `condition` is set. Errors: stale_handle.
+Result<void> check_row_version(FileTable& table, const VersionCondition& condition, PathView path) {
+  if (!condition.is_set()) return {};
   const auto found = table.find_for_update(path);
   if (!found) return std::unexpected(found.error());
-  if (*found && ((*found)->is_dir || (*found)->meta().version == ctx.expected_version)) return {};
+  if (*found && ((*found)->is_dir || condition.matches((*found)->meta().version))) return {};
   return fail(ErrorCode::stale_handle, fmt::format("{}: another process has changed the file", path.text()));
 }
 
@@ -121,6 +122,7 @@ Result<std::unique_ptr<SqlBackend>> SqlBackend::open(const SqlConfig& config, co
 SqlBackend::SqlBackend(std::unique_ptr<SqlDatabase> database, const Clock& clock, uint64_t max_file_bytes)
     : Backend(database->traits()), database_(std::move(database)), clock_(clock), max_file_bytes_(max_file_bytes) {
   traits_.type = "sqlfs";
+  traits_.conditional_file_changes = true;
   traits_.database = true;
   traits_.listings_prove_absence = true;
   traits_.listings_include_versions = true;
@@ -142,14 +144,21 @@ Result<FileStatus> SqlBackend::stat(const Context& ctx, PathView path) {
   return FileStatus{(*entry)->info(display_name(path)), (*entry)->is_dir ? "" : (*entry)->meta().version};
 }
 
-FlaggedResult<std::vector<FileInfo>> SqlBackend::read_dir(const Context& ctx, PathView path) {
-  return std::move(read_dir_many(ctx, {&path, 1}).front());
+FlaggedResult<std::vector<FileInfo>> SqlBackend::read_dir(const Context& ctx, PathView path,
+                                                          const ReadDirOptions& options) {
+  const auto max_entries = static_cast<uint32_t>(std::min<size_t>(options.max_entries, UINT32_MAX));
+  return std::move(list(ctx, {&path, 1}, max_entries).front());
 }
 
 std::vector<Result<std::vector<FileInfo>>> SqlBackend::read_dir_many(const Context& ctx,
                                                                      std::span<const PathView> paths) {
+  return list(ctx, paths, UINT32_MAX);
+}
+
+std::vector<Result<std::vector<FileInfo>>> SqlBackend::list(const Context& ctx, std::span<const PathView> paths,
+                                                            uint32_t max_entries) {
   using Listing = Result<std::vector<FileInfo>>;
-  auto listings = database_->query(ctx, [&](FileTable& table) { return table.list(paths, ctx.max_listing_entries); });
+  auto listings = database_->query(ctx, [&](FileTable& table) { return table.list(paths, max_entries); });
   if (!listings) return {paths.size(), Listing(std::unexpected(listings.error()))};
   std::vector<Listing> results;
   results.reserve(paths.size());
@@ -226,10 +235,11 @@ Result<WriteResult> SqlBackend::write_in(FileTable& table, PathView path, std::s
 }
 
 Result<WriteResult> SqlBackend::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
-                                      WriteFlag flag) {
+                                      WriteFlag flag, const WriteOptions& options) {
   if (auto valid = check_size(data.size()); !valid) return std::unexpected(std::move(valid.error()));
   return database_->transact(ctx, TreeLock::shared, [&](FileTable& table) -> Result<WriteResult> {
-    const Result<void> same = flag == WriteFlag::create_new ? Result<void>() : check_row_version(table, ctx, path);
+    const Result<void> same =
+        flag == WriteFlag::create_new ? Result<void>() : check_row_version(table, options.condition, path);
     return same ? write_in(table, path, data, offset, flag) : std::unexpected(same.error());
   });
 }
@@ -265,7 +275,7 @@ std::vector<Result<WriteResult>> SqlBackend::write_many(const Context& ctx, std:
   });
 }
 
-FlaggedResult<void> SqlBackend::mkdir(const Context& ctx, PathView path, uint32_t mode) {
+FlaggedResult<void> SqlBackend::mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints /*hints*/) {
   return database_->transact(ctx, TreeLock::shared, [&](FileTable& table) -> Result<void> {
     const auto found = table.find(path);
     if (!found) return std::unexpected(found.error());
@@ -283,9 +293,9 @@ FlaggedResult<void> SqlBackend::ensure_parent_dirs(const Context& ctx, PathView 
                              [&](FileTable& table) { return add_parents(table, path, mode, clock_.wall_ns()); });
 }
 
-FlaggedResult<void> SqlBackend::remove(const Context& ctx, PathView path) {
+FlaggedResult<void> SqlBackend::remove(const Context& ctx, PathView path, const VersionCondition& condition) {
   return database_->transact(ctx, TreeLock::exclusive, [&](FileTable& table) -> Result<void> {
-    if (auto same = check_row_version(table, ctx, path); !same) return std::unexpected(same.error());
+    if (auto same = check_row_version(table, condition, path); !same) return std::unexpected(same.error());
     const auto entry = lock_entry(table, path);
     if (!entry) return std::unexpected(entry.error());
     if (entry->is_dir) {
@@ -298,7 +308,7 @@ FlaggedResult<void> SqlBackend::remove(const Context& ctx, PathView path) {
   });
 }
 
-FlaggedResult<void> SqlBackend::remove_all(const Context& ctx, PathView path) {
+FlaggedResult<void> SqlBackend::remove_all(const Context& ctx, PathView path, const VersionCondition& /*condition*/) {
   return database_->transact(ctx, TreeLock::exclusive, [&](FileTable& table) -> Result<void> {
     const auto entry = lock_entry(table, path);
     if (!entry) return std::unexpected(entry.error());
@@ -311,11 +321,12 @@ FlaggedResult<void> SqlBackend::remove_all(const Context& ctx, PathView path) {
 
 // Unlike remove(), this never removes a directory, so the shared tree lock is sufficient.
 FlaggedResult<bool> SqlBackend::compare_and_swap(const Context& ctx, PathView path, std::string_view expected,
-                                                 std::optional<std::string_view> replacement) {
+                                                 std::optional<std::string_view> replacement,
+                                                 const VersionCondition& condition) {
   if (auto valid = check_size(replacement.value_or("").size()); !valid)
     return std::unexpected(std::move(valid.error()));
   return database_->transact(ctx, TreeLock::shared, [&](FileTable& table) -> Result<bool> {
-    if (auto same = check_row_version(table, ctx, path); !same) return std::unexpected(same.error());
+    if (auto same = check_row_version(table, condition, path); !same) return std::unexpected(same.error());
     const auto matching = lock_file_if_equal(table, path, expected);
     if (!matching) return std::unexpected(matching.error());
     if (!*matching) return false;
@@ -330,6 +341,7 @@ FlaggedResult<bool> SqlBackend::compare_and_swap(const Context& ctx, PathView pa
 FlaggedResult<void> SqlBackend::set_attributes(const Context& ctx, PathView path, const AttributeChange& change) {
   if (auto valid = check_size(change.size.value_or(0)); !valid) return valid;
   return database_->transact(ctx, TreeLock::shared, [&](FileTable& table) -> Result<void> {
+    RAGFS_RETURN_IF_ERROR(check_row_version(table, change.condition, path));
     const auto entry = table.find_for_update(path);
     if (!entry) return std::unexpected(entry.error());
     if (!*entry && change.touch) return drop_value(write_in(table, path, "", 0, WriteFlag::create));
@@ -345,7 +357,8 @@ FlaggedResult<void> SqlBackend::set_attributes(const Context& ctx, PathView path
   });
 }
 
-FlaggedResult<void> SqlBackend::rename(const Context& ctx, PathView from, PathView to, RenameSource allowed) {
+FlaggedResult<void> SqlBackend::rename(const Context& ctx, PathView from, PathView to, RenameSource allowed,
+                                       const VersionCondition& /*condition*/) {
   return database_->transact(ctx, TreeLock::exclusive, [&](FileTable& table) -> Result<void> {
     const auto source = lock_entry(table, from);
     if (!source) return std::unexpected(source.error());

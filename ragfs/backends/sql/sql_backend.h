@@ -22,20 +22,22 @@ class SqlBackend final : public Backend {
   // Errors: config, and those of the database.
   static Result<std::unique_ptr<SqlBackend>> open(const SqlConfig& config, const Clock& clock = Clock::system());
 
-  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode) override;
+  FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints hints = {}) override;
   FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override;
-  FlaggedResult<void> remove(const Context& ctx, PathView path) override;
-  FlaggedResult<void> remove_all(const Context& ctx, PathView path) override;
+  FlaggedResult<void> remove(const Context& ctx, PathView path, const VersionCondition& condition = {}) override;
+  FlaggedResult<void> remove_all(const Context& ctx, PathView path, const VersionCondition& condition = {}) override;
 
   Result<FileContent> read(const Context& ctx, PathView path, const ReadRange& range) override;
-  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
-                            WriteFlag flag) override;
+  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset, WriteFlag flag,
+                            const WriteOptions& options = {}) override;
   FlaggedResult<bool> compare_and_swap(const Context& ctx, PathView path, std::string_view expected,
-                                       std::optional<std::string_view> replacement) override;
+                                       std::optional<std::string_view> replacement,
+                                       const VersionCondition& condition = {}) override;
   FlaggedResult<void> set_attributes(const Context& ctx, PathView path, const AttributeChange& change) override;
   Result<void> sync(const Context& ctx, PathView path) override;
 
-  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path) override;
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path,
+                                                const ReadDirOptions& options = {}) override;
   Result<FileStatus> stat(const Context& ctx, PathView path) override;
 
   // One statement for up to 512 paths.
@@ -46,7 +48,8 @@ class SqlBackend final : public Backend {
   // One transaction for up to 256 files.
   std::vector<Result<WriteResult>> write_many(const Context& ctx, std::span<const WriteItem> items) override;
 
-  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to, RenameSource allowed) override;
+  FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to, RenameSource allowed,
+                             const VersionCondition& condition = {}) override;
   std::vector<Result<WriteResult>> copy_many(const Context& ctx, std::span<const CopyItem> items) override;
 
   Result<void> health(Deadline deadline) override;
@@ -55,6 +58,9 @@ class SqlBackend final : public Backend {
   SqlBackend(std::unique_ptr<SqlDatabase> database, const Clock& clock, uint64_t max_file_bytes);
 
   Result<void> check_size(uint64_t size) const;
+  // `max_entries` applies only to a single path.
+  std::vector<Result<std::vector<FileInfo>>> list(const Context& ctx, std::span<const PathView> paths,
+                                                  uint32_t max_entries);
   // Calls `apply` for each item, with up to 256 items per transaction.
   template <typename Item, typename Apply>
   std::vector<Result<WriteResult>> in_transactions(const Context& ctx, std::span<const Item> items, const Apply& apply);

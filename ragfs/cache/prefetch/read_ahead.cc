@@ -121,11 +121,11 @@ void ReadAhead::on_listing_hit(PathView path) {
   if (const auto note = unread_.take(id_of(path, ObjectKind::listing))) count_use(path, *note, /*may_trigger=*/false);
 }
 
-void ReadAhead::on_listing(const Context& ctx, PathView path, const SharedListing& listing) {
+void ReadAhead::on_listing(PathView path, const SharedListing& listing, const ReadDirOptions& options) {
   if (!predicts_ || throttled()) return;
   if (predicts_siblings_) siblings_.on_listing(id_of(path, ObjectKind::listing));
   if (predicts_all_) enter_scope(path);
-  if (!ctx.prefetch_abstracts) return;
+  if (!options.prefetch_abstracts) return;
   if (std::ranges::none_of(*listing, is_plain_directory) || !may_read(path, ObjectKind::listing)) return;
   if (!try_trigger(Trigger::listing, path)) return;
   const auto listed = std::make_shared<const Listed>(Path(path), listing);
@@ -236,9 +236,7 @@ SharedListing ReadAhead::listing_of(const Path& directory, Reason reason) {
   const CachePath target = mount_.cache_path(directory);
   if (SharedListing listing = cached_listing(target)) return listing;
   if (!executor_.may_continue(mount_.counters())) return nullptr;
-  Context ctx;
-  ctx.is_prefetch = true;
-  if (!read_item(ctx, {directory, ObjectKind::listing, reason}, target)) return nullptr;
+  if (!read_item({directory, ObjectKind::listing, reason}, target)) return nullptr;
   return cached_listing(target);
 }
 
@@ -397,17 +395,15 @@ void ReadAhead::read_remaining(Reads& reads) {
     const CachePath target = mount_.cache_path(item.path);
     // A reader may have been faster.
     if (!may_read(item.path, item.kind) || tiers_.may_hold_in_memory(target, item.kind)) continue;
-    // With is_prefetch, the new entries are evicted first until they are read. The items of warm() are not predictions
-    // but restore the working set, so they are stored as ordinary entries.
-    Context ctx;
-    ctx.is_prefetch = item.reason != Reason::warm;
-    (void)read_item(ctx, item, target);
+    (void)read_item(item, target);
   }
 }
 
-bool ReadAhead::read_item(const Context& ctx, const Item& item, const CachePath& target) {
+bool ReadAhead::read_item(const Item& item, const CachePath& target) {
   RAGFS_PAUSE_POINT("prefetch.before_read");
-  const Result<Prefetched> loaded = fills_.prefetch(ctx, mount_, target, item.kind);
+  // The items of warm() are not predictions, but restore the working set.
+  const FillKind fill_kind = item.reason == Reason::warm ? FillKind::ordinary : FillKind::speculative;
+  const Result<Prefetched> loaded = fills_.prefetch(Context(), mount_, target, item.kind, fill_kind);
   if (!loaded) {
     const ErrorCode code = loaded.error().code;
     if (code != ErrorCode::not_found) count(CacheCounter::prefetch_failed);

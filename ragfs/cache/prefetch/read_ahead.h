@@ -62,7 +62,7 @@ class ReadAhead {
   void on_listing_hit(PathView path);
   void on_listing_miss(PathView path) { count_waste(path, ObjectKind::listing); }
   // Called after a successful read_dir(), hit or miss, that is not part of a batch or tree walk. May start prefetches.
-  void on_listing(const Context& ctx, PathView path, const SharedListing& listing);
+  void on_listing(PathView path, const SharedListing& listing, const ReadDirOptions& options);
   // Called before a tree walk. Returns how many of its directories on_tree() accepts, or 0 to skip that call.
   size_t begin_tree(PathView root);
   void on_tree(std::vector<Path> directories);
@@ -151,7 +151,7 @@ class ReadAhead {
   // True if a cached listing or an earlier prefetch has shown that the entry is missing or too large to be cached.
   bool is_futile(const Item& item);
   // Fills one entry, unless another caller is already reading it. Returns false if the backend read failed.
-  bool read_item(const Context& ctx, const Item& item, const CachePath& target);
+  bool read_item(const Item& item, const CachePath& target);
   std::vector<Item> items_of(const std::vector<HotKey>& keys, Reason reason) const;
   // From the cache, after a prefetch if necessary. nullptr if that fails.
   SharedListing listing_of(const Path& directory, Reason reason);

@@ -91,9 +91,8 @@ void Scan::cover_listings(size_t max_requests) {
     const size_t available = max_requests - requests_;
     const std::optional<ReadStart> start = begin_request(max_requests);
     if (!start) return;
-    Context bounded = ctx_;
-    bounded.max_listing_entries = static_cast<uint32_t>(available * kKeysPerPage - 1);
-    const FlaggedResult<std::vector<FileInfo>> entries = mount_.backend().read_dir(bounded, directory);
+    const ReadDirOptions bounded{.max_entries = available * kKeysPerPage - 1};
+    const FlaggedResult<std::vector<FileInfo>> entries = mount_.backend().read_dir(ctx_, directory, bounded);
     RAGFS_PAUSE_POINT("scan.after_backend_list");
     if (entries) {
       const auto probes = probes_subdirectories_ ? std::ranges::count_if(*entries, &FileInfo::is_dir) : 0;

@@ -294,8 +294,8 @@ Result<std::vector<LockFileIo::Candidate>> LockFileIo::lock_files_below(const st
   std::vector<Candidate> found;
   const auto top = locate(dir);
   if (!top) return found;
-  Context ctx;
-  ctx.names_only = true;  // saves a local directory one system call per entry
+  const Context ctx;
+  const ReadDirOptions options{.names_only = true};  // saves a local directory one system call per entry
   std::map<Path, std::vector<FileInfo>> listed;
   if (top->backend->traits().recursive_listing) {
     // Only saves round trips: after a failure the loop below lists each directory.
@@ -308,7 +308,7 @@ Result<std::vector<LockFileIo::Candidate>> LockFileIo::lock_files_below(const st
     pending.pop_back();
     auto prefetched = listed.extract(current);
     const Result<std::vector<FileInfo>> entries =
-        prefetched ? std::move(prefetched.mapped()) : top->backend->read_internal_dir(ctx, current);
+        prefetched ? std::move(prefetched.mapped()) : top->backend->read_internal_dir(ctx, current, options);
     if (!entries && is_absence(entries.error().code)) continue;
     // An unreadable directory may contain another user's lock, unless it is the one that fsck owns.
     if (!entries && entries.error().code == ErrorCode::permission_denied && current.view().name() == "lost+found")

@@ -83,20 +83,23 @@ Result<std::optional<TaggedFile>> read_current(Services& services, const Context
   return std::unexpected(std::move(file.error()));
 }
 
-Result<WriteResult> write_body(Services& services, const Call& call, const WriteRequest& request, WriteFlag flag) {
+Result<WriteResult> write_body(Services& services, const Call& call, const WriteRequest& request, WriteFlag flag,
+                               const VersionCondition& condition) {
   if (!call.request.spool) {
-    return services.fs().write(call.context, request.path, call.request.body, request.offset.value_or(0), flag);
+    return services.fs().write(call.context, request.path, call.request.body, request.offset.value_or(0), flag,
+                               {.condition = condition});
   }
   const DataSource source = source_of(*call.request.spool);
   Context context = call.context;
   context.deadline =
       Deadline::in_ms(services.live.request_timeout_ms * static_cast<int64_t>(1 + source.size / kBytesPerTimeout));
-  return services.fs().write_from(context, request.path, source, flag);
+  return services.fs().write_from(context, request.path, source, flag, {.condition = condition});
 }
 
-Result<void> write_unconditionally(Services& services, const Call& call, const WriteRequest& request) {
+Result<void> write_unconditionally(Services& services, const Call& call, const WriteRequest& request,
+                                   const VersionCondition& condition) {
   const auto write = [&](WriteFlag flag) -> Result<void> {
-    auto written = write_body(services, call, request, flag);
+    auto written = write_body(services, call, request, flag, condition);
     return written ? Result<void>() : std::unexpected(std::move(written.error()));
   };
   if (request.offset) {
@@ -125,24 +128,23 @@ Result<void> write_unconditionally(Services& services, const Call& call, const W
 template <typename Change>
 Result<bool> at_one_version(Services& services, Call& call, PathView path, const Change& change) {
   const Result<Mount> mount = services.instance.table().mount_of(path);
-  if (!mount || mount->file_system->traits().process_local || mount->file_system->traits().control) return change();
+  if (!mount || mount->file_system->traits().process_local || mount->file_system->traits().control)
+    return change(VersionCondition());
   for (int attempt = 0;; ++attempt) {
     if (auto begun = begin_attempt(call, path, attempt); !begun) return std::unexpected(begun.error());
     const Result<std::string> found = services.fs().version(call.context, path);
     if (!found && (found.error().code == ErrorCode::timeout || found.error().code == ErrorCode::network)) {
       return std::unexpected(found.error());
     }
-    const std::string version = found.value_or("none");
-    call.context.expected_version = version;
-    Result<bool> changed = change();
-    call.context.expected_version = {};
+    Result<bool> changed = change(found ? VersionCondition::equals(*found) : VersionCondition::no_file());
     if (changed || changed.error().code != ErrorCode::stale_handle) return changed;
   }
 }
 
 // Returns false if the conditions do not hold. The loop repeats when another process wins a compare-and-swap. `break`
 // means that no swap is possible: a plain write follows, protected by at_one_version() and the server's own lock.
-Result<bool> write_if(Services& services, const Call& call, const WriteRequest& request) {
+Result<bool> write_if(Services& services, const Call& call, const WriteRequest& request,
+                      const VersionCondition& condition) {
   FileSystem& fs = services.fs();
   const bool may_swap = !request.in_place() && !call.request.spool;
   for (int attempt = 0; !request.conditions.empty(); ++attempt) {
@@ -154,29 +156,38 @@ Result<bool> write_if(Services& services, const Call& call, const WriteRequest& 
     if (file && file->info.is_dir()) return fail(ErrorCode::is_a_directory, request.path.text());
     if (request.conditions.evaluate(file ? &file->etag : nullptr) != Preconditions::Outcome::passed) return false;
     if (!file && !request.offset) {
-      const auto created = write_body(services, call, request, WriteFlag::create_new);
+      const auto created = write_body(services, call, request, WriteFlag::create_new, VersionCondition());
       if (created) return true;
       if (created.error().code == ErrorCode::already_exists) continue;
       return std::unexpected(created.error());
     }
     if (!may_swap || !file->content) break;
-    Result<bool> swapped = fs.compare_and_write(call.context, request.path, file->content->view(), call.request.body);
+    Result<bool> swapped =
+        fs.compare_and_write(call.context, request.path, file->content->view(), call.request.body, condition);
     if (!swapped && swapped.error().code == ErrorCode::not_supported) break;
     // Retry if the content has changed (false) or another process has locked the file (would_block).
     if (swapped ? *swapped : swapped.error().code != ErrorCode::would_block) return swapped;
   }
   // A file that has met the conditions and has been removed since must not be created again.
   const auto done = request.append && !request.conditions.empty()
-                        ? drop_value(write_body(services, call, request, WriteFlag::append))
-                        : write_unconditionally(services, call, request);
-  if (!done && done.error().code == ErrorCode::not_found && request.append && !call.context.expected_version.empty()) {
+                        ? drop_value(write_body(services, call, request, WriteFlag::append, condition))
+                        : write_unconditionally(services, call, request, condition);
+  if (!done && done.error().code == ErrorCode::not_found && request.append && condition.is_set()) {
     return fail(ErrorCode::stale_handle, request.path.text());
   }
   return done ? Result<bool>(true) : std::unexpected(done.error());
 }
 
+// `condition` protects a file that has replaced the directory since the check, if the backend can detect that.
+FlaggedResult<void> remove_tree(Services& services, const Context& ctx, PathView path,
+                                const VersionCondition& condition) {
+  const Result<Mount> mount = services.instance.table().mount_of(path);
+  const bool can_check = mount && mount->file_system->traits().conditional_tree_changes;
+  return services.fs().remove_all(ctx, path, can_check ? condition : VersionCondition());
+}
+
 Result<bool> check_and_remove(Services& services, const Call& call, const Path& path, const Preconditions& conditions,
-                              bool recursive) {
+                              bool recursive, const VersionCondition& condition) {
   FileSystem& fs = services.fs();
   for (int attempt = 0; !conditions.empty(); ++attempt) {
     if (services.instance.is_control(path)) return unsupported_on_control_file(path);
@@ -190,11 +201,12 @@ Result<bool> check_and_remove(Services& services, const Call& call, const Path& 
     recursive = recursive && file.info.is_dir();  // not every backend checks the version in remove_all()
     // compare_and_remove() follows a symbolic link, but remove() must delete the link itself.
     if (const auto real = fs.resolve(call.context, path); !file.content || !real || *real != path) break;
-    Result<bool> removed = fs.compare_and_remove(call.context, path, file.content->view());
+    Result<bool> removed = fs.compare_and_remove(call.context, path, file.content->view(), condition);
     if (!removed && removed.error().code == ErrorCode::not_supported) break;
     if (removed ? *removed : removed.error().code != ErrorCode::would_block) return removed;
   }
-  const auto done = recursive ? fs.remove_all(call.context, path) : fs.remove(call.context, path);
+  const auto done =
+      recursive ? remove_tree(services, call.context, path, condition) : fs.remove(call.context, path, condition);
   return done ? Result<bool>(true) : std::unexpected(done.error());
 }
 
@@ -234,8 +246,8 @@ HttpResponse write_file(Services& services, Call& call) {
                         ? services.handles.lock_trees(real, real, call.context.deadline)
                         : services.handles.lock_file(real, call.context.deadline);
   if (!lock) return error_reply(lock.error());
-  const auto write = [&] { return write_if(services, call, *request); };
-  const auto written = request->conditions.empty() ? write() : at_one_version(services, call, path, write);
+  const auto write = [&](const VersionCondition& condition) { return write_if(services, call, *request, condition); };
+  const auto written = request->conditions.empty() ? write({}) : at_one_version(services, call, path, write);
   if (!written) return error_reply(written.error());
   if (!*written) return precondition_failed(path);
   HttpResponse response = message_reply(fmt::format("Written {} bytes", call.request.body_bytes()));
@@ -264,8 +276,10 @@ bool streams_upload(Services& services, const Target& target) {
 
 Result<bool> remove_if(Services& services, Call& call, const Path& path, const Preconditions& conditions,
                        bool recursive) {
-  const auto remove = [&] { return check_and_remove(services, call, path, conditions, recursive); };
-  return conditions.empty() ? remove() : at_one_version(services, call, path, remove);
+  const auto remove = [&](const VersionCondition& condition) {
+    return check_and_remove(services, call, path, conditions, recursive, condition);
+  };
+  return conditions.empty() ? remove({}) : at_one_version(services, call, path, remove);
 }
 
 Result<void> check_write_offset(Services& services, const Context& ctx, PathView path, uint64_t offset) {

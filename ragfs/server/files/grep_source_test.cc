@@ -21,7 +21,8 @@ class EndlessTree final : public FakeFileSystem {
  public:
   static constexpr uint64_t kMaxListings = 50'000'000;
 
-  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& /*ctx*/, PathView path) override {
+  FlaggedResult<std::vector<FileInfo>> read_dir(const Context& /*ctx*/, PathView path,
+                                                const ReadDirOptions& /*options*/ = {}) override {
     constexpr size_t kMaxPath = 100;
     const uint64_t before = listed.fetch_add(1);
     listed.notify_all();

@@ -369,7 +369,7 @@ std::optional<HttpResponse> list_cached_directory(Services& services, Call& call
   const auto path = path_parameter(call);
   const auto page_size = integer_parameter(call, "page_size", 1, INT64_MAX);
   if (!path || !page_size) return std::nullopt;
-  const auto entries = services.fs().try_read_dir(call.context, *path, kMaxEntries);
+  const auto entries = services.fs().try_read_dir(call.context, *path, {.max_entries = kMaxEntries});
   if (!entries) return cached_absence(services, call, *path, ReadCall::read_dir);
   return listing_reply(services, call, *entries, *page_size);
 }

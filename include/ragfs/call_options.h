@@ -1,0 +1,64 @@
+// The optional last arguments of FileSystem and Backend methods. A wrapper must pass them on.
+// Thread safety: value types.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <string>
+#include <string_view>
+#include <utility>
+
+namespace ragfs {
+
+// A precondition on the FileMeta::version of the file that a mutation changes, removes or moves. The backend checks it
+// atomically with the change. Directories have no version and are exempt, and so is WriteFlag::create_new.
+//
+// The mutation fails with stale_handle if the file does not match, and with stale_handle or not_found if it is missing.
+// It fails with not_supported unless the backend declares the check in its FileSystemTraits.
+class VersionCondition {
+ public:
+  // No condition.
+  VersionCondition() = default;
+  // Matches only `version`. An empty version is unknown, and sets no condition.
+  static VersionCondition equals(std::string version) {
+    if (version.empty()) return {};
+    return {Kind::equals, std::move(version)};
+  }
+  // Matches no file. For a caller that has found none at the path, and must not change one that has appeared since.
+  static VersionCondition no_file() { return {Kind::no_file, {}}; }
+
+  bool is_set() const { return kind_ != Kind::unset; }
+  bool matches(std::string_view version) const { return !is_set() || (kind_ == Kind::equals && version == version_); }
+
+ private:
+  enum class Kind : uint8_t { unset, equals, no_file };
+  VersionCondition(Kind kind, std::string version) : kind_(kind), version_(std::move(version)) {}
+
+  Kind kind_ = Kind::unset;
+  std::string version_;
+};
+
+// Facts that the caller has just observed about a path that it creates. They save an object store the requests that
+// would check them. A backend may ignore them.
+struct CreationHints {
+  bool is_absent = false;
+  bool is_not_directory = false;
+  bool has_parent = false;  // the parent is a directory
+};
+
+struct WriteOptions {
+  VersionCondition condition = {};
+  CreationHints hints = {};
+};
+
+// These only save work, so an implementation may ignore them.
+struct ReadDirOptions {
+  // The caller has no use for a larger listing, so the call may stop early and fail with too_large.
+  size_t max_entries = SIZE_MAX;
+  // The caller uses only the name and kind of each entry.
+  bool names_only = false;
+  // The cache may prefetch the abstracts of the subdirectories. OpenViking reads them next; ls and find do not.
+  bool prefetch_abstracts = true;
+};
+
+}  // namespace ragfs
