@@ -4,6 +4,7 @@
 // Thread safety: all methods may be called concurrently.
 #pragma once
 
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -12,9 +13,16 @@
 
 namespace ragfs {
 
+// One state of the record. The default is that of a missing record.
+struct EpochVersion {
+  bool exists = false;
+  std::optional<std::string> tag = {};  // without one, an existing record can be read but not replaced
+  friend bool operator==(const EpochVersion&, const EpochVersion&) = default;
+};
+
 struct StoredEpoch {
   std::string bytes;
-  std::string version;  // "" = there is no record
+  EpochVersion version;
 };
 
 class EpochStore {
@@ -22,9 +30,9 @@ class EpochStore {
   virtual ~EpochStore() = default;
   // Errors: the backend's.
   virtual Result<StoredEpoch> read_epoch(Deadline deadline) = 0;
-  // Replaces the record if it has `version`, or creates it if that is "". Returns false if the condition failed.
+  // Creates or replaces the record if it is still in the state `version`. Returns false if the condition failed.
   // Errors: not_supported (no conditional writes), permission_denied, read_only; after others, read the record again.
-  virtual Result<bool> swap_epoch(std::string_view version, std::string_view bytes, Deadline deadline) = 0;
+  virtual Result<bool> swap_epoch(const EpochVersion& version, std::string_view bytes, Deadline deadline) = 0;
   // Names another tree that contains this one and has its own record. Returns "" if none was found.
   virtual std::string find_enclosing_tree(Deadline /*deadline*/) { return ""; }
 };

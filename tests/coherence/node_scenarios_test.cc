@@ -68,10 +68,10 @@ class RemoteEpochStore final : public EpochStore {
     stress::idle_until(Deadline::in_ms(1'600));  // a lease ends meanwhile, before the node learns of the failure
     return fail(ErrorCode::timeout, "the record is unreachable");
   }
-  Result<bool> swap_epoch(std::string_view version, std::string_view bytes, Deadline /*deadline*/) override {
+  Result<bool> swap_epoch(const EpochVersion& version, std::string_view bytes, Deadline /*deadline*/) override {
     if (!links_.may_write_record) return fail(ErrorCode::permission_denied, "the record may not be written");
     if (version != record_.version) return false;
-    record_ = {.bytes = std::string(bytes), .version = record_.version + "+"};
+    record_ = {.bytes = std::string(bytes), .version = {.exists = true, .tag = version.tag.value_or("") + "+"}};
     return true;
   }
 

@@ -14,12 +14,12 @@ struct MemoryEpochStore final : EpochStore {
   Result<StoredEpoch> read_epoch(Deadline /*deadline*/) override {
     clock.advance_ms(read_ms);
     if (read_error) return fail(*read_error, "the read failed");
-    return StoredEpoch{bytes, bytes};
+    return StoredEpoch{bytes, {.exists = !bytes.empty(), .tag = bytes}};
   }
-  Result<bool> swap_epoch(std::string_view version, std::string_view next, Deadline /*deadline*/) override {
+  Result<bool> swap_epoch(const EpochVersion& version, std::string_view next, Deadline /*deadline*/) override {
     ++swaps;
     if (swap_error) return fail(*swap_error, "the swap failed");
-    if (version != bytes) return false;
+    if (version.tag.value_or("") != bytes) return false;
     bytes = next;
     return true;
   }

@@ -34,14 +34,14 @@ TEST_F(S3EpochRecord, OneOfSeveralConcurrentSwapsSucceeds) {
     const bool drops = request.method == "PUT" && request.target.ends_with("epoch") && !dropped.exchange(true);
     return ProxyAction{.kind = drops ? ProxyAction::Kind::drop_response : ProxyAction::Kind::pass};
   });
-  EXPECT_TRUE(epoch_store().swap_epoch("", "the response is lost", in_a_minute()).value());
+  EXPECT_TRUE(epoch_store().swap_epoch(EpochVersion(), "the response is lost", in_a_minute()).value());
   EXPECT_TRUE(dropped);
   proxy.set_handler({});
 }
 
 TEST_F(S3EpochRecord, IsInvisibleAndSurvivesEveryFileOperation) {
   open();
-  ASSERT_TRUE(epoch_store().swap_epoch("", "needle\n", in_a_minute()).value());
+  ASSERT_TRUE(epoch_store().swap_epoch(EpochVersion(), "needle\n", in_a_minute()).value());
   const PathView root = P("/");
   EXPECT_TRUE(names("/").empty());
   EXPECT_TRUE(fs->tree(ctx, root, {.show_hidden = true}).value().empty());
@@ -84,7 +84,8 @@ TEST_F(S3EpochRecord, IsNotWrittenToAStoreThatIgnoresOrRejectsACondition) {
         return request.head.contains("\n" + header + ":") ? ProxyAction::status(status) : ProxyAction();
       });
       open();
-      EXPECT_EQ(kind(epoch_store().swap_epoch("", "x", in_a_minute())), "not_supported") << header << " " << status;
+      EXPECT_EQ(kind(epoch_store().swap_epoch(EpochVersion(), "x", in_a_minute())), "not_supported")
+          << header << " " << status;
       const LogGrant grant = first_grant(LogNeed::write);
       EXPECT_EQ(grant.mode, CoordinationMode::revalidate);
       EXPECT_TRUE(grant.reason.contains("conditional writes")) << grant.reason;

@@ -27,11 +27,11 @@ inline RecordLogOptions node_options(std::shared_ptr<EpochStore> store, const st
 // The stores are clients of one backend that has no record yet. They race to create the record, and then to replace it.
 inline void check_concurrent_swaps(const std::vector<std::shared_ptr<EpochStore>>& stores) {
   EpochStore& first = *stores.front();
-  std::vector<std::string> old_versions;
+  std::vector<EpochVersion> old_versions;
   for (int round = 0; round < 6; ++round) {
     const Result<StoredEpoch> before = first.read_epoch(in_a_minute());
     ASSERT_TRUE(before) << before.error().text();
-    ASSERT_EQ(before->version.empty(), round == 0);
+    ASSERT_EQ(before->version.exists, round != 0);
     const auto content = [&](size_t i) { return fmt::format("{} {} {}\n", round, i, std::string(200, 'x')); };
     std::vector<Result<bool>> swapped(stores.size());
     {
@@ -48,7 +48,7 @@ inline void check_concurrent_swaps(const std::vector<std::shared_ptr<EpochStore>
     }
     ASSERT_EQ(winners.size(), 1U) << "round " << round;
     old_versions.push_back(before->version);
-    for (const std::string& version : old_versions) {
+    for (const EpochVersion& version : old_versions) {
       EXPECT_FALSE(first.swap_epoch(version, "late", in_a_minute()).value());
     }
     for (const auto& store : stores) EXPECT_EQ(store->read_epoch(in_a_minute()).value().bytes, winners.front());

@@ -11,12 +11,12 @@ Result<StoredEpoch> EpochObject::read_epoch(Deadline deadline) {
   const auto content = bucket_.parse_get(bucket_.send(ctx, Bucket::get_request(codec_.epoch_key(), 0, 0)));
   if (!content) return std::unexpected(content.error());
   if (!*content) return StoredEpoch();
-  // An empty version would mean that the record is missing. Without an ETag, it can be read but never replaced.
-  const std::string& etag = (*content)->meta.etag;
-  return StoredEpoch{(*content)->data.str(), etag.empty() ? "unknown" : etag};
+  EpochVersion version{.exists = true};
+  if (!(*content)->meta.etag.empty()) version.tag = (*content)->meta.etag;
+  return StoredEpoch{(*content)->data.str(), std::move(version)};
 }
 
-Result<bool> EpochObject::swap_epoch(std::string_view version, std::string_view bytes, Deadline deadline) {
+Result<bool> EpochObject::swap_epoch(const EpochVersion& version, std::string_view bytes, Deadline deadline) {
   const Context ctx{.deadline = deadline};
   const Result<bool> supported = supports_put_conditions(bucket_, ctx);
   if (!supported) return std::unexpected(supported.error());
@@ -24,14 +24,15 @@ Result<bool> EpochObject::swap_epoch(std::string_view version, std::string_view 
     return fail(ErrorCode::not_supported,
                 fmt::format("s3 PUT {}: the store does not enforce conditional writes", codec_.epoch_key()));
   }
+  if (version.exists && !version.tag) return false;  // the write would have no condition
   TrackedCall call{ctx};
   const Bucket::PutResult written = bucket_.put(call, codec_.epoch_key(), bytes,
-                                                {.only_new = version.empty(),
-                                                 .only_if_etag = std::string(version),
+                                                {.only_new = !version.exists,
+                                                 .only_if_etag = version.tag.value_or(""),
                                                  .content_type = "text/plain",
                                                  .confirm = false});
   if (written) return written->has_value();
-  if (written.error().code == ErrorCode::not_found && !version.empty()) return false;  // the record was deleted
+  if (written.error().code == ErrorCode::not_found && version.exists) return false;  // the record was deleted
   return std::unexpected(written.error());
 }
 

@@ -16,7 +16,7 @@ class EpochObject final : public EpochStore {
   EpochObject(const Bucket& bucket, const KeyCodec& codec) : bucket_(bucket), codec_(codec) {}
 
   Result<StoredEpoch> read_epoch(Deadline deadline) override;
-  Result<bool> swap_epoch(std::string_view version, std::string_view bytes, Deadline deadline) override;
+  Result<bool> swap_epoch(const EpochVersion& version, std::string_view bytes, Deadline deadline) override;
   std::string find_enclosing_tree(Deadline deadline) override;
 
  private:

@@ -3,29 +3,24 @@
 #include <array>
 
 namespace ragfs {
-namespace {
-
-// Precedes the content in a version, which must not be empty even if the row is.
-constexpr std::string_view kEpochVersionPrefix = "=";
-
-}  // namespace
 
 Result<StoredEpoch> EpochRow::read_epoch(Deadline deadline) {
   const auto found = database_.run_alone("SELECT id FROM file_tree WHERE one = 2", {}, deadline);
   if (!found) return std::unexpected(found.error());
   if (found->rows.empty()) return StoredEpoch();
   const std::string& bytes = found->rows.front().front().text;
-  return StoredEpoch{bytes, std::string(kEpochVersionPrefix) + bytes};
+  return StoredEpoch{bytes, {.exists = true, .tag = bytes}};
 }
 
 // If a lost connection hides a success, the retry returns false. The caller reads the record again in either case.
-Result<bool> EpochRow::swap_epoch(std::string_view version, std::string_view bytes, Deadline deadline) {
+Result<bool> EpochRow::swap_epoch(const EpochVersion& version, std::string_view bytes, Deadline deadline) {
+  if (version.exists && !version.tag) return false;
   Result<sql::QueryResult> result;
-  if (version.empty()) {
+  if (!version.exists) {
     const std::array<sql::Param, 1> params = {bytes};
     result = database_.run_alone("INSERT INTO file_tree (one, id) VALUES (2, ?)", params, deadline);
   } else {
-    const std::array<sql::Param, 2> params = {bytes, version.substr(kEpochVersionPrefix.size())};
+    const std::array<sql::Param, 2> params = {bytes, std::string_view(*version.tag)};
     result = database_.run_alone("UPDATE file_tree SET id = ? WHERE one = 2 AND id = ?", params, deadline);
   }
   if (result) return result->changed == 1;

@@ -16,7 +16,7 @@ class EpochRow final : public EpochStore {
   explicit EpochRow(SqlDatabase& database) : database_(database) {}
 
   Result<StoredEpoch> read_epoch(Deadline deadline) override;
-  Result<bool> swap_epoch(std::string_view version, std::string_view bytes, Deadline deadline) override;
+  Result<bool> swap_epoch(const EpochVersion& version, std::string_view bytes, Deadline deadline) override;
 
  private:
   SqlDatabase& database_;

@@ -100,7 +100,7 @@ class RecordLogSource final : public LogSource {
         continue;  // whatever the outcome, only a read grants a lease
       }
       // A record that names no log shows that the writers share none. Without a record, they probably do.
-      if (grant->log == nullptr && grant->may_write && (seen_.version.empty() || options_.single_host)) {
+      if (grant->log == nullptr && grant->may_write && (!seen_.version.exists || options_.single_host)) {
         grant->lock_log = logs_.open_lock_log(deadline);
       }
       if (!is_blocked) {
@@ -122,7 +122,7 @@ class RecordLogSource final : public LogSource {
  private:
   // The result of the last read.
   struct Observation {
-    std::string version;                // "" = there is no record, or it may not be read
+    EpochVersion version;               // a record that may not be read counts as missing
     std::optional<EpochRecord> record;  // nullopt also if it is damaged or of another version
     std::optional<Error> denial;        // of the read
     int64_t sent_ns = 0;
@@ -195,7 +195,7 @@ class RecordLogSource final : public LogSource {
              .record = std::move(record),
              .sent_ns = sent_ns,
              .first_seen_ns = is_same ? seen_.first_seen_ns : now_ns()};
-    has_seen_record_ = has_seen_record_ || !seen_.version.empty();
+    has_seen_record_ = has_seen_record_ || seen_.version.exists;
     return {};
   }
 
@@ -203,10 +203,10 @@ class RecordLogSource final : public LogSource {
     const std::optional<EpochRecord>& record = seen_.record;
     bool has_lease = true;
     Result<LogGrant> grant;
-    if (seen_.version.empty() && options_.single_host) {
+    if (!seen_.version.exists && options_.single_host) {
       // The presence locks detect any process on this host that creates a record for another log.
       grant = logs_.open_ring(/*record_epoch=*/0, need, failed, deadline);
-    } else if (seen_.version.empty()) {
+    } else if (!seen_.version.exists) {
       grant = logs_.without_log(/*record_epoch=*/0, /*may_write=*/true, describe_missing_record());
       has_lease = !rule_enabled(Rule::kNoLeaseWithoutRecord);
     } else if (!record) {
@@ -239,7 +239,7 @@ class RecordLogSource final : public LogSource {
   // Returns the record that should replace the one that was read, if any.
   std::optional<EpochRecord> propose(const LogGrant& grant, LogNeed need, Deadline deadline) {
     if (seen_.denial || (options_.is_short_lived && !is_writer())) return std::nullopt;
-    if (seen_.version.empty()) {
+    if (!seen_.version.exists) {
       EpochRecord first = new_record(/*failures=*/0);
       first.pending = has_seen_record_;  // leases on a deleted record may still be running
       logs_.name_own_log(first, deadline);
