@@ -70,18 +70,22 @@ Result<std::optional<TaggedFile>> read_current(Services& services, const Context
   return std::unexpected(std::move(file.error()));
 }
 
-Result<WriteResult> write_body(Services& services, const Call& call, const WriteRequest& request, WriteFlag flag) {
+Result<WriteResult> write_body(Services& services, const Call& call, const WriteRequest& request, WriteFlag flag,
+                               const VersionCondition& condition) {
   if (!call.request.spool) {
-    return services.fs().write(call.context, request.path, call.request.body, request.offset.value_or(0), flag);
+    return services.fs().write(call.context, request.path, call.request.body, request.offset.value_or(0), flag,
+                               {.condition = condition});
   }
   const DataSource source = source_of(*call.request.spool);
   Context context = call.context;
   context.deadline =
       Deadline::in_ms(services.live.request_timeout_ms * static_cast<int64_t>(1 + source.size / kBytesPerTimeout));
-  return services.fs().write_from(context, request.path, source, flag);
+  return services.fs().write_from(context, request.path, source, flag, {.condition = condition});
 }
 
-Result<void> write_unconditionally(Services& services, const Call& call, const WriteRequest& request) {
+// Ignores the request's conditions. An append may create the file, so it must have no `version`.
+Result<void> write_without_swap(Services& services, const Call& call, const WriteRequest& request,
+                                const VersionCondition& version) {
   if (request.offset) {
     const auto allowed = check_write_offset(services, call.context, request.path, *request.offset);
     if (!allowed) return allowed;
@@ -92,19 +96,22 @@ Result<void> write_unconditionally(Services& services, const Call& call, const W
     if (!memory) return std::unexpected(memory.error());
   }
   if (request.append) return drop_value(append_or_create(services.fs(), call.context, request.path, call.request.body));
-  return drop_value(write_body(services, call, request, request.offset ? WriteFlag::none : WriteFlag::create));
+  return drop_value(write_body(services, call, request, request.offset ? WriteFlag::none : WriteFlag::create, version));
 }
 
 // The result of checking a request's conditions once, and making its change.
 enum class ChangeOutcome : uint8_t { applied, conditions_failed, lost_swap };
 
-// Returns the version to which the backend must restrict a change. It is empty if no other process can change the file.
-Result<std::string> version_to_expect(Services& services, const Context& ctx, PathView path) {
+// Returns the version to which the backend must restrict a change. It is unset if no other process can change the file.
+Result<VersionCondition> version_to_expect(Services& services, const Context& ctx, PathView path) {
   const Result<Mount> mount = services.instance.table().mount_of(path);
-  if (!mount || mount->file_system->traits().process_local) return std::string();
+  if (!mount || mount->file_system->traits().process_local) return VersionCondition();
   Result<std::string> found = services.fs().version(ctx, path);
-  if (found || found.error().code == ErrorCode::timeout || found.error().code == ErrorCode::network) return found;
-  return "none";  // matches no file; the attempt reports any other error
+  if (found) return VersionCondition::equals(*std::move(found));
+  if (found.error().code == ErrorCode::timeout || found.error().code == ErrorCode::network) {
+    return std::unexpected(found.error());
+  }
+  return VersionCondition::no_file();  // the attempt reports any other error
 }
 
 // Waits before the next attempt, because another process may be in the middle of its own change.
@@ -120,26 +127,24 @@ Result<void> back_off_or_give_up(const Context& ctx, PathView path, int failures
 // Repeats `attempt` while other processes interfere. Returns false if the request's conditions do not hold.
 // The backend applies the change only to the version that the file had before the conditions were checked. This covers
 // the changes that cannot be a compare-and-swap, such as appends and large uploads.
-Result<bool> change_conditionally(Services& services, Call& call, PathView path,
-                                  const std::function<Result<ChangeOutcome>()>& attempt) {
+Result<bool> change_conditionally(Services& services, const Call& call, PathView path,
+                                  const std::function<Result<ChangeOutcome>(const VersionCondition&)>& attempt) {
   // The outcome of a condition would let a write-only caller test guesses at the content.
   if (!call.caller.scopes.read) {
     return fail_client_safe(ErrorCode::permission_denied, "If-Match and If-None-Match need the read scope");
   }
-  RAGFS_ASSIGN_OR_RETURN(std::string version, version_to_expect(services, call.context, path));
+  RAGFS_ASSIGN_OR_RETURN(VersionCondition version, version_to_expect(services, call.context, path));
   int stale_versions = 0;
   int lost_swaps = 0;  // counted per version, because each writer may keep the file locked for a while
   while (true) {
-    call.context.expected_version = version;
-    const Result<ChangeOutcome> outcome = attempt();
-    call.context.expected_version = {};
+    const Result<ChangeOutcome> outcome = attempt(version);
     if (outcome == ChangeOutcome::applied) return true;
     if (outcome == ChangeOutcome::conditions_failed) return false;
     if (outcome == ChangeOutcome::lost_swap) {
       RAGFS_RETURN_IF_ERROR(back_off_or_give_up(call.context, path, ++lost_swaps));
       continue;
     }
-    const bool is_stale = !version.empty() && outcome.error().code == ErrorCode::stale_handle;
+    const bool is_stale = version.is_set() && outcome.error().code == ErrorCode::stale_handle;
     if (!is_stale) return std::unexpected(outcome.error());
     RAGFS_RETURN_IF_ERROR(back_off_or_give_up(call.context, path, ++stale_versions));
     RAGFS_ASSIGN_OR_RETURN(version, version_to_expect(services, call.context, path));
@@ -155,24 +160,26 @@ Result<ChangeOutcome> outcome_of_swap(const Result<bool>& swapped) {
 }
 
 Result<ChangeOutcome> create_if_still_absent(Services& services, const Call& call, const WriteRequest& request) {
-  const Result<WriteResult> created = write_body(services, call, request, WriteFlag::create_new);
+  const Result<WriteResult> created = write_body(services, call, request, WriteFlag::create_new, VersionCondition());
   if (created) return ChangeOutcome::applied;
   if (created.error().code == ErrorCode::already_exists) return ChangeOutcome::lost_swap;
   return std::unexpected(created.error());
 }
 
 // A file that has met the conditions and has been removed since must not be created again.
-Result<ChangeOutcome> append_if_still_present(Services& services, const Call& call, const WriteRequest& request) {
-  const Result<WriteResult> appended = write_body(services, call, request, WriteFlag::append);
+Result<ChangeOutcome> append_if_still_present(Services& services, const Call& call, const WriteRequest& request,
+                                              const VersionCondition& version) {
+  const Result<WriteResult> appended = write_body(services, call, request, WriteFlag::append, version);
   if (appended) return ChangeOutcome::applied;
-  if (appended.error().code == ErrorCode::not_found && !call.context.expected_version.empty()) {
+  if (appended.error().code == ErrorCode::not_found && version.is_set()) {
     return fail(ErrorCode::stale_handle, request.path.text());
   }
   return std::unexpected(appended.error());
 }
 
 // One attempt of change_conditionally().
-Result<ChangeOutcome> check_and_write(Services& services, const Call& call, const WriteRequest& request) {
+Result<ChangeOutcome> check_and_write(Services& services, const Call& call, const WriteRequest& request,
+                                      const VersionCondition& version) {
   {  // frees the old content and its reservation before a plain write
     const bool may_swap = !request.in_place() && !call.request.spool;
     MemoryBudget::Reservation memory;
@@ -183,29 +190,41 @@ Result<ChangeOutcome> check_and_write(Services& services, const Call& call, cons
     }
     if (!file && !request.offset) return create_if_still_absent(services, call, request);
     if (may_swap && file->content) {
-      const Result<bool> swapped =
-          services.fs().compare_and_write(call.context, request.path, file->content->view(), call.request.body);
+      const Result<bool> swapped = services.fs().compare_and_write(call.context, request.path, file->content->view(),
+                                                                   call.request.body, version);
       if (swapped || swapped.error().code != ErrorCode::not_supported) return outcome_of_swap(swapped);
     }
   }
   // No swap is possible. The expected version and the server's own lock protect the write.
-  if (request.append) return append_if_still_present(services, call, request);
-  RAGFS_RETURN_IF_ERROR(write_unconditionally(services, call, request));
+  if (request.append) return append_if_still_present(services, call, request, version);
+  RAGFS_RETURN_IF_ERROR(write_without_swap(services, call, request, version));
   return ChangeOutcome::applied;
 }
 
 // Returns false if the conditions do not hold.
-Result<bool> write_if(Services& services, Call& call, const WriteRequest& request) {
+Result<bool> write_if(Services& services, const Call& call, const WriteRequest& request) {
   if (request.conditions.empty()) {
-    RAGFS_RETURN_IF_ERROR(write_unconditionally(services, call, request));
+    RAGFS_RETURN_IF_ERROR(write_without_swap(services, call, request, VersionCondition()));
     return true;
   }
-  return change_conditionally(services, call, request.path, [&] { return check_and_write(services, call, request); });
+  const auto attempt = [&](const VersionCondition& version) {
+    return check_and_write(services, call, request, version);
+  };
+  return change_conditionally(services, call, request.path, attempt);
+}
+
+// `condition` protects a file that has replaced the directory since the check, if the backend can detect that.
+FlaggedResult<void> remove_tree(Services& services, const Context& ctx, PathView path,
+                                const VersionCondition& condition) {
+  const Result<Mount> mount = services.instance.table().mount_of(path);
+  const bool can_check = mount && mount->file_system->traits().conditional_tree_changes;
+  return services.fs().remove_all(ctx, path, can_check ? condition : VersionCondition());
 }
 
 // One attempt of change_conditionally().
 Result<ChangeOutcome> check_and_remove(Services& services, const Call& call, const Path& path,
-                                       const Preconditions& conditions, bool recursive) {
+                                       const Preconditions& conditions, bool recursive,
+                                       const VersionCondition& version) {
   FileSystem& fs = services.fs();
   {  // frees the old content and its reservation before a plain removal
     MemoryBudget::Reservation memory;
@@ -216,11 +235,12 @@ Result<ChangeOutcome> check_and_remove(Services& services, const Call& call, con
     // compare_and_remove() follows a symbolic link, but remove() must delete the link itself.
     const Result<Path> real = fs.resolve(call.context, path);
     if (file->content && real && *real == path) {
-      const Result<bool> removed = fs.compare_and_remove(call.context, path, file->content->view());
+      const Result<bool> removed = fs.compare_and_remove(call.context, path, file->content->view(), version);
       if (removed || removed.error().code != ErrorCode::not_supported) return outcome_of_swap(removed);
     }
   }
-  RAGFS_RETURN_IF_ERROR(recursive ? fs.remove_all(call.context, path) : fs.remove(call.context, path));
+  RAGFS_RETURN_IF_ERROR(recursive ? remove_tree(services, call.context, path, version)
+                                  : fs.remove(call.context, path, version));
   return ChangeOutcome::applied;
 }
 
@@ -295,7 +315,9 @@ Result<bool> remove_if(Services& services, Call& call, const Path& path, const P
     return true;
   }
   if (services.instance.is_control(path)) return unsupported_on_control_file(path);
-  const auto attempt = [&] { return check_and_remove(services, call, path, conditions, recursive); };
+  const auto attempt = [&](const VersionCondition& version) {
+    return check_and_remove(services, call, path, conditions, recursive, version);
+  };
   return change_conditionally(services, call, path, attempt);
 }
 
