@@ -178,7 +178,7 @@ Context context_of(py::handle ctx) {
     } else if (name == "lease_ref") {
       out.lease_ref = text;
     } else if (name == "disable_auto_pathlock" || name == "bypass_cache") {
-      (name == "bypass_cache" ? out.bypass_cache : out.disable_auto_pathlock) = text == "true";
+      (name == "bypass_cache" ? out.bypass.cache : out.bypass.auto_pathlock) = text == "true";
       if (text != "true" && text != "false") ignored = fmt::format("ctx['{}'] other than 'true' or 'false'", name);
     } else {
       ignored = fmt::format("ctx['{}']", name);

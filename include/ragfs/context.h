@@ -1,5 +1,7 @@
-// Context: the caller's identity, options and deadline for one FileSystem call. Deadline: the time at which a wait
-// ends.
+// Context: the caller's identity and rights, and how long its call may run. Deadline: the time at which a wait ends.
+//
+// A Context also applies to each nested call that a layer makes for the caller, on any path. An option that concerns
+// one call or one path is an argument of that call instead (call_options.h).
 //
 // The caller creates a Context and every layer receives it by const reference. It holds inputs only; a call reports
 // everything through its result. A default Context has no deadline and no restrictions.
@@ -49,38 +51,50 @@ inline int64_t Deadline::remaining_ns() const {
 class IntentLock;
 class LockExpiry;
 
+// The caller's rights on message queues. They cover every call that reads a file, including copies and batches.
+struct QueueAccess {
+  // If false, reading the file `dequeue`, which removes a message, fails with permission_denied.
+  bool may_dequeue = true;
+  // Reading the file `messages` fails with too_large if the result would be larger.
+  uint64_t max_listing_bytes = std::numeric_limits<uint64_t>::max();
+};
+
+// The locks under which a mutation runs. They act as a deadline that renewals extend: the backend's requests, including
+// its reads, stop once a lock is lost. Set by the library; other callers leave them null. Not owned.
+struct HeldLocks {
+  const LockExpiry* path_expiry = nullptr;  // of the path lock, if other processes share it
+  IntentLock* intent = nullptr;             // orders the mutation among those of other processes
+};
+
+// The layers that the caller opts out of. OpenViking sets these in the `ctx` argument of any call.
+struct LayerBypass {
+  // Read from the backend even if the object is cached. The result may still be stored in the cache.
+  bool cache = false;
+  // Mutate without taking the user-visible path lock. The cache still orders conflicting mutations internally.
+  bool auto_pathlock = false;
+};
+
 struct Context {
   // The caller's tenant; empty if there is none.
   std::string account;
   // A path-lock lease that must cover this call's mutations; empty if the caller holds none.
   std::string lease_ref;
-  // Bounds every wait made on behalf of the call.
-  Deadline deadline;
-  // Read from the backend even if the object is cached. The result may still be stored in the cache.
-  bool bypass_cache = false;
-  // Mutate without taking the user-visible path lock. The cache still orders conflicting mutations internally.
-  bool disable_auto_pathlock = false;
-
-  // If false, a read with side effects (a queuefs dequeue) fails with permission_denied.
-  bool allow_destructive_reads = true;
-
   // The subtree that the caller is confined to; "/" means no restriction. The caller must check that the paths of the
   // call are within it. Backends only ensure that symlinks do not lead out of it.
   // It is always a path in the tree of all mounts. For a mount at /local, a backend receives the path /local/a/f as
   // /a/f, but receives the root /local/a unchanged.
   Path root;
-  bool is_confined() const { return !root.view().is_root(); }
+  QueueAccess queues = {};
 
-  // Set by the library for the duration of a mutation: the expiry of its path lock, and the lock that orders it among
-  // the mutations of other processes. Not owned. A wrapper passes them on; other callers leave them null.
-  const LockExpiry* lock_expiry = nullptr;
-  IntentLock* intent_lock = nullptr;
-
-  // Reading the file `messages` of a queue fails with too_large if the result would be larger.
-  uint64_t max_queue_listing_bytes = std::numeric_limits<uint64_t>::max();
-
+  // Bounds every wait made on behalf of the call.
+  Deadline deadline;
   // Optional cancellation flag, set when the result is no longer needed. Not owned; must outlive the call.
   const std::atomic<bool>* cancelled = nullptr;
+  HeldLocks locks = {};
+
+  LayerBypass bypass = {};
+
+  bool is_confined() const { return !root.view().is_root(); }
 
   // Long operations check this between steps and fail with timeout when it returns true.
   bool should_stop() const {

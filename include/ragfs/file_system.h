@@ -329,7 +329,7 @@ struct FileSystemTraits {
   bool ripgrep_semantics = false;       // grep() without a filter skips hidden, ignored and binary files
   // Requests are slow round trips, but one request can list many directories; see read_dirs_below().
   bool recursive_listing = false;
-  // As in S3: mutations take several requests, so they need Context::intent_lock. Directories have no attributes.
+  // As in S3: mutations take several requests, so they need Context::locks.intent. Directories have no attributes.
   bool object_store = false;
   bool database = false;                   // each call runs a statement, and a batch of reads needs only one
   bool listings_include_versions = false;  // listings set FileInfo::version_hash

@@ -102,7 +102,7 @@ TEST(ClientLocks, RemoveKeepsConcurrentlyCreatedFile) {
   std::optional<LeaseManager::Hold> writer =
       std::move(*client->locks().leases().hold({{"/local/d/new", false, {}}}, 0));
   Context within_lock;
-  within_lock.disable_auto_pathlock = true;
+  within_lock.bypass.auto_pathlock = true;
   PausePoints::set_handler("lock_files.listed",
                            [&] { (void)client->writer().write(within_lock, "/local/d/new", "kept"); });
   const auto removed = client->writer().remove(Context(), "/local/d", false);

@@ -41,7 +41,7 @@ bool creates_parents(const Context& ctx, const ResolvedPath& location) {
 
 // For creating a parent that the backend has reported as missing. The cache may not have noticed an outside removal.
 Context without_cache(Context ctx) {
-  ctx.bypass_cache = true;
+  ctx.bypass.cache = true;
   return ctx;
 }
 

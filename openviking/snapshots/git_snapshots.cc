@@ -161,7 +161,7 @@ ClientResult<bool> changes_any(GitStore& store, const GitCommit& commit, const s
 ClientResult<GitSnapshots> GitSnapshots::open(Client& client, const Context& ctx) {
   if (auto valid = check_git_account(ctx.account); !valid) return std::unexpected(std::move(valid.error()));
   Context uncached = ctx;  // the cache may not show a recent change by another program
-  uncached.bypass_cache = true;
+  uncached.bypass.cache = true;
   const GitOptions& options = client.options().git;
   if constexpr (feature::kS3.built) {
     if (options.s3) {
@@ -345,7 +345,7 @@ void GitSnapshots::write_back(RestoreResult& result) {
 }
 
 ClientResult<void> GitSnapshots::check_unlocked(const GitChanges& changes) {
-  if (!ctx_.lease_ref.empty() || ctx_.disable_auto_pathlock) return {};
+  if (!ctx_.lease_ref.empty() || ctx_.bypass.auto_pathlock) return {};
   for (const auto& [file, oid] : changes) {
     const Result<Path> path = Path::parse(client_path(file));
     // If the check fails, the write reports the error.

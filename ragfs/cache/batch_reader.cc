@@ -79,7 +79,7 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
     results[i] = std::move(payload);
   };
   for (size_t i = 0; i < paths.size(); ++i) {
-    if (ctx.bypass_cache || !mount_.serves(paths[i])) {
+    if (ctx.bypass.cache || !mount_.serves(paths[i])) {
       for_backend.push_back(i);
     } else if (std::optional<Bytes> payload = reads_.try_payload(mount_.cache_path(paths[i]))) {
       serve(i, *std::move(payload), /*waited=*/false);
@@ -141,7 +141,7 @@ std::vector<Result<FileInfo>> BatchReader::stat_many(const Context& ctx, std::sp
   Lookups lookups(mount_, reads_);
   for (size_t i = 0; i < paths.size(); ++i) {
     const PathView path = paths[i];
-    if (path.is_root() || ctx.bypass_cache || !mount_.serves(path)) {
+    if (path.is_root() || ctx.bypass.cache || !mount_.serves(path)) {
       for_backend.push_back(i);
     } else if (std::optional<FileInfo> info = reads_.try_stat(ctx, path)) {
       results[i] = *std::move(info);
@@ -183,7 +183,7 @@ std::vector<Result<FileInfo>> BatchReader::stat_many(const Context& ctx, std::sp
 std::vector<std::optional<std::vector<FileInfo>>> BatchReader::cached_listings(const Context& ctx,
                                                                                std::span<const PathView> paths) {
   std::vector<std::optional<std::vector<FileInfo>>> results(paths.size());
-  if (ctx.bypass_cache) return results;
+  if (ctx.bypass.cache) return results;
   std::vector<size_t> slots(paths.size(), kNoSlot);
   Lookups lookups(mount_, reads_);
   const auto serve = [&](size_t i, const CacheHit& hit, bool waited) {
@@ -221,7 +221,7 @@ std::vector<Result<std::vector<FileInfo>>> BatchReader::read_dir_many(const Cont
     }
   }
   load_all(executor_, mount_, for_backend, results, [&](size_t i) {
-    if (ctx.bypass_cache || !mount_.serves(paths[i])) {
+    if (ctx.bypass.cache || !mount_.serves(paths[i])) {
       results[i] = reads_.read_dir(ctx, paths[i], /*triggers_read_ahead=*/false);
     } else if (const Result<SharedListing> listing = reads_.load_listing(ctx, mount_.cache_path(paths[i]))) {
       results[i] = **listing;

@@ -55,7 +55,7 @@ CachedFileSystem::~CachedFileSystem() {
 
 FlaggedResult<void> CachedFileSystem::mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints hints) {
   // An object store rejects any other mode, even if the directory exists.
-  const bool may_skip = directories_.uses_known_paths() && mode == kDefaultDirMode && !ctx.bypass_cache;
+  const bool may_skip = directories_.uses_known_paths() && mode == kDefaultDirMode && !ctx.bypass.cache;
   if (may_skip && reads_.is_known_directory(ctx, path)) return fail_at(ErrorCode::already_exists, path);
   FlaggedResult<void> made = writes_.mkdir(ctx, path, mode, hints);
   // The error does not say whether the path is a directory. The stat finds out, for the next call.

@@ -77,7 +77,7 @@ FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, cons
     if (start.stamp.epoch == 0) return !rule_enabled(Rule::kNoJoinWithoutLog);
     return target.check_path(stamp) == Freshness::valid || !rule_enabled(Rule::kJoinChecksRecords);
   };
-  if (!ctx.bypass_cache && is_valid(start.stamp)) {
+  if (!ctx.bypass.cache && is_valid(start.stamp)) {
     const FlightKey key{tiers_.key_hash(target, kind) ^ range_hash, target.backend->identity_hash, target.path.text()};
     const int64_t max_age_ns = std::min(max_flight_age_ns, mount.max_flight_age_ns(target.path));
     auto entry = flights.enter(key, start.stamp, start.time_ns, max_age_ns, is_valid);

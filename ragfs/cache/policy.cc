@@ -134,15 +134,15 @@ CacheDecision MountPolicy::cache_policy(PathView path, CacheOp op, const Context
   decision.path_class = class_of(path);
   const bool reads = op == CacheOp::read || op == CacheOp::list;
   if (decision.path_class == CacheClass::negative_only) {
-    decision.may_hit = op == CacheOp::read && !ctx.bypass_cache;
+    decision.may_hit = op == CacheOp::read && !ctx.bypass.cache;
     decision.negative_ttl_ms = op == CacheOp::read ? config_.negative_ttl_ms : 0;
   }
   if (decision.path_class != CacheClass::cacheable) return decision;
-  decision.may_hit = op != CacheOp::write && !ctx.bypass_cache;
+  decision.may_hit = op != CacheOp::write && !ctx.bypass.cache;
   decision.may_fill = op != CacheOp::stat;  // a stat uses the entries of files and listings
   decision.max_bytes = op == CacheOp::list ? config_.max_listing_bytes : config_.max_file_size_bytes;
   decision.preferred = op == CacheOp::list || is_listed(config_.preferred_names);
-  decision.may_prefetch = reads && !ctx.bypass_cache && !is_below_any(no_prefetch_, path);
+  decision.may_prefetch = reads && !ctx.bypass.cache && !is_below_any(no_prefetch_, path);
   if (config_.negative_ttl_ms != 0 && op == CacheOp::read && is_listed(config_.negative_names))
     decision.negative_ttl_ms = config_.negative_ttl_ms;
   return decision;

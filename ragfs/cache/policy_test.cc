@@ -100,7 +100,7 @@ TEST(MountPolicy, DecisionFollowsThePathClass) {
 TEST(MountPolicy, BypassCacheForbidsHitsButAllowsFills) {
   const MountPolicy policy = policy_of({});
   Context ctx;
-  ctx.bypass_cache = true;
+  ctx.bypass.cache = true;
   const CacheDecision decision = decide(policy, "/a/f", CacheOp::read, ctx);
   EXPECT_FALSE(decision.may_hit);
   EXPECT_FALSE(decision.may_prefetch);

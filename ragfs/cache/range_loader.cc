@@ -23,7 +23,7 @@ std::optional<ReadRange> RangeLoader::range_to_fill(const Context& ctx, const Ca
   constexpr uint64_t kMaxBytes = uint64_t{1} << 62;  // no file is larger, and sums cannot overflow
   const BlockConfig& blocks = mount_.blocks();
   const std::optional<ReadRange> unchanged = range.is_whole() ? std::optional(ReadRange()) : std::nullopt;
-  if (ctx.bypass_cache || (range.is_whole() && !blocks.enabled())) return unchanged;
+  if (ctx.bypass.cache || (range.is_whole() && !blocks.enabled())) return unchanged;
   const CacheDecision policy = mount_.policy().cache_policy(target.path, CacheOp::read, ctx);
   if (!policy.may_fill || range.offset >= kMaxBytes || hints_.get(unfillable_hint(target)) != 0) return unchanged;
 
@@ -52,7 +52,7 @@ Result<FileContent> RangeLoader::load(const Context& ctx, const CachePath& targe
   if (!filled) return read_exactly();
   Result<FileContent> content = fills_.read_file(ctx, mount_, target, *filled);
   const bool is_missing = !content && content.error().code == ErrorCode::not_found;
-  if (is_missing && !ctx.bypass_cache) ancestors_.on_not_found(ctx, target);
+  if (is_missing && !ctx.bypass.cache) ancestors_.on_not_found(ctx, target);
   // A flight may be older than an outside change that the caller knows of.
   if (content && !check_expected_version(target.path, range, content->meta.version)) return read_exactly();
   if (range.is_whole() && filled->is_whole()) return content;

@@ -38,7 +38,7 @@ Result<Bytes> ReadPath::read(const Context& ctx, PathView path, uint64_t offset,
 }
 
 Result<FileContent> ReadPath::read_range(const Context& ctx, PathView path, const ReadRange& range) {
-  if (!ctx.bypass_cache && mount_.may_hit(path)) {
+  if (!ctx.bypass.cache && mount_.may_hit(path)) {
     std::optional<CacheHit> hit = try_find(mount_.cache_path(path), ObjectKind::file);
     if (hit && has_expected_version(*hit, range) && !verifier_.defers_hit())
       return serve(path, {std::move(hit)}, range);
@@ -47,7 +47,7 @@ Result<FileContent> ReadPath::read_range(const Context& ctx, PathView path, cons
 }
 
 std::optional<Bytes> ReadPath::try_read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
-  if (ctx.bypass_cache || !mount_.may_hit(path)) return std::nullopt;
+  if (ctx.bypass.cache || !mount_.may_hit(path)) return std::nullopt;
   std::optional<Bytes> data = try_payload(mount_.cache_path(path));
   if (!data || verifier_.defers_hit()) return std::nullopt;  // the comparison of a sampled hit would block
   if (offset != 0 || size != 0) data = slice_to_range(*std::move(data), offset, size);
@@ -58,7 +58,7 @@ std::optional<Bytes> ReadPath::try_read(const Context& ctx, PathView path, uint6
 Result<FileContent> ReadPath::read_blocking(const Context& ctx, PathView path, const ReadRange& range) {
   const CachePath target = mount_.cache_path(path);
   if (!mount_.serves(path)) return read_uncached(ctx, target, range);
-  if (ctx.bypass_cache) {
+  if (ctx.bypass.cache) {
     mount_.counters().add(CacheCounter::bypass);
     return load_range(ctx, target, range);
   }
@@ -141,7 +141,7 @@ Result<FileContent> ReadPath::load_range(const Context& ctx, const CachePath& ta
 }
 
 Result<void> ReadPath::check_responsive(const Context& ctx, const CachePath& target) {
-  if (!is_remote(mount_.backend().traits()) || ctx.bypass_cache || !mount_.serves(target.path)) return {};
+  if (!is_remote(mount_.backend().traits()) || ctx.bypass.cache || !mount_.serves(target.path)) return {};
   if (target.make_current(ctx.deadline) || !mount_.identity()->coordinator->is_record_overdue()) return {};
   Context bounded = ctx;
   bounded.deadline = Deadline::earlier(ctx.deadline, Deadline::in_ms(kResponseTimeoutMs));
@@ -269,7 +269,7 @@ Result<std::vector<FileInfo>> ReadPath::read_dir(const Context& ctx, PathView pa
   }
   Result<SharedListing> listing = list(ctx, path);  // complete despite `options`, because other callers share it
   if (!listing) return std::unexpected(std::move(listing.error()));
-  if (read_ahead_ != nullptr && triggers_read_ahead && !ctx.bypass_cache) {
+  if (read_ahead_ != nullptr && triggers_read_ahead && !ctx.bypass.cache) {
     read_ahead_->on_listing(path, *listing, options);
   }
   return **listing;
@@ -277,7 +277,7 @@ Result<std::vector<FileInfo>> ReadPath::read_dir(const Context& ctx, PathView pa
 
 std::optional<std::vector<FileInfo>> ReadPath::try_read_dir(const Context& ctx, PathView path,
                                                             const ReadDirOptions& options) {
-  if (ctx.bypass_cache || !mount_.serves(path)) return std::nullopt;
+  if (ctx.bypass.cache || !mount_.serves(path)) return std::nullopt;
   const std::optional<CacheHit> hit = try_find(mount_.cache_path(path), ObjectKind::listing);
   if (!hit) return std::nullopt;
   const std::optional<ListingView> view = ListingView::parse(hit->envelope.payload);
@@ -293,7 +293,7 @@ std::optional<std::vector<FileInfo>> ReadPath::try_read_dir(const Context& ctx, 
 
 Result<SharedListing> ReadPath::list(const Context& ctx, PathView path) {
   const CachePath target = mount_.cache_path(path);
-  if (ctx.bypass_cache) {
+  if (ctx.bypass.cache) {
     mount_.counters().add(CacheCounter::bypass);
     return replies_.read_dir(ctx, target);
   }
@@ -366,7 +366,7 @@ Result<FileInfo> ReadPath::stat(const Context& ctx, PathView path) {
 }
 
 Result<FileInfo> ReadPath::load_stat(const Context& ctx, PathView path) {
-  mount_.counters().add(ctx.bypass_cache ? CacheCounter::bypass : CacheCounter::stat_miss);
+  mount_.counters().add(ctx.bypass.cache ? CacheCounter::bypass : CacheCounter::stat_miss);
   const CachePath target = mount_.cache_path(path);
   if (may_answer_stat(ctx, path)) {
     if (CachedStat listed = ancestors_.fetch(ctx, target)) return *std::move(listed);
@@ -388,7 +388,7 @@ Result<bool> ReadPath::exists(const Context& ctx, PathView path) {
     count_stat_hit(cached.waited);
     return cached.answer->has_value();
   }
-  mount_.counters().add(ctx.bypass_cache ? CacheCounter::bypass : CacheCounter::stat_miss);
+  mount_.counters().add(ctx.bypass.cache ? CacheCounter::bypass : CacheCounter::stat_miss);
   if (may_answer_stat(ctx, path)) {
     if (const CachedStat listed = ancestors_.fetch(ctx, target)) return listed->has_value();
   }

@@ -134,7 +134,7 @@ class ReadPath {
   // backend call per file.
   std::optional<ListedVersion> listed_version(const Context& ctx, const CachePath& target);
   bool may_answer_stat(const Context& ctx, PathView path) const {
-    return (!path.is_root() || directories_.includes_root()) && !ctx.bypass_cache && mount_.serves(path);
+    return (!path.is_root() || directories_.includes_root()) && !ctx.bypass.cache && mount_.serves(path);
   }
 
   MountState& mount_;

@@ -14,7 +14,7 @@ namespace {
 
 constexpr size_t kMaxChangedChildren = 100;  // more are replaced by their directory
 
-Reach reach_of(const Context& ctx) { return ctx.bypass_cache ? Reach::provider : Reach::memory; }
+Reach reach_of(const Context& ctx) { return ctx.bypass.cache ? Reach::provider : Reach::memory; }
 
 // The children of `directory` whose name, kind or version is in only one of the listings.
 std::vector<Path> changed_children(PathView directory, const ListingView& cached,
@@ -58,7 +58,7 @@ bool are_new_directories(const std::vector<Path>& changed, const ListingView& ca
 ReadStart ReplyChecker::begin(const Context& ctx, const CachePath& target) const {
   // A miss in a local directory is too cheap for the comparison, and inotify reports the changes there.
   const FileSystemTraits& traits = mount_.backend().traits();
-  const bool is_worthwhile = ctx.bypass_cache || is_remote(traits) || traits.database;
+  const bool is_worthwhile = ctx.bypass.cache || is_remote(traits) || traits.database;
   if (!is_worthwhile || !mount_.serves(target.path)) return {};
   return domain_.fills().begin_fill(target, ctx.deadline);
 }

@@ -162,7 +162,7 @@ class TreeWalker::CachedSource : public WalkSource {
  private:
   // True once per root, if the walk uses the cache.
   bool begins_first_walk(PathView root) {
-    if (ctx().bypass_cache || !mount_.serves(root)) return false;
+    if (ctx().bypass.cache || !mount_.serves(root)) return false;
     const CachePath target = mount_.cache_path(root);
     const uint64_t key = hash64(target.path.text(), ~target.backend->absence_seed);
     if (walker_.hints_.get(key) != 0) return false;
@@ -193,7 +193,7 @@ class TreeWalker::CachedSource : public WalkSource {
   Listings fetch_below(PathView dir, const ListingRange& range) {
     Listings listings = walker_.fills_.read_dirs_below(ctx(), mount_, dir, range);
     for (const DirectoryListing& listing : listings) {
-      if (!ctx().bypass_cache && mount_.serves(listing.path)) mount_.counters().add(CacheCounter::directory_miss);
+      if (!ctx().bypass.cache && mount_.serves(listing.path)) mount_.counters().add(CacheCounter::directory_miss);
     }
     return listings;
   }
@@ -278,7 +278,7 @@ Result<std::vector<TreeEntry>> TreeWalker::tree(const Context& ctx, PathView pat
   if (!mount_.enabled() && mount_.backend().traits().database) return mount_.backend().tree(ctx, path, options);
   CachedSource source(*this, ctx);
   // ReadAhead prefetches the abstracts of the first `wanted` directories of the result.
-  const size_t wanted = read_ahead_ != nullptr && !ctx.bypass_cache ? read_ahead_->begin_tree(path) : 0;
+  const size_t wanted = read_ahead_ != nullptr && !ctx.bypass.cache ? read_ahead_->begin_tree(path) : 0;
   if (wanted == 0) return walk_tree(source, path, options);
   std::vector<Path> directories;
   const auto note = [&](const TreeEntry& entry) {
@@ -305,7 +305,7 @@ Result<void> TreeWalker::walk(const Context& ctx, PathView root, const WalkRules
 
 bool TreeWalker::try_tree(const Context& ctx, PathView path, const TreeOptions& options, const TreeSink& sink) {
   const bool is_empty = options.node_limit == uint64_t{0} || options.level_limit == uint64_t{0};
-  if (ctx.bypass_cache || is_empty || options.sibling_order) return false;
+  if (ctx.bypass.cache || is_empty || options.sibling_order) return false;
   PinnedTree tree(mount_, reads_, options);
   if (!tree.pin(path)) return false;
   tree.count_hits();
@@ -337,20 +337,20 @@ Result<GlobPage> TreeWalker::glob(const Context& ctx, PathView path, std::string
 Result<void> TreeWalker::grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) {
   const FileSystemTraits& traits = mount_.backend().traits();
   // A fill takes one statement per file, so a database's batches are faster if the cache cannot be used.
-  const bool prefers_backend = traits.database && (ctx.bypass_cache || !mount_.serves(path));
+  const bool prefers_backend = traits.database && (ctx.bypass.cache || !mount_.serves(path));
   if ((options.decoder != nullptr ? cached_encrypted_grep_ : cached_grep_) && !prefers_backend) {
     SearchSource source(*this, ctx, SearchSource::Mode::fill);
     return walk_grep(source, path, options, sink);
   }
   if (!traits.ripgrep_semantics) return mount_.backend().grep(ctx, path, options, sink);
   // A local directory has no batches, so each hit saves a read.
-  const bool uses_hits = expects_memory_hits_ && !ctx.bypass_cache && mount_.enabled();
+  const bool uses_hits = expects_memory_hits_ && !ctx.bypass.cache && mount_.enabled();
   SearchSource source(*this, ctx, uses_hits ? SearchSource::Mode::no_fill : SearchSource::Mode::uncached);
   return walk_grep(source, path, options, sink);
 }
 
 std::optional<Bytes> TreeWalker::try_read_for_grep(const Context& ctx, PathView path) {
-  if (ctx.bypass_cache || !mount_.may_hit(path)) return std::nullopt;
+  if (ctx.bypass.cache || !mount_.may_hit(path)) return std::nullopt;
   const CachePath target = mount_.cache_path(path);
   std::optional<Bytes> payload = reads_.try_payload(target);
   if (payload) reads_.count_hit(path, *payload, /*waited=*/false, /*triggers_read_ahead=*/false);

@@ -129,7 +129,7 @@ class WritePath::Write {
   R call_under_locks(std::span<const Change> changes, const Call& call_backend) {
     if (const Result<void> held = check_lock(ctx_); !held) return fail_all<R>(changes.size(), held.error());
     std::optional<Context> locked;
-    if (mutation_.intent_lock() != nullptr) locked.emplace(ctx_).intent_lock = mutation_.intent_lock();
+    if (mutation_.intent_lock() != nullptr) locked.emplace(ctx_).locks.intent = mutation_.intent_lock();
     R result = call_backend(locked ? *locked : ctx_);
     if (check_lock(ctx_)) return result;
     // The change may have come before or after those of the lock's next holder.
@@ -151,7 +151,7 @@ class WritePath::Write {
     is_lock_file_ = changes.size() == 1 && is_lock_file_name(changes.front().path.name());
     if (adds_entry || (is_lock_file_ && writes_.directories_.uses_known_paths())) {
       listings_.emplace(writes_.mount_, writes_.domain_, changes.front().path);
-      if (adds_entry && !ctx_.bypass_cache) collect_hints(changes.front().path);
+      if (adds_entry && !ctx_.bypass.cache) collect_hints(changes.front().path);
     }
     const bool has_content = std::ranges::any_of(changes, [](const Change& one) { return one.content.has_value(); });
     return mutation_.begin(has_content || proves_existence || listings_.has_value(), deadline);

@@ -128,7 +128,7 @@ void Session::report_config_warnings(std::string_view command) {
 Context Session::context() const {
   Context context;
   if (options_.timeout_s > 0) context.deadline = Deadline::in_ms(std::llround(options_.timeout_s * 1000));
-  context.bypass_cache = options_.bypass_cache;
+  context.bypass.cache = options_.bypass_cache;
   context.cancelled = &stop_flag();
   return context;
 }

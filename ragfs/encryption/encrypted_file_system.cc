@@ -62,7 +62,7 @@ Result<WriteResult> plaintext_copy_result(Result<WriteResult> result) {
 
 Context bypassing_cache(const Context& ctx) {
   Context uncached = ctx;
-  uncached.bypass_cache = true;
+  uncached.bypass.cache = true;
   return uncached;
 }
 

@@ -71,7 +71,7 @@ Result<RootKeyId> KeyRecord::sealing_key(Deadline deadline) {
   if (key == recorded_.load()) return key;
   Context ctx;  // not the caller's, which may be confined to a subtree
   ctx.deadline = deadline;
-  ctx.bypass_cache = true;
+  ctx.bypass.cache = true;
   for (int attempt = 0; attempt < kMaxRecordAttempts; ++attempt) {
     const Result<bool> recorded = try_record(ctx, key);
     if (!recorded) return std::unexpected(recorded.error());

@@ -13,7 +13,7 @@ enum class Unusual : uint8_t { absence, directory, anything_but_a_file };
 
 inline Result<FileInfo> stat_confirming(Unusual unusual, FileSystem& fs, const Context& ctx, PathView path) {
   Context uncached = ctx;
-  uncached.bypass_cache = true;
+  uncached.bypass.cache = true;
   const bool confirms_absence = unusual != Unusual::directory;
   const bool confirms_directory = unusual != Unusual::absence;
   // An ordinary stat may reach the backend, and a confirmation would then be a second request.
@@ -27,9 +27,9 @@ inline Result<FileInfo> stat_confirming(Unusual unusual, FileSystem& fs, const C
 // because another program may have replaced a cached file by a directory.
 inline Result<FileInfo> stat_for_lock(FileSystem& fs, const Context& ctx, PathView path) {
   std::optional<FileInfo> cached = fs.try_stat(ctx, path);
-  if (cached && (cached->is_dir() || ctx.disable_auto_pathlock)) return *std::move(cached);
+  if (cached && (cached->is_dir() || ctx.bypass.auto_pathlock)) return *std::move(cached);
   Context uncached = ctx;
-  uncached.bypass_cache = true;
+  uncached.bypass.cache = true;
   return fs.stat(uncached, path);
 }
 

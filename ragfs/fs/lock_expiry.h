@@ -32,15 +32,17 @@ class LockExpiry {
 };
 
 // Never expires if the call holds no shared path lock.
-inline Deadline lock_deadline(const Context& ctx) {
-  return ctx.lock_expiry != nullptr ? ctx.lock_expiry->get() : Deadline::never();
+inline Deadline lock_deadline(const HeldLocks& locks) {
+  return locks.path_expiry != nullptr ? locks.path_expiry->get() : Deadline::never();
 }
 
 // Errors: lock_conflict if the call's path lock has expired.
 // If it is inlined in a sanitizer build, GCC 12 gives a false -Warray-bounds warning.
-[[gnu::noinline]] inline Result<void> check_lock(const Context& ctx) {
-  if (!lock_deadline(ctx).expired()) return {};
+[[gnu::noinline]] inline Result<void> check_lock(const HeldLocks& locks) {
+  if (!lock_deadline(locks).expired()) return {};
   return fail_client_safe(ErrorCode::lock_conflict, "the operation was stopped, because its path lock has expired");
 }
+
+inline Result<void> check_lock(const Context& ctx) { return check_lock(ctx.locks); }
 
 }  // namespace ragfs

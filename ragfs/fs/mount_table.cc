@@ -38,7 +38,7 @@ constexpr uint64_t kMaxUnspooledCopyBytes = 16 << 20;
 // Copies a file in bounded memory. It passes through a spool, because a DataSource must be as fast as a local file.
 Result<WriteResult> copy_through_spool(FileSystem& fs, Context ctx, PathView from, PathView to) {
   constexpr uint64_t kChunkBytes = 8 << 20;
-  ctx.bypass_cache = true;
+  ctx.bypass.cache = true;
   FileReader reader(fs, from);
   Spool spool(SpoolOptions{.fallback_bytes = UINT64_MAX});
   while (true) {
@@ -456,7 +456,7 @@ Result<WriteResult> MountTable::copy(const Context& ctx, PathView from, PathView
     if (info && !info->is_dir() && info->size > kMaxUnspooledCopyBytes) return copy_through_spool(*this, ctx, from, to);
   }
   Context uncached = ctx;
-  uncached.bypass_cache = true;  // a copy of an outdated entry would last
+  uncached.bypass.cache = true;  // a copy of an outdated entry would last
   return FileSystem::copy(uncached, from, to);
 }
 

@@ -1,7 +1,7 @@
 // Compares the files of two trees, for the mirror, `import` and `export`.
 //
 // The times of the two trees are never compared, only the plaintext. A file that still has the version recorded in the
-// DigestCache is compared by its digest, so it is not downloaded. If a tree has a cache, set Context::bypass_cache.
+// DigestCache is compared by its digest, so it is not downloaded. If a tree has a cache, set Context::bypass.cache.
 // Thread safety: all functions may be called from any thread.
 #pragma once
 

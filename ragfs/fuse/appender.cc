@@ -83,7 +83,7 @@ Result<void> Appender::resolve(PathView path) {
   if (!in_doubt_ || in_doubt_->method == Method::give_up) return {};
   Request& request = *in_doubt_;
   Context ctx = call_context(request.stored.size + request.data.size());
-  ctx.bypass_cache = true;
+  ctx.bypass.cache = true;
   const Result<FileContent> tail = tree_.fs().read_range(ctx, path, {request.stored.size, kMaxTailBytes});
   if (is_missing(tail) || failed_with(tail, ErrorCode::is_a_directory)) {
     if (request.method == Method::append) request.method = Method::give_up;  // the data may have moved with the file
@@ -132,7 +132,7 @@ Result<bool> Appender::may_be_successor(PathView path, const FileInfo& before, c
   if (!old_start) return std::unexpected(old_start.error());
   if (old_start->empty()) return true;
   Context ctx = call_context(now.size);
-  ctx.bypass_cache = true;
+  ctx.bypass.cache = true;
   const Result<FileContent> start = tree_.fs().read_range(ctx, path, {.size = old_start->size()});
   if (!start) return std::unexpected(start.error());
   return start->data.view() != old_start->view();

@@ -124,7 +124,7 @@ Result<std::string> StoredFile::version(PathView path) {
   if (state_ != State::current) return changed();
   if (!version_.empty()) return version_;
   Context ctx = call_context();
-  ctx.bypass_cache = true;
+  ctx.bypass.cache = true;
   const Result<FileContent> start = tree_.fs().read_range(ctx, path, {.size = 1});
   if (!start && !was_replaced(start)) return std::unexpected(start.error());
   if (!start || !is_same_version(info_, file_info_of(start->meta))) return changed();

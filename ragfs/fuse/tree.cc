@@ -64,7 +64,7 @@ Result<FileInfo> Tree::stat(PathView path) {
 
 Result<FileInfo> Tree::stat_uncached(PathView path) {
   Context ctx = call_context();
-  ctx.bypass_cache = true;
+  ctx.bypass.cache = true;
   return fs().stat(ctx, path);
 }
 

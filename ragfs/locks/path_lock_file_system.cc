@@ -141,7 +141,7 @@ FlaggedResult<void> PathLockFileSystem::touch(const Context& ctx, PathView path)
 FlaggedResult<void> PathLockFileSystem::rename(const Context& ctx, PathView from, PathView to,
                                                const VersionCondition& condition) {
   PathLockKind kind = PathLockKind::exact;
-  if (!ctx.disable_auto_pathlock) {
+  if (!ctx.bypass.auto_pathlock) {
     const Result<FileInfo> source = stat_for_lock(*inner_, ctx, from);
     if (source && source->is_dir()) kind = PathLockKind::subtree;
   }

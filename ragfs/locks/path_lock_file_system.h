@@ -1,7 +1,7 @@
 // PathLockFileSystem: takes the user-visible path lock around each mutation.
 //
 // remove_all and the rename of a directory lock the subtree. Other mutations lock their exact paths; a copy locks only
-// its target. mkdir, chmod, ensure_parent_dirs and reads take no lock, nor do calls with ctx.disable_auto_pathlock. A
+// its target. mkdir, chmod, ensure_parent_dirs and reads take no lock, nor do calls with ctx.bypass.auto_pathlock. A
 // call with ctx.lease_ref takes no lock either, but fails unless that lease covers its paths. automatic_locks.h
 // has the paths that are never locked.
 //

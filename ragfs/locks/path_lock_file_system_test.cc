@@ -66,7 +66,7 @@ TEST_F(PathLockFileSystemTest, SkipsInternalFilesControlMountsAndDisabledCalls) 
   const LeaseRef root = lease_on("/", PathLockKind::subtree);
   EXPECT_TRUE(fs.write(ctx, at("/jobs/q/enqueue"), "m", 0, WriteFlag::create));
   EXPECT_FALSE(needs_automatic_lock(ctx, inner->traits(), at("/d/.path.ovlock")));
-  ctx.disable_auto_pathlock = true;
+  ctx.bypass.auto_pathlock = true;
   EXPECT_TRUE(fs.write(ctx, at("/d/f"), "y", 0, WriteFlag::create));
 }
 

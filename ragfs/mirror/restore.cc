@@ -48,7 +48,7 @@ class Restorer {
   Restorer(const Context& ctx, const RestoreTrees& trees, PathView root, const RestoreOptions& options,
            const std::function<void(const RestoredPath&)>& report)
       : ctx_(ctx), trees_(trees), root_(root), options_(options), report_(report) {
-    ctx_.bypass_cache = true;
+    ctx_.bypass.cache = true;
   }
 
   Result<void> run() {

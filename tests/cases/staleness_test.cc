@@ -240,9 +240,9 @@ TEST_P(CaseD28, FreshMetadataDoesNotRevalidateOldData) {
   put_in_backend("/f", "new");
   EXPECT_EQ(list("/"), "f");
   (void)stat_size("/f");
-  Context bypass;
-  bypass.bypass_cache = true;
-  ASSERT_TRUE(cached->stat(bypass, path_of("/f")));
+  Context uncached;
+  uncached.bypass.cache = true;
+  ASSERT_TRUE(cached->stat(uncached, path_of("/f")));
   clock.advance_ms(100);
   EXPECT_EQ(list("/"), "f");
   EXPECT_EQ(read("/f"), "new");

@@ -215,10 +215,10 @@ TEST_F(Batches, BypassCacheReadsTheBackend) {
   put_all(paths);
   (void)cached->read_many(ctx, views(paths));
   ASSERT_TRUE(backend->write(ctx, paths[0], "behind the cache", 0, WriteFlag::create));
-  Context bypass;
-  bypass.bypass_cache = true;
-  EXPECT_EQ(text_of(cached->read_many(bypass, views(paths))[0]), "behind the cache");
-  const auto infos = cached->stat_many(bypass, views(paths));
+  Context uncached;
+  uncached.bypass.cache = true;
+  EXPECT_EQ(text_of(cached->read_many(uncached, views(paths))[0]), "behind the cache");
+  const auto infos = cached->stat_many(uncached, views(paths));
   ASSERT_TRUE(infos[0]);
   EXPECT_EQ(infos[0]->size, std::string("behind the cache").size());
 }

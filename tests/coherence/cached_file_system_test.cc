@@ -202,9 +202,9 @@ TEST_F(CachedFileSystemTest, BypassCacheReadsTheBackendAndFills) {
   ASSERT_TRUE(write("/f", "cached"));
   put_in_backend("/f", "changed behind");
   EXPECT_EQ(read("/f"), "cached");
-  Context bypass;
-  bypass.bypass_cache = true;
-  EXPECT_EQ(text_of(cached->read(bypass, path_of("/f"), 0, 0)), "changed behind");
+  Context uncached;
+  uncached.bypass.cache = true;
+  EXPECT_EQ(text_of(cached->read(uncached, path_of("/f"), 0, 0)), "changed behind");
   EXPECT_EQ(read("/f"), "changed behind");
 }
 

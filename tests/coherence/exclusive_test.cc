@@ -53,7 +53,7 @@ class Exclusive : public Scans {
     return hooked;
   }
 
-  const Context bypass{.bypass_cache = true};
+  const Context uncached{.bypass = {.cache = true}};
 };
 
 TEST_F(Exclusive, OldEntriesAreServedAndThenCheckedOnceForADay) {
@@ -145,7 +145,7 @@ TEST_F(Exclusive, ANewDirectoryCountsOnlyIfItIsProvenForeign) {
   const auto alarms_after = [&](std::initializer_list<std::string_view> names) {
     EXPECT_TRUE(cached->read_dir(ctx, PathView()));
     for (const std::string_view name : names) put(*store, at(name), "x");
-    EXPECT_TRUE(cached->read_dir(bypass, PathView()));
+    EXPECT_TRUE(cached->read_dir(uncached, PathView()));
     return alarms();
   };
   hooked->set_after([&](std::string_view operation, PathView) {
@@ -167,14 +167,14 @@ TEST_F(Exclusive, AWriteDuringAListingExplainsOnlyItsOwnSubdirectory) {
       if (operation == "read_dir" && std::exchange(is_first, false)) put(*cached, written, "x");
       return std::optional<Error>();
     });
-    EXPECT_TRUE(cached->read_dir(bypass, parent));
+    EXPECT_TRUE(cached->read_dir(uncached, parent));
     hooked->set_before({});
   };
   ASSERT_TRUE(cached->read_dir(ctx, parent));
   list_during_write_of(at("/r/g00/ours/below/f"));
   EXPECT_EQ(alarms(), 0U);
 
-  ASSERT_TRUE(cached->read_dir(bypass, parent));
+  ASSERT_TRUE(cached->read_dir(uncached, parent));
   EXPECT_EQ(text(file(5)), "old");
   ASSERT_TRUE(store->remove_all(ctx, at("/r/g00/d1")));
   list_during_write_of(at("/r/g00/ours/below/g"));
@@ -187,7 +187,7 @@ TEST_F(Exclusive, AReadThatBypassesTheCacheAnnouncesWhatItFinds) {
   read_files(0, 2);
   for (const size_t size : {0, 1}) {  // the whole file, and a range
     put(*store, file(size), "new");
-    ASSERT_TRUE(cached->read(bypass, file(size), 0, size));
+    ASSERT_TRUE(cached->read(uncached, file(size), 0, size));
     EXPECT_EQ(alarms(), size + 1);
   }
 }
@@ -305,9 +305,9 @@ TEST_F(Exclusive, NoMutationReliesOnAnOldEntry) {
 TEST_F(Exclusive, InEveryModeAReplyInvalidatesWhatItContradicts) {
   const Path path = file(0);
   const std::vector<std::function<void()>> calls = {
-      [&] { (void)cached->stat(bypass, path); }, [&] { (void)cached->read(bypass, path, 0, 0); },
-      [&] { (void)cached->read(bypass, path, 1, 1); }, [&] { (void)cached->version(ctx, path); },
-      [&] { (void)cached->read_dir(bypass, path.view().parent()); }};
+      [&] { (void)cached->stat(uncached, path); }, [&] { (void)cached->read(uncached, path, 0, 0); },
+      [&] { (void)cached->read(uncached, path, 1, 1); }, [&] { (void)cached->version(ctx, path); },
+      [&] { (void)cached->read_dir(uncached, path.view().parent()); }};
   for (size_t i = 0; i < 2 * calls.size(); ++i) {
     config.exclusive = i % 2 == 0;
     create_tree(2);

@@ -80,9 +80,9 @@ TEST_F(NegativeTest, OtherErrorsAreNotCached) {
 TEST_F(NegativeTest, BypassCacheIgnoresIt) {
   EXPECT_EQ(read("/.abstract.md"), "ERROR not_found");
   put_in_backend("/.abstract.md", "behind");
-  Context bypass;
-  bypass.bypass_cache = true;
-  EXPECT_EQ(text_of(cached->read(bypass, path_of("/.abstract.md"), 0, 0)), "behind");
+  Context uncached;
+  uncached.bypass.cache = true;
+  EXPECT_EQ(text_of(cached->read(uncached, path_of("/.abstract.md"), 0, 0)), "behind");
 }
 
 struct Creation {

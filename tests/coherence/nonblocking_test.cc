@@ -108,9 +108,9 @@ TEST_F(NonBlocking, MissesIfTheCacheIsOffOrBypassed) {
   put_in_backend("/a.md", "hello");
   warm_up("/a.md");
   ASSERT_EQ(read_nonblocking("/a.md"), "hello");
-  Context bypass = ctx;
-  bypass.bypass_cache = true;
-  EXPECT_FALSE(cached->try_read(bypass, path_of("/a.md")));
+  Context uncached = ctx;
+  uncached.bypass.cache = true;
+  EXPECT_FALSE(cached->try_read(uncached, path_of("/a.md")));
   cached->set_enabled(false);
   EXPECT_EQ(read_nonblocking("/a.md"), "(nothing)");
   EXPECT_FALSE(backend->try_read(ctx, path_of("/a.md"))) << "backends do not support non-blocking reads";
@@ -247,9 +247,9 @@ TEST_F(NonBlockingTree, IsNeverStale) {
 TEST_F(NonBlockingTree, MissesIfTheCacheIsOffOrBypassed) {
   warm_up_tree();
   ASSERT_NE(try_tree("/"), "(nothing)");
-  ctx.bypass_cache = true;
+  ctx.bypass.cache = true;
   EXPECT_EQ(try_tree("/"), "(nothing)");
-  ctx.bypass_cache = false;
+  ctx.bypass.cache = false;
   cached->set_enabled(false);
   EXPECT_EQ(try_tree("/"), "(nothing)");
 }

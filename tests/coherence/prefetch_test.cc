@@ -285,11 +285,11 @@ INSTANTIATE_TEST_SUITE_P(
     [](const auto& info) { return info.param.name; });
 
 TEST_F(Prefetch, BypassedReadsGlobsAndBatchesDoNotTrigger) {
-  Context bypass;
-  bypass.bypass_cache = true;
-  (void)cached->read_dir(bypass, path_of("/r"));
+  Context uncached;
+  uncached.bypass.cache = true;
+  (void)cached->read_dir(uncached, path_of("/r"));
   (void)cached->read_internal_dir(ctx, path_of("/r"));
-  ASSERT_TRUE(cached->tree(bypass, path_of("/r"), {}));
+  ASSERT_TRUE(cached->tree(uncached, path_of("/r"), {}));
   ASSERT_TRUE(cached->glob(ctx, path_of("/r"), "**/*.md", {}));
   const std::vector<Path> files = {path_of("/r/a/.overview.md"), path_of("/r/b/.overview.md")};
   for (int i = 0; i < 2; ++i) (void)cached->read_many(ctx, std::vector<PathView>(files.begin(), files.end()));

@@ -183,9 +183,9 @@ TEST_F(WriteContext, ConcurrentReadsMatchTheBackend) {
 }
 
 TEST_F(WriteContext, OlderFillIsNotServed) {
-  const Context bypass{.bypass_cache = true};
+  const Context uncached{.bypass = {.cache = true}};
   auto armed = PausePoints::arm("fill.after_backend_read");
-  std::thread reader([&] { (void)cached->read(bypass, path_of(kPaths[1]), 0, 0); });
+  std::thread reader([&] { (void)cached->read(uncached, path_of(kPaths[1]), 0, 0); });
   ASSERT_TRUE(armed->wait_for_arrival());
   expect_all_written(write_all());
   armed.reset();

@@ -36,7 +36,7 @@ TEST(CustomBackend, IsMountedBehindTheCache) {
     EXPECT_LT(backend->reads, 10);
     ASSERT_EQ(kind(fs.write({}, P("/m/f"), "+new", 0, WriteFlag::append)), "ok");
     EXPECT_EQ(fs.read({}, P("/m/f"), 0, 0)->view(), "old+new");
-    EXPECT_EQ(kind(fs.read({.bypass_cache = true}, P("/m/throws"), 0, 0)), "internal");
+    EXPECT_EQ(kind(fs.read({.bypass = {.cache = true}}, P("/m/throws"), 0, 0)), "internal");
   }
 }
 

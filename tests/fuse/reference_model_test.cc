@@ -92,7 +92,7 @@ class MountTest : public ::testing::TestWithParam<std::string> {
   static Name name_of(const std::string& name) { return {NodeTable::kRootId, name}; }
   static Path path_of(const std::string& name) { return Path::parse("/" + name).value(); }
   std::optional<std::string> stored(const std::string& name) {
-    const Result<Bytes> data = storage_->inner().read({.bypass_cache = true}, path_of(name), 0, 0);
+    const Result<Bytes> data = storage_->inner().read({.bypass = {.cache = true}}, path_of(name), 0, 0);
     return data ? std::optional(data->str()) : std::nullopt;
   }
 

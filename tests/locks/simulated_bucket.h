@@ -103,7 +103,7 @@ class SimulatedBucket final : public Backend {
 
   FlaggedResult<void> remove_all(const Context& ctx, PathView path,
                                  const VersionCondition& /*condition*/ = {}) override {
-    if (auto locked = ctx.intent_lock->make_exclusive(ctx.deadline); !locked) return std::unexpected(locked.error());
+    if (auto locked = ctx.locks.intent->make_exclusive(ctx.deadline); !locked) return std::unexpected(locked.error());
     std::vector<std::string> keys;
     if (auto sent = send(ctx, [&] { keys = keys_below(path); }); !sent) return sent;
     const std::string tree_lock = std::string(path.text()) + "/.path.ovlock";
@@ -146,8 +146,8 @@ class SimulatedBucket final : public Backend {
 
   Result<void> send(const Context& ctx, const std::function<void()>& apply) {
     if (auto held = check_lock(ctx); !held) return held;
-    if (ctx.intent_lock != nullptr) {
-      if (auto held = ctx.intent_lock->confirm(ctx.deadline); !held) return held;
+    if (ctx.locks.intent != nullptr) {
+      if (auto held = ctx.locks.intent->confirm(ctx.deadline); !held) return held;
     }
     const bool is_lost = one_in(300);
     simulated_pause();
@@ -172,9 +172,9 @@ class SimulatedBucket final : public Backend {
   Result<bool> put_if(const Context& ctx, PathView path, std::optional<std::string_view> expected,
                       std::string_view data) {
     if (!state_.enforces_put_conditions) {
-      if (ctx.intent_lock == nullptr) return fail_at(ErrorCode::not_supported, path);
-      if (Result<bool> locked = ctx.intent_lock->make_exclusive(ctx.deadline); !locked) return locked;
-      ctx.intent_lock->require();
+      if (ctx.locks.intent == nullptr) return fail_at(ErrorCode::not_supported, path);
+      if (Result<bool> locked = ctx.locks.intent->make_exclusive(ctx.deadline); !locked) return locked;
+      ctx.locks.intent->require();
       if (Result<bool> same = has_content(ctx, path, expected); !same || !*same) return same;
     }
     bool is_stored = false;

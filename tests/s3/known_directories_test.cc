@@ -94,7 +94,7 @@ TEST_F(S3KnownDirectories, ObeyTheRulesForOutsideChanges) {
 
   know_implicit("/locked");
   ASSERT_TRUE(fs->remove(ctx, P("/locked/f")));
-  EXPECT_EQ(kind(ours->stat(Context{.bypass_cache = true}, P("/locked"))), "not_found");
+  EXPECT_EQ(kind(ours->stat(Context{.bypass = {.cache = true}}, P("/locked"))), "not_found");
   ours->suspect(P("/locked/f"));
   EXPECT_EQ(stat("/locked"), "not_found");
 

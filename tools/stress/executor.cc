@@ -70,7 +70,7 @@ struct Executor::Call {
 
 Outcome Executor::run(const Operation& op, size_t reader) {
   Call call{op, *mounts_[op.mount % mounts_.size()], oracle_.path(op.path), {}, {}};
-  call.ctx.bypass_cache = op.bypass_cache;
+  call.ctx.bypass.cache = op.bypass_cache;
   call.out.status = "ok";
   call.out.start = oracle_.begin_read(reader);
   switch (op.kind) {

@@ -115,13 +115,12 @@ R WatchedFileSystem::mutate(const Context& ctx, std::vector<Touched> touched,
                             const std::function<void(const Context&)>& partial) {
   // The backend runs without the caller's locks. It must not wait for another mutation's lock inside apply(), whose
   // mutex that mutation needs, and a delayed request outlives them. So the exclusive lock of a move is taken here.
-  if (ctx.intent_lock != nullptr && std::ranges::any_of(touched, &Touched::subtree)) {
-    const Result<bool> locked = ctx.intent_lock->make_exclusive(ctx.deadline);
+  if (ctx.locks.intent != nullptr && std::ranges::any_of(touched, &Touched::subtree)) {
+    const Result<bool> locked = ctx.locks.intent->make_exclusive(ctx.deadline);
     if (!locked) return std::unexpected(locked.error());
   }
   Context unlocked = ctx;
-  unlocked.lock_expiry = nullptr;
-  unlocked.intent_lock = nullptr;
+  unlocked.locks = {};
   maybe_stall();
   const Fault fault = draw_fault();
   if (fault == Fault::fail_before) return fail(ErrorCode::io, "injected failure before the mutation");

@@ -185,7 +185,7 @@ Result<Bytes> QueueBackend::read_control_file(const Context& ctx, PathView path)
     return fail(ErrorCode::invalid_operation,
                 fmt::format("Cannot read from '{}'. Use dequeue, peek, size, status, or messages", name));
   }
-  if (name == "dequeue" && !ctx.allow_destructive_reads) {
+  if (name == "dequeue" && !ctx.queues.may_dequeue) {
     return fail_client_safe(
         ErrorCode::permission_denied,
         fmt::format("{} removes a message, so it needs the write scope and a plain read (not HEAD, a "
@@ -194,7 +194,7 @@ Result<Bytes> QueueBackend::read_control_file(const Context& ctx, PathView path)
   }
   if (name == "dequeue") return message_bytes(store_->take(target.queue));
   if (name == "peek") return message_bytes(store_->peek(target.queue));
-  if (name == "messages") return list_messages(*store_, target.queue, ctx.max_queue_listing_bytes);
+  if (name == "messages") return list_messages(*store_, target.queue, ctx.queues.max_listing_bytes);
   const auto status = store_->status(target.queue);
   if (!status) return std::unexpected(status.error());
   if (name == "size") return Bytes::from_string(std::to_string(status->pending));

@@ -149,10 +149,10 @@ Result<bool> enforces(const Bucket& bucket, const Context& ctx, std::initializer
 
 // Returns whether a lock excludes the other writers: the path lock, or else the intent, which the call then requires.
 Result<bool> exclude_writers(const Context& ctx) {
-  const Result<bool> exclusive = ctx.intent_lock->make_exclusive(ctx.deadline);
+  const Result<bool> exclusive = ctx.locks.intent->make_exclusive(ctx.deadline);
   if (!exclusive) return exclusive;
-  if (ctx.lock_expiry != nullptr) return true;
-  if (*exclusive) ctx.intent_lock->require();
+  if (ctx.locks.path_expiry != nullptr) return true;
+  if (*exclusive) ctx.locks.intent->require();
   return exclusive;
 }
 
@@ -196,11 +196,11 @@ Result<std::string> describe_conditions(const Bucket& bucket, const Context& ctx
 }
 
 Result<void> protect_removal(const Context& ctx) {
-  return ctx.intent_lock == nullptr ? Result<void>() : drop_value(ctx.intent_lock->make_exclusive(ctx.deadline));
+  return ctx.locks.intent == nullptr ? Result<void>() : drop_value(ctx.locks.intent->make_exclusive(ctx.deadline));
 }
 
 Result<void> protect_conditional_removal(const Bucket& bucket, const Context& ctx, std::string_view key) {
-  if (ctx.intent_lock == nullptr) return {};
+  if (ctx.locks.intent == nullptr) return {};
   // The lock comes first, because it is cheaper than the probe, and also keeps two moves of one file apart.
   if (const Result<bool> excluded = exclude_writers(ctx); !excluded || *excluded) return drop_value(excluded);
   const Result<bool> enforced = enforces(bucket, ctx, {StoreFeature::delete_condition}, key);
@@ -210,7 +210,7 @@ Result<void> protect_conditional_removal(const Bucket& bucket, const Context& ct
 }
 
 Result<bool> protect_conditional_write(const Bucket& bucket, const Context& ctx, std::string_view key, uint64_t bytes) {
-  if (ctx.intent_lock == nullptr) return false;
+  if (ctx.locks.intent == nullptr) return false;
   const bool in_parts = bytes > bucket.config().part_bytes;
   Result<bool> enforced = supports_put_conditions(bucket, ctx, key);
   if (enforced && *enforced && in_parts) enforced = enforces(bucket, ctx, {StoreFeature::upload_condition}, key);

@@ -20,7 +20,7 @@ Result<bool> supports_put_conditions(const Bucket& bucket, const Context& ctx, s
 // Tests every condition, and returns the results and their consequence for `ragfs doctor`. Errors: as above.
 Result<std::string> describe_conditions(const Bucket& bucket, const Context& ctx);
 
-// The next three take the lock that an operation needs. They do nothing without a Context::intent_lock.
+// The next three take the lock that an operation needs. They do nothing without a Context::locks.intent.
 // Errors: those of IntentLock::make_exclusive(). The last two also return those of a probe, and invalid_operation if
 // the store ignores the condition and the writers have no common lock.
 

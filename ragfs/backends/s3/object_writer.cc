@@ -31,7 +31,7 @@ Result<std::string> patched(PathView path, std::string_view old, std::string_vie
 // On a store without conditions, a lock file is tested and written under the call's IntentLock, like any other file.
 // If the call has none, the write keeps its condition and fails with not_supported.
 Result<void> allow_lock_file_fallback(const Bucket& bucket, const Context& ctx, Bucket::Put& put) {
-  if (put.options.may_drop_condition || ctx.intent_lock == nullptr) return {};
+  if (put.options.may_drop_condition || ctx.locks.intent == nullptr) return {};
   const Result<bool> is_enforced = supports_put_conditions(bucket, ctx, put.key);
   if (is_enforced) put.options.may_drop_condition = !*is_enforced;
   return drop_value(is_enforced);
@@ -53,7 +53,7 @@ Bucket::PutResult replace_object(const Bucket& bucket, TrackedCall& call, PathVi
                 fmt::format("{} was not changed: S3 sent no ETag; check that no proxy removes it", path.text()));
   }
   if (auto allowed = allow_lock_file_fallback(bucket, ctx, put); !allowed) return std::unexpected(allowed.error());
-  if (put.options.may_drop_condition && ctx.intent_lock != nullptr) {
+  if (put.options.may_drop_condition && ctx.locks.intent != nullptr) {
     const Result<bool> needs_test = protect_conditional_write(bucket, ctx, put.key, put.size());
     if (!needs_test) return std::unexpected(needs_test.error());
     if (*needs_test) {
@@ -62,7 +62,7 @@ Bucket::PutResult replace_object(const Bucket& bucket, TrackedCall& call, PathVi
       if (!*current || (*current)->etag != old.etag || (*current)->write_ids != old.write_ids) return std::nullopt;
     }
     // Some stores ignore If-Match if the key is missing, so the file must not be removed meanwhile.
-    if (ctx.lock_expiry == nullptr) ctx.intent_lock->require();
+    if (ctx.locks.path_expiry == nullptr) ctx.locks.intent->require();
   }
   if (auto kept = bucket.keep_metadata(ctx, put.key, old, put.options); !kept) return std::unexpected(kept.error());
   put.options.only_if_etag = old.etag;
@@ -235,9 +235,9 @@ Result<void> ObjectWriter::mkdir(TrackedCall& call, PathView path, CreationHints
   // Of several processes that pass the probe, only one may succeed. A hierarchical store also finds markers that were
   // removed, so it needs a lock instead of a condition.
   const bool is_hierarchical = bucket_.is_known_hierarchical();
-  const bool needs_lock = is_hierarchical && markers != "none" && call.ctx.intent_lock != nullptr;
+  const bool needs_lock = is_hierarchical && markers != "none" && call.ctx.locks.intent != nullptr;
   if (needs_lock) {
-    const Result<bool> locked = call.ctx.intent_lock->make_exclusive(call.ctx.deadline);
+    const Result<bool> locked = call.ctx.locks.intent->make_exclusive(call.ctx.deadline);
     if (!locked) return std::unexpected(locked.error());
   }
   const Result<PathState> state = prober_.probe(call.ctx, path);

@@ -163,7 +163,7 @@ RequestGroup::RequestGroup(Endpoint& endpoint, const Context& ctx, HttpSessionPo
     : endpoint_(&endpoint),
       deadline_(ctx.deadline),
       cancelled_(ctx.cancelled),
-      locks_{.lock_expiry = ctx.lock_expiry, .intent_lock = ctx.intent_lock},
+      locks_(ctx.locks),
       session_(std::move(session)) {}
 RequestGroup::RequestGroup(RequestGroup&&) noexcept = default;
 RequestGroup::~RequestGroup() = default;
@@ -229,8 +229,8 @@ void RequestGroup::send(size_t id, PendingRequest& pending) {
     pending.result = std::unexpected(std::move(credentials.error()));
     return;
   }
-  const bool confirms = locks_.intent_lock != nullptr && changes_objects(pending.request);
-  Result<void> allowed = confirms ? locks_.intent_lock->confirm(deadline_) : Result<void>();
+  const bool confirms = locks_.intent != nullptr && changes_objects(pending.request);
+  Result<void> allowed = confirms ? locks_.intent->confirm(deadline_) : Result<void>();
   if (allowed) allowed = check_lock(locks_);
   if (!allowed) pending.result = std::unexpected(std::move(allowed.error()));
   if (pending.result || deadline_.expired()) return;  // wait() reports the deadline
@@ -418,12 +418,12 @@ int64_t RequestGroup::next_due_ns() const {
 }
 
 bool RequestGroup::excludes_writers() const {
-  return locks_.lock_expiry != nullptr || (locks_.intent_lock != nullptr && locks_.intent_lock->is_exclusive());
+  return locks_.path_expiry != nullptr || (locks_.intent != nullptr && locks_.intent->is_exclusive());
 }
 
 Result<void> RequestGroup::check_locks() {
   const Result<void> held = check_lock(locks_);
-  return held && locks_.intent_lock != nullptr ? locks_.intent_lock->renew() : held;
+  return held && locks_.intent != nullptr ? locks_.intent->renew() : held;
 }
 
 void RequestGroup::receive(const PendingRequest& awaited) {
@@ -431,7 +431,7 @@ void RequestGroup::receive(const PendingRequest& awaited) {
   const bool full = in_flight_ >= max_parallel() || lacks_connection_;
   Deadline until = Deadline::earlier(full ? deadline_ : Deadline::at_ns(next_due_ns()), lock_deadline(locks_));
   if (awaited.needs_check) until = Deadline::earlier(until, Deadline::at_ns(awaited.due_ns));
-  if (locks_.intent_lock != nullptr) until = Deadline::earlier(until, Deadline::in_ms(kLockCheckMs));
+  if (locks_.intent != nullptr) until = Deadline::earlier(until, Deadline::in_ms(kLockCheckMs));
   for (auto& done : session_->wait(next_interrupt_check(until))) {
     if (const auto found = pending_.find(done.id); found != pending_.end()) {
       finish(*found->second, std::move(done.response));
@@ -467,9 +467,9 @@ void RequestGroup::report_unknown_outcome(const PendingRequest& pending, Result<
   if (flags_ != nullptr) flags_->outcome_unknown = true;
   // A late request for the temporary object of a probe cannot change the locked paths.
   const bool is_probe = pending.request.key.contains(fmt::format("{}probe-", kReservedPrefix));
-  if (is_unanswered && !is_probe && locks_.intent_lock != nullptr) {
+  if (is_unanswered && !is_probe && locks_.intent != nullptr) {
     using enum IntentLock::Kept;
-    locks_.intent_lock->keep_until_expiry(overwrites_any_version(pending.request) ? exclusive : as_held);
+    locks_.intent->keep_until_expiry(overwrites_any_version(pending.request) ? exclusive : as_held);
   }
   // After a rejection, an earlier attempt may still be applied, unless its condition or its object is gone too.
   if (result && !result->ok() && result->status != 412 && (result->status != 404 || pending.request.is_slow)) {

@@ -174,8 +174,8 @@ class RequestGroup {
   ResultFlags* flags_ = nullptr;  // null if the requests only read
   Deadline deadline_;
   const std::atomic<bool>* cancelled_;  // Context::cancelled
-  Context locks_;                       // only the locks of the call's Context
-  int prior_stalls_ = 0;                // of the request whose outcome is being checked
+  HeldLocks locks_;
+  int prior_stalls_ = 0;  // of the request whose outcome is being checked
   HttpSessionPool::Lease session_;
   size_t last_id_ = 0;
   size_t in_flight_ = 0;

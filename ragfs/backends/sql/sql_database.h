@@ -125,7 +125,7 @@ std::invoke_result_t<Operation, FileTable&> SqlDatabase::transact(const Context&
     conflict = table.had_conflict();
     if (!result) return result;
     if (Result<void> held = check_lock(ctx); !held) return std::unexpected(std::move(held.error()));
-    auto committed = transaction->commit(Deadline::earlier(ctx.deadline, lock_deadline(ctx)));
+    auto committed = transaction->commit(Deadline::earlier(ctx.deadline, lock_deadline(ctx.locks)));
     if (committed) return result;
     conflict = committed.error().code == ErrorCode::would_block;
     return std::unexpected(std::move(committed.error()));

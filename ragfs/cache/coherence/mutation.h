@@ -44,7 +44,7 @@ class Mutation {
   // Appends the intent: no process serves or fills the affected objects until commit(). `stores_values`: publish() may
   // receive values. Errors: timeout, unavailable, lock_conflict; the backend must then not be called.
   Result<void> begin(bool stores_values, Deadline deadline);
-  // Between begin() and commit(): the value for Context::intent_lock. nullptr unless the backend is an object store.
+  // Between begin() and commit(): the value for Context::locks.intent. nullptr unless the backend is an object store.
   IntentLock* intent_lock() const { return intent_lock_.get(); }
   // Adds the subtree at `directory` and the listings above it to the commit. It is for changes that only the backend
   // call reveals, such as a write through a symlink.

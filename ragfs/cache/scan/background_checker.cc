@@ -122,7 +122,7 @@ void BackgroundChecker::schedule_next_check(const Path& listing, int64_t pages, 
 // --- Checks ---
 
 Context BackgroundChecker::check_context() const {
-  return {.deadline = Deadline::in_ms(kCheckTimeoutMs), .bypass_cache = true, .cancelled = &task_.stopping()};
+  return {.deadline = Deadline::in_ms(kCheckTimeoutMs), .cancelled = &task_.stopping(), .bypass = {.cache = true}};
 }
 
 void BackgroundChecker::check_file(PathView path) {
@@ -156,7 +156,7 @@ std::optional<int64_t> BackgroundChecker::pages_of_old_listing(const CachePath& 
   }
   // A write below the directory may have invalidated the listing while it was queued. Readers would still use it.
   // The recheck is not charged, because it saves that of the next reader.
-  ctx.bypass_cache = false;
+  ctx.bypass.cache = false;
   const std::optional<RecheckedListing> rechecked = domain_.fills().recheck_listing(ctx, mount_, target);
   if (!rechecked || mount_.ages().is_recent(rechecked->listed_at_ns)) return std::nullopt;
   return pages_for_entries(rechecked->entries.size());

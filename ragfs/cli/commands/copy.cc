@@ -186,7 +186,7 @@ ExitCode with_two_paths(Session& session, std::string_view command, const std::s
                         const std::string& raw_to, const Resolve& resolve, const Body& body) {
   return with_path(session, command, raw_from, [&](Instance& instance, Context context, PathView from) {
     // The listings decide what is copied, and those of a shell may be old.
-    if (session.in_shell()) context.bypass_cache = true;
+    if (session.in_shell()) context.bypass.cache = true;
     const StopSignals signals;
     const auto to = Path::parse(raw_to);
     if (!to) return session.console().report(command, to.error());

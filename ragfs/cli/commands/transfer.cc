@@ -289,8 +289,8 @@ Result<std::unique_ptr<HostDirectory>> open_host_directory(Session& session, con
 
 // The listings and comparisons decide what is copied, so they must not come from the cache.
 Context transfer_context(Context context) {
-  context.bypass_cache = true;
-  context.allow_destructive_reads = false;
+  context.bypass.cache = true;
+  context.queues.may_dequeue = false;
   return context;
 }
 

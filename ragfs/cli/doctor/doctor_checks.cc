@@ -46,7 +46,7 @@ Finding check_mount(Instance& instance, const MountStatus& mount) {
   if (!path) return failure_finding(subject, path.error());
   Context context;
   context.deadline = Deadline::in_ms(kCheckTimeoutMs);
-  context.bypass_cache = true;
+  context.bypass.cache = true;
   const int64_t start_ns = Clock::system().monotonic_ns();
   const auto entries = instance.fs().read_dir(context, *path);
   if (!entries) return failure_finding(subject, entries.error(), storage_hint(mount.storage, entries.error().code));

@@ -20,7 +20,7 @@ const Context& LeaseManager::Hold::bound(const Context& ctx) {
   expiry_ = std::make_unique<LockExpiry>(
       [this] { return usable_until(manager_->store_->renewed_at_ns(requests_, owner_), manager_->expire_ms_); });
   bound_ = std::make_unique<Context>(ctx);
-  bound_->lock_expiry = expiry_.get();
+  bound_->locks.path_expiry = expiry_.get();
   return *bound_;
 }
 

@@ -433,7 +433,7 @@ Result<void> LockFileIo::create(const std::string& file, const LockToken& token,
     }
     // Use the mount table, so that the cache sees the new directories. Another process may remove them again.
     Context uncached = ctx;
-    uncached.bypass_cache = true;  // the cache may not have noticed an outside removal
+    uncached.bypass.cache = true;  // the cache may not have noticed an outside removal
     auto created = table_->ensure_parent_dirs(uncached, location->path, kDefaultDirMode);
     if (!created && created.error().code != ErrorCode::not_found) return created;
   }

@@ -221,9 +221,9 @@ Call Dispatcher::make_call(const Admission& admission, const Caller& caller, Htt
   // Reading a queuefs file can dequeue a message. HEAD discards the body, so that message would be lost.
   // Sec-Fetch-Site is "none" for a URL that the user has opened, even after a foreign server has redirected it here.
   const std::string* site = has_tokens_ ? nullptr : request.header("sec-fetch-site");
-  call.context.allow_destructive_reads =
+  call.context.queues.may_dequeue =
       caller.scopes.write && request.method != "HEAD" && (site == nullptr || *site != "none");
-  call.context.max_queue_listing_bytes = services_.config.max_buffered_bytes / 4;
+  call.context.queues.max_listing_bytes = services_.config.max_buffered_bytes / 4;
   call.context.deadline = Deadline::earlier(admission.deadline, Deadline::in_ms(services_.live.request_timeout_ms));
   call.context.cancelled = admission.cancelled;
   return call;

@@ -142,7 +142,7 @@ TEST_F(CaseA20Health, BlockedWritersDoNotAffectHealthOrOtherPaths) {
     writers.emplace_back([&] {
       Context ctx;
       ctx.deadline = Deadline::in_ms(20'000);
-      ctx.disable_auto_pathlock = true;  // wait for the cache's mutation lock instead of failing with a conflict
+      ctx.bypass.auto_pathlock = true;  // wait for the cache's mutation lock instead of failing with a conflict
       if (instance_->fs().write(ctx, *Path::parse("/m/hot"), "new", 0, WriteFlag::create)) ++written;
     });
   }

@@ -48,7 +48,7 @@ std::string content_etag(std::string_view content) {
 
 Result<TaggedFile> read_tagged(FileSystem& fs, const Context& ctx, PathView path, SizeSource size_source) {
   Context stat_ctx = ctx;
-  if (size_source == SizeSource::backend) stat_ctx.bypass_cache = true;
+  if (size_source == SizeSource::backend) stat_ctx.bypass.cache = true;
   auto info = fs.stat(stat_ctx, path);
   if (!info) return std::unexpected(std::move(info.error()));
   if (!info->is_dir() && info->size <= kMaxHashedBytes) {
@@ -59,7 +59,7 @@ Result<TaggedFile> read_tagged(FileSystem& fs, const Context& ctx, PathView path
   }
   if (info->is_dir()) return TaggedFile{*std::move(info), "", std::nullopt};
   const std::string version = fs.version(ctx, path).value_or(std::string());
-  if (version.empty()) stat_ctx.bypass_cache = true;  // cached attributes could predate an external edit
+  if (version.empty()) stat_ctx.bypass.cache = true;  // cached attributes could predate an external edit
   // Read the size again, after the version. If the file grew after the first stat(), the old size would truncate the
   // response, and the client would cache that truncated content under the current tag.
   info = fs.stat(stat_ctx, path);

@@ -20,7 +20,7 @@ FileSource::FileSource(Services& services, Context context, Path path, uint64_t 
       reader_(services.fs(), path_, offset, length.value_or(FileReader::kToEnd)),
       reads_whole_(services.instance.reads_whole(path_) || services.instance.is_control(path_)),
       is_remote_(services.instance.is_remote(path_)) {
-  context_.allow_destructive_reads = false;  // a dequeued message would be lost if the transfer failed
+  context_.queues.may_dequeue = false;  // a dequeued message would be lost if the transfer failed
 }
 
 void FileSource::pin(TaggedFile file) {

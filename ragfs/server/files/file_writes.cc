@@ -66,7 +66,7 @@ Result<void> begin_attempt(const Call& call, PathView path, int attempt) {
 Result<std::optional<TaggedFile>> read_current(Services& services, const Context& ctx, PathView path, bool for_swap,
                                                MemoryBudget::Reservation& memory) {
   Context uncached = ctx;
-  uncached.bypass_cache = true;
+  uncached.bypass.cache = true;
   auto file = read_tagged(services.fs(), uncached, path);
   const uint64_t max_bytes = services.config.max_request_body_bytes;
   if (file && for_swap && !file->content && !file->info.is_dir() && file->info.size <= max_bytes) {

@@ -89,7 +89,7 @@ Result<Bytes> read_control_in_batch(Services& services, const Call& call, PathVi
                 fmt::format("{}: exceeds the size limit of read_many; use GET /files", path.text()));
   }
   Context context = call.context;
-  context.max_queue_listing_bytes = kMaxFileBytes;
+  context.queues.max_listing_bytes = kMaxFileBytes;
   Result<Bytes> content = services.fs().read(context, path, 0, 0);
   if (content) total_bytes += content->size();
   if (!content && content.error().code == ErrorCode::too_large) total_bytes = kMaxFileBytes;

@@ -56,7 +56,7 @@ Result<uint32_t> open_mode(const Call& call) {
 Result<void> open_file(Services& services, const Context& context, const Path& path, int64_t flags, uint32_t mode) {
   FileSystem& fs = services.fs();
   Context lookup = context;
-  if ((flags & kOpenCreate) != 0) lookup.bypass_cache = true;  // an outdated entry must not decide whether to create
+  if ((flags & kOpenCreate) != 0) lookup.bypass.cache = true;  // an outdated entry must not decide whether to create
   auto info = fs.stat(lookup, path);
   if (!info && info.error().code != ErrorCode::not_found) return std::unexpected(info.error());
   if (info && info->is_dir()) return fail(ErrorCode::is_a_directory, path.text());
@@ -243,7 +243,7 @@ HttpResponse stream_handle(Services& services, Call& call) {
   if (!use->info.may_read()) return error_reply(not_opened_for("reading").error());
   HttpResponse response = bytes_reply();
   if (!can_stream(services, use->info.path)) {
-    call.context.allow_destructive_reads = false;
+    call.context.queues.may_dequeue = false;
     auto data = read_reserved(services, call.context, use->info.path, use->info.position, 0);
     if (!data) return error_reply(data.error());
     response.body = *std::move(data);

@@ -84,7 +84,7 @@ TEST_F(Metrics, CountersAndLatenciesAreLabeledByMount) {
   ASSERT_TRUE(instance_->mount({.path = "/other", .type = "memfs"}));
   ASSERT_TRUE(instance_->fs().write(Context(), *Path::parse("/local/f"), "abcd", 0, WriteFlag::create));
   Context uncached;
-  uncached.bypass_cache = true;
+  uncached.bypass.cache = true;
   ASSERT_TRUE(instance_->fs().read(uncached, *Path::parse("/local/f"), 0, 0));
   for (int i = 0; i < 3; ++i) EXPECT_EQ(read("/local/f"), "abcd");
   EXPECT_EQ(read("/other/none"), "not_found");
