@@ -53,7 +53,7 @@ std::unexpected<Error> unsupported_on_control_file(PathView path) {
 Result<std::optional<TaggedFile>> read_current(Services& services, const Context& ctx, PathView path, bool for_swap,
                                                MemoryBudget::Reservation& memory) {
   Context uncached = ctx;
-  uncached.bypass_cache = true;
+  uncached.bypass.cache = true;
   auto file = read_tagged(services.fs(), uncached, path);
   const uint64_t max_bytes = services.config.max_request_body_bytes;
   if (file && for_swap && !file->content && !file->info.is_dir() && file->info.size <= max_bytes) {
