@@ -312,9 +312,16 @@ using GrepSink = std::function<bool(GrepMatch&&)>;
 // The blocking call that try_not_found() replaces.
 enum class ReadCall : uint8_t { read, stat, read_dir, tree };
 
-// Properties that higher layers may rely on. Constant for the lifetime of the file system.
+// How an append, or a write at an offset, changes a file.
+enum class PartialWrite : uint8_t {
+  unspecified,
+  in_place,      // its cost does not depend on the size of the file
+  rewrites_file  // the whole file is stored again
+};
+
+// Behaviours that higher layers may rely on. Constant for the lifetime of the file system.
 struct FileSystemTraits {
-  std::string type;  // "localfs", "memfs", ...
+  std::string type;  // "localfs", "memfs", ...; for messages, not for decisions
   // Identifies the stored data, not the mount: equal only for the same data. Empty disables caching.
   std::string identity;
   // Files are control endpoints (queuefs, serverinfofs): reads have side effects, or contents change without a write.
@@ -326,11 +333,27 @@ struct FileSystemTraits {
   bool implicit_directories = false;    // a directory exists while there are entries below it
   bool case_insensitive = false;        // names ignore case; disables caching
   bool ripgrep_semantics = false;       // grep() without a filter skips hidden, ignored and binary files
+  bool stores_attributes = true;        // modes and given modification times are kept
+  bool access_policies = false;         // credentials may cover only some paths; others give EACCES even if absent
+  // A directory is a common prefix of keys. Its attributes are constant, it vanishes with its last key, and a file may
+  // have the same name. Requires `implicit_directories`.
+  bool prefix_directories = false;
+  // A directory, including the root, is a record that only a mutation of it or of an ancestor changes.
+  bool stable_directories = false;
+  bool flat_keys = false;  // mkdir() creates an empty file, and a rename does not replace its target
+  // The storage does not order conflicting mutations, because each takes several requests.
+  bool needs_intent_lock = false;
+  bool content_versions = false;  // a version is derived from the stored bytes, as an ETag is
+  bool unique_versions = false;   // every write gives a file a version that it never had before
+  bool costly_calls = false;      // every call costs much more than a system call
+  bool high_latency = false;      // a call mostly waits, so parallel and speculative calls save time
+  bool few_connections = false;   // calls share a small pool, which background work must not occupy
+  bool batched_reads = false;     // one request reads many files, or lists many sibling directories
+  bool rename_copies = false;     // a rename is a copy and a removal
+  PartialWrite partial_write = PartialWrite::unspecified;
+  std::optional<uint64_t> max_file_bytes = {};  // a configured limit on the size of a file
   // Requests are slow round trips, but one request can list many directories; see read_dirs_below().
   bool recursive_listing = false;
-  // As in S3: mutations take several requests, so they need Context::intent_lock. Directories have no attributes.
-  bool object_store = false;
-  bool database = false;                   // each call runs a statement, and a batch of reads needs only one
   bool listings_include_versions = false;  // listings set FileInfo::version_hash
   bool reads_whole = false;                // a range read costs as much as reading the whole file
   bool streams_writes = false;             // write_from() does not hold the whole file in memory

@@ -56,7 +56,7 @@ ClientResult<LockRequest> ClientLocks::request_for(std::string_view path, bool t
   bool is_dir = tree;
   if (FileSystem* const fs = location.mount.file_system.get()) {
     const FileSystemTraits& traits = fs->traits();
-    if (!tree && (traits.recursive_listing || (traits.type == "sqlfs" && !traits.process_local))) {
+    if (!tree && (traits.recursive_listing || (traits.costly_calls && !traits.process_local))) {
       // The name alone is not worth a request to an object store or a database, so an unknown path counts as a file.
       const std::optional<FileInfo> cached = fs->try_stat(Context(), location.in_mount());
       is_dir = cached && cached->is_dir();

@@ -148,9 +148,9 @@ ClientResult<FileContent> ClientReader::read_file(const Context& ctx, std::strin
   return to_client_result(location.mount.file_system->read_file(ctx, location.in_mount()), location, ClientOp::read);
 }
 
-bool ClientReader::is_in_object_store(std::string_view path) const {
+bool ClientReader::has_content_versions(std::string_view path) const {
   ResolvedPath location;
-  return resolver_.resolve(path, ClientOp::read, location) && location.mount.file_system->traits().object_store;
+  return resolver_.resolve(path, ClientOp::read, location) && location.mount.file_system->traits().content_versions;
 }
 
 ClientResult<FileInfo> ClientReader::stat(const Context& ctx, std::string_view path) {

@@ -52,7 +52,7 @@ class ClientReader {
   ClientResult<Bytes> read(const Context& ctx, std::string_view path, uint64_t offset, uint64_t size);
   // A whole file together with its version.
   ClientResult<FileContent> read_file(const Context& ctx, std::string_view path);
-  bool is_in_object_store(std::string_view path) const;
+  bool has_content_versions(std::string_view path) const;
   ClientResult<FileInfo> stat(const Context& ctx, std::string_view path);
   ClientResult<std::vector<FileInfo>> list(const Context& ctx, std::string_view path, const ListOptions& options);
   ClientResult<std::vector<TreeEntry>> tree(const Context& ctx, std::string_view path, const TreeQuery& query);

@@ -219,7 +219,7 @@ ClientResult<uint64_t> GitSnapshots::collect(const std::vector<std::string>& pat
 
   // Only an ETag identifies the content. A local file can change without a new timestamp.
   std::optional<SnapshotIndex> index;
-  if (files->size() >= kMinIndexedFiles && client_.reader().is_in_object_store(client_path(""))) {
+  if (files->size() >= kMinIndexedFiles && client_.reader().has_content_versions(client_path(""))) {
     index.emplace(store_.storage());
   }
   uint64_t ignored = 0;
@@ -260,7 +260,7 @@ ClientResult<void> GitSnapshots::collect_batch(const std::vector<std::string>& f
     const auto oid = hash_object("blob", contents[i]->data.view());
     if (!oid) return std::unexpected(oid.error());
     out[files[i]] = *oid;
-    if (index != nullptr && client_.reader().is_in_object_store(paths[i])) {  // another backend may be mounted inside
+    if (index != nullptr && client_.reader().has_content_versions(paths[i])) {  // another backend may be mounted inside
       index->add(files[i], contents[i]->meta.version, *oid);
     }
     if (const auto old = known.find(files[i]); old != known.end() && old->second == *oid) continue;

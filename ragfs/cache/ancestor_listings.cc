@@ -46,7 +46,7 @@ AncestorListings::AncestorListings(MountState& mount, CacheReader& reader, FillC
       hints_(hints),
       directories_(directories),
       traits_(mount.backend().traits()),
-      lists_at_first_miss_(is_remote(traits_) || traits_.database) {}
+      lists_at_first_miss_(has_costly_calls(traits_)) {}
 
 // --- Cached listings ---
 
@@ -198,7 +198,7 @@ std::optional<SharedListing> AncestorListings::recheck(const Context& ctx, const
 std::optional<SharedListing> AncestorListings::recheck_between_fetches(const Context& ctx, const CachePath& dir,
                                                                        PathView path) {
   // Even a recheck that fails reads the whole listing.
-  if (!traits_.object_store || hints_.get(failed_recheck_key(dir)) != 0) return std::nullopt;
+  if (!traits_.prefix_directories || hints_.get(failed_recheck_key(dir)) != 0) return std::nullopt;
   std::optional<SharedListing> listing = recheck(ctx, dir, path, kMaxStatsBetweenFetches);
   if (!listing) hints_.set(failed_recheck_key(dir), 1);
   return listing;

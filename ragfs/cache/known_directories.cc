@@ -6,8 +6,8 @@
 namespace ragfs {
 namespace {
 
-// The directories of such a backend have constant attributes.
-bool is_object_store(const FileSystemTraits& traits) {
+// The directories of such a backend have constant attributes, but vanish with their last entry.
+bool needs_known_paths(const FileSystemTraits& traits) {
   return traits.implicit_directories && traits.recursive_listing && !traits.directory_times && !traits.symlinks;
 }
 
@@ -16,8 +16,8 @@ bool is_object_store(const FileSystemTraits& traits) {
 KnownDirectories::KnownDirectories(const MountState& mount, const DomainClock& clock, bool has_markers)
     : mount_(mount),
       clock_(clock),
-      is_object_store_(is_object_store(mount.backend().traits())),
-      is_database_(mount.backend().traits().database),
+      needs_known_paths_(needs_known_paths(mount.backend().traits())),
+      has_stable_directories_(mount.backend().traits().stable_directories),
       has_markers_(has_markers) {}
 
 KnownDirectories::Shard& KnownDirectories::shard_of(PathView path) { return shards_[hash64(path.text(), 0) % kShards]; }
@@ -26,7 +26,8 @@ bool KnownDirectories::is_valid(PathView path, const Entry& entry) const {
   const CachePath directory = mount_.cache_path(path);
   if (clock_.ttl_ms() != 0 && clock_.has_age(entry.time_ns, clock_.ttl_ms() * kNsPerMs)) return false;
   return directory.is_current() && directory.check_entry(ObjectKind::file, entry.stamp) == Freshness::valid &&
-         (is_database_ || mount_.cache_path(entry.known_path).check_path(entry.known_path_stamp) == Freshness::valid) &&
+         (has_stable_directories_ ||
+          mount_.cache_path(entry.known_path).check_path(entry.known_path_stamp) == Freshness::valid) &&
          mount_.ages().classify(path, entry.time_ns) != EntryAge::due;
 }
 
@@ -96,7 +97,7 @@ void KnownDirectories::add(PathView path, const FileInfo& info, Stamp stamp, int
 }
 
 void KnownDirectories::on_written(PathView path, Stamp commit, int64_t began_ns) {
-  if (!is_object_store_ || path.is_root() || !mount_.serves(path)) return;
+  if (!needs_known_paths_ || path.is_root() || !mount_.serves(path)) return;
   for (PathView dir = path.parent(); !dir.is_root(); dir = dir.parent()) {
     Shard& shard = shard_of(dir);
     const MutexLock lock(shard.mutex);

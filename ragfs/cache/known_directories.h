@@ -34,11 +34,11 @@ class KnownDirectories {
   // `has_markers`: mkdir() in the object store writes a marker key, so its success proves that the directory exists.
   KnownDirectories(const MountState& mount, const DomainClock& clock, bool has_markers);
 
-  bool is_enabled() const { return (is_object_store_ || is_database_) && mount_.uses_cache(); }
+  bool is_enabled() const { return (needs_known_paths_ || has_stable_directories_) && mount_.uses_cache(); }
   // True if the entries depend on known paths, which mutations should then report.
-  bool uses_known_paths() const { return is_object_store_ && mount_.uses_cache(); }
+  bool uses_known_paths() const { return needs_known_paths_ && mount_.uses_cache(); }
   bool has_markers() const { return has_markers_; }
-  bool includes_root() const { return is_database_; }
+  bool includes_root() const { return has_stable_directories_; }
   // The attributes of the directory `path`. Empty if it is unknown, or if the view of the log is not current.
   // Queues a check if the entry is old.
   std::optional<FileInfo> find(PathView path);
@@ -85,8 +85,8 @@ class KnownDirectories {
 
   const MountState& mount_;
   const DomainClock& clock_;
-  const bool is_object_store_;
-  const bool is_database_;
+  const bool needs_known_paths_;
+  const bool has_stable_directories_;
   const bool has_markers_;
   std::array<Shard, kShards> shards_;
 };

@@ -58,7 +58,7 @@ bool are_new_directories(const std::vector<Path>& changed, const ListingView& ca
 ReadStart ReplyChecker::begin(const Context& ctx, const CachePath& target) const {
   // A miss in a local directory is too cheap for the comparison, and inotify reports the changes there.
   const FileSystemTraits& traits = mount_.backend().traits();
-  const bool is_worthwhile = ctx.bypass_cache || is_remote(traits) || traits.database;
+  const bool is_worthwhile = ctx.bypass_cache || has_costly_calls(traits);
   if (!is_worthwhile || !mount_.serves(target.path)) return {};
   return domain_.fills().begin_fill(target, ctx.deadline);
 }

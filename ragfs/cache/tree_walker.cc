@@ -277,7 +277,7 @@ TreeWalker::TreeWalker(FileSystem& cached, MountState& mount, ReadPath& reads, B
 
 Result<std::vector<TreeEntry>> TreeWalker::tree(const Context& ctx, PathView path, const TreeOptions& options) {
   // The database lists sibling directories in one statement.
-  if (!mount_.enabled() && mount_.backend().traits().database) return mount_.backend().tree(ctx, path, options);
+  if (!mount_.enabled() && mount_.backend().traits().batched_reads) return mount_.backend().tree(ctx, path, options);
   CachedSource source(*this, ctx);
   // ReadAhead prefetches the abstracts of the first `wanted` directories of the result.
   const size_t wanted = read_ahead_ != nullptr && !ctx.bypass_cache ? read_ahead_->begin_tree(path) : 0;
@@ -339,7 +339,7 @@ Result<GlobPage> TreeWalker::glob(const Context& ctx, PathView path, std::string
 Result<void> TreeWalker::grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) {
   const FileSystemTraits& traits = mount_.backend().traits();
   // A fill takes one statement per file, so a database's batches are faster if the cache cannot be used.
-  const bool prefers_backend = traits.database && (ctx.bypass_cache || !mount_.serves(path));
+  const bool prefers_backend = traits.batched_reads && (ctx.bypass_cache || !mount_.serves(path));
   if ((options.decoder != nullptr ? cached_encrypted_grep_ : cached_grep_) && !prefers_backend) {
     SearchSource source(*this, ctx, SearchSource::Mode::fill);
     return walk_grep(source, path, options, sink);

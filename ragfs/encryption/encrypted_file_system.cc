@@ -126,6 +126,7 @@ EncryptedFileSystem::EncryptedFileSystem(std::shared_ptr<FileSystem> inner, std:
       traits_(inner_->traits()) {
   traits_.ripgrep_semantics = false;  // as upstream: without a filter, grep() here searches every file
   traits_.streams_writes = false;
+  traits_.partial_write = PartialWrite::rewrites_file;
   traits_.reads_whole = true;  // a range read decrypts the whole file
 }
 

@@ -255,7 +255,8 @@ Result<GlobPage> BackendFileSystem::glob(const Context& ctx, PathView path, std:
 Result<void> BackendFileSystem::grep(const Context& ctx, PathView path, const GrepOptions& options,
                                      const GrepSink& sink) {
   Context search = ctx;
-  search.names_only = !traits().recursive_listing && !traits().database;  // batches are bounded by the listed sizes
+  search.names_only =
+      !traits().recursive_listing && !traits().batched_reads;  // batches are bounded by the listed sizes
   return run_uncounted(Operation::grep, path, [&] { return FileSystem::grep(search, path, options, sink); });
 }
 

@@ -167,10 +167,10 @@ class TreeComparison final : private WalkSource {
     const std::optional<uint64_t> source_digest = source_.known_digest(ctx(), path, original);
     const std::optional<uint64_t> target_digest = target_.known_digest(ctx(), path, copy);
     if (source_digest && target_digest) return source_digest == target_digest;
-    // Read a side whose digest is unknown. An object store comes last, because its ETag may save the download.
-    const bool is_source_remote = fs().traits().object_store;
+    // Read a side whose digest is unknown. A side with content versions comes last, because they may save the download.
+    const bool source_has_etags = fs().traits().content_versions;
     const bool reads_target =
-        is_source_remote == target_.fs().traits().object_store ? source_digest.has_value() : is_source_remote;
+        source_has_etags == target_.fs().traits().content_versions ? source_digest.has_value() : source_has_etags;
     const Result<DataSource> content = (reads_target ? target_ : source_).open(ctx(), path);
     if (!content) return std::unexpected(content.error());
     return (reads_target ? source_ : target_).has_content(ctx(), path, reads_target ? original : copy, *content);
@@ -218,7 +218,7 @@ void ComparedTree::remember_listed(PathView path, const FileInfo& info, std::str
   // The content may be that of a later version. This is harmless unless the listed version returns. An object's does if
   // the same bytes are stored again within the second, which never happens to ciphertext.
   const FileSystemTraits& traits = fs_.traits();
-  const bool is_unique = traits.database || (traits.object_store && traits.reads_whole);
+  const bool is_unique = traits.unique_versions || (traits.content_versions && traits.reads_whole);
   if (info.version_hash == 0 || !(is_unique || is_settled(info.mtime_ns))) return;
   digests_.add(hash64(path.text(), seed_), info.version_hash, hash64(content));
 }
@@ -262,8 +262,8 @@ Result<bool> ComparedTree::has_content(const Context& ctx, PathView path, const 
     if (!digest) return std::unexpected(digest.error());
     return *digest == *known;
   }
-  // Only an object store derives its versions from the content.
-  if (fs_.traits().object_store && !fs_.traits().reads_whole && content.size <= kCompareChunkBytes) {
+  // Comparing the version saves the download.
+  if (fs_.traits().content_versions && !fs_.traits().reads_whole && content.size <= kCompareChunkBytes) {
     const Result<Bytes> data = content.read(0, content.size);
     if (!data) return std::unexpected(data.error());
     const Result<std::string> version = fs_.version(ctx, path);

@@ -28,10 +28,10 @@ Result<WalkSource::Listings> WalkSource::prefetch_siblings(std::span<const PathV
   return listings;
 }
 
-size_t WalkSource::max_siblings() const { return fs_.traits().database ? 256 : 0; }
+size_t WalkSource::max_siblings() const { return fs_.traits().batched_reads ? 256 : 0; }
 
 ReadBatching WalkSource::read_batching(const GrepOptions& options) const {
-  if (fs_.traits().database) return {.first_files = 64, .max_files = 64, .max_file_bytes = 64 << 10};
+  if (fs_.traits().batched_reads) return {.first_files = 64, .max_files = 64, .max_file_bytes = 64 << 10};
   if (!fs_.traits().recursive_listing) return {};
   // Each file after the last match is a wasted request.
   if (options.node_limit) return {.first_files = 16, .max_files = 16, .max_file_bytes = 4 << 20};

@@ -6,12 +6,6 @@
 #include "ragfs/fuse/retry.h"
 
 namespace ragfs::fuse {
-namespace {
-
-// In kvfs, mkdir() creates an empty file, and a rename does not replace its target.
-bool has_only_keys(const FileSystemTraits& traits) { return traits.implicit_directories && !traits.object_store; }
-
-}  // namespace
 
 Result<LockedPaths> DirectoryWriter::lock(std::initializer_list<Name> names) {
   Result<LockedPaths> locked = resolver_.lock_names(names, PathLockKind::subtree);
@@ -49,7 +43,7 @@ Result<NodeInfo> DirectoryWriter::mkdir(Name name, uint32_t mode) {
 }
 
 Result<void> DirectoryWriter::store_directory(PathView path, uint32_t mode) {
-  if (has_only_keys(tree_.traits(path))) return {};
+  if (tree_.traits(path).flat_keys) return {};
   return retry_unless_applied(tree_.retry_deadline(), tree_.traits(path),
                               [&] { return tree_.fs().mkdir(call_context(), path, mode); });
 }
@@ -153,7 +147,7 @@ Result<void> DirectoryWriter::move_stored(PathView from, PathView to) {
   constexpr int64_t kDirectoryTimeoutMs = 3'600'000;  // an object store copies every file
   if (const std::optional<Node> source = nodes_.newest(from); source && source->file) {
     // No reader can notice the gap, because that data is private to this process and both paths are locked.
-    if (has_only_keys(tree_.traits(to))) (void)tree_.fs().remove(call_context(), to);
+    if (tree_.traits(to).flat_keys) (void)tree_.fs().remove(call_context(), to);
     return tree_.fs().replace(call_context(source->file->status().shown.size), from, to);
   }
   Result<void> moved = tree_.fs().rename({.deadline = Deadline::in_ms(kDirectoryTimeoutMs)}, from, to);

@@ -120,12 +120,8 @@ std::optional<Bytes> Tree::try_read(PathView path) { return instance_.table().tr
 uint64_t Tree::max_file_bytes(PathView path) const {
   constexpr uint64_t kMaxStreamedBytes = uint64_t{5} << 40;  // the limit of S3
   constexpr uint64_t kMaxBufferedBytes = uint64_t{1} << 30;  // the upload holds the whole file in memory
-  if (!traits(path).database) return traits(path).streams_writes ? kMaxStreamedBytes : kMaxBufferedBytes;
-  for (const MountConfig& config : instance_.config().mounts) {
-    const Result<Path> configured = Path::parse(config.path);
-    if (configured && *configured == mount_of(path)->path) return config.sql.max_file_bytes;
-  }
-  return kMaxBufferedBytes;
+  const FileSystemTraits& storage = traits(path);
+  return storage.max_file_bytes.value_or(storage.streams_writes ? kMaxStreamedBytes : kMaxBufferedBytes);
 }
 
 Result<void> Tree::check_changeable(PathView path) const {

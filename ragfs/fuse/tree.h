@@ -44,10 +44,8 @@ class Tree {
   Result<std::string> read_link(PathView path);
 
   const FileSystemTraits& traits(PathView path) const;
-  // Whether the backend stores modes and given times. Those that only map keys to values do not.
-  bool stores_attributes(PathView path) const {
-    return mount_of(path) != nullptr && !traits(path).implicit_directories;
-  }
+  // Whether the backend stores modes and given times.
+  bool stores_attributes(PathView path) const { return mount_of(path) != nullptr && traits(path).stores_attributes; }
   uint64_t max_file_bytes(PathView path) const;
   bool in_same_mount(PathView a, PathView b) const { return mount_of(a) == mount_of(b); }
   // Rejects a path that can never be created, removed or renamed. Does no I/O.

@@ -102,9 +102,8 @@ bool WriteBack::is_being_copied(const Node& node) const {
   constexpr uint64_t kMinGrowthBytes = 4 << 20;
   const File::Status status = node.file->status();
   const uint64_t size = status.shown.size;
-  const FileSystemTraits& traits = tree_.traits(node.path);
-  const bool appends_in_place = !traits.object_store && !traits.database && !traits.reads_whole;
-  if (status.state == FileState::appended && appends_in_place) return false;
+  const bool rewrites_file = tree_.traits(node.path).partial_write == PartialWrite::rewrites_file;
+  if (status.state == FileState::appended && !rewrites_file) return false;
   if (size >= 2 * status.stored.size) return false;  // an upload at each doubling keeps the cost linear
   const MutexLock lock(mutex_);
   const auto found = entries_.find(node.id);

@@ -26,7 +26,7 @@ Result<bool> needs_promotion(const Context& ctx, FileSystem& raw) {
   if (error.code == ErrorCode::invalid_data) return true;  // the advice for a damaged record is to delete it
   if (error.code == ErrorCode::is_a_directory) return false;
   // A writer may be limited to a part of a bucket. S3 then denies access to the record even if there is none.
-  if (raw.traits().object_store && error.sys_errno == EACCES) return false;
+  if (raw.traits().access_policies && error.sys_errno == EACCES) return false;
   return std::unexpected(error);
 }
 

@@ -89,7 +89,7 @@ Result<std::optional<Path>> Trash::keep_copy(PathView path, const FileInfo& info
 }
 
 Result<void> Trash::remove_file(PathView path) const {
-  if (retention_days_ > 0 && !raw_.traits().object_store) {
+  if (retention_days_ > 0 && !raw_.traits().rename_copies) {
     RAGFS_ASSIGN_OR_RETURN(const Path kept, prepare(path));
     RAGFS_RETURN_IF_ERROR(may_change_());
     RAGFS_RETURN_IF_ERROR(raw_.replace(ctx_, path, kept));

@@ -47,7 +47,8 @@ class Exclusive : public Scans {
   // Mounts `store` again, with the chains of an object store.
   std::shared_ptr<HookedFileSystem> mount_with_hooks() {
     auto hooked = std::make_shared<HookedFileSystem>(store);
-    hooked->mutable_traits().object_store = true;
+    FileSystemTraits& traits = hooked->mutable_traits();
+    traits.prefix_directories = traits.needs_intent_lock = traits.high_latency = true;
     cached.reset();
     cached = std::make_unique<CachedFileSystem>(hooked, domain, config);
     return hooked;
@@ -231,7 +232,7 @@ TEST_F(Exclusive, TheLateWriteOfAKilledProcessIsNoOutsideChange) {
 TEST_F(Exclusive, AKilledBatchDelaysNeitherOtherFilesNorTheListingsFurtherUp) {
   create_tree(50);
   FileSystemTraits traits = store->traits();
-  traits.object_store = true;
+  traits.prefix_directories = traits.needs_intent_lock = true;
   std::vector<Path> batch;
   for (int n = 0; n < 400; ++n) batch.push_back(at(fmt::format("/r/g00/d0/new{}", n)));
   MutationPlan plan(cached->identity(), traits);

@@ -40,7 +40,8 @@ class SimulatedBucket final : public Backend {
  public:
   explicit SimulatedBucket(BucketState& state) : state_(state), objects_(state.objects) {
     traits_.type = traits_.identity = "simulated";
-    traits_.implicit_directories = traits_.object_store = true;
+    traits_.implicit_directories = traits_.prefix_directories = true;
+    traits_.needs_intent_lock = traits_.high_latency = true;
   }
 
   Result<FileStatus> stat(const Context& ctx, PathView path) override {

@@ -23,7 +23,11 @@ FileInfo directory_info(std::string_view name) {
 
 // The traits have no identity, which disables caching: the data is already in memory.
 KvBackend::KvBackend(uint64_t capacity_bytes)
-    : Backend(FileSystemTraits{.type = "kvfs", .implicit_directories = true, .process_local = true}),
+    : Backend(FileSystemTraits{.type = "kvfs",
+                               .implicit_directories = true,
+                               .stores_attributes = false,
+                               .flat_keys = true,
+                               .process_local = true}),
       capacity_bytes_(capacity_bytes) {}
 
 FileMeta KvBackend::Value::meta() const {

@@ -43,6 +43,7 @@ LocalBackend::LocalBackend(const LocalConfig& config, const Clock& clock, LocalP
   traits_.identity = std::move(identity);
   traits_.listings_prove_absence = true;
   traits_.directory_times = true;
+  traits_.partial_write = PartialWrite::in_place;
   traits_.symlinks = true;
   traits_.ripgrep_semantics = true;
   traits_.streams_writes = true;

@@ -43,6 +43,7 @@ MemBackend::MemBackend(const MemConfig& config, const Clock& clock)
   traits_.identity = fmt::format("mem:{:016x}{:016x}", random_u64(), random_u64());
   traits_.listings_prove_absence = true;
   traits_.directory_times = true;
+  traits_.partial_write = PartialWrite::in_place;
   root_->is_dir = true;
   root_->mode = kDefaultDirMode;
   root_->mtime_ns = clock_.wall_ns();

@@ -111,9 +111,17 @@ Result<std::unique_ptr<S3Backend>> S3Backend::open(const S3Config& config) {
 S3Backend::S3Backend(std::unique_ptr<Endpoint> endpoint)
     : bucket_(std::move(endpoint)), codec_(bucket_.config().prefix, bucket_.config().normalize_encoding_chars) {
   traits_.type = "s3fs";
-  traits_.object_store = true;
   traits_.identity = identity_of(bucket_.config(), codec_.base());
   traits_.implicit_directories = true;
+  traits_.prefix_directories = true;
+  traits_.stores_attributes = false;
+  traits_.access_policies = true;
+  traits_.needs_intent_lock = true;
+  traits_.content_versions = true;
+  traits_.costly_calls = true;
+  traits_.high_latency = true;
+  traits_.rename_copies = true;
+  traits_.partial_write = PartialWrite::rewrites_file;
   traits_.recursive_listing = true;
   traits_.listings_prove_absence = true;
   traits_.is_unlistable = [codec = codec_](PathView path) {

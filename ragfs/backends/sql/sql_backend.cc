@@ -121,7 +121,13 @@ Result<std::unique_ptr<SqlBackend>> SqlBackend::open(const SqlConfig& config, co
 SqlBackend::SqlBackend(std::unique_ptr<SqlDatabase> database, const Clock& clock, uint64_t max_file_bytes)
     : Backend(database->traits()), database_(std::move(database)), clock_(clock), max_file_bytes_(max_file_bytes) {
   traits_.type = "sqlfs";
-  traits_.database = true;
+  traits_.stable_directories = true;
+  traits_.unique_versions = true;
+  traits_.costly_calls = true;
+  traits_.few_connections = true;
+  traits_.batched_reads = true;
+  traits_.partial_write = PartialWrite::rewrites_file;
+  traits_.max_file_bytes = max_file_bytes;
   traits_.listings_prove_absence = true;
   traits_.listings_include_versions = true;
   if (!database_->is_embedded()) services_.epoch_store = &epoch_row_;  // only one host can reach SQLite

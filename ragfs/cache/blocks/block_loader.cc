@@ -10,7 +10,7 @@ namespace ragfs {
 namespace {
 
 constexpr size_t kBlockWorkers = 8;
-constexpr size_t kDatabaseBlockWorkers = 2;  // other calls need the few connections too
+constexpr size_t kPooledBlockWorkers = 2;  // other calls need the few connections too
 
 }  // namespace
 
@@ -34,7 +34,7 @@ BlockLoader::BlockLoader(MountState& mount)
     : mount_(mount),
       expiry_("ragfs-block-gc", [this] { return remove_unused(); }),
       workers_({.name = "ragfs-block",
-                .max_threads = mount.backend().traits().database ? kDatabaseBlockWorkers : kBlockWorkers},
+                .max_threads = mount.backend().traits().few_connections ? kPooledBlockWorkers : kBlockWorkers},
                [this] { work(); }) {}
 
 // --- The table of loads ---

@@ -45,7 +45,7 @@ Result<void> Mutation::begin(bool stores_values, Deadline deadline) {
   if (!intent) return std::unexpected(std::move(intent.error()));
   intent_.emplace(*std::move(intent));
   RAGFS_PAUSE_POINT("mutation.marked");
-  if (!plan_.traits().object_store) return {};  // the other backends order conflicting mutations themselves
+  if (!plan_.traits().needs_intent_lock) return {};  // the other backends order conflicting mutations themselves
   intent_lock_ = plan_.backend().coordinator->lock_of(*intent_, locked_objects_of(plan_));
   return intent_lock_->acquire(deadline);
 }

@@ -75,7 +75,7 @@ bool MutationPlan::is_lock_file(PathView path) const {
 }
 
 size_t MutationPlan::kept_listing_levels() const {
-  if (!traits_.object_store) return 0;
+  if (!traits_.prefix_directories) return 0;
   const PathView top = common_ancestor();
   // The parent's listing may show the name of deleted data.
   const bool may_remove_top = effect_on_ancestors_ == ChainMarker::child_may_change && affects(top, ObjectKind::file);
@@ -108,7 +108,7 @@ std::vector<ObjectId> MutationPlan::chain() const {
 
 std::vector<ObjectId> MutationPlan::log_objects() const {
   std::vector<ObjectId> ids = unordered_log_objects();
-  if (!traits_.object_store) return ids;
+  if (!traits_.prefix_directories) return ids;
   const std::vector<ObjectId> tail = chain();
   if (ids.size() + tail.size() > kMaxLogObjects) return ids;  // the chain only saves requests
   std::erase_if(ids, [&](ObjectId id) { return std::ranges::find(tail, id) != tail.end(); });

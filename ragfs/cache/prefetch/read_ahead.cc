@@ -52,7 +52,7 @@ ReadAhead::ReadAhead(MountState& mount, const DomainClock& clock, CacheTiers& ti
       executor_(executor),
       predicts_(predicts(mount, executor.config())),
       predicts_all_(predicts_ && !executor.config().defaults_only),
-      predicts_siblings_(predicts_ && mount.backend().traits().object_store),
+      predicts_siblings_(predicts_ && mount.backend().traits().high_latency),
       cooldown_(executor.config().cooldown_ms) {}
 
 // All mounts share the executor. It identifies the tasks of a mount (their owner) by that mount's counters.

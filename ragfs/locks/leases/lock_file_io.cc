@@ -111,19 +111,19 @@ Result<std::vector<std::string>> LockFileIo::list(std::string_view dir) const {
   return names;
 }
 
-bool LockFileIo::is_in_object_store(std::string_view path) const {
+bool LockFileIo::has_high_latency(std::string_view path) const {
   const auto location = locate(path);
-  return location && location->backend->traits().object_store;
+  return location && location->backend->traits().high_latency;
 }
 
-bool LockFileIo::is_object_prefix(std::string_view path) const {
+bool LockFileIo::is_key_prefix(std::string_view path) const {
   const auto location = locate(path);
-  return location && location->backend->traits().object_store && !location->within().is_root();
+  return location && location->backend->traits().prefix_directories && !location->within().is_root();
 }
 
 bool LockFileIo::is_known_directory(std::string_view path) const {
   const auto location = locate(path);
-  if (!location || !location->backend->traits().object_store) return false;
+  if (!location || !location->backend->traits().prefix_directories) return false;
   if (location->within().is_root()) return true;
   const std::optional<FileInfo> info = location->writer().try_stat(Context(), location->within());
   return info && info->is_dir();
@@ -254,7 +254,7 @@ LockOutcome LockFileIo::check(const Location& file, const Result<Bytes>& content
 }
 
 LockOutcome LockFileIo::check_all(std::span<const Candidate> candidates, std::string_view owner, StaleTokens stale) {
-  if (candidates.size() <= kLockFilesPerBatch || !is_in_object_store(candidates.front().file)) {
+  if (candidates.size() <= kLockFilesPerBatch || !has_high_latency(candidates.front().file)) {
     return check_batch(candidates, owner, stale);
   }
   const size_t batches = (candidates.size() + kLockFilesPerBatch - 1) / kLockFilesPerBatch;
@@ -394,7 +394,7 @@ Result<std::optional<LockToken>> LockFileIo::read(const std::string& file) const
   if (!location) return std::nullopt;
   const PathView path = location->within();
   // On S3, read() would need a second request to tell a missing file from a directory.
-  const Result<Bytes> content = location->backend->traits().object_store
+  const Result<Bytes> content = location->backend->traits().prefix_directories
                                     ? location->backend->read_many(Context(), {&path, 1}).front()
                                     : location->backend->read(Context(), path, 0, 0);
   if (!content && !is_absence(content.error().code)) return lock_io_error(content.error());
@@ -489,7 +489,7 @@ Result<LockFileIo::Update> LockFileIo::replace(const std::string& file, LockToke
 
 Result<LockFileIo::Update> LockFileIo::remove(const std::string& file, LockToken stored) {
   Result<Update> removed = update(file, stored, nullptr, false, nullptr);
-  if (removed && *removed == Update::done && is_in_object_store(file)) remember_release(file, stored);
+  if (removed && *removed == Update::done && has_high_latency(file)) remember_release(file, stored);
   // A DELETE that is still in transit could remove the next holder's file from an object store. The token must expire.
   const auto location = removed ? std::nullopt : locate(file);
   if (location && !(removed.error().flags.outcome_unknown && location->backend->traits().implicit_directories)) {

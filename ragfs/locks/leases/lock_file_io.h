@@ -62,9 +62,10 @@ class LockFileIo {
 
   // Whether other processes can reach `path`.
   bool is_shared(std::string_view path) const { return locate(path).has_value(); }
-  bool is_in_object_store(std::string_view path) const;
-  // Likewise, but false for the mount's root. Only such a directory is certain to vanish with all its lock files.
-  bool is_object_prefix(std::string_view path) const;
+  bool has_high_latency(std::string_view path) const;
+  // True below the root of a mount with `prefix_directories`. Only such a directory is certain to vanish with all its
+  // lock files.
+  bool is_key_prefix(std::string_view path) const;
   // The shared mounts strictly below `path`.
   std::vector<Mount> mounts_below(PathView path) const { return backends_->mounts_below(path); }
   // Returns nothing if `path` is missing. Without `follow_link`, a symbolic link is FileKind::other.

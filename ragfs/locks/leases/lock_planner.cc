@@ -12,7 +12,7 @@
 namespace ragfs {
 
 size_t LockPlanner::threads_for(std::span<const LockRequest> requests) const {
-  const auto is_slow = [&](const LockRequest& request) { return io_.is_in_object_store(request.path); };
+  const auto is_slow = [&](const LockRequest& request) { return io_.has_high_latency(request.path); };
   return std::ranges::any_of(requests, is_slow) ? kMaxLockThreads : 1;
 }
 
@@ -38,7 +38,7 @@ LockOutcome LockPlanner::probe(std::span<LockRequest> requests, std::string_view
     if (io_.is_shared(request.path)) locked.push_back({.path = request.path});
     add_mounts_below(request, locked);
     if (request.tree && io_.is_known_directory(request.path)) trees.push_back(request.path);
-    if (!request.tree && request.make_parents && !request.hints.has_parent && io_.is_in_object_store(request.path)) {
+    if (!request.tree && request.make_parents && !request.hints.has_parent && io_.has_high_latency(request.path)) {
       parents.emplace(parent_of_locked(request.path), false);
     }
   }

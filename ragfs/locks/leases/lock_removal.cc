@@ -66,7 +66,7 @@ FileLeaseStore::Removal::~Removal() {
 void FileLeaseStore::Removal::removed() {
   for (const FilePtr& file : files_) {
     const Exclusive exclusive(*store_, *file);
-    if (file->guard == nullptr || file->path != dir_ || !store_->io_.is_object_prefix(dir_)) continue;
+    if (file->guard == nullptr || file->path != dir_ || !store_->io_.is_key_prefix(dir_)) continue;
     file->deleted = true;
     file->displaced_renewal_ns = file->guard->confirmed_ns.load();
     file->confirmed_ns = 0;
