@@ -125,6 +125,8 @@ struct MountConfig {
 
   // Returns whether the data is in a local directory, a database or a bucket.
   bool is_persistent() const;
+  // Returns whether the files are also visible on this host, in `local_dir`.
+  bool has_local_dir() const { return type == "localfs"; }
   // Returns whether `exclusive` has an effect on this type of mount.
   bool supports_exclusive() const { return type == "s3fs" || type == "sqlfs" || type == "custom"; }
   // Returns `exclusive`, or its default. CacheConfig::shared overrides the result.

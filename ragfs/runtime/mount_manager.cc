@@ -24,31 +24,6 @@ std::shared_ptr<FileSystem> lock_storage_of(const std::shared_ptr<Backend>& back
 
 }  // namespace
 
-std::string detail_of(const MountConfig& mount) {
-  if (mount.type == "s3fs") {
-    return fmt::format("{}{}{}{}{}", mount.s3.bucket, mount.s3.prefix.empty() ? "" : "/", mount.s3.prefix,
-                       mount.s3.endpoint.empty() ? "" : " at ", mount.s3.endpoint);
-  }
-  if (mount.type == "sqlfs" && mount.sql.backend != "sqlite") {
-    const SqlSection& sql = mount.sql;
-    const bool is_default_port = sql.port == 0 || sql.port == (sql.backend == "postgresql" ? 5432 : 3306);
-    return fmt::format("{} {} at {}{}", sql.backend, sql.database, sql.host,
-                       is_default_port ? "" : fmt::format(" port {}", sql.port));
-  }
-  if (mount.type == "sqlfs") return mount.sql.db_path;
-  if (mount.type == "queuefs") return mount.queue.in_redis ? "Redis" : mount.queue.db_path;
-  return mount.local_dir;
-}
-
-Storage storage_of(const MountConfig& mount) {
-  if (mount.type == "queuefs" && mount.queue.in_redis) return Storage::redis;
-  if (!mount.is_persistent()) return Storage::memory;
-  if (mount.custom_backend != nullptr) return Storage::custom;
-  if (mount.type == "localfs") return Storage::directory;
-  if (mount.type == "s3fs") return Storage::s3;
-  return mount.type == "sqlfs" && mount.sql.backend != "sqlite" ? Storage::database_server : Storage::sqlite;
-}
-
 MountOperations operations_of(const Mount& mount) {
   const auto& counted = static_cast<const StatsFileSystem&>(*mount.file_system);
   return {mount.path.text(), counted.traits().type, counted.stats().snapshot()};
@@ -85,7 +60,7 @@ Result<void> MountManager::add(const OpenedMount& mount, std::shared_ptr<FileSys
                            .type = config.type,
                            .detail = detail_of(config),
                            .cached = mount.uses_cache,
-                           .storage = storage_of(config),
+                           .storage = storage_profile(config),
                            .backend = mount.backend,
                            .may_encrypt = config.encrypted},
                 .config = config,

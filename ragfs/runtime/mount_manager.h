@@ -14,22 +14,19 @@
 #include "ragfs/fs/operation_stats.h"
 #include "ragfs/path.h"
 #include "ragfs/runtime/caching/cache_layer.h"
+#include "ragfs/runtime/setup/storage_profile.h"
 
 namespace ragfs {
 
 class Mirror;
 struct StoredTree;
 
-// The place where a backend keeps its data.
-enum class Storage : uint8_t { memory, directory, sqlite, database_server, s3, redis, custom };
-Storage storage_of(const MountConfig& mount);
-
 struct MountStatus {
   std::string path;
   std::string type;
   std::string detail;   // the directory, bucket or database
   bool cached = false;  // reads may be served from the cache
-  Storage storage = Storage::memory;
+  StorageProfile storage;
   uint64_t id = 0;                 // differs from that of every earlier mount of this instance; never 0
   std::weak_ptr<Backend> backend;  // without the layers around it
   bool may_encrypt = false;        // it is encrypted if the instance has a root key
@@ -96,8 +93,5 @@ class MountManager {
 
 // `mount` must come from MountManager::table().
 MountOperations operations_of(const Mount& mount);
-
-// Returns the MountStatus::detail of a mount.
-std::string detail_of(const MountConfig& mount);
 
 }  // namespace ragfs

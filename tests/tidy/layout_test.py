@@ -186,6 +186,17 @@ def file_local_names(text: str) -> set[str]:
     return names
 
 
+def test_only_the_setup_compares_backend_types():
+    """Other code asks for a behaviour: FileSystemTraits, or StorageProfile before the backend is open."""
+    setup = ("ragfs/backends/", "ragfs/config/", "ragfs/runtime/setup/", "ragfs/cli/options/",
+             "ragfs/runtime/caching/log_sources.cc")
+    comparison = re.compile(r'[!=]= "(local|mem|s3|sql|kv|queue|serverinfo)fs"')
+    found = [name for name in source.cpp()
+             if name.startswith("ragfs/") and not name.endswith("_test.cc") and comparison.search(source.text(name))]
+    assert found, "the pattern matches nothing"
+    assert [name for name in found if not name.startswith(setup)] == []
+
+
 def test_file_local_names_are_unique_in_each_library():
     """A unity build merges a library's anonymous namespaces, so a call could bind to another file's overload."""
     files_of = defaultdict(list)

@@ -13,6 +13,7 @@
 #include "ragfs/cli/stop_signals.h"
 #include "ragfs/runtime/admin/control_wire.h"
 #include "ragfs/runtime/setup/factories.h"
+#include "ragfs/runtime/setup/storage_profile.h"
 
 namespace ragfs::cli {
 namespace {
@@ -100,13 +101,6 @@ Result<std::vector<AdminTarget>> server_target([[maybe_unused]] Session& session
   return fail(ErrorCode::not_supported, feature::kServer.missing_message());
 }
 
-// False for storage that no other process can have opened.
-bool may_be_shared(const MountConfig& mount) {
-  if (mount.type != "sqlfs") return mount.type == "localfs" || mount.type == "s3fs";
-  std::error_code error;  // opening a missing SQLite database would create it
-  return mount.sql.backend != "sqlite" || std::filesystem::exists(mount.sql.db_path, error);
-}
-
 // Adds an S3 endpoint that came from the process's environment. It may be all that differs from the selected tree.
 std::string describe_storage(const RecordedMount& mount) {
   if (!mount.identity.starts_with("s3:") || mount.detail.contains(" at ")) return mount.detail;
@@ -155,7 +149,7 @@ PathMapping TargetFinder::match(const ProcessRecord& process) {
       if (remote.type != own.type) continue;
       // The name of the storage decides if it cannot be opened, or if a directory has been replaced by another.
       const std::optional<std::string>& identity = identity_of(own);
-      const bool same_name = (!identity || own.type == "localfs") && remote.detail == detail_of(own);
+      const bool same_name = (!identity || own.has_local_dir()) && remote.detail == detail_of(own);
       if (identity != remote.identity && !same_name) continue;
       const auto own_path = Path::parse(own.path);
       const auto remote_path = Path::parse(remote.path);

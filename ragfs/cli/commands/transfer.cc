@@ -228,7 +228,7 @@ class Exporter final : public Copier {
 Result<void> check_disjoint(const Config& config, PathView path, const std::string& directory) {
   for (const MountConfig& mount : config.mounts) {
     const Result<Path> mount_path = Path::parse(mount.path);
-    if (mount.type != "localfs" || !mount_path) continue;
+    if (!mount.has_local_dir() || !mount_path) continue;
     const bool in_mount = path.is_within(*mount_path);
     if (!in_mount && !mount_path->view().is_within(path)) continue;
     const std::string stored = mount.local_dir + std::string(in_mount ? path.relative_to(*mount_path).text() : "");

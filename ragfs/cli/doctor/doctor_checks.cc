@@ -49,9 +49,9 @@ Finding check_mount(Instance& instance, const MountStatus& mount) {
   context.bypass_cache = true;
   const int64_t start_ns = Clock::system().monotonic_ns();
   const auto entries = instance.fs().read_dir(context, *path);
-  if (!entries) return failure_finding(subject, entries.error(), storage_hint(mount.storage, entries.error().code));
+  if (!entries) return failure_finding(subject, entries.error(), mount.storage.hint(entries.error().code));
   const int64_t elapsed_ns = Clock::system().monotonic_ns() - start_ns;
-  if (mount.type == "sqlfs") {
+  if (mount.storage.probe_checks_writes) {
     const Result<void> probed = backend_check(mount.backend)(Deadline::in_ms(kCheckTimeoutMs));
     if (!probed) return finding_of(mount_health(mount, instance.cache_report(), probed.error(), /*is_blocked=*/false));
   }
@@ -114,7 +114,7 @@ bool check_backends(const Config& config, std::vector<Finding>& findings) {
   for (const MountConfig& mount : config.mounts) {
     if (const auto opened = open_backend(mount, config.cache); !opened) {
       findings.push_back(failure_finding(fmt::format("mount {} ({})", mount.path, mount.type), opened.error(),
-                                         storage_hint(storage_of(mount), opened.error().code)));
+                                         storage_profile(mount).hint(opened.error().code)));
     }
   }
   return findings.size() == before;
@@ -190,9 +190,7 @@ void check_server_start([[maybe_unused]] const Config& config, [[maybe_unused]] 
 void check_coordination_redis([[maybe_unused]] Instance& instance, [[maybe_unused]] std::vector<Finding>& findings) {
   if constexpr (feature::kRedis.built) {
     const RedisSection* const server = instance.config().cache.coordination_redis();
-    const auto may_span_hosts = [](const MountStatus& mount) {
-      return mount.storage == Storage::s3 || mount.storage == Storage::database_server;
-    };
+    const auto may_span_hosts = [](const MountStatus& mount) { return mount.storage.may_span_hosts; };
     if (server == nullptr || std::ranges::none_of(instance.mounts(), may_span_hosts)) return;
     CacheConfig settings;
     settings.redis = *server;
@@ -238,9 +236,7 @@ void check_storage_conditions(Instance& instance, std::vector<Finding>& findings
 
 // Only the operator knows how many processes use the storage, so this is advice and no warning.
 void recommend_lock_provider(Instance& instance, std::vector<Finding>& findings) {
-  const auto is_remote = [](const MountStatus& mount) {
-    return mount.storage == Storage::s3 || mount.storage == Storage::database_server;
-  };
+  const auto is_remote = [](const MountStatus& mount) { return mount.storage.may_span_hosts; };
   if (instance.config().pathlock.provider != "filesystem" || std::ranges::none_of(instance.mounts(), is_remote)) return;
   const std::string advice =
       instance.config().cache.coordination_redis() != nullptr

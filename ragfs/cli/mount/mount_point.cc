@@ -119,7 +119,7 @@ Result<void> check_no_recursion(const std::string& mount_point, const Config& co
                                 std::vector<std::string> own_paths) {
   std::vector<std::string> trees;
   const auto add_storage = [&](const MountConfig& storage) {
-    if (storage.type == "localfs") trees.push_back(storage.local_dir);
+    if (storage.has_local_dir()) trees.push_back(storage.local_dir);
     own_paths.insert(own_paths.end(), {storage.local_dir, storage.sql.db_path});
   };
   for (const MountConfig& mount : config.mounts) {

@@ -17,7 +17,7 @@ StateDir digests_directory(const Config& config) {
                                ? StateDir::default_path(encode_key_part(config.cache.name_space))
                                : config.cache.state_dir);
   const bool is_served = std::ranges::any_of(config.mounts, [&](const MountConfig& mount) {
-    return mount.type == "localfs" && !directory.check_outside({mount.local_dir});
+    return mount.has_local_dir() && !directory.check_outside({mount.local_dir});
   });
   return is_served ? StateDir("") : directory;
 }

@@ -15,6 +15,7 @@
 #include "ragfs/cli/output/text.h"
 #include "ragfs/cli/stop_signals.h"
 #include "ragfs/fs/names.h"
+#include "ragfs/runtime/setup/storage_profile.h"
 
 namespace ragfs::cli {
 namespace {
@@ -280,10 +281,11 @@ size_t default_write_jobs(const Instance& instance, PathView target) {
   const Result<Mount> mount = instance.table().mount_of(target);
   for (const MountConfig& config : instance.config().mounts) {
     if (!mount || Path::parse(config.path) != mount->path) continue;
-    // SQLite runs one write transaction at a time. More threads would only wait, and could exceed busy_timeout_ms.
-    if (config.type == "sqlfs" && config.sql.backend == "sqlite") return 1;
+    const StorageProfile storage = storage_profile(config);
+    // More threads would only wait, and could exceed busy_timeout_ms.
+    if (storage.serializes_writes) return 1;
     // Fewer threads get larger batches, which need fewer syncs.
-    if (config.type == "localfs") return kDefaultCopyJobs / 2;
+    if (storage.syncs_per_batch) return kDefaultCopyJobs / 2;
   }
   return kDefaultCopyJobs;
 }

@@ -108,7 +108,7 @@ Result<std::string> make_state_dir(const Config& config) {
                                                    : cache.state_dir);
   std::vector<std::string> served;
   for (const MountConfig& mount : config.mounts) {
-    if (mount.type == "localfs") served.push_back(mount.local_dir);
+    if (mount.has_local_dir()) served.push_back(mount.local_dir);
   }
   Result<void> usable = directory.check_outside(served);
   if (usable) usable = directory.make();

@@ -128,8 +128,8 @@ struct HealthMonitor::Target {
     // Without delay, so that an outage is not first logged as one of its effects, such as a bypassed cache.
     if (name == kProviderTarget && is_suspect && !failure) return 0;
     const bool is_denied = failure && failure->code == ErrorCode::permission_denied;  // unlikely to end soon
-    if (is_suspect || (failure && !is_denied) || storage == Storage::directory) return kProbeIntervalMs;
-    if (polling == Polling::periodic) return storage == Storage::s3 ? kLongProbeIntervalMs : kProbeIntervalMs;
+    if (is_suspect || (failure && !is_denied) || probing == Probing::always) return kProbeIntervalMs;
+    if (polling == Polling::periodic) return probing == Probing::sparse ? kLongProbeIntervalMs : kProbeIntervalMs;
     // The failed calls to the lock server are not counted, so they cannot start a probe.
     if (is_denied || name == kLockServerTarget) return kLongProbeIntervalMs;
     return std::nullopt;
@@ -152,7 +152,7 @@ struct HealthMonitor::Target {
 
   const std::string name;  // a mount path, kProviderTarget or kLockServerTarget
   uint64_t mount_id = 0;   // MountStatus::id; 0 = not a mount
-  Storage storage = Storage::redis;
+  Probing probing = Probing::regular;
   HealthProbe probe;
   uint64_t failures_seen = 0;  // failed calls at the start of the last probe; used only by the monitor's thread
   uint64_t rejections_seen = 0;
@@ -201,10 +201,10 @@ HealthMonitor::Targets HealthMonitor::update_targets() {
     return found != previous.end();
   };
   for (const MountStatus& mount : instance_.mounts()) {
-    if (mount.storage == Storage::memory || keep(mount.path, mount.id)) continue;
+    if (mount.storage.probing == Probing::never || keep(mount.path, mount.id)) continue;
     current.push_back(std::make_shared<Target>(mount.path, backend_check(mount.backend), kBackendProbeTimeoutMs));
     current.back()->mount_id = mount.id;
-    current.back()->storage = mount.storage;
+    current.back()->probing = mount.storage.probing;
   }
   if (instance_.is_caching() && !keep(kProviderTarget, 0)) {
     current.push_back(

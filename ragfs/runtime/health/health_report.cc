@@ -8,6 +8,7 @@
 
 #include "ragfs/base/time_text.h"
 #include "ragfs/runtime/metrics/metrics_page.h"
+#include "ragfs/runtime/setup/storage_profile.h"
 
 namespace ragfs {
 namespace {
@@ -45,7 +46,7 @@ bool HealthReport::is_healthy() const { return std::ranges::none_of(components, 
 bool HealthReport::can_serve() const {
   return std::ranges::any_of(components, [](const ComponentHealth& component) {
     return component.kind == ComponentKind::mount && component.state != HealthState::down &&
-           component.type != "serverinfofs";
+           holds_user_data(component.type);
   });
 }
 

@@ -42,9 +42,9 @@ ComponentHealth mount_health(const MountStatus& mount, const CacheReport& cache,
               "check the storage's free space and permissions, and look for a stopped process that holds a lock");
   }
   // The store has accepted the credentials. Their policy may still allow the paths that the clients use.
-  const bool is_restricted = failure && mount.storage == Storage::s3 && failure->sys_errno == EACCES;
+  const bool is_restricted = failure && mount.storage.may_deny_root && failure->sys_errno == EACCES;
   if (failure && !is_restricted) {
-    return as(down, "the backend fails its health check", failure->text(), storage_hint(mount.storage, failure->code));
+    return as(down, "the backend fails its health check", failure->text(), mount.storage.hint(failure->code));
   }
   if (is_blocked && mount.cached) {
     return as(down, "the cache provider is down, and failure_mode is strict", "", "restore the cache provider");
@@ -137,29 +137,8 @@ ComponentHealth backup_health(const BackupStatus& backup) {
             "wait for a new backup to fill; otherwise check the latency of its storage");
 }
 
-std::string storage_hint(Storage storage, ErrorCode code) {
-  const bool is_denied = code == ErrorCode::permission_denied;
-  switch (storage) {
-    case Storage::memory: return "";
-    case Storage::directory:
-      return is_denied ? "check the owner and mode of local_dir"
-                       : "check that local_dir exists and that its disk works";
-    case Storage::sqlite: return "check that the directory of db_path exists and is writable, and that its disk works";
-    case Storage::database_server:
-      if (is_denied) return "check sql.user, its password, and its privileges on the database";
-      return "check that the database server is running at sql.host and sql.port, and that sql.database exists";
-    case Storage::s3:
-      if (is_denied) return "check the S3 credentials, and their permissions on the bucket";
-      if (code == ErrorCode::config) return "check s3.bucket, s3.region, s3.endpoint and s3.ca_file";
-      return "check that the S3 store is running and that s3.endpoint is reachable from this machine";
-    case Storage::custom: return "check the storage of the program's custom backend";
-    case Storage::redis: return provider_hint("redis");
-  }
-  return "";
-}
-
 std::string provider_hint(std::string_view provider) {
-  if (provider == "redis") return "check that Redis is running at redis.endpoints, and its password, load and memory";
+  if (provider == "redis") return std::string(kRedisFailureHint);
   if (provider == "mooncake") return "check that Mooncake's master, storage nodes and metadata server are reachable";
   if (provider == "yuanrong") return "check that the worker at yuanrong.host, the other workers and etcd are running";
   if (provider == "embedded") return "check embedded.dram_bytes and the memory limit of this process";

@@ -36,8 +36,7 @@ ComponentHealth lock_server_health(const std::optional<Error>& failure);
 ComponentHealth disk_health(const ProviderDisk& disk);
 ComponentHealth backup_health(const BackupStatus& backup);
 
-// These two say what the operator should check after a failure. The text names no host path or server address.
-std::string storage_hint(Storage storage, ErrorCode code);
+// Says what the operator should check after a failure. The text names no host path or server address.
 std::string provider_hint(std::string_view provider);
 
 }  // namespace ragfs

@@ -7,6 +7,7 @@
 #include "ragfs/fs/backend_file_system.h"
 #include "ragfs/runtime/mount_manager.h"
 #include "ragfs/runtime/setup/factories.h"
+#include "ragfs/runtime/setup/storage_profile.h"
 
 namespace ragfs {
 namespace {

@@ -6,6 +6,7 @@
 #include "ragfs/config/loader.h"
 #include "ragfs/runtime/setup/factories.h"
 #include "ragfs/runtime/setup/private_files.h"
+#include "ragfs/runtime/setup/storage_profile.h"
 #include "ragfs/server/routes/api.h"
 #include "ragfs/server/routes/arguments.h"
 
@@ -60,14 +61,6 @@ Result<MountConfig> parse_mount(const std::string& type, const Path& path, const
   if (!parsed) return fail_client_safe(parsed.error().code, parsed.error().message);
   if (parsed->mounts.size() != 1) return fail(ErrorCode::invalid_argument, "config must describe exactly one mount");
   return std::move(parsed->mounts.front());
-}
-
-// True if the mount accesses local files or can send local secrets to a server. S3 keys and database passwords come
-// from this machine's environment, files and cache configuration.
-// A default SqlSection is an in-memory SQLite database; any other SQL setting counts as access to the host.
-bool uses_host_resources(const MountConfig& mount) {
-  return mount.type == "localfs" || mount.type == "s3fs" || mount.sql != SqlSection() || mount.queue.in_redis ||
-         !mount.queue.db_path.empty();
 }
 
 HttpResponse mount(Services& services, Call& call) {
