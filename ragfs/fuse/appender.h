@@ -19,7 +19,7 @@ inline constexpr uint64_t kMaxAppendBytes = 64 << 20;  // of one call, which nee
 class Appender {
  public:
   // The arguments must outlive the object.
-  Appender(Tree& tree, StoredFile& stored, const FileContents& contents)
+  Appender(ExportedTree& tree, StoredFile& stored, const FileContents& contents)
       : tree_(tree), stored_(stored), contents_(contents) {}
 
   // Declares that the storage has all of the present contents.
@@ -50,7 +50,7 @@ class Appender {
   Result<bool> may_be_successor(PathView path, const FileInfo& before, const FileInfo& now) const;
   void on_applied(PathView path, uint64_t bytes, const FileMeta& meta);
 
-  Tree& tree_;
+  ExportedTree& tree_;
   StoredFile& stored_;
   const FileContents& contents_;
   uint64_t saved_bytes_ = 0;

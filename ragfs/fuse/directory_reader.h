@@ -27,7 +27,7 @@ class DirectoryReader {
   using Snapshot = std::shared_ptr<const std::vector<DirectoryEntry>>;
 
   // The references must outlive the object. Prefetching needs a cache.
-  DirectoryReader(Tree& tree, NodeTable& nodes, Resolver& resolver, bool prefetches)
+  DirectoryReader(ExportedTree& tree, NodeTable& nodes, Resolver& resolver, bool prefetches)
       : tree_(tree), nodes_(nodes), resolver_(resolver), prefetches_(prefetches) {}
 
   // Returns a handle. Errors: stale_handle if the directory is gone.
@@ -52,7 +52,7 @@ class DirectoryReader {
   bool exchange_recent(PathView path, Deadline until);
   void prefetch_below(PathView path);
 
-  Tree& tree_;
+  ExportedTree& tree_;
   NodeTable& nodes_;
   Resolver& resolver_;
   const bool prefetches_;

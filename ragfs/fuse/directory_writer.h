@@ -37,7 +37,7 @@ class DirectoryWriter {
   void keep_directory(NodeId id, PathView path);
 
   const FileServices& services_;
-  Tree& tree_;
+  ExportedTree& tree_;
   NodeTable& nodes_;
   Resolver& resolver_;
 };

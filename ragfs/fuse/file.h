@@ -21,7 +21,7 @@ namespace ragfs::fuse {
 
 // What all files of a mount use.
 struct FileServices {
-  Tree& tree;
+  ExportedTree& tree;
   const StagingArea& staging;
   MountMonitor& monitor;
 };
@@ -126,7 +126,7 @@ class File {
   Result<void> store_mtime(PathView path, int64_t mtime_ns);
   Result<void> store_pending_attributes(PathView path);
 
-  Tree& tree_;
+  ExportedTree& tree_;
   MountMonitor& monitor_;
   FileState state_ = FileState::clean;
   uint32_t replacers_ = 0;  // open descriptors that have truncated the file since it began to claim its path

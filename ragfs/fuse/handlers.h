@@ -20,7 +20,7 @@ struct MountParts {
   const uid_t uid;  // these two own all files
   const gid_t gid;
   RequestLoop loop;  // must be stopped before the members below are destroyed
-  Tree tree;
+  ExportedTree tree;
   StagingArea staging;
   MountMonitor monitor;
   const FileServices services{tree, staging, monitor};

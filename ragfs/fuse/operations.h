@@ -51,7 +51,7 @@ class Operations {
 
   const MountOptions& options_;
   const bool is_root_;
-  Tree& tree_;
+  ExportedTree& tree_;
   MountMonitor& monitor_;
   NodeTable& nodes_;
   Resolver& resolver_;

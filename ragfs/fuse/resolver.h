@@ -51,7 +51,7 @@ class Resolver {
   Result<void> take_lookup_error(NodeId id, pid_t thread);
   // Errors: stale_handle for a directory that is gone, so that the kernel looks it up again.
   Result<NodeInfo> describe(NodeId id);
-  // Like Tree::stat(), but includes the directories that have only unstored nodes.
+  // Like ExportedTree::stat(), but includes the directories that have only unstored nodes.
   Result<FileInfo> stat(PathView path);
   // Call this after each open. If it `is_stale`, the kernel repeats the lookup and the open, but only once. That lookup
   // therefore reads the file, and reserves the data.

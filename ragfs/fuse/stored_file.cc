@@ -10,7 +10,7 @@
 namespace ragfs::fuse {
 namespace {
 
-bool is_read_whole(const Tree& tree, PathView path, uint64_t size) {
+bool is_read_whole(const ExportedTree& tree, PathView path, uint64_t size) {
   return size <= kMaxPinnedBytes || tree.traits(path).reads_whole;
 }
 
@@ -33,7 +33,7 @@ bool is_same_version(const FileInfo& a, const FileInfo& b) {
   return a.size == b.size && a.mtime_ns == b.mtime_ns && a.mode == b.mode;
 }
 
-Result<FileContent> read_for_open(Tree& tree, PathView path, uint64_t size) {
+Result<FileContent> read_for_open(ExportedTree& tree, PathView path, uint64_t size) {
   if (!is_read_whole(tree, path, size)) {
     Result<FileContent> start = tree.fs().read_range(call_context(), path, {.size = 1});
     if (!start || start->meta.size > kMaxPinnedBytes) return start;
@@ -52,7 +52,7 @@ Result<uint64_t> hash_of(const DataSource& source, uint64_t part_bytes) {
   return XXH3_64bits_digest(&state);
 }
 
-StoredFile::StoredFile(Tree& tree, const std::optional<FileInfo>& info) : tree_(tree) {
+StoredFile::StoredFile(ExportedTree& tree, const std::optional<FileInfo>& info) : tree_(tree) {
   if (info) adopt(*info, std::nullopt);
 }
 

@@ -13,7 +13,7 @@
 #include <string>
 #include <vector>
 
-#include "ragfs/fuse/tree.h"
+#include "ragfs/fuse/exported_tree.h"
 
 namespace ragfs::fuse {
 
@@ -23,7 +23,7 @@ FileInfo file_info_of(const FileMeta& meta);
 // Compares the attributes if a version is unknown.
 bool is_same_version(const FileInfo& a, const FileInfo& b);
 // Reads what StoredFile::open() needs from a file of about `size` bytes: all of a small one, else only its start.
-Result<FileContent> read_for_open(Tree& tree, PathView path, uint64_t size);
+Result<FileContent> read_for_open(ExportedTree& tree, PathView path, uint64_t size);
 // Returns hash64() of all data.
 Result<uint64_t> hash_of(const DataSource& source, uint64_t part_bytes = 16 << 20);
 
@@ -47,7 +47,7 @@ class StoredFile {
   enum class Match : uint8_t { certain, probable, none };
 
   // `info` is the result of a stat, or empty for a new file. `tree` must outlive the object.
-  StoredFile(Tree& tree, const std::optional<FileInfo>& info);
+  StoredFile(ExportedTree& tree, const std::optional<FileInfo>& info);
 
   State state() const { return state_; }
   const FileInfo& info() const { return info_; }
@@ -87,7 +87,7 @@ class StoredFile {
   Result<uint64_t> hash_version(PathView path, const FileInfo& wanted) const;
   void adopt(const FileInfo& info, std::optional<uint64_t> content_hash);
 
-  Tree& tree_;
+  ExportedTree& tree_;
   State state_ = State::absent;
   FileInfo info_ = {.mode = kDefaultFileMode};
   std::string version_;                   // may be empty, because a stat returns only its hash

@@ -18,7 +18,8 @@ namespace ragfs::fuse {
 class WriteBack {
  public:
   // The arguments must outlive the object.
-  WriteBack(const Tree& tree, NodeTable& nodes, Resolver& resolver) : tree_(tree), nodes_(nodes), resolver_(resolver) {}
+  WriteBack(const ExportedTree& tree, NodeTable& nodes, Resolver& resolver)
+      : tree_(tree), nodes_(nodes), resolver_(resolver) {}
   ~WriteBack() { stop(); }
 
   // Without this call, only drain() uploads. Errors: io.
@@ -51,7 +52,7 @@ class WriteBack {
   bool is_being_copied(const Node& node) const;
   void erase(NodeId id);
 
-  const Tree& tree_;
+  const ExportedTree& tree_;
   NodeTable& nodes_;
   Resolver& resolver_;
   mutable Mutex mutex_;

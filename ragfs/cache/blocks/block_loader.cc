@@ -14,8 +14,8 @@ constexpr size_t kPooledBlockWorkers = 2;  // other calls need the few connectio
 
 }  // namespace
 
-struct BlockLoader::Load {
-  Load(const FileBlocks& file_in, Extent extent_in, uint64_t stream_begin_in)
+struct BlockLoader::ExtentLoad {
+  ExtentLoad(const FileBlocks& file_in, Extent extent_in, uint64_t stream_begin_in)
       : file(file_in), extent(extent_in), stream_begin(stream_begin_in) {}
 
   const FileBlocks file;
@@ -39,41 +39,42 @@ BlockLoader::BlockLoader(MountState& mount)
 
 // --- The table of loads ---
 
-std::shared_ptr<BlockLoader::Load> BlockLoader::find(const FileBlocks& file, uint64_t offset) const {
-  for (const std::shared_ptr<Load>& load : loads_) {
+std::shared_ptr<BlockLoader::ExtentLoad> BlockLoader::find(const FileBlocks& file, uint64_t offset) const {
+  for (const std::shared_ptr<ExtentLoad>& load : loads_) {
     if (load->extent.contains(offset) && load->file.is_same_version(file)) return load;
   }
   return nullptr;
 }
 
-std::shared_ptr<BlockLoader::Load> BlockLoader::add(const FileBlocks& file, Extent extent, uint64_t stream_begin) {
+std::shared_ptr<BlockLoader::ExtentLoad> BlockLoader::add(const FileBlocks& file, Extent extent,
+                                                          uint64_t stream_begin) {
   const Extent segment = Extent{extent.begin, extent.begin + 1}.aligned(mount_.blocks().segment_bytes());
   extent.end = std::min({extent.end, file.meta().size, ranges_ignored_ ? extent.end : segment.end});
-  for (const std::shared_ptr<Load>& load : loads_) {
+  for (const std::shared_ptr<ExtentLoad>& load : loads_) {
     if (extent.contains(load->extent.begin) && load->file.is_same_version(file)) extent.end = load->extent.begin;
   }
-  return loads_.emplace_back(std::make_shared<Load>(file, extent, stream_begin));
+  return loads_.emplace_back(std::make_shared<ExtentLoad>(file, extent, stream_begin));
 }
 
-void BlockLoader::remove(const std::shared_ptr<Load>& load) {
+void BlockLoader::remove(const std::shared_ptr<ExtentLoad>& load) {
   const MutexLock lock(mutex_);
   std::erase(loads_, load);
 }
 
 void BlockLoader::discard_invalid(const FileBlocks& file) {
-  std::vector<std::shared_ptr<Load>> loads;
+  std::vector<std::shared_ptr<ExtentLoad>> loads;
   {
     const MutexLock lock(mutex_);
     loads = loads_;
   }
-  for (const std::shared_ptr<Load>& load : loads) {
+  for (const std::shared_ptr<ExtentLoad>& load : loads) {
     if (load->file.is_same_version(file) && !file.accepts_data_of(load->file)) remove(load);
   }
 }
 
 Deadline BlockLoader::remove_unused() {
   const MutexLock lock(mutex_);
-  std::erase_if(loads_, [](const std::shared_ptr<Load>& load) { return load->expiry.expired(); });
+  std::erase_if(loads_, [](const std::shared_ptr<ExtentLoad>& load) { return load->expiry.expired(); });
   return loads_.empty() ? Deadline::never() : Deadline::in_ms(kUnusedMs / 10);
 }
 
@@ -84,9 +85,9 @@ void BlockLoader::load_ahead(const FileBlocks& file, Extent extent, uint64_t str
   extent = extent.aligned(file.block_bytes());
   const MutexLock lock(mutex_);
   uint64_t buffered_bytes = 0;
-  for (const std::shared_ptr<Load>& load : loads_) buffered_bytes += load->extent.size();
+  for (const std::shared_ptr<ExtentLoad>& load : loads_) buffered_bytes += load->extent.size();
   while (extent.begin < std::min(extent.end, file.meta().size)) {
-    std::shared_ptr<Load> load = find(file, extent.begin);
+    std::shared_ptr<ExtentLoad> load = find(file, extent.begin);
     if (load == nullptr && buffered_bytes < mount_.blocks().max_buffered_bytes() && !file.is_in_memory(extent.begin)) {
       load = add(file, extent, stream_begin);
       load->is_ahead = true;
@@ -112,9 +113,9 @@ Result<LoadedBlocks> BlockLoader::next(const Context& ctx, const FileBlocks& fil
     GetResult block = file.get(blocks.begin, is_use, ctx.deadline);
     if (block && *block) return LoadedBlocks{.blocks = {**std::move(block)}};
   }
-  const Result<std::shared_ptr<Load>> joined = join(ctx, file, blocks, stream_begin);
+  const Result<std::shared_ptr<ExtentLoad>> joined = join(ctx, file, blocks, stream_begin);
   if (!joined) return std::unexpected(joined.error());
-  const Load& load = **joined;
+  const ExtentLoad& load = **joined;
   if (wanted.end >= load.extent.end) remove(*joined);
   Result<LoadedBlocks> loaded = load.result;
   const auto skipped = static_cast<ptrdiff_t>((blocks.begin - load.extent.begin) / file.block_bytes());
@@ -122,10 +123,10 @@ Result<LoadedBlocks> BlockLoader::next(const Context& ctx, const FileBlocks& fil
   return loaded;
 }
 
-Result<std::shared_ptr<BlockLoader::Load>> BlockLoader::join(const Context& ctx, const FileBlocks& file, Extent extent,
-                                                             uint64_t stream_begin) {
+Result<std::shared_ptr<BlockLoader::ExtentLoad>> BlockLoader::join(const Context& ctx, const FileBlocks& file,
+                                                                   Extent extent, uint64_t stream_begin) {
   while (!ctx.should_stop() && !is_interrupted()) {
-    std::shared_ptr<Load> load;
+    std::shared_ptr<ExtentLoad> load;
     bool is_leader = false;
     {
       const MutexLock lock(mutex_);
@@ -141,7 +142,7 @@ Result<std::shared_ptr<BlockLoader::Load>> BlockLoader::join(const Context& ctx,
 
 // --- Running a load ---
 
-void BlockLoader::run(const Context& ctx, const std::shared_ptr<Load>& load) {
+void BlockLoader::run(const Context& ctx, const std::shared_ptr<ExtentLoad>& load) {
   try {
     load->result = read_blocks(ctx, *load);
   } catch (const std::bad_alloc&) {
@@ -152,7 +153,7 @@ void BlockLoader::run(const Context& ctx, const std::shared_ptr<Load>& load) {
   load->done.set();
 }
 
-Result<LoadedBlocks> BlockLoader::read_blocks(const Context& ctx, const Load& load) {
+Result<LoadedBlocks> BlockLoader::read_blocks(const Context& ctx, const ExtentLoad& load) {
   const FileBlocks& file = load.file;
   LoadedBlocks loaded{.blocks = file.get_all(load.extent, ctx.deadline)};
   Extent missing;
@@ -181,9 +182,9 @@ Result<LoadedBlocks> BlockLoader::read_blocks(const Context& ctx, const Load& lo
   return loaded;
 }
 
-std::shared_ptr<BlockLoader::Load> BlockLoader::take_queued() {
+std::shared_ptr<BlockLoader::ExtentLoad> BlockLoader::take_queued() {
   const MutexLock lock(mutex_);
-  for (const std::shared_ptr<Load>& load : loads_) {
+  for (const std::shared_ptr<ExtentLoad>& load : loads_) {
     if (!stopping_ && !load->is_started.exchange(true)) return load;
   }
   return nullptr;
@@ -191,7 +192,7 @@ std::shared_ptr<BlockLoader::Load> BlockLoader::take_queued() {
 
 void BlockLoader::work() {
   const InterruptScope until_stopped([this] { return stopping_.load(); });
-  while (const std::shared_ptr<Load> load = take_queued()) run({.cancelled = &stopping_}, load);
+  while (const std::shared_ptr<ExtentLoad> load = take_queued()) run({.cancelled = &stopping_}, load);
 }
 
 }  // namespace ragfs

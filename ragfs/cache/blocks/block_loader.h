@@ -46,17 +46,18 @@ class BlockLoader {
 
  private:
   static constexpr int64_t kUnusedMs = 10'000;
-  struct Load;
+  struct ExtentLoad;
 
-  std::shared_ptr<Load> find(const FileBlocks& file, uint64_t offset) const RAGFS_REQUIRES(mutex_);
+  std::shared_ptr<ExtentLoad> find(const FileBlocks& file, uint64_t offset) const RAGFS_REQUIRES(mutex_);
   // Adds a load from `extent.begin` up to the end of the extent or segment, or to the next load.
-  std::shared_ptr<Load> add(const FileBlocks& file, Extent extent, uint64_t stream_begin) RAGFS_REQUIRES(mutex_);
-  void remove(const std::shared_ptr<Load>& load);
+  std::shared_ptr<ExtentLoad> add(const FileBlocks& file, Extent extent, uint64_t stream_begin) RAGFS_REQUIRES(mutex_);
+  void remove(const std::shared_ptr<ExtentLoad>& load);
   // Returns the finished load that contains `extent.begin`. Errors: timeout.
-  Result<std::shared_ptr<Load>> join(const Context& ctx, const FileBlocks& file, Extent extent, uint64_t stream_begin);
-  void run(const Context& ctx, const std::shared_ptr<Load>& load);
-  Result<LoadedBlocks> read_blocks(const Context& ctx, const Load& load);
-  std::shared_ptr<Load> take_queued();
+  Result<std::shared_ptr<ExtentLoad>> join(const Context& ctx, const FileBlocks& file, Extent extent,
+                                           uint64_t stream_begin);
+  void run(const Context& ctx, const std::shared_ptr<ExtentLoad>& load);
+  Result<LoadedBlocks> read_blocks(const Context& ctx, const ExtentLoad& load);
+  std::shared_ptr<ExtentLoad> take_queued();
   void work();
   Deadline remove_unused();
 
@@ -64,7 +65,7 @@ class BlockLoader {
   std::atomic<bool> ranges_ignored_{false};
   std::atomic<bool> stopping_{false};
   Mutex mutex_;
-  std::vector<std::shared_ptr<Load>> loads_ RAGFS_GUARDED_BY(mutex_);  // the oldest first
+  std::vector<std::shared_ptr<ExtentLoad>> loads_ RAGFS_GUARDED_BY(mutex_);  // the oldest first
   PeriodicTask expiry_;
   ThreadPool workers_;
 };

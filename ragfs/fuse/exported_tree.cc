@@ -1,4 +1,4 @@
-#include "ragfs/fuse/tree.h"
+#include "ragfs/fuse/exported_tree.h"
 
 #include <unistd.h>
 
@@ -22,31 +22,31 @@ Context call_context(uint64_t bytes) {
           .prefetch_abstracts = false};
 }
 
-Tree::Tree(Instance& instance, RequestLoop& loop, int64_t retry_ms)
+ExportedTree::ExportedTree(Instance& instance, RequestLoop& loop, int64_t retry_ms)
     : instance_(instance), loop_(loop), retry_ms_(retry_ms), mounts_(instance.table().mounts()) {}
 
-FileSystem& Tree::fs() {
+FileSystem& ExportedTree::fs() {
   loop_.before_blocking();
   return instance_.fs();
 }
 
-const Mount* Tree::mount_of(PathView path) const {
+const Mount* ExportedTree::mount_of(PathView path) const {
   const auto found =
       std::find_if(mounts_.rbegin(), mounts_.rend(), [&](const Mount& mount) { return path.is_within(mount.path); });
   return found == mounts_.rend() ? nullptr : &*found;
 }
 
-bool Tree::has_mounts_below(PathView path) const {
+bool ExportedTree::has_mounts_below(PathView path) const {
   return std::ranges::any_of(
       mounts_, [&](const Mount& mount) { return mount.path.view() != path && mount.path.view().is_within(path); });
 }
 
-const FileSystemTraits& Tree::traits(PathView path) const {
+const FileSystemTraits& ExportedTree::traits(PathView path) const {
   const Mount* const mount = mount_of(path);
   return mount == nullptr ? instance_.table().traits() : mount->file_system->traits();
 }
 
-Result<FileInfo> Tree::stat(PathView path) {
+Result<FileInfo> ExportedTree::stat(PathView path) {
   if (traits(path).control && !path.is_root()) return fail_at(ErrorCode::not_found, path);
   MountTable& table = instance_.table();
   if (std::optional<FileInfo> hit = table.try_stat(hit_context_, path)) return *std::move(hit);
@@ -63,13 +63,13 @@ Result<FileInfo> Tree::stat(PathView path) {
   return FileInfo{.name = std::string(path.name()), .size = target->size(), .mode = 0777, .kind = FileKind::other};
 }
 
-Result<FileInfo> Tree::stat_uncached(PathView path) {
+Result<FileInfo> ExportedTree::stat_uncached(PathView path) {
   Context ctx = call_context();
   ctx.bypass_cache = true;
   return fs().stat(ctx, path);
 }
 
-const LocalRoot* Tree::local_root_of(PathView path) const {
+const LocalRoot* ExportedTree::local_root_of(PathView path) const {
   const Mount* const mount = mount_of(path);
   for (const MountedBackend& mounted : instance_.backends()) {
     if (mount != nullptr && mounted.path == mount->path.text()) return mounted.backend->services().local_root;
@@ -78,7 +78,7 @@ const LocalRoot* Tree::local_root_of(PathView path) const {
 }
 
 // The kernel follows the link with the caller's rights, so its target may be anywhere.
-Result<std::string> Tree::read_link(PathView path) {
+Result<std::string> ExportedTree::read_link(PathView path) {
   const LocalRoot* const root = local_root_of(path);
   if (root == nullptr) return refuse(EPERM);
   const PathView within = path.relative_to(mount_of(path)->path);
@@ -99,13 +99,13 @@ Result<std::string> Tree::read_link(PathView path) {
   return target;
 }
 
-std::optional<std::vector<FileInfo>> Tree::try_read_dir(PathView path) {
+std::optional<std::vector<FileInfo>> ExportedTree::try_read_dir(PathView path) {
   constexpr size_t kMaxEntries = 10'000;  // a larger listing would delay other requests
   if (has_mounts_below(path)) return std::nullopt;
   return instance_.table().try_read_dir(hit_context_, path, kMaxEntries);
 }
 
-Result<std::vector<FileInfo>> Tree::read_dir(PathView path) {
+Result<std::vector<FileInfo>> ExportedTree::read_dir(PathView path) {
   Result<std::vector<FileInfo>> entries = fs().read_dir(call_context(), path);
   if (!entries || (!has_mounts_below(path) && !traits(path).control)) return entries;
   std::erase_if(*entries, [&](const FileInfo& entry) {
@@ -115,16 +115,16 @@ Result<std::vector<FileInfo>> Tree::read_dir(PathView path) {
   return entries;
 }
 
-std::optional<Bytes> Tree::try_read(PathView path) { return instance_.table().try_read(hit_context_, path); }
+std::optional<Bytes> ExportedTree::try_read(PathView path) { return instance_.table().try_read(hit_context_, path); }
 
-uint64_t Tree::max_file_bytes(PathView path) const {
+uint64_t ExportedTree::max_file_bytes(PathView path) const {
   constexpr uint64_t kMaxStreamedBytes = uint64_t{5} << 40;  // the limit of S3
   constexpr uint64_t kMaxBufferedBytes = uint64_t{1} << 30;  // the upload holds the whole file in memory
   const FileSystemTraits& storage = traits(path);
   return storage.max_file_bytes.value_or(storage.streams_writes ? kMaxStreamedBytes : kMaxBufferedBytes);
 }
 
-Result<void> Tree::check_changeable(PathView path) const {
+Result<void> ExportedTree::check_changeable(PathView path) const {
   const Mount* const mount = mount_of(path);
   if (mount == nullptr || traits(path).control) return refuse(EACCES);
   const PathView within = path.relative_to(mount->path);

@@ -1,5 +1,5 @@
-// Tree: the files of an Instance as the handlers use them. It hides control mounts, answers hits on the calling thread,
-// and tells the RequestLoop before every call that may block.
+// ExportedTree: the files of an Instance as the handlers use them. It hides control mounts, answers hits on the calling
+// thread, and tells the RequestLoop before every call that may block.
 //
 // Thread safety: all methods may be called from any thread. The instance's mounts must not change.
 #pragma once
@@ -23,10 +23,10 @@ namespace ragfs::fuse {
 // The context of one call to the storage. Its deadline leaves time to transfer `bytes`.
 Context call_context(uint64_t bytes = 0);
 
-class Tree {
+class ExportedTree {
  public:
   // The arguments must outlive the object.
-  Tree(Instance& instance, RequestLoop& loop, int64_t retry_ms);
+  ExportedTree(Instance& instance, RequestLoop& loop, int64_t retry_ms);
 
   // The time until which a request that starts now retries transient errors.
   Deadline retry_deadline() const { return Deadline::in_ms(retry_ms_); }
