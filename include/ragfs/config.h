@@ -38,7 +38,6 @@ struct S3Section {
   std::string normalize_encoding_chars = "?#%+@";
   bool disable_batch_delete = false;
   bool auto_detect_content_type = false;
-  bool confirm_writes = true;  // fetch the modification time after a write, so that the cache can store the file
   int64_t connect_timeout_ms = 3'000;
   int64_t stall_timeout_ms = 20'000;
   int64_t attempts = 5;
@@ -146,7 +145,6 @@ struct NegativeConfig {
 struct PrefetchSection {
   std::optional<bool> enabled;
   int64_t concurrency = 32;
-  int64_t queue_limit = 256;
   int64_t max_objects = 64;
   int64_t cooldown_ms = 2000;
   uint64_t bytes_per_second = 32ULL << 20;
@@ -156,7 +154,6 @@ struct PrefetchSection {
 struct DiskSection {
   std::vector<std::string> directories;  // one per disk; empty = no disk tier
   uint64_t capacity_bytes = 8ULL << 30;  // per directory
-  uint64_t bucket_bytes = 32ULL << 20;
   uint64_t min_free_bytes = 256ULL << 20;
   int64_t hang_timeout_ms = 5000;
   bool direct_io = true;
@@ -165,7 +162,6 @@ struct DiskSection {
 // The provider that caches in this process.
 struct EmbeddedSection {
   uint64_t dram_bytes = 0;  // 0 = see effective_dram_bytes()
-  int64_t max_objects = 0;  // 0 = limited only by memory
   int64_t account_share_percent = 80;
   DiskSection disk;
 
@@ -194,8 +190,6 @@ struct RedisSection {
   int64_t connect_timeout_ms = 1000;
   std::optional<int64_t> command_timeout_ms;   // overrides CacheConfig::operation_timeout_ms
   std::optional<int64_t> default_ttl_seconds;  // overrides CacheConfig::default_ttl_seconds
-  int64_t max_batch_keys = 512;
-  uint64_t max_batch_bytes = 4ULL << 20;
   bool read_from_replica = false;
   int64_t wait_replicas = 0;
   bool wait_aof = false;
@@ -359,7 +353,6 @@ struct ServerConfig {
   uint64_t max_request_body_bytes = 64ULL << 20;
   uint64_t max_buffered_bytes = 256ULL << 20;
   uint64_t max_spooled_bytes = 16ULL << 30;
-  int64_t header_timeout_ms = 10'000;
   int64_t idle_timeout_ms = 75'000;
   int64_t stall_timeout_ms = 30'000;
   int64_t request_timeout_ms = 60'000;

@@ -58,6 +58,7 @@ ClientResult<std::unique_ptr<Client>> Client::open(Options options) {
     MountConfig mount;
     mount.type = "s3fs";
     mount.s3 = *s3;
+    mount.cache = false;  // skips the HEAD after a PUT, because snapshots need no modification times
     auto backend = open_backend(mount, client->options_.config.cache);
     if (!backend) return fail_with("RuntimeError", "Invalid git config: git.s3: " + backend.error().message);
     client->git_s3fs_ = *std::move(backend);

@@ -61,7 +61,6 @@ ClientResult<S3Section> parse_git_s3(const nlohmann::json& section) {
   s3.access_key_id = fields.text(section, "access_key");
   s3.given_secret_access_key = fields.text(section, "secret_key");
   s3.use_path_style = fields.optional(section, "use_path_style", true);
-  s3.confirm_writes = false;  // skips the HEAD after each PUT, because snapshots need no modification times
   // The method of compare-and-swap between concurrent commits. Only "native", S3's conditional PUT, is supported.
   const std::string cas_mode = fields.text(section, "cas_mode", "native");
   if (auto valid = fields.status(); !valid) return std::unexpected(std::move(valid.error()));

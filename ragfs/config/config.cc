@@ -210,12 +210,6 @@ class Validator {
       add_problem(kCachePrefix + "near_cache_bytes",
                   fmt::format("{} is not allowed; 0 (off) or at least 1MiB is expected", cache.near_cache_bytes));
     }
-    const DiskSection& disk = cache.embedded.disk;
-    if (!disk.directories.empty() && disk.capacity_bytes < 4 * disk.bucket_bytes) {
-      add_problem(kCachePrefix + "embedded.disk.capacity_bytes",
-                  fmt::format("{} is not allowed; at least four times bucket_bytes ({}) is expected",
-                              disk.capacity_bytes, disk.bucket_bytes));
-    }
     if (cache.name_space.size() > 255) add_problem(kCachePrefix + "namespace", "is longer than 255 bytes");
     check_names(kCachePrefix + "negative.names", cache.negative.names);
     check_names(kCachePrefix + "preferred_names", cache.preferred_names);

@@ -119,10 +119,6 @@ const Section& prefetch_fields() {
           field("concurrency", &PrefetchSection::concurrency)
               .help("Maximum number of concurrent prefetch reads.")
               .range(1, 64),
-          field("queue_limit", &PrefetchSection::queue_limit)
-              .help("Maximum number of queued tasks. When the queue is full, tasks of the lowest priority are dropped "
-                    "and counted.")
-              .range(1, 65'536),
           field("max_objects", &PrefetchSection::max_objects)
               .help("Maximum number of objects per task. A listing creates up to two tasks; any other trigger one.")
               .range(4, 256),
@@ -133,7 +129,7 @@ const Section& prefetch_fields() {
               .help("Maximum number of bytes prefetched per second.")
               .range(4096, kTiB),
       },
-      {removed_key("busy_reads_per_second")}};
+      {removed_key("busy_reads_per_second"), removed_key("queue_limit")}};
   return spec;
 }
 
@@ -146,12 +142,8 @@ const Section& disk_fields() {
                     "unusable directory is skipped with a warning. Empty: no disk tier.")
               .is_host_path(),
           field("capacity_bytes", &DiskSection::capacity_bytes)
-              .help("Disk space per directory; at least four times bucket_bytes.")
+              .help("Disk space per directory. An object must be smaller than an eighth of it, and than 32 MiB.")
               .range(1 << 20, 256 * kTiB),
-          field("bucket_bytes", &DiskSection::bucket_bytes)
-              .help(
-                  "Approximate size of a bucket file, the unit of writing and eviction. Larger objects are not stored.")
-              .range(64 << 10, 1 << 30),
           field("min_free_bytes", &DiskSection::min_free_bytes)
               .help("Free space to leave on the file system.")
               .range(0, 256 * kTiB),
@@ -162,7 +154,7 @@ const Section& disk_fields() {
               .help("Bypass the page cache if the file system supports direct I/O."),
       },
       {removed_key("admission"), removed_key("promote_hits"), removed_key("queue_bytes"), removed_key("flush_ms"),
-       removed_key("read_threads")}};
+       removed_key("read_threads"), removed_key("bucket_bytes")}};
   return spec;
 }
 
@@ -174,16 +166,13 @@ const Section& embedded_fields() {
               .help("Memory for cached objects, at least 1 MiB. 0: a quarter of the machine's memory or of the cgroup "
                     "limit, clamped to 8 to 256 MiB.")
               .range(0, kTiB / 2),
-          field("max_objects", &EmbeddedSection::max_objects)
-              .help("Maximum number of objects; 0: limited only by memory.")
-              .range(0, 1e12),
           field("account_share_percent", &EmbeddedSection::account_share_percent)
               .help("Share of memory that one account (the first directory below its mount) may use when memory is "
                     "full. Above it, the account's new objects evict its own. 100: no limit.")
               .range(1, 100),
           section("disk", &EmbeddedSection::disk, disk_fields()),
       },
-      {removed_key("max_object_bytes"), removed_key("shards")}};
+      {removed_key("max_object_bytes"), removed_key("shards"), removed_key("max_objects")}};
   return spec;
 }
 
@@ -240,12 +229,6 @@ std::vector<Field> redis_main_fields() {
       field("default_ttl_seconds", &RedisSection::default_ttl_seconds)
           .help("Overrides the cache's `default_ttl_seconds`.")
           .range(0, kMaxCacheTtlSeconds, "s"),
-      field("max_batch_keys", &RedisSection::max_batch_keys)
-          .help("Maximum number of keys per MGET or pipeline.")
-          .range(1, 100'000),
-      field("max_batch_bytes", &RedisSection::max_batch_bytes)
-          .help("A pipeline is sent when its commands reach this size.")
-          .range(1024, 1 << 30),
       field("read_from_replica", &RedisSection::read_from_replica)
           .help("Read from replicas. A lagging replica causes misses, but no stale reads. Not supported in mode "
                 "cluster."),
@@ -263,8 +246,10 @@ std::vector<Field> redis_main_fields() {
 
 const Section& redis_fields() {
   static const Section spec = [] {
-    Section s{
-        "Provider `redis`.", redis_main_fields(), {rejected_secret("password"), rejected_secret("sentinel_password")}};
+    Section s{"Provider `redis`.",
+              redis_main_fields(),
+              {rejected_secret("password"), rejected_secret("sentinel_password"), removed_key("max_batch_keys"),
+               removed_key("max_batch_bytes")}};
     for (Field& f : redis_tls_fields()) s.fields.push_back(std::move(f));
     return s;
   }();
@@ -279,9 +264,8 @@ const Section& coordination_redis_fields() {
         "The Redis or Valkey server that holds the invalidation log. All hosts must name the same one. Without "
         "`endpoints`, the server of `cache.redis` is used if the cache or the path locks are kept there.";
     std::erase_if(s.fields, [](const Field& f) {
-      return f.name.starts_with("wait_") || f.name.starts_with("max_batch_") || f.name == "hash_tag" ||
-             f.name == "pool_size" || f.name == "command_timeout_ms" || f.name == "default_ttl_seconds" ||
-             f.name == "read_from_replica";
+      return f.name.starts_with("wait_") || f.name == "hash_tag" || f.name == "pool_size" ||
+             f.name == "command_timeout_ms" || f.name == "default_ttl_seconds" || f.name == "read_from_replica";
     });
     return s;
   }();

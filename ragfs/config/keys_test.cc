@@ -66,7 +66,6 @@ const std::vector<Row>& rows() {
       {cache + "warm_on_start", "true", "true", "on", "true or false is expected", ""},
       {cache + "prefetch.enabled", "true", "true", "on", "true or false is expected", ""},
       {cache + "prefetch.concurrency", "4", "4", "0", "an integer from 1 to 64", ""},
-      {cache + "prefetch.queue_limit", "10", "10", "0", "an integer from 1 to 65536", ""},
       {cache + "prefetch.max_objects", "8", "8", "257", "an integer from 4 to 256", ""},
       {cache + "prefetch.cooldown_ms", "5000", "5000", "500", "an integer from 1000 to 10000 (ms)", ""},
       {cache + "prefetch.bytes_per_second", "8MiB", "8388608", "1", "a size from 4096", ""},
@@ -76,11 +75,9 @@ const std::vector<Row>& rows() {
       {cache + "verify_sample", "1000", "1000", "-1", "an integer from 0 to 1000000000", ""},
       {cache + "embedded.dram_bytes", "8MiB", "8388608", "1KiB",
        "1024 is not allowed; 0 (automatic) or at least 1048576", ""},
-      {cache + "embedded.max_objects", "1000", "1000", "-1", "an integer from 0 to 1000000000000", ""},
       {cache + "embedded.account_share_percent", "50", "50", "0", "an integer from 1 to 100", ""},
       {disk + "directories", "[/d]", "[\"/d\"]", "/d", "a string is not allowed; a list", ""},
       {disk + "capacity_bytes", "1GiB", "1073741824", "1", "a size from 1048576", ""},
-      {disk + "bucket_bytes", "8MiB", "8388608", "1KiB", "1KiB is not allowed; a size from 65536", ""},
       {disk + "min_free_bytes", "0", "0", "-1", "-1 is not allowed; a size", ""},
       {disk + "hang_timeout_ms", "100", "100", "1", "an integer from 10 to 600000", ""},
       {disk + "direct_io", "false", "false", "no", "true or false is expected", ""},
@@ -103,8 +100,6 @@ const std::vector<Row>& rows() {
       {cache + "dynamic.params_file", "/p.json", "\"/p.json\"", "[]", "a list is not allowed", ""},
       {redis + "key_prefix", "other", "\"other\"", "[]", "a list is not allowed", ""},
       {redis + "hash_tag", "t", "\"t\"", "[]", "a list is not allowed", ""},
-      {redis + "max_batch_keys", "64", "64", "0", "an integer from 1 to 100000", ""},
-      {redis + "max_batch_bytes", "64KiB", "65536", "1", "a size from 1024", ""},
       {redis + "read_from_replica", "false", "false", "1", "true or false", ""},
       {redis + "wait_replicas", "1", "1", "-1", "an integer from 0 to 100", ""},
       {redis + "wait_aof", "true", "true", "1", "true or false", ""},
@@ -176,7 +171,6 @@ const std::vector<Row>& rows() {
       {server + "max_request_body_bytes", "1MiB", "1048576", "1", "a size from 1024", ""},
       {server + "max_buffered_bytes", "64MiB", "67108864", "1KiB", "a size from 1048576", ""},
       {server + "max_spooled_bytes", "64MiB", "67108864", "1KiB", "a size from 1048576", ""},
-      {server + "header_timeout_ms", "100", "100", "1", "an integer from 10", ""},
       {server + "idle_timeout_ms", "100", "100", "1", "an integer from 10", ""},
       {server + "stall_timeout_ms", "100", "100", "1", "an integer from 10", ""},
       {server + "request_timeout_ms", "100", "100", "1", "an integer from 10", ""},
@@ -216,7 +210,6 @@ const std::vector<Row>& rows() {
       {s3 + "normalize_encoding_chars", "\"\"", "\"\"", "[]", "a list is not allowed", ""},
       {s3 + "disable_batch_delete", "true", "true", "1", "true or false", ""},
       {s3 + "auto_detect_content_type", "true", "true", "1", "true or false", ""},
-      {s3 + "confirm_writes", "false", "false", "1", "true or false", ""},
       {s3 + "server_side_encryption", "AES256", "\"AES256\"", "[]", "a list is not allowed", ""},
       {s3 + "sse_kms_key_id", "k", "\"k\"", "[]", "a list is not allowed", ""},
       {s3 + "connect_timeout_ms", "10", "10", "0", "an integer from 1", ""},
@@ -343,11 +336,13 @@ TEST(ConfigKeys, RejectsInvalidValueWithLocationAndAllowedValues) {
 }
 
 TEST(ConfigKeys, ExplainsRemovedKey) {
-  std::vector<std::string> paths = {"server.max_header_bytes"};
+  std::vector<std::string> paths = {"server.max_header_bytes", "server.header_timeout_ms",
+                                    "storage.agfs.mounts[0].s3.confirm_writes"};
   for (const std::string key :
        {"inherited", "verify_dram", "write_admission", "prefetch.busy_reads_per_second", "embedded.shards",
         "embedded.max_object_bytes", "embedded.disk.admission", "embedded.disk.promote_hits", "embedded.disk.flush_ms",
-        "embedded.disk.queue_bytes", "embedded.disk.read_threads"}) {
+        "embedded.disk.queue_bytes", "embedded.disk.read_threads", "embedded.disk.bucket_bytes", "embedded.max_objects",
+        "prefetch.queue_limit", "redis.max_batch_keys", "redis.max_batch_bytes"}) {
     paths.push_back("storage.agfs.cache." + key);
   }
   for (const std::string& path : paths) {

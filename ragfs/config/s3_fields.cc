@@ -43,9 +43,6 @@ const Section& s3_fields() {  // NOLINT(readability-function-size): one table
               .help("Delete one key per request, for stores without batch delete."),
           field("auto_detect_content_type", &S3Section::auto_detect_content_type)
               .help("Set the content type of an object from its file name extension."),
-          field("confirm_writes", &S3Section::confirm_writes)
-              .help("Determine the modification time of a write, so that the cache can store the file. Some writes "
-                    "need a HEAD for that. If false, none does, and the next read is a miss."),
           field("server_side_encryption", &S3Section::server_side_encryption)
               .help("Encryption to request for new objects: `AES256` (SSE-S3), `aws:kms` or `aws:kms:dsse`; empty: "
                     "`$RAGFS_S3_SERVER_SIDE_ENCRYPTION`, otherwise the bucket's default."),
@@ -73,7 +70,8 @@ const Section& s3_fields() {  // NOLINT(readability-function-size): one table
       },
       // Rejected keys, each with its error message.
       {rejected_secret("secret_access_key"),
-       {"session_token", "secrets are not allowed in this file; use session_token_env"}}};
+       {"session_token", "secrets are not allowed in this file; use session_token_env"},
+       removed_key("confirm_writes")}};
   return spec;
 }
 

@@ -32,10 +32,6 @@ std::vector<Field> server_limit_fields() {
           .help("Total size of the temporary files that hold larger uploads and listings. One token, and therefore one "
                 "file, may use 3/4.")
           .range(1 << 20, kTiB),
-      field("header_timeout_ms", &ServerConfig::header_timeout_ms)
-          .is_reloadable()
-          .help("Time limit from the first byte of a request to the end of its headers.")
-          .range(10, kDayMs, "ms"),
       field("idle_timeout_ms", &ServerConfig::idle_timeout_ms)
           .is_reloadable()
           .help("An idle connection is closed after this time.")
@@ -92,7 +88,7 @@ const Section& server_fields() {
             .help("Allow POST /mount to expose any directory, bucket or database that this machine can reach."),
     };
     for (Field& f : server_limit_fields()) s.fields.push_back(std::move(f));
-    s.rejected_keys = {rejected_secret("tokens"), removed_key("max_header_bytes")};
+    s.rejected_keys = {rejected_secret("tokens"), removed_key("max_header_bytes"), removed_key("header_timeout_ms")};
     return s;
   }();
   return spec;

@@ -117,8 +117,7 @@ class UnusedKeyRules {
     unused_if(!cache.prefetch.enabled.has_value() && !may_span_hosts() && !cache.warm_on_start, {"prefetch"},
               kNoPrefetch);
     unused_if(cache.prefetch.enabled == false && !cache.warm_on_start,
-              {"prefetch.concurrency", "prefetch.queue_limit", "prefetch.max_objects", "prefetch.cooldown_ms",
-               "prefetch.bytes_per_second"},
+              {"prefetch.concurrency", "prefetch.max_objects", "prefetch.cooldown_ms", "prefetch.bytes_per_second"},
               kNoPrefetch, RuleKind::disabled);
     unused_if(!cache.hot_keys, {"warm_on_start"}, "with `hot_keys: false`; change that");
     constexpr std::string_view kShared = "with `shared: true`, which revalidates every hit; change that";

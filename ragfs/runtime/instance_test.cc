@@ -324,7 +324,7 @@ TEST_F(InstanceTest, MetricsReportCacheDiskState) {
   std::filesystem::create_directory(disk);
   start("      - {path: /, type: memfs}\n", "      state_dir: " + name +
                                                 "/state\n      embedded: {disk: {directories: ['" + disk +
-                                                "'], capacity_bytes: 64MiB, bucket_bytes: 1MiB}}\n");
+                                                "'], capacity_bytes: 8MiB}}\n");
   ASSERT_TRUE(opened_) << opened_.error().message;
   // Returns the value of a series in /metrics, or -1 if it is absent.
   const auto value = [&](const std::string& series) {

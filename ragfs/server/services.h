@@ -25,14 +25,12 @@ struct LiveSettings {
   void set(const ServerConfig& config) {
     read_only = config.read_only;
     allow_local_mounts = config.allow_local_mounts;
-    header_timeout_ms = config.header_timeout_ms;
     idle_timeout_ms = config.idle_timeout_ms;
     request_timeout_ms = config.request_timeout_ms;
   }
 
   std::atomic<bool> read_only;
   std::atomic<bool> allow_local_mounts;
-  std::atomic<int64_t> header_timeout_ms;
   std::atomic<int64_t> idle_timeout_ms;
   std::atomic<int64_t> request_timeout_ms;
 };

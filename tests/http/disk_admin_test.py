@@ -32,7 +32,7 @@ class DiskServer(Server):
 
     def __init__(self, directory, server="tokens_env: TOKENS"):
         self.directory = str(directory)
-        disk = f"directories: ['{directory}'], capacity_bytes: 64MiB, bucket_bytes: 1MiB, min_free_bytes: 0"
+        disk = f"directories: ['{directory}'], capacity_bytes: 16MiB, min_free_bytes: 0"
         super().__init__(server, ["--durability", "none"], {"TOKENS": TOKENS},
                          f"{{provider: embedded, embedded: {{dram_bytes: 1MiB, disk: {{{disk}}}}}}}")
         assert self.url, self.start_error

@@ -91,7 +91,7 @@ def test_reports_failed_cache_disk(tmp_path):
     subprocess.run(["mount", "-o", "loop", image, disk], check=True)
     try:
         (disk / "cache").mkdir()
-        sizes = "capacity_bytes: 16MiB, bucket_bytes: 1MiB, min_free_bytes: 0"
+        sizes = "capacity_bytes: 8MiB, min_free_bytes: 0"
         settings = f"directories: ['{disk}/cache'], {sizes}"
         with Server(cache=f"{{provider: embedded, embedded: {{disk: {{{settings}}}}}}}", **WITH_TOKEN) as server:
             assert server.url, server.start_error

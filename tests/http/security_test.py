@@ -214,8 +214,8 @@ def test_addresses_and_tls():
 
 
 def test_slow_and_silent_clients():
-    """Only the timeout under test can close the connection, because the others are an hour."""
-    sent = {"idle_timeout_ms": b"", "header_timeout_ms": b"GET /api/v1/stat?pa",
+    """Only the timeout under test can close the connection, because the other one is an hour."""
+    sent = {"idle_timeout_ms": b"",
             "stall_timeout_ms": b"PUT /api/v1/files?path=/local/x HTTP/1.1\r\n" + HOST + b"Content-Length: 2\r\n\r\na"}
     for short, data in sent.items():
         limits = "\n".join(f"{name}: {300 if name == short else 3_600_000}" for name in sent)
@@ -224,6 +224,16 @@ def test_slow_and_silent_clients():
             sock.sendall(data)
             assert read_all(sock) == b"", f"{short}: closed without a response"
             assert not (server.data / "x").exists(), "half a body is not written"
+
+
+@pytest.mark.integration
+def test_unfinished_header():
+    """Only the fixed limit of 10 s can close the connection, because the other timeouts are an hour."""
+    with Server("idle_timeout_ms: 3600000\nstall_timeout_ms: 3600000") as server, server.socket() as sock:
+        sock.settimeout(60)
+        sock.sendall(b"GET /api/v1/stat?pa")
+        assert read_all(sock) == b"", "closed without a response"
+        assert server.metric("ragfs_http_header_timeouts_total") == 1
 
 
 def test_connection_limit():

@@ -72,7 +72,7 @@ class Deployment:
         # Small caches and thread pools reach their limits during the warm-up.
         self._cache = {"prefetch": {"concurrency": 4},
                        "coordination": {"redis": {"endpoints": [f"redis://127.0.0.1:{self._redis_link.port}"]}}}
-        disk = {"directories": ["disk"], "capacity_bytes": "16MiB", "bucket_bytes": "1MiB"}
+        disk = {"directories": ["disk"], "capacity_bytes": "16MiB"}
         self.servers = [self.start_server(embedded={"dram_bytes": "2MiB", "disk": disk}),
                         self.start_server(embedded={"dram_bytes": "8MiB", "disk": disk})]
         self.mount = self.start_mount(home, embedded={"dram_bytes": "4MiB", "disk": disk})

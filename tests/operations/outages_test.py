@@ -172,7 +172,7 @@ def test_local_directory():
 def test_cache_disk():
     with LoopDisk("xfs") as disk:
         directory = str(disk.path)
-        settings = {"directories": [directory], "capacity_bytes": "16MiB", "bucket_bytes": "1MiB", "min_free_bytes": 0}
+        settings = {"directories": [directory], "capacity_bytes": "8MiB", "min_free_bytes": 0}
         with WatchedServer(["/local"], cache=json.dumps({"embedded": {"disk": settings}})) as server:
             def fail_disk():
                 disk.cut_power()

@@ -22,7 +22,7 @@ NEGATIVE, PERMISSION, IO, NO_PROCESS, TIMEOUT = 1, 4, 5, 6, 7
 # The tests count hits, so no fill may time out, and no late prefetch may restore an entry.
 EXACT = "operation_timeout_ms: 20000, prefetch: {enabled: false}"
 MEMORY = f"{{{EXACT}}}"
-DISK = ("{embedded: {disk: {directories: [disk], capacity_bytes: 16MiB, bucket_bytes: 1MiB, min_free_bytes: 0}}, "
+DISK = ("{embedded: {disk: {directories: [disk], capacity_bytes: 8MiB, min_free_bytes: 0}}, "
         f"{EXACT}}}")
 MODULE_CACHE = f"{EMBEDDED}      operation_timeout_ms: 20000\n"
 EDITED = "THE SECRET OF ACME"

@@ -47,8 +47,8 @@ class RandomRestarts : public InstanceFixture, public ::testing::WithParamInterf
           one_in(2) ? "0" : "1MiB", redis->unix_endpoint());
     } else {
       cache += fmt::format(
-          "      embedded: {{dram_bytes: 1MiB, disk: {{directories: ['{}/disk'], capacity_bytes: 64MiB, bucket_bytes: "
-          "1MiB, min_free_bytes: 0}}}}\n",
+          "      embedded: {{dram_bytes: 1MiB, disk: {{directories: ['{}/disk'], capacity_bytes: 8MiB, "
+          "min_free_bytes: 0}}}}\n",
           root);
     }
     std::string mounts = mount("/all");

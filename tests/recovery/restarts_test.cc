@@ -31,8 +31,8 @@ class Restarts : public InstanceFixture {
         redis ? fmt::format("      provider: redis\n      redis: {{connect_timeout_ms: 20000, endpoints: ['{}']}}\n",
                             redis->unix_endpoint())
               : fmt::format(
-                    "      embedded: {{dram_bytes: 16MiB, disk: {{directories: ['{}'], capacity_bytes: 256MiB, "
-                    "bucket_bytes: 8MiB, min_free_bytes: 0}}}}\n",
+                    "      embedded: {{dram_bytes: 16MiB, disk: {{directories: ['{}'], capacity_bytes: 64MiB, "
+                    "min_free_bytes: 0}}}}\n",
                     disk());
     return config(provider + "      operation_timeout_ms: 20000\n");
   }

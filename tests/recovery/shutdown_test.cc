@@ -130,7 +130,7 @@ TEST_F(OpenAndClose, MountingAndUnmountingMemfsLeaksNothing) {
 TEST_F(OpenAndClose, RepeatedlyWithADiskTierLeaksNothing) {
   std::filesystem::create_directories(root + "/disk");
   expect_no_leaks(config("      embedded: {dram_bytes: 16MiB, disk: {directories: ['" + root +
-                         "/disk'], capacity_bytes: 256MiB, bucket_bytes: 8MiB, min_free_bytes: 0}}\n"),
+                         "/disk'], capacity_bytes: 64MiB, min_free_bytes: 0}}\n"),
                   100);
 }
 
@@ -138,7 +138,7 @@ TEST_F(OpenAndClose, RepeatedlyWithADiskTierLeaksNothing) {
 TEST_F(OpenAndClose, ClosesComponentsInOrder) {
   std::filesystem::create_directories(root + "/disk");
   auto instance = open(config("      embedded: {dram_bytes: 16MiB, disk: {directories: ['" + root +
-                              "/disk'], capacity_bytes: 256MiB, bucket_bytes: 8MiB, min_free_bytes: 0}}\n"));
+                              "/disk'], capacity_bytes: 64MiB, min_free_bytes: 0}}\n"));
   ASSERT_TRUE(instance);
   EXPECT_EQ(read(*instance, "/f"), "old");
   std::vector<std::string> steps;

@@ -120,7 +120,7 @@ def test_replies_hide_host_paths(tokens):
         (home / "data/acme").mkdir()
         (home / "data/acme/a").write_text("a")
 
-    disk = "directories: [cache], capacity_bytes: 16MiB, bucket_bytes: 1MiB, min_free_bytes: 0"
+    disk = "directories: [cache], capacity_bytes: 8MiB, min_free_bytes: 0"
     with Server("tokens_env: TOKENS" * tokens, environment={"TOKENS": TOKENS}, before=prepare,
                 cache=f"{{provider: embedded, embedded: {{disk: {{{disk}}}}}}}") as server:
         callers = [{}, TENANT] if tokens else [{}]

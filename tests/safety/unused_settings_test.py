@@ -30,7 +30,7 @@ def config(folder: Path, cache: str = "", mount: str = MEMFS) -> Path:
 # Each row has a key, a section in which the key has no effect, and a section in which it takes effect.
 CACHE_KEYS = [
     ("redis", "redis: {endpoints: ['redis://127.0.0.1:6379']}", REDIS + "{endpoints: ['redis://127.0.0.1:6379']}"),
-    ("embedded", "provider: redis, embedded: {max_objects: 2}", "embedded: {max_objects: 2}"),
+    ("embedded", "provider: redis, embedded: {dram_bytes: 8MiB}", "embedded: {dram_bytes: 8MiB}"),
     ("mooncake", "mooncake: {replica_num: 1}", "provider: mooncake, mooncake: {replica_num: 1}"),
     ("yuanrong", "yuanrong: {port: 1}", "provider: yuanrong, yuanrong: {port: 1}"),
     ("near_cache_bytes", "near_cache_bytes: 2MiB", "provider: redis, near_cache_bytes: 2MiB"),
@@ -128,7 +128,7 @@ def test_queues_may_use_the_redis_section(tmp_path):
 
 
 def test_keys_of_a_disabled_cache_cause_one_warning(tmp_path):
-    result = ragfs("-c", config(tmp_path, "enabled: false, embedded: {max_objects: 2}"), "shell", stdin="ls\nls\n")
+    result = ragfs("-c", config(tmp_path, "enabled: false, embedded: {dram_bytes: 8MiB}"), "shell", stdin="ls\nls\n")
     assert result.returncode == 0
     assert result.stderr.count("cache.embedded: has no effect while the cache is off") == 1
 
@@ -289,7 +289,8 @@ for _ in range(2):
 def test_python_rejects_options_that_it_cannot_honour():
     for code, ragfs_config, message in (
         ("client().mount('sqlfs', '/s', {'tls': 'verify'})", "", "'tls' is not supported"),
-        ("client(cache={'enabled': True, 'provider': 'embedded', 'embedded': {'max_objects': 2}})", "", "RAGFS_CONFIG"),
+        ("client(cache={'enabled': True, 'provider': 'embedded', 'embedded': {'dram_bytes': 2**23}})", "",
+         "RAGFS_CONFIG"),
         ("client(git={'enabled': True, 'backend': 's3', 's3': {'bucket': 'b', 'region': 'r', 'cas_mode': 'other'}})",
          "", "unsupported cas_mode"),
         ("client()", EMBEDDED + "      namespace: other\n", "differs from service_name"),

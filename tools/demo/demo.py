@@ -122,8 +122,7 @@ def show_fence(site: Site) -> None:
     print("Starting `ragfs serve` with 4 MiB of memory and two cache disks, which are XFS on loop devices.")
     broken, other = (site.enter_context(LoopDisk("xfs")) for _ in range(2))
     files = site.add_files(300, 64 << 10)
-    disks = {"directories": [str(broken.path), str(other.path)], "capacity_bytes": "256MiB", "min_free_bytes": 0,
-             "bucket_bytes": "1MiB"}
+    disks = {"directories": [str(broken.path), str(other.path)], "capacity_bytes": "64MiB", "min_free_bytes": 0}
     node = Node(site, "node", {"embedded": {"dram_bytes": "4MiB", "disk": disks}}).ready()
     node.read(files)
 

@@ -186,10 +186,7 @@ Result<void> use_embedded(const CacheOptions& options, Config& config) {
   }
   embedded.dram_bytes =
       on_disk ? std::min(size_bytes, embedded.effective_dram_bytes(memory_limit_bytes())) : size_bytes;
-  if (on_disk) {
-    embedded.disk.capacity_bytes = size_bytes;
-    embedded.disk.bucket_bytes = std::min(embedded.disk.bucket_bytes, size_bytes / 8);
-  }
+  if (on_disk) embedded.disk.capacity_bytes = size_bytes;
   return {};
 }
 

@@ -61,7 +61,6 @@ CoherenceConfig coherence_config(const CacheConfig& cache) {
   out.prefetch.enabled = cache.prefetch.enabled.value_or(true) && wants_cache(cache);
   out.prefetch.defaults_only = !cache.prefetch.enabled.has_value();
   out.prefetch.concurrency = static_cast<uint32_t>(cache.prefetch.concurrency);
-  out.prefetch.max_queued = static_cast<size_t>(cache.prefetch.queue_limit);
   out.prefetch.max_objects = static_cast<size_t>(cache.prefetch.max_objects);
   out.prefetch.cooldown_ms = cache.prefetch.cooldown_ms;
   out.prefetch.bytes_per_second = cache.prefetch.bytes_per_second;

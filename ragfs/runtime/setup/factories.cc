@@ -97,13 +97,15 @@ Result<std::shared_ptr<Backend>> open_serverinfofs(const MountConfig& /*mount*/)
 }
 
 std::optional<SecondTierConfig> disk_config(const DiskSection& disk) {
+  constexpr uint64_t kMinBuckets = 8;
   if (disk.directories.empty()) return std::nullopt;
   SecondTierConfig config;
   for (const std::string& directory : disk.directories) {
     DiskTierConfig tier;
     tier.directory = directory;
     tier.capacity_bytes = disk.capacity_bytes;
-    tier.bucket_bytes = disk.bucket_bytes;
+    // Eviction removes whole buckets, so a small directory needs smaller ones.
+    tier.bucket_bytes = std::min(tier.bucket_bytes, disk.capacity_bytes / kMinBuckets);
     tier.min_free_bytes = disk.min_free_bytes;
     tier.hang_timeout_ms = disk.hang_timeout_ms;
     tier.direct_io = disk.direct_io;
@@ -115,7 +117,6 @@ std::optional<SecondTierConfig> disk_config(const DiskSection& disk) {
 Result<std::shared_ptr<CacheProvider>> open_embedded(const CacheConfig& cache, const std::shared_ptr<Log>& log) {
   EmbeddedConfig config;
   config.dram_bytes = cache.embedded.effective_dram_bytes(memory_limit_bytes());
-  config.max_objects = static_cast<uint64_t>(cache.embedded.max_objects);
   // An object also holds a key and an envelope.
   const uint64_t largest_bytes = std::max(cache.max_file_size_bytes, cache.max_listing_bytes) + 4 * kMaxPathBytes;
   config.max_object_bytes = std::clamp(largest_bytes, config.max_object_bytes, MemoryTierConfig::kMaxObjectBytes);
@@ -158,7 +159,7 @@ Result<std::shared_ptr<Backend>> open_s3fs(const MountConfig& mount) {
     auto token = read_secret("s3.session_token", section.session_token_env, "", section.given_session_token);
     if (!token) return std::unexpected(token.error());
     s3::S3Config config{section, *std::move(secret_key), token->value()};
-    config.confirm_writes = section.confirm_writes && mount.cache;  // only the cache needs it
+    config.confirm_writes = mount.cache;  // only the cache needs it
     return s3::S3Backend::open(config);
   }
   return feature::kS3.missing();
@@ -214,8 +215,6 @@ Result<redis::RedisConfig> redis_config(const CacheConfig& cache) {
   out.hash_tag = section.hash_tag;
   out.pool_size = section.pool_size;
   out.connect_timeout_ms = section.connect_timeout_ms;
-  out.max_batch_keys = section.max_batch_keys;
-  out.max_batch_bytes = static_cast<int64_t>(section.max_batch_bytes);
   out.read_from_replica = section.read_from_replica;
   out.wait_replicas = section.wait_replicas;
   out.wait_aof = section.wait_aof;

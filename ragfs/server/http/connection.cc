@@ -24,6 +24,7 @@ constexpr size_t kWriteBytes = 256 << 10;       // per write call
 constexpr uint64_t kSpoolWriteBytes = 1 << 20;  // of a large upload, per worker job
 constexpr uint64_t kReserveAfterBytes = 4 << 20;
 constexpr uint64_t kMaxReservedBytes = 128 << 20;
+constexpr int64_t kHeaderTimeoutMs = 10'000;  // for a TLS handshake, and for a header from its first byte
 constexpr int64_t kLingerMs = 2'000;
 constexpr uint64_t kLingerBytes = 64 << 20;
 constexpr int64_t kNever = INT64_MAX;
@@ -150,7 +151,7 @@ void Connection::close() {
 }
 
 Connection::Awaitable<void> Connection::run() {
-  enter(Phase::handshake, services_.live.header_timeout_ms);
+  enter(Phase::handshake, kHeaderTimeoutMs);
   const boost::system::error_code error = co_await transport_.handshake();
   if (error) co_return;
   while (true) {
@@ -180,7 +181,7 @@ Connection::Awaitable<bool> Connection::read_header() {
   while (true) {
     if (in_end_ > in_begin_) {
       if (phase_ == Phase::idle) {
-        enter(Phase::header, services_.live.header_timeout_ms);
+        enter(Phase::header, kHeaderTimeoutMs);
         request_start_ns_ = Clock::system().monotonic_ns();
       }
       in_begin_ += parser_->feed(std::string_view(in_.data() + in_begin_, in_end_ - in_begin_));
