@@ -74,12 +74,12 @@ void measure_s3(const Options& options, Report& report) {
   mount.s3.access_key_id = S3Server::kAccessKey;
   mount.s3.secret_access_key_env = "RAGFS_BENCH_S3_SECRET";
   ::setenv(mount.s3.secret_access_key_env.c_str(), S3Server::kSecretKey, 1);
-  mount.watch = false;  // the requests of background scans would be counted
   fill(server, mount.s3.prefix, objects);
   const Context ctx;
   const auto path = [](uint32_t i) { return *Path::parse(fmt::format("/files/f{}.md", i)); };
-  const Stack plain(mount, no_cache());
-  const Stack cached(mount, memory_cache(uint64_t{64} << 20));
+  constexpr bool kIsLongRunning = false;  // the requests of background scans would be counted
+  const Stack plain(mount, no_cache(), kIsLongRunning);
+  const Stack cached(mount, memory_cache(uint64_t{64} << 20), kIsLongRunning);
   for (uint32_t i = 0; i < kFiles; ++i) {
     if (!plain.fs().write(ctx, path(i), std::string(2048, 'v'), 0, WriteFlag::create)) std::abort();
   }

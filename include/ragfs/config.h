@@ -115,8 +115,6 @@ struct MountConfig {
 
   // Not in the file: more subtrees that are never cached, relative to the mount point.
   std::vector<std::string> bypass_prefixes;
-  // Not in the file: look for outside changes in the background (inotify, S3 scans). Too costly for a short command.
-  bool watch = true;
   // Not in the file: this is the storage of OpenViking, which changes the default of `exclusive`.
   bool is_openviking_storage = false;
   // Not in the file: the storage of a mount with the type "custom" (backend.h).
@@ -391,6 +389,9 @@ struct Config {
   std::vector<std::string> warnings;
   bool is_ov_conf = false;         // the file is OpenViking's
   bool mounts_come_later = false;  // the program mounts at run time, so `mounts` may be empty
+  // False for a single command, which would exit before background work is useful. It then does not look for outside
+  // changes (inotify, S3 scans), and does not check or repair backups in the background.
+  bool is_long_running = true;
 
   // Returns "FILE:LINE: FIELD" for an error message, or only the field path if there is no file.
   std::string place(const std::string& field_path) const;

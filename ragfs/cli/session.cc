@@ -98,9 +98,9 @@ Result<Instance*> Session::instance() {
     }
     if (error) return fail(ErrorCode::invalid_argument, fmt::format("--cache-dir {}: {}", directory, error.message()));
   }
-  for (MountConfig& mount : config->mounts) mount.watch = in_shell_ || is_long_running_;
+  config->is_long_running = in_shell_ || is_long_running_;
   // A single command would exit before it could use a prefetch.
-  if (!in_shell_ && !is_long_running_ && !config->cache.prefetch.enabled) config->cache.prefetch.enabled = false;
+  if (!config->is_long_running && !config->cache.prefetch.enabled) config->cache.prefetch.enabled = false;
   config->cache.waits_for_engine = waits_for_engine_;
   auto opened = Instance::open(*config);
   if (!opened) {

@@ -170,7 +170,7 @@ Result<void> Instance::publish(const OpenedMount& mount) {
   if (mount.backend->traits().control) return mounts_.add(mount, uncached);
   auto encrypted = with_encryption(mount.cache, uncached, keys, mount.path);
   if (!encrypted) return std::unexpected(std::move(encrypted.error()));
-  const auto mirrors = open_mirrors(mount, keys, log_);
+  const auto mirrors = open_mirrors(mount, config_.is_long_running, keys, log_);
   if (!mirrors) return std::unexpected(mirrors.error());
   std::shared_ptr<FileSystem> files = *std::move(encrypted);
   const bool may_be_backup = mount.config.is_persistent() && mount.config.custom_backend == nullptr;

@@ -54,7 +54,7 @@ class Mirroring : public LocalTestTree {
   std::unique_ptr<Instance> server() { return Instance::open(config).value(); }
   std::unique_ptr<Instance> command() {
     Config short_lived = config;
-    short_lived.mounts[0].watch = false;
+    short_lived.is_long_running = false;
     return Instance::open(short_lived).value();
   }
   std::string repair(bool force = false) { return kind(mirror_of(*command()).synchronize(ctx, force)); }

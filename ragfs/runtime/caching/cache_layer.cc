@@ -256,26 +256,26 @@ CachedMountConfig CacheLayer::mount_config(const OpenedMount& mount) const {
   config.enabled = configured() && mount.config.cache && !traits.identity.empty();
   config.use = {.shared = config_.cache.shared && !traits.process_local, .process_local = traits.process_local};
   config.revalidate_ms = traits.process_local ? 0 : mount.config.revalidate_ms;
-  if (services.local_root != nullptr && !mount.config.watch) {
+  if (services.local_root != nullptr && !config_.is_long_running) {
     config.revalidate_ms = std::min(config.revalidate_ms, kUnwatchedRevalidateMs);
   }
   config.exclusive = mount.config.is_exclusive() && !config.use.shared && !traits.process_local;
   config.on_outside_change = log_outside_changes(log_, path);
-  if (mount.config.watch) config.key_lister = std::shared_ptr<KeyLister>(mount.backend, services.key_lister);
+  if (config_.is_long_running) config.key_lister = std::shared_ptr<KeyLister>(mount.backend, services.key_lister);
   config.scan_requests_per_minute = config_.cache.scan_requests_per_minute;
   // A database's own search needs fewer statements than a single command's first one, or than a version check per file.
-  const bool repeats_hit = mount.config.watch && !config.use.shared;
+  const bool repeats_hit = config_.is_long_running && !config.use.shared;
   config.cached_grep =
       mount.config.cached_grep.value_or(traits.recursive_listing || (traits.batched_reads && repeats_hit));
   config.cached_encrypted_grep =
-      mount.config.cached_grep.value_or(mount.config.watch || services.local_root == nullptr);
-  config.is_long_running = mount.config.watch;
+      mount.config.cached_grep.value_or(config_.is_long_running || services.local_root == nullptr);
+  config.is_long_running = config_.is_long_running;
   config.verify_one_in = static_cast<uint32_t>(config_.cache.verify_sample);
   config.has_markers = mount.config.s3.directory_marker_mode != "none";
   config.checks_access = config.key_lister != nullptr && config.revalidate_ms != 0;
   config.policy = policy_config(config_.cache);
   // The kernel caches local files. A limit below the default says that large files should stay out of the cache.
-  const BlockConfig blocks{.block_bytes = BlockConfig::kDefaultBlockBytes, .is_short_lived = !mount.config.watch};
+  const BlockConfig blocks{.block_bytes = BlockConfig::kDefaultBlockBytes, .is_short_lived = !config_.is_long_running};
   if (has_costly_calls(traits) && config.policy.max_file_size_bytes >= blocks.small_file_bytes()) {
     config.blocks = blocks;
     const int64_t count = config_.cache.effective_operation_timeout_ms() / BlockConfig::kTimeoutPerBlockMs;
@@ -312,7 +312,7 @@ MountCache CacheLayer::open_mount(const MountPlan& plan, std::unique_ptr<LogSour
   } else if (plan.watches) {
     parts.watch = process->watch_of(plan.tree.backend);
   }
-  mode_log->start(/*is_quiet=*/!plan.tree.config.watch);
+  mode_log->start(/*is_quiet=*/!config_.is_long_running);
   // Hot keys are the paths that the previous run read most often. Warming prefetches them.
   if (process->restore_hot_keys(cache.identity()) && domain->config().warm_on_start) cache.warm_in_background();
   if (!on_) cache.set_enabled(false);
@@ -322,7 +322,7 @@ MountCache CacheLayer::open_mount(const MountPlan& plan, std::unique_ptr<LogSour
 MountCache CacheLayer::reopen_mount(MountPlan plan, LocalRoot* root) {
   const uint64_t root_changes = root == nullptr ? 0 : root->changes();
   if (root_changes > 0) relocate_mount(*root, plan.tree, plan.config);
-  auto source = make_log_source(plan.tree, config_.cache, log_);
+  auto source = make_log_source(plan.tree, config_, log_);
   MountCache parts = open_mount(plan, source ? *std::move(source) : std::make_unique<FailedLogSource>(source.error()));
   parts.root_changes = root_changes;
   if (root_changes > 0) {
@@ -339,9 +339,9 @@ Result<void> CacheLayer::wrap(OpenedMount& mount, std::vector<std::string>& warn
   const MountPlan plan{.backend = backend,
                        .tree = with_canonical_paths({mount.config, mount.backend}),
                        .config = mount_config(mount),
-                       .watches = root != nullptr && mount.config.watch};
+                       .watches = root != nullptr && config_.is_long_running};
   if (auto valid = plan.config.validate(); !valid) return valid;
-  auto source = make_log_source(plan.tree, config_.cache, log_);
+  auto source = make_log_source(plan.tree, config_, log_);
   if (!source) return std::unexpected(std::move(source.error()));
   MountCache parts = open_mount(plan, *std::move(source));
 

@@ -74,15 +74,16 @@ Result<void> add_redis_log([[maybe_unused]] const RedisSection& server, [[maybe_
 
 }  // namespace
 
-Result<std::unique_ptr<LogSource>> make_log_source(const MountedTree& tree, const CacheConfig& cache,
+Result<std::unique_ptr<LogSource>> make_log_source(const MountedTree& tree, const Config& config,
                                                    std::shared_ptr<Log> log) {
   const FileSystemTraits& traits = tree.backend->traits();
   if (traits.process_local || traits.identity.empty()) return nullptr;
+  const CacheConfig& cache = config.cache;
   RecordLogOptions options{.store = std::shared_ptr<EpochStore>(tree.backend, tree.backend->services().epoch_store),
                            .tree = host_tree_of(tree.config, *tree.backend),
                            .read_lease_ms = cache.coordination.read_lease_ms,
                            .single_host = cache.coordination.single_host,
-                           .is_short_lived = !tree.config.watch};
+                           .is_short_lived = !config.is_long_running};
   options.warn = [log = std::move(log), mount = tree.config.path](std::string_view reason) {
     log->write(LogLevel::warn, fmt::format("action=unannounced_writes mount={} reason={}", log_value(mount),
                                            dump(Json(std::string(reason)))));

@@ -23,7 +23,7 @@ struct MountedTree {
 // Returns nullptr if no other process can reach the tree. Sends no request.
 // `log` receives a warning if writes cannot be announced to all hosts.
 // Errors: config, for the Redis settings.
-Result<std::unique_ptr<LogSource>> make_log_source(const MountedTree& tree, const CacheConfig& cache,
+Result<std::unique_ptr<LogSource>> make_log_source(const MountedTree& tree, const Config& config,
                                                    std::shared_ptr<Log> log);
 
 }  // namespace ragfs

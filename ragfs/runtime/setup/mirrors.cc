@@ -43,7 +43,7 @@ Result<std::shared_ptr<Backend>> open_backup(const PrimaryStore& primary, const 
 
 }  // namespace
 
-Result<std::vector<std::shared_ptr<Mirror>>> open_mirrors(const OpenedMount& mount,
+Result<std::vector<std::shared_ptr<Mirror>>> open_mirrors(const OpenedMount& mount, bool is_long_running,
                                                           const std::shared_ptr<const KeyRing>& keys,
                                                           const std::shared_ptr<Log>& log) {
   constexpr int64_t kCheckTimeoutMs = 1'000;
@@ -64,8 +64,8 @@ Result<std::vector<std::shared_ptr<Mirror>>> open_mirrors(const OpenedMount& mou
         .is_persistent = backup.is_persistent(),
         .trash_days = config.backup_trash_days};
     mirrors.push_back(
-        std::make_shared<Mirror>(primary, std::move(options), config.watch ? config.backup_compare_ms : 0, log));
-    if (!config.watch) continue;  // a short command that only reads never opens its backups
+        std::make_shared<Mirror>(primary, std::move(options), is_long_running ? config.backup_compare_ms : 0, log));
+    if (!is_long_running) continue;  // a short command that only reads never opens its backups
     const Result<void> checked = mirrors.back()->check_storage(Deadline::in_ms(kCheckTimeoutMs));
     if (!checked) return std::unexpected(checked.error());
   }

@@ -13,7 +13,7 @@ namespace ragfs {
 
 // Returns one mirror for each backup, not yet started. `keys` is nullptr unless the mount is encrypted.
 // Errors: those of Mirror::check_storage(). A backup that is down is no error.
-Result<std::vector<std::shared_ptr<Mirror>>> open_mirrors(const OpenedMount& mount,
+Result<std::vector<std::shared_ptr<Mirror>>> open_mirrors(const OpenedMount& mount, bool is_long_running,
                                                           const std::shared_ptr<const KeyRing>& keys,
                                                           const std::shared_ptr<Log>& log);
 
