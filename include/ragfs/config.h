@@ -38,7 +38,6 @@ struct S3Section {
   std::string normalize_encoding_chars = "?#%+@";
   bool disable_batch_delete = false;
   bool auto_detect_content_type = false;
-  bool confirm_writes = true;  // fetch the modification time after a write, so that the cache can store the file
   int64_t connect_timeout_ms = 3'000;
   int64_t stall_timeout_ms = 20'000;
   int64_t attempts = 5;
@@ -116,8 +115,6 @@ struct MountConfig {
 
   // Not in the file: more subtrees that are never cached, relative to the mount point.
   std::vector<std::string> bypass_prefixes;
-  // Not in the file: look for outside changes in the background (inotify, S3 scans). Too costly for a short command.
-  bool watch = true;
   // Not in the file: this is the storage of OpenViking, which changes the default of `exclusive`.
   bool is_openviking_storage = false;
   // Not in the file: the storage of a mount with the type "custom" (backend.h).
@@ -125,6 +122,8 @@ struct MountConfig {
 
   // Returns whether the data is in a local directory, a database or a bucket.
   bool is_persistent() const;
+  // Returns whether the files are also visible on this host, in `local_dir`.
+  bool has_local_dir() const { return type == "localfs"; }
   // Returns whether `exclusive` has an effect on this type of mount.
   bool supports_exclusive() const { return type == "s3fs" || type == "sqlfs" || type == "custom"; }
   // Returns `exclusive`, or its default. CacheConfig::shared overrides the result.
@@ -144,7 +143,6 @@ struct NegativeConfig {
 struct PrefetchSection {
   std::optional<bool> enabled;
   int64_t concurrency = 32;
-  int64_t queue_limit = 256;
   int64_t max_objects = 64;
   int64_t cooldown_ms = 2000;
   uint64_t bytes_per_second = 32ULL << 20;
@@ -154,7 +152,6 @@ struct PrefetchSection {
 struct DiskSection {
   std::vector<std::string> directories;  // one per disk; empty = no disk tier
   uint64_t capacity_bytes = 8ULL << 30;  // per directory
-  uint64_t bucket_bytes = 32ULL << 20;
   uint64_t min_free_bytes = 256ULL << 20;
   int64_t hang_timeout_ms = 5000;
   bool direct_io = true;
@@ -163,7 +160,6 @@ struct DiskSection {
 // The provider that caches in this process.
 struct EmbeddedSection {
   uint64_t dram_bytes = 0;  // 0 = see effective_dram_bytes()
-  int64_t max_objects = 0;  // 0 = limited only by memory
   int64_t account_share_percent = 80;
   DiskSection disk;
 
@@ -192,8 +188,6 @@ struct RedisSection {
   int64_t connect_timeout_ms = 1000;
   std::optional<int64_t> command_timeout_ms;   // overrides CacheConfig::operation_timeout_ms
   std::optional<int64_t> default_ttl_seconds;  // overrides CacheConfig::default_ttl_seconds
-  int64_t max_batch_keys = 512;
-  uint64_t max_batch_bytes = 4ULL << 20;
   bool read_from_replica = false;
   int64_t wait_replicas = 0;
   bool wait_aof = false;
@@ -357,7 +351,6 @@ struct ServerConfig {
   uint64_t max_request_body_bytes = 64ULL << 20;
   uint64_t max_buffered_bytes = 256ULL << 20;
   uint64_t max_spooled_bytes = 16ULL << 30;
-  int64_t header_timeout_ms = 10'000;
   int64_t idle_timeout_ms = 75'000;
   int64_t stall_timeout_ms = 30'000;
   int64_t request_timeout_ms = 60'000;
@@ -396,6 +389,9 @@ struct Config {
   std::vector<std::string> warnings;
   bool is_ov_conf = false;         // the file is OpenViking's
   bool mounts_come_later = false;  // the program mounts at run time, so `mounts` may be empty
+  // False for a single command, which would exit before background work is useful. It then does not look for outside
+  // changes (inotify, S3 scans), and does not check or repair backups in the background.
+  bool is_long_running = true;
 
   // Returns "FILE:LINE: FIELD" for an error message, or only the field path if there is no file.
   std::string place(const std::string& field_path) const;

@@ -278,7 +278,7 @@ Result<GlobPage> BackendFileSystem::glob(const Context& ctx, PathView path, std:
 
 Result<void> BackendFileSystem::grep(const Context& ctx, PathView path, const GrepOptions& options,
                                      const GrepSink& sink) {
-  const bool names_only = !traits().recursive_listing && !traits().database;  // batches need the listed sizes
+  const bool names_only = !traits().recursive_listing && !traits().batched_reads;  // batches need the listed sizes
   WalkSource source(*this, ctx, {.names_only = names_only});
   return run_uncounted(Operation::grep, path, [&] { return walk_grep(source, path, options, sink); });
 }

@@ -61,7 +61,6 @@ CoherenceConfig coherence_config(const CacheConfig& cache) {
   out.prefetch.enabled = cache.prefetch.enabled.value_or(true) && wants_cache(cache);
   out.prefetch.defaults_only = !cache.prefetch.enabled.has_value();
   out.prefetch.concurrency = static_cast<uint32_t>(cache.prefetch.concurrency);
-  out.prefetch.max_queued = static_cast<size_t>(cache.prefetch.queue_limit);
   out.prefetch.max_objects = static_cast<size_t>(cache.prefetch.max_objects);
   out.prefetch.cooldown_ms = cache.prefetch.cooldown_ms;
   out.prefetch.bytes_per_second = cache.prefetch.bytes_per_second;
@@ -108,7 +107,7 @@ Result<std::string> make_state_dir(const Config& config) {
                                                    : cache.state_dir);
   std::vector<std::string> served;
   for (const MountConfig& mount : config.mounts) {
-    if (mount.type == "localfs") served.push_back(mount.local_dir);
+    if (mount.has_local_dir()) served.push_back(mount.local_dir);
   }
   Result<void> usable = directory.check_outside(served);
   if (usable) usable = directory.make();

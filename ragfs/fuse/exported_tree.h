@@ -1,5 +1,5 @@
-// Tree: the files of an Instance as the handlers use them. It hides control mounts, answers hits on the calling thread,
-// and tells the RequestLoop before every call that may block.
+// ExportedTree: the files of an Instance as the handlers use them. It hides control mounts, answers hits on the calling
+// thread, and tells the RequestLoop before every call that may block.
 //
 // Thread safety: all methods may be called from any thread. The instance's mounts must not change.
 #pragma once
@@ -23,10 +23,10 @@ namespace ragfs::fuse {
 // The context of one call to the storage. Its deadline leaves time to transfer `bytes`.
 Context call_context(uint64_t bytes = 0);
 
-class Tree {
+class ExportedTree {
  public:
   // The arguments must outlive the object.
-  Tree(Instance& instance, RequestLoop& loop, int64_t retry_ms);
+  ExportedTree(Instance& instance, RequestLoop& loop, int64_t retry_ms);
 
   // The time until which a request that starts now retries transient errors.
   Deadline retry_deadline() const { return Deadline::in_ms(retry_ms_); }
@@ -46,10 +46,8 @@ class Tree {
   Result<std::string> read_link(PathView path);
 
   const FileSystemTraits& traits(PathView path) const;
-  // Whether the backend stores modes and given times. Those that only map keys to values do not.
-  bool stores_attributes(PathView path) const {
-    return mount_of(path) != nullptr && !traits(path).implicit_directories;
-  }
+  // Whether the backend stores modes and given times.
+  bool stores_attributes(PathView path) const { return mount_of(path) != nullptr && traits(path).stores_attributes; }
   uint64_t max_file_bytes(PathView path) const;
   bool in_same_mount(PathView a, PathView b) const { return mount_of(a) == mount_of(b); }
   // Rejects a path that can never be created, removed or renamed. Does no I/O.
