@@ -69,8 +69,9 @@ class PromotingFileSystem final : public ForwardingFileSystem<PromotingFileSyste
     RAGFS_RETURN_IF_ERROR(promote_once(ctx));
     if (!path.is_root()) return inner_->remove_all(ctx, path, condition);
     RAGFS_ASSIGN_OR_RETURN(const std::vector<FileInfo> entries, inner_->read_internal_dir(ctx, path));
-    if (std::ranges::none_of(entries, is_mirror_file_name, &FileInfo::name))
+    if (std::ranges::none_of(entries, is_mirror_file_name, &FileInfo::name)) {
       return inner_->remove_all(ctx, path, condition);
+    }
     for (const FileInfo& entry : entries) {
       RAGFS_ASSIGN_OR_RETURN(const Path child, Path::join(path, entry.name));
       if (is_reserved_path(child)) continue;

@@ -110,8 +110,9 @@ Result<Path> LocalBackend::resolve(const Context& ctx, PathView path) { return p
 
 Result<WriteResult> LocalBackend::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                                         WriteFlag flag, const WriteOptions& options) {
-  if (flag != WriteFlag::none && flag != WriteFlag::append)
+  if (flag != WriteFlag::none && flag != WriteFlag::append) {
     return write_from(ctx, path, source_of(data), flag, options);
+  }
   return track_flags(ctx, options.condition,
                      [&](TrackedCall& call) { return in_place_.write(call, path, data, offset, flag); });
 }
@@ -186,8 +187,9 @@ FlaggedResult<void> LocalBackend::ensure_parent_dirs(const Context& ctx, PathVie
 }
 
 FlaggedResult<void> LocalBackend::remove(const Context& ctx, PathView path, const VersionCondition& condition) {
-  if (!path.is_root())
+  if (!path.is_root()) {
     return track_flags(ctx, condition, [&](TrackedCall& call) { return editor_.remove(call, path); });
+  }
   // The root is never removed. The listing only selects the error: directory_not_empty takes precedence.
   auto entries = read_dir({}, path);
   if (!entries) return std::unexpected(std::move(entries.error()));

@@ -128,8 +128,9 @@ Result<void> write_unconditionally(Services& services, const Call& call, const W
 template <typename Change>
 Result<bool> at_one_version(Services& services, Call& call, PathView path, const Change& change) {
   const Result<Mount> mount = services.instance.table().mount_of(path);
-  if (!mount || mount->file_system->traits().process_local || mount->file_system->traits().control)
+  if (!mount || mount->file_system->traits().process_local || mount->file_system->traits().control) {
     return change(VersionCondition());
+  }
   for (int attempt = 0;; ++attempt) {
     if (auto begun = begin_attempt(call, path, attempt); !begun) return std::unexpected(begun.error());
     const Result<std::string> found = services.fs().version(call.context, path);
