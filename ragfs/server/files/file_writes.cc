@@ -105,7 +105,9 @@ enum class ChangeOutcome : uint8_t { applied, conditions_failed, lost_swap };
 // Returns the version to which the backend must restrict a change. It is unset if no other process can change the file.
 Result<VersionCondition> version_to_expect(Services& services, const Context& ctx, PathView path) {
   const Result<Mount> mount = services.instance.table().mount_of(path);
-  if (!mount || mount->file_system->traits().process_local) return VersionCondition();
+  if (!mount || mount->file_system->traits().process_local || mount->file_system->traits().control) {
+    return VersionCondition();
+  }
   Result<std::string> found = services.fs().version(ctx, path);
   if (found) return VersionCondition::equals(*std::move(found));
   if (found.error().code == ErrorCode::timeout || found.error().code == ErrorCode::network) {
