@@ -40,7 +40,7 @@ endif()
 # Libraries are few and large, because each one spends several seconds on the same standard templates.
 ragfs_library(base ragfs/base PROFILE hot
               DEPS PkgConfig::FMT PkgConfig::JSON PkgConfig::SPDLOG PkgConfig::XXHASH Threads::Threads)
-ragfs_library(fs ragfs/fs PROFILE hot DEPS ragfs_base ragfs_re2 PkgConfig::ICU PkgConfig::OPENSSL)
+ragfs_library(fs "ragfs/fs;ragfs/fs/search" PROFILE hot DEPS ragfs_base ragfs_re2 PkgConfig::ICU PkgConfig::OPENSSL)
 ragfs_library(json ragfs/json DEPS ragfs_fs PkgConfig::JSON)
 ragfs_library(encryption ragfs/encryption DEPS ragfs_fs)
 
@@ -60,7 +60,7 @@ ragfs_only_with(POSTGRES ragfs_databases SOURCES ragfs/clients/sql/postgres_conn
 ragfs_only_with(MARIADB ragfs_databases SOURCES ragfs/clients/sql/mariadb_connection.cc DEPS PkgConfig::MARIADB)
 ragfs_only_with(REDIS ragfs_databases DEPS ragfs_kv_clients
                 SOURCES ragfs/backends/queue/redis_queue_store.cc ragfs/backends/queue/library_commands.cc)
-ragfs_library(s3 "ragfs/clients/s3;ragfs/backends/s3" FEATURE S3
+ragfs_library(s3 "ragfs/clients/s3;ragfs/backends/s3;ragfs/backends/s3/*" FEATURE S3
               DEPS ragfs_coordination ragfs_json ragfs_locks PkgConfig::S3)
 
 ragfs_library(cache "ragfs/cache;ragfs/cache/*" PROFILE hot DEPS ragfs_coordination ragfs_locks)

@@ -7,7 +7,7 @@
 #include <functional>
 
 #include "bench/stack.h"
-#include "ragfs/backends/s3/key_codec.h"
+#include "ragfs/backends/s3/keys/key_codec.h"
 #include "tests/proxy/http_proxy.h"
 #include "tests/s3/s3_server.h"
 

@@ -8,8 +8,8 @@
 #include <utility>
 
 #include "ragfs/backends/local/local_root.h"
-#include "ragfs/fs/line_search.h"
 #include "ragfs/fs/names.h"
+#include "ragfs/fs/search/line_search.h"
 
 namespace ragfs::openviking {
 namespace {

@@ -6,7 +6,7 @@
 #include <string>
 
 #include "ragfs/error.h"
-#include "ragfs/fs/ignore_rules.h"
+#include "ragfs/fs/search/ignore_rules.h"
 
 namespace ragfs::openviking {
 

@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "openviking/client/client_error.h"
-#include "ragfs/fs/glob_pattern.h"
+#include "ragfs/fs/search/glob_pattern.h"
 
 namespace ragfs::openviking {
 

@@ -12,15 +12,15 @@
 #include <string>
 #include <vector>
 
-#include "ragfs/cache/batch_reader.h"
 #include "ragfs/cache/coherence_domain.h"
 #include "ragfs/cache/mount_state.h"
-#include "ragfs/cache/outside_changes.h"
 #include "ragfs/cache/prefetch/cache_warmer.h"
-#include "ragfs/cache/read_path.h"
-#include "ragfs/cache/tree_walker.h"
-#include "ragfs/cache/verifier.h"
-#include "ragfs/cache/write_path.h"
+#include "ragfs/cache/read/batch_reader.h"
+#include "ragfs/cache/read/read_path.h"
+#include "ragfs/cache/read/tree_walker.h"
+#include "ragfs/cache/scan/outside_changes.h"
+#include "ragfs/cache/scan/verifier.h"
+#include "ragfs/cache/write/write_path.h"
 #include "ragfs/file_system.h"
 
 namespace ragfs {

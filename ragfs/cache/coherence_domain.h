@@ -20,9 +20,9 @@
 #include "ragfs/cache/coherence/invalidation_worker.h"
 #include "ragfs/cache/coherence/mutation_gate.h"
 #include "ragfs/cache/coherence_config.h"
-#include "ragfs/cache/fill_coordinator.h"
 #include "ragfs/cache/prefetch/prefetch_executor.h"
-#include "ragfs/cache/read_executor.h"
+#include "ragfs/cache/read/fill_coordinator.h"
+#include "ragfs/cache/read/read_executor.h"
 #include "ragfs/cache/stats/path_hints.h"
 
 namespace ragfs {

@@ -11,7 +11,7 @@
 
 #include "ragfs/context.h"
 #include "ragfs/error.h"
-#include "ragfs/fs/glob_pattern.h"
+#include "ragfs/fs/search/glob_pattern.h"
 #include "ragfs/path.h"
 
 namespace ragfs {

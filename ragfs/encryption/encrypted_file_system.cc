@@ -12,8 +12,8 @@
 #include "ragfs/encryption/gated_file_system.h"
 #include "ragfs/encryption/storage_sample.h"
 #include "ragfs/fs/byte_range.h"
-#include "ragfs/fs/grep.h"
 #include "ragfs/fs/names.h"
+#include "ragfs/fs/search/grep.h"
 
 namespace ragfs {
 namespace {

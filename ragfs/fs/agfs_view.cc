@@ -4,7 +4,7 @@
 #include <set>
 #include <utility>
 
-#include "ragfs/fs/line_search.h"
+#include "ragfs/fs/search/line_search.h"
 #include "ragfs/fs/walk.h"
 
 namespace ragfs {

@@ -8,8 +8,8 @@
 #include "ragfs/base/hash.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/clock.h"
-#include "ragfs/fs/glob.h"
-#include "ragfs/fs/grep.h"
+#include "ragfs/fs/search/glob.h"
+#include "ragfs/fs/search/grep.h"
 #include "ragfs/fs/walk_source.h"
 
 namespace ragfs {

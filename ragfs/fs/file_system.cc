@@ -7,9 +7,9 @@
 #include <unordered_set>
 
 #include "ragfs/fs/default_calls.h"
-#include "ragfs/fs/glob.h"
-#include "ragfs/fs/grep.h"
 #include "ragfs/fs/names.h"
+#include "ragfs/fs/search/glob.h"
+#include "ragfs/fs/search/grep.h"
 #include "ragfs/fs/walk.h"
 
 namespace ragfs {

@@ -11,8 +11,8 @@
 #include <thread>
 #include <vector>
 
-#include "ragfs/fs/glob.h"
-#include "ragfs/fs/grep.h"
+#include "ragfs/fs/search/glob.h"
+#include "ragfs/fs/search/grep.h"
 #include "tests/support/fake_file_system.h"
 #include "tests/support/paths.h"
 

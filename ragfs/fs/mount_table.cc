@@ -11,9 +11,9 @@
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/fs/data_source.h"
 #include "ragfs/fs/file_reader.h"
-#include "ragfs/fs/line_search.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/reserved_paths.h"
+#include "ragfs/fs/search/line_search.h"
 
 namespace ragfs {
 namespace {

@@ -2,7 +2,7 @@
 //
 // This class reads from a FileSystem and chooses by its traits. An object store lists many directories per page, a
 // database lists sibling directories in one statement, and both read files in batches. The cache derives a source that
-// requests only its misses (cache/tree_walker.cc). A source affects the cost of a walk, not its results.
+// requests only its misses (cache/read/tree_walker.cc). A source affects the cost of a walk, not its results.
 // Thread safety: belongs to one thread, except for read_concurrently().
 #pragma once
 

@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "ragfs/backends/s3/key_codec.h"
+#include "ragfs/backends/s3/keys/key_codec.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/fs/walk.h"

@@ -1,5 +1,5 @@
 // Exclusive mounts over hours of simulated time. A write to `store` is an outside change.
-#include "ragfs/cache/background_call.h"
+#include "ragfs/cache/read/background_call.h"
 #include "ragfs/cache/scan/most_used_queue.h"
 #include "ragfs/fs/confirmed_stat.h"
 #include "tests/coherence/hooked_file_system.h"

@@ -4,9 +4,9 @@
 #include <string>
 #include <string_view>
 
-#include "ragfs/fs/glob.h"
-#include "ragfs/fs/glob_pattern.h"
-#include "ragfs/fs/ignore_rules.h"
+#include "ragfs/fs/search/glob.h"
+#include "ragfs/fs/search/glob_pattern.h"
+#include "ragfs/fs/search/ignore_rules.h"
 
 namespace {
 

@@ -7,7 +7,7 @@
 #include <string>
 #include <string_view>
 
-#include "ragfs/fs/line_search.h"
+#include "ragfs/fs/search/line_search.h"
 
 namespace {
 

@@ -10,7 +10,7 @@
 #include <thread>
 #include <vector>
 
-#include "ragfs/backends/s3/request_group.h"
+#include "ragfs/backends/s3/requests/request_group.h"
 #include "ragfs/base/sync.h"
 
 namespace ragfs::s3_test {

@@ -53,7 +53,7 @@ SLEEPS = {
     "ragfs/base/fork_guard_test.cc": "lets fork() begin to wait",
     "ragfs/base/thread_pool_test.cc": "passes virtual time",
     "ragfs/cache/prefetch/prefetch_executor_test.cc": "waits for a tick of the monitor",
-    "ragfs/fs/parallel_search_test.cc": "waits for an interrupt",
+    "ragfs/fs/search/parallel_search_test.cc": "waits for an interrupt",
     "ragfs/store/disk/disk_fence_test.cc": "counts the wakeups of an idle thread",
     "tests/coherence/node_scenarios_test.cc": "lets leases end",
     "tests/locks/lock_simulation_test.cc": "passes virtual time",

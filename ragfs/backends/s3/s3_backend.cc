@@ -5,8 +5,8 @@
 #include <algorithm>
 #include <cstdlib>
 
-#include "ragfs/backends/s3/condition_probe.h"
-#include "ragfs/backends/s3/key_probe.h"
+#include "ragfs/backends/s3/features/condition_probe.h"
+#include "ragfs/backends/s3/features/key_probe.h"
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/secret_text.h"
 #include "ragfs/clients/s3/signature.h"

@@ -15,12 +15,12 @@
 #pragma once
 
 #include "ragfs/backend.h"
-#include "ragfs/backends/s3/directory_lister.h"
-#include "ragfs/backends/s3/epoch_object.h"
-#include "ragfs/backends/s3/key_pager.h"
-#include "ragfs/backends/s3/object_mover.h"
-#include "ragfs/backends/s3/object_remover.h"
-#include "ragfs/backends/s3/object_writer.h"
+#include "ragfs/backends/s3/listing/directory_lister.h"
+#include "ragfs/backends/s3/listing/key_pager.h"
+#include "ragfs/backends/s3/objects/epoch_object.h"
+#include "ragfs/backends/s3/objects/object_mover.h"
+#include "ragfs/backends/s3/objects/object_remover.h"
+#include "ragfs/backends/s3/objects/object_writer.h"
 #include "ragfs/locks/path_lock_table.h"
 
 namespace ragfs::s3 {

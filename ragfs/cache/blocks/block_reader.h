@@ -9,7 +9,7 @@
 #include <array>
 
 #include "ragfs/cache/blocks/block_loader.h"
-#include "ragfs/cache/fill_coordinator.h"
+#include "ragfs/cache/read/fill_coordinator.h"
 
 namespace ragfs {
 

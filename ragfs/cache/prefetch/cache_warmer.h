@@ -11,10 +11,10 @@
 #include <vector>
 
 #include "ragfs/cache/prefetch/warm_report.h"
-#include "ragfs/cache/read_executor.h"
-#include "ragfs/cache/read_path.h"
+#include "ragfs/cache/read/read_executor.h"
+#include "ragfs/cache/read/read_path.h"
+#include "ragfs/cache/read/tree_walker.h"
 #include "ragfs/cache/stats/hot_keys.h"
-#include "ragfs/cache/tree_walker.h"
 
 namespace ragfs {
 

@@ -11,7 +11,7 @@
 #include <utility>
 #include <vector>
 
-#include "ragfs/cache/state_dir.h"
+#include "ragfs/cache/prefetch/state_dir.h"
 #include "ragfs/cache/stats/hot_keys.h"
 
 namespace ragfs {

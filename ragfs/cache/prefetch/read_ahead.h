@@ -20,14 +20,14 @@
 #include <vector>
 
 #include "ragfs/cache/coherence/cache_reader.h"
-#include "ragfs/cache/cooldown_table.h"
-#include "ragfs/cache/fill_coordinator.h"
 #include "ragfs/cache/mount_state.h"
+#include "ragfs/cache/prefetch/cooldown_table.h"
 #include "ragfs/cache/prefetch/prefetch_executor.h"
 #include "ragfs/cache/prefetch/prefetch_yield.h"
 #include "ragfs/cache/prefetch/sequential_reads.h"
 #include "ragfs/cache/prefetch/sibling_reads.h"
 #include "ragfs/cache/prefetch/unread_prefetches.h"
+#include "ragfs/cache/read/fill_coordinator.h"
 #include "ragfs/cache/stats/path_hints.h"
 
 namespace ragfs {

@@ -16,7 +16,7 @@
 
 #include "ragfs/base/periodic_task.h"
 #include "ragfs/base/sync.h"
-#include "ragfs/cache/reply_checker.h"
+#include "ragfs/cache/read/reply_checker.h"
 #include "ragfs/cache/scan/most_used_queue.h"
 #include "ragfs/cache/scan/turn_queue.h"
 

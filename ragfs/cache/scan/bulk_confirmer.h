@@ -12,8 +12,8 @@
 #include <string>
 
 #include "ragfs/base/periodic_task.h"
-#include "ragfs/cache/fill_coordinator.h"
 #include "ragfs/cache/mount_state.h"
+#include "ragfs/cache/read/fill_coordinator.h"
 #include "ragfs/cache/scan/parallel_listing.h"
 
 namespace ragfs {

@@ -12,7 +12,7 @@
 #include "ragfs/base/log.h"
 #include "ragfs/base/log_value.h"
 #include "ragfs/build_config.h"
-#include "ragfs/cache/state_dir.h"
+#include "ragfs/cache/prefetch/state_dir.h"
 #include "ragfs/cli/long_running.h"
 #include "ragfs/cli/mount/daemon.h"
 #include "ragfs/cli/mount/mount_command.h"

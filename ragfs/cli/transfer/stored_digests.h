@@ -6,7 +6,7 @@
 
 #include <string>
 
-#include "ragfs/cache/state_dir.h"
+#include "ragfs/cache/prefetch/state_dir.h"
 #include "ragfs/fs/tree_compare.h"
 #include "ragfs/runtime/instance.h"
 

@@ -1,7 +1,7 @@
 // HttpSession: runs concurrent HTTP requests over persistent connections, using libcurl's multi interface.
 //
 // There is no background thread; transfers progress only while the caller is in wait(). Signing and retries are in
-// backends/s3/request_group.h.
+// backends/s3/requests/request_group.h.
 // Thread-safety: a session is used by one thread at a time.
 #pragma once
 

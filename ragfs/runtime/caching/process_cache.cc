@@ -9,7 +9,7 @@
 #include <utility>
 
 #include "ragfs/backend.h"
-#include "ragfs/cache/state_dir.h"
+#include "ragfs/cache/prefetch/state_dir.h"
 #include "ragfs/config/field_text.h"
 #include "ragfs/config/fields.h"
 #include "ragfs/providers/disabled/disabled_provider.h"

@@ -7,7 +7,7 @@
 #include <filesystem>
 
 #include "ragfs/base/result_macros.h"
-#include "ragfs/cache/state_dir.h"
+#include "ragfs/cache/prefetch/state_dir.h"
 
 namespace ragfs {
 namespace {

@@ -10,7 +10,7 @@
 #include <vector>
 
 #include "ragfs/base/features.h"
-#include "ragfs/cache/state_dir.h"
+#include "ragfs/cache/prefetch/state_dir.h"
 #include "ragfs/clients/s3/aws_profile.h"
 #include "ragfs/config/field_text.h"
 #include "ragfs/config/fields.h"

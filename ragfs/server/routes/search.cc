@@ -8,7 +8,7 @@
 
 #include "ragfs/base/encoding.h"
 #include "ragfs/base/hash.h"
-#include "ragfs/fs/line_search.h"
+#include "ragfs/fs/search/line_search.h"
 #include "ragfs/server/files/file_source.h"
 #include "ragfs/server/files/grep_source.h"
 #include "ragfs/server/limits/request_memory.h"

@@ -1,0 +1,39 @@
+// Tests which conditions a store enforces, and replaces those that it does not by a lock.
+//
+// A store or proxy that ignores If-None-Match or If-Match gives no sign of it. A probe therefore creates a hidden
+// object, sends requests whose conditions are false, and deletes the object.
+// Thread-safety: may be called from any thread.
+#pragma once
+
+#include <string>
+#include <string_view>
+
+#include "ragfs/backends/s3/requests/bucket.h"
+
+namespace ragfs::s3 {
+
+// Returns whether both conditions of a PUT work. Sends no request if the endpoint's StoreFeatures already have the
+// answer. The probe runs in the root of the mount or, if it may not write there, beside `key`.
+// Errors: those of a PUT, such as permission_denied; the answer is then still unknown.
+Result<bool> supports_put_conditions(const Bucket& bucket, const Context& ctx, std::string_view key = "");
+
+// Tests every condition, and returns the results and their consequence for `ragfs doctor`. Errors: as above.
+Result<std::string> describe_conditions(const Bucket& bucket, const Context& ctx);
+
+// The next three take the lock that an operation needs. They do nothing without a Context::locks.intent.
+// Errors: those of IntentLock::make_exclusive(). The last two also return those of a probe, and invalid_operation if
+// the store ignores the condition and the writers have no common lock.
+
+// For a removal without a condition. Some stores would let a concurrent append restore the file.
+Result<void> protect_removal(const Context& ctx);
+// For an operation that reads objects at or below `key`, and then deletes them unless they have changed.
+Result<void> protect_conditional_removal(const Bucket& bucket, const Context& ctx, std::string_view key);
+// For a conditional write of `bytes` to `key`. Returns true if the caller must test the condition itself.
+Result<bool> protect_conditional_write(const Bucket& bucket, const Context& ctx, std::string_view key, uint64_t bytes);
+
+// The error for a file that does not match a VersionCondition.
+inline std::unexpected<Error> unexpected_version(PathView path) {
+  return fail(ErrorCode::stale_handle, std::string(path.text()) + ": another process has changed the file");
+}
+
+}  // namespace ragfs::s3

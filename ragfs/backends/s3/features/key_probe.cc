@@ -1,0 +1,110 @@
+#include "ragfs/backends/s3/features/key_probe.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "ragfs/backends/s3/keys/key_codec.h"
+#include "ragfs/base/random.h"
+
+namespace ragfs::s3 {
+namespace {
+
+Result<S3Response> run_key_probe(const Endpoint& endpoint, RequestGroup& group, S3Request request) {
+  request.is_key_probe = true;
+  Result<S3Response> response = group.run(std::move(request));
+  if (response && !response->ok()) return std::unexpected(error_of(*response, "test of a name", endpoint.config));
+  return response;
+}
+
+// Whether the first page of the listing of `prefix` has an entry that starts with `wanted`.
+Result<bool> lists_entry(const Endpoint& endpoint, RequestGroup& group, const std::string& prefix, bool by_directory,
+                         const std::string& wanted) {
+  const Result<S3Response> response = run_key_probe(endpoint, group, Bucket::list_request(prefix, by_directory));
+  const Result<ListingPage> page = response ? parse_listing(response->http.body) : std::unexpected(response.error());
+  if (!page) return std::unexpected(page.error());
+  const auto is_wanted = [&](const std::string& key) { return key.starts_with(wanted); };
+  return std::ranges::any_of(page->prefixes, is_wanted) ||
+         std::ranges::any_of(page->objects, is_wanted, &ListedObject::key);
+}
+
+// Whether the store lists a new key in `directory` that ends with `suffix`. Remembers the answer in `known`.
+Result<bool> keeps_key(const Endpoint& endpoint, RequestGroup& group, std::atomic<Answer>& known,
+                       const std::string& directory, std::string_view suffix) {
+  if (known != Answer::unknown) return known == Answer::yes;
+  const std::string stem = fmt::format("{}{}probe-{}", directory, kReservedPrefix, random_uuid());
+  const std::string key = stem + std::string(suffix);
+  const Result<S3Response> written = run_key_probe(
+      endpoint, group,
+      {.method = "PUT", .key = key, .headers = {{"content-type", "application/octet-stream"}}, .body = "probe"});
+  if (!written) return std::unexpected(written.error());
+  Result<bool> listed = lists_entry(endpoint, group, stem, /*by_directory=*/false, key);
+  (void)run_key_probe(endpoint, group, {.method = "DELETE", .key = key});  // if this fails, a hidden object remains
+  if (listed) known = *listed ? Answer::yes : Answer::no;
+  return listed;
+}
+
+Result<void> check_listable(Endpoint& endpoint, const Context& ctx, std::atomic<Answer>& known,
+                            const std::string& directory, std::string_view suffix, std::string refusal) {
+  Result<RequestGroup> group = RequestGroup::begin(endpoint, ctx);
+  if (!group) return std::unexpected(std::move(group.error()));
+  const Result<bool> kept = keeps_key(endpoint, *group, known, directory, suffix);
+  if (!kept && !is_denied(kept)) return std::unexpected(kept.error());
+  return kept.value_or(true) ? Result<void>() : fail_client_safe(ErrorCode::invalid_path, std::move(refusal));
+}
+
+}  // namespace
+
+Result<void> check_backslashes(Endpoint& endpoint, RequestGroup& group, const S3Request& request) {
+  const auto prefix = std::ranges::find(request.query, "prefix", &Pairs::value_type::first);
+  const std::string& key = prefix == request.query.end() ? request.key : prefix->second;
+  const size_t at = key.find('\\');
+  if (at == std::string::npos || request.is_key_probe) return {};
+  std::atomic<Answer>& known = endpoint.features.keeps_backslashes;
+  Result<bool> kept = keeps_key(endpoint, group, known, endpoint.key_base, "\\x");
+  if (is_denied(kept)) {  // without the permission to write, an existing key is the proof
+    kept = lists_entry(endpoint, group, key.substr(0, at), /*by_directory=*/true, key.substr(0, at + 1));
+    if (kept && *kept) known = Answer::yes;
+  }
+  if (!kept && !is_denied(kept)) return std::unexpected(kept.error());
+  if (kept && *kept) return {};
+  return fail_client_safe(ErrorCode::invalid_path,
+                          "the S3 store may read a backslash in a name as a slash; add it to normalize_encoding_chars");
+}
+
+Result<void> check_store_names(Endpoint& endpoint, const Context& ctx, const std::string& key) {
+  const std::string path = "/" + key.substr(endpoint.key_base.size());
+  if (path.ends_with("__XLDIR__") || path.contains("__XLDIR__/")) {
+    return fail_client_safe(ErrorCode::invalid_path, "S3 stores reserve the suffix __XLDIR__; use another name");
+  }
+  if (!path.contains(".versions/") && !path.contains("/.uploads/")) return {};
+  return check_listable(endpoint, ctx, endpoint.features.lists_all_directories, endpoint.key_base, ".versions/x",
+                        "the S3 store hides directories named .uploads or *.versions; use another name");
+}
+
+Result<void> check_below_deleted_file(Endpoint& endpoint, const Context& ctx, const std::string& key) {
+  return check_listable(endpoint, ctx, endpoint.features.lists_below_deleted_files, key + "/", "",
+                        fmt::format("the S3 store would hide the directory {}, because it keeps versions of a deleted "
+                                    "file of that name; delete those versions, or use another name",
+                                    key.substr(key.rfind('/') + 1)));
+}
+
+Result<bool> keeps_leading_slash(const Bucket& bucket, const Context& ctx) {
+  Endpoint& endpoint = bucket.endpoint();
+  const std::string& base = endpoint.key_base;
+  const auto is_rejected = [](const auto& result) { return !result && result.error().code == ErrorCode::invalid_path; };
+  for (const std::string& prefix : {base, base.substr(std::min(base.find_first_not_of('/'), base.size()))}) {
+    const Bucket::FirstObjects found = std::move(bucket.first_objects(ctx, {prefix}, 1).front());
+    if (found && !found->empty()) return found->front().key.starts_with(base);
+    if (prefix == base && (is_denied(found) || is_rejected(found))) return false;
+    if (!found && !is_denied(found)) return std::unexpected(found.error());
+  }
+  if (endpoint.features.is_aws) return true;
+  Result<RequestGroup> group = RequestGroup::begin(endpoint, ctx);
+  if (!group) return std::unexpected(std::move(group.error()));
+  std::atomic<Answer> known{Answer::unknown};
+  const Result<bool> kept = keeps_key(endpoint, *group, known, base, "");
+  return is_denied(kept) || is_rejected(kept) ? Result<bool>(false) : kept;
+}
+
+}  // namespace ragfs::s3

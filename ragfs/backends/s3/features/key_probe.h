@@ -1,0 +1,30 @@
+// Tests whether the store keeps an unusual key as it is given. Some stores accept such a key, but then store it under
+// another name or never list it.
+//
+// Each test writes a hidden object and looks for it in a listing, once per mount, when the first such key is used. A
+// backslash is refused unless its test succeeds, so no security check depends on recognizing the store. The other tests
+// are omitted if they are denied.
+// Thread-safety: may be called from any thread.
+#pragma once
+
+#include <string>
+
+#include "ragfs/backends/s3/requests/bucket.h"
+
+namespace ragfs::s3 {
+
+// These fail with invalid_path if the store has the defect, and with the errors of their requests.
+
+// SeaweedFS reads a backslash as a slash, so `request` would reach another path, possibly of another tenant.
+Result<void> check_backslashes(Endpoint& endpoint, RequestGroup& group, const S3Request& request);
+// SeaweedFS hides the directories ".uploads" and "*.versions". MinIO turns the file "x__XLDIR__" into the directory x.
+Result<void> check_store_names(Endpoint& endpoint, const Context& ctx, const std::string& key);
+// With versioning, MinIO lists no keys below the deleted file `key`, as long as it has old versions.
+Result<void> check_below_deleted_file(Endpoint& endpoint, const Context& ctx, const std::string& key);
+
+// Whether a mount whose prefix starts with a slash must keep it in its keys, as upstream does. It must not if the store
+// removes or rejects the slash, or if only the prefix without it has objects, which is where RAGFS 0.2.0 put them.
+// Errors: those of the requests. A guess could hide the mount's files.
+Result<bool> keeps_leading_slash(const Bucket& bucket, const Context& ctx);
+
+}  // namespace ragfs::s3

@@ -1,0 +1,231 @@
+#include "ragfs/backends/s3/keys/key_lookup.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <map>
+#include <set>
+
+#include "ragfs/backends/s3/features/key_probe.h"
+#include "ragfs/fs/names.h"
+
+namespace ragfs::s3 {
+namespace {
+
+constexpr size_t kMaxUncheckedPrefixes = 4;  // each name can double their number, so more are checked for keys
+constexpr size_t kMaxPrefixes = 256;
+constexpr ptrdiff_t kMinPrefixesToList = 4;  // fewer are cheaper to check individually
+
+// Removes the prefixes without keys, except for the first. A policy may allow only the escaped spelling.
+Result<void> drop_unused_prefixes(const Bucket& bucket, const Context& ctx, std::vector<std::string>& prefixes) {
+  const std::vector<std::string> others(prefixes.begin() + 1, prefixes.end());
+  const std::vector<Bucket::FirstObjects> found = bucket.first_objects(ctx, others, 1);
+  prefixes.resize(1);
+  for (size_t i = 0; i < others.size(); ++i) {
+    if (!found[i] && !is_denied(found[i])) return std::unexpected(found[i].error());
+    if (found[i] && !found[i]->empty()) prefixes.push_back(others[i]);
+  }
+  return {};
+}
+
+// Removes from `keys` those that a flat listing of their range shows to be no conflict. The range may contain many
+// unrelated keys, so this reads only as many pages as the batch's own keys would fill.
+void drop_unlisted_keys(const Bucket& bucket, const Context& ctx, std::set<std::string>& keys) {
+  const auto is_prefix = [](const std::string& key) { return key.ends_with('/'); };
+  if (std::ranges::count_if(keys, is_prefix) < kMinPrefixesToList || bucket.is_known_hierarchical()) return;
+  const std::string first = *std::find_if(keys.begin(), keys.end(), is_prefix);
+  const std::string last = *std::find_if(keys.rbegin(), keys.rend(), is_prefix);
+  const std::string shared(first.begin(), std::ranges::mismatch(first, last).in1);
+  const std::string directory = shared.substr(0, shared.rfind('/') + 1);
+  const std::string after = first.substr(0, first.size() - 1);
+  std::set<std::string> listed;
+  bool is_complete = false;
+  size_t pages_left = keys.size() / 1000 + 1;
+  const auto on_page = [&](ListingPage&& page) {
+    for (ListedObject& object : page.objects) listed.insert(std::move(object.key));
+    is_complete = page.next.empty();
+    return --pages_left > 0;
+  };
+  (void)bucket.list(ctx, directory, /*by_directory=*/false, on_page, after);  // the other checks report an error
+  std::erase_if(keys, [&](const std::string& key) {
+    // Only a HEAD shows that an ancestor is a deleted file.
+    if (!is_prefix(key)) return false;
+    const auto next = listed.lower_bound(key);
+    return next == listed.end() ? is_complete : !next->starts_with(key);
+  });
+}
+
+// Interprets the listing of the prefix `key`, or the HEAD of the ancestor `key`.
+Result<void> judge_conflict(const Bucket& bucket, const Context& ctx, const std::string& key,
+                            Result<S3Response> response) {
+  if (key.ends_with('/')) {
+    const Bucket::FirstObjects below = bucket.parse_first_objects(ctx, key, 1, std::move(response));
+    if (!below) return std::unexpected(below.error());
+    return below->empty() ? Result<void>() : fail(ErrorCode::is_a_directory, "");
+  }
+  if (response && response->is_delete_marker()) return check_below_deleted_file(bucket.endpoint(), ctx, key);
+  const Result<std::optional<ObjectMeta>> file = bucket.parse_head(std::move(response));
+  if (!file) return std::unexpected(file.error());
+  if (!*file) return {};
+  // Some programs mark a directory with an empty object of the same name.
+  const Bucket::FirstObjects below = std::move(bucket.first_objects(ctx, {key + "/"}, 1).front());
+  if (!below && !is_denied(below)) return std::unexpected(below.error());
+  return below && !below->empty() ? Result<void>() : fail(ErrorCode::not_a_directory, "");
+}
+
+}  // namespace
+
+Result<std::vector<std::string>> KeyLookup::prefixes(const Context& ctx, PathView path) const {
+  const Result<std::string> escaped = codec_.directory_key(path);
+  if (!escaped) return std::unexpected(escaped.error());
+  if (!codec_.is_escaped(path)) return std::vector{*escaped};
+  std::vector<std::string> found = {codec_.base()};
+  for (size_t depth = 1; depth <= path.depth(); ++depth) {
+    const std::string_view name = PathView::from_normal(path.text().substr(0, path.prefix_bytes(depth))).name();
+    const bool has_literal = codec_.has_literal_spelling(name);
+    if (has_literal && found.size() >= kMaxUncheckedPrefixes) {
+      const Result<void> dropped = drop_unused_prefixes(bucket_, ctx, found);
+      if (!dropped) return std::unexpected(dropped.error());
+    }
+    if (found.size() > kMaxPrefixes) {
+      return fail(ErrorCode::too_large, fmt::format("{}: the bucket has too many spellings of this path", path.text()));
+    }
+    for (const std::string& parent : std::exchange(found, {})) {
+      found.push_back(fmt::format("{}{}/", parent, codec_.encode(name)));
+      if (has_literal) found.push_back(fmt::format("{}{}/", parent, name));
+    }
+  }
+  std::ranges::sort(found, has_precedence);
+  return found;
+}
+
+Result<std::vector<std::string>> KeyLookup::literal_prefixes(const Context& ctx, PathView path) const {
+  Result<std::vector<std::string>> found = prefixes(ctx, path);
+  if (!found) return found;
+  const Result<void> dropped = drop_unused_prefixes(bucket_, ctx, *found);
+  if (!dropped) return std::unexpected(dropped.error());
+  found->erase(found->begin());
+  return found;
+}
+
+std::vector<Result<std::vector<ObjectMeta>>> KeyLookup::literal_objects(const Context& ctx,
+                                                                        std::span<const PathView> paths) const {
+  std::vector<Result<std::vector<ObjectMeta>>> results(paths.size());
+  std::vector<std::pair<size_t, std::string>> keys;  // with the index of their path
+  for (size_t i = 0; i < paths.size(); ++i) {
+    const Result<std::vector<std::string>> found = prefixes(ctx, paths[i]);
+    if (!found) results[i] = std::unexpected(found.error());
+    if (!found || is_lock_file_name(paths[i].name())) continue;  // all lock holders must agree on one key
+    for (const std::string& prefix : std::span(*found).subspan(1)) {
+      keys.emplace_back(i, prefix.substr(0, prefix.size() - 1));
+    }
+  }
+  const auto on_head = [&](size_t n, Result<S3Response> response) {
+    Result<std::vector<ObjectMeta>>& objects = results[keys[n].first];
+    Result<std::optional<ObjectMeta>> object = bucket_.parse_head(std::move(response));
+    if (!object && !is_denied(object)) objects = std::unexpected(object.error());
+    if (objects && object && *object) objects->emplace_back(**std::move(object)).key = keys[n].second;
+  };
+  bucket_.send_all(ctx, keys.size(), [&](size_t n) { return Bucket::head_request(keys[n].second); }, on_head);
+  return results;
+}
+
+Result<std::optional<ObjectMeta>> KeyLookup::head(const Context& ctx, PathView path) const {
+  const Result<std::string> key = codec_.file_key(path);
+  if (!key) return std::unexpected(key.error());
+  Result<std::optional<ObjectMeta>> object = bucket_.head(ctx, *key);
+  if (object && *object) (*object)->key = *key;
+  if (!object || *object) return object;
+  const Result<std::vector<ObjectMeta>> others = literal_objects(ctx, path);
+  if (!others) return std::unexpected(others.error());
+  if (others->empty()) return std::nullopt;
+  return others->front();
+}
+
+std::vector<Result<std::string>> KeyLookup::keys_to_write(const Context& ctx, std::span<const PathView> paths) const {
+  std::vector<Result<std::string>> keys;
+  for (const Result<std::vector<ObjectMeta>>& others : literal_objects(ctx, paths)) {
+    Result<std::string> key = others ? codec_.file_key(paths[keys.size()]) : std::unexpected(others.error());
+    if (key && !others->empty()) {
+      const Result<std::optional<ObjectMeta>> escaped = bucket_.head(ctx, *key);
+      if (!escaped) key = std::unexpected(escaped.error());
+      if (escaped && !*escaped) key = others->front().key;
+    }
+    keys.push_back(std::move(key));
+  }
+  return keys;
+}
+
+Result<std::vector<std::string>> KeyLookup::conflicts_of(const Context& ctx, PathView path, NewEntry entry,
+                                                         CreationHints hints) const {
+  const Result<std::string> own = entry == NewEntry::directory ? codec_.directory_key(path) : codec_.file_key(path);
+  if (!own) return std::unexpected(own.error());
+  const Result<void> listable = check_store_names(bucket_.endpoint(), ctx, *own);
+  if (!listable) return std::unexpected(listable.error());
+  std::vector<std::string> keys;
+  const StoreFeatures& features = bucket_.endpoint().features;
+  const bool is_lock = is_lock_file_name(path.name());
+  // prepare_keys() checks a hierarchical store. On a flat one, a lock file can hide nothing.
+  if (is_lock ? features.key_namespace != Namespace::unknown
+              : bucket_.is_known_hierarchical() && !codec_.is_escaped(path)) {
+    return keys;
+  }
+  if (entry == NewEntry::file && !is_lock && !hints.is_not_directory) {
+    Result<std::vector<std::string>> below = prefixes(ctx, path);
+    if (!below) return below;
+    keys = *std::move(below);
+  }
+  if (entry == NewEntry::directory && features.is_versioned) keys.push_back(own->substr(0, own->size() - 1));
+  for (PathView dir = path.parent(); !dir.is_root() && !hints.has_parent; dir = dir.parent()) {
+    Result<std::vector<std::string>> above = prefixes(ctx, dir);
+    if (!above) return above;
+    for (const std::string& prefix : *above) keys.push_back(prefix.substr(0, prefix.size() - 1));
+  }
+  return keys;
+}
+
+std::vector<Result<void>> KeyLookup::check_new(const Context& ctx, std::span<const PathView> paths, NewEntry entry,
+                                               CreationHints hints) const {
+  std::vector<Result<std::vector<std::string>>> conflicts;
+  std::set<std::string> distinct;
+  for (const PathView path : paths) {
+    conflicts.push_back(conflicts_of(ctx, path, entry, hints));
+    if (conflicts.back()) distinct.insert(conflicts.back()->begin(), conflicts.back()->end());
+  }
+  drop_unlisted_keys(bucket_, ctx, distinct);
+  const std::vector<std::string> keys(distinct.begin(), distinct.end());
+  std::vector<Result<S3Response>> responses(keys.size());
+  const auto make_request = [&](size_t i) {
+    return keys[i].ends_with('/') ? bucket_.first_objects_request(keys[i], 1) : Bucket::head_request(keys[i]);
+  };
+  bucket_.send_all(ctx, keys.size(), make_request,
+                   [&](size_t i, Result<S3Response> response) { responses[i] = std::move(response); });
+  std::map<std::string_view, Error> failures;
+  for (size_t i = 0; i < keys.size(); ++i) {
+    const Result<void> verdict = judge_conflict(bucket_, ctx, keys[i], std::move(responses[i]));
+    if (!verdict && !is_denied(verdict)) failures.emplace(keys[i], verdict.error());
+  }
+  const auto result_for = [&](size_t i) -> Result<void> {
+    if (!conflicts[i]) return std::unexpected(conflicts[i].error());
+    for (const std::string& key : *conflicts[i]) {
+      const auto found = failures.find(key);
+      if (found == failures.end()) continue;
+      return found->second.message.empty() ? fail_at(found->second.code, paths[i]) : std::unexpected(found->second);
+    }
+    return {};
+  };
+  std::vector<Result<void>> results;
+  std::set<PathView> accepted;
+  for (size_t i = 0; i < paths.size(); ++i) {
+    if (results.emplace_back(result_for(i))) accepted.insert(paths[i]);
+  }
+  // The paths may also conflict with each other.
+  for (size_t i = 0; i < paths.size(); ++i) {
+    for (PathView dir = paths[i].parent(); !dir.is_root(); dir = dir.parent()) {
+      if (accepted.contains(dir)) results[i] = fail_at(ErrorCode::not_a_directory, paths[i]);
+    }
+  }
+  return results;
+}
+
+}  // namespace ragfs::s3

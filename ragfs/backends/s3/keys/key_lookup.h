@@ -1,0 +1,65 @@
+// Finds the keys under which a path is stored, and checks that a new key hides no other.
+//
+// A name such as "C++.md" has an escaped and a literal spelling (key_codec.h), so a path can have several keys. A
+// directory is the union of all its spellings. A file is the first existing key in the order of has_precedence(). It
+// is rewritten under that key, and a new file gets the escaped one. Most paths have one key and need no extra request.
+// Thread-safety: may be called from any thread.
+#pragma once
+
+#include <optional>
+#include <span>
+#include <string>
+#include <vector>
+
+#include "ragfs/backends/s3/keys/key_codec.h"
+#include "ragfs/backends/s3/requests/bucket.h"
+
+namespace ragfs::s3 {
+
+class KeyLookup {
+ public:
+  // The arguments must outlive this object.
+  KeyLookup(const Bucket& bucket, const KeyCodec& codec) : bucket_(bucket), codec_(codec) {}
+
+  // The prefixes that may have keys of the directory `path`, starting with KeyCodec::directory_key().
+  Result<std::vector<std::string>> prefixes(const Context& ctx, PathView path) const;
+  // Those of the other prefixes() that have keys.
+  Result<std::vector<std::string>> literal_prefixes(const Context& ctx, PathView path) const;
+  // The objects of the file `path` other than KeyCodec::file_key(), in the order of precedence.
+  Result<std::vector<ObjectMeta>> literal_objects(const Context& ctx, PathView path) const {
+    return literal_objects(ctx, std::span(&path, 1)).front();
+  }
+  std::vector<Result<std::vector<ObjectMeta>>> literal_objects(const Context& ctx,
+                                                               std::span<const PathView> paths) const;
+  // The object of the file `path`, with its key, or nullopt.
+  Result<std::optional<ObjectMeta>> head(const Context& ctx, PathView path) const;
+  // The keys that writes of `paths` must use.
+  std::vector<Result<std::string>> keys_to_write(const Context& ctx, std::span<const PathView> paths) const;
+  Result<std::string> key_to_write(const Context& ctx, PathView path) const {
+    return keys_to_write(ctx, std::span(&path, 1)).front();
+  }
+
+  enum class NewEntry : uint8_t {
+    file,
+    probed_file,  // the caller knows that the path is not a directory
+    directory,    // the caller knows that the path is not a file
+  };
+  // Call before creating `paths`. A flat store accepts a file and a directory of one name, but then one hides the
+  // other. Usually takes one round trip, or none with `hints`. A check that is denied is omitted.
+  // Errors: is_a_directory; not_a_directory (an ancestor is a file); invalid_path (the store would not list the key).
+  std::vector<Result<void>> check_new(const Context& ctx, std::span<const PathView> paths, NewEntry entry,
+                                      CreationHints hints = {}) const;
+  Result<void> check_new(const Context& ctx, PathView path, NewEntry entry, CreationHints hints = {}) const {
+    return check_new(ctx, std::span(&path, 1), entry, hints).front();
+  }
+
+ private:
+  // The checks that one path needs: prefixes that must have no keys, and keys that must not be files.
+  Result<std::vector<std::string>> conflicts_of(const Context& ctx, PathView path, NewEntry entry,
+                                                CreationHints hints) const;
+
+  const Bucket& bucket_;
+  const KeyCodec& codec_;
+};
+
+}  // namespace ragfs::s3

@@ -1,0 +1,113 @@
+#include "ragfs/backends/s3/keys/path_prober.h"
+
+#include <algorithm>
+
+#include "ragfs/fs/names.h"
+
+namespace ragfs::s3 {
+
+// Two objects are enough: the marker comes first, so any other key is a child.
+void PathState::add(const std::string& directory_key, const std::vector<ListedObject>& first_objects) {
+  for (const ListedObject& listed : first_objects) {
+    (listed.key == directory_key ? marker : has_children) = true;
+    if (std::string_view(listed.key).substr(listed.key.rfind('/') + 1).starts_with(kReservedPrefix))
+      has_reserved = true;
+  }
+}
+
+Result<PathState> PathProber::probe(const Context& ctx, PathView path) const {
+  if (path.is_root()) {
+    Result<PathState> state = probe_directory(ctx, path);
+    if (state) state->marker = true;
+    return state;
+  }
+  const Result<std::string> key = codec_.file_key(path);
+  if (!key) return std::unexpected(key.error());
+  const std::string directory = *key + "/";
+  Result<S3Response> responses[2];
+  bucket_.send_all(
+      ctx, 2,
+      [&](size_t i) { return i == 0 ? Bucket::head_request(*key) : bucket_.first_objects_request(directory, 2); },
+      [&](size_t i, Result<S3Response> response) { responses[i] = std::move(response); });
+  const Result<std::optional<ObjectMeta>> object = bucket_.parse_head(std::move(responses[0]));
+  const Bucket::FirstObjects below = bucket_.parse_first_objects(ctx, directory, 2, std::move(responses[1]));
+  // An access policy may allow only one of the two requests. A denied HEAD is ignored if the listing found a directory,
+  // and a denied listing is ignored if the HEAD found a file.
+  const bool is_file = object && *object;
+  const bool is_directory = below && !below->empty();
+  if (!object && !(is_directory && is_denied(object))) return std::unexpected(object.error());
+  if (!below && !(is_file && is_denied(below))) return std::unexpected(below.error());
+  PathState state;
+  if (object) state.object = *object;
+  if (below) state.add(directory, *below);
+  state.is_unlisted = !below;
+  if (state.object) {
+    state.object->key = *key;
+  } else {
+    const Result<std::vector<ObjectMeta>> others = keys_.literal_objects(ctx, path);
+    if (!others) return std::unexpected(others.error());
+    if (!others->empty()) state.object = others->front();
+  }
+  return with_literal_prefixes(ctx, path, std::move(state));
+}
+
+Result<PathState> PathProber::probe_move_target(const Context& ctx, PathView path, const PathState& source) const {
+  Result<PathState> state = probe(ctx, path);
+  if (!is_denied(state) || !source.is_unlisted || path.is_root()) return state;
+  // A caller without the permission to list may still move files, if the store confirms that both keys are missing.
+  for (const std::string& key : {*codec_.file_key(path), *codec_.file_key(path) + "/"}) {
+    const Result<std::optional<ObjectMeta>> object = bucket_.head(ctx, key);
+    if (!object) return std::unexpected(object.error());
+    if (*object) return state;
+  }
+  return PathState();
+}
+
+Result<PathState> PathProber::probe_directory(const Context& ctx, PathView path) const {
+  const Result<std::string> key = codec_.directory_key(path);
+  if (!key) return std::unexpected(key.error());
+  const Bucket::FirstObjects below = std::move(bucket_.first_objects(ctx, {*key}, 2).front());
+  if (!below) return std::unexpected(below.error());
+  PathState state;
+  state.add(*key, *below);
+  return with_literal_prefixes(ctx, path, std::move(state));
+}
+
+Result<PathState> PathProber::with_literal_prefixes(const Context& ctx, PathView path, PathState state) const {
+  Result<std::vector<std::string>> prefixes = keys_.literal_prefixes(ctx, path);
+  if (!prefixes) return std::unexpected(std::move(prefixes.error()));
+  const std::vector<Bucket::FirstObjects> below = bucket_.first_objects(ctx, *prefixes, 2);
+  for (size_t i = 0; i < below.size(); ++i) {
+    if (!below[i]) return std::unexpected(below[i].error());
+    state.add((*prefixes)[i], *below[i]);
+  }
+  state.literal_prefixes = *std::move(prefixes);
+  return state;
+}
+
+Result<void> PathProber::check_not_directory(const Context& ctx, PathView path, bool object_exists) const {
+  // Each path lock probes many absent lock files, and those are never directories.
+  if (is_internal_name(path.name())) return object_exists ? Result<void>{} : fail_at(ErrorCode::not_found, path);
+  const Result<PathState> state = probe_directory(ctx, path);
+  if (object_exists && is_denied(state)) return {};
+  if (!state) return std::unexpected(state.error());
+  if (state->marker || state->has_children) return fail_at(ErrorCode::is_a_directory, path);
+  return object_exists ? Result<void>{} : fail_at(ErrorCode::not_found, path);
+}
+
+Result<std::vector<ListedObject>> PathProber::literal_subtree(const Context& ctx, PathView path) const {
+  const Result<std::vector<std::string>> prefixes = keys_.literal_prefixes(ctx, path);
+  if (!prefixes) return std::unexpected(prefixes.error());
+  const Result<std::vector<ObjectMeta>> files = keys_.literal_objects(ctx, path);
+  if (!files) return std::unexpected(files.error());
+  std::vector<ListedObject> objects;
+  for (const ObjectMeta& file : *files) objects.push_back({file.key, file.size, file.mtime_ns, file.etag});
+  for (const std::string& prefix : *prefixes) {
+    Result<std::vector<ListedObject>> below = bucket_.objects_below(ctx, prefix);
+    if (!below) return below;
+    std::ranges::move(*below, std::back_inserter(objects));
+  }
+  return objects;
+}
+
+}  // namespace ragfs::s3

@@ -1,0 +1,142 @@
+#include "ragfs/backends/s3/objects/object_mover.h"
+
+#include <fmt/format.h>
+
+#include "ragfs/backends/s3/features/condition_probe.h"
+#include "ragfs/backends/s3/objects/directory_move.h"
+
+namespace ragfs::s3 {
+namespace {
+
+Result<WriteResult> copy_result(const Result<ObjectMeta>& meta) {
+  if (!meta) return std::unexpected(meta.error());
+  return WriteResult{meta->size, meta->file_meta()};
+}
+
+}  // namespace
+
+Result<WriteResult> ObjectMover::copy_object(TrackedCall& call, PathView to, const ObjectMeta& source,
+                                             KeyLookup::NewEntry entry) const {
+  const Result<void> free = keys_.check_new(call.ctx, to, entry);
+  if (!free) return std::unexpected(free.error());
+  const Result<std::string> to_key = keys_.key_to_write(call.ctx, to);
+  if (!to_key) return std::unexpected(to_key.error());
+  const Bucket::Copy copy{source.key, *to_key, source.size, source.etag, source.kept_headers};
+  return copy_result(bucket_.copy(call, {copy}, Bucket::OnFailure::stop).front());
+}
+
+Result<WriteResult> ObjectMover::copy(TrackedCall& call, PathView from, PathView to) const {
+  const Result<ObjectMeta> source = reader_.head(call.ctx, from);
+  if (!source || from == to) return copy_result(source);
+  if (to.is_root()) return fail_at(ErrorCode::is_a_directory, to);
+  return copy_object(call, to, *source, KeyLookup::NewEntry::file);
+}
+
+// Checks all sources and targets, then copies in parallel. A missing or empty source may be a directory or have another
+// spelling, so it goes through copy().
+std::vector<Result<WriteResult>> ObjectMover::copy_many(TrackedCall& call, std::span<const CopyItem> items) const {
+  std::vector<Result<std::optional<ObjectMeta>>> sources(items.size());
+  bucket_.send_all(
+      call.ctx, items.size(), [&](size_t i) { return Bucket::head_request(*codec_.file_key(items[i].from)); },
+      [&](size_t i, Result<S3Response> response) { sources[i] = bucket_.parse_head(std::move(response)); });
+  std::vector<PathView> targets;
+  for (const CopyItem& item : items) targets.push_back(item.to);
+  const std::vector<Result<void>> free = keys_.check_new(call.ctx, targets, KeyLookup::NewEntry::file);
+  const std::vector<Result<std::string>> keys = keys_.keys_to_write(call.ctx, targets);
+  std::vector<size_t> batched;
+  std::vector<Bucket::Copy> batch;
+  std::vector<Result<WriteResult>> results(items.size());
+  for (size_t i = 0; i < items.size(); ++i) {
+    const Result<std::optional<ObjectMeta>>& source = sources[i];
+    if (!source) {
+      results[i] = std::unexpected(source.error());
+    } else if (free[i] && keys[i] && *source && (*source)->size > 0) {
+      batched.push_back(i);
+      batch.push_back(
+          {*codec_.file_key(items[i].from), *keys[i], (*source)->size, (*source)->etag, (*source)->kept_headers});
+    } else {
+      results[i] = copy(call, items[i].from, items[i].to);
+    }
+  }
+  const std::vector<Result<ObjectMeta>> copied = bucket_.copy(call, batch, Bucket::OnFailure::keep_going);
+  for (size_t n = 0; n < batched.size(); ++n) results[batched[n]] = copy_result(copied[n]);
+  return results;
+}
+
+Result<void> ObjectMover::rename(TrackedCall& call, PathView from, PathView to, RenameSource allowed) const {
+  if (auto safe = protect_conditional_removal(bucket_, call.ctx, codec_.file_key(from).value_or("")); !safe)
+    return safe;
+  const Result<PathState> source = prober_.probe(call.ctx, from);
+  if (!source) return std::unexpected(source.error());
+  if (allowed == RenameSource::file && !source->is_file()) {
+    if (source->is_absent()) return fail_at(ErrorCode::not_found, from);
+    return fail(ErrorCode::invalid_operation, fmt::format("{} is a directory", from.text()));
+  }
+  if (source->is_absent()) {
+    // An interrupted move may have done everything except its last step.
+    const Result<bool> unfinished = is_unfinished_move(call.ctx, from, to);
+    if (!unfinished) return std::unexpected(unfinished.error());
+    if (!*unfinished) return fail_at(ErrorCode::not_found, from);
+    return move_directory(call, from, to, *source, {}, /*resume=*/true);
+  }
+  if (from == to) return {};
+  if (source->is_dir() && to.is_within(from)) {
+    return fail(ErrorCode::invalid_operation, fmt::format("{} cannot move into itself", from.text()));
+  }
+  if (from.is_within(to)) return fail_at(ErrorCode::directory_not_empty, to);
+  const Result<PathState> target =
+      source->is_file() ? prober_.probe_move_target(call.ctx, to, *source) : prober_.probe(call.ctx, to);
+  if (!target) return std::unexpected(target.error());
+  if (source->is_file()) {
+    if (target->is_dir()) return fail_at(ErrorCode::is_a_directory, to);
+    return move_file(call, from, to, *source->object);
+  }
+  if (target->is_file()) return fail_at(ErrorCode::not_a_directory, to);
+  if (target->has_children) {
+    const Result<bool> unfinished = is_unfinished_move(call.ctx, from, to);
+    if (!unfinished) return std::unexpected(unfinished.error());
+    if (!*unfinished) return fail_at(ErrorCode::directory_not_empty, to);
+  }
+  return move_directory(call, from, to, *source, *target, /*resume=*/target->has_children);
+}
+
+Result<void> ObjectMover::move_file(TrackedCall& call, PathView from, PathView to, const ObjectMeta& source) const {
+  const Result<WriteResult> copied = copy_object(call, to, source, KeyLookup::NewEntry::probed_file);
+  if (!copied) return std::unexpected(copied.error());
+  // The lock does not exclude other programs. A HEAD detects most of their writes if the store ignores the condition.
+  const std::string& key = source.key;
+  const bool is_enforced = bucket_.endpoint().features.enforces(StoreFeature::delete_condition);
+  const Result<std::optional<ObjectMeta>> now = is_enforced ? std::optional(source) : bucket_.head(call.ctx, key);
+  Result<bool> removed = now ? Result<bool>(!*now) : std::unexpected(now.error());
+  if (now && *now && (*now)->etag == source.etag) removed = bucket_.remove(call, key, source.etag);
+  if (removed && *removed) return {};
+  const std::string reason = removed ? "it was modified concurrently" : removed.error().message + "; repeat the move";
+  return fail(removed ? ErrorCode::io : removed.error().code,
+              fmt::format("{} was copied to {} but not deleted: {}", from.text(), to.text(), reason));
+}
+
+Result<bool> ObjectMover::is_unfinished_move(const Context& ctx, PathView from, PathView to) const {
+  const Result<std::string> from_key = codec_.directory_key(from);
+  const Result<std::string> to_key = codec_.directory_key(to);
+  if (!from_key || !to_key || to.is_within(from) || from.is_within(to)) return false;
+  TrackedCall call{ctx};
+  const Result<bool> unfinished = DirectoryMove(bucket_, call, *from_key, *to_key).is_unfinished();
+  // A caller that lacks the permission for this check cannot have started the move.
+  return is_denied(unfinished) ? Result<bool>(false) : unfinished;
+}
+
+Result<void> ObjectMover::move_directory(TrackedCall& call, PathView from, PathView to, const PathState& source,
+                                         const PathState& target, bool resume) const {
+  if (Result<void> free = keys_.check_new(call.ctx, to, KeyLookup::NewEntry::directory); !free) return free;
+  DirectoryMove move(bucket_, call, *codec_.directory_key(from), *codec_.directory_key(to), source.literal_prefixes);
+  if (Result<void> copied = resume ? move.copy_remaining() : move.copy(target.marker); !copied) return copied;
+  // Also delete an empty object with the directory's name. It would appear as a file once the directory is gone.
+  std::vector<ListedObject> same_name;
+  if (source.object) same_name.push_back({.key = source.object->key, .etag = source.object->etag});
+  const Result<void> removed = move.remove_source(same_name);
+  if (removed) return {};
+  return fail(removed.error().code, fmt::format("{} is complete, but {} was not fully deleted: {}; repeat the move",
+                                                to.text(), from.text(), removed.error().message));
+}
+
+}  // namespace ragfs::s3

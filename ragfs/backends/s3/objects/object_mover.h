@@ -1,0 +1,40 @@
+// ObjectMover: copies and renames in an s3fs mount.
+//
+// S3 has no rename operation, so a rename copies the objects on the server, verifies the copies and only then deletes
+// the source. A failure loses no data, and a repeated rename finishes the work.
+// Thread-safety: may be called from any thread. The caller holds the locks of the paths (s3_backend.h).
+#pragma once
+
+#include "ragfs/backends/s3/objects/object_reader.h"
+
+namespace ragfs::s3 {
+
+class ObjectMover {
+ public:
+  // The arguments must outlive this object.
+  ObjectMover(const Bucket& bucket, const KeyCodec& codec) : bucket_(bucket), codec_(codec) {}
+
+  Result<WriteResult> copy(TrackedCall& call, PathView from, PathView to) const;
+  // The items must be independent, and all their paths must pass KeyCodec::has_file_key().
+  std::vector<Result<WriteResult>> copy_many(TrackedCall& call, std::span<const CopyItem> items) const;
+  Result<void> rename(TrackedCall& call, PathView from, PathView to, RenameSource allowed) const;
+  // Whether rename(from, to) would finish an interrupted move of a directory. Needs no lock.
+  Result<bool> is_unfinished_move(const Context& ctx, PathView from, PathView to) const;
+
+ private:
+  Result<WriteResult> copy_object(TrackedCall& call, PathView to, const ObjectMeta& source,
+                                  KeyLookup::NewEntry entry) const;
+  // The caller has checked that the target is not a directory.
+  Result<void> move_file(TrackedCall& call, PathView from, PathView to, const ObjectMeta& source) const;
+  // `resume`: finish an interrupted move. Otherwise the caller has checked that the target is missing or empty.
+  Result<void> move_directory(TrackedCall& call, PathView from, PathView to, const PathState& source,
+                              const PathState& target, bool resume) const;
+
+  const Bucket& bucket_;
+  const KeyCodec& codec_;
+  const KeyLookup keys_{bucket_, codec_};
+  const PathProber prober_{bucket_, codec_};
+  const ObjectReader reader_{bucket_, codec_};
+};
+
+}  // namespace ragfs::s3

@@ -1,0 +1,257 @@
+#include "ragfs/backends/s3/objects/object_writer.h"
+
+#include <fmt/format.h>
+
+#include "ragfs/backends/s3/features/condition_probe.h"
+#include "ragfs/backends/s3/features/key_probe.h"
+#include "ragfs/backends/s3/objects/content_types.h"
+#include "ragfs/base/drop_value.h"
+#include "ragfs/coordination/intent_lock.h"
+#include "ragfs/fs/names.h"
+
+namespace ragfs::s3 {
+namespace {
+
+constexpr int kRewriteAttempts = 20;
+
+WriteResult result_of(uint64_t bytes, const ObjectMeta& meta) { return {bytes, meta.file_meta()}; }
+
+// Returns `old` with `data` written at `offset`.
+Result<std::string> patched(PathView path, std::string_view old, std::string_view data, uint64_t offset) {
+  if (offset > kMaxRewriteBytes || offset + data.size() > kMaxRewriteBytes) {
+    return fail(ErrorCode::full, fmt::format("{} would exceed 1 GiB, the s3fs limit for partial writes", path.text()));
+  }
+  std::string text(old);
+  if (data.empty()) return text;
+  if (text.size() < offset + data.size()) text.resize(offset + data.size());
+  data.copy(text.data() + offset, data.size());
+  return text;
+}
+
+// On a store without conditions, a lock file is tested and written under the call's IntentLock, like any other file.
+// If the call has none, the write keeps its condition and fails with not_supported.
+Result<void> allow_lock_file_fallback(const Bucket& bucket, const Context& ctx, Bucket::Put& put) {
+  if (put.options.may_drop_condition || ctx.locks.intent == nullptr) return {};
+  const Result<bool> is_enforced = supports_put_conditions(bucket, ctx, put.key);
+  if (is_enforced) put.options.may_drop_condition = !*is_enforced;
+  return drop_value(is_enforced);
+}
+
+// For a write that replaces all bytes. With the encoding of the old ones, other clients would fail to decode them.
+void drop_content_encoding(ObjectMeta& old) {
+  if (!old.kept_headers) return;
+  std::erase_if(*old.kept_headers, [](const auto& header) { return header.first == "content-encoding"; });
+}
+
+// Sends `put` unless its object has changed since it had the metadata `old`. Errors: also stale_handle.
+Bucket::PutResult replace_object(const Bucket& bucket, TrackedCall& call, PathView path, Bucket::Put put,
+                                 const ObjectMeta& old) {
+  const Context& ctx = call.ctx;
+  if (!call.condition.matches(old.file_meta().version)) return unexpected_version(path);
+  if (old.etag.empty()) {  // the write would have no condition
+    return fail(ErrorCode::io,
+                fmt::format("{} was not changed: S3 sent no ETag; check that no proxy removes it", path.text()));
+  }
+  if (auto allowed = allow_lock_file_fallback(bucket, ctx, put); !allowed) return std::unexpected(allowed.error());
+  if (put.options.may_drop_condition && ctx.locks.intent != nullptr) {
+    const Result<bool> needs_test = protect_conditional_write(bucket, ctx, put.key, put.size());
+    if (!needs_test) return std::unexpected(needs_test.error());
+    if (*needs_test) {
+      const Bucket::PutResult current = bucket.head(ctx, put.key);
+      if (!current) return current;
+      if (!*current || (*current)->etag != old.etag || (*current)->write_ids != old.write_ids) return std::nullopt;
+    }
+    // Some stores ignore If-Match if the key is missing, so the file must not be removed meanwhile.
+    if (ctx.locks.path_expiry == nullptr) ctx.locks.intent->require();
+  }
+  if (auto kept = bucket.keep_metadata(ctx, put.key, old, put.options); !kept) return std::unexpected(kept.error());
+  put.options.only_if_etag = old.etag;
+  put.options.write_ids = old.write_ids;  // an earlier writer whose response was lost searches them for its own ID
+  return std::move(bucket.put_many(call, {std::move(put)}).front());
+}
+
+}  // namespace
+
+PutOptions ObjectWriter::put_options(PathView path) const {
+  // A lock file keeps its condition, except in allow_lock_file_fallback().
+  // A lock file is never cached, so its modification time is not needed.
+  const bool is_lock = is_lock_file_name(path.name());
+  PutOptions options{.may_drop_condition = !is_lock, .confirm = !is_lock};
+  if (bucket_.config().auto_detect_content_type) options.content_type = content_type_of(path.name());
+  return options;
+}
+
+Result<void> ObjectWriter::check_absent(const Context& ctx, PathView path, const Bucket::Put& put) const {
+  const std::string& key = put.key;
+  const Result<bool> needs_test = protect_conditional_write(bucket_, ctx, key, put.size());
+  if (!needs_test) return std::unexpected(needs_test.error());
+  const bool in_parts = put.size() > bucket_.config().part_bytes;  // the HEAD may save a whole upload
+  if (!in_parts && bucket_.endpoint().features.enforces(StoreFeature::create_condition)) return {};
+  const Result<std::optional<ObjectMeta>> existing = bucket_.head(ctx, key);
+  if (existing) return *existing ? fail_at(ErrorCode::already_exists, path) : Result<void>();
+  if (!is_denied(existing)) return std::unexpected(existing.error());
+  // The HEAD was denied, so the file may exist. The write is safe only if the store enforces If-None-Match.
+  const Result<bool> supported = supports_put_conditions(bucket_, ctx, key);
+  if (!supported) return std::unexpected(supported.error());
+  return *supported && !*needs_test ? Result<void>() : std::unexpected(existing.error());
+}
+
+Bucket::PutResult ObjectWriter::put_if_unchanged(TrackedCall& call, PathView path, std::string_view data,
+                                                 const ObjectMeta& old) const {
+  return replace_object(bucket_, call, path, {old.key, data, put_options(path)}, old);
+}
+
+Result<WriteResult> ObjectWriter::write(TrackedCall& call, PathView path, std::string_view data, uint64_t offset,
+                                        WriteFlag flag, CreationHints hints) const {
+  if (flag != WriteFlag::none && flag != WriteFlag::append) return write_whole(call, path, {.data = data}, flag, hints);
+  Result<WriteResult> written = rewrite(call, path, [&](std::string_view old) {
+    return patched(path, old, data, flag == WriteFlag::append ? old.size() : offset);
+  });
+  if (written) written->bytes = data.size();
+  return written;
+}
+
+Result<WriteResult> ObjectWriter::write_whole(TrackedCall& call, PathView path, Bucket::Put put, WriteFlag flag,
+                                              CreationHints hints) const {
+  const bool only_new = flag == WriteFlag::create_new;
+  if (path.is_root()) return fail_at(only_new ? ErrorCode::already_exists : ErrorCode::is_a_directory, path);
+  const Result<std::string> key = keys_.key_to_write(call.ctx, path);
+  if (!key) return std::unexpected(key.error());
+  if (flag == WriteFlag::truncate) {  // requires an existing file, but a PUT would create one
+    const Result<ObjectMeta> exists = reader_.head(call.ctx, path);
+    if (!exists) return std::unexpected(exists.error());
+  } else if (const Result<void> free = keys_.check_new(call.ctx, path, KeyLookup::NewEntry::file, hints); !free) {
+    const bool occupied = only_new && free.error().code == ErrorCode::is_a_directory;
+    return occupied ? fail_at(ErrorCode::already_exists, path) : std::unexpected(free.error());
+  }
+  put.key = *key;
+  put.options = put_options(path);
+  put.options.only_new = only_new;
+  if (only_new) {
+    const Result<void> allowed = allow_lock_file_fallback(bucket_, call.ctx, put);
+    if (!allowed) return std::unexpected(allowed.error());
+  }
+  // If the store may ignore If-None-Match for this write, check first that the file does not exist.
+  if (only_new && put.options.may_drop_condition) {
+    if (Result<void> absent = check_absent(call.ctx, path, put); !absent) return std::unexpected(absent.error());
+  }
+  if (!only_new && call.condition.is_set()) {
+    Bucket::PutResult old = bucket_.head(call.ctx, put.key);
+    if (old && *old) drop_content_encoding(**old);
+    const Bucket::PutResult replaced = old && *old ? replace_object(bucket_, call, path, put, **old) : old;
+    if (!replaced) return std::unexpected(replaced.error());
+    if (!*replaced) return unexpected_version(path);
+    return result_of(put.size(), **replaced);
+  }
+  const Bucket::PutResult written = std::move(bucket_.put_many(call, {put}).front());
+  if (!written) {
+    // A store that is backed by a file system rejects a PUT to the name of a directory.
+    const bool occupied = only_new && written.error().code == ErrorCode::is_a_directory;
+    return occupied ? fail_at(ErrorCode::already_exists, path) : std::unexpected(written.error());
+  }
+  if (!*written) return fail_at(ErrorCode::already_exists, path);
+  return result_of(put.size(), **written);
+}
+
+std::vector<Result<WriteResult>> ObjectWriter::write_many(TrackedCall& call, std::span<const WriteItem> items) const {
+  std::vector<PathView> paths;
+  for (const WriteItem& item : items) paths.push_back(item.path);
+  const std::vector<Result<void>> free = keys_.check_new(call.ctx, paths, KeyLookup::NewEntry::file);
+  const std::vector<Result<std::string>> keys = keys_.keys_to_write(call.ctx, paths);
+  std::vector<Result<WriteResult>> results(items.size());
+  std::vector<Bucket::Put> puts;
+  for (size_t i = 0; i < items.size(); ++i) {
+    if (free[i] && keys[i]) {
+      puts.push_back({*keys[i], items[i].data, put_options(paths[i])});
+    } else {
+      results[i] = std::unexpected(free[i] ? keys[i].error() : free[i].error());
+    }
+  }
+  const std::vector<Bucket::PutResult> written = bucket_.put_many(call, puts);
+  for (size_t i = 0, next = 0; i < items.size(); ++i) {
+    if (!results[i]) continue;
+    const Bucket::PutResult& put = written[next++];
+    results[i] = put ? Result<WriteResult>(result_of(items[i].data.size(), **put)) : std::unexpected(put.error());
+  }
+  return results;
+}
+
+Result<WriteResult> ObjectWriter::rewrite(TrackedCall& call, PathView path, const Change& change) const {
+  for (int attempt = 0; attempt < kRewriteAttempts; ++attempt) {
+    const Result<Bucket::Content> old = reader_.read(call.ctx, path, {});
+    if (!old) return std::unexpected(old.error());
+    Result<std::string> text = change(old->data.view());
+    if (!text) return std::unexpected(std::move(text.error()));
+    const Bucket::PutResult written = put_if_unchanged(call, path, *text, old->meta);
+    if (!written) return std::unexpected(written.error());
+    if (*written) return result_of(text->size(), **written);
+  }
+  return fail(ErrorCode::would_block,
+              fmt::format("{}: too many conflicts with concurrent writers; retry later", path.text()));
+}
+
+Result<void> ObjectWriter::truncate(TrackedCall& call, PathView path, uint64_t size) const {
+  const Result<WriteResult> written = rewrite(call, path, [&](std::string_view old) -> Result<std::string> {
+    if (size <= old.size()) return std::string(old.substr(0, size));
+    return patched(path, old, std::string_view("\0", 1), size - 1);
+  });
+  return drop_value(written);
+}
+
+Result<void> ObjectWriter::touch(TrackedCall& call, PathView path) const {
+  const Result<WriteResult> created = write(call, path, "", 0, WriteFlag::create_new, CreationHints());
+  if (created || created.error().code != ErrorCode::already_exists) return drop_value(created);
+  // Rewrite the object, because some stores keep the modification time when an object is copied onto itself.
+  const Result<WriteResult> written =
+      rewrite(call, path, [](std::string_view old) -> Result<std::string> { return std::string(old); });
+  return drop_value(written);
+}
+
+Result<bool> ObjectWriter::compare_and_write(TrackedCall& call, PathView path, std::string_view expected,
+                                             std::string_view replacement) const {
+  Result<Bucket::Content> old = reader_.read(call.ctx, path, {});
+  if (!old && old.error().code == ErrorCode::not_found) return false;
+  if (!old) return std::unexpected(old.error());
+  if (old->data.view() != expected) return false;
+  drop_content_encoding(old->meta);
+  const Bucket::PutResult written = put_if_unchanged(call, path, replacement, old->meta);
+  if (!written && written.error().code == ErrorCode::not_found) return false;
+  if (!written) return std::unexpected(written.error());
+  return written->has_value();
+}
+
+Result<void> ObjectWriter::mkdir(TrackedCall& call, PathView path, CreationHints hints) const {
+  const std::string_view markers = bucket_.config().directory_marker_mode;
+  const std::string_view body = markers == "nonempty" ? "\n" : "";
+  const Result<std::string> key = codec_.file_key(path);
+  const bool is_flat = bucket_.endpoint().features.key_namespace == Namespace::flat;
+  const bool has_parent = hints.has_parent || path.parent().is_root();
+  if (hints.is_absent && has_parent && key && is_flat && markers != "none" && !path.is_root()) {
+    if (Result<void> listable = check_store_names(bucket_.endpoint(), call.ctx, *key + "/"); !listable) return listable;
+    const Result<std::optional<bool>> created = bucket_.put_marker_unless_file(call, *key, body);
+    if (!created) return std::unexpected(created.error());
+    if (*created) return **created ? Result<void>() : fail_at(ErrorCode::already_exists, path);
+  }
+  // Of several processes that pass the probe, only one may succeed. A hierarchical store also finds markers that were
+  // removed, so it needs a lock instead of a condition.
+  const bool is_hierarchical = bucket_.is_known_hierarchical();
+  const bool needs_lock = is_hierarchical && markers != "none" && call.ctx.locks.intent != nullptr;
+  if (needs_lock) {
+    const Result<bool> locked = call.ctx.locks.intent->make_exclusive(call.ctx.deadline);
+    if (!locked) return std::unexpected(locked.error());
+  }
+  const Result<PathState> state = prober_.probe(call.ctx, path);
+  if (!state) return std::unexpected(state.error());
+  if (!state->is_absent()) return fail_at(ErrorCode::already_exists, path);
+  if (Result<void> free = keys_.check_new(call.ctx, path, KeyLookup::NewEntry::directory, hints); !free) return free;
+  if (markers == "none") return {};
+  // The kind of the store was learned just now, so the lock is missing.
+  if (!is_hierarchical && bucket_.is_known_hierarchical()) return mkdir(call, path, hints);
+  const bool only_new = !is_hierarchical;
+  const Bucket::PutResult created = bucket_.put(call, *codec_.directory_key(path), body,
+                                                {.only_new = only_new, .may_drop_condition = true, .confirm = false});
+  if (!created) return std::unexpected(created.error());
+  return *created ? Result<void>() : fail_at(ErrorCode::already_exists, path);
+}
+
+}  // namespace ragfs::s3

@@ -1,0 +1,52 @@
+// ObjectWriter: writes the files and directory markers of an s3fs mount.
+//
+// Writers in other processes are detected with a condition on the request: If-None-Match to create a file, If-Match to
+// replace the version that was read. Some stores reject or silently ignore conditions (condition_probe.h).
+// Thread-safety: may be called from any thread. The caller holds the locks of the paths (s3_backend.h).
+#pragma once
+
+#include "ragfs/backends/s3/objects/object_reader.h"
+
+namespace ragfs::s3 {
+
+// Limits the writes that hold the whole object in memory, such as appends.
+inline constexpr uint64_t kMaxRewriteBytes = uint64_t{1} << 30;
+
+class ObjectWriter {
+ public:
+  // The arguments must outlive this object.
+  ObjectWriter(const Bucket& bucket, const KeyCodec& codec) : bucket_(bucket), codec_(codec) {}
+
+  // Writes a whole file: the `data` or `source` of `put`.
+  Result<WriteResult> write_whole(TrackedCall& call, PathView path, Bucket::Put put, WriteFlag flag,
+                                  CreationHints hints) const;
+  // As in FileSystem. All paths of a batch must pass KeyCodec::has_file_key().
+  Result<WriteResult> write(TrackedCall& call, PathView path, std::string_view data, uint64_t offset, WriteFlag flag,
+                            CreationHints hints) const;
+  std::vector<Result<WriteResult>> write_many(TrackedCall& call, std::span<const WriteItem> items) const;
+  Result<bool> compare_and_write(TrackedCall& call, PathView path, std::string_view expected,
+                                 std::string_view replacement) const;
+  Result<void> truncate(TrackedCall& call, PathView path, uint64_t size) const;
+  Result<void> touch(TrackedCall& call, PathView path) const;
+  Result<void> mkdir(TrackedCall& call, PathView path, CreationHints hints) const;
+
+ private:
+  // Read-modify-write: replaces the content with the result of `change`. Retries if another writer intervened.
+  using Change = std::function<Result<std::string>(std::string_view)>;
+  Result<WriteResult> rewrite(TrackedCall& call, PathView path, const Change& change) const;
+  PutOptions put_options(PathView path) const;
+  // Precedes a create_new write. If the store may ignore If-None-Match, excludes other writers and sends a HEAD.
+  // Errors: already_exists; permission_denied if the HEAD is denied and the store does not enforce the condition.
+  Result<void> check_absent(const Context& ctx, PathView path, const Bucket::Put& put) const;
+  // Replaces the object of `path`, unless it has changed since it had the metadata `old`.
+  Bucket::PutResult put_if_unchanged(TrackedCall& call, PathView path, std::string_view data,
+                                     const ObjectMeta& old) const;
+
+  const Bucket& bucket_;
+  const KeyCodec& codec_;
+  const KeyLookup keys_{bucket_, codec_};
+  const PathProber prober_{bucket_, codec_};
+  const ObjectReader reader_{bucket_, codec_};
+};
+
+}  // namespace ragfs::s3

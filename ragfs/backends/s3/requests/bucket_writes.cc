@@ -1,0 +1,578 @@
+// Bucket methods that modify objects: single and multipart uploads, deletes and server-side copies.
+//
+// Each request that changes an object has an outcome check (outcome_checks.h), so that no retry applies it twice.
+//
+// A store is assumed to have every StoreFeature until a response shows otherwise. Such a response marks the feature as
+// missing, so the code tests the feature again after a request to decide whether to use the fallback.
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "ragfs/backends/s3/features/condition_probe.h"
+#include "ragfs/backends/s3/features/hierarchy.h"
+#include "ragfs/backends/s3/requests/bucket.h"
+#include "ragfs/backends/s3/requests/object_headers.h"
+#include "ragfs/backends/s3/requests/outcome_checks.h"
+#include "ragfs/base/encoding.h"
+#include "ragfs/clients/s3/signature.h"
+#include "ragfs/fs/names.h"
+
+namespace ragfs::s3 {
+namespace {
+
+constexpr size_t kMaxDeleteBatchKeys = 1000;
+constexpr size_t kMaxParts = 10'000;
+constexpr uint64_t kMaxLoadedBytes = 64 << 20;  // of a DataSource, unless one part is larger
+constexpr int kMaxCopyAttempts = 5;
+
+// Stores backed by a file system reject a name that would be both a file and a directory. Their error codes differ.
+std::optional<ErrorCode> file_directory_conflict(const S3Response& response) {
+  const std::string code = response.error ? response.error->code : "";
+  if (code == "ObjectParentIsFile" || code == "XMinioParentIsObject") return ErrorCode::not_a_directory;
+  if (code == "ExistingObjectIsDirectory" || code == "XMinioObjectExistsAsDirectory") return ErrorCode::is_a_directory;
+  return std::nullopt;
+}
+
+// Drops the oldest IDs until they fit beside the user's metadata. An outcome is then unknown more often.
+std::string_view fitting_write_ids(const Pairs& headers, std::string_view ids) {
+  constexpr size_t kMaxMetadataBytes = 2048;
+  size_t used_bytes = std::string_view(kWriteIdHeader).size();
+  for (const auto& [name, value] : headers) {
+    if (name.starts_with("x-amz-meta-")) used_bytes += name.size() + value.size();
+  }
+  while (!ids.empty() && used_bytes + ids.size() > kMaxMetadataBytes) {
+    ids = ids.substr(0, ids.contains(',') ? ids.rfind(',') : 0);
+  }
+  return ids;
+}
+
+Pairs write_headers(const PutOptions& options, std::string_view write_ids) {
+  Pairs headers = options.kept_headers;
+  std::erase_if(headers, [](const auto& header) { return header.first == kWriteIdHeader; });
+  if (std::ranges::count(headers, "content-type", &Pairs::value_type::first) == 0) {
+    headers.emplace_back("content-type",
+                         options.content_type.empty() ? "application/octet-stream" : options.content_type);
+  }
+  write_ids = fitting_write_ids(headers, write_ids);
+  if (!write_ids.empty()) headers.emplace_back(kWriteIdHeader, write_ids);
+  return headers;
+}
+
+S3Request delete_request(const std::string& key, const std::string& only_if_etag) {
+  S3Request request{.method = "DELETE", .key = key, .conditions_are_optional = true};
+  if (!only_if_etag.empty()) request.headers.emplace_back("if-match", fmt::format("\"{}\"", only_if_etag));
+  return request;
+}
+
+void add_conditions(const PutOptions& options, S3Request& request) {
+  Pairs& headers = request.headers;
+  request.conditions_are_optional = options.may_drop_condition;
+  if (options.only_new) headers.emplace_back("if-none-match", "*");
+  if (!options.only_if_etag.empty()) headers.emplace_back("if-match", fmt::format("\"{}\"", options.only_if_etag));
+}
+
+// Takes the lock file of the topmost locked directory out of `files`.
+std::optional<ListedObject> extract_tree_lock(std::vector<ListedObject>& files) {
+  auto topmost = files.end();
+  for (auto file = files.begin(); file != files.end(); ++file) {
+    if (std::string_view(file->key).substr(file->key.rfind('/') + 1) != kDirectoryLock) continue;
+    if (topmost == files.end() || file->key.size() < topmost->key.size()) topmost = file;
+  }
+  if (topmost == files.end()) return std::nullopt;
+  ListedObject lock = std::move(*topmost);
+  files.erase(topmost);
+  return lock;
+}
+
+// The ETag in the successful response to a write.
+std::string stored_etag(const S3Response& response) {
+  if (response.listed) return response.listed->etag;
+  if (response.http.body.empty()) return std::string(without_quotes(response.http.header("etag")));
+  return parse_stored(response.http.body).value_or(StoredObject()).etag;
+}
+
+// The ETag that S3 gives to an object that consists of these parts.
+std::string multipart_etag(const std::vector<std::string>& part_etags) {
+  std::string digests;
+  for (const std::string& etag : part_etags) digests += from_hex(etag).value_or(etag);
+  return fmt::format("{}-{}", md5_hex(digests), part_etags.size());
+}
+
+}  // namespace
+
+Result<std::vector<std::string>> Bucket::send_parts(RequestGroup& group, const Upload& upload,
+                                                    const std::string& upload_id) const {
+  std::vector<std::string> etags(upload.count);
+  size_t first = 0;
+  const auto make_request = [&](size_t n) {
+    S3Request request = upload.part(first + n);
+    request.query = {{"partNumber", std::to_string(first + n + 1)}, {"uploadId", upload_id}};
+    return request;
+  };
+  const auto on_response = [&](size_t n, Result<S3Response> response) -> Result<void> {
+    const size_t i = first + n;
+    if (!response) return std::unexpected(std::move(response.error()));
+    if (!response->ok())
+      return std::unexpected(error_of(*response, fmt::format("part {} of {}", i + 1, upload.key), config()));
+    etags[i] = without_quotes(response->http.header("etag"));
+    if (!etags[i].empty()) return {};
+    // UploadPartCopy returns the ETag in the body.
+    const Result<StoredObject> copied = parse_stored(response->http.body);
+    if (!copied) return std::unexpected(copied.error());
+    etags[i] = copied->etag;
+    return {};
+  };
+  while (first < upload.count) {
+    const Result<size_t> count = upload.load ? upload.load(first) : upload.count;
+    if (!count) return std::unexpected(count.error());
+    const Result<void> status = run_requests(group, *count, make_request, on_response);
+    if (!status) return std::unexpected(status.error());
+    first += *count;
+  }
+  if (const Result<void> valid = upload.verify ? upload.verify(group) : Result<void>(); !valid) {
+    return std::unexpected(valid.error());
+  }
+  return etags;
+}
+
+Result<S3Response> Bucket::send_upload(RequestGroup& group, const Upload& upload, const PutOptions& options) const {
+  S3Request begin{.method = "POST", .key = upload.key, .query = {{"uploads", ""}}};
+  const std::string write_ids = new_write_ids(options);
+  begin.headers = write_headers(options, write_ids);
+  Result<S3Response> response = group.run(std::move(begin));
+  if (response && response->is_not_implemented()) endpoint_->features.set_missing(StoreFeature::multipart_upload);
+  if (!response || !response->ok()) return response;
+  const Result<std::string> upload_id = parse_upload_id(response->http.body);
+  if (!upload_id) return std::unexpected(upload_id.error());
+
+  const Result<std::vector<std::string>> etags = send_parts(group, upload, *upload_id);
+  const std::string body = etags ? make_complete_body(*etags) : "";
+  if (etags) {
+    S3Request complete{.method = "POST", .key = upload.key, .body = body, .is_slow = true};
+    complete.query = {{"uploadId", *upload_id}};
+    add_conditions(options, complete);
+    complete.check_outcome = write_check(*this, upload.key, options, write_ids, [&] { return multipart_etag(*etags); });
+    response = group.run(std::move(complete));
+    if (response && response->ok() && !response->listed) return response;  // else another upload may have stored it
+  }
+  // Abort the upload, or the store keeps and bills its parts. A failure to abort does not change the result.
+  group.run_cleanup({.method = "DELETE", .key = upload.key, .query = {{"uploadId", *upload_id}}});
+  if (!etags) return std::unexpected(etags.error());
+  return response;
+}
+
+Bucket::SentWrite Bucket::send_upload(TrackedCall& call, const Upload& upload, const PutOptions& options) const {
+  SentWrite sent{fail(ErrorCode::internal, "not sent"), {}};
+  sent.meta.size = upload.size;
+  Result<RequestGroup> group = RequestGroup::begin(*endpoint_, call);
+  sent.response = group ? send_upload(*group, upload, options) : std::unexpected(group.error());
+  return sent;
+}
+
+Bucket::SentWrite Bucket::send_large(TrackedCall& call, const Put& put) const {
+  const uint64_t part_bytes = std::max(config().part_bytes, put.size() / kMaxParts + 1);
+  const size_t count = (put.size() + part_bytes - 1) / part_bytes;
+  Bytes loaded = Bytes::from_static(put.data);
+  size_t first_loaded = 0;
+  Upload upload{put.key, put.size(), count, [&](size_t i) {
+                  const std::string_view body = loaded.view().substr((i - first_loaded) * part_bytes, part_bytes);
+                  return S3Request{.method = "PUT", .key = put.key, .body = body};
+                }};
+  if (put.source == nullptr) return send_upload(call, upload, put.options);
+  upload.load = [&](size_t first) -> Result<size_t> {
+    if (call.ctx.should_stop()) return fail(ErrorCode::timeout, "s3 PUT " + put.key);
+    const size_t parts = std::clamp<size_t>(kMaxLoadedBytes / part_bytes, 1, count - first);
+    loaded = Bytes();  // frees the previous parts first
+    const uint64_t offset = first * part_bytes;
+    Result<Bytes> data = put.source->read(offset, std::min(parts * part_bytes, put.size() - offset));
+    if (!data) return std::unexpected(std::move(data.error()));
+    loaded = *std::move(data);
+    first_loaded = first;
+    return parts;
+  };
+  return send_upload(call, upload, put.options);
+}
+
+std::vector<Result<void>> Bucket::prepare_puts(TrackedCall& call, const std::vector<Put>& puts) const {
+  std::vector<std::string> keys;
+  for (const Put& put : puts) keys.push_back(put.key);
+  // On a hierarchical store, rejects conflicts between files and directories and deletes leftover directories.
+  std::vector<Result<void>> results = prepare_keys(*this, call, keys);
+  for (size_t i = 0; i < puts.size(); ++i) {
+    if (!results[i] || !puts[i].options.is_conditional() || puts[i].options.may_drop_condition) continue;
+    const Result<bool> supported = supports_put_conditions(*this, call.ctx, keys[i]);
+    if (!supported) {
+      results[i] = std::unexpected(supported.error());
+    } else if (!*supported) {
+      results[i] = fail(ErrorCode::not_supported,
+                        fmt::format("s3 PUT {}: the store does not enforce conditional writes, so it cannot "
+                                    "order this write; for snapshots, set git.backend to local",
+                                    keys[i]));
+    }
+  }
+  return results;
+}
+
+std::vector<Bucket::PutResult> Bucket::put_many(TrackedCall& call, const std::vector<Put>& puts) const {
+  const std::vector<Result<void>> prepared = prepare_puts(call, puts);
+  const auto can_upload_parts = [&] { return !endpoint_->features.lacks(StoreFeature::multipart_upload); };
+  std::vector<SentWrite> sent;
+  std::vector<std::string> keys;
+  std::vector<size_t> small;
+  for (size_t i = 0; i < puts.size(); ++i) {
+    keys.push_back(puts[i].key);
+    if (!prepared[i]) {
+      sent.push_back({std::unexpected(prepared[i].error()), {}});
+      continue;
+    }
+    const bool needs_parts = puts[i].source != nullptr;
+    if (needs_parts || (puts[i].size() > config().part_bytes && can_upload_parts())) {
+      sent.push_back(send_large(call, puts[i]));
+      if (needs_parts || can_upload_parts() || (sent.back().response && sent.back().response->ok())) continue;
+      sent.pop_back();  // the store has no multipart uploads; send the object with a single PUT
+    }
+    sent.push_back({fail(ErrorCode::internal, "not sent"), {.size = puts[i].data.size()}, puts[i].options.confirm});
+    small.push_back(i);
+  }
+  WriteTimes& times = endpoint_->write_times;
+  std::vector<int64_t> sent_ns(small.size());
+  const auto make_request = [&](size_t n) {
+    const Put& put = puts[small[n]];
+    sent_ns[n] = times.earliest_ns(Clock::system().monotonic_ns());
+    S3Request request{.method = "PUT", .key = put.key, .body = put.data.data() == nullptr ? "" : put.data};
+    const std::string write_ids = put.key.ends_with('/') ? "" : new_write_ids(put.options);
+    request.headers = write_headers(put.options, write_ids);
+    request.check_outcome = write_check(*this, put.key, put.options, write_ids, [&put] { return md5_hex(put.data); });
+    add_conditions(put.options, request);
+    return request;
+  };
+  const auto on_response = [&](size_t n, Result<S3Response> response) -> Result<void> {
+    SentWrite& write = sent[small[n]];
+    if (write.confirm && response && response->ok() && !response->listed && !response->has_unknown_attempt) {
+      const int64_t date_ns = parse_http_time(response->http.header("date"));
+      write.time = times.derive(sent_ns[n], date_ns, Clock::system().monotonic_ns());
+    }
+    write.response = std::move(response);
+    return {};
+  };
+  if (!small.empty()) {
+    Result<RequestGroup> group = RequestGroup::begin(*endpoint_, call);
+    if (!group) {
+      for (const size_t i : small) sent[i].response = std::unexpected(group.error());
+    } else {
+      (void)run_requests(*group, small.size(), make_request, on_response);  // on_response never fails
+    }
+  }
+  return resolve_writes(call.ctx, keys, std::move(sent));
+}
+
+std::vector<Bucket::PutResult> Bucket::resolve_writes(const Context& ctx, const std::vector<std::string>& keys,
+                                                      std::vector<SentWrite> sent) const {
+  std::vector<PutResult> heads(sent.size());
+  std::vector<size_t> to_check;
+  for (size_t i = 0; i < sent.size(); ++i) {
+    const Result<S3Response>& response = sent[i].response;
+    const bool needs_head = config().confirm_writes && sent[i].confirm && sent[i].time.needs_head;
+    if (response && response->ok() && needs_head) to_check.push_back(i);
+  }
+  send_all(
+      ctx, to_check.size(), [&](size_t n) { return head_request(keys[to_check[n]]); },
+      [&](size_t n, Result<S3Response> response) { heads[to_check[n]] = parse_head(std::move(response)); });
+  std::vector<PutResult> results;
+  results.reserve(sent.size());
+  for (size_t i = 0; i < sent.size(); ++i) results.push_back(resolve_write(keys[i], sent[i], heads[i]));
+  return results;
+}
+
+// `current` is the result of a HEAD after the write; it holds nullopt if none was sent.
+Bucket::PutResult Bucket::resolve_write(const std::string& key, SentWrite& sent, const PutResult& current) const {
+  if (!sent.response) return std::unexpected(sent.response.error());
+  const S3Response& response = *sent.response;
+  if (response.status == 412) return std::nullopt;  // Precondition Failed
+  if (!response.ok()) {
+    if (const auto conflict = file_directory_conflict(response)) return fail(*conflict, key);
+    return std::unexpected(error_of(response, "PUT " + key, config()));
+  }
+  sent.meta.etag = stored_etag(response);
+  // The write succeeded, even if the HEAD failed or saw another version.
+  if (current && *current && (*current)->etag == sent.meta.etag && (*current)->size == sent.meta.size) {
+    endpoint_->write_times.on_head(sent.time, (*current)->mtime_ns);
+    return current;
+  }
+  sent.meta.exact = !sent.time.needs_head;
+  sent.meta.mtime_ns = response.listed ? response.listed->mtime_ns : parse_http_time(response.http.header("date"));
+  return sent.meta;
+}
+
+Result<std::optional<bool>> Bucket::put_marker_unless_file(TrackedCall& call, const std::string& key,
+                                                           std::string_view body) const {
+  S3Request put{.method = "PUT", .key = key + "/", .body = body};
+  put.headers.emplace_back("content-type", "application/octet-stream");
+  add_conditions({.only_new = true, .may_drop_condition = true}, put);
+  put.check_outcome = write_check(*this, put.key, {}, "", {});
+  Result<RequestGroup> group = RequestGroup::begin(*endpoint_, call);
+  if (!group) return std::unexpected(std::move(group.error()));
+  const size_t head_id = group->start(head_request(key));
+  const Result<S3Response> response = group->run(std::move(put));
+  const Result<S3Response> head_response = group->wait(head_id);
+  const Result<std::optional<ObjectMeta>> file = parse_head(head_response);
+  if (!response) return std::unexpected(response.error());
+  const bool exists = response->status == 412;
+  if (exists && !response->has_unknown_attempt) return std::optional(false);  // otherwise, that attempt has created it
+  if (!exists && !response->ok()) return std::optional<bool>();
+  // Without proof of a file, the marker stays: another node may have created it, or may already rely on it.
+  if (!file) return std::unexpected(file.error());
+  const bool may_be_hidden =  // see check_below_deleted_file()
+      head_response->is_delete_marker() && endpoint_->features.lists_below_deleted_files != Answer::yes;
+  if (!*file && !may_be_hidden) return std::optional(true);
+  const Result<void> undone = check_delete(group->run(delete_request(key + "/", "")), key + "/");
+  if (!undone) return std::unexpected(undone.error());
+  return may_be_hidden ? std::optional<bool>() : std::optional(false);
+}
+
+Result<bool> Bucket::remove(TrackedCall& call, const std::string& key, const std::string& only_if_etag) const {
+  Result<RequestGroup> group = RequestGroup::begin(*endpoint_, call);
+  if (!group) return std::unexpected(std::move(group.error()));
+  const ListedObject object{.key = key, .etag = only_if_etag};
+  S3Request request = delete_request(key, only_if_etag);
+  request.check_outcome = delete_check(*this, {&object, 1});
+  const Result<S3Response> response = group->run(std::move(request));
+  if (response && response->status == 412) return false;
+  if (Result<void> removed = check_delete(response, key); !removed) return std::unexpected(std::move(removed.error()));
+  return true;
+}
+
+Result<void> Bucket::check_delete(const Result<S3Response>& response, std::string_view target) const {
+  if (!response) return std::unexpected(response.error());
+  // A 404 with some other body is the error page of a proxy.
+  const bool is_missing = response->status == 404 && (response->error || response->http.body.empty());
+  if (response->ok() || is_missing) return {};
+  Error error = error_of(*response, fmt::format("DELETE {}", target), config());
+  // The 404 of a proxy says nothing about the key, so it must not be reported as not_found.
+  if (error.code == ErrorCode::not_found) error.code = ErrorCode::io;
+  return std::unexpected(std::move(error));
+}
+
+Result<void> Bucket::remove_in_batches(RequestGroup& group, std::span<const ListedObject> objects, bool only_unchanged,
+                                       std::vector<FailedKey>& failed_keys) const {
+  std::vector<std::string> bodies;
+  std::vector<OutcomeCheck> checks;
+  for (size_t i = 0; i < objects.size(); i += kMaxDeleteBatchKeys) {
+    const auto batch = objects.subspan(i, std::min(kMaxDeleteBatchKeys, objects.size() - i));
+    bodies.push_back(make_delete_body(batch, only_unchanged));
+    checks.push_back(delete_check(*this, batch));
+  }
+  const auto make_request = [&](size_t i) {
+    S3Request request{.method = "POST", .query = {{"delete", ""}}, .body = bodies[i], .check_outcome = checks[i]};
+    request.headers.emplace_back("content-md5", md5_base64(bodies[i]));
+    return request;
+  };
+  return run_requests(
+      group, bodies.size(), make_request, [&](size_t /*i*/, Result<S3Response> response) -> Result<void> {
+        // Statuses 400 and 404 also count as a rejection of DeleteObjects: a missing key never fails the whole batch.
+        if (response && (response->is_not_implemented() || response->status == 400 || response->status == 404)) {
+          return fail(ErrorCode::not_supported, "DeleteObjects");
+        }
+        if (Result<void> status = check_delete(response, "(batch)"); !status || response->listed) return status;
+        const Result<std::vector<FailedKey>> failed = parse_deleted(response->http.body);
+        if (!failed) return std::unexpected(failed.error());
+        for (const FailedKey& key : *failed) {
+          if (key.code == "NotImplemented") return fail(ErrorCode::not_supported, "DeleteObjects");
+          if (key.code != "NoSuchKey") failed_keys.push_back(key);
+        }
+        return {};
+      });
+}
+
+Result<void> Bucket::remove_individually(RequestGroup& group, std::span<const ListedObject> objects,
+                                         bool only_unchanged, std::vector<FailedKey>& failed_keys) const {
+  const auto make_request = [&](size_t i) {
+    S3Request request = delete_request(objects[i].key, only_unchanged ? objects[i].etag : "");
+    request.check_outcome = delete_check(*this, objects.subspan(i, 1));
+    return request;
+  };
+  return run_requests(group, objects.size(), make_request,
+                      [&](size_t i, const Result<S3Response>& response) -> Result<void> {
+                        if (!response || response->status != 412) return check_delete(response, objects[i].key);
+                        failed_keys.push_back({objects[i].key, "PreconditionFailed", "it was modified concurrently"});
+                        return {};
+                      });
+}
+
+Result<void> Bucket::remove_many(TrackedCall& call, std::span<const ListedObject> objects, bool only_unchanged) const {
+  if (objects.empty()) return {};
+  Result<RequestGroup> group = RequestGroup::begin(*endpoint_, call);
+  if (!group) return std::unexpected(std::move(group.error()));
+  std::vector<FailedKey> failed_keys;
+  const bool needs_single_conditions =
+      only_unchanged && !group->excludes_writers() && endpoint_->features.lacks(StoreFeature::batch_delete_condition);
+  const bool in_batches = !config().disable_batch_delete && !needs_single_conditions &&
+                          !endpoint_->features.lacks(StoreFeature::batch_delete);
+  Result<void> done = in_batches ? remove_in_batches(*group, objects, only_unchanged, failed_keys) : Result<void>();
+  if (!in_batches || (!done && done.error().code == ErrorCode::not_supported)) {
+    // If the batch had ETag conditions, the store may still support batches without them.
+    if (in_batches && !only_unchanged) endpoint_->features.set_missing(StoreFeature::batch_delete);
+    failed_keys.clear();
+    done = remove_individually(*group, objects, only_unchanged, failed_keys);
+  }
+  if (!done) return done;
+  if (failed_keys.empty()) return {};
+  const FailedKey& first = failed_keys.front();
+  return fail(first.code == "AccessDenied" ? ErrorCode::permission_denied : ErrorCode::io,
+              fmt::format("s3: {} of {} keys were not deleted; first failure: {}: {}: {}", failed_keys.size(),
+                          objects.size(), first.key, first.code, first.message));
+}
+
+Result<void> Bucket::remove_objects(TrackedCall& call, const std::vector<ListedObject>& objects,
+                                    bool only_unchanged) const {
+  std::vector<ListedObject> files;
+  std::vector<ListedObject> markers;
+  for (const ListedObject& object : objects) (object.key.ends_with('/') ? markers : files).push_back(object);
+  if (files.size() == 1 && markers.empty()) {
+    const Result<bool> removed = remove(call, files.front().key, only_unchanged ? files.front().etag : "");
+    if (!removed) return std::unexpected(removed.error());
+    return *removed ? Result<void>{} : fail(ErrorCode::io, files.front().key + " was modified concurrently");
+  }
+  // The lock of a tree must outlast its contents, including the lock files of competitors (docs/internals/locks.md).
+  std::optional<ListedObject> tree_lock = extract_tree_lock(files);
+  if (Result<void> removed = remove_many(call, files, only_unchanged); !removed) return removed;
+  std::ranges::sort(markers, std::greater(), &ListedObject::key);  // children before parents
+  std::vector<ListedObject> last = markers;
+  if (tree_lock) last.insert(last.begin(), *std::move(tree_lock));
+  if (Result<void> removed = remove_many(call, last, /*only_unchanged=*/false); !removed) return removed;
+  return overwrite_undeletable_markers(*this, call, markers);
+}
+
+S3Request Bucket::copy_request(const std::string& from, const std::string& to, Pairs headers) const {
+  std::erase_if(headers, [](const auto& header) { return is_metadata_header(header.first); });
+  S3Request request{.method = "PUT", .key = to, .headers = std::move(headers), .body = "", .is_slow = true};
+  request.headers.emplace_back("x-amz-copy-source",
+                               "/" + config().bucket + "/" + uri_encode(from, /*keep_slash=*/true));
+  return request;
+}
+
+Result<ObjectMeta> Bucket::parse_copy(const Copy& copy, Result<S3Response> response) const {
+  if (!response) return std::unexpected(std::move(response.error()));
+  if (const auto conflict = file_directory_conflict(*response)) return fail(*conflict, copy.to);
+  if (const std::optional<ListedObject>& found = response->listed) {
+    return ObjectMeta{.size = copy.size, .mtime_ns = found->mtime_ns, .etag = found->etag};
+  }
+  // A store that ignores x-amz-copy-source responds as to an ordinary PUT, and has stored an empty object.
+  if (response->is_not_implemented() || (response->ok() && response->http.body.empty())) {
+    endpoint_->features.set_missing(StoreFeature::copy);
+    return fail(ErrorCode::not_supported, "the store cannot copy objects");
+  }
+  if (!response->ok()) {
+    return std::unexpected(error_of(*response, fmt::format("copying {} to {}", copy.from, copy.to), config()));
+  }
+  Result<StoredObject> stored = parse_stored(response->http.body);
+  if (!stored) return std::unexpected(std::move(stored.error()));
+  return ObjectMeta{
+      .size = copy.size, .mtime_ns = stored->mtime_ns, .etag = std::move(stored->etag), .exact = stored->mtime_ns != 0};
+}
+
+std::vector<Result<ObjectMeta>> Bucket::copy(TrackedCall& call, std::vector<Copy> copies, OnFailure on_failure) const {
+  std::vector<Result<ObjectMeta>> results(copies.size(), fail(ErrorCode::cancelled, "another copy failed"));
+  const std::vector<Result<void>> prepared = prepare_copies(call, copies);
+  const auto store_copies = [&] { return !endpoint_->features.lacks(StoreFeature::copy); };
+  std::vector<size_t> small;
+  for (size_t i = 0; i < copies.size(); ++i) {
+    if (prepared[i] && copies[i].size <= config().max_single_copy_bytes) {
+      small.push_back(i);
+      continue;
+    }
+    results[i] = prepared[i] ? copy_large(call, copies[i]) : std::unexpected(prepared[i].error());
+    if (!results[i] && on_failure == OnFailure::stop) return results;
+  }
+  if (store_copies()) {
+    Result<RequestGroup> group = RequestGroup::begin(*endpoint_, call);
+    if (!group) {
+      for (const size_t i : small) results[i] = std::unexpected(group.error());
+      return results;
+    }
+    (void)run_requests(
+        *group, small.size(),
+        [&](size_t n) {
+          S3Request request = copy_request(copies[small[n]].from, copies[small[n]].to, *copies[small[n]].kept_headers);
+          request.check_outcome = copy_check(*this, copies[small[n]]);
+          return request;
+        },
+        [&](size_t n, Result<S3Response> response) -> Result<void> {
+          Result<ObjectMeta>& result = results[small[n]];
+          result = parse_copy(copies[small[n]], std::move(response));
+          if (result || (on_failure == OnFailure::keep_going && store_copies())) return {};
+          return std::unexpected(result.error());
+        });
+  }
+  if (store_copies()) return results;
+  // The store cannot copy. That was known before, or parse_copy() has just detected it.
+  for (const size_t i : small) {
+    if (!results[i]) results[i] = copy_through_client(call, copies[i]);
+    if (!results[i] && on_failure == OnFailure::stop) break;
+  }
+  return results;
+}
+
+Result<ObjectMeta> Bucket::copy_through_client(TrackedCall& call, const Copy& copy) const {
+  const Result<std::optional<Content>> source = parse_get(send(call.ctx, get_request(copy.from, 0, 0)));
+  if (!source) return std::unexpected(source.error());
+  if (!*source) return fail(ErrorCode::not_found, copy.from);
+  PutOptions options;
+  if (auto kept = keep_metadata(call.ctx, copy.from, (*source)->meta, options); !kept)
+    return std::unexpected(kept.error());
+  const PutResult written = put(call, copy.to, (*source)->data.view(), options);
+  if (!written) return std::unexpected(written.error());
+  if (!*written) return fail(ErrorCode::io, copy.to + ": the store reported a failed precondition");
+  return **written;
+}
+
+// All parts must come from one version of the source, so the copy restarts if the source is replaced.
+Result<ObjectMeta> Bucket::copy_large(TrackedCall& call, Copy item) const {
+  for (int attempt = 1;; ++attempt) {
+    Result<ObjectMeta> result = copy_in_parts(call, item);
+    // A failed x-amz-copy-source-if-match gives status 412, which error_of() maps to io.
+    const bool source_may_have_changed = !result && result.error().code == ErrorCode::io;
+    if (!source_may_have_changed || attempt == kMaxCopyAttempts) return result;
+    Result<std::optional<ObjectMeta>> source = head(call.ctx, item.from);
+    if (!source || !*source || (*source)->etag == item.etag) return result;
+    item.size = (*source)->size;
+    item.etag = std::move((*source)->etag);
+    if (item.size <= config().max_single_copy_bytes) return std::move(copy(call, {item}, OnFailure::stop).front());
+  }
+}
+
+Result<ObjectMeta> Bucket::copy_in_parts(TrackedCall& call, const Copy& copy) const {
+  const uint64_t part_bytes = std::max(config().copy_part_bytes, copy.size / kMaxParts + 1);
+  const auto part = [&](size_t i) {
+    S3Request request = copy_request(copy.from, copy.to);
+    const uint64_t first = i * part_bytes;
+    request.headers.emplace_back("x-amz-copy-source-range",
+                                 fmt::format("bytes={}-{}", first, std::min(first + part_bytes, copy.size) - 1));
+    if (!copy.etag.empty()) {
+      request.headers.emplace_back("x-amz-copy-source-if-match", fmt::format("\"{}\"", copy.etag));
+    }
+    return request;
+  };
+  const size_t parts = (copy.size + part_bytes - 1) / part_bytes;
+  // Unlike a single copy, an upload does not inherit the metadata.
+  const Result<std::optional<ObjectMeta>> source = head(call.ctx, copy.from);
+  if (!source) return std::unexpected(source.error());
+  if (!*source) return fail(ErrorCode::not_found, copy.from);
+  PutOptions options;
+  if (auto kept = keep_metadata(call.ctx, copy.from, **source, options); !kept) return std::unexpected(kept.error());
+  std::vector<SentWrite> sent;
+  Upload upload{copy.to, copy.size, parts, part};
+  upload.verify = [&](RequestGroup& group) -> Result<void> {  // the store may ignore the condition of the parts
+    const Result<std::optional<ObjectMeta>> now = parse_head(group.run(head_request(copy.from)));
+    if (!now) return std::unexpected(now.error());
+    if (*now && (copy.etag.empty() || (*now)->etag == copy.etag)) return {};
+    return fail(ErrorCode::io, copy.from + " was modified concurrently during the copy");
+  };
+  sent.push_back(send_upload(call, upload, options));
+  PutResult result = std::move(resolve_writes(call.ctx, {copy.to}, std::move(sent)).front());
+  if (!result) return std::unexpected(std::move(result.error()));
+  if (!*result) return fail(ErrorCode::io, copy.to + " was modified concurrently during the copy");
+  return **std::move(result);
+}
+
+}  // namespace ragfs::s3

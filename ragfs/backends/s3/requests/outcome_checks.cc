@@ -1,0 +1,182 @@
+#include "ragfs/backends/s3/requests/outcome_checks.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <charconv>
+
+#include "ragfs/base/random.h"
+#include "ragfs/fs/names.h"
+
+namespace ragfs::s3 {
+namespace {
+
+using Outcome = Result<std::optional<S3Response>>;
+
+// A write ID is the writer's time in microseconds, a dot and a random number, all in hexadecimal.
+constexpr size_t kWriteIdBytes = 14 + 1 + 12;
+constexpr size_t kMaxWriteIdsBytes = 32 * (kWriteIdBytes + 1) - 1;  // S3 allows 2 KB of user metadata
+
+std::string_view newest_id(std::string_view ids) { return ids.substr(0, ids.find(',')); }
+
+// The IDs that a conditional write inherits. The ETag stands for the write of another program.
+const std::string& inherited_ids(const PutOptions& options) {
+  return options.write_ids.empty() ? options.only_if_etag : options.write_ids;
+}
+
+std::string_view last_name(std::string_view key) { return key.substr(key.rfind('/') + 1); }
+
+// The response that the store would have sent. `current` is empty if the object has been changed again since.
+S3Response applied(const ObjectMeta& current = {}) {
+  return {.status = 200, .listed = ListedObject{.mtime_ns = current.mtime_ns, .etag = current.etag}};
+}
+
+std::unexpected<Error> changed_since(std::string_view key) {
+  return fail(ErrorCode::network, fmt::format("another writer has changed {} since", key));
+}
+
+// The present state of one key.
+class KeyState {
+ public:
+  // `asked_ns`: the wall clock before the HEAD was sent.
+  KeyState(const Bucket& bucket, std::string key, int64_t asked_ns, const Result<S3Response>& head)
+      : object(bucket.parse_head(head)), key_(std::move(key)) {
+    // The Date header has whole seconds. Assume the smallest difference between the clocks that it allows.
+    const int64_t date_ns = head ? parse_http_time(head->http.header("date")) : 0;
+    if (date_ns == 0) return;
+    store_ahead_ns_ =
+        std::max(date_ns - Clock::system().wall_ns(), std::min<int64_t>(date_ns + kNsPerSec - asked_ns, 0));
+  }
+  static KeyState read(const Bucket& bucket, RequestGroup& group, const std::string& key) {
+    const int64_t asked_ns = Clock::system().wall_ns();
+    return {bucket, key, asked_ns, group.run(Bucket::head_request(key))};
+  }
+
+  // Whether the object, which must exist, was stored before the first attempt. No attempt has then been applied.
+  bool precedes(const Attempts& attempts, RequestGroup& group) const {
+    const ObjectMeta& meta = **object;
+    const int64_t sent_ns = attempts.first_sent_wall_ns + store_ahead_ns_;
+    if (meta.mtime_ns > sent_ns) return false;
+    if (meta.mtime_ns + kNsPerSec <= sent_ns) return true;
+    // Both are in the same second. The write ID has a finer time, and so have the listings of some stores.
+    const std::string_view id = newest_id(meta.write_ids);
+    int64_t written_us = 0;
+    if (id.size() == kWriteIdBytes) std::from_chars(id.data(), id.data() + id.size(), written_us, 16);
+    if (written_us > attempts.first_sent_wall_ns / 1000) return false;
+    const Result<S3Response> listed = group.run(Bucket::list_request(key_, /*by_directory=*/true, 1));
+    if (!listed) return false;
+    const Result<ListingPage> page = parse_listing(listed->http.body);
+    if (!page || page->objects.empty() || page->objects.front().key != key_) return true;
+    return page->objects.front().mtime_ns + page->objects.front().mtime_fraction_ns <= sent_ns;
+  }
+
+  const Result<std::optional<ObjectMeta>> object;
+
+ private:
+  const std::string key_;
+  int64_t store_ahead_ns_ = 0;
+};
+
+// Credentials that may only write must take the store's word that it has throttled the request.
+Outcome outcome_without_reading(const KeyState& state, const Attempts& attempts) {
+  if (is_denied(state.object) && attempts.were_throttled) return std::nullopt;
+  return std::unexpected(state.object.error());
+}
+
+// For a write with If-Match whose ID the object does not have.
+Outcome outcome_of_replacement(const std::string& key, const PutOptions& options,
+                               const std::optional<ObjectMeta>& current) {
+  // If the object still has the ID of the version that was to be replaced, it has the IDs of all writes since then.
+  const bool has_all_ids = current && current->write_ids.contains(newest_id(inherited_ids(options)));
+  if (current && current->etag == options.only_if_etag && (has_all_ids || current->write_ids == options.write_ids)) {
+    return std::nullopt;
+  }
+  if (has_all_ids || !options.may_drop_condition) return S3Response{.status = 412};
+  return changed_since(key);
+}
+
+}  // namespace
+
+std::string new_write_ids(const PutOptions& options) {
+  std::string ids = fmt::format("{:014x}.{:012x}", Clock::system().wall_ns() / 1000, random_u64() >> 16);
+  if (!options.only_if_etag.empty()) ids += "," + inherited_ids(options);
+  return ids.substr(0, kMaxWriteIdsBytes);
+}
+
+// Lock files, the epoch record and snapshot refs do not set may_drop_condition. Their writers read them again after a
+// failed condition, so a write that another one has replaced may be reported as such a failure.
+OutcomeCheck write_check(const Bucket& bucket, std::string key, const PutOptions& options, std::string_view write_ids,
+                         std::function<std::string()> expected_etag) {
+  return [&bucket, key = std::move(key), options, id = std::string(newest_id(write_ids)),
+          expected_etag = std::move(expected_etag)](RequestGroup& group, const Attempts& attempts) -> Outcome {
+    const bool is_marker = key.ends_with('/');  // it has no ID, and it does not matter who has written it
+    // A hierarchical store also answers the HEAD of a marker that was never written, or was removed.
+    if (is_marker && (attempts.were_throttled || bucket.is_known_hierarchical())) return std::nullopt;
+    const KeyState state = KeyState::read(bucket, group, key);
+    if (!state.object) return outcome_without_reading(state, attempts);
+    const std::optional<ObjectMeta>& current = *state.object;
+    if (is_marker) return current ? std::optional(applied(*current)) : std::nullopt;
+    if (current && current->write_ids.contains(id)) {
+      return current->write_ids.starts_with(id) ? applied(*current) : applied();
+    }
+    if (attempts.were_rejected) return std::nullopt;
+    if (!options.only_if_etag.empty()) return outcome_of_replacement(key, options, current);
+    if (!current) return std::nullopt;
+    if (options.only_new) {
+      if (!options.may_drop_condition || state.precedes(attempts, group)) return S3Response{.status = 412};
+      return changed_since(key);
+    }
+    if (state.precedes(attempts, group)) return std::nullopt;
+    if (current->etag == expected_etag()) return applied(*current);
+    return changed_since(key);
+  };
+}
+
+OutcomeCheck copy_check(const Bucket& bucket, const Bucket::Copy& copy) {
+  return [&bucket, &copy](RequestGroup& group, const Attempts& attempts) -> Outcome {
+    if (attempts.were_rejected) return std::nullopt;
+    const KeyState target = KeyState::read(bucket, group, copy.to);
+    if (!target.object) return outcome_without_reading(target, attempts);
+    if (!*target.object || target.precedes(attempts, group)) return std::nullopt;
+    const ObjectMeta& current = **target.object;
+    if (current.etag == copy.etag) return applied(current);
+    // The ETag of a copy differs after a multipart upload and with some kinds of encryption, but its write IDs do not.
+    const KeyState source = KeyState::read(bucket, group, copy.from);
+    if (source.object && *source.object && !current.write_ids.empty() &&
+        (*source.object)->write_ids == current.write_ids) {
+      return applied(current);
+    }
+    return changed_since(copy.to);
+  };
+}
+
+OutcomeCheck delete_check(const Bucket& bucket, std::span<const ListedObject> objects) {
+  return [&bucket, objects](RequestGroup& group, const Attempts& attempts) -> Outcome {
+    if (attempts.were_rejected) return std::nullopt;
+    // A store that asks for fewer requests is spared a HEAD per key if no other writer can have intervened.
+    if (objects.size() > 1 && attempts.were_throttled && group.excludes_writers()) return std::nullopt;
+    bool has_remaining = false;
+    const int64_t asked_ns = Clock::system().wall_ns();
+    const auto on_head = [&](size_t i, const Result<S3Response>& head) -> Result<void> {
+      const ListedObject& object = objects[i];
+      const KeyState state(bucket, object.key, asked_ns, head);
+      if (!state.object) return std::unexpected(state.object.error());
+      if (!*state.object) return {};
+      has_remaining = true;
+      if (object.key.ends_with('/')) return {};
+      const bool has_same_etag = object.etag.empty() || object.etag == (*state.object)->etag;
+      if (!has_same_etag || !state.precedes(attempts, group)) return changed_since(object.key);
+      // If a second DELETE released the lock, the first one could arrive later and delete the next holder's file.
+      if (attempts.unanswered > 0 && objects.size() == 1 && is_lock_file_name(last_name(object.key))) {
+        return fail(ErrorCode::network, "the lock file is left to expire");
+      }
+      return {};
+    };
+    const Result<void> checked =
+        run_requests(group, objects.size(), [&](size_t i) { return Bucket::head_request(objects[i].key); }, on_head);
+    if (!checked) return std::unexpected(checked.error());
+    return has_remaining ? std::nullopt : std::optional(applied());
+  };
+}
+
+}  // namespace ragfs::s3

@@ -1,0 +1,144 @@
+#include "ragfs/backends/s3/requests/range_reader.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <charconv>
+
+namespace ragfs::s3 {
+namespace {
+
+using RangeResult = Result<std::optional<Bucket::Content>>;
+
+constexpr int kRangeAttempts = 4;
+
+// The inverse of ObjectMeta::file_meta(), whose versions are "ETAG-SIZE-TIME". Empty if there is no strong ETag.
+std::string_view etag_of_version(std::string_view version) {
+  for (int field = 0; field < 2; ++field) version = version.substr(0, version.contains('-') ? version.rfind('-') : 0);
+  return version.find_first_of("\"\r\n") == std::string_view::npos ? version : std::string_view();
+}
+
+// If-Match only saves the transfer of another version; the caller compares the reply's ETag anyway. Some stores reject
+// the header although it matches, so a HEAD confirms a rejection.
+Result<S3Response> send_get(const Bucket& bucket, const Context& ctx, const std::string& key, const ReadRange& range) {
+  if (const std::string_view etag = etag_of_version(range.expected_version); !etag.empty()) {
+    S3Request request = Bucket::get_request(key, range.offset, range.size);
+    request.headers.emplace_back("if-match", fmt::format("\"{}\"", etag));
+    Result<S3Response> response = bucket.send(ctx, std::move(request));
+    if (!response || (response->status != 412 && response->status != 400 && response->status != 501)) return response;
+    const Result<std::optional<ObjectMeta>> meta = bucket.head(ctx, key);
+    if (meta && *meta && (*meta)->etag != etag) {
+      return fail(ErrorCode::stale_handle,
+                  fmt::format("s3 GET {}: changed while it was being read; read it again", key));
+    }
+  }
+  return bucket.send(ctx, Bucket::get_request(key, range.offset, range.size));
+}
+
+// What a response says about the place of its body in the object.
+struct BodyPlace {
+  std::optional<uint64_t> first;
+  std::optional<uint64_t> last;
+  std::optional<uint64_t> object_bytes;
+};
+
+std::optional<uint64_t> number_after(std::string_view text, char separator) {
+  if (!text.contains(separator)) return std::nullopt;
+  text.remove_prefix(text.find(separator) + 1);
+  uint64_t number = 0;
+  if (std::from_chars(text.data(), text.data() + text.size(), number).ec != std::errc()) return std::nullopt;
+  return number;
+}
+
+BodyPlace place_of_body(const S3Response& response, const ReadRange& range) {
+  // "bytes FIRST-LAST/SIZE", where SIZE may be "*". Some stores send it with the status 200.
+  if (const std::string_view header = response.http.header("content-range"); !header.empty()) {
+    return {number_after(header, ' '), number_after(header, '-'), number_after(header, '/')};
+  }
+  if (response.status != 200) return {};
+  // Others apply the range without saying so. The body is certainly the whole object only in these two cases.
+  const uint64_t bytes = response.http.body.size();
+  const bool exceeds_range = range.size != 0 && bytes > range.size;
+  const bool ends_within_range = range.offset == 0 && bytes < range.size;
+  if (exceeds_range || ends_within_range) return {.first = 0, .object_bytes = bytes};
+  return {};
+}
+
+uint64_t bytes_in_range(const ReadRange& range, uint64_t object_bytes) {
+  const uint64_t rest = object_bytes - std::min(range.offset, object_bytes);
+  return range.size == 0 ? rest : std::min(range.size, rest);
+}
+
+// Reduces a body to `range`. Returns nullopt if it does not hold all of it. `body.meta` describes the whole object.
+std::optional<Bucket::Content> cut_range(Bucket::Content body, const BodyPlace& place, const ReadRange& range) {
+  const uint64_t received = body.data.size();
+  const uint64_t wanted = bytes_in_range(range, body.meta.size);
+  const bool is_whole = received == body.meta.size;
+  if (!place.first && !is_whole && received != wanted) return std::nullopt;
+  const uint64_t first = place.first.value_or(is_whole ? 0 : range.offset);
+  if (received != 0 && place.last && *place.last - first + 1 != received) return std::nullopt;
+  if (received != 0 && first + received > body.meta.size) return std::nullopt;
+  if (wanted != 0 && (first > range.offset || first + received < range.offset + wanted)) return std::nullopt;
+  if (received == wanted) return body;
+  // A copy, so that a few bytes do not keep the whole body alive.
+  body.data = wanted == 0 ? Bytes() : Bytes::copy(body.data.view().substr(range.offset - first, wanted));
+  body.range_ignored = is_whole;
+  return body;
+}
+
+// Returns the range from an earlier download of the whole object, if a HEAD shows that it is still current.
+RangeResult reuse_whole_object(const Bucket& bucket, const Context& ctx, const std::string& key,
+                               const ReadRange& range) {
+  const std::optional<WholeObjects::Object> kept = bucket.whole_objects().find(key);
+  if (!kept) return std::nullopt;
+  const Result<std::optional<ObjectMeta>> meta = bucket.head(ctx, key);
+  if (!meta) return std::unexpected(meta.error());
+  if (*meta && (*meta)->is_readable && (*meta)->file_meta().version == kept->version) {
+    return cut_range({kept->data, **meta}, {.first = 0}, range);
+  }
+  bucket.whole_objects().remove(key);
+  return std::nullopt;
+}
+
+}  // namespace
+
+RangeResult get_range(const Bucket& bucket, const Context& ctx, const std::string& key, const ReadRange& range) {
+  if (range.is_whole()) return bucket.parse_get(send_get(bucket, ctx, key, range));
+  if (RangeResult reused = reuse_whole_object(bucket, ctx, key, range); !reused || *reused) return reused;
+
+  for (int attempt = 0; attempt < kRangeAttempts; ++attempt) {
+    Result<S3Response> response = send_get(bucket, ctx, key, range);
+    if (!response) return std::unexpected(std::move(response.error()));
+    const bool is_past_end = response->status == 416;
+    Bucket::Content body{.meta = {.exact = false}};
+    if (is_past_end && range.data_only && range.expected_version.empty()) return body;
+
+    BodyPlace place;
+    if (!is_past_end) {
+      place = place_of_body(*response, range);
+      RangeResult parsed = bucket.parse_body(std::move(response));
+      if (!parsed || !*parsed) return parsed;
+      body = **std::move(parsed);
+    }
+    if (place.object_bytes) {
+      body.meta.size = *place.object_bytes;
+    } else {
+      // The response does not describe the object. A HEAD does, if it finds the same version.
+      const Result<std::optional<ObjectMeta>> meta = bucket.head(ctx, key);
+      if (!meta) return std::unexpected(meta.error());
+      if (!*meta) return std::nullopt;
+      if (!is_past_end && (*meta)->etag != body.meta.etag) continue;
+      body.meta = **meta;
+    }
+
+    std::optional<Bucket::Content> content = cut_range(body, place, range);
+    if (!content) continue;
+    if (content->range_ignored) bucket.whole_objects().add({key, body.meta.file_meta().version, body.data});
+    return content;
+  }
+  return fail(ErrorCode::io, fmt::format("s3 GET {}: no response held the requested range of one version; retry later, "
+                                         "and check that no proxy changes ranges",
+                                         key));
+}
+
+}  // namespace ragfs::s3

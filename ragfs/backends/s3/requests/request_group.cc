@@ -1,0 +1,545 @@
+#include "ragfs/backends/s3/requests/request_group.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <charconv>
+#include <deque>
+
+#include "ragfs/backends/s3/features/hierarchy.h"
+#include "ragfs/backends/s3/features/key_probe.h"
+#include "ragfs/backends/s3/keys/key_codec.h"
+#include "ragfs/backends/s3/requests/object_headers.h"
+#include "ragfs/base/backoff.h"
+#include "ragfs/base/interrupt.h"
+#include "ragfs/clock.h"
+#include "ragfs/coordination/intent_lock.h"
+#include "ragfs/fs/lock_expiry.h"
+
+namespace ragfs::s3 {
+namespace {
+
+constexpr int64_t kMaxRetryAfterMs = 5'000;
+constexpr Backoff kRequestBackoff(/*first_ms=*/40, /*max_ms=*/4'000);
+constexpr int64_t kSlowTimeoutFactor = 15;  // multiplies the stall timeout of is_slow requests
+constexpr int kMaxStalledAttempts = 2;      // each one takes a whole stall timeout
+constexpr int64_t kLockCheckMs = 250;
+constexpr int64_t kMaxClockSkewSeconds = 240;  // S3 rejects a skew of 900 s or more
+
+std::string describe_request(const S3Request& request) {
+  if (request.key.empty()) return request.method == "GET" ? "listing" : "deleting";
+  return fmt::format("{} {}", request.method, request.key);
+}
+
+S3Call kind_of(const S3Request& request) {
+  if (request.method == "GET") return request.key.empty() ? S3Call::list : S3Call::get;
+  if (request.method == "HEAD") return S3Call::head;
+  const bool copies =
+      std::ranges::any_of(request.headers, [](const auto& header) { return header.first == "x-amz-copy-source"; });
+  if (request.method == "PUT") return copies ? S3Call::copy : S3Call::put;
+  // The only POST to the bucket itself is DeleteObjects.
+  return request.method == "DELETE" || request.key.empty() ? S3Call::remove : S3Call::other;
+}
+
+// Whether readers can observe the request's effect. Uploaded parts are invisible until the upload is completed.
+bool changes_objects(const S3Request& request) {
+  // "POST ?uploads" only begins a multipart upload. A PUT or DELETE with a query uploads a part or aborts an upload.
+  if (request.method == "POST") return request.query.front().first != "uploads";
+  return request.method != "GET" && request.method != "HEAD" && request.query.empty();
+}
+
+bool has_name(const Pairs& pairs, std::string_view name) {
+  return std::ranges::any_of(pairs, [&](const auto& pair) { return pair.first == name; });
+}
+
+// Returns the feature that the request uses but can do without.
+std::optional<StoreFeature> optional_feature_of(const S3Request& request) {
+  if (has_name(request.query, "list-type") && !has_name(request.query, "continuation-token")) {
+    return StoreFeature::list_v2;
+  }
+  const bool replaces = has_name(request.headers, "if-match");
+  if (!request.conditions_are_optional || (!replaces && !has_name(request.headers, "if-none-match"))) {
+    return std::nullopt;
+  }
+  if (request.method == "DELETE") return StoreFeature::delete_condition;
+  if (request.method == "POST") return StoreFeature::upload_condition;
+  return replaces ? StoreFeature::replace_condition : StoreFeature::create_condition;
+}
+
+// Removes the part of the request that optional_feature_of() has found.
+void remove_optional_feature(S3Request& request) {
+  std::erase_if(request.headers, [](const auto& header) { return header.first.starts_with("if-"); });
+  std::erase_if(request.query, [](const auto& pair) { return pair.first == "list-type"; });
+  for (auto& [name, value] : request.query) {
+    if (name == "start-after") name = "marker";
+  }
+}
+
+// Whether a late arrival would replace the content that a later write has stored. Parts and markers replace none.
+bool overwrites_any_version(const S3Request& request) {
+  const bool puts_file = request.method == "PUT" && request.query.empty() && !request.key.ends_with('/');
+  return puts_file && !has_name(request.headers, "if-match") && !has_name(request.headers, "if-none-match");
+}
+
+// A store may quote the token that it rejects.
+void hide_session_token(const Credentials& credentials, S3Error& error) {
+  constexpr size_t kRecognizedBytes = 16;  // the quotation may be truncated
+  if (credentials.session_token.empty()) return;
+  const size_t at = error.message.find(credentials.session_token.substr(0, kRecognizedBytes));
+  if (at != std::string::npos) error.message.replace(at, std::string::npos, "***");
+}
+
+}  // namespace
+
+Endpoint::Endpoint(const S3Config& settings, std::unique_ptr<CredentialSource> source, HttpLimits limits)
+    : config(settings),
+      key_base(KeyCodec(settings.prefix, "").base()),
+      credentials(std::move(source)),
+      sessions(std::move(limits), static_cast<size_t>(settings.max_calls)) {
+  std::string_view rest = config.endpoint;
+  std::string scheme = config.disable_ssl ? "http://" : "https://";
+  if (const size_t at = rest.find("://"); at != std::string_view::npos) {
+    scheme = rest.substr(0, at + 3);
+    rest.remove_prefix(at + 3);
+  }
+  while (rest.ends_with('/')) rest.remove_suffix(1);
+  const size_t slash = rest.find('/');
+  host = rest.substr(0, slash);
+  if (slash != std::string_view::npos) path_base = rest.substr(slash);
+  // A proxy removes the default port from the Host header, which would invalidate the signature.
+  if (host.ends_with(scheme == "http://" ? ":80" : ":443")) host.erase(host.rfind(':'));
+  if (host.empty()) host = fmt::format("s3.{}.amazonaws.com", config.region);
+  if (config.use_path_style) {
+    path_base += "/" + config.bucket;
+  } else {
+    host = config.bucket + "." + host;
+  }
+  scheme_and_host = scheme + host;
+}
+
+struct RequestGroup::PendingRequest {
+  S3Request request;
+  std::string path;   // encoded
+  std::string query;  // canonical
+  std::string body_sha256;
+  std::shared_ptr<const Credentials> signed_with;
+  int attempt = 0;
+  int stalled_attempts = 0;
+  int throttled_attempts = 0;  // those that do not count
+  int64_t throttled_since_ns = 0;
+  bool auth_corrected = false;
+  bool in_flight = false;
+  Attempts attempts;
+  bool needs_check = false;   // the request's OutcomeCheck must run before the next attempt, and before its result
+  bool is_undecided = false;  // that check has failed
+  Error last_error;
+  int64_t due_ns = 0;  // earliest monotonic time of the next attempt
+  int64_t sent_ns = 0;
+  std::optional<Result<S3Response>> result;
+
+  bool is_queued() const { return !in_flight && !result && !needs_check; }
+  // Notes an attempt that may have been applied. A gateway may even still hold it, whatever error it has replied.
+  void add_doubt(bool is_throttled) {
+    attempts.were_rejected = false;
+    attempts.were_throttled = attempts.were_throttled && is_throttled;
+    if (!is_throttled) ++attempts.unanswered;
+    needs_check = request.check_outcome != nullptr;
+  }
+};
+
+Result<RequestGroup> RequestGroup::begin(Endpoint& endpoint, const Context& ctx) {
+  Result<HttpSessionPool::Lease> session = endpoint.sessions.acquire(ctx.deadline);
+  if (!session) return std::unexpected(std::move(session.error()));
+  return RequestGroup(endpoint, ctx, *std::move(session));
+}
+
+Result<RequestGroup> RequestGroup::begin(Endpoint& endpoint, TrackedCall& call) {
+  Result<RequestGroup> group = begin(endpoint, call.ctx);
+  if (group) group->flags_ = &call.flags;
+  return group;
+}
+
+RequestGroup::RequestGroup(Endpoint& endpoint, const Context& ctx, HttpSessionPool::Lease session)
+    : endpoint_(&endpoint),
+      deadline_(ctx.deadline),
+      cancellation_(ctx.cancellation),
+      locks_(ctx.locks),
+      session_(std::move(session)) {}
+RequestGroup::RequestGroup(RequestGroup&&) noexcept = default;
+RequestGroup::~RequestGroup() = default;
+
+size_t RequestGroup::start(S3Request request) {
+  if (const auto feature = optional_feature_of(request); feature && endpoint_->features.lacks(*feature)) {
+    remove_optional_feature(request);
+  }
+  auto pending = std::make_unique<PendingRequest>();
+  pending->path = endpoint_->path_base + "/" + uri_encode(request.key, /*keep_slash=*/true);
+  if (request.key.empty() && endpoint_->config.use_path_style) pending->path.pop_back();
+  pending->query = canonical_query(request.query);
+  pending->body_sha256 = sha256_hex(request.body);
+  if (Result<void> safe = check_backslashes(*endpoint_, *this, request); !safe) {
+    pending->result = std::unexpected(std::move(safe.error()));
+  }
+  if ((request.method == "PUT" && request.query.empty()) || has_name(request.query, "uploads")) {
+    add_encryption(endpoint_->config, request.headers);
+  }
+  pending->stalled_attempts = prior_stalls_;
+  pending->request = std::move(request);
+  const size_t id = ++last_id_;
+  pending_.emplace(id, std::move(pending));
+  send_due();
+  return id;
+}
+
+void RequestGroup::send_due() {
+  lacks_connection_ = false;
+  const int64_t now_ns = Clock::system().monotonic_ns();
+  for (auto& [id, pending] : pending_) {
+    if (in_flight_ >= max_parallel()) return;
+    if (!pending->is_queued() || pending->due_ns > now_ns) continue;
+    lacks_connection_ = !session_.try_reserve_connection(in_flight_);
+    if (lacks_connection_ || !take_turn(now_ns)) return;
+    send(id, *pending);
+  }
+}
+
+bool RequestGroup::take_turn(int64_t now_ns) {
+  // Turns are not fair, so a call that is about to time out does not wait for one.
+  turn_ns_ = deadline_.remaining_ns() < kNsPerSec ? 0 : endpoint_->pacer.try_take_turn(now_ns);
+  return turn_ns_ == 0;
+}
+
+void RequestGroup::adjust_pace(PendingRequest& pending, const S3Response& response) {
+  if (response.status != 429 && response.status != 503) return endpoint_->pacer.on_accepted();
+  const int64_t now_ns = Clock::system().monotonic_ns();
+  const int64_t refusing_since_ns = endpoint_->pacer.on_refused(pending.sent_ns, now_ns);
+  if (pending.throttled_since_ns == 0) pending.throttled_since_ns = refusing_since_ns;
+  // Any other 503 may also mean an outage, which should be reported soon. The response to a HEAD has no error code.
+  const bool is_rate_limit = response.status == 429 || pending.request.method == "HEAD" ||
+                             (response.error && response.error->code == "SlowDown");
+  const S3Config& config = endpoint_->config;
+  const int64_t limit_ms = is_rate_limit ? config.stall_timeout_ms * 3 : config.stall_timeout_ms / 4;
+  if (config.attempts > 1 && now_ns - pending.throttled_since_ns < limit_ms * kNsPerMs) ++pending.throttled_attempts;
+}
+
+void RequestGroup::send(size_t id, PendingRequest& pending) {
+  const S3Config& config = endpoint_->config;
+  auto credentials = endpoint_->credentials->current(deadline_);
+  if (!credentials) {
+    pending.result = std::unexpected(std::move(credentials.error()));
+    return;
+  }
+  const bool confirms = locks_.intent != nullptr && changes_objects(pending.request);
+  Result<void> allowed = confirms ? locks_.intent->confirm(deadline_) : Result<void>();
+  if (allowed) allowed = check_lock(locks_);
+  if (!allowed) pending.result = std::unexpected(std::move(allowed.error()));
+  if (pending.result || deadline_.expired()) return;  // wait() reports the deadline
+  if (pending.attempt == 0) pending.attempts.first_sent_wall_ns = Clock::system().wall_ns();
+  pending.signed_with = *std::move(credentials);
+  const int64_t now_s = Clock::system().wall_ns() / kNsPerSec + endpoint_->clock_offset_s.load();
+  const std::string date = amz_date(now_s);
+  Pairs headers = pending.request.headers;
+  headers.emplace_back("host", endpoint_->host);
+  headers.emplace_back("x-amz-content-sha256", pending.body_sha256);
+  headers.emplace_back("x-amz-date", date);
+  if (!pending.signed_with->session_token.empty()) {
+    headers.emplace_back("x-amz-security-token", pending.signed_with->session_token);
+  }
+  const Signable signable{pending.request.method, pending.path, pending.query, headers, pending.body_sha256};
+  headers.emplace_back("authorization", authorization(signable, *pending.signed_with, config.region, date));
+  if (pending.request.body.data() != nullptr && pending.request.method == "POST") {
+    headers.emplace_back("content-type", "application/xml");
+  }
+  if (pending.request.method == "GET" || pending.request.method == "HEAD") {
+    // For proxies. These are not signed, because a proxy may change them.
+    headers.emplace_back("cache-control", "no-cache");
+    headers.emplace_back("accept-encoding", "identity");
+  }
+  HttpRequest http;
+  http.method = pending.request.method;
+  http.url = endpoint_->scheme_and_host + pending.path + (pending.query.empty() ? "" : "?" + pending.query);
+  http.headers = std::move(headers);
+  http.body = pending.request.body;
+  http.stall_timeout_ms = config.stall_timeout_ms * (pending.request.is_slow ? kSlowTimeoutFactor : 1);
+  ++pending.attempt;
+  ++endpoint_->stats.requests[std::to_underlying(kind_of(pending.request))];
+  endpoint_->stats.sent_bytes += pending.request.body.size();
+  if (pending.attempt > 1) ++endpoint_->stats.retries;
+  pending.sent_ns = Clock::system().monotonic_ns();
+  if (Result<void> started = session_->start(id, http); !started) {
+    pending.result = std::unexpected(std::move(started.error()));
+    return;
+  }
+  pending.in_flight = true;
+  ++in_flight_;
+}
+
+bool RequestGroup::correct_auth(PendingRequest& pending, const S3Response& response) {
+  if (pending.auth_corrected || (response.status != 403 && response.status != 400 && response.status != 401))
+    return false;
+  // A HEAD response has no error body, so detect clock skew from the Date header.
+  const int64_t server_s = parse_http_time(response.http.header("date")) / kNsPerSec;
+  const int64_t local_s = Clock::system().wall_ns() / kNsPerSec;
+  const int64_t offset_s = endpoint_->clock_offset_s.load();
+  if (server_s != 0 && std::abs(server_s - local_s - offset_s) > kMaxClockSkewSeconds) {
+    endpoint_->clock_offset_s = server_s - local_s;
+    ++endpoint_->stats.clock_corrections;
+    return pending.auth_corrected = true;
+  }
+  const std::string code = response.error ? response.error->code : "";
+  // Without an error code, as for a HEAD, the credentials may be at fault. refresh() is told whether that is certain.
+  const bool is_credential_error =
+      code.empty() || code == "InvalidAccessKeyId" || code == "SignatureDoesNotMatch" || is_token_error(code);
+  if (!is_credential_error || !endpoint_->credentials->refresh(*pending.signed_with, !code.empty(), deadline_)) {
+    return false;
+  }
+  ++endpoint_->stats.credential_refreshes;
+  return pending.auth_corrected = true;
+}
+
+bool RequestGroup::fall_back(PendingRequest& pending, const S3Response& response) {
+  const std::optional<StoreFeature> feature =
+      response.is_not_implemented() ? optional_feature_of(pending.request) : std::nullopt;
+  // If the condition is known to work, another part of the request was rejected. Removing it would not help.
+  if (!feature || endpoint_->features.enforces(*feature)) return false;
+  endpoint_->features.set_missing(*feature);
+  remove_optional_feature(pending.request);
+  pending.query = canonical_query(pending.request.query);
+  return true;
+}
+
+// A listing with the key as its prefix resolves two kinds of 403 response:
+// - AWS returns 403 instead of 404 for a missing key, unless the caller may list the whole bucket. If the listing does
+//   not contain the key, the response becomes 404.
+// - A HEAD needs the permission to read the content. If the listing contains the key, the response becomes 200, with
+//   the object's attributes from the listing.
+void RequestGroup::resolve_denial(const std::string& key, bool is_head, S3Response& response) {
+  if (response.error && response.error->code != "AccessDenied") return;
+  const Result<S3Response> listed =
+      run({.query = {
+               {"list-type", "2"}, {"encoding-type", "url"}, {"prefix", key}, {"delimiter", "/"}, {"max-keys", "2"}}});
+  if (listed && !response.error) response.error = listed->error;  // the response to a HEAD gives no reason
+  if (!listed || !listed->ok()) return;
+  Result<ListingPage> page = parse_listing(listed->http.body);
+  // An empty page with a continuation does not prove that the key is missing.
+  if (!page || (page->objects.empty() && page->prefixes.empty() && !page->next.empty())) return;
+  // The key sorts before all other keys that start with it.
+  if (page->objects.empty() || page->objects.front().key != key) {
+    response = {.status = 404};
+  } else if (is_head) {
+    response = {.status = 200, .listed = std::move(page->objects.front())};
+  }
+}
+
+// Schedules a retry, or fails the request with `error` if no attempt or not enough time is left.
+void RequestGroup::retry_or_fail(PendingRequest& pending, Error error, int64_t min_delay_ms) {
+  pending.last_error = error;
+  const int counted = pending.attempt - pending.throttled_attempts;
+  const int64_t backoff_ns = kRequestBackoff.delay_ns(std::max(counted, std::min(pending.attempt, 5)));
+  const int64_t wait_ms = std::max(backoff_ns / kNsPerMs, min_delay_ms);
+  const bool exhausted = counted >= endpoint_->config.attempts || pending.stalled_attempts >= kMaxStalledAttempts;
+  if (exhausted || deadline_.remaining_ns() / kNsPerMs <= wait_ms) {
+    error.message += fmt::format(" ({} {})", pending.attempt, pending.attempt == 1 ? "attempt" : "attempts");
+    pending.result = std::unexpected(std::move(error));
+    return;
+  }
+  pending.due_ns = Clock::system().monotonic_ns() + wait_ms * kNsPerMs;
+}
+
+void RequestGroup::finish(PendingRequest& pending, HttpResponse http) {
+  pending.in_flight = false;
+  --in_flight_;
+  S3Stats& stats = endpoint_->stats;
+  stats.latencies[std::to_underlying(kind_of(pending.request))].add(Clock::system().monotonic_ns() - pending.sent_ns);
+  stats.received_bytes += http.body.size();
+  const std::string description =
+      fmt::format("s3 {} at {}", describe_request(pending.request), endpoint_->scheme_and_host);
+  switch (http.fault) {
+    case HttpFault::none: break;
+    case HttpFault::permanent:
+      pending.result = fail(ErrorCode::config, fmt::format("{}: {}", description, http.problem));
+      return;
+    case HttpFault::not_sent:
+      ++stats.unreachable;
+      return retry_or_fail(pending, {ErrorCode::io, fmt::format("{}: {}", description, http.problem)}, 0);
+    case HttpFault::lost:
+    case HttpFault::stalled:
+      ++(http.fault == HttpFault::lost ? stats.lost : stats.stalled);
+      if (http.fault == HttpFault::stalled) ++pending.stalled_attempts;
+      pending.add_doubt(/*is_throttled=*/false);
+      const ErrorCode kind = http.fault == HttpFault::lost ? ErrorCode::network : ErrorCode::timeout;
+      return retry_or_fail(pending, {kind, fmt::format("{}: {}", description, http.problem)}, 0);
+  }
+  S3Response response;
+  response.status = http.status;
+  response.http = std::move(http);
+  learn_from(*endpoint_, pending.request, response);
+  if (response.status >= 300 || pending.request.is_slow || pending.request.check_outcome)
+    response.error = parse_error(response.http.body);
+  if (response.error) hide_session_token(*pending.signed_with, *response.error);
+  const bool reads_content = kind_of(pending.request) == S3Call::get && pending.request.query.empty();
+  const bool needs_proof = pending.request.check_outcome || reads_content;
+  if (response.ok() && !response.error && needs_proof && !proves_success(pending.request, response)) {
+    response.error = S3Error{.code = fmt::format("status {}", response.status), .message = "no proof of success"};
+  }
+  if (response.ok() && response.error) response.status = 500;  // the request failed after the 200 header was sent
+  adjust_pace(pending, response);
+  if (is_transient(response.status, response.error)) {
+    const bool busy = response.status == 429 || response.status == 503;
+    ++(busy ? stats.throttled : stats.server_errors);
+    // Any other 503 may come from a proxy that has passed the request on.
+    const bool is_throttled =
+        response.status < 500 || (busy && response.error && response.error->code.starts_with("SlowDown"));
+    pending.add_doubt(is_throttled);
+    const std::string_view retry_after = response.http.header("retry-after");
+    int64_t retry_after_s = 0;
+    std::from_chars(retry_after.data(), retry_after.data() + retry_after.size(), retry_after_s);
+    Error error = error_of(response, describe_request(pending.request), endpoint_->config);
+    error.code = busy || response.status < 500 ? ErrorCode::io : ErrorCode::network;
+    return retry_or_fail(pending, std::move(error), std::min<int64_t>(retry_after_s * 1000, kMaxRetryAfterMs));
+  }
+  if (response.status == 401 || response.status == 403) ++stats.denied;
+  if (fall_back(pending, response) || correct_auth(pending, response)) {
+    pending.due_ns = 0;
+    return;
+  }
+  response.has_unknown_attempt = !pending.attempts.were_rejected;
+  pending.needs_check = pending.request.check_outcome && !response.ok();
+  pending.result = std::move(response);
+}
+
+int64_t RequestGroup::next_due_ns() const {
+  int64_t next_ns = deadline_.at_monotonic_ns();
+  for (const auto& [id, pending] : pending_) {
+    // HttpSession::wait() rounds down to milliseconds, and would spin before a turn.
+    if (pending->is_queued()) next_ns = std::min(next_ns, std::max(pending->due_ns, turn_ns_ + kNsPerMs));
+  }
+  return next_ns;
+}
+
+bool RequestGroup::excludes_writers() const {
+  return locks_.path_expiry != nullptr || (locks_.intent != nullptr && locks_.intent->is_exclusive());
+}
+
+Result<void> RequestGroup::check_locks() {
+  const Result<void> held = check_lock(locks_);
+  return held && locks_.intent != nullptr ? locks_.intent->renew() : held;
+}
+
+void RequestGroup::receive(const PendingRequest& awaited) {
+  // At the concurrency limit, a due request cannot be sent until another one finishes.
+  const bool full = in_flight_ >= max_parallel() || lacks_connection_;
+  Deadline until = Deadline::earlier(full ? deadline_ : Deadline::at_ns(next_due_ns()), lock_deadline(locks_));
+  if (awaited.needs_check) until = Deadline::earlier(until, Deadline::at_ns(awaited.due_ns));
+  if (locks_.intent != nullptr) until = Deadline::earlier(until, Deadline::in_ms(kLockCheckMs));
+  for (auto& done : session_->wait(next_interrupt_check(until))) {
+    if (const auto found = pending_.find(done.id); found != pending_.end()) {
+      finish(*found->second, std::move(done.response));
+    } else {
+      --in_flight_;  // an interrupted wait() has abandoned this request
+    }
+  }
+}
+
+void RequestGroup::check_outcome(PendingRequest& pending) {
+  Result<std::optional<S3Response>> outcome = fail(ErrorCode::timeout, "the store does not respond");
+  prior_stalls_ = pending.stalled_attempts;  // the check must not prolong the wait for a silent store
+  if (prior_stalls_ < kMaxStalledAttempts) outcome = pending.request.check_outcome(*this, pending.attempts);
+  prior_stalls_ = 0;
+  pending.needs_check = false;
+  if (outcome && *outcome) {
+    if ((*outcome)->ok() && pending.attempt == 1) {  // the only attempt has arrived
+      pending.attempts.unanswered = 0;
+    }
+    pending.result = **std::move(outcome);
+  } else if (!outcome && !pending.attempts.were_rejected) {
+    pending.is_undecided = true;
+    const bool timed_out = outcome.error().code == ErrorCode::timeout;
+    pending.result = fail(timed_out ? ErrorCode::timeout : pending.last_error.code,
+                          fmt::format("{}; {}", pending.last_error.message, outcome.error().message));
+  }
+}
+
+void RequestGroup::report_unknown_outcome(const PendingRequest& pending, Result<S3Response>& result) {
+  const bool is_unanswered = pending.in_flight || pending.attempts.unanswered > 0;
+  const bool is_unchecked = pending.is_undecided || (pending.needs_check && !pending.attempts.were_rejected);
+  if (!changes_objects(pending.request) || (!is_unanswered && !is_unchecked && pending.attempts.were_throttled)) return;
+  if (flags_ != nullptr) flags_->outcome_unknown = true;
+  // A late request for the temporary object of a probe cannot change the locked paths.
+  const bool is_probe = pending.request.key.contains(fmt::format("{}probe-", kReservedPrefix));
+  if (is_unanswered && !is_probe && locks_.intent != nullptr) {
+    using enum IntentLock::Kept;
+    locks_.intent->keep_until_expiry(overwrites_any_version(pending.request) ? exclusive : as_held);
+  }
+  // After a rejection, an earlier attempt may still be applied, unless its condition or its object is gone too.
+  if (result && !result->ok() && result->status != 412 && (result->status != 404 || pending.request.is_slow)) {
+    result = std::unexpected(error_of(*result, describe_request(pending.request), endpoint_->config));
+  }
+  if (result) return;
+  // Any other error code would tell the caller that nothing changed.
+  const bool timed_out = result.error().code == ErrorCode::timeout || result.error().code == ErrorCode::lock_conflict;
+  result = fail(timed_out ? ErrorCode::timeout : ErrorCode::network, "outcome unknown: " + result.error().message);
+}
+
+Result<S3Response> RequestGroup::wait(size_t id) {
+  const auto it = pending_.find(id);
+  PendingRequest& pending = *it->second;
+  while (!pending.result || pending.needs_check) {
+    if (deadline_.expired() || should_abandon_wait()) {
+      const std::string description = "s3 " + describe_request(pending.request);
+      pending.result = fail(pending.attempt == 0 && !deadline_.expired() ? ErrorCode::would_block : ErrorCode::timeout,
+                            fmt::format("{}: no response before the deadline", description));
+      break;
+    }
+    if (Result<void> held = check_locks(); !held) {
+      pending.result = std::unexpected(std::move(held.error()));
+      break;
+    }
+    if (pending.needs_check && (pending.result || Deadline::at_ns(pending.due_ns).expired())) {
+      check_outcome(pending);
+    } else {
+      receive(pending);
+    }
+    send_due();
+  }
+  Result<S3Response> result = *std::move(pending.result);
+  report_unknown_outcome(pending, result);
+  const S3Request request = std::move(pending.request);
+  pending_.erase(it);  // a transfer that is still running is cancelled when the session is released
+  const bool reads_object = !request.key.empty() && (request.method == "GET" || request.method == "HEAD");
+  if (result && result->status == 403 && reads_object) resolve_denial(request.key, request.method == "HEAD", *result);
+  if (reads_object) hide_stored_directory(*endpoint_, *this, request.key, result);
+  return result;
+}
+
+void RequestGroup::run_cleanup(S3Request request) {
+  constexpr int64_t kCleanupMs = 3'000;
+  session_->cancel_all();  // abandoned transfers would occupy every connection
+  in_flight_ = 0;
+  std::optional<UninterruptibleScope> uninterrupted;
+  if (cancellation_ != nullptr && cancellation_->is_requested()) uninterrupted.emplace();
+  if (uninterrupted || deadline_.remaining_ns() < kCleanupMs * kNsPerMs) deadline_ = Deadline::in_ms(kCleanupMs);
+  locks_ = {};
+  (void)run(std::move(request));
+}
+
+Result<void> run_requests(RequestGroup& group, size_t count, const std::function<S3Request(size_t)>& make_request,
+                          const std::function<Result<void>(size_t, Result<S3Response>)>& on_response) {
+  // Start more requests than can be in flight, so that one slow response does not leave connections idle.
+  const size_t window = group.max_parallel() * 2;
+  std::deque<size_t> started;
+  size_t next = 0;
+  for (size_t i = 0; i < count; ++i) {
+    for (; next < count && next < i + window; ++next) started.push_back(group.start(make_request(next)));
+    Result<S3Response> response = group.wait(started.front());
+    started.pop_front();
+    Result<void> status = on_response(i, std::move(response));
+    if (status) continue;
+    // Wait for the started requests. Otherwise they could take effect after the caller has cleaned up.
+    for (const size_t id : started) (void)on_response(++i, group.wait(id));
+    return status;
+  }
+  return {};
+}
+
+}  // namespace ragfs::s3

@@ -1,0 +1,266 @@
+#include "ragfs/cache/read/ancestor_listings.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "ragfs/base/hash.h"
+#include "ragfs/cache/format/listing_codec.h"
+#include "ragfs/coordination/rules.h"
+
+namespace ragfs {
+namespace {
+
+constexpr uint32_t kFirstFetchEntries = 1'000;  // one page of an S3 listing
+constexpr uint32_t kFetchGrowth = 10;           // of the limit, after a remote directory has exceeded it
+constexpr size_t kPackedEntryBytes = 40;        // without the name
+constexpr size_t kTypicalEntryBytes = 84;
+constexpr size_t kMaxAncestors = 8;  // searched for one path
+// Listing this many entries costs about as much as one stat.
+constexpr size_t kRemoteEntriesPerMiss = 250;
+constexpr size_t kLocalEntriesPerMiss = 16;
+// The number of misses in a directory before it is fetched again.
+constexpr uint32_t kMissesAfterFailure = 100;
+constexpr uint32_t kMissesIfUncacheable = 10'000;
+constexpr int64_t kBackgroundFetchTimeoutMs = 120'000;
+constexpr size_t kMaxStatsBetweenFetches = 4;  // of a recheck that a call waits for
+
+// In PathHints; not 0 if a recheck of `dir` has failed since its last fetch.
+uint64_t failed_recheck_key(const CachePath& dir) { return mix64(dir.absence_id() + 1); }
+
+CachedStat cached_not_found(PathView path) { return CachedStat(std::in_place, fail_at(ErrorCode::not_found, path)); }
+
+bool says_absent(const CachedStat& answer) { return answer && !answer->has_value(); }
+
+// The child of `dir` that is `path` or contains it.
+PathView child_toward(PathView dir, PathView path) {
+  return PathView::from_normal(path.text().substr(0, path.prefix_bytes(dir.depth() + 1)));
+}
+
+}  // namespace
+
+AncestorListings::AncestorListings(MountState& mount, CacheReader& reader, FillCoordinator& fills, PathHints& hints,
+                                   KnownDirectories& directories)
+    : mount_(mount),
+      reader_(reader),
+      fills_(fills),
+      hints_(hints),
+      directories_(directories),
+      traits_(mount.backend().traits()),
+      lists_at_first_miss_(has_costly_calls(traits_)) {}
+
+// --- Cached listings ---
+
+CachedStat AncestorListings::judge(PathView path, PathView child, std::optional<FileInfo> entry) const {
+  // A listing describes a symlink itself, whereas stat() follows it.
+  if (entry && entry->kind == FileKind::other && rule_enabled(Rule::kStatPlainEntries)) return std::nullopt;
+  if (entry && child == path) return CachedStat(std::in_place, *std::move(entry));
+  if (entry && entry->is_dir()) return std::nullopt;
+  // `child` is missing or is a file. A path below a file is not_found too.
+  if (!traits_.listings_prove_absence || (traits_.is_unlistable && traits_.is_unlistable(path))) return std::nullopt;
+  return cached_not_found(path);
+}
+
+CachedStat AncestorListings::stat_from_parent(PathView path, const CacheHit& parent_listing) const {
+  const std::optional<ListingView> view = ListingView::parse(parent_listing.envelope.payload);
+  if (!view) return std::nullopt;
+  CachedStat answer = judge(path, path, view->find(path.name()));
+  if (says_absent(answer) && !mount_.trusts_absence(path, parent_listing.envelope.info.filled_at_ns)) answer.reset();
+  if (answer) mount_.on_served(path.parent(), parent_listing);
+  return answer;
+}
+
+template <typename Find>
+AncestorListings::Search AncestorListings::search(PathView path, const Find& find_listing) const {
+  if (std::optional<FileInfo> known = directories_.find(path))
+    return {CachedStat(std::in_place, *std::move(known)), path};
+  PathView child = path;
+  for (size_t i = 0; i < kMaxAncestors && !child.is_root(); ++i, child = child.parent()) {
+    const PathView dir = child.parent();
+    if (!mount_.serves(dir)) break;
+    const std::optional<CacheHit> listing = find_listing(dir);
+    if (!listing) continue;
+    const std::optional<ListingView> view = ListingView::parse(listing->envelope.payload);
+    if (!view) break;
+    CachedStat answer = judge(path, child, view->find(child.name()));
+    if (says_absent(answer) && !mount_.trusts_absence(path, listing->envelope.info.filled_at_ns)) {
+      return {std::nullopt, dir};
+    }
+    if (answer) mount_.on_served(dir, *listing);
+    if (answer && *answer && (*answer)->is_dir()) {
+      directories_.add(path, **answer, stamp_of(listing->envelope.info), listing->envelope.info.filled_at_ns);
+    }
+    // If the parent's listing cannot answer, no other one can.
+    return {std::move(answer), child == path ? path : path.parent()};
+  }
+  return {std::nullopt, path.parent()};
+}
+
+AncestorListings::Search AncestorListings::search_memory(PathView path) const {
+  return search(path, [&](PathView dir) { return reader_.try_lookup(mount_.cache_path(dir), ObjectKind::listing); });
+}
+
+CachedStat AncestorListings::try_stat(PathView path) const { return search_memory(path).answer; }
+
+bool AncestorListings::try_not_found(const CachePath& target) const {
+  return (lists_at_first_miss_ || hints_.get(target.absence_id()) >= kAbsent) && says_absent(try_stat(target.path));
+}
+
+CachedStat AncestorListings::find(const Context& ctx, const CachePath& target) {
+  if (!target.make_current(ctx.deadline)) return std::nullopt;
+  const bool was_absent = hints_.get(target.absence_id()) >= kAbsent;
+  const auto find_listing = [&](PathView dir) {
+    const CachePath ancestor = mount_.cache_path(dir);
+    // Each lookup may be a round trip to the provider. The parent usually exists, so higher ancestors are looked up
+    // only in memory, unless the path was absent before.
+    if (dir != target.path.parent() && !was_absent) return reader_.try_lookup(ancestor, ObjectKind::listing);
+    ancestor.make_current_like(target);
+    return reader_.lookup(ancestor, ObjectKind::listing, ctx.deadline).hit;
+  };
+  return remember(target, search(target.path, find_listing).answer);
+}
+
+CachedStat AncestorListings::remember(const CachePath& target, CachedStat answer) {
+  const uint64_t key = target.absence_id();
+  if (answer) hints_.set(key, answer->has_value() ? kNothing : std::max<uint32_t>(hints_.get(key), kAbsent));
+  return answer;
+}
+
+// --- Fetching ---
+
+CachedStat AncestorListings::fetch(const Context& ctx, const CachePath& target) {
+  const PathView path = target.path;
+  if (path.is_root() || !target.make_current(ctx.deadline)) return std::nullopt;
+  Search found = search_memory(path);
+  if (found.answer || found.to_fetch == path) return remember(target, std::move(found.answer));
+  if (!lists_at_first_miss_ && hints_.get(target.absence_id()) == kNothing) {
+    hints_.set(target.absence_id(), kMissed);
+    return std::nullopt;
+  }
+  if (!traits_.listings_prove_absence || (traits_.is_unlistable && traits_.is_unlistable(path))) return std::nullopt;
+  // Start above the ancestors that were missing last time. The hint is restored if they still are.
+  PathView dir = found.to_fetch;
+  PathView above = dir;
+  for (size_t i = 1; i < kMaxAncestors && !above.is_root() && mount_.serves(above); ++i, above = above.parent()) {
+    if (hints_.get(history_key(above)) != kAbsentAncestor) continue;
+    hints_.set(history_key(above), kNothing);
+    dir = above.parent();
+  }
+  CachedStat answer = fetch_upward(ctx, path, dir);
+  // find() adds the directory to KnownDirectories. That needs a stamp, which only the cached listing has.
+  if (answer && *answer && (*answer)->is_dir() && directories_.is_enabled()) (void)find(ctx, target);
+  return remember(target, std::move(answer));
+}
+
+CachedStat AncestorListings::fetch_upward(const Context& ctx, PathView path, PathView dir) {
+  CachedStat answer;
+  for (; path.depth() - dir.depth() <= kMaxAncestors && mount_.serves(dir); dir = dir.parent()) {
+    const Result<SharedListing> listing = fetch_listing(ctx, dir, path);
+    if (!listing) {
+      if (!is_absence(listing.error().code) || dir.is_root()) return answer;
+      answer = cached_not_found(path);  // continue, to cache a listing that answers later calls
+      continue;
+    }
+    const PathView child = child_toward(dir, path);
+    const auto entry = std::ranges::find(**listing, child.name(), &FileInfo::name);
+    CachedStat listed = judge(path, child, entry == (*listing)->end() ? std::nullopt : std::optional(*entry));
+    if (says_absent(listed) && child != path) hints_.set(history_key(child), kAbsentAncestor);
+    return listed ? listed : answer;
+  }
+  // No cacheable ancestor is near enough, so repeating the search would not help.
+  hints_.set(~history_key(path.parent()), kMissesIfUncacheable);
+  return answer;
+}
+
+Result<SharedListing> AncestorListings::fetch_listing(const Context& ctx, PathView dir, PathView path) {
+  const CachePath target = mount_.cache_path(dir);
+  const uint64_t key = ~target.absence_id();
+  const uint32_t misses_left = hints_.get(key);
+  const uint32_t limit = hints_.get(mix64(key));
+  if (misses_left == 0 && limit <= kFirstFetchEntries) return fetch_bounded(ctx, target, path, kFirstFetchEntries);
+  if (std::optional<SharedListing> rechecked = recheck_between_fetches(ctx, target, path)) return *std::move(rechecked);
+  if (misses_left > 0) {
+    hints_.set(key, misses_left - 1);
+  } else {
+    fetch_in_background(dir, limit);
+  }
+  return fail_at(ErrorCode::would_block, dir);
+}
+
+std::optional<SharedListing> AncestorListings::recheck(const Context& ctx, const CachePath& dir, PathView path,
+                                                       size_t max_stats, size_t max_entries) {
+  std::optional<RecheckedListing> rechecked = fills_.recheck_listing(ctx, mount_, dir, max_stats, max_entries);
+  // A recheck keeps the listing's age, which may be too high to prove that this path is absent.
+  if (!rechecked || !mount_.trusts_absence(path, rechecked->listed_at_ns)) return std::nullopt;
+  hints_.set(failed_recheck_key(dir), 0);
+  return std::make_shared<const std::vector<FileInfo>>(std::move(rechecked->entries));
+}
+
+std::optional<SharedListing> AncestorListings::recheck_between_fetches(const Context& ctx, const CachePath& dir,
+                                                                       PathView path) {
+  // Even a recheck that fails reads the whole listing.
+  if (!traits_.prefix_directories || hints_.get(failed_recheck_key(dir)) != 0) return std::nullopt;
+  std::optional<SharedListing> listing = recheck(ctx, dir, path, kMaxStatsBetweenFetches);
+  if (!listing) hints_.set(failed_recheck_key(dir), 1);
+  return listing;
+}
+
+// If another fetch is running, the next miss tries again.
+void AncestorListings::fetch_in_background(PathView dir, uint32_t limit) {
+  (void)background_.try_start([this, path = Path(dir), limit] {
+    Context ctx;
+    ctx.deadline = Deadline::in_ms(kBackgroundFetchTimeoutMs);
+    (void)fetch_bounded(ctx, mount_.cache_path(path), path, limit);
+  });
+}
+
+Result<SharedListing> AncestorListings::fetch_bounded(const Context& ctx, const CachePath& dir, PathView path,
+                                                      uint32_t limit) {
+  if (std::optional<SharedListing> rechecked = recheck(ctx, dir, path, SIZE_MAX, limit)) return *std::move(rechecked);
+  // The listing could not be stored while a mutation of one of its entries is running.
+  const Stamp now = dir.view().now();
+  if (dir.check_entry(ObjectKind::listing, now) == Freshness::open_intent && !may_pass_recheck(dir, now)) {
+    return fail_at(ErrorCode::would_block, dir.path);
+  }
+  const uint64_t key = ~dir.absence_id();
+  const uint64_t max_bytes = mount_.policy().config().max_listing_bytes;
+  Result<SharedListing> listing = fills_.read_ancestor(ctx, mount_, dir, path, limit);
+  if (listing) {
+    hints_.set(failed_recheck_key(dir), 0);
+    const size_t entries = (*listing)->size();
+    const size_t cost = entries / (is_remote(traits_) ? kRemoteEntriesPerMiss : kLocalEntriesPerMiss);
+    uint64_t bytes = 0;
+    for (const FileInfo& entry : **listing) bytes += kPackedEntryBytes + entry.name.size();
+    // A backend may ignore the limit and return more.
+    hints_.set(key, static_cast<uint32_t>(cost) + (entries > limit || bytes > max_bytes ? kMissesIfUncacheable : 0));
+  } else if (listing.error().code == ErrorCode::too_large && is_remote(traits_) &&
+             limit < max_bytes / kTypicalEntryBytes) {
+    hints_.set(mix64(key), limit * kFetchGrowth);
+    hints_.set(key, limit / kFirstFetchEntries);
+  } else if (const ErrorCode code = listing.error().code; !is_absence(code)) {
+    const bool is_lasting =
+        code == ErrorCode::too_large || code == ErrorCode::not_supported || code == ErrorCode::permission_denied;
+    hints_.set(key, is_lasting ? kMissesIfUncacheable : kMissesAfterFailure);
+  } else {
+    hints_.set(key, 0);
+  }
+  return listing;
+}
+
+// --- Reads and listings ---
+
+Absence AncestorListings::find_absence(const Context& ctx, const CachePath& target) {
+  if (hints_.get(target.absence_id()) < kAbsent) {
+    if (!lists_at_first_miss_ || !target.make_current(ctx.deadline)) return Absence::unproven;
+    return says_absent(remember(target, try_stat(target.path))) ? Absence::cached : Absence::unproven;
+  }
+  if (const CachedStat answer = find(ctx, target)) return says_absent(answer) ? Absence::cached : Absence::unproven;
+  return says_absent(fetch(ctx, target)) ? Absence::fetched : Absence::unproven;
+}
+
+void AncestorListings::on_not_found(const Context& ctx, const CachePath& target) {
+  if (hints_.get(target.absence_id()) >= kAbsent) return;  // find_absence() has tried
+  hints_.set(target.absence_id(), kAbsent);
+  if (lists_at_first_miss_) (void)fetch(ctx, target);
+}
+
+}  // namespace ragfs

@@ -1,0 +1,235 @@
+#include "ragfs/cache/read/batch_reader.h"
+
+#include <atomic>
+#include <deque>
+#include <map>
+#include <utility>
+
+#include "ragfs/cache/format/listing_codec.h"
+
+namespace ragfs {
+namespace {
+
+constexpr size_t kNoSlot = SIZE_MAX;  // the path has no lookup: it bypasses the cache or was served from memory
+
+// Calls `load(i)`, which sets `results[i]`, for each of `indices`. After a few timeouts, the remaining items fail
+// without being tried. Otherwise an unresponsive backend would cost one timeout per item.
+template <typename T, typename Load>
+void load_all(ReadExecutor& executor, const MountState& mount, const std::vector<size_t>& indices,
+              std::vector<Result<T>>& results, const Load& load) {
+  constexpr int kMaxTimeouts = 4;
+  std::atomic<int> timeouts{0};
+  executor.for_each_read(mount, indices.size(), [&](size_t n) {
+    Result<T>& result = results[indices[n]];
+    if (timeouts >= kMaxTimeouts) {
+      result = fail(ErrorCode::timeout, "not read, because other reads of the same batch timed out");
+      return;
+    }
+    load(indices[n]);
+    if (!result && result.error().code == ErrorCode::timeout) ++timeouts;
+  });
+}
+
+}  // namespace
+
+// The cache lookups of one batch. add() returns a slot, the index of its result; run() then fetches all entries.
+class BatchReader::Lookups {
+ public:
+  Lookups(const MountState& mount, ReadPath& reads) : mount_(mount), reads_(reads) {}
+
+  size_t add(PathView path, ObjectKind kind) {
+    keys_.push_back({&targets_.emplace_back(mount_.cache_path(path)), kind});
+    return keys_.size() - 1;
+  }
+  void run(CacheReader& reader, Deadline deadline) {
+    if (!keys_.empty()) results_ = reader.lookup_many(keys_, deadline);
+  }
+
+  const CachePath& target(size_t slot) const { return targets_[slot]; }
+  // nullptr unless the entry can be served without a backend call. Accepts kNoSlot.
+  const CacheHit* hit(size_t slot) const {
+    if (slot == kNoSlot || !results_[slot].hit) return nullptr;
+    return &*results_[slot].hit;
+  }
+  bool is_in_blocks(size_t slot) const {
+    const std::optional<CacheHit>& entry = results_[slot].hit ? results_[slot].hit : results_[slot].unconfirmed;
+    return entry && !entry->has_content();
+  }
+  bool needs_revalidation(size_t slot) const { return results_[slot].unconfirmed.has_value(); }
+  // See ReadPath::accept(). Consumes the slot.
+  ReadPath::Found accept(const Context& ctx, size_t slot) {
+    return reads_.accept(ctx, targets_[slot], std::move(results_[slot]));
+  }
+
+ private:
+  const MountState& mount_;
+  ReadPath& reads_;
+  std::deque<CachePath> targets_;  // a deque, because `keys_` points into it
+  std::vector<LookupKey> keys_;
+  std::vector<LookupResult> results_;
+};
+
+std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<const PathView> paths) {
+  std::vector<Result<Bytes>> results(paths.size());
+  std::vector<size_t> slots(paths.size(), kNoSlot);
+  std::vector<size_t> for_backend;
+  Lookups lookups(mount_, reads_);
+  const auto serve = [&](size_t i, Bytes payload, bool waited) {
+    reads_.count_hit(paths[i], payload, waited, /*triggers_read_ahead=*/false);
+    results[i] = std::move(payload);
+  };
+  for (size_t i = 0; i < paths.size(); ++i) {
+    if (ctx.bypass.cache || !mount_.serves(paths[i])) {
+      for_backend.push_back(i);
+    } else if (std::optional<Bytes> payload = reads_.try_payload(mount_.cache_path(paths[i]))) {
+      serve(i, *std::move(payload), /*waited=*/false);
+    } else {
+      slots[i] = lookups.add(paths[i], ObjectKind::file);
+    }
+  }
+  lookups.run(reader_, ctx.deadline);
+  for (size_t i = 0; i < paths.size(); ++i) {
+    if (slots[i] == kNoSlot) continue;
+    if (lookups.is_in_blocks(slots[i])) {
+      slots[i] = kNoSlot;  // read like a single file
+      for_backend.push_back(i);
+    } else if (lookups.hit(slots[i]) != nullptr) {
+      ReadPath::Found found = lookups.accept(ctx, slots[i]);
+      serve(i, std::move(*found.entry).payload(), found.waited);
+    } else if (reads_.is_known_absent(ctx, lookups.target(slots[i]))) {
+      results[i] = fail_at(ErrorCode::not_found, paths[i]);
+    } else {
+      for_backend.push_back(i);
+    }
+  }
+  load_all(executor_, mount_, for_backend, results, [&](size_t i) {
+    if (slots[i] == kNoSlot) {
+      results[i] = reads_.read(ctx, paths[i], 0, 0);
+      return;
+    }
+    ReadPath::Found found = lookups.accept(ctx, slots[i]);
+    if (found.entry) return serve(i, std::move(*found.entry).payload(), found.waited);
+    if (reads_.is_unlisted(ctx, lookups.target(slots[i]), found.waited)) {
+      results[i] = fail_at(ErrorCode::not_found, paths[i]);
+      return;
+    }
+    reads_.count_miss(paths[i], /*triggers_read_ahead=*/false);
+    results[i] = reads_.load_file(ctx, lookups.target(slots[i]));
+  });
+  return results;
+}
+
+void BatchReader::revalidate(const Context& ctx, std::span<const PathView> paths) {
+  if (!is_remote(mount_.backend().traits())) return;
+  Lookups lookups(mount_, reads_);
+  std::vector<size_t> slots;
+  for (const PathView path : paths) {
+    if (mount_.serves(path)) slots.push_back(lookups.add(path, ObjectKind::file));
+  }
+  lookups.run(reader_, ctx.deadline);
+  std::erase_if(slots, [&](size_t slot) { return !lookups.needs_revalidation(slot); });
+  if (slots.size() < 2) return;
+  executor_.for_each_read(mount_, slots.size(), [&](size_t i) { (void)lookups.accept(ctx, slots[i]); });
+}
+
+std::vector<Result<FileInfo>> BatchReader::stat_many(const Context& ctx, std::span<const PathView> paths) {
+  std::vector<Result<FileInfo>> results(paths.size());
+  std::vector<size_t> files(paths.size(), kNoSlot);
+  std::vector<size_t> listings(paths.size(), kNoSlot);
+  std::map<std::string_view, size_t> listing_slots;  // each directory is looked up once
+  std::vector<size_t> for_backend;
+  Lookups lookups(mount_, reads_);
+  for (size_t i = 0; i < paths.size(); ++i) {
+    const PathView path = paths[i];
+    if (path.is_root() || ctx.bypass.cache || !mount_.serves(path)) {
+      for_backend.push_back(i);
+    } else if (std::optional<FileInfo> info = reads_.try_stat(ctx, path)) {
+      results[i] = *std::move(info);
+    } else {
+      files[i] = lookups.add(path, ObjectKind::file);
+      if (!mount_.serves(path.parent())) continue;
+      const auto [slot, is_new] = listing_slots.try_emplace(path.parent().text(), 0);
+      if (is_new) slot->second = lookups.add(path.parent(), ObjectKind::listing);
+      listings[i] = slot->second;
+    }
+  }
+  lookups.run(reader_, ctx.deadline);
+  // Serves path `i` from its own entry, or else from its parent's listing. Returns false if neither can answer.
+  const auto serve = [&](size_t i) {
+    const ReadPath::Found file = lookups.accept(ctx, files[i]);
+    if (file.entry) {
+      results[i] = ReadPath::stat_from_file(paths[i], *file.entry);
+    } else {
+      const CacheHit* const listing = lookups.hit(listings[i]);
+      CachedStat listed = listing != nullptr ? reads_.stat_from_listing(paths[i], *listing) : std::nullopt;
+      if (!listed) return false;
+      results[i] = *std::move(listed);
+    }
+    reads_.count_stat_hit(file.waited);
+    return true;
+  };
+  for (size_t i = 0; i < paths.size(); ++i) {
+    if (files[i] == kNoSlot) continue;
+    // As in ReadPath::stat(), the file's own entry takes precedence over the listing, even if it needs revalidation.
+    if (lookups.needs_revalidation(files[i]) || !serve(i)) for_backend.push_back(i);
+  }
+  load_all(executor_, mount_, for_backend, results, [&](size_t i) {
+    if (files[i] != kNoSlot && lookups.needs_revalidation(files[i]) && serve(i)) return;
+    results[i] = paths[i].is_root() ? reads_.stat(ctx, paths[i]) : reads_.load_stat(ctx, paths[i]);
+  });
+  return results;
+}
+
+std::vector<std::optional<std::vector<FileInfo>>> BatchReader::cached_listings(const Context& ctx,
+                                                                               std::span<const PathView> paths) {
+  std::vector<std::optional<std::vector<FileInfo>>> results(paths.size());
+  if (ctx.bypass.cache) return results;
+  std::vector<size_t> slots(paths.size(), kNoSlot);
+  Lookups lookups(mount_, reads_);
+  const auto serve = [&](size_t i, const CacheHit& hit, bool waited) {
+    const auto view = ListingView::parse(hit.envelope.payload);
+    if (!view) return;
+    reads_.count_listing_hit(paths[i], waited);
+    results[i] = view->entries();
+  };
+  for (size_t i = 0; i < paths.size(); ++i) {
+    if (!mount_.serves(paths[i])) continue;
+    if (const auto hit = reads_.try_find(mount_.cache_path(paths[i]), ObjectKind::listing)) {
+      serve(i, *hit, /*waited=*/false);
+    }
+    if (!results[i]) slots[i] = lookups.add(paths[i], ObjectKind::listing);
+  }
+  lookups.run(reader_, ctx.deadline);
+  for (size_t i = 0; i < paths.size(); ++i) {
+    if (lookups.hit(slots[i]) == nullptr) continue;
+    const ReadPath::Found found = lookups.accept(ctx, slots[i]);
+    serve(i, *found.entry, found.waited);
+  }
+  return results;
+}
+
+std::vector<Result<std::vector<FileInfo>>> BatchReader::read_dir_many(const Context& ctx,
+                                                                      std::span<const PathView> paths) {
+  std::vector<Result<std::vector<FileInfo>>> results(paths.size());
+  std::vector<std::optional<std::vector<FileInfo>>> cached = cached_listings(ctx, paths);
+  std::vector<size_t> for_backend;
+  for (size_t i = 0; i < paths.size(); ++i) {
+    if (cached[i]) {
+      results[i] = *std::move(cached[i]);
+    } else {
+      for_backend.push_back(i);
+    }
+  }
+  load_all(executor_, mount_, for_backend, results, [&](size_t i) {
+    if (ctx.bypass.cache || !mount_.serves(paths[i])) {
+      results[i] = reads_.read_dir(ctx, paths[i], /*triggers_read_ahead=*/false);
+    } else if (const Result<SharedListing> listing = reads_.load_listing(ctx, mount_.cache_path(paths[i]))) {
+      results[i] = **listing;
+    } else {
+      results[i] = std::unexpected(listing.error());
+    }
+  });
+  return results;
+}
+
+}  // namespace ragfs

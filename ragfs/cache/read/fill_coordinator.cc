@@ -1,0 +1,339 @@
+#include "ragfs/cache/read/fill_coordinator.h"
+
+#include <algorithm>
+#include <string>
+
+#include "ragfs/base/hash.h"
+#include "ragfs/base/interrupt.h"
+#include "ragfs/base/pause_point.h"
+#include "ragfs/cache/blocks/file_blocks.h"
+#include "ragfs/cache/coherence/cache_writer.h"
+#include "ragfs/cache/format/listing_codec.h"
+#include "ragfs/cache/mount_state.h"
+#include "ragfs/cache/scan/listing_version.h"
+#include "ragfs/coordination/rules.h"
+#include "ragfs/fs/names.h"
+
+namespace ragfs {
+namespace {
+
+bool has_aliased_entry(const std::vector<FileInfo>& entries) {
+  return std::ranges::any_of(entries, [](const FileInfo& entry) { return entry.aliased; });
+}
+
+// An interrupt concerns only the leader's caller. Followers that receive `cancelled` read the backend themselves.
+template <typename Lead, typename T>
+void publish_to_followers(Lead& lead, const Result<T>& result, bool aliased) {
+  if (!result && is_interrupted()) return lead.publish(fail(ErrorCode::cancelled, "the read was interrupted"));
+  lead.publish(result, aliased);
+}
+
+}  // namespace
+
+void normalize_listing(std::vector<FileInfo>& entries) {
+  std::erase_if(entries, [](const FileInfo& entry) { return is_lock_file_name(entry.name); });
+  sort_entries(entries);
+}
+
+// Outcome of single-flight admission: another caller's result, or permission to read the backend.
+template <typename T>
+struct FillCoordinator::FlightTicket {
+  std::optional<ReadStart> fill;  // absent: the result is not stored
+  std::optional<typename InflightTable<T>::Lead> lead;
+  DirectRead direct_read;
+  std::optional<Result<T>> result;  // present: do not read the backend
+  int64_t began_ns = 0;
+  bool aliased = false;  // of a listing, once it is known
+  FillKind fill_kind = FillKind::ordinary;
+};
+
+FillCoordinator::FillCoordinator(const CoherenceConfig& config, const DomainClock& clock, CacheTiers& tiers,
+                                 NegativeCache& negatives, CacheCounters& counters)
+    : config_(config),
+      clock_(clock),
+      tiers_(tiers),
+      negatives_(negatives),
+      counters_(counters),
+      file_flights_(config.inflight),
+      listing_flights_(config.inflight) {}
+
+// --- Admission ---
+
+ReadStart FillCoordinator::begin_fill(const CachePath& at, Deadline deadline) const {
+  const Stamp stamp = at.make_current(deadline) ? at.view().now() : Stamp();
+  return {stamp, clock_.now_ns()};
+}
+
+template <typename T>
+FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, const MountState& mount,
+                                                        const CachePath& target, ObjectKind kind,
+                                                        InflightTable<T>& flights, int64_t max_flight_age_ns,
+                                                        uint64_t range_hash) {
+  const ReadStart start = begin_fill(target, ctx.deadline);
+  FlightTicket<T> ticket{.fill = start};
+  // A flight also shares errors, so both records of the path count. For example, an implicitly created directory
+  // changes only the listing's record, yet changes a file read from not_found to is_a_directory.
+  const auto is_valid = [&](Stamp stamp) {
+    if (start.stamp.epoch == 0) return !rule_enabled(Rule::kNoJoinWithoutLog);
+    return target.check_path(stamp) == Freshness::valid || !rule_enabled(Rule::kJoinChecksRecords);
+  };
+  if (!ctx.bypass.cache && is_valid(start.stamp)) {
+    const FlightKey key{tiers_.key_hash(target, kind) ^ range_hash, target.backend->identity_hash, target.path.text()};
+    const int64_t max_age_ns = std::min(max_flight_age_ns, mount.max_flight_age_ns(target.path));
+    auto entry = flights.enter(key, start.stamp, start.time_ns, max_age_ns, is_valid);
+    if (entry.role == InflightTable<T>::Role::leader) {
+      ticket.lead.emplace(*std::move(entry.lead));
+      ticket.began_ns = start.time_ns;
+      RAGFS_PAUSE_POINT("flight.leads");
+      return ticket;
+    }
+    if (entry.role == InflightTable<T>::Role::follower) {
+      ticket.fill.reset();  // a follower stores nothing
+      const Result<T>& result = ticket.result.emplace(flights.follow(*entry.flight, ctx.deadline));
+      // An aliased file can be mutated through another name, which leaves no record for this path. Its result is
+      // therefore usable only if nothing was appended to the log between the leader's start and ours.
+      const bool may_be_older = entry.flight->aliased() && entry.flight->stamp().position < start.stamp.position;
+      // Whether a symlink may be followed depends on the caller's root, and the leader's root may differ.
+      const bool denied = !result && result.error().code == ErrorCode::permission_denied;
+      const bool depends_on_root = entry.flight->aliased() && (ctx.is_confined() || denied);
+      // The leader was interrupted, or it had a lower limit on the size.
+      const bool wants_all = kind == ObjectKind::file || range_hash == 0;
+      const bool leader_interrupted = !result && (result.error().code == ErrorCode::cancelled ||
+                                                  (wants_all && result.error().code == ErrorCode::too_large));
+      ticket.aliased = entry.flight->aliased();
+      if (!may_be_older && !depends_on_root && !leader_interrupted) return ticket;
+      ticket.result.reset();  // the leader's result is unusable, so read the backend below
+    }
+  }
+  if (Result<DirectRead> direct_read = begin_direct_read(ctx.deadline)) {
+    ticket.direct_read = *std::move(direct_read);
+    ticket.began_ns = clock_.now_ns();
+  } else {
+    ticket.result.emplace(std::unexpected(std::move(direct_read.error())));
+  }
+  return ticket;
+}
+
+Result<FillCoordinator::DirectRead> FillCoordinator::begin_direct_read(Deadline deadline) {
+  const Deadline until = Deadline::earlier(deadline, Deadline::in_ms(config_.inflight.follower_timeout_ms));
+  MutexLock lock(direct_mutex_);
+  while (direct_reads_ >= config_.max_direct_reads) {
+    if (!wait_interruptibly(direct_read_ended_, direct_mutex_, until) && direct_reads_ >= config_.max_direct_reads) {
+      counters_.add(CacheCounter::direct_read_timeout);
+      return fail(ErrorCode::timeout, "timed out waiting to read the backend: too many concurrent reads");
+    }
+  }
+  ++direct_reads_;
+  return DirectRead(this);
+}
+
+void FillCoordinator::ReleaseDirectRead::operator()(FillCoordinator* coordinator) const {
+  MutexLock lock(coordinator->direct_mutex_);
+  --coordinator->direct_reads_;
+  coordinator->direct_read_ended_.notify_one();
+}
+
+// --- Backend reads ---
+
+Result<FileContent> FillCoordinator::read_file(const Context& ctx, MountState& mount, const CachePath& target,
+                                               const ReadRange& range) {
+  // The secret seed keeps users from constructing ranges with equal hashes.
+  const uint64_t range_hash = range.is_whole() ? 0 : mix64(range.offset ^ target.backend->absence_seed) + range.size;
+  FlightTicket<FileContent> ticket = admit(ctx, mount, target, ObjectKind::file, file_flights_, INT64_MAX, range_hash);
+  return load_file(ctx, mount, target, ticket, range);
+}
+
+Result<SharedListing> FillCoordinator::read_dir(const Context& ctx, MountState& mount, const CachePath& target) {
+  FlightTicket<SharedListing> ticket = admit(ctx, mount, target, ObjectKind::listing, listing_flights_);
+  return load_listing(ctx, mount, target, ticket);
+}
+
+Result<SharedListing> FillCoordinator::read_ancestor(const Context& ctx, MountState& mount, const CachePath& target,
+                                                     PathView descendant, size_t max_entries) {
+  // Only listings with the same limit share a flight, so that a stat never waits for all pages of a large directory.
+  FlightTicket<SharedListing> ticket = admit(ctx, mount, target, ObjectKind::listing, listing_flights_,
+                                             mount.max_flight_age_ns(descendant), mix64(max_entries));
+  Result<SharedListing> listing = load_listing(ctx, mount, target, ticket, {.max_entries = max_entries});
+  if (ticket.aliased) return fail_at(ErrorCode::not_supported, target.path);
+  return listing;
+}
+
+Result<Prefetched> FillCoordinator::prefetch(const Context& ctx, MountState& mount, const CachePath& target,
+                                             ObjectKind kind, FillKind fill_kind) {
+  if (kind == ObjectKind::file) {
+    FlightTicket<FileContent> ticket = admit(ctx, mount, target, kind, file_flights_);
+    ticket.fill_kind = fill_kind;
+    const Result<FileContent> content = load_file(ctx, mount, target, ticket);
+    if (!content) return std::unexpected(content.error());
+    return Prefetched{content->data.size(), ticket.fill.has_value()};
+  }
+  FlightTicket<SharedListing> ticket = admit(ctx, mount, target, kind, listing_flights_);
+  ticket.fill_kind = fill_kind;
+  const Result<SharedListing> listing = load_listing(ctx, mount, target, ticket);
+  if (!listing) return std::unexpected(listing.error());
+  return Prefetched{pack_listing(**listing).size(), ticket.fill.has_value()};
+}
+
+Result<FileContent> FillCoordinator::load_file(const Context& ctx, MountState& mount, const CachePath& target,
+                                               FlightTicket<FileContent>& ticket, const ReadRange& range) {
+  if (ticket.result) return *std::move(ticket.result);
+  RAGFS_PAUSE_POINT("fill.before_backend_read");
+  Result<FileContent> content = mount.backend().read_range(ctx, target.path, range);
+  mount.read_latency().add(clock_.now_ns() - ticket.began_ns);
+  RAGFS_PAUSE_POINT("fill.after_backend_read");
+  // An aliased path can change or appear without a mutation of that path, so nothing about it is stored.
+  const bool aliased = flags_of(content).aliased;
+  if (ticket.lead) publish_to_followers(*ticket.lead, content, aliased);
+  if (!ticket.fill) return content;
+  if (content) mount.counters().add(CacheCounter::bytes_from_backend, content->data.size());
+  if (aliased) return content;
+  const CacheDecision policy = mount.policy().cache_policy(target.path, CacheOp::read, ctx);
+  if (!content) {
+    const bool absent = content.error().code == ErrorCode::not_found || !rule_enabled(Rule::kNegativeTrueNotFound);
+    if (absent && policy.negative_ttl_ms > 0) store_absence(target, *ticket.fill, policy.negative_ttl_ms);
+  }
+  if (!content || !policy.may_fill) return content;
+  const uint64_t bytes = content->data.size();
+  const bool is_complete = range.is_whole() || (range.offset == 0 && bytes == content->meta.size);
+  const bool fits_whole = is_complete && bytes <= policy.max_bytes;
+  if (FileBlocks::applies_to(mount, content->meta) &&
+      (!fits_whole || bytes > tiers_.provider().capabilities().max_value_bytes)) {
+    if (ticket.fill_kind == FillKind::speculative) return content;
+    // The attributes come last, so that other readers join this flight until the blocks are stored.
+    FileBlocks(mount, tiers_, clock_, target.path, content->meta, *ticket.fill)
+        .put(range.offset, content->data.view(), 0, ctx.deadline);
+    store(target, ObjectKind::file, *ticket.fill, content->meta, "", {.preferred = true}, ctx.deadline);
+  } else if (fits_whole) {
+    store(target, ObjectKind::file, *ticket.fill, content->meta, content->data.view(),
+          {.preferred = policy.preferred, .prefetched = ticket.fill_kind == FillKind::speculative}, ctx.deadline);
+  }
+  return content;
+}
+
+Result<SharedListing> FillCoordinator::load_listing(const Context& ctx, MountState& mount, const CachePath& target,
+                                                    FlightTicket<SharedListing>& ticket,
+                                                    const ReadDirOptions& options) {
+  if (ticket.result) return *std::move(ticket.result);
+  RAGFS_PAUSE_POINT("fill.before_backend_list");
+  FlaggedResult<std::vector<FileInfo>> entries = mount.backend().read_dir(ctx, target.path, options);
+  mount.list_latency().add(clock_.now_ns() - ticket.began_ns);
+  RAGFS_PAUSE_POINT("fill.after_backend_list");
+  bool aliased = flags_of(entries).aliased;
+  Result<SharedListing> listing;
+  if (entries) {
+    normalize_listing(*entries);
+    aliased = aliased || has_aliased_entry(*entries);
+    listing = std::make_shared<const std::vector<FileInfo>>(*std::move(entries));
+  } else {
+    listing = std::unexpected(std::move(entries.error()));
+  }
+  ticket.aliased = aliased;
+  if (ticket.lead) publish_to_followers(*ticket.lead, listing, aliased);
+  if (listing && ticket.fill && !aliased) store_listing(ctx, mount, target, *ticket.fill, **listing, ticket.fill_kind);
+  return listing;
+}
+
+std::vector<DirectoryListing> FillCoordinator::read_dirs_below(const Context& ctx, MountState& mount, PathView dir,
+                                                               const ListingRange& range) {
+  std::optional<ReadStart> fill;
+  if (mount.serves(dir)) fill = begin_fill(mount.cache_path(dir), ctx.deadline);
+  const Result<DirectRead> direct_read = begin_direct_read(ctx.deadline);
+  if (!direct_read) return {};
+  RAGFS_PAUSE_POINT("walk.before_backend_list");
+  FlaggedResult<std::vector<DirectoryListing>> listings = mount.backend().read_dirs_below(ctx, dir, range);
+  RAGFS_PAUSE_POINT("walk.after_backend_list");
+  if (!listings) return {};
+  if (flags_of(listings).aliased) fill.reset();
+  for (DirectoryListing& listing : *listings) {
+    normalize_listing(listing.entries);
+    if (fill && mount.serves(listing.path) && !has_aliased_entry(listing.entries)) {
+      store_listing(ctx, mount, mount.cache_path(listing.path), *fill, listing.entries);
+    }
+  }
+  return *std::move(listings);
+}
+
+Result<FileContent> FillCoordinator::read_caching_absence(const Context& ctx, const CachePath& target, int64_t ttl_ms,
+                                                          const std::function<Result<FileContent>()>& read_backend) {
+  const ReadStart fill = begin_fill(target, ctx.deadline);
+  Result<FileContent> result = read_backend();
+  const bool absent = !result && result.error().code == ErrorCode::not_found;
+  if (absent && !flags_of(result).aliased) store_absence(target, fill, ttl_ms);
+  return result;
+}
+
+bool FillCoordinator::renew(const Context& ctx, MountState& mount, const CachePath& target, const CacheHit& entry,
+                            uint64_t version_hash, ReadStart fill) {
+  const EnvelopeInfo& info = entry.envelope.info;
+  const bool same = version_hash == hash64(info.version);
+  RAGFS_PAUSE_POINT("revalidate.version_read");
+  if (!same || (is_racy(info) && !mount.backend().proves_content(info.version, entry.envelope.payload))) {
+    counters_.add(CacheCounter::revalidate_failed);
+    return false;
+  }
+  counters_.add(CacheCounter::revalidated);
+  if (fill.stamp.epoch == 0) return true;  // the next read would have to revalidate the new entry too
+  // A put would write the file to the cache disk again. In a shared provider, it also saves other nodes the check.
+  const ProviderCapabilities& provider = tiers_.provider().capabilities();
+  if (provider.by_hash && provider.outlives_process &&
+      target.confirmations->add(target, ObjectKind::file, hash64(info.version), fill) !=
+          Confirmations::Added::no_space) {
+    return true;
+  }
+  store(target, ObjectKind::file, fill, entry.meta(), entry.envelope.payload,
+        {.preferred = mount.policy().cache_policy(target.path, CacheOp::read, ctx).preferred}, ctx.deadline);
+  return true;
+}
+
+// --- Storing ---
+
+void FillCoordinator::store_listing(const Context& ctx, const MountState& mount, const CachePath& target,
+                                    const ReadStart& fill, const std::vector<FileInfo>& entries, FillKind fill_kind) {
+  const CacheDecision policy = mount.policy().cache_policy(target.path, CacheOp::list, ctx);
+  const std::string packed = pack_listing(entries);
+  if (!policy.may_fill || packed.size() > policy.max_bytes) return;
+  FileMeta meta;
+  if (mount.backend().traits().recursive_listing && fill.stamp.epoch != 0)
+    meta.version = ListingVersion(entries).text();
+  store(target, ObjectKind::listing, fill, meta, packed,
+        {.preferred = policy.preferred, .prefetched = fill_kind == FillKind::speculative}, ctx.deadline);
+}
+
+void FillCoordinator::store(const CachePath& at, ObjectKind kind, const ReadStart& fill, const FileMeta& meta,
+                            std::string_view payload, PutOptions options, Deadline deadline) {
+  if (fill.stamp.epoch == 0) {
+    if (meta.version.empty()) return;  // neither the view nor the backend could ever confirm the entry
+  } else if (at.check_entry(kind, fill.stamp) >= Freshness::changed) {
+    // A large directory with busy subdirectories would otherwise never be stored.
+    const bool is_useful = kind == ObjectKind::listing && may_pass_recheck(at, fill.stamp);
+    if (!is_useful) return counters_.add(CacheCounter::inflight_fill_aborted_by_mutation);
+  }
+  if (at.scanner != nullptr) at.scanner->report(at.path, kind, ScanListener::Event::stored);
+  RAGFS_PAUSE_POINT("fill.before_put");
+  EnvelopeInfo info = describe_entry(at, kind, meta, fill, clock_);
+  if (kind == ObjectKind::file && payload.empty() && meta.size != 0) info.part = FilePart::attributes;
+  const std::string header = encode_envelope(info, payload);
+  options.ttl_ms = clock_.ttl_ms();
+  const CacheKey key = tiers_.key(at, kind);
+  tiers_.put_near(fill.stamp, key, {header, payload}, options);
+  // The put is optional. If the lookup has just timed out, the reader should not wait for a second timeout. The next
+  // successful provider call, such as another lookup, clears this flag.
+  if (tiers_.provider().last_call_failed()) return counters_.add(CacheCounter::fill_failed);
+  const Result<void> stored = tiers_.provider().put(key, {header, payload}, options, deadline);
+  counters_.add(stored ? CacheCounter::fill : CacheCounter::fill_failed);
+}
+
+void FillCoordinator::restamp_listing(const Context& ctx, const MountState& mount, const CachePath& target, Stamp stamp,
+                                      const CacheHit& listing) {
+  store(target, ObjectKind::listing, {stamp, listing.envelope.info.filled_at_ns}, listing.meta(),
+        listing.envelope.payload, {.preferred = mount.policy().cache_policy(target.path, CacheOp::list, ctx).preferred},
+        ctx.deadline);
+}
+
+void FillCoordinator::store_absence(const CachePath& at, const ReadStart& fill, int64_t ttl_ms) {
+  if (at.check_path(fill.stamp) != Freshness::valid) return;
+  RAGFS_PAUSE_POINT("negative.before_insert");
+  negatives_.insert(at.absence_id(), fill.stamp, ttl_ms * kNsPerMs - clock_.age_ns(fill.time_ns));
+}
+
+}  // namespace ragfs

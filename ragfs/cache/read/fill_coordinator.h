@@ -1,0 +1,134 @@
+// FillCoordinator: reads from a backend after a miss and stores the result. A fill has three steps:
+//
+//   1. Take a stamp from the view of the invalidation log.
+//   2. Join another caller's read of the same path (single-flight), or read the backend. A read may be joined only if
+//      an entry with its stamp would be valid.
+//   3. Store the result with the stamp of step 1, unless a mutation has intervened. A mutation that races with the put
+//      is harmless, because its commit has a higher position than the stamp.
+//
+// Without a current view, the stamp is empty and never valid. Files are then stored for revalidation, but listings and
+// negative entries are not.
+//
+// A "direct read" is a backend read outside single-flight. It is used, for example, while a mutation of the path is
+// running, without a current view, or if the table of flights is full.
+// Bounds: at most `max_direct_reads` direct reads run at a time.
+// Thread-safety: all methods may be called from any thread.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <optional>
+#include <utility>
+#include <vector>
+
+#include "ragfs/cache/coherence/cache_hit.h"
+#include "ragfs/cache/coherence/cache_tiers.h"
+#include "ragfs/cache/coherence/confirmations.h"
+#include "ragfs/cache/coherence/domain_clock.h"
+#include "ragfs/cache/coherence/single_flight.h"
+#include "ragfs/cache/coherence_config.h"
+#include "ragfs/cache/read/listing_recheck.h"
+#include "ragfs/cache/stats/cache_counters.h"
+#include "ragfs/cache/tiers/negative_cache.h"
+#include "ragfs/file_system.h"
+
+namespace ragfs {
+
+using SharedListing = std::shared_ptr<const std::vector<FileInfo>>;
+
+// Removes RAGFS's own lock files, so that locking does not invalidate listings, and sorts the entries.
+void normalize_listing(std::vector<FileInfo>& entries);
+
+enum class FillKind : uint8_t {
+  ordinary,
+  speculative,  // the entry must not evict entries that have been used
+};
+
+struct Prefetched {
+  uint64_t bytes = 0;
+  bool filled = false;  // by this call; false if it joined another read
+};
+
+class FillCoordinator {
+ public:
+  FillCoordinator(const CoherenceConfig& config, const DomainClock& clock, CacheTiers& tiers, NegativeCache& negatives,
+                  CacheCounters& counters);
+
+  // Only reads of equal ranges share a flight. A range has no expected version, and begins at a block. It is stored if
+  // it is a whole small file, or a part of a file that is cached in blocks. Errors: timeout, the backend's.
+  Result<FileContent> read_file(const Context& ctx, MountState& mount, const CachePath& target,
+                                const ReadRange& range = {});
+  Result<SharedListing> read_dir(const Context& ctx, MountState& mount, const CachePath& target);
+  // read_dir() in order to find `descendant`, whose limit on the age of a flight applies.
+  // Errors: as read_dir(); not_supported if the listing is aliased; too_large (`max_entries`).
+  Result<SharedListing> read_ancestor(const Context& ctx, MountState& mount, const CachePath& target,
+                                      PathView descendant, size_t max_entries);
+  // See listing_recheck.h. A result saves read_dir().
+  std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountState& mount, const CachePath& target,
+                                                  size_t max_stats = SIZE_MAX, size_t max_entries = SIZE_MAX) {
+    return ragfs::recheck_listing(ctx, mount, tiers_, target, max_stats, max_entries);
+  }
+  // Like read_file() or read_dir(), for a caller that does not need the data.
+  Result<Prefetched> prefetch(const Context& ctx, MountState& mount, const CachePath& target, ObjectKind kind,
+                              FillKind fill_kind = FillKind::ordinary);
+  // FileSystem::read_dirs_below() as one fill. Empty after an error.
+  std::vector<DirectoryListing> read_dirs_below(const Context& ctx, MountState& mount, PathView dir,
+                                                const ListingRange& range);
+  // Calls `read_backend` and stores only a not_found, for `ttl_ms`.
+  Result<FileContent> read_caching_absence(const Context& ctx, const CachePath& target, int64_t ttl_ms,
+                                           const std::function<Result<FileContent>()>& read_backend);
+  // Completes a revalidation: a backend read that began at `fill` has found the version with `version_hash`, or none
+  // if that is 0. Returns true if that confirms the file `entry`, which then takes the stamp and the age of `fill`.
+  bool renew(const Context& ctx, MountState& mount, const CachePath& target, const CacheHit& entry,
+             uint64_t version_hash, ReadStart fill);
+
+  const InflightTable<FileContent>& file_flights() const { return file_flights_; }
+  const InflightTable<SharedListing>& listing_flights() const { return listing_flights_; }
+
+  // Step 1 of a fill.
+  ReadStart begin_fill(const CachePath& at, Deadline deadline) const;
+  // Step 3 of a fill, if the policy admits the listing. `entries` must be normalized.
+  void store_listing(const Context& ctx, const MountState& mount, const CachePath& target, const ReadStart& fill,
+                     const std::vector<FileInfo>& entries, FillKind fill_kind = FillKind::ordinary);
+  // Stores `listing` again with its old age. The caller knows that it includes every commit up to `stamp`.
+  void restamp_listing(const Context& ctx, const MountState& mount, const CachePath& target, Stamp stamp,
+                       const CacheHit& listing);
+
+ private:
+  struct ReleaseDirectRead {
+    void operator()(FillCoordinator* coordinator) const;
+  };
+  using DirectRead = std::unique_ptr<FillCoordinator, ReleaseDirectRead>;
+  template <typename T>
+  struct FlightTicket;
+
+  // Steps 1 and 2, up to the backend read. A follower waits here, and its ticket holds the leader's result. Otherwise
+  // the ticket permits a read, as a leader or directly, or holds a timeout. `range_hash` identifies a file's range or a
+  // listing's limit, and is 0 for the whole object.
+  template <typename T>
+  FlightTicket<T> admit(const Context& ctx, const MountState& mount, const CachePath& target, ObjectKind kind,
+                        InflightTable<T>& flights, int64_t max_flight_age_ns = INT64_MAX, uint64_t range_hash = 0);
+  // Waits for one of the `max_direct_reads` permits, which the result holds. Errors: timeout.
+  Result<DirectRead> begin_direct_read(Deadline deadline);
+  Result<FileContent> load_file(const Context& ctx, MountState& mount, const CachePath& target,
+                                FlightTicket<FileContent>& ticket, const ReadRange& range = {});
+  Result<SharedListing> load_listing(const Context& ctx, MountState& mount, const CachePath& target,
+                                     FlightTicket<SharedListing>& ticket, const ReadDirOptions& options = {});
+  void store(const CachePath& at, ObjectKind kind, const ReadStart& fill, const FileMeta& meta,
+             std::string_view payload, PutOptions options, Deadline deadline);
+  void store_absence(const CachePath& at, const ReadStart& fill, int64_t ttl_ms);
+
+  const CoherenceConfig& config_;
+  const DomainClock& clock_;
+  CacheTiers& tiers_;
+  NegativeCache& negatives_;
+  CacheCounters& counters_;
+
+  InflightTable<FileContent> file_flights_;
+  InflightTable<SharedListing> listing_flights_;
+  Mutex direct_mutex_;
+  CondVar direct_read_ended_;
+  size_t direct_reads_ RAGFS_GUARDED_BY(direct_mutex_) = 0;
+};
+
+}  // namespace ragfs

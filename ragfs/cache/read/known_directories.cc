@@ -1,0 +1,130 @@
+#include "ragfs/cache/read/known_directories.h"
+
+#include "ragfs/base/hash.h"
+#include "ragfs/fs/names.h"
+
+namespace ragfs {
+namespace {
+
+// The directories of such a backend have constant attributes, but vanish with their last entry.
+bool needs_known_paths(const FileSystemTraits& traits) {
+  return traits.implicit_directories && traits.recursive_listing && !traits.directory_times && !traits.symlinks;
+}
+
+}  // namespace
+
+KnownDirectories::KnownDirectories(const MountState& mount, const DomainClock& clock, bool has_markers)
+    : mount_(mount),
+      clock_(clock),
+      needs_known_paths_(needs_known_paths(mount.backend().traits())),
+      has_stable_directories_(mount.backend().traits().stable_directories),
+      has_markers_(has_markers) {}
+
+KnownDirectories::Shard& KnownDirectories::shard_of(PathView path) { return shards_[hash64(path.text(), 0) % kShards]; }
+
+bool KnownDirectories::is_valid(PathView path, const Entry& entry) const {
+  const CachePath directory = mount_.cache_path(path);
+  if (clock_.ttl_ms() != 0 && clock_.has_age(entry.time_ns, clock_.ttl_ms() * kNsPerMs)) return false;
+  return directory.is_current() && directory.check_entry(ObjectKind::file, entry.stamp) == Freshness::valid &&
+         (has_stable_directories_ ||
+          mount_.cache_path(entry.known_path).check_path(entry.known_path_stamp) == Freshness::valid) &&
+         mount_.ages().classify(path, entry.time_ns) != EntryAge::due;
+}
+
+std::optional<KnownDirectories::Entry> KnownDirectories::from_scan(PathView path, const Entry* old) const {
+  const CachePath directory = mount_.cache_path(path);
+  const std::optional<ReadStart> scan =
+      directory.confirmations->find(directory, ObjectKind::subtree, Confirmations::kIsDirectory);
+  if (!scan) return std::nullopt;
+  Entry entry{kDefaultDirMode, 0, 0, scan->stamp, scan->time_ns, Path(path), scan->stamp};
+  // Another program may have removed a known path from before the scan.
+  if (old != nullptr && old->known_path_stamp.epoch == scan->stamp.epoch &&
+      old->known_path_stamp.position > scan->stamp.position) {
+    entry.known_path = old->known_path;
+    entry.known_path_stamp = old->known_path_stamp;
+  }
+  return is_valid(path, entry) ? std::optional(std::move(entry)) : std::nullopt;
+}
+
+std::optional<KnownDirectories::Found> KnownDirectories::look_up(PathView path) {
+  if (!is_enabled()) return std::nullopt;
+  Shard& shard = shard_of(path);
+  const MutexLock lock(shard.mutex);
+  const auto found = shard.entries.find(path.text());
+  const Entry* const stored = found == shard.entries.end() || found->second.is_hint ? nullptr : &found->second;
+  std::optional<Entry> scanned;
+  if (stored == nullptr || !is_valid(path, *stored)) {
+    scanned = from_scan(path, stored);
+    if (!scanned) return std::nullopt;
+  }
+  const Entry& entry = scanned ? *scanned : *stored;
+  FileInfo info{.name = std::string(path.is_root() ? "/" : path.name()),
+                .size = entry.size,
+                .mode = entry.mode,
+                .mtime_ns = entry.mtime_ns,
+                .kind = FileKind::directory};
+  return Found{std::move(info), mount_.ages().is_recent(entry.time_ns) ? EntryAge::recent : EntryAge::old};
+}
+
+std::optional<FileInfo> KnownDirectories::find(PathView path) {
+  std::optional<Found> found = look_up(path);
+  if (!found) return std::nullopt;
+  if (found->age == EntryAge::old) mount_.check_later(path, ObjectKind::subtree);
+  return std::move(found->info);
+}
+
+EntryAge KnownDirectories::age_of(PathView path) {
+  const std::optional<Found> found = look_up(path);
+  return found ? found->age : EntryAge::due;
+}
+
+bool KnownDirectories::is_expected(PathView path) {
+  Shard& shard = shard_of(path);
+  const MutexLock lock(shard.mutex);
+  const auto found = shard.entries.find(path.text());
+  return found != shard.entries.end() && mount_.ages().is_recent(found->second.time_ns) &&
+         is_valid(path, found->second);
+}
+
+void KnownDirectories::add(PathView path, const FileInfo& info, Stamp stamp, int64_t time_ns) {
+  if (!is_enabled() || stamp.epoch == 0 || (path.is_root() && !includes_root()) || !mount_.serves(path)) return;
+  mount_.report_cached(path, ObjectKind::subtree);
+  Shard& shard = shard_of(path);
+  const MutexLock lock(shard.mutex);
+  if (shard.entries.size() >= kMaxEntriesPerShard) shard.entries.clear();
+  shard.entries.insert_or_assign(std::string(path.text()),
+                                 Entry{info.mode, info.mtime_ns, info.size, stamp, time_ns, Path(path), stamp});
+}
+
+void KnownDirectories::on_written(PathView path, Stamp commit, int64_t began_ns) {
+  if (!needs_known_paths_ || path.is_root() || !mount_.serves(path)) return;
+  for (PathView dir = path.parent(); !dir.is_root(); dir = dir.parent()) {
+    Shard& shard = shard_of(dir);
+    const MutexLock lock(shard.mutex);
+    const auto found = shard.entries.find(dir.text());
+    if (found == shard.entries.end()) continue;
+    found->second.known_path = Path(path);
+    found->second.known_path_stamp = commit;
+    // After a mark, such as that of a path lock's lease, the write shows that its parent is still a directory.
+    if (dir == path.parent() && found->second.stamp.epoch == commit.epoch &&
+        mount_.cache_path(dir).check_entry(ObjectKind::file, found->second.stamp) == Freshness::revalidate) {
+      found->second.stamp = commit;
+    }
+  }
+  const PathView parent = path.parent();
+  if (parent.is_root() || !mount_.serves(parent) || !mount_.cache_path(parent).is_current()) return;
+  if (is_lock_file_name(path.name()) || is_expected(parent)) return;  // the backend does not check a lock's parent
+  Shard& shard = shard_of(parent);
+  const MutexLock lock(shard.mutex);
+  if (shard.entries.size() >= kMaxEntriesPerShard) shard.entries.clear();
+  shard.entries.insert_or_assign(std::string(parent.text()),
+                                 Entry{kDefaultDirMode, 0, 0, commit, began_ns, Path(path), commit, /*is_hint=*/true});
+}
+
+void KnownDirectories::on_mkdir(PathView path, Stamp commit, int64_t began_ns) {
+  if (!has_markers_) return;
+  add(path, FileInfo{.name = {}, .mode = kDefaultDirMode}, commit, began_ns);
+  on_written(path, commit, began_ns);
+}
+
+}  // namespace ragfs

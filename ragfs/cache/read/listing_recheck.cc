@@ -1,0 +1,100 @@
+#include "ragfs/cache/read/listing_recheck.h"
+
+#include <algorithm>
+
+#include "ragfs/base/hash.h"
+#include "ragfs/cache/coherence/cache_hit.h"
+#include "ragfs/cache/coherence/validation.h"
+#include "ragfs/cache/format/listing_codec.h"
+
+namespace ragfs {
+namespace {
+
+constexpr size_t kEntriesPerRecheckStat = 500;  // listing this many entries costs about as much as one stat
+
+std::optional<ListingHistory::Children> children_changed_since(const CachePath& dir, Stamp stamp) {
+  const ObjectId listing = dir.backend->object_id(dir.path, ObjectKind::listing);
+  // The root's subtree also stands for the marks that raise a floor.
+  std::vector<ObjectId> enclosing;
+  for (PathView at = dir.path;; at = at.parent()) {
+    enclosing.push_back(dir.backend->object_id(at, ObjectKind::subtree));
+    if (at.is_root()) break;
+  }
+  return dir.view().listing_history().changed_children(listing, enclosing, stamp.epoch, stamp.position);
+}
+
+// Does not validate the entry. A remote provider is not asked, because every miss would pay for a second round trip.
+std::optional<CacheHit> listing_in_memory(CacheTiers& tiers, const CachePath& dir) {
+  if (!tiers.has_memory_tier()) return std::nullopt;
+  const uint64_t key_hash = tiers.key_hash(dir, ObjectKind::listing);
+  Bytes object = tiers.near() != nullptr ? tiers.near()->get_by_hash(key_hash) : tiers.provider().get_by_hash(key_hash);
+  const std::optional<DecodedEnvelope> entry = decode_envelope(object.view(), /*verify_checksum=*/true);
+  if (!entry || entry->info.kind != ObjectKind::listing) return std::nullopt;
+  if (entry->info.identity_hash != dir.backend->identity_hash || entry->info.path != dir.path.text())
+    return std::nullopt;
+  return CacheHit{std::move(object), *entry};
+}
+
+// The subdirectories that may have disappeared. Returns nullopt unless `listing` shows all `children` as directories.
+std::optional<std::vector<Path>> subdirectories_in_doubt(const CachePath& dir, const ListingView& listing,
+                                                         ListingHistory::Children children) {
+  std::vector<Path> in_doubt;
+  for (size_t i = 0; i < listing.size() && !children.empty(); ++i) {
+    const PackedEntry entry = listing.packed_entry(i);
+    if (entry.kind != FileKind::directory) break;  // directories are sorted first
+    Result<Path> path = Path::join(dir.path, entry.name);
+    if (!path) continue;
+    const auto child = children.extract(dir.backend->object_id(*path, ObjectKind::listing));
+    if (child && child.mapped() == ChainMarker::child_may_change) in_doubt.push_back(*std::move(path));
+  }
+  if (!children.empty()) return std::nullopt;
+  return in_doubt;
+}
+
+bool are_still_directories(const Context& ctx, FileSystem& backend, const std::vector<Path>& paths) {
+  if (paths.empty()) return true;
+  const auto is_directory = [](const Result<FileInfo>& info) { return info && info->is_dir() && !info->aliased; };
+  return std::ranges::all_of(backend.stat_many(ctx, std::vector<PathView>(paths.begin(), paths.end())), is_directory);
+}
+
+}  // namespace
+
+bool may_pass_recheck(const CachePath& dir, Stamp stamp) { return children_changed_since(dir, stamp).has_value(); }
+
+std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountState& mount, CacheTiers& tiers,
+                                                const CachePath& dir, size_t max_stats, size_t max_entries) {
+  if (!mount.backend().traits().prefix_directories || ctx.bypass.cache || !mount.serves(dir.path)) return std::nullopt;
+  const std::optional<CacheHit> cached = listing_in_memory(tiers, dir);
+  if (!cached || !dir.make_current(ctx.deadline)) return std::nullopt;
+  EnvelopeInfo info = cached->envelope.info;
+  const std::optional<ListingView> listing = ListingView::parse(cached->envelope.payload);
+  // An empty directory may have disappeared with a lock file.
+  if (!listing || listing->size() == 0 || listing->size() > max_entries) return std::nullopt;
+
+  // A scan or an earlier recheck may have covered some of the mutations.
+  const std::optional<ReadStart> confirmed = dir.confirmations->find_for(dir, cached->envelope);
+  if (confirmed && (confirmed->stamp.epoch != info.epoch || confirmed->stamp.position >= info.stamp)) {
+    info.epoch = confirmed->stamp.epoch;
+    info.stamp = confirmed->stamp.position;
+    // A background check may have stored the same listing again since then.
+    info.filled_at_ns = std::max(info.filled_at_ns, confirmed->time_ns);
+  }
+  const Validity by_age = validate_entry(dir, info, Freshness::valid, Freshness::valid);
+  if (!is_servable(by_age)) return std::nullopt;
+
+  const Stamp now = dir.view().now();  // as in a fill, before the history and the backend are read
+  std::optional<ListingHistory::Children> children = children_changed_since(dir, stamp_of(info));
+  if (!children || now.epoch != info.epoch) return std::nullopt;
+  const std::optional<std::vector<Path>> in_doubt = subdirectories_in_doubt(dir, *listing, *std::move(children));
+  if (!in_doubt || in_doubt->size() > std::min(max_stats, listing->size() / kEntriesPerRecheckStat))
+    return std::nullopt;
+  if (!are_still_directories(ctx, mount.backend(), *in_doubt)) return std::nullopt;
+
+  // A confirmation saves storing megabytes again.
+  (void)dir.confirmations->add(dir, ObjectKind::listing, hash64(info.version), {now, info.filled_at_ns});
+  if (by_age == Validity::old) mount.check_later(dir.path, ObjectKind::listing);
+  return RecheckedListing{
+      .entries = listing->entries(), .listed_at_ns = info.filled_at_ns, .waited = !in_doubt->empty()};
+}
+
+}  // namespace ragfs

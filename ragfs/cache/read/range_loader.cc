@@ -1,0 +1,83 @@
+#include "ragfs/cache/read/range_loader.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "ragfs/base/hash.h"
+#include "ragfs/cache/blocks/block_reader.h"
+
+namespace ragfs {
+namespace {
+
+constexpr uint64_t kMaxRangeFillBytes = 1 << 20;  // a range miss reads at most this much more than was requested
+
+// The key of the hint that a range of this file cannot fill the cache.
+uint64_t unfillable_hint(const CachePath& target) { return mix64(target.absence_id() + kMaxRangeFillBytes); }
+
+}  // namespace
+
+// Asking for the size first would cost a request, so a range is extended to cover any small file, and to whole blocks.
+// The result may end before `range` does: the rest is read in parallel once the version is known.
+std::optional<ReadRange> RangeLoader::range_to_fill(const Context& ctx, const CachePath& target,
+                                                    const ReadRange& range) {
+  constexpr uint64_t kMaxBytes = uint64_t{1} << 62;  // no file is larger, and sums cannot overflow
+  const BlockConfig& blocks = mount_.blocks();
+  const std::optional<ReadRange> unchanged = range.is_whole() ? std::optional(ReadRange()) : std::nullopt;
+  if (ctx.bypass.cache || (range.is_whole() && !blocks.enabled())) return unchanged;
+  const CacheDecision policy = mount_.policy().cache_policy(target.path, CacheOp::read, ctx);
+  if (!policy.may_fill || range.offset >= kMaxBytes || hints_.get(unfillable_hint(target)) != 0) return unchanged;
+
+  const uint64_t small_bytes = std::min(kMaxRangeFillBytes, policy.max_bytes);
+  const CachedStat listed = target.path.is_root() ? std::nullopt : ancestors_.try_stat(target.path);
+  const bool is_listed = listed && *listed;
+  const bool is_large = is_listed && (*listed)->size > small_bytes;
+  const bool may_be_small = !is_large && range.offset < small_bytes;
+  Extent extent{range.offset, range.size == 0 ? kMaxBytes : range.offset + std::min(range.size, kMaxBytes)};
+  if (may_be_small) extent = {0, std::max(extent.end, small_bytes)};
+  if (!blocks.enabled()) {
+    if (!may_be_small) return std::nullopt;
+    return ReadRange{.size = extent.end >= kMaxBytes ? 0 : extent.end};
+  }
+  // A whole read can join a prefetch. It also saves a request for an empty object, of which S3 sends no range.
+  if (may_be_small && (is_listed || range.is_whole())) return ReadRange();
+  extent = extent.aligned(blocks.block_bytes);
+  const uint64_t max_bytes = std::max(blocks.first_request_bytes(), policy.max_bytes);
+  return ReadRange{.offset = extent.begin, .size = std::min(extent.size(), max_bytes)};
+}
+
+Result<FileContent> RangeLoader::load(const Context& ctx, const CachePath& target, const ReadRange& range) {
+  // One request always yields one version, so this is also the way to read a file that keeps changing.
+  const auto read_exactly = [&] { return mount_.backend().read_range(ctx, target.path, range); };
+  const std::optional<ReadRange> filled = range_to_fill(ctx, target, range);
+  if (!filled) return read_exactly();
+  Result<FileContent> content = fills_.read_file(ctx, mount_, target, *filled);
+  const bool is_missing = !content && content.error().code == ErrorCode::not_found;
+  if (is_missing && !ctx.bypass.cache) ancestors_.on_not_found(ctx, target);
+  // A flight may be older than an outside change that the caller knows of.
+  if (content && !check_expected_version(target.path, range, content->meta.version)) return read_exactly();
+  if (range.is_whole() && filled->is_whole()) return content;
+
+  // A local file that grows all the time, such as a log, has no snapshot of that length.
+  if (!content && content.error().code == ErrorCode::io && !is_remote(mount_.backend().traits())) {
+    if (!mount_.blocks().enabled()) hints_.set(unfillable_hint(target), 1);
+    return read_exactly();
+  }
+  if (!content) return content;
+  const uint64_t filled_bytes = content->data.size();
+  content->data = content->data.slice(range.offset - filled->offset, range.size == 0 ? SIZE_MAX : range.size);
+  if (FileBlocks::applies_to(mount_, content->meta)) {
+    Result<BlockRead> rest = blocks_.read(ctx, target, range, *std::move(content));
+    if (rest) return std::move(rest->content);
+    if (rest.error().code == ErrorCode::stale_handle) return read_exactly();
+    return std::unexpected(std::move(rest.error()));
+  }
+  const uint64_t small_bytes = std::min(kMaxRangeFillBytes, mount_.policy().config().max_file_size_bytes);
+  if (content->meta.size > small_bytes || !content->meta.cacheable) hints_.set(unfillable_hint(target), 1);
+  const bool is_at_end = filled->offset + filled_bytes >= content->meta.size;
+  if (!is_at_end && (range.size == 0 || content->data.size() < range.size)) return read_exactly();
+  // A few bytes must not keep the whole buffer alive.
+  if (content->data.size() < filled_bytes / 2) content->data = Bytes::copy(content->data.view());
+  return content;
+}
+
+}  // namespace ragfs

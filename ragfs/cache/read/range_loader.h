@@ -1,0 +1,36 @@
+// RangeLoader: reads a range of a file from the backend after a miss. It extends the request so that the result can be
+// cached: to all of a small file, or to whole blocks of a large one.
+//
+// Thread-safety: all methods may be called from any thread.
+#pragma once
+
+#include <optional>
+
+#include "ragfs/cache/read/ancestor_listings.h"
+
+namespace ragfs {
+
+class BlockReader;
+
+class RangeLoader {
+ public:
+  // The arguments must outlive this object.
+  RangeLoader(MountState& mount, FillCoordinator& fills, PathHints& hints, AncestorListings& ancestors,
+              BlockReader& blocks)
+      : mount_(mount), fills_(fills), hints_(hints), ancestors_(ancestors), blocks_(blocks) {}
+
+  // Returns exactly `range`, and fills the cache. Errors: those of FileSystem::read_range().
+  Result<FileContent> load(const Context& ctx, const CachePath& target, const ReadRange& range);
+
+ private:
+  // The first request of load(); nullopt if nothing could be stored.
+  std::optional<ReadRange> range_to_fill(const Context& ctx, const CachePath& target, const ReadRange& range);
+
+  MountState& mount_;
+  FillCoordinator& fills_;
+  PathHints& hints_;
+  AncestorListings& ancestors_;
+  BlockReader& blocks_;
+};
+
+}  // namespace ragfs

@@ -1,0 +1,22 @@
+#include "ragfs/cache/read/read_executor.h"
+
+#include <algorithm>
+
+#include "ragfs/cache/mount_state.h"
+
+namespace ragfs {
+
+// Only an object store (the trait recursive_listing) gets more than width_ reads. A database has a fixed pool of
+// connections, so more threads would only wait for it.
+void ReadExecutor::for_each_read(const MountState& mount, size_t count, const std::function<void(size_t)>& work) {
+  if (count <= width_ || !mount.backend().traits().recursive_listing) return loop_.for_each(count, width_, work);
+  // Runs latency / kIntervalNs reads at once, so that one completes per interval. The latency is the 10th percentile,
+  // which excludes the queueing that these reads cause.
+  constexpr uint64_t kIntervalNs = 250'000;
+  LatencySnapshot latency = mount.read_latency().snapshot();
+  if (latency.count == 0) latency = mount.list_latency().snapshot();
+  const size_t width = std::clamp<size_t>(latency.quantile_ns(0.1) / kIntervalNs, width_, width_ * kMaxWidening);
+  loop_.for_each(count, width, work);
+}
+
+}  // namespace ragfs

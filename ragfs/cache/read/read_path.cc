@@ -1,0 +1,414 @@
+#include "ragfs/cache/read/read_path.h"
+
+#include <string>
+#include <utility>
+
+#include "ragfs/base/hash.h"
+#include "ragfs/base/result_macros.h"
+#include "ragfs/cache/blocks/block_reader.h"
+#include "ragfs/cache/format/listing_codec.h"
+#include "ragfs/cache/prefetch/read_ahead.h"
+#include "ragfs/cache/scan/verifier.h"
+#include "ragfs/coordination/rules.h"
+#include "ragfs/fs/names.h"
+
+namespace ragfs {
+namespace {
+
+constexpr int64_t kResponseTimeoutMs = 5'000;
+
+Bytes slice_to_range(Bytes file, uint64_t offset, uint64_t size) {
+  return std::move(file).slice(offset, size == 0 ? SIZE_MAX : size);
+}
+
+// A caller may know of an outside change that the entry lacks, so only the backend can reject its expected version.
+bool has_expected_version(const CacheHit& entry, const ReadRange& range) {
+  return range.expected_version.empty() || range.expected_version == entry.envelope.info.version;
+}
+
+}  // namespace
+
+// --- Files ---
+
+Result<Bytes> ReadPath::read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
+  if (std::optional<Bytes> data = try_read(ctx, path, offset, size)) return *std::move(data);
+  RAGFS_ASSIGN_OR_RETURN(FileContent content,
+                         read_blocking(ctx, path, {.offset = offset, .size = size, .data_only = true}));
+  return std::move(content.data);
+}
+
+Result<FileContent> ReadPath::read_range(const Context& ctx, PathView path, const ReadRange& range) {
+  if (!ctx.bypass.cache && mount_.may_hit(path)) {
+    std::optional<CacheHit> hit = try_find(mount_.cache_path(path), ObjectKind::file);
+    if (hit && has_expected_version(*hit, range) && !verifier_.defers_hit())
+      return serve(path, {std::move(hit)}, range);
+  }
+  return read_blocking(ctx, path, range);
+}
+
+std::optional<Bytes> ReadPath::try_read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
+  if (ctx.bypass.cache || !mount_.may_hit(path)) return std::nullopt;
+  std::optional<Bytes> data = try_payload(mount_.cache_path(path));
+  if (!data || verifier_.defers_hit()) return std::nullopt;  // the comparison of a sampled hit would block
+  if (offset != 0 || size != 0) data = slice_to_range(*std::move(data), offset, size);
+  count_hit(path, *data, /*waited=*/false, /*triggers_read_ahead=*/true);
+  return data;
+}
+
+Result<FileContent> ReadPath::read_blocking(const Context& ctx, PathView path, const ReadRange& range) {
+  const CachePath target = mount_.cache_path(path);
+  if (!mount_.serves(path)) return read_uncached(ctx, target, range);
+  if (ctx.bypass.cache) {
+    mount_.counters().add(CacheCounter::bypass);
+    return load_range(ctx, target, range);
+  }
+
+  RAGFS_ASSIGN_OR_RETURN(Found found, find_for_read(ctx, target, range));
+  if (found.entry && found.entry->has_content()) return serve(path, std::move(found), range);
+  if (found.entry) return read_blocks(ctx, target, found, range);
+  if (is_known_absent(ctx, target) || is_unlisted(ctx, target, found.waited))
+    return fail_at(ErrorCode::not_found, path);
+
+  count_miss(path, /*triggers_read_ahead=*/true);
+  return load_range(ctx, target, range);
+}
+
+// Reads a path whose content is not cached. Below `negative_only_prefixes`, "not found" is still cached.
+Result<FileContent> ReadPath::read_uncached(const Context& ctx, const CachePath& target, const ReadRange& range) {
+  mount_.counters().add(CacheCounter::bypass);
+  const auto read_backend = [&] { return mount_.backend().read_range(ctx, target.path, range); };
+  if (!mount_.policy().has_negative_only() || !mount_.uses_cache()) return read_backend();
+  const CacheDecision policy = mount_.policy().cache_policy(target.path, CacheOp::read, ctx);
+  if (policy.negative_ttl_ms == 0) return read_backend();
+  if (policy.may_hit && is_known_absent(ctx, target)) return fail_at(ErrorCode::not_found, target.path);
+  return fills_.read_caching_absence(ctx, target, policy.negative_ttl_ms, read_backend);
+}
+
+Result<ReadPath::Found> ReadPath::find_for_read(const Context& ctx, const CachePath& target, const ReadRange& range) {
+  if (reader_.is_certain_miss(target, ObjectKind::file)) return Found();
+  RAGFS_RETURN_IF_ERROR(check_responsive(ctx, target));
+  LookupResult lookup = reader_.lookup(target, ObjectKind::file, ctx.deadline);
+  // A caller that names the version of a large file has found it with an earlier read. Revalidating each further part
+  // would cost a mount without a log one request per part.
+  if (lookup.unconfirmed && !lookup.unconfirmed->has_content() && !range.expected_version.empty()) {
+    lookup.hit.swap(lookup.unconfirmed);
+  }
+  Found found = accept(ctx, target, std::move(lookup));
+  if (!found.entry) return found;
+  // A sample of the hits is compared with the backend.
+  if (!has_expected_version(*found.entry, range) || !verifier_.accepts_hit(ctx, target.path)) found.entry.reset();
+  return found;
+}
+
+FileContent ReadPath::serve(PathView path, Found found, const ReadRange& range) {
+  FileContent content;
+  if (!range.data_only) content.meta = found.entry->meta();
+  content.data = slice_to_range(std::move(*found.entry).payload(), range.offset, range.size);
+  count_hit(path, content.data, found.waited, /*triggers_read_ahead=*/true);
+  return content;
+}
+
+Result<FileContent> ReadPath::read_blocks(const Context& ctx, const CachePath& target, const Found& found,
+                                          const ReadRange& range) {
+  const auto load = [&] {
+    count_miss(target.path, /*triggers_read_ahead=*/false);
+    return load_range(ctx, target, range);
+  };
+  FileMeta meta = found.entry->meta();
+  if (!FileBlocks::applies_to(mount_, meta)) return load();  // the entry comes from a process with other settings
+
+  Result<BlockRead> read = blocks_.read(ctx, target, range, {.meta = std::move(meta)});
+  if (read) {
+    mount_.counters().add(found.waited || read->waited ? CacheCounter::file_miss : CacheCounter::file_hit);
+    return std::move(read->content);
+  }
+  const bool was_replaced = read.error().code == ErrorCode::stale_handle;
+  if (was_replaced && range.expected_version.empty()) return load();
+  mount_.counters().add(CacheCounter::file_miss);
+  return std::unexpected(std::move(read.error()));
+}
+
+Result<Bytes> ReadPath::load_file(const Context& ctx, const CachePath& target) {
+  RAGFS_ASSIGN_OR_RETURN(FileContent content, load_range(ctx, target, {}));
+  return std::move(content.data);
+}
+
+Result<FileContent> ReadPath::load_range(const Context& ctx, const CachePath& target, const ReadRange& range) {
+  const ReplyChecker::PendingRead pending = replies_.begin_read(ctx, target);
+  Result<FileContent> content = ranges_.load(ctx, target, range);
+  replies_.check_read(ctx, target, pending, content);
+  return content;
+}
+
+Result<void> ReadPath::check_responsive(const Context& ctx, const CachePath& target) {
+  if (!is_remote(mount_.backend().traits()) || ctx.bypass.cache || !mount_.serves(target.path)) return {};
+  if (target.make_current(ctx.deadline) || !mount_.identity()->coordinator->is_record_overdue()) return {};
+  Context bounded = ctx;
+  bounded.deadline = Deadline::earlier(ctx.deadline, Deadline::in_ms(kResponseTimeoutMs));
+  // Any answer is enough, but the root needs no request.
+  const auto version =
+      mount_.backend().version(bounded, target.path.is_root() ? PathView::from_normal("/probe") : target.path);
+  if (version || version.error().code != ErrorCode::timeout) return {};
+  if (!mount_.identity()->coordinator->is_record_overdue()) return {};  // it has arrived, so the backend is only slow
+  return fail(ErrorCode::timeout,
+              "the backend does not respond, so cached content cannot be confirmed: " + version.error().message);
+}
+
+// --- Lookups ---
+
+// Every memory hit runs this, and the compiler's inlining limits would leave several calls in it.
+[[gnu::flatten]] std::optional<Bytes> ReadPath::try_payload(const CachePath& target) {
+  Validity validity = Validity::valid;
+  std::optional<Bytes> payload = reader_.try_payload(target, ObjectKind::file, validity);
+  if (validity == Validity::old) mount_.check_later(target.path, ObjectKind::file);
+  return payload;
+}
+
+std::optional<CacheHit> ReadPath::try_find(const CachePath& target, ObjectKind kind) {
+  std::optional<CacheHit> hit = reader_.try_lookup(target, kind);
+  if (hit) mount_.on_served(target.path, *hit);
+  return hit;
+}
+
+ReadPath::Found ReadPath::find_file(const Context& ctx, const CachePath& target) {
+  if (reader_.is_certain_miss(target, ObjectKind::file)) return {};
+  Found found = find(ctx, target, ObjectKind::file);
+  if (found.entry && !found.entry->has_content()) found.entry.reset();
+  return found;
+}
+
+ReadPath::Found ReadPath::find(const Context& ctx, const CachePath& target, ObjectKind kind) {
+  return accept(ctx, target, reader_.lookup(target, kind, ctx.deadline));
+}
+
+ReadPath::Found ReadPath::accept(const Context& ctx, const CachePath& target, LookupResult lookup) {
+  if (lookup.unconfirmed) return revalidate(ctx, target, *std::move(lookup.unconfirmed));
+  if (lookup.hit) mount_.on_served(target.path, *lookup.hit);
+  return {std::move(lookup.hit), target.waited_for_lease()};
+}
+
+ReadPath::Found ReadPath::revalidate(const Context& ctx, const CachePath& target, CacheHit entry) {
+  if (!rule_enabled(Rule::kRevalidate)) return {std::move(entry)};
+  Found found{.waited = target.waited_for_lease()};
+  if (entry.envelope.info.kind != ObjectKind::file) return found;  // only a scan confirms a listing
+
+  bool is_current = false;
+  if (const std::optional<ListedVersion> listed = listed_version(ctx, target)) {
+    is_current = fills_.renew(ctx, mount_, target, entry, listed->version_hash, listed->start);
+  } else {
+    is_current = replies_.revalidate(ctx, target, entry).value_or(false);
+    found.waited = true;
+  }
+  if (is_current) found.entry = std::move(entry);
+  return found;
+}
+
+// A valid listing has the file's current version, because every mutation of the file invalidates the listing.
+std::optional<ReadPath::ListedVersion> ReadPath::listed_version(const Context& ctx, const CachePath& target) {
+  const PathView path = target.path;
+  // Fetching a listing from a remote provider may cost more than asking the backend for one version.
+  const bool is_cheap = mount_.backend().traits().listings_include_versions && reader_.has_memory_tier();
+  if (!is_cheap || path.is_root() || !mount_.serves(path.parent())) return std::nullopt;
+  if (!target.make_current(ctx.deadline)) return std::nullopt;
+  const std::optional<CacheHit> listing =
+      reader_.lookup(mount_.cache_path(path.parent()), ObjectKind::listing, ctx.deadline).hit;
+  if (!listing || listing->is_old()) return std::nullopt;
+  const CachedStat listed = stat_from_listing(path, *listing);
+  if (!listed || !*listed || (*listed)->kind != FileKind::file || (*listed)->version_hash == 0) return std::nullopt;
+  const ReadStart start{stamp_of(listing->envelope.info), listing->envelope.info.filled_at_ns};
+  // The file will take the listing's stamp, which is of no use if the file's own records are newer.
+  if (target.check_entry(ObjectKind::file, start.stamp) != Freshness::valid) return std::nullopt;
+  mount_.report_served_by_listing(path);
+  return ListedVersion{(*listed)->version_hash, start};
+}
+
+bool ReadPath::is_known_absent(const Context& ctx, const CachePath& target) {
+  if (!reader_.is_known_absent(target, ctx.deadline)) return false;
+  mount_.counters().add(target.waited_for_lease() ? CacheCounter::file_miss : CacheCounter::negative_hit);
+  return true;
+}
+
+bool ReadPath::is_unlisted(const Context& ctx, const CachePath& target, bool waited, CacheCounter miss) {
+  const Absence absence = ancestors_.find_absence(ctx, target);
+  if (absence == Absence::unproven) return false;
+  const bool is_hit = absence == Absence::cached && !waited && !target.waited_for_lease();
+  mount_.counters().add(is_hit ? CacheCounter::negative_hit : miss);
+  return true;
+}
+
+bool ReadPath::try_not_found(const Context& ctx, PathView path, ReadCall call) {
+  if (!may_answer_stat(ctx, path) || !ancestors_.try_not_found(mount_.cache_path(path))) return false;
+  mount_.counters().add(call == ReadCall::stat ? CacheCounter::stat_hit : CacheCounter::negative_hit);
+  return true;
+}
+
+void ReadPath::count_hit(PathView path, const Bytes& payload, bool waited, bool triggers_read_ahead) {
+  mount_.counters().add(waited ? CacheCounter::file_miss : CacheCounter::file_hit);
+  mount_.counters().add(CacheCounter::bytes_from_cache, payload.size());
+  mount_.track_read(path, ObjectKind::file);
+  if (read_ahead_ != nullptr) [[unlikely]]
+    read_ahead_->on_hit(path, payload, triggers_read_ahead);
+}
+
+void ReadPath::count_miss(PathView path, bool triggers_read_ahead) {
+  mount_.counters().add(CacheCounter::file_miss);
+  if (read_ahead_ != nullptr) [[unlikely]]
+    read_ahead_->on_miss(path, triggers_read_ahead);
+  mount_.track_read(path, ObjectKind::file);
+}
+
+// --- Listings ---
+
+Result<std::vector<FileInfo>> ReadPath::read_dir(const Context& ctx, PathView path, bool triggers_read_ahead,
+                                                 const ReadDirOptions& options) {
+  if (!mount_.serves(path)) {
+    mount_.counters().add(CacheCounter::bypass);
+    Result<std::vector<FileInfo>> entries = mount_.backend().read_dir(ctx, path, options);
+    if (entries) std::erase_if(*entries, [](const FileInfo& entry) { return is_lock_file_name(entry.name); });
+    return entries;
+  }
+  Result<SharedListing> listing = list(ctx, path);  // complete despite `options`, because other callers share it
+  if (!listing) return std::unexpected(std::move(listing.error()));
+  if (read_ahead_ != nullptr && triggers_read_ahead && !ctx.bypass.cache) {
+    read_ahead_->on_listing(path, *listing, options);
+  }
+  return **listing;
+}
+
+std::optional<std::vector<FileInfo>> ReadPath::try_read_dir(const Context& ctx, PathView path,
+                                                            const ReadDirOptions& options) {
+  if (ctx.bypass.cache || !mount_.serves(path)) return std::nullopt;
+  const std::optional<CacheHit> hit = try_find(mount_.cache_path(path), ObjectKind::listing);
+  if (!hit) return std::nullopt;
+  const std::optional<ListingView> view = ListingView::parse(hit->envelope.payload);
+  if (!view || view->size() > options.max_entries) return std::nullopt;
+  mount_.track_read(path, ObjectKind::listing);
+  count_listing_hit(path);
+  std::vector<FileInfo> entries = view->entries();
+  if (read_ahead_ != nullptr) {
+    read_ahead_->on_listing(path, std::make_shared<const std::vector<FileInfo>>(entries), options);
+  }
+  return entries;
+}
+
+Result<SharedListing> ReadPath::list(const Context& ctx, PathView path) {
+  const CachePath target = mount_.cache_path(path);
+  if (ctx.bypass.cache) {
+    mount_.counters().add(CacheCounter::bypass);
+    return replies_.read_dir(ctx, target);
+  }
+  RAGFS_RETURN_IF_ERROR(check_responsive(ctx, target));
+  mount_.track_read(path, ObjectKind::listing);
+  if (const Found found = find(ctx, target, ObjectKind::listing); found.entry) {
+    if (const auto view = ListingView::parse(found.entry->envelope.payload)) {
+      count_listing_hit(path, found.waited);
+      return std::make_shared<const std::vector<FileInfo>>(view->entries());
+    }
+  }
+  return load_listing(ctx, target);
+}
+
+Result<SharedListing> ReadPath::load_listing(const Context& ctx, const CachePath& target) {
+  if (is_unlisted(ctx, target, /*waited=*/false, CacheCounter::directory_miss)) {
+    return fail_at(ErrorCode::not_found, target.path);
+  }
+  if (std::optional<RecheckedListing> rechecked = fills_.recheck_listing(ctx, mount_, target)) {
+    count_listing_hit(target.path, rechecked->waited);
+    return std::make_shared<const std::vector<FileInfo>>(std::move(rechecked->entries));
+  }
+  mount_.counters().add(CacheCounter::directory_miss);
+  if (read_ahead_ != nullptr) read_ahead_->on_listing_miss(target.path);
+  Result<SharedListing> listing = replies_.read_dir(ctx, target);
+  if (!listing && listing.error().code == ErrorCode::not_found) ancestors_.on_not_found(ctx, target);
+  return listing;
+}
+
+void ReadPath::count_listing_hit(PathView path, bool waited) {
+  mount_.counters().add(waited ? CacheCounter::directory_miss : CacheCounter::directory_hit);
+  if (read_ahead_ != nullptr) read_ahead_->on_listing_hit(path);
+}
+
+// --- Stat ---
+
+FileInfo ReadPath::stat_from_file(PathView path, const CacheHit& file) {
+  const EnvelopeInfo& info = file.envelope.info;
+  return FileInfo{.name = std::string(path.name()),
+                  .size = info.size,
+                  .mode = info.mode,
+                  .mtime_ns = info.mtime_ns,
+                  .kind = FileKind::file,
+                  .version_hash = info.version.empty() ? 0 : hash64(info.version)};
+}
+
+ReadPath::FoundStat ReadPath::stat_from_cache(const Context& ctx, const CachePath& target) {
+  if (!may_answer_stat(ctx, target.path)) return {};
+  const Found file = find(ctx, target, ObjectKind::file);
+  if (file.entry) return {CachedStat(std::in_place, stat_from_file(target.path, *file.entry)), file.waited};
+  return {ancestors_.find(ctx, target), file.waited};
+}
+
+std::optional<FileInfo> ReadPath::try_stat(const Context& ctx, PathView path) {
+  if (!may_answer_stat(ctx, path)) return std::nullopt;
+  const std::optional<CacheHit> file = try_find(mount_.cache_path(path), ObjectKind::file);
+  CachedStat cached = file ? CachedStat(std::in_place, stat_from_file(path, *file)) : ancestors_.try_stat(path);
+  if (!cached || !*cached) return std::nullopt;
+  mount_.counters().add(CacheCounter::stat_hit);
+  return **std::move(cached);
+}
+
+Result<FileInfo> ReadPath::stat(const Context& ctx, PathView path) {
+  const CachePath target = mount_.cache_path(path);
+  RAGFS_RETURN_IF_ERROR(check_responsive(ctx, target));
+  FoundStat cached = stat_from_cache(ctx, target);
+  if (!cached.answer) return load_stat(ctx, path);
+  count_stat_hit(cached.waited);
+  return *std::move(cached.answer);
+}
+
+Result<FileInfo> ReadPath::load_stat(const Context& ctx, PathView path) {
+  mount_.counters().add(ctx.bypass.cache ? CacheCounter::bypass : CacheCounter::stat_miss);
+  const CachePath target = mount_.cache_path(path);
+  if (may_answer_stat(ctx, path)) {
+    if (CachedStat listed = ancestors_.fetch(ctx, target)) return *std::move(listed);
+  } else if (path.is_root()) {
+    return mount_.backend().stat(ctx, path);  // no entry can contradict it, so it need not wait for the log
+  }
+  return replies_.stat(ctx, target);
+}
+
+Result<bool> ReadPath::exists(const Context& ctx, PathView path) {
+  if (path.is_root() && may_answer_stat(ctx, path)) {
+    const Result<FileInfo> root = stat(ctx, path);  // unlike the backend's exists(), this fills the cache
+    if (!root) return std::unexpected(root.error());
+    return true;
+  }
+  const CachePath target = mount_.cache_path(path);
+  RAGFS_RETURN_IF_ERROR(check_responsive(ctx, target));
+  if (const FoundStat cached = stat_from_cache(ctx, target); cached.answer) {
+    count_stat_hit(cached.waited);
+    return cached.answer->has_value();
+  }
+  mount_.counters().add(ctx.bypass.cache ? CacheCounter::bypass : CacheCounter::stat_miss);
+  if (may_answer_stat(ctx, path)) {
+    if (const CachedStat listed = ancestors_.fetch(ctx, target)) return listed->has_value();
+  }
+  return replies_.exists(ctx, target);
+}
+
+bool ReadPath::is_known_directory(const Context& ctx, PathView path) {
+  if (!ancestors_.lists_at_first_miss() || !may_answer_stat(ctx, path)) return false;
+  const CachePath target = mount_.cache_path(path);
+  const CachedStat listed = ancestors_.find(ctx, target);  // first, because it adds to KnownDirectories
+  if (listed && *listed && (*listed)->is_dir()) {
+    if (!mount_.ages().is_meant_exclusive() || directories_.age_of(path) == EntryAge::recent) return true;
+  } else {
+    const std::optional<CacheHit> listing = reader_.lookup(target, ObjectKind::listing, ctx.deadline).hit;
+    if (!listing) return false;
+    if (!listing->is_old()) return true;
+  }
+  // The entry is old. A check is cheaper than the mutation, which would invalidate the listings above the path.
+  const Result<FileInfo> info = replies_.stat(ctx, target);
+  return info && info->is_dir();
+}
+
+}  // namespace ragfs

@@ -1,0 +1,152 @@
+// ReadPath: reads, listings and stats of single paths in one cached mount.
+//
+// A read tries this process's memory, then the provider, then the negative cache and AncestorListings, and finally the
+// backend. validate_entry() judges each entry, and this class acts on the result: it serves the entry, queues a check,
+// or revalidates it first. It also counts hits and misses. The Verifier compares a sample of file hits with the
+// backend. The entry of a large file has only its attributes, and the BlockReader supplies the content of that version.
+// Thread-safety: all methods may be called from any thread.
+#pragma once
+
+#include <optional>
+#include <vector>
+
+#include "ragfs/cache/coherence/cache_reader.h"
+#include "ragfs/cache/mount_state.h"
+#include "ragfs/cache/read/ancestor_listings.h"
+#include "ragfs/cache/read/fill_coordinator.h"
+#include "ragfs/cache/read/range_loader.h"
+#include "ragfs/cache/read/reply_checker.h"
+
+namespace ragfs {
+
+class BlockReader;
+class ReadAhead;
+class Verifier;
+
+class ReadPath {
+ public:
+  // The results of blocking lookups. `waited`: for a version check or the epoch record, so that it counts as a miss.
+  struct Found {
+    std::optional<CacheHit> entry;  // it may be served
+    bool waited = false;
+  };
+  struct FoundStat {
+    CachedStat answer;
+    bool waited = false;
+  };
+
+  // `read_ahead` may be nullptr.
+  ReadPath(MountState& mount, CacheReader& reader, FillCoordinator& fills, PathHints& hints,
+           KnownDirectories& directories, ReplyChecker& replies, Verifier& verifier, BlockReader& blocks,
+           ReadAhead* read_ahead)
+      : mount_(mount),
+        reader_(reader),
+        fills_(fills),
+        directories_(directories),
+        ancestors_(mount, reader, fills, hints, directories),
+        ranges_(mount, fills, hints, ancestors_, blocks),
+        replies_(replies),
+        verifier_(verifier),
+        blocks_(blocks),
+        read_ahead_(read_ahead) {}
+
+  // As in FileSystem.
+  Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size);
+  Result<FileContent> read_range(const Context& ctx, PathView path, const ReadRange& range);
+  std::optional<Bytes> try_read(const Context& ctx, PathView path, uint64_t offset = 0, uint64_t size = 0);
+  Result<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path, bool triggers_read_ahead,
+                                         const ReadDirOptions& options = {});
+  std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path, const ReadDirOptions& options);
+  Result<FileInfo> stat(const Context& ctx, PathView path);
+  std::optional<FileInfo> try_stat(const Context& ctx, PathView path);
+  bool try_not_found(const Context& ctx, PathView path, ReadCall call);
+  Result<bool> exists(const Context& ctx, PathView path);
+
+  // Fails with timeout if neither the epoch record nor another small request gets an answer. A read would otherwise
+  // wait for the backend's much longer timeouts. Sends no request of its own while the record is read in time.
+  Result<void> check_responsive(const Context& ctx, const CachePath& target);
+  Result<void> check_responsive(const Context& ctx) { return check_responsive(ctx, mount_.cache_path(PathView())); }
+
+  // Ends the listings that stats have started in the background. Final.
+  void stop_listings() { ancestors_.stop(); }
+
+  // The remaining methods are the steps of those calls, for batches, walks and warm-up.
+
+  // Non-blocking lookups in this process's memory. They miss if the entry needs revalidation. try_payload() returns
+  // only a file's content, and is faster than try_find(), which also returns the metadata. The caller of any lookup
+  // checks the mount's policy first, and counts the hit or miss with the count_*() methods.
+  std::optional<Bytes> try_payload(const CachePath& target);
+  std::optional<CacheHit> try_find(const CachePath& target, ObjectKind kind);
+  // The blocking lookup of a file, after a non-blocking one has missed. Misses for a file in blocks.
+  Found find_file(const Context& ctx, const CachePath& target);
+  // Returns the entry if it may be served, after revalidating it if necessary.
+  Found accept(const Context& ctx, const CachePath& target, LookupResult lookup);
+  // True if the negative cache holds the path. Counts that as a negative hit.
+  bool is_known_absent(const Context& ctx, const CachePath& target);
+  // The same for the listings of its ancestors. Counts `miss` instead if it lists one, or if the caller has `waited`.
+  bool is_unlisted(const Context& ctx, const CachePath& target, bool waited,
+                   CacheCounter miss = CacheCounter::file_miss);
+  // Reads the backend after a miss, and fills the cache. The caller counts the miss.
+  Result<Bytes> load_file(const Context& ctx, const CachePath& target);
+  // The same for a listing; also calls is_unlisted() and counts the miss.
+  Result<SharedListing> load_listing(const Context& ctx, const CachePath& target);
+
+  // Answers a stat from the file's own entry, or else from an ancestor's listing. May block. Counts nothing.
+  FoundStat stat_from_cache(const Context& ctx, const CachePath& target);
+  static FileInfo stat_from_file(PathView path, const CacheHit& file);
+  CachedStat stat_from_listing(PathView path, const CacheHit& parent_listing) const {
+    return ancestors_.stat_from_parent(path, parent_listing);
+  }
+  // Answers a stat from the backend, possibly by listing an ancestor. Counts the miss.
+  Result<FileInfo> load_stat(const Context& ctx, PathView path);
+  // For a mutation: true if the cache shows that `path` is a directory. An old entry is checked first. Always false for
+  // a local directory, whose stat is as cheap.
+  bool is_known_directory(const Context& ctx, PathView path);
+
+  // These update the counters and notify ReadAhead. `triggers_read_ahead` allows it to start a prefetch, and is false
+  // for batches and walks. An answer from the cache counts as a miss if the call has waited for the backend.
+  void count_hit(PathView path, const Bytes& payload, bool waited, bool triggers_read_ahead);
+  void count_miss(PathView path, bool triggers_read_ahead);
+  void count_listing_hit(PathView path, bool waited = false);
+  void count_stat_hit(bool waited) { mount_.counters().add(waited ? CacheCounter::stat_miss : CacheCounter::stat_hit); }
+
+ private:
+  struct ListedVersion {
+    uint64_t version_hash = 0;
+    ReadStart start;  // of the listing
+  };
+
+  // A read that this process's memory could not answer.
+  Result<FileContent> read_blocking(const Context& ctx, PathView path, const ReadRange& range);
+  Result<FileContent> read_uncached(const Context& ctx, const CachePath& target, const ReadRange& range);
+  // Errors: those of check_responsive().
+  Result<Found> find_for_read(const Context& ctx, const CachePath& target, const ReadRange& range);
+  // These two answer from the entry of a small or of a large file, and count the hit or miss.
+  FileContent serve(PathView path, Found found, const ReadRange& range);
+  Result<FileContent> read_blocks(const Context& ctx, const CachePath& target, const Found& found,
+                                  const ReadRange& range);
+  // Reads a range from the backend after a miss, and fills the cache.
+  Result<FileContent> load_range(const Context& ctx, const CachePath& target, const ReadRange& range);
+  Result<SharedListing> list(const Context& ctx, PathView path);
+  Found find(const Context& ctx, const CachePath& target, ObjectKind kind);
+  Found revalidate(const Context& ctx, const CachePath& target, CacheHit entry);
+  // The file's version according to its parent's cached listing, if that is known. Revalidation uses it to avoid one
+  // backend call per file.
+  std::optional<ListedVersion> listed_version(const Context& ctx, const CachePath& target);
+  bool may_answer_stat(const Context& ctx, PathView path) const {
+    return (!path.is_root() || directories_.includes_root()) && !ctx.bypass.cache && mount_.serves(path);
+  }
+
+  MountState& mount_;
+  CacheReader& reader_;
+  FillCoordinator& fills_;
+  KnownDirectories& directories_;
+  AncestorListings ancestors_;
+  RangeLoader ranges_;
+  ReplyChecker& replies_;
+  Verifier& verifier_;
+  BlockReader& blocks_;
+  ReadAhead* const read_ahead_;
+};
+
+}  // namespace ragfs

@@ -1,0 +1,326 @@
+#include "ragfs/cache/read/reply_checker.h"
+
+#include <algorithm>
+#include <iterator>
+#include <set>
+#include <tuple>
+#include <utility>
+
+#include "ragfs/cache/format/listing_codec.h"
+#include "ragfs/cache/read/listing_recheck.h"
+
+namespace ragfs {
+namespace {
+
+constexpr size_t kMaxChangedChildren = 100;  // more are replaced by their directory
+
+Reach reach_of(const Context& ctx) { return ctx.bypass.cache ? Reach::provider : Reach::memory; }
+
+// The children of `directory` whose name, kind or version is in only one of the listings.
+std::vector<Path> changed_children(PathView directory, const ListingView& cached,
+                                   const std::vector<FileInfo>& entries) {
+  using Child = std::tuple<std::string_view, FileKind, uint64_t>;
+  const auto child_of = [](const auto& entry) {
+    return Child(entry.name, entry.kind, entry.kind == FileKind::file ? entry.version_hash : 0);
+  };
+  std::vector<Child> before;
+  std::vector<Child> after;
+  for (size_t i = 0; i < cached.size(); ++i) before.push_back(child_of(cached.packed_entry(i)));
+  for (const FileInfo& entry : entries) after.push_back(child_of(entry));
+  if (before == after) return {};
+
+  std::ranges::sort(before);
+  std::ranges::sort(after);
+  std::vector<Child> different;
+  std::ranges::set_symmetric_difference(before, after, std::back_inserter(different));
+  std::set<Path> paths;
+  for (const Child& child : different) {
+    if (Result<Path> path = Path::join(directory, std::get<std::string_view>(child))) paths.insert(*std::move(path));
+  }
+  return {paths.begin(), paths.end()};
+}
+
+// Whether each of `changed` is a directory that is in `entries`, but not in `cached`.
+bool are_new_directories(const std::vector<Path>& changed, const ListingView& cached,
+                         const std::vector<FileInfo>& entries) {
+  std::set<std::string_view> names;
+  for (const Path& child : changed) names.insert(child.view().name());
+  for (const FileInfo& entry : entries) {
+    if (entry.is_dir() && names.contains(entry.name) && !cached.find(entry.name)) names.erase(entry.name);
+  }
+  return names.empty();
+}
+
+}  // namespace
+
+// --- Backend calls ---
+
+ReadStart ReplyChecker::begin(const Context& ctx, const CachePath& target) const {
+  // A miss in a local directory is too cheap for the comparison, and inotify reports the changes there.
+  const FileSystemTraits& traits = mount_.backend().traits();
+  const bool is_worthwhile = ctx.bypass.cache || has_costly_calls(traits);
+  if (!is_worthwhile || !mount_.serves(target.path)) return {};
+  return domain_.fills().begin_fill(target, ctx.deadline);
+}
+
+ReplyChecker::Finding ReplyChecker::finding_of(const Error& error) {
+  if (error.flags.aliased) return Finding::nothing;
+  if (is_absence(error.code)) return Finding::absent;
+  if (error.code == ErrorCode::is_a_directory) return Finding::directory;
+  return error.code == ErrorCode::permission_denied ? Finding::denied : Finding::nothing;
+}
+
+ReplyChecker::Reply ReplyChecker::reply_of(Stamp start, const FlaggedResult<std::string>& version) {
+  if (!version) return {start, finding_of(version.error())};
+  const bool is_usable = !version->empty() && !flags_of(version).aliased;
+  return {start, Finding::file, is_usable ? hash64(*version) : 0};
+}
+
+Result<FileInfo> ReplyChecker::stat(const Context& ctx, const CachePath& target) {
+  const ReadStart start = begin(ctx, target);
+  Result<FileInfo> info = mount_.backend().stat(ctx, target.path);
+  if (flags_of(info).aliased) return info;
+  if (!info) {
+    compare(ctx, target, {start.stamp, finding_of(info.error())});
+  } else if (info->is_dir()) {
+    compare(ctx, target, {start.stamp, Finding::directory});
+    directories_.add(target.path, *info, start.stamp, start.time_ns);
+  } else {
+    compare(ctx, target, {start.stamp, Finding::file, info->version_hash});
+  }
+  return info;
+}
+
+Result<bool> ReplyChecker::exists(const Context& ctx, const CachePath& target) {
+  const Stamp start = begin(ctx, target).stamp;
+  Result<bool> exists = mount_.backend().exists(ctx, target.path);
+  if (exists) {
+    compare(ctx, target, {start, *exists ? Finding::file_or_directory : Finding::absent});
+  } else {
+    compare(ctx, target, {start, finding_of(exists.error())});
+  }
+  return exists;
+}
+
+FlaggedResult<std::string> ReplyChecker::version(const Context& ctx, const CachePath& target) {
+  const Stamp start = begin(ctx, target).stamp;
+  FlaggedResult<std::string> version = mount_.backend().version(ctx, target.path);
+  compare(ctx, target, reply_of(start, version));
+  return version;
+}
+
+ReplyChecker::PendingRead ReplyChecker::begin_read(const Context& ctx, const CachePath& target) const {
+  const Stamp start = begin(ctx, target).stamp;
+  if (start.epoch == 0 || !mount_.ages().is_meant_exclusive()) return {start, std::nullopt};
+  return {start, peek(ctx, target, ObjectKind::file, reach_of(ctx))};
+}
+
+void ReplyChecker::check_read(const Context& ctx, const CachePath& target, const PendingRead& read,
+                              const Result<FileContent>& content) {
+  if (!content) return compare(ctx, target, {read.start, finding_of(content.error())});
+  if (content->meta.version.empty() || flags_of(content).aliased) return;
+  const std::string_view previous = read.entry ? read.entry->envelope.info.version : std::string_view();
+  if (!previous.empty() && previous != content->meta.version) {
+    announce_file_if_unexplained(ctx, target, *read.entry, read.start);
+  }
+  compare(ctx, target, {read.start, Finding::file, hash64(content->meta.version)});
+}
+
+// Revalidation is a fill too: it takes its stamp before it reads the version.
+Result<bool> ReplyChecker::revalidate(const Context& ctx, const CachePath& target, const CacheHit& entry) {
+  if (entry.envelope.info.version.empty()) return false;
+  const ReadStart start = domain_.fills().begin_fill(target, ctx.deadline);
+  const FlaggedResult<std::string> version = mount_.backend().version(ctx, target.path);
+  const Reply reply = reply_of(start.stamp, version);
+  if (domain_.fills().renew(ctx, mount_, target, entry, reply.version_hash, start)) return true;
+  if (reply.finding == Finding::nothing) return std::unexpected(version.error());
+  if (target.check_entry(ObjectKind::file, start.stamp) != Freshness::valid) return false;
+  Objects stale;
+  compare_file(ctx, target, reply, entry, stale);
+  compare_ancestors(ctx, target, reply, stale);
+  mark(target, stale);
+  return false;
+}
+
+Result<SharedListing> ReplyChecker::read_dir(const Context& ctx, const CachePath& target) {
+  const Stamp start = begin(ctx, target).stamp;
+  if (start.epoch == 0) return domain_.fills().read_dir(ctx, mount_, target);
+  const std::optional<CacheHit> cached = peek(ctx, target, ObjectKind::listing, reach_of(ctx));  // the fill replaces it
+  Result<SharedListing> listing = domain_.fills().read_dir(ctx, mount_, target);
+  // A listing is stored despite mutations inside its subdirectories, so it must also be compared.
+  const bool is_comparable =
+      target.check_path(start) == Freshness::valid || (listing && may_pass_recheck(target, start));
+  if (!is_comparable) return listing;
+
+  Objects stale;
+  const Finding finding = listing ? Finding::directory : finding_of(listing.error());
+  if (listing) {
+    if (cached) compare_listing(ctx, target, start, *cached, **listing, stale);
+    compare_children(ctx, target, **listing, stale);
+    compare_ancestors(ctx, target, {start, finding}, stale);
+  } else if (finding == Finding::absent) {
+    if (cached) compare_listing(ctx, target, start, *cached, {}, stale);
+    compare_directory(ctx, target, {start, Finding::no_directory}, stale);
+    compare_ancestors(ctx, target, {start, Finding::no_directory}, stale);
+  } else if (finding == Finding::denied && cached) {
+    stale.push_back(target.backend->object_id(target.path, ObjectKind::listing));
+  }
+  mark(target, stale);
+  return listing;
+}
+
+// --- Comparisons ---
+
+std::optional<CacheHit> ReplyChecker::peek(const Context& ctx, const CachePath& at, ObjectKind kind,
+                                           Reach reach) const {
+  std::optional<CacheHit> entry = domain_.reader().peek(at, kind, reach, ctx.deadline);
+  if (entry && entry->validity == Validity::unconfirmed) entry.reset();
+  return entry;
+}
+
+void ReplyChecker::compare(const Context& ctx, const CachePath& target, const Reply& reply) {
+  if (reply.start.epoch == 0 || reply.finding == Finding::nothing) return;
+  // After a concurrent mutation, each entry is either invalid or possibly newer than the reply.
+  if (target.check_path(reply.start) != Freshness::valid) return;
+  Objects stale;
+  if (const auto file = domain_.reader().peek(target, ObjectKind::file, reach_of(ctx), ctx.deadline)) {
+    compare_file(ctx, target, reply, *file, stale);
+  }
+  compare_directory(ctx, target, reply, stale);
+  compare_ancestors(ctx, target, reply, stale);
+  if (reply.finding == Finding::file && domain_.reader().is_known_absent(target, ctx.deadline)) {
+    stale.push_back(target.backend->object_id(target.path, ObjectKind::file));
+  }
+  mark(target, stale);
+}
+
+void ReplyChecker::compare_file(const Context& ctx, const CachePath& target, const Reply& reply, const CacheHit& entry,
+                                Objects& stale) {
+  const std::string_view version = entry.envelope.info.version;
+  const bool is_file = reply.finding == Finding::file;
+  if (reply.finding == Finding::file_or_directory) return;
+  if (is_file && (version.empty() || reply.version_hash == hash64(version))) return;
+
+  const bool is_denied = reply.finding == Finding::denied || (is_file && reply.version_hash == 0);
+  if (!is_denied) announce_file_if_unexplained(ctx, target, entry, reply.start);
+  // A listing could confirm a denied file again after the mark.
+  domain_.tiers().erase_file(target, ctx.deadline);
+  if (entry.validity != Validity::unconfirmed)
+    stale.push_back(target.backend->object_id(target.path, ObjectKind::file));
+}
+
+void ReplyChecker::compare_directory(const Context& ctx, const CachePath& target, const Reply& reply, Objects& stale) {
+  if (reply.finding == Finding::directory || reply.finding == Finding::file_or_directory) return;
+  bool was_directory = directories_.age_of(target.path) != EntryAge::due;
+  // A file or a denial says nothing about a listing: an object store can have a file and a directory of one name.
+  if (!was_directory && (reply.finding == Finding::absent || reply.finding == Finding::no_directory)) {
+    was_directory = peek(ctx, target, ObjectKind::listing, reach_of(ctx)).has_value();
+  }
+  if (was_directory) stale.push_back(target.backend->object_id(target.path, ObjectKind::subtree));
+}
+
+bool ReplyChecker::contradicts(const Reply& reply, const FileInfo& listed) {
+  switch (reply.finding) {
+    case Finding::absent: return listed.kind != FileKind::other;
+    case Finding::no_directory: return listed.is_dir();
+    case Finding::directory: return listed.kind == FileKind::file;
+    case Finding::file:
+      if (listed.is_dir()) return true;
+      return listed.version_hash != 0 && reply.version_hash != 0 && listed.version_hash != reply.version_hash;
+    default: return false;
+  }
+}
+
+void ReplyChecker::compare_ancestors(const Context& ctx, const CachePath& target, const Reply& reply,
+                                     Objects& stale) const {
+  if (reply.finding == Finding::denied) return;
+  const FileSystemTraits& traits = mount_.backend().traits();
+  const bool exists = reply.finding != Finding::absent && reply.finding != Finding::no_directory;
+  const bool must_be_listed =
+      exists && traits.listings_prove_absence && !(traits.is_unlistable && traits.is_unlistable(target.path));
+  for (PathView child = target.path; !child.is_root(); child = child.parent()) {
+    const bool is_parent = child == target.path;
+    const CachePath dir = mount_.cache_path(child.parent());
+    dir.make_current_like(target);
+    const auto listing = peek(ctx, dir, ObjectKind::listing, is_parent ? reach_of(ctx) : Reach::memory);
+    const auto view = listing ? ListingView::parse(listing->envelope.payload) : std::nullopt;
+    if (!view) continue;
+    const std::optional<FileInfo> listed = view->find(child.name());
+    const bool is_stale = listed ? is_parent && contradicts(reply, *listed) : must_be_listed;
+    if (!is_stale) return;
+    stale.push_back(dir.backend->object_id(dir.path, ObjectKind::listing));
+  }
+}
+
+void ReplyChecker::compare_listing(const Context& ctx, const CachePath& target, Stamp start, const CacheHit& cached,
+                                   const std::vector<FileInfo>& entries, Objects& stale) {
+  const std::optional<ListingView> view = ListingView::parse(cached.envelope.payload);
+  if (!view) return;
+  std::vector<Path> changed = changed_children(target.path, *view, entries);
+  if (target.check_path(start) != Freshness::valid) outside_.erase_mutated(changed, start);
+  if (changed.empty()) return;
+  for (const Path& child : changed) {
+    if (view->find(child.view().name())) stale.push_back(target.backend->object_id(child, ObjectKind::subtree));
+  }
+  // The fill may have been unable to replace it.
+  if (is_servable(cached.validity)) stale.push_back(target.backend->object_id(target.path, ObjectKind::listing));
+
+  changed = outside_.unexplained(target, cached, start, std::move(changed), ctx.deadline);
+  if (changed.empty()) return;
+  // An implicit directory also appears with a lock file or a snapshot.
+  const bool may_be_own =
+      mount_.backend().traits().implicit_directories && are_new_directories(changed, *view, entries);
+  if (may_be_own && !has_foreign_content(ctx, changed)) return;
+  if (changed.size() > kMaxChangedChildren) changed = {Path(target.path)};
+  outside_.announce(cached, changed, ctx.deadline);
+}
+
+void ReplyChecker::compare_children(const Context& ctx, const CachePath& target, const std::vector<FileInfo>& entries,
+                                    Objects& stale) {
+  bool asks_backend = mount_.ages().is_exclusive();
+  for (const FileInfo& listed : entries) {
+    if (listed.kind != FileKind::file || listed.version_hash == 0) continue;
+    const Result<Path> path = Path::join(target.path, listed.name);
+    if (!path) continue;
+    const CachePath child = mount_.cache_path(*path);
+    child.make_current_like(target);
+    const std::optional<CacheHit> entry = peek(ctx, child, ObjectKind::file, Reach::memory);
+    if (!entry || hash64(entry->envelope.info.version) == listed.version_hash) continue;
+    // Only the file's own version can prove an outside change, and one proof is enough.
+    if (std::exchange(asks_backend, false) && revalidate(ctx, child, *entry).value_or(false)) continue;
+    stale.push_back(child.backend->object_id(child.path, ObjectKind::file));
+  }
+}
+
+void ReplyChecker::announce_file_if_unexplained(const Context& ctx, const CachePath& target, const CacheHit& entry,
+                                                Stamp start) {
+  const std::vector<Path> changed = outside_.unexplained(target, entry, start, {Path(target.path)}, ctx.deadline);
+  if (!changed.empty()) outside_.announce(entry, changed, ctx.deadline);
+}
+
+bool ReplyChecker::has_foreign_content(const Context& ctx, std::vector<Path> directories) const {
+  constexpr int kMaxListings = 32;
+  for (int i = 0; i < kMaxListings && !directories.empty(); ++i) {
+    const Path directory = std::move(directories.back());
+    directories.pop_back();
+    const Result<std::vector<FileInfo>> entries =
+        mount_.backend().read_internal_dir(ctx, directory, {.max_entries = kMaxChangedChildren});
+    if (!entries && is_absence(entries.error().code)) continue;         // a lock may have been released
+    if (!entries) return entries.error().code == ErrorCode::too_large;  // any other error proves nothing
+    if (entries->empty()) return true;                                  // it was created explicitly
+    for (const FileInfo& entry : *entries) {
+      Result<Path> child = Path::join(directory, entry.name);
+      if (!child || outside_.is_own_file(*child)) continue;
+      if (!entry.is_dir()) return true;
+      directories.push_back(*std::move(child));
+    }
+  }
+  return false;
+}
+
+void ReplyChecker::mark(const CachePath& target, const Objects& stale) const {
+  if (stale.size() > kMaxLogObjects) return outside_.suspect(target.path);
+  if (!stale.empty()) target.backend->coordinator->suspect(stale);
+}
+
+}  // namespace ragfs

@@ -1,0 +1,382 @@
+#include "ragfs/cache/read/tree_walker.h"
+
+#include <algorithm>
+#include <optional>
+#include <string>
+#include <utility>
+
+#include "ragfs/base/hash.h"
+#include "ragfs/cache/format/listing_codec.h"
+#include "ragfs/cache/prefetch/read_ahead.h"
+#include "ragfs/fs/names.h"
+#include "ragfs/fs/search/glob.h"
+#include "ragfs/fs/search/grep.h"
+#include "ragfs/fs/search/parallel_search.h"
+#include "ragfs/fs/walk.h"
+
+namespace ragfs {
+namespace {
+
+// All listings of a tree, pinned in this process's memory and still in their stored encoding. Never blocks. pin()
+// collects them before emit() starts, so that a miss leaves no partial output.
+class PinnedTree {
+ public:
+  PinnedTree(MountState& mount, ReadPath& reads, const TreeOptions& options)
+      : mount_(mount), reads_(reads), options_(options) {}
+
+  // False if a listing is not in memory or needs revalidation, or if the tree is too large.
+  bool pin(PathView root) {
+    std::vector<Level> levels;
+    uint64_t nodes = 0;
+    if (!enter(levels, Path(root))) return false;
+    while (!levels.empty()) {
+      Level& level = levels.back();
+      const Listing& listing = listings_[level.listing];
+      if (level.next == listing.view.size()) {
+        levels.pop_back();
+        continue;
+      }
+      const PackedEntry entry = listing.view.packed_entry(level.next++);
+      if (options_.node_limit) {
+        if (is_shown(entry) && ++nodes == *options_.node_limit) return true;  // emit() ends here too
+      } else if (entry.kind != FileKind::directory) {
+        level.next = listing.view.size();  // directories are sorted first
+      }
+      if (!descends_into(entry, levels.size())) continue;
+      Result<Path> child = Path::join(listing.dir, entry.name);
+      if (!child || !enter(levels, *std::move(child))) return false;
+    }
+    return true;
+  }
+
+  void count_hits() const {
+    for (const Listing& listing : listings_) {
+      mount_.track_read(listing.dir, ObjectKind::listing);
+      reads_.count_listing_hit(listing.dir);
+    }
+  }
+
+  // Visits the directories in the same order as pin(), so the next directory has the next listing.
+  void emit(const TreeSink& sink) const {
+    uint64_t remaining = options_.node_limit.value_or(UINT64_MAX);
+    size_t entered = 1;
+    for (std::vector<Level> levels = {Level()}; !levels.empty();) {
+      Level& level = levels.back();
+      const Listing& listing = listings_[level.listing];
+      if (level.next == listing.view.size()) {
+        levels.pop_back();
+        continue;
+      }
+      const PackedEntry entry = listing.view.packed_entry(level.next++);
+      if (!is_shown(entry)) continue;
+      const TreeNode node{listing.dir.text(), entry.name, entry.size, entry.mode, entry.mtime_ns, entry.kind};
+      if (!sink(node) || --remaining == 0) return;
+      if (descends_into(entry, levels.size())) levels.push_back({entered++, 0});
+    }
+  }
+
+ private:
+  static constexpr size_t kMaxListings = 4096;  // bounds the time, because the caller may hold Python's GIL
+
+  struct Listing {
+    Path dir;
+    Bytes object;  // owns the memory of `view`
+    ListingView view;
+  };
+  // The position in one directory between the root and the current entry.
+  struct Level {
+    size_t listing = 0;
+    size_t next = 0;
+  };
+
+  bool is_shown(const PackedEntry& entry) const {
+    if (is_internal_name(entry.name)) return false;
+    return entry.kind == FileKind::directory || options_.show_hidden || !is_hidden_name(entry.name);
+  }
+
+  bool descends_into(const PackedEntry& entry, uint64_t depth) const {
+    return entry.kind == FileKind::directory && !is_internal_name(entry.name) &&
+           (!options_.level_limit || depth < *options_.level_limit);
+  }
+
+  bool enter(std::vector<Level>& levels, Path dir) {
+    if (listings_.size() == kMaxListings || !mount_.serves(dir)) return false;
+    std::optional<CacheHit> hit = reads_.try_find(mount_.cache_path(dir), ObjectKind::listing);
+    if (!hit) return false;
+    const std::optional<ListingView> view = ListingView::parse(hit->envelope.payload);
+    if (!view) return false;
+    entries_ += view->size();
+    if (entries_ > options_.max_try_entries) return false;
+    levels.push_back({listings_.size(), 0});
+    listings_.push_back({std::move(dir), std::move(hit->object), *view});
+    return true;
+  }
+
+  MountState& mount_;
+  ReadPath& reads_;
+  const TreeOptions& options_;
+  std::vector<Listing> listings_;  // in depth-first order
+  size_t entries_ = 0;             // in all of listings_
+};
+
+}  // namespace
+
+// Reads through the cache. From an object store (the trait recursive_listing), it fetches missing listings together.
+class TreeWalker::CachedSource : public WalkSource {
+ public:
+  CachedSource(TreeWalker& walker, const Context& ctx)
+      : WalkSource(walker.cached_, ctx), walker_(walker), mount_(walker.mount_) {}
+
+  Result<std::vector<FileInfo>> list(PathView dir) override {
+    return walker_.reads_.read_dir(ctx(), dir, /*triggers_read_ahead=*/false);
+  }
+
+  // If the listing of `root` is not cached, a recursive listing replaces the request for it.
+  Result<Listings> prefetch_root(PathView root, WalkReach reach, WalkExtent extent) override {
+    constexpr size_t kGrepRequests = 2;  // in a larger tree, the walk fetches the other directories later
+    const bool is_grep = reach == WalkReach::all_files;
+    if (!fs().traits().recursive_listing) return Listings();
+    // Later walks find most listings below `root` in the cache.
+    if (!is_grep && !(reach == WalkReach::all_listings && begins_first_walk(root))) return Listings();
+    if (Listings cached = cached_listings({&root, 1}); !cached.empty()) {
+      mount_.track_read(root, ObjectKind::listing);
+      return cached;
+    }
+    if (!is_grep && !may_be_directory(root)) return Listings();
+    return fetch_below(root, {.max_requests = is_grep && extent == WalkExtent::unlimited ? kGrepRequests : 1});
+  }
+
+  Result<Listings> prefetch_siblings(std::span<const PathView> dirs) override { return cached_listings(dirs); }
+
+  Result<Listings> prefetch_page(PathView dir, std::string_view first_child) override {
+    return fetch_below(dir, {.max_requests = 1, .first_child = first_child});
+  }
+
+  bool has_pages(WalkReach /*reach*/) const override { return fs().traits().recursive_listing; }
+  size_t max_siblings() const override { return fs().traits().recursive_listing ? SIZE_MAX : 0; }
+
+ protected:
+  TreeWalker& walker_;
+  MountState& mount_;
+
+ private:
+  // True once per root, if the walk uses the cache.
+  bool begins_first_walk(PathView root) {
+    if (ctx().bypass.cache || !mount_.serves(root)) return false;
+    const CachePath target = mount_.cache_path(root);
+    const uint64_t key = hash64(target.path.text(), ~target.backend->absence_seed);
+    if (walker_.hints_.get(key) != 0) return false;
+    walker_.hints_.set(key, 1);
+    return true;
+  }
+
+  bool may_be_directory(PathView path) {
+    const CachedStat info = walker_.reads_.stat_from_cache(ctx(), mount_.cache_path(path)).answer;
+    return !info || (*info && (*info)->is_dir());
+  }
+
+  Listings cached_listings(std::span<const PathView> dirs) {
+    std::vector<std::optional<std::vector<FileInfo>>> cached = walker_.batches_.cached_listings(ctx(), dirs);
+    Listings listings;
+    for (size_t i = 0; i < dirs.size(); ++i) {
+      if (cached[i]) {
+        listings.push_back({Path(dirs[i]), *std::move(cached[i])});
+      } else if (auto rechecked = walker_.fills_.recheck_listing(ctx(), mount_, mount_.cache_path(dirs[i]))) {
+        mount_.counters().add(rechecked->waited ? CacheCounter::directory_miss : CacheCounter::directory_hit);
+        listings.push_back({Path(dirs[i]), std::move(rechecked->entries)});
+      }
+    }
+    return listings;
+  }
+
+  // Lists the subtree of `dir` recursively, and fills the cache. Ignores errors: list() reports them.
+  Listings fetch_below(PathView dir, const ListingRange& range) {
+    Listings listings = walker_.fills_.read_dirs_below(ctx(), mount_, dir, range);
+    for (const DirectoryListing& listing : listings) {
+      if (!ctx().bypass.cache && mount_.serves(listing.path)) mount_.counters().add(CacheCounter::directory_miss);
+    }
+    return listings;
+  }
+};
+
+// Also supplies files, to several threads.
+class TreeWalker::SearchSource final : public CachedSource {
+ public:
+  enum class Mode : uint8_t {
+    fill,
+    no_fill,   // uses the files that are already in memory, but adds none to the cache
+    uncached,  // also lists the backend, which then needs no stat call per entry
+  };
+
+  SearchSource(TreeWalker& walker, const Context& ctx, Mode mode) : CachedSource(walker, ctx), mode_(mode) {
+    ++walker_.running_greps_;
+  }
+  ~SearchSource() override { --walker_.running_greps_; }
+
+  Result<std::vector<FileInfo>> list(PathView dir) override {
+    if (mode_ != Mode::uncached) return CachedSource::list(dir);
+    return mount_.backend().read_dir(ctx(), dir, {.names_only = true});
+  }
+
+  Result<Bytes> read(PathView file, uint64_t offset, uint64_t size) override {
+    return read_file(ctx(), file, offset, size);
+  }
+
+  ReadBatching read_batching(const GrepOptions& options) const override {
+    if (!reads_batches_) return {};
+    // Each file after the last match is a wasted request.
+    const size_t first_files = std::clamp<uint64_t>(options.node_limit.value_or(UINT64_MAX), 16, 48);
+    return {
+        .first_files = first_files, .max_files = 256, .max_file_bytes = mount_.policy().config().max_file_size_bytes};
+  }
+
+  size_t search_threads() const override {
+    if (reads_batches_ && !walker_.expects_memory_hits_) return 1;
+    return std::max<size_t>(1, max_search_threads() / walker_.running_greps_);
+  }
+
+  std::optional<Bytes> read_concurrently(const Context& context, PathView file, uint64_t size) override {
+    if (mode_ == Mode::fill) {
+      if (std::optional<Bytes> hit = walker_.try_read_for_grep(context, file)) return std::move(*hit).slice(0, size);
+    }
+    if (reads_batches_) return std::nullopt;  // a batch sends more requests at once than there are CPUs
+    Result<Bytes> data = read_file(context, file, 0, size);
+    return data ? std::optional(*std::move(data)) : std::nullopt;
+  }
+
+ private:
+  Result<Bytes> read_file(const Context& context, PathView file, uint64_t offset, uint64_t size) {
+    if (mode_ == Mode::fill) return walker_.read_for_grep(context, file, offset, size);
+    if (mode_ == Mode::no_fill) {
+      std::optional<Bytes> hit = walker_.try_read_for_grep(context, file);
+      if (hit) return std::move(*hit).slice(offset, size == 0 ? SIZE_MAX : size);
+      mount_.counters().add(CacheCounter::bypass);
+    }
+    return mount_.backend().read(context, file, offset, size);
+  }
+
+  const Mode mode_;
+  const bool reads_batches_ = is_remote(fs().traits()) && !fs().traits().ripgrep_semantics;
+};
+
+TreeWalker::TreeWalker(FileSystem& cached, MountState& mount, ReadPath& reads, BatchReader& batches,
+                       FillCoordinator& fills, PathHints& hints, const CachedMountConfig& config, bool has_memory_tier,
+                       ReadAhead* read_ahead)
+    : cached_(cached),
+      mount_(mount),
+      reads_(reads),
+      batches_(batches),
+      fills_(fills),
+      hints_(hints),
+      cached_grep_(config.cached_grep),
+      cached_encrypted_grep_(config.cached_encrypted_grep),
+      expects_memory_hits_(has_memory_tier && config.is_long_running),
+      read_ahead_(read_ahead) {}
+
+Result<std::vector<TreeEntry>> TreeWalker::tree(const Context& ctx, PathView path, const TreeOptions& options) {
+  // The database lists sibling directories in one statement.
+  if (!mount_.enabled() && mount_.backend().traits().batched_reads) return mount_.backend().tree(ctx, path, options);
+  CachedSource source(*this, ctx);
+  // ReadAhead prefetches the abstracts of the first `wanted` directories of the result.
+  const size_t wanted = read_ahead_ != nullptr && !ctx.bypass.cache ? read_ahead_->begin_tree(path) : 0;
+  if (wanted == 0) return walk_tree(source, path, options);
+  std::vector<Path> directories;
+  const auto note = [&](const TreeEntry& entry) {
+    if (entry.info.is_dir() && directories.size() < wanted) directories.emplace_back(PathView::from_normal(entry.path));
+  };
+  TreeOptions noting = options;
+  if (options.on_entry) {
+    noting.on_entry = [&](TreeEntry&& entry) {
+      note(entry);
+      return options.on_entry(std::move(entry));
+    };
+  }
+  Result<std::vector<TreeEntry>> entries = walk_tree(source, path, noting);
+  if (!entries) return entries;
+  for (const TreeEntry& entry : *entries) note(entry);
+  read_ahead_->on_tree(std::move(directories));
+  return entries;
+}
+
+Result<void> TreeWalker::walk(const Context& ctx, PathView root, const WalkRules& rules, const WalkVisitor& visit) {
+  CachedSource source(*this, ctx);
+  return ragfs::walk(source, root, rules, visit);
+}
+
+bool TreeWalker::try_tree(const Context& ctx, PathView path, const TreeOptions& options, const TreeSink& sink) {
+  const bool is_empty = options.node_limit == uint64_t{0} || options.level_limit == uint64_t{0};
+  if (ctx.bypass.cache || is_empty || options.sibling_order) return false;
+  PinnedTree tree(mount_, reads_, options);
+  if (!tree.pin(path)) return false;
+  tree.count_hits();
+  const size_t wanted = read_ahead_ != nullptr ? read_ahead_->begin_tree(path) : 0;
+  if (wanted == 0) {
+    tree.emit(sink);
+    return true;
+  }
+  std::vector<Path> directories;
+  tree.emit([&](const TreeNode& node) {
+    if (node.is_dir() && directories.size() < wanted) {
+      if (Result<Path> dir = Path::join(PathView::from_normal(node.dir), node.name))
+        directories.push_back(*std::move(dir));
+    }
+    return sink(node);
+  });
+  read_ahead_->on_tree(std::move(directories));
+  return true;
+}
+
+Result<GlobPage> TreeWalker::glob(const Context& ctx, PathView path, std::string_view pattern,
+                                  const GlobOptions& options) {
+  // Listings that will not be cached need only names, which is faster.
+  if (!mount_.enabled()) return mount_.backend().glob(ctx, path, pattern, options);
+  CachedSource source(*this, ctx);
+  return walk_glob(source, path, pattern, options);
+}
+
+Result<void> TreeWalker::grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) {
+  const FileSystemTraits& traits = mount_.backend().traits();
+  // A fill takes one statement per file, so a database's batches are faster if the cache cannot be used.
+  const bool prefers_backend = traits.batched_reads && (ctx.bypass.cache || !mount_.serves(path));
+  if ((options.decoder != nullptr ? cached_encrypted_grep_ : cached_grep_) && !prefers_backend) {
+    SearchSource source(*this, ctx, SearchSource::Mode::fill);
+    return walk_grep(source, path, options, sink);
+  }
+  if (!traits.ripgrep_semantics) return mount_.backend().grep(ctx, path, options, sink);
+  // A local directory has no batches, so each hit saves a read.
+  const bool uses_hits = expects_memory_hits_ && !ctx.bypass.cache && mount_.enabled();
+  SearchSource source(*this, ctx, uses_hits ? SearchSource::Mode::no_fill : SearchSource::Mode::uncached);
+  return walk_grep(source, path, options, sink);
+}
+
+std::optional<Bytes> TreeWalker::try_read_for_grep(const Context& ctx, PathView path) {
+  if (ctx.bypass.cache || !mount_.may_hit(path)) return std::nullopt;
+  const CachePath target = mount_.cache_path(path);
+  std::optional<Bytes> payload = reads_.try_payload(target);
+  if (payload) reads_.count_hit(path, *payload, /*waited=*/false, /*triggers_read_ahead=*/false);
+  return payload;
+}
+
+Result<Bytes> TreeWalker::read_for_grep(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
+  const CachePath target = mount_.cache_path(path);
+  // The size usually comes from the cached listing that led to this file.
+  const auto stat = offset == 0 && size != 0 ? reads_.stat_from_cache(ctx, target) : ReadPath::FoundStat();
+  const CachedStat& info = stat.answer;
+  const bool is_small_file =
+      info && *info && (*info)->kind == FileKind::file && (*info)->size <= mount_.policy().config().max_file_size_bytes;
+  if (!is_small_file) return reads_.read(ctx, path, offset, size);
+  std::optional<Bytes> payload = reads_.try_payload(target);
+  ReadPath::Found found;
+  if (!payload) found = reads_.find_file(ctx, target);
+  if (found.entry) payload = std::move(*found.entry).payload();
+  if (payload) {
+    reads_.count_hit(path, *payload, stat.waited || found.waited, /*triggers_read_ahead=*/false);
+    return std::move(*payload).slice(0, size);
+  }
+  reads_.count_miss(path, /*triggers_read_ahead=*/false);
+  Result<Bytes> data = reads_.load_file(ctx, target);
+  if (!data) return data;
+  return std::move(*data).slice(0, size);
+}
+
+}  // namespace ragfs

@@ -1,0 +1,57 @@
+// TreeWalker: tree, glob and grep over the cached listings and files of one mount.
+//
+// It only supplies a WalkSource to the walk of ragfs/fs/walk.h, so the results are the same as without a cache.
+// - An object store can list many directories in one request. The missing listings are fetched that way.
+// - For an object store or a database server, grep reads the next files in concurrent batches.
+// - try_tree() uses only listings in this process's memory, and never blocks.
+// Thread-safety: all methods may be called from any thread.
+#pragma once
+
+#include <atomic>
+#include <string_view>
+#include <vector>
+
+#include "ragfs/cache/read/batch_reader.h"
+#include "ragfs/cache/read/read_path.h"
+#include "ragfs/fs/walk.h"
+
+namespace ragfs {
+
+class TreeWalker {
+ public:
+  // `cached`: this mount as a FileSystem. `has_memory_tier`: entries can be found in this process's memory, without
+  // blocking. `read_ahead` may be nullptr.
+  TreeWalker(FileSystem& cached, MountState& mount, ReadPath& reads, BatchReader& batches, FillCoordinator& fills,
+             PathHints& hints, const CachedMountConfig& config, bool has_memory_tier, ReadAhead* read_ahead);
+
+  // As in FileSystem.
+  Result<std::vector<TreeEntry>> tree(const Context& ctx, PathView path, const TreeOptions& options);
+  bool try_tree(const Context& ctx, PathView path, const TreeOptions& options, const TreeSink& sink);
+  Result<GlobPage> glob(const Context& ctx, PathView path, std::string_view pattern, const GlobOptions& options);
+  Result<void> grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink);
+  // As ragfs::walk().
+  Result<void> walk(const Context& ctx, PathView root, const WalkRules& rules, const WalkVisitor& visit);
+
+ private:
+  class CachedSource;
+  class SearchSource;
+
+  // Returns the file if it is in this process's memory, and counts the hit.
+  std::optional<Bytes> try_read_for_grep(const Context& ctx, PathView path);
+  // Fills the cache with the whole file if it is small enough; otherwise reads only the range.
+  Result<Bytes> read_for_grep(const Context& ctx, PathView path, uint64_t offset, uint64_t size);
+
+  FileSystem& cached_;
+  MountState& mount_;
+  ReadPath& reads_;
+  BatchReader& batches_;
+  FillCoordinator& fills_;
+  PathHints& hints_;        // nonzero for the root of an earlier walk
+  const bool cached_grep_;  // grep reads files through the cache and fills it
+  const bool cached_encrypted_grep_;
+  const bool expects_memory_hits_;
+  ReadAhead* const read_ahead_;
+  std::atomic<size_t> running_greps_{0};
+};
+
+}  // namespace ragfs

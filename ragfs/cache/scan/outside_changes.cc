@@ -1,0 +1,85 @@
+#include "ragfs/cache/scan/outside_changes.h"
+
+#include <string>
+
+#include "ragfs/cache/read/listing_recheck.h"
+#include "ragfs/fs/reserved_paths.h"
+
+namespace ragfs {
+
+bool OutsideChanges::on_event(PathView path, bool is_directory, bool renamed_into_place) {
+  constexpr int64_t kPollTimeoutMs = 100;
+  const CachePath at = mount_.cache_path(path);
+  if (at.make_current(Deadline::in_ms(kPollTimeoutMs))) {
+    // Only the intent of a subtree makes readers bypass the entries below a directory.
+    const Stamp now = at.view().now();
+    const Freshness freshness = is_directory ? at.check_subtrees(now) : at.check_entry(ObjectKind::file, now);
+    if (freshness == Freshness::open_intent) return false;
+  }
+  // Only a rename replaces the inode. A change in place can keep the version, if it falls in the same clock tick.
+  if (renamed_into_place && !is_directory && is_own_write(path)) return true;
+  mount_.identity()->own_writes.forget(at.backend->object_id(at.path, ObjectKind::file));
+  mark(path, /*with_subtree=*/is_directory);
+  return true;
+}
+
+void OutsideChanges::suspect(PathView path) { mark(path, /*with_subtree=*/true); }
+
+std::vector<Path> OutsideChanges::unexplained(const CachePath& target, const CacheHit& entry, Stamp start,
+                                              std::vector<Path> changed, Deadline deadline) const {
+  if (!mount_.ages().is_meant_exclusive() || entry.validity == Validity::unconfirmed) return {};
+  std::erase_if(changed, [&](const Path& path) { return is_own_file(path); });
+  if (changed.empty()) return {};
+  // A read lease may hide a mutation that has changed the backend, but has not returned yet.
+  deadline = Deadline::earlier(deadline, Deadline::in_ms(kLeaseMs));
+  if (!mount_.identity()->coordinator->learn_all_intents(deadline)) return {};
+  // Either the entry or the reply may be the older one.
+  const EnvelopeInfo& info = entry.envelope.info;
+  for (const Stamp stamp : {stamp_of(info), start}) {
+    if (target.check_entry(info.kind, stamp) == Freshness::valid) continue;
+    // A mutation inside a subdirectory explains only that child.
+    if (info.kind != ObjectKind::listing || !may_pass_recheck(target, stamp)) return {};
+    erase_mutated(changed, stamp);
+  }
+  if (mount_.ages().may_have_late_write(target.path, info.filled_at_ns)) return {};
+  return changed;
+}
+
+void OutsideChanges::erase_mutated(std::vector<Path>& paths, Stamp since) const {
+  std::erase_if(paths, [&](const Path& path) { return mount_.cache_path(path).check_path(since) != Freshness::valid; });
+}
+
+bool OutsideChanges::is_own_file(PathView path) const {
+  // This is the default place of OpenViking's snapshots. Any other is excluded from the cache.
+  if (path.name() == ".ovgit" || path.text().contains("/.ovgit/")) return true;
+  return is_reserved_path(path) || !mount_.serves(path);
+}
+
+void OutsideChanges::announce(const CacheHit& entry, std::span<const Path> changed, Deadline deadline) {
+  MutationPlan plan(*mount_.identity(), mount_.backend().traits());
+  for (const Path& path : changed) plan.affect_subtree(path);
+  Coordinator& log = *mount_.identity()->coordinator;
+  log.invalidate(plan.log_objects(), deadline);  // if this fails, each node finds the change by its own checks
+  if (log.may_have_missed_write(mount_.ages().clock().age_ns(entry.envelope.info.filled_at_ns))) return;
+  mount_.ages().suspend();
+  if (warn_) warn_(changed.front());
+  mount_.counters().add(CacheCounter::outside_change);
+}
+
+bool OutsideChanges::is_own_write(PathView path) const {
+  BackendDomain& identity = *mount_.identity();
+  const FlaggedResult<std::string> version = mount_.backend().version(Context(), path);
+  return version && identity.own_writes.contains(identity.object_id(path, ObjectKind::file), *version);
+}
+
+void OutsideChanges::mark(PathView path, bool with_subtree) const {
+  MutationPlan plan(*mount_.identity(), mount_.backend().traits());
+  if (with_subtree) {
+    plan.affect_subtree(path);
+  } else {
+    plan.affect_path(path);
+  }
+  mount_.identity()->coordinator->suspect(plan.log_objects());
+}
+
+}  // namespace ragfs

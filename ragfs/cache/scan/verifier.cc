@@ -1,0 +1,116 @@
+#include "ragfs/cache/scan/verifier.h"
+
+#include <deque>
+#include <utility>
+
+#include "ragfs/cache/format/listing_codec.h"
+#include "ragfs/cache/read/fill_coordinator.h"
+#include "ragfs/cache/write/write_path.h"
+
+namespace ragfs {
+
+Result<std::string> Verifier::read_backend(const Context& ctx, PathView path, ObjectKind kind) {
+  if (kind == ObjectKind::file) {
+    const Result<Bytes> content = mount_.backend().read(ctx, path, 0, 0);
+    if (!content) return std::unexpected(content.error());
+    return content->str();
+  }
+  Result<std::vector<FileInfo>> entries = mount_.backend().read_dir(ctx, path);
+  if (!entries) return std::unexpected(entries.error());
+  normalize_listing(*entries);
+  return pack_listing(*entries);
+}
+
+// A difference counts only if the same entry is valid before and after the backend read. Otherwise a concurrent
+// mutation may explain it.
+bool Verifier::verify_entry(const Context& ctx, PathView path, ObjectKind kind, VerifyReport& report) {
+  // Each lookup has its own CachePath, so that the second one sees the mutations of other processes in between.
+  const auto look_up = [&] {
+    LookupResult found = reader_.lookup(mount_.cache_path(path), kind, ctx.deadline);
+    const bool is_due = found.unconfirmed && found.unconfirmed->validity == Validity::due;
+    return is_due ? std::move(found.unconfirmed) : std::move(found.hit);
+  };
+  const std::optional<CacheHit> before = look_up();
+  if (!before) return true;
+  ++report.objects;
+  // Blocks are used only for the version in the file's entry, so a large file need not be downloaded.
+  const std::string_view cached = before->has_content() ? before->envelope.payload : before->envelope.info.version;
+  const Result<std::string> expected =
+      before->has_content() ? read_backend(ctx, path, kind) : Result<std::string>(mount_.backend().version(ctx, path));
+  const bool removed = !expected && kind == ObjectKind::file && expected.error().code == ErrorCode::not_found;
+  if (!expected && !removed) {
+    ++report.unreadable;
+    return true;
+  }
+  if (expected && cached == *expected) return true;
+  const std::optional<CacheHit> after = look_up();
+  if (!after || after->envelope.info.stamp != before->envelope.info.stamp) return true;
+  ++report.mismatches;
+  if (report.mismatched_paths.size() < VerifyReport::kMaxPaths) report.mismatched_paths.emplace_back(path.text());
+  return false;
+}
+
+bool Verifier::is_sample_due() const {
+  thread_local uint32_t hits = 0;
+  return ++hits % sample_one_in_ == 0;
+}
+
+// For a non-blocking hit, which cannot read the backend. If a sample is due, the next sample_hit() takes it.
+// Until then all such hits are deferred, because the caller may try again without blocking on another thread.
+bool Verifier::defer_sample() {
+  if (sample_deferred_.load()) return true;
+  if (!is_sample_due()) return false;
+  sample_deferred_.store(true);
+  return true;
+}
+
+bool Verifier::sample_hit(const Context& ctx, PathView path) {
+  if (!sample_deferred_.exchange(false) && !is_sample_due()) return true;
+  mount_.counters().add(CacheCounter::verify_sampled);
+  VerifyReport report;
+  if (verify_entry(ctx, path, ObjectKind::file, report)) return true;
+  mount_.counters().add(CacheCounter::verify_mismatch);
+  (void)writes_.invalidate(ctx, path);  // after a failure, a later sample finds the entry again
+  return false;
+}
+
+Result<void> Verifier::verify(const Context& ctx, PathView path, VerifyReport& report) {
+  if (!mount_.serves(path)) return {};
+  const Result<FileInfo> top =
+      path.is_root() ? Result<FileInfo>(FileInfo{.kind = FileKind::directory}) : mount_.backend().stat(ctx, path);
+  if (!top && top.error().code == ErrorCode::not_found && !verify_entry(ctx, path, ObjectKind::file, report)) {
+    ++report.scanned_paths;
+    return writes_.invalidate(ctx, path);
+  }
+  if (!top) return std::unexpected(top.error());
+  if (!top->is_dir()) {
+    ++report.scanned_paths;
+    return verify_entry(ctx, path, ObjectKind::file, report) ? Result<void>{} : writes_.invalidate(ctx, path);
+  }
+  std::deque<Path> directories{Path(path)};
+  while (!directories.empty()) {
+    if (ctx.should_stop()) return fail(ErrorCode::timeout, directories.front().text());
+    const Path directory = std::move(directories.front());
+    directories.pop_front();
+    bool matches = verify_entry(ctx, directory, ObjectKind::listing, report);
+    // verify_entry() has already counted an unreadable directory.
+    for (const FileInfo& entry : mount_.backend().read_dir(ctx, directory).value_or(std::vector<FileInfo>())) {
+      Result<Path> child = Path::join(directory, entry.name);
+      if (!child || !mount_.serves(*child)) continue;
+      ++report.scanned_paths;
+      if (!entry.is_dir()) {
+        matches = verify_entry(ctx, *child, ObjectKind::file, report) && matches;
+      } else if (directories.size() < VerifyReport::kMaxDirectories) {
+        directories.push_back(*std::move(child));
+      } else {
+        ++report.skipped_directories;
+      }
+    }
+    if (matches) continue;
+    // One invalidation of the directory's subtree covers its listing and all files that differed.
+    if (Result<void> invalidated = writes_.invalidate(ctx, directory); !invalidated) return invalidated;
+  }
+  return {};
+}
+
+}  // namespace ragfs

@@ -1,0 +1,190 @@
+#include "ragfs/cache/write/listing_update.h"
+
+#include <algorithm>
+#include <ranges>
+#include <string>
+
+#include "ragfs/base/hash.h"
+#include "ragfs/base/pause_point.h"
+#include "ragfs/cache/format/listing_codec.h"
+#include "ragfs/cache/scan/listing_version.h"
+#include "ragfs/fs/names.h"
+
+namespace ragfs {
+namespace {
+
+// A listing is dropped whenever it grows to a multiple of this. Otherwise an import into one directory would take
+// quadratic time for a listing that is never read.
+constexpr size_t kDropEveryEntries = 1'000;
+constexpr int64_t kListingPollTimeoutMs = 100;
+
+bool may_hold_listing_above(MountState& mount, CoherenceDomain& domain, PathView path) {
+  while (!path.is_root()) {
+    path = path.parent();
+    if (domain.tiers().may_hold_in_memory(mount.cache_path(path), ObjectKind::listing)) return true;
+  }
+  return false;
+}
+
+FileInfo object_store_directory(PathView path) {
+  return {.name = std::string(path.name()), .mode = kDefaultDirMode, .kind = FileKind::directory};
+}
+
+// Keeps the order of sort_entries(), and replaces an entry of the same name and kind.
+void insert_sorted(std::vector<FileInfo>& entries, FileInfo entry) {
+  const auto at = std::ranges::partition_point(entries, [&](const FileInfo& other) {
+    return other.is_dir() != entry.is_dir() ? other.is_dir() : compare_listing_names(other.name, entry.name) < 0;
+  });
+  if (at != entries.end() && at->name == entry.name) {
+    *at = std::move(entry);
+  } else {
+    entries.insert(at, std::move(entry));
+  }
+}
+
+// A remote provider gets no updated listings, because the write would wait for one round trip per ancestor.
+void store_near_listing(CoherenceDomain& domain, const CachePath& dir, const ReadStart& start, const FileMeta& meta,
+                        std::string_view packed) {
+  const std::string header =
+      encode_envelope(describe_entry(dir, ObjectKind::listing, meta, start, domain.clock()), packed);
+  PutOptions options{.preferred = true};
+  options.ttl_ms = domain.clock().ttl_ms();
+  domain.tiers().put_near(start.stamp, domain.tiers().key(dir, ObjectKind::listing), {header, packed}, options);
+}
+
+void store_updated_listing(const Context& ctx, CoherenceDomain& domain, const MountState& mount, const CachePath& dir,
+                           const ReadStart& start, const std::vector<FileInfo>& entries) {
+  if (domain.near() == nullptr) return domain.fills().store_listing(ctx, mount, dir, start, entries);
+  const CacheDecision policy = mount.policy().cache_policy(dir.path, CacheOp::list, ctx);
+  const std::string packed = pack_listing(entries);
+  if (!policy.may_fill || packed.size() > policy.max_bytes) return;
+  FileMeta meta;
+  meta.version = ListingVersion(entries).text();
+  store_near_listing(domain, dir, start, meta, packed);
+}
+
+}  // namespace
+
+ListingUpdate::ListingUpdate(MountState& mount, CoherenceDomain& domain, PathView path)
+    : mount_(mount), domain_(domain), path_(path), log_(mount.identity()->coordinator->view()) {
+  const FileSystemTraits& traits = mount.backend().traits();
+  if (!traits.prefix_directories || !domain.tiers().has_memory_tier() || path.is_root()) return;
+  if (!mount.serves(is_lock_file_name(path.name()) ? path.parent() : path)) return;
+  if (traits.is_unlistable && traits.is_unlistable(path)) return;
+  // The read lease of a Redis log ends soon after the last read, and the lookups below would then miss.
+  if (!mount.identity()->coordinator->needs_epoch_lease() && may_hold_listing_above(mount, domain, path))
+    (void)mount.cache_path(path).make_current(Deadline::in_ms(kListingPollTimeoutMs));
+  before_ = log_.now();
+  if (collect()) return;
+  before_ = Stamp();
+  absent_at_ns_.reset();
+}
+
+bool ListingUpdate::collect() {
+  for (size_t depth = 1; depth <= path_.depth(); ++depth) {
+    const PathView child = PathView::from_normal(path_.text().substr(0, path_.prefix_bytes(depth)));
+    const PathView dir = child.parent();
+    if (is_internal_name(child.name()) && !(child == path_ && is_lock_file_name(child.name()))) return false;
+    if (!mount_.serves(dir)) {
+      absent_at_ns_.reset();
+      continue;
+    }
+    const std::optional<CacheHit> hit = domain_.reader().try_lookup(mount_.cache_path(dir), ObjectKind::listing);
+    const bool is_usable = hit && may_update(hit->envelope.info);
+    const std::optional<ListingView> view = is_usable ? ListingView::parse(hit->envelope.payload) : std::nullopt;
+    if (!view) {
+      if (absent_at_ns_) listings_.push_back({dir, child, {}, {}, *absent_at_ns_});  // the mutation creates `dir`
+      continue;
+    }
+    const int64_t time_ns = hit->envelope.info.filled_at_ns;
+    const std::optional<FileInfo> entry = view->find(child.name());
+    if (entry && child != path_ && !entry->is_dir()) return false;
+    is_recent_ = !hit->is_old();
+    had_parent_ = child == path_ || (entry && child == path_.parent());
+    was_file_ = child == path_ && entry && !entry->is_dir();
+    absent_at_ns_ = entry ? std::nullopt : std::optional(time_ns);
+    if (entry || (view->size() + 1) % kDropEveryEntries != 0) listings_.push_back({dir, child, hit, entry, time_ns});
+  }
+  return true;
+}
+
+bool ListingUpdate::may_update(const EnvelopeInfo& listing) const {
+  return listing.stamp >= log_.last_gap_or_foreign_mark();
+}
+
+// The commit of this mutation is one change of the listing, and the view has applied all entries up to it. A mutation
+// that commits later invalidates the new copy as usual.
+bool ListingUpdate::was_alone_in(PathView dir) const {
+  const CachePath target = mount_.cache_path(dir);
+  if (log_.changed_twice_since(mount_.identity()->object_id(target.path, ObjectKind::listing), before_.position))
+    return false;
+  if (dir != path_ && target.check_own(ObjectKind::file, before_) != Freshness::valid) return false;
+  return target.check_subtrees(before_) == Freshness::valid;  // also checks the epoch and the floor
+}
+
+bool ListingUpdate::may_store(Stamp commit) const {
+  return before_.epoch != 0 && commit.epoch == before_.epoch && log_.last_gap_or_foreign_mark() <= before_.position;
+}
+
+void ListingUpdate::restamp(const Context& ctx, const Listing& listing, Stamp commit) {
+  const CachePath dir = mount_.cache_path(listing.dir);
+  const CacheHit& old = *listing.cached;
+  if (domain_.near() == nullptr) return domain_.fills().restamp_listing(ctx, mount_, dir, commit, old);
+  store_near_listing(domain_, dir, {commit, listing.time_ns}, old.meta(), old.envelope.payload);
+}
+
+bool ListingUpdate::store_ancestors(const Context& ctx, const FileInfo& entry, Stamp commit) {
+  if (!may_store(commit)) return false;
+  if (!listings_.empty() && listings_.back().child == path_) {
+    // The store may now have both a file and a directory of this name.
+    const std::optional<FileInfo>& old = listings_.back().old_entry;
+    if (old && old->kind != entry.kind) return false;
+  }
+  for (const Listing& listing : listings_) {
+    if (!was_alone_in(listing.dir)) continue;
+    RAGFS_PAUSE_POINT("listing_update.before_store");
+    const CachePath dir = mount_.cache_path(listing.dir);
+    if (listing.old_entry && listing.child != path_) {
+      restamp(ctx, listing, commit);
+      continue;
+    }
+    std::vector<FileInfo> entries;
+    if (listing.cached) entries = ListingView::parse(listing.cached->envelope.payload)->entries();
+    insert_sorted(entries, listing.child == path_ ? entry : object_store_directory(listing.child));
+    store_updated_listing(ctx, domain_, mount_, dir, {commit, listing.time_ns}, entries);
+  }
+  return true;
+}
+
+void ListingUpdate::on_written(const Context& ctx, const FileMeta& meta, Stamp commit) {
+  if (!meta.cacheable || meta.version.empty()) return;
+  const FileInfo entry{.name = std::string(path_.name()),
+                       .size = meta.size,
+                       .mode = meta.mode,
+                       .mtime_ns = meta.mtime_ns,
+                       .kind = FileKind::file,
+                       .version_hash = hash64(meta.version)};
+  (void)store_ancestors(ctx, entry, commit);
+}
+
+void ListingUpdate::on_mkdir(const Context& ctx, Stamp commit, int64_t began_ns) {
+  if (!store_ancestors(ctx, object_store_directory(path_), commit) || !was_alone_in(path_)) return;
+  // With CreationHints::is_absent, the backend has not looked for keys below the path.
+  store_updated_listing(ctx, domain_, mount_, mount_.cache_path(path_), {commit, absent_at_ns_.value_or(began_ns)}, {});
+}
+
+void ListingUpdate::on_lock_file(const Context& ctx, Stamp commit, bool exists) {
+  if (!may_store(commit)) return;
+  bool child_exists = exists;  // a key is known to remain at or below `listing.child`
+  for (const Listing& listing : listings_ | std::views::reverse) {
+    if (!listing.cached) continue;
+    if (!was_alone_in(listing.dir)) return;
+    const size_t entries = ListingView::parse(listing.cached->envelope.payload)->size();
+    const bool dir_exists = child_exists || entries > (listing.old_entry ? 1U : 0U);
+    const bool is_unchanged = listing.child == path_ ? dir_exists : child_exists && listing.old_entry.has_value();
+    if (is_unchanged) restamp(ctx, listing, commit);
+    child_exists = dir_exists;
+  }
+}
+
+}  // namespace ragfs

@@ -1,0 +1,459 @@
+#include "ragfs/cache/write/write_path.h"
+
+#include <algorithm>
+#include <array>
+#include <concepts>
+#include <type_traits>
+#include <utility>
+
+#include "ragfs/base/pause_point.h"
+#include "ragfs/cache/prefetch/read_ahead.h"
+#include "ragfs/cache/write/listing_update.h"
+#include "ragfs/fs/lock_expiry.h"
+#include "ragfs/fs/names.h"
+
+namespace ragfs {
+namespace {
+
+using BatchResults = std::vector<Result<WriteResult>>;
+
+// These two let Write::run() treat a single result as a batch of one.
+template <typename R>
+auto as_batch(R& result) {
+  if constexpr (std::same_as<R, BatchResults>) {
+    return std::span<Result<WriteResult>>(result);
+  } else {
+    return std::span<R>(&result, 1);
+  }
+}
+
+template <typename R>
+R fail_all([[maybe_unused]] size_t count, const Error& error) {
+  if constexpr (std::same_as<R, BatchResults>) {
+    return BatchResults(count, Result<WriteResult>(std::unexpected(error)));
+  } else {
+    return std::unexpected(error);
+  }
+}
+
+// True if the backend may still apply the operation after the call has returned.
+template <typename R>
+bool may_land_late(const R& result) {
+  if (flags_of(result).outcome_unknown) return true;
+  return !result.has_value() &&
+         (result.error().code == ErrorCode::timeout || result.error().code == ErrorCode::network);
+}
+
+}  // namespace
+
+// One write, of one path or of a batch.
+class WritePath::Write {
+ public:
+  Write(WritePath& writes, const Context& ctx, MutationPlan plan)
+      : writes_(writes), ctx_(ctx), mutation_(writes.domain_.gate(), writes.domain_.writer(), std::move(plan)) {}
+
+  // `call_backend(ctx)` returns a result, or a vector with one result per change.
+  template <typename Call, typename R = std::invoke_result_t<const Call&, const Context&>>
+  R run(std::span<const Change> changes, const Call& call_backend) {
+    // Step 1: take the locks and append the intent, so that readers bypass the affected entries.
+    constexpr bool kWritesFiles = std::same_as<R, Result<WriteResult>> || std::same_as<R, BatchResults>;
+    const bool proves_existence = writes_.directories_.uses_known_paths() && (kWritesFiles || changes.front().is_mkdir);
+    if (const Result<void> begun = begin(changes, proves_existence); !begun) {
+      return fail_all<R>(changes.size(), begun.error());
+    }
+
+    // Step 2: change the backend.
+    const int64_t began_ns = writes_.domain_.clock().now_ns();
+    RAGFS_PAUSE_POINT("mutation.before_backend");
+    R result = call_under_locks<R>(changes, call_backend);
+    RAGFS_PAUSE_POINT("mutation.after_backend");
+    const auto results = as_batch(result);
+    const bool aliased = flags_of(result).aliased;
+    const bool late = std::ranges::any_of(results, [](const auto& one) { return may_land_late(one); });
+    std::vector<NewValue> values;
+    if constexpr (kWritesFiles) {
+      // Aliased files are never cached. After an unknown outcome, the file's content is uncertain.
+      if (!aliased && !late) values = collect_values(changes, results, began_ns);
+    }
+
+    // Step 3: invalidate the affected entries, even if the call failed.
+    for (const Change& change : changes) {
+      if (aliased) mutation_.discover(writes_.real_directory(ctx_, change.path));
+      if (writes_.read_ahead_ != nullptr) writes_.read_ahead_->on_change(change.path);
+    }
+    const bool succeeded = std::ranges::any_of(results, [](const auto& one) { return one.has_value(); });
+    mutation_.commit({.succeeded = succeeded, .may_land_late = late});
+
+    // Step 4: store the new contents and delete the other entries.
+    for (size_t i = 0; i < results.size(); ++i) {
+      if (proves_existence && results[i].has_value() && !aliased && !late) add_known_path(changes[i], began_ns);
+    }
+    Result<void> finished = mutation_.publish(values, ctx_.deadline);
+
+    // Step 5: outwait a request that may be in transit. A lock file does not, because its token could expire meanwhile.
+    if (finished && succeeded && late && !is_lock_file_) finished = mutation_.wait_for_late_requests(ctx_.deadline);
+    if (!finished) {
+      for (auto& one : results) {
+        if (one.has_value()) one = std::unexpected(finished.error());
+      }
+    }
+    if (listings_ && results.front().has_value() && !aliased && !late) update_listings(results.front(), began_ns);
+    return result;
+  }
+
+  // For the backend call: `hints`, with what the cache knew about the path before the intent.
+  CreationHints hinted(CreationHints hints) const {
+    hints.is_absent = was_absent_;
+    hints.has_parent = had_parent_;
+    return hints;
+  }
+  WriteOptions hinted(WriteOptions options) const {
+    options.hints = hinted(options.hints);
+    return options;
+  }
+
+  template <typename Call>
+  auto run(PathView target, const Call& call_backend) {
+    const Change change{target};
+    return run(std::span(&change, 1), call_backend);
+  }
+
+  template <typename Call>
+  auto run(PathView source, PathView target, const Call& call_backend) {
+    const std::array<Change, 2> changes = {Change{source}, Change{target}};
+    return run(std::span<const Change>(changes), call_backend);
+  }
+
+ private:
+  template <typename R, typename Call>
+  R call_under_locks(std::span<const Change> changes, const Call& call_backend) {
+    if (const Result<void> held = check_lock(ctx_); !held) return fail_all<R>(changes.size(), held.error());
+    std::optional<Context> locked;
+    if (mutation_.intent_lock() != nullptr) locked.emplace(ctx_).locks.intent = mutation_.intent_lock();
+    R result = call_backend(locked ? *locked : ctx_);
+    if (check_lock(ctx_)) return result;
+    // The change may have come before or after those of the lock's next holder.
+    Error error{.code = ErrorCode::timeout,
+                .message = "outcome unknown: the path lock expired before the storage confirmed the change",
+                .client_safe = true,
+                .flags = {.aliased = flags_of(result).aliased, .outcome_unknown = true}};
+    for (auto& one : as_batch(result)) {
+      if (one.has_value()) one = std::unexpected(error);
+    }
+    return result;
+  }
+
+  Result<void> begin(std::span<const Change> changes, bool proves_existence) {
+    const Deadline deadline = writes_.domain_.config().mutation_deadline(ctx_.deadline);
+    const bool adds_entry =
+        proves_existence && changes.size() == 1 && (!changes.front().is_mkdir || writes_.directories_.has_markers());
+    if (Result<void> locked = mutation_.lock(deadline); !locked) return locked;
+    is_lock_file_ = changes.size() == 1 && is_lock_file_name(changes.front().path.name());
+    if (adds_entry || (is_lock_file_ && writes_.directories_.uses_known_paths())) {
+      listings_.emplace(writes_.mount_, writes_.domain_, changes.front().path);
+      if (adds_entry && !ctx_.bypass.cache) collect_hints(changes.front().path);
+    }
+    const bool has_content = std::ranges::any_of(changes, [](const Change& one) { return one.content.has_value(); });
+    return mutation_.begin(has_content || proves_existence || listings_.has_value(), deadline);
+  }
+
+  void collect_hints(PathView target) {
+    const auto is_cached_file = [&] {
+      if (!writes_.mount_.serves(target)) return false;
+      const std::optional<CacheHit> hit =
+          writes_.domain_.reader().try_lookup(writes_.mount_.cache_path(target), ObjectKind::file);
+      return hit && !hit->is_old();
+    };
+    was_absent_ = listings_->was_absent();
+    const bool was_file = listings_->was_file() || (!was_absent_ && is_cached_file());
+    had_parent_ = was_file || listings_->had_parent() || writes_.directories_.is_expected(target.parent());
+  }
+
+  // Tells KnownDirectories that the changed path exists.
+  void add_known_path(const Change& change, int64_t began_ns) {
+    const std::optional<Stamp> commit = mutation_.undisturbed_commit();
+    if (!commit) return;
+    if (change.is_mkdir) return writes_.directories_.on_mkdir(change.path, *commit, began_ns);
+    writes_.directories_.on_written(change.path, *commit, began_ns);
+  }
+
+  template <typename R>
+  void update_listings([[maybe_unused]] const R& result, [[maybe_unused]] int64_t began_ns) {
+    const std::optional<Stamp> commit = mutation_.undisturbed_commit();
+    if (!commit) return;
+    constexpr bool kWroteFile = std::same_as<R, Result<WriteResult>>;
+    if (is_lock_file_) return listings_->on_lock_file(ctx_, *commit, /*exists=*/kWroteFile);
+    if constexpr (kWroteFile) {
+      listings_->on_written(ctx_, result->meta, *commit);
+    } else {
+      listings_->on_mkdir(ctx_, *commit, began_ns);
+    }
+  }
+
+  // Returns the values to store. Also notes the written versions, which OutsideChanges needs right after the commit.
+  std::vector<NewValue> collect_values(std::span<const Change> changes, std::span<const Result<WriteResult>> results,
+                                       int64_t began_ns) const {
+    BackendDomain& identity = *writes_.mount_.identity();
+    std::vector<NewValue> values;
+    for (size_t i = 0; i < results.size(); ++i) {
+      if (!results[i]) continue;
+      identity.own_writes.add(identity.object_id(changes[i].path, ObjectKind::file), results[i]->meta.version);
+      if (!changes[i].content) continue;
+      if (std::optional<NewValue> value = writes_.value_to_store(ctx_, changes[i], *results[i])) {
+        value->began_ns = began_ns;
+        values.push_back(*std::move(value));
+      }
+    }
+    return values;
+  }
+
+  WritePath& writes_;
+  const Context& ctx_;
+  Mutation mutation_;
+  std::optional<ListingUpdate> listings_;  // for one file write, mkdir or lock file in an object store
+  bool is_lock_file_ = false;
+  bool was_absent_ = false;
+  bool had_parent_ = false;
+};
+
+// --- Operations on one path ---
+
+FlaggedResult<void> WritePath::create(const Context& ctx, PathView path) {
+  return Write(*this, ctx, plan_file(path)).run(path, [&](const Context& locked) {
+    return backend_.create(locked, path);
+  });
+}
+
+Result<WriteResult> WritePath::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
+                                     WriteFlag flag, const WriteOptions& options) {
+  const bool whole_file = flag == WriteFlag::create || flag == WriteFlag::create_new || flag == WriteFlag::truncate;
+  const Change change{path, whole_file ? std::optional(data) : std::nullopt};
+  Write write(*this, ctx, plan_file(path));
+  return write.run(std::span(&change, 1), [&](const Context& locked) {
+    return backend_.write(locked, path, data, offset, flag, write.hinted(options));
+  });
+}
+
+Result<WriteResult> WritePath::write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag,
+                                          const WriteOptions& options) {
+  Write write(*this, ctx, plan_file(path));
+  return write.run(path, [&](const Context& locked) {
+    return backend_.write_from(locked, path, source, flag, write.hinted(options));
+  });
+}
+
+FlaggedResult<bool> WritePath::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
+                                                 std::string_view replacement, const VersionCondition& condition) {
+  Write write(*this, ctx, plan_file(path));
+  return write.run(path, [&](const Context& locked) {
+    return backend_.compare_and_write(locked, path, expected, replacement, condition);
+  });
+}
+
+FlaggedResult<void> WritePath::truncate(const Context& ctx, PathView path, uint64_t size,
+                                        const VersionCondition& condition) {
+  return Write(*this, ctx, plan_file(path)).run(path, [&](const Context& locked) {
+    return backend_.truncate(locked, path, size, condition);
+  });
+}
+
+FlaggedResult<void> WritePath::mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints hints) {
+  const Change change{.path = path, .is_mkdir = true};
+  Write write(*this, ctx, plan_creation(path));
+  return write.run(std::span(&change, 1),
+                   [&](const Context& locked) { return backend_.mkdir(locked, path, mode, write.hinted(hints)); });
+}
+
+FlaggedResult<void> WritePath::touch(const Context& ctx, PathView path) {
+  return Write(*this, ctx, plan_creation(path)).run(path, [&](const Context& locked) {
+    return backend_.touch(locked, path);
+  });
+}
+
+FlaggedResult<void> WritePath::set_mtime(const Context& ctx, PathView path, int64_t mtime_ns) {
+  return Write(*this, ctx, plan_path(path)).run(path, [&](const Context& locked) {
+    return backend_.set_mtime(locked, path, mtime_ns);
+  });
+}
+
+FlaggedResult<void> WritePath::chmod(const Context& ctx, PathView path, uint32_t mode) {
+  return Write(*this, ctx, plan_path(path)).run(path, [&](const Context& locked) {
+    return backend_.chmod(locked, path, mode);
+  });
+}
+
+FlaggedResult<bool> WritePath::compare_and_remove(const Context& ctx, PathView path, std::string_view expected,
+                                                  const VersionCondition& condition) {
+  Write write(*this, ctx, plan_path(path));
+  return write.run(
+      path, [&](const Context& locked) { return backend_.compare_and_remove(locked, path, expected, condition); });
+}
+
+FlaggedResult<void> WritePath::remove(const Context& ctx, PathView path, const VersionCondition& condition) {
+  return Write(*this, ctx, plan_path(path)).run(path, [&](const Context& locked) {
+    return backend_.remove(locked, path, condition);
+  });
+}
+
+FlaggedResult<void> WritePath::remove_all(const Context& ctx, PathView path, const VersionCondition& condition) {
+  return Write(*this, ctx, plan_subtree(path)).run(path, [&](const Context& locked) {
+    return backend_.remove_all(locked, path, condition);
+  });
+}
+
+Result<void> WritePath::invalidate(const Context& ctx, PathView path) {
+  return Write(*this, ctx, plan_subtree(path)).run(path, [](const Context&) { return FlaggedResult<void>(); });
+}
+
+FlaggedResult<void> WritePath::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
+  // An object store creates nothing, because a directory appears with its first file.
+  const FileSystemTraits& traits = backend_.traits();
+  if (traits.implicit_directories && traits.recursive_listing) return backend_.ensure_parent_dirs(ctx, path, mode);
+  // Usually the parent exists. That needs no mutation, which would invalidate the listings of all ancestors.
+  const ReadStart start =
+      directories_.is_enabled() ? domain_.fills().begin_fill(mount_.cache_path(path), ctx.deadline) : ReadStart();
+  if (const Result<FileInfo> parent = backend_.stat(ctx, path.parent()); parent && parent->is_dir()) {
+    directories_.add(path.parent(), *parent, start.stamp, start.time_ns);
+    return {};
+  }
+  MutationPlan plan = new_plan();
+  plan.lock(path, PathLockKind::exact);
+  plan.affect_ancestors(path);
+  return Write(*this, ctx, std::move(plan)).run(path, [&](const Context& locked) {
+    return backend_.ensure_parent_dirs(locked, path, mode);
+  });
+}
+
+// --- Operations on several paths ---
+
+FlaggedResult<void> WritePath::rename(const Context& ctx, PathView from, PathView to,
+                                      const VersionCondition& condition) {
+  const Result<FileInfo> info = backend_.stat(ctx, from);
+  MutationPlan plan = new_plan();
+  for (const PathView side : {from, to}) {
+    plan.lock(side, PathLockKind::subtree);
+    plan.affect_subtree(side);  // even for a file, because another process may replace it with a directory
+    if (info && info->kind != FileKind::file) plan.expect_entries_below(side);
+  }
+  return Write(*this, ctx, std::move(plan)).run(from, to, [&](const Context& locked) {
+    return backend_.rename(locked, from, to, condition);
+  });
+}
+
+FlaggedResult<void> WritePath::replace(const Context& ctx, PathView from, PathView to) {
+  MutationPlan plan = plan_path(from);
+  plan.lock(to, PathLockKind::exact);
+  plan.affect_path(to);
+  // If the source is a symlink to a directory, paths appear below the target.
+  if (backend_.traits().symlinks) plan.affect_subtree(to);
+  return Write(*this, ctx, std::move(plan)).run(from, to, [&](const Context& locked) {
+    return backend_.replace(locked, from, to);
+  });
+}
+
+Result<WriteResult> WritePath::copy(const Context& ctx, PathView from, PathView to) {
+  MutationPlan plan = new_plan();
+  plan_copy(from, to, plan);
+  return Write(*this, ctx, std::move(plan)).run(to, [&](const Context& locked) {
+    return backend_.copy(locked, from, to);
+  });
+}
+
+std::vector<Result<WriteResult>> WritePath::write_many(const Context& ctx, std::span<const WriteItem> items) {
+  std::vector<Change> changes;
+  MutationPlan plan = new_plan();
+  for (const WriteItem& item : items) {
+    changes.push_back({item.path, item.data});
+    plan.lock(item.path, PathLockKind::exact);
+    plan.affect_file(item.path);
+  }
+  plan.declare_no_removal();
+  return Write(*this, ctx, std::move(plan)).run(changes, [&](const Context& locked) {
+    return backend_.write_many(locked, items);
+  });
+}
+
+std::vector<Result<WriteResult>> WritePath::copy_many(const Context& ctx, std::span<const CopyItem> items) {
+  std::vector<Change> changes;
+  MutationPlan plan = new_plan();
+  for (const CopyItem& item : items) {
+    changes.push_back({item.to});
+    plan_copy(item.from, item.to, plan);
+  }
+  return Write(*this, ctx, std::move(plan)).run(changes, [&](const Context& locked) {
+    return backend_.copy_many(locked, items);
+  });
+}
+
+// --- Plans ---
+
+MutationPlan WritePath::plan_file(PathView target) const {
+  MutationPlan plan = new_plan();
+  plan.lock(target, PathLockKind::exact);
+  plan.affect_file(target);
+  plan.declare_no_removal();
+  return plan;
+}
+
+MutationPlan WritePath::plan_path(PathView target) const {
+  MutationPlan plan = new_plan();
+  plan.lock(target, PathLockKind::exact);
+  plan.affect_path(target);
+  return plan;
+}
+
+MutationPlan WritePath::plan_creation(PathView target) const {
+  MutationPlan plan = plan_path(target);
+  plan.declare_no_removal();
+  return plan;
+}
+
+MutationPlan WritePath::plan_subtree(PathView path) const {
+  MutationPlan plan = new_plan();
+  plan.lock(path, PathLockKind::subtree);
+  plan.affect_subtree(path);
+  plan.expect_entries_below(path);
+  return plan;
+}
+
+void WritePath::plan_copy(PathView source, PathView target, MutationPlan& plan) {
+  plan.lock(source, PathLockKind::shared);
+  plan.lock(target, PathLockKind::exact);
+  plan.affect_file(target);
+  plan.affect_ancestors(target);  // a copy creates the missing ones
+  plan.declare_no_removal();
+}
+
+std::optional<NewValue> WritePath::value_to_store(const Context& ctx, const Change& change,
+                                                  const WriteResult& written) const {
+  const PathView target = change.path;
+  const std::string_view data = *change.content;
+  const CacheDecision policy = mount_.policy().cache_policy(target, CacheOp::write, ctx);
+  const bool allowed = mount_.serves(target) && policy.may_fill && data.size() <= policy.max_bytes;
+  // The backend must confirm that the file consists of exactly these bytes.
+  const bool complete = written.bytes == data.size() && written.meta.size == data.size();
+  if (!allowed || !complete || !written.meta.cacheable) return std::nullopt;
+  mount_.report_cached(target, ObjectKind::file);
+  return NewValue{target, data, written.meta, {.preferred = policy.preferred}};
+}
+
+// --- Symlinks ---
+
+// The intent did not name that directory, so concurrent reads may see the old or the new state. Reads that start after
+// the mutation see the new one. If the directory cannot be determined, the result is the root of the mount.
+Path WritePath::real_directory(const Context& ctx, PathView path) const {
+  const Result<Path> parent = backend_.resolve(ctx, path.parent());
+  // For /link/file, the change is in the directory that /link points to. If the last component is a symlink, or the
+  // parent contains none (a hard link), the change may be anywhere.
+  const bool known = parent && parent->view() != path.parent() && !ends_in_symlink(ctx, path, *parent);
+  return known ? *parent : Path();
+}
+
+bool WritePath::ends_in_symlink(const Context& ctx, PathView path, PathView real_parent) const {
+  const Result<Path> resolved = backend_.resolve(ctx, path);
+  if (!resolved) return resolved.error().code != ErrorCode::not_found;
+  const Result<Path> plain = Path::join(real_parent, path.name());
+  return !plain || *plain != *resolved;
+}
+
+}  // namespace ragfs

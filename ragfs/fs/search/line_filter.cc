@@ -1,0 +1,265 @@
+// The filter has two stages: vectorized probes select lines, and a Shift-And automaton checks them.
+//
+// The automaton accepts a superset of the pattern. It consists of chains of states, one for each combination of the
+// pattern's alternatives. A state has the bytes that enter it from its predecessor, and the bytes that keep it active.
+// `(a|b)c*d` has the chains a-d and b-d, whose first states are kept by 'c'. Each simplification accepts more lines:
+// - Assertions are dropped, and a class of characters is reduced to the first bytes of their encodings.
+// - An optional or complex part has no states. All its bytes keep the state before it.
+// - The chains are cut, so that all states fit into one word and advance together.
+//
+// Consecutive states that no byte keeps match at fixed distances. A chain's probe tests four such bytes, at 16 offsets
+// at once. It ignores the bits in which the bytes of a state differ, so it also handles `[0-9]` and both cases.
+#include "ragfs/fs/search/line_filter.h"
+
+#include <endian.h>
+#include <string.h>
+#include <unicode/utf8.h>
+
+#include <algorithm>
+#include <bit>
+#include <bitset>
+#include <cstring>
+#include <string>
+#include <vector>
+
+#include "ragfs/fs/search/regex_syntax.h"
+#include "ragfs/fs/utf8.h"
+
+namespace ragfs {
+namespace {
+
+constexpr size_t kMaxFilterStates = 64;
+constexpr size_t kMaxFilterProbes = 6;  // more would be no faster than the automaton
+
+// The compiler translates its operators to SSE2 or NEON. A comparison gives -1 for each equal byte.
+using ByteVector = signed char __attribute__((vector_size(16)));
+
+ByteVector load_vector(const char* text) {
+  ByteVector bytes;
+  std::memcpy(&bytes, text, sizeof bytes);
+  return bytes;
+}
+
+class ChainBuilder {
+ public:
+  using ByteSet = std::bitset<256>;
+  struct State {
+    ByteSet entered_by;
+    ByteSet kept_by;
+  };
+  using Chains = std::vector<std::vector<State>>;
+
+  explicit ChainBuilder(const ParsedRegex& regex) : regex_(regex) {}
+
+  // Extends each of `chains` by `node`.
+  void append(const RegexNode& node, Chains& chains) {
+    if (++visits_ > kMaxVisits) return append_optional(node, chains);
+    switch (node.kind) {
+      case RegexNode::Kind::assertion: return;
+      case RegexNode::Kind::character: return append_character(regex_.sets[node.set], chains);
+      case RegexNode::Kind::alternatives: return append_alternatives(node, chains);
+      case RegexNode::Kind::sequence:
+        for (const RegexNode& child : node.children) append(child, chains);
+        return;
+      case RegexNode::Kind::repetition:
+        const size_t copies = std::min<size_t>(node.min, kMaxFilterStates);
+        for (size_t i = 0; i < copies; ++i) append(node.children[0], chains);
+        if (node.max > copies) append_optional(node, chains);
+    }
+  }
+
+ private:
+  static constexpr size_t kMaxChains = 16;
+  static constexpr size_t kMaxVisits = 1000;  // further nodes count as matching anything
+
+  static std::string encoded(UChar32 character) {
+    std::string bytes;
+    append_utf8(bytes, static_cast<char32_t>(character));
+    return bytes;
+  }
+
+  static State state_of(const icu::UnicodeSet& characters) {
+    const auto add = [](ByteSet& bytes, char low, char high) {
+      for (size_t byte = static_cast<uint8_t>(low); byte <= static_cast<uint8_t>(high); ++byte) bytes.set(byte);
+    };
+    State state;
+    for (int32_t i = 0; i < characters.getRangeCount(); ++i) {
+      add(state.entered_by, encoded(characters.getRangeStart(i))[0], encoded(characters.getRangeEnd(i))[0]);
+    }
+    if (characters.contains(0xFFFD)) add(state.entered_by, '\x80', '\xFF');  // it stands for invalid UTF-8
+    if ((state.entered_by >> 0x80).any()) add(state.kept_by, '\x80', '\xBF');
+    return state;
+  }
+
+  static void append_character(const icu::UnicodeSet& characters, Chains& chains) {
+    const auto push = [&](const State& state) {
+      for (auto& chain : chains) {
+        if (chain.size() < kMaxFilterStates) chain.push_back(state);
+      }
+    };
+    if (characters.size() != 1 || characters.contains(0xFFFD)) return push(state_of(characters));
+    for (const char byte : encoded(characters.charAt(0))) push({ByteSet().set(static_cast<uint8_t>(byte)), {}});
+  }
+
+  void append_alternatives(const RegexNode& node, Chains& chains) {
+    Chains all;
+    for (const RegexNode& child : node.children) {
+      Chains extended = chains;
+      append(child, extended);
+      all.insert(all.end(), extended.begin(), extended.end());
+      if (all.size() > kMaxChains) return append_optional(node, chains);
+    }
+    chains = std::move(all);
+  }
+
+  void append_optional(const RegexNode& node, Chains& chains) {
+    const ByteSet bytes = bytes_of(node);
+    for (auto& chain : chains) {
+      if (!chain.empty()) chain.back().kept_by |= bytes;
+    }
+  }
+
+  // The bytes that can occur in a match of `node`.
+  ByteSet bytes_of(const RegexNode& node) {
+    if (++visits_ > kMaxVisits) return ByteSet().set();
+    const State state = node.kind == RegexNode::Kind::character ? state_of(regex_.sets[node.set]) : State();
+    ByteSet bytes = state.entered_by | state.kept_by;
+    for (const RegexNode& child : node.children) bytes |= bytes_of(child);
+    return bytes;
+  }
+
+  const ParsedRegex& regex_;
+  size_t visits_ = 0;
+};
+
+}  // namespace
+
+class LineFilter::Probe {
+ public:
+  // Spreads the tests over the longest run of states at fixed distances.
+  explicit Probe(const std::vector<ChainBuilder::State>& chain) {
+    constexpr int kMaxIgnoredBits = 5;
+    std::vector<Test> run;
+    std::vector<Test> longest;
+    for (size_t i = 0; i < chain.size(); ++i) {
+      unsigned in_any = 0;
+      unsigned in_all = 0xFF;
+      for (unsigned byte = 0; byte <= 0xFF; ++byte) {
+        if (!chain[i].entered_by[byte]) continue;
+        in_any |= byte;
+        in_all &= byte;
+      }
+      // The letters of one script share few lead bytes.
+      if (std::popcount(in_any ^ in_all) <= kMaxIgnoredBits && !U8_IS_LEAD(in_all)) {
+        run.push_back({filled_with(in_any ^ in_all), filled_with(in_any), i});
+      }
+      if (run.size() > longest.size()) longest = run;
+      if (chain[i].kept_by.any()) run.clear();
+    }
+    is_useful_ = !longest.empty();
+    for (size_t i = 0; is_useful_ && i < tests_.size(); ++i) {
+      tests_[i] = longest[i * (longest.size() - 1) / (tests_.size() - 1)];
+      tests_[i].distance -= longest.front().distance;
+    }
+  }
+
+  bool is_useful() const { return is_useful_; }
+
+  // Reads less than kMaxFilterStates + sizeof(ByteVector) bytes.
+  ByteVector hits_at(const char* text) const {
+    const auto passes = [&](const Test& test) -> ByteVector {
+      return (load_vector(text + test.distance) | test.ignored_bits) == test.value;
+    };
+    return passes(tests_[0]) & passes(tests_[1]) & passes(tests_[2]) & passes(tests_[3]);
+  }
+
+ private:
+  struct Test {
+    ByteVector ignored_bits;
+    ByteVector value;
+    size_t distance;
+  };
+
+  static ByteVector filled_with(unsigned byte) { return ByteVector{} + static_cast<signed char>(byte); }
+
+  std::array<Test, 4> tests_{};
+  bool is_useful_ = false;
+};
+
+LineFilter::LineFilter(LineFilter&&) noexcept = default;
+LineFilter::~LineFilter() = default;
+
+LineFilter::LineFilter(const ParsedRegex& regex) {
+  ChainBuilder::Chains chains(1);
+  ChainBuilder(regex).append(regex.root, chains);
+  if (std::ranges::any_of(chains, [](const auto& chain) { return chain.empty(); })) return;
+  uint64_t bit = 1;
+  for (const auto& chain : chains) {
+    const size_t states = std::min(chain.size(), kMaxFilterStates / chains.size());
+    if (chains.size() <= kMaxFilterProbes) probes_.emplace_back(chain);
+    first_states_ |= bit;
+    last_states_ |= bit << (states - 1);
+    for (size_t i = 0; i < states; ++i, bit <<= 1) {
+      for (size_t byte = 0; byte < entered_by_.size(); ++byte) {
+        if (chain[i].entered_by[byte]) entered_by_[byte] |= bit;
+        if (chain[i].kept_by[byte]) kept_by_[byte] |= bit;
+      }
+    }
+  }
+  entered_by_['\n'] = kept_by_['\n'] = 0;
+  if (!std::ranges::all_of(probes_, &Probe::is_useful)) probes_.clear();
+}
+
+size_t LineFilter::find_candidate(std::string_view text) const {
+  if (probes_.empty()) return run_automaton(text);
+  for (size_t end = 0; end < text.size(); ++end) {
+    const size_t hit = run_probes(text, end);
+    const size_t begin = start_of_line(text, hit);
+    end = std::min(text.find('\n', hit), text.size());
+    if (run_automaton(text.substr(begin, end - begin)) < end - begin) return begin;
+  }
+  return text.size();
+}
+
+// Returns the first offset from `offset` on that passes a probe, or is too close to the end to be probed.
+size_t LineFilter::run_probes(std::string_view text, size_t offset) const {
+  for (; offset + kMaxFilterStates + sizeof(ByteVector) <= text.size(); offset += sizeof(ByteVector)) {
+    ByteVector hits = {};
+    for (const Probe& probe : probes_) hits |= probe.hits_at(text.data() + offset);
+    const auto words = std::bit_cast<std::array<uint64_t, 2>>(hits);
+    if (words[0] != 0) return offset + static_cast<size_t>(std::countr_zero(le64toh(words[0]))) / 8;
+    if (words[1] != 0) return offset + 8 + static_cast<size_t>(std::countr_zero(le64toh(words[1]))) / 8;
+  }
+  return offset;
+}
+
+size_t LineFilter::run_automaton(std::string_view text) const {
+  if (first_states_ == 0) return 0;
+  uint64_t active = 0;
+  for (size_t offset = 0; offset < text.size(); ++offset) {
+    const auto byte = static_cast<uint8_t>(text[offset]);
+    // No last state is active, so the sum has no carry. It takes one instruction less than a shift and an OR.
+    active = ((active * 2 + first_states_) & entered_by_[byte]) | (active & kept_by_[byte]);
+    if ((active & last_states_) != 0) return offset;
+  }
+  return text.size();
+}
+
+size_t count_newlines(std::string_view text) {
+  size_t count = 0;
+  while (text.size() >= sizeof(ByteVector)) {
+    const size_t bytes = std::min<size_t>(text.size() / sizeof(ByteVector), INT8_MAX) * sizeof(ByteVector);
+    ByteVector counts = {};
+    for (size_t i = 0; i < bytes; i += sizeof(ByteVector)) counts -= load_vector(text.data() + i) == '\n';
+    for (const uint8_t lane : std::bit_cast<std::array<uint8_t, sizeof counts>>(counts)) count += lane;
+    text.remove_prefix(bytes);
+  }
+  return count + static_cast<size_t>(std::ranges::count(text, '\n'));
+}
+
+size_t start_of_line(std::string_view text, size_t offset) {
+  const void* const newline = offset == 0 ? nullptr : ::memrchr(text.data(), '\n', offset);
+  return newline == nullptr ? 0 : static_cast<size_t>(static_cast<const char*>(newline) - text.data()) + 1;
+}
+
+}  // namespace ragfs
