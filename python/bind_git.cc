@@ -9,6 +9,7 @@
 #include "openviking/snapshots/git_snapshots.h"
 #include "openviking/snapshots/text_diff.h"
 #include "python/bind.h"
+#include "ragfs/base/result_macros.h"
 
 namespace ragfs::python {
 namespace {
@@ -97,7 +98,7 @@ template <typename Function>
 auto with_snapshots(BoundClient& self, const Context& ctx, const Function& function) {
   return value_or_throw(without_gil([&]() -> std::invoke_result_t<Function, GitSnapshots&> {
     ClientResult<GitSnapshots> git = GitSnapshots::open(*self.client, ctx);
-    if (!git) return std::unexpected(std::move(git.error()));
+    RAGFS_RETURN_IF_ERROR(git);
     return function(*git);
   }));
 }

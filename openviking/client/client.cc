@@ -7,6 +7,7 @@
 #include "openviking/client/module_log.h"
 #include "openviking/client/upstream_cache.h"
 #include "ragfs/base/features.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/runtime/setup/factories.h"
 
 namespace ragfs::openviking {
@@ -31,8 +32,7 @@ Client::~Client() {
 
 ClientResult<std::unique_ptr<Client>> Client::open(Options options) {
   if (options.log) {
-    if (auto configured = configure_log(*options.log); !configured)
-      return std::unexpected(std::move(configured.error()));
+    RAGFS_RETURN_IF_ERROR(configure_log(*options.log));
   }
   for (const std::string& warning : options.warnings) warn(warning);
   if (options.has_redis() && !feature::kRedis.built) return provider_init_error(feature::kRedis.missing_message());
@@ -63,9 +63,8 @@ ClientResult<std::unique_ptr<Client>> Client::open(Options options) {
     if (!backend) return fail_with("RuntimeError", "Invalid git config: git.s3: " + backend.error().message);
     client->git_s3fs_ = *std::move(backend);
   }
-  auto metrics = serve_metrics(*client->instance_);
-  if (!metrics) return std::unexpected(std::move(metrics.error()));
-  client->metrics_ = *std::move(metrics);
+  RAGFS_ASSIGN_OR_RETURN(auto metrics, serve_metrics(*client->instance_));
+  client->metrics_ = std::move(metrics);
   if (auto control = ControlSocket::open(client->admin_, "Python module")) {
     client->control_ = *std::move(control);
   } else {

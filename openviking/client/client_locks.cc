@@ -4,6 +4,7 @@
 
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/locks/automatic_locks.h"
 #include "ragfs/locks/leases/lock_directories.h"
 #include "ragfs/locks/leases/lock_names.h"
@@ -65,8 +66,7 @@ ClientResult<LockRequest> ClientLocks::request_for(std::string_view path, bool t
     }
   }
   if (to_acquire) {
-    if (auto created = make_lock_dir(normalized, location, is_dir); !created)
-      return std::unexpected(std::move(created.error()));
+    RAGFS_RETURN_IF_ERROR(make_lock_dir(normalized, location, is_dir));
   }
   return LockRequest{normalized, tree, lease_lock_path(normalized, is_dir)};
 }

@@ -9,6 +9,7 @@
 
 #include "openviking/client/module_log.h"
 #include "openviking/client/mount_parameters.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/build_config.h"
 #include "ragfs/config/snapshot_directory.h"
 #include "ragfs/encryption/encrypted_file_system.h"
@@ -32,7 +33,7 @@ Result<StorageSample> sample_headers(FileSystem& backend, size_t max_files) {
   for (Path& path : std::exchange(sample->sealed, {})) {
     const Result<Bytes> start = backend.read(Context(), path, 0, kSealedOverheadBytes);
     if (!start && is_absence(start.error().code)) continue;
-    if (!start) return std::unexpected(start.error());
+    RAGFS_RETURN_IF_ERROR(start);
     const std::string_view header = start->view();
     const bool is_valid = header.size() == kSealedOverheadBytes && header[kVersionOffset] == 1 &&
                           header.substr(kNonceSizeOffset, 2) == std::string_view("\0\x0c", 2);
@@ -50,7 +51,7 @@ Result<bool> may_mark_unencrypted(FileSystem& backend) {
   Result<StorageSample> sample = sample_headers(backend, kSampledFiles);
   if (!sample && sample.error().code == ErrorCode::permission_denied) return true;
   if (sample && sample->sealed.size() == kSampledFiles) sample = sample_storage(backend, kSampledFilesBeforeRejecting);
-  if (!sample) return std::unexpected(sample.error());
+  RAGFS_RETURN_IF_ERROR(sample);
   if (sample->sealed.empty()) return true;
   const std::string problem = fmt::format(
       "{} is encrypted, and no root key was given; if the storage is not encrypted, create an empty {} in its root",
@@ -76,9 +77,8 @@ Result<void> make_guard_file(FileSystem& file_system, FileSystem& backend) {
   const Error& error = existing.error();
   const bool is_rejected = error.code == ErrorCode::permission_denied && error.sys_errno != EACCES;
   if (is_rejected || error.code == ErrorCode::timeout) return std::unexpected(error);
-  const Result<bool> may_mark = may_mark_unencrypted(backend);
-  if (!may_mark) return std::unexpected(may_mark.error());
-  if (!*may_mark) return {};
+  RAGFS_ASSIGN_OR_RETURN(const bool may_mark, may_mark_unencrypted(backend));
+  if (!may_mark) return {};
   Result<void> created = file_system.create(Context(), guard);
   if (created) return {};
   const ErrorCode code = created.error().code;
@@ -111,10 +111,8 @@ Result<OpenedMount> ClientMounts::open(MountConfig& config, const nlohmann::json
   config.revalidate_ms = instance_.config().python.revalidate_ms;
   if (config.supports_exclusive()) config.exclusive = instance_.config().python.exclusive;
   config.is_openviking_storage = config.path == "/local";
-  const Result<Durability> durability = parse_durability(config.durability);
-  if (!durability) return std::unexpected(durability.error());
-  const auto ignored = parse_mount_parameters(parameters, options_.runtime.has_value(), config);
-  if (!ignored) return std::unexpected(ignored.error());
+  RAGFS_ASSIGN_OR_RETURN(const Durability durability, parse_durability(config.durability));
+  RAGFS_ASSIGN_OR_RETURN(const auto ignored, parse_mount_parameters(parameters, options_.runtime.has_value(), config));
   if (parameters.value("exclusive", nlohmann::json()) == true && instance_.config().cache.shared) {
     return fail(ErrorCode::config, "exclusive has no effect with cache.shared; remove one of them");
   }
@@ -126,22 +124,21 @@ Result<OpenedMount> ClientMounts::open(MountConfig& config, const nlohmann::json
   // if that provider exists. The provider is either Redis, whose client the Instance holds, or `dynamic`: a shared
   // library that executes the Redis commands. The Instance does not have the settings of that library.
   config.queue.through_library = config.queue.in_redis && !options_.has_redis();
-  auto backend =
-      config.queue.through_library ? open_backend(config, *options_.runtime) : instance_.open_backend(config);
-  if (!backend) return std::unexpected(std::move(backend.error()));
-  const FileSystemTraits& traits = (*backend)->traits();
+  RAGFS_ASSIGN_OR_RETURN(auto backend, config.queue.through_library ? open_backend(config, *options_.runtime)
+                                                                    : instance_.open_backend(config));
+  const FileSystemTraits& traits = backend->traits();
   // Insufficient durability is an error only if this mount requested the level. For the client's default level, warn if
   // the backend names a cause, such as PostgreSQL with fsync=off. Backends without one, such as memfs, get no warning.
-  if (const auto supported = check_durability(traits, *durability); !supported) {
+  if (const auto supported = check_durability(traits, durability); !supported) {
     if (parameters.contains("durability")) return std::unexpected(supported.error());
     if (!traits.durability_limit.empty()) warn(fmt::format("{}: {}", config.path, supported.error().message));
   }
-  for (const std::string& warning : *ignored) warn(fmt::format("{}: {}", config.path, warning));
+  for (const std::string& warning : ignored) warn(fmt::format("{}: {}", config.path, warning));
   // As in upstream, the storage of two mounts may overlap. The presence locks detect that, and hits are revalidated
   // once the other mount has written.
   return OpenedMount{.config = config,
                      .path = Path(PathView::from_normal(config.path)),
-                     .backend = *std::move(backend),
+                     .backend = std::move(backend),
                      .is_added_after_start = true};
 }
 
@@ -239,8 +236,7 @@ std::vector<std::pair<std::string, std::string>> ClientMounts::list() const {
 ClientResult<std::vector<MountOperations>> ClientMounts::stats(const std::optional<std::string>& path) const {
   if (!path) return instance_.operations();
   ResolvedPath location;
-  if (auto resolved = resolver_.resolve(*path, ClientOp::other, location); !resolved)
-    return std::unexpected(resolved.error());
+  RAGFS_RETURN_IF_ERROR(resolver_.resolve(*path, ClientOp::other, location));
   return std::vector<MountOperations>{operations_of(location.mount)};
 }
 
@@ -253,7 +249,7 @@ ClientResult<void> ClientMounts::invalidate(std::string_view path) {
     bool found = above->view().is_root();
     for (const Mount& mount : instance_.table().mounts()) {
       if (!mount.path.view().is_within(*above)) continue;
-      if (auto done = invalidate(mount.path.text()); !done) return done;
+      RAGFS_RETURN_IF_ERROR(invalidate(mount.path.text()));
       found = true;
     }
     return found ? ClientResult<void>() : resolved;

@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "ragfs/backends/local/local_root.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/search/line_search.h"
 
@@ -135,16 +136,14 @@ bool ClientReader::resolve_cached(std::string_view path, ClientOp op, ResolvedPa
 
 ClientResult<Bytes> ClientReader::read(const Context& ctx, std::string_view path, uint64_t offset, uint64_t size) {
   ResolvedPath location;
-  if (auto resolved = resolver_.resolve(path, ClientOp::read, location); !resolved)
-    return std::unexpected(std::move(resolved.error()));
+  RAGFS_RETURN_IF_ERROR(resolver_.resolve(path, ClientOp::read, location));
   return to_client_result(location.mount.file_system->read(ctx, location.in_mount(), offset, size), location,
                           ClientOp::read);
 }
 
 ClientResult<FileContent> ClientReader::read_file(const Context& ctx, std::string_view path) {
   ResolvedPath location;
-  if (auto resolved = resolver_.resolve(path, ClientOp::read, location); !resolved)
-    return std::unexpected(std::move(resolved.error()));
+  RAGFS_RETURN_IF_ERROR(resolver_.resolve(path, ClientOp::read, location));
   return to_client_result(location.mount.file_system->read_file(ctx, location.in_mount()), location, ClientOp::read);
 }
 
@@ -155,8 +154,7 @@ bool ClientReader::has_content_versions(std::string_view path) const {
 
 ClientResult<FileInfo> ClientReader::stat(const Context& ctx, std::string_view path) {
   ResolvedPath location;
-  if (auto resolved = resolver_.resolve(path, ClientOp::stat, location); !resolved)
-    return std::unexpected(std::move(resolved.error()));
+  RAGFS_RETURN_IF_ERROR(resolver_.resolve(path, ClientOp::stat, location));
   auto info = location.mount.file_system->stat(ctx, location.in_mount());
   if (info) location.apply_upstream_mode(*info);
   return to_client_result(std::move(info), location, ClientOp::stat);
@@ -165,8 +163,7 @@ ClientResult<FileInfo> ClientReader::stat(const Context& ctx, std::string_view p
 ClientResult<std::vector<FileInfo>> ClientReader::list(const Context& ctx, std::string_view path,
                                                        const ListOptions& options) {
   ResolvedPath location;
-  if (auto resolved = resolver_.resolve(path, ClientOp::list, location); !resolved)
-    return std::unexpected(std::move(resolved.error()));
+  RAGFS_RETURN_IF_ERROR(resolver_.resolve(path, ClientOp::list, location));
   auto entries = table_.read_dir(ctx, location.path);
   if (!entries) return list_error(entries.error(), location);
   apply_list_options(*entries, options, location);
@@ -176,8 +173,7 @@ ClientResult<std::vector<FileInfo>> ClientReader::list(const Context& ctx, std::
 ClientResult<std::vector<TreeEntry>> ClientReader::tree(const Context& ctx, std::string_view path,
                                                         const TreeQuery& query) {
   ResolvedPath location;
-  if (auto resolved = resolver_.resolve(path, ClientOp::list, location); !resolved)
-    return std::unexpected(std::move(resolved.error()));
+  RAGFS_RETURN_IF_ERROR(resolver_.resolve(path, ClientOp::list, location));
   std::vector<TreeEntry> entries;
   const TreeOptions options = collecting_options(query, entries);
   if (options.node_limit == uint64_t{0} && options.level_limit != uint64_t{0}) {
@@ -193,8 +189,7 @@ ClientResult<std::vector<TreeEntry>> ClientReader::tree(const Context& ctx, std:
 ClientResult<GlobPage> ClientReader::glob(const Context& ctx, std::string_view path, std::string_view pattern,
                                           const GlobOptions& options, bool has_token) {
   ResolvedPath location;
-  if (auto resolved = resolver_.resolve(path, ClientOp::list, location); !resolved)
-    return std::unexpected(std::move(resolved.error()));
+  RAGFS_RETURN_IF_ERROR(resolver_.resolve(path, ClientOp::list, location));
   auto page = table_.glob(ctx, location.path, pattern, options);
   // The remaining steps only select the error that upstream raises. It reports a missing path before an invalid token.
   // GlobOptions treats an empty token as the first page, so that token is rejected here.
@@ -221,8 +216,7 @@ ClientResult<GlobPage> ClientReader::glob(const Context& ctx, std::string_view p
 ClientResult<std::vector<GrepMatch>> ClientReader::grep(const Context& ctx, std::string_view path,
                                                         GrepOptions options) {
   ResolvedPath location;
-  if (auto resolved = resolver_.resolve(path, ClientOp::list, location); !resolved)
-    return std::unexpected(std::move(resolved.error()));
+  RAGFS_RETURN_IF_ERROR(resolver_.resolve(path, ClientOp::list, location));
   if (!options.exclude_path.empty()) {
     ResolvedPath excluded;
     const bool is_valid = resolver_.resolve(options.exclude_path, ClientOp::list, excluded).has_value();
@@ -306,8 +300,7 @@ std::vector<ClientResult<FileInfo>> ClientReader::stat_many(const Context& ctx, 
 ClientResult<std::vector<AgentEntry>> ClientReader::list_with_abstracts(const Context& ctx, std::string_view path,
                                                                         const AgentListingOptions& options) {
   ResolvedPath location;
-  if (auto resolved = resolver_.resolve(path, ClientOp::list, location); !resolved)
-    return std::unexpected(std::move(resolved.error()));
+  RAGFS_RETURN_IF_ERROR(resolver_.resolve(path, ClientOp::list, location));
   auto entries = ragfs::list_with_abstracts(table_, ctx, location.path, options);
   if (!entries) return list_error(entries.error(), location);
   for (AgentEntry& entry : *entries) location.apply_upstream_mode(entry.info);

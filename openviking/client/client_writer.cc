@@ -13,6 +13,7 @@
 #include <deque>
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fs/confirmed_stat.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/reserved_paths.h"
@@ -61,15 +62,13 @@ auto ClientWriter::with_parents(const Context& ctx, const ResolvedPath& location
 
 ClientResult<uint64_t> ClientWriter::write(const Context& ctx, std::string_view path, std::string_view data) {
   ResolvedPath location;
-  if (auto resolved = resolver_.resolve(path, ClientOp::write, location); !resolved)
-    return std::unexpected(std::move(resolved.error()));
+  RAGFS_RETURN_IF_ERROR(resolver_.resolve(path, ClientOp::write, location));
   if (is_guard_path(location.in_mount()) && !data.empty()) {
     return std::unexpected(to_client_error(fail_reserved(location.path).error(), "", ClientOp::other));
   }
-  auto guard = locks_.hold(ctx, {{&location, /*tree=*/false}});
-  if (!guard) return std::unexpected(std::move(guard.error()));
+  RAGFS_ASSIGN_OR_RETURN(auto guard, locks_.hold(ctx, {{&location, /*tree=*/false}}));
   auto written = with_parents(ctx, location, [&] {
-    return location.mount.file_system->write(guard->bound(ctx), location.in_mount(), data, 0, WriteFlag::create);
+    return location.mount.file_system->write(guard.bound(ctx), location.in_mount(), data, 0, WriteFlag::create);
   });
   if (written) return data.size();
   // Upstream accepts the acknowledgement of an unknown message, and OpenViking may repeat one.
@@ -83,12 +82,11 @@ ClientResult<uint64_t> ClientWriter::write(const Context& ctx, std::string_view 
 
 ClientResult<void> ClientWriter::create(const Context& ctx, std::string_view path) {
   ResolvedPath location;
-  if (auto resolved = resolver_.resolve(path, ClientOp::create, location); !resolved) return resolved;
-  auto guard = locks_.hold(ctx, {{&location, /*tree=*/false}}, ClientOp::create);
-  if (!guard) return std::unexpected(std::move(guard.error()));
+  RAGFS_RETURN_IF_ERROR(resolver_.resolve(path, ClientOp::create, location));
+  RAGFS_ASSIGN_OR_RETURN(auto guard, locks_.hold(ctx, {{&location, /*tree=*/false}}, ClientOp::create));
   return to_client_result(
       with_parents(ctx, location,
-                   [&] { return location.mount.file_system->create(guard->bound(ctx), location.in_mount()); }),
+                   [&] { return location.mount.file_system->create(guard.bound(ctx), location.in_mount()); }),
       location, ClientOp::create);
 }
 
@@ -96,10 +94,9 @@ ClientResult<void> ClientWriter::lock_and_touch(const Context& ctx, const Resolv
   if (is_lock_file_name(location.path.name()) || is_reserved_path(location.in_mount().parent())) {
     return reject_lock_file(location.in_mount());
   }
-  auto guard = locks_.hold(ctx, {{&location, /*tree=*/false}});
-  if (!guard) return std::unexpected(std::move(guard.error()));
+  RAGFS_ASSIGN_OR_RETURN(auto guard, locks_.hold(ctx, {{&location, /*tree=*/false}}));
   FileSystem& fs = *location.mount.file_system;
-  return to_client_result(with_parents(ctx, location, [&] { return fs.touch(guard->bound(ctx), location.in_mount()); }),
+  return to_client_result(with_parents(ctx, location, [&] { return fs.touch(guard.bound(ctx), location.in_mount()); }),
                           location, ClientOp::touch);
 }
 
@@ -108,7 +105,7 @@ ClientResult<void> ClientWriter::lock_and_touch(const Context& ctx, const Resolv
 ClientResult<void> ClientWriter::touch(const Context& ctx, std::string_view path) {
   ResolvedPath location;
   // ClientOp::read reports an invalid name as "not found". It allows lock file names, which lock_and_touch() rejects.
-  if (auto resolved = resolver_.resolve(path, ClientOp::read, location); !resolved) return resolved;
+  RAGFS_RETURN_IF_ERROR(resolver_.resolve(path, ClientOp::read, location));
   const auto info = stat_confirming(Unusual::directory, *location.mount.file_system, ctx, location.in_mount());
   if (timed_out(info)) return timeout_error(info);
   if (info && info->is_dir() && location.plugin() != "queuefs") {
@@ -127,13 +124,13 @@ ClientResult<void> ClientWriter::touch(const Context& ctx, std::string_view path
 
 ClientResult<void> ClientWriter::mkdir(const Context& ctx, std::string_view path, uint32_t mode) {
   ResolvedPath location;
-  if (auto resolved = resolver_.resolve(path, ClientOp::mkdir, location); !resolved) return resolved;
+  RAGFS_RETURN_IF_ERROR(resolver_.resolve(path, ClientOp::mkdir, location));
   return to_client_result(location.mount.file_system->mkdir(ctx, location.in_mount(), mode), location, ClientOp::mkdir);
 }
 
 ClientResult<void> ClientWriter::ensure_parent_dirs(const Context& ctx, std::string_view path, uint32_t mode) {
   ResolvedPath location;
-  if (auto resolved = resolver_.resolve(path, ClientOp::make_parents, location); !resolved) return resolved;
+  RAGFS_RETURN_IF_ERROR(resolver_.resolve(path, ClientOp::make_parents, location));
   return to_client_result(location.mount.file_system->ensure_parent_dirs(ctx, location.in_mount(), mode), location,
                           ClientOp::make_parents);
 }
@@ -152,9 +149,8 @@ ClientResult<void> ClientWriter::remove(const Context& ctx, std::string_view pat
     if (!existing && is_missing(existing.error())) return not_found_error(path);
   }
   const ClientOp op = recursive ? ClientOp::remove_all : ClientOp::remove;
-  auto guard = locks_.hold(ctx, {{&location, recursive}}, op, /*make_parents=*/false);
-  if (!guard) return std::unexpected(std::move(guard.error()));
-  Result<void> removed = path_locks_.remove(table_, guard->bound(ctx), location.path, recursive);
+  RAGFS_ASSIGN_OR_RETURN(auto guard, locks_.hold(ctx, {{&location, recursive}}, op, /*make_parents=*/false));
+  Result<void> removed = path_locks_.remove(table_, guard.bound(ctx), location.path, recursive);
   // Upstream names the path as the caller wrote it.
   if (!removed && is_missing(removed.error()) && !is_control) return not_found_error(path);
   return to_client_result(std::move(removed), location, op);
@@ -162,9 +158,9 @@ ClientResult<void> ClientWriter::remove(const Context& ctx, std::string_view pat
 
 ClientResult<void> ClientWriter::rename(const Context& ctx, std::string_view from, std::string_view to) {
   ResolvedPath source;
-  if (auto resolved = resolver_.resolve(from, ClientOp::rename, source); !resolved) return resolved;
+  RAGFS_RETURN_IF_ERROR(resolver_.resolve(from, ClientOp::rename, source));
   ResolvedPath target;
-  if (auto resolved = resolver_.resolve(to, ClientOp::rename, target); !resolved) return resolved;
+  RAGFS_RETURN_IF_ERROR(resolver_.resolve(to, ClientOp::rename, target));
   const auto source_info = stat_for_lock(*source.mount.file_system, ctx, source.in_mount());
   if (timed_out(source_info)) return timeout_error(source_info);
   const bool is_dir = source_info && source_info->is_dir();
@@ -175,8 +171,8 @@ ClientResult<void> ClientWriter::rename(const Context& ctx, std::string_view fro
     return fail_with("AGFSInvalidOperationError", "invalid operation: Cannot rename across different mount points");
   }
   // A directory is locked with its subtree. Missing parents are created only if the source exists.
-  auto guard = locks_.hold(ctx, {{&source, is_dir}, {&target, false}}, ClientOp::rename, source_info.has_value());
-  if (!guard) return std::unexpected(std::move(guard.error()));
+  RAGFS_ASSIGN_OR_RETURN(
+      auto guard, locks_.hold(ctx, {{&source, is_dir}, {&target, false}}, ClientOp::rename, source_info.has_value()));
   if (crosses_mounts) {
     return fail_with("AGFSInvalidOperationError", "invalid operation: Cannot rename across different mount points");
   }
@@ -188,25 +184,23 @@ ClientResult<void> ClientWriter::rename(const Context& ctx, std::string_view fro
     }
   }
   // Lock files move with their directory. `removal` keeps their locks valid, and renamed_to() deletes the moved files.
-  auto removal = to_client_result(path_locks_.begin_removal(source.path), source, ClientOp::rename);
-  if (!removal) return std::unexpected(std::move(removal.error()));
-  auto result = table_.rename(guard->bound(ctx), source.path, target.path);
+  RAGFS_ASSIGN_OR_RETURN(auto removal,
+                         to_client_result(path_locks_.begin_removal(source.path), source, ClientOp::rename));
+  auto result = table_.rename(guard.bound(ctx), source.path, target.path);
   if (!result && is_missing(result.error()) && source_info && creates_parents(ctx, target)) {
     auto created = table_.ensure_parent_dirs(without_cache(ctx), target.path, kDefaultDirMode);
     if (!created) return to_client_result(std::move(created), target, ClientOp::make_parents);
-    result = table_.rename(guard->bound(ctx), source.path, target.path);
+    result = table_.rename(guard.bound(ctx), source.path, target.path);
   }
-  if (result) removal->renamed_to(target.path);
+  if (result) removal.renamed_to(target.path);
   return to_client_result(std::move(result), source, ClientOp::rename);
 }
 
 ClientResult<bool> ClientWriter::copy_within_mount(const Context& ctx, std::string_view from, std::string_view to) {
   ResolvedPath source;
-  if (auto resolved = resolver_.resolve(from, ClientOp::read, source); !resolved)
-    return std::unexpected(std::move(resolved.error()));
+  RAGFS_RETURN_IF_ERROR(resolver_.resolve(from, ClientOp::read, source));
   ResolvedPath target;
-  if (auto resolved = resolver_.resolve(to, ClientOp::copy, target); !resolved)
-    return std::unexpected(std::move(resolved.error()));
+  RAGFS_RETURN_IF_ERROR(resolver_.resolve(to, ClientOp::copy, target));
   if (source.path == target.path) return true;
   if (source.mount.path != target.mount.path) return false;
   const auto info = stat_confirming(Unusual::anything_but_a_file, *source.mount.file_system, ctx, source.in_mount());
@@ -219,7 +213,7 @@ ClientResult<bool> ClientWriter::copy_within_mount(const Context& ctx, std::stri
     const Error error = info ? Error{ErrorCode::is_a_directory, std::string(source.in_mount().text())} : info.error();
     return std::unexpected(to_client_error(error, source.plugin(), ClientOp::other));
   }
-  if (!guard) return std::unexpected(std::move(guard.error()));
+  RAGFS_RETURN_IF_ERROR(guard);
   auto copied = table_.copy(guard->bound(ctx), source.path, target.path);
   if (copied) return true;
   // The message of a path error is the path, which shows the side that failed. On localfs, upstream raises
@@ -231,15 +225,14 @@ ClientResult<bool> ClientWriter::copy_within_mount(const Context& ctx, std::stri
 
 ClientResult<void> ClientWriter::chmod(const Context& ctx, std::string_view path, uint32_t mode) {
   ResolvedPath location;
-  if (auto resolved = resolver_.resolve(path, ClientOp::other, location); !resolved) return resolved;
+  RAGFS_RETURN_IF_ERROR(resolver_.resolve(path, ClientOp::other, location));
   return to_client_result(table_.chmod(ctx, location.path, mode), location, ClientOp::other);
 }
 
 ClientResult<std::vector<WrittenPart>> ClientWriter::write_context(const Context& ctx, std::string_view path,
                                                                    const ContextFiles& files) {
   ResolvedPath location;
-  if (auto resolved = resolver_.resolve(path, ClientOp::write, location); !resolved)
-    return std::unexpected(std::move(resolved.error()));
+  RAGFS_RETURN_IF_ERROR(resolver_.resolve(path, ClientOp::write, location));
   std::deque<std::string> texts;  // deques, because the elements must not move
   std::deque<ResolvedPath> parts;
   std::vector<ClientLocks::Target> targets;
@@ -251,14 +244,11 @@ ClientResult<std::vector<WrittenPart>> ClientWriter::write_context(const Context
     if (!is_present) continue;
     const std::string& text = texts.emplace_back(prefix + std::string(name));
     ResolvedPath& part = parts.emplace_back();
-    if (auto resolved = resolver_.resolve(text, ClientOp::write, part); !resolved) {
-      return std::unexpected(std::move(resolved.error()));
-    }
+    RAGFS_RETURN_IF_ERROR(resolver_.resolve(text, ClientOp::write, part));
     targets.push_back({&part, /*tree=*/false});
   }
-  auto guard = locks_.hold(ctx, targets);
-  if (!guard) return std::unexpected(std::move(guard.error()));
-  auto written = ragfs::write_context(table_, guard->bound(ctx), location.path, files);
+  RAGFS_ASSIGN_OR_RETURN(auto guard, locks_.hold(ctx, targets));
+  auto written = ragfs::write_context(table_, guard.bound(ctx), location.path, files);
   if (!written) return std::unexpected(to_client_error(written.error(), location.plugin(), ClientOp::write));
   std::vector<WrittenPart> out;
   for (WrittenFile& file : *written) {

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "ragfs/base/features.h"
+#include "ragfs/base/result_macros.h"
 
 namespace ragfs::openviking {
 namespace {
@@ -63,7 +64,7 @@ ClientResult<S3Section> parse_git_s3(const nlohmann::json& section) {
   s3.use_path_style = fields.optional(section, "use_path_style", true);
   // The method of compare-and-swap between concurrent commits. Only "native", S3's conditional PUT, is supported.
   const std::string cas_mode = fields.text(section, "cas_mode", "native");
-  if (auto valid = fields.status(); !valid) return std::unexpected(std::move(valid.error()));
+  RAGFS_RETURN_IF_ERROR(fields.status());
   if (cas_mode != "native") return fail_with("ValueError", "unsupported cas_mode: " + cas_mode);
   if (s3.access_key_id.empty() || s3.given_secret_access_key.empty()) {  // used only when both are set
     s3.access_key_id.clear();
@@ -85,15 +86,14 @@ ClientResult<GitOptions> parse_git_options(const nlohmann::json& section) {
     git.base_dir = fields.required_text(section["local"], "base_dir");
     if (git.base_dir.empty()) git.base_dir = ".";
   }
-  if (auto valid = fields.status(); !valid) return std::unexpected(std::move(valid.error()));
+  RAGFS_RETURN_IF_ERROR(fields.status());
   if (!git.enabled) return git;
   if (backend != "local" && backend != "s3") return fail_with("ValueError", "unsupported git backend: " + backend);
   if (!feature::kGit.built) return fail_with("ValueError", "git.enabled: " + feature::kGit.missing_message());
   if (!GitFields::has(section, backend)) return fail_with("ValueError", fmt::format("[git.{}] missing", backend));
   if (backend == "local") return git;
-  auto s3 = parse_git_s3(section["s3"]);
-  if (!s3) return std::unexpected(std::move(s3.error()));
-  git.s3 = *std::move(s3);
+  RAGFS_ASSIGN_OR_RETURN(auto s3, parse_git_s3(section["s3"]));
+  git.s3 = std::move(s3);
   return git;
 }
 

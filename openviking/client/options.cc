@@ -11,6 +11,7 @@
 
 #include "openviking/client/ignored_options.h"
 #include "openviking/client/module_log.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/config/json_document.h"
 #include "ragfs/config/node.h"
 #include "ragfs/config/ov_conf.h"
@@ -152,12 +153,11 @@ ClientResult<void> load_keys(const EncryptionConfig& encryption, Options& option
 // Applies ov.conf and the sections that replace parts of it. Sets `options.cache_enabled` to whether OpenViking keeps
 // files in its own provider; decide_caching() sets the final value.
 ClientResult<void> apply_ov_conf(const std::string& path, const Json& sections, Options& options) {
-  auto conf = load_ov_conf(path, sections);
-  if (!conf) return std::unexpected(std::move(conf.error()));
-  options.warnings = ov_conf_warnings(*conf);
-  if (auto replaced = replace_sections(sections, *conf); !replaced) return replaced;
-  const auto settings = translate_ov_conf(*conf, OvScope::module);
-  if (!settings) return upstream_error(settings.error(), *conf);
+  RAGFS_ASSIGN_OR_RETURN(auto conf, load_ov_conf(path, sections));
+  options.warnings = ov_conf_warnings(conf);
+  RAGFS_RETURN_IF_ERROR(replace_sections(sections, conf));
+  const auto settings = translate_ov_conf(conf, OvScope::module);
+  if (!settings) return upstream_error(settings.error(), conf);
   const Config& config = settings->config;
   options.warnings.insert(options.warnings.end(), config.warnings.begin(), config.warnings.end());
   options.cache_enabled = settings->files_use_provider;
@@ -167,7 +167,7 @@ ClientResult<void> apply_ov_conf(const std::string& path, const Json& sections, 
   options.cached_traversal = settings->cached_traversal;
   options.pathlock = config.pathlock;
   // OpenViking handles conflicts itself, so only the command waits for a lock by default.
-  if (!conf->has("storage.agfs.pathlock.lock_timeout_secs")) options.pathlock.lock_timeout_secs = 0;
+  if (!conf.has("storage.agfs.pathlock.lock_timeout_secs")) options.pathlock.lock_timeout_secs = 0;
   // OpenViking always sends both keys, and its `enabled: false` means only that files are not kept in its provider.
   const Json cache = sections.value("cache", Json::object());
   options.config.cache.enabled = cache.value("enabled", Json()) != false || cache.contains("runtime_enabled");
@@ -175,9 +175,8 @@ ClientResult<void> apply_ov_conf(const std::string& path, const Json& sections, 
 }
 
 ClientResult<void> parse_git(const Json& section, Options& options) {
-  auto git = parse_git_options(section);
-  if (!git) return std::unexpected(std::move(git.error()));
-  options.git = *std::move(git);
+  RAGFS_ASSIGN_OR_RETURN(auto git, parse_git_options(section));
+  options.git = std::move(git);
   return {};
 }
 
@@ -274,7 +273,7 @@ ClientResult<Options> parse_options(const std::string& config_path, const Json& 
   if (parsed && sections.contains("git")) parsed = parse_git(sections["git"], options);
   if (parsed) parsed = parse_ragfs_config(has_config, options);
   if (parsed) parsed = decide_caching(options);
-  if (!parsed) return std::unexpected(parsed.error());
+  RAGFS_RETURN_IF_ERROR(parsed);
   for (std::string& warning : ignored_client_options(sections)) options.warnings.push_back(std::move(warning));
   return options;
 }

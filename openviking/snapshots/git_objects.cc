@@ -10,6 +10,7 @@
 #include <utility>
 
 #include "openviking/snapshots/libgit2.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fs/utf8.h"
 
 namespace ragfs::openviking {
@@ -107,7 +108,7 @@ ClientResult<GitObject> decode_loose_object(const Oid& oid, std::string_view sto
       size / kMaxCompressionRatio > stored.size()) {
     return corrupt("invalid header");
   }
-  if (auto fits = check_object_size(size, max_bytes); !fits) return std::unexpected(std::move(fits.error()));
+  RAGFS_RETURN_IF_ERROR(check_object_size(size, max_bytes));
   GitObject object{header.substr(0, space), std::string(end + 1 + size, '\0')};
   if (inflate_into(object.data, stored) != Z_OK) return corrupt("invalid compressed data");
   object.data.erase(0, end + 1);

@@ -12,6 +12,7 @@
 #include "ragfs/base/features.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/parallel_loop.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/clock.h"
 #include "ragfs/fs/utf8.h"
 
@@ -90,7 +91,7 @@ GitAuthor with_current_time(GitAuthor author) {
 
 ClientResult<void> check_git_paths(const std::vector<std::string>& paths) {
   for (const std::string& path : paths) {
-    if (auto valid = check_git_path(path); !valid) return valid;
+    RAGFS_RETURN_IF_ERROR(check_git_path(path));
   }
   return {};
 }
@@ -118,10 +119,9 @@ ClientResult<std::optional<GitEntry>> entry_in(GitStore& store, const std::optio
 // Returns the files below `directory`, relative to it. The result is empty if there is no such commit or directory.
 ClientResult<GitFiles> files_below(GitStore& store, const std::optional<GitCommit>& commit,
                                    const std::string& directory) {
-  const auto entry = entry_in(store, commit, directory);
-  if (!entry) return std::unexpected(entry.error());
-  if (!*entry || !(*entry)->is_dir()) return GitFiles();
-  return store.files((*entry)->oid);
+  RAGFS_ASSIGN_OR_RETURN(const auto entry, entry_in(store, commit, directory));
+  if (!entry || !entry->is_dir()) return GitFiles();
+  return store.files(entry->oid);
 }
 
 // Returns the files at and below `paths`, relative to the account.
@@ -129,16 +129,14 @@ ClientResult<GitFiles> files_at(GitStore& store, const std::optional<GitCommit>&
                                 const std::vector<std::string>& paths) {
   GitFiles files;
   for (const std::string& path : paths) {
-    const auto entry = entry_in(store, commit, path);
-    if (!entry) return std::unexpected(entry.error());
-    if (!*entry) continue;
-    if (!(*entry)->is_dir()) {
-      files[path] = (*entry)->oid;
+    RAGFS_ASSIGN_OR_RETURN(const auto entry, entry_in(store, commit, path));
+    if (!entry) continue;
+    if (!entry->is_dir()) {
+      files[path] = entry->oid;
       continue;
     }
-    auto below = store.files((*entry)->oid, path.empty() ? "" : path + "/");
-    if (!below) return below;
-    files.merge(*below);
+    RAGFS_ASSIGN_OR_RETURN(auto below, store.files(entry->oid, path.empty() ? "" : path + "/"));
+    files.merge(below);
   }
   return files;
 }
@@ -146,11 +144,9 @@ ClientResult<GitFiles> files_at(GitStore& store, const std::optional<GitCommit>&
 ClientResult<bool> changes_any(GitStore& store, const GitCommit& commit, const std::optional<GitCommit>& parent,
                                const std::set<std::string>& paths) {
   for (const std::string& path : paths) {
-    const auto current = store.find(commit.tree, path);
-    if (!current) return std::unexpected(current.error());
-    const auto old = entry_in(store, parent, path);
-    if (!old) return std::unexpected(old.error());
-    if (current->value_or(GitEntry()).oid != old->value_or(GitEntry()).oid) return true;
+    RAGFS_ASSIGN_OR_RETURN(const auto current, store.find(commit.tree, path));
+    RAGFS_ASSIGN_OR_RETURN(const auto old, entry_in(store, parent, path));
+    if (current.value_or(GitEntry()).oid != old.value_or(GitEntry()).oid) return true;
   }
   return false;
 }
@@ -158,7 +154,7 @@ ClientResult<bool> changes_any(GitStore& store, const GitCommit& commit, const s
 }  // namespace
 
 ClientResult<GitSnapshots> GitSnapshots::open(Client& client, const Context& ctx) {
-  if (auto valid = check_git_account(ctx.account); !valid) return std::unexpected(std::move(valid.error()));
+  RAGFS_RETURN_IF_ERROR(check_git_account(ctx.account));
   Context uncached = ctx;  // the cache may not show a recent change by another program
   uncached.bypass.cache = true;
   const GitOptions& options = client.options().git;
@@ -211,25 +207,23 @@ ClientResult<uint64_t> GitSnapshots::collect(const std::vector<std::string>& pat
                                              GitFiles& out) {
   const auto rules = client_.reader().read(ctx_, client_path(SnapshotFilter::kIgnoreFile), 0, 0);
   if (!rules && !is_absent(rules.error())) return vfs_error(rules.error());
-  const auto filter = SnapshotFilter::parse(rules ? rules->view() : "");
-  if (!filter) return std::unexpected(filter.error());
-  const auto files = list_files(paths);
-  if (!files) return std::unexpected(files.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto filter, SnapshotFilter::parse(rules ? rules->view() : ""));
+  RAGFS_ASSIGN_OR_RETURN(const auto files, list_files(paths));
 
   // Only an ETag identifies the content. A local file can change without a new timestamp.
   std::optional<SnapshotIndex> index;
-  if (files->size() >= kMinIndexedFiles && client_.reader().has_content_versions(client_path(""))) {
+  if (files.size() >= kMinIndexedFiles && client_.reader().has_content_versions(client_path(""))) {
     index.emplace(store_.storage());
   }
   uint64_t ignored = 0;
-  for (auto next = files->begin(); next != files->end();) {
+  for (auto next = files.begin(); next != files.end();) {
     if (is_interrupted()) return fail_with("RuntimeError", "the commit was interrupted");
     std::vector<std::string> batch;
     uint64_t batch_bytes = 0;
-    for (; next != files->end() && batch.size() < kMaxReadBatchFiles && batch_bytes < kMaxReadBatchBytes; ++next) {
+    for (; next != files.end() && batch.size() < kMaxReadBatchFiles && batch_bytes < kMaxReadBatchBytes; ++next) {
       const auto& [file, info] = *next;
       if (SnapshotFilter::is_built_in_exclusion(file)) continue;
-      if (filter->is_ignored(file)) {
+      if (filter.is_ignored(file)) {
         ++ignored;
         continue;
       }
@@ -242,7 +236,7 @@ ClientResult<uint64_t> GitSnapshots::collect(const std::vector<std::string>& pat
       batch_bytes += info.size;
     }
     auto done = collect_batch(batch, known, index ? &*index : nullptr, out);
-    if (!done) return std::unexpected(std::move(done.error()));
+    RAGFS_RETURN_IF_ERROR(done);
   }
   if (index) index->save(/*saw_all_files=*/paths.front().empty());
   return ignored;
@@ -256,39 +250,34 @@ ClientResult<void> GitSnapshots::collect_batch(const std::vector<std::string>& f
   for (size_t i = 0; i < files.size(); ++i) {
     if (!contents[i] && is_absent(contents[i].error())) continue;
     if (!contents[i]) return vfs_error(contents[i].error());
-    const auto oid = hash_object("blob", contents[i]->data.view());
-    if (!oid) return std::unexpected(oid.error());
-    out[files[i]] = *oid;
+    RAGFS_ASSIGN_OR_RETURN(const auto oid, hash_object("blob", contents[i]->data.view()));
+    out[files[i]] = oid;
     if (index != nullptr && client_.reader().has_content_versions(paths[i])) {  // another backend may be mounted inside
-      index->add(files[i], contents[i]->meta.version, *oid);
+      index->add(files[i], contents[i]->meta.version, oid);
     }
-    if (const auto old = known.find(files[i]); old != known.end() && old->second == *oid) continue;
-    if (auto added = store_.add_file(*oid, contents[i]->data.view()); !added) return added;
+    if (const auto old = known.find(files[i]); old != known.end() && old->second == oid) continue;
+    RAGFS_RETURN_IF_ERROR(store_.add_file(oid, contents[i]->data.view()));
   }
   return {};
 }
 
 ClientResult<CommitResult> GitSnapshots::commit(CommitRequest request) {
   if (request.paths) {
-    if (auto valid = check_git_paths(*request.paths); !valid) return std::unexpected(valid.error());
+    RAGFS_RETURN_IF_ERROR(check_git_paths(*request.paths));
   }
   const std::vector<std::string> paths = request.paths.value_or(std::vector<std::string>{""});
-  const auto parent = store_.branch(request.branch);
-  if (!parent) return std::unexpected(parent.error());
-  const auto before = files_at(store_, *parent, paths);
-  if (!before) return std::unexpected(before.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto parent, store_.branch(request.branch));
+  RAGFS_ASSIGN_OR_RETURN(const auto before, files_at(store_, parent, paths));
   GitFiles after;
-  const auto ignored = collect(paths, *before, after);
-  if (!ignored) return std::unexpected(ignored.error());
-  const GitChanges changes = changes_between(*before, after);
+  RAGFS_ASSIGN_OR_RETURN(const auto ignored, collect(paths, before, after));
+  const GitChanges changes = changes_between(before, after);
   CommitResult result{
-      .oid = *parent ? (*parent)->oid : Oid(kOidDigits, '0'), .changed = changes.size(), .ignored = *ignored};
+      .oid = parent ? parent->oid : Oid(kOidDigits, '0'), .changed = changes.size(), .ignored = ignored};
   if (changes.empty()) return result;
-  auto created =
-      store_.advance(request.branch, *parent, changes, with_current_time(std::move(request.author)), request.message);
-  if (!created) return std::unexpected(std::move(created.error()));
+  RAGFS_ASSIGN_OR_RETURN(auto created, store_.advance(request.branch, parent, changes,
+                                                      with_current_time(std::move(request.author)), request.message));
   result.created = true;
-  result.oid = std::move(*created);
+  result.oid = std::move(created);
   return result;
 }
 
@@ -303,9 +292,8 @@ void GitSnapshots::write_back(RestoreResult& result) {
     result.failed_writes.clear();
     for (auto& file : files) {
       const auto error = steps.run([&]() -> ClientResult<void> {
-        const auto content = store_.read_file(file.second);
-        if (!content) return std::unexpected(content.error());
-        const auto written = client_.writer().write(ctx_, client_path(file.first), *content);
+        RAGFS_ASSIGN_OR_RETURN(const auto content, store_.read_file(file.second));
+        const auto written = client_.writer().write(ctx_, client_path(file.first), content);
         if (!written) return vfs_error(written.error());
         return {};
       });
@@ -357,18 +345,15 @@ ClientResult<void> GitSnapshots::check_unlocked(const GitChanges& changes) {
 
 ClientResult<RestoreResult> GitSnapshots::plan(const GitCommit& parent, const GitCommit& source,
                                                const std::string& directory) {
-  const auto entry = store_.find(source.tree, directory);
-  if (!entry) return std::unexpected(entry.error());
-  if (!*entry || !(*entry)->is_dir()) {
+  RAGFS_ASSIGN_OR_RETURN(const auto entry, store_.find(source.tree, directory));
+  if (!entry || !entry->is_dir()) {
     return fail_with("AGFSNotFoundError",
                      fmt::format("project_dir \"{}\" not found as a subtree in commit {}", directory, source.oid));
   }
-  const auto source_files = store_.files((*entry)->oid);
-  if (!source_files) return std::unexpected(source_files.error());
-  const auto head_files = files_below(store_, parent, directory);
-  if (!head_files) return std::unexpected(head_files.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto source_files, store_.files(entry->oid));
+  RAGFS_ASSIGN_OR_RETURN(const auto head_files, files_below(store_, parent, directory));
   RestoreResult result{.head = parent.oid, .source = source.oid};
-  const GitChanges changes = changes_between(*head_files, *source_files);
+  const GitChanges changes = changes_between(head_files, source_files);
   for (const auto& [path, oid] : changes) {
     if (oid) {
       result.written.emplace_back(path, *oid);
@@ -376,7 +361,7 @@ ClientResult<RestoreResult> GitSnapshots::plan(const GitCommit& parent, const Gi
       result.deleted.push_back(path);
     }
   }
-  for (const auto& [path, oid] : *source_files) {
+  for (const auto& [path, oid] : source_files) {
     if (!changes.contains(path)) result.unchanged.push_back(path);
   }
   return result;
@@ -385,13 +370,11 @@ ClientResult<RestoreResult> GitSnapshots::plan(const GitCommit& parent, const Gi
 ClientResult<RestoreResult> GitSnapshots::restore(const RestoreRequest& request) {
   const std::string directory = request.directory.value_or("");
   if (request.directory) {
-    if (auto valid = check_git_path(directory, "project_dir"); !valid) return std::unexpected(valid.error());
+    RAGFS_RETURN_IF_ERROR(check_git_path(directory, "project_dir"));
   }
-  const auto source = store_.resolve(request.source);
-  if (!source) return std::unexpected(source.error());
-  const auto parent = store_.head(request.branch);
-  if (!parent) return std::unexpected(parent.error());
-  auto planned = plan(*parent, *source, directory);
+  RAGFS_ASSIGN_OR_RETURN(const auto source, store_.resolve(request.source));
+  RAGFS_ASSIGN_OR_RETURN(const auto parent, store_.head(request.branch));
+  auto planned = plan(parent, source, directory);
   if (!planned || request.dry_run || (planned->written.empty() && planned->deleted.empty())) return planned;
   RestoreResult result = std::move(*planned);
 
@@ -405,50 +388,46 @@ ClientResult<RestoreResult> GitSnapshots::restore(const RestoreRequest& request)
     path.insert(0, prefix);
     changes[path] = std::nullopt;
   }
-  if (auto unlocked = check_unlocked(changes); !unlocked) return std::unexpected(std::move(unlocked.error()));
+  RAGFS_RETURN_IF_ERROR(check_unlocked(changes));
   const std::string message = request.message.value_or(fmt::format(
-      "restore {} from {}", directory.empty() ? "full tree" : directory, source->oid.substr(0, kShortOidDigits)));
-  auto created = store_.advance(request.branch, *parent, changes, with_current_time(request.author), message);
-  if (!created) return std::unexpected(std::move(created.error()));
-  result.created = std::move(*created);
+      "restore {} from {}", directory.empty() ? "full tree" : directory, source.oid.substr(0, kShortOidDigits)));
+  RAGFS_ASSIGN_OR_RETURN(auto created,
+                         store_.advance(request.branch, parent, changes, with_current_time(request.author), message));
+  result.created = std::move(created);
   write_back(result);
   return result;
 }
 
 ClientResult<SnapshotFile> GitSnapshots::show_file(const std::string& reference, const std::string& path,
                                                    uint64_t max_bytes) {
-  if (auto valid = check_git_path(path); !valid) return std::unexpected(valid.error());
-  const auto commit = store_.resolve(reference);
-  if (!commit) return std::unexpected(commit.error());
-  const auto entry = store_.find(commit->tree, path);
-  if (!entry) return std::unexpected(entry.error());
-  if (!*entry) return fail_with("AGFSPathNotFoundError", "path not found in tree: " + path);
-  if ((*entry)->is_dir()) return fail_with("AGFSInvalidOperationError", "path is a directory, not a file: " + path);
-  auto content = store_.read_file((*entry)->oid, max_bytes);
-  if (!content) return std::unexpected(std::move(content.error()));
-  return SnapshotFile{(*entry)->oid, *std::move(content)};
+  RAGFS_RETURN_IF_ERROR(check_git_path(path));
+  RAGFS_ASSIGN_OR_RETURN(const auto commit, store_.resolve(reference));
+  RAGFS_ASSIGN_OR_RETURN(const auto entry, store_.find(commit.tree, path));
+  if (!entry) return fail_with("AGFSPathNotFoundError", "path not found in tree: " + path);
+  if (entry->is_dir()) return fail_with("AGFSInvalidOperationError", "path is a directory, not a file: " + path);
+  RAGFS_ASSIGN_OR_RETURN(auto content, store_.read_file(entry->oid, max_bytes));
+  return SnapshotFile{entry->oid, std::move(content)};
 }
 
 ClientResult<std::vector<GitCommit>> GitSnapshots::log(const std::string& reference, uint64_t limit,
                                                        const std::vector<std::string>& paths) {
-  if (auto valid = check_git_paths(paths); !valid) return std::unexpected(valid.error());
+  RAGFS_RETURN_IF_ERROR(check_git_paths(paths));
   const std::set<std::string> filter(paths.begin(), paths.end());
-  if (auto valid = check_log_limits(filter); !valid) return std::unexpected(valid.error());
+  RAGFS_RETURN_IF_ERROR(check_log_limits(filter));
   std::vector<GitCommit> out;
   if (limit == 0) return out;
   auto commit = store_.resolve(reference);
-  if (!commit) return std::unexpected(std::move(commit.error()));
+  RAGFS_RETURN_IF_ERROR(commit);
   for (size_t scanned = 1;; ++scanned) {
     std::optional<GitCommit> parent;
     const bool needs_parent = !filter.empty() || out.size() + 1 < limit;
     if (needs_parent && !commit->parents.empty()) {
-      auto found = store_.commit(commit->parents.front());
-      if (!found) return std::unexpected(std::move(found.error()));
-      parent = *std::move(found);
+      RAGFS_ASSIGN_OR_RETURN(auto found, store_.commit(commit->parents.front()));
+      parent = std::move(found);
     }
-    const auto matches = filter.empty() ? ClientResult<bool>(true) : changes_any(store_, *commit, parent, filter);
-    if (!matches) return std::unexpected(matches.error());
-    if (*matches) out.push_back(*std::move(commit));
+    RAGFS_ASSIGN_OR_RETURN(const auto matches,
+                           filter.empty() ? ClientResult<bool>(true) : changes_any(store_, *commit, parent, filter));
+    if (matches) out.push_back(*std::move(commit));
     if (!parent || out.size() == limit) return out;
     if (!filter.empty() && scanned == kMaxLogScannedCommits) {
       return fail_with("AGFSInvalidOperationError",
@@ -461,26 +440,22 @@ ClientResult<std::vector<GitCommit>> GitSnapshots::log(const std::string& refere
 
 ClientResult<std::vector<std::pair<std::string, std::string>>> GitSnapshots::diff(
     const std::optional<std::string>& base, const std::string& head, const std::vector<std::string>& directories) {
-  if (auto valid = check_git_paths(directories); !valid) return std::unexpected(valid.error());
+  RAGFS_RETURN_IF_ERROR(check_git_paths(directories));
   std::optional<GitCommit> before;
   if (base) {
-    auto commit = store_.resolve(*base);
-    if (!commit) return std::unexpected(std::move(commit.error()));
-    before = std::move(*commit);
+    RAGFS_ASSIGN_OR_RETURN(auto commit, store_.resolve(*base));
+    before = std::move(commit);
   }
-  const auto after = store_.resolve(head);
-  if (!after) return std::unexpected(after.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto after, store_.resolve(head));
   std::vector<std::pair<std::string, std::string>> out;
   std::set<std::string> seen;  // the directories may be nested
   for (const std::string& directory : directories) {
-    const auto old = files_below(store_, before, directory);
-    if (!old) return std::unexpected(old.error());
-    const auto current = files_below(store_, *after, directory);
-    if (!current) return std::unexpected(current.error());
-    for (const auto& [file, oid] : changes_between(*old, *current)) {
+    RAGFS_ASSIGN_OR_RETURN(const auto old, files_below(store_, before, directory));
+    RAGFS_ASSIGN_OR_RETURN(const auto current, files_below(store_, after, directory));
+    for (const auto& [file, oid] : changes_between(old, current)) {
       const std::string path = directory + "/" + file;
       if (seen.insert(path).second)
-        out.emplace_back(path, !oid ? "deleted" : old->contains(file) ? "modified" : "added");
+        out.emplace_back(path, !oid ? "deleted" : old.contains(file) ? "modified" : "added");
     }
   }
   return out;

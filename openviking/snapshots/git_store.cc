@@ -8,6 +8,7 @@
 #include <set>
 
 #include "openviking/snapshots/git_names.h"
+#include "ragfs/base/result_macros.h"
 
 namespace ragfs::openviking {
 namespace {
@@ -27,20 +28,17 @@ std::string lower_case_oid(std::string text) {
 }  // namespace
 
 ClientResult<std::optional<GitCommit>> GitStore::commit_at_ref(const std::string& ref) {
-  if (auto valid = check_git_ref(ref); !valid) return std::unexpected(std::move(valid.error()));
-  const auto oid = storage_->read_ref(ref);
-  if (!oid) return std::unexpected(oid.error());
-  if (!*oid) return std::nullopt;
-  auto found = commit(**oid);
-  if (!found) return std::unexpected(std::move(found.error()));
-  return *std::move(found);
+  RAGFS_RETURN_IF_ERROR(check_git_ref(ref));
+  RAGFS_ASSIGN_OR_RETURN(const auto oid, storage_->read_ref(ref));
+  if (!oid) return std::nullopt;
+  RAGFS_ASSIGN_OR_RETURN(auto found, commit(*oid));
+  return found;
 }
 
 ClientResult<GitCommit> GitStore::existing_commit_at_ref(const std::string& ref) {
-  auto found = commit_at_ref(ref);
-  if (!found) return std::unexpected(std::move(found.error()));
-  if (!*found) return fail_with("AGFSNotFoundError", "ref store error: ref not found: " + ref);
-  return **std::move(found);
+  RAGFS_ASSIGN_OR_RETURN(auto found, commit_at_ref(ref));
+  if (!found) return fail_with("AGFSNotFoundError", "ref store error: ref not found: " + ref);
+  return *std::move(found);
 }
 
 ClientResult<std::optional<GitCommit>> GitStore::branch(const std::string& name) {
@@ -57,13 +55,11 @@ ClientResult<GitCommit> GitStore::resolve(const std::string& reference) {
 }
 
 ClientResult<GitCommit> GitStore::resolve_abbreviation(const std::string& reference) {
-  const auto oids = storage_->find_objects(lower_case_oid(reference));
-  if (!oids) return std::unexpected(oids.error());
-  const auto objects = storage_->read_objects(*oids, UINT64_MAX);
-  if (!objects) return std::unexpected(objects.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto oids, storage_->find_objects(lower_case_oid(reference)));
+  RAGFS_ASSIGN_OR_RETURN(const auto objects, storage_->read_objects(oids, UINT64_MAX));
   std::set<Oid> commits;
-  for (size_t i = 0; i < oids->size(); ++i) {
-    if ((*objects)[i].type == "commit") commits.insert((*oids)[i]);
+  for (size_t i = 0; i < oids.size(); ++i) {
+    if (objects[i].type == "commit") commits.insert(oids[i]);
   }
   if (commits.size() == 1) return commit(*commits.begin());
   if (commits.size() > 1) {
@@ -71,28 +67,24 @@ ClientResult<GitCommit> GitStore::resolve_abbreviation(const std::string& refere
                                                               reference, commits.size(), fmt::join(commits, ", ")));
   }
   // No commit matches. The reference may be a branch whose name consists of hex digits, such as "2024".
-  auto same_name = branch(reference);
-  if (!same_name) return std::unexpected(std::move(same_name.error()));
-  if (!*same_name) return fail_with("AGFSNotFoundError", "no commit found matching OID prefix " + reference);
-  return **std::move(same_name);
+  RAGFS_ASSIGN_OR_RETURN(auto same_name, branch(reference));
+  if (!same_name) return fail_with("AGFSNotFoundError", "no commit found matching OID prefix " + reference);
+  return *std::move(same_name);
 }
 
 ClientResult<GitObject> GitStore::read_object(const Oid& oid, uint64_t max_bytes) {
-  auto objects = storage_->read_objects({&oid, 1}, max_bytes);
-  if (!objects) return std::unexpected(std::move(objects.error()));
-  return std::move(objects->front());
+  RAGFS_ASSIGN_OR_RETURN(auto objects, storage_->read_objects({&oid, 1}, max_bytes));
+  return std::move(objects.front());
 }
 
 ClientResult<GitCommit> GitStore::commit(const Oid& oid) {
-  const auto object = read_object(oid);
-  if (!object) return std::unexpected(object.error());
-  return parse_commit(*object);
+  RAGFS_ASSIGN_OR_RETURN(const auto object, read_object(oid));
+  return parse_commit(object);
 }
 
 ClientResult<std::string> GitStore::read_file(const Oid& oid, uint64_t max_bytes) {
-  auto object = read_object(oid, max_bytes);
-  if (!object) return std::unexpected(std::move(object.error()));
-  return std::move(object->data);
+  RAGFS_ASSIGN_OR_RETURN(auto object, read_object(oid, max_bytes));
+  return std::move(object.data);
 }
 
 ClientResult<std::vector<std::shared_ptr<const GitTree>>> GitStore::read_trees(const std::vector<Oid>& oids) {
@@ -103,13 +95,11 @@ ClientResult<std::vector<std::shared_ptr<const GitTree>>> GitStore::read_trees(c
   std::vector<Oid> missing;
   std::ranges::copy_if(oids, std::back_inserter(missing), [&](const Oid& oid) { return !trees_.contains(oid); });
   if (!missing.empty()) {
-    const auto objects = storage_->read_objects(missing, UINT64_MAX);
-    if (!objects) return std::unexpected(objects.error());
+    RAGFS_ASSIGN_OR_RETURN(const auto objects, storage_->read_objects(missing, UINT64_MAX));
     for (size_t i = 0; i < missing.size(); ++i) {
-      auto tree = parse_tree((*objects)[i]);
-      if (!tree) return std::unexpected(std::move(tree.error()));
-      cached_entries_ += tree->size();
-      trees_[missing[i]] = std::make_shared<const GitTree>(*std::move(tree));
+      RAGFS_ASSIGN_OR_RETURN(auto tree, parse_tree(objects[i]));
+      cached_entries_ += tree.size();
+      trees_[missing[i]] = std::make_shared<const GitTree>(std::move(tree));
     }
   }
   std::vector<std::shared_ptr<const GitTree>> trees;
@@ -121,11 +111,10 @@ ClientResult<std::optional<GitEntry>> GitStore::find(const Oid& tree, const std:
   GitEntry entry{tree, GitEntry::kDirectoryMode};
   for (size_t start = 0; start < path.size();) {
     if (!entry.is_dir()) return std::nullopt;
-    const auto trees = read_trees({entry.oid});
-    if (!trees) return std::unexpected(trees.error());
+    RAGFS_ASSIGN_OR_RETURN(const auto trees, read_trees({entry.oid}));
     const size_t slash = std::min(path.find('/', start), path.size());
-    const auto child = trees->front()->find(path.substr(start, slash - start));
-    if (child == trees->front()->end()) return std::nullopt;
+    const auto child = trees.front()->find(path.substr(start, slash - start));
+    if (child == trees.front()->end()) return std::nullopt;
     entry = child->second;
     start = slash + 1;
   }
@@ -138,11 +127,10 @@ ClientResult<GitFiles> GitStore::files(const Oid& tree, const std::string& prefi
   std::vector<Oid> oids = {tree};
   std::vector<std::string> prefixes = {prefix};
   while (!oids.empty()) {
-    const auto trees = read_trees(std::exchange(oids, {}));
-    if (!trees) return std::unexpected(trees.error());
+    RAGFS_ASSIGN_OR_RETURN(const auto trees, read_trees(std::exchange(oids, {})));
     const std::vector<std::string> parents = std::exchange(prefixes, {});
     for (size_t i = 0; i < parents.size(); ++i) {
-      for (const auto& [name, entry] : *(*trees)[i]) {
+      for (const auto& [name, entry] : *trees[i]) {
         if (entry.is_dir()) {
           oids.push_back(entry.oid);
           prefixes.push_back(parents[i] + name + "/");
@@ -159,9 +147,8 @@ ClientResult<std::optional<Oid>> GitStore::edit_tree(const std::optional<Oid>& b
                                                      GitChanges::const_iterator& next, GitChanges::const_iterator end) {
   GitTree tree;
   if (base) {
-    const auto trees = read_trees({*base});
-    if (!trees) return std::unexpected(trees.error());
-    tree = *trees->front();
+    RAGFS_ASSIGN_OR_RETURN(const auto trees, read_trees({*base}));
+    tree = *trees.front();
   }
   // The change of a file "a" comes before those below a directory "a". If both exist afterwards, the directory is kept.
   while (next != end && next->first.starts_with(prefix)) {
@@ -176,21 +163,19 @@ ClientResult<std::optional<Oid>> GitStore::edit_tree(const std::optional<Oid>& b
     const auto old = tree.find(name);
     std::optional<Oid> old_directory;
     if (old != tree.end() && old->second.is_dir()) old_directory = old->second.oid;
-    const auto directory = edit_tree(old_directory, prefix + name + "/", next, end);
-    if (!directory) return directory;
+    RAGFS_ASSIGN_OR_RETURN(const auto directory, edit_tree(old_directory, prefix + name + "/", next, end));
     if (old_directory) tree.erase(name);
-    if (*directory) tree[name] = {**directory, GitEntry::kDirectoryMode};
+    if (directory) tree[name] = {*directory, GitEntry::kDirectoryMode};
   }
   if (tree.empty() && !prefix.empty()) return std::nullopt;
-  auto oid = add_encoded("tree", encode_tree(tree));
-  if (!oid) return std::unexpected(std::move(oid.error()));
-  return *std::move(oid);
+  RAGFS_ASSIGN_OR_RETURN(auto oid, add_encoded("tree", encode_tree(tree)));
+  return oid;
 }
 
 ClientResult<Oid> GitStore::advance(const std::string& name, const std::optional<GitCommit>& parent,
                                     const GitChanges& changes, const GitAuthor& author, const std::string& message) {
   const std::string ref = ref_of_branch(name);
-  if (auto valid = check_git_ref(ref); !valid) return std::unexpected(std::move(valid.error()));
+  RAGFS_RETURN_IF_ERROR(check_git_ref(ref));
   std::optional<Oid> before;
   std::optional<Oid> base;
   if (parent) {
@@ -198,12 +183,11 @@ ClientResult<Oid> GitStore::advance(const std::string& name, const std::optional
     base = parent->tree;
   }
   auto next = changes.begin();
-  const auto tree = edit_tree(base, "", next, changes.end());
-  if (!tree) return std::unexpected(tree.error());
-  auto created = add_encoded("commit", encode_commit(**tree, before, author, message));
+  RAGFS_ASSIGN_OR_RETURN(const auto tree, edit_tree(base, "", next, changes.end()));
+  auto created = add_encoded("commit", encode_commit(*tree, before, author, message));
   if (!created) return created;
-  if (auto flushed = flush(); !flushed) return std::unexpected(std::move(flushed.error()));
-  if (auto moved = storage_->swap_ref(ref, before, *created); !moved) return std::unexpected(std::move(moved.error()));
+  RAGFS_RETURN_IF_ERROR(flush());
+  RAGFS_RETURN_IF_ERROR(storage_->swap_ref(ref, before, *created));
   return created;
 }
 
@@ -211,16 +195,15 @@ ClientResult<Oid> GitStore::add_encoded(std::string_view type, const ClientResul
   if (!data) return data;
   auto oid = hash_object(type, *data);
   if (!oid) return oid;
-  if (auto added = add_object(*oid, type, *data); !added) return std::unexpected(std::move(added.error()));
+  RAGFS_RETURN_IF_ERROR(add_object(*oid, type, *data));
   return oid;
 }
 
 ClientResult<void> GitStore::add_object(const Oid& oid, std::string_view type, std::string_view data) {
   if (std::ranges::find(unwritten_, oid, &LooseObject::oid) != unwritten_.end()) return {};
-  auto stored = encode_loose_object(type, data);
-  if (!stored) return std::unexpected(std::move(stored.error()));
-  unwritten_bytes_ += stored->size();
-  unwritten_.push_back({oid, *std::move(stored)});
+  RAGFS_ASSIGN_OR_RETURN(auto stored, encode_loose_object(type, data));
+  unwritten_bytes_ += stored.size();
+  unwritten_.push_back({oid, std::move(stored)});
   if (unwritten_.size() < kMaxUnwrittenObjects && unwritten_bytes_ < kMaxUnwrittenBytes) return {};
   return flush();
 }

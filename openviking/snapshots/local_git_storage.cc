@@ -18,6 +18,7 @@
 #include "ragfs/base/file_io.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/random.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/sleep.h"
 
 namespace ragfs::openviking {
@@ -81,7 +82,7 @@ class LocalGitStorage final : public GitStorage {
         // A power failure may have truncated a new loose copy of a packed object.
         if (auto packed = read_packed_object(oid, max_bytes)) object = std::move(packed);
       }
-      if (!object) return std::unexpected(std::move(object.error()));
+      RAGFS_RETURN_IF_ERROR(object);
       objects.push_back(*std::move(object));
     }
     return objects;
@@ -134,9 +135,8 @@ class LocalGitStorage final : public GitStorage {
     if (const int error = dir ? lock_exclusively(lock) : dir.get(); error < 0) {
       return ref_store_error(fmt::format("cannot lock {}: {}", directory_, ::strerror(-error)));
     }
-    const auto current = read_ref(ref);
-    if (!current) return std::unexpected(current.error());
-    if (*current != before) return ref_moved(ref, before, *current);
+    RAGFS_ASSIGN_OR_RETURN(const auto current, read_ref(ref));
+    if (current != before) return ref_moved(ref, before, current);
     int error = replace_file(path, after + "\n", /*sync_first=*/true);
     if (error == 0) error = retry_interrupted([&] { return files_.syncfs(dir.get()); });
     if (error < 0) return ref_store_error(describe_errno(path, error));
@@ -205,7 +205,7 @@ class LocalGitStorage final : public GitStorage {
     git_object_t type{};
     const int status = git_odb_read_header(&size, &type, packs_.get(), &id);
     if (status == GIT_ENOTFOUND) return object_not_found(oid);
-    if (auto fits = check_object_size(size, max_bytes); !fits) return std::unexpected(std::move(fits.error()));
+    RAGFS_RETURN_IF_ERROR(check_object_size(size, max_bytes));
     git_odb_object* found = nullptr;
     if (status != 0 || git_odb_read(&found, packs_.get(), &id) != 0) return object_store_error(libgit2_message());
     const Libgit2Ptr<git_odb_object, git_odb_object_free> owned(found);

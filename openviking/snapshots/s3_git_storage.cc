@@ -5,6 +5,7 @@
 
 #include "openviking/snapshots/git_storage.h"
 #include "ragfs/backends/s3/s3_backend.h"
+#include "ragfs/base/result_macros.h"
 
 namespace ragfs::openviking {
 namespace {
@@ -21,18 +22,16 @@ class S3GitStorage final : public GitStorage {
     const Result<void> fetched = s3::run_requests(
         *group, oids.size(), [&](size_t i) { return get_request(object_path(oids[i])); },
         [&](size_t i, Result<s3::S3Response> response) -> Result<void> {
-          auto content = bucket_.parse_get(std::move(response));
-          if (!content) return std::unexpected(std::move(content.error()));
-          contents[i] = *std::move(content);
+          RAGFS_ASSIGN_OR_RETURN(auto content, bucket_.parse_get(std::move(response)));
+          contents[i] = std::move(content);
           return {};
         });
     if (!fetched) return object_store_error(fetched.error().text());
     std::vector<GitObject> objects;
     for (size_t i = 0; i < oids.size(); ++i) {
       if (!contents[i]) return object_not_found(oids[i]);
-      auto object = decode_loose_object(oids[i], contents[i]->data.view(), max_bytes);
-      if (!object) return std::unexpected(std::move(object.error()));
-      objects.push_back(*std::move(object));
+      RAGFS_ASSIGN_OR_RETURN(auto object, decode_loose_object(oids[i], contents[i]->data.view(), max_bytes));
+      objects.push_back(std::move(object));
     }
     return objects;
   }
@@ -70,9 +69,8 @@ class S3GitStorage final : public GitStorage {
 
   ClientResult<void> swap_ref(const std::string& ref, const std::optional<Oid>& before, const Oid& after) override {
     s3::ObjectMeta meta;
-    const auto current = read_ref(ref, meta);
-    if (!current) return std::unexpected(current.error());
-    if (*current != before) return ref_moved(ref, before, *current);
+    RAGFS_ASSIGN_OR_RETURN(const auto current, read_ref(ref, meta));
+    if (current != before) return ref_moved(ref, before, current);
     if (before && meta.etag.empty()) {
       return ref_store_error(fmt::format("the S3 server returned no ETag for {}, so it cannot be moved safely", ref));
     }
@@ -112,12 +110,10 @@ class S3GitStorage final : public GitStorage {
     for (size_t searched = 0; head && head != parent; ++searched) {
       if (*head == commit) return true;
       if (searched == kMaxSearchedCommits) return fail_with("RuntimeError", "too many later commits");
-      const auto objects = read_objects({&*head, 1}, UINT64_MAX);
-      if (!objects) return std::unexpected(objects.error());
-      const auto later = parse_commit(objects->front());
-      if (!later) return std::unexpected(later.error());
-      if (later->parents.empty()) break;
-      head = later->parents.front();
+      RAGFS_ASSIGN_OR_RETURN(const auto objects, read_objects({&*head, 1}, UINT64_MAX));
+      RAGFS_ASSIGN_OR_RETURN(const auto later, parse_commit(objects.front()));
+      if (later.parents.empty()) break;
+      head = later.parents.front();
     }
     return false;
   }

@@ -12,6 +12,7 @@
 
 #include "openviking/snapshots/libgit2.h"
 #include "ragfs/base/interrupt.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/context.h"
 
 namespace ragfs::openviking {
@@ -217,12 +218,11 @@ ClientResult<std::string> unified_diff(const DiffRequest& request) {
   const Deadline deadline = Deadline::in_ms(static_cast<int64_t>(std::min(request.timeout_ms, kMaxDiffTimeoutMs)));
   const Lines before = split_lines(request.before);
   const Lines after = split_lines(request.after);
-  const auto changes = LineComparison(before, after, deadline).run();
-  if (!changes) return std::unexpected(changes.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto changes, LineComparison(before, after, deadline).run());
   std::string out = fmt::format("--- {}\n+++ {}\n", request.before_name, request.after_name);
-  for (auto first = changes->begin(); first != changes->end();) {
+  for (auto first = changes.begin(); first != changes.end();) {
     auto end = first + 1;
-    while (end != changes->end() && end->before.begin - (end - 1)->before.end <= 2 * kContextLines) ++end;
+    while (end != changes.end() && end->before.begin - (end - 1)->before.end <= 2 * kContextLines) ++end;
     append_hunk(out, before, after, {first, end});
     if (out.size() > request.max_output_bytes) {
       return fail_with("AGFSResourceExhaustedError",

@@ -7,6 +7,7 @@
 #include <array>
 
 #include "ragfs/base/one_shot_event.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/thread.h"
 
 namespace ragfs::engine {
@@ -68,8 +69,7 @@ Plugin::Plugin(const ragfs_engine_v1* table, ragfs_engine_v1_handle* handle) : t
 }
 
 Result<std::unique_ptr<Plugin>> Plugin::open(const std::string& file, const std::vector<std::string>& options) {
-  const auto table = load(file);
-  if (!table) return std::unexpected(table.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto table, load(file));
   std::vector<std::string> names;
   std::vector<std::string> values;
   for (const std::string& option : options) {
@@ -83,12 +83,12 @@ Result<std::unique_ptr<Plugin>> Plugin::open(const std::string& file, const std:
   for (size_t i = 0; i < names.size(); ++i) passed.push_back({names[i].c_str(), values[i].c_str()});
   ragfs_engine_v1_handle* handle = nullptr;
   std::array<char, kTextBytes> error{};
-  const int32_t status = (*table)->create(passed.data(), passed.size(), &handle, error.data(), error.size());
+  const int32_t status = table->create(passed.data(), passed.size(), &handle, error.data(), error.size());
   error.back() = '\0';
   if (status != RAGFS_ENGINE_OK || handle == nullptr) {
-    return fail(code_of_create(status), fmt::format("engine {}: {}", (*table)->name, error.data()));
+    return fail(code_of_create(status), fmt::format("engine {}: {}", table->name, error.data()));
   }
-  return std::unique_ptr<Plugin>(new Plugin(*table, handle));  // NOLINT: a private constructor
+  return std::unique_ptr<Plugin>(new Plugin(table, handle));  // NOLINT: a private constructor
 }
 
 void Plugin::call(Op op, std::span<ragfs_engine_v1_item> items, Deadline deadline) const {

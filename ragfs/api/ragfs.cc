@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/config/loader.h"
 #include "ragfs/runtime/instance.h"
 
@@ -13,15 +14,13 @@ Result<std::unique_ptr<Ragfs>> Ragfs::open(const Config& config) {
   Config effective = config;
   // The settings and defaults of the named provider must not apply to a custom one.
   if (config.cache.custom_provider != nullptr) effective.cache.provider = "custom";
-  auto instance = Instance::open(effective);
-  if (!instance) return std::unexpected(std::move(instance.error()));
-  return std::unique_ptr<Ragfs>(new Ragfs(*std::move(instance)));
+  RAGFS_ASSIGN_OR_RETURN(auto instance, Instance::open(effective));
+  return std::unique_ptr<Ragfs>(new Ragfs(std::move(instance)));
 }
 
 Result<std::unique_ptr<Ragfs>> Ragfs::open_config_file(const std::string& file) {
-  const Result<Config> config = read_config(file);
-  if (!config) return std::unexpected(config.error());
-  return open(*config);
+  RAGFS_ASSIGN_OR_RETURN(const Config config, read_config(file));
+  return open(config);
 }
 
 Ragfs::Ragfs(std::unique_ptr<Instance> instance) : instance_(std::move(instance)) {}

@@ -2,13 +2,14 @@
 // Thread safety: a pure function.
 #pragma once
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/error.h"
 
 namespace ragfs {
 
 template <typename T>
 Result<void> drop_value(const Result<T>& result) {
-  if (!result) return std::unexpected(result.error());
+  RAGFS_RETURN_IF_ERROR(result);
   return {};
 }
 

@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "ragfs/base/fork_guard.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/clock.h"
 
 namespace ragfs {
@@ -67,9 +68,9 @@ Result<std::shared_ptr<Log>> Log::open(const LogConfig& config, std::string_view
   out->is_json = config.format == "json";
   if (config.file.empty() && !program.empty()) out->prefix = fmt::format("{}: ", program);
   const char* const pattern = out->is_json ? "{\"time\":\"%Y-%m-%dT%H:%M:%S.%eZ\",%v}" : "%Y-%m-%dT%H:%M:%S.%eZ %v";
-  auto writer = LogWriter::open({.file = config.file, .pattern = pattern, .level = log_level_of(config.level)});
-  if (!writer) return std::unexpected(std::move(writer.error()));
-  out->writer = *std::move(writer);
+  RAGFS_ASSIGN_OR_RETURN(
+      auto writer, LogWriter::open({.file = config.file, .pattern = pattern, .level = log_level_of(config.level)}));
+  out->writer = std::move(writer);
   return std::unique_ptr<Log>(new Log(std::move(out)));
 }
 

@@ -8,6 +8,8 @@
 #include <cstdint>
 #include <cstring>
 
+#include "ragfs/base/result_macros.h"
+
 namespace ragfs {
 namespace {
 
@@ -164,9 +166,8 @@ Result<PathArg> PathArg::parse(std::string_view raw) {
     arg.raw_ = raw;
     return arg;
   }
-  auto path = Path::parse(raw);
-  if (!path) return std::unexpected(std::move(path.error()));
-  arg.owned_ = path->text();
+  RAGFS_ASSIGN_OR_RETURN(auto path, Path::parse(raw));
+  arg.owned_ = path.text();
   return arg;
 }
 

@@ -11,6 +11,7 @@
 #include <string_view>
 
 #include "ragfs/base/fork_guard.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/sync.h"
 
 namespace ragfs {
@@ -64,15 +65,14 @@ struct Secret::File {
 };
 
 Result<Secret> Secret::from_file(const std::string& file) {
-  Result<std::string> line = read_secret_line(file);
-  if (!line) return std::unexpected(std::move(line.error()));
-  if (!can_read_again(file)) return Secret(*std::move(line));
+  RAGFS_ASSIGN_OR_RETURN(std::string line, read_secret_line(file));
+  if (!can_read_again(file)) return Secret(std::move(line));
   Secret secret;
   secret.file_ = std::make_shared<File>();
   File& state = *secret.file_;
   state.name = file;
   const MutexLock lock(state.mutex);
-  state.last_valid = *std::move(line);
+  state.last_valid = std::move(line);
   return secret;
 }
 

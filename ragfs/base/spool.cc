@@ -8,6 +8,8 @@
 #include <cstring>
 #include <vector>
 
+#include "ragfs/base/result_macros.h"
+
 namespace ragfs {
 
 std::unexpected<Error> Spool::file_error(int error_number) const {
@@ -39,7 +41,7 @@ Result<void> Spool::create_file() {
 Result<void> Spool::write(std::string_view data) {
   if (data.empty()) return {};
   if (options_.reserve) {
-    if (Result<void> reserved = options_.reserve(file_bytes_ + data.size()); !reserved) return reserved;
+    RAGFS_RETURN_IF_ERROR(options_.reserve(file_bytes_ + data.size()));
   }
   if (const int error = write_fully(PosixFiles::system(), file_.get(), data).error; error != 0) {
     return file_error(-error);

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "ragfs/base/fork_guard.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/base/thread.h"
 
@@ -38,7 +39,7 @@ class ThreadPool::Impl {
     if (stopping_) return fail(ErrorCode::cancelled, "the thread pool has stopped");
     if (time.at_monotonic_ns() >= timer_.at_monotonic_ns()) return {};
     if (threads_ == 0) {
-      if (auto started = start_thread(); !started) return started;
+      RAGFS_RETURN_IF_ERROR(start_thread());
     }
     timer_ = time;
     if (!idle_.empty()) idle_.back()->wakeup.notify_one();

@@ -12,6 +12,7 @@
 #include <string>
 #include <vector>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/cache/coherence_domain.h"
 #include "ragfs/cache/mount_state.h"
 #include "ragfs/cache/prefetch/cache_warmer.h"
@@ -73,7 +74,7 @@ class CachedFileSystem final : public FileSystem {
   }
 
   Result<std::vector<TreeEntry>> tree(const Context& ctx, PathView path, const TreeOptions& options) override {
-    if (auto ok = reads_.check_responsive(ctx); !ok) return std::unexpected(ok.error());
+    RAGFS_RETURN_IF_ERROR(reads_.check_responsive(ctx));
     return walker_.tree(ctx, path, options);
   }
   bool try_tree(const Context& ctx, PathView path, const TreeOptions& options, const TreeSink& sink) override {
@@ -81,11 +82,11 @@ class CachedFileSystem final : public FileSystem {
   }
   Result<GlobPage> glob(const Context& ctx, PathView path, std::string_view pattern,
                         const GlobOptions& options) override {
-    if (auto ok = reads_.check_responsive(ctx); !ok) return std::unexpected(ok.error());
+    RAGFS_RETURN_IF_ERROR(reads_.check_responsive(ctx));
     return walker_.glob(ctx, path, pattern, options);
   }
   Result<void> grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) override {
-    if (auto ok = reads_.check_responsive(ctx); !ok) return std::unexpected(ok.error());
+    RAGFS_RETURN_IF_ERROR(reads_.check_responsive(ctx));
     return walker_.grep(ctx, path, options, sink);
   }
 

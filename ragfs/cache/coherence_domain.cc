@@ -2,15 +2,16 @@
 
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
+
 namespace ragfs {
 namespace {
 
 Result<void> commit_root(BackendDomain& backend, Deadline deadline) {
   const ObjectId root = backend.object_id(PathView(), ObjectKind::subtree);
-  Result<Coordinator::Intent> intent = backend.coordinator->begin({root}, {}, deadline);
-  if (!intent) return std::unexpected(std::move(intent.error()));
-  const Result<Coordinator::Committed> committed = backend.coordinator->commit(*std::move(intent), {}, 0);
-  if (!committed) return std::unexpected(committed.error());
+  RAGFS_ASSIGN_OR_RETURN(Coordinator::Intent intent, backend.coordinator->begin({root}, {}, deadline));
+  const Result<Coordinator::Committed> committed = backend.coordinator->commit(std::move(intent), {}, 0);
+  RAGFS_RETURN_IF_ERROR(committed);
   return {};
 }
 

@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "ragfs/base/range_check.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/cache/scan/background_checker.h"
 #include "ragfs/cache/scan/scanner.h"
 
@@ -34,7 +35,7 @@ Result<void> CachedMountConfig::validate() const {
   if (!PathView::is_normal(mount_path)) {
     return fail(ErrorCode::config, fmt::format("mount path: '{}' is not a normalised absolute path", mount_path));
   }
-  if (auto ok = require_at_least("revalidate_ms", revalidate_ms, 0); !ok) return ok;
+  RAGFS_RETURN_IF_ERROR(require_at_least("revalidate_ms", revalidate_ms, 0));
   return policy.validate();
 }
 

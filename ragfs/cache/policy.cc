@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "ragfs/base/range_check.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fs/names.h"
 
 namespace ragfs {
@@ -52,13 +53,13 @@ Result<void> check_prefixes(std::string_view field, const std::vector<std::strin
 
 Result<void> CachePolicyConfig::validate() const {
   constexpr int64_t kMaxBytes = int64_t{1} << 30;
-  if (auto ok = require_in_range("max_file_size_bytes", max_file_size_bytes, 1, kMaxBytes); !ok) return ok;
-  if (auto ok = require_in_range("max_listing_bytes", max_listing_bytes, 1, kMaxBytes); !ok) return ok;
-  if (auto ok = check_prefixes("cacheable_prefixes", cacheable_prefixes); !ok) return ok;
-  if (auto ok = check_prefixes("bypass_prefixes", bypass_prefixes); !ok) return ok;
-  if (auto ok = check_prefixes("permission_dependent_prefixes", permission_dependent_prefixes); !ok) return ok;
-  if (auto ok = check_prefixes("negative_only_prefixes", negative_only_prefixes); !ok) return ok;
-  if (auto ok = check_prefixes("no_prefetch_prefixes", no_prefetch_prefixes); !ok) return ok;
+  RAGFS_RETURN_IF_ERROR(require_in_range("max_file_size_bytes", max_file_size_bytes, 1, kMaxBytes));
+  RAGFS_RETURN_IF_ERROR(require_in_range("max_listing_bytes", max_listing_bytes, 1, kMaxBytes));
+  RAGFS_RETURN_IF_ERROR(check_prefixes("cacheable_prefixes", cacheable_prefixes));
+  RAGFS_RETURN_IF_ERROR(check_prefixes("bypass_prefixes", bypass_prefixes));
+  RAGFS_RETURN_IF_ERROR(check_prefixes("permission_dependent_prefixes", permission_dependent_prefixes));
+  RAGFS_RETURN_IF_ERROR(check_prefixes("negative_only_prefixes", negative_only_prefixes));
+  RAGFS_RETURN_IF_ERROR(check_prefixes("no_prefetch_prefixes", no_prefetch_prefixes));
   for (const std::string& glob : bypass_globs) {
     if (const auto parsed = GlobPattern::parse(without_slash(glob)); !parsed) {
       return fail(ErrorCode::config,

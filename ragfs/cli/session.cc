@@ -88,21 +88,20 @@ Result<Config> Session::load_without_overrides(MountsNeeded mounts) const {
 
 Result<Instance*> Session::instance() {
   if (instance_ != nullptr) return instance_.get();
-  auto config = load();
-  if (!config) return std::unexpected(config.error());
+  RAGFS_ASSIGN_OR_RETURN(auto config, load());
   if (!options_.cache.directory.empty()) {
-    const std::string& directory = config->cache.embedded.disk.directories.front();
+    const std::string& directory = config.cache.embedded.disk.directories.front();
     std::error_code error;
     if (std::filesystem::create_directories(directory, error)) {
       std::filesystem::permissions(directory, std::filesystem::perms::owner_all, error);
     }
     if (error) return fail(ErrorCode::invalid_argument, fmt::format("--cache-dir {}: {}", directory, error.message()));
   }
-  config->is_long_running = in_shell_ || is_long_running_;
+  config.is_long_running = in_shell_ || is_long_running_;
   // A single command would exit before it could use a prefetch.
-  if (!config->is_long_running && !config->cache.prefetch.enabled) config->cache.prefetch.enabled = false;
-  config->cache.waits_for_engine = waits_for_engine_;
-  auto opened = Instance::open(*config);
+  if (!config.is_long_running && !config.cache.prefetch.enabled) config.cache.prefetch.enabled = false;
+  config.cache.waits_for_engine = waits_for_engine_;
+  auto opened = Instance::open(config);
   if (!opened) {
     constexpr std::string_view kMountKey = "storage.agfs.mounts[0]";  // a user of --root has written no such key
     std::string& message = opened.error().message;
@@ -114,9 +113,8 @@ Result<Instance*> Session::instance() {
 }
 
 Result<const Admin*> Session::admin() {
-  const Result<Instance*> opened = instance();
-  if (!opened) return std::unexpected(opened.error());
-  if (admin_ == nullptr) admin_ = std::make_unique<Admin>(**opened);
+  RAGFS_ASSIGN_OR_RETURN(Instance * opened, instance());
+  if (admin_ == nullptr) admin_ = std::make_unique<Admin>(*opened);
   return admin_.get();
 }
 

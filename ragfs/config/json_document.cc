@@ -9,6 +9,7 @@
 #include <sstream>
 #include <vector>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/config/node.h"
 
 namespace ragfs {
@@ -52,7 +53,7 @@ std::unexpected<Error> syntax_error(std::string_view text, std::string_view file
 
 Result<JsonDocument> JsonDocument::parse(std::string_view text, const std::string& file) {
   constexpr size_t kMaxKeyBytes = 128;  // bounds `lines_`; no setting has a longer key
-  if (auto plausible = check_config_text(text, file); !plausible) return std::unexpected(plausible.error());
+  RAGFS_RETURN_IF_ERROR(check_config_text(text, file));
   const std::string expanded = expand_variables(text);
   std::istringstream input(expanded);
   JsonDocument document;

@@ -12,6 +12,7 @@
 #include <sstream>
 
 #include "ragfs/base/file_io.h"
+#include "ragfs/base/result_macros.h"
 
 namespace ragfs {
 namespace {
@@ -36,9 +37,8 @@ struct Converter {
                        fmt::format("duplicate key \"{}\" (first on line {})", entry.key, earlier.line));
         }
       }
-      auto value = convert(pair.second, depth + 1);
-      if (!value) return value;
-      entry.value = std::move(*value);
+      RAGFS_ASSIGN_OR_RETURN(auto value, convert(pair.second, depth + 1));
+      entry.value = std::move(value);
       if (entry.value.line == 0) entry.value.line = entry.line;
       node.entries.push_back(std::move(entry));
     }
@@ -62,9 +62,8 @@ struct Converter {
       case YAML::NodeType::Sequence:
         node.kind = Node::Kind::sequence;
         for (const auto& item : from) {
-          auto value = convert(item, depth + 1);
-          if (!value) return value;
-          node.items.push_back(std::move(*value));
+          RAGFS_ASSIGN_OR_RETURN(auto value, convert(item, depth + 1));
+          node.items.push_back(std::move(value));
         }
         return node;
       case YAML::NodeType::Map: node.kind = Node::Kind::map; return convert_map(from, std::move(node), depth);
@@ -149,7 +148,7 @@ Result<void> check_config_text(std::string_view text, std::string_view file) {
 }
 
 Result<Node> parse_document(std::string_view text, std::string_view file) {
-  if (auto plausible = check_config_text(text, file); !plausible) return std::unexpected(plausible.error());
+  RAGFS_RETURN_IF_ERROR(check_config_text(text, file));
   try {
     const std::string yaml(text);
     if (const int line = second_document_line(yaml); line > 0) {

@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "ragfs/base/random.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/coordination/intent_lock.h"
 #include "ragfs/coordination/lease_renewer.h"
 #include "ragfs/coordination/mutation_announcer.h"
@@ -104,7 +105,7 @@ Result<Coordinator::Intent> Coordinator::begin(std::vector<ObjectId> objects, st
   parts_->renewer.note_use();
   auto state = parts_->announcer.begin(std::move(objects), std::move(covering), deadline);
   parts_->follower.report_change();
-  if (!state) return std::unexpected(std::move(state).error());
+  RAGFS_RETURN_IF_ERROR(state);
   return Intent(*std::move(state));
 }
 

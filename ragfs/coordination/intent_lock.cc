@@ -14,6 +14,7 @@
 #include "ragfs/base/hash.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/random.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/sleep.h"
 #include "ragfs/coordination/mutation_announcer.h"
 
@@ -164,7 +165,7 @@ Result<void> IntentLock::acquire(Deadline deadline) {
       is_lost_ = true;
       return fail_client_safe(ErrorCode::lock_conflict, "another process is still changing this path; try again");
     }
-    if (Result<void> opened = reopen(deadline); !opened) return opened;
+    RAGFS_RETURN_IF_ERROR(reopen(deadline));
   }
   return {};
 }
@@ -174,7 +175,7 @@ Result<bool> IntentLock::make_exclusive(Deadline deadline) {
   close(intent_.entry.id);
   Result<void> acquired = reopen(deadline);
   if (acquired) acquired = acquire(deadline);
-  if (!acquired) return std::unexpected(std::move(acquired.error()));
+  RAGFS_RETURN_IF_ERROR(acquired);
   excludes_all_ = log() != nullptr;
   if (const LogGrant& grant = intent_.session->grant; grant.log != nullptr && grant.presence != nullptr) {
     const Result<void> alone = grant.presence->probe_for_writers();

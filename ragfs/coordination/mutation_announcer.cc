@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "ragfs/base/pause_point.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/sleep.h"
 #include "ragfs/coordination/intent_lock.h"
 
@@ -30,9 +31,8 @@ bool sleep_before_deadline(Deadline until, Deadline deadline) {
 Result<void> wait_for_foreign_readers(LogSession& session, Deadline deadline) {
   if (session.grant.presence == nullptr || session.writable_at_ns == 0) return {};
   if (session.writable_at_ns < 0) {
-    const Result<bool> found = session.grant.presence->announce_writer();
-    if (!found) return std::unexpected(found.error());
-    const bool waits = *found && rule_enabled(Rule::kForeignWriterWaits);
+    RAGFS_ASSIGN_OR_RETURN(const bool found, session.grant.presence->announce_writer());
+    const bool waits = found && rule_enabled(Rule::kForeignWriterWaits);
     int64_t unset = -1;  // the result of any probe suffices, so the first one counts
     session.writable_at_ns.compare_exchange_strong(unset, waits ? Deadline::in_ms(kLeaseMs).at_monotonic_ns() : 0);
   }
@@ -84,7 +84,7 @@ Result<std::unique_ptr<MutationAnnouncer::IntentState>> MutationAnnouncer::begin
   intent->entry = {.kind = LogEntryKind::intent, .objects = std::move(objects), .ttl_ms = kIntentTtlMs};
   if (!covering.empty()) covering.push_back(options_.root);
   intent->covering = std::move(covering);
-  if (Result<void> announced = announce(*intent, deadline); !announced) return std::unexpected(announced.error());
+  RAGFS_RETURN_IF_ERROR(announce(*intent, deadline));
   return intent;
 }
 
@@ -119,9 +119,9 @@ Result<void> MutationAnnouncer::append_intent(IntentState& intent, Deadline dead
     follower_.begin_overlap_check(intent.entry.id, intent.covering);
     intent.overlap_checker = &follower_;
   }
-  Result<LogReply> reply = follower_.exchange(*intent.session, &intent.entry, kWriteRingTimeoutMs, deadline);
-  if (!reply) return std::unexpected(reply.error());
-  intent.reply = *std::move(reply);
+  RAGFS_ASSIGN_OR_RETURN(LogReply reply,
+                         follower_.exchange(*intent.session, &intent.entry, kWriteRingTimeoutMs, deadline));
+  intent.reply = std::move(reply);
   intent.seen_by_all = after_read_lease(*intent.session);
   return {};
 }
@@ -174,17 +174,17 @@ Result<MutationAnnouncer::Appended> MutationAnnouncer::append_commit(IntentState
                   .ttl_ms = may_land_for_ms};
     if (intent.is_lock) add_objects(late.objects, {&IntentLock::kLateCallObject, 1});
     const Result<LogReply> reply = follower_.exchange(session, &late, kWriteRingTimeoutMs, deadline);
-    if (!reply) return std::unexpected(reply.error());
+    RAGFS_RETURN_IF_ERROR(reply);
   }
-  const Result<LogReply> reply = follower_.exchange(session, &intent.entry, kWriteRingTimeoutMs, deadline);
-  if (!reply) return std::unexpected(reply.error());
+  RAGFS_ASSIGN_OR_RETURN(const LogReply reply,
+                         follower_.exchange(session, &intent.entry, kWriteRingTimeoutMs, deadline));
   const bool is_same_epoch = &session == intent.session.get();
-  const bool was_open = is_same_epoch && reply->intent_was_open;
+  const bool was_open = is_same_epoch && reply.intent_was_open;
   const bool is_alone = intent.end_overlap_check();
   const bool may_store = is_same_epoch ? was_open && is_alone : !rule_enabled(Rule::kWriteThroughSameEpoch);
   // Unless readers have been bypassing the objects since the intent, they must learn of the commit itself.
   const bool waits_again = intent.seen_by_all.is_never() || (!was_open && rule_enabled(Rule::kWaitAgain));
-  return Appended{{{session.grant.epoch, reply->head}, may_store && may_land_for_ms <= 0},
+  return Appended{{{session.grant.epoch, reply.head}, may_store && may_land_for_ms <= 0},
                   waits_again ? after_read_lease(session) : intent.seen_by_all};
 }
 

@@ -9,6 +9,7 @@
 #include <algorithm>
 
 #include "ragfs/base/random.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/sleep.h"
 
 namespace ragfs {
@@ -116,9 +117,8 @@ Result<std::unique_ptr<RingFile>> RingFile::open(const std::string& directory, u
 Result<bool> RingFile::join() {
   {
     const DeferFork defer_fork;
-    Result<OwnedFd> fd = open_user_file(path_);
-    if (!fd) return std::unexpected(std::move(fd.error()));
-    fd_ = std::move(*fd);
+    RAGFS_ASSIGN_OR_RETURN(OwnedFd fd, open_user_file(path_));
+    fd_ = std::move(fd);
   }
   if (::fstat(fd_.get(), &opened_) != 0) return std::unexpected(error_from_errno(errno, path_));
   const Deadline deadline = Deadline::in_ms(kMaxLockWaitMs);
@@ -132,7 +132,7 @@ Result<bool> RingFile::join() {
       ::unlink(path_.c_str());
       return false;
     }
-    if (Result<void> created = create(); !created) return std::unexpected(std::move(created.error()));
+    RAGFS_RETURN_IF_ERROR(create());
   }
   if (const int result = set_byte_lock(fd_.get(), F_RDLCK, kRingUserByte); result < 0) {
     return std::unexpected(error_from_errno(-result, path_));

@@ -7,6 +7,7 @@
 
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/coordination/ring_file.h"
 
 namespace ragfs {
@@ -29,9 +30,8 @@ class SharedRingLog final : public InvalidationLog {
     do {
       // An OFD lock does not exclude the threads of this process. The mutex is not held while waiting.
       const ForkSafeLock lock(mutex_);
-      const Result<bool> locked = file_->try_lock();
-      if (!locked) return std::unexpected(locked.error());
-      if (!*locked) continue;
+      RAGFS_ASSIGN_OR_RETURN(const bool locked, file_->try_lock());
+      if (!locked) continue;
       RAGFS_PAUSE_POINT("ring.locked");
       Result<LogReply> reply = file_->ring().exchange(after, entry, clock_.monotonic_ns());
       file_->unlock();
@@ -81,9 +81,8 @@ class PrivateRingLog final : public InvalidationLog {
 
 Result<std::shared_ptr<InvalidationLog>> open_ring(const std::string& directory, uint64_t tree_hash, bool replace,
                                                    const Clock& clock) {
-  Result<std::unique_ptr<RingFile>> file = RingFile::open(directory, tree_hash, replace);
-  if (!file) return std::unexpected(std::move(file.error()));
-  return std::make_shared<SharedRingLog>(std::move(*file), clock);
+  RAGFS_ASSIGN_OR_RETURN(std::unique_ptr<RingFile> file, RingFile::open(directory, tree_hash, replace));
+  return std::make_shared<SharedRingLog>(std::move(file), clock);
 }
 
 std::shared_ptr<InvalidationLog> private_ring(const Clock& clock) { return std::make_shared<PrivateRingLog>(clock); }

@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "ragfs/base/interrupt.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/sleep.h"
 #include "ragfs/encryption/gated_file_system.h"
 #include "ragfs/encryption/storage_sample.h"
@@ -133,7 +134,7 @@ Result<std::shared_ptr<EncryptedFileSystem>> EncryptedFileSystem::open(std::shar
                                                                        std::shared_ptr<const KeyRing> keys,
                                                                        KeyRule rule) {
   std::unique_ptr<EncryptedFileSystem> fs(new EncryptedFileSystem(std::move(inner), std::move(keys), rule));
-  if (auto checked = fs->check_storage(); !checked) return std::unexpected(std::move(checked.error()));
+  RAGFS_RETURN_IF_ERROR(fs->check_storage());
   return fs;
 }
 
@@ -151,19 +152,18 @@ Result<void> EncryptedFileSystem::check_storage() {
     return {};
   }
   if (guard.error().code != ErrorCode::not_found) return std::unexpected(guard.error());
-  const Result<StorageSample> sample = sample_storage(*inner_, kMaxProbedFiles);
-  if (!sample) return std::unexpected(sample.error());
-  if (!sample->plaintext.empty()) {
+  RAGFS_ASSIGN_OR_RETURN(const StorageSample sample, sample_storage(*inner_, kMaxProbedFiles));
+  if (!sample.plaintext.empty()) {
     return storage_mismatch(*inner_,
-                            fmt::format("it contains unencrypted files, such as {}", sample->plaintext[0].text()));
+                            fmt::format("it contains unencrypted files, such as {}", sample.plaintext[0].text()));
   }
   // A guard file with a wrong key would make later mounts reject the right one.
   const auto is_readable = [&](const Path& path) { return read(ctx, path, 0, 1).has_value(); };
-  if (!sample->sealed.empty() && std::ranges::none_of(sample->sealed, is_readable)) {
+  if (!sample.sealed.empty() && std::ranges::none_of(sample.sealed, is_readable)) {
     return storage_mismatch(
-        *inner_, fmt::format("the root key does not decrypt its files, such as {}", sample->sealed[0].text()));
+        *inner_, fmt::format("the root key does not decrypt its files, such as {}", sample.sealed[0].text()));
   }
-  if (const auto key = record_.sealing_key(ctx.deadline); !key) return std::unexpected(key.error());
+  RAGFS_RETURN_IF_ERROR(record_.sealing_key(ctx.deadline));
   return {};
 }
 
@@ -177,15 +177,14 @@ Result<std::shared_ptr<FileSystem>> with_encryption(std::shared_ptr<FileSystem> 
   constexpr int64_t kTimeoutMs = 1'000;
   const Result<GuardState> state = read_guard(*backend, Deadline::in_ms(kTimeoutMs));
   if (state) {
-    if (auto plain = check_unencrypted(*backend, *state); !plain) return std::unexpected(std::move(plain.error()));
+    RAGFS_RETURN_IF_ERROR(check_unencrypted(*backend, *state));
     return storage;
   }
   if (is_interrupted()) return std::unexpected(state.error());
   // Storage that is down must not prevent the start, so the check is made up for before the first use.
   return std::make_shared<GatedFileSystem>(std::move(storage), [backend](Deadline deadline) -> Result<void> {
-    const Result<GuardState> later = read_guard(*backend, deadline);
-    if (!later) return std::unexpected(later.error());
-    return check_unencrypted(*backend, *later);
+    RAGFS_ASSIGN_OR_RETURN(const GuardState later, read_guard(*backend, deadline));
+    return check_unencrypted(*backend, later);
   });
 }
 
@@ -198,7 +197,7 @@ bool EncryptedFileSystem::uses_same_key(PathView a, PathView b) const {
 }
 
 Result<std::string> EncryptedFileSystem::seal(const Context& ctx, PathView path, std::string_view content) {
-  if (auto allowed = check_not_guard(path); !allowed) return std::unexpected(std::move(allowed.error()));
+  RAGFS_RETURN_IF_ERROR(check_not_guard(path));
   const Result<RootKeyId> key = record_.sealing_key(ctx.deadline);
   if (!key) {
     const Error& error = key.error();
@@ -228,16 +227,13 @@ Result<bool> EncryptedFileSystem::read_modify_write(const Context& ctx, PathView
                                                     const VersionCondition& condition, const Transform& transform) {
   const Context uncached = bypassing_cache(ctx);
   for (int attempt = 0; attempt < kMaxAttempts && !ctx.deadline.expired(); ++attempt) {
-    const Result<Bytes> stored = inner_->read(uncached, path, 0, 0);
-    if (!stored) return std::unexpected(stored.error());
-    Result<Bytes> content = unseal(ctx, path, *stored);
-    if (!content) return std::unexpected(content.error());
-    const Result<std::optional<std::string>> next = transform(std::exchange(*content, {}).view());  // frees it early
-    if (!next) return std::unexpected(next.error());
-    if (!*next) return false;
-    const Result<std::string> sealed = seal(ctx, path, **next);
-    if (!sealed) return std::unexpected(sealed.error());
-    Result<bool> replaced = inner_->compare_and_write(ctx, path, stored->view(), *sealed, condition);
+    RAGFS_ASSIGN_OR_RETURN(const Bytes stored, inner_->read(uncached, path, 0, 0));
+    RAGFS_ASSIGN_OR_RETURN(Bytes content, unseal(ctx, path, stored));
+    RAGFS_ASSIGN_OR_RETURN(const std::optional<std::string> next,
+                           transform(std::exchange(content, {}).view()));  // frees it early
+    if (!next) return false;
+    RAGFS_ASSIGN_OR_RETURN(const std::string sealed, seal(ctx, path, *next));
+    Result<bool> replaced = inner_->compare_and_write(ctx, path, stored.view(), sealed, condition);
     if (replaced && *replaced) return true;
     if (!replaced && replaced.error().code != ErrorCode::would_block) return replaced;
     // would_block: another writer has locked the file until its sync finishes. Back off; a mismatch is retried at once.
@@ -253,26 +249,23 @@ FlaggedResult<void> EncryptedFileSystem::create(const Context& ctx, PathView pat
 }
 
 FlaggedResult<void> EncryptedFileSystem::remove(const Context& ctx, PathView path, const VersionCondition& condition) {
-  if (const auto allowed = check_not_guard(path); !allowed) return allowed;
+  RAGFS_RETURN_IF_ERROR(check_not_guard(path));
   if (!path.is_root()) return inner_->remove(ctx, path, condition);
   // The hidden guard file must not make the root appear non-empty.
-  const auto entries = read_dir(ctx, path);
-  if (!entries) return std::unexpected(entries.error());
-  if (!entries->empty()) return fail_at(ErrorCode::directory_not_empty, path);
+  RAGFS_ASSIGN_OR_RETURN(const auto entries, read_dir(ctx, path));
+  if (!entries.empty()) return fail_at(ErrorCode::directory_not_empty, path);
   return fail(ErrorCode::invalid_operation, "the root cannot be removed");
 }
 
 FlaggedResult<void> EncryptedFileSystem::remove_all(const Context& ctx, PathView path,
                                                     const VersionCondition& condition) {
-  if (const auto allowed = check_not_guard(path); !allowed) return allowed;
+  RAGFS_RETURN_IF_ERROR(check_not_guard(path));
   if (!path.is_root()) return inner_->remove_all(ctx, path, condition);
   // Remove everything except the guard file, which read_internal_dir() omits.
-  const auto entries = read_internal_dir(ctx, path);
-  if (!entries) return std::unexpected(entries.error());
-  for (const FileInfo& entry : *entries) {
-    const Result<Path> child = Path::parse("/" + entry.name);
-    if (!child) return std::unexpected(child.error());
-    Result<void> removed = inner_->remove_all(ctx, *child);
+  RAGFS_ASSIGN_OR_RETURN(const auto entries, read_internal_dir(ctx, path));
+  for (const FileInfo& entry : entries) {
+    RAGFS_ASSIGN_OR_RETURN(const Path child, Path::parse("/" + entry.name));
+    Result<void> removed = inner_->remove_all(ctx, child);
     if (!removed && removed.error().code != ErrorCode::not_found) return removed;
   }
   return {};
@@ -280,9 +273,8 @@ FlaggedResult<void> EncryptedFileSystem::remove_all(const Context& ctx, PathView
 
 Result<Bytes> EncryptedFileSystem::read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
   if (is_internal_name(path.name())) return inner_->read(ctx, path, offset, size);
-  const Result<Bytes> stored = inner_->read(ctx, path, 0, 0);
-  if (!stored) return stored;
-  Result<Bytes> content = unseal(ctx, path, *stored);
+  RAGFS_ASSIGN_OR_RETURN(const Bytes stored, inner_->read(ctx, path, 0, 0));
+  Result<Bytes> content = unseal(ctx, path, stored);
   if (content && (offset != 0 || size != 0)) content = byte_range(*std::move(content), offset, size);
   return content;
 }
@@ -300,10 +292,9 @@ Result<FileContent> EncryptedFileSystem::read_range(const Context& ctx, PathView
   if (is_internal_name(path.name())) return inner_->read_range(ctx, path, range);
   Result<FileContent> file = inner_->read_range(ctx, path, {.expected_version = range.expected_version});
   if (!file) return file;
-  Result<Bytes> content = unseal(ctx, path, file->data);
-  if (!content) return std::unexpected(std::move(content.error()));
-  file->meta.size = content->size();
-  file->data = byte_range(*std::move(content), range.offset, range.size);
+  RAGFS_ASSIGN_OR_RETURN(Bytes content, unseal(ctx, path, file->data));
+  file->meta.size = content.size();
+  file->data = byte_range(std::move(content), range.offset, range.size);
   return file;
 }
 
@@ -312,9 +303,8 @@ Result<WriteResult> EncryptedFileSystem::write(const Context& ctx, PathView path
   if (is_internal_name(path.name())) return inner_->write(ctx, path, data, offset, flag, options);
   // `none` (a write at `offset`) and `append` change part of an existing file. All other flags write the whole file.
   if (flag != WriteFlag::none && flag != WriteFlag::append) {
-    const Result<std::string> sealed = seal(ctx, path, data);
-    if (!sealed) return std::unexpected(sealed.error());
-    return plaintext_write_result(inner_->write(ctx, path, *sealed, offset, flag, options), data.size());
+    RAGFS_ASSIGN_OR_RETURN(const std::string sealed, seal(ctx, path, data));
+    return plaintext_write_result(inner_->write(ctx, path, sealed, offset, flag, options), data.size());
   }
   auto modified = read_modify_write(
       ctx, path, options.condition, [&](std::string_view content) -> Result<std::optional<std::string>> {
@@ -329,7 +319,7 @@ Result<WriteResult> EncryptedFileSystem::write(const Context& ctx, PathView path
         std::ranges::copy(data, next.begin() + static_cast<std::ptrdiff_t>(data.empty() ? 0 : at));
         return next;
       });
-  if (!modified) return std::unexpected(std::move(modified.error()));
+  RAGFS_RETURN_IF_ERROR(modified);
   const Result<FileInfo> info = stat(ctx, path);
   if (!info) return WriteResult{data.size(), {.cacheable = false}};  // an error would make the caller write again
   return WriteResult{data.size(),
@@ -354,14 +344,13 @@ FlaggedResult<bool> EncryptedFileSystem::compare_and_write(const Context& ctx, P
 FlaggedResult<bool> EncryptedFileSystem::compare_and_remove(const Context& ctx, PathView path,
                                                             std::string_view expected,
                                                             const VersionCondition& condition) {
-  if (const auto allowed = check_not_guard(path); !allowed) return std::unexpected(allowed.error());
+  RAGFS_RETURN_IF_ERROR(check_not_guard(path));
   if (is_internal_name(path.name())) return inner_->compare_and_remove(ctx, path, expected, condition);
   const Result<Bytes> stored = inner_->read(bypassing_cache(ctx), path, 0, 0);
   if (!stored && stored.error().code == ErrorCode::not_found) return false;
-  if (!stored) return std::unexpected(stored.error());
-  const Result<Bytes> content = unseal(ctx, path, *stored);
-  if (!content) return std::unexpected(content.error());
-  return content->view() == expected ? inner_->compare_and_remove(ctx, path, stored->view(), condition) : false;
+  RAGFS_RETURN_IF_ERROR(stored);
+  RAGFS_ASSIGN_OR_RETURN(const Bytes content, unseal(ctx, path, *stored));
+  return content.view() == expected ? inner_->compare_and_remove(ctx, path, stored->view(), condition) : false;
 }
 
 FlaggedResult<void> EncryptedFileSystem::truncate(const Context& ctx, PathView path, uint64_t size,
@@ -475,16 +464,13 @@ std::vector<Result<WriteResult>> EncryptedFileSystem::write_many(const Context& 
 Result<void> EncryptedFileSystem::move_by_rewriting(const Context& ctx, PathView from, PathView to) {
   const Context uncached = bypassing_cache(ctx);
   for (int attempt = 0; attempt < kMaxAttempts && !ctx.deadline.expired(); ++attempt) {
-    const Result<Bytes> stored = inner_->read(uncached, from, 0, 0);
-    if (!stored) return std::unexpected(stored.error());
-    const Result<Bytes> content = unseal(ctx, from, *stored);
-    if (!content) return std::unexpected(content.error());
-    auto written = write(ctx, to, content->view(), 0, WriteFlag::create);
-    if (!written) return std::unexpected(std::move(written.error()));
-    if (const Result<FileInfo> source = inner_->stat(uncached, from); source && source->mode != written->meta.mode) {
-      if (auto changed = inner_->chmod(ctx, to, source->mode & 0777); !changed) return changed;
+    RAGFS_ASSIGN_OR_RETURN(const Bytes stored, inner_->read(uncached, from, 0, 0));
+    RAGFS_ASSIGN_OR_RETURN(const Bytes content, unseal(ctx, from, stored));
+    RAGFS_ASSIGN_OR_RETURN(auto written, write(ctx, to, content.view(), 0, WriteFlag::create));
+    if (const Result<FileInfo> source = inner_->stat(uncached, from); source && source->mode != written.meta.mode) {
+      RAGFS_RETURN_IF_ERROR(inner_->chmod(ctx, to, source->mode & 0777));
     }
-    const Result<bool> removed = inner_->compare_and_remove(ctx, from, stored->view());
+    const Result<bool> removed = inner_->compare_and_remove(ctx, from, stored.view());
     if (removed && *removed) return {};
     if (!removed && removed.error().code == ErrorCode::not_supported) return inner_->remove(ctx, from);
     if (!removed && removed.error().code != ErrorCode::would_block) return std::unexpected(removed.error());
@@ -494,35 +480,33 @@ Result<void> EncryptedFileSystem::move_by_rewriting(const Context& ctx, PathView
 
 FlaggedResult<void> EncryptedFileSystem::rename(const Context& ctx, PathView from, PathView to,
                                                 const VersionCondition& condition) {
-  if (const auto allowed = check_not_guard(from, to); !allowed) return allowed;
+  RAGFS_RETURN_IF_ERROR(check_not_guard(from, to));
   if (uses_same_key(from, to)) return inner_->rename(ctx, from, to, condition);
   // The accounts differ, or a name is internal. A file must be rewritten unless it is unencrypted under both names.
-  const Result<FileInfo> info = inner_->stat(bypassing_cache(ctx), from);
-  if (!info) return std::unexpected(info.error());
+  RAGFS_ASSIGN_OR_RETURN(const FileInfo info, inner_->stat(bypassing_cache(ctx), from));
   const bool both_plain = is_internal_name(from.name()) && is_internal_name(to.name());
-  if (!info->is_dir()) {
+  if (!info.is_dir()) {
     if (both_plain) return inner_->rename(ctx, from, to, condition);
     if (!condition.is_set()) return move_by_rewriting(ctx, from, to);
     return fail(ErrorCode::not_supported, fmt::format("{}: a move to another key cannot check a version", from.text()));
   }
   // The files in a directory are not re-encrypted, so only an empty directory can move to another account.
   if (account_of(from) == account_of(to)) return inner_->rename(ctx, from, to, condition);
-  const auto entries = inner_->read_dir(bypassing_cache(ctx), from);
-  if (!entries) return std::unexpected(entries.error());
-  if (entries->empty()) return inner_->rename(ctx, from, to, condition);
+  RAGFS_ASSIGN_OR_RETURN(const auto entries, inner_->read_dir(bypassing_cache(ctx), from));
+  if (entries.empty()) return inner_->rename(ctx, from, to, condition);
   return fail(ErrorCode::invalid_operation,
               fmt::format("{}: its files are encrypted for {}; copy them to {} and remove the source", from.text(),
                           account_of(from), to.text()));
 }
 
 FlaggedResult<void> EncryptedFileSystem::replace(const Context& ctx, PathView from, PathView to) {
-  if (const auto allowed = check_not_guard(from, to); !allowed) return allowed;
+  RAGFS_RETURN_IF_ERROR(check_not_guard(from, to));
   if (uses_same_key(from, to)) return inner_->replace(ctx, from, to);
   return FileSystem::replace(ctx, from, to);  // calls rename(), which re-encrypts
 }
 
 Result<WriteResult> EncryptedFileSystem::copy(const Context& ctx, PathView from, PathView to) {
-  if (const auto allowed = check_not_guard(to); !allowed) return std::unexpected(allowed.error());
+  RAGFS_RETURN_IF_ERROR(check_not_guard(to));
   if (!uses_same_key(from, to)) return FileSystem::copy(ctx, from, to);
   return plaintext_copy_result(inner_->copy(ctx, from, to));
 }
@@ -551,7 +535,7 @@ Result<std::vector<TreeEntry>> EncryptedFileSystem::tree(const Context& ctx, Pat
     entries.push_back(std::move(entry));
     return --remaining > 0;
   };
-  if (auto walked = inner_->tree(ctx, path, inner_options); !walked) return walked;
+  RAGFS_RETURN_IF_ERROR(inner_->tree(ctx, path, inner_options));
   return entries;
 }
 

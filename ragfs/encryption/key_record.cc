@@ -8,6 +8,7 @@
 #include <string>
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/sleep.h"
 
 namespace ragfs {
@@ -20,9 +21,8 @@ constexpr std::string_view kKeyLinePrefix = "root_key_id ";
 Result<std::vector<RootKeyId>> KeyRecord::keys_in(std::string_view sealed_guard) const {
   const std::array<std::string_view, 2> accounts = {kSystemAccount, guard_.view().name()};
   std::vector<RootKeyId> ids(1);
-  const Result<Bytes> content = keys_.open(accounts, sealed_guard, ids.data());
-  if (!content) return std::unexpected(content.error());
-  std::string_view rest = content->view();
+  RAGFS_ASSIGN_OR_RETURN(const Bytes content, keys_.open(accounts, sealed_guard, ids.data()));
+  std::string_view rest = content.view();
   for (size_t at = 0; (at = rest.find(kKeyLinePrefix)) != std::string_view::npos;) {
     rest.remove_prefix(at + kKeyLinePrefix.size());
     (void)std::from_chars(rest.data(), rest.data() + rest.size(), ids.emplace_back(), 16);
@@ -46,21 +46,18 @@ Result<bool> KeyRecord::try_record(const Context& ctx, RootKeyId key) {
   const Result<Bytes> stored = storage_.read(ctx, guard_.view(), 0, 0);
   if (!stored) {
     if (stored.error().code != ErrorCode::not_found) return std::unexpected(stored.error());
-    const Result<std::string> empty = keys_.seal(kSystemAccount, "", key);
-    if (!empty) return std::unexpected(empty.error());
-    const Result<WriteResult> created = storage_.write(ctx, guard_.view(), *empty, 0, WriteFlag::create_new);
+    RAGFS_ASSIGN_OR_RETURN(const std::string empty, keys_.seal(kSystemAccount, "", key));
+    const Result<WriteResult> created = storage_.write(ctx, guard_.view(), empty, 0, WriteFlag::create_new);
     if (!created && created.error().code != ErrorCode::already_exists) return std::unexpected(created.error());
     return created.has_value();
   }
-  auto ids = keys_in(stored->view());
-  if (!ids) return std::unexpected(ids.error());
-  if (std::ranges::count(*ids, key) > 0) return true;
-  ids->push_back(key);
+  RAGFS_ASSIGN_OR_RETURN(auto ids, keys_in(stored->view()));
+  if (std::ranges::count(ids, key) > 0) return true;
+  ids.push_back(key);
   std::string lines;
-  for (size_t i = 1; i < ids->size(); ++i) lines += fmt::format("{}{:016x}\n", kKeyLinePrefix, (*ids)[i]);
-  const Result<std::string> sealed = keys_.seal(kSystemAccount, lines, ids->front());
-  if (!sealed) return std::unexpected(sealed.error());
-  Result<bool> replaced = storage_.compare_and_write(ctx, guard_.view(), stored->view(), *sealed);
+  for (size_t i = 1; i < ids.size(); ++i) lines += fmt::format("{}{:016x}\n", kKeyLinePrefix, ids[i]);
+  RAGFS_ASSIGN_OR_RETURN(const std::string sealed, keys_.seal(kSystemAccount, lines, ids.front()));
+  Result<bool> replaced = storage_.compare_and_write(ctx, guard_.view(), stored->view(), sealed);
   if (!replaced && replaced.error().code == ErrorCode::would_block) return false;
   return replaced;
 }
@@ -73,9 +70,8 @@ Result<RootKeyId> KeyRecord::sealing_key(Deadline deadline) {
   ctx.deadline = deadline;
   ctx.bypass.cache = true;
   for (int attempt = 0; attempt < kMaxRecordAttempts; ++attempt) {
-    const Result<bool> recorded = try_record(ctx, key);
-    if (!recorded) return std::unexpected(recorded.error());
-    if (*recorded) {
+    RAGFS_ASSIGN_OR_RETURN(const bool recorded, try_record(ctx, key));
+    if (recorded) {
       recorded_ = key;
       return key;
     }

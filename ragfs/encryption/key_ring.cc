@@ -9,6 +9,7 @@
 
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/log.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/secret_file.h"
 #include "ragfs/clock.h"
 
@@ -38,26 +39,23 @@ Result<KeyRing::KeyList> KeyRing::parse_roots(std::string_view text) {
     text.remove_prefix(std::min(text.find_first_not_of(kSpace), text.size()));
     const std::string_view line = text.substr(0, text.find('\n'));
     text.remove_prefix(line.size());
-    const Result<SecretKey> root = parse_root_key(line);
-    if (!root) return std::unexpected(root.error());
+    RAGFS_ASSIGN_OR_RETURN(const SecretKey root, parse_root_key(line));
     if (roots.size() == kMaxRootKeys) return fail(ErrorCode::config, fmt::format("more than {} keys", kMaxRootKeys));
-    roots.push_back(Key{id_of_root(*root), *root});
+    roots.push_back(Key{id_of_root(root), root});
   } while (text.find_first_not_of(kSpace) != std::string_view::npos);
   return roots;
 }
 
 Result<std::shared_ptr<KeyRing>> KeyRing::parse(std::string_view text) {
-  Result<KeyList> roots = parse_roots(text);
-  if (!roots) return std::unexpected(std::move(roots.error()));
-  auto ring = std::make_shared<KeyRing>(roots->front().secret);
-  if (roots->size() > 1) ring->state_.replace(std::make_shared<const State>(State{*std::move(roots), {}}));
+  RAGFS_ASSIGN_OR_RETURN(KeyList roots, parse_roots(text));
+  auto ring = std::make_shared<KeyRing>(roots.front().secret);
+  if (roots.size() > 1) ring->state_.replace(std::make_shared<const State>(State{std::move(roots), {}}));
   return ring;
 }
 
 Result<std::shared_ptr<KeyRing>> KeyRing::load(const std::string& file, std::shared_ptr<Log> log) {
-  const Result<std::string> text = read_secret_file(file);
-  if (!text) return std::unexpected(text.error());
-  auto ring = parse(*text);
+  RAGFS_ASSIGN_OR_RETURN(const std::string text, read_secret_file(file));
+  auto ring = parse(text);
   if (!ring) return fail(ErrorCode::config, fmt::format("{}: {}", file, ring.error().message));
   if (can_read_again(file)) (*ring)->file_ = file;
   (*ring)->log_ = std::move(log);
@@ -122,9 +120,8 @@ Result<KeyRing::KeyList> KeyRing::keys_of(std::string_view account) const {
     keys = state->roots;
   }
   for (Key& key : keys) {
-    const Result<SecretKey> derived = derive_account_key(key.secret, account);
-    if (!derived) return std::unexpected(derived.error());
-    key.secret = *derived;
+    RAGFS_ASSIGN_OR_RETURN(const SecretKey derived, derive_account_key(key.secret, account));
+    key.secret = derived;
   }
   const ForkSafeLock lock(mutex_);
   if (state_.pin()->by_account.size() >= max_cached_keys_) return keys;
@@ -137,9 +134,8 @@ Result<KeyRing::KeyList> KeyRing::keys_of(std::string_view account) const {
 
 Result<std::string> KeyRing::seal(std::string_view account, std::string_view content,
                                   std::optional<RootKeyId> root) const {
-  const Result<KeyList> keys = keys_of(account);
-  if (!keys) return std::unexpected(keys.error());
-  for (const Key& key : *keys) {
+  RAGFS_ASSIGN_OR_RETURN(const KeyList keys, keys_of(account));
+  for (const Key& key : keys) {
     if (!root || key.root == *root) return sealer_.seal(key.secret, content);
   }
   return fail(ErrorCode::internal, "cannot encrypt: the root key is unknown");
@@ -149,9 +145,8 @@ Result<Bytes> KeyRing::try_open(std::span<const std::string_view> accounts, std:
                                 RootKeyId* root) const {
   Result<Bytes> content = fail(ErrorCode::internal, "cannot decrypt: the list of accounts is empty");
   for (const std::string_view account : accounts) {
-    const Result<KeyList> keys = keys_of(account);
-    if (!keys) return std::unexpected(keys.error());
-    for (const Key& key : *keys) {
+    RAGFS_ASSIGN_OR_RETURN(const KeyList keys, keys_of(account));
+    for (const Key& key : keys) {
       content = sealer_.open(key.secret, sealed);
       if (content && root != nullptr) *root = key.root;
       // permission_denied means the wrong key. Other errors do not depend on the key.

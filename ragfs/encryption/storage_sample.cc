@@ -1,5 +1,6 @@
 #include "ragfs/encryption/storage_sample.h"
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/encryption/sealed_file.h"
 #include "ragfs/fs/walk.h"
 
@@ -25,11 +26,11 @@ Result<StorageSample> sample_storage(FileSystem& storage, size_t max_files) {
     const Result<Bytes> prefix = storage.read(ctx, item.path, 0, kSealedOverheadBytes);
     if (!prefix && (prefix.error().code == ErrorCode::permission_denied || is_absence(prefix.error().code)))
       return true;
-    if (!prefix) return std::unexpected(prefix.error());
+    RAGFS_RETURN_IF_ERROR(prefix);
     (is_sealed(prefix->view()) ? sample.sealed : sample.plaintext).emplace_back(item.path);
     return sample.sealed.size() + sample.plaintext.size() < max_files;
   });
-  if (!walked) return std::unexpected(walked.error());
+  RAGFS_RETURN_IF_ERROR(walked);
   return sample;
 }
 

@@ -4,6 +4,8 @@
 
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
+
 namespace ragfs {
 
 Result<std::vector<WrittenFile>> write_context(FileSystem& fs, const Context& ctx, PathView directory,
@@ -14,9 +16,8 @@ Result<std::vector<WrittenFile>> write_context(FileSystem& fs, const Context& ct
       {files.content_name, files.content}, {kAbstractName, files.abstract}, {kOverviewName, files.overview}};
   for (const auto& [name, value] : parts) {
     if (!value) continue;
-    Result<Path> path = Path::join(directory, name);
-    if (!path) return std::unexpected(std::move(path.error()));
-    written.push_back({*std::move(path), WriteResult()});
+    RAGFS_ASSIGN_OR_RETURN(Path path, Path::join(directory, name));
+    written.push_back({std::move(path), WriteResult()});
     values.push_back(*value);
   }
   if (written.empty()) {
@@ -25,10 +26,8 @@ Result<std::vector<WrittenFile>> write_context(FileSystem& fs, const Context& ct
   }
   std::vector<WriteItem> items;
   for (size_t i = 0; i < written.size(); ++i) items.push_back({written[i].path, values[i]});
-  if (auto distinct = check_distinct(items); !distinct) return std::unexpected(std::move(distinct.error()));
-  if (auto created = fs.ensure_parent_dirs(ctx, items.front().path, kDefaultDirMode); !created) {
-    return std::unexpected(std::move(created.error()));
-  }
+  RAGFS_RETURN_IF_ERROR(check_distinct(items));
+  RAGFS_RETURN_IF_ERROR(fs.ensure_parent_dirs(ctx, items.front().path, kDefaultDirMode));
   std::vector<Result<WriteResult>> results = fs.write_many(ctx, items);
   for (size_t i = 0; i < written.size(); ++i) written[i].result = std::move(results[i]);
   return written;

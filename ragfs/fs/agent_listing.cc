@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/walk.h"
 
@@ -32,7 +33,7 @@ class ListingCollector {
     for (uint64_t depth = 0; depth < max_depth && !levels_.back().empty(); ++depth) {
       if (ctx_.should_stop()) return fail_at(ErrorCode::timeout, root_);
       Level next;
-      if (auto listed = list_level(levels_.back(), depth == 0, next); !listed) return listed;
+      RAGFS_RETURN_IF_ERROR(list_level(levels_.back(), depth == 0, next));
       levels_.push_back(std::move(next));
     }
     return {};
@@ -65,9 +66,7 @@ class ListingCollector {
         listings = fs_.read_dir_many(ctx_, paths);
       }
       for (size_t i = 0; i < count; ++i) {
-        if (auto added = add_children(level[directories[start + i]], std::move(listings[i]), is_root, next); !added) {
-          return added;
-        }
+        RAGFS_RETURN_IF_ERROR(add_children(level[directories[start + i]], std::move(listings[i]), is_root, next));
       }
     }
     return {};
@@ -193,9 +192,9 @@ Result<void> add_abstracts(FileSystem& fs, const Context& ctx, std::vector<Agent
 Result<std::vector<AgentEntry>> list_with_abstracts(FileSystem& fs, const Context& ctx, PathView directory,
                                                     const AgentListingOptions& options) {
   ListingCollector collector(fs, ctx, directory, options);
-  if (auto collected = collector.collect(); !collected) return std::unexpected(std::move(collected.error()));
+  RAGFS_RETURN_IF_ERROR(collector.collect());
   std::vector<AgentEntry> entries = collector.depth_first_entries();
-  if (auto added = add_abstracts(fs, ctx, entries, options); !added) return std::unexpected(std::move(added.error()));
+  RAGFS_RETURN_IF_ERROR(add_abstracts(fs, ctx, entries, options));
   return entries;
 }
 

@@ -4,6 +4,7 @@
 #include <fmt/format.h>
 
 #include "ragfs/base/drop_value.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fs/default_calls.h"
 #include "ragfs/fs/tracked_call.h"
 
@@ -11,7 +12,7 @@ namespace ragfs {
 namespace {
 
 Result<FileInfo> without_version(Result<FileStatus> status) {
-  if (!status) return std::unexpected(std::move(status.error()));
+  RAGFS_RETURN_IF_ERROR(status);
   return std::move(status->info);
 }
 
@@ -19,24 +20,22 @@ Result<FileInfo> without_version(Result<FileStatus> status) {
 Result<void> remove_leaves(Backend& backend, TrackedCall& call, PathView dir, std::vector<Path>& remaining) {
   const auto entries = call.merge(backend.read_dir(call.ctx, dir));
   if (!entries && entries.error().code == ErrorCode::not_found) return {};
-  if (!entries) return std::unexpected(entries.error());
+  RAGFS_RETURN_IF_ERROR(entries);
   for (const FileInfo& entry : *entries) {
     if (call.ctx.should_stop()) return fail_at(ErrorCode::timeout, dir);
-    Result<Path> child = Path::join(dir, entry.name);
-    if (!child) return std::unexpected(std::move(child.error()));
-    Result<void> removed = call.merge(backend.remove(call.ctx, *child));
+    RAGFS_ASSIGN_OR_RETURN(Path child, Path::join(dir, entry.name));
+    Result<void> removed = call.merge(backend.remove(call.ctx, child));
     if (removed || removed.error().code == ErrorCode::not_found) continue;
     if (removed.error().code != ErrorCode::directory_not_empty) return removed;
-    remaining.push_back(*std::move(child));
+    remaining.push_back(std::move(child));
   }
   return {};
 }
 
 Result<void> resize_by_writing(Backend& backend, TrackedCall& call, PathView path, uint64_t size,
                                const WriteOptions& options) {
-  const Result<FileContent> file = call.merge(backend.read(call.ctx, path, {}));
-  if (!file) return std::unexpected(file.error());
-  const std::string_view data = file->data.view();
+  RAGFS_ASSIGN_OR_RETURN(const FileContent file, call.merge(backend.read(call.ctx, path, {})));
+  const std::string_view data = file.data.view();
   // To extend a file, write only its last byte. The backend fills the gap, or rejects the size.
   return drop_value(call.merge(
       size > data.size() ? backend.write(call.ctx, path, std::string(1, '\0'), size - 1, WriteFlag::none, options)
@@ -46,9 +45,8 @@ Result<void> resize_by_writing(Backend& backend, TrackedCall& call, PathView pat
 Result<void> touch_by_writing(Backend& backend, TrackedCall& call, PathView path) {
   const Result<WriteResult> created = call.merge(backend.write(call.ctx, path, "", 0, WriteFlag::create_new));
   if (created || created.error().code != ErrorCode::already_exists) return drop_value(created);
-  const Result<FileContent> file = call.merge(backend.read(call.ctx, path, {}));
-  if (!file) return std::unexpected(file.error());
-  return drop_value(call.merge(backend.write(call.ctx, path, file->data.view(), 0, WriteFlag::truncate)));
+  RAGFS_ASSIGN_OR_RETURN(const FileContent file, call.merge(backend.read(call.ctx, path, {})));
+  return drop_value(call.merge(backend.write(call.ctx, path, file.data.view(), 0, WriteFlag::truncate)));
 }
 
 }  // namespace
@@ -83,7 +81,7 @@ FlaggedResult<void> Backend::remove_all(const Context& ctx, PathView path, const
     std::vector<Path> dirs = {Path(path)};  // parents before their children
     for (size_t i = 0; i < dirs.size(); ++i) {
       const Path dir = dirs[i];  // a copy, because `dirs` grows
-      if (Result<void> removed = remove_leaves(*this, call, dir, dirs); !removed) return removed;
+      RAGFS_RETURN_IF_ERROR(remove_leaves(*this, call, dir, dirs));
     }
     for (; !dirs.empty() && !dirs.back().view().is_root(); dirs.pop_back()) {
       const auto removed = call.merge(remove(ctx, dirs.back()));
@@ -95,9 +93,8 @@ FlaggedResult<void> Backend::remove_all(const Context& ctx, PathView path, const
 
 Result<WriteResult> Backend::write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag,
                                         const WriteOptions& options) {
-  const Result<Bytes> data = source.read(0, source.size);
-  if (!data) return std::unexpected(data.error());
-  return write(ctx, path, data->view(), 0, flag, options);
+  RAGFS_ASSIGN_OR_RETURN(const Bytes data, source.read(0, source.size));
+  return write(ctx, path, data.view(), 0, flag, options);
 }
 
 FlaggedResult<bool> Backend::compare_and_swap(const Context& /*ctx*/, PathView path, std::string_view /*expected*/,
@@ -114,14 +111,13 @@ FlaggedResult<void> Backend::set_attributes(const Context& ctx, PathView path, c
       return fail(ErrorCode::not_supported, fmt::format("{}: {} cannot set a time", path.text(), traits_.type));
     }
     if (!change.mode) return touch_by_writing(*this, call, path);
-    const Result<FileStatus> status = stat(ctx, path);
-    if (!status) return std::unexpected(status.error());
-    return check_fixed_mode(traits_, path, *change.mode, status->info.mode);
+    RAGFS_ASSIGN_OR_RETURN(const FileStatus status, stat(ctx, path));
+    return check_fixed_mode(traits_, path, *change.mode, status.info.mode);
   });
 }
 
 Result<void> Backend::sync(const Context& ctx, PathView path) {
-  if (const Result<FileStatus> status = stat(ctx, path); !status) return std::unexpected(status.error());
+  RAGFS_RETURN_IF_ERROR(stat(ctx, path));
   return check_always_synced(traits_, path);
 }
 
@@ -129,9 +125,8 @@ Result<Path> Backend::resolve(const Context& /*ctx*/, PathView path) { return Pa
 
 std::vector<Result<Bytes>> Backend::read_many(const Context& ctx, std::span<const PathView> paths) {
   return one_by_one<Bytes>(paths, [&](PathView path) -> Result<Bytes> {
-    Result<FileContent> content = read(ctx, path, {.data_only = true});
-    if (!content) return std::unexpected(std::move(content.error()));
-    return std::move(content->data);
+    RAGFS_ASSIGN_OR_RETURN(FileContent content, read(ctx, path, {.data_only = true}));
+    return std::move(content.data);
   });
 }
 
@@ -155,12 +150,11 @@ std::vector<Result<WriteResult>> Backend::write_many(const Context& ctx, std::sp
 
 std::vector<Result<WriteResult>> Backend::copy_many(const Context& ctx, std::span<const CopyItem> items) {
   return one_by_one<WriteResult>(items, [&](const CopyItem& item) -> Result<WriteResult> {
-    const Result<FileContent> content = read(ctx, item.from, {});
-    if (!content) return std::unexpected(content.error());
-    if (item.from == item.to) return WriteResult{content->meta.size, content->meta};
+    RAGFS_ASSIGN_OR_RETURN(const FileContent content, read(ctx, item.from, {}));
+    if (item.from == item.to) return WriteResult{content.meta.size, content.meta};
     const FlaggedResult<void> parents = ensure_parent_dirs(ctx, item.to, kDefaultDirMode);
-    if (!parents) return std::unexpected(parents.error());
-    Result<WriteResult> written = write(ctx, item.to, content->data.view(), 0, WriteFlag::create);
+    RAGFS_RETURN_IF_ERROR(parents);
+    Result<WriteResult> written = write(ctx, item.to, content.data.view(), 0, WriteFlag::create);
     add_flags(written, flags_of(parents));
     return written;
   });

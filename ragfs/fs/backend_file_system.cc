@@ -84,9 +84,9 @@ auto BackendFileSystem::run_batch(Operation operation, size_t count, const Call&
 // Reads.
 
 Result<Bytes> BackendFileSystem::read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
-  Result<FileContent> content = read_range(ctx, path, {.offset = offset, .size = size, .data_only = true});
-  if (!content) return std::unexpected(std::move(content.error()));
-  return std::move(content->data);
+  RAGFS_ASSIGN_OR_RETURN(FileContent content,
+                         read_range(ctx, path, {.offset = offset, .size = size, .data_only = true}));
+  return std::move(content.data);
 }
 
 Result<FileContent> BackendFileSystem::read_range(const Context& ctx, PathView path, const ReadRange& range) {
@@ -105,14 +105,14 @@ FlaggedResult<std::vector<FileInfo>> BackendFileSystem::read_dir(const Context& 
 
 Result<FileInfo> BackendFileSystem::stat(const Context& ctx, PathView path) {
   Result<FileStatus> status = run(Operation::stat, path, [&] { return backend_->stat(ctx, path); });
-  if (!status) return std::unexpected(std::move(status.error()));
+  RAGFS_RETURN_IF_ERROR(status);
   if (!status->version.empty()) status->info.version_hash = hash64(status->version);
   return std::move(status->info);
 }
 
 FlaggedResult<std::string> BackendFileSystem::version(const Context& ctx, PathView path) {
   Result<FileStatus> status = run(Operation::version, path, [&] { return backend_->stat(ctx, path); });
-  if (!status) return std::unexpected(std::move(status.error()));
+  RAGFS_RETURN_IF_ERROR(status);
   FlaggedResult<std::string> result = std::move(status->version);
   if (status->info.is_dir()) result = fail_at(ErrorCode::is_a_directory, path);
   add_flags(result, flags_of(status));
@@ -171,7 +171,7 @@ Result<WriteResult> BackendFileSystem::write(const Context& ctx, PathView path, 
 Result<WriteResult> BackendFileSystem::write_from(const Context& ctx, PathView path, const DataSource& source,
                                                   WriteFlag flag, const WriteOptions& options) {
   RAGFS_RETURN_IF_ERROR(check_declared(traits().conditional_file_changes, options.condition, path));
-  if (Result<void> whole = check_whole_file(path, flag); !whole) return std::unexpected(std::move(whole.error()));
+  RAGFS_RETURN_IF_ERROR(check_whole_file(path, flag));
   return run(Operation::write, path, [&] { return backend_->write_from(ctx, path, source, flag, options); });
 }
 

@@ -4,12 +4,13 @@
 
 #include <algorithm>
 
+#include "ragfs/base/result_macros.h"
+
 namespace ragfs {
 
 Result<Bytes> FileReader::next(const Context& ctx, uint64_t max_bytes) {
-  Result<FileContent> chunk = read(ctx, max_bytes, /*may_split=*/false);
-  if (!chunk) return std::unexpected(std::move(chunk.error()));
-  return std::move(chunk->data);
+  RAGFS_ASSIGN_OR_RETURN(FileContent chunk, read(ctx, max_bytes, /*may_split=*/false));
+  return std::move(chunk.data);
 }
 
 Result<FileContent> FileReader::read(const Context& ctx, uint64_t max_bytes, bool may_split) {

@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <unordered_set>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fs/default_calls.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/search/glob.h"
@@ -25,7 +26,7 @@ Result<void> ensure_dir(PathView dir, const DirectoryCalls& calls, ResultFlags& 
   if (info && info->is_dir()) return {};
   if (info) return fail_at(ErrorCode::not_a_directory, dir);
   if (info.error().code != ErrorCode::not_found) return std::unexpected(std::move(info.error()));
-  if (Result<void> parent_result = ensure_dir(dir.parent(), calls, flags); !parent_result) return parent_result;
+  RAGFS_RETURN_IF_ERROR(ensure_dir(dir.parent(), calls, flags));
   FlaggedResult<void> created = calls.mkdir(dir);
   flags |= flags_of(created);
   if (created || created.error().code != ErrorCode::already_exists) return created;
@@ -118,7 +119,7 @@ FlaggedResult<void> FileSystem::set_mtime(const Context& /*ctx*/, PathView path,
 }
 
 Result<void> FileSystem::sync(const Context& ctx, PathView path) {
-  if (const Result<FileInfo> info = stat(ctx, path); !info) return std::unexpected(info.error());
+  RAGFS_RETURN_IF_ERROR(stat(ctx, path));
   return check_always_synced(traits(), path);
 }
 
@@ -129,10 +130,9 @@ FlaggedResult<void> FileSystem::ensure_parent_dirs(const Context& ctx, PathView 
 
 Result<WriteResult> FileSystem::write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag,
                                            const WriteOptions& options) {
-  if (Result<void> whole = check_whole_file(path, flag); !whole) return std::unexpected(std::move(whole.error()));
-  const Result<Bytes> data = source.read(0, source.size);
-  if (!data) return std::unexpected(data.error());
-  return write(ctx, path, data->view(), 0, flag, options);
+  RAGFS_RETURN_IF_ERROR(check_whole_file(path, flag));
+  RAGFS_ASSIGN_OR_RETURN(const Bytes data, source.read(0, source.size));
+  return write(ctx, path, data.view(), 0, flag, options);
 }
 
 FlaggedResult<bool> FileSystem::compare_and_write(const Context&, PathView path, std::string_view, std::string_view,
@@ -179,7 +179,7 @@ bool FileSystem::proves_content(std::string_view /*version*/, std::string_view /
 
 FlaggedResult<std::string> FileSystem::version(const Context& ctx, PathView path) {
   Result<FileInfo> info = stat(ctx, path);
-  if (!info) return std::unexpected(std::move(info.error()));
+  RAGFS_RETURN_IF_ERROR(info);
   FlaggedResult<std::string> unknown_version = std::string();
   if (info->is_dir()) unknown_version = fail_at(ErrorCode::is_a_directory, path);
   add_flags(unknown_version, flags_of(info));
@@ -187,9 +187,8 @@ FlaggedResult<std::string> FileSystem::version(const Context& ctx, PathView path
 }
 
 FlaggedResult<void> FileSystem::replace(const Context& ctx, PathView from, PathView to) {
-  const Result<FileInfo> source = stat(ctx, from);
-  if (!source) return std::unexpected(source.error());
-  if (source->is_dir()) return fail(ErrorCode::invalid_operation, fmt::format("{} is a directory", from.text()));
+  RAGFS_ASSIGN_OR_RETURN(const FileInfo source, stat(ctx, from));
+  if (source.is_dir()) return fail(ErrorCode::invalid_operation, fmt::format("{} is a directory", from.text()));
   const Result<FileInfo> target = stat(ctx, to);
   if (target && target->is_dir()) return fail_at(ErrorCode::is_a_directory, to);
   if (!target && !is_absence(target.error().code)) return std::unexpected(target.error());
@@ -197,12 +196,11 @@ FlaggedResult<void> FileSystem::replace(const Context& ctx, PathView from, PathV
 }
 
 Result<WriteResult> FileSystem::copy(const Context& ctx, PathView from, PathView to) {
-  const Result<FileContent> content = read_file(ctx, from);
-  if (!content) return std::unexpected(content.error());
-  if (from == to) return WriteResult{content->meta.size, content->meta};  // a copy onto itself writes nothing
+  RAGFS_ASSIGN_OR_RETURN(const FileContent content, read_file(ctx, from));
+  if (from == to) return WriteResult{content.meta.size, content.meta};  // a copy onto itself writes nothing
   const FlaggedResult<void> parents = ensure_parent_dirs(ctx, to, kDefaultDirMode);
-  if (!parents) return std::unexpected(parents.error());
-  Result<WriteResult> written = write(ctx, to, content->data.view(), 0, WriteFlag::create);
+  RAGFS_RETURN_IF_ERROR(parents);
+  Result<WriteResult> written = write(ctx, to, content.data.view(), 0, WriteFlag::create);
   add_flags(written, flags_of(parents));
   return written;
 }

@@ -9,6 +9,7 @@
 #include <utility>
 
 #include "ragfs/base/fork_guard.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fs/data_source.h"
 #include "ragfs/fs/file_reader.h"
 #include "ragfs/fs/names.h"
@@ -42,13 +43,12 @@ Result<WriteResult> copy_through_spool(FileSystem& fs, Context ctx, PathView fro
   FileReader reader(fs, from);
   Spool spool(SpoolOptions{.fallback_bytes = UINT64_MAX});
   while (true) {
-    const Result<Bytes> chunk = reader.next(ctx, kChunkBytes);
-    if (!chunk) return std::unexpected(chunk.error());
-    if (const Result<void> appended = spool.append(chunk->view()); !appended) return std::unexpected(appended.error());
-    if (chunk->size() < kChunkBytes) break;
+    RAGFS_ASSIGN_OR_RETURN(const Bytes chunk, reader.next(ctx, kChunkBytes));
+    RAGFS_RETURN_IF_ERROR(spool.append(chunk.view()));
+    if (chunk.size() < kChunkBytes) break;
   }
   const FlaggedResult<void> parents = fs.ensure_parent_dirs(ctx, to, kDefaultDirMode);
-  if (!parents) return std::unexpected(parents.error());
+  RAGFS_RETURN_IF_ERROR(parents);
   return fs.write_from(ctx, to, source_of(spool), WriteFlag::create);
 }
 
@@ -419,9 +419,8 @@ FlaggedResult<std::string> MountTable::version(const Context& ctx, PathView path
 
 Result<Path> MountTable::resolve(const Context& ctx, PathView path) {
   return dispatch(path, [&](const Mount& m, PathView p) -> Result<Path> {
-    Result<Path> relative = m.file_system->resolve(ctx, p);
-    if (!relative) return relative;
-    return Path::concat(m.path, *relative);
+    RAGFS_ASSIGN_OR_RETURN(Path relative, m.file_system->resolve(ctx, p));
+    return Path::concat(m.path, relative);
   });
 }
 
@@ -538,14 +537,13 @@ Result<void> MountTable::grep(const Context& ctx, PathView path, const GrepOptio
   return dispatch(path, [&](const Mount& m, PathView p) -> Result<void> {
     GrepOptions relative = options_for_mount(m, options);
     if (options.exclude_path.empty()) return m.file_system->grep(ctx, p, relative, sink);
-    const Result<Path> exclude = Path::parse(options.exclude_path);
-    if (!exclude) return std::unexpected(exclude.error());
-    if (path.is_within(*exclude)) {  // nothing to search, but an invalid pattern is still an error
+    RAGFS_ASSIGN_OR_RETURN(const Path exclude, Path::parse(options.exclude_path));
+    if (path.is_within(exclude)) {  // nothing to search, but an invalid pattern is still an error
       const Result<LinePattern> pattern = LinePattern::compile(options.pattern, options.case_insensitive);
       return pattern ? Result<void>() : std::unexpected(pattern.error());
     }
-    const bool applies = exclude->view().is_within(m.path);
-    relative.exclude_path = applies ? exclude->view().relative_to(m.path).text() : std::string_view{};
+    const bool applies = exclude.view().is_within(m.path);
+    relative.exclude_path = applies ? exclude.view().relative_to(m.path).text() : std::string_view{};
     return m.file_system->grep(ctx, p, relative, sink);
   });
 }

@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "ragfs/base/hash.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fs/file_reader.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/walk.h"
@@ -51,7 +52,7 @@ Result<uint64_t> content_digest(const DataSource& content) {
   uint64_t result = 0;
   const DataSource source = with_digest(content, [&](uint64_t digest) { result = digest; });
   for (uint64_t offset = 0; offset < source.size; offset += kCompareChunkBytes) {
-    if (const Result<Bytes> chunk = chunk_at(source, offset); !chunk) return std::unexpected(chunk.error());
+    RAGFS_RETURN_IF_ERROR(chunk_at(source, offset));
   }
   return result;
 }
@@ -171,9 +172,8 @@ class TreeComparison final : private WalkSource {
     const bool source_has_etags = fs().traits().content_versions;
     const bool reads_target =
         source_has_etags == target_.fs().traits().content_versions ? source_digest.has_value() : source_has_etags;
-    const Result<DataSource> content = (reads_target ? target_ : source_).open(ctx(), path);
-    if (!content) return std::unexpected(content.error());
-    return (reads_target ? source_ : target_).has_content(ctx(), path, reads_target ? original : copy, *content);
+    RAGFS_ASSIGN_OR_RETURN(const DataSource content, (reads_target ? target_ : source_).open(ctx(), path));
+    return (reads_target ? source_ : target_).has_content(ctx(), path, reads_target ? original : copy, content);
   }
 
   const ComparedTree& source_;
@@ -193,9 +193,8 @@ Result<bool> have_same_bytes(const Result<DataSource>& a, const Result<DataSourc
   if (a->size != b->size) return false;
   for (uint64_t offset = 0; offset < a->size; offset += kCompareChunkBytes) {
     const Result<Bytes> first = chunk_at(*a, offset);
-    const Result<Bytes> second = first ? chunk_at(*b, offset) : first;
-    if (!second) return std::unexpected(second.error());
-    if (*first != *second) return false;
+    RAGFS_ASSIGN_OR_RETURN(const Bytes second, first ? chunk_at(*b, offset) : first);
+    if (*first != second) return false;
   }
   return true;
 }
@@ -235,7 +234,7 @@ Result<WriteResult> ComparedTree::write(const Context& ctx, PathView path, const
 Result<DataSource> ComparedTree::open(const Context& ctx, PathView path) const {
   const Result<FileContent> head =
       fs_.read_range(ctx, path, {.size = fs_.traits().reads_whole ? 0 : kCompareChunkBytes});
-  if (!head) return std::unexpected(head.error());
+  RAGFS_RETURN_IF_ERROR(head);
   const auto read = [&fs = fs_, &ctx, file = Path(path), head](uint64_t offset, uint64_t size) -> Result<Bytes> {
     if (offset + size <= head->data.size()) return head->data.slice(offset, size);
     FileReader reader(fs, file, offset, size);
@@ -259,18 +258,15 @@ std::optional<uint64_t> ComparedTree::known_digest(const Context& ctx, PathView 
 Result<bool> ComparedTree::has_content(const Context& ctx, PathView path, const FileInfo& info,
                                        const DataSource& content) const {
   if (const std::optional<uint64_t> known = known_digest(ctx, path, info)) {
-    const Result<uint64_t> digest = content_digest(content);
-    if (!digest) return std::unexpected(digest.error());
-    return *digest == *known;
+    RAGFS_ASSIGN_OR_RETURN(const uint64_t digest, content_digest(content));
+    return digest == *known;
   }
   // Comparing the version saves the download.
   if (fs_.traits().content_versions && !fs_.traits().reads_whole && content.size <= kCompareChunkBytes) {
-    const Result<Bytes> data = content.read(0, content.size);
-    if (!data) return std::unexpected(data.error());
-    const Result<std::string> version = fs_.version(ctx, path);
-    if (!version) return std::unexpected(version.error());
-    if (fs_.proves_content(*version, data->view())) {
-      remember_digest(path, {.version = *version}, hash64(data->view()));
+    RAGFS_ASSIGN_OR_RETURN(const Bytes data, content.read(0, content.size));
+    RAGFS_ASSIGN_OR_RETURN(const std::string version, fs_.version(ctx, path));
+    if (fs_.proves_content(version, data.view())) {
+      remember_digest(path, {.version = version}, hash64(data.view()));
       return true;
     }
   }

@@ -58,7 +58,7 @@ class Walker {
 
   Result<void> run(const WalkVisitor& visit) {
     if (rules_.level_limit == 0) return {};
-    if (Result<void> pushed = push_directory(root_); !pushed) return pushed;
+    RAGFS_RETURN_IF_ERROR(push_directory(root_));
     while (!frames_.empty()) {
       Frame& frame = frames_.back();
       if (frame.next == frame.children.size()) {
@@ -78,11 +78,10 @@ class Walker {
         continue;
       }
       const WalkItem item = make_item(*path, child, frames_.size());
-      const Result<bool> keep_going = visit(item);
-      if (!keep_going) return std::unexpected(keep_going.error());
-      if (!*keep_going) return {};
+      RAGFS_ASSIGN_OR_RETURN(const bool keep_going, visit(item));
+      if (!keep_going) return {};
       if (!should_enter(item)) continue;
-      if (Result<void> pushed = push_directory(*path); !pushed) return pushed;
+      RAGFS_RETURN_IF_ERROR(push_directory(*path));
     }
     return {};
   }
@@ -130,7 +129,7 @@ class Walker {
   }
 
   Result<void> keep(Result<WalkSource::Listings> listings) {
-    if (!listings) return std::unexpected(std::move(listings.error()));
+    RAGFS_RETURN_IF_ERROR(listings);
     for (auto& [path, entries] : *listings) prefetched_.try_emplace(path.text(), std::move(entries));
     return {};
   }
@@ -247,7 +246,7 @@ Result<std::vector<TreeEntry>> walk_tree(WalkSource& source, PathView root, cons
     }
     return ++count != options.node_limit;
   });
-  if (!walked) return std::unexpected(walked.error());
+  RAGFS_RETURN_IF_ERROR(walked);
   return entries;
 }
 

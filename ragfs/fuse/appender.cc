@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fuse/errors.h"
 #include "ragfs/fuse/retry.h"
 
@@ -15,26 +16,23 @@ void Appender::reset() {
 }
 
 Result<void> Appender::upload_part(PathView path) {
-  const Result<Request> request = next_request(path);
-  if (!request) return std::unexpected(request.error());
-  return send(path, *request);
+  RAGFS_ASSIGN_OR_RETURN(const Request request, next_request(path));
+  return send(path, request);
 }
 
 Result<Appender::Request> Appender::next_request(PathView path) {
   if (in_doubt_) return *in_doubt_;
-  const Result<Bytes> data = contents_.read(path, saved_bytes_, kMaxAppendBytes);
-  if (!data) return std::unexpected(data.error());
-  if (stored_.state() == StoredFile::State::absent) return Request{*data, Method::create};
+  RAGFS_ASSIGN_OR_RETURN(const Bytes data, contents_.read(path, saved_bytes_, kMaxAppendBytes));
+  if (stored_.state() == StoredFile::State::absent) return Request{data, Method::create};
   if (stored_.state() != StoredFile::State::superseded) {
-    Result<std::string> version = stored_.version(path);
-    if (!version) return std::unexpected(std::move(version.error()));
-    return Request{*data, Method::append, stored_.info(), *std::move(version)};
+    RAGFS_ASSIGN_OR_RETURN(std::string version, stored_.version(path));
+    return Request{data, Method::append, stored_.info(), std::move(version)};
   }
   // Others write this file too. With a condition, a busy one of them would win every time.
   const Result<FileInfo> found = tree_.stat_uncached(path);
-  if (is_missing(found)) return Request{*data, Method::create};
-  if (!found) return std::unexpected(found.error());
-  return Request{*data, Method::append, *found};
+  if (is_missing(found)) return Request{data, Method::create};
+  RAGFS_RETURN_IF_ERROR(found);
+  return Request{data, Method::append, *found};
 }
 
 Result<void> Appender::send(PathView path, const Request& request) {
@@ -89,7 +87,7 @@ Result<void> Appender::resolve(PathView path) {
     if (request.method == Method::append) request.method = Method::give_up;  // the data may have moved with the file
     return {};
   }
-  if (!tail) return std::unexpected(tail.error());
+  RAGFS_RETURN_IF_ERROR(tail);
 
   const FileMeta& meta = tail->meta;
   if (tail->data.view().starts_with(request.data.view())) {
@@ -108,9 +106,8 @@ Result<void> Appender::resolve(PathView path) {
   }
   const FileInfo now = file_info_of(meta);
   if (request.method == Method::append) {
-    const Result<bool> may_have_moved = may_be_successor(path, request.stored, now);
-    if (!may_have_moved) return std::unexpected(may_have_moved.error());
-    if (*may_have_moved) {
+    RAGFS_ASSIGN_OR_RETURN(const bool may_have_moved, may_be_successor(path, request.stored, now));
+    if (may_have_moved) {
       request.method = Method::give_up;
       return {};
     }
@@ -129,13 +126,12 @@ Result<bool> Appender::may_be_successor(PathView path, const FileInfo& before, c
 
   const Result<Bytes> old_start = contents_.read(path, 0, std::min(stored_.info().size, kMaxPinnedBytes));
   if (failed_with(old_start, ErrorCode::stale_handle)) return true;
-  if (!old_start) return std::unexpected(old_start.error());
+  RAGFS_RETURN_IF_ERROR(old_start);
   if (old_start->empty()) return true;
   Context ctx = call_context(now.size);
   ctx.bypass.cache = true;
-  const Result<FileContent> start = tree_.fs().read_range(ctx, path, {.size = old_start->size()});
-  if (!start) return std::unexpected(start.error());
-  return start->data.view() != old_start->view();
+  RAGFS_ASSIGN_OR_RETURN(const FileContent start, tree_.fs().read_range(ctx, path, {.size = old_start->size()}));
+  return start.data.view() != old_start->view();
 }
 
 }  // namespace ragfs::fuse

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "ragfs/base/hash.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fuse/errors.h"
 
 namespace ragfs::fuse {
@@ -15,10 +16,9 @@ constexpr size_t kMaxPrefetchedEntries = 10'000;
 }  // namespace
 
 Result<uint64_t> DirectoryReader::open(NodeId id) {
-  Result<Snapshot> snapshot = take_snapshot(id);
-  if (!snapshot) return std::unexpected(std::move(snapshot.error()));
+  RAGFS_ASSIGN_OR_RETURN(Snapshot snapshot, take_snapshot(id));
   const MutexLock lock(mutex_);
-  open_[++last_handle_].snapshot = *std::move(snapshot);
+  open_[++last_handle_].snapshot = std::move(snapshot);
   return last_handle_;
 }
 
@@ -40,23 +40,22 @@ void DirectoryReader::close(uint64_t handle) {
 }
 
 Result<DirectoryReader::Snapshot> DirectoryReader::take_snapshot(NodeId id) {
-  const Result<LockedNode> node = resolver_.lock(id, PathLockKind::shared);
-  if (!node) return std::unexpected(node.error());
-  if (node->is_unlinked) return std::make_shared<const std::vector<DirectoryEntry>>();
-  const PathView path = node->path;
+  RAGFS_ASSIGN_OR_RETURN(const LockedNode node, resolver_.lock(id, PathLockKind::shared));
+  if (node.is_unlinked) return std::make_shared<const std::vector<DirectoryEntry>>();
+  const PathView path = node.path;
   // In this order, a file that is uploaded meanwhile is in at least one of the two.
   const std::vector<Node> unstored = nodes_.unstored_within(path);
   Result<std::vector<FileInfo>> listing = list(path);
   if (is_missing(listing) && unstored.empty()) return fail_at(ErrorCode::stale_handle, path);
   if (is_missing(listing)) listing.emplace();
-  if (!listing) return std::unexpected(std::move(listing.error()));
+  RAGFS_RETURN_IF_ERROR(listing);
   for (const Node& other : unstored) {
     const PathView below = other.path;
     const PathView child = PathView::from_normal(below.text().substr(0, below.prefix_bytes(path.depth() + 1)));
     if (child == path || std::ranges::find(*listing, child.name(), &FileInfo::name) != listing->end()) continue;
     listing->push_back({.name = std::string(child.name()), .kind = child == below ? other.kind : FileKind::directory});
   }
-  std::vector<DirectoryEntry> entries = {{".", node->inode_number}, {"..", nodes_.inode_number(path.parent())}};
+  std::vector<DirectoryEntry> entries = {{".", node.inode_number}, {"..", nodes_.inode_number(path.parent())}};
   for (FileInfo& info : *listing) {
     const Result<Path> child = Path::join(path, info.name);
     if (child) entries.push_back({std::move(info.name), nodes_.inode_number(*child), info.kind});

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fuse/errors.h"
 #include "ragfs/fuse/retry.h"
 
@@ -11,32 +12,27 @@ Result<LockedPaths> DirectoryWriter::lock(std::initializer_list<Name> names) {
   Result<LockedPaths> locked = resolver_.lock_names(names, PathLockKind::subtree);
   if (!locked) return locked;
   for (const Path& path : locked->paths) {
-    if (Result<void> allowed = tree_.check_changeable(path); !allowed) return std::unexpected(allowed.error());
+    RAGFS_RETURN_IF_ERROR(tree_.check_changeable(path));
   }
   return locked;
 }
 
 Result<CreatedFile> DirectoryWriter::create(Name name, int flags, uint32_t mode) {
-  const Result<LockedPaths> locked = lock({name});
-  if (!locked) return std::unexpected(locked.error());
-  const Path& path = locked->paths[0];
+  RAGFS_ASSIGN_OR_RETURN(const LockedPaths locked, lock({name}));
+  const Path& path = locked.paths[0];
   const auto file = std::make_shared<File>(services_, std::nullopt);
-  const Result<Descriptor> descriptor = file->create(path, flags, mode);
-  if (!descriptor) return std::unexpected(descriptor.error());
+  RAGFS_ASSIGN_OR_RETURN(const Descriptor descriptor, file->create(path, flags, mode));
   Node node = nodes_.add(path, FileKind::file, file);
   nodes_.set_unstored(node.id, true);
-  return CreatedFile{{std::move(node), file->status().shown}, *descriptor};
+  return CreatedFile{{std::move(node), file->status().shown}, descriptor};
 }
 
 Result<NodeInfo> DirectoryWriter::mkdir(Name name, uint32_t mode) {
-  const Result<LockedPaths> locked = lock({name});
-  if (!locked) return std::unexpected(locked.error());
-  const Path& path = locked->paths[0];
+  RAGFS_ASSIGN_OR_RETURN(const LockedPaths locked, lock({name}));
+  const Path& path = locked.paths[0];
   const FileInfo info{.mode = tree_.stores_attributes(path) ? mode & 07777 : kDefaultDirMode,
                       .kind = FileKind::directory};
-  if (const Result<void> made = store_directory(path, info.mode); !made) {
-    return std::unexpected(made.error());
-  }
+  RAGFS_RETURN_IF_ERROR(store_directory(path, info.mode));
   Node node = nodes_.add(path, FileKind::directory, nullptr);
   nodes_.set_unstored(node.id, tree_.traits(path).implicit_directories && is_missing(tree_.stat(path)));
   return NodeInfo{std::move(node), info};
@@ -55,7 +51,7 @@ bool DirectoryWriter::has_unstored_children(PathView path) {
 Result<void> DirectoryWriter::preserve_open_files(PathView path) {
   for (const Node& node : nodes_.within(path)) {
     if (!node.file || node.path.view() != path) continue;
-    if (Result<void> preserved = node.file->preserve(path); !preserved) return preserved;
+    RAGFS_RETURN_IF_ERROR(node.file->preserve(path));
   }
   return {};
 }
@@ -76,17 +72,15 @@ void DirectoryWriter::keep_directory(NodeId id, PathView path) {
 }
 
 Result<void> DirectoryWriter::remove(Name name, bool is_directory) {
-  const Result<LockedPaths> locked = lock({name});
-  if (!locked) return std::unexpected(locked.error());
-  const Path& path = locked->paths[0];
+  RAGFS_ASSIGN_OR_RETURN(const LockedPaths locked, lock({name}));
+  const Path& path = locked.paths[0];
   if (is_directory) {
     // The kernel caches the names of directories, so another host may have put a file there.
-    const Result<FileInfo> info = resolver_.stat(path);
-    if (!info) return std::unexpected(info.error());
-    if (!info->is_dir()) return refuse(ENOTDIR);
+    RAGFS_ASSIGN_OR_RETURN(const FileInfo info, resolver_.stat(path));
+    if (!info.is_dir()) return refuse(ENOTDIR);
     if (has_unstored_children(path)) return refuse(ENOTEMPTY);
   }
-  if (Result<void> preserved = preserve_open_files(path); !preserved) return preserved;
+  RAGFS_RETURN_IF_ERROR(preserve_open_files(path));
   Result<void> removed = retry_unless_applied(tree_.retry_deadline(), tree_.traits(path),
                                               [&] { return tree_.fs().remove(call_context(), path); });
   if (!removed && is_gone_despite(path, removed.error())) removed = {};
@@ -97,10 +91,9 @@ Result<void> DirectoryWriter::remove(Name name, bool is_directory) {
 }
 
 Result<void> DirectoryWriter::rename(Name from_name, Name to_name) {
-  const Result<LockedPaths> locked = lock({from_name, to_name});
-  if (!locked) return std::unexpected(locked.error());
-  const Path& from = locked->paths[0];
-  const Path& to = locked->paths[1];
+  RAGFS_ASSIGN_OR_RETURN(const LockedPaths locked, lock({from_name, to_name}));
+  const Path& from = locked.paths[0];
+  const Path& to = locked.paths[1];
   if (from == to) return {};
   if (!tree_.in_same_mount(from, to)) return refuse(EXDEV);
   if (has_unstored_children(to)) return refuse(ENOTEMPTY);

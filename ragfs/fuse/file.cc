@@ -7,6 +7,7 @@
 #include <algorithm>
 
 #include "ragfs/base/hash.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fuse/errors.h"
 #include "ragfs/fuse/retry.h"
 
@@ -110,7 +111,7 @@ Result<void> File::check_open(PathView path, int flags) {
   // A reservation proves a lookup, which the kernel would not repeat again.
   const bool may_reopen_descriptor = descriptors_.any() && !descriptors_.has_reservations();
   if ((flags & O_TRUNC) == 0 || !may_reopen_descriptor || state_ == FileState::unlinked) return {};
-  if (Result<void> refreshed = refresh(path); !refreshed) return refreshed;
+  RAGFS_RETURN_IF_ERROR(refresh(path));
   if (has_lost_path()) return fail_at(ErrorCode::stale_handle, path);
   return {};
 }
@@ -119,7 +120,7 @@ Result<Descriptor> File::open(PathView path, int flags, pid_t thread) {
   Result<void> opened = check_open(path, flags);
   if (opened) opened = (flags & O_TRUNC) != 0 ? truncate(path) : open_stored(path, flags);
   descriptors_.end_reservation(thread);
-  if (!opened) return std::unexpected(opened.error());
+  RAGFS_RETURN_IF_ERROR(opened);
   return add_descriptor(flags);
 }
 
@@ -127,7 +128,7 @@ Result<void> File::open_stored(PathView path, int flags) {
   // This writer has not asked to replace the file.
   if (state_ == FileState::emptied && access_of(flags) != Access::read) apply(FileEvent::saved);
   if (contents_.is_all_staged()) return {};
-  if (Result<void> settled = settle(path); !settled) return settled;
+  RAGFS_RETURN_IF_ERROR(settle(path));
   // A reader learns of an outage at once. A writer waits, because a shell would drop its output.
   const Deadline deadline = access_of(flags) == Access::read ? Deadline::at_ns(0) : tree_.retry_deadline();
   Result<void> opened = retry_until(deadline, tree_.traits(path), [&] { return stored_.open(path); });
@@ -250,9 +251,9 @@ Result<void> File::set_mode(PathView path, uint32_t mode) {
   if (is_final(state_) || stored_.state() == StoredFile::State::absent) {
     pending_.mode = mode & kFileModeBits;
   } else {
-    if (Result<void> refreshed = refresh(path); !refreshed) return refreshed;
+    RAGFS_RETURN_IF_ERROR(refresh(path));
     if (has_lost_path()) return fail_at(ErrorCode::stale_handle, path);
-    if (Result<void> stored = store_mode(path, mode & kFileModeBits); !stored) return stored;
+    RAGFS_RETURN_IF_ERROR(store_mode(path, mode & kFileModeBits));
     pending_.mode.reset();
   }
   publish();
@@ -277,14 +278,14 @@ Result<void> File::set_mtime(PathView path, std::optional<int64_t> mtime_ns) {
 
 // Here and below: if settle() fails, the next lookup or upload repeats it.
 Result<void> File::store_mode(PathView path, uint32_t mode) {
-  if (Result<void> expected = expect_change(path); !expected) return expected;
+  RAGFS_RETURN_IF_ERROR(expect_change(path));
   Result<void> stored = tree_.fs().chmod(call_context(), path, mode);
   if (stored) (void)settle(path);
   return stored;
 }
 
 Result<void> File::store_mtime(PathView path, int64_t mtime_ns) {
-  if (Result<void> expected = expect_change(path, mtime_ns); !expected) return expected;
+  RAGFS_RETURN_IF_ERROR(expect_change(path, mtime_ns));
   Result<void> stored = tree_.stores_attributes(path) ? tree_.fs().set_mtime(call_context(), path, mtime_ns)
                                                       : tree_.fs().touch(call_context(contents_.size()), path);
   if (stored) (void)settle(path);
@@ -296,11 +297,11 @@ Result<void> File::store_pending_attributes(PathView path) {
   if (stored_.state() == StoredFile::State::superseded) pending_ = {};
   // The time comes first, because the mode may deny access.
   if (pending_.mtime_ns) {
-    if (Result<void> stored = store_mtime(path, *pending_.mtime_ns); !stored) return stored;
+    RAGFS_RETURN_IF_ERROR(store_mtime(path, *pending_.mtime_ns));
     pending_.mtime_ns.reset();
   }
   if (pending_.mode && (is_in_doubt() || *pending_.mode != stored_.info().mode)) {
-    if (Result<void> stored = store_mode(path, *pending_.mode); !stored) return stored;
+    RAGFS_RETURN_IF_ERROR(store_mode(path, *pending_.mode));
   }
   pending_.mode.reset();
   return {};
@@ -326,7 +327,7 @@ Result<void> File::expect_change(PathView path, std::optional<int64_t> new_mtime
     result.mtime_ns = new_mtime_ns.value_or(stored_.info().mtime_ns);
   } else if (result.size <= kMaxComparedBytes) {
     // The storage chooses a new time, so only the data tells the result from another host's write.
-    if (Result<void> hashed = stored_.learn_content_hash(path); !hashed) return hashed;
+    RAGFS_RETURN_IF_ERROR(stored_.learn_content_hash(path));
   }
   result.content_hash = stored_.content_hash();
   stored_.expect_change(result);
@@ -337,7 +338,7 @@ Result<void> File::expect_change(PathView path, std::optional<int64_t> new_mtime
 Result<void> File::settle(PathView path) {
   if (is_final(state_) || !is_in_doubt()) return {};
   const bool follows_failure = stored_.expects_upload() || appender_.is_in_doubt();
-  if (Result<void> resolved = appender_.resolve(path); !resolved) return resolved;
+  RAGFS_RETURN_IF_ERROR(appender_.resolve(path));
   if (follows_failure) return identify(path, tree_.stat_uncached(path));
   const Result<FileInfo> found = tree_.stat(path);
   // A cached listing may lack the version, which is all that a chmod to the same mode changes.
@@ -350,7 +351,7 @@ Result<void> File::refresh(PathView path) {
   const Result<FileInfo> found = tree_.stat(path);
   if (status().matches(found)) return {};
   const Result<bool> reconciled = reconcile(path, found);
-  if (!reconciled) return std::unexpected(reconciled.error());
+  RAGFS_RETURN_IF_ERROR(reconciled);
   return {};
 }
 
@@ -371,15 +372,15 @@ Result<bool> File::reconcile(PathView path, const Result<FileInfo>& found) {
   } else {
     return false;
   }
-  if (!checked) return std::unexpected(std::move(checked.error()));
+  RAGFS_RETURN_IF_ERROR(checked);
   return stored_.state() != StoredFile::State::superseded;
 }
 
 Result<void> File::identify(PathView path, const Result<FileInfo>& found) {
   if (!found && !is_missing(found)) return std::unexpected(found.error());
-  const Result<StoredFile::Match> match = stored_.identify(path, found ? std::optional(*found) : std::nullopt);
-  if (!match) return std::unexpected(match.error());
-  if (*match == StoredFile::Match::probable) descriptors_.suspect_pages();
+  RAGFS_ASSIGN_OR_RETURN(const StoredFile::Match match,
+                         stored_.identify(path, found ? std::optional(*found) : std::nullopt));
+  if (match == StoredFile::Match::probable) descriptors_.suspect_pages();
   publish();
   return {};
 }
@@ -429,7 +430,7 @@ void File::drop_if_abandoned(PathView path) {
 
 // One attempt.
 Result<void> File::upload(PathView path) {
-  if (Result<void> settled = settle(path); !settled) return settled;
+  RAGFS_RETURN_IF_ERROR(settle(path));
   Result<void> sent = send_changes(path);
 
   // A descriptor may write to a file whose mode forbids it, but a local backend opens the file again.
@@ -441,8 +442,8 @@ Result<void> File::upload(PathView path) {
   if (!has_lost_race(sent) || stored_.state() == StoredFile::State::superseded) return sent;
 
   // The other version may still have our data: after a touch elsewhere, or if a failed upload has arrived late.
-  if (Result<void> resolved = appender_.resolve(path); !resolved) return resolved;
-  if (Result<void> identified = identify(path, tree_.stat_uncached(path)); !identified) return identified;
+  RAGFS_RETURN_IF_ERROR(appender_.resolve(path));
+  RAGFS_RETURN_IF_ERROR(identify(path, tree_.stat_uncached(path)));
   sent = send_changes(path);
   // It has changed again since it was identified, so that step must be repeated.
   if (has_lost_race(sent) && stored_.state() == StoredFile::State::current && state_ == FileState::appended) {
@@ -459,18 +460,17 @@ Result<void> File::send_changes(PathView path) {
     apply(FileEvent::edit);  // a large new file is streamed, because S3 would rewrite it for each part
   }
   if (is_new) return send_whole(path, WriteFlag::create_new);
-  const Result<std::string> version = stored_.version(path);
-  if (!version) return std::unexpected(version.error());
-  return send_whole(path, WriteFlag::create, *version);
+  RAGFS_ASSIGN_OR_RETURN(const std::string version, stored_.version(path));
+  return send_whole(path, WriteFlag::create, version);
 }
 
 Result<void> File::send_appends(PathView path) {
   while (!appender_.is_done()) {
     // The condition of this part is the version that the previous one has produced.
     if (stored_.state() == StoredFile::State::unnamed) {
-      if (Result<void> settled = settle(path); !settled) return settled;
+      RAGFS_RETURN_IF_ERROR(settle(path));
     }
-    if (Result<void> sent = appender_.upload_part(path); !sent) return sent;
+    RAGFS_RETURN_IF_ERROR(appender_.upload_part(path));
   }
   return {};
 }
@@ -484,18 +484,16 @@ Result<void> File::send_whole(PathView path, WriteFlag flag, std::string_view ex
   if (source.size > kMaxPinnedBytes) {
     written = tree_.fs().write_from(ctx, path, source, flag, options);
   } else {
-    const Result<Bytes> data = read(path, 0, source.size);
-    if (!data) return std::unexpected(data.error());
-    sent.content_hash = hash64(data->view());
-    written = tree_.fs().write(ctx, path, data->empty() ? "" : data->view(), 0, flag, options);  // also fills the cache
+    RAGFS_ASSIGN_OR_RETURN(const Bytes data, read(path, 0, source.size));
+    sent.content_hash = hash64(data.view());
+    written = tree_.fs().write(ctx, path, data.empty() ? "" : data.view(), 0, flag, options);  // also fills the cache
   }
   if (!written && !may_be_applied(tree_.traits(path), written.error())) return std::unexpected(written.error());
 
   const bool has_version = written && !written->meta.version.empty();
   if (!has_version && !sent.content_hash) {
-    const Result<uint64_t> hash = hash_of(source);
-    if (!hash) return std::unexpected(hash.error());
-    sent.content_hash = *hash;
+    RAGFS_ASSIGN_OR_RETURN(const uint64_t hash, hash_of(source));
+    sent.content_hash = hash;
   }
   if (!written) {
     stored_.expect_upload(sent);

@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "ragfs/base/log_value.h"
+#include "ragfs/base/result_macros.h"
 
 namespace ragfs::fuse {
 namespace {
@@ -27,24 +28,21 @@ Result<Bytes> FileContents::read(PathView path, uint64_t offset, uint64_t max_by
   const uint64_t bytes = std::min(max_bytes, size() - offset);
   if (!staged_ || offset + bytes <= staged_from_) return stored_.read(path, offset, bytes);
   if (offset >= staged_from_) return staged_->read(offset - staged_from_, bytes);
-  Result<Bytes> head = stored_.read(path, offset, staged_from_ - offset);
-  if (!head) return head;
-  Result<Bytes> tail = staged_->read(0, bytes - head->size());
-  if (!tail) return tail;
-  return Bytes::from_string(head->str().append(tail->view()));
+  RAGFS_ASSIGN_OR_RETURN(Bytes head, stored_.read(path, offset, staged_from_ - offset));
+  RAGFS_ASSIGN_OR_RETURN(Bytes tail, staged_->read(0, bytes - head.size()));
+  return Bytes::from_string(head.str().append(tail.view()));
 }
 
 Result<void> FileContents::append(PathView path, std::string_view data) {
   if (!staged_) {
-    auto created = staging_.create(path.name());
-    if (!created) return std::unexpected(std::move(created.error()));
-    if (Result<void> switched = switch_to(*std::move(created), size(), size()); !switched) return switched;
+    RAGFS_ASSIGN_OR_RETURN(auto created, staging_.create(path.name()));
+    RAGFS_RETURN_IF_ERROR(switch_to(std::move(created), size(), size()));
   }
   return write_staged(size_, data);
 }
 
 Result<void> FileContents::write(PathView path, uint64_t offset, std::string_view data) {
-  if (Result<void> copied = is_all_staged() ? Result<void>() : resize(path, size()); !copied) return copied;
+  RAGFS_RETURN_IF_ERROR(is_all_staged() ? Result<void>() : resize(path, size()));
   return write_staged(offset, data);
 }
 
@@ -67,16 +65,13 @@ Result<void> FileContents::resize(PathView path, uint64_t new_size) {
     if (resized) size_ = new_size;
     return resized;
   }
-  auto copy = staging_.create(path.name());
-  if (!copy) return std::unexpected(std::move(copy.error()));
+  RAGFS_ASSIGN_OR_RETURN(auto copy, staging_.create(path.name()));
   for (uint64_t offset = 0; offset < std::min(new_size, size()); offset += kCopyBytes) {
-    const Result<Bytes> part = read(path, offset, std::min(kCopyBytes, new_size - offset));
-    if (!part) return std::unexpected(part.error());
-    if (Result<void> written = (*copy)->write(offset, part->view()); !written) return written;
+    RAGFS_ASSIGN_OR_RETURN(const Bytes part, read(path, offset, std::min(kCopyBytes, new_size - offset)));
+    RAGFS_RETURN_IF_ERROR(copy->write(offset, part.view()));
   }
-  if (Result<void> extended = new_size > size() ? (*copy)->resize(new_size) : Result<void>(); !extended)
-    return extended;
-  Result<void> switched = switch_to(*std::move(copy), 0, new_size);
+  RAGFS_RETURN_IF_ERROR(new_size > size() ? copy->resize(new_size) : Result<void>());
+  Result<void> switched = switch_to(std::move(copy), 0, new_size);
   if (switched) stored_.unpin();
   return switched;
 }
@@ -84,7 +79,7 @@ Result<void> FileContents::resize(PathView path, uint64_t new_size) {
 // The old file stays until the new one has its note, so a kill at any moment leaves the changes in one of them.
 Result<void> FileContents::switch_to(std::unique_ptr<StagedFile> file, uint64_t staged_from, uint64_t size) {
   if (destination_) {
-    if (Result<void> noted = write_note(*file, staged_from, *destination_); !noted) return noted;
+    RAGFS_RETURN_IF_ERROR(write_note(*file, staged_from, *destination_));
   }
   if (is_kept()) (void)file->keep();  // the next failed upload repeats it
   if (staged_) staged_->mark_saved();
@@ -104,7 +99,7 @@ Result<void> FileContents::write_note(StagedFile& file, uint64_t staged_from, co
 Result<void> FileContents::mark_unsaved(Destination destination) {
   if (destination == destination_) return {};
   if (staged_) {
-    if (Result<void> noted = write_note(*staged_, staged_from_, destination); !noted) return noted;
+    RAGFS_RETURN_IF_ERROR(write_note(*staged_, staged_from_, destination));
   }
   destination_ = std::move(destination);
   return {};

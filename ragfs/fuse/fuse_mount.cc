@@ -10,6 +10,7 @@
 #include <array>
 #include <unordered_set>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/thread.h"
 #include "ragfs/fuse/handlers.h"
 #include "ragfs/fuse/libfuse.h"
@@ -113,9 +114,7 @@ struct FuseMount::Impl : MountParts {
 Result<std::unique_ptr<FuseMount>> FuseMount::start(Instance& instance, MountOptions options) {
   auto impl = std::make_unique<Impl>(instance, std::move(options));
   Impl& parts = *impl;
-  if (Result<void> ready = parts.options.read_only ? Result<void>() : parts.staging.prepare(); !ready) {
-    return std::unexpected(std::move(ready.error()));
-  }
+  RAGFS_RETURN_IF_ERROR(parts.options.read_only ? Result<void>() : parts.staging.prepare());
   parts.session.reset(new_session(parts));
   if (!parts.session || fuse_session_mount(parts.session.get(), parts.options.directory.c_str()) != 0) {
     return fail(ErrorCode::config,
@@ -124,10 +123,8 @@ Result<std::unique_ptr<FuseMount>> FuseMount::start(Instance& instance, MountOpt
   parts.device = device_at(parts.options.directory);
   parts.monitor.on_start();
   std::unique_ptr<FuseMount> mount(new FuseMount(std::move(impl)));
-  if (Result<void> started = parts.loop.start(parts.session.get(), parts.options.on_unmount); !started) {
-    return std::unexpected(std::move(started.error()));
-  }
-  if (Result<void> started = parts.write_back.start(); !started) return std::unexpected(std::move(started.error()));
+  RAGFS_RETURN_IF_ERROR(parts.loop.start(parts.session.get(), parts.options.on_unmount));
+  RAGFS_RETURN_IF_ERROR(parts.write_back.start());
   return mount;
 }
 

@@ -2,6 +2,7 @@
 
 #include <unistd.h>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fuse/errors.h"
 #include "ragfs/fuse/retry.h"
 
@@ -27,14 +28,13 @@ uint32_t Operations::mode_of(const NodeInfo& found) const {
 
 // With allow_other, the kernel has checked the mode. Otherwise the caller has mounted, and counts as the owner.
 Result<void> Operations::check_access(NodeId id, int wanted, pid_t thread) {
-  if (Result<void> looked_up = resolver_.take_lookup_error(id, thread); !looked_up) return looked_up;
-  const Result<NodeInfo> found = resolver_.describe(id);
-  if (!found) return std::unexpected(found.error());
+  RAGFS_RETURN_IF_ERROR(resolver_.take_lookup_error(id, thread));
+  RAGFS_ASSIGN_OR_RETURN(const NodeInfo found, resolver_.describe(id));
   if (options_.allow_other) return {};
-  const uint32_t mode = mode_of(*found);
+  const uint32_t mode = mode_of(found);
   int allowed = static_cast<int>(mode >> 6);
   if (is_root_) allowed |= R_OK | W_OK;
-  if (is_root_ && (found->info.is_dir() || (mode & 0111) != 0)) allowed |= X_OK;
+  if (is_root_ && (found.info.is_dir() || (mode & 0111) != 0)) allowed |= X_OK;
   return (wanted & ~allowed) == 0 ? Result<void>() : refuse(EACCES);
 }
 
@@ -43,37 +43,34 @@ bool Operations::stores_directory_attributes(const Node& node) const {
 }
 
 Result<void> Operations::set_mode(NodeId id, uint32_t mode) {
-  const Result<LockedNode> node = resolver_.lock(id);
-  if (!node) return std::unexpected(node.error());
-  if (node->file) {
-    return retry_until(tree_.retry_deadline(), tree_.traits(node->path),
-                       [&] { return node->file->set_mode(node->path, mode); });
+  RAGFS_ASSIGN_OR_RETURN(const LockedNode node, resolver_.lock(id));
+  if (node.file) {
+    return retry_until(tree_.retry_deadline(), tree_.traits(node.path),
+                       [&] { return node.file->set_mode(node.path, mode); });
   }
-  if (!stores_directory_attributes(*node)) return {};
-  return tree_.fs().chmod(call_context(), node->path, mode & 07777);
+  if (!stores_directory_attributes(node)) return {};
+  return tree_.fs().chmod(call_context(), node.path, mode & 07777);
 }
 
 Result<void> Operations::set_mtime(NodeId id, std::optional<int64_t> mtime_ns) {
-  const Result<LockedNode> node = resolver_.lock(id);
-  if (!node) return std::unexpected(node.error());
-  if (node->file) {
-    return retry_until(tree_.retry_deadline(), tree_.traits(node->path),
-                       [&] { return node->file->set_mtime(node->path, mtime_ns); });
+  RAGFS_ASSIGN_OR_RETURN(const LockedNode node, resolver_.lock(id));
+  if (node.file) {
+    return retry_until(tree_.retry_deadline(), tree_.traits(node.path),
+                       [&] { return node.file->set_mtime(node.path, mtime_ns); });
   }
-  if (!stores_directory_attributes(*node)) return {};
-  return tree_.fs().set_mtime(call_context(), node->path, mtime_ns.value_or(Clock::system().wall_ns()));
+  if (!stores_directory_attributes(node)) return {};
+  return tree_.fs().set_mtime(call_context(), node.path, mtime_ns.value_or(Clock::system().wall_ns()));
 }
 
 Result<void> Operations::truncate(NodeId id, uint64_t size, pid_t thread) {
-  const Result<LockedNode> node = resolver_.lock(id);
-  if (!node) return std::unexpected(node.error());
-  const Result<Descriptor> descriptor = open_locked(*node, size == 0 ? O_WRONLY | O_TRUNC : O_WRONLY, thread);
-  if (!descriptor) return std::unexpected(descriptor.error());
-  Result<void> done = node->file->resize(node->path, size);
-  if (done) done = node->file->flush(node->path, FlushCause::sync, tree_.retry_deadline());
-  node->file->close(descriptor->access);
-  if (!descriptor->keeps_pages) node->file->suspect_pages();  // the kernel has not seen this descriptor
-  write_back_.update(*node);
+  RAGFS_ASSIGN_OR_RETURN(const LockedNode node, resolver_.lock(id));
+  RAGFS_ASSIGN_OR_RETURN(const Descriptor descriptor,
+                         open_locked(node, size == 0 ? O_WRONLY | O_TRUNC : O_WRONLY, thread));
+  Result<void> done = node.file->resize(node.path, size);
+  if (done) done = node.file->flush(node.path, FlushCause::sync, tree_.retry_deadline());
+  node.file->close(descriptor.access);
+  if (!descriptor.keeps_pages) node.file->suspect_pages();  // the kernel has not seen this descriptor
+  write_back_.update(node);
   return done;
 }
 
@@ -85,19 +82,18 @@ Result<Descriptor> Operations::open_locked(const Node& node, int flags, pid_t th
   Result<void> allowed = check_access(node.id, (reads ? R_OK : 0) | (writes ? W_OK : 0), thread);
   if (allowed && writes) allowed = tree_.check_changeable(node.path);
   if (allowed && writes) allowed = write_back_.check_backlog();
-  if (!allowed) return std::unexpected(std::move(allowed.error()));
+  RAGFS_RETURN_IF_ERROR(allowed);
   Result<Descriptor> descriptor = node.file->open(node.path, flags, thread);
   resolver_.on_open(node.path, thread, failed_with(descriptor, ErrorCode::stale_handle));
   return descriptor;
 }
 
 Result<Descriptor> Operations::open(NodeId id, int flags, pid_t thread) {
-  const Result<LockedNode> node = resolver_.lock(id);
-  if (!node) return std::unexpected(node.error());
-  Result<Descriptor> descriptor = open_locked(*node, flags, thread);
+  RAGFS_ASSIGN_OR_RETURN(const LockedNode node, resolver_.lock(id));
+  Result<Descriptor> descriptor = open_locked(node, flags, thread);
   if (!descriptor) return descriptor;
   nodes_.add_reference(id);
-  if (descriptor->access != Access::read) write_back_.update(*node);
+  if (descriptor->access != Access::read) write_back_.update(node);
   return descriptor;
 }
 
@@ -105,7 +101,7 @@ Result<CreatedFile> Operations::create(Name name, int flags, uint32_t mode, pid_
   // The storage would report a missing or protected parent only in close().
   Result<void> allowed = check_access(name.parent, W_OK, thread);
   if (allowed) allowed = write_back_.check_backlog();
-  if (!allowed) return std::unexpected(std::move(allowed.error()));
+  RAGFS_RETURN_IF_ERROR(allowed);
   Result<CreatedFile> created = writer_.create(name, flags, mode);
   if (!created) return created;
   nodes_.add_reference(created->node.id);
@@ -131,43 +127,40 @@ void Operations::release(NodeId id, Access access) {
 
 Result<Bytes> Operations::read(NodeId id, uint64_t offset, uint64_t size) {
   Result<LockedNode> node = resolver_.lock(id, PathLockKind::shared);
-  if (!node) return std::unexpected(node.error());
+  RAGFS_RETURN_IF_ERROR(node);
   Result<Bytes> data = node->file->read(node->path, offset, size);
   if (!failed_with(data, ErrorCode::stale_handle)) return data;
 
   // The new version may be the result of our own request, whose reply was lost.
   node->held.release();
   node = resolver_.lock(id);
-  if (!node) return std::unexpected(node.error());
-  if (Result<void> settled = node->file->settle(node->path); !settled) return std::unexpected(settled.error());
+  RAGFS_RETURN_IF_ERROR(node);
+  RAGFS_RETURN_IF_ERROR(node->file->settle(node->path));
   return node->file->read(node->path, offset, size);
 }
 
 Result<void> Operations::write(NodeId id, uint64_t offset, std::string_view data, WriteKind kind, pid_t thread) {
-  const Result<LockedNode> node = resolver_.lock(id);
-  if (!node) return std::unexpected(node.error());
-  if (kind == WriteKind::append) return node->file->append(node->path, offset, data, thread);
-  Result<void> written = node->file->write(node->path, offset, data);
+  RAGFS_ASSIGN_OR_RETURN(const LockedNode node, resolver_.lock(id));
+  if (kind == WriteKind::append) return node.file->append(node.path, offset, data, thread);
+  Result<void> written = node.file->write(node.path, offset, data);
   // There may be no msync() that would receive the error.
-  if (!written && kind == WriteKind::mapped_page) monitor_.on_lost_write(node->path, written.error());
+  if (!written && kind == WriteKind::mapped_page) monitor_.on_lost_write(node.path, written.error());
   return written;
 }
 
 Result<void> Operations::resize(NodeId id, uint64_t size) {
-  const Result<LockedNode> node = resolver_.lock(id);
-  if (!node) return std::unexpected(node.error());
-  return node->file->resize(node->path, size);
+  RAGFS_ASSIGN_OR_RETURN(const LockedNode node, resolver_.lock(id));
+  return node.file->resize(node.path, size);
 }
 
 Result<void> Operations::flush(NodeId id, FlushCause cause, pid_t thread) {
-  const Result<LockedNode> node = resolver_.lock_between_appends(id, thread);
-  if (!node) return std::unexpected(node.error());
-  if (node->file) {
-    if (Result<void> flushed = node->file->flush(node->path, cause, tree_.retry_deadline()); !flushed) return flushed;
+  RAGFS_ASSIGN_OR_RETURN(const LockedNode node, resolver_.lock_between_appends(id, thread));
+  if (node.file) {
+    RAGFS_RETURN_IF_ERROR(node.file->flush(node.path, cause, tree_.retry_deadline()));
   }
-  const bool is_durable = tree_.traits(node->path).durability == Durability::sync;
-  if (cause == FlushCause::close || node->is_unlinked || is_durable) return {};
-  Result<void> synced = tree_.fs().sync(call_context(), node->path);
+  const bool is_durable = tree_.traits(node.path).durability == Durability::sync;
+  if (cause == FlushCause::close || node.is_unlinked || is_durable) return {};
+  Result<void> synced = tree_.fs().sync(call_context(), node.path);
   if (failed_with(synced, ErrorCode::not_supported) || is_missing(synced)) return {};
   return synced;
 }

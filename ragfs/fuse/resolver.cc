@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/sleep.h"
 #include "ragfs/fuse/errors.h"
 #include "ragfs/fuse/retry.h"
@@ -16,10 +17,9 @@ constexpr size_t kMaxThreadRecords = 4096;  // a thread that is killed leaves it
 // --- Locks ---
 
 Result<Path> Resolver::path_of(Name name) const {
-  const Result<Node> parent = nodes_.get(name.parent);
-  if (!parent) return std::unexpected(parent.error());
-  if (parent->is_unlinked) return refuse(ENOENT);
-  Result<Path> path = Path::join(parent->path, name.text);
+  RAGFS_ASSIGN_OR_RETURN(const Node parent, nodes_.get(name.parent));
+  if (parent.is_unlinked) return refuse(ENOENT);
+  Result<Path> path = Path::join(parent.path, name.text);
   if (!path) return refuse(ENAMETOOLONG);
   return path;
 }
@@ -36,10 +36,9 @@ Result<LockedNode> Resolver::lock(NodeId id, PathLockKind kind) {
   while (node) {
     const Path path = std::move(node->path);
     const PathLockRequest request{path, kind};
-    auto held = acquire({&request, 1});
-    if (!held) return std::unexpected(std::move(held.error()));
+    RAGFS_ASSIGN_OR_RETURN(auto held, acquire({&request, 1}));
     node = nodes_.get(id);
-    if (node && node->path == path) return LockedNode{*std::move(node), *std::move(held)};
+    if (node && node->path == path) return LockedNode{*std::move(node), std::move(held)};
   }
   return std::unexpected(std::move(node.error()));
 }
@@ -48,18 +47,16 @@ Result<LockedPaths> Resolver::lock_names(std::initializer_list<Name> names, Path
   for (LockedPaths locked;;) {
     std::vector<Path> paths;
     for (const Name name : names) {
-      Result<Path> path = path_of(name);
-      if (!path) return std::unexpected(std::move(path.error()));
-      paths.push_back(*std::move(path));
+      RAGFS_ASSIGN_OR_RETURN(Path path, path_of(name));
+      paths.push_back(std::move(path));
     }
     if (paths == locked.paths) return Result<LockedPaths>(std::move(locked));
     locked.held.release();
     locked.paths = std::move(paths);
     std::vector<PathLockRequest> requests;
     for (const Path& path : locked.paths) requests.push_back({path, kind});
-    auto held = acquire(requests);
-    if (!held) return std::unexpected(std::move(held.error()));
-    locked.held = *std::move(held);
+    RAGFS_ASSIGN_OR_RETURN(auto held, acquire(requests));
+    locked.held = std::move(held);
   }
 }
 
@@ -87,16 +84,14 @@ Result<FileInfo> Resolver::stat(PathView path) {
 }
 
 Result<NodeInfo> Resolver::describe(NodeId id) {
-  const Result<Node> node = nodes_.get(id);
-  if (!node) return std::unexpected(node.error());
-  if (node->file) return NodeInfo{*node, node->file->status().shown};
-  const Result<LockedNode> locked = lock(id, PathLockKind::shared);
-  if (!locked) return std::unexpected(locked.error());
-  if (locked->is_unlinked) return NodeInfo{*locked, {.mode = kDefaultDirMode, .kind = node->kind}};
-  Result<FileInfo> info = stat(locked->path);
-  if (is_missing(info) || (info && info->kind != node->kind)) return fail_at(ErrorCode::stale_handle, locked->path);
-  if (!info) return std::unexpected(std::move(info.error()));
-  return NodeInfo{*locked, *std::move(info)};
+  RAGFS_ASSIGN_OR_RETURN(const Node node, nodes_.get(id));
+  if (node.file) return NodeInfo{node, node.file->status().shown};
+  RAGFS_ASSIGN_OR_RETURN(const LockedNode locked, lock(id, PathLockKind::shared));
+  if (locked.is_unlinked) return NodeInfo{locked, {.mode = kDefaultDirMode, .kind = node.kind}};
+  Result<FileInfo> info = stat(locked.path);
+  if (is_missing(info) || (info && info->kind != node.kind)) return fail_at(ErrorCode::stale_handle, locked.path);
+  RAGFS_RETURN_IF_ERROR(info);
+  return NodeInfo{locked, *std::move(info)};
 }
 
 std::optional<NodeInfo> Resolver::reuse(const std::optional<Node>& node, const Result<FileInfo>& found) {
@@ -108,15 +103,14 @@ std::optional<NodeInfo> Resolver::reuse(const std::optional<Node>& node, const R
 }
 
 Result<NodeInfo> Resolver::look_up(Name name, pid_t thread) {
-  const Result<Path> path = path_of(name);
-  if (!path) return std::unexpected(path.error());
-  Result<NodeInfo> found = find(name, *path, thread);
+  RAGFS_ASSIGN_OR_RETURN(const Path path, path_of(name));
+  Result<NodeInfo> found = find(name, path, thread);
   if (found || errno_of(found.error()) == ENOENT) {
     const MutexLock lock(mutex_);
     lookup_errors_.erase(thread);
     return found;
   }
-  const std::optional<Node> known = nodes_.newest(*path);
+  const std::optional<Node> known = nodes_.newest(path);
   if (!known || !nodes_.add_reference(known->id)) return found;
   // Every request for a directory or a symlink asks the storage anyway.
   if (!known->file) return NodeInfo{*known, {.kind = known->kind}, /*is_confirmed=*/false};
@@ -140,9 +134,8 @@ Result<NodeInfo> Resolver::find(Name name, PathView path, pid_t thread) {
     if (std::optional<NodeInfo> same = reuse(known, found)) return *std::move(same);
     if (!found && !is_missing(found)) return std::unexpected(std::move(found.error()));
   }
-  const Result<LockedPaths> locked = lock_names({name}, PathLockKind::exact);
-  if (!locked) return std::unexpected(locked.error());
-  return look_up_locked(locked->paths[0], thread);
+  RAGFS_ASSIGN_OR_RETURN(const LockedPaths locked, lock_names({name}, PathLockKind::exact));
+  return look_up_locked(locked.paths[0], thread);
 }
 
 Result<NodeInfo> Resolver::look_up_locked(PathView path, pid_t thread) {
@@ -156,9 +149,8 @@ Result<NodeInfo> Resolver::look_up_locked(PathView path, pid_t thread) {
   const std::optional<Node> known = nodes_.newest(path);
   std::optional<NodeInfo> result = reuse(known, found);
   if (!result && known && known->file && (found || is_missing(found))) {
-    const Result<bool> is_same_file = known->file->reconcile(path, found);
-    if (!is_same_file) return std::unexpected(is_same_file.error());
-    if (*is_same_file && nodes_.add_reference(known->id)) result = NodeInfo{*known, known->file->status().shown};
+    RAGFS_ASSIGN_OR_RETURN(const bool is_same_file, known->file->reconcile(path, found));
+    if (is_same_file && nodes_.add_reference(known->id)) result = NodeInfo{*known, known->file->status().shown};
   }
   if (!result && !found) {
     on_open(path, thread, /*is_stale=*/false);  // none will follow

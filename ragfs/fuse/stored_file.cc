@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "ragfs/base/hash.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fuse/errors.h"
 
 namespace ragfs::fuse {
@@ -45,9 +46,8 @@ Result<uint64_t> hash_of(const DataSource& source, uint64_t part_bytes) {
   XXH3_state_t state = {};
   XXH3_64bits_reset(&state);
   for (uint64_t offset = 0; offset < source.size; offset += part_bytes) {
-    const Result<Bytes> part = source.read(offset, std::min(part_bytes, source.size - offset));
-    if (!part) return std::unexpected(part.error());
-    XXH3_64bits_update(&state, part->data(), part->size());
+    RAGFS_ASSIGN_OR_RETURN(const Bytes part, source.read(offset, std::min(part_bytes, source.size - offset)));
+    XXH3_64bits_update(&state, part.data(), part.size());
   }
   return XXH3_64bits_digest(&state);
 }
@@ -109,9 +109,8 @@ Result<uint64_t> StoredFile::hash_version(PathView path, const FileInfo& wanted)
 
 Result<void> StoredFile::learn_content_hash(PathView path) {
   if (content_hash_) return {};
-  const Result<uint64_t> hash = hash_version(path, info_);
-  if (!hash) return std::unexpected(hash.error());
-  content_hash_ = *hash;
+  RAGFS_ASSIGN_OR_RETURN(const uint64_t hash, hash_version(path, info_));
+  content_hash_ = hash;
   return {};
 }
 
@@ -195,7 +194,7 @@ Result<StoredFile::Match> StoredFile::compare(PathView path, const std::optional
     adopt(*found, std::nullopt);
     return Match::probable;
   }
-  if (!hash) return std::unexpected(hash.error());
+  RAGFS_RETURN_IF_ERROR(hash);
   if (std::ranges::count(candidates, Fingerprint{found->size, *hash}) == 0) return Match::none;
   adopt(*found, *hash);
   return Match::certain;

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fs/confirmed_stat.h"
 #include "ragfs/locks/automatic_locks.h"
 
@@ -37,9 +38,8 @@ Result<PathLocks::Guard> PathLockFileSystem::lock(const Context& ctx, std::vecto
     if (locks_->file_store() != nullptr) return hold_lock_files(ctx, requests, make_parents);
     return locks_->hold(requests, timeout_ms_);
   }
-  auto covered = locks_->check_covers(ctx.lease_ref, requests);
-  if (!covered) return std::unexpected(std::move(covered.error()));
-  return PathLocks::Guard{{}, *std::move(covered)};
+  RAGFS_ASSIGN_OR_RETURN(auto covered, locks_->check_covers(ctx.lease_ref, requests));
+  return PathLocks::Guard{{}, std::move(covered)};
 }
 
 Result<PathLocks::Guard> PathLockFileSystem::hold_lock_files(const Context& ctx,
@@ -63,30 +63,26 @@ Result<PathLocks::Guard> PathLockFileSystem::hold_lock_files(const Context& ctx,
 }
 
 FlaggedResult<void> PathLockFileSystem::create(const Context& ctx, PathView path) {
-  Result<PathLocks::Guard> guard = lock_exact(ctx, path);
-  if (!guard) return std::unexpected(std::move(guard.error()));
-  return inner_->create(guard->granted.bound(ctx), path);
+  RAGFS_ASSIGN_OR_RETURN(PathLocks::Guard guard, lock_exact(ctx, path));
+  return inner_->create(guard.granted.bound(ctx), path);
 }
 
 FlaggedResult<void> PathLockFileSystem::remove(const Context& ctx, PathView path, const VersionCondition& condition) {
-  Result<PathLocks::Guard> guard = lock_exact(ctx, path);
-  if (!guard) return std::unexpected(std::move(guard.error()));
+  RAGFS_ASSIGN_OR_RETURN(PathLocks::Guard guard, lock_exact(ctx, path));
   // Unlike inner_->remove(), this treats a directory that contains only lock files as empty.
-  return locks_->remove(*inner_, guard->granted.bound(ctx), path, /*recursive=*/false, condition);
+  return locks_->remove(*inner_, guard.granted.bound(ctx), path, /*recursive=*/false, condition);
 }
 
 FlaggedResult<void> PathLockFileSystem::remove_all(const Context& ctx, PathView path,
                                                    const VersionCondition& condition) {
-  Result<PathLocks::Guard> guard = lock(ctx, {{path, PathLockKind::subtree}});
-  if (!guard) return std::unexpected(std::move(guard.error()));
-  return locks_->remove(*inner_, guard->granted.bound(ctx), path, /*recursive=*/true, condition);
+  RAGFS_ASSIGN_OR_RETURN(PathLocks::Guard guard, lock(ctx, {{path, PathLockKind::subtree}}));
+  return locks_->remove(*inner_, guard.granted.bound(ctx), path, /*recursive=*/true, condition);
 }
 
 Result<WriteResult> PathLockFileSystem::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                                               WriteFlag flag, const WriteOptions& options) {
-  Result<PathLocks::Guard> guard = lock_exact(ctx, path);
-  if (!guard) return std::unexpected(std::move(guard.error()));
-  return inner_->write(guard->granted.bound(ctx), path, data, offset, flag, options);
+  RAGFS_ASSIGN_OR_RETURN(PathLocks::Guard guard, lock_exact(ctx, path));
+  return inner_->write(guard.granted.bound(ctx), path, data, offset, flag, options);
 }
 
 std::vector<Result<WriteResult>> PathLockFileSystem::write_many(const Context& ctx, std::span<const WriteItem> items) {
@@ -105,9 +101,8 @@ std::vector<Result<WriteResult>> PathLockFileSystem::write_many(const Context& c
 
 Result<WriteResult> PathLockFileSystem::write_from(const Context& ctx, PathView path, const DataSource& source,
                                                    WriteFlag flag, const WriteOptions& options) {
-  Result<PathLocks::Guard> guard = lock_exact(ctx, path);
-  if (!guard) return std::unexpected(std::move(guard.error()));
-  return inner_->write_from(guard->granted.bound(ctx), path, source, flag, options);
+  RAGFS_ASSIGN_OR_RETURN(PathLocks::Guard guard, lock_exact(ctx, path));
+  return inner_->write_from(guard.granted.bound(ctx), path, source, flag, options);
 }
 
 FlaggedResult<bool> PathLockFileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
@@ -127,15 +122,13 @@ FlaggedResult<bool> PathLockFileSystem::compare_and_remove(const Context& ctx, P
 
 FlaggedResult<void> PathLockFileSystem::truncate(const Context& ctx, PathView path, uint64_t size,
                                                  const VersionCondition& condition) {
-  Result<PathLocks::Guard> guard = lock_exact(ctx, path);
-  if (!guard) return std::unexpected(std::move(guard.error()));
-  return inner_->truncate(guard->granted.bound(ctx), path, size, condition);
+  RAGFS_ASSIGN_OR_RETURN(PathLocks::Guard guard, lock_exact(ctx, path));
+  return inner_->truncate(guard.granted.bound(ctx), path, size, condition);
 }
 
 FlaggedResult<void> PathLockFileSystem::touch(const Context& ctx, PathView path) {
-  Result<PathLocks::Guard> guard = lock_exact(ctx, path);
-  if (!guard) return std::unexpected(std::move(guard.error()));
-  return inner_->touch(guard->granted.bound(ctx), path);
+  RAGFS_ASSIGN_OR_RETURN(PathLocks::Guard guard, lock_exact(ctx, path));
+  return inner_->touch(guard.granted.bound(ctx), path);
 }
 
 FlaggedResult<void> PathLockFileSystem::rename(const Context& ctx, PathView from, PathView to,
@@ -145,21 +138,18 @@ FlaggedResult<void> PathLockFileSystem::rename(const Context& ctx, PathView from
     const Result<FileInfo> source = stat_for_lock(*inner_, ctx, from);
     if (source && source->is_dir()) kind = PathLockKind::subtree;
   }
-  Result<PathLocks::Guard> guard = lock(ctx, {{from, kind}, {to, PathLockKind::exact}});
-  if (!guard) return std::unexpected(std::move(guard.error()));
+  RAGFS_ASSIGN_OR_RETURN(PathLocks::Guard guard, lock(ctx, {{from, kind}, {to, PathLockKind::exact}}));
   // The rename also moves the lock files inside `from`. While `removal` exists, their locks stay valid but are not
   // renewed, because a renewal could recreate a lock file at its old path.
-  auto removal = locks_->begin_removal(from);
-  if (!removal) return std::unexpected(std::move(removal.error()));
-  FlaggedResult<void> renamed = inner_->rename(guard->granted.bound(ctx), from, to, condition);
-  if (renamed) removal->renamed_to(to);  // deletes the moved lock files
+  RAGFS_ASSIGN_OR_RETURN(auto removal, locks_->begin_removal(from));
+  FlaggedResult<void> renamed = inner_->rename(guard.granted.bound(ctx), from, to, condition);
+  if (renamed) removal.renamed_to(to);  // deletes the moved lock files
   return renamed;
 }
 
 FlaggedResult<void> PathLockFileSystem::replace(const Context& ctx, PathView from, PathView to) {
-  Result<PathLocks::Guard> guard = lock(ctx, {{from, PathLockKind::exact}, {to, PathLockKind::exact}});
-  if (!guard) return std::unexpected(std::move(guard.error()));
-  return inner_->replace(guard->granted.bound(ctx), from, to);
+  RAGFS_ASSIGN_OR_RETURN(PathLocks::Guard guard, lock(ctx, {{from, PathLockKind::exact}, {to, PathLockKind::exact}}));
+  return inner_->replace(guard.granted.bound(ctx), from, to);
 }
 
 std::vector<Result<WriteResult>> PathLockFileSystem::copy_many(const Context& ctx, std::span<const CopyItem> items) {
@@ -182,13 +172,11 @@ std::vector<Result<WriteResult>> PathLockFileSystem::copy_many(const Context& ct
 Result<WriteResult> PathLockFileSystem::copy(const Context& ctx, PathView from, PathView to) {
   // A copy creates the parents of its target. Its lock file must not create them for a copy that will fail.
   if (locks_->file_store() != nullptr) {
-    auto source = stat_confirming(Unusual::anything_but_a_file, *inner_, ctx, from);
-    if (!source) return std::unexpected(std::move(source.error()));
-    if (source->is_dir()) return fail_at(ErrorCode::is_a_directory, from);
+    RAGFS_ASSIGN_OR_RETURN(auto source, stat_confirming(Unusual::anything_but_a_file, *inner_, ctx, from));
+    if (source.is_dir()) return fail_at(ErrorCode::is_a_directory, from);
   }
-  Result<PathLocks::Guard> guard = lock(ctx, {{to, PathLockKind::exact}}, /*make_parents=*/true);
-  if (!guard) return std::unexpected(std::move(guard.error()));
-  return inner_->copy(guard->granted.bound(ctx), from, to);
+  RAGFS_ASSIGN_OR_RETURN(PathLocks::Guard guard, lock(ctx, {{to, PathLockKind::exact}}, /*make_parents=*/true));
+  return inner_->copy(guard.granted.bound(ctx), from, to);
 }
 
 }  // namespace ragfs

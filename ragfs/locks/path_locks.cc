@@ -4,6 +4,7 @@
 #include <utility>
 #include <vector>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/clock.h"
 #include "ragfs/locks/leases/lock_wait.h"
 
@@ -80,13 +81,12 @@ Result<FileLeaseStore::Removal> PathLocks::begin_removal(PathView path) {
 
 FlaggedResult<void> PathLocks::remove(FileSystem& tree, const Context& ctx, PathView path, bool recursive,
                                       const VersionCondition& condition) {
-  auto removal = begin_removal(path);
-  if (!removal) return std::unexpected(std::move(removal.error()));
+  RAGFS_ASSIGN_OR_RETURN(auto removal, begin_removal(path));
   FlaggedResult<void> removed = recursive ? tree.remove_all(ctx, path, condition) : tree.remove(ctx, path, condition);
-  if (removed && recursive) removal->removed();
+  if (removed && recursive) removal.removed();
   if (recursive) return removed;
   // A directory that contains only lock files counts as empty: delete those files and try again.
-  if (removed || removed.error().code != ErrorCode::directory_not_empty || !removal->remove_lock_files()) {
+  if (removed || removed.error().code != ErrorCode::directory_not_empty || !removal.remove_lock_files()) {
     return removed;
   }
   removed = tree.remove(ctx, path, condition);

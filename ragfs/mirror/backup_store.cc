@@ -4,6 +4,7 @@
 
 #include "ragfs/backends/local/local_root.h"
 #include "ragfs/base/fork_guard.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/encryption/encrypted_file_system.h"
 #include "ragfs/fs/backend_file_system.h"
 #include "ragfs/fs/names.h"
@@ -18,10 +19,9 @@ Result<std::shared_ptr<Backend>> BackupStore::backend() {
     current = backend_;
   }
   if (current == nullptr) {
-    const Result<std::shared_ptr<Backend>> opened = options_.open_backend();
-    if (!opened) return opened;
+    RAGFS_ASSIGN_OR_RETURN(const std::shared_ptr<Backend> opened, options_.open_backend());
     const ForkSafeLock lock(mutex_);
-    if (backend_ == nullptr) backend_ = *opened;
+    if (backend_ == nullptr) backend_ = opened;
     current = backend_;
   }
   if (LocalRoot* const root = current->services().local_root) root->follow();

@@ -5,29 +5,28 @@
 #include <set>
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
+
 namespace ragfs {
 
 Result<void> Ownership::claim_existing(OwnershipRecord& record, PathView root) const {
   const Context& ctx = trees_.ctx;
-  const auto original = trees_.find(trees_.source, root);
-  if (!original) return std::unexpected(original.error());
-  const auto copy = trees_.find(trees_.target, root);
-  if (!copy) return std::unexpected(copy.error());
-  if (!*original || !*copy || (*original)->kind != (*copy)->kind || (*copy)->kind == FileKind::other) return {};
-  if (!(*copy)->is_dir()) {
-    const Result<DataSource> content = trees_.source.open(ctx, root);
-    if (!content) return std::unexpected(content.error());
-    record.set_owned(root, force_ || trees_.target.has_content(ctx, root, **copy, *content).value_or(false));
+  RAGFS_ASSIGN_OR_RETURN(const auto original, trees_.find(trees_.source, root));
+  RAGFS_ASSIGN_OR_RETURN(const auto copy, trees_.find(trees_.target, root));
+  if (!original || !copy || original->kind != copy->kind || copy->kind == FileKind::other) return {};
+  if (!copy->is_dir()) {
+    RAGFS_ASSIGN_OR_RETURN(const DataSource content, trees_.source.open(ctx, root));
+    record.set_owned(root, force_ || trees_.target.has_content(ctx, root, *copy, content).value_or(false));
     return {};
   }
-  const Result<bool> is_taken_over = trees_.primary.was_copied_by_upstream(ctx, root, trees_.backup.options().name);
-  if (!is_taken_over) return std::unexpected(is_taken_over.error());
+  RAGFS_ASSIGN_OR_RETURN(const bool is_taken_over,
+                         trees_.primary.was_copied_by_upstream(ctx, root, trees_.backup.options().name));
   const auto check_copy = [&](const ComparedPath& item) -> Result<void> {
     const bool is_overwritten = force_ && item.state == PathState::different && item.target->kind == item.source->kind;
     if (item.state == PathState::equal || item.state == PathState::missing || is_overwritten) return {};
     return fail_at(ErrorCode::already_exists, item.path);
   };
-  Result<void> compared = *is_taken_over ? Result<void>() : trees_.compare(root, {}, check_copy);
+  Result<void> compared = is_taken_over ? Result<void>() : trees_.compare(root, {}, check_copy);
   if (compared) record.set_owned(root, true);
   if (compared || compared.error().code != ErrorCode::already_exists) return compared;
   record.set_shared(root);
@@ -57,10 +56,9 @@ void Ownership::claim_paths(OwnershipRecord& record, std::span<const PathView> p
 }
 
 Result<void> Ownership::claim_entries(OwnershipRecord& record, PathView dir) const {
-  const auto entries = trees_.source.fs().read_dir(trees_.ctx, dir);
-  if (!entries) return std::unexpected(entries.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto entries, trees_.source.fs().read_dir(trees_.ctx, dir));
   std::vector<Path> paths;
-  for (const FileInfo& entry : *entries) {
+  for (const FileInfo& entry : entries) {
     const Result<Path> path = Path::join(dir, entry.name);
     if (path && entry.kind != FileKind::other && !trees_.primary.is_excluded(*path)) paths.push_back(*path);
   }
@@ -87,7 +85,7 @@ Result<std::vector<Path>> Ownership::extract_existing(std::vector<Path>& roots) 
     for (auto& [dir, listed] : names) {
       const auto entries = tree->fs().read_dir(trees_.ctx, dir);
       if (!entries && !dir.view().is_root() && is_absence(entries.error().code)) continue;
-      if (!entries) return std::unexpected(entries.error());
+      RAGFS_RETURN_IF_ERROR(entries);
       for (const FileInfo& entry : *entries) listed.insert(entry.name);
     }
     for (Path& root : std::exchange(roots, {})) {
@@ -107,8 +105,8 @@ Result<void> Ownership::release_unused() {
     });
   };
   std::vector<Path> unused = lease_.record().owned_roots();
-  if (const auto used = extract_existing(unused); !used) return std::unexpected(used.error());
-  if (auto released = set_all(unused, false); !released) return released;
+  RAGFS_RETURN_IF_ERROR(extract_existing(unused));
+  RAGFS_RETURN_IF_ERROR(set_all(unused, false));
   // Another process may have read the record just before, and be copying a new file of the same name.
   const Result<std::vector<Path>> reused = extract_existing(unused);
   return set_all(reused.value_or(unused), true);

@@ -7,6 +7,7 @@
 #include "ragfs/backends/local/local_root.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/random.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/reserved_paths.h"
 #include "ragfs/json/json.h"
@@ -56,7 +57,7 @@ Result<uint64_t> PrimaryStore::read_or_create_id(const Context& ctx) const {
     if (!synced && synced.error().code != ErrorCode::not_supported) return std::unexpected(synced.error());
     id = read_id(ctx);
   }
-  if (!id) return std::unexpected(id.error());
+  RAGFS_RETURN_IF_ERROR(id);
   if (!*id) return fail(ErrorCode::not_found, std::string(kMirrorIdPath));
   return **id;
 }
@@ -91,7 +92,7 @@ Result<void> PrimaryStore::invalidate_upstream_log(const Context& ctx) {
   if (!text && !is_absence(text.error().code)) return std::unexpected(text.error());
   if (text && text->view() != kMigrating) {  // a missing file has the same effect
     const Result<WriteResult> written = files().write(ctx, path, kMigrating, 0, WriteFlag::create);
-    if (!written) return std::unexpected(written.error());
+    RAGFS_RETURN_IF_ERROR(written);
   }
   is_upstream_log_invalid_ = true;
   return {};

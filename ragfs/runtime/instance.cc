@@ -7,6 +7,7 @@
 
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/pause_point.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/cache/mount_state.h"
 #include "ragfs/config/backup_rules.h"
 #include "ragfs/config/storage_location.h"
@@ -36,18 +37,14 @@ std::unexpected<Error> mount_error(const std::string& subject, const Error& erro
 
 Result<std::unique_ptr<Instance>> Instance::open(const Config& config) {
   // 1. Check the configuration.
-  if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
+  RAGFS_RETURN_IF_ERROR(config.validate());
   // `source` is set if the configuration comes from a file. The loader has then already checked for unused keys.
-  if (auto used = config.source.empty() ? reject_unused_keys(config) : Result<void>(); !used) {
-    return std::unexpected(used.error());
-  }
+  RAGFS_RETURN_IF_ERROR(config.source.empty() ? reject_unused_keys(config) : Result<void>());
 
   // 2. Open the log, the encryption keys and the path locks.
-  const auto log = open_log(config);
-  if (!log) return std::unexpected(log.error());
-  auto keys = open_keys(config.encryption, *log);
-  if (!keys) return std::unexpected(std::move(keys.error()));
-  auto instance = create(config, *std::move(keys), config.pathlock.provider == "cache" ? &config.cache : nullptr, *log);
+  RAGFS_ASSIGN_OR_RETURN(const auto log, open_log(config));
+  RAGFS_ASSIGN_OR_RETURN(auto keys, open_keys(config.encryption, log));
+  auto instance = create(config, std::move(keys), config.pathlock.provider == "cache" ? &config.cache : nullptr, log);
   if (!instance) return instance;
   Instance& self = **instance;
 
@@ -62,12 +59,12 @@ Result<std::unique_ptr<Instance>> Instance::open(const Config& config) {
 
   // 4. Open the cache provider, or share that of another instance in this process.
   std::vector<std::string> warnings = config.warnings;
-  if (auto started = self.open_cache(self.config_, warnings); !started) return std::unexpected(started.error());
+  RAGFS_RETURN_IF_ERROR(self.open_cache(self.config_, warnings));
   self.add_warnings(warnings);
 
   // 5. Put the cache and the encryption in front of each backend, and mount it.
   for (size_t i = 0; i < mounts.size(); ++i) {
-    if (auto attached = self.attach(mounts[i], subject(i)); !attached) return std::unexpected(attached.error());
+    RAGFS_RETURN_IF_ERROR(self.attach(mounts[i], subject(i)));
   }
   return instance;
 }
@@ -77,7 +74,7 @@ Result<std::unique_ptr<Instance>> Instance::create(Config config, std::shared_pt
   if (redis != nullptr && config.cache.coordination_redis() == nullptr) config.cache.coordination.redis = redis->redis;
   Result<std::shared_ptr<redis::RedisClient>> client;
   if (redis != nullptr) client = open_shared_redis_client(*redis);
-  if (!client) return std::unexpected(std::move(client.error()));
+  RAGFS_RETURN_IF_ERROR(client);
   return std::unique_ptr<Instance>(new Instance(std::move(config), std::move(keys), *client, std::move(log)));
 }
 
@@ -97,42 +94,37 @@ Instance::Instance(Config config, std::shared_ptr<const KeyRing> keys, std::shar
 
 Result<std::shared_ptr<Backend>> Instance::open_backend(const MountConfig& mount) const {
   for (const MountConfig& backup : mount.backups) {
-    if (auto valid = check_backup(mount, backup, {&mount, 1}); !valid) return std::unexpected(valid.error());
+    RAGFS_RETURN_IF_ERROR(check_backup(mount, backup, {&mount, 1}));
   }
   return ragfs::open_backend(mount, config_.cache, redis_);
 }
 
 Result<OpenedMount> Instance::open_mount(const MountConfig& mount) const {
-  if (auto apart = check_cache_not_served(config_.cache, mount); !apart) return std::unexpected(apart.error());
-  auto backend = open_backend(mount);
-  if (!backend) return std::unexpected(std::move(backend.error()));
+  RAGFS_RETURN_IF_ERROR(check_cache_not_served(config_.cache, mount));
+  RAGFS_ASSIGN_OR_RETURN(auto backend, open_backend(mount));
   if (!mount.durability.empty()) {
-    const Result<Durability> durability = parse_durability(mount.durability);
-    if (!durability) return std::unexpected(durability.error());
-    if (auto supported = check_durability((*backend)->traits(), *durability); !supported)
-      return std::unexpected(supported.error());
+    RAGFS_ASSIGN_OR_RETURN(const Durability durability, parse_durability(mount.durability));
+    RAGFS_RETURN_IF_ERROR(check_durability(backend->traits(), durability));
   }
-  auto path = Path::parse(mount.path);
-  if (!path) return std::unexpected(std::move(path.error()));
-  return OpenedMount{mount, *std::move(path), *std::move(backend)};
+  RAGFS_ASSIGN_OR_RETURN(auto path, Path::parse(mount.path));
+  return OpenedMount{mount, std::move(path), std::move(backend)};
 }
 
 Result<void> Instance::open_cache(const Config& config, std::vector<std::string>& warnings) {
-  auto opened = CacheLayer::open(config, warnings, log_);
-  if (!opened) return std::unexpected(std::move(opened.error()));
+  RAGFS_ASSIGN_OR_RETURN(auto opened, CacheLayer::open(config, warnings, log_));
   CacheLayer* expected = nullptr;
-  if (!cache_.compare_exchange_strong(expected, opened->get())) {
+  if (!cache_.compare_exchange_strong(expected, opened.get())) {
     // Another thread has opened the layer first and reports its warnings. Discard this layer and the duplicates.
     warnings.clear();
     return {};
   }
-  cache_owner_ = *std::move(opened);
+  cache_owner_ = std::move(opened);
   if (config.cache.enabled) caching_ = true;
   return {};
 }
 
 Result<void> Instance::start_cache(const OpenedMount& first, std::vector<std::string>& warnings) {
-  if (auto apart = check_cache_not_served(config_.cache, first.config); !apart) return apart;
+  RAGFS_RETURN_IF_ERROR(check_cache_not_served(config_.cache, first.config));
   if (cache() != nullptr || first.backend->traits().control) return {};
   Config config = config_;
   config.cache.enabled = first.config.cache;
@@ -148,7 +140,7 @@ Result<void> Instance::attach(OpenedMount& mount, const std::string& subject) {
       warnings.push_back(fmt::format("{}: {}", subject, supported.error().message));
     }
   }
-  if (auto started = start_cache(mount, warnings); !started) return started;
+  RAGFS_RETURN_IF_ERROR(start_cache(mount, warnings));
   Result<void> done = add_cache(mount, warnings);
   if (done) done = publish(mount);
   add_warnings(warnings);
@@ -159,7 +151,7 @@ Result<void> Instance::add_cache(OpenedMount& mount, std::vector<std::string>& w
   if (mount.backend->traits().control) return {};
   const BackendServices& services = mount.backend->services();
   if (config_.pathlock.provider == "filesystem" && services.check_lock_files) {
-    if (auto usable = services.check_lock_files(); !usable) return usable;
+    RAGFS_RETURN_IF_ERROR(services.check_lock_files());
   }
   return cache()->wrap(mount, warnings);
 }
@@ -168,40 +160,36 @@ Result<void> Instance::publish(const OpenedMount& mount) {
   const std::shared_ptr<const KeyRing> keys = mount.config.encrypted ? keys_ : nullptr;
   const auto uncached = std::make_shared<BackendFileSystem>(mount.backend);
   if (mount.backend->traits().control) return mounts_.add(mount, uncached);
-  auto encrypted = with_encryption(mount.cache, uncached, keys, mount.path);
-  if (!encrypted) return std::unexpected(std::move(encrypted.error()));
-  const auto mirrors = open_mirrors(mount, config_.is_long_running, keys, log_);
-  if (!mirrors) return std::unexpected(mirrors.error());
-  std::shared_ptr<FileSystem> files = *std::move(encrypted);
+  RAGFS_ASSIGN_OR_RETURN(auto encrypted, with_encryption(mount.cache, uncached, keys, mount.path));
+  RAGFS_ASSIGN_OR_RETURN(const auto mirrors, open_mirrors(mount, config_.is_long_running, keys, log_));
+  std::shared_ptr<FileSystem> files = std::move(encrypted);
   const bool may_be_backup = mount.config.is_persistent() && mount.config.custom_backend == nullptr;
-  if (may_be_backup || !mirrors->empty()) files = with_promotion(std::move(files), uncached);
+  if (may_be_backup || !mirrors.empty()) files = with_promotion(std::move(files), uncached);
   cache()->add(mount);
-  Result<void> added = mounts_.add(mount, with_mirrors(std::move(files), *mirrors), *mirrors);
+  Result<void> added = mounts_.add(mount, with_mirrors(std::move(files), mirrors), mirrors);
   if (!added) cache()->remove(*mount.cache);
-  if (added) std::ranges::for_each(*mirrors, &Mirror::start);
+  if (added) std::ranges::for_each(mirrors, &Mirror::start);
   return added;
 }
 
 // --- While running ---
 
 Result<void> Instance::mount(const MountConfig& config) {
-  const auto path = Path::parse(config.path);
-  if (!path) return std::unexpected(path.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto path, Path::parse(config.path));
   // The reservation keeps a concurrent call from mounting overlapping storage while this backend is being opened.
   const std::string location = storage_location(config);
-  if (auto reserved = mounts_.reserve(*path, location); !reserved) return reserved;
+  RAGFS_RETURN_IF_ERROR(mounts_.reserve(path, location));
   RAGFS_PAUSE_POINT("mount.reserved");
   Result<OpenedMount> opened = open_mount(config);
   if (opened) opened->is_added_after_start = true;
-  Result<void> mounted = opened ? attach(*opened, path->text()) : mount_error(path->text(), opened.error());
+  Result<void> mounted = opened ? attach(*opened, path.text()) : mount_error(path.text(), opened.error());
   mounts_.unreserve(location);
   return mounted;
 }
 
 Result<void> Instance::unmount(PathView path) {
-  const Result<std::shared_ptr<CachedMount>> removed = mounts_.remove(path);
-  if (!removed) return std::unexpected(removed.error());
-  if (*removed != nullptr) cache()->remove(**removed);
+  RAGFS_ASSIGN_OR_RETURN(const std::shared_ptr<CachedMount> removed, mounts_.remove(path));
+  if (removed != nullptr) cache()->remove(*removed);
   return {};
 }
 

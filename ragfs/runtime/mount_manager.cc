@@ -7,6 +7,7 @@
 
 #include "ragfs/backends/local/local_root.h"
 #include "ragfs/base/fork_guard.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/config/storage_location.h"
 #include "ragfs/fs/backend_file_system.h"
 #include "ragfs/fs/stats_file_system.h"
@@ -72,7 +73,7 @@ Result<void> MountManager::add(const OpenedMount& mount, std::shared_ptr<FileSys
   // The mount enters table_ last, so that every call finds its lock files and remove() finds its record.
   const bool is_shared = !mount.backend->traits().control && !mount.backend->traits().process_local;
   if (is_shared) {
-    if (auto added = shared_backends_->mount(path, lock_storage_of(mount.backend)); !added) return added;
+    RAGFS_RETURN_IF_ERROR(shared_backends_->mount(path, lock_storage_of(mount.backend)));
   }
   {
     const ForkSafeLock lock(mutex_);
@@ -96,10 +97,9 @@ MountManager::Record MountManager::extract(const FileSystem* top_layer) {
 }
 
 Result<std::shared_ptr<CachedMount>> MountManager::remove(PathView path) {
-  const auto removed = table_->unmount(path);
-  if (!removed) return std::unexpected(removed.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto removed, table_->unmount(path));
   (void)shared_backends_->unmount(path);
-  const Record record = extract(removed->get());
+  const Record record = extract(removed.get());
   Mirror::stop(record.mirrors);
   return record.cache;
 }

@@ -10,6 +10,7 @@
 #include <future>
 #include <thread>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/runtime/setup/private_files.h"
 #include "ragfs/server/http/connection.h"
 
@@ -102,35 +103,31 @@ struct HttpServer::Impl {
 
 Result<void> HttpServer::Impl::listen(bool accepts) {
   const ServerConfig& config = services.config;
-  if (auto apart = check_secrets(services.instance, config); !apart) return apart;
-  auto tokens = TokenSet::load(config);
-  if (!tokens) return std::unexpected(tokens.error());
-  auto tls_context = make_tls(config);
-  if (!tls_context) return std::unexpected(tls_context.error());
-  tls = std::move(*tls_context);
-  auto opened = AccessLog::open(config.access_log, services.instance.config().log.format);
-  if (!opened) return std::unexpected(opened.error());
-  log = std::move(*opened);
+  RAGFS_RETURN_IF_ERROR(check_secrets(services.instance, config));
+  RAGFS_ASSIGN_OR_RETURN(auto tokens, TokenSet::load(config));
+  RAGFS_ASSIGN_OR_RETURN(auto tls_context, make_tls(config));
+  tls = std::move(tls_context);
+  RAGFS_ASSIGN_OR_RETURN(auto opened, AccessLog::open(config.access_log, services.instance.config().log.format));
+  log = std::move(opened);
   const int64_t cpus = std::max<int64_t>(1, std::thread::hardware_concurrency());
   const int64_t count = config.io_threads > 0 ? config.io_threads : std::min(cpus, kMaxLoops);
   for (int64_t i = 0; i < count; ++i) loops.push_back(std::make_unique<Loop>());
   asio::io_context& io = loops.front()->io();
-  const auto resolved = resolve(io, config);
-  if (!resolved) return std::unexpected(resolved.error());
-  const bool loopback = resolved->address().is_loopback();
-  if (!loopback && !config.insecure && (tokens->empty() || tls == nullptr)) {
+  RAGFS_ASSIGN_OR_RETURN(const auto resolved, resolve(io, config));
+  const bool loopback = resolved.address().is_loopback();
+  if (!loopback && !config.insecure && (tokens.empty() || tls == nullptr)) {
     return fail(
         ErrorCode::config,
         fmt::format("server.address: {} is reachable from other machines; configure tokens (server.tokens_file) "
                     "and a certificate (server.tls_certificate_file), or pass --insecure",
                     config.address));
   }
-  dispatcher = std::make_unique<Dispatcher>(services, std::move(*tokens), loopback);
+  dispatcher = std::make_unique<Dispatcher>(services, std::move(tokens), loopback);
   acceptor = std::make_unique<tcp::acceptor>(io);
   error_code ec;
-  acceptor->open(resolved->protocol(), ec);
+  acceptor->open(resolved.protocol(), ec);
   if (!ec) acceptor->set_option(tcp::acceptor::reuse_address(true), ec);
-  if (!ec) acceptor->bind(*resolved, ec);
+  if (!ec) acceptor->bind(resolved, ec);
   if (!ec && accepts) acceptor->listen(kBacklog, ec);
   if (!ec) endpoint = acceptor->local_endpoint(ec);
   if (ec) {
@@ -226,7 +223,7 @@ HttpServer::HttpServer(std::unique_ptr<Impl> impl) : impl_(std::move(impl)) {}
 Result<std::unique_ptr<HttpServer>> HttpServer::start(Instance& instance, const ServerConfig& config,
                                                       std::string version) {
   auto impl = std::make_unique<Impl>(instance, config, std::move(version));
-  if (auto listening = impl->listen(); !listening) return std::unexpected(listening.error());
+  RAGFS_RETURN_IF_ERROR(impl->listen());
   (void)instance.health().check_now(Deadline::never());  // so that the first /ready is true
   instance.health().start(HealthMonitor::Polling::periodic);
   Impl& server = *impl;
@@ -248,8 +245,8 @@ Result<void> HttpServer::check(Instance& instance, const ServerConfig& config) {
 }
 
 Result<void> HttpServer::check_credentials(const ServerConfig& config) {
-  if (const auto tokens = TokenSet::load(config); !tokens) return std::unexpected(tokens.error());
-  if (const auto tls = make_tls(config); !tls) return std::unexpected(tls.error());
+  RAGFS_RETURN_IF_ERROR(TokenSet::load(config));
+  RAGFS_RETURN_IF_ERROR(make_tls(config));
   return {};
 }
 
@@ -280,23 +277,21 @@ void HttpServer::Impl::revoke(const std::vector<size_t>& callers) {
 Result<void> HttpServer::reload(const ServerConfig& config, std::string_view log_format) {
   Impl& server = *impl_;
   const ServerConfig& first = server.services.config;
-  if (auto apart = check_secrets(server.services.instance, config); !apart) return apart;
+  RAGFS_RETURN_IF_ERROR(check_secrets(server.services.instance, config));
   const bool keeps_tokens = is_drained_pipe(config.tokens_file, first.tokens_file);
-  Result<TokenSet> tokens = keeps_tokens ? Result<TokenSet>() : TokenSet::load(config);
-  if (!tokens) return std::unexpected(tokens.error());
+  RAGFS_ASSIGN_OR_RETURN(TokenSet tokens, keeps_tokens ? Result<TokenSet>() : TokenSet::load(config));
   Result<std::shared_ptr<asio::ssl::context>> tls;
   if (!is_drained_pipe(config.tls_certificate_file, first.tls_certificate_file) &&
       !is_drained_pipe(config.tls_key_file, first.tls_key_file)) {
     tls = make_tls(config);
   }
-  if (!tls) return std::unexpected(tls.error());
-  const auto log = AccessLog::open(config.access_log, log_format);
-  if (!log) return std::unexpected(log.error());
+  RAGFS_RETURN_IF_ERROR(tls);
+  RAGFS_ASSIGN_OR_RETURN(const auto log, AccessLog::open(config.access_log, log_format));
   // Nothing below can fail.
-  server.log->adopt(**log);
+  server.log->adopt(*log);
   server.services.live.set(config);
   if (*tls != nullptr) server.loops.front()->post([&server, context = *tls] { server.tls = context; });
-  server.revoke(keeps_tokens ? std::vector<size_t>() : server.dispatcher->replace_tokens(*std::move(tokens)));
+  server.revoke(keeps_tokens ? std::vector<size_t>() : server.dispatcher->replace_tokens(std::move(tokens)));
   return {};
 }
 

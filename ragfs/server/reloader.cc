@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "ragfs/base/log.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/encryption/key_ring.h"
 #include "ragfs/runtime/setup/factories.h"
 
@@ -39,16 +40,15 @@ void Reloader::reload(const Result<Config>& loaded) {
 }
 
 Result<void> Reloader::apply(const Config& next) {
-  if (auto valid = next.validate(); !valid) return valid;
-  if (auto valid = secret_files_.check(); !valid) return valid;
+  RAGFS_RETURN_IF_ERROR(next.validate());
+  RAGFS_RETURN_IF_ERROR(secret_files_.check());
   // The ring also follows its file without a reload, so this need not be undone if a later step fails.
   if (const KeyRing* keys = instance_.keys()) {
-    if (auto reloaded = keys->reload(); !reloaded) return reloaded;
+    RAGFS_RETURN_IF_ERROR(keys->reload());
   }
-  const auto log = open_log(next);
-  if (!log) return std::unexpected(log.error());
-  if (auto reloaded = server_.reload(next.server, next.log.format); !reloaded) return reloaded;
-  instance_.log()->adopt(**log);
+  RAGFS_ASSIGN_OR_RETURN(const auto log, open_log(next));
+  RAGFS_RETURN_IF_ERROR(server_.reload(next.server, next.log.format));
+  instance_.log()->adopt(*log);
   return {};
 }
 

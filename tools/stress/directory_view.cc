@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fs/tracked_call.h"
 
 namespace ragfs::stress {
@@ -20,18 +21,15 @@ Result<std::unique_ptr<DirectoryView>> DirectoryView::open(std::shared_ptr<FileS
 
 template <typename Call>
 auto DirectoryView::translate(PathView path, const Call& call) const -> decltype(call(path)) {
-  const Result<Path> full_path = Path::concat(directory_, path);
-  if (!full_path) return std::unexpected(full_path.error());
-  return call(full_path->view());
+  RAGFS_ASSIGN_OR_RETURN(const Path full_path, Path::concat(directory_, path));
+  return call(full_path.view());
 }
 
 template <typename Call>
 auto DirectoryView::translate(PathView from, PathView to, const Call& call) const -> decltype(call(from, to)) {
-  const Result<Path> source = Path::concat(directory_, from);
-  if (!source) return std::unexpected(source.error());
-  const Result<Path> target = Path::concat(directory_, to);
-  if (!target) return std::unexpected(target.error());
-  return call(source->view(), target->view());
+  RAGFS_ASSIGN_OR_RETURN(const Path source, Path::concat(directory_, from));
+  RAGFS_ASSIGN_OR_RETURN(const Path target, Path::concat(directory_, to));
+  return call(source.view(), target.view());
 }
 
 FlaggedResult<void> DirectoryView::create(const Context& ctx, PathView path) {
@@ -44,20 +42,17 @@ FlaggedResult<void> DirectoryView::mkdir(const Context& ctx, PathView path, uint
 
 FlaggedResult<void> DirectoryView::remove(const Context& ctx, PathView path, const VersionCondition& condition) {
   if (!path.is_root()) return translate(path, [&](PathView p) { return inner_->remove(ctx, p, condition); });
-  const Result<std::vector<FileInfo>> entries = read_dir(ctx, path);
-  if (!entries) return std::unexpected(entries.error());
-  return fail(entries->empty() ? ErrorCode::invalid_operation : ErrorCode::directory_not_empty, "/");
+  RAGFS_ASSIGN_OR_RETURN(const std::vector<FileInfo> entries, read_dir(ctx, path));
+  return fail(entries.empty() ? ErrorCode::invalid_operation : ErrorCode::directory_not_empty, "/");
 }
 
 FlaggedResult<void> DirectoryView::remove_all(const Context& ctx, PathView path, const VersionCondition& condition) {
   if (!path.is_root()) return translate(path, [&](PathView p) { return inner_->remove_all(ctx, p, condition); });
-  const Result<std::vector<FileInfo>> entries = read_dir(ctx, path);
-  if (!entries) return std::unexpected(entries.error());
+  RAGFS_ASSIGN_OR_RETURN(const std::vector<FileInfo> entries, read_dir(ctx, path));
   return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
-    for (const FileInfo& entry : *entries) {
-      const Result<Path> child = Path::join(directory_, entry.name);
-      if (!child) return std::unexpected(child.error());
-      const Result<void> removed = call.merge(inner_->remove_all(ctx, *child));
+    for (const FileInfo& entry : entries) {
+      RAGFS_ASSIGN_OR_RETURN(const Path child, Path::join(directory_, entry.name));
+      const Result<void> removed = call.merge(inner_->remove_all(ctx, child));
       if (!removed && removed.error().code != ErrorCode::not_found) return removed;
     }
     return {};

@@ -8,6 +8,7 @@
 #include <string>
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fs/key_lister.h"
 
 namespace ragfs {
@@ -21,17 +22,16 @@ class EmulatedKeyLister : public KeyLister {
   Result<std::string> key_of(PathView path) const override { return std::string(path.text().substr(1)); }
   Result<KeyPage> list_keys(const Context& ctx, const std::string& after) override {
     KeyPage page;
-    if (auto listed = add_keys(ctx, Path(), "", after, page); !listed) return std::unexpected(listed.error());
+    RAGFS_RETURN_IF_ERROR(add_keys(ctx, Path(), "", after, page));
     return page;
   }
 
  private:
   Result<void> add_keys(const Context& ctx, const Path& dir, const std::string& prefix, const std::string& after,
                         KeyPage& page) {
-    const Result<std::vector<FileInfo>> entries = files_->read_dir(ctx, dir);
-    if (!entries) return std::unexpected(entries.error());
+    RAGFS_ASSIGN_OR_RETURN(const std::vector<FileInfo> entries, files_->read_dir(ctx, dir));
     std::map<std::string, FileInfo> by_key;
-    for (const FileInfo& entry : *entries) by_key.emplace(prefix + entry.name + (entry.is_dir() ? "/" : ""), entry);
+    for (const FileInfo& entry : entries) by_key.emplace(prefix + entry.name + (entry.is_dir() ? "/" : ""), entry);
     for (const auto& [key, entry] : by_key) {
       if (key <= after && !(entry.is_dir() && after.starts_with(key))) continue;
       if (page.keys.size() == page_keys_) {
@@ -41,7 +41,7 @@ class EmulatedKeyLister : public KeyLister {
       const Path inner = entry.is_dir() ? Path::join(dir, entry.name).value() : dir;
       if (key > after) page.keys.push_back({key, inner, entry});
       if (!entry.is_dir()) continue;
-      if (auto listed = add_keys(ctx, inner, key, after, page); !listed) return listed;
+      RAGFS_RETURN_IF_ERROR(add_keys(ctx, inner, key, after, page));
     }
     return {};
   }

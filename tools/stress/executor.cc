@@ -5,6 +5,7 @@
 #include <map>
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/cache/cached_file_system.h"
 
 namespace ragfs::stress {
@@ -294,7 +295,7 @@ Result<void> Executor::mutate_file(Call& call) {
       std::vector<WriteItem> items = {{path, bytes}};
       if (path != other) items.push_back({other, other_bytes});
       for (const Result<WriteResult>& written : fs.write_many(ctx, items)) {
-        if (!written) return std::unexpected(written.error());
+        RAGFS_RETURN_IF_ERROR(written);
       }
       return {};
     }

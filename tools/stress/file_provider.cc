@@ -2,23 +2,24 @@
 
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
+
 namespace ragfs::stress {
 
 GetResult FileProvider::get(const CacheKey& key, Deadline deadline) {
-  if (auto healthy = health(deadline); !healthy) return std::unexpected(std::move(healthy.error()));
-  const Result<std::optional<std::string>> found = files_.read(key.text());
-  if (!found) return std::unexpected(found.error());
-  return found->has_value() ? std::optional(Bytes::copy(**found)) : std::nullopt;
+  RAGFS_RETURN_IF_ERROR(health(deadline));
+  RAGFS_ASSIGN_OR_RETURN(const std::optional<std::string> found, files_.read(key.text()));
+  return found.has_value() ? std::optional(Bytes::copy(*found)) : std::nullopt;
 }
 
 Result<void> FileProvider::put(const CacheKey& key, const ValueParts& value, const PutOptions& /*options*/,
                                Deadline deadline) {
-  if (auto healthy = health(deadline); !healthy) return healthy;
+  RAGFS_RETURN_IF_ERROR(health(deadline));
   return files_.write(key.text(), {value.header, value.payload});
 }
 
 Result<void> FileProvider::erase(const CacheKey& key, Deadline deadline) {
-  if (auto healthy = health(deadline); !healthy) return healthy;
+  RAGFS_RETURN_IF_ERROR(health(deadline));
   (void)files_.remove(key.text());
   return {};
 }

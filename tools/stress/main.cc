@@ -15,6 +15,7 @@
 #include <utility>
 
 #include "ragfs/base/random.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/cli/output/console.h"
 #include "ragfs/cli/output/progress.h"
 #include "ragfs/config/loader.h"
@@ -136,16 +137,13 @@ Result<void> parse_options(int argc, char** argv, Options& options) {
 Result<StressSetting> setting_for_named_provider(const Options& options, const std::string& name, uint64_t seed) {
   CacheConfig cache;
   if (!options.config_file.empty()) {
-    Result<Config> config = load_config(options.config_file);
-    if (!config) return std::unexpected(std::move(config.error()));
-    cache = config->cache;
+    RAGFS_ASSIGN_OR_RETURN(Config config, load_config(options.config_file));
+    cache = config.cache;
   }
   if (name != "configured") cache.provider = name;
-  Result<std::shared_ptr<CacheProvider>> provider = open_provider(cache);
-  if (!provider) return std::unexpected(std::move(provider.error()));
-  if (auto healthy = (*provider)->health(Deadline::in_ms(kHealthTimeoutMs)); !healthy)
-    return std::unexpected(healthy.error());
-  StressSetting setting = setting_for_provider(*std::move(provider));
+  RAGFS_ASSIGN_OR_RETURN(std::shared_ptr<CacheProvider> provider, open_provider(cache));
+  RAGFS_RETURN_IF_ERROR(provider->health(Deadline::in_ms(kHealthTimeoutMs)));
+  StressSetting setting = setting_for_provider(std::move(provider));
   setting.domain.name_space = fmt::format("stress-{:016x}", seed);
   setting.domain.guard.operation_timeout_ms = cache.effective_operation_timeout_ms();
   setting.domain.default_ttl_ms = kEntryTtlMs;
@@ -161,9 +159,8 @@ Result<std::vector<SettingFactory>> chosen_settings(const Options& options, uint
     chosen.emplace_back([setting = std::move(setting)] { return setting; });
   };
   for (const std::string& name : options.settings) {
-    Result<StressSetting> found = find_setting(name);
-    if (!found) return std::unexpected(std::move(found.error()));
-    add(*std::move(found));
+    RAGFS_ASSIGN_OR_RETURN(StressSetting found, find_setting(name));
+    add(std::move(found));
   }
   const std::vector<std::string> known = known_providers();
   for (const std::string& name : options.providers) {
@@ -198,10 +195,9 @@ struct TemporaryBackend {
 
 Result<std::shared_ptr<TemporaryBackend>> open_temporary_backend(const Options& options, const std::string& path,
                                                                  uint64_t seed) {
-  Result<Config> config = load_config(options.config_file);
-  if (!config) return std::unexpected(std::move(config.error()));
-  const auto found = std::ranges::find(config->mounts, path, &MountConfig::path);
-  if (found == config->mounts.end()) {
+  RAGFS_ASSIGN_OR_RETURN(Config config, load_config(options.config_file));
+  const auto found = std::ranges::find(config.mounts, path, &MountConfig::path);
+  if (found == config.mounts.end()) {
     return fail(ErrorCode::invalid_argument,
                 fmt::format("--mount '{}' is not a mount in the configuration file", path));
   }
@@ -218,20 +214,18 @@ Result<std::shared_ptr<TemporaryBackend>> open_temporary_backend(const Options& 
     }
     temporary->local_dir = mount.local_dir;
   }
-  auto opened = open_backend(mount, config->cache);
-  if (!opened) return std::unexpected(std::move(opened.error()));
-  const FileSystemTraits& traits = (*opened)->traits();
+  RAGFS_ASSIGN_OR_RETURN(auto opened, open_backend(mount, config.cache));
+  const FileSystemTraits& traits = opened->traits();
   if (traits.control || traits.identity.empty()) {
     return fail(ErrorCode::not_supported,
                 fmt::format("--mount: {} is of type {}, which is never cached", path, mount.type));
   }
-  temporary->backend = std::make_shared<BackendFileSystem>(*std::move(opened));
+  temporary->backend = std::make_shared<BackendFileSystem>(std::move(opened));
   // Only a persistent database still needs a subdirectory. Any other backend is already empty and private.
   if (mount.type != "sqlfs" || traits.process_local) return temporary;
   temporary->parent = std::exchange(temporary->backend, nullptr);
-  auto directory = DirectoryView::open(temporary->parent, *Path::parse(temporary->name));
-  if (!directory) return std::unexpected(std::move(directory.error()));
-  temporary->backend = *std::move(directory);
+  RAGFS_ASSIGN_OR_RETURN(auto directory, DirectoryView::open(temporary->parent, *Path::parse(temporary->name)));
+  temporary->backend = std::move(directory);
   return temporary;
 }
 
@@ -258,9 +252,7 @@ Json report_json(const StressReport& report, const std::string& script) {
 
 StressSetting with_temporary_backend(StressSetting setting, const std::shared_ptr<TemporaryBackend>& temporary) {
   return with_backend(std::move(setting), [temporary]() -> Result<std::shared_ptr<FileSystem>> {
-    if (auto emptied = temporary->backend->remove_all(Context(), PathView()); !emptied) {
-      return std::unexpected(emptied.error());
-    }
+    RAGFS_RETURN_IF_ERROR(temporary->backend->remove_all(Context(), PathView()));
     return temporary->backend;
   });
 }
@@ -269,10 +261,8 @@ StressSetting with_temporary_backend(StressSetting setting, const std::shared_pt
 Result<StressReport> run_one(Console& console, const SettingFactory& make,
                              const std::shared_ptr<TemporaryBackend>& temporary, const Options& options,
                              uint64_t seed) {
-  Result<StressSetting> created = make();
-  if (!created) return std::unexpected(std::move(created.error()));
-  const StressSetting setting =
-      temporary ? with_temporary_backend(*std::move(created), temporary) : *std::move(created);
+  RAGFS_ASSIGN_OR_RETURN(StressSetting created, make());
+  const StressSetting setting = temporary ? with_temporary_backend(std::move(created), temporary) : std::move(created);
   StressConfig config;
   config.seed = seed;
   config.threads = options.threads;

@@ -5,6 +5,7 @@
 
 #include "ragfs/backends/local/local_backend.h"
 #include "ragfs/backends/sql/sql_backend.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
 #include "tests/support/as_file_system.h"
 #include "tools/stress/file_provider.h"
@@ -16,9 +17,8 @@ Result<std::shared_ptr<FileSystem>> open_persistent_database(const std::string& 
   SqlConfig config;
   config.durability = Durability::none;
   config.db_path = dir + "/tree.db";
-  auto opened = as_file_system(SqlBackend::open(config, backdated_clock()));
-  if (!opened) return std::unexpected(std::move(opened.error()));
-  return std::shared_ptr<FileSystem>(*std::move(opened));
+  RAGFS_ASSIGN_OR_RETURN(auto opened, as_file_system(SqlBackend::open(config, backdated_clock())));
+  return std::shared_ptr<FileSystem>(std::move(opened));
 }
 
 // The memory tier is small, so that a killed process also leaves entries on disk.
@@ -33,9 +33,8 @@ Result<std::shared_ptr<CacheProvider>> open_disk(const std::string& dir) {
       .disks = {{.directory = disk, .capacity_bytes = 8 << 20, .bucket_bytes = 256 << 10, .min_free_bytes = 0}},
       .promote_hits = 1,
       .flush_ms = 3};
-  Result<std::unique_ptr<EmbeddedProvider>> created = EmbeddedProvider::create(config);
-  if (!created) return std::unexpected(std::move(created.error()));
-  return std::shared_ptr<CacheProvider>(*std::move(created));
+  RAGFS_ASSIGN_OR_RETURN(std::unique_ptr<EmbeddedProvider> created, EmbeddedProvider::create(config));
+  return std::shared_ptr<CacheProvider>(std::move(created));
 }
 
 }  // namespace
@@ -46,9 +45,8 @@ Result<std::shared_ptr<FileSystem>> open_persistent_files(const std::string& dir
   config.root_dir = dir + "/files";
   std::error_code ignored;  // open() reports a missing directory
   std::filesystem::create_directories(config.root_dir, ignored);
-  auto opened = as_file_system(LocalBackend::open(config));
-  if (!opened) return std::unexpected(std::move(opened.error()));
-  return std::shared_ptr<FileSystem>(*std::move(opened));
+  RAGFS_ASSIGN_OR_RETURN(auto opened, as_file_system(LocalBackend::open(config)));
+  return std::shared_ptr<FileSystem>(std::move(opened));
 }
 
 std::vector<StressSetting> restart_settings(const StressSetting& faulty) {

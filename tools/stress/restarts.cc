@@ -14,6 +14,7 @@
 #include <utility>
 
 #include "ragfs/base/file_io.h"
+#include "ragfs/base/result_macros.h"
 #include "tools/stress/scratch.h"
 #include "tools/stress/writer_process.h"
 
@@ -154,14 +155,14 @@ class RestartDriver {
         const uint64_t limit = std::min(config_.operations / kMinProcesses + 1, config_.operations - completed());
         plan.operations = std::min(plan.operations, limit);
       }
-      if (auto result = run_process(plan); !result) return std::unexpected(std::move(result.error()));
+      RAGFS_RETURN_IF_ERROR(run_process(plan));
     }
     if (report_.passed()) {
       ProcessPlan last;
       last.number = report_.restarts.started;
       last.seed = random_.next();
       last.verify_only = true;
-      if (auto result = run_process(last); !result) return std::unexpected(std::move(result.error()));
+      RAGFS_RETURN_IF_ERROR(run_process(last));
     }
     report_.operations = completed();
     report_.mutations = counts_.all.mutations.load();
@@ -255,9 +256,8 @@ Result<StressReport> run_with_restarts(const StressSetting& setting, const Stres
   }
   const SharedCounts counts;
   if (counts.get() == nullptr) return fail(ErrorCode::io, "cannot allocate shared memory for the writer processes");
-  const auto scratch = ScratchDirectory::make();
-  if (!scratch) return std::unexpected(scratch.error());
-  return RestartDriver(setting, config, (*scratch)->path(), *counts.get()).run();
+  RAGFS_ASSIGN_OR_RETURN(const auto scratch, ScratchDirectory::make());
+  return RestartDriver(setting, config, scratch->path(), *counts.get()).run();
 }
 
 }  // namespace ragfs::stress

@@ -11,6 +11,7 @@
 #include <utility>
 
 #include "ragfs/base/pause_point.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/sync.h"
 #include "tools/stress/executor.h"
 #include "tools/stress/jitter.h"
@@ -211,11 +212,10 @@ void StressReport::read_counters(Stack& stack) {
 }
 
 Result<StressReport> run_stress(const StressSetting& setting, const StressConfig& config) {
-  if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
+  RAGFS_RETURN_IF_ERROR(config.validate());
   if (setting.persistent) return run_with_restarts(setting, config);
-  Result<std::unique_ptr<Stack>> stack = Stack::build(setting, config.seed);
-  if (!stack) return std::unexpected(std::move(stack.error()));
-  return run_on_stack(**stack, setting, config);
+  RAGFS_ASSIGN_OR_RETURN(std::unique_ptr<Stack> stack, Stack::build(setting, config.seed));
+  return run_on_stack(*stack, setting, config);
 }
 
 StressReport run_on_stack(Stack& stack, const StressSetting& setting, const StressConfig& config) {

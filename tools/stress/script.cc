@@ -8,6 +8,8 @@
 #include <sstream>
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
+
 namespace ragfs::stress {
 namespace {
 
@@ -252,7 +254,7 @@ Result<Script> Script::parse(std::string_view text) {
     }
   }
   Script script = parser.script();
-  if (auto valid = script.validate(); !valid) return std::unexpected(std::move(valid.error()));
+  RAGFS_RETURN_IF_ERROR(script.validate());
   return script;
 }
 

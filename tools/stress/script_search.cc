@@ -4,6 +4,7 @@
 #include <array>
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
 #include "tools/stress/interleaving_coverage.h"
 #include "tools/stress/random.h"
 
@@ -321,15 +322,14 @@ Result<SearchReport> search_scripts(const SearchConfig& config) {
     for (uint64_t variation = 0; variation < kVariations; ++variation, ++report.scripts_run) {
       Script script = unperturbed;
       if (variation > 0) generator.add_injections(script, trace);
-      Result<SimulationReport> simulated = simulate(script);
-      if (!simulated) return std::unexpected(std::move(simulated.error()));
-      if (simulated->violation) {
+      RAGFS_ASSIGN_OR_RETURN(SimulationReport simulated, simulate(script));
+      if (simulated.violation) {
         report.steps_before_shrinking = script.steps();
-        report.found = Shrinker({std::move(script), *std::move(simulated->violation)}).run();
+        report.found = Shrinker({std::move(script), *std::move(simulated.violation)}).run();
         return report;
       }
-      if (coverage.add(script, *simulated)) generator.keep(script);
-      if (variation == 0) trace = std::move(simulated->trace);
+      if (coverage.add(script, simulated)) generator.keep(script);
+      if (variation == 0) trace = std::move(simulated.trace);
     }
   }
   return report;

@@ -9,6 +9,7 @@
 
 #include "ragfs/backends/mem/mem_backend.h"
 #include "ragfs/backends/sql/sql_backend.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
 #include "tests/support/as_file_system.h"
 #include "tests/support/scripted/scripted_provider.h"
@@ -38,22 +39,20 @@ const Clock& backdated_clock() {
 namespace {
 
 Result<std::shared_ptr<FileSystem>> open_memory() {
-  auto opened = as_file_system(MemBackend::open({}, backdated_clock()));
-  if (!opened) return std::unexpected(std::move(opened.error()));
-  return std::shared_ptr<FileSystem>(*std::move(opened));
+  RAGFS_ASSIGN_OR_RETURN(auto opened, as_file_system(MemBackend::open({}, backdated_clock())));
+  return std::shared_ptr<FileSystem>(std::move(opened));
 }
 
 // Opens SQLite in a temporary directory that is removed with the file system.
 Result<std::shared_ptr<FileSystem>> open_database() {
-  const auto scratch = ScratchDirectory::make();
-  if (!scratch) return std::unexpected(scratch.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto scratch, ScratchDirectory::make());
   SqlConfig config;
   config.durability = Durability::none;
-  config.db_path = (*scratch)->path() + "/tree.db";
+  config.db_path = scratch->path() + "/tree.db";
   auto opened = as_file_system(SqlBackend::open(config, backdated_clock()));
-  if (!opened) return std::unexpected(std::move(opened.error()));
+  RAGFS_RETURN_IF_ERROR(opened);
   return std::shared_ptr<FileSystem>(
-      opened->release(), [directory = *scratch](FileSystem* opened) { std::unique_ptr<FileSystem>(opened).reset(); });
+      opened->release(), [directory = scratch](FileSystem* opened) { std::unique_ptr<FileSystem>(opened).reset(); });
 }
 
 Result<std::shared_ptr<CacheProvider>> scripted() { return std::make_shared<ScriptedProvider>(); }
@@ -63,27 +62,24 @@ Result<std::shared_ptr<CacheProvider>> small_embedded() {
   EmbeddedConfig config;
   config.dram_bytes = uint64_t{1} << 20;
   config.max_objects = 500;
-  Result<std::unique_ptr<EmbeddedProvider>> created = EmbeddedProvider::create(config);
-  if (!created) return std::unexpected(std::move(created.error()));
-  return std::shared_ptr<CacheProvider>(*std::move(created));
+  RAGFS_ASSIGN_OR_RETURN(std::unique_ptr<EmbeddedProvider> created, EmbeddedProvider::create(config));
+  return std::shared_ptr<CacheProvider>(std::move(created));
 }
 
 // Adds a disk tier that admits every evicted entry, so that hits come from memory, the write queue and the disk.
 Result<std::shared_ptr<CacheProvider>> small_embedded_with_disk() {
-  const auto scratch = ScratchDirectory::make();
-  if (!scratch) return std::unexpected(scratch.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto scratch, ScratchDirectory::make());
   EmbeddedConfig config;
   config.dram_bytes = uint64_t{1} << 20;
   config.max_objects = 64;
-  config.disk = SecondTierConfig{.disks = {{.directory = (*scratch)->path(),
+  config.disk = SecondTierConfig{.disks = {{.directory = scratch->path(),
                                             .capacity_bytes = 2 << 20,
                                             .bucket_bytes = 256 << 10,
                                             .min_free_bytes = 0}},
                                  .promote_hits = 1,
                                  .flush_ms = 3};
-  Result<std::unique_ptr<EmbeddedProvider>> created = EmbeddedProvider::create(config);
-  if (!created) return std::unexpected(std::move(created.error()));
-  return std::shared_ptr<CacheProvider>(created->release(), [directory = *scratch](CacheProvider* provider) {
+  RAGFS_ASSIGN_OR_RETURN(std::unique_ptr<EmbeddedProvider> created, EmbeddedProvider::create(config));
+  return std::shared_ptr<CacheProvider>(created.release(), [directory = scratch](CacheProvider* provider) {
     std::unique_ptr<CacheProvider>(provider).reset();
   });
 }
@@ -92,9 +88,8 @@ Result<std::shared_ptr<CacheProvider>> open_near_cache(uint64_t bytes) {
   if (bytes == 0) return std::shared_ptr<CacheProvider>();
   EmbeddedConfig config;
   config.dram_bytes = bytes;
-  Result<std::unique_ptr<EmbeddedProvider>> created = EmbeddedProvider::create(config);
-  if (!created) return std::unexpected(std::move(created.error()));
-  return std::shared_ptr<CacheProvider>(*std::move(created));
+  RAGFS_ASSIGN_OR_RETURN(std::unique_ptr<EmbeddedProvider> created, EmbeddedProvider::create(config));
+  return std::shared_ptr<CacheProvider>(std::move(created));
 }
 
 // Leaves only get, put and erase, as in a plain key-value server.
@@ -313,9 +308,8 @@ StressSetting with_backend(StressSetting setting, std::function<Result<std::shar
 
 Result<void> Stack::start_nodes(const StressSetting& setting) {
   for (uint32_t i = 0; i < setting.nodes; ++i) {
-    Result<std::shared_ptr<CacheProvider>> near = open_near_cache(setting.near_bytes);
-    if (!near) return std::unexpected(std::move(near.error()));
-    domains_.push_back(std::make_shared<CoherenceDomain>(setting.domain, provider_, Clock::system(), *std::move(near)));
+    RAGFS_ASSIGN_OR_RETURN(std::shared_ptr<CacheProvider> near, open_near_cache(setting.near_bytes));
+    domains_.push_back(std::make_shared<CoherenceDomain>(setting.domain, provider_, Clock::system(), std::move(near)));
   }
   CachedMountConfig mount = setting.mount;
   if (setting.nodes > 1) {
@@ -334,37 +328,33 @@ Result<void> seed_files(const Oracle& oracle, const Layout& layout, FileSystem& 
   for (const std::vector<size_t>* files : {&layout.hot_files(), &layout.cold_files()}) {
     for (const size_t index : *files) {
       const Path& path = oracle.path(index);
-      if (auto created = backend.ensure_parent_dirs(ctx, path, kDefaultDirMode); !created) return created;
+      RAGFS_RETURN_IF_ERROR(backend.ensure_parent_dirs(ctx, path, kDefaultDirMode));
       const auto written = backend.write(ctx, path, content_of(path.text(), index), 0, WriteFlag::create);
-      if (!written) return std::unexpected(written.error());
+      RAGFS_RETURN_IF_ERROR(written);
     }
   }
   return {};
 }
 
 Result<std::unique_ptr<Stack>> Stack::build(const StressSetting& setting, uint64_t seed) {
-  if (auto valid = setting.workload.validate(); !valid) return std::unexpected(valid.error());
-  if (auto valid = setting.domain.validate(); !valid) return std::unexpected(valid.error());
-  if (auto valid = setting.mount.validate(); !valid) return std::unexpected(valid.error());
+  RAGFS_RETURN_IF_ERROR(setting.workload.validate());
+  RAGFS_RETURN_IF_ERROR(setting.domain.validate());
+  RAGFS_RETURN_IF_ERROR(setting.mount.validate());
   auto stack = std::unique_ptr<Stack>(new Stack());
   stack->layout_ = std::make_unique<Layout>(setting.workload, stack->oracle_);
-  Result<std::shared_ptr<FileSystem>> backend = setting.backend ? setting.backend() : open_memory();
-  if (!backend) return std::unexpected(std::move(backend.error()));
-  Result<std::shared_ptr<CacheProvider>> provider = setting.provider();
-  if (!provider) return std::unexpected(std::move(provider.error()));
+  RAGFS_ASSIGN_OR_RETURN(std::shared_ptr<FileSystem> backend, setting.backend ? setting.backend() : open_memory());
+  RAGFS_ASSIGN_OR_RETURN(std::shared_ptr<CacheProvider> provider, setting.provider());
 
-  if (auto seeded = seed_files(stack->oracle_, *stack->layout_, **backend); !seeded) {
-    return std::unexpected(std::move(seeded.error()));
-  }
-  ProviderCapabilities capabilities = (*provider)->capabilities();
+  RAGFS_RETURN_IF_ERROR(seed_files(stack->oracle_, *stack->layout_, *backend));
+  ProviderCapabilities capabilities = provider->capabilities();
   if (setting.limit_capabilities) setting.limit_capabilities(capabilities);
-  stack->watched_ = std::make_shared<WatchedFileSystem>(*std::move(backend), stack->oracle_, setting.backend_faults,
+  stack->watched_ = std::make_shared<WatchedFileSystem>(std::move(backend), stack->oracle_, setting.backend_faults,
                                                         mix64(seed ^ 0xb));
   stack->watched_->observe_all();
   stack->provider_ =
-      std::make_shared<FaultyProvider>(*std::move(provider), setting.provider_faults, capabilities, mix64(seed ^ 0xf));
+      std::make_shared<FaultyProvider>(std::move(provider), setting.provider_faults, capabilities, mix64(seed ^ 0xf));
   if (!setting.persistent_dir.empty()) stack->provider_->persist_delayed_writes(setting.persistent_dir + "/late");
-  if (auto started = stack->start_nodes(setting); !started) return std::unexpected(std::move(started.error()));
+  RAGFS_RETURN_IF_ERROR(stack->start_nodes(setting));
   return stack;
 }
 

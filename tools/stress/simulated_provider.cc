@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
+
 namespace ragfs::stress {
 namespace {
 
@@ -59,7 +61,7 @@ void SimulatedProvider::resurrect(uint64_t writes) {
 
 GetResult SimulatedProvider::get(const CacheKey& key, Deadline deadline) {
   const std::optional<Effect> effect = plan_(kGetPoint);
-  if (auto status = reachable(); !status) return std::unexpected(std::move(status.error()));
+  RAGFS_RETURN_IF_ERROR(reachable());
   if (effect) return std::unexpected(failure(*effect).error());
   GetResult result = entries_.get(key, deadline);
   if (!capabilities_.zero_copy && result && *result) return Bytes::copy((*result)->view());
@@ -98,7 +100,7 @@ Result<void> SimulatedProvider::erase(const CacheKey& key, Deadline /*deadline*/
 
 Result<uint64_t> SimulatedProvider::erase_if(const std::function<bool(std::string_view, std::string_view)>& predicate,
                                              Deadline deadline) {
-  if (auto status = reachable(); !status) return std::unexpected(std::move(status.error()));
+  RAGFS_RETURN_IF_ERROR(reachable());
   save_snapshot();
   return entries_.erase_if(predicate, deadline);
 }

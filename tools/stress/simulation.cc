@@ -1,5 +1,6 @@
 #include "tools/stress/simulation.h"
 
+#include "ragfs/base/result_macros.h"
 #include "tests/support/hooks/deterministic_scheduler.h"
 
 #if defined(RAGFS_TEST_HOOKS)
@@ -120,7 +121,7 @@ class Simulation {
   Simulation& operator=(const Simulation&) = delete;
 
   Result<SimulationReport> run() {
-    if (auto created = create_backend_and_provider(); !created) return std::unexpected(created.error());
+    RAGFS_RETURN_IF_ERROR(create_backend_and_provider());
     PausePoints::set_observer([this](std::string_view point) { (void)reach(point); });
     for (const ScriptRun& run : script_.runs) {
       simulate_run(run);
@@ -177,10 +178,9 @@ class Simulation {
 };
 
 Result<void> Simulation::create_backend_and_provider() {
-  auto memory = as_file_system(MemBackend::open({}, backdated_clock()));
-  if (!memory) return std::unexpected(std::move(memory.error()));
-  const std::shared_ptr<FileSystem> files = *std::move(memory);
-  if (auto seeded = seed_files(oracle_, layout_, *files); !seeded) return seeded;
+  RAGFS_ASSIGN_OR_RETURN(auto memory, as_file_system(MemBackend::open({}, backdated_clock())));
+  const std::shared_ptr<FileSystem> files = std::move(memory);
+  RAGFS_RETURN_IF_ERROR(seed_files(oracle_, layout_, *files));
   BackendFaults faults;
   faults.manual_delay = true;
   faults.recursive_listing = script_.has(Trait::scans);
@@ -430,7 +430,7 @@ void Simulation::stop_process(const ScriptRun& run) {
 }  // namespace
 
 Result<SimulationReport> simulate(const Script& script) {
-  if (auto valid = script.validate(); !valid) return std::unexpected(std::move(valid.error()));
+  RAGFS_RETURN_IF_ERROR(script.validate());
   return Simulation(script).run();
 }
 

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "ragfs/base/hash.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/sleep.h"
 #include "ragfs/clock.h"
 #include "ragfs/coordination/intent_lock.h"
@@ -117,7 +118,7 @@ R WatchedFileSystem::mutate(const Context& ctx, std::vector<Touched> touched,
   // mutex that mutation needs, and a delayed request outlives them. So the exclusive lock of a move is taken here.
   if (ctx.locks.intent != nullptr && std::ranges::any_of(touched, &Touched::subtree)) {
     const Result<bool> locked = ctx.locks.intent->make_exclusive(ctx.deadline);
-    if (!locked) return std::unexpected(locked.error());
+    RAGFS_RETURN_IF_ERROR(locked);
   }
   Context unlocked = ctx;
   unlocked.locks = {};

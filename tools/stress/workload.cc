@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <array>
 
+#include "ragfs/base/result_macros.h"
+
 namespace ragfs::stress {
 namespace {
 
@@ -126,11 +128,11 @@ bool takes_two_paths(OpKind kind) {
 }
 
 Result<void> WorkloadConfig::validate() const {
-  if (auto ok = in_range("hot_files", hot_files, 2, 1000); !ok) return ok;
-  if (auto ok = in_range("cold_files", cold_files, 2, 100'000); !ok) return ok;
-  if (auto ok = in_range("hot_per_mille", hot_per_mille, 0, 1000); !ok) return ok;
-  if (auto ok = in_range("mutations_per_mille", mutations_per_mille, 0, 1000); !ok) return ok;
-  if (auto ok = in_range("subtrees_per_mille", subtrees_per_mille, 0, 1000); !ok) return ok;
+  RAGFS_RETURN_IF_ERROR(in_range("hot_files", hot_files, 2, 1000));
+  RAGFS_RETURN_IF_ERROR(in_range("cold_files", cold_files, 2, 100'000));
+  RAGFS_RETURN_IF_ERROR(in_range("hot_per_mille", hot_per_mille, 0, 1000));
+  RAGFS_RETURN_IF_ERROR(in_range("mutations_per_mille", mutations_per_mille, 0, 1000));
+  RAGFS_RETURN_IF_ERROR(in_range("subtrees_per_mille", subtrees_per_mille, 0, 1000));
   return in_range("mounts", mounts, 1, 8);
 }
 

@@ -7,6 +7,7 @@
 
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/fork_guard.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/clock.h"
 #include "ragfs/fs/byte_range.h"
 
@@ -69,7 +70,7 @@ void KvBackend::erase(Values::const_iterator it) {
 }
 
 FlaggedResult<void> KvBackend::mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints /*hints*/) {
-  if (auto fixed = check_fixed_mode(traits_, path, mode, kDefaultDirMode); !fixed) return fixed;
+  RAGFS_RETURN_IF_ERROR(check_fixed_mode(traits_, path, mode, kDefaultDirMode));
   return drop_value(write(ctx, path, "", 0, WriteFlag::create_new));
 }
 
@@ -81,7 +82,7 @@ FlaggedResult<void> KvBackend::remove(const Context& /*ctx*/, PathView path, con
   const ForkSafeWriterLock lock(lock_);
   const auto it = find(path);
   if (!it && it.error().code == ErrorCode::is_a_directory) return fail_at(ErrorCode::directory_not_empty, path);
-  if (!it) return std::unexpected(it.error());
+  RAGFS_RETURN_IF_ERROR(it);
   erase(*it);
   return {};
 }
@@ -101,9 +102,8 @@ FlaggedResult<void> KvBackend::remove_all(const Context& /*ctx*/, PathView path,
 
 Result<FileContent> KvBackend::read(const Context& /*ctx*/, PathView path, const ReadRange& range) {
   const ForkSafeReaderLock lock(lock_);
-  const auto it = find(path);
-  if (!it) return std::unexpected(it.error());
-  return FileContent{byte_range((*it)->second.bytes, range.offset, range.size), (*it)->second.meta()};
+  RAGFS_ASSIGN_OR_RETURN(const auto it, find(path));
+  return FileContent{byte_range(it->second.bytes, range.offset, range.size), it->second.meta()};
 }
 
 Result<WriteResult> KvBackend::write(const Context& /*ctx*/, PathView path, std::string_view data, uint64_t offset,
@@ -124,9 +124,8 @@ Result<WriteResult> KvBackend::write(const Context& /*ctx*/, PathView path, std:
   } else {
     content = data;
   }
-  const auto it = put(path, Bytes::from_string(std::move(content)));
-  if (!it) return std::unexpected(it.error());
-  return WriteResult{.bytes = data.size(), .meta = (*it)->second.meta()};
+  RAGFS_ASSIGN_OR_RETURN(const auto it, put(path, Bytes::from_string(std::move(content))));
+  return WriteResult{.bytes = data.size(), .meta = it->second.meta()};
 }
 
 FlaggedResult<bool> KvBackend::compare_and_swap(const Context& /*ctx*/, PathView path, std::string_view expected,
@@ -148,7 +147,7 @@ FlaggedResult<void> KvBackend::set_attributes(const Context& ctx, PathView path,
   const ForkSafeWriterLock lock(lock_);
   const auto it = find(path);
   if (!change.size) return drop_value(put(path, it ? (*it)->second.bytes : Bytes()));  // touch
-  if (!it) return std::unexpected(it.error());
+  RAGFS_RETURN_IF_ERROR(it);
   if (*change.size > capacity_bytes_) return fail_at(ErrorCode::full, path);
   std::string content = (*it)->second.bytes.str();
   content.resize(*change.size);

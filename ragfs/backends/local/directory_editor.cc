@@ -12,6 +12,7 @@
 #include "ragfs/backends/local/local_status.h"
 #include "ragfs/backends/local/stepwise_move.h"
 #include "ragfs/base/drop_value.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fs/lock_expiry.h"
 #include "ragfs/fs/names.h"
 
@@ -48,9 +49,8 @@ std::unexpected<Error> fail_rename(int negated_errno, PathView from, PathView to
 // Returns `path` with the symlinks among its ancestors resolved. `entry` is its directory entry.
 Result<Path> resolve_ancestors(const LocalPaths& paths, const Context& ctx, PathView path, const NamedEntry& entry) {
   if (!entry.via_symlink) return Path(path);
-  const Result<Path> parent = paths.real_path(ctx, path.parent());
-  if (!parent) return parent;
-  return Path::join(*parent, entry.name);
+  RAGFS_ASSIGN_OR_RETURN(const Path parent, paths.real_path(ctx, path.parent()));
+  return Path::join(parent, entry.name);
 }
 
 // Unlinks the entries of the directory `dir_fd`, and calls `on_directory` for each subdirectory. Returns the number of
@@ -119,13 +119,12 @@ int DirectoryEditor::make_directory(const NamedEntry& entry, uint32_t mode) cons
 
 FlaggedResult<void> DirectoryEditor::mkdir(TrackedCall& call, PathView path, uint32_t mode) {
   if (path.is_root()) return fail(ErrorCode::already_exists, "/");
-  auto entry = paths_.open_parent(call, path);
-  if (!entry) return std::unexpected(std::move(entry.error()));
-  if (auto allowed = check_directory_mode(call.ctx, path, mode, /*is_root=*/false); !allowed) return allowed;
-  const int created = make_directory(*entry, mode);
+  RAGFS_ASSIGN_OR_RETURN(auto entry, paths_.open_parent(call, path));
+  RAGFS_RETURN_IF_ERROR(check_directory_mode(call.ctx, path, mode, /*is_root=*/false));
+  const int created = make_directory(entry, mode);
   if (created == -ENOENT) return std::unexpected(paths_.lookup_error(created, path));
   if (created < 0) return fail_errno(created, path);
-  return syncer_.sync_parent(path, entry->dir_fd);
+  return syncer_.sync_parent(path, entry.dir_fd);
 }
 
 Result<void> DirectoryEditor::make_parents(TrackedCall& call, PathView path, uint32_t mode,
@@ -135,7 +134,7 @@ Result<void> DirectoryEditor::make_parents(TrackedCall& call, PathView path, uin
   if (TempNames::in_path(path)) {
     return fail(ErrorCode::invalid_path, fmt::format("{}: this name is reserved for temporary files", path.text()));
   }
-  if (auto allowed = check_directory_mode(call.ctx, parent, mode, /*is_root=*/false); !allowed) return allowed;
+  RAGFS_RETURN_IF_ERROR(check_directory_mode(call.ctx, parent, mode, /*is_root=*/false));
   // Find the deepest existing ancestor and create the missing ones below it. Retry after concurrent changes.
   for (int attempt = 0; attempt < kMaxRaceAttempts; ++attempt) {
     PathView current = parent;
@@ -173,16 +172,14 @@ Result<void> DirectoryEditor::make_parents(TrackedCall& call, PathView path, uin
 }
 
 FlaggedResult<void> DirectoryEditor::remove(TrackedCall& call, PathView path) {
-  auto entry = paths_.open_parent_of_existing(call, path);
-  if (!entry) return std::unexpected(std::move(entry.error()));
-  const char* const name = entry->name.c_str();
-  auto lock = EntryLock::acquire(files_, call, path, *entry);
-  if (!lock) return std::unexpected(lock.error());
-  int result = (*lock)->exists() ? retry_interrupted([&] { return files_.unlinkat(entry->dir_fd, name, 0); }) : -ENOENT;
+  RAGFS_ASSIGN_OR_RETURN(auto entry, paths_.open_parent_of_existing(call, path));
+  const char* const name = entry.name.c_str();
+  RAGFS_ASSIGN_OR_RETURN(auto lock, EntryLock::acquire(files_, call, path, entry));
+  int result = lock->exists() ? retry_interrupted([&] { return files_.unlinkat(entry.dir_fd, name, 0); }) : -ENOENT;
   if (result == -EISDIR) {
-    const auto remove_dir = [&] { return files_.unlinkat(entry->dir_fd, name, AT_REMOVEDIR); };
+    const auto remove_dir = [&] { return files_.unlinkat(entry.dir_fd, name, AT_REMOVEDIR); };
     result = retry_interrupted(remove_dir);
-    if ((result == -ENOTEMPTY || result == -EEXIST) && temp_cleaner_.clean(entry->dir_fd, name)) {
+    if ((result == -ENOTEMPTY || result == -EEXIST) && temp_cleaner_.clean(entry.dir_fd, name)) {
       result = retry_interrupted(remove_dir);
     }
     if (result == -EEXIST) result = -ENOTEMPTY;
@@ -190,34 +187,30 @@ FlaggedResult<void> DirectoryEditor::remove(TrackedCall& call, PathView path) {
   if (result == -ENOENT) return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
   if (result == -ENOTEMPTY) return fail(ErrorCode::directory_not_empty, std::string(path.text()), ENOTEMPTY);
   if (result < 0) return fail_errno(result, path);
-  lock->reset();
-  return syncer_.sync_parent(path, entry->dir_fd);
+  lock.reset();
+  return syncer_.sync_parent(path, entry.dir_fd);
 }
 
 FlaggedResult<void> DirectoryEditor::remove_all(TrackedCall& call, PathView path) {
   // Only the parent of `path` is synced: once `path` is durably removed, everything below it is unreachable.
   if (path.is_root()) {
-    if (auto emptied = remove_children(call, path); !emptied) return emptied;
+    RAGFS_RETURN_IF_ERROR(remove_children(call, path));
     return syncer_.sync_parent(path, paths_.root_fd());
   }
-  auto entry = paths_.open_parent_of_existing(call, path);
-  if (!entry) return std::unexpected(std::move(entry.error()));
-  const char* const name = entry->name.c_str();
+  RAGFS_ASSIGN_OR_RETURN(auto entry, paths_.open_parent_of_existing(call, path));
+  const char* const name = entry.name.c_str();
   for (int attempt = 0; attempt < kMaxRaceAttempts; ++attempt) {
     // Files below a directory need no lock. If a compare-and-swap brings one back, it is removed again.
-    const auto lock = EntryLock::acquire(files_, call, path, *entry);
-    if (!lock) return std::unexpected(lock.error());
-    int result =
-        (*lock)->exists() ? retry_interrupted([&] { return files_.unlinkat(entry->dir_fd, name, 0); }) : -ENOENT;
+    RAGFS_ASSIGN_OR_RETURN(const auto lock, EntryLock::acquire(files_, call, path, entry));
+    int result = lock->exists() ? retry_interrupted([&] { return files_.unlinkat(entry.dir_fd, name, 0); }) : -ENOENT;
     if (result == -EISDIR) {
-      const Result<Path> real = resolve_ancestors(paths_, call.ctx, path, *entry);
-      if (!real) return std::unexpected(real.error());
-      if (auto emptied = remove_children(call, *real); !emptied && emptied.error().code != ErrorCode::not_found)
+      RAGFS_ASSIGN_OR_RETURN(const Path real, resolve_ancestors(paths_, call.ctx, path, entry));
+      if (auto emptied = remove_children(call, real); !emptied && emptied.error().code != ErrorCode::not_found)
         return emptied;
-      result = retry_interrupted([&] { return files_.unlinkat(entry->dir_fd, name, AT_REMOVEDIR); });
+      result = retry_interrupted([&] { return files_.unlinkat(entry.dir_fd, name, AT_REMOVEDIR); });
     }
     if (result == -ENOENT && attempt == 0) return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
-    if (result == 0 || result == -ENOENT) return syncer_.sync_parent(path, entry->dir_fd);
+    if (result == 0 || result == -ENOENT) return syncer_.sync_parent(path, entry.dir_fd);
     // Retry if an entry was added (ENOTEMPTY, EEXIST) or a file has replaced the directory (ENOTDIR).
     if (result != -ENOTEMPTY && result != -EEXIST && result != -ENOTDIR) return fail_errno(result, path);
   }
@@ -258,10 +251,9 @@ Result<void> DirectoryEditor::remove_children(TrackedCall& call, PathView path) 
 }
 
 Result<void> DirectoryEditor::unlink_files(TrackedCall& call, PathView dir_path, std::vector<Path>& subdirs) {
-  auto opened = paths_.open(call, dir_path, O_RDONLY | O_DIRECTORY);
-  if (!opened) return std::unexpected(std::move(opened.error()));
-  if (opened->via_symlink) return fail(ErrorCode::not_found, std::string(dir_path.text()), ENOENT);
-  const int dir_fd = opened->fd.get();
+  RAGFS_ASSIGN_OR_RETURN(auto opened, paths_.open(call, dir_path, O_RDONLY | O_DIRECTORY));
+  if (opened.via_symlink) return fail(ErrorCode::not_found, std::string(dir_path.text()), ENOENT);
+  const int dir_fd = opened.fd.get();
   // The directory's lock file goes last, because upstream's module sees no other sign of the lock.
   bool keeps_lock_file = true;
   // A file system may skip entries if the directory changes while it is read. Repeat until a pass removes nothing.
@@ -271,7 +263,7 @@ Result<void> DirectoryEditor::unlink_files(TrackedCall& call, PathView dir_path,
     DirReader reader(files_, dir_fd);
     while (const char* const name = reader.next()) {
       if (call.ctx.deadline.expired()) return fail_removal_deadline(dir_path);
-      if (auto held = check_lock(call.ctx); !held) return std::unexpected(std::move(held.error()));
+      RAGFS_RETURN_IF_ERROR(check_lock(call.ctx));
       if (keeps_lock_file && std::string_view(name) == kDirectoryLock) {
         has_lock_file = true;
         continue;
@@ -305,9 +297,8 @@ FlaggedResult<void> DirectoryEditor::rename(TrackedCall& call, PathView from, Pa
   struct stat source = {};
   NamedEntry old_entry;
   if (!from.is_root()) {
-    auto entry = paths_.find_entry(call, from, source);
-    if (!entry) return std::unexpected(std::move(entry.error()));
-    old_entry = std::move(*entry);
+    RAGFS_ASSIGN_OR_RETURN(auto entry, paths_.find_entry(call, from, source));
+    old_entry = std::move(entry);
   }
   if (allowed == RenameSource::file && (from.is_root() || S_ISDIR(source.st_mode))) {
     return fail(ErrorCode::invalid_operation, fmt::format("{} is a directory; replace moves files", from.text()));
@@ -319,9 +310,8 @@ FlaggedResult<void> DirectoryEditor::rename(TrackedCall& call, PathView from, Pa
   }
   // An ancestor of the source cannot be replaced, because it still contains the source.
   if (from.is_within(to)) return fail(ErrorCode::directory_not_empty, std::string(to.text()), ENOTEMPTY);
-  auto new_entry = paths_.open_parent(call, to);
-  if (!new_entry) return std::unexpected(std::move(new_entry.error()));
-  return rename_entry(call, from, old_entry, source, to, *new_entry);
+  RAGFS_ASSIGN_OR_RETURN(auto new_entry, paths_.open_parent(call, to));
+  return rename_entry(call, from, old_entry, source, to, new_entry);
 }
 
 bool DirectoryEditor::is_unfinished_move(const Context& ctx, PathView from, PathView to) const {
@@ -342,8 +332,7 @@ Result<void> DirectoryEditor::rename_entry(const TrackedCall& call, PathView fro
                                            const struct stat& source, PathView to, const NamedEntry& new_entry) {
   const char* const old_name = old_entry.name.c_str();
   const char* const new_name = new_entry.name.c_str();
-  auto lock = EntryLock::acquire(files_, call, from, old_entry, &new_entry);
-  if (!lock) return std::unexpected(std::move(lock.error()));
+  RAGFS_ASSIGN_OR_RETURN(auto lock, EntryLock::acquire(files_, call, from, old_entry, &new_entry));
   struct stat target = {};
   if (source.st_nlink > 1 && !S_ISDIR(source.st_mode) &&
       files_.fstatat(new_entry.dir_fd, new_name, &target, AT_SYMLINK_NOFOLLOW) == 0 && target.st_ino == source.st_ino &&
@@ -359,8 +348,7 @@ Result<void> DirectoryEditor::rename_entry(const TrackedCall& call, PathView fro
   if (durability != Durability::none && S_ISREG(source.st_mode)) {
     const int found = stat_entry(files_, new_entry, target);
     if (found < 0 && found != -ENOENT) return fail_errno(found, to);
-    if (auto synced = found == 0 ? sync_before_replacing(from, old_entry, source) : Result<void>(); !synced)
-      return synced;
+    RAGFS_RETURN_IF_ERROR(found == 0 ? sync_before_replacing(from, old_entry, source) : Result<void>());
   }
   const auto move = [&] { return files_.renameat2(old_entry.dir_fd, old_name, new_entry.dir_fd, new_name, 0); };
   int result = retry_interrupted(move);
@@ -376,11 +364,11 @@ Result<void> DirectoryEditor::rename_entry(const TrackedCall& call, PathView fro
     if (resumes || result == -EXDEV) {
       StepwiseMove stepwise(files_, temp_names_, durability == Durability::none ? nullptr : &syncer_, call.ctx, from,
                             to);
-      if (auto moved = stepwise.run(old_entry, source, new_entry); !moved) return moved;
+      RAGFS_RETURN_IF_ERROR(stepwise.run(old_entry, source, new_entry));
       result = 0;
     }
   }
-  lock->reset();
+  lock.reset();
   if (result < 0) return fail_rename(result, from, to);
   if (durability != Durability::sync) return {};
   DirectorySyncs directories(syncer_);

@@ -8,6 +8,7 @@
 #include "ragfs/backends/local/temp_files.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/random.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/sleep.h"
 #include "ragfs/fs/lock_expiry.h"
 
@@ -123,7 +124,7 @@ Result<EntryLock::Held> EntryLock::acquire(PosixFiles& files, const TrackedCall&
   const Deadline deadline = Deadline::earlier(call.ctx.deadline, Deadline::in_ms(kMaxEntryWaitMs));
   // Polls, because a blocking fcntl() lock has no timeout. Nothing is held meanwhile, so renames cannot deadlock.
   for (const int64_t began_ns = Clock::system().monotonic_ns();;) {
-    if (auto held = check_lock(call.ctx); !held) return std::unexpected(std::move(held.error()));
+    RAGFS_RETURN_IF_ERROR(check_lock(call.ctx));
     const int64_t waited_s = (Clock::system().monotonic_ns() - began_ns) / kNsPerSec;
     const bool is_conditional = call.condition.is_set();
     const off_t start = kFirstEntryByte + (is_conditional ? 0 : waited_s % kEntryLockBytes);
@@ -135,7 +136,7 @@ Result<EntryLock::Held> EntryLock::acquire(PosixFiles& files, const TrackedCall&
       result = lock->other_->try_lock_entry(*other, lock.get());
     }
     if (result == 0) {
-      if (auto same = lock->check_version(call.condition, path); !same) return std::unexpected(std::move(same.error()));
+      RAGFS_RETURN_IF_ERROR(lock->check_version(call.condition, path));
       return lock;
     }
     if (result != -EAGAIN) return fail_errno(result, path);
@@ -161,7 +162,7 @@ Result<EntryLock::Held> EntryLock::try_acquire_contents(PosixFiles& files, const
         ENOLCK);
   }
   if (result < 0) return fail_errno(result, path);
-  if (auto same = lock->check_version(call.condition, path); !same) return std::unexpected(std::move(same.error()));
+  RAGFS_RETURN_IF_ERROR(lock->check_version(call.condition, path));
   return lock;
 }
 

@@ -45,7 +45,7 @@ std::unexpected<Error> fail_copy_deadline(PathView path) {
 }  // namespace
 
 Result<void> FileReplacer::check_writable(PathView path, const Target& target) const {
-  if (auto regular = check_regular_file(path, target.status); !regular) return regular;
+  RAGFS_RETURN_IF_ERROR(check_regular_file(path, target.status));
   if (::geteuid() == 0) return {};
   // A rename needs only write permission on the directory, but a read-only file must not be replaced.
   const int result = retry_interrupted(
@@ -56,7 +56,7 @@ Result<void> FileReplacer::check_writable(PathView path, const Target& target) c
 
 Result<std::unique_ptr<TempFile>> FileReplacer::make_temp(PathView path, const Target& target) const {
   if (target.exists) {
-    if (auto allowed = check_writable(path, target); !allowed) return std::unexpected(std::move(allowed.error()));
+    RAGFS_RETURN_IF_ERROR(check_writable(path, target));
     // A rename would separate the file from its hard links. A lock file must not change any other file.
     if (target.status.st_nlink > 1 && !is_lock_file_name(path.name())) return nullptr;
   }
@@ -76,23 +76,19 @@ Result<std::unique_ptr<TempFile>> FileReplacer::make_temp(PathView path, const T
 
 Result<FileReplacer::Staged> FileReplacer::stage(TrackedCall& call, PathView path, Target target,
                                                  const DataSource& data, bool compared) {
-  auto temp = make_temp(path, target);
-  if (!temp) return std::unexpected(std::move(temp.error()));
-  Staged staged{
-      .path = path, .target = std::move(target), .temp = std::move(*temp), .compared = compared, .result = {}};
+  RAGFS_ASSIGN_OR_RETURN(auto temp, make_temp(path, target));
+  Staged staged{.path = path, .target = std::move(target), .temp = std::move(temp), .compared = compared, .result = {}};
   if (staged.temp == nullptr) {
     const auto lock = compared ? nullptr : EntryLock::acquire(files_, call, path, staged.target.entry);
-    if (!lock) return std::unexpected(lock.error());
-    auto written = in_place_.rewrite(call, path, staged.target, data);
-    if (!written) return std::unexpected(std::move(written.error()));
-    staged.result = std::move(*written);
+    RAGFS_RETURN_IF_ERROR(lock);
+    RAGFS_ASSIGN_OR_RETURN(auto written, in_place_.rewrite(call, path, staged.target, data));
+    staged.result = std::move(written);
     return staged;
   }
   for (uint64_t offset = 0; offset < data.size; offset += kLocalWritePartBytes) {
     if (offset > 0 && call.ctx.should_stop()) return fail_at(ErrorCode::timeout, path);
-    const Result<Bytes> part = data.read(offset, std::min(kLocalWritePartBytes, data.size - offset));
-    if (!part) return std::unexpected(part.error());
-    const int error = write_fully(files_, staged.temp->fd(), part->view()).error;
+    RAGFS_ASSIGN_OR_RETURN(const Bytes part, data.read(offset, std::min(kLocalWritePartBytes, data.size - offset)));
+    const int error = write_fully(files_, staged.temp->fd(), part.view()).error;
     if (error != 0) return fail_errno(error, path);
   }
   staged.result.bytes = data.size;
@@ -106,14 +102,13 @@ Result<FileReplacer::Staged> FileReplacer::stage_write(TrackedCall& call, PathVi
                                                        WriteFlag flag) {
   if (flag == WriteFlag::create_new) {
     if (path.is_root()) return fail(ErrorCode::already_exists, "/");
-    auto entry = paths_.open_parent(call, path);
-    if (!entry) return std::unexpected(std::move(entry.error()));
+    RAGFS_ASSIGN_OR_RETURN(auto entry, paths_.open_parent(call, path));
     struct stat status = {};
-    int found = stat_entry(files_, *entry, status);
-    if (found == 0 && is_lock_file_name(path.name()) && !may_be_lock_file(status)) found = clear_lock_name(*entry);
+    int found = stat_entry(files_, entry, status);
+    if (found == 0 && is_lock_file_name(path.name()) && !may_be_lock_file(status)) found = clear_lock_name(entry);
     if (found == 0) return fail(ErrorCode::already_exists, std::string(path.text()), EEXIST);
     if (found != -ENOENT) return std::unexpected(paths_.lookup_error(found, path));
-    auto staged = stage(call, path, Target{.entry = std::move(*entry), .exists = false, .status = {}}, data);
+    auto staged = stage(call, path, Target{.entry = std::move(entry), .exists = false, .status = {}}, data);
     if (staged) staged->exclusive = true;
     return staged;
   }
@@ -135,47 +130,40 @@ Result<FileReplacer::Staged> FileReplacer::stage_write(TrackedCall& call, PathVi
 // `from` equals `to`, or the target was rewritten in place.
 Result<FileReplacer::Staged> FileReplacer::stage_copy(TrackedCall& call, PathView from, PathView to,
                                                       DirectorySyncs& directories) {
-  auto source = paths_.open_file(call, from, O_RDONLY);
-  if (!source) return std::unexpected(std::move(source.error()));
+  RAGFS_ASSIGN_OR_RETURN(auto source, paths_.open_file(call, from, O_RDONLY));
   Staged staged{.path = to, .target = {}, .temp = nullptr, .result = {}};
   if (from == to) {
-    staged.result = {static_cast<uint64_t>(source->status.st_size), meta_of(source->status, source->via_symlink)};
+    staged.result = {static_cast<uint64_t>(source.status.st_size), meta_of(source.status, source.via_symlink)};
     return staged;
   }
   if (call.ctx.deadline.expired()) return fail_copy_deadline(from);
-  if (auto parents = editor_.make_parents(call, to, kDefaultDirMode, directories); !parents) {
-    return std::unexpected(std::move(parents.error()));
-  }
-  auto target = paths_.find_target(call, to);
-  if (!target) return std::unexpected(std::move(target.error()));
-  staged.target = std::move(*target);
+  RAGFS_RETURN_IF_ERROR(editor_.make_parents(call, to, kDefaultDirMode, directories));
+  RAGFS_ASSIGN_OR_RETURN(auto target, paths_.find_target(call, to));
+  staged.target = std::move(target);
   for (int attempt = 0; attempt < reader_.snapshot_attempts(); ++attempt) {
     if (call.ctx.deadline.expired()) return fail_copy_deadline(from);
-    auto temp = make_temp(to, staged.target);
-    if (!temp) return std::unexpected(std::move(temp.error()));
-    if (*temp == nullptr) {
+    RAGFS_ASSIGN_OR_RETURN(auto temp, make_temp(to, staged.target));
+    if (temp == nullptr) {
       // The target must be overwritten in place instead of through a temporary file. That cannot be undone if the
       // source changes during the copy, so read the whole source first.
-      const auto content = reader_.read_snapshot(call, from, {});
-      if (!content) return std::unexpected(content.error());
-      return stage(call, to, std::move(staged.target), source_of(content->data.view()));
+      RAGFS_ASSIGN_OR_RETURN(const auto content, reader_.read_snapshot(call, from, {}));
+      return stage(call, to, std::move(staged.target), source_of(content.data.view()));
     }
     // The first attempt takes no lock, because the source rarely changes and has_changed() detects it if it does.
     // A retry holds the source's RewriteLock, so that in-place rewrites cannot make it fail again. block_rewrites()
     // also refreshes `source->status`, which provides the size to copy and the state that has_changed() compares with.
-    const auto lock = attempt == 0 ? nullptr : reader_.block_rewrites(call.ctx, from, *source);
-    if (!lock) return std::unexpected(lock.error());
-    staged.result.bytes = static_cast<uint64_t>(source->status.st_size);
-    const int copied = copy_bytes(files_, source->fd.get(), (*temp)->fd(), staged.result.bytes);
+    const auto lock = attempt == 0 ? nullptr : reader_.block_rewrites(call.ctx, from, source);
+    RAGFS_RETURN_IF_ERROR(lock);
+    staged.result.bytes = static_cast<uint64_t>(source.status.st_size);
+    const int copied = copy_bytes(files_, source.fd.get(), temp->fd(), staged.result.bytes);
     if (copied < 0 && copied != -ENODATA) return fail_errno(copied, to);
     RAGFS_PAUSE_POINT("localfs.copied");
-    const Result<bool> changed = reader_.has_changed(from, *source);
-    if (!changed) return std::unexpected(changed.error());
-    if (copied < 0 || *changed) continue;  // the source shrank (ENODATA) or changed during the copy
+    RAGFS_ASSIGN_OR_RETURN(const bool changed, reader_.has_changed(from, source));
+    if (copied < 0 || changed) continue;  // the source shrank (ENODATA) or changed during the copy
     // The mtime that the kernel sets is too coarse to give every copy a different version.
-    if (const int mtime_result = update_mtime(files_, (*temp)->fd()); mtime_result < 0)
+    if (const int mtime_result = update_mtime(files_, temp->fd()); mtime_result < 0)
       return fail_errno(mtime_result, to);
-    staged.temp = std::move(*temp);
+    staged.temp = std::move(temp);
     return staged;
   }
   return fail(ErrorCode::io,
@@ -204,14 +192,13 @@ Result<bool> FileReplacer::rename_into_place(const TrackedCall& call, Staged& st
   const char* const name = entry.name.c_str();
   TempFile& temp = *staged.temp;
   // The sync of the temporary file may have outlasted the path lock.
-  if (auto held = check_lock(call.ctx); !held) return std::unexpected(std::move(held.error()));
+  RAGFS_RETURN_IF_ERROR(check_lock(call.ctx));
   bool exists = staged.target.exists || call.condition.is_set();
   int result = staged.exclusive ? temp.rename_to(name, /*exclusive=*/true) : -EEXIST;
   for (int attempt = 0; !staged.exclusive && result == -EEXIST && attempt < kMaxPublishAttempts; ++attempt) {
     if (!staged.compared && (exists || attempt > 0)) {
-      auto locked = EntryLock::acquire(files_, call, staged.path, entry);
-      if (!locked) return std::unexpected(std::move(locked.error()));
-      lock = *std::move(locked);
+      RAGFS_ASSIGN_OR_RETURN(auto locked, EntryLock::acquire(files_, call, staged.path, entry));
+      lock = std::move(locked);
       exists = lock->exists();
     }
     // A missing file cannot be locked, so the rename must not replace one that has appeared since.
@@ -224,9 +211,7 @@ Result<bool> FileReplacer::rename_into_place(const TrackedCall& call, Staged& st
   }
   if (result < 0) return fail_errno(result, staged.path);
   if (!temp.was_renamed() && syncer_.durability_of(staged.path) != Durability::none) {  // it may have been copied
-    if (auto synced = check_synced(syncer_.sync_file(temp.fd()), staged.path); !synced) {
-      return std::unexpected(std::move(synced.error()));
-    }
+    RAGFS_RETURN_IF_ERROR(check_synced(syncer_.sync_file(temp.fd()), staged.path));
   }
   return true;
 }
@@ -247,9 +232,8 @@ Result<WriteResult> FileReplacer::publish(TrackedCall& call, Staged& staged, Dir
     }
   }
   EntryLock::Held lock;
-  const Result<bool> renamed = rename_into_place(call, staged, lock);
-  if (!renamed) return std::unexpected(renamed.error());
-  if (!*renamed) {
+  RAGFS_ASSIGN_OR_RETURN(const bool renamed, rename_into_place(call, staged, lock));
+  if (!renamed) {
     const auto read = [&](uint64_t offset, uint64_t size) { return read_at(files_, path, temp.fd(), offset, size); };
     call.flags.aliased = true;  // a bind-mounted file has another name
     return in_place_.rewrite(call, path, staged.target, {staged.result.bytes, read});
@@ -348,21 +332,18 @@ Result<std::optional<LockedFile>> FileReplacer::lock_and_compare(TrackedCall& ca
   if (!target || !target->exists) return std::nullopt;
   RAGFS_RETURN_IF_ERROR(check_regular_file(path, target->status));
   // This opens the file for writing, which also checks the permission.
-  auto lock = EntryLock::try_acquire_contents(files_, call, path, target->entry);
-  if (!lock) return std::unexpected(std::move(lock.error()));
-  if (*lock == nullptr || static_cast<uint64_t>((*lock)->status().st_size) != expected.size()) return std::nullopt;
-  auto content = read_at(files_, path, (*lock)->fd(), 0, expected.size());
-  if (!content) return std::unexpected(std::move(content.error()));
-  if (content->view() != expected) return std::nullopt;
-  target->status = (*lock)->status();
-  return LockedFile{.target = *std::move(target), .lock = *std::move(lock)};
+  RAGFS_ASSIGN_OR_RETURN(auto lock, EntryLock::try_acquire_contents(files_, call, path, target->entry));
+  if (lock == nullptr || static_cast<uint64_t>(lock->status().st_size) != expected.size()) return std::nullopt;
+  RAGFS_ASSIGN_OR_RETURN(auto content, read_at(files_, path, lock->fd(), 0, expected.size()));
+  if (content.view() != expected) return std::nullopt;
+  target->status = lock->status();
+  return LockedFile{.target = *std::move(target), .lock = std::move(lock)};
 }
 
 FlaggedResult<bool> FileReplacer::compare_and_swap(TrackedCall& call, PathView path, std::string_view expected,
                                                    std::optional<std::string_view> replacement) {
-  auto compared = lock_and_compare(call, path, expected);
-  if (!compared) return std::unexpected(std::move(compared.error()));
-  std::optional<LockedFile>& found = *compared;
+  RAGFS_ASSIGN_OR_RETURN(auto compared, lock_and_compare(call, path, expected));
+  std::optional<LockedFile>& found = compared;
   if (!found) return false;
   const NamedEntry& entry = found->target.entry;
   if (!replacement) {
@@ -370,8 +351,7 @@ FlaggedResult<bool> FileReplacer::compare_and_swap(TrackedCall& call, PathView p
     if (result == -ENOENT) return false;
     if (result < 0) return fail_errno(result, path);
     found->lock->note_unlinked();
-    if (auto synced = syncer_.sync_parent(path, entry.dir_fd); !synced)
-      return std::unexpected(std::move(synced.error()));
+    RAGFS_RETURN_IF_ERROR(syncer_.sync_parent(path, entry.dir_fd));
     return true;
   }
   const bool is_token = is_lock_file_name(path.name()) && found->target.status.st_nlink == 1;
@@ -392,7 +372,7 @@ FlaggedResult<bool> FileReplacer::compare_and_swap(TrackedCall& call, PathView p
   // An adopter's longer token fits into the file's block. A shorter one would need a truncation, which a kill can omit.
   const bool is_full = !written && written.error().code == ErrorCode::full;
   if (is_full && is_token && replacement->size() > expected.size()) return overwrite_token();
-  if (!written) return std::unexpected(std::move(written.error()));
+  RAGFS_RETURN_IF_ERROR(written);
   return true;
 }
 

@@ -10,6 +10,7 @@
 #include "ragfs/backends/local/local_status.h"
 #include "ragfs/backends/local/rewrite_lock.h"
 #include "ragfs/backends/local/temp_files.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/timespec.h"
 #include "ragfs/fs/lock_expiry.h"
 
@@ -22,9 +23,8 @@ constexpr auto kMaxOffset = static_cast<uint64_t>(std::numeric_limits<off_t>::ma
 Result<void> write_range(PosixFiles& files, PathView path, int fd, const DataSource& data, uint64_t begin,
                          uint64_t end) {
   for (uint64_t offset = begin; offset < end; offset += kLocalWritePartBytes) {
-    const Result<Bytes> part = data.read(offset, std::min(kLocalWritePartBytes, end - offset));
-    if (!part) return std::unexpected(part.error());
-    const int error = pwrite_fully(files, fd, part->view(), static_cast<off_t>(offset)).error;
+    RAGFS_ASSIGN_OR_RETURN(const Bytes part, data.read(offset, std::min(kLocalWritePartBytes, end - offset)));
+    const int error = pwrite_fully(files, fd, part.view(), static_cast<off_t>(offset)).error;
     if (error != 0) return fail_errno(error, path);
   }
   return {};
@@ -53,10 +53,9 @@ Result<LockedFile> InPlaceWriter::lock_existing(TrackedCall& call, PathView path
     if (target.error().sys_errno == EXDEV) return LockedFile();
     return std::unexpected(std::move(target.error()));
   }
-  auto lock = EntryLock::acquire(files_, call, path, target->entry);
-  if (!lock) return std::unexpected(std::move(lock.error()));
-  if (!(*lock)->exists()) return std::unexpected(paths_.lookup_error(-ENOENT, path));
-  return LockedFile{.target = *std::move(target), .lock = *std::move(lock)};
+  RAGFS_ASSIGN_OR_RETURN(auto lock, EntryLock::acquire(files_, call, path, target->entry));
+  if (!lock->exists()) return std::unexpected(paths_.lookup_error(-ENOENT, path));
+  return LockedFile{.target = *std::move(target), .lock = std::move(lock)};
 }
 
 Result<void> InPlaceWriter::begin_change(TrackedCall& call, PathView path, const OpenFile& file) const {
@@ -83,32 +82,29 @@ Result<FileMeta> InPlaceWriter::finish_change(PathView path, const OpenFile& fil
 Result<WriteResult> InPlaceWriter::write(TrackedCall& call, PathView path, std::string_view data, uint64_t offset,
                                          WriteFlag flag) {
   const bool append = flag == WriteFlag::append;
-  auto locked = lock_existing(call, path);
-  if (!locked) return std::unexpected(std::move(locked.error()));
-  auto file = paths_.open_file(call, path, append ? O_WRONLY | O_APPEND : O_WRONLY);
-  if (!file) return std::unexpected(std::move(file.error()));
+  RAGFS_ASSIGN_OR_RETURN(auto locked, lock_existing(call, path));
+  RAGFS_ASSIGN_OR_RETURN(auto file, paths_.open_file(call, path, append ? O_WRONLY | O_APPEND : O_WRONLY));
   if (!append && (offset > kMaxOffset || data.size() > kMaxOffset - offset)) {
     return fail(ErrorCode::invalid_operation, fmt::format("{}: offset {} is out of range", path.text(), offset));
   }
-  if (auto prepared = begin_change(call, path, *file); !prepared) return std::unexpected(std::move(prepared.error()));
-  const int fd = file->fd.get();
+  RAGFS_RETURN_IF_ERROR(begin_change(call, path, file));
+  const int fd = file.fd.get();
   const WriteProgress progress =
       append ? write_fully(files_, fd, data) : pwrite_fully(files_, fd, data, static_cast<off_t>(offset));
   if (progress.error != 0) {
     // Roll back a partial append, so that a retry does not follow half a record. Skip this after a concurrent append.
     struct stat current = {};
     if (append && progress.written > 0 && files_.fstat(fd, &current) == 0 &&
-        current.st_size == file->status.st_size + static_cast<off_t>(progress.written)) {
-      (void)files_.ftruncate(fd, file->status.st_size);
+        current.st_size == file.status.st_size + static_cast<off_t>(progress.written)) {
+      (void)files_.ftruncate(fd, file.status.st_size);
     }
     return fail_errno(progress.error, path);
   }
-  auto meta = finish_change(path, *file);
-  if (!meta) return std::unexpected(std::move(meta.error()));
-  locked->lock.reset();
-  if (auto synced = syncer_.sync_change(path, fd); !synced) return std::unexpected(std::move(synced.error()));
-  if (const int closed = file->fd.close(); closed < 0) return fail_errno(closed, path);
-  return WriteResult{.bytes = data.size(), .meta = std::move(*meta)};
+  RAGFS_ASSIGN_OR_RETURN(auto meta, finish_change(path, file));
+  locked.lock.reset();
+  RAGFS_RETURN_IF_ERROR(syncer_.sync_change(path, fd));
+  if (const int closed = file.fd.close(); closed < 0) return fail_errno(closed, path);
+  return WriteResult{.bytes = data.size(), .meta = std::move(meta)};
 }
 
 Result<WriteResult> InPlaceWriter::rewrite(TrackedCall& call, PathView path, const Target& target,
@@ -119,61 +115,57 @@ Result<WriteResult> InPlaceWriter::rewrite(TrackedCall& call, PathView path, con
   {
     // While this lock is held, localfs readers in all processes wait instead of returning a partly rewritten file.
     const auto lock = RewriteLock::acquire(files_, fd, RewriteLock::Mode::exclusive, path, call.ctx.deadline);
-    if (!lock) return std::unexpected(lock.error());
-    if (auto held = check_lock(call.ctx); !held) return std::unexpected(std::move(held.error()));
-    if (auto checked = stat_open_file(files_, path, file); !checked) return std::unexpected(std::move(checked.error()));
+    RAGFS_RETURN_IF_ERROR(lock);
+    RAGFS_RETURN_IF_ERROR(check_lock(call.ctx));
+    RAGFS_RETURN_IF_ERROR(stat_open_file(files_, path, file));
     // Clear the set-ID bits, and report the path as aliased if the file has hard links.
-    if (auto prepared = begin_change(call, path, file); !prepared) return std::unexpected(std::move(prepared.error()));
+    RAGFS_RETURN_IF_ERROR(begin_change(call, path, file));
     const Result<void> written = overwrite(files_, path, fd, file.status.st_size, data);
     // Readers detect the rewrite by the file's version, but the mtime that the kernel sets is too coarse to always
     // change it. Set the mtime also after a failure, which may have changed part of the file.
     int result = update_mtime(files_, fd);
-    if (!written) return std::unexpected(written.error());
+    RAGFS_RETURN_IF_ERROR(written);
     if (result == 0) result = stat_fd(files_, fd, file.status);
     if (result < 0) return fail_errno(result, path);
   }
   // Sync under Durability::atomic too, so that a power cut can tear the file only during this call.
   if (syncer_.durability_of(path) != Durability::none) {
-    if (auto synced = check_synced(syncer_.sync_file(fd), path); !synced) return std::unexpected(synced.error());
+    RAGFS_RETURN_IF_ERROR(check_synced(syncer_.sync_file(fd), path));
   }
   if (const int closed = file.fd.close(); closed < 0) return fail_errno(closed, path);
   return result_of_write(data.size, file.status, file.via_symlink);
 }
 
 FlaggedResult<void> InPlaceWriter::truncate(TrackedCall& call, PathView path, uint64_t size) {
-  auto locked = lock_existing(call, path);
-  if (!locked) return std::unexpected(std::move(locked.error()));
-  auto file = paths_.open_file(call, path, O_WRONLY);
-  if (!file) return std::unexpected(std::move(file.error()));
+  RAGFS_ASSIGN_OR_RETURN(auto locked, lock_existing(call, path));
+  RAGFS_ASSIGN_OR_RETURN(auto file, paths_.open_file(call, path, O_WRONLY));
   if (size > kMaxOffset) {
     return fail(ErrorCode::invalid_operation, fmt::format("{}: size {} is out of range", path.text(), size));
   }
-  if (auto prepared = begin_change(call, path, *file); !prepared) return prepared;
-  const int result = retry_interrupted([&] { return files_.ftruncate(file->fd.get(), static_cast<off_t>(size)); });
+  RAGFS_RETURN_IF_ERROR(begin_change(call, path, file));
+  const int result = retry_interrupted([&] { return files_.ftruncate(file.fd.get(), static_cast<off_t>(size)); });
   if (result < 0) return fail_errno(result, path);
-  auto meta = finish_change(path, *file);
-  if (!meta) return std::unexpected(std::move(meta.error()));
-  locked->lock.reset();
-  return syncer_.sync_change(path, file->fd.get());
+  auto meta = finish_change(path, file);
+  RAGFS_RETURN_IF_ERROR(meta);
+  locked.lock.reset();
+  return syncer_.sync_change(path, file.fd.get());
 }
 
 FlaggedResult<void> InPlaceWriter::touch(TrackedCall& call, PathView path) {
-  auto file = paths_.open_file(call, path, O_WRONLY);
-  if (!file) return std::unexpected(std::move(file.error()));
-  if (file->status.st_nlink > 1) call.flags.aliased = true;
-  const int result = set_mtime(files_, file->fd.get());
+  RAGFS_ASSIGN_OR_RETURN(auto file, paths_.open_file(call, path, O_WRONLY));
+  if (file.status.st_nlink > 1) call.flags.aliased = true;
+  const int result = set_mtime(files_, file.fd.get());
   if (result < 0) return fail_errno(result, path);
-  return syncer_.sync_change(path, file->fd.get());
+  return syncer_.sync_change(path, file.fd.get());
 }
 
 FlaggedResult<void> InPlaceWriter::set_time(TrackedCall& call, PathView path, int64_t mtime_ns) {
-  const auto status = paths_.stat_path(call, path);
-  if (!status) return std::unexpected(status.error());
-  if (!S_ISDIR(status->st_mode) && !S_ISREG(status->st_mode)) return check_regular_file(path, *status);
-  if (S_ISREG(status->st_mode) && status->st_nlink > 1) call.flags.aliased = true;
+  RAGFS_ASSIGN_OR_RETURN(const auto status, paths_.stat_path(call, path));
+  if (!S_ISDIR(status.st_mode) && !S_ISREG(status.st_mode)) return check_regular_file(path, status);
+  if (S_ISREG(status.st_mode) && status.st_nlink > 1) call.flags.aliased = true;
   auto opened = paths_.open(call, path, O_RDONLY);
   if (!opened && opened.error().sys_errno == EACCES) opened = paths_.open(call, path, O_WRONLY);
-  if (!opened) return std::unexpected(std::move(opened.error()));
+  RAGFS_RETURN_IF_ERROR(opened);
   const timespec times[2] = {{.tv_sec = 0, .tv_nsec = UTIME_OMIT}, timespec_of_ns(mtime_ns)};
   const int result = retry_interrupted([&] { return files_.futimens(opened->fd.get(), times); });
   if (result < 0) return fail_errno(result, path);
@@ -181,9 +173,8 @@ FlaggedResult<void> InPlaceWriter::set_time(TrackedCall& call, PathView path, in
 }
 
 FlaggedResult<void> InPlaceWriter::chmod(TrackedCall& call, PathView path, uint32_t mode) {
-  auto found = paths_.stat_path(call, path);
-  if (!found) return std::unexpected(std::move(found.error()));
-  const struct stat& status = *found;
+  RAGFS_ASSIGN_OR_RETURN(auto found, paths_.stat_path(call, path));
+  const struct stat& status = found;
   const bool is_dir = S_ISDIR(status.st_mode);
   if (!is_dir && !S_ISREG(status.st_mode)) return check_regular_file(path, status);
   mode &= kPermissionBits;
@@ -194,12 +185,9 @@ FlaggedResult<void> InPlaceWriter::chmod(TrackedCall& call, PathView path, uint3
         fmt::format("{}: set-user-ID and set-group-ID cannot be set on a file; use a mode below 2000 (octal)",
                     path.text()));
   }
-  if (auto allowed = is_dir ? check_directory_mode(call.ctx, path, mode, paths_.is_root(status)) : Result<void>();
-      !allowed) {
-    return allowed;
-  }
+  RAGFS_RETURN_IF_ERROR(is_dir ? check_directory_mode(call.ctx, path, mode, paths_.is_root(status)) : Result<void>());
   const auto locked = is_dir ? LockedFile() : lock_existing(call, path);
-  if (!locked) return std::unexpected(locked.error());
+  RAGFS_RETURN_IF_ERROR(locked);
   // Other paths are affected too: the file's hard links, or everything below a directory that becomes inaccessible.
   if (is_dir ? (mode & S_IXUSR) == 0 : status.st_nlink > 1) call.flags.aliased = true;
   auto opened = paths_.open(call, path, is_dir ? O_RDONLY | O_DIRECTORY : O_RDONLY);
@@ -210,9 +198,8 @@ FlaggedResult<void> InPlaceWriter::chmod(TrackedCall& call, PathView path, uint3
   // The owner may change the mode of a file that it cannot open, so fall back to changing it by name. Set-ID bits are
   // never set by name, because a file could have been renamed into the directory's place.
   if (opened.error().sys_errno != EACCES || sets_id || path.is_root()) return std::unexpected(opened.error());
-  auto target = paths_.find_target(call, path);
-  if (!target) return std::unexpected(std::move(target.error()));
-  const NamedEntry& entry = target->entry;
+  RAGFS_ASSIGN_OR_RETURN(auto target, paths_.find_target(call, path));
+  const NamedEntry& entry = target.entry;
   const int result = retry_interrupted([&] { return files_.fchmodat(entry.dir_fd, entry.name.c_str(), mode); });
   if (result < 0) return fail_errno(result, path);
   if (syncer_.durability_of(path) != Durability::sync) return {};

@@ -6,6 +6,7 @@
 #include "ragfs/backends/local/local_identity.h"
 #include "ragfs/backends/local/local_status.h"
 #include "ragfs/base/drop_value.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fs/data_source.h"
 #include "ragfs/fs/default_calls.h"
 
@@ -26,12 +27,10 @@ Result<void> LocalConfig::validate() const {
 
 Result<std::unique_ptr<LocalBackend>> LocalBackend::open(const LocalConfig& config, PosixFiles& files,
                                                          const Clock& clock) {
-  if (auto valid = config.validate(); !valid) return std::unexpected(std::move(valid.error()));
-  auto paths = LocalPaths::open(files, config.root_dir, config.mount_path);
-  if (!paths) return std::unexpected(std::move(paths.error()));
-  auto identity = local_identity(files, paths->root_fd(), config.root_dir);
-  if (!identity) return std::unexpected(std::move(identity.error()));
-  return std::unique_ptr<LocalBackend>(new LocalBackend(config, clock, *std::move(paths), *std::move(identity)));
+  RAGFS_RETURN_IF_ERROR(config.validate());
+  RAGFS_ASSIGN_OR_RETURN(auto paths, LocalPaths::open(files, config.root_dir, config.mount_path));
+  RAGFS_ASSIGN_OR_RETURN(auto identity, local_identity(files, paths.root_fd(), config.root_dir));
+  return std::unique_ptr<LocalBackend>(new LocalBackend(config, clock, std::move(paths), std::move(identity)));
 }
 
 LocalBackend::LocalBackend(const LocalConfig& config, const Clock& clock, LocalPaths paths, std::string identity)
@@ -72,14 +71,13 @@ Result<void> LocalBackend::check_file_locks() {
 
 Result<FileStatus> LocalBackend::stat(const Context& ctx, PathView path) {
   return track_flags(ctx, [&](TrackedCall& call) -> Result<FileStatus> {
-    auto found = paths_.stat_path(call, path);
-    if (!found) return std::unexpected(std::move(found.error()));
+    RAGFS_ASSIGN_OR_RETURN(auto found, paths_.stat_path(call, path));
     // The open descriptor makes a removed root look like an empty directory, but nothing can be created in it.
-    if (path.is_root() && found->st_nlink == 0) {
+    if (path.is_root() && found.st_nlink == 0) {
       return fail(ErrorCode::io, "the root directory of this mount was removed; restore it", ENOENT);
     }
-    return FileStatus{info_of(path.is_root() ? std::string_view("/") : path.name(), *found),
-                      S_ISDIR(found->st_mode) ? std::string() : version_of(*found)};
+    return FileStatus{info_of(path.is_root() ? std::string_view("/") : path.name(), found),
+                      S_ISDIR(found.st_mode) ? std::string() : version_of(found)};
   });
 }
 
@@ -96,9 +94,8 @@ std::vector<Result<Bytes>> LocalBackend::read_many(const Context& ctx, std::span
   const bool expects_misses = paths.size() > 1;
   return one_by_one<Bytes>(paths, [&](PathView path) -> Result<Bytes> {
     if (expects_misses && reader_.is_missing_lock_file(path)) return fail_at(ErrorCode::not_found, path);
-    Result<FileContent> content = read(ctx, path, {.data_only = true});
-    if (!content) return std::unexpected(std::move(content.error()));
-    return std::move(content->data);
+    RAGFS_ASSIGN_OR_RETURN(FileContent content, read(ctx, path, {.data_only = true}));
+    return std::move(content.data);
   });
 }
 
@@ -157,19 +154,17 @@ Result<void> LocalBackend::sync(const Context& ctx, PathView path) {
   TrackedCall call{ctx};
   auto opened = paths_.open(call, path, O_RDONLY);
   if (!opened && opened.error().sys_errno == EACCES) opened = paths_.open(call, path, O_WRONLY);
-  if (!opened) return std::unexpected(std::move(opened.error()));
-  if (auto synced = check_synced(syncer_.sync_file(opened->fd.get()), path); !synced) return synced;
+  RAGFS_RETURN_IF_ERROR(opened);
+  RAGFS_RETURN_IF_ERROR(check_synced(syncer_.sync_file(opened->fd.get()), path));
   // The file is lost with any unsynced directory entry on its path, including those behind a symlink.
-  const Result<Path> real = opened->via_symlink ? paths_.real_path(ctx, path) : Path(path);
-  if (!real) return std::unexpected(real.error());
+  RAGFS_ASSIGN_OR_RETURN(const Path real, opened->via_symlink ? paths_.real_path(ctx, path) : Path(path));
   const Context unconfined;  // the path includes directories above the caller's root
   TrackedCall lookup{unconfined};
   DirectorySyncs directories(syncer_);
-  for (PathView current : {path, real->view()}) {
+  for (PathView current : {path, real.view()}) {
     for (; !current.is_root(); current = current.parent()) {
-      auto entry = paths_.open_parent(lookup, current);
-      if (!entry) return std::unexpected(std::move(entry.error()));
-      directories.add(entry->dir_fd);
+      RAGFS_ASSIGN_OR_RETURN(auto entry, paths_.open_parent(lookup, current));
+      directories.add(entry.dir_fd);
     }
   }
   return check_synced(directories.flush(), path);
@@ -182,7 +177,7 @@ FlaggedResult<void> LocalBackend::mkdir(const Context& ctx, PathView path, uint3
 FlaggedResult<void> LocalBackend::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
   return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
     DirectorySyncs directories(syncer_);
-    if (auto created = editor_.make_parents(call, path, mode, directories); !created) return created;
+    RAGFS_RETURN_IF_ERROR(editor_.make_parents(call, path, mode, directories));
     return check_synced(directories.flush(), path.parent());
   });
 }
@@ -192,9 +187,8 @@ FlaggedResult<void> LocalBackend::remove(const Context& ctx, PathView path, cons
     return track_flags(ctx, condition, [&](TrackedCall& call) { return editor_.remove(call, path); });
   }
   // The root is never removed. The listing only selects the error: directory_not_empty takes precedence.
-  auto entries = read_dir({}, path);
-  if (!entries) return std::unexpected(std::move(entries.error()));
-  if (!entries->empty()) return fail(ErrorCode::directory_not_empty, "/", ENOTEMPTY);
+  RAGFS_ASSIGN_OR_RETURN(auto entries, read_dir({}, path));
+  if (!entries.empty()) return fail(ErrorCode::directory_not_empty, "/", ENOTEMPTY);
   return fail(ErrorCode::invalid_operation, "the root cannot be removed");
 }
 

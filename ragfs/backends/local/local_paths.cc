@@ -7,6 +7,7 @@
 #include <cstring>
 
 #include "ragfs/backends/local/temp_files.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/reserved_paths.h"
 
@@ -197,7 +198,7 @@ OwnedFd LocalPaths::open_without_links(PathView path, int flags) const {
 }
 
 Result<OpenedPath> LocalPaths::open(TrackedCall& call, PathView path, int flags) const {
-  if (auto usable = root_->check(path); !usable) return std::unexpected(std::move(usable.error()));
+  RAGFS_RETURN_IF_ERROR(root_->check(path));
   if (TempNames::in_path(path)) return fail_at(ErrorCode::not_found, path);
   const RelativePath relative(path);
   const int open_flags = safe_flags(flags);
@@ -220,10 +221,9 @@ Result<OpenedPath> LocalPaths::open(TrackedCall& call, PathView path, int flags)
 }
 
 Result<OpenFile> LocalPaths::open_file(TrackedCall& call, PathView path, int flags) const {
-  auto opened = open(call, path, flags);
-  if (!opened) return std::unexpected(std::move(opened.error()));
-  OpenFile file{.fd = std::move(opened->fd), .status = {}, .via_symlink = opened->via_symlink};
-  if (auto checked = stat_open_file(*files_, path, file); !checked) return std::unexpected(std::move(checked.error()));
+  RAGFS_ASSIGN_OR_RETURN(auto opened, open(call, path, flags));
+  OpenFile file{.fd = std::move(opened.fd), .status = {}, .via_symlink = opened.via_symlink};
+  RAGFS_RETURN_IF_ERROR(stat_open_file(*files_, path, file));
   return file;
 }
 
@@ -237,9 +237,8 @@ Result<struct stat> LocalPaths::stat_path(TrackedCall& call, PathView path) cons
     if (result < 0) return std::unexpected(lookup_error(result, path));
     if (!S_ISLNK(status.st_mode)) return status;
   }
-  auto opened = open(call, path, O_PATH);
-  if (!opened) return std::unexpected(std::move(opened.error()));
-  const int result = stat_fd(*files_, opened->fd.get(), status);
+  RAGFS_ASSIGN_OR_RETURN(auto opened, open(call, path, O_PATH));
+  const int result = stat_fd(*files_, opened.fd.get(), status);
   if (result < 0) return std::unexpected(lookup_error(result, path));
   return status;
 }
@@ -249,7 +248,7 @@ Result<NamedEntry> LocalPaths::open_parent(TrackedCall& call, PathView path) con
   if (TempNames::in_path(path)) {
     return fail(ErrorCode::invalid_path, fmt::format("{}: this name is reserved for temporary files", path.text()));
   }
-  if (auto usable = root_->check(path); !usable) return std::unexpected(std::move(usable.error()));
+  RAGFS_RETURN_IF_ERROR(root_->check(path));
   NamedEntry entry;
   entry.name = path.name();
   const PathView parent = path.parent();
@@ -302,10 +301,9 @@ bool LocalPaths::is_root(const struct stat& status) const {
 
 Result<Path> LocalPaths::real_path(const Context& ctx, PathView path) const {
   TrackedCall call{ctx};
-  auto opened = open(call, path, O_PATH);
-  if (!opened) return std::unexpected(std::move(opened.error()));
+  RAGFS_ASSIGN_OR_RETURN(auto opened, open(call, path, O_PATH));
   std::string inside;
-  const int result = relative_path_of(opened->fd.get(), inside);
+  const int result = relative_path_of(opened.fd.get(), inside);
   if (result < 0) return std::unexpected(lookup_error(result, path));
   auto real = Path::parse(inside);
   // The target may have been moved or removed since it was opened.
@@ -318,11 +316,10 @@ Result<Target> LocalPaths::find_target(TrackedCall& call, PathView path) const {
   PathView current = path;
   for (int attempt = 0; attempt < kMaxLinkAttempts; ++attempt) {
     if (current.is_root()) return fail_at(ErrorCode::is_a_directory, path);
-    auto entry = open_parent(call, current);
-    if (!entry) return std::unexpected(std::move(entry.error()));
+    RAGFS_ASSIGN_OR_RETURN(auto entry, open_parent(call, current));
     Target target;
-    const int result = stat_entry(*files_, *entry, target.status);
-    target.entry = std::move(*entry);
+    const int result = stat_entry(*files_, entry, target.status);
+    target.entry = std::move(entry);
     target.entry.via_symlink = target.entry.via_symlink || attempt > 0;
     if (result == -ENOENT) return target;
     if (result < 0) return std::unexpected(lookup_error(result, path));
@@ -332,10 +329,9 @@ Result<Target> LocalPaths::find_target(TrackedCall& call, PathView path) const {
     }
     call.flags.aliased = true;
     if (is_lock_file_name(path.name()) || is_guard_path(path)) return fail_reserved(path);
-    auto resolved = real_path(call.ctx, current);
-    if (!resolved) return std::unexpected(std::move(resolved.error()));
-    if (is_reserved_path(*resolved)) return fail_reserved(path);
-    real = std::move(*resolved);
+    RAGFS_ASSIGN_OR_RETURN(auto resolved, real_path(call.ctx, current));
+    if (is_reserved_path(resolved)) return fail_reserved(path);
+    real = std::move(resolved);
     current = real;
   }
   return std::unexpected(lookup_error(-ELOOP, path));

@@ -99,12 +99,11 @@ Result<OpenFile> LocalReader::open_lock_file(TrackedCall& call, PathView path) c
   }
 
   // The file is missing, an ancestor is a link, or the name belongs to something else.
-  const auto entry = paths_.find_entry(call, path, file.status);
-  if (!entry) return std::unexpected(entry.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto entry, paths_.find_entry(call, path, file.status));
   if (!may_be_lock_file(file.status)) return fail_at(ErrorCode::not_found, path);
-  file.fd = open_entry(files_, *entry, O_RDONLY);
+  file.fd = open_entry(files_, entry, O_RDONLY);
   if (!file.fd) return std::unexpected(paths_.lookup_error(file.fd.get(), path));
-  if (auto checked = stat_open_file(files_, path, file); !checked) return std::unexpected(std::move(checked.error()));
+  RAGFS_RETURN_IF_ERROR(stat_open_file(files_, path, file));
   return file;
 }
 
@@ -122,7 +121,7 @@ Result<std::unique_ptr<RewriteLock>> LocalReader::block_rewrites(const Context& 
                                                                  OpenFile& file) const {
   auto lock = RewriteLock::acquire(files_, file.fd.get(), RewriteLock::Mode::shared, path, ctx.deadline);
   if (!lock) return lock;
-  if (auto checked = stat_open_file(files_, path, file); !checked) return std::unexpected(std::move(checked.error()));
+  RAGFS_RETURN_IF_ERROR(stat_open_file(files_, path, file));
   return lock;
 }
 
@@ -150,9 +149,8 @@ std::optional<Result<FileContent>> LocalReader::try_read_small(PathView path, Op
 }
 
 Result<FileContent> LocalReader::read_snapshot(TrackedCall& call, PathView path, const ReadRange& range) {
-  auto opened = open_noatime(call, path);
-  if (!opened) return std::unexpected(std::move(opened.error()));
-  OpenFile file{.fd = std::move(opened->fd), .status = {}, .via_symlink = opened->via_symlink};
+  RAGFS_ASSIGN_OR_RETURN(auto opened, open_noatime(call, path));
+  OpenFile file{.fd = std::move(opened.fd), .status = {}, .via_symlink = opened.via_symlink};
   if (range.offset == 0 && (range.size == 0 || range.size >= kSmallFileBytes)) {
     if (auto small = try_read_small(path, file)) return *std::move(small);
   } else if (auto checked = stat_open_file(files_, path, file); !checked) {
@@ -162,16 +160,14 @@ Result<FileContent> LocalReader::read_snapshot(TrackedCall& call, PathView path,
     // The first attempt takes no lock, because has_changed() detects a concurrent change. A retry holds the file's
     // RewriteLock, so that in-place rewrites cannot make it fail again. block_rewrites() refreshes `file.status`.
     const auto lock = attempt == 0 ? nullptr : block_rewrites(call.ctx, path, file);
-    if (!lock) return std::unexpected(lock.error());
+    RAGFS_RETURN_IF_ERROR(lock);
     FileMeta meta = meta_of(file.status, file.via_symlink);
     // Without this check, a file that keeps changing would give `io` instead of stale_handle.
-    if (auto same = check_expected_version(path, range, meta.version); !same) return std::unexpected(same.error());
+    RAGFS_RETURN_IF_ERROR(check_expected_version(path, range, meta.version));
     const uint64_t size = bytes_in_range(file, range);
-    auto data = read_at(files_, path, file.fd.get(), range.offset, size);
-    if (!data) return std::unexpected(std::move(data.error()));
-    const Result<bool> changed = has_changed(path, file);
-    if (!changed) return std::unexpected(changed.error());
-    if (data->size() == size && !*changed) return FileContent{*std::move(data), std::move(meta)};
+    RAGFS_ASSIGN_OR_RETURN(auto data, read_at(files_, path, file.fd.get(), range.offset, size));
+    RAGFS_ASSIGN_OR_RETURN(const bool changed, has_changed(path, file));
+    if (data.size() == size && !changed) return FileContent{std::move(data), std::move(meta)};
   }
   return fail(ErrorCode::io,
               fmt::format("{}: changed while it was read, {} times; retry when no other program is writing to it",
@@ -183,35 +179,32 @@ Result<FileContent> LocalReader::read_data(TrackedCall& call, PathView path, con
   if (is_lock_file_name(path.name())) {
     file = open_lock_file(call, path);
   } else if (range.offset == 0 && range.size >= kSmallFileBytes) {  // as in grep, whose files are mostly small and old
-    auto opened = paths_.open(call, path, O_RDONLY);
-    if (!opened) return std::unexpected(std::move(opened.error()));
-    file = OpenFile{.fd = std::move(opened->fd), .status = {}, .via_symlink = opened->via_symlink};
+    RAGFS_ASSIGN_OR_RETURN(auto opened, paths_.open(call, path, O_RDONLY));
+    file = OpenFile{.fd = std::move(opened.fd), .status = {}, .via_symlink = opened.via_symlink};
     if (auto small = try_read_small(path, *file)) return *std::move(small);
   } else {
     file = paths_.open_file(call, path, O_RDONLY);
   }
-  if (!file) return std::unexpected(std::move(file.error()));
+  RAGFS_RETURN_IF_ERROR(file);
   const auto read_once = [&]() -> Result<FileContent> {
-    auto bytes = read_at(files_, path, file->fd.get(), range.offset, bytes_in_range(*file, range));
-    if (!bytes) return std::unexpected(std::move(bytes.error()));
-    return FileContent{*std::move(bytes), meta_of(file->status, file->via_symlink)};
+    RAGFS_ASSIGN_OR_RETURN(auto bytes,
+                           read_at(files_, path, file->fd.get(), range.offset, bytes_in_range(*file, range)));
+    return FileContent{std::move(bytes), meta_of(file->status, file->via_symlink)};
   };
   Result<FileContent> data = read_once();
   if (!data) return data;
-  const Result<bool> changed = has_changed(path, *file);
-  if (!changed) return std::unexpected(changed.error());
-  if (!*changed) return data;
+  RAGFS_ASSIGN_OR_RETURN(const bool changed, has_changed(path, *file));
+  if (!changed) return data;
   // One retry is enough, because the lock excludes whole-file rewrites.
   const auto lock = block_rewrites(call.ctx, path, *file);
-  if (!lock) return std::unexpected(lock.error());
+  RAGFS_RETURN_IF_ERROR(lock);
   return read_once();
 }
 
 FlaggedResult<std::vector<FileInfo>> LocalReader::list(TrackedCall& call, PathView path,
                                                        const ReadDirOptions& options) {
-  auto opened = paths_.open(call, path, O_RDONLY | O_DIRECTORY);
-  if (!opened) return std::unexpected(std::move(opened.error()));
-  const int dir_fd = opened->fd.get();
+  RAGFS_ASSIGN_OR_RETURN(auto opened, paths_.open(call, path, O_RDONLY | O_DIRECTORY));
+  const int dir_fd = opened.fd.get();
   std::vector<FileInfo> entries;
   DirReader reader(files_, dir_fd);
   bool has_stale_temps = false;
@@ -234,9 +227,8 @@ FlaggedResult<std::vector<FileInfo>> LocalReader::list(TrackedCall& call, PathVi
   }
   if (reader.error() < 0) return fail_errno(reader.error(), path);
   if (has_stale_temps) temp_cleaner_.mark(path);
-  Result<bool> is_proof = options.names_only ? false : proves_absence(files_, path, dir_fd, entries);
-  if (!is_proof) return std::unexpected(std::move(is_proof.error()));
-  if (!*is_proof) call.flags.aliased = true;  // keeps the listing out of the cache
+  RAGFS_ASSIGN_OR_RETURN(bool is_proof, options.names_only ? false : proves_absence(files_, path, dir_fd, entries));
+  if (!is_proof) call.flags.aliased = true;  // keeps the listing out of the cache
   return entries;
 }
 

@@ -11,6 +11,7 @@
 #include "ragfs/backends/local/file_metadata.h"
 #include "ragfs/backends/local/local_status.h"
 #include "ragfs/base/hash.h"
+#include "ragfs/base/result_macros.h"
 
 namespace ragfs {
 namespace {
@@ -84,8 +85,8 @@ Result<void> StepwiseMove::run(const NamedEntry& source, const struct stat& stat
   if (result == 0) result = stat_fd(files_, target.dir_fd, target_dir);
   if (result < 0) return fail_errno(result, from_);
   crosses_mounts_ = source_dir.st_dev != target_dir.st_dev || mount_id_of(source.dir_fd) != mount_id_of(target.dir_fd);
-  if (auto allowed = check_target(target); !allowed) return allowed;
-  if (auto allowed = check_source(source, from_, source_dir.st_dev, target_dir); !allowed) return allowed;
+  RAGFS_RETURN_IF_ERROR(check_target(target));
+  RAGFS_RETURN_IF_ERROR(check_source(source, from_, source_dir.st_dev, target_dir));
   result = move_directory(source, status, target, /*is_top=*/true);
   if (result == 0) return {};
   Error error = error_from_errno(-result, current_name_);
@@ -133,9 +134,8 @@ Result<void> StepwiseMove::check_source(const NamedEntry& source, PathView path,
   if (result == 0 && !names.empty()) result = files_.faccessat(dir.get(), ".", W_OK | X_OK, AT_EACCESS);
   if (result < 0) return fail_errno(result, path);
   for (const std::string& name : names) {
-    const Result<Path> child = Path::join(path, name);
-    if (!child) return std::unexpected(child.error());
-    if (auto allowed = check_source(entry_in(dir.get(), name), *child, device, target_dir); !allowed) return allowed;
+    RAGFS_ASSIGN_OR_RETURN(const Path child, Path::join(path, name));
+    RAGFS_RETURN_IF_ERROR(check_source(entry_in(dir.get(), name), child, device, target_dir));
   }
   return {};
 }

@@ -5,6 +5,7 @@
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/random.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fs/byte_range.h"
 #include "ragfs/fs/default_calls.h"
 
@@ -32,7 +33,7 @@ Result<void> MemConfig::validate() const {
 }
 
 Result<std::unique_ptr<MemBackend>> MemBackend::open(const MemConfig& config, const Clock& clock) {
-  if (auto valid = config.validate(); !valid) return std::unexpected(std::move(valid.error()));
+  RAGFS_RETURN_IF_ERROR(config.validate());
   return std::unique_ptr<MemBackend>(new MemBackend(config, clock));
 }
 
@@ -86,7 +87,7 @@ void MemBackend::set_content(MemNode& node, MemContent content) {
 
 Result<MemNode*> MemBackend::add_child(MemNode& parent, PathView path, bool is_dir, uint32_t mode) {
   const uint64_t cost = mem_node_cost(path.name());
-  if (auto fits = check_capacity(0, cost, 1, path); !fits) return std::unexpected(std::move(fits.error()));
+  RAGFS_RETURN_IF_ERROR(check_capacity(0, cost, 1, path));
   auto node = std::make_unique<MemNode>();
   node->is_dir = is_dir;
   node->mode = mode & kModeBits;
@@ -99,13 +100,12 @@ Result<MemNode*> MemBackend::add_child(MemNode& parent, PathView path, bool is_d
 
 Result<MemNode*> MemBackend::find_or_add_file(PathView path) {
   if (path.is_root()) return fail_at(ErrorCode::is_a_directory, path);
-  auto parent = mem_find_parent(*root_, path);
-  if (!parent) return parent;
-  if (MemNode* node = (*parent)->child(path.name()); node != nullptr) {
+  RAGFS_ASSIGN_OR_RETURN(auto parent, mem_find_parent(*root_, path));
+  if (MemNode* node = parent->child(path.name()); node != nullptr) {
     if (node->is_dir) return fail_at(ErrorCode::is_a_directory, path);
     return node;
   }
-  return add_child(**parent, path, false, kDefaultFileMode);
+  return add_child(*parent, path, false, kDefaultFileMode);
 }
 
 Result<void> MemBackend::add_parents(PathView path, uint32_t mode) {
@@ -116,9 +116,8 @@ Result<void> MemBackend::add_parents(PathView path, uint32_t mode) {
     const PathView ancestor = PathView::from_normal(text.substr(0, end));
     MemNode* next = node->child(ancestor.name());
     if (next == nullptr) {
-      auto created = add_child(*node, ancestor, true, mode);
-      if (!created) return std::unexpected(std::move(created.error()));
-      next = *created;
+      RAGFS_ASSIGN_OR_RETURN(auto created, add_child(*node, ancestor, true, mode));
+      next = created;
     }
     if (!next->is_dir) return fail_at(ErrorCode::not_a_directory, ancestor);
     node = next;
@@ -146,7 +145,7 @@ void MemBackend::destroy(std::string_view name, std::unique_ptr<MemNode> node) {
 Result<std::unique_ptr<MemNode>> MemBackend::move_node(PathView from, PathView to) {
   if (mem_find(*root_, to) == nullptr) {  // otherwise the new name is already counted
     auto fits = check_capacity(mem_node_cost(from.name()), mem_node_cost(to.name()), 0, to);
-    if (!fits) return std::unexpected(std::move(fits.error()));
+    RAGFS_RETURN_IF_ERROR(fits);
   }
   std::unique_ptr<MemNode> source = detach(from);
   used_bytes_ += mem_node_cost(to.name());
@@ -164,7 +163,7 @@ Result<void> MemBackend::write_part(PathView path, MemNode& node, std::string_vi
   }
   const uint64_t old_size = node.content.size();
   const uint64_t new_size = data.empty() ? old_size : std::max(old_size, start + data.size());
-  if (auto fits = check_capacity(old_size, new_size, 0, path); !fits) return fits;
+  RAGFS_RETURN_IF_ERROR(check_capacity(old_size, new_size, 0, path));
   MemContent changed = node.content;  // shares the buffer (copy-on-write)
   if (!changed.write_at(start, data)) return fail(ErrorCode::full, fmt::format("{}: out of memory", path.text()));
   set_content(node, std::move(changed));
@@ -174,10 +173,9 @@ Result<void> MemBackend::write_part(PathView path, MemNode& node, std::string_vi
 FlaggedResult<void> MemBackend::mkdir(const Context& /*ctx*/, PathView path, uint32_t mode, CreationHints /*hints*/) {
   const ForkSafeWriterLock lock(lock_);
   if (path.is_root()) return fail_at(ErrorCode::already_exists, path);
-  auto parent = mem_find_parent(*root_, path);
-  if (!parent) return std::unexpected(std::move(parent.error()));
-  if ((*parent)->child(path.name()) != nullptr) return fail_at(ErrorCode::already_exists, path);
-  return drop_value(add_child(**parent, path, /*is_dir=*/true, mode));
+  RAGFS_ASSIGN_OR_RETURN(auto parent, mem_find_parent(*root_, path));
+  if (parent->child(path.name()) != nullptr) return fail_at(ErrorCode::already_exists, path);
+  return drop_value(add_child(*parent, path, /*is_dir=*/true, mode));
 }
 
 FlaggedResult<void> MemBackend::ensure_parent_dirs(const Context& /*ctx*/, PathView path, uint32_t mode) {
@@ -223,9 +221,8 @@ FlaggedResult<void> MemBackend::remove_all(const Context& /*ctx*/, PathView path
 
 Result<FileContent> MemBackend::read(const Context& /*ctx*/, PathView path, const ReadRange& range) {
   const ForkSafeReaderLock lock(lock_);
-  auto node = find_file(path);
-  if (!node) return std::unexpected(std::move(node.error()));
-  return FileContent{byte_range((*node)->content.read(0, 0), range.offset, range.size), (*node)->meta()};
+  RAGFS_ASSIGN_OR_RETURN(auto node, find_file(path));
+  return FileContent{byte_range(node->content.read(0, 0), range.offset, range.size), node->meta()};
 }
 
 Result<WriteResult> MemBackend::write(const Context& /*ctx*/, PathView path, std::string_view data, uint64_t offset,
@@ -248,18 +245,17 @@ Result<WriteResult> MemBackend::write(const Context& /*ctx*/, PathView path, std
     const uint64_t old_bytes = existing == nullptr ? 0 : existing->content.size();
     const uint64_t name_bytes = existing == nullptr ? mem_node_cost(path.name()) : 0;
     auto fits = check_capacity(old_bytes, data.size() + name_bytes, 0, path);
-    if (!fits) return std::unexpected(std::move(fits.error()));
+    RAGFS_RETURN_IF_ERROR(fits);
   }
-  auto node = may_create ? find_or_add_file(path) : find_file(path);
-  if (!node) return std::unexpected(std::move(node.error()));
-  old = (*node)->content;
+  RAGFS_ASSIGN_OR_RETURN(auto node, may_create ? find_or_add_file(path) : find_file(path));
+  old = node->content;
   if (whole_file) {
-    set_content(**node, std::move(new_content));
+    set_content(*node, std::move(new_content));
   } else {
     const uint64_t start = flag == WriteFlag::append ? old.size() : offset;
-    if (auto done = write_part(path, **node, data, start); !done) return std::unexpected(std::move(done.error()));
+    RAGFS_RETURN_IF_ERROR(write_part(path, *node, data, start));
   }
-  return WriteResult{.bytes = data.size(), .meta = (*node)->meta()};
+  return WriteResult{.bytes = data.size(), .meta = node->meta()};
 }
 
 FlaggedResult<bool> MemBackend::compare_and_swap(const Context& /*ctx*/, PathView path, std::string_view expected,
@@ -273,10 +269,10 @@ FlaggedResult<bool> MemBackend::compare_and_swap(const Context& /*ctx*/, PathVie
   const ForkSafeWriterLock lock(lock_);
   auto node = find_file(path);
   if (!node && node.error().code == ErrorCode::not_found) return false;
-  if (!node) return std::unexpected(std::move(node.error()));
+  RAGFS_RETURN_IF_ERROR(node);
   old = (*node)->content;
   if (old.view() != expected) return false;
-  if (auto fits = check_capacity(old.size(), content.size(), 0, path); !fits) return std::unexpected(fits.error());
+  RAGFS_RETURN_IF_ERROR(check_capacity(old.size(), content.size(), 0, path));
   if (replacement) {
     set_content(**node, std::move(content));
   } else {
@@ -294,21 +290,19 @@ FlaggedResult<void> MemBackend::set_attributes(const Context& /*ctx*/, PathView 
 Result<void> MemBackend::truncate(PathView path, uint64_t size) {
   MemContent old;  // destroyed after the lock is released
   const ForkSafeWriterLock lock(lock_);
-  auto node = find_file(path);
-  if (!node) return std::unexpected(std::move(node.error()));
-  old = (*node)->content;
-  if (auto fits = check_capacity(old.size(), size, 0, path); !fits) return fits;
+  RAGFS_ASSIGN_OR_RETURN(auto node, find_file(path));
+  old = node->content;
+  RAGFS_RETURN_IF_ERROR(check_capacity(old.size(), size, 0, path));
   MemContent changed = old;
   if (!changed.resize(size)) return fail(ErrorCode::full, fmt::format("{}: out of memory", path.text()));
-  set_content(**node, std::move(changed));
+  set_content(*node, std::move(changed));
   return {};
 }
 
 Result<void> MemBackend::touch(PathView path) {
   const ForkSafeWriterLock lock(lock_);
-  auto node = find_or_add_file(path);
-  if (!node) return std::unexpected(std::move(node.error()));
-  touch_node(**node);
+  RAGFS_ASSIGN_OR_RETURN(auto node, find_or_add_file(path));
+  touch_node(*node);
   return {};
 }
 
@@ -366,16 +360,15 @@ FlaggedResult<void> MemBackend::rename(const Context& /*ctx*/, PathView from, Pa
                   fmt::format("{} cannot be moved into itself ({})", from.text(), to.text()));
     }
     if (!to.is_root()) {
-      if (auto parent = mem_find_parent(*root_, to); !parent) return std::unexpected(std::move(parent.error()));
+      RAGFS_RETURN_IF_ERROR(mem_find_parent(*root_, to));
     }
-    if (auto valid = check_rename_target(from, to, *source, mem_find(*root_, to)); !valid) return valid;
+    RAGFS_RETURN_IF_ERROR(check_rename_target(from, to, *source, mem_find(*root_, to)));
     if (to.text().size() > from.text().size() &&
         to.text().size() + mem_usage("", *source).longest_path_bytes > kMaxPathBytes) {
       return fail(ErrorCode::invalid_path, fmt::format("{}: paths below it would be too long", to.text()));
     }
-    auto moved = move_node(from, to);
-    if (!moved) return std::unexpected(std::move(moved.error()));
-    replaced = *std::move(moved);
+    RAGFS_ASSIGN_OR_RETURN(auto moved, move_node(from, to));
+    replaced = std::move(moved);
   }
   destroy(to.name(), std::move(replaced));
   return {};
@@ -388,9 +381,8 @@ std::vector<Result<WriteResult>> MemBackend::copy_many(const Context& /*ctx*/, s
 Result<WriteResult> MemBackend::copy(PathView from, PathView to) {
   MemContent old;  // destroyed after the lock is released
   const ForkSafeWriterLock lock(lock_);
-  auto source = find_file(from);
-  if (!source) return std::unexpected(std::move(source.error()));
-  const MemContent content = (*source)->content;
+  RAGFS_ASSIGN_OR_RETURN(auto source, find_file(from));
+  const MemContent content = source->content;
   const MemNode* existing = mem_find(*root_, to);
   if (existing != nullptr && existing->is_dir) return fail_at(ErrorCode::is_a_directory, to);
   const uint64_t old_bytes = existing == nullptr ? 0 : existing->content.size();
@@ -400,13 +392,12 @@ Result<WriteResult> MemBackend::copy(PathView from, PathView to) {
   for (PathView path = to; !path.is_root() && mem_find(*root_, path) == nullptr; path = path.parent()) {
     new_bytes += mem_node_cost(path.name());
   }
-  if (auto fits = check_capacity(old_bytes, new_bytes, 0, to); !fits) return std::unexpected(std::move(fits.error()));
-  if (auto parents = add_parents(to, kDefaultDirMode); !parents) return std::unexpected(std::move(parents.error()));
-  auto target = find_or_add_file(to);
-  if (!target) return std::unexpected(std::move(target.error()));
-  old = (*target)->content;
-  if (from != to) set_content(**target, content);
-  return WriteResult{.bytes = content.size(), .meta = (*target)->meta()};
+  RAGFS_RETURN_IF_ERROR(check_capacity(old_bytes, new_bytes, 0, to));
+  RAGFS_RETURN_IF_ERROR(add_parents(to, kDefaultDirMode));
+  RAGFS_ASSIGN_OR_RETURN(auto target, find_or_add_file(to));
+  old = target->content;
+  if (from != to) set_content(*target, content);
+  return WriteResult{.bytes = content.size(), .meta = target->meta()};
 }
 
 }  // namespace ragfs

@@ -4,6 +4,8 @@
 
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
+
 namespace ragfs::redis {
 
 LibraryCommands::LibraryCommands(std::unique_ptr<dynamic::ProviderLibrary> library)
@@ -11,10 +13,9 @@ LibraryCommands::LibraryCommands(std::unique_ptr<dynamic::ProviderLibrary> libra
 
 Result<std::shared_ptr<LibraryCommands>> LibraryCommands::open(const std::string& file, std::string parameters_json) {
   constexpr int64_t kProbeTimeoutMs = 2'000;
-  auto library = dynamic::ProviderLibrary::open(file, std::move(parameters_json));
-  if (!library) return std::unexpected(std::move(library.error()));
-  if ((*library)->supports_scripts()) {
-    auto commands = std::make_shared<LibraryCommands>(*std::move(library));
+  RAGFS_ASSIGN_OR_RETURN(auto library, dynamic::ProviderLibrary::open(file, std::move(parameters_json)));
+  if (library->supports_scripts()) {
+    auto commands = std::make_shared<LibraryCommands>(std::move(library));
     // A library may export the script function and still reject scripts, so run one. Only not_supported fails the open,
     // because any other error may be temporary.
     const auto probe = commands->call({"EXISTS", "ragfs:probe"}, Repeat::yes, Deadline::in_ms(kProbeTimeoutMs));

@@ -8,6 +8,7 @@
 #include "ragfs/backends/queue/queue_store.h"
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/random.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/clock.h"
 
@@ -27,7 +28,7 @@ class MemoryQueueStore final : public QueueStore {
   Result<void> create(std::string_view queue) override {
     const ForkSafeLock lock(mutex_);
     if (queues_.contains(queue)) return queue_already_exists(queue);
-    if (auto charged = charge(kQueueOverheadBytes + queue.size()); !charged) return charged;
+    RAGFS_RETURN_IF_ERROR(charge(kQueueOverheadBytes + queue.size()));
     queues_.emplace(queue, Queue());
     return {};
   }
@@ -60,7 +61,7 @@ class MemoryQueueStore final : public QueueStore {
     const ForkSafeLock lock(mutex_);
     Queue* queue = find(name);
     if (queue == nullptr) return queue_not_found(name);
-    if (auto charged = charge(cost_of(message)); !charged) return charged;
+    RAGFS_RETURN_IF_ERROR(charge(cost_of(message)));
     queue->pending.push_back(message);
     queue->bytes += cost_of(message);
     return {};
@@ -180,9 +181,8 @@ class MemoryQueueStore final : public QueueStore {
 }  // namespace
 
 Result<void> QueueStore::check_exists(std::string_view queue) {
-  const auto found = exists(queue);
-  if (!found) return std::unexpected(found.error());
-  return *found ? Result<void>() : queue_not_found(queue);
+  RAGFS_ASSIGN_OR_RETURN(const auto found, exists(queue));
+  return found ? Result<void>() : queue_not_found(queue);
 }
 
 std::unexpected<Error> queue_not_found(std::string_view queue) {

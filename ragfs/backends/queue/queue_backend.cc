@@ -10,6 +10,7 @@
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/random.h"
 #include "ragfs/base/range_check.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/clock.h"
 #include "ragfs/json/json.h"
 
@@ -83,7 +84,7 @@ bool append_json(const QueueMessage& message, uint64_t max_bytes, std::string& o
 }
 
 Result<Bytes> message_bytes(Result<std::optional<QueueMessage>> message) {
-  if (!message) return std::unexpected(std::move(message.error()));
+  RAGFS_RETURN_IF_ERROR(message);
   if (!*message) return Bytes::from_static("{}");
   std::string text;
   append_json(**message, UINT64_MAX, text);
@@ -91,10 +92,9 @@ Result<Bytes> message_bytes(Result<std::optional<QueueMessage>> message) {
 }
 
 Result<Bytes> list_messages(QueueStore& store, std::string_view queue, uint64_t max_bytes) {
-  auto messages = store.messages(queue, max_bytes);
-  if (!messages) return std::unexpected(std::move(messages.error()));
+  RAGFS_ASSIGN_OR_RETURN(auto messages, store.messages(queue, max_bytes));
   std::string text = "[";
-  for (QueueMessage& message : *messages) {
+  for (QueueMessage& message : messages) {
     if (text.size() > 1) text += ',';
     if (!append_json(message, max_bytes, text)) return queue_too_large(max_bytes);
     std::string().swap(message.data);
@@ -128,12 +128,11 @@ Result<void> QueueConfig::validate() const {
 }
 
 Result<std::unique_ptr<QueueBackend>> QueueBackend::open(const QueueConfig& config) {
-  if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
+  RAGFS_RETURN_IF_ERROR(config.validate());
   if (config.db_path.empty()) return std::make_unique<QueueBackend>(make_memory_queue_store(config));
-  auto store = open_sqlite_queue_store(config);
-  if (!store) return std::unexpected(store.error());
+  RAGFS_ASSIGN_OR_RETURN(auto store, open_sqlite_queue_store(config));
   // SQLite transactions are atomic even if the configuration asks for no durability.
-  return std::make_unique<QueueBackend>(std::move(*store), std::max(config.durability, Durability::atomic));
+  return std::make_unique<QueueBackend>(std::move(store), std::max(config.durability, Durability::atomic));
 }
 
 QueueBackend::QueueBackend(std::unique_ptr<QueueStore> store, Durability durability)
@@ -142,7 +141,7 @@ QueueBackend::QueueBackend(std::unique_ptr<QueueStore> store, Durability durabil
       store_(std::move(store)) {}
 
 FlaggedResult<void> QueueBackend::mkdir(const Context& /*ctx*/, PathView path, uint32_t mode, CreationHints /*hints*/) {
-  if (auto fixed = check_fixed_mode(traits_, path, mode, kDefaultDirMode); !fixed) return fixed;
+  RAGFS_RETURN_IF_ERROR(check_fixed_mode(traits_, path, mode, kDefaultDirMode));
   if (path.is_root()) return {};
   const Target target = target_of(path);
   if (target.control != nullptr) {
@@ -153,7 +152,7 @@ FlaggedResult<void> QueueBackend::mkdir(const Context& /*ctx*/, PathView path, u
 
 FlaggedResult<void> QueueBackend::ensure_parent_dirs(const Context& /*ctx*/, PathView path, uint32_t mode) {
   const PathView parent = path.parent();
-  if (auto fixed = check_fixed_mode(traits_, parent, mode, kDefaultDirMode); !fixed) return fixed;
+  RAGFS_RETURN_IF_ERROR(check_fixed_mode(traits_, parent, mode, kDefaultDirMode));
   if (parent.is_root()) return {};
   auto created = store_->create(parent.text().substr(1));
   if (!created && created.error().code != ErrorCode::already_exists) return created;
@@ -170,9 +169,8 @@ FlaggedResult<void> QueueBackend::remove_all(const Context& /*ctx*/, PathView pa
   if (path.is_root()) return fail(ErrorCode::invalid_operation, "cannot remove root directory");
   const Target target = target_of(path);
   if (target.control != nullptr) return unsupported("remove");
-  const auto removed = store_->remove(target.queue);
-  if (!removed) return std::unexpected(removed.error());
-  if (*removed == 0) return queue_not_found(target.queue);
+  RAGFS_ASSIGN_OR_RETURN(const auto removed, store_->remove(target.queue));
+  if (removed == 0) return queue_not_found(target.queue);
   return {};
 }
 
@@ -195,20 +193,18 @@ Result<Bytes> QueueBackend::read_control_file(const Context& ctx, PathView path)
   if (name == "dequeue") return message_bytes(store_->take(target.queue));
   if (name == "peek") return message_bytes(store_->peek(target.queue));
   if (name == "messages") return list_messages(*store_, target.queue, ctx.queues.max_listing_bytes);
-  const auto status = store_->status(target.queue);
-  if (!status) return std::unexpected(status.error());
-  if (name == "size") return Bytes::from_string(std::to_string(status->pending));
+  RAGFS_ASSIGN_OR_RETURN(const auto status, store_->status(target.queue));
+  if (name == "size") return Bytes::from_string(std::to_string(status.pending));
   Json out;
-  out["pending"] = status->pending;
-  out["processing"] = status->processing;
+  out["pending"] = status.pending;
+  out["processing"] = status.processing;
   return Bytes::from_string(dump(out));
 }
 
 Result<FileContent> QueueBackend::read(const Context& ctx, PathView path, const ReadRange& /*range*/) {
-  auto data = read_control_file(ctx, path);
-  if (!data) return std::unexpected(std::move(data.error()));
-  FileMeta meta{.size = data->size(), .cacheable = false};
-  return FileContent{std::move(*data), std::move(meta)};
+  RAGFS_ASSIGN_OR_RETURN(auto data, read_control_file(ctx, path));
+  FileMeta meta{.size = data.size(), .cacheable = false};
+  return FileContent{std::move(data), std::move(meta)};
 }
 
 Result<WriteResult> QueueBackend::write(const Context& /*ctx*/, PathView path, std::string_view data,
@@ -227,7 +223,7 @@ Result<WriteResult> QueueBackend::write(const Context& /*ctx*/, PathView path, s
   } else {
     return fail(ErrorCode::invalid_operation, fmt::format("Cannot write to '{}'. Use enqueue, clear, or ack", name));
   }
-  if (!status) return std::unexpected(std::move(status.error()));
+  RAGFS_RETURN_IF_ERROR(status);
   return WriteResult{.bytes = data.size(), .meta = {.cacheable = false}};
 }
 
@@ -243,11 +239,10 @@ FlaggedResult<std::vector<FileInfo>> QueueBackend::read_dir(const Context& /*ctx
                                                             const ReadDirOptions& /*options*/) {
   const Target target = target_of(path);
   if (target.control != nullptr) return fail(ErrorCode::not_a_directory, std::string(path.text()));
-  const auto names = store_->names();
-  if (!names) return std::unexpected(names.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto names, store_->names());
   bool found = target.queue.empty();
   std::set<std::string_view> children;
-  for (const std::string& name : *names) {
+  for (const std::string& name : names) {
     if (name == target.queue) found = true;
     if (!target.queue.empty() && (!is_queue_or_below(name, target.queue) || name == target.queue)) continue;
     const std::string_view rest =
@@ -267,9 +262,8 @@ Result<FileStatus> QueueBackend::stat(const Context& /*ctx*/, PathView path) {
   const Target target = target_of(path);
   if (target.lacks_queue_name()) return missing_queue_name();
   if (target.control != nullptr) return FileStatus{info_of(target.control->name, false, target.control->mode)};
-  const auto found = store_->exists(target.queue);
-  if (!found) return std::unexpected(found.error());
-  if (!*found) return queue_not_found(target.queue);
+  RAGFS_ASSIGN_OR_RETURN(const auto found, store_->exists(target.queue));
+  if (!found) return queue_not_found(target.queue);
   return FileStatus{info_of(path.name(), true, kDefaultDirMode)};
 }
 

@@ -10,6 +10,7 @@
 #include "ragfs/backends/queue/message_text.h"
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/random.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/clock.h"
 
 namespace ragfs::redis {
@@ -249,26 +250,23 @@ Result<int64_t> RedisQueueStore::run_once(const OnceScript& once, std::string_vi
 }
 
 Result<void> RedisQueueStore::create(std::string_view queue) {
-  const auto created = run_once(create_, queue, {prefix_ + "names", key(queue, "meta")},
-                                {std::string(queue), std::to_string(now_secs())});
-  if (!created) return std::unexpected(created.error());
-  if (*created == 0) return queue_already_exists(queue);
+  RAGFS_ASSIGN_OR_RETURN(const auto created, run_once(create_, queue, {prefix_ + "names", key(queue, "meta")},
+                                                      {std::string(queue), std::to_string(now_secs())}));
+  if (created == 0) return queue_already_exists(queue);
   return {};
 }
 
 Result<std::vector<std::string>> RedisQueueStore::names() {
-  const auto members = call({"SMEMBERS", prefix_ + "names"});
-  if (!members) return std::unexpected(members.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto members, call({"SMEMBERS", prefix_ + "names"}));
   std::vector<std::string> names;
-  for (const RespValue& name : members->items) names.push_back(name.text.str());
+  for (const RespValue& name : members.items) names.push_back(name.text.str());
   std::ranges::sort(names);
   return names;
 }
 
 Result<bool> RedisQueueStore::exists(std::string_view queue) {
-  const auto member = call({"SISMEMBER", prefix_ + "names", queue});
-  if (!member) return std::unexpected(member.error());
-  return member->integer == 1;
+  RAGFS_ASSIGN_OR_RETURN(const auto member, call({"SISMEMBER", prefix_ + "names", queue}));
+  return member.integer == 1;
 }
 
 Result<void> RedisQueueStore::delete_messages(std::string_view queue, std::string_view mode) {
@@ -282,10 +280,9 @@ Result<void> RedisQueueStore::delete_messages(std::string_view queue, std::strin
 }
 
 Result<uint64_t> RedisQueueStore::remove(std::string_view queue) {
-  const auto all = names();
-  if (!all) return std::unexpected(all.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto all, names());
   uint64_t removed = 0;
-  for (const std::string& name : *all) {
+  for (const std::string& name : all) {
     if (!is_queue_or_below(name, queue)) continue;
     const Result<void> deleted = delete_messages(name, "remove");
     if (!deleted && deleted.error().code != ErrorCode::not_found) return std::unexpected(deleted.error());
@@ -303,46 +300,40 @@ Result<void> RedisQueueStore::push(std::string_view queue, const QueueMessage& m
 }
 
 Result<std::optional<QueueMessage>> RedisQueueStore::take(std::string_view queue) {
-  if (auto started = start_heartbeat(); !started) return std::unexpected(started.error());
-  const auto taken =
+  RAGFS_RETURN_IF_ERROR(start_heartbeat());
+  RAGFS_ASSIGN_OR_RETURN(
+      const auto taken,
       run(take_, queue, {prefix_ + "names", key(queue, "pending"), key(queue, "processing"), alive_key(instance_)},
           {std::string(queue), key(queue, "msg:"), instance_, std::to_string(times_.heartbeat_ttl_ms),
-           std::to_string(times_.visibility_timeout_sec), random_uuid()});
-  if (!taken) return std::unexpected(taken.error());
-  if (taken->text.empty()) return std::optional<QueueMessage>();
-  auto message = parse_message(taken->text.view());
-  if (!message) return std::unexpected(std::move(message.error()));
+           std::to_string(times_.visibility_timeout_sec), random_uuid()}));
+  if (taken.text.empty()) return std::optional<QueueMessage>();
+  RAGFS_ASSIGN_OR_RETURN(auto message, parse_message(taken.text.view()));
   const MutexLock lock(mutex_);
-  taken_[message->id] = queue;
-  return std::optional(std::move(*message));
+  taken_[message.id] = queue;
+  return std::optional(std::move(message));
 }
 
 Result<std::optional<QueueMessage>> RedisQueueStore::peek(std::string_view queue) {
-  if (auto found = check_exists(queue); !found) return std::unexpected(std::move(found.error()));
+  RAGFS_RETURN_IF_ERROR(check_exists(queue));
   // Skip messages that were evicted or have just been acknowledged.
   for (int index = 0;; ++index) {
-    const auto id = call({"LINDEX", key(queue, "pending"), std::to_string(index)});
-    if (!id) return std::unexpected(id.error());
-    if (id->is_null()) return std::optional<QueueMessage>();
-    const auto message = call({"GET", key(queue, "msg:" + id->text.str())});
-    if (!message) return std::unexpected(message.error());
-    if (message->is_null()) continue;
-    auto parsed = parse_message(message->text.view());
-    if (!parsed) return std::unexpected(std::move(parsed.error()));
-    return std::optional(std::move(*parsed));
+    RAGFS_ASSIGN_OR_RETURN(const auto id, call({"LINDEX", key(queue, "pending"), std::to_string(index)}));
+    if (id.is_null()) return std::optional<QueueMessage>();
+    RAGFS_ASSIGN_OR_RETURN(const auto message, call({"GET", key(queue, "msg:" + id.text.str())}));
+    if (message.is_null()) continue;
+    RAGFS_ASSIGN_OR_RETURN(auto parsed, parse_message(message.text.view()));
+    return std::optional(std::move(parsed));
   }
 }
 
 Result<std::vector<QueueMessage>> RedisQueueStore::messages(std::string_view queue, uint64_t max_bytes) {
-  if (auto found = check_exists(queue); !found) return std::unexpected(std::move(found.error()));
+  RAGFS_RETURN_IF_ERROR(check_exists(queue));
   // Read pending first, so that a message that is dequeued concurrently appears in both lists rather than in neither.
-  const auto pending = call({"LRANGE", key(queue, "pending"), "0", "-1"});
-  if (!pending) return std::unexpected(pending.error());
-  const auto processing = call({"ZRANGE", key(queue, "processing"), "0", "-1"});
-  if (!processing) return std::unexpected(processing.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto pending, call({"LRANGE", key(queue, "pending"), "0", "-1"}));
+  RAGFS_ASSIGN_OR_RETURN(const auto processing, call({"ZRANGE", key(queue, "processing"), "0", "-1"}));
   std::vector<std::string> keys;
   std::set<std::string> seen;
-  for (const RespValue* part : {&*processing, &*pending}) {
+  for (const RespValue* part : {&processing, &pending}) {
     for (const RespValue& member : part->items) {
       const std::string id = message_id_of(member.text.view());
       if (seen.insert(id).second) keys.push_back(key(queue, "msg:" + id));
@@ -353,44 +344,40 @@ Result<std::vector<QueueMessage>> RedisQueueStore::messages(std::string_view que
   uint64_t bytes = 0;
   for (std::span<const std::string> rest = keys; !rest.empty();) {
     const auto batch = rest.first(std::min(rest.size(), kKeysPerRead));
-    const auto texts = run(read_, queue, std::vector<std::string>(batch.begin(), batch.end()), {});
-    if (!texts) return std::unexpected(texts.error());
-    if (texts->items.empty() || texts->items.size() > batch.size())
+    RAGFS_ASSIGN_OR_RETURN(const auto texts,
+                           run(read_, queue, std::vector<std::string>(batch.begin(), batch.end()), {}));
+    if (texts.items.empty() || texts.items.size() > batch.size())
       return io_error({ErrorCode::invalid_data, "unexpected reply"});
-    rest = rest.subspan(texts->items.size());
-    for (const RespValue& text : texts->items) {
+    rest = rest.subspan(texts.items.size());
+    for (const RespValue& text : texts.items) {
       if (text.text.empty()) continue;
-      auto message = parse_message(text.text.view());
-      if (!message) return std::unexpected(std::move(message.error()));
-      bytes += message->size_bytes();
+      RAGFS_ASSIGN_OR_RETURN(auto message, parse_message(text.text.view()));
+      bytes += message.size_bytes();
       if (bytes > max_bytes) return queue_too_large(max_bytes);
-      messages.push_back(std::move(*message));
+      messages.push_back(std::move(message));
     }
   }
   return messages;
 }
 
 Result<QueueStatus> RedisQueueStore::status(std::string_view queue) {
-  if (auto found = check_exists(queue); !found) return std::unexpected(std::move(found.error()));
-  const auto pending = call({"LLEN", key(queue, "pending")});
-  if (!pending) return std::unexpected(pending.error());
-  const auto processing = call({"ZCARD", key(queue, "processing")});
-  if (!processing) return std::unexpected(processing.error());
-  return QueueStatus{static_cast<uint64_t>(pending->integer), static_cast<uint64_t>(processing->integer)};
+  RAGFS_RETURN_IF_ERROR(check_exists(queue));
+  RAGFS_ASSIGN_OR_RETURN(const auto pending, call({"LLEN", key(queue, "pending")}));
+  RAGFS_ASSIGN_OR_RETURN(const auto processing, call({"ZCARD", key(queue, "processing")}));
+  return QueueStatus{static_cast<uint64_t>(pending.integer), static_cast<uint64_t>(processing.integer)};
 }
 
 Result<void> RedisQueueStore::clear(std::string_view queue) { return delete_messages(queue, "clear"); }
 
 Result<void> RedisQueueStore::acknowledge(std::string_view queue, std::string_view id) {
   const std::string text(id);
-  const auto done =
-      run_once(acknowledge_, queue,
-               {prefix_ + "names", key(queue, "processing"), key(queue, "msg:" + text), key(queue, "pending")},
-               {std::string(queue), text});
-  if (!done) return std::unexpected(done.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto done, run_once(acknowledge_, queue,
+                                                   {prefix_ + "names", key(queue, "processing"),
+                                                    key(queue, "msg:" + text), key(queue, "pending")},
+                                                   {std::string(queue), text}));
   const MutexLock lock(mutex_);
   taken_.erase(text);
-  if (*done == 0) return unknown_message_id();
+  if (done == 0) return unknown_message_id();
   return {};
 }
 
@@ -408,9 +395,8 @@ void RedisQueueStore::heartbeat() {
 Result<bool> RedisQueueStore::is_alive(std::string_view instance, std::map<std::string, bool, std::less<>>& known) {
   const auto at = known.find(instance);
   if (at != known.end()) return at->second;
-  const auto reply = call({"EXISTS", alive_key(instance)});
-  if (!reply) return std::unexpected(reply.error());
-  return known.emplace(instance, reply->integer == 1).first->second;
+  RAGFS_ASSIGN_OR_RETURN(const auto reply, call({"EXISTS", alive_key(instance)}));
+  return known.emplace(instance, reply.integer == 1).first->second;
 }
 
 Result<bool> RedisQueueStore::is_in_progress(std::string_view queue, std::string_view member) {
@@ -418,26 +404,23 @@ Result<bool> RedisQueueStore::is_in_progress(std::string_view queue, std::string
     const MutexLock lock(mutex_);
     if (taken_.contains(message_id_of(member))) return true;
   }
-  const auto score = call({"ZSCORE", key(queue, "processing"), member});
-  if (!score) return std::unexpected(score.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto score, call({"ZSCORE", key(queue, "processing"), member}));
   int64_t taken_at_secs = now_secs();
-  (void)std::from_chars(score->text.data(), score->text.data() + score->text.size(), taken_at_secs);
+  (void)std::from_chars(score.text.data(), score.text.data() + score.text.size(), taken_at_secs);
   return taken_at_secs + times_.lost_reply_secs >= now_secs();
 }
 
 Result<void> RedisQueueStore::recover(const std::string& queue, bool is_leader) {
-  const auto members = call({"ZREVRANGE", key(queue, "processing"), "0", "-1"});
-  if (!members) return std::unexpected(members.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto members, call({"ZREVRANGE", key(queue, "processing"), "0", "-1"}));
   std::map<std::string, bool, std::less<>> known;
   std::vector<std::string> abandoned;
-  for (const RespValue& item : members->items) {
+  for (const RespValue& item : members.items) {
     const std::string_view member = item.text.view();
     const std::string_view instance = member.substr(std::min(member.find('|'), member.size() - 1) + 1);
     const bool ours = instance == instance_;
     if (!ours && !is_leader) continue;
-    const auto in_progress = ours ? is_in_progress(queue, member) : is_alive(instance, known);
-    if (!in_progress) return std::unexpected(in_progress.error());
-    if (!*in_progress) abandoned.emplace_back(member);
+    RAGFS_ASSIGN_OR_RETURN(const auto in_progress, ours ? is_in_progress(queue, member) : is_alive(instance, known));
+    if (!in_progress) abandoned.emplace_back(member);
   }
   if (abandoned.empty()) return {};
   return drop_value(run_once(requeue_, queue, {key(queue, "processing"), key(queue, "pending")}, abandoned));

@@ -18,6 +18,7 @@
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/clients/sql/pool.h"
 #include "ragfs/clients/sql/sqlite_connection.h"
 #include "ragfs/clock.h"
@@ -159,20 +160,18 @@ class SqliteQueueStore final : public QueueStore {
 };
 
 Result<std::unique_ptr<Connection>> SqliteQueueStore::connect(const QueueConfig& config) {
-  auto opened = sql::SqliteConnection::open({config.db_path, config.busy_timeout_ms});
-  if (!opened) return std::unexpected(std::move(opened.error()));
-  auto ready = (*opened)->script(sql::synchronous_pragma(config.durability == Durability::sync), Deadline::never());
-  if (!ready) return std::unexpected(std::move(ready.error()));
-  return std::unique_ptr<Connection>(std::move(*opened));
+  RAGFS_ASSIGN_OR_RETURN(auto opened, sql::SqliteConnection::open({config.db_path, config.busy_timeout_ms}));
+  auto ready = opened->script(sql::synchronous_pragma(config.durability == Durability::sync), Deadline::never());
+  RAGFS_RETURN_IF_ERROR(ready);
+  return std::unique_ptr<Connection>(std::move(opened));
 }
 
 template <typename Operation>
 std::invoke_result_t<Operation, Connection&> SqliteQueueStore::with_connection(bool for_writing, Operation operation) {
   const Deadline busy_end = Deadline::in_ms(config_.busy_timeout_ms);
   return sql::retry_while_busy(busy_end, [&]() -> std::invoke_result_t<Operation, Connection&> {
-    auto connection = pool_.take(busy_end, for_writing);
-    if (!connection) return std::unexpected(std::move(connection.error()));
-    return operation(**connection);
+    RAGFS_ASSIGN_OR_RETURN(auto connection, pool_.take(busy_end, for_writing));
+    return operation(*connection);
   });
 }
 
@@ -183,25 +182,24 @@ Result<QueryResult> SqliteQueueStore::query(std::string_view statement, std::ini
 
 template <typename Operation>
 std::invoke_result_t<Operation, Connection&> SqliteQueueStore::transact(Operation operation) {
-  return with_connection(/*for_writing=*/true,
-                         [&](Connection& connection) -> std::invoke_result_t<Operation, Connection&> {
-                           auto transaction = sql::Transaction::begin(connection, kBeginImmediate, Deadline::never());
-                           if (!transaction) return std::unexpected(std::move(transaction.error()));
-                           auto result = operation(connection);
-                           if (!result) return result;
-                           RAGFS_PAUSE_POINT("queue.before_commit");
-                           if (auto done = transaction->commit(Deadline::never()); !done)
-                             return std::unexpected(std::move(done.error()));
-                           return result;
-                         });
+  return with_connection(
+      /*for_writing=*/true, [&](Connection& connection) -> std::invoke_result_t<Operation, Connection&> {
+        RAGFS_ASSIGN_OR_RETURN(auto transaction,
+                               sql::Transaction::begin(connection, kBeginImmediate, Deadline::never()));
+        auto result = operation(connection);
+        if (!result) return result;
+        RAGFS_PAUSE_POINT("queue.before_commit");
+        RAGFS_RETURN_IF_ERROR(transaction.commit(Deadline::never()));
+        return result;
+      });
 }
 
 // Adds the columns for at-least-once delivery, which older files lack.
 Result<void> add_missing_columns(Connection& connection) {
-  const auto columns = connection.run("SELECT name FROM pragma_table_info('queue_messages')", {}, Deadline::never());
-  if (!columns) return std::unexpected(columns.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto columns,
+                         connection.run("SELECT name FROM pragma_table_info('queue_messages')", {}, Deadline::never()));
   std::string existing;
-  for (const sql::Row& row : columns->rows) existing += fmt::format(" {} ", row.front().text);
+  for (const sql::Row& row : columns.rows) existing += fmt::format(" {} ", row.front().text);
   constexpr std::pair<std::string_view, std::string_view> kAdded[] = {
       {" message_id ", "ALTER TABLE queue_messages ADD COLUMN message_id TEXT NOT NULL DEFAULT ''"},
       {" status ", "ALTER TABLE queue_messages ADD COLUMN status TEXT NOT NULL DEFAULT 'pending'"},
@@ -210,7 +208,7 @@ Result<void> add_missing_columns(Connection& connection) {
   };
   for (const auto& [name, statement] : kAdded) {
     if (existing.find(name) != std::string::npos) continue;
-    if (auto done = connection.script(statement, Deadline::never()); !done) return done;
+    RAGFS_RETURN_IF_ERROR(connection.script(statement, Deadline::never()));
   }
   // Fill in message_id for older rows from the ID in their JSON.
   return connection.script(
@@ -222,19 +220,18 @@ Result<void> add_missing_columns(Connection& connection) {
 Result<void> SqliteQueueStore::prepare() {
   if (const auto id = consumers_.own_id(); !id) return drop_value(id);
   const Result<void> in_wal_mode = with_connection(/*for_writing=*/true, [](Connection& connection) -> Result<void> {
-    const auto pages = run(connection, "PRAGMA page_count", {});
-    if (!pages) return std::unexpected(pages.error());
+    RAGFS_ASSIGN_OR_RETURN(const auto pages, run(connection, "PRAGMA page_count", {}));
     // auto_vacuum can be enabled only before the first table is created.
-    const bool is_new = pages->rows.front().front().number == 0;
+    const bool is_new = pages.rows.front().front().number == 0;
     const std::string_view pragmas =
         is_new ? "PRAGMA auto_vacuum = FULL; PRAGMA journal_mode = WAL" : "PRAGMA journal_mode = WAL";
     return connection.script(pragmas, Deadline::never());
   });
   if (!in_wal_mode) return in_wal_mode;
   const Result<void> migrated = transact([&](Connection& connection) -> Result<void> {
-    if (auto done = connection.script(kSchema, Deadline::never()); !done) return done;
-    if (auto done = add_missing_columns(connection); !done) return done;
-    if (auto done = connection.script(kIndexes, Deadline::never()); !done) return done;
+    RAGFS_RETURN_IF_ERROR(connection.script(kSchema, Deadline::never()));
+    RAGFS_RETURN_IF_ERROR(add_missing_columns(connection));
+    RAGFS_RETURN_IF_ERROR(connection.script(kIndexes, Deadline::never()));
     return drop_value(
         run(connection,
             "UPDATE queue_messages SET status = 'pending', processing_started_at = NULL "
@@ -250,12 +247,11 @@ Result<void> SqliteQueueStore::recover() {
   next_recovery_ns_ = now_ns + kRecoveryIntervalMs * kNsPerMs;
   if (const auto id = consumers_.own_id(); !id) return drop_value(id);
   const int64_t cutoff_secs = recovery_cutoff_secs();
-  const auto consumers = query(
-      "SELECT DISTINCT consumer FROM queue_messages "
-      "WHERE status = 'processing' AND consumer > 0 AND processing_started_at <= ?",
-      {cutoff_secs});
-  if (!consumers) return std::unexpected(consumers.error());
-  for (const sql::Row& row : consumers->rows) {
+  RAGFS_ASSIGN_OR_RETURN(const auto consumers,
+                         query("SELECT DISTINCT consumer FROM queue_messages "
+                               "WHERE status = 'processing' AND consumer > 0 AND processing_started_at <= ?",
+                               {cutoff_secs}));
+  for (const sql::Row& row : consumers.rows) {
     if (!consumers_.has_ended(row.front().number)) continue;
     const auto recovered = transact([&](Connection& connection) {
       return run(connection,
@@ -263,22 +259,22 @@ Result<void> SqliteQueueStore::recover() {
                  "WHERE status = 'processing' AND consumer = ? AND processing_started_at <= ?",
                  {row.front().number, cutoff_secs});
     });
-    if (!recovered) return std::unexpected(recovered.error());
+    RAGFS_RETURN_IF_ERROR(recovered);
   }
   return {};
 }
 
 Result<void> SqliteQueueStore::require(Connection& connection, std::string_view queue) {
-  const auto found = run(connection, "SELECT 1 FROM queue_metadata WHERE queue_name = ?", {queue});
-  if (!found) return std::unexpected(found.error());
-  return found->rows.empty() ? Result<void>(queue_not_found(queue)) : Result<void>();
+  RAGFS_ASSIGN_OR_RETURN(const auto found,
+                         run(connection, "SELECT 1 FROM queue_metadata WHERE queue_name = ?", {queue}));
+  return found.rows.empty() ? Result<void>(queue_not_found(queue)) : Result<void>();
 }
 
 Result<void> SqliteQueueStore::create(std::string_view queue) {
   return transact([&](Connection& connection) -> Result<void> {
-    const auto inserted = run(connection, "INSERT OR IGNORE INTO queue_metadata (queue_name) VALUES (?)", {queue});
-    if (!inserted) return std::unexpected(inserted.error());
-    if (inserted->changed == 1) return {};
+    RAGFS_ASSIGN_OR_RETURN(const auto inserted,
+                           run(connection, "INSERT OR IGNORE INTO queue_metadata (queue_name) VALUES (?)", {queue}));
+    if (inserted.changed == 1) return {};
     return queue_already_exists(queue);
   });
 }
@@ -290,40 +286,39 @@ Result<uint64_t> SqliteQueueStore::remove(std::string_view queue) {
     const std::string end = fmt::format("{}0", queue);
     uint64_t removed = 0;
     for (const std::string_view table : {"queue_messages", "queue_metadata"}) {
-      const auto dropped = run(
-          connection, fmt::format("DELETE FROM {} WHERE queue_name = ? OR (queue_name > ? AND queue_name < ?)", table),
-          {queue, first, end});
-      if (!dropped) return std::unexpected(dropped.error());
-      removed = dropped->changed;  // the last table has one row per queue
+      RAGFS_ASSIGN_OR_RETURN(
+          const auto dropped,
+          run(connection,
+              fmt::format("DELETE FROM {} WHERE queue_name = ? OR (queue_name > ? AND queue_name < ?)", table),
+              {queue, first, end}));
+      removed = dropped.changed;  // the last table has one row per queue
     }
     return removed;
   });
 }
 
 Result<std::vector<std::string>> SqliteQueueStore::names() {
-  auto result = query("SELECT queue_name FROM queue_metadata ORDER BY queue_name", {});
-  if (!result) return std::unexpected(std::move(result.error()));
+  RAGFS_ASSIGN_OR_RETURN(auto result, query("SELECT queue_name FROM queue_metadata ORDER BY queue_name", {}));
   std::vector<std::string> names;
-  for (sql::Row& row : result->rows) names.push_back(std::move(row.front().text));
+  for (sql::Row& row : result.rows) names.push_back(std::move(row.front().text));
   return names;
 }
 
 Result<bool> SqliteQueueStore::exists(std::string_view queue) {
-  const auto result = query("SELECT 1 FROM queue_metadata WHERE queue_name = ?", {queue});
-  if (!result) return std::unexpected(result.error());
-  return !result->rows.empty();
+  RAGFS_ASSIGN_OR_RETURN(const auto result, query("SELECT 1 FROM queue_metadata WHERE queue_name = ?", {queue}));
+  return !result.rows.empty();
 }
 
 Result<void> SqliteQueueStore::push(std::string_view queue, const QueueMessage& message) {
   const std::string text = message_text(message);
   return transact([&](Connection& connection) -> Result<void> {
-    if (auto found = require(connection, queue); !found) return found;
+    RAGFS_RETURN_IF_ERROR(require(connection, queue));
     const auto added =
         run(connection,
             "INSERT INTO queue_messages (queue_name, message_id, data, timestamp, status) "
             "VALUES (?, ?, ?, ?, 'pending')",
             {queue, std::string_view(message.id), std::string_view(text), message.timestamp_ns / kNsPerSec});
-    if (!added) return std::unexpected(added.error());
+    RAGFS_RETURN_IF_ERROR(added);
     return drop_value(run(
         connection, "UPDATE queue_metadata SET last_updated = strftime('%s', 'now') WHERE queue_name = ?", {queue}));
   });
@@ -334,19 +329,19 @@ Result<std::optional<QueueMessage>> SqliteQueueStore::take_overdue(Connection& c
   if (config_.visibility_timeout_sec == 0) return std::nullopt;
   while (true) {
     // Times are truncated to seconds, so "<=" would redeliver a message up to a second early.
-    const auto overdue = run(connection,
-                             "SELECT id, data FROM queue_messages WHERE queue_name = ? AND status = 'processing' "
-                             "AND processing_started_at < ? ORDER BY id LIMIT 1",
-                             {queue, now_secs - config_.visibility_timeout_sec});
-    if (!overdue) return std::unexpected(overdue.error());
-    if (overdue->rows.empty()) return std::nullopt;
-    const int64_t row = overdue->rows[0][0].number;
-    auto message = parse_message(overdue->rows[0][1].text);
+    RAGFS_ASSIGN_OR_RETURN(const auto overdue,
+                           run(connection,
+                               "SELECT id, data FROM queue_messages WHERE queue_name = ? AND status = 'processing' "
+                               "AND processing_started_at < ? ORDER BY id LIMIT 1",
+                               {queue, now_secs - config_.visibility_timeout_sec}));
+    if (overdue.rows.empty()) return std::nullopt;
+    const int64_t row = overdue.rows[0][0].number;
+    auto message = parse_message(overdue.rows[0][1].text);
     if (!message) {
       // The first consumer of this malformed row got an error. Restart its timeout, so that it does not block others.
       const auto skipped =
           run(connection, "UPDATE queue_messages SET processing_started_at = ? WHERE id = ?", {now_secs, row});
-      if (!skipped) return std::unexpected(skipped.error());
+      RAGFS_RETURN_IF_ERROR(skipped);
       continue;
     }
     // With a new ID, a late acknowledgement from the previous consumer has no effect.
@@ -356,78 +351,74 @@ Result<std::optional<QueueMessage>> SqliteQueueStore::take_overdue(Connection& c
         run(connection,
             "UPDATE queue_messages SET message_id = ?, data = ?, processing_started_at = ?, consumer = ? WHERE id = ?",
             {std::string_view(message->id), std::string_view(text), now_secs, consumer, row});
-    if (!taken) return std::unexpected(taken.error());
+    RAGFS_RETURN_IF_ERROR(taken);
     return std::move(*message);
   }
 }
 
 Result<std::optional<QueueMessage>> SqliteQueueStore::take(std::string_view queue) {
-  const Result<int64_t> consumer = consumers_.own_id();
-  if (!consumer) return std::unexpected(consumer.error());
-  if (auto recovered = recover(); !recovered) return std::unexpected(std::move(recovered.error()));
+  RAGFS_ASSIGN_OR_RETURN(const int64_t consumer, consumers_.own_id());
+  RAGFS_RETURN_IF_ERROR(recover());
   const auto text = transact([&](Connection& connection) -> Result<std::optional<std::string>> {
-    if (auto found = require(connection, queue); !found) return std::unexpected(std::move(found.error()));
+    RAGFS_RETURN_IF_ERROR(require(connection, queue));
     const int64_t now_secs = Clock::system().wall_ns() / kNsPerSec;
-    auto overdue = take_overdue(connection, queue, now_secs, *consumer);
-    if (!overdue) return std::unexpected(std::move(overdue.error()));
-    if (*overdue) return message_text(**overdue);
-    auto taken =
+    RAGFS_ASSIGN_OR_RETURN(auto overdue, take_overdue(connection, queue, now_secs, consumer));
+    if (overdue) return message_text(*overdue);
+    RAGFS_ASSIGN_OR_RETURN(
+        auto taken,
         run(connection,
             "UPDATE queue_messages SET status = 'processing', processing_started_at = ?, consumer = ? WHERE id = "
             "(SELECT id FROM queue_messages WHERE queue_name = ? AND status = 'pending' ORDER BY id LIMIT 1) "
             "RETURNING data",
-            {now_secs, *consumer, queue});
-    if (!taken) return std::unexpected(std::move(taken.error()));
-    if (taken->rows.empty()) return std::nullopt;
-    return std::move(taken->rows.front().front().text);
+            {now_secs, consumer, queue}));
+    if (taken.rows.empty()) return std::nullopt;
+    return std::move(taken.rows.front().front().text);
   });
-  if (!text) return std::unexpected(text.error());
+  RAGFS_RETURN_IF_ERROR(text);
   if (!*text) return std::nullopt;
   // Parse after the commit, so that a malformed row stays in "processing" and does not block the queue.
-  auto message = parse_message(**text);
-  if (!message) return std::unexpected(std::move(message.error()));
-  return std::move(*message);
+  RAGFS_ASSIGN_OR_RETURN(auto message, parse_message(**text));
+  return message;
 }
 
 Result<std::optional<QueueMessage>> SqliteQueueStore::peek(std::string_view queue) {
-  if (auto found = check_exists(queue); !found) return std::unexpected(std::move(found.error()));
-  if (auto recovered = recover(); !recovered) return std::unexpected(std::move(recovered.error()));
-  const auto first =
-      query("SELECT data FROM queue_messages WHERE queue_name = ? AND status = 'pending' ORDER BY id LIMIT 1", {queue});
-  if (!first) return std::unexpected(first.error());
-  if (first->rows.empty()) return std::nullopt;
-  auto message = parse_message(first->rows.front().front().text);
-  if (!message) return std::unexpected(std::move(message.error()));
-  return std::move(*message);
+  RAGFS_RETURN_IF_ERROR(check_exists(queue));
+  RAGFS_RETURN_IF_ERROR(recover());
+  RAGFS_ASSIGN_OR_RETURN(
+      const auto first,
+      query("SELECT data FROM queue_messages WHERE queue_name = ? AND status = 'pending' ORDER BY id LIMIT 1",
+            {queue}));
+  if (first.rows.empty()) return std::nullopt;
+  RAGFS_ASSIGN_OR_RETURN(auto message, parse_message(first.rows.front().front().text));
+  return message;
 }
 
 Result<std::vector<QueueMessage>> SqliteQueueStore::messages(std::string_view queue, uint64_t max_bytes) {
-  if (auto found = check_exists(queue); !found) return std::unexpected(std::move(found.error()));
+  RAGFS_RETURN_IF_ERROR(check_exists(queue));
   // The stored text is four times as large as a message, so the rows are read one by one.
-  const auto ids = query("SELECT id FROM queue_messages WHERE queue_name = ? ORDER BY id", {queue});
-  if (!ids) return std::unexpected(ids.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto ids,
+                         query("SELECT id FROM queue_messages WHERE queue_name = ? ORDER BY id", {queue}));
   std::vector<QueueMessage> all;
   uint64_t bytes = 0;
-  for (const sql::Row& id : ids->rows) {
-    const auto text = query("SELECT data FROM queue_messages WHERE id = ?", {id.front().number});
-    if (!text) return std::unexpected(text.error());
-    if (text->rows.empty()) continue;  // acknowledged meanwhile
-    auto message = parse_message(text->rows.front().front().text);
-    if (!message) return std::unexpected(std::move(message.error()));
-    bytes += message->size_bytes();
+  for (const sql::Row& id : ids.rows) {
+    RAGFS_ASSIGN_OR_RETURN(const auto text, query("SELECT data FROM queue_messages WHERE id = ?", {id.front().number}));
+    if (text.rows.empty()) continue;  // acknowledged meanwhile
+    RAGFS_ASSIGN_OR_RETURN(auto message, parse_message(text.rows.front().front().text));
+    bytes += message.size_bytes();
     if (bytes > max_bytes) return queue_too_large(max_bytes);
-    all.push_back(std::move(*message));
+    all.push_back(std::move(message));
   }
   return all;
 }
 
 Result<QueueStatus> SqliteQueueStore::status(std::string_view queue) {
-  if (auto found = check_exists(queue); !found) return std::unexpected(std::move(found.error()));
-  if (auto recovered = recover(); !recovered) return std::unexpected(std::move(recovered.error()));
-  const auto rows = query("SELECT status, COUNT(*) FROM queue_messages WHERE queue_name = ? GROUP BY status", {queue});
-  if (!rows) return std::unexpected(rows.error());
+  RAGFS_RETURN_IF_ERROR(check_exists(queue));
+  RAGFS_RETURN_IF_ERROR(recover());
+  RAGFS_ASSIGN_OR_RETURN(
+      const auto rows,
+      query("SELECT status, COUNT(*) FROM queue_messages WHERE queue_name = ? GROUP BY status", {queue}));
   QueueStatus status;
-  for (const sql::Row& row : rows->rows) {
+  for (const sql::Row& row : rows.rows) {
     (row[0].text == "processing" ? status.processing : status.pending) += static_cast<uint64_t>(row[1].number);
   }
   return status;
@@ -435,18 +426,18 @@ Result<QueueStatus> SqliteQueueStore::status(std::string_view queue) {
 
 Result<void> SqliteQueueStore::clear(std::string_view queue) {
   return transact([&](Connection& connection) -> Result<void> {
-    if (auto found = require(connection, queue); !found) return found;
+    RAGFS_RETURN_IF_ERROR(require(connection, queue));
     return drop_value(run(connection, "DELETE FROM queue_messages WHERE queue_name = ?", {queue}));
   });
 }
 
 Result<void> SqliteQueueStore::acknowledge(std::string_view queue, std::string_view id) {
   return transact([&](Connection& connection) -> Result<void> {
-    if (auto found = require(connection, queue); !found) return found;
-    const auto deleted =
-        run(connection, "DELETE FROM queue_messages WHERE queue_name = ? AND message_id = ?", {queue, id});
-    if (!deleted) return std::unexpected(deleted.error());
-    if (deleted->changed == 0) return unknown_message_id();
+    RAGFS_RETURN_IF_ERROR(require(connection, queue));
+    RAGFS_ASSIGN_OR_RETURN(
+        const auto deleted,
+        run(connection, "DELETE FROM queue_messages WHERE queue_name = ? AND message_id = ?", {queue, id}));
+    if (deleted.changed == 0) return unknown_message_id();
     return {};
   });
 }
@@ -457,7 +448,7 @@ Result<std::unique_ptr<QueueStore>> open_sqlite_queue_store(const QueueConfig& c
   QueueConfig absolute = config;
   absolute.db_path = sql::absolute_sqlite_path(config.db_path);
   auto store = std::make_unique<SqliteQueueStore>(absolute);
-  if (auto prepared = store->prepare(); !prepared) return std::unexpected(std::move(prepared.error()));
+  RAGFS_RETURN_IF_ERROR(store->prepare());
   return std::unique_ptr<QueueStore>(std::move(store));
 }
 

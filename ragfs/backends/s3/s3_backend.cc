@@ -8,6 +8,7 @@
 #include "ragfs/backends/s3/features/condition_probe.h"
 #include "ragfs/backends/s3/features/key_probe.h"
 #include "ragfs/base/drop_value.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/secret_text.h"
 #include "ragfs/clients/s3/signature.h"
 #include "ragfs/fs/utf8.h"
@@ -28,14 +29,14 @@ Result<std::unique_ptr<Endpoint>> open_endpoint(S3Config config) {
   };
   if (config.server_side_encryption != "AES256") default_from("RAGFS_S3_SSE_KMS_KEY_ID", config.sse_kms_key_id);
   default_from("RAGFS_S3_SERVER_SIDE_ENCRYPTION", config.server_side_encryption);
-  if (auto valid = config.validate(); !valid) return std::unexpected(std::move(valid.error()));
+  RAGFS_RETURN_IF_ERROR(config.validate());
   // As in upstream, '/' and non-ASCII characters are never escaped.
   std::erase_if(config.normalize_encoding_chars,
                 [](char c) { return c == '/' || static_cast<unsigned char>(c) >= 0x80; });
   const bool keys_given = !config.access_key_id.empty();
   const Result<AwsProfile> profile =
       read_aws_profile(config.profile, [](const char* name) { return std::getenv(name); }, keys_given);
-  if (!profile) return std::unexpected(profile.error());
+  RAGFS_RETURN_IF_ERROR(profile);
   if (config.region.empty()) config.region = profile->region.empty() ? "us-east-1" : profile->region;
   if (config.endpoint.empty()) config.endpoint = profile->endpoint;
   if (address_has_credentials(config.endpoint)) {
@@ -91,9 +92,8 @@ bool etag_proves_content(std::string_view version, std::string_view data) {
 }  // namespace
 
 Result<std::unique_ptr<S3Backend>> S3Backend::open(const S3Config& config) {
-  Result<std::unique_ptr<Endpoint>> endpoint = open_endpoint(config);
-  if (!endpoint) return std::unexpected(std::move(endpoint.error()));
-  std::unique_ptr<S3Backend> backend(new S3Backend(*std::move(endpoint)));
+  RAGFS_ASSIGN_OR_RETURN(std::unique_ptr<Endpoint> endpoint, open_endpoint(config));
+  std::unique_ptr<S3Backend> backend(new S3Backend(std::move(endpoint)));
   if (!config.prefix.starts_with('/')) return backend;
   const Result<bool> kept =
       keeps_leading_slash(backend->bucket_, {.deadline = Deadline::in_ms(config.stall_timeout_ms)});
@@ -153,10 +153,9 @@ std::vector<Result<FileInfo>> S3Backend::stat_many(const Context& ctx, std::span
 
 // The version comes from the ETag of the response that has the data, so no store has to enforce If-Match on a GET.
 Result<FileContent> S3Backend::read(const Context& ctx, PathView path, const ReadRange& range) {
-  Result<Bucket::Content> content = reader_.read(ctx, path, range);
-  if (!content) return std::unexpected(std::move(content.error()));
+  RAGFS_ASSIGN_OR_RETURN(Bucket::Content content, reader_.read(ctx, path, range));
   return FileContent{
-      .data = std::move(content->data), .meta = content->meta.file_meta(), .range_ignored = content->range_ignored};
+      .data = std::move(content.data), .meta = content.meta.file_meta(), .range_ignored = content.range_ignored};
 }
 
 std::vector<Result<Bytes>> S3Backend::read_many(const Context& ctx, std::span<const PathView> paths) {
@@ -167,7 +166,7 @@ template <typename R, typename Body>
 R S3Backend::mutate(const Context& ctx, const std::vector<PathLockRequest>& requests, const VersionCondition& condition,
                     const Body& body) {
   const Result<PathLockTable::Held> held = locks_.acquire(requests, ctx.deadline);
-  if (!held) return std::unexpected(held.error());
+  RAGFS_RETURN_IF_ERROR(held);
   return track_flags(ctx, condition, [&](TrackedCall& call) -> R { return body(call); });
 }
 
@@ -223,7 +222,7 @@ FlaggedResult<void> S3Backend::set_attributes(const Context& ctx, PathView path,
 }
 
 FlaggedResult<void> S3Backend::mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints hints) {
-  if (auto fixed = check_fixed_mode(traits_, path, mode, kDefaultDirMode); !fixed) return fixed;
+  RAGFS_RETURN_IF_ERROR(check_fixed_mode(traits_, path, mode, kDefaultDirMode));
   return mutate<FlaggedResult<void>>(ctx, {{path, PathLockKind::exact}},
                                      [&](TrackedCall& call) { return writer_.mkdir(call, path, hints); });
 }

@@ -7,6 +7,7 @@
 #include <nlohmann/json.hpp>
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/time_text.h"
 #include "ragfs/clock.h"
 #include "ragfs/fs/byte_range.h"
@@ -65,19 +66,17 @@ Result<std::string> ServerInfoBackend::content(PathView path) const {
 
 Result<FileContent> ServerInfoBackend::read(const Context& /*ctx*/, PathView path, const ReadRange& range) {
   if (path.is_root()) return fail(ErrorCode::is_a_directory, "/");
-  auto text = content(path);
-  if (!text) return std::unexpected(std::move(text.error()));
-  FileMeta meta{.size = text->size(), .mode = kFileMode, .mtime_ns = Clock::system().wall_ns(), .cacheable = false};
-  return FileContent{byte_range(Bytes::from_string(*std::move(text)), range.offset, range.size), std::move(meta)};
+  RAGFS_ASSIGN_OR_RETURN(auto text, content(path));
+  FileMeta meta{.size = text.size(), .mode = kFileMode, .mtime_ns = Clock::system().wall_ns(), .cacheable = false};
+  return FileContent{byte_range(Bytes::from_string(std::move(text)), range.offset, range.size), std::move(meta)};
 }
 
 Result<FileStatus> ServerInfoBackend::stat(const Context& /*ctx*/, PathView path) {
   const int64_t now_ns = Clock::system().wall_ns();
   if (path.is_root())
     return FileStatus{{.name = "/", .mode = kDirMode, .mtime_ns = now_ns, .kind = FileKind::directory}};
-  const auto text = content(path);
-  if (!text) return std::unexpected(text.error());
-  return FileStatus{{.name = std::string(path.name()), .size = text->size(), .mode = kFileMode, .mtime_ns = now_ns}};
+  RAGFS_ASSIGN_OR_RETURN(const auto text, content(path));
+  return FileStatus{{.name = std::string(path.name()), .size = text.size(), .mode = kFileMode, .mtime_ns = now_ns}};
 }
 
 FlaggedResult<std::vector<FileInfo>> ServerInfoBackend::read_dir(const Context& ctx, PathView path,
@@ -85,11 +84,9 @@ FlaggedResult<std::vector<FileInfo>> ServerInfoBackend::read_dir(const Context& 
   if (!path.is_root()) return fail(ErrorCode::not_a_directory, std::string(path.text()));
   std::vector<FileInfo> entries;
   for (const std::string_view name : kNames) {
-    auto child = Path::join(path, name);
-    if (!child) return std::unexpected(std::move(child.error()));
-    auto status = stat(ctx, *child);
-    if (!status) return std::unexpected(std::move(status.error()));
-    entries.push_back(std::move(status->info));
+    RAGFS_ASSIGN_OR_RETURN(auto child, Path::join(path, name));
+    RAGFS_ASSIGN_OR_RETURN(auto status, stat(ctx, child));
+    entries.push_back(std::move(status.info));
   }
   return entries;
 }

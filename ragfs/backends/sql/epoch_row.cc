@@ -2,13 +2,14 @@
 
 #include <array>
 
+#include "ragfs/base/result_macros.h"
+
 namespace ragfs {
 
 Result<StoredEpoch> EpochRow::read_epoch(Deadline deadline) {
-  const auto found = database_.run_alone("SELECT id FROM file_tree WHERE one = 2", {}, deadline);
-  if (!found) return std::unexpected(found.error());
-  if (found->rows.empty()) return StoredEpoch();
-  const std::string& bytes = found->rows.front().front().text;
+  RAGFS_ASSIGN_OR_RETURN(const auto found, database_.run_alone("SELECT id FROM file_tree WHERE one = 2", {}, deadline));
+  if (found.rows.empty()) return StoredEpoch();
+  const std::string& bytes = found.rows.front().front().text;
   return StoredEpoch{bytes, {.exists = true, .tag = bytes}};
 }
 

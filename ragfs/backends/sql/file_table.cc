@@ -13,6 +13,7 @@
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/clock.h"
 #include "ragfs/fs/utf8.h"
 
@@ -115,10 +116,10 @@ Result<QueryResult> FileTable::run(PathView path, std::string_view statement, st
 
 Result<std::optional<SqlEntry>> FileTable::find_one(PathView path, std::string_view lock) {
   if (!is_valid_utf8(path.text())) return std::nullopt;  // check_new() rejects such a path, so it has no row
-  auto result = run(path, fmt::format("SELECT {} FROM files WHERE path = ?{}", kEntryColumns, lock), {path.text()});
-  if (!result) return std::unexpected(std::move(result.error()));
-  if (result->rows.empty()) return std::nullopt;
-  return entry_of(result->rows.front(), 0);
+  RAGFS_ASSIGN_OR_RETURN(
+      auto result, run(path, fmt::format("SELECT {} FROM files WHERE path = ?{}", kEntryColumns, lock), {path.text()}));
+  if (result.rows.empty()) return std::nullopt;
+  return entry_of(result.rows.front(), 0);
 }
 
 Result<std::optional<SqlEntry>> FileTable::find(PathView path) { return find_one(path, ""); }
@@ -127,9 +128,8 @@ Result<std::optional<SqlEntry>> FileTable::find_for_update(PathView path) { retu
 
 Result<bool> FileTable::has_children(PathView dir) {
   const std::string key = dir_key(dir);
-  auto result = run(dir, "SELECT 1 FROM files WHERE dir = ? AND path <> '/' LIMIT 1", {key});
-  if (!result) return std::unexpected(std::move(result.error()));
-  return !result->rows.empty();
+  RAGFS_ASSIGN_OR_RETURN(auto result, run(dir, "SELECT 1 FROM files WHERE dir = ? AND path <> '/' LIMIT 1", {key}));
+  return !result.rows.empty();
 }
 
 Result<SqlFile> FileTable::read(PathView path, uint64_t offset, uint64_t size) {
@@ -142,19 +142,18 @@ Result<SqlFile> FileTable::read(PathView path, uint64_t offset, uint64_t size) {
   const auto from = static_cast<int64_t>(std::min(offset, kMaxPosition) + 1);
   const auto count = static_cast<int64_t>(size == 0 ? kMaxPosition : std::min(size, kMaxPosition));
   for (int attempt = 0; attempt < kReadAttempts; ++attempt) {
-    auto result = whole ? run(path, statement, {path.text()}) : run(path, statement, {from, count, path.text()});
-    if (!result) return std::unexpected(std::move(result.error()));
-    if (result->rows.empty()) return fail_at(ErrorCode::not_found, path);
-    Row& row = result->rows.front();
+    RAGFS_ASSIGN_OR_RETURN(
+        auto result, whole ? run(path, statement, {path.text()}) : run(path, statement, {from, count, path.text()}));
+    if (result.rows.empty()) return fail_at(ErrorCode::not_found, path);
+    Row& row = result.rows.front();
     SqlFile file{.path = std::string(path.text()), .entry = entry_of(row, 1), .data = std::move(row.back().text)};
     if (file.entry.is_dir) return fail_at(ErrorCode::is_a_directory, path);
     // Another program that replaces a large file sets `data` and `size`, and may leave `parts` unchanged. The old parts
     // are then deleted with the next write or removal.
     if (file.entry.parts == 0 || row.front().number > 0 || file.entry.size <= kInlineBytes) return file;
-    auto data = read_parts(path, file.entry, offset, size);
-    if (!data) return std::unexpected(std::move(data.error()));
-    if (!*data) continue;  // replaced during the read
-    file.data = std::move(**data);
+    RAGFS_ASSIGN_OR_RETURN(auto data, read_parts(path, file.entry, offset, size));
+    if (!data) continue;  // replaced during the read
+    file.data = std::move(*data);
     return file;
   }
   return fail(ErrorCode::io,
@@ -171,11 +170,10 @@ Result<std::optional<std::string>> FileTable::read_parts(PathView path, const Sq
   const uint64_t last = (end - 1) / kPartBytes;
   data.reserve((last - first + 1) * kPartBytes);
   for (uint64_t part = first; part <= last; ++part) {
-    auto result = run(path, "SELECT data FROM file_parts WHERE owner = ? AND part = ?",
-                      {entry.parts, static_cast<int64_t>(part)});
-    if (!result) return std::unexpected(std::move(result.error()));
-    if (result->rows.empty()) return std::nullopt;
-    data += result->rows.front().front().text;
+    RAGFS_ASSIGN_OR_RETURN(auto result, run(path, "SELECT data FROM file_parts WHERE owner = ? AND part = ?",
+                                            {entry.parts, static_cast<int64_t>(part)}));
+    if (result.rows.empty()) return std::nullopt;
+    data += result.rows.front().front().text;
   }
   data.erase(0, begin - first * kPartBytes);
   data.resize(std::min<size_t>(data.size(), end - begin));
@@ -194,12 +192,11 @@ Result<std::vector<SqlFile>> FileTable::find_many(std::span<const PathView> path
     std::vector<Param> params;
     for (size_t i = 0; i < count; ++i) params.emplace_back(unique_paths[at + i].text());
     const std::string list = pad_in_list(params);
-    auto result = run(
-        unique_paths[at],
-        fmt::format("SELECT path, {}{} FROM files WHERE path IN {}", kEntryColumns, with_data ? ", data" : "", list),
-        params);
-    if (!result) return std::unexpected(std::move(result.error()));
-    for (Row& row : result->rows) {
+    RAGFS_ASSIGN_OR_RETURN(auto result, run(unique_paths[at],
+                                            fmt::format("SELECT path, {}{} FROM files WHERE path IN {}", kEntryColumns,
+                                                        with_data ? ", data" : "", list),
+                                            params));
+    for (Row& row : result.rows) {
       files.push_back({.path = std::move(row[0].text), .entry = entry_of(row, 1), .data = {}});
       if (with_data) files.back().data = std::move(row.back().text);
     }
@@ -229,14 +226,14 @@ Result<std::vector<SqlListing>> FileTable::list(std::span<const PathView> dirs, 
     params.resize(2 * list_size, params.back());
     // A single statement reads each directory and its children from the same snapshot. The first column is 0 for the
     // row of a directory itself and 1 for a child.
-    auto result = run(dirs[unique_dirs[at]],
-                      fmt::format("SELECT 0, path, {0} FROM files WHERE path IN {1} UNION ALL "
-                                  "SELECT 1, path, {0} FROM files WHERE dir IN {1} AND path <> '/'{2}",
-                                  kEntryColumns, list, limit),
-                      params);
-    if (!result) return std::unexpected(std::move(result.error()));
-    if (is_bounded && result->rows.size() > max_rows) return fail_at(ErrorCode::too_large, dirs.front());
-    for (const Row& row : result->rows) {
+    RAGFS_ASSIGN_OR_RETURN(auto result,
+                           run(dirs[unique_dirs[at]],
+                               fmt::format("SELECT 0, path, {0} FROM files WHERE path IN {1} UNION ALL "
+                                           "SELECT 1, path, {0} FROM files WHERE dir IN {1} AND path <> '/'{2}",
+                                           kEntryColumns, list, limit),
+                               params));
+    if (is_bounded && result.rows.size() > max_rows) return fail_at(ErrorCode::too_large, dirs.front());
+    for (const Row& row : result.rows) {
       if (!PathView::is_normal(row[1].text)) continue;  // a malformed path written by another program
       const bool is_child = row[0].number == 1;
       const PathView path = PathView::from_normal(row[1].text);
@@ -265,7 +262,7 @@ Result<void> FileTable::check_new(PathView path) const {
 }
 
 Result<void> FileTable::add_directory(PathView path, uint32_t mode, int64_t now_ns) {
-  if (auto valid = check_new(path); !valid) return std::unexpected(std::move(valid.error()));
+  RAGFS_RETURN_IF_ERROR(check_new(path));
   const SqlTime now(now_ns);
   return drop_value(run(path,
                         "INSERT INTO files (path, is_dir, mode, size, mod_time, mod_nanos, version, parts, data) "
@@ -274,12 +271,12 @@ Result<void> FileTable::add_directory(PathView path, uint32_t mode, int64_t now_
 }
 
 Result<SqlEntry> FileTable::add_file(PathView path, std::string_view data, int64_t now_ns) {
-  if (auto valid = check_new(path); !valid) return std::unexpected(std::move(valid.error()));
-  if (auto fits = check_content_size(path, data.size()); !fits) return std::unexpected(std::move(fits.error()));
+  RAGFS_RETURN_IF_ERROR(check_new(path));
+  RAGFS_RETURN_IF_ERROR(check_content_size(path, data.size()));
   SqlEntry entry{.mode = kDefaultFileMode, .size = data.size(), .mtime_ns = now_ns, .version = new_version()};
   if (data.size() > kInlineBytes) {
     entry.parts = new_version();
-    if (auto put = put_parts(path, entry.parts, data); !put) return std::unexpected(std::move(put.error()));
+    RAGFS_RETURN_IF_ERROR(put_parts(path, entry.parts, data));
     data = {};
   }
   const SqlTime now(now_ns);
@@ -288,22 +285,22 @@ Result<SqlEntry> FileTable::add_file(PathView path, std::string_view data, int64
                    "VALUES (?, 0, ?, ?, ?, ?, ?, ?, ?)",
                    {path.text(), int64_t{entry.mode}, static_cast<int64_t>(entry.size), now.secs, now.nanos,
                     entry.version, entry.parts, sql::Blob{data}});
-  if (!added) return std::unexpected(std::move(added.error()));
+  RAGFS_RETURN_IF_ERROR(added);
   return entry;
 }
 
 Result<SqlEntry> FileTable::set_content(PathView path, const SqlEntry& old, std::string_view data, int64_t now_ns) {
-  if (auto fits = check_content_size(path, data.size()); !fits) return std::unexpected(std::move(fits.error()));
+  RAGFS_RETURN_IF_ERROR(check_content_size(path, data.size()));
   SqlEntry entry = old;
   entry.size = data.size();
   entry.mtime_ns = now_ns;
   entry.version = new_version();
   entry.parts = data.size() > kInlineBytes ? new_version() : 0;
   if (old.parts != 0) {
-    if (auto dropped = drop_parts(path, old.parts); !dropped) return std::unexpected(std::move(dropped.error()));
+    RAGFS_RETURN_IF_ERROR(drop_parts(path, old.parts));
   }
   if (entry.parts != 0) {
-    if (auto put = put_parts(path, entry.parts, data); !put) return std::unexpected(std::move(put.error()));
+    RAGFS_RETURN_IF_ERROR(put_parts(path, entry.parts, data));
     data = {};
   }
   const SqlTime now(now_ns);
@@ -312,7 +309,7 @@ Result<SqlEntry> FileTable::set_content(PathView path, const SqlEntry& old, std:
                      "WHERE path = ?",
                      {static_cast<int64_t>(entry.size), now.secs, now.nanos, entry.version, entry.parts,
                       sql::Blob{data}, path.text()});
-  if (!changed) return std::unexpected(std::move(changed.error()));
+  RAGFS_RETURN_IF_ERROR(changed);
   return entry;
 }
 
@@ -327,7 +324,7 @@ Result<void> FileTable::put_parts(PathView path, int64_t owner, std::string_view
     const std::string_view piece = data.substr(0, kPartBytes);
     auto put =
         run(path, "INSERT INTO file_parts (owner, part, data) VALUES (?, ?, ?)", {owner, part, sql::Blob{piece}});
-    if (!put) return std::unexpected(std::move(put.error()));
+    RAGFS_RETURN_IF_ERROR(put);
     data.remove_prefix(piece.size());
   }
   return {};
@@ -350,7 +347,7 @@ Result<void> FileTable::set_time(PathView path, int64_t now_ns) {
 
 Result<void> FileTable::erase(PathView path, const SqlEntry& entry) {
   if (entry.parts != 0) {
-    if (auto dropped = drop_parts(path, entry.parts); !dropped) return dropped;
+    RAGFS_RETURN_IF_ERROR(drop_parts(path, entry.parts));
   }
   return drop_value(run(path, "DELETE FROM files WHERE path = ?", {path.text()}));
 }
@@ -362,13 +359,13 @@ Result<void> FileTable::erase_below(PathView dir) {
        {"DELETE FROM file_parts WHERE owner IN (SELECT parts FROM files WHERE parts <> 0 AND path > ? AND path < ?)",
         "DELETE FROM files WHERE path > ? AND path < ?"}) {
     auto erased = run_bulk(dir, statement, {range.first, range.end});
-    if (!erased) return std::unexpected(std::move(erased.error()));
+    RAGFS_RETURN_IF_ERROR(erased);
   }
   return {};
 }
 
 Result<void> FileTable::move(PathView from, PathView to, bool is_dir) {
-  if (auto valid = check_new(to); !valid) return valid;
+  RAGFS_RETURN_IF_ERROR(check_new(to));
   const std::string_view old = from.text();
   // `rest` is the 1-based position in `path` after the prefix `old`, as Dialect::moved_path expects it.
   // SQL positions count bytes or characters; UTF-8 continuation bytes (10xxxxxx) start no character.
@@ -380,11 +377,12 @@ Result<void> FileTable::move(PathView from, PathView to, bool is_dir) {
   const SubtreeRange range(from);
   if (to.text().size() > old.size()) {
     const auto longest = static_cast<int64_t>(dialect_.max_path_bytes - (to.text().size() - old.size()));
-    const auto too_long = run_bulk(
-        from, fmt::format("SELECT 1 FROM files WHERE path > ? AND path < ? AND {} > ? LIMIT 1", dialect_.path_bytes),
-        {range.first, range.end, longest});
-    if (!too_long) return std::unexpected(too_long.error());
-    if (!too_long->rows.empty()) {
+    RAGFS_ASSIGN_OR_RETURN(
+        const auto too_long,
+        run_bulk(from,
+                 fmt::format("SELECT 1 FROM files WHERE path > ? AND path < ? AND {} > ? LIMIT 1", dialect_.path_bytes),
+                 {range.first, range.end, longest}));
+    if (!too_long.rows.empty()) {
       return fail(ErrorCode::invalid_path, fmt::format("{}: paths below it would be too long", to.text()));
     }
   }

@@ -5,6 +5,7 @@
 
 #include "ragfs/backends/sql/dialect.h"
 #include "ragfs/base/random.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/clock.h"
 
 namespace ragfs {
@@ -19,9 +20,9 @@ Result<void> ensure_row(sql::Connection& connection, std::string_view statement,
 
 // Returns "" if the root row or the tree ID is missing.
 Result<std::string> stored_tree_id(sql::Connection& connection) {
-  auto stored = connection.run("SELECT id FROM file_tree, files WHERE one = 1 AND path = '/'", {}, Deadline::never());
-  if (!stored) return std::unexpected(std::move(stored.error()));
-  return stored->rows.empty() ? std::string() : std::move(stored->rows.front().front().text);
+  RAGFS_ASSIGN_OR_RETURN(auto stored, connection.run("SELECT id FROM file_tree, files WHERE one = 1 AND path = '/'", {},
+                                                     Deadline::never()));
+  return stored.rows.empty() ? std::string() : std::move(stored.rows.front().front().text);
 }
 
 }  // namespace
@@ -44,7 +45,7 @@ Result<std::string> initialize_tree(sql::Connection& connection) {
       Clock::system().wall_ns() / kNsPerSec);
   const std::string id = random_uuid();
   if (ready) ready = ensure_row(connection, "INSERT INTO file_tree (one, id) VALUES (1, ?)", std::string_view(id));
-  if (!ready) return std::unexpected(std::move(ready.error()));
+  RAGFS_RETURN_IF_ERROR(ready);
   // Read the ID back, because another process may have inserted its own ID first.
   auto stored = stored_tree_id(connection);
   if (stored && stored->empty()) return fail(ErrorCode::config, "the table `file_tree` was not created by sqlfs");

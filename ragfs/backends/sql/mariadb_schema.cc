@@ -2,6 +2,7 @@
 #include <fmt/format.h>
 
 #include "ragfs/backends/sql/dialect.h"
+#include "ragfs/base/result_macros.h"
 
 namespace ragfs {
 namespace {
@@ -52,30 +53,28 @@ const Dialect kMariadbDialect = {
 Result<std::string> prepare_mariadb(sql::Connection& connection) {
   const Deadline deadline = Deadline::never();
   // CREATE TABLE IF NOT EXISTS needs the CREATE privilege even if the table exists.
-  const auto existing = connection.run(
-      "SELECT COUNT(*) FROM information_schema.TABLES WHERE TABLE_SCHEMA = DATABASE() AND "
-      "TABLE_NAME IN ('files', 'file_parts', 'file_tree')",
-      {}, deadline);
-  if (!existing) return std::unexpected(existing.error());
-  if (existing->rows.front().front().number < 3) {
-    if (auto created = connection.script(kMariadbTables, deadline); !created)
-      return std::unexpected(std::move(created.error()));
+  RAGFS_ASSIGN_OR_RETURN(
+      const auto existing,
+      connection.run("SELECT COUNT(*) FROM information_schema.TABLES WHERE TABLE_SCHEMA = DATABASE() AND "
+                     "TABLE_NAME IN ('files', 'file_parts', 'file_tree')",
+                     {}, deadline));
+  if (existing.rows.front().front().number < 3) {
+    RAGFS_RETURN_IF_ERROR(connection.script(kMariadbTables, deadline));
   }
-  const auto triggers = connection.run(
-      "SELECT COUNT(*) FROM information_schema.TRIGGERS WHERE TRIGGER_SCHEMA = DATABASE() AND "
-      "EVENT_OBJECT_TABLE = 'files'",
-      {}, deadline);
-  if (!triggers) return std::unexpected(triggers.error());
-  if (triggers->rows.front().front().number == 0) {
+  RAGFS_ASSIGN_OR_RETURN(
+      const auto triggers,
+      connection.run("SELECT COUNT(*) FROM information_schema.TRIGGERS WHERE TRIGGER_SCHEMA = DATABASE() AND "
+                     "EVENT_OBJECT_TABLE = 'files'",
+                     {}, deadline));
+  if (triggers.rows.front().front().number == 0) {
     for (const std::string_view trigger : kTriggers) (void)connection.script(trigger, deadline);
   }
-  const auto id = initialize_tree(connection);
-  if (!id) return id;
+  RAGFS_ASSIGN_OR_RETURN(const auto id, initialize_tree(connection));
   // A copy of the database has the same tree ID but may diverge, so the identity includes the location.
-  const auto location =
-      connection.run("SELECT CONCAT(@@hostname, ':', @@port, ':', @@datadir, ':', DATABASE())", {}, deadline);
-  if (!location) return std::unexpected(location.error());
-  return fmt::format("mariadb:{}:{}", *id, location->rows.front().front().text);
+  RAGFS_ASSIGN_OR_RETURN(
+      const auto location,
+      connection.run("SELECT CONCAT(@@hostname, ':', @@port, ':', @@datadir, ':', DATABASE())", {}, deadline));
+  return fmt::format("mariadb:{}:{}", id, location.rows.front().front().text);
 }
 
 }  // namespace ragfs

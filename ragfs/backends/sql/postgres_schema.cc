@@ -3,6 +3,7 @@
 
 #include "ragfs/backends/sql/dialect.h"
 #include "ragfs/base/drop_value.h"
+#include "ragfs/base/result_macros.h"
 
 namespace ragfs {
 namespace {
@@ -61,12 +62,11 @@ Result<void> create_postgres_tables(sql::Connection& connection) {
   };
   auto found = find_table();
   if (!found || !found->rows.empty()) return drop_value(found);
-  auto transaction = sql::Transaction::begin(connection, kBeginExclusive, deadline);
-  if (!transaction) return std::unexpected(std::move(transaction.error()));
+  RAGFS_ASSIGN_OR_RETURN(auto transaction, sql::Transaction::begin(connection, kBeginExclusive, deadline));
   found = find_table();  // another process may have been first
   if (!found || !found->rows.empty()) return drop_value(found);
-  if (auto created = connection.script(kPostgresTables, deadline); !created) return created;
-  return transaction->commit(deadline);
+  RAGFS_RETURN_IF_ERROR(connection.script(kPostgresTables, deadline));
+  return transaction.commit(deadline);
 }
 
 }  // namespace
@@ -84,16 +84,16 @@ const Dialect kPostgresDialect = {
 
 Result<std::string> prepare_postgres(sql::Connection& connection) {
   const Deadline deadline = Deadline::never();
-  if (auto created = create_postgres_tables(connection); !created) return std::unexpected(std::move(created.error()));
-  const auto id = initialize_tree(connection);
-  if (!id) return id;
+  RAGFS_RETURN_IF_ERROR(create_postgres_tables(connection));
+  RAGFS_ASSIGN_OR_RETURN(const auto id, initialize_tree(connection));
   // A copy of the database has the same tree ID but may diverge, so the identity includes the cluster and database.
-  const auto location = connection.run(
-      "SELECT system_identifier, (SELECT oid::bigint FROM pg_database WHERE datname = current_database()) "
-      "FROM pg_control_system()",
-      {}, deadline);
-  if (!location) return std::unexpected(location.error());
-  return fmt::format("postgresql:{}:{}:{}", *id, location->rows.front()[0].number, location->rows.front()[1].number);
+  RAGFS_ASSIGN_OR_RETURN(
+      const auto location,
+      connection.run(
+          "SELECT system_identifier, (SELECT oid::bigint FROM pg_database WHERE datname = current_database()) "
+          "FROM pg_control_system()",
+          {}, deadline));
+  return fmt::format("postgresql:{}:{}:{}", id, location.rows.front()[0].number, location.rows.front()[1].number);
 }
 
 }  // namespace ragfs

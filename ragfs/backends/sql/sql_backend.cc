@@ -19,18 +19,16 @@ WriteResult write_result(uint64_t bytes, const SqlEntry& entry) { return {.bytes
 
 // Locks and returns the row of `path`. Errors: not_found.
 Result<SqlEntry> lock_entry(FileTable& table, PathView path) {
-  auto found = table.find_for_update(path);
-  if (!found) return std::unexpected(std::move(found.error()));
-  if (!*found) return fail_at(ErrorCode::not_found, path);
-  return **found;
+  RAGFS_ASSIGN_OR_RETURN(auto found, table.find_for_update(path));
+  if (!found) return fail_at(ErrorCode::not_found, path);
+  return *found;
 }
 
 // Locks the row of `path` if `condition` is set. Errors: stale_handle.
 Result<void> check_row_version(FileTable& table, const VersionCondition& condition, PathView path) {
   if (!condition.is_set()) return {};
-  const auto found = table.find_for_update(path);
-  if (!found) return std::unexpected(found.error());
-  if (*found && ((*found)->is_dir || condition.matches((*found)->meta().version))) return {};
+  RAGFS_ASSIGN_OR_RETURN(const auto found, table.find_for_update(path));
+  if (found && (found->is_dir || condition.matches(found->meta().version))) return {};
   return fail(ErrorCode::stale_handle, fmt::format("{}: another process has changed the file", path.text()));
 }
 
@@ -38,12 +36,11 @@ Result<void> check_row_version(FileTable& table, const VersionCondition& conditi
 Result<std::optional<SqlEntry>> lock_file_if_equal(FileTable& table, PathView path, std::string_view expected) {
   const auto entry = lock_entry(table, path);
   if (!entry && entry.error().code == ErrorCode::not_found) return std::nullopt;
-  if (!entry) return std::unexpected(entry.error());
+  RAGFS_RETURN_IF_ERROR(entry);
   if (entry->is_dir) return fail_at(ErrorCode::is_a_directory, path);
   if (entry->size != expected.size()) return std::nullopt;
-  const auto file = table.read(path);
-  if (!file) return std::unexpected(file.error());
-  return file->data == expected ? std::optional(*entry) : std::nullopt;
+  RAGFS_ASSIGN_OR_RETURN(const auto file, table.read(path));
+  return file.data == expected ? std::optional(*entry) : std::nullopt;
 }
 
 // Checks that the parent of `path` is a directory. Errors: not_found or not_a_directory, naming the parent.
@@ -51,25 +48,23 @@ Result<std::optional<SqlEntry>> lock_file_if_equal(FileTable& table, PathView pa
 Result<void> check_parent(FileTable& table, PathView path) {
   const PathView parent = path.parent();
   for (PathView ancestor = parent;; ancestor = ancestor.parent()) {
-    const auto found = table.find(ancestor);
-    if (!found) return std::unexpected(found.error());
-    if (*found && !(*found)->is_dir) return fail_at(ErrorCode::not_a_directory, parent);
-    if (*found && ancestor == parent) return {};
-    if (*found || ancestor.is_root()) return fail_at(ErrorCode::not_found, parent);
+    RAGFS_ASSIGN_OR_RETURN(const auto found, table.find(ancestor));
+    if (found && !found->is_dir) return fail_at(ErrorCode::not_a_directory, parent);
+    if (found && ancestor == parent) return {};
+    if (found || ancestor.is_root()) return fail_at(ErrorCode::not_found, parent);
   }
 }
 
 Result<void> add_parents(FileTable& table, PathView path, uint32_t mode, int64_t now_ns) {
   std::vector<PathView> missing;  // deepest first
   for (PathView ancestor = path.parent();; ancestor = ancestor.parent()) {
-    const auto found = table.find(ancestor);
-    if (!found) return std::unexpected(found.error());
-    if (*found && !(*found)->is_dir) return fail_at(ErrorCode::not_a_directory, ancestor);
-    if (*found || ancestor.is_root()) break;
+    RAGFS_ASSIGN_OR_RETURN(const auto found, table.find(ancestor));
+    if (found && !found->is_dir) return fail_at(ErrorCode::not_a_directory, ancestor);
+    if (found || ancestor.is_root()) break;
     missing.push_back(ancestor);
   }
   for (; !missing.empty(); missing.pop_back()) {
-    if (auto added = table.add_directory(missing.back(), mode & kModeBits, now_ns); !added) return added;
+    RAGFS_RETURN_IF_ERROR(table.add_directory(missing.back(), mode & kModeBits, now_ns));
   }
   return {};
 }
@@ -78,18 +73,16 @@ Result<void> add_parents(FileTable& table, PathView path, uint32_t mode, int64_t
 Result<void> clear_rename_target(FileTable& table, PathView from, const SqlEntry& source, PathView to) {
   // An ancestor of `from` is never empty.
   if (to.is_root() || from.is_within(to)) return fail_at(ErrorCode::directory_not_empty, to);
-  if (auto parent = check_parent(table, to); !parent) return parent;
-  const auto target = table.find_for_update(to);
-  if (!target) return std::unexpected(target.error());
-  if (!*target) return {};
-  if (source.is_dir && !(*target)->is_dir) return fail_at(ErrorCode::not_a_directory, to);
-  if (!source.is_dir && (*target)->is_dir) return fail_at(ErrorCode::is_a_directory, to);
+  RAGFS_RETURN_IF_ERROR(check_parent(table, to));
+  RAGFS_ASSIGN_OR_RETURN(const auto target, table.find_for_update(to));
+  if (!target) return {};
+  if (source.is_dir && !target->is_dir) return fail_at(ErrorCode::not_a_directory, to);
+  if (!source.is_dir && target->is_dir) return fail_at(ErrorCode::is_a_directory, to);
   if (source.is_dir) {
-    const auto has_children = table.has_children(to);
-    if (!has_children) return std::unexpected(has_children.error());
-    if (*has_children) return fail_at(ErrorCode::directory_not_empty, to);
+    RAGFS_ASSIGN_OR_RETURN(const auto has_children, table.has_children(to));
+    if (has_children) return fail_at(ErrorCode::directory_not_empty, to);
   }
-  return table.erase(to, **target);
+  return table.erase(to, *target);
 }
 
 // Returns one result per path: `convert` applied to its row, or not_found.
@@ -114,9 +107,8 @@ std::string_view display_name(PathView path) { return path.is_root() ? "/" : pat
 }  // namespace
 
 Result<std::unique_ptr<SqlBackend>> SqlBackend::open(const SqlConfig& config, const Clock& clock) {
-  auto database = SqlDatabase::open(config);
-  if (!database) return std::unexpected(std::move(database.error()));
-  return std::unique_ptr<SqlBackend>(new SqlBackend(*std::move(database), clock, config.max_file_bytes));
+  RAGFS_ASSIGN_OR_RETURN(auto database, SqlDatabase::open(config));
+  return std::unique_ptr<SqlBackend>(new SqlBackend(std::move(database), clock, config.max_file_bytes));
 }
 
 SqlBackend::SqlBackend(std::unique_ptr<SqlDatabase> database, const Clock& clock, uint64_t max_file_bytes)
@@ -139,13 +131,13 @@ SqlBackend::SqlBackend(std::unique_ptr<SqlDatabase> database, const Clock& clock
 
 Result<FileContent> SqlBackend::read(const Context& ctx, PathView path, const ReadRange& range) {
   auto file = database_->query(ctx, [&](FileTable& table) { return table.read(path, range.offset, range.size); });
-  if (!file) return std::unexpected(std::move(file.error()));
+  RAGFS_RETURN_IF_ERROR(file);
   return FileContent{Bytes::from_string(std::move(file->data)), file->entry.meta()};
 }
 
 Result<FileStatus> SqlBackend::stat(const Context& ctx, PathView path) {
   const auto entry = database_->query(ctx, [&](FileTable& table) { return table.find(path); });
-  if (!entry) return std::unexpected(entry.error());
+  RAGFS_RETURN_IF_ERROR(entry);
   if (!*entry) return fail_at(ErrorCode::not_found, path);
   return FileStatus{(*entry)->info(display_name(path)), (*entry)->is_dir ? "" : (*entry)->meta().version};
 }
@@ -205,44 +197,40 @@ Result<void> SqlBackend::check_size(uint64_t size) const {
 
 Result<WriteResult> SqlBackend::write_in(FileTable& table, PathView path, std::string_view data, uint64_t offset,
                                          WriteFlag flag) const {
-  const auto found = table.find_for_update(path);
-  if (!found) return std::unexpected(found.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto found, table.find_for_update(path));
   const int64_t now_ns = clock_.wall_ns();
   Result<SqlEntry> entry;
-  if (!*found) {
+  if (!found) {
     if (flag != WriteFlag::create && flag != WriteFlag::create_new) return fail_at(ErrorCode::not_found, path);
-    if (auto valid = table.check_new(path); !valid) return std::unexpected(std::move(valid.error()));
-    if (auto parent = check_parent(table, path); !parent) return std::unexpected(std::move(parent.error()));
+    RAGFS_RETURN_IF_ERROR(table.check_new(path));
+    RAGFS_RETURN_IF_ERROR(check_parent(table, path));
     entry = table.add_file(path, data, now_ns);
   } else if (flag == WriteFlag::create_new) {
     return fail_at(ErrorCode::already_exists, path);
-  } else if ((*found)->is_dir) {
+  } else if (found->is_dir) {
     return fail_at(ErrorCode::is_a_directory, path);
   } else if (flag == WriteFlag::append || flag == WriteFlag::none) {
-    uint64_t start = flag == WriteFlag::append ? (*found)->size : offset;
+    uint64_t start = flag == WriteFlag::append ? found->size : offset;
     if (start > UINT64_MAX - data.size()) {
       return fail(ErrorCode::invalid_operation, fmt::format("{}: offset + size exceeds 64 bits", path.text()));
     }
-    if (auto valid = check_size(data.empty() ? 0 : start + data.size()); !valid) {
-      return std::unexpected(std::move(valid.error()));
-    }
-    auto file = table.read(path);
-    if (!file) return std::unexpected(std::move(file.error()));
-    std::string& content = file->data;
+    RAGFS_RETURN_IF_ERROR(check_size(data.empty() ? 0 : start + data.size()));
+    RAGFS_ASSIGN_OR_RETURN(auto file, table.read(path));
+    std::string& content = file.data;
     if (flag == WriteFlag::append) start = content.size();  // another program may have set `data` without `size`
     if (!data.empty() && content.size() < start + data.size()) content.resize(start + data.size());
     content.replace(std::min<size_t>(start, content.size()), data.size(), data);
-    entry = table.set_content(path, **found, content, now_ns);
+    entry = table.set_content(path, *found, content, now_ns);
   } else {
-    entry = table.set_content(path, **found, data, now_ns);
+    entry = table.set_content(path, *found, data, now_ns);
   }
-  if (!entry) return std::unexpected(std::move(entry.error()));
+  RAGFS_RETURN_IF_ERROR(entry);
   return write_result(data.size(), *entry);
 }
 
 Result<WriteResult> SqlBackend::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                                       WriteFlag flag, const WriteOptions& options) {
-  if (auto valid = check_size(data.size()); !valid) return std::unexpected(std::move(valid.error()));
+  RAGFS_RETURN_IF_ERROR(check_size(data.size()));
   return database_->transact(ctx, TreeLock::shared, [&](FileTable& table) -> Result<WriteResult> {
     const Result<void> same =
         flag == WriteFlag::create_new ? Result<void>() : check_row_version(table, options.condition, path);
@@ -276,17 +264,16 @@ std::vector<Result<WriteResult>> SqlBackend::in_transactions(const Context& ctx,
 
 std::vector<Result<WriteResult>> SqlBackend::write_many(const Context& ctx, std::span<const WriteItem> items) {
   return in_transactions(ctx, items, [this](FileTable& table, const WriteItem& item) -> Result<WriteResult> {
-    if (auto valid = check_size(item.data.size()); !valid) return std::unexpected(std::move(valid.error()));
+    RAGFS_RETURN_IF_ERROR(check_size(item.data.size()));
     return write_in(table, item.path, item.data, 0, WriteFlag::create);
   });
 }
 
 FlaggedResult<void> SqlBackend::mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints /*hints*/) {
   return database_->transact(ctx, TreeLock::shared, [&](FileTable& table) -> Result<void> {
-    const auto found = table.find(path);
-    if (!found) return std::unexpected(found.error());
-    if (*found) return fail_at(ErrorCode::already_exists, path);
-    if (auto parent = check_parent(table, path); !parent) return parent;
+    RAGFS_ASSIGN_OR_RETURN(const auto found, table.find(path));
+    if (found) return fail_at(ErrorCode::already_exists, path);
+    RAGFS_RETURN_IF_ERROR(check_parent(table, path));
     return table.add_directory(path, mode & kModeBits, clock_.wall_ns());
   });
 }
@@ -301,27 +288,24 @@ FlaggedResult<void> SqlBackend::ensure_parent_dirs(const Context& ctx, PathView 
 
 FlaggedResult<void> SqlBackend::remove(const Context& ctx, PathView path, const VersionCondition& condition) {
   return database_->transact(ctx, TreeLock::exclusive, [&](FileTable& table) -> Result<void> {
-    if (auto same = check_row_version(table, condition, path); !same) return std::unexpected(same.error());
-    const auto entry = lock_entry(table, path);
-    if (!entry) return std::unexpected(entry.error());
-    if (entry->is_dir) {
-      const auto has_children = table.has_children(path);
-      if (!has_children) return std::unexpected(has_children.error());
-      if (*has_children) return fail_at(ErrorCode::directory_not_empty, path);
+    RAGFS_RETURN_IF_ERROR(check_row_version(table, condition, path));
+    RAGFS_ASSIGN_OR_RETURN(const auto entry, lock_entry(table, path));
+    if (entry.is_dir) {
+      RAGFS_ASSIGN_OR_RETURN(const auto has_children, table.has_children(path));
+      if (has_children) return fail_at(ErrorCode::directory_not_empty, path);
     }
     if (path.is_root()) return fail(ErrorCode::invalid_operation, "the root cannot be removed");
-    return table.erase(path, *entry);
+    return table.erase(path, entry);
   });
 }
 
 FlaggedResult<void> SqlBackend::remove_all(const Context& ctx, PathView path, const VersionCondition& /*condition*/) {
   return database_->transact(ctx, TreeLock::exclusive, [&](FileTable& table) -> Result<void> {
-    const auto entry = lock_entry(table, path);
-    if (!entry) return std::unexpected(entry.error());
-    if (entry->is_dir) {
-      if (auto erased = table.erase_below(path); !erased) return erased;
+    RAGFS_ASSIGN_OR_RETURN(const auto entry, lock_entry(table, path));
+    if (entry.is_dir) {
+      RAGFS_RETURN_IF_ERROR(table.erase_below(path));
     }
-    return path.is_root() ? Result<void>() : table.erase(path, *entry);
+    return path.is_root() ? Result<void>() : table.erase(path, entry);
   });
 }
 
@@ -329,67 +313,57 @@ FlaggedResult<void> SqlBackend::remove_all(const Context& ctx, PathView path, co
 FlaggedResult<bool> SqlBackend::compare_and_swap(const Context& ctx, PathView path, std::string_view expected,
                                                  std::optional<std::string_view> replacement,
                                                  const VersionCondition& condition) {
-  if (auto valid = check_size(replacement.value_or("").size()); !valid)
-    return std::unexpected(std::move(valid.error()));
+  RAGFS_RETURN_IF_ERROR(check_size(replacement.value_or("").size()));
   return database_->transact(ctx, TreeLock::shared, [&](FileTable& table) -> Result<bool> {
-    if (auto same = check_row_version(table, condition, path); !same) return std::unexpected(same.error());
-    const auto matching = lock_file_if_equal(table, path, expected);
-    if (!matching) return std::unexpected(matching.error());
-    if (!*matching) return false;
-    const Result<void> swapped = replacement
-                                     ? drop_value(table.set_content(path, **matching, *replacement, clock_.wall_ns()))
-                                     : table.erase(path, **matching);
-    if (!swapped) return std::unexpected(swapped.error());
+    RAGFS_RETURN_IF_ERROR(check_row_version(table, condition, path));
+    RAGFS_ASSIGN_OR_RETURN(const auto matching, lock_file_if_equal(table, path, expected));
+    if (!matching) return false;
+    RAGFS_RETURN_IF_ERROR(replacement ? drop_value(table.set_content(path, *matching, *replacement, clock_.wall_ns()))
+                                      : table.erase(path, *matching));
     return true;
   });
 }
 
 FlaggedResult<void> SqlBackend::set_attributes(const Context& ctx, PathView path, const AttributeChange& change) {
-  if (auto valid = check_size(change.size.value_or(0)); !valid) return valid;
+  RAGFS_RETURN_IF_ERROR(check_size(change.size.value_or(0)));
   return database_->transact(ctx, TreeLock::shared, [&](FileTable& table) -> Result<void> {
     RAGFS_RETURN_IF_ERROR(check_row_version(table, change.condition, path));
-    const auto entry = table.find_for_update(path);
-    if (!entry) return std::unexpected(entry.error());
-    if (!*entry && change.touch) return drop_value(write_in(table, path, "", 0, WriteFlag::create));
-    if (!*entry) return fail_at(ErrorCode::not_found, path);
+    RAGFS_ASSIGN_OR_RETURN(const auto entry, table.find_for_update(path));
+    if (!entry && change.touch) return drop_value(write_in(table, path, "", 0, WriteFlag::create));
+    if (!entry) return fail_at(ErrorCode::not_found, path);
     if (change.mtime_ns) return table.set_time(path, *change.mtime_ns);
     if (change.mode) return table.set_mode(path, *change.mode & kModeBits);
-    if ((*entry)->is_dir) return fail_at(ErrorCode::is_a_directory, path);
+    if (entry->is_dir) return fail_at(ErrorCode::is_a_directory, path);
     if (!change.size) return table.set_time(path, clock_.wall_ns());
-    auto file = table.read(path);
-    if (!file) return std::unexpected(std::move(file.error()));
-    file->data.resize(*change.size);
-    return drop_value(table.set_content(path, **entry, file->data, clock_.wall_ns()));
+    RAGFS_ASSIGN_OR_RETURN(auto file, table.read(path));
+    file.data.resize(*change.size);
+    return drop_value(table.set_content(path, *entry, file.data, clock_.wall_ns()));
   });
 }
 
 FlaggedResult<void> SqlBackend::rename(const Context& ctx, PathView from, PathView to, RenameSource allowed,
                                        const VersionCondition& /*condition*/) {
   return database_->transact(ctx, TreeLock::exclusive, [&](FileTable& table) -> Result<void> {
-    const auto source = lock_entry(table, from);
-    if (!source) return std::unexpected(source.error());
-    if (source->is_dir && allowed == RenameSource::file) {
+    RAGFS_ASSIGN_OR_RETURN(const auto source, lock_entry(table, from));
+    if (source.is_dir && allowed == RenameSource::file) {
       return fail(ErrorCode::invalid_operation, fmt::format("{} is a directory; replace moves files", from.text()));
     }
     if (from == to) return {};
-    if (source->is_dir && to.is_within(from)) {
+    if (source.is_dir && to.is_within(from)) {
       return fail(ErrorCode::invalid_operation,
                   fmt::format("{} cannot be moved into itself ({})", from.text(), to.text()));
     }
-    if (auto cleared = clear_rename_target(table, from, *source, to); !cleared) return cleared;
-    return table.move(from, to, source->is_dir);
+    RAGFS_RETURN_IF_ERROR(clear_rename_target(table, from, source, to));
+    return table.move(from, to, source.is_dir);
   });
 }
 
 Result<WriteResult> SqlBackend::copy_in(FileTable& table, PathView from, PathView to) const {
-  const auto source = table.read(from);
-  if (!source) return std::unexpected(source.error());
-  if (from == to) return write_result(source->entry.size, source->entry);
-  if (auto valid = table.check_new(to); !valid) return std::unexpected(std::move(valid.error()));
-  if (auto parents = add_parents(table, to, kDefaultDirMode, clock_.wall_ns()); !parents) {
-    return std::unexpected(std::move(parents.error()));
-  }
-  return write_in(table, to, source->data, 0, WriteFlag::create);
+  RAGFS_ASSIGN_OR_RETURN(const auto source, table.read(from));
+  if (from == to) return write_result(source.entry.size, source.entry);
+  RAGFS_RETURN_IF_ERROR(table.check_new(to));
+  RAGFS_RETURN_IF_ERROR(add_parents(table, to, kDefaultDirMode, clock_.wall_ns()));
+  return write_in(table, to, source.data, 0, WriteFlag::create);
 }
 
 std::vector<Result<WriteResult>> SqlBackend::copy_many(const Context& ctx, std::span<const CopyItem> items) {
@@ -401,14 +375,14 @@ std::vector<Result<WriteResult>> SqlBackend::copy_many(const Context& ctx, std::
 // SQLite with durability `atomic` syncs only at checkpoints, so this forces one.
 Result<void> SqlBackend::sync(const Context& ctx, PathView path) {
   if (!database_->is_embedded() || traits_.durability != Durability::atomic) return Backend::sync(ctx, path);
-  if (const auto info = stat(ctx, path); !info) return std::unexpected(info.error());
+  RAGFS_RETURN_IF_ERROR(stat(ctx, path));
   const Result<void> synced = database_->checkpoint(ctx.deadline);
   if (synced || synced.error().code != ErrorCode::would_block) return synced;
   return fail(ErrorCode::timeout, fmt::format("{} was not synced: the database is busy; try again", path.text()));
 }
 
 Result<void> SqlBackend::health(Deadline deadline) {
-  if (Result<void> readable = Backend::health(deadline); !readable) return readable;
+  RAGFS_RETURN_IF_ERROR(Backend::health(deadline));
   if (!database_->are_writes_blocked(deadline)) return {};
   return fail(ErrorCode::read_only, "another session holds the database's write lock");
 }

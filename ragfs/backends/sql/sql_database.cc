@@ -8,6 +8,7 @@
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/features.h"
 #include "ragfs/base/range_check.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/secret_text.h"
 #include "ragfs/clients/sql/sqlite_connection.h"
 
@@ -28,14 +29,13 @@ constexpr uint64_t kMaxFileBytes = 1ULL << 30;
 constexpr int64_t kLateCommitMs = 60'000;
 
 Result<std::unique_ptr<sql::Connection>> open_sqlite(const SqlConfig& config, Deadline deadline) {
-  auto opened = sql::SqliteConnection::open({config.db_path, config.busy_timeout_ms});
-  if (!opened) return std::unexpected(std::move(opened.error()));
-  auto ready = (*opened)->script(
+  RAGFS_ASSIGN_OR_RETURN(auto opened, sql::SqliteConnection::open({config.db_path, config.busy_timeout_ms}));
+  auto ready = opened->script(
       fmt::format("PRAGMA journal_mode = WAL; {}", sql::synchronous_pragma(config.durability == Durability::sync)),
       deadline);
   // A user who may only read the file cannot change its journal mode, and does not need to.
   if (!ready && ready.error().code != ErrorCode::read_only) return std::unexpected(std::move(ready.error()));
-  return std::unique_ptr<sql::Connection>(std::move(*opened));
+  return std::unique_ptr<sql::Connection>(std::move(opened));
 }
 
 Result<sql::Pool::Open> connector(const SqlConfig& config) {
@@ -82,11 +82,12 @@ Result<void> probe_durability(const SqlConfig& config, sql::Connection& connecti
   }
   const bool postgres = config.database == Database::postgresql;
   // CONCAT() converts the numeric setting to text.
-  const auto result = connection.run(postgres ? "SELECT current_setting('fsync'), current_setting('synchronous_commit')"
-                                              : "SELECT CONCAT(@@innodb_flush_log_at_trx_commit, '')",
-                                     {}, Deadline::never());
-  if (!result) return std::unexpected(result.error());
-  const sql::Row& row = result->rows.front();
+  RAGFS_ASSIGN_OR_RETURN(
+      const auto result,
+      connection.run(postgres ? "SELECT current_setting('fsync'), current_setting('synchronous_commit')"
+                              : "SELECT CONCAT(@@innodb_flush_log_at_trx_commit, '')",
+                     {}, Deadline::never()));
+  const sql::Row& row = result.rows.front();
   traits.durability = Durability::sync;
   if (postgres && row[0].text == "off") {
     traits.durability = Durability::none;
@@ -108,17 +109,16 @@ Result<void> SqlConfig::validate() const {
   if (address_has_credentials(server.host) || url_has_credentials(server.database) || url_has_credentials(db_path)) {
     return fail(ErrorCode::config, "host, database or db_path contains credentials; set user and password instead");
   }
-  if (auto ok = require_in_range("busy_timeout_ms", busy_timeout_ms, 0, INT32_MAX); !ok) return ok;
-  if (auto ok = require_in_range("stall_timeout_ms", server.stall_timeout_ms, 1, INT32_MAX); !ok) return ok;
-  if (auto ok = require_in_range("max_file_bytes", max_file_bytes, 1, kMaxFileBytes); !ok) return ok;
+  RAGFS_RETURN_IF_ERROR(require_in_range("busy_timeout_ms", busy_timeout_ms, 0, INT32_MAX));
+  RAGFS_RETURN_IF_ERROR(require_in_range("stall_timeout_ms", server.stall_timeout_ms, 1, INT32_MAX));
+  RAGFS_RETURN_IF_ERROR(require_in_range("max_file_bytes", max_file_bytes, 1, kMaxFileBytes));
   // Checks only pool_size. open() chooses the real number of writers.
   return sql::PoolConfig{.connections = pool_size, .writers = 1}.validate();
 }
 
 Result<std::unique_ptr<SqlDatabase>> SqlDatabase::open(const SqlConfig& config) {
-  if (auto valid = config.validate(); !valid) return std::unexpected(std::move(valid.error()));
-  auto connect = connector(config);
-  if (!connect) return std::unexpected(std::move(connect.error()));
+  RAGFS_RETURN_IF_ERROR(config.validate());
+  RAGFS_ASSIGN_OR_RETURN(auto connect, connector(config));
   const bool embedded = config.database == Database::sqlite;
   const bool in_memory = embedded && config.db_path == ":memory:";
   // SQLite allows one writer at a time. Each connection to ":memory:" would get a separate database.
@@ -127,21 +127,19 @@ Result<std::unique_ptr<SqlDatabase>> SqlDatabase::open(const SqlConfig& config) 
   const int64_t writers = embedded ? 1 : std::max<int64_t>(1, connections - std::max<int64_t>(1, connections / 4));
   const sql::PoolConfig pool{.connections = connections, .writers = writers, .embedded = embedded};
   const Dialect& dialect = dialect_of(config.database);
-  std::unique_ptr<SqlDatabase> db(new SqlDatabase(config, dialect, pool, *std::move(connect)));
+  std::unique_ptr<SqlDatabase> db(new SqlDatabase(config, dialect, pool, std::move(connect)));
   db->traits_.process_local = in_memory;
   db->traits_.late_apply_bound_ms = embedded ? 0 : kLateCommitMs;
   auto prepared = sql::retry_while_busy(db->busy_deadline(Deadline::never()), [&] { return db->prepare_database(); });
-  if (!prepared) return std::unexpected(std::move(prepared.error()));
+  RAGFS_RETURN_IF_ERROR(prepared);
   return db;
 }
 
 Result<void> SqlDatabase::prepare_database() {
-  auto connection = pool_.take(Deadline::never(), /*for_writing=*/true);
-  if (!connection) return std::unexpected(std::move(connection.error()));
-  auto identity = prepare(config_, **connection);
-  if (!identity) return std::unexpected(std::move(identity.error()));
-  traits_.identity = std::move(*identity);
-  return probe_durability(config_, **connection, traits_);
+  RAGFS_ASSIGN_OR_RETURN(auto connection, pool_.take(Deadline::never(), /*for_writing=*/true));
+  RAGFS_ASSIGN_OR_RETURN(auto identity, prepare(config_, *connection));
+  traits_.identity = std::move(identity);
+  return probe_durability(config_, *connection, traits_);
 }
 
 bool SqlDatabase::end_stalled_sessions(Deadline deadline) {
@@ -157,22 +155,19 @@ bool SqlDatabase::are_writes_blocked(Deadline deadline) {
   constexpr int64_t kBlockedAfterMs = 2'000;
   const Result<void> locked = sql::retry_while_busy(Deadline::in_ms(kBlockedAfterMs), [&]() -> Result<void> {
     // With a server, blocked writers may hold all connections that are lent for writing.
-    auto connection = pool_.take(deadline, /*for_writing=*/is_embedded());
-    if (!connection) return std::unexpected(std::move(connection.error()));
-    return drop_value(sql::Transaction::begin(**connection, dialect_.begin, deadline));
+    RAGFS_ASSIGN_OR_RETURN(auto connection, pool_.take(deadline, /*for_writing=*/is_embedded()));
+    return drop_value(sql::Transaction::begin(*connection, dialect_.begin, deadline));
   });
   return !locked && locked.error().code == ErrorCode::would_block && !end_stalled_sessions(deadline);
 }
 
 Result<void> SqlDatabase::checkpoint(Deadline deadline) {
   return sql::retry_while_busy(busy_deadline(deadline), [&]() -> Result<void> {
-    auto connection = pool_.take(deadline, /*for_writing=*/true);
-    if (!connection) return std::unexpected(std::move(connection.error()));
+    RAGFS_ASSIGN_OR_RETURN(auto connection, pool_.take(deadline, /*for_writing=*/true));
     // A checkpoint syncs the log, and then the database.
-    const auto result = (*connection)->run("PRAGMA wal_checkpoint(FULL)", {}, deadline);
-    if (!result) return std::unexpected(result.error());
+    RAGFS_ASSIGN_OR_RETURN(const auto result, connection->run("PRAGMA wal_checkpoint(FULL)", {}, deadline));
     // The first column is 0 if the checkpoint completed, and 1 if another connection blocked it.
-    if (result->rows.front().front().number == 0) return {};
+    if (result.rows.front().front().number == 0) return {};
     return fail(ErrorCode::would_block, "the database is busy");
   });
 }
@@ -180,9 +175,8 @@ Result<void> SqlDatabase::checkpoint(Deadline deadline) {
 Result<sql::QueryResult> SqlDatabase::run_alone(std::string_view statement, std::span<const sql::Param> params,
                                                 Deadline deadline) {
   return with_retries(Context{.deadline = deadline}, [&](bool& conflict) -> Result<sql::QueryResult> {
-    auto connection = pool_.take(deadline, /*for_writing=*/false);
-    if (!connection) return std::unexpected(std::move(connection.error()));
-    Result<sql::QueryResult> result = (*connection)->run(statement, params, deadline);
+    RAGFS_ASSIGN_OR_RETURN(auto connection, pool_.take(deadline, /*for_writing=*/false));
+    Result<sql::QueryResult> result = connection->run(statement, params, deadline);
     conflict = !result && (result.error().code == ErrorCode::would_block || result.error().code == ErrorCode::network);
     return result;
   });

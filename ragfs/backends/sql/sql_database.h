@@ -13,6 +13,7 @@
 #include "ragfs/backends/sql/file_table.h"
 #include "ragfs/backends/sql/sql_config.h"
 #include "ragfs/base/interrupt.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/clients/sql/pool.h"
 #include "ragfs/clients/sql/sqlite_connection.h"
 #include "ragfs/fs/lock_expiry.h"
@@ -99,9 +100,8 @@ auto SqlDatabase::with_retries(const Context& ctx, const Attempt& attempt) {
 template <typename Operation>
 std::invoke_result_t<Operation, FileTable&> SqlDatabase::query(const Context& ctx, Operation operation) {
   return with_retries(ctx, [&](bool& conflict) -> std::invoke_result_t<Operation, FileTable&> {
-    auto connection = pool_.take(ctx.deadline, /*for_writing=*/false);
-    if (!connection) return std::unexpected(std::move(connection.error()));
-    FileTable table(**connection, dialect_, ctx.deadline);
+    RAGFS_ASSIGN_OR_RETURN(auto connection, pool_.take(ctx.deadline, /*for_writing=*/false));
+    FileTable table(*connection, dialect_, ctx.deadline);
     auto result = operation(table);
     conflict = table.had_conflict();
     return result;
@@ -112,19 +112,18 @@ template <typename Operation>
 std::invoke_result_t<Operation, FileTable&> SqlDatabase::transact(const Context& ctx, TreeLock tree_lock,
                                                                   Operation operation) {
   return with_retries(ctx, [&](bool& conflict) -> std::invoke_result_t<Operation, FileTable&> {
-    auto connection = pool_.take(ctx.deadline, /*for_writing=*/true);
-    if (!connection) return std::unexpected(std::move(connection.error()));
+    RAGFS_ASSIGN_OR_RETURN(auto connection, pool_.take(ctx.deadline, /*for_writing=*/true));
     const std::string_view begin = tree_lock == TreeLock::shared ? dialect_.begin : dialect_.begin_exclusive;
-    auto transaction = sql::Transaction::begin(**connection, begin, ctx.deadline);
+    auto transaction = sql::Transaction::begin(*connection, begin, ctx.deadline);
     if (!transaction) {
       conflict = transaction.error().code == ErrorCode::network;  // a stale connection
       return std::unexpected(std::move(transaction.error()));
     }
-    FileTable table(**connection, dialect_, ctx.deadline);
+    FileTable table(*connection, dialect_, ctx.deadline);
     auto result = operation(table);
     conflict = table.had_conflict();
     if (!result) return result;
-    if (Result<void> held = check_lock(ctx); !held) return std::unexpected(std::move(held.error()));
+    RAGFS_RETURN_IF_ERROR(check_lock(ctx));
     auto committed = transaction->commit(Deadline::earlier(ctx.deadline, lock_deadline(ctx.locks)));
     if (committed) return result;
     conflict = committed.error().code == ErrorCode::would_block;

@@ -12,6 +12,7 @@
 #include <sys/stat.h>
 
 #include "ragfs/backends/sql/dialect.h"
+#include "ragfs/base/result_macros.h"
 
 namespace ragfs {
 namespace {
@@ -61,18 +62,17 @@ DROP TABLE files_before;
 )sql";
 
 Result<std::string> columns_of_files(Connection& connection, Deadline deadline) {
-  const auto result = connection.run("SELECT name FROM pragma_table_xinfo('files')", {}, deadline);
-  if (!result) return std::unexpected(result.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto result,
+                         connection.run("SELECT name FROM pragma_table_xinfo('files')", {}, deadline));
   std::string columns;
-  for (const sql::Row& row : result->rows) columns += fmt::format(" {} ", row.front().text);
+  for (const sql::Row& row : result.rows) columns += fmt::format(" {} ", row.front().text);
   return columns;
 }
 
 Result<void> create_or_migrate_files_table(Connection& connection, const std::string& db_path, Deadline deadline) {
-  const auto columns = columns_of_files(connection, deadline);
-  if (!columns) return std::unexpected(columns.error());
-  if (columns->empty()) return connection.script(kFilesTable, deadline);
-  const auto has = [&](std::string_view name) { return columns->find(fmt::format(" {} ", name)) != std::string::npos; };
+  RAGFS_ASSIGN_OR_RETURN(const auto columns, columns_of_files(connection, deadline));
+  if (columns.empty()) return connection.script(kFilesTable, deadline);
+  const auto has = [&](std::string_view name) { return columns.find(fmt::format(" {} ", name)) != std::string::npos; };
   if (has("version") && has("dir") && has("parts")) return {};
   for (const std::string_view name : {"path", "is_dir", "mode", "size", "mod_time", "data"}) {
     if (has(name)) continue;
@@ -82,7 +82,7 @@ Result<void> create_or_migrate_files_table(Connection& connection, const std::st
   // Migrate an upstream table by copying it. ADD COLUMN would put the new columns after `data`.
   for (const std::string_view step :
        {std::string_view("ALTER TABLE files RENAME TO files_before"), kFilesTable, kMigrateUpstreamRows}) {
-    if (auto done = connection.script(step, deadline); !done) return done;
+    RAGFS_RETURN_IF_ERROR(connection.script(step, deadline));
   }
   return {};
 }
@@ -90,15 +90,13 @@ Result<void> create_or_migrate_files_table(Connection& connection, const std::st
 // Returns the tree ID.
 Result<std::string> create_or_migrate_tree(Connection& connection, const std::string& db_path) {
   const Deadline deadline = Deadline::never();
-  auto transaction = sql::Transaction::begin(connection, kSqliteDialect.begin_exclusive, deadline);
-  if (!transaction) return std::unexpected(std::move(transaction.error()));
-  if (auto created = create_or_migrate_files_table(connection, db_path, deadline); !created)
-    return std::unexpected(std::move(created.error()));
-  if (auto created = connection.script(kAuxiliaryTables, deadline); !created)
-    return std::unexpected(std::move(created.error()));
+  RAGFS_ASSIGN_OR_RETURN(auto transaction,
+                         sql::Transaction::begin(connection, kSqliteDialect.begin_exclusive, deadline));
+  RAGFS_RETURN_IF_ERROR(create_or_migrate_files_table(connection, db_path, deadline));
+  RAGFS_RETURN_IF_ERROR(connection.script(kAuxiliaryTables, deadline));
   auto id = initialize_tree(connection);
   if (!id) return id;
-  if (auto done = transaction->commit(deadline); !done) return std::unexpected(std::move(done.error()));
+  RAGFS_RETURN_IF_ERROR(transaction.commit(deadline));
   return id;
 }
 

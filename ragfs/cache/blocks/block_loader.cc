@@ -6,6 +6,8 @@
 #include <new>
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
+
 namespace ragfs {
 namespace {
 
@@ -113,10 +115,9 @@ Result<LoadedBlocks> BlockLoader::next(const Context& ctx, const FileBlocks& fil
     GetResult block = file.get(blocks.begin, is_use, ctx.deadline);
     if (block && *block) return LoadedBlocks{.blocks = {**std::move(block)}};
   }
-  const Result<std::shared_ptr<ExtentLoad>> joined = join(ctx, file, blocks, stream_begin);
-  if (!joined) return std::unexpected(joined.error());
-  const ExtentLoad& load = **joined;
-  if (wanted.end >= load.extent.end) remove(*joined);
+  RAGFS_ASSIGN_OR_RETURN(const std::shared_ptr<ExtentLoad> joined, join(ctx, file, blocks, stream_begin));
+  const ExtentLoad& load = *joined;
+  if (wanted.end >= load.extent.end) remove(joined);
   Result<LoadedBlocks> loaded = load.result;
   const auto skipped = static_cast<ptrdiff_t>((blocks.begin - load.extent.begin) / file.block_bytes());
   if (loaded) loaded->blocks.erase(loaded->blocks.begin(), loaded->blocks.begin() + skipped);
@@ -164,21 +165,23 @@ Result<LoadedBlocks> BlockLoader::read_blocks(const Context& ctx, const ExtentLo
   }
   if (!loaded.used_backend) return loaded;
 
-  const Result<FileContent> content = mount_.backend().read_range(
-      ctx, file.path(), {.offset = missing.begin, .size = missing.size(), .expected_version = file.meta().version});
-  if (!content) return std::unexpected(content.error());
-  if (content->data.size() != missing.size()) {
+  RAGFS_ASSIGN_OR_RETURN(
+      const FileContent content,
+      mount_.backend().read_range(
+          ctx, file.path(),
+          {.offset = missing.begin, .size = missing.size(), .expected_version = file.meta().version}));
+  if (content.data.size() != missing.size()) {
     return fail(ErrorCode::io, fmt::format("{}: the backend sent {} bytes for a range of {}; try again",
-                                           file.path().text(), content->data.size(), missing.size()));
+                                           file.path().text(), content.data.size(), missing.size()));
   }
-  if (content->range_ignored) set_ranges_ignored();
+  if (content.range_ignored) set_ranges_ignored();
   mount_.counters().add(CacheCounter::bytes_from_backend, missing.size());
   for (uint64_t offset = missing.begin; offset < missing.end; offset += file.block_bytes()) {
     loaded.blocks[(offset - load.extent.begin) / file.block_bytes()] =
-        content->data.slice(offset - missing.begin, file.block_bytes());
+        content.data.slice(offset - missing.begin, file.block_bytes());
   }
   const uint64_t streamed_bytes = missing.begin - std::min(missing.begin, load.stream_begin);
-  file.put(missing.begin, content->data.view(), streamed_bytes, ctx.deadline);
+  file.put(missing.begin, content.data.view(), streamed_bytes, ctx.deadline);
   return loaded;
 }
 

@@ -4,6 +4,7 @@
 
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/pause_point.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/sleep.h"
 #include "ragfs/fs/names.h"
 
@@ -33,18 +34,18 @@ Mutation::~Mutation() {
 }
 
 Result<void> Mutation::lock(Deadline deadline) {
-  if (Result<void> available = writer_.check_available(); !available) return available;
-  Result<PathLockTable::Held> held = plan_.backend().mutation_locks.acquire(plan_.locks(), deadline);
-  if (!held) return std::unexpected(std::move(held.error()));
-  lock_.emplace(*std::move(held));
+  RAGFS_RETURN_IF_ERROR(writer_.check_available());
+  RAGFS_ASSIGN_OR_RETURN(PathLockTable::Held held, plan_.backend().mutation_locks.acquire(plan_.locks(), deadline));
+  lock_.emplace(std::move(held));
   return {};
 }
 
 Result<void> Mutation::begin(bool stores_values, Deadline deadline) {
-  Result<Coordinator::Intent> intent = plan_.backend().coordinator->begin(
-      plan_.log_objects(), stores_values ? plan_.covering_objects() : std::vector<ObjectId>(), deadline);
-  if (!intent) return std::unexpected(std::move(intent.error()));
-  intent_.emplace(*std::move(intent));
+  RAGFS_ASSIGN_OR_RETURN(
+      Coordinator::Intent intent,
+      plan_.backend().coordinator->begin(plan_.log_objects(),
+                                         stores_values ? plan_.covering_objects() : std::vector<ObjectId>(), deadline));
+  intent_.emplace(std::move(intent));
   RAGFS_PAUSE_POINT("mutation.marked");
   if (!plan_.traits().needs_intent_lock) return {};  // the other backends order conflicting mutations themselves
   intent_lock_ = plan_.backend().coordinator->lock_of(*intent_, locked_objects_of(plan_));
@@ -78,7 +79,7 @@ Result<void> Mutation::publish(std::span<const NewValue> values, Deadline deadli
   const bool may_store = committed_ && (committed_->may_store || stamp.epoch == 0);
   if (!may_store) values = {};
   const Result<void> published = writer_.publish(plan_, stamp, values, deadline);
-  if (!committed_) return std::unexpected(committed_.error());
+  RAGFS_RETURN_IF_ERROR(committed_);
   return published;
 }
 

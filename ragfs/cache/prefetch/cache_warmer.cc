@@ -7,6 +7,8 @@
 #include <string>
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
+
 namespace ragfs {
 namespace {
 
@@ -82,10 +84,9 @@ Result<void> CacheWarmer::warm_subtree(const Context& ctx, PathView path, PathVi
     batch_bytes += info.size;
     if (batch.size() == kWarmBatchSize || batch_bytes >= kWarmBatchBytes) flush();
   };
-  const Result<FileInfo> top = reads_.stat(ctx, path);
-  if (!top) return std::unexpected(top.error());
-  if (!top->is_dir()) {
-    add(path, *top);
+  RAGFS_ASSIGN_OR_RETURN(const FileInfo top, reads_.stat(ctx, path));
+  if (!top.is_dir()) {
+    add(path, top);
     flush();
     return {};
   }

@@ -4,6 +4,7 @@
 #include <fmt/format.h>
 
 #include "ragfs/base/random.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/cache/format/sealed_record.h"
 
 namespace ragfs {
@@ -75,12 +76,11 @@ std::vector<HotKeysOfBackend> HotKeysFile::read() const {
 
 Result<void> HotKeysFile::write(const std::vector<HotKeysOfBackend>& backends) const {
   PosixFiles& files = directory_.files();
-  const Result<OwnedFd> directory = directory_.open();
-  if (!directory) return std::unexpected(directory.error());
+  RAGFS_ASSIGN_OR_RETURN(const OwnedFd directory, directory_.open());
   const std::string temp = fmt::format("{}.{}.new", kHotKeysFileName, random_u64());
   const std::string file_path = directory_.path() + "/" + kHotKeysFileName;
   OwnedFd fd(files, retry_interrupted([&] {
-               return files.openat(directory->get(), temp.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC,
+               return files.openat(directory.get(), temp.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC,
                                    kHotKeysFileMode);
              }));
   if (!fd) return std::unexpected(error_from_errno(-fd.get(), file_path));
@@ -88,10 +88,10 @@ Result<void> HotKeysFile::write(const std::vector<HotKeysOfBackend>& backends) c
   if (failed == 0) failed = -fd.close();
   if (failed == 0) {
     failed = -retry_interrupted(
-        [&] { return files.renameat2(directory->get(), temp.c_str(), directory->get(), kHotKeysFileName, 0); });
+        [&] { return files.renameat2(directory.get(), temp.c_str(), directory.get(), kHotKeysFileName, 0); });
   }
   if (failed == 0) return {};
-  (void)files.unlinkat(directory->get(), temp.c_str(), 0);
+  (void)files.unlinkat(directory.get(), temp.c_str(), 0);
   return std::unexpected(error_from_errno(failed, file_path));
 }
 

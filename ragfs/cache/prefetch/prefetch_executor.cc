@@ -5,16 +5,16 @@
 #include <vector>
 
 #include "ragfs/base/range_check.h"
+#include "ragfs/base/result_macros.h"
 
 namespace ragfs {
 
 Result<void> PrefetchConfig::validate() const {
-  if (auto ok = require_in_range("prefetch.concurrency", concurrency, 1, 64); !ok) return ok;
-  if (auto ok = require_in_range("prefetch.max_queued", max_queued, 1, 65'536); !ok) return ok;
-  if (auto ok = require_in_range("prefetch.max_objects", max_objects, 4, 256); !ok) return ok;
-  if (auto ok = require_in_range("prefetch.cooldown_ms", cooldown_ms, 1, 10'000); !ok) return ok;
-  if (auto ok = require_in_range("prefetch.busy_reads_per_second", busy_reads_per_second, 0, 1'000'000'000); !ok)
-    return ok;
+  RAGFS_RETURN_IF_ERROR(require_in_range("prefetch.concurrency", concurrency, 1, 64));
+  RAGFS_RETURN_IF_ERROR(require_in_range("prefetch.max_queued", max_queued, 1, 65'536));
+  RAGFS_RETURN_IF_ERROR(require_in_range("prefetch.max_objects", max_objects, 4, 256));
+  RAGFS_RETURN_IF_ERROR(require_in_range("prefetch.cooldown_ms", cooldown_ms, 1, 10'000));
+  RAGFS_RETURN_IF_ERROR(require_in_range("prefetch.busy_reads_per_second", busy_reads_per_second, 0, 1'000'000'000));
   return require_in_range("prefetch.bytes_per_second", bytes_per_second, 4'096, int64_t{1} << 40);
 }
 

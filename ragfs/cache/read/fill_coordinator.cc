@@ -6,6 +6,7 @@
 #include "ragfs/base/hash.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/pause_point.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/cache/blocks/file_blocks.h"
 #include "ragfs/cache/coherence/cache_writer.h"
 #include "ragfs/cache/format/listing_codec.h"
@@ -163,15 +164,13 @@ Result<Prefetched> FillCoordinator::prefetch(const Context& ctx, MountState& mou
   if (kind == ObjectKind::file) {
     FlightTicket<FileContent> ticket = admit(ctx, mount, target, kind, file_flights_);
     ticket.fill_kind = fill_kind;
-    const Result<FileContent> content = load_file(ctx, mount, target, ticket);
-    if (!content) return std::unexpected(content.error());
-    return Prefetched{content->data.size(), ticket.fill.has_value()};
+    RAGFS_ASSIGN_OR_RETURN(const FileContent content, load_file(ctx, mount, target, ticket));
+    return Prefetched{content.data.size(), ticket.fill.has_value()};
   }
   FlightTicket<SharedListing> ticket = admit(ctx, mount, target, kind, listing_flights_);
   ticket.fill_kind = fill_kind;
-  const Result<SharedListing> listing = load_listing(ctx, mount, target, ticket);
-  if (!listing) return std::unexpected(listing.error());
-  return Prefetched{pack_listing(**listing).size(), ticket.fill.has_value()};
+  RAGFS_ASSIGN_OR_RETURN(const SharedListing listing, load_listing(ctx, mount, target, ticket));
+  return Prefetched{pack_listing(*listing).size(), ticket.fill.has_value()};
 }
 
 Result<FileContent> FillCoordinator::load_file(const Context& ctx, MountState& mount, const CachePath& target,

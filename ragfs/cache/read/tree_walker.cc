@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "ragfs/base/hash.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/cache/format/listing_codec.h"
 #include "ragfs/cache/prefetch/read_ahead.h"
 #include "ragfs/fs/names.h"
@@ -374,9 +375,8 @@ Result<Bytes> TreeWalker::read_for_grep(const Context& ctx, PathView path, uint6
     return std::move(*payload).slice(0, size);
   }
   reads_.count_miss(path, /*triggers_read_ahead=*/false);
-  Result<Bytes> data = reads_.load_file(ctx, target);
-  if (!data) return data;
-  return std::move(*data).slice(0, size);
+  RAGFS_ASSIGN_OR_RETURN(Bytes data, reads_.load_file(ctx, target));
+  return std::move(data).slice(0, size);
 }
 
 }  // namespace ragfs

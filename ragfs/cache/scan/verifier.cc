@@ -3,6 +3,7 @@
 #include <deque>
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/cache/format/listing_codec.h"
 #include "ragfs/cache/read/fill_coordinator.h"
 #include "ragfs/cache/write/write_path.h"
@@ -11,14 +12,12 @@ namespace ragfs {
 
 Result<std::string> Verifier::read_backend(const Context& ctx, PathView path, ObjectKind kind) {
   if (kind == ObjectKind::file) {
-    const Result<Bytes> content = mount_.backend().read(ctx, path, 0, 0);
-    if (!content) return std::unexpected(content.error());
-    return content->str();
+    RAGFS_ASSIGN_OR_RETURN(const Bytes content, mount_.backend().read(ctx, path, 0, 0));
+    return content.str();
   }
-  Result<std::vector<FileInfo>> entries = mount_.backend().read_dir(ctx, path);
-  if (!entries) return std::unexpected(entries.error());
-  normalize_listing(*entries);
-  return pack_listing(*entries);
+  RAGFS_ASSIGN_OR_RETURN(std::vector<FileInfo> entries, mount_.backend().read_dir(ctx, path));
+  normalize_listing(entries);
+  return pack_listing(entries);
 }
 
 // A difference counts only if the same entry is valid before and after the backend read. Otherwise a concurrent
@@ -82,7 +81,7 @@ Result<void> Verifier::verify(const Context& ctx, PathView path, VerifyReport& r
     ++report.scanned_paths;
     return writes_.invalidate(ctx, path);
   }
-  if (!top) return std::unexpected(top.error());
+  RAGFS_RETURN_IF_ERROR(top);
   if (!top->is_dir()) {
     ++report.scanned_paths;
     return verify_entry(ctx, path, ObjectKind::file, report) ? Result<void>{} : writes_.invalidate(ctx, path);
@@ -108,7 +107,7 @@ Result<void> Verifier::verify(const Context& ctx, PathView path, VerifyReport& r
     }
     if (matches) continue;
     // One invalidation of the directory's subtree covers its listing and all files that differed.
-    if (Result<void> invalidated = writes_.invalidate(ctx, directory); !invalidated) return invalidated;
+    RAGFS_RETURN_IF_ERROR(writes_.invalidate(ctx, directory));
   }
   return {};
 }

@@ -7,6 +7,7 @@
 
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/range_check.h"
+#include "ragfs/base/result_macros.h"
 
 namespace ragfs {
 namespace {
@@ -25,11 +26,11 @@ GuardConfig GuardConfig::for_engine(int64_t timeout_ms) {
 }
 
 Result<void> GuardConfig::validate() const {
-  if (auto ok = require_at_least("operation_timeout_ms", operation_timeout_ms, 1); !ok) return ok;
-  if (auto ok = require_at_least("sdk_concurrency", concurrency, 1); !ok) return ok;
-  if (auto ok = require_at_least("breaker.failures_to_open", failures_to_open, 1); !ok) return ok;
-  if (auto ok = require_at_least("breaker.window_ms", window_ms, 1); !ok) return ok;
-  if (auto ok = require_at_least("breaker.first_pause_ms", first_pause_ms, 1); !ok) return ok;
+  RAGFS_RETURN_IF_ERROR(require_at_least("operation_timeout_ms", operation_timeout_ms, 1));
+  RAGFS_RETURN_IF_ERROR(require_at_least("sdk_concurrency", concurrency, 1));
+  RAGFS_RETURN_IF_ERROR(require_at_least("breaker.failures_to_open", failures_to_open, 1));
+  RAGFS_RETURN_IF_ERROR(require_at_least("breaker.window_ms", window_ms, 1));
+  RAGFS_RETURN_IF_ERROR(require_at_least("breaker.first_pause_ms", first_pause_ms, 1));
   return require_at_least("breaker.max_pause_ms", max_pause_ms, first_pause_ms);
 }
 
@@ -180,7 +181,7 @@ template <typename R, typename Call>
 R GuardedProvider::guarded_call(LatencyHistogram& latencies, Deadline deadline, const Call& call) {
   const Deadline until = call_deadline(deadline);
   Result<Slot> slot = acquire_slot(until);
-  if (!slot) return std::unexpected(std::move(slot.error()));
+  RAGFS_RETURN_IF_ERROR(slot);
   R result = [&] {
     const LatencyTimer timer(timed(latencies));
     return call(until);

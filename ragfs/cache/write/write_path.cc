@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "ragfs/base/pause_point.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/cache/prefetch/read_ahead.h"
 #include "ragfs/cache/write/listing_update.h"
 #include "ragfs/fs/lock_expiry.h"
@@ -147,7 +148,7 @@ class WritePath::Write {
     const Deadline deadline = writes_.domain_.config().mutation_deadline(ctx_.deadline);
     const bool adds_entry =
         proves_existence && changes.size() == 1 && (!changes.front().is_mkdir || writes_.directories_.has_markers());
-    if (Result<void> locked = mutation_.lock(deadline); !locked) return locked;
+    RAGFS_RETURN_IF_ERROR(mutation_.lock(deadline));
     is_lock_file_ = changes.size() == 1 && is_lock_file_name(changes.front().path.name());
     if (adds_entry || (is_lock_file_ && writes_.directories_.uses_known_paths())) {
       listings_.emplace(writes_.mount_, writes_.domain_, changes.front().path);

@@ -8,6 +8,7 @@
 
 #include "ragfs/base/features.h"
 #include "ragfs/base/interrupt.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/cli/admin/server_client.h"
 #include "ragfs/cli/output/text.h"
 #include "ragfs/cli/stop_signals.h"
@@ -32,14 +33,13 @@ Result<OwnedFd> send_request(const RunningProcess& process, std::string_view ope
   }
   Json request = {{"operation", operation}, {"arguments", arguments}};
   if (!deadline.is_never()) request["timeout_ms"] = deadline.remaining_ns() / kNsPerMs + 1;
-  if (auto sent = send_message(fd->get(), request, deadline); !sent) return std::unexpected(sent.error());
+  RAGFS_RETURN_IF_ERROR(send_message(fd->get(), request, deadline));
   return fd;
 }
 
 Result<Json> receive_reply(int fd, Deadline deadline) {
-  Result<Json> reply = receive_message(fd, kMaxReplyBytes, deadline);
-  if (!reply) return reply;
-  Json& message = *reply;
+  RAGFS_ASSIGN_OR_RETURN(Json reply, receive_message(fd, kMaxReplyBytes, deadline));
+  Json& message = reply;
   if (message["result"].is_object()) return std::move(message["result"]);
   if (!message["kind"].is_string() || !message["error"].is_string()) {
     return fail(ErrorCode::serialization, "unexpected reply");
@@ -59,14 +59,13 @@ Result<Json> request_status(const RunningProcess& process, Deadline deadline) {
 Result<Json> call_process(const RunningProcess& process, std::string_view operation, const Json& arguments,
                           Deadline deadline) {
   if (operation == "status") return request_status(process, deadline);
-  const Result<OwnedFd> fd = send_request(process, operation, arguments, deadline);
-  if (!fd) return std::unexpected(fd.error());
-  while (!wait_for_socket(fd->get(), POLLIN, Deadline::earlier(deadline, Deadline::in_ms(kRespondTimeoutMs)))) {
+  RAGFS_ASSIGN_OR_RETURN(const OwnedFd fd, send_request(process, operation, arguments, deadline));
+  while (!wait_for_socket(fd.get(), POLLIN, Deadline::earlier(deadline, Deadline::in_ms(kRespondTimeoutMs)))) {
     if (stop_requested()) return fail(ErrorCode::timeout, "interrupted");
     if (deadline.expired()) return fail(ErrorCode::timeout, "the operation did not finish within --timeout");
-    if (auto status = request_status(process, Deadline::never()); !status) return status;
+    RAGFS_RETURN_IF_ERROR(request_status(process, Deadline::never()));
   }
-  return receive_reply(fd->get(), Deadline::in_ms(kRespondTimeoutMs));
+  return receive_reply(fd.get(), Deadline::in_ms(kRespondTimeoutMs));
 }
 
 // Asks for the status first, so that a command is never left waiting in the socket of a stopped process.
@@ -91,9 +90,8 @@ AdminTarget connect_target(const RunningProcess& process, PathMapping paths, Dea
 
 Result<std::vector<AdminTarget>> server_target([[maybe_unused]] Session& session) {
   if constexpr (feature::kServer.built) {
-    const Result<ServerClient> client = ServerClient::create(session);
-    if (!client) return std::unexpected(client.error());
-    const auto call = [server = *client](std::string_view operation, const Json& arguments, Deadline deadline) {
+    RAGFS_ASSIGN_OR_RETURN(const ServerClient client, ServerClient::create(session));
+    const auto call = [server = client](std::string_view operation, const Json& arguments, Deadline deadline) {
       return server.call(operation, arguments, deadline);
     };
     return std::vector<AdminTarget>{AdminTarget{.call = call}};
@@ -163,15 +161,13 @@ Result<std::vector<AdminTarget>> TargetFinder::find() {
   if (!session_.server_url().empty()) return server_target(session_);
   std::vector<AdminTarget> targets;
   if (session_.in_shell()) {
-    const Result<const Admin*> admin = session_.admin();
-    if (!admin) return std::unexpected(admin.error());
-    targets.push_back(target_in_this_process(**admin));
+    RAGFS_ASSIGN_OR_RETURN(const Admin* admin, session_.admin());
+    targets.push_back(target_in_this_process(*admin));
     return targets;
   }
   if (!config_) {
-    Result<Config> config = session_.load();
-    if (!config) return std::unexpected(config.error());
-    config_ = *std::move(config);
+    RAGFS_ASSIGN_OR_RETURN(Config config, session_.load());
+    config_ = std::move(config);
   }
   others_.clear();
   for (const RunningProcess& process : running_processes()) {

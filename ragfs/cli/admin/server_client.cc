@@ -8,6 +8,7 @@
 #include <memory>
 #include <nlohmann/json.hpp>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/secret_file.h"
 #include "ragfs/json/json.h"
 
@@ -55,9 +56,8 @@ Result<ServerClient> ServerClient::create(Session& session) {
   if ((!url.starts_with("http://") && !url.starts_with("https://")) || url.find_first_of("@?#") != std::string::npos) {
     return fail(ErrorCode::invalid_argument, "the server's URL must look like http://HOST:PORT or https://HOST:PORT");
   }
-  Result<std::string> token = read_token(session.options().token_file);
-  if (!token) return std::unexpected(token.error());
-  return ServerClient(std::move(url), *std::move(token));
+  RAGFS_ASSIGN_OR_RETURN(std::string token, read_token(session.options().token_file));
+  return ServerClient(std::move(url), std::move(token));
 }
 
 Result<Json> ServerClient::call(std::string_view operation, const Json& arguments, Deadline deadline) const {

@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <nlohmann/json.hpp>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/cli/admin/admin_command.h"
 #include "ragfs/cli/commands/commands.h"
 #include "ragfs/cli/output/progress.h"
@@ -125,15 +126,14 @@ void print_subtree_report(Console& console, const Json& report) {
 Result<Json> warm_in_steps(const AdminTarget& target, Json arguments, Deadline deadline, Progress& progress) {
   Json sums = Json::object();
   while (true) {
-    Result<Json> step = target.call("cache/warm", arguments, deadline);
-    if (!step) return step;
+    RAGFS_ASSIGN_OR_RETURN(Json step, target.call("cache/warm", arguments, deadline));
     if (stop_requested()) return fail(ErrorCode::timeout, "interrupted");
-    for (const auto& [name, value] : step->items()) {
+    for (const auto& [name, value] : step.items()) {
       if (value.is_number()) sums[name] = sums.value(name, uint64_t{0}) + value.get<uint64_t>();
     }
-    progress.advance(count_in(*step, "keys"), count_in(*step, "bytes"));
-    if (step->at("next_token") == "") return sums;
-    arguments["token"] = step->at("next_token");
+    progress.advance(count_in(step, "keys"), count_in(step, "bytes"));
+    if (step.at("next_token") == "") return sums;
+    arguments["token"] = step.at("next_token");
   }
 }
 
@@ -142,9 +142,8 @@ Result<Json> load_subtree(Console& console, const AdminTarget& target, Json argu
   if (loading.enabled()) {  // the bar needs the total; the second pass finds the listings in the cache
     Progress listing(console, "listing", 0);
     arguments["load"] = "listings";
-    Result<Json> counted = warm_in_steps(target, arguments, deadline, listing);
-    if (!counted) return counted;
-    loading.set_total(count_in(*counted, "keys"));
+    RAGFS_ASSIGN_OR_RETURN(Json counted, warm_in_steps(target, arguments, deadline, listing));
+    loading.set_total(count_in(counted, "keys"));
   }
   arguments["load"] = "subtree";
   return warm_in_steps(target, std::move(arguments), deadline, loading);
@@ -168,10 +167,9 @@ Result<Json> warm_subtree_of(Session& session, const AdminTarget& target, Json a
   if (!report) return report;
   Progress checking(session.console(), "checking", count_in(*report, "keys"));
   arguments["load"] = "check";
-  Result<Json> checked = warm_in_steps(target, std::move(arguments), deadline, checking);
-  if (!checked) return checked;
+  RAGFS_ASSIGN_OR_RETURN(Json checked, warm_in_steps(target, std::move(arguments), deadline, checking));
   const uint64_t loaded = count_in(*report, "cached") + count_in(*report, "read");
-  const uint64_t kept = count_in(*checked, "keys") - count_in(*checked, "missing");
+  const uint64_t kept = count_in(checked, "keys") - count_in(checked, "missing");
   (*report)["missing"] = loaded - std::min({loaded, kept, max_lasting_objects(session, target)});
   return report;
 }

@@ -7,6 +7,7 @@
 #include <nlohmann/json.hpp>
 
 #include "ragfs/base/features.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/secret_file.h"
 #include "ragfs/base/secret_text.h"
 #include "ragfs/cli/commands/command_support.h"
@@ -33,7 +34,7 @@ Result<void> check_server_credentials(Config& config) {
     }
     return error || can_read_again(file);  // loading reports the error
   };
-  if (auto apart = check_secrets_not_served(config); !apart) return apart;
+  RAGFS_RETURN_IF_ERROR(check_secrets_not_served(config));
   ServerConfig present = config.server;
   present.tokens_env.clear();  // the server has another environment
   if (!can_check("server.tokens_file", present.tokens_file)) present.tokens_file.clear();

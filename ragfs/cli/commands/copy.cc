@@ -7,6 +7,7 @@
 #include <set>
 #include <vector>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/cli/commands/command_support.h"
 #include "ragfs/cli/commands/commands.h"
 #include "ragfs/cli/output/text.h"
@@ -44,9 +45,8 @@ Result<Path> resolve_move_target(Instance& instance, const Context& context, Pat
   for (const MountedBackend& mounted : instance.backends()) {
     const BackendServices& services = mounted.backend->services();
     if (mounted.path != mount->path.text() || !services.is_unfinished_move) continue;
-    const Result<bool> unfinished = services.is_unfinished_move(context, in_mount(from), in_mount(to));
-    if (!unfinished) return std::unexpected(unfinished.error());
-    if (*unfinished) return Path(to);
+    RAGFS_ASSIGN_OR_RETURN(const bool unfinished, services.is_unfinished_move(context, in_mount(from), in_mount(to)));
+    if (unfinished) return Path(to);
   }
   return target;
 }
@@ -62,9 +62,8 @@ class InTreeCopier final : public Copier {
         .show_hidden = true, .node_limit = {}, .level_limit = {}, .on_unreadable = [&](PathView dir) {
           unreadable_.emplace(dir);
         }};
-    Result<std::vector<TreeEntry>> entries = fs_.tree(context_, root_, options);
-    if (!entries) return std::unexpected(std::move(entries.error()));
-    for (TreeEntry& entry : *entries) {
+    RAGFS_ASSIGN_OR_RETURN(std::vector<TreeEntry> entries, fs_.tree(context_, root_, options));
+    for (TreeEntry& entry : entries) {
       // With the path of its mount, an entry can be too long. The copy reports the first such level.
       const Result<Path> parent = Path::parse(std::string_view(entry.path).substr(0, entry.path.rfind('/')));
       if (parent) listings_[*parent].push_back(std::move(entry.info));
@@ -132,7 +131,7 @@ class InTreeCopier final : public Copier {
       const Result<FileInfo> existing = fs_.stat(context_, dir.to);
       if (existing && existing->is_dir()) created = {};
     }
-    if (!created) return std::unexpected(std::move(created.error()));
+    RAGFS_RETURN_IF_ERROR(created);
     return std::vector<FileInfo>();
   }
 

@@ -5,6 +5,7 @@
 #include <charconv>
 #include <nlohmann/json.hpp>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/spool.h"
 #include "ragfs/base/time_text.h"
 #include "ragfs/cli/commands/command_support.h"
@@ -61,9 +62,8 @@ class TreeDrawing {
     std::string prefix;
     size_t index = 0;
     for (uint64_t offset = 0; offset < records_.size() && !console.out_closed();) {
-      const Result<Bytes> part = records_.read(offset, kReadBytes);
-      if (!part) return std::unexpected(part.error());
-      std::string_view text = part->view();
+      RAGFS_ASSIGN_OR_RETURN(const Bytes part, records_.read(offset, kReadBytes));
+      std::string_view text = part.view();
       for (size_t end = 0; (end = text.find('\0')) != std::string_view::npos; text.remove_prefix(end + 1)) {
         size_t depth = 0;
         const char* const name = std::from_chars(text.data(), text.data() + end, depth).ptr + 1;

@@ -11,6 +11,7 @@
 
 #include "ragfs/base/log.h"
 #include "ragfs/base/one_shot_event.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/thread.h"
 #include "ragfs/build_config.h"
 #include "ragfs/cli/commands/command_support.h"
@@ -37,9 +38,8 @@ Config with_options(Config config, const ServeOptions& options) {
 }
 
 Result<Config> load_again(const Session& session, const ServeOptions& options) {
-  Result<Config> loaded = session.load();
-  if (!loaded) return loaded;
-  return with_options(*std::move(loaded), options);
+  RAGFS_ASSIGN_OR_RETURN(Config loaded, session.load());
+  return with_options(std::move(loaded), options);
 }
 
 // The usual soft limit of 1024 descriptors is below max_connections. Idle clients could then use up the descriptors

@@ -8,6 +8,7 @@
 #include <nlohmann/json.hpp>
 
 #include "ragfs/base/interrupt.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/time_text.h"
 #include "ragfs/cli/admin/admin_command.h"
 #include "ragfs/cli/commands/commands.h"
@@ -206,10 +207,9 @@ ExitCode run_stats(Session& session, const StatsOptions& options) {
   if (options.watch) return watch_status(session, std::llround(options.interval_s * 1000));
   AdminCommand command{.name = "stats", .print = print_summary};
   command.call = [](const AdminTarget& target, const Json& arguments, Deadline deadline) -> Result<Json> {
-    const Result<Json> status = target.call("status", arguments, deadline);
-    if (!status) return status;
-    Json summary = summarize_status(Json(), *status);
-    if (status->contains("fuse")) summary["fuse"] = status->at("fuse");
+    RAGFS_ASSIGN_OR_RETURN(const Json status, target.call("status", arguments, deadline));
+    Json summary = summarize_status(Json(), status);
+    if (status.contains("fuse")) summary["fuse"] = status.at("fuse");
     return summary;
   };
   return run_admin_command(session, command, Json::object());

@@ -9,6 +9,7 @@
 #include <memory>
 #include <nlohmann/json.hpp>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/cli/commands/command_support.h"
 #include "ragfs/cli/commands/commands.h"
 #include "ragfs/cli/options/url.h"
@@ -62,7 +63,7 @@ class Importer final : public Copier {
     if (children.empty() || !mount || !mount->file_system->traits().implicit_directories) {
       const Result<void> created = fs_.mkdir(context_, dir.to, kDefaultDirMode);
       if (!created && created.error().code == ErrorCode::already_exists) return fs_.read_dir(context_, dir.to);
-      if (!created) return std::unexpected(created.error());
+      RAGFS_RETURN_IF_ERROR(created);
     }
     return std::vector<FileInfo>();
   }
@@ -99,7 +100,7 @@ class Importer final : public Copier {
   }
 
   Result<CopiedFile> finish(PathView path, const DataSource& content, const Result<WriteResult>& written) const {
-    if (!written) return std::unexpected(written.error());
+    RAGFS_RETURN_IF_ERROR(written);
     if (const auto file = digests_.locate(path)) file->mount.remember(file->path, written->meta, content);
     return CopiedFile{.bytes = written->bytes};
   }
@@ -114,16 +115,15 @@ class Importer final : public Copier {
   }
 
   Result<CopiedFile> copy_large(const CopyEntry& file) const {
-    const Result<DataSource> source = host_.open_source(file.from);
-    if (!source) return std::unexpected(source.error());
-    if (is_finished(file, *source)) return CopiedFile{.skipped = true};
+    RAGFS_ASSIGN_OR_RETURN(const DataSource source, host_.open_source(file.from));
+    if (is_finished(file, source)) return CopiedFile{.skipped = true};
     const Result<Mount> mount = instance_.table().mount_of(file.to);
-    if (mount && !mount->file_system->traits().streams_writes && source->size > kMaxWholeFileBytes) {
+    if (mount && !mount->file_system->traits().streams_writes && source.size > kMaxWholeFileBytes) {
       return fail(ErrorCode::too_large,
                   fmt::format("{}: larger than {}; only an unencrypted localfs or s3fs mount takes such a file",
                               file.to.text(), format_bytes(kMaxWholeFileBytes)));
     }
-    return finish(file.to, *source, fs_.write_from(context_, file.to, *source, WriteFlag::create));
+    return finish(file.to, source, fs_.write_from(context_, file.to, source, WriteFlag::create));
   }
 
   Instance& instance_;
@@ -160,8 +160,7 @@ class Exporter final : public Copier {
 
   Result<std::vector<FileInfo>> open_target(const CopyEntry& dir, std::span<const FileInfo> /*children*/) override {
     if (dir.existing) return host_.list(dir.to);
-    const Result<void> created = host_.make_directory(dir.to, (dir.info.mode & 0777) | S_IRWXU);
-    if (!created) return std::unexpected(created.error());
+    RAGFS_RETURN_IF_ERROR(host_.make_directory(dir.to, (dir.info.mode & 0777) | S_IRWXU));
     return std::vector<FileInfo>();
   }
 
@@ -190,18 +189,16 @@ class Exporter final : public Copier {
   }
 
   Result<CopiedFile> copy_small(const CopyEntry& file, const Result<Bytes>& content) const {
-    if (!content) return std::unexpected(content.error());
+    RAGFS_RETURN_IF_ERROR(content);
     if (const auto from = digests_.locate(file.from))
       from->mount.remember_listed(from->path, file.info, content->view());
     return write(file, source_of(content->view()));
   }
 
   Result<CopiedFile> copy_large(const CopyEntry& file) const {
-    const Result<StoredDigests::File> from = digests_.locate(file.from);
-    if (!from) return std::unexpected(from.error());
-    const Result<DataSource> content = from->mount.open(context_, from->path);
-    if (!content) return std::unexpected(content.error());
-    return write(file, *content);
+    RAGFS_ASSIGN_OR_RETURN(const StoredDigests::File from, digests_.locate(file.from));
+    RAGFS_ASSIGN_OR_RETURN(const DataSource content, from.mount.open(context_, from.path));
+    return write(file, content);
   }
 
   Result<CopiedFile> write(const CopyEntry& file, const DataSource& content) const {
@@ -211,10 +208,9 @@ class Exporter final : public Copier {
       if (size == 0) return Bytes();
       return content.read(std::exchange(offset, offset + size), size);
     };
-    const Result<uint64_t> bytes =
-        host_.write(file.to, (file.info.mode & 0777) | S_IRUSR | S_IWUSR, file.info.mtime_ns, next_chunk);
-    if (!bytes) return std::unexpected(bytes.error());
-    return CopiedFile{.bytes = *bytes};
+    RAGFS_ASSIGN_OR_RETURN(const uint64_t bytes, host_.write(file.to, (file.info.mode & 0777) | S_IRUSR | S_IWUSR,
+                                                             file.info.mtime_ns, next_chunk));
+    return CopiedFile{.bytes = bytes};
   }
 
   Instance& instance_;

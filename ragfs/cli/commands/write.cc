@@ -9,6 +9,7 @@
 #include <nlohmann/json.hpp>
 
 #include "ragfs/backends/local/local_status.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/cli/commands/command_support.h"
 #include "ragfs/cli/commands/commands.h"
 #include "ragfs/cli/output/text.h"
@@ -68,7 +69,7 @@ class WriteInput {
       if (n == 0) break;
       text_.append(buffer.data(), static_cast<size_t>(n));
       if (may_stream && (spool_.size() > 0 || text_.size() > kMaxUnstreamedBytes)) {
-        if (Result<void> appended = spool_.append(text_); !appended) return appended;
+        RAGFS_RETURN_IF_ERROR(spool_.append(text_));
         text_.clear();
       }
       if (text_.size() > kMaxInputBytes) {
@@ -102,9 +103,7 @@ class WriteInput {
 Result<WriteResult> write_with_options(FileSystem& fs, const Context& context, PathView path, const WriteInput& input,
                                        const WriteOptions& options) {
   if (options.parents) {
-    if (auto created = fs.ensure_parent_dirs(context, path, kDefaultDirMode); !created) {
-      return std::unexpected(created.error());
-    }
+    RAGFS_RETURN_IF_ERROR(fs.ensure_parent_dirs(context, path, kDefaultDirMode));
   }
   if (const DataSource* const source = input.source()) {
     return fs.write_from(context, path, *source, options.create_new ? WriteFlag::create_new : WriteFlag::create);

@@ -10,6 +10,7 @@
 #include "ragfs/base/features.h"
 #include "ragfs/base/memory_limit.h"
 #include "ragfs/base/random.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/cli/doctor/module_probe.h"
 #include "ragfs/cli/output/text.h"
 #include "ragfs/clients/redis/redis_client.h"
@@ -78,15 +79,13 @@ Result<std::string> try_provider(CacheProvider& provider, Deadline deadline) {
   }
   const CacheKey key(fmt::format("doctor:{:016x}", random_u64()));
   const std::string value(4096, 'v');
-  if (auto put = provider.put(key, {"", value}, {.ttl_ms = 60'000}, deadline); !put) {
-    return std::unexpected(put.error());
-  }
+  RAGFS_RETURN_IF_ERROR(provider.put(key, {"", value}, {.ttl_ms = 60'000}, deadline));
   const GetResult stored = provider.get(key, deadline);
-  if (!stored) return std::unexpected(stored.error());
+  RAGFS_RETURN_IF_ERROR(stored);
   if (!stored->has_value() || (*stored)->view() != value) {
     return fail(ErrorCode::invalid_data, "the provider did not return the test value that was just stored");
   }
-  if (auto erased = provider.erase(key, deadline); !erased) return std::unexpected(erased.error());
+  RAGFS_RETURN_IF_ERROR(provider.erase(key, deadline));
   return engine_info;
 }
 

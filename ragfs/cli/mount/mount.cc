@@ -11,6 +11,7 @@
 
 #include "ragfs/base/log.h"
 #include "ragfs/base/log_value.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/build_config.h"
 #include "ragfs/cache/prefetch/state_dir.h"
 #include "ragfs/cli/long_running.h"
@@ -51,12 +52,11 @@ Result<fuse::MountOptions> prepare_mount(const Session& session, const Config& c
   if (options.staging_directory.empty() && !options.read_only) {
     return fail(ErrorCode::invalid_argument, "neither HOME nor XDG_STATE_HOME is set; use --staging-dir");
   }
-  const Result<std::string> directory = prepare_mount_point(command.directory);
-  if (!directory) return std::unexpected(directory.error());
-  options.directory = *directory;
-  Result<void> valid = check_no_recursion(*directory, config, {options.staging_directory, StateDir::default_path("")});
+  RAGFS_ASSIGN_OR_RETURN(const std::string directory, prepare_mount_point(command.directory));
+  options.directory = directory;
+  Result<void> valid = check_no_recursion(directory, config, {options.staging_directory, StateDir::default_path("")});
   if (valid) valid = check_fuse_usable(options.allow_other);
-  if (!valid) return std::unexpected(valid.error());
+  RAGFS_RETURN_IF_ERROR(valid);
   if (!options.read_only) (void)StateDir(options.staging_directory).make();  // FuseMount reports a failure
   return options;
 }

@@ -17,6 +17,7 @@
 #include <sstream>
 
 #include "ragfs/base/file_io.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/cli/output/text.h"
 #include "ragfs/cli/transfer/host_directory.h"
 
@@ -100,7 +101,7 @@ Result<std::string> resolve_mount_point(const std::string& directory) {
 Result<std::string> prepare_mount_point(const std::string& directory) {
   Result<std::string> path = resolve_mount_point(directory);
   if (!path) return path;
-  if (auto removed = remove_dead_mount(*path); !removed) return std::unexpected(removed.error());
+  RAGFS_RETURN_IF_ERROR(remove_dead_mount(*path));
   std::error_code error;
   const bool is_empty = std::filesystem::is_empty(*path, error);
   if (error) return std::unexpected(error_from_errno(error.value(), "the mount point " + *path));

@@ -11,6 +11,7 @@
 #include <map>
 
 #include "ragfs/base/memory_limit.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/cli/options/url.h"
 #include "ragfs/cli/output/text.h"
 #include "ragfs/cli/transfer/host_directory.h"
@@ -106,11 +107,9 @@ Result<std::map<std::string, std::string>> connection_parameters(const Url& url,
 }
 
 Result<void> use_database(std::string_view text, bool is_postgres, MountConfig& mount) {
-  const Result<Url> url = Url::parse(text);
-  if (!url) return std::unexpected(url.error());
-  auto parameters = connection_parameters(*url, is_postgres);
-  if (!parameters) return std::unexpected(parameters.error());
-  std::map<std::string, std::string>& values = *parameters;
+  RAGFS_ASSIGN_OR_RETURN(const Url url, Url::parse(text));
+  RAGFS_ASSIGN_OR_RETURN(auto parameters, connection_parameters(url, is_postgres));
+  std::map<std::string, std::string>& values = parameters;
   mount.type = "sqlfs";
   SqlSection& sql = mount.sql;
   sql.backend = is_postgres ? "postgresql" : "mariadb";
@@ -130,7 +129,7 @@ Result<void> use_database(std::string_view text, bool is_postgres, MountConfig& 
   sql.tls = mode->second;
   if (sql.tls == "verify") {
     sql.ca_file = resolve_host_path(values["sslrootcert"], "./");
-  } else if (url->parameters.contains("sslrootcert")) {
+  } else if (url.parameters.contains("sslrootcert")) {
     return invalid_option("sslrootcert needs sslmode=verify-full");
   }
   return {};
@@ -148,19 +147,18 @@ Result<void> use_root(const std::string& root, MountConfig& mount) {
 }
 
 Result<void> use_redis(const std::string& text, Config& config) {
-  const Result<Url> url = Url::parse(text);
-  if (!url) return std::unexpected(url.error());
+  RAGFS_ASSIGN_OR_RETURN(const Url url, Url::parse(text));
   RedisSection& redis = config.cache.redis;
   int64_t port = 6379;
-  if ((url->scheme != "redis" && url->scheme != "rediss") || url->host.empty() || !url->parameters.empty() ||
-      !parse_optional_integer(url->port, 1, 65'535, port) || !parse_optional_integer(url->path, 0, 1023, redis.db)) {
+  if ((url.scheme != "redis" && url.scheme != "rediss") || url.host.empty() || !url.parameters.empty() ||
+      !parse_optional_integer(url.port, 1, 65'535, port) || !parse_optional_integer(url.path, 0, 1023, redis.db)) {
     return invalid_option("redis://[[USER:]PASSWORD@]HOST[:PORT][/DB] is expected, or rediss:// for TLS");
   }
-  const std::string host = url->host.contains(':') ? "[" + url->host + "]" : url->host;
+  const std::string host = url.host.contains(':') ? "[" + url.host + "]" : url.host;
   config.cache.provider = "redis";
-  redis.endpoints = {fmt::format("{}://{}:{}", url->scheme, host, port)};
-  redis.username = url->user;
-  redis.given_password = url->password.empty() ? environment_value("REDISCLI_AUTH") : url->password;
+  redis.endpoints = {fmt::format("{}://{}:{}", url.scheme, host, port)};
+  redis.username = url.user;
+  redis.given_password = url.password.empty() ? environment_value("REDISCLI_AUTH") : url.password;
   // As in redis-cli, a single word before the '@' is the password.
   if (redis.given_password.empty()) std::swap(redis.username, redis.given_password);
   return {};
@@ -198,13 +196,13 @@ Result<Config> root_config(const std::string& root, const CacheOptions& cache) {
     return invalid_option(fmt::format("--root {}: {}", describe_root(root), used.error().message));
   }
   if (cache.url.empty()) {
-    if (Result<void> used = use_embedded(cache, config); !used) return std::unexpected(std::move(used.error()));
+    RAGFS_RETURN_IF_ERROR(use_embedded(cache, config));
   } else if (cache.size_bytes || !cache.directory.empty()) {
     return invalid_option("--cache-size and --cache-dir do not apply to Redis; remove them, or remove --cache");
   } else if (const Result<void> used = use_redis(cache.url, config); !used) {
     return invalid_option("--cache: " + used.error().message);
   }
-  if (Result<void> valid = config.validate(); !valid) return std::unexpected(std::move(valid.error()));
+  RAGFS_RETURN_IF_ERROR(config.validate());
   return config;
 }
 

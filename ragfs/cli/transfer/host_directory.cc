@@ -6,6 +6,7 @@
 
 #include "ragfs/backends/local/dir_reader.h"
 #include "ragfs/backends/local/local_status.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/cli/output/text.h"
 #include "ragfs/clock.h"
 
@@ -50,20 +51,19 @@ Result<OwnedFd> HostDirectory::open(PathView path, int flags) const {
 }
 
 Result<std::vector<FileInfo>> HostDirectory::list(PathView dir) const {
-  const Result<OwnedFd> fd = open(dir, O_RDONLY | O_DIRECTORY);
-  if (!fd) return std::unexpected(fd.error());
+  RAGFS_ASSIGN_OR_RETURN(const OwnedFd fd, open(dir, O_RDONLY | O_DIRECTORY));
   const std::filesystem::path host_dir = host_path(dir);
   std::vector<FileInfo> entries;
-  DirReader reader(files_, fd->get());
+  DirReader reader(files_, fd.get());
   while (const char* const name = reader.next()) {
     struct stat status = {};
-    const int found = retry_interrupted([&] { return files_.fstatat(fd->get(), name, &status, AT_SYMLINK_NOFOLLOW); });
+    const int found = retry_interrupted([&] { return files_.fstatat(fd.get(), name, &status, AT_SYMLINK_NOFOLLOW); });
     if (found == -ENOENT) continue;  // removed since the directory was read
     if (found < 0) return failure(found, dir);
     if (TempNames::is_temp(name)) {
       if (options_.is_target &&
           temp_names_.is_stale(name, to_ns(status.st_mtim), Clock::system().wall_ns(), kStaleTempAgeNs)) {
-        (void)files_.unlinkat(fd->get(), name, 0);
+        (void)files_.unlinkat(fd.get(), name, 0);
       }
       continue;
     }
@@ -81,9 +81,9 @@ bool HostDirectory::is_reserved(PathView path) const {
 }
 
 Result<DataSource> HostDirectory::open_source(PathView file) const {
-  Result<OwnedFd> opened = open(file, O_RDONLY | O_NONBLOCK | O_NOCTTY);  // it may have become a FIFO or a device
-  if (!opened) return std::unexpected(opened.error());
-  const auto fd = std::make_shared<OwnedFd>(*std::move(opened));
+  RAGFS_ASSIGN_OR_RETURN(OwnedFd opened,
+                         open(file, O_RDONLY | O_NONBLOCK | O_NOCTTY));  // it may have become a FIFO or a device
+  const auto fd = std::make_shared<OwnedFd>(std::move(opened));
   struct stat before = {};
   if (const int error = files_.fstat(fd->get(), &before); error < 0) return failure(error, file);
   if (!S_ISREG(before.st_mode)) return fail(ErrorCode::invalid_operation, host_path(file) + ": not a regular file");
@@ -100,33 +100,29 @@ Result<DataSource> HostDirectory::open_source(PathView file) const {
 }
 
 Result<Bytes> HostDirectory::read(PathView file) const {
-  const Result<DataSource> source = open_source(file);
-  if (!source) return std::unexpected(source.error());
-  return source->read(0, source->size);
+  RAGFS_ASSIGN_OR_RETURN(const DataSource source, open_source(file));
+  return source.read(0, source.size);
 }
 
 Result<void> HostDirectory::make_directory(PathView dir, uint32_t mode) const {
-  const Result<OwnedFd> parent = open(dir.parent(), O_PATH | O_DIRECTORY);
-  if (!parent) return std::unexpected(parent.error());
+  RAGFS_ASSIGN_OR_RETURN(const OwnedFd parent, open(dir.parent(), O_PATH | O_DIRECTORY));
   const std::string name(dir.name());
-  const int error = retry_interrupted([&] { return files_.mkdirat(parent->get(), name.c_str(), mode); });
+  const int error = retry_interrupted([&] { return files_.mkdirat(parent.get(), name.c_str(), mode); });
   if (error < 0) return failure(error, dir);
   return {};
 }
 
 Result<uint64_t> HostDirectory::write(PathView file, uint32_t mode, int64_t mtime_ns,
                                       const std::function<Result<Bytes>()>& next_chunk) const {
-  const Result<OwnedFd> parent = open(file.parent(), O_PATH | O_DIRECTORY);
-  if (!parent) return std::unexpected(parent.error());
-  TempFile temp(files_, temp_names_, parent->get(), mode);
+  RAGFS_ASSIGN_OR_RETURN(const OwnedFd parent, open(file.parent(), O_PATH | O_DIRECTORY));
+  TempFile temp(files_, temp_names_, parent.get(), mode);
   if (temp.fd() < 0) return failure(temp.fd(), file);
   uint64_t size = 0;
   while (true) {
-    const Result<Bytes> chunk = next_chunk();
-    if (!chunk) return std::unexpected(chunk.error());
-    if (chunk->empty()) break;
-    if (const int error = write_fully(files_, temp.fd(), chunk->view()).error; error < 0) return failure(error, file);
-    size += chunk->size();
+    RAGFS_ASSIGN_OR_RETURN(const Bytes chunk, next_chunk());
+    if (chunk.empty()) break;
+    if (const int error = write_fully(files_, temp.fd(), chunk.view()).error; error < 0) return failure(error, file);
+    size += chunk.size();
   }
   const int64_t nanos = (mtime_ns % kNanosPerSecond + kNanosPerSecond) % kNanosPerSecond;
   const struct timespec times[2] = {{0, UTIME_OMIT}, {(mtime_ns - nanos) / kNanosPerSecond, nanos}};

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "ragfs/base/hash.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/cache/format/key_space.h"
 #include "ragfs/cli/transfer/host_directory.h"
 
@@ -42,9 +43,8 @@ StoredDigests::StoredDigests(const Instance& instance)
 }
 
 Result<StoredDigests::File> StoredDigests::locate(PathView path) {
-  const Result<Mount> mount = instance_.table().mount_of(path);
-  if (!mount) return std::unexpected(mount.error());
-  return File{ComparedTree(*mount->file_system, digests_, mount->path.text()), path.relative_to(mount->path)};
+  RAGFS_ASSIGN_OR_RETURN(const Mount mount, instance_.table().mount_of(path));
+  return File{ComparedTree(*mount.file_system, digests_, mount.path.text()), path.relative_to(mount.path)};
 }
 
 void StoredDigests::save() {

@@ -15,6 +15,7 @@
 
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/one_shot_event.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/base/thread.h"
 #include "ragfs/base/thread_pool.h"
@@ -139,7 +140,7 @@ class ProviderLibrary::Workers : public std::enable_shared_from_this<Workers> {
       *result = failure(code_of_status(status), message.empty() ? fmt::format("status {}", status) : message.str());
     };
     if (deadline.expired()) return failure(ErrorCode::timeout, "the deadline has passed");
-    if (auto queued = enqueue(task); !queued) return std::unexpected(std::move(queued.error()));
+    RAGFS_RETURN_IF_ERROR(enqueue(task));
     if (wait_interruptibly(task->done, deadline)) return std::move(*result);
     const MutexLock lock(mutex_);
     std::erase(queue_, task);
@@ -225,9 +226,8 @@ ProviderLibrary::ProviderLibrary(std::shared_ptr<Workers> workers) : workers_(st
 ProviderLibrary::~ProviderLibrary() { (void)close(Deadline::in_ms(kDestructorTimeoutMs)); }
 
 Result<std::unique_ptr<ProviderLibrary>> ProviderLibrary::open(const std::string& file, std::string parameters_json) {
-  const auto api = load_api(file);
-  if (!api) return std::unexpected(api.error());
-  std::unique_ptr<ProviderLibrary> library(new ProviderLibrary(std::make_shared<Workers>(file, **api)));
+  RAGFS_ASSIGN_OR_RETURN(const auto api, load_api(file));
+  std::unique_ptr<ProviderLibrary> library(new ProviderLibrary(std::make_shared<Workers>(file, *api)));
   Workers* const self = library->workers_.get();
   Result<void> created = self->run<void>(
       Deadline::in_ms(kCreateTimeoutMs), [self, json = std::move(parameters_json)](Result<void>&, ov::Buffer* error) {

@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "ragfs/base/interrupt.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/clients/redis/resp_command.h"
 #include "ragfs/clock.h"
 
@@ -75,7 +76,7 @@ Result<void> ClusterRouter::wait_for_map_locked(Deadline deadline) {
 
 Result<std::shared_ptr<NodePool>> ClusterRouter::owner(uint16_t slot, Deadline deadline) {
   MutexLock lock(mutex_);
-  if (auto known = wait_for_map_locked(deadline); !known) return std::unexpected(known.error());
+  RAGFS_RETURN_IF_ERROR(wait_for_map_locked(deadline));
   const std::string& address = owners_[slot];
   if (!address.empty()) return pool_locked(address);
   stale_ = true;
@@ -109,7 +110,7 @@ void ClusterRouter::suspect_topology_change(NodePool&) {
 
 Result<std::vector<std::shared_ptr<NodePool>>> ClusterRouter::primaries(Deadline deadline) {
   MutexLock lock(mutex_);
-  if (auto known = wait_for_map_locked(deadline); !known) return std::unexpected(known.error());
+  RAGFS_RETURN_IF_ERROR(wait_for_map_locked(deadline));
   std::vector<std::shared_ptr<NodePool>> out;
   for (const std::string& address : primaries_) {
     if (!address.empty()) out.push_back(pool_locked(address));

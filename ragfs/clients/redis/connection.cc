@@ -1,5 +1,6 @@
 #include "ragfs/clients/redis/connection.h"
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/clients/redis/resp_command.h"
 #include "ragfs/clock.h"
 
@@ -15,7 +16,7 @@ bool is_fatal_login_error(ReplyError kind) {
 Result<RespValue> run_checked(ClientContext& context, Connection& connection, std::string_view command,
                               Deadline deadline) {
   Request request(command, 1, deadline);
-  if (auto done = connection.pipeline.run(request); !done) return std::unexpected(done.error());
+  RAGFS_RETURN_IF_ERROR(connection.pipeline.run(request));
   RespValue& reply = request.replies[0];
   if (!reply.is_error()) return std::move(reply);
   context.stats.add(classify(reply.text.view()));
@@ -27,7 +28,7 @@ Result<void> send_password(ClientContext& context, Connection& connection, const
                            Deadline deadline) {
   const std::string command = encode_command({"AUTH", password});
   Request request(command, 1, deadline);
-  if (auto done = connection.pipeline.run(request); !done) return done;
+  RAGFS_RETURN_IF_ERROR(connection.pipeline.run(request));
   const RespValue& reply = request.replies[0];
   if (!reply.is_error()) return {};
   context.stats.add(classify(reply.text.view()));
@@ -40,7 +41,7 @@ Result<void> log_in(ClientContext& context, Connection& connection, const Creden
   const std::string password = credentials.password.value();
   const std::string command = password.empty() ? encode_command({"PING"}) : encode_command({"AUTH", user, password});
   Request request(command, 1, deadline);
-  if (auto done = connection.pipeline.run(request); !done) return done;
+  RAGFS_RETURN_IF_ERROR(connection.pipeline.run(request));
   const RespValue& reply = request.replies[0];
   if (!reply.is_error()) return {};
   const ReplyError kind = classify(reply.text.view());
@@ -98,7 +99,7 @@ Result<std::shared_ptr<Connection>> connect_to_database(ClientContext& context, 
 
 Result<void> identify(ClientContext& context, Connection& connection, Deadline deadline) {
   Request request(identity_commands(), kIdentityReplies, deadline);
-  if (auto done = connection.pipeline.run(request); !done) return done;
+  RAGFS_RETURN_IF_ERROR(connection.pipeline.run(request));
   connection.identity = parse_identity(request.replies);
   const ServerIdentity& identity = connection.identity;
   // If the identity commands were denied, check that the server accepts commands at all. `internal` stands for an
@@ -138,9 +139,8 @@ Result<std::shared_ptr<Connection>> open_connection(ClientContext& context, cons
 
 Result<RespValue> query_server(ClientContext& context, const Endpoint& endpoint, const Credentials& credentials,
                                std::string_view command, Deadline deadline) {
-  const auto opened = connect_and_log_in(context, endpoint, credentials, deadline);
-  if (!opened) return std::unexpected(opened.error());
-  return run_checked(context, **opened, command, deadline);
+  RAGFS_ASSIGN_OR_RETURN(const auto opened, connect_and_log_in(context, endpoint, credentials, deadline));
+  return run_checked(context, *opened, command, deadline);
 }
 
 }  // namespace ragfs::redis

@@ -4,6 +4,7 @@
 #include <map>
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/clients/redis/resp_command.h"
 
 namespace ragfs::redis {
@@ -51,7 +52,7 @@ Result<std::vector<RespValue>> Executor::run(const KeyedCommands& keyed, Deadlin
     }
   }
   auto pool = router_.owner(keyed.slot, deadline);
-  if (!pool) return std::unexpected(pool.error());
+  RAGFS_RETURN_IF_ERROR(pool);
   std::string with_asking;  // after an ASK redirect: ASKING followed by the commands
   for (int redirect = 0;; ++redirect) {
     const std::string_view commands = with_asking.empty() ? keyed.commands : std::string_view(with_asking);
@@ -75,15 +76,14 @@ Result<std::vector<RespValue>> Executor::run(const KeyedCommands& keyed, Deadlin
     if (!to) return std::unexpected(handle_error_reply(**pool, *error));
     context_.stats.add(Event::redirects_followed);
     pool = router_.redirected(**pool, *to, kind == ReplyError::moved);
-    if (!pool) return std::unexpected(pool.error());
+    RAGFS_RETURN_IF_ERROR(pool);
     if (kind == ReplyError::ask) with_asking = encode_command({"ASKING"}).append(keyed.commands);
   }
 }
 
 Result<void> Executor::ping_all(Deadline deadline) {
-  const auto pools = router_.primaries(deadline);
-  if (!pools) return std::unexpected(pools.error());
-  for (const auto& pool : *pools) {
+  RAGFS_ASSIGN_OR_RETURN(const auto pools, router_.primaries(deadline));
+  for (const auto& pool : pools) {
     const auto replies = pool->run(encode_command({"PING"}), 1, deadline, /*repeatable=*/true);
     if (!replies) {
       if (router_.clustered()) router_.suspect_topology_change(*pool);
@@ -153,18 +153,15 @@ Result<RespValue> Executor::run_single(const Batch& batch, size_t item, Deadline
   std::string commands;
   batch.append(item, commands);
   commands += batch.suffix;
-  auto replies = run({.slot = batch.slot(item),
-                      .commands = commands,
-                      .reply_count = 1 + batch.suffix_replies,
-                      .repeatable = batch.repeatable},
-                     deadline);
-  if (!replies) return std::unexpected(replies.error());
+  RAGFS_ASSIGN_OR_RETURN(auto replies, run({.slot = batch.slot(item),
+                                            .commands = commands,
+                                            .reply_count = 1 + batch.suffix_replies,
+                                            .repeatable = batch.repeatable},
+                                           deadline));
   if (batch.check_suffix) {
-    if (auto status = batch.check_suffix(std::span<const RespValue>(*replies).subspan(1)); !status) {
-      return std::unexpected(status.error());
-    }
+    RAGFS_RETURN_IF_ERROR(batch.check_suffix(std::span<const RespValue>(replies).subspan(1)));
   }
-  return std::move(replies->front());
+  return std::move(replies.front());
 }
 
 }  // namespace ragfs::redis

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "ragfs/base/interrupt.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/clock.h"
 
 namespace ragfs::redis {
@@ -29,10 +30,9 @@ Result<std::vector<RespValue>> NodePool::run(std::string_view commands, size_t r
                                              bool repeatable) {
   Error last_error{ErrorCode::unavailable, "no connection"};
   for (int attempt = 0; attempt < kMaxAttempts; ++attempt) {
-    auto connection = acquire(deadline);
-    if (!connection) return std::unexpected(connection.error());
+    RAGFS_ASSIGN_OR_RETURN(auto connection, acquire(deadline));
     Request request(commands, reply_count, deadline);
-    Result<void> done = run_on(**connection, request);
+    Result<void> done = run_on(*connection, request);
     if (done) return std::move(request.replies);
     last_error = std::move(done.error());
     const bool lost = last_error.code == ErrorCode::unavailable;
@@ -43,10 +43,10 @@ Result<std::vector<RespValue>> NodePool::run(std::string_view commands, size_t r
 }
 
 Result<RespValue> NodePool::run_isolated(std::string_view command, Deadline deadline) {
-  const auto connection = open_any(Deadline::earlier(deadline, Deadline::in_ms(context_.config.connect_timeout_ms)));
-  if (!connection) return std::unexpected(connection.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto connection,
+                         open_any(Deadline::earlier(deadline, Deadline::in_ms(context_.config.connect_timeout_ms))));
   Request request(command, 1, deadline);
-  if (auto done = (*connection)->pipeline.run(request); !done) return std::unexpected(std::move(done.error()));
+  RAGFS_RETURN_IF_ERROR(connection->pipeline.run(request));
   return std::move(request.replies.front());
 }
 
@@ -172,13 +172,12 @@ void NodePool::open_one() {
 }
 
 Result<std::shared_ptr<Connection>> NodePool::open_any(Deadline deadline) {
-  auto candidates = locate_(deadline);
-  if (!candidates) return std::unexpected(candidates.error());
+  RAGFS_ASSIGN_OR_RETURN(auto candidates, locate_(deadline));
   Error last_error{ErrorCode::unavailable, fmt::format("redis {}: no server address is known", name_)};
-  for (size_t i = 0; i < candidates->size(); ++i) {
+  for (size_t i = 0; i < candidates.size(); ++i) {
     // The remaining candidates share the remaining time equally, so that an unreachable one cannot use all of it.
-    const int64_t share_ns = deadline.remaining_ns() / static_cast<int64_t>(candidates->size() - i);
-    auto opened = open_connection(context_, (*candidates)[i], Deadline::in_ns(share_ns));
+    const int64_t share_ns = deadline.remaining_ns() / static_cast<int64_t>(candidates.size() - i);
+    auto opened = open_connection(context_, candidates[i], Deadline::in_ns(share_ns));
     if (!opened) {
       last_error = opened.error();
       continue;
@@ -186,7 +185,7 @@ Result<std::shared_ptr<Connection>> NodePool::open_any(Deadline deadline) {
     const ServerIdentity& identity = (*opened)->identity;
     if (role_ == ServerRole::replica || !identity.known || identity.primary) return opened;
     last_error = {ErrorCode::unavailable,
-                  fmt::format("redis {}: the server is a replica, but a primary is required", (*candidates)[i].text())};
+                  fmt::format("redis {}: the server is a replica, but a primary is required", candidates[i].text())};
   }
   return std::unexpected(std::move(last_error));
 }

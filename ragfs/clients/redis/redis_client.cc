@@ -8,6 +8,7 @@
 #include <utility>
 
 #include "ragfs/base/encoding.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/clients/redis/cluster_router.h"
 #include "ragfs/clients/redis/eviction_policy.h"
 #include "ragfs/clients/redis/key_slot.h"
@@ -24,10 +25,9 @@ RedisScript::RedisScript(std::string_view text) : text_(text) {
 }
 
 Result<std::unique_ptr<RedisClient>> RedisClient::create(RedisConfig config) {
-  if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
-  auto tls = TlsContext::for_endpoints(config);
-  if (!tls) return std::unexpected(std::move(tls.error()));
-  return std::unique_ptr<RedisClient>(new RedisClient(std::move(config), std::move(*tls)));
+  RAGFS_RETURN_IF_ERROR(config.validate());
+  RAGFS_ASSIGN_OR_RETURN(auto tls, TlsContext::for_endpoints(config));
+  return std::unique_ptr<RedisClient>(new RedisClient(std::move(config), std::move(tls)));
 }
 
 struct RedisClient::Session {
@@ -70,13 +70,13 @@ Result<void> RedisClient::check_size(std::string_view key, const Words& words, D
 }
 
 Result<RespValue> RedisClient::execute(std::string_view key, const Words& words, Repeat repeat, Deadline deadline) {
-  if (auto fits = check_size(key, words, deadline); !fits) return std::unexpected(std::move(fits.error()));
+  RAGFS_RETURN_IF_ERROR(check_size(key, words, deadline));
   std::string commands;
   append_command(commands, words);
-  auto replies = session_->executor.run(
-      {.slot = slot_of(key), .commands = commands, .repeatable = repeat == Repeat::yes}, deadline);
-  if (!replies) return std::unexpected(std::move(replies.error()));
-  return std::move(replies->front());
+  RAGFS_ASSIGN_OR_RETURN(
+      auto replies, session_->executor.run(
+                        {.slot = slot_of(key), .commands = commands, .repeatable = repeat == Repeat::yes}, deadline));
+  return std::move(replies.front());
 }
 
 Result<RespValue> RedisClient::call(const Words& words, Repeat repeat, Deadline deadline) {

@@ -5,6 +5,7 @@
 #include <charconv>
 
 #include "ragfs/base/range_check.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/secret_text.h"
 
 namespace ragfs::redis {
@@ -87,13 +88,13 @@ Result<void> RedisConfig::validate() const {
   if (tls.cert_file.empty() != tls.key_file.empty()) {
     return fail(ErrorCode::config, "tls_cert_file, tls_key_file: one is missing; a client certificate needs both");
   }
-  if (auto ok = require_in_range("db", db, 0, 1'000'000); !ok) return ok;
-  if (auto ok = require_in_range("pool_size", pool_size, 1, 1024); !ok) return ok;
-  if (auto ok = require_in_range("connect_timeout_ms", connect_timeout_ms, 1, 60'000); !ok) return ok;
-  if (auto ok = require_in_range("max_batch_keys", max_batch_keys, 1, 100'000); !ok) return ok;
-  if (auto ok = require_in_range("max_batch_bytes", max_batch_bytes, 1024, int64_t{1} << 30); !ok) return ok;
-  if (auto ok = require_in_range("wait_replicas", wait_replicas, 0, 100); !ok) return ok;
-  if (auto ok = require_in_range("wait_timeout_ms", wait_timeout_ms, 1, 60'000); !ok) return ok;
+  RAGFS_RETURN_IF_ERROR(require_in_range("db", db, 0, 1'000'000));
+  RAGFS_RETURN_IF_ERROR(require_in_range("pool_size", pool_size, 1, 1024));
+  RAGFS_RETURN_IF_ERROR(require_in_range("connect_timeout_ms", connect_timeout_ms, 1, 60'000));
+  RAGFS_RETURN_IF_ERROR(require_in_range("max_batch_keys", max_batch_keys, 1, 100'000));
+  RAGFS_RETURN_IF_ERROR(require_in_range("max_batch_bytes", max_batch_bytes, 1024, int64_t{1} << 30));
+  RAGFS_RETURN_IF_ERROR(require_in_range("wait_replicas", wait_replicas, 0, 100));
+  RAGFS_RETURN_IF_ERROR(require_in_range("wait_timeout_ms", wait_timeout_ms, 1, 60'000));
   return require_in_range("verify_interval_ms", verify_interval_ms, 1, 3'600'000);
 }
 

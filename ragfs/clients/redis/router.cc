@@ -4,6 +4,7 @@
 
 #include <charconv>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/clients/redis/resp_command.h"
 
 namespace ragfs::redis {
@@ -84,30 +85,31 @@ Result<RespValue> SingleRouter::query_sentinels(std::string_view command, Deadli
 Result<std::vector<Endpoint>> SingleRouter::locate_primary(Deadline deadline) {
   const RedisConfig& config = context_.config;
   if (config.mode == Mode::standalone) return config.endpoints;
-  auto reply = query_sentinels(encode_command({"SENTINEL", "GET-MASTER-ADDR-BY-NAME", config.master_name}), deadline);
-  if (!reply) return std::unexpected(reply.error());
-  if (reply->items.size() < 2) return fail(ErrorCode::unavailable, "the Sentinel reply contains no address");
-  return std::vector<Endpoint>{reported_endpoint(config, reply->items[0].text.view(), reply->items[1].text.view())};
+  RAGFS_ASSIGN_OR_RETURN(
+      auto reply,
+      query_sentinels(encode_command({"SENTINEL", "GET-MASTER-ADDR-BY-NAME", config.master_name}), deadline));
+  if (reply.items.size() < 2) return fail(ErrorCode::unavailable, "the Sentinel reply contains no address");
+  return std::vector<Endpoint>{reported_endpoint(config, reply.items[0].text.view(), reply.items[1].text.view())};
 }
 
 Result<std::vector<Endpoint>> SingleRouter::locate_replicas(Deadline deadline) {
   const RedisConfig& config = context_.config;
   std::vector<Endpoint> out;
   if (config.mode == Mode::sentinel) {
-    auto reply = query_sentinels(encode_command({"SENTINEL", "REPLICAS", config.master_name}), deadline);
-    if (!reply) return std::unexpected(reply.error());
-    for (const RespValue& fields : reply->items) {
+    RAGFS_ASSIGN_OR_RETURN(auto reply,
+                           query_sentinels(encode_command({"SENTINEL", "REPLICAS", config.master_name}), deadline));
+    for (const RespValue& fields : reply.items) {
       const std::string_view flags = sentinel_field(fields, "flags");
       if (flags.contains("down") || flags.contains("disconnected")) continue;
       out.push_back(reported_endpoint(config, sentinel_field(fields, "ip"), sentinel_field(fields, "port")));
     }
   } else {
-    auto replies = primary_->run(encode_command({"INFO", "replication"}), 1, deadline, /*repeatable=*/true);
-    if (!replies) return std::unexpected(replies.error());
+    RAGFS_ASSIGN_OR_RETURN(auto replies,
+                           primary_->run(encode_command({"INFO", "replication"}), 1, deadline, /*repeatable=*/true));
     // INFO lists the replicas as slave0, slave1 and so on. Only the first 16 are considered.
     for (int i = 0; i < 16; ++i) {
       // A replica's line looks like "ip=127.0.0.1,port=6380,state=online".
-      const std::string_view line = info_field(replies->front().text.view(), fmt::format("slave{}", i));
+      const std::string_view line = info_field(replies.front().text.view(), fmt::format("slave{}", i));
       const auto field = [&](std::string_view name) { return info_field(line, name, ',', '='); };
       if (field("state") == "online") out.push_back(reported_endpoint(config, field("ip"), field("port")));
     }

@@ -13,6 +13,7 @@
 #include <cstring>
 
 #include "ragfs/base/interrupt.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/clients/redis/name_resolver.h"
 
 namespace ragfs::redis {
@@ -71,25 +72,23 @@ std::unexpected<Error> Transport::io_error(std::string_view operation, int sys_e
 
 Result<std::unique_ptr<Transport>> Transport::connect(const Endpoint& endpoint, std::shared_ptr<const TlsContext> tls,
                                                       Deadline deadline) {
-  auto addresses = addresses_of(endpoint, deadline);
-  if (!addresses) return std::unexpected(addresses.error());
+  RAGFS_ASSIGN_OR_RETURN(auto addresses, addresses_of(endpoint, deadline));
   int fd = -EHOSTUNREACH;
   ForkGuard socket_guard;
-  for (size_t i = 0; i < addresses->size() && fd < 0; ++i) {
+  for (size_t i = 0; i < addresses.size() && fd < 0; ++i) {
     // Split the remaining time, so that one unreachable address cannot use all of it.
     const auto share = deadline.is_never()
                            ? deadline
-                           : Deadline::in_ns(deadline.remaining_ns() / static_cast<int64_t>(addresses->size() - i));
-    fd = connect_to((*addresses)[i], share, socket_guard);
+                           : Deadline::in_ns(deadline.remaining_ns() / static_cast<int64_t>(addresses.size() - i));
+    fd = connect_to(addresses[i], share, socket_guard);
   }
   // If every address failed, `fd` is a negated errno, and the object serves only to format the error.
   std::unique_ptr<Transport> created(new Transport(fd, std::move(socket_guard), endpoint.text()));
   if (fd < 0) return created->io_error("connect", -fd);
   if (!endpoint.tls) return created;
-  auto stream = TlsStream::create(std::move(tls), fd, endpoint.host);
-  if (!stream) return std::unexpected(stream.error());
-  created->tls_ = std::move(*stream);
-  if (auto done = created->tls_handshake(deadline); !done) return std::unexpected(done.error());
+  RAGFS_ASSIGN_OR_RETURN(auto stream, TlsStream::create(std::move(tls), fd, endpoint.host));
+  created->tls_ = std::move(stream);
+  RAGFS_RETURN_IF_ERROR(created->tls_handshake(deadline));
   return created;
 }
 
@@ -114,7 +113,7 @@ Result<void> Transport::tls_handshake(Deadline deadline) {
     const auto progress = tls_->handshake();
     if (!progress) return fail(progress.error().code, fmt::format("redis {}: {}", server_, progress.error().message));
     if (progress->bytes > 0) return {};  // the handshake has finished
-    if (auto ready = wait_for(progress->want, "TLS handshake", deadline); !ready) return ready;
+    RAGFS_RETURN_IF_ERROR(wait_for(progress->want, "TLS handshake", deadline));
   }
 }
 
@@ -123,10 +122,9 @@ Result<void> Transport::write_all(std::string_view bytes, Deadline deadline) {
     size_t sent = 0;
     TlsStream::Want want = TlsStream::Want::write;
     if (tls_ != nullptr) {
-      const auto progress = tls_->write(bytes);
-      if (!progress) return std::unexpected(progress.error());
-      sent = progress->bytes;
-      want = progress->want;
+      RAGFS_ASSIGN_OR_RETURN(const auto progress, tls_->write(bytes));
+      sent = progress.bytes;
+      want = progress.want;
     } else {
       const ssize_t result = ::send(fd_, bytes.data(), bytes.size(), MSG_NOSIGNAL);
       if (result < 0 && errno != EAGAIN && errno != EINTR) return io_error("send", errno);
@@ -134,7 +132,7 @@ Result<void> Transport::write_all(std::string_view bytes, Deadline deadline) {
     }
     bytes.remove_prefix(sent);
     if (sent > 0) continue;
-    if (auto ready = wait_for(want, "send", deadline); !ready) return ready;
+    RAGFS_RETURN_IF_ERROR(wait_for(want, "send", deadline));
   }
   return {};
 }
@@ -142,22 +140,21 @@ Result<void> Transport::write_all(std::string_view bytes, Deadline deadline) {
 Result<size_t> Transport::read_some(std::span<char> to, bool expect_wait, Deadline deadline) {
   // With TLS, decrypted data may be buffered although the socket is not readable, so the read must come first.
   if (expect_wait && tls_ == nullptr) {
-    if (auto ready = wait(POLLIN, "receive", deadline); !ready) return std::unexpected(ready.error());
+    RAGFS_RETURN_IF_ERROR(wait(POLLIN, "receive", deadline));
   }
   for (;;) {
     TlsStream::Want want = TlsStream::Want::read;
     if (tls_ != nullptr) {
-      const auto progress = tls_->read(to);
-      if (!progress) return std::unexpected(progress.error());
-      if (progress->bytes > 0) return progress->bytes;
-      want = progress->want;
+      RAGFS_ASSIGN_OR_RETURN(const auto progress, tls_->read(to));
+      if (progress.bytes > 0) return progress.bytes;
+      want = progress.want;
     } else {
       const ssize_t got = ::recv(fd_, to.data(), to.size(), 0);
       if (got > 0) return static_cast<size_t>(got);
       if (got == 0) return io_error("receive", 0);
       if (errno != EAGAIN && errno != EINTR) return io_error("receive", errno);
     }
-    if (auto ready = wait_for(want, "receive", deadline); !ready) return std::unexpected(ready.error());
+    RAGFS_RETURN_IF_ERROR(wait_for(want, "receive", deadline));
   }
 }
 

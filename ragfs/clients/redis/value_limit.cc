@@ -5,6 +5,7 @@
 #include <array>
 #include <charconv>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/clients/redis/resp_command.h"
 #include "ragfs/clock.h"
 
@@ -37,7 +38,7 @@ Result<void> probe_value_size(NodePool& pool, std::string_view key, size_t bytes
   Result<RespValue> result = pool.run_isolated(command, deadline);
   // The extra connection and transfer can take too long although the server is healthy.
   if (!result && result.error().code == ErrorCode::timeout) result.error().code = ErrorCode::would_block;
-  if (!result) return std::unexpected(std::move(result.error()));
+  RAGFS_RETURN_IF_ERROR(result);
   const std::string_view reply = result->text.view();
   // Replies such as OOM, NOPERM and MOVED also prove that the command was read.
   if (classify(reply) != ReplyError::other || reply.starts_with("ERR syntax error")) return {};
@@ -50,13 +51,12 @@ Result<std::optional<ValueLimit::Limit>> ValueLimit::configured_limit(NodePool& 
   if (context_.behind_proxy.load()) return std::nullopt;
   std::string commands;
   for (const LimitSetting& setting : kLimitSettings) append_command(commands, {"CONFIG", "GET", setting.name});
-  const auto replies = pool.run(commands, kLimitSettings.size(), deadline, /*repeatable=*/true);
-  if (!replies) return std::unexpected(replies.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto replies, pool.run(commands, kLimitSettings.size(), deadline, /*repeatable=*/true));
   Limit lowest;
   for (size_t i = 0; i < kLimitSettings.size(); ++i) {
     const LimitSetting& setting = kLimitSettings[i];
-    if ((*replies)[i].items.size() != 2) return std::nullopt;
-    const std::string_view text = (*replies)[i].items[1].text.view();
+    if (replies[i].items.size() != 2) return std::nullopt;
+    const std::string_view text = replies[i].items[1].text.view();
     size_t value = 0;  // means no limit
     if (text.starts_with(setting.prefix)) {
       std::from_chars(text.data() + setting.prefix.size(), text.data() + text.size(), value);
@@ -71,9 +71,8 @@ Result<void> ValueLimit::learn(NodePool& pool, std::string_view key, size_t byte
                                Deadline deadline) const {
   const int64_t now_ns = Clock::system().monotonic_ns();
   if (now_ns >= known.expires_ns) {
-    const auto configured = configured_limit(pool, deadline);
-    if (!configured) return std::unexpected(configured.error());
-    if (const std::optional<Limit>& limit = *configured) {
+    RAGFS_ASSIGN_OR_RETURN(const auto configured, configured_limit(pool, deadline));
+    if (const std::optional<Limit>& limit = configured) {
       known = {limit->max_bytes, *limit, now_ns + kConfiguredLimitTtlMs * kNsPerMs};
       return {};
     }
@@ -83,7 +82,7 @@ Result<void> ValueLimit::learn(NodePool& pool, std::string_view key, size_t byte
   if (probed) known.accepted_bytes = bytes;
   if (probed || probed.error().code != ErrorCode::unavailable) return probed;
   // The probe may have failed because of an outage. The size is the cause only if a probe with an empty value succeeds.
-  if (auto control = probe_value_size(pool, key, 0, deadline); !control) return control;
+  RAGFS_RETURN_IF_ERROR(probe_value_size(pool, key, 0, deadline));
   const bool is_bulk_limit = probed.error().message.contains("invalid bulk length");
   known.limit = {bytes - 1, is_bulk_limit ? "proto-max-bulk-len" : "proto-max-bulk-len or client-query-buffer-limit"};
   return {};
@@ -97,9 +96,8 @@ Result<void> ValueLimit::check_large(std::string_view key, uint16_t slot, size_t
   }
   const bool is_decided = bytes <= known.accepted_bytes || bytes > known.limit.max_bytes;
   if (!is_decided || Clock::system().monotonic_ns() >= known.expires_ns) {
-    const auto pool = router_.owner(slot, deadline);
-    if (!pool) return std::unexpected(pool.error());
-    if (auto learned = learn(**pool, key, bytes, known, deadline); !learned) return learned;
+    RAGFS_ASSIGN_OR_RETURN(const auto pool, router_.owner(slot, deadline));
+    RAGFS_RETURN_IF_ERROR(learn(*pool, key, bytes, known, deadline));
     const MutexLock lock(mutex_);
     known_ = known;
   }

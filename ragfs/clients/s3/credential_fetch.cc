@@ -11,6 +11,7 @@
 #include <pugixml.hpp>
 
 #include "ragfs/base/interrupt.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/secret_file.h"
 #include "ragfs/clients/s3/credential_process.h"
 #include "ragfs/json/json.h"
@@ -60,7 +61,7 @@ Result<ExpiringCredentials> credentials_from(const std::function<std::string(con
 }
 
 Result<ExpiringCredentials> parse_json_credentials(const Result<std::string>& body, bool from_process) {
-  if (!body) return std::unexpected(body.error());
+  RAGFS_RETURN_IF_ERROR(body);
   const Json json = parse_json(*body);
   if (!json.is_object()) return fail(ErrorCode::config, "the response is not a JSON object");
   if (from_process && (!json.contains("Version") || json["Version"] != 1)) {
@@ -98,7 +99,7 @@ class CredentialClient {
     request.stall_timeout_ms = kFetchStallTimeoutMs;
     request.max_response_bytes = kMaxCredentialResponseBytes;
     for (int attempt = 1;; ++attempt) {
-      if (Result<void> started = session_.start(1, request); !started) return std::unexpected(started.error());
+      RAGFS_RETURN_IF_ERROR(session_.start(1, request));
       std::vector<HttpSession::Completion> done;
       while (done.empty()) {
         if (deadline_.expired() || should_abandon_wait()) return fail(ErrorCode::timeout, "no response in time");
@@ -126,20 +127,19 @@ class CredentialClient {
 
 Result<ExpiringCredentials> fetch_web_identity(const CredentialOrigin& origin, CredentialClient& client) {
   if (origin.role_arn.empty()) return fail(ErrorCode::config, "set AWS_ROLE_ARN, or role_arn in the profile");
-  const Result<std::string> token = read_token(origin.token_file);
-  if (!token) return std::unexpected(token.error());
+  RAGFS_ASSIGN_OR_RETURN(const std::string token, read_token(origin.token_file));
   const std::string form = canonical_query({{"Action", "AssumeRoleWithWebIdentity"},
                                             {"Version", "2011-06-15"},
                                             {"RoleArn", origin.role_arn},
                                             {"RoleSessionName", origin.session_name},
-                                            {"WebIdentityToken", *token}});
-  const Result<std::string> body = client.send({.method = "POST",
-                                                .url = origin.url,
-                                                .headers = {{"content-type", "application/x-www-form-urlencoded"}},
-                                                .body = form});
-  if (!body) return std::unexpected(body.error());
+                                            {"WebIdentityToken", token}});
+  RAGFS_ASSIGN_OR_RETURN(const std::string body,
+                         client.send({.method = "POST",
+                                      .url = origin.url,
+                                      .headers = {{"content-type", "application/x-www-form-urlencoded"}},
+                                      .body = form}));
   pugi::xml_document document;
-  document.load_buffer(body->data(), body->size());
+  document.load_buffer(body.data(), body.size());
   const pugi::xml_node keys = document.document_element().child("AssumeRoleWithWebIdentityResult").child("Credentials");
   return credentials_from([&](const char* name) { return keys.child_value(name); }, "SessionToken");
 }
@@ -166,10 +166,10 @@ Result<ExpiringCredentials> fetch_container(const CredentialOrigin& origin, Cred
     return fail(ErrorCode::config,
                 "AWS_CONTAINER_CREDENTIALS_FULL_URI must use https, a loopback address or the address of ECS or EKS");
   }
-  const Result<std::string> token = origin.token_file.empty() ? origin.token : read_token(origin.token_file);
-  if (!token) return std::unexpected(token.error());
-  if (!is_header_value(*token)) return fail(ErrorCode::config, "the authorization token contains a control character");
-  if (!token->empty()) request.headers.emplace_back("authorization", *token);
+  RAGFS_ASSIGN_OR_RETURN(const std::string token,
+                         origin.token_file.empty() ? origin.token : read_token(origin.token_file));
+  if (!is_header_value(token)) return fail(ErrorCode::config, "the authorization token contains a control character");
+  if (!token.empty()) request.headers.emplace_back("authorization", token);
   return parse_json_credentials(client.send(request), /*from_process=*/false);
 }
 

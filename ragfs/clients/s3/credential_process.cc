@@ -17,6 +17,7 @@
 #include <vector>
 
 #include "ragfs/base/interrupt.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/sleep.h"
 
 namespace ragfs::s3 {
@@ -119,15 +120,14 @@ Result<std::string> run_credential_process(const std::string& command, Deadline 
   const CapturedOutput output;
   const CapturedOutput errors;
   if (output.fd() < 0 || errors.fd() < 0) return std::unexpected(error_from_errno(errno, "memfd_create or /dev/shm"));
-  const Result<pid_t> pid = spawn_with_output(words, output.fd(), errors.fd());
-  if (!pid) return std::unexpected(pid.error());
+  RAGFS_ASSIGN_OR_RETURN(const pid_t pid, spawn_with_output(words, output.fd(), errors.fd()));
   const auto too_much_output = [&] { return fail(ErrorCode::config, words[0] + " printed more than 1 MiB"); };
   int status = 0;  // stays 0 if the application ignores SIGCHLD; the caller then relies on the output
-  while (::waitpid(*pid, &status, WNOHANG) == 0) {
+  while (::waitpid(pid, &status, WNOHANG) == 0) {
     const bool too_large = output.is_too_large() || errors.is_too_large();
     if (too_large || deadline.expired() || should_abandon_wait()) {
-      ::kill(*pid, SIGKILL);
-      while (::waitpid(*pid, nullptr, 0) < 0 && errno == EINTR) continue;
+      ::kill(pid, SIGKILL);
+      while (::waitpid(pid, nullptr, 0) < 0 && errno == EINTR) continue;
       if (too_large) return too_much_output();
       return fail(ErrorCode::timeout, words[0] + " did not exit in time");
     }

@@ -6,6 +6,7 @@
 #include <cstdlib>
 
 #include "ragfs/base/interrupt.h"
+#include "ragfs/base/result_macros.h"
 
 namespace ragfs::s3 {
 namespace {
@@ -17,7 +18,7 @@ constexpr int64_t kRenewRetryNs = 10 * kNsPerSec;
 constexpr int64_t kUncertainRefreshIntervalNs = 30 * kNsPerSec;
 
 Result<ExpiringCredentials> complete_keys(const Result<AwsProfile>& profile) {
-  if (!profile) return std::unexpected(profile.error());
+  RAGFS_RETURN_IF_ERROR(profile);
   if (profile->credentials.access_key_id.empty()) return fail(ErrorCode::config, "it has no keys");
   if (profile->credentials.secret_access_key.empty()) return fail(ErrorCode::config, "the secret key is missing");
   return ExpiringCredentials{profile->credentials};

@@ -14,6 +14,7 @@
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/encoding.h"
 #include "ragfs/base/interrupt.h"
+#include "ragfs/base/result_macros.h"
 
 namespace ragfs::sql {
 namespace {
@@ -138,11 +139,10 @@ class MariadbConnection::Call {
 Result<std::unique_ptr<Connection>> MariadbConnection::open(const ServerAddress& address, Deadline deadline) {
   std::unique_ptr<MariadbConnection> opened(new MariadbConnection(address));
   auto ready = opened->connect(address, Deadline::earlier(deadline, Deadline::in_ms(address.connect_timeout_ms)));
-  if (!ready) return std::unexpected(std::move(ready.error()));
+  RAGFS_RETURN_IF_ERROR(ready);
   opened->lock_timeout_ms_ = address.lock_timeout_ms;
-  const auto limit = opened->run("SELECT CAST(@@max_allowed_packet AS SIGNED)", {}, deadline);
-  if (!limit) return std::unexpected(limit.error());
-  opened->max_packet_bytes_ = static_cast<uint64_t>(limit->rows.front().front().number);
+  RAGFS_ASSIGN_OR_RETURN(const auto limit, opened->run("SELECT CAST(@@max_allowed_packet AS SIGNED)", {}, deadline));
+  opened->max_packet_bytes_ = static_cast<uint64_t>(limit.rows.front().front().number);
   return std::unique_ptr<Connection>(std::move(opened));
 }
 

@@ -12,6 +12,7 @@
 
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/interrupt.h"
+#include "ragfs/base/result_macros.h"
 
 namespace ragfs::sql {
 namespace {
@@ -225,18 +226,17 @@ Result<QueryResult> PostgresConnection::run(std::string_view statement, std::spa
   const int sent =
       PQsendQueryParams(connection_.get(), number_placeholders(statement).c_str(), static_cast<int>(params.size()),
                         nullptr, bound.values.data(), bound.lengths.data(), bound.formats.data(), kBinary);
-  const auto result = await_result(sent == 1, deadline);
-  if (!result) return std::unexpected(result.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto result, await_result(sent == 1, deadline));
   QueryResult out;
-  const int columns = PQnfields(result->get());
-  out.rows.resize(static_cast<size_t>(PQntuples(result->get())));
+  const int columns = PQnfields(result.get());
+  out.rows.resize(static_cast<size_t>(PQntuples(result.get())));
   for (size_t row = 0; row < out.rows.size(); ++row) {
     out.rows[row].reserve(static_cast<size_t>(columns));
     for (int column = 0; column < columns; ++column) {
-      out.rows[row].push_back(postgres_cell(result->get(), static_cast<int>(row), column));
+      out.rows[row].push_back(postgres_cell(result.get(), static_cast<int>(row), column));
     }
   }
-  out.changed = std::strtoull(PQcmdTuples(result->get()), nullptr, 10);
+  out.changed = std::strtoull(PQcmdTuples(result.get()), nullptr, 10);
   return out;
 }
 

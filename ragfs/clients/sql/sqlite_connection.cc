@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "ragfs/base/interrupt.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/sleep.h"
 #include "ragfs/clock.h"
 
@@ -123,26 +124,25 @@ Result<sqlite3_stmt*> SqliteConnection::prepared(std::string_view text) {
 
 Result<QueryResult> SqliteConnection::run(std::string_view text, std::span<const Param> params, Deadline deadline) {
   set_deadline(deadline);
-  const auto statement = prepared(text);
-  if (!statement) return std::unexpected(statement.error());
-  bind(*statement, params);
+  RAGFS_ASSIGN_OR_RETURN(const auto statement, prepared(text));
+  bind(statement, params);
   QueryResult output;
-  const int columns = sqlite3_column_count(*statement);
-  int code = sqlite3_step(*statement);
-  for (; code == SQLITE_ROW; code = sqlite3_step(*statement)) {
+  const int columns = sqlite3_column_count(statement);
+  int code = sqlite3_step(statement);
+  for (; code == SQLITE_ROW; code = sqlite3_step(statement)) {
     Row& row = output.rows.emplace_back();
     row.reserve(static_cast<size_t>(columns));
-    for (int column = 0; column < columns; ++column) row.push_back(sqlite_cell(*statement, column));
+    for (int column = 0; column < columns; ++column) row.push_back(sqlite_cell(statement, column));
   }
   Result<QueryResult> result = std::move(output);
   if (code == SQLITE_DONE) {
     // After a read-only statement, sqlite3_changes64() still returns the count of an earlier statement.
-    result->changed = sqlite3_stmt_readonly(*statement) ? 0 : static_cast<uint64_t>(sqlite3_changes64(db_.get()));
+    result->changed = sqlite3_stmt_readonly(statement) ? 0 : static_cast<uint64_t>(sqlite3_changes64(db_.get()));
   } else {
     result = std::unexpected(error(code));
   }
-  sqlite3_reset(*statement);
-  sqlite3_clear_bindings(*statement);  // the bindings point into the caller's memory
+  sqlite3_reset(statement);
+  sqlite3_clear_bindings(statement);  // the bindings point into the caller's memory
   return result;
 }
 

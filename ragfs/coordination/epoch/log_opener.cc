@@ -8,6 +8,7 @@
 #include "ragfs/base/hash.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/random.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/coordination/ring_log.h"
 
 namespace ragfs {
@@ -111,9 +112,8 @@ Result<LogGrant> LogOpener::open_redis(const EpochRecord& record, LogNeed need, 
 
 Result<void> LogOpener::test_redis(Deadline deadline) {
   // Opening also replaces a pooled connection that the server has closed, which an append may not do.
-  Result<std::shared_ptr<InvalidationLog>> log = options_.open_redis(redis_.id, deadline);
-  if (!log) return std::unexpected(std::move(log.error()));
-  if (redis_.log == nullptr) redis_.log = *std::move(log);  // all grants of an epoch have the same object
+  RAGFS_ASSIGN_OR_RETURN(std::shared_ptr<InvalidationLog> log, options_.open_redis(redis_.id, deadline));
+  if (redis_.log == nullptr) redis_.log = std::move(log);  // all grants of an epoch have the same object
   return test_append(*redis_.log, deadline);
 }
 

@@ -23,6 +23,7 @@
 
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/random.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/sleep.h"
 #include "ragfs/coordination/epoch/epoch_record.h"
 #include "ragfs/coordination/epoch/log_opener.h"
@@ -85,8 +86,7 @@ class RecordLogSource final : public LogSource {
     bool swap_failed = false;
     has_amended_ = false;
     for (int swaps = 0;;) {
-      if (Result<void> read = read_record_promptly(need, deadline); !read)
-        return std::unexpected(std::move(read.error()));
+      RAGFS_RETURN_IF_ERROR(read_record_promptly(need, deadline));
       Result<LogGrant> grant = make_grant(need, std::exchange(failed, 0), deadline);
       if (!grant) return grant;
       const bool is_blocked = need == LogNeed::write && !grant->may_write;
@@ -111,7 +111,7 @@ class RecordLogSource final : public LogSource {
         if (need == LogNeed::write) has_granted_write_ = true;
         return grant;
       }
-      if (Result<void> waited = wait_while_pending(deadline); !waited) return std::unexpected(waited.error());
+      RAGFS_RETURN_IF_ERROR(wait_while_pending(deadline));
     }
   }
 

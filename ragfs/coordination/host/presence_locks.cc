@@ -7,6 +7,7 @@
 #include <array>
 
 #include "ragfs/base/pause_point.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/coordination/host/host_log_source.h"
 #include "ragfs/coordination/remote_file_system.h"
 #include "ragfs/coordination/ring_file.h"
@@ -51,7 +52,7 @@ class PresenceLocks final : public Presence {
 
   Result<void> probe_for_writers() override {
     const ForkSafeLock lock(mutex_);
-    if (Result<void> taken = take(Role::caching); !taken) return taken;
+    RAGFS_RETURN_IF_ERROR(take(Role::caching));
     if (!problem_.empty()) return fail(ErrorCode::not_supported, problem_);
     if (!finds_foreign(Role::writing)) return {};
     const std::string advice =
@@ -66,7 +67,7 @@ class PresenceLocks final : public Presence {
 
   Result<bool> announce_writer() override {
     const ForkSafeLock lock(mutex_);
-    if (Result<void> taken = take(Role::writing); !taken) return std::unexpected(std::move(taken.error()));
+    RAGFS_RETURN_IF_ERROR(take(Role::writing));
     return finds_foreign(Role::caching);
   }
 
@@ -114,7 +115,7 @@ class PresenceLocks final : public Presence {
     for (Site& site : plan_sites()) {
       site.fd = OwnedFd(PosixFiles::system(), ::open(site.path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
       if (!site.fd) {
-        if (Result<void> skipped = note_failure(site, errno); !skipped) return skipped;
+        RAGFS_RETURN_IF_ERROR(note_failure(site, errno));
         continue;
       }
       const auto own = tree_.directories.find(tree_.identity_hash);
@@ -132,7 +133,7 @@ class PresenceLocks final : public Presence {
       return fail(ErrorCode::unavailable, "a child of fork() cannot use the presence locks of its parent");
     if (held_[static_cast<size_t>(role)]) return {};
     if (sites_.empty()) {
-      if (Result<void> opened = open_sites(); !opened) return opened;
+      RAGFS_RETURN_IF_ERROR(open_sites());
     }
     RAGFS_PAUSE_POINT("presence.before_lock");
     for (const Site& site : sites_) {
@@ -140,7 +141,7 @@ class PresenceLocks final : public Presence {
         const off_t offset = first_offset(identity, role, identity != tree_.identity_hash) + tag_;
         const int result = set_byte_lock(site.fd.get(), F_RDLCK, offset);
         if (result == 0) continue;
-        if (Result<void> skipped = note_failure(site, -result); !skipped) return skipped;
+        RAGFS_RETURN_IF_ERROR(note_failure(site, -result));
       }
     }
     held_[static_cast<size_t>(role)] = true;

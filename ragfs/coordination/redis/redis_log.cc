@@ -10,6 +10,7 @@
 #include <utility>
 
 #include "ragfs/base/random.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/clients/redis/redis_client.h"
 
 namespace ragfs {
@@ -153,9 +154,8 @@ class RedisLog final : public InvalidationLog {
     }
     // A second copy of this request could create the log again, with the same ID, after it was lost.
     const std::array<std::string, 2> arguments = {"open", fmt::format("{:016x}", random_u64())};
-    const Result<redis::RespValue> reply = run(arguments, redis::Repeat::no, deadline);
-    if (!reply) return std::unexpected(reply.error());
-    id_ = reply->text.view();
+    RAGFS_ASSIGN_OR_RETURN(const redis::RespValue reply, run(arguments, redis::Repeat::no, deadline));
+    id_ = reply.text.view();
     if (id_.empty()) return fail(ErrorCode::unavailable, fmt::format("redis: {} has no log ID", keys_[0]));
     return {};
   }
@@ -169,9 +169,9 @@ class RedisLog final : public InvalidationLog {
     const std::array<std::string, 4> arguments = {id_, std::to_string(after), appends ? encode_redis_entry(*entry) : "",
                                                   std::to_string(appends ? entry->ttl_ms : 0)};
     // A poll appends nothing, so it may be repeated if its connection turns out to be closed.
-    const Result<redis::RespValue> value = run(arguments, appends ? redis::Repeat::no : redis::Repeat::yes, deadline);
-    if (!value) return std::unexpected(value.error());
-    if (std::optional<LogReply> reply = decode_redis_reply(*value, after)) return *std::move(reply);
+    RAGFS_ASSIGN_OR_RETURN(const redis::RespValue value,
+                           run(arguments, appends ? redis::Repeat::no : redis::Repeat::yes, deadline));
+    if (std::optional<LogReply> reply = decode_redis_reply(value, after)) return *std::move(reply);
     return fail(ErrorCode::not_found, fmt::format("redis does not have the invalidation log {} in {}", id_, keys_[0]));
   }
 
@@ -197,7 +197,7 @@ Result<std::shared_ptr<InvalidationLog>> open_redis_log(std::shared_ptr<redis::R
                                                         std::string_view id, Deadline deadline, int64_t timeout_ms) {
   const std::string key = fmt::format("{}{}log:{{{:016x}}}", key_prefix, key_prefix.empty() ? "" : ":", tree_hash);
   auto log = std::make_shared<RedisLog>(std::move(client), key, timeout_ms);
-  if (Result<void> opened = log->open(id, deadline); !opened) return std::unexpected(std::move(opened.error()));
+  RAGFS_RETURN_IF_ERROR(log->open(id, deadline));
   return log;
 }
 

@@ -10,6 +10,7 @@
 #include <filesystem>
 #include <vector>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/coordination/remote_file_system.h"
 #include "ragfs/fs/names.h"
 
@@ -52,7 +53,7 @@ std::unexpected<Error> scan_failure(int sys_errno, const Path& path) {
 
 Result<std::unique_ptr<WatchedTree>> WatchedTree::open(int root_fd, const WatchLimits& limits) {
   std::unique_ptr<WatchedTree> tree(new WatchedTree(root_fd, limits));
-  if (Result<void> reserved = tree->budget_.reserve_instance(); !reserved) return std::unexpected(reserved.error());
+  RAGFS_RETURN_IF_ERROR(tree->budget_.reserve_instance());
   const DeferFork defer_fork;
   tree->inotify_ = OwnedFd(PosixFiles::system(), ::inotify_init1(IN_NONBLOCK | IN_CLOEXEC));
   if (!tree->inotify_) {
@@ -88,7 +89,7 @@ Result<void> WatchedTree::scan(size_t max_directories) {
     unscanned_.pop_front();
     // The parent may have been removed since. If it exists again, its own scan finds this directory.
     if (!path.view().is_root() && !watches_.contains(std::string(path.view().parent().text()))) continue;
-    if (Result<void> scanned = scan_directory(path); !scanned) return scanned;
+    RAGFS_RETURN_IF_ERROR(scan_directory(path));
   }
   return {};
 }
@@ -111,12 +112,12 @@ Result<void> WatchedTree::scan_directory(const Path& path) {
                 fmt::format("the directory {} is on a file system that does not report changes, such as NFS or FUSE",
                             path.text()));
   }
-  if (Result<void> added = add_watch(path, fd.get()); !added) return added;
+  RAGFS_RETURN_IF_ERROR(add_watch(path, fd.get()));
   return queue_children(path, fd.get());
 }
 
 Result<void> WatchedTree::add_watch(const Path& path, int fd) {
-  if (Result<void> reserved = budget_.reserve_watches(watches_.size() + 1); !reserved) return reserved;
+  RAGFS_RETURN_IF_ERROR(budget_.reserve_watches(watches_.size() + 1));
   // inotify accepts only a path. This one names the directory that is listed next, even if it is being moved.
   const std::string link = fmt::format("/proc/self/fd/{}", fd);
   const int watch = ::inotify_add_watch(inotify_.get(), link.c_str(), kWatchedEvents);
@@ -149,7 +150,7 @@ Result<void> WatchedTree::queue_children(const Path& path, int fd) {
       // join() rejects "." and "..", and paths that are too long to be read.
       if (Result<Path> child = Path::join(path, name)) unscanned_.push_back(std::move(*child));
     }
-    if (Result<void> reserved = budget_.reserve_watches(unscanned_.size()); !reserved) return reserved;
+    RAGFS_RETURN_IF_ERROR(budget_.reserve_watches(unscanned_.size()));
   }
 }
 

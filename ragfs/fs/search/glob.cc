@@ -8,6 +8,7 @@
 
 #include "ragfs/base/encoding.h"
 #include "ragfs/base/fork_guard.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/search/glob_pattern.h"
 
@@ -60,15 +61,13 @@ Result<std::string> parse_glob_token(const GlobScope& scope, std::string_view to
 }
 
 Result<GlobPage> walk_glob(WalkSource& source, PathView root, std::string_view pattern, const GlobOptions& options) {
-  const Result<GlobPattern> compiled = GlobPattern::parse(pattern);
-  if (!compiled) return std::unexpected(compiled.error());
+  RAGFS_ASSIGN_OR_RETURN(const GlobPattern compiled, GlobPattern::parse(pattern));
   if (options.page_size == 0) return invalid_glob_request("page_size must be positive");
   const GlobScope scope{root.text(), pattern, options.show_hidden, options.level_limit};
   std::string last_rel_path;  // of the last entry of the latest full page
   if (!options.token.empty()) {
-    Result<std::string> parsed = parse_glob_token(scope, options.token);
-    if (!parsed) return std::unexpected(parsed.error());
-    last_rel_path = *std::move(parsed);
+    RAGFS_ASSIGN_OR_RETURN(std::string parsed, parse_glob_token(scope, options.token));
+    last_rel_path = std::move(parsed);
   }
   WalkRules rules;
   rules.order = WalkOrder::by_name;
@@ -77,14 +76,14 @@ Result<GlobPage> walk_glob(WalkSource& source, PathView root, std::string_view p
   rules.on_unreadable = options.on_unreadable;
   rules.may_end_early = options.page_size.has_value();
   rules.enter = [&, resume_after = last_rel_path](const WalkItem& item) {
-    return !ends_before(item.rel_path, resume_after) && compiled->match(item.rel_path).below_may_match;
+    return !ends_before(item.rel_path, resume_after) && compiled.match(item.rel_path).below_may_match;
   };
   GlobPage page;
   uint64_t count = 0;
   const Result<void> walked = walk(source, root, rules, [&](const WalkItem& item) -> Result<bool> {
     // As in tree(), `show_hidden` applies only to files. Hidden directories are always searched and can match.
     if (!options.show_hidden && !item.info->is_dir() && is_hidden_name(item.info->name)) return true;
-    if (!compiled->match(item.rel_path).matches) return true;
+    if (!compiled.match(item.rel_path).matches) return true;
     if (count == 0 && !is_walked_before(last_rel_path, item.rel_path)) return true;  // on an earlier page
     if (count == options.page_size) {
       // Only a match beyond the full page shows that there is another page.
@@ -97,7 +96,7 @@ Result<GlobPage> walk_glob(WalkSource& source, PathView root, std::string_view p
     page.entries.push_back(std::move(entry));
     return true;
   });
-  if (!walked) return std::unexpected(walked.error());
+  RAGFS_RETURN_IF_ERROR(walked);
   return page;
 }
 

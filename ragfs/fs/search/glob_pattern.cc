@@ -8,6 +8,7 @@
 #include <algorithm>
 #include <string>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fs/utf8.h"
 
 namespace ragfs {
@@ -282,10 +283,9 @@ Result<GlobPattern> GlobPattern::parse(std::string_view pattern) {
     compiled.program_.push_back({.op = Op::never});
     return compiled;
   }
-  const Result<std::vector<Token>> tokens = GlobParser(normalized).parse();
-  if (!tokens) return std::unexpected(tokens.error());
+  RAGFS_ASSIGN_OR_RETURN(const std::vector<Token> tokens, GlobParser(normalized).parse());
   GlobCompiler compiler(compiled);
-  compiler.emit_sequence(*tokens);
+  compiler.emit_sequence(tokens);
   compiler.emit_accept();
   return compiled;
 }

@@ -11,6 +11,7 @@
 
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/interrupt.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/search/ignore_rules.h"
 #include "ragfs/fs/search/line_search.h"
@@ -142,7 +143,7 @@ class FileSelector {
       if (!path) continue;
       const Result<Bytes> text = read_rules(*path, /*is_file=*/!is_repository && info.kind == FileKind::file);
       if (!text && has_no_rules(text.error())) continue;
-      if (!text) return std::unexpected(text.error());
+      RAGFS_RETURN_IF_ERROR(text);
       found.bytes += text->size();
       found.files[kind] = IgnoreRules::parse(text->view(), {.match_bytes = style_.as_upstream});
     }
@@ -163,9 +164,8 @@ class FileSelector {
   // `is_file`: a listing shows a regular file. Otherwise `path` may be a symlink to one.
   Result<Bytes> read_rules(PathView path, bool is_file) const {
     if (!is_file) {
-      const Result<FileInfo> target = source_.fs().stat(source_.ctx(), path);
-      if (!target) return std::unexpected(target.error());
-      if (target->kind != FileKind::file) return Bytes();
+      RAGFS_ASSIGN_OR_RETURN(const FileInfo target, source_.fs().stat(source_.ctx(), path));
+      if (target.kind != FileKind::file) return Bytes();
     }
     const uint64_t size = options_.decoder != nullptr ? 0 : IgnoreRules::kMaxBytes + 1;
     return decode_stored(options_, path, source_.read(path, 0, size));
@@ -356,9 +356,8 @@ class Grep {
 }  // namespace
 
 Result<void> walk_grep(WalkSource& source, PathView root, const GrepOptions& options, const GrepSink& sink) {
-  const Result<LinePattern> pattern = LinePattern::compile(options.pattern, options.case_insensitive);
-  if (!pattern) return std::unexpected(pattern.error());
-  return Grep(source, root, options, sink, *pattern).run();
+  RAGFS_ASSIGN_OR_RETURN(const LinePattern pattern, LinePattern::compile(options.pattern, options.case_insensitive));
+  return Grep(source, root, options, sink, pattern).run();
 }
 
 }  // namespace ragfs

@@ -9,6 +9,7 @@
 #include <ctime>
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fs/search/regex_alphabet.h"
 #include "ragfs/fs/search/regex_syntax.h"
 #include "ragfs/fs/utf8.h"
@@ -205,17 +206,15 @@ LinePattern::~LinePattern() = default;
 const LineFilter& LinePattern::filter() const { return program_->filter; }
 
 Result<LinePattern> LinePattern::compile(std::string_view pattern, bool case_insensitive) {
-  Result<ParsedRegex> parsed = parse_regex(pattern, case_insensitive);
-  if (!parsed) return std::unexpected(std::move(parsed.error()));
-  trim_repetitions(parsed->root.children);
-  Result<RegexAlphabet> alphabet = RegexAlphabet::create(*parsed);
-  if (!alphabet) return std::unexpected(std::move(alphabet.error()));
-  Re2Translator translator(*parsed, *alphabet);
-  Re2Fragment whole = translator.translate(parsed->root, false);
+  RAGFS_ASSIGN_OR_RETURN(ParsedRegex parsed, parse_regex(pattern, case_insensitive));
+  trim_repetitions(parsed.root.children);
+  RAGFS_ASSIGN_OR_RETURN(RegexAlphabet alphabet, RegexAlphabet::create(parsed));
+  Re2Translator translator(parsed, alphabet);
+  Re2Fragment whole = translator.translate(parsed.root, false);
   if (whole.is_too_large()) return invalid_regex(kRegexTooLarge);
-  if (parsed->word_set) {
+  if (parsed.word_set) {
     // An empty match, such as that of \B, must not be found inside a symbol or its frame.
-    const std::string any = alphabet->pattern_of(alphabet->symbols_of(icu::UnicodeSet(0, kMaxCodePoint)));
+    const std::string any = alphabet.pattern_of(alphabet.symbols_of(icu::UnicodeSet(0, kMaxCodePoint)));
     whole.text = fmt::format("(?:\\A|{}){}", any, whole.text);
     ++whole.counted_characters;
   }
@@ -225,9 +224,9 @@ Result<LinePattern> LinePattern::compile(std::string_view pattern, bool case_ins
   auto regex = std::make_unique<re2::RE2>(whole.text, options);
   if (!regex->ok()) return invalid_regex(kRegexTooLarge);
   const icu::UnicodeSet counted = translator.counted_symbols();
-  Program program{std::move(*alphabet),     std::move(regex),   whole.steps_per_byte + 1, counted,
-                  whole.counted_characters, LineFilter(*parsed)};
-  return LinePattern(std::make_unique<Program>(std::move(program)), required_literal(*parsed));
+  Program program{std::move(alphabet),      std::move(regex),  whole.steps_per_byte + 1, counted,
+                  whole.counted_characters, LineFilter(parsed)};
+  return LinePattern(std::make_unique<Program>(std::move(program)), required_literal(parsed));
 }
 
 // A call of RE2 cannot be interrupted. It usually takes one step per byte, but up to steps_per_byte if its DFA grows

@@ -2,6 +2,7 @@
 
 #include "ragfs/base/backoff.h"
 #include "ragfs/base/interrupt.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/sleep.h"
 #include "ragfs/locks/leases/lock_names.h"
 #include "ragfs/locks/leases/lock_wait.h"
@@ -35,7 +36,7 @@ Result<std::optional<LeaseStore::Requests>> adopt_or_wait(
   LockConflict previous;
   while (!gives_up(locks) && !deadline.expired() && !is_interrupted()) {
     const LockOutcome found = store.find_holder(locks);
-    if (!found) return std::unexpected(found.error());
+    RAGFS_RETURN_IF_ERROR(found);
     // This follows the search, so that it sees every token that the search has found expired or offered again.
     adopted = store.adopt(handoff);
     if (!adopted || *adopted || !*found) return adopted;

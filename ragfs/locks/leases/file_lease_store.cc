@@ -6,6 +6,7 @@
 
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/pause_point.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/clock.h"
 #include "ragfs/locks/leases/held_lock_file.h"
 #include "ragfs/locks/leases/lock_names.h"
@@ -43,7 +44,7 @@ LockOutcome FileLeaseStore::probe(Requests& requests, const std::string& owner) 
 
 LockOutcome FileLeaseStore::create_and_confirm(std::vector<LockTarget>& targets, const std::string& owner,
                                                size_t threads, References& references) {
-  if (auto made = planner_.make_directories(targets, threads); !made) return std::unexpected(std::move(made.error()));
+  RAGFS_RETURN_IF_ERROR(planner_.make_directories(targets, threads));
   const auto create_one = [&](size_t i) -> LockOutcome {
     if (references[i].file != nullptr) return std::nullopt;
     const auto file = attach(targets[i], owner);
@@ -68,9 +69,8 @@ LockOutcome FileLeaseStore::acquire(const Requests& requests, const std::string&
   std::vector<LockTarget> targets;
   std::vector<size_t> request_of;  // for each target
   for (size_t i = 0; i < requests.size(); ++i) {
-    const auto needed = planner_.targets_of(requests[i]);
-    if (!needed) return std::unexpected(needed.error());
-    targets.insert(targets.end(), needed->begin(), needed->end());
+    RAGFS_ASSIGN_OR_RETURN(const auto needed, planner_.targets_of(requests[i]));
+    targets.insert(targets.end(), needed.begin(), needed.end());
     request_of.resize(targets.size(), i);
   }
   const size_t threads = planner_.threads_for(requests);
@@ -120,7 +120,7 @@ Result<FileLeaseStore::FilePtr> FileLeaseStore::attach(const LockTarget& target,
   }
   file->tree_references -= target.tree ? 1 : 0;
   if (is_new) forget(*file);
-  if (!held) return std::unexpected(std::move(held.error()));
+  RAGFS_RETURN_IF_ERROR(held);
   return FilePtr();
 }
 
@@ -139,11 +139,10 @@ Result<bool> FileLeaseStore::create(File& file, const LockTarget& target) {
 
   // A job that was resumed after a restart finds the nested locks of its earlier run. No search removes them, because
   // they have its own owner.
-  const auto found = io_.read(file.name);
-  if (!found) return std::unexpected(found.error());
-  if (!*found || !is_adoptable(file.name, **found, file.owner)) return false;
-  if (!is_left_over(file, **found)) return false;
-  file.stored = **found;
+  RAGFS_ASSIGN_OR_RETURN(const auto found, io_.read(file.name));
+  if (!found || !is_adoptable(file.name, *found, file.owner)) return false;
+  if (!is_left_over(file, *found)) return false;
+  file.stored = *found;
   return rewrite(file, file.holder);
 }
 
@@ -238,9 +237,9 @@ LockOutcome FileLeaseStore::find_holder(const Requests& requests) {
 // --- renewal ---
 
 Result<bool> FileLeaseStore::restore(File& file, const LockToken& token) {
-  const auto dir = io_.kind_of(PathView::from_normal(file.name).parent().text(), /*follow_link=*/true);
-  if (!dir) return std::unexpected(dir.error());
-  if (*dir != FileKind::directory) return true;
+  RAGFS_ASSIGN_OR_RETURN(const auto dir,
+                         io_.kind_of(PathView::from_normal(file.name).parent().text(), /*follow_link=*/true));
+  if (dir != FileKind::directory) return true;
   const auto created = io_.create(file.name, token, /*make_parents=*/false);
   if (created) {
     file.stored = token;
@@ -268,9 +267,8 @@ Result<bool> FileLeaseStore::rewrite(File& file, const std::string& token_owner,
   const int64_t start_ns = Clock::system().wall_ns();
   if (file.invalid) return false;
   // While the file is displaced, its guard or substitute holds the lock. If that is lost, so is the lock.
-  const Result<bool> is_covered = renew_stand_ins(file, stop);
-  if (!is_covered) return is_covered;
-  if (!*is_covered) {
+  RAGFS_ASSIGN_OR_RETURN(const bool is_covered, renew_stand_ins(file, stop));
+  if (!is_covered) {
     forget(file);
     return false;
   }
@@ -285,10 +283,9 @@ Result<bool> FileLeaseStore::rewrite(File& file, const std::string& token_owner,
   // changing its owner, so any change to a parked token counts as an adoption, and the lock is lost.
   // This includes a token that is being taken over, which has no reference yet. Its holder may just have renewed it.
   const bool is_parked = file.parked_references == file.references;
-  const auto updated = io_.replace(file.name, file.stored, next, is_parked, stop);
-  if (!updated) return std::unexpected(updated.error());
-  Result<bool> held = *updated == Update::done;
-  if (*updated == Update::missing && file.displaced) {
+  RAGFS_ASSIGN_OR_RETURN(const auto updated, io_.replace(file.name, file.stored, next, is_parked, stop));
+  Result<bool> held = updated == Update::done;
+  if (updated == Update::missing && file.displaced) {
     file.displaced_renewal_ns = start_ns;
     file.confirmed_ns = 0;
     held = restore(file, next);
@@ -355,9 +352,8 @@ Result<bool> FileLeaseStore::all_files(const Requests& requests, const std::stri
                                        const std::function<Result<bool>(File&)>& test) {
   const References references = references_of(requests, owner);
   const auto lost = run_until_conflict(references.size(), planner_.threads_for(requests), [&](size_t i) -> LockOutcome {
-    const Result<bool> held = test(*references[i].file);
-    if (!held) return std::unexpected(held.error());
-    return *held ? std::nullopt : std::optional(LockConflict());
+    RAGFS_ASSIGN_OR_RETURN(const bool held, test(*references[i].file));
+    return held ? std::nullopt : std::optional(LockConflict());
   });
   return lost ? Result<bool>(!*lost) : std::unexpected(lost.error());
 }
@@ -373,10 +369,8 @@ bool FileLeaseStore::renew(const Requests& requests, const std::string& owner) {
 Result<bool> FileLeaseStore::verify(const Requests& requests, const std::string& owner) {
   return all_files(requests, owner, [&](File& file) -> Result<bool> {
     if (file.invalid) return false;
-    const auto token = io_.read(file.name);
-    if (!token) return std::unexpected(token.error());
-    const bool is_ours =
-        *token && ((*token)->owner == file.holder || (*token)->owner == owner + adopter_suffix_in(file.name));
+    RAGFS_ASSIGN_OR_RETURN(const auto token, io_.read(file.name));
+    const bool is_ours = token && (token->owner == file.holder || token->owner == owner + adopter_suffix_in(file.name));
     // Renews the token if less than half of its expiry time remains for the mutation.
     if (is_ours && Clock::system().wall_ns() - file.confirmed_ns < io_.expire_ms() * kNsPerMs / 2) return true;
     const Exclusive exclusive(*this, file);
@@ -476,7 +470,7 @@ Result<std::optional<FileLeaseStore::Offer>> FileLeaseStore::read_offer(const Lo
   auto request = locked_by(name, handoff.covered);
   if (!request) return std::nullopt;
   const auto primary = io_.read(name);
-  if (!primary) return std::unexpected(primary.error());
+  RAGFS_RETURN_IF_ERROR(primary);
   if (!*primary || (*primary)->owner_id() != handoff.owner_id) return std::nullopt;
   // A handoff must not claim more than the token provides. Without `covered`, it claims no kind (see locked_by()).
   if (request->tree && !(*primary)->tree && !handoff.covered.empty()) {
@@ -484,24 +478,21 @@ Result<std::optional<FileLeaseStore::Offer>> FileLeaseStore::read_offer(const Lo
   }
   request->tree = request->tree && (*primary)->tree;
   request->lock_path = lock_path;
-  const auto targets = planner_.targets_of(*request);
-  if (!targets) return std::unexpected(targets.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto targets, planner_.targets_of(*request));
   Offer offer{.request = *std::move(request)};
-  for (const LockTarget& target : *targets) {
-    const auto token = target.file == name ? primary : io_.read(target.file);
-    if (!token) return std::unexpected(token.error());
-    if (!*token || !is_adoptable(target.file, **token, handoff.owner_id)) return std::nullopt;
-    offer.files.emplace_back(target, **token);
+  for (const LockTarget& target : targets) {
+    RAGFS_ASSIGN_OR_RETURN(const auto token, target.file == name ? primary : io_.read(target.file));
+    if (!token || !is_adoptable(target.file, *token, handoff.owner_id)) return std::nullopt;
+    offer.files.emplace_back(target, *token);
   }
   return offer;
 }
 
 Result<bool> FileLeaseStore::accept(Offer& offer, const std::string& owner) {
   for (const auto& [target, token] : offer.files) {
-    const auto file = attach(target, owner, &token);
-    if (!file) return std::unexpected(file.error());
-    if (*file == nullptr) return false;
-    offer.adopted.push_back({*file, target.tree});
+    RAGFS_ASSIGN_OR_RETURN(const auto file, attach(target, owner, &token));
+    if (file == nullptr) return false;
+    offer.adopted.push_back({file, target.tree});
   }
   return true;
 }
@@ -520,17 +511,16 @@ Result<std::optional<FileLeaseStore::Requests>> FileLeaseStore::adopt(const Lock
   // Reads all tokens first. Otherwise each attempt at an incomplete handoff would renew its remaining tokens.
   std::map<std::string, Offer> offers;
   for (const std::string& lock_path : handoff.lock_paths) {
-    auto offer = read_offer(handoff, lock_path);
-    if (!offer) return std::unexpected(std::move(offer.error()));
-    if (!*offer) return std::nullopt;
-    offers.emplace(lock_path, std::move(**offer));
+    RAGFS_ASSIGN_OR_RETURN(auto offer, read_offer(handoff, lock_path));
+    if (!offer) return std::nullopt;
+    offers.emplace(lock_path, std::move(*offer));
   }
   // Competing adopters process the files in the same order, so the first file determines the winner.
   for (auto& [lock_path, offer] : offers) {
     const Result<bool> accepted = accept(offer, handoff.owner_id);
     if (accepted && *accepted) continue;
     for (const auto& entry : offers) offer_again(entry.second);
-    if (!accepted) return std::unexpected(accepted.error());
+    RAGFS_RETURN_IF_ERROR(accepted);
     return std::nullopt;
   }
   Requests requests;

@@ -8,6 +8,7 @@
 #include "ragfs/base/backoff.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/random.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/clock.h"
 #include "ragfs/locks/leases/adoption.h"
 #include "ragfs/locks/leases/lease_store.h"
@@ -217,7 +218,7 @@ LockOutcome LeaseManager::attempt(std::vector<LockRequest>& requests, const std:
 }
 
 LockOutcome LeaseManager::take_tokens(const std::vector<LockRequest>& requests, const std::string& owner) {
-  if (auto started = start_renewal(); !started) return std::unexpected(std::move(started.error()));
+  RAGFS_RETURN_IF_ERROR(start_renewal());
   {
     const MutexLock lock(mutex_);
     if (auto blocked = conflict(requests, owner)) return blocked;
@@ -268,7 +269,7 @@ Result<void> LeaseManager::obtain(std::vector<LockRequest>& requests, const std:
   const uint64_t seen = store_ == nullptr ? 0 : changes();
   LockOutcome outcome = attempt(requests, owner);
   if (outcome && *outcome && timeout_ms > 0) outcome = retry_until(deadline, requests, owner, outcome, seen);
-  if (!outcome) return std::unexpected(std::move(outcome.error()));
+  RAGFS_RETURN_IF_ERROR(outcome);
   if (!*outcome) return {};
   const MutexLock lock(mutex_);
   return std::unexpected(record_conflict(**outcome, timeout_ms));
@@ -282,8 +283,8 @@ Result<LeaseRef> LeaseManager::acquire(std::vector<LockRequest> requests, int64_
     const MutexLock lock(mutex_);
     owner = owner_of(owner_lease);
   }
-  if (!owner) return std::unexpected(std::move(owner.error()));
-  if (auto granted = obtain(requests, *owner, timeout_ms); !granted) return std::unexpected(std::move(granted.error()));
+  RAGFS_RETURN_IF_ERROR(owner);
+  RAGFS_RETURN_IF_ERROR(obtain(requests, *owner, timeout_ms));
   LeaseRef lease = open_lease(requests, *owner);
   if (!is_interrupted()) return lease;
   // An interrupted caller discards the result, and nobody could release the lease.
@@ -298,10 +299,10 @@ Result<std::optional<LeaseRef>> LeaseManager::try_acquire(const std::vector<Lock
   {
     const MutexLock lock(mutex_);
     owner = owner_of(owner_lease);
-    if (!owner) return std::unexpected(std::move(owner.error()));
+    RAGFS_RETURN_IF_ERROR(owner);
   }
   const LockOutcome blocked = attempt(unique_requests, *owner);
-  if (!blocked) return std::unexpected(blocked.error());
+  RAGFS_RETURN_IF_ERROR(blocked);
   if (*blocked) return std::optional<LeaseRef>();
   return std::optional<LeaseRef>(open_lease(unique_requests, *owner));
 }
@@ -321,7 +322,7 @@ Error LeaseManager::report_timeout(const std::vector<LockRequest>& requests, int
 Result<LeaseManager::Hold> LeaseManager::hold(std::vector<LockRequest> requests, int64_t timeout_ms) {
   // The owner ID must be globally unique only if other processes see it.
   std::string owner = store_ == nullptr ? fmt::format("operation-{}", next_operation_.fetch_add(1)) : random_uuid();
-  if (auto granted = obtain(requests, owner, timeout_ms); !granted) return std::unexpected(std::move(granted.error()));
+  RAGFS_RETURN_IF_ERROR(obtain(requests, owner, timeout_ms));
   return Hold(this, std::move(owner), std::move(requests));
 }
 
@@ -347,10 +348,9 @@ Result<void> LeaseManager::release(std::string_view lease_ref, std::string_view 
   Lease ended;
   {
     const MutexLock lock(mutex_);
-    auto lease = find_owned(lease_ref, ownership_ref);
-    if (!lease) return std::unexpected(std::move(lease.error()));
-    (*lease)->busy = true;
-    if (store_ != nullptr) ended = **lease;
+    RAGFS_ASSIGN_OR_RETURN(auto lease, find_owned(lease_ref, ownership_ref));
+    lease->busy = true;
+    if (store_ != nullptr) ended = *lease;
   }
   // Remove the tokens first, so that the next owner does not conflict with them.
   if (store_ != nullptr) store_->release(ended.requests, ended.owner_id);
@@ -365,10 +365,9 @@ Result<void> LeaseManager::release_selected(std::string_view lease_ref, std::str
   std::vector<LockRequest> selected;
   {
     const MutexLock lock(mutex_);
-    auto lease = find_owned(lease_ref, ownership_ref);
-    if (!lease) return std::unexpected(std::move(lease.error()));
-    owner = (*lease)->owner_id;
-    std::erase_if((*lease)->requests, [&](const LockRequest& request) {
+    RAGFS_ASSIGN_OR_RETURN(auto lease, find_owned(lease_ref, ownership_ref));
+    owner = lease->owner_id;
+    std::erase_if(lease->requests, [&](const LockRequest& request) {
       const bool named = std::ranges::find(lock_paths, request.lock_path) != lock_paths.end();
       if (named) selected.push_back(request);
       return named;
@@ -385,30 +384,27 @@ Result<bool> LeaseManager::refresh(std::string_view lease_ref, std::string_view 
   std::string owner;
   {
     const MutexLock lock(mutex_);
-    auto lease = find_owned(lease_ref, ownership_ref);
-    if (!lease) return std::unexpected(std::move(lease.error()));
+    RAGFS_ASSIGN_OR_RETURN(auto lease, find_owned(lease_ref, ownership_ref));
     if (store_ == nullptr) return true;
-    requests = (*lease)->requests;
-    owner = (*lease)->owner_id;
+    requests = lease->requests;
+    owner = lease->owner_id;
   }
   return store_->renew(requests, owner);
 }
 
 Result<LeaseRef> LeaseManager::describe(std::string_view lease_ref, std::string_view ownership_ref) {
   const MutexLock lock(mutex_);
-  auto lease = find_owned(lease_ref, ownership_ref);
-  if (!lease) return std::unexpected(std::move(lease.error()));
-  return borrowed_ref(lease_ref, (*lease)->owner_id, (*lease)->requests);
+  RAGFS_ASSIGN_OR_RETURN(auto lease, find_owned(lease_ref, ownership_ref));
+  return borrowed_ref(lease_ref, lease->owner_id, lease->requests);
 }
 
 Result<void> LeaseManager::hand_off(std::string_view lease_ref, std::string_view ownership_ref) {
   Lease parked;
   {
     const MutexLock lock(mutex_);
-    auto lease = find_owned(lease_ref, ownership_ref);
-    if (!lease) return std::unexpected(std::move(lease.error()));
-    (*lease)->busy = true;
-    parked = **lease;
+    RAGFS_ASSIGN_OR_RETURN(auto lease, find_owned(lease_ref, ownership_ref));
+    lease->busy = true;
+    parked = *lease;
   }
   // Another process may adopt and release the lease, which would leave outdated locks in held_. They are therefore
   // removed if the tokens alone exclude other owners. They stay if a lock has no token or its renewal failed.
@@ -438,7 +434,7 @@ Result<std::string> LeaseManager::find_handoff(const LockHandoff& handoff) {
   if (at == leases_.end()) at = std::ranges::find_if(leases_, [&](const auto& entry) { return matches(entry.second); });
   if (at == leases_.end()) return std::string();
   const Lease& lease = at->second;
-  if (auto valid = check_claims(handoff, lease.requests); !valid) return std::unexpected(std::move(valid.error()));
+  RAGFS_RETURN_IF_ERROR(check_claims(handoff, lease.requests));
   if (lease.busy || (!lease.adoptions.empty() && !lease.parked)) {
     const bool is_repeated = std::ranges::any_of(leases_, [&](const auto& entry) {
       return matches(entry.second) && std::ranges::count(entry.second.adoptions, handoff.lease_ref) > 0;
@@ -478,9 +474,8 @@ Result<LeaseRef> LeaseManager::adopt_once(const LockHandoff& handoff) {
   Lease source;
   {
     const MutexLock lock(mutex_);
-    auto found = find_handoff(handoff);
-    if (!found) return std::unexpected(std::move(found.error()));
-    lease_ref = std::move(*found);
+    RAGFS_ASSIGN_OR_RETURN(auto found, find_handoff(handoff));
+    lease_ref = std::move(found);
     if (!lease_ref.empty()) {
       Lease& lease = leases_[lease_ref];
       lease.busy = lease.parked;  // excludes other adopters; a lease that is still held must stay usable
@@ -491,7 +486,7 @@ Result<LeaseRef> LeaseManager::adopt_once(const LockHandoff& handoff) {
   }
   if (lease_ref.empty()) return adopt_remote(handoff);
   if (source.parked) return adopt_local(lease_ref, source, handoff);
-  if (auto joined = obtain(source.requests, source.owner_id, 0); !joined) return std::unexpected(joined.error());
+  RAGFS_RETURN_IF_ERROR(obtain(source.requests, source.owner_id, 0));
   return open_lease(source.requests, source.owner_id, source.adoptions);
 }
 
@@ -515,13 +510,13 @@ Result<LeaseRef> LeaseManager::adopt_local(const std::string& lease_ref, const L
 
 Result<LeaseRef> LeaseManager::adopt_remote(const LockHandoff& handoff) {
   if (store_ == nullptr) return no_longer_owned(handoff);
-  if (auto started = start_renewal(); !started) return std::unexpected(std::move(started.error()));
+  RAGFS_RETURN_IF_ERROR(start_renewal());
   const auto adopted = adopt_or_wait(*store_, handoff, expire_ms_, [&](const std::vector<LockRequest>& locks) {
     if (renewal_.stopping()) return true;
     const MutexLock lock(mutex_);
     return conflict(locks, handoff.owner_id).has_value();  // another job of this owner shares the tokens
   });
-  if (!adopted) return std::unexpected(adopted.error());
+  RAGFS_RETURN_IF_ERROR(adopted);
   if (!*adopted) return no_longer_owned(handoff);
   {
     const MutexLock lock(mutex_);
@@ -548,9 +543,8 @@ Result<LeaseManager::Hold> LeaseManager::check_covers(std::string_view lease_ref
     if (store_ == nullptr) return Hold();
     owner = lease->owner_id;
   }
-  const Result<bool> held = store_->verify(covering, owner);
-  if (!held) return std::unexpected(held.error());
-  if (*held) return Hold(this, std::move(owner), std::move(covering), /*of_lease=*/true);
+  RAGFS_ASSIGN_OR_RETURN(const bool held, store_->verify(covering, owner));
+  if (held) return Hold(this, std::move(owner), std::move(covering), /*of_lease=*/true);
   return lease_error(
       fmt::format("pathlock lease ref '{}' was lost: another process may have held its locks", lease_ref));
 }

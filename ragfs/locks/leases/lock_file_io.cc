@@ -6,6 +6,7 @@
 
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/sleep.h"
 #include "ragfs/clock.h"
 #include "ragfs/fs/names.h"
@@ -379,7 +380,7 @@ LockOutcome LockFileIo::find_below(const std::string& dir, std::string_view owne
   }
   auto below = lock_files_below(dir);
   if (!below && is_link(dir)) return std::nullopt;  // as in check_batch()
-  if (!below) return std::unexpected(below.error());
+  RAGFS_RETURN_IF_ERROR(below);
   std::erase_if(*below, [own = directory_lock_path(dir)](const Candidate& candidate) { return candidate.file == own; });
   return check_all(*below, owner, stale);
 }

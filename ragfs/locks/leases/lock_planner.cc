@@ -6,6 +6,7 @@
 #include <map>
 #include <set>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/locks/leases/lock_names.h"
 #include "ragfs/locks/leases/lock_steps.h"
 
@@ -18,13 +19,12 @@ size_t LockPlanner::threads_for(std::span<const LockRequest> requests) const {
 
 LockOutcome LockPlanner::choose_file(LockRequest& request) const {
   if ((!request.is_lease() && !request.tree) || !io_.is_shared(request.path)) return std::nullopt;
-  const auto kind = io_.kind_of(request.path, /*follow_link=*/request.is_lease());
-  if (!kind) return std::unexpected(kind.error());
-  const bool is_directory = *kind == FileKind::directory;
+  RAGFS_ASSIGN_OR_RETURN(const auto kind, io_.kind_of(request.path, /*follow_link=*/request.is_lease()));
+  const bool is_directory = kind == FileKind::directory;
   request.hints.is_directory = is_directory;
-  request.hints.has_parent = request.hints.has_parent || kind->has_value();
+  request.hints.has_parent = request.hints.has_parent || kind.has_value();
   // A tree lease treats a missing path as a directory.
-  if (request.is_lease()) request.lock_path = lease_lock_path(request.path, *kind ? is_directory : request.tree);
+  if (request.is_lease()) request.lock_path = lease_lock_path(request.path, kind ? is_directory : request.tree);
   return std::nullopt;
 }
 
@@ -127,7 +127,7 @@ Result<void> LockPlanner::make_directories(std::span<const LockTarget> targets, 
     if (!made) return std::unexpected(creation_error(made.error(), *distinct[i]));
     return std::nullopt;
   });
-  if (!outcome) return std::unexpected(outcome.error());
+  RAGFS_RETURN_IF_ERROR(outcome);
   return {};
 }
 

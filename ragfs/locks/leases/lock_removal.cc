@@ -4,6 +4,7 @@
 #include <algorithm>
 
 #include "ragfs/base/pause_point.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/locks/leases/held_lock_file.h"
 #include "ragfs/locks/leases/lock_names.h"
@@ -29,7 +30,7 @@ Result<FileLeaseStore::Removal> FileLeaseStore::begin_removal(PathView dir) {
     file->displaced = true;
     removal.files_.push_back(file);
     if (file->path != removal.dir_ || dir.is_root() || file->guard != nullptr) continue;
-    if (auto guarded = removal.guard(*file); !guarded) return std::unexpected(std::move(guarded.error()));
+    RAGFS_RETURN_IF_ERROR(removal.guard(*file));
   }
   return removal;
 }
@@ -44,13 +45,12 @@ Result<void> FileLeaseStore::Removal::guard(File& file) {
   for (int attempt = 0; !deadline.expired() && !is_interrupted(); ++attempt) {
     pause_before_retry(attempt);
     if (file.guard == nullptr) {
-      auto attached = store_->attach(target, file.owner);
-      if (!attached) return std::unexpected(std::move(attached.error()));
-      file.guard = *std::move(attached);
+      RAGFS_ASSIGN_OR_RETURN(auto attached, store_->attach(target, file.owner));
+      file.guard = std::move(attached);
     }
     target.is_created = file.guard != nullptr;
     const LockOutcome found = store_->io_.find_at_or_above({&target, 1}, file.owner, LockFileIo::StaleTokens::remove);
-    if (!found) return std::unexpected(found.error());
+    RAGFS_RETURN_IF_ERROR(found);
     if (target.is_created && !*found) return {};
   }
   return fail(ErrorCode::lock_conflict, fmt::format("another process is trying to lock '{}'; try again", file.path));

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/clock.h"
 
 namespace ragfs {
@@ -213,13 +214,12 @@ LockOutcome RedisLeaseStore::run_acquire(const Requests& requests, const std::st
     paths.push_back(request.path);
     arguments.insert(arguments.end(), {request.path, request.tree ? "T" : "E"});
   }
-  const auto reply = run(acquire_, paths, std::move(arguments));
-  if (!reply) return std::unexpected(reply.error());
-  if (!reply->is_array() || reply->items.empty()) return unexpected_lock_reply();
-  stale_removed_ += static_cast<uint64_t>(reply->items[0].integer);
-  if (reply->items.size() == 2) server_time_us_ = reply->items[1].integer;
-  if (reply->items.size() < 3) return std::optional<LockConflict>();
-  return std::optional(conflict_in(*reply));
+  RAGFS_ASSIGN_OR_RETURN(const auto reply, run(acquire_, paths, std::move(arguments)));
+  if (!reply.is_array() || reply.items.empty()) return unexpected_lock_reply();
+  stale_removed_ += static_cast<uint64_t>(reply.items[0].integer);
+  if (reply.items.size() == 2) server_time_us_ = reply.items[1].integer;
+  if (reply.items.size() < 3) return std::optional<LockConflict>();
+  return std::optional(conflict_in(reply));
 }
 
 LockOutcome RedisLeaseStore::acquire(const Requests& requests, const std::string& owner) {
@@ -343,9 +343,8 @@ void RedisLeaseStore::retry_releases(const Cancellation& stop) {
 }
 
 Result<bool> RedisLeaseStore::is_locked(const std::string& path, bool ignore_stale) {
-  const auto found = run_acquire({{path, false, {}}}, "", ignore_stale ? "query" : "query_all");
-  if (!found) return std::unexpected(found.error());
-  return found->has_value();
+  RAGFS_ASSIGN_OR_RETURN(const auto found, run_acquire({{path, false, {}}}, "", ignore_stale ? "query" : "query_all"));
+  return found.has_value();
 }
 
 Result<void> RedisLeaseStore::renew_batch(std::span<const Renewal> batch, std::string_view mode) {
@@ -368,16 +367,15 @@ Result<void> RedisLeaseStore::renew_batch(std::span<const Renewal> batch, std::s
     }
   }
   const int64_t start_ns = Clock::system().wall_ns();
-  const auto results = run(renew_, paths, std::move(arguments));
-  if (!results) return std::unexpected(results.error());
-  if (results->items.size() != 2 * batch.size()) return unexpected_lock_reply();
+  RAGFS_ASSIGN_OR_RETURN(const auto results, run(renew_, paths, std::move(arguments)));
+  if (results.items.size() != 2 * batch.size()) return unexpected_lock_reply();
   for (size_t i = 0; i < batch.size(); ++i) {
     const auto& [path, owner] = batch[i];
-    std::string token = results->items[2 * i].text.str();
+    std::string token = results.items[2 * i].text.str();
     // The token was stale before this renewal. Upstream may have taken a conflicting lock without removing it.
     // The reply that said so may have been lost, so the local time counts too.
     const bool is_overdue = !token.empty() && renewed_ns[i] < Clock::system().wall_ns() - expire_ms_ * kNsPerMs;
-    if (results->items[2 * i + 1].integer == 1 || is_overdue) {
+    if (results.items[2 * i + 1].integer == 1 || is_overdue) {
       if (const auto found = run_acquire({{path, trees[i], {}}}, owner, "check"); !found || *found) {
         (void)drop({path}, owner, 0);
         token.clear();
@@ -402,7 +400,7 @@ Result<bool> RedisLeaseStore::renew_owned(const Requests& requests, const std::s
   if (!holds(requests, owner)) return false;
   std::vector<Renewal> batch;
   for (const LockRequest& request : requests) batch.push_back({request.path, owner});
-  if (auto renewed = renew_batch(batch, mode); !renewed) return std::unexpected(std::move(renewed.error()));
+  RAGFS_RETURN_IF_ERROR(renew_batch(batch, mode));
   return holds(requests, owner);
 }
 
@@ -496,7 +494,7 @@ Result<std::optional<RedisLeaseStore::Requests>> RedisLeaseStore::run_adopt(cons
     arguments[arguments.size() - 2] = kinds->text.view();
     kinds = run(adopt_, paths, std::move(arguments));
   }
-  if (!kinds) return std::unexpected(kinds.error());
+  RAGFS_RETURN_IF_ERROR(kinds);
   if (kinds->items.size() != paths.size()) return std::nullopt;
   Requests locks;
   for (size_t i = 0; i < paths.size(); ++i) locks.push_back({paths[i], kinds->items[i].text.view() == "T", paths[i]});
@@ -508,13 +506,13 @@ Result<std::optional<RedisLeaseStore::Requests>> RedisLeaseStore::adopt(const Lo
   // leaves the tokens for another adopter.
   const auto offered = run_adopt(handoff, "query");
   if (!offered || !*offered) return offered;
-  if (auto valid = check_claims(handoff, **offered); !valid) return std::unexpected(std::move(valid.error()));
+  RAGFS_RETURN_IF_ERROR(check_claims(handoff, **offered));
   const int64_t start_ns = Clock::system().wall_ns();
   auto adopted = run_adopt(handoff, "adopt");
   if (!adopted || !*adopted) return adopted;
   // A token may have been stale. Upstream can then have taken a conflicting lock without removing it.
   const LockOutcome conflict = run_acquire(**adopted, handoff.owner_id, "check");
-  if (!conflict) return std::unexpected(conflict.error());
+  RAGFS_RETURN_IF_ERROR(conflict);
   if (conflict->has_value()) {
     (void)drop(handoff.lock_paths, handoff.owner_id, 0);  // after a failure, they expire again
     return std::nullopt;

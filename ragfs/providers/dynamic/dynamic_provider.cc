@@ -4,15 +4,16 @@
 
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
+
 namespace ragfs::dynamic {
 
 Result<std::unique_ptr<DynamicProvider>> DynamicProvider::create(const std::string& file, std::string parameters_json) {
-  auto library = ProviderLibrary::open(file, std::move(parameters_json));
-  if (!library) return std::unexpected(std::move(library.error()));
-  if (!(*library)->supports_values()) {
+  RAGFS_ASSIGN_OR_RETURN(auto library, ProviderLibrary::open(file, std::move(parameters_json)));
+  if (!library->supports_values()) {
     return fail(ErrorCode::config, fmt::format("provider library {}: a cache needs get, mget, set and del", file));
   }
-  return std::unique_ptr<DynamicProvider>(new DynamicProvider(*std::move(library)));
+  return std::unique_ptr<DynamicProvider>(new DynamicProvider(std::move(library)));
 }
 
 GetResult DynamicProvider::get(const CacheKey& key, Deadline deadline) {

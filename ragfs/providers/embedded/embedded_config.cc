@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include "ragfs/base/hash.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/cache_key.h"
 
 namespace ragfs {
@@ -26,7 +27,7 @@ Result<void> EmbeddedConfig::validate() const {
                             MemoryTierConfig::kMaxCapacityBytes));
   }
   if (disk.has_value()) {
-    if (auto valid = disk->validate(); !valid) return valid;
+    RAGFS_RETURN_IF_ERROR(disk->validate());
   }
   return memory().validate();
 }

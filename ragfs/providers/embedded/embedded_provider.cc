@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "ragfs/base/result_macros.h"
+
 namespace ragfs {
 
 namespace {
@@ -28,19 +30,17 @@ std::unexpected<Error> closed() { return fail(ErrorCode::unavailable, "the embed
 }  // namespace
 
 Result<std::unique_ptr<EmbeddedProvider>> EmbeddedProvider::create(const EmbeddedConfig& config, PosixFiles& files) {
-  if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
+  RAGFS_RETURN_IF_ERROR(config.validate());
   std::unique_ptr<SecondTier> second;
   if (config.disk.has_value()) {
     SecondTierConfig disk = *config.disk;
     disk.clock = config.clock;
-    auto opened = SecondTier::open(std::move(disk), config.log, files);
-    if (!opened) return std::unexpected(opened.error());
-    second = std::move(*opened);
+    RAGFS_ASSIGN_OR_RETURN(auto opened, SecondTier::open(std::move(disk), config.log, files));
+    second = std::move(opened);
   }
-  Result<std::unique_ptr<MemoryTier>> memory = MemoryTier::create(config.memory(second.get()));
-  if (!memory) return std::unexpected(memory.error());
-  if (second != nullptr) second->attach(**memory);
-  return std::unique_ptr<EmbeddedProvider>(new EmbeddedProvider(std::move(second), std::move(*memory), *config.clock));
+  RAGFS_ASSIGN_OR_RETURN(std::unique_ptr<MemoryTier> memory, MemoryTier::create(config.memory(second.get())));
+  if (second != nullptr) second->attach(*memory);
+  return std::unique_ptr<EmbeddedProvider>(new EmbeddedProvider(std::move(second), std::move(memory), *config.clock));
 }
 
 EmbeddedProvider::~EmbeddedProvider() { (void)EmbeddedProvider::close(Deadline::in_ms(kDestructorTimeoutMs)); }
@@ -167,11 +167,10 @@ Result<uint64_t> EmbeddedProvider::erase_prefixes(std::span<const std::string> p
   // kMaxPurgeRounds is not an error. The guard does not block such puts, but it keeps their objects in memory. Only the
   // memory scans can therefore find them; a repeated disk purge is merely a precaution.
   for (int round = 0; round < kMaxPurgeRounds && (round == 0 || *in_memory > 0); ++round) {
-    const auto on_disk = second_->purge(prefixes, deadline);
-    if (!on_disk) return on_disk;
+    RAGFS_ASSIGN_OR_RETURN(const auto on_disk, second_->purge(prefixes, deadline));
     in_memory = memory_->erase_if(predicate, deadline);
     if (!in_memory) return in_memory;
-    erased += *on_disk + *in_memory;
+    erased += on_disk + *in_memory;
   }
   return erased;
 }

@@ -4,6 +4,8 @@
 
 #include <bit>
 
+#include "ragfs/base/result_macros.h"
+
 namespace ragfs::engine {
 namespace {
 
@@ -41,14 +43,14 @@ Result<void> EngineConfig::validate() const {
   if (!std::has_single_bit(arena_bytes)) {
     return fail(ErrorCode::config, fmt::format("arena_bytes: {} is invalid; expected a power of two", arena_bytes));
   }
-  if (auto ok = in_range("arena_bytes", static_cast<int64_t>(arena_bytes), kMiB, 4096 * kMiB); !ok) return ok;
+  RAGFS_RETURN_IF_ERROR(in_range("arena_bytes", static_cast<int64_t>(arena_bytes), kMiB, 4096 * kMiB));
   // A request may use a quarter of the arena, and a value may occupy a block of twice its size (host_channel.cc).
   const auto value_limit = static_cast<int64_t>(arena_bytes / 8);
-  if (auto ok = in_range("max_value_bytes", static_cast<int64_t>(max_value_bytes), 4096, value_limit); !ok) return ok;
-  if (auto ok = in_range("connect_timeout_ms", connect_timeout_ms, 1, 600'000); !ok) return ok;
-  if (auto ok = in_range("first_pause_ms", first_pause_ms, 1, 60'000); !ok) return ok;
-  if (auto ok = in_range("max_pause_ms", max_pause_ms, first_pause_ms, 600'000); !ok) return ok;
-  if (auto ok = in_range("start_wait_ms", start_wait_ms, 0, 660'000); !ok) return ok;
+  RAGFS_RETURN_IF_ERROR(in_range("max_value_bytes", static_cast<int64_t>(max_value_bytes), 4096, value_limit));
+  RAGFS_RETURN_IF_ERROR(in_range("connect_timeout_ms", connect_timeout_ms, 1, 600'000));
+  RAGFS_RETURN_IF_ERROR(in_range("first_pause_ms", first_pause_ms, 1, 60'000));
+  RAGFS_RETURN_IF_ERROR(in_range("max_pause_ms", max_pause_ms, first_pause_ms, 600'000));
+  RAGFS_RETURN_IF_ERROR(in_range("start_wait_ms", start_wait_ms, 0, 660'000));
   return in_range("hang_ms", hang_ms, 1'000, 3'600'000);
 }
 

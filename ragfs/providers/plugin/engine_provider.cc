@@ -78,17 +78,17 @@ struct EngineProvider::Batch {
 };
 
 Result<std::unique_ptr<EngineProvider>> EngineProvider::create(EngineConfig config) {
-  if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
+  RAGFS_RETURN_IF_ERROR(config.validate());
   std::unique_ptr<OffloadDisk> disk;
   if (!config.disk.directory.empty()) {
     disk = std::make_unique<OffloadDisk>(config.disk, config.log);
-    if (auto opened = disk->open(); !opened) return std::unexpected(opened.error());
+    RAGFS_RETURN_IF_ERROR(disk->open());
   }
   // NOLINTNEXTLINE: a private constructor
   std::unique_ptr<EngineProvider> provider(new EngineProvider(std::move(config), std::move(disk)));
   auto started = provider->channel_->wait_for_start(Deadline::in_ms(provider->config_.start_wait_ms));
-  if (!started) return std::unexpected(started.error());
-  if (auto usable = provider->set_capabilities(); !usable) return std::unexpected(usable.error());
+  RAGFS_RETURN_IF_ERROR(started);
+  RAGFS_RETURN_IF_ERROR(provider->set_capabilities());
   return provider;
 }
 
@@ -198,9 +198,8 @@ Result<std::string> EngineProvider::fetch(Batch& batch, std::vector<size_t> pend
     items.reserve(pending.size());
     for (const size_t index : pending)
       items.push_back({.key = batch.keys[index], .capacity = batch.items[index].capacity});
-    auto reply = channel_->call(Op::get, items, deadline);
-    if (!reply) return reply;
-    if (!reply->empty()) message = *std::move(reply);
+    RAGFS_ASSIGN_OR_RETURN(auto reply, channel_->call(Op::get, items, deadline));
+    if (!reply.empty()) message = std::move(reply);
     std::vector<size_t> larger;
     for (size_t i = 0; i < items.size(); ++i) {
       ChannelItem& item = batch.items[pending[i]];
@@ -326,23 +325,21 @@ Result<void> EngineProvider::put_atomic(std::span<const PutItem> items, Deadline
   if (items.empty()) return {};
   Batch batch(items.size());
   for (const PutItem& item : items) {
-    if (auto valid = check(item.key, &item.value); !valid) return valid;
+    RAGFS_RETURN_IF_ERROR(check(item.key, &item.value));
     batch.set_value(batch.add(stored_key(item.key.text()), item.key.hash()), tag_kind_, item.value, item.options);
     record_size(item.key.hash(), item.value.size() + kTagBytes);
   }
   for (int attempt = 0; attempt < kAtomicTries; ++attempt) {
     std::vector<ChannelItem> erased;
     for (const std::string& key : batch.keys) erased.push_back({.key = key});
-    const auto erase_reply = channel_->call(Op::erase, erased, deadline);
-    if (!erase_reply) return std::unexpected(erase_reply.error());
+    RAGFS_ASSIGN_OR_RETURN(const auto erase_reply, channel_->call(Op::erase, erased, deadline));
     for (const ChannelItem& item : erased) {
-      if (auto valid = result_of(item, *erase_reply); !valid) return valid;
+      RAGFS_RETURN_IF_ERROR(result_of(item, erase_reply));
     }
-    const auto reply = channel_->call(Op::put_if_absent_tx, batch.items, deadline);
-    if (!reply) return std::unexpected(reply.error());
+    RAGFS_ASSIGN_OR_RETURN(const auto reply, channel_->call(Op::put_if_absent_tx, batch.items, deadline));
     // A transaction has one status, which all its items receive.
     if (batch.items[0].status == RAGFS_ENGINE_EXISTS) continue;  // a concurrent put recreated a key
-    return result_of(batch.items[0], *reply);
+    return result_of(batch.items[0], reply);
   }
   return fail(ErrorCode::unavailable,
               fmt::format("{}: the atomic put kept conflicting with concurrent puts", config_.name));

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
+
 namespace ragfs::engine {
 namespace {
 
@@ -71,7 +73,7 @@ Result<std::shared_ptr<HostSession::Request>> GetBatcher::get(ChannelItem& item,
   // The batch has left the queue, so wait for its reply until the caller's own deadline.
   auto received = session_.receive(*batch->request, std::span(&item, 1), deadline, index);
   finish(*batch);
-  if (!received) return std::unexpected(received.error());
+  RAGFS_RETURN_IF_ERROR(received);
   return batch->request;
 }
 

@@ -7,6 +7,7 @@
 #include <iterator>
 
 #include "ragfs/base/backoff.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/providers/plugin/get_batcher.h"
 #include "ragfs/ragfs_engine_v1.h"
 
@@ -51,10 +52,9 @@ Result<std::shared_ptr<HostSession>> HostChannel::session() const {
 }
 
 Result<std::string> HostChannel::call(Op op, std::span<ChannelItem> items, Deadline deadline) {
-  const auto session = this->session();
-  if (!session) return std::unexpected(session.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto session, this->session());
   if (op == Op::get && items.size() == 1 && items[0].capacity <= GetBatcher::kMaxBytes) {
-    const auto got = (*session)->get_batcher().get(items[0], deadline);
+    const auto got = session->get_batcher().get(items[0], deadline);
     if (got) return (*got)->message;
     if (got.error().code != ErrorCode::would_block) return std::unexpected(got.error());
     // The batcher did not send the item, so it is sent below in a request of its own.
@@ -68,12 +68,12 @@ Result<std::string> HostChannel::call(Op op, std::span<ChannelItem> items, Deadl
   const auto receive_oldest = [&]() -> Result<void> {
     const Part part = std::move(in_flight.front());
     in_flight.pop_front();
-    auto received = (*session)->receive(*part.request, part.items, deadline);
+    auto received = session->receive(*part.request, part.items, deadline);
     if (!received) return received;
     if (!part.request->message.empty()) message = part.request->message;
     return {};
   };
-  const uint32_t max_keys = op == Op::put_if_absent_tx ? kMaxItems : (*session)->abilities().max_batch_keys;
+  const uint32_t max_keys = op == Op::put_if_absent_tx ? kMaxItems : session->abilities().max_batch_keys;
   for (std::span<ChannelItem> rest = items; !rest.empty();) {
     const size_t count = chunk_size(op, rest, config_, max_keys);
     if (op == Op::put_if_absent_tx && count < items.size()) {
@@ -83,35 +83,33 @@ Result<std::string> HostChannel::call(Op op, std::span<ChannelItem> items, Deadl
     }
     // Waiting for arena space while holding some could deadlock. Receive this call's own replies first instead.
     const Deadline space_deadline = in_flight.empty() ? deadline : Deadline::in_ms(0);
-    auto request = (*session)->send(op, rest.first(count), space_deadline, deadline);
+    auto request = session->send(op, rest.first(count), space_deadline, deadline);
     if (!request) {
       if (request.error().code != ErrorCode::would_block) return std::unexpected(request.error());
       if (in_flight.empty()) {
         stats_.add(Event::arena_waits);
         return fail(ErrorCode::timeout, request.error().message);
       }
-      if (auto received = receive_oldest(); !received) return std::unexpected(received.error());
+      RAGFS_RETURN_IF_ERROR(receive_oldest());
       continue;
     }
     in_flight.push_back({*std::move(request), rest.first(count)});
     rest = rest.subspan(count);
   }
   while (!in_flight.empty()) {
-    if (auto received = receive_oldest(); !received) return std::unexpected(received.error());
+    RAGFS_RETURN_IF_ERROR(receive_oldest());
   }
   return message;
 }
 
 Result<std::string> HostChannel::call_without_items(Op op, Deadline deadline) {
-  const auto session = this->session();
-  if (!session) return std::unexpected(session.error());
-  const auto request = (*session)->send(op, {}, deadline, deadline);
-  if (!request) return std::unexpected(request.error());
-  if (auto received = (*session)->receive(**request, {}, deadline); !received) return std::unexpected(received.error());
-  const int32_t status = (*request)->header.status;
-  if (status == RAGFS_ENGINE_OK) return (*request)->message;
-  if (status == RAGFS_ENGINE_FULL) return fail(ErrorCode::full, (*request)->message);
-  return fail(status == RAGFS_ENGINE_TIMEOUT ? ErrorCode::timeout : ErrorCode::unavailable, (*request)->message);
+  RAGFS_ASSIGN_OR_RETURN(const auto session, this->session());
+  RAGFS_ASSIGN_OR_RETURN(const auto request, session->send(op, {}, deadline, deadline));
+  RAGFS_RETURN_IF_ERROR(session->receive(*request, {}, deadline));
+  const int32_t status = request->header.status;
+  if (status == RAGFS_ENGINE_OK) return request->message;
+  if (status == RAGFS_ENGINE_FULL) return fail(ErrorCode::full, request->message);
+  return fail(status == RAGFS_ENGINE_TIMEOUT ? ErrorCode::timeout : ErrorCode::unavailable, request->message);
 }
 
 Result<void> HostChannel::restart(Deadline deadline) {
@@ -129,7 +127,7 @@ Result<void> HostChannel::restart(Deadline deadline) {
 
 Result<void> HostChannel::health(Deadline deadline) {
   auto reply = call_without_items(Op::health, deadline);
-  if (!reply) return std::unexpected(reply.error());
+  RAGFS_RETURN_IF_ERROR(reply);
   return {};
 }
 

@@ -17,6 +17,7 @@
 #include <cstring>
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/sleep.h"
 #include "ragfs/providers/plugin/get_batcher.h"
 #include "ragfs/ragfs_engine_v1.h"
@@ -96,14 +97,12 @@ HostSession::~HostSession() {
 Result<std::shared_ptr<HostSession>> HostSession::start(const EngineConfig& config, EngineStats& stats,
                                                         Deadline deadline, std::function<void()> ended,
                                                         const std::function<bool()>& cancelled) {
-  auto arena = Arena::create(config.arena_bytes);
-  if (!arena) return std::unexpected(arena.error());
-  std::unique_ptr<HostSession> owned(new HostSession(stats, *std::move(arena), std::move(ended)));
+  RAGFS_ASSIGN_OR_RETURN(auto arena, Arena::create(config.arena_bytes));
+  std::unique_ptr<HostSession> owned(new HostSession(stats, std::move(arena), std::move(ended)));
   std::shared_ptr<HostSession> session = std::move(owned);
   if (session->handover_fd_ < 0) return fail(ErrorCode::unavailable, "cannot create an eventfd for the engine host");
-  if (auto spawned = session->spawn(config); !spawned) return std::unexpected(spawned.error());
-  if (auto connected = session->handshake(config, deadline, cancelled); !connected)
-    return std::unexpected(connected.error());
+  RAGFS_RETURN_IF_ERROR(session->spawn(config));
+  RAGFS_RETURN_IF_ERROR(session->handshake(config, deadline, cancelled));
   auto started = session->watcher_.start("ragfs-host-io", [raw = session.get()] { raw->watch(); });
   if (!started) return fail(ErrorCode::unavailable, started.error().message);
   return session;
@@ -135,7 +134,7 @@ Result<void> HostSession::handshake(const EngineConfig& config, Deadline deadlin
   FrameHeader header;
   header.op = static_cast<uint16_t>(Op::hello);
   header.timeout_ms = deadline.remaining_ns() / kNsPerMs;
-  if (auto sent = send_frame(make_frame(header, body), deadline); !sent) return sent;
+  RAGFS_RETURN_IF_ERROR(send_frame(make_frame(header, body), deadline));
   while (!wait_for(socket_, POLLIN, Deadline::earlier(deadline, Deadline::in_ms(kCancelPollMs)))) {
     if (cancelled()) return fail(ErrorCode::unavailable, "the start of the engine host was cancelled");
     if (deadline.expired()) return fail(ErrorCode::timeout, "the engine host did not reply in time");
@@ -176,7 +175,7 @@ Result<void> HostSession::send_frame(std::string_view frame, Deadline deadline) 
 Result<std::shared_ptr<HostSession::Request>> HostSession::send(Op op, std::span<const ChannelItem> items,
                                                                 Deadline space_deadline, Deadline deadline) {
   auto request = prepare();
-  if (auto done = send(request, op, items, space_deadline, deadline); !done) return std::unexpected(done.error());
+  RAGFS_RETURN_IF_ERROR(send(request, op, items, space_deadline, deadline));
   return request;
 }
 

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/providers/plugin/host_channel.h"
 
 namespace ragfs::engine {
@@ -257,7 +258,7 @@ Result<void> OffloadDisk::attach(Deadline deadline) {
     const MutexLock lock(mutex_);
     if (state_ == State::serving && !attaching_) return {};
   }
-  if (auto begun = begin_attach(); !begun) return begun;
+  RAGFS_RETURN_IF_ERROR(begin_attach());
   auto monitor = open_monitor(/*attach=*/true, deadline);
   if (!monitor) {
     const MutexLock lock(mutex_);

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <charconv>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/clients/redis/resp_command.h"
 #include "ragfs/clients/redis/server_identity.h"
 
@@ -67,17 +68,16 @@ bool has_served_queues_or_locks(NodePool& pool, Deadline deadline) {
 
 Result<MemoryGuard::Reservation> MemoryGuard::reserve(std::string_view key, uint16_t slot, uint64_t bytes,
                                                       Deadline deadline) {
-  const auto pool = router_.owner(slot, deadline);
-  if (!pool) return std::unexpected(pool.error());
-  if (exceeds_file_share(**pool, block_index_of(key) * bytes)) {
+  RAGFS_ASSIGN_OR_RETURN(const auto pool, router_.owner(slot, deadline));
+  if (exceeds_file_share(*pool, block_index_of(key) * bytes)) {
     return fail(ErrorCode::too_large,
                 "redis: one file may not displace more entries; raise maxmemory to cache all of it");
   }
   const uint64_t needed_bytes = bytes_in_server(bytes);
   reserved_bytes_ += needed_bytes;
   Reservation reservation(this, [needed_bytes](MemoryGuard* guard) { guard->reserved_bytes_ -= needed_bytes; });
-  if (take_credit(**pool, needed_bytes)) return reservation;
-  if (auto renewed = renew_credit(**pool, deadline); !renewed) return std::unexpected(std::move(renewed.error()));
+  if (take_credit(*pool, needed_bytes)) return reservation;
+  RAGFS_RETURN_IF_ERROR(renew_credit(*pool, deadline));
   return reservation;
 }
 
@@ -118,7 +118,7 @@ bool MemoryGuard::take_credit(const NodePool& pool, uint64_t bytes) {
 // Succeeds if the server has room for all reservations, including the caller's.
 Result<void> MemoryGuard::renew_credit(NodePool& pool, Deadline deadline) {
   Result<Memory> memory = measure(pool, deadline);
-  if (!memory) return std::unexpected(std::move(memory.error()));
+  RAGFS_RETURN_IF_ERROR(memory);
   if (memory->max_bytes != 0 && memory->used_bytes > memory->max_bytes / 4) detect_use(pool, deadline);
   // One huge value or batch must not empty the cache.
   if (free_bytes(*memory) == 0 && reserved_bytes_ < limit_bytes(*memory) / 2) {
@@ -128,7 +128,7 @@ Result<void> MemoryGuard::renew_credit(NodePool& pool, Deadline deadline) {
   const MutexLock lock(mutex_);
   Server& server = server_of(pool);
   server.credit_bytes = 0;
-  if (!memory) return std::unexpected(std::move(memory.error()));
+  RAGFS_RETURN_IF_ERROR(memory);
   server.memory = *memory;
   server.measure_at = Deadline::in_ms(kMeasurementTtlMs);
   const uint64_t free = free_bytes(*memory);
@@ -141,12 +141,12 @@ Result<MemoryGuard::Memory> MemoryGuard::measure(NodePool& pool, Deadline deadli
   // A proxy may close the connection on INFO, and is recognized only while connecting.
   if (pool.connections() == 0) {
     const auto pong = pool.run(encode_command({"PING"}), 1, deadline, /*repeatable=*/true);
-    if (!pong) return std::unexpected(pong.error());
+    RAGFS_RETURN_IF_ERROR(pong);
   }
   if (context_.behind_proxy) return Memory();
-  const auto replies = pool.run(encode_command({"INFO", "memory"}), 1, deadline, /*repeatable=*/true);
-  if (!replies) return std::unexpected(replies.error());
-  const std::string_view info = replies->front().text.view();
+  RAGFS_ASSIGN_OR_RETURN(const auto replies,
+                         pool.run(encode_command({"INFO", "memory"}), 1, deadline, /*repeatable=*/true));
+  const std::string_view info = replies.front().text.view();
   return Memory{number_or_zero(info_field(info, "used_memory")), number_or_zero(info_field(info, "maxmemory"))};
 }
 
@@ -156,22 +156,20 @@ Result<MemoryGuard::Memory> MemoryGuard::make_room(NodePool& pool, Memory memory
   const Deadline last_start = Deadline::in_ns(std::min(deadline.remaining_ns() / 4, kNsPerSec));
   bool has_deleted = false;
   for (size_t count = 4; count <= kMaxScannedKeys; count *= 4) {
-    const auto keys = next_keys(pool, count, deadline);
-    if (!keys) return std::unexpected(keys.error());
+    RAGFS_ASSIGN_OR_RETURN(const auto keys, next_keys(pool, count, deadline));
     std::string commands;
     size_t victims = 0;
-    for (const std::string_view key : *keys) {
+    for (const std::string_view key : keys) {
       if (!key.starts_with(key_base_) || !is_entry_key(key.substr(key_base_.size()))) continue;
       append_command(commands, {"DEL", key});  // one by one, because the keys may be in different cluster slots
       ++victims;
     }
     if (victims > 0) {
       const auto deleted = pool.run(commands, victims, deadline, /*repeatable=*/true);
-      if (!deleted) return std::unexpected(deleted.error());
+      RAGFS_RETURN_IF_ERROR(deleted);
       has_deleted = true;
-      const Result<Memory> measured = measure(pool, deadline);
-      if (!measured) return measured;
-      memory = *measured;
+      RAGFS_ASSIGN_OR_RETURN(const Memory measured, measure(pool, deadline));
+      memory = measured;
     }
     if (free_bytes(memory) >= full_credit_bytes(memory.max_bytes) || last_start.expired()) return memory;
   }
@@ -199,10 +197,9 @@ Result<std::vector<std::string>> MemoryGuard::next_keys(NodePool& pool, size_t c
     const MutexLock lock(mutex_);
     command = encode_command({"SCAN", server_of(pool).cursor, "COUNT", std::to_string(count)});
   }
-  const auto replies = pool.run(command, 1, deadline, /*repeatable=*/true);
-  if (!replies) return std::unexpected(replies.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto replies, pool.run(command, 1, deadline, /*repeatable=*/true));
   std::vector<std::string> keys;
-  const std::vector<RespValue>& page = replies->front().items;
+  const std::vector<RespValue>& page = replies.front().items;
   if (page.size() != 2) return keys;
   for (const RespValue& key : page[1].items) keys.push_back(key.text.str());
   const MutexLock lock(mutex_);

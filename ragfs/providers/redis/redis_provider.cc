@@ -9,6 +9,7 @@
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/random.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/clients/redis/cluster_router.h"
 #include "ragfs/clients/redis/eviction_policy.h"
 #include "ragfs/clients/redis/key_slot.h"
@@ -80,10 +81,9 @@ class CallTimer {
 }  // namespace
 
 Result<std::unique_ptr<RedisProvider>> RedisProvider::create(RedisConfig config, ServerUse use) {
-  if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
-  auto tls = TlsContext::for_endpoints(config);
-  if (!tls) return std::unexpected(std::move(tls.error()));
-  return std::unique_ptr<RedisProvider>(new RedisProvider(std::move(config), use, std::move(*tls)));
+  RAGFS_RETURN_IF_ERROR(config.validate());
+  RAGFS_ASSIGN_OR_RETURN(auto tls, TlsContext::for_endpoints(config));
+  return std::unique_ptr<RedisProvider>(new RedisProvider(std::move(config), use, std::move(tls)));
 }
 
 RedisProvider::RedisProvider(RedisConfig config, ServerUse use, std::shared_ptr<const TlsContext> tls)
@@ -180,7 +180,7 @@ Result<void> RedisProvider::validate_put(const CacheKey& key, size_t bytes, Dead
 
 Result<MemoryGuard::Reservation> RedisProvider::admit_put(const CacheKey& key, size_t bytes, Deadline deadline) {
   if (closed_) return closed_error();
-  if (auto fits = validate_put(key, bytes, deadline); !fits) return std::unexpected(std::move(fits.error()));
+  RAGFS_RETURN_IF_ERROR(validate_put(key, bytes, deadline));
   return memory_.reserve(key.text(), slot_of(key), bytes, deadline);
 }
 
@@ -242,9 +242,7 @@ Result<std::vector<RespValue>> RedisProvider::write(uint16_t slot, std::string c
                                 .repeatable = repeatable},
                                deadline);
   if (!replies) return replies;
-  if (auto status = check_write_suffix(token, std::span<const RespValue>(*replies).subspan(reply_count)); !status) {
-    return std::unexpected(status.error());
-  }
+  RAGFS_RETURN_IF_ERROR(check_write_suffix(token, std::span<const RespValue>(*replies).subspan(reply_count)));
   return replies;
 }
 
@@ -434,9 +432,9 @@ Result<uint64_t> RedisProvider::purge(NodePool& pool, std::string_view prefix, D
   std::string cursor = "0";
   do {
     if (deadline.expired()) return fail(ErrorCode::timeout, pool.name() + ": timed out while scanning keys");
-    const auto pages = run_on_pool(encode_command({"SCAN", cursor, "MATCH", pattern, "COUNT", "1000"}), 1);
-    if (!pages) return std::unexpected(pages.error());
-    const RespValue& page = pages->front();
+    RAGFS_ASSIGN_OR_RETURN(const auto pages,
+                           run_on_pool(encode_command({"SCAN", cursor, "MATCH", pattern, "COUNT", "1000"}), 1));
+    const RespValue& page = pages.front();
     if (!page.is_array() || page.items.size() != 2 || !page.items[1].is_array()) {
       return std::unexpected(reply_mismatch("unexpected reply to SCAN"));
     }
@@ -446,9 +444,8 @@ Result<uint64_t> RedisProvider::purge(NodePool& pool, std::string_view prefix, D
     std::string commands;
     // One command per key, because the keys may be in different cluster slots.
     for (const RespValue& key : keys) append_command(commands, {"UNLINK", key.text.view()});
-    const auto unlinked = run_on_pool(commands, keys.size());
-    if (!unlinked) return std::unexpected(unlinked.error());
-    for (const RespValue& entry : *unlinked) erased += entry.integer > 0 ? 1 : 0;
+    RAGFS_ASSIGN_OR_RETURN(const auto unlinked, run_on_pool(commands, keys.size()));
+    for (const RespValue& entry : unlinked) erased += entry.integer > 0 ? 1 : 0;
   } while (cursor != "0");
   return erased;
 }

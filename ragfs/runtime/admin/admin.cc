@@ -6,6 +6,7 @@
 #include <filesystem>
 #include <nlohmann/json.hpp>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/runtime/admin/admin_reports.h"
 #include "ragfs/runtime/health/health_monitor.h"
 #include "ragfs/runtime/instance.h"
@@ -56,7 +57,7 @@ struct AdminCall {
 };
 
 Result<Json> reply_if_done(const Result<void>& done, std::string_view message) {
-  if (!done) return std::unexpected(done.error());
+  RAGFS_RETURN_IF_ERROR(done);
   return Json{{"message", message}};
 }
 
@@ -86,28 +87,23 @@ Result<Json> admin_flush(const AdminCall& call) {
 }
 
 Result<Json> admin_invalidate(const AdminCall& call) {
-  const auto path = call.path();
-  if (!path) return std::unexpected(path.error());
-  return reply_if_done(call.cache().invalidate(*path), "invalidated");
+  RAGFS_ASSIGN_OR_RETURN(const auto path, call.path());
+  return reply_if_done(call.cache().invalidate(path), "invalidated");
 }
 
 Result<Json> admin_verify(const AdminCall& call) {
-  const auto path = call.path();
-  if (!path) return std::unexpected(path.error());
-  const auto report = call.cache().verify(call.ctx, *path);
-  if (!report) return std::unexpected(report.error());
-  return Json{{"scanned_paths", report->scanned_paths}, {"objects", report->objects},
-              {"unreadable", report->unreadable},       {"skipped_directories", report->skipped_directories},
-              {"mismatches", report->mismatches},       {"mismatched_paths", report->mismatched_paths}};
+  RAGFS_ASSIGN_OR_RETURN(const auto path, call.path());
+  RAGFS_ASSIGN_OR_RETURN(const auto report, call.cache().verify(call.ctx, path));
+  return Json{{"scanned_paths", report.scanned_paths}, {"objects", report.objects},
+              {"unreadable", report.unreadable},       {"skipped_directories", report.skipped_directories},
+              {"mismatches", report.mismatches},       {"mismatched_paths", report.mismatched_paths}};
 }
 
 Result<Json> admin_top(const AdminCall& call) {
-  const auto path = call.path();
-  if (!path) return std::unexpected(path.error());
-  const auto limit = call.integer("limit", 1, Admin::kMaxHotKeys, kDefaultHotKeys);
-  if (!limit) return std::unexpected(limit.error());
-  auto keys = call.cache().hot_keys(*path, static_cast<size_t>(*limit) + 1);
-  const bool more = keys.size() > static_cast<size_t>(*limit);
+  RAGFS_ASSIGN_OR_RETURN(const auto path, call.path());
+  RAGFS_ASSIGN_OR_RETURN(const auto limit, call.integer("limit", 1, Admin::kMaxHotKeys, kDefaultHotKeys));
+  auto keys = call.cache().hot_keys(path, static_cast<size_t>(limit) + 1);
+  const bool more = keys.size() > static_cast<size_t>(limit);
   if (more) keys.pop_back();
   Json list = Json::array();
   for (const HotKey& key : keys) {
@@ -120,24 +116,21 @@ Result<Json> admin_top(const AdminCall& call) {
 }
 
 Result<WarmReport> load_selected(const AdminCall& call) {
-  const auto path = call.path();
-  if (!path) return std::unexpected(path.error());
-  const auto load = call.arguments.contains("load") ? call.text("load") : Result<std::string>("hot_keys");
-  if (!load) return std::unexpected(load.error());
-  const auto token = call.arguments.contains("token") ? call.text("token") : Result<std::string>();
-  if (!token) return std::unexpected(token.error());
-  if (*load == "subtree") return call.cache().warm_subtree(call.ctx, *path, *token, WarmPass::load);
-  if (*load == "listings") return call.cache().warm_subtree(call.ctx, *path, *token, WarmPass::count);
-  if (*load == "check") return call.cache().warm_subtree(call.ctx, *path, *token, WarmPass::check);
-  if (*load != "hot_keys")
-    return fail(ErrorCode::invalid_argument, "load must be hot_keys, subtree, listings or check");
-  if (!token->empty()) return fail(ErrorCode::invalid_argument, "token requires load to be subtree, listings or check");
-  return call.cache().warm(call.ctx, *path);
+  RAGFS_ASSIGN_OR_RETURN(const auto path, call.path());
+  RAGFS_ASSIGN_OR_RETURN(const auto load,
+                         call.arguments.contains("load") ? call.text("load") : Result<std::string>("hot_keys"));
+  RAGFS_ASSIGN_OR_RETURN(const auto token,
+                         call.arguments.contains("token") ? call.text("token") : Result<std::string>());
+  if (load == "subtree") return call.cache().warm_subtree(call.ctx, path, token, WarmPass::load);
+  if (load == "listings") return call.cache().warm_subtree(call.ctx, path, token, WarmPass::count);
+  if (load == "check") return call.cache().warm_subtree(call.ctx, path, token, WarmPass::check);
+  if (load != "hot_keys") return fail(ErrorCode::invalid_argument, "load must be hot_keys, subtree, listings or check");
+  if (!token.empty()) return fail(ErrorCode::invalid_argument, "token requires load to be subtree, listings or check");
+  return call.cache().warm(call.ctx, path);
 }
 
 Result<Json> admin_warm(const AdminCall& call) {
-  const auto report = load_selected(call);
-  if (!report) return std::unexpected(report.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto report, load_selected(call));
   // Warming also succeeds while the cache is off or bypassed, although it then stores nothing.
   const CacheReport cache = call.instance.cache_report();
   if (cache.configured && !cache.on) {
@@ -146,20 +139,18 @@ Result<Json> admin_warm(const AdminCall& call) {
   if (cache.availability != "active" || cache.state == "open") {
     return fail_client_safe(ErrorCode::unavailable, "the cache is not in use; see `ragfs cache stats`");
   }
-  return Json{{"keys", report->keys},       {"cached", report->cached},       {"read", report->read},
-              {"bytes", report->bytes},     {"not_found", report->not_found}, {"failed", report->failed},
-              {"missing", report->missing}, {"skipped", report->skipped},     {"next_token", report->next}};
+  return Json{{"keys", report.keys},       {"cached", report.cached},       {"read", report.read},
+              {"bytes", report.bytes},     {"not_found", report.not_found}, {"failed", report.failed},
+              {"missing", report.missing}, {"skipped", report.skipped},     {"next_token", report.next}};
 }
 
 Result<Json> admin_purge(const AdminCall& call) {
-  const auto account = call.text("account");
-  if (!account) return std::unexpected(account.error());
-  if (account->contains('/')) {
+  RAGFS_ASSIGN_OR_RETURN(const auto account, call.text("account"));
+  if (account.contains('/')) {
     return fail(ErrorCode::invalid_argument, "account must be a name, such as acme, not a path; nothing was erased");
   }
-  const auto erased = call.cache().purge(*account, call.ctx.deadline);
-  if (!erased) return std::unexpected(erased.error());
-  return Json{{"erased", *erased}};
+  RAGFS_ASSIGN_OR_RETURN(const auto erased, call.cache().purge(account, call.ctx.deadline));
+  return Json{{"erased", erased}};
 }
 
 // A caller that may not see host paths gets the disk's position, such as "0", as its directory.
@@ -180,16 +171,15 @@ struct NamedDisk {
 
 // Resolves the argument "directory", which is a path or a position. Errors: invalid_argument, not_found.
 Result<NamedDisk> find_disk(const AdminCall& call) {
-  const auto name = call.text("directory");
-  if (!name) return std::unexpected(name.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto name, call.text("directory"));
   const auto disks = call.cache().provider().disks();
   const auto normal = [](const std::string& path) { return std::filesystem::path(path + "/").lexically_normal(); };
   for (size_t position = 0; position < disks.size(); ++position) {
     const std::string& directory = disks[position].directory;
-    if (normal(*name) == normal(directory) || *name == std::to_string(position)) return NamedDisk{position, directory};
+    if (normal(name) == normal(directory) || name == std::to_string(position)) return NamedDisk{position, directory};
   }
   return fail_client_safe(ErrorCode::not_found,
-                          fmt::format("{} is not a cache disk of this process; see `ragfs disk list`", *name));
+                          fmt::format("{} is not a cache disk of this process; see `ragfs disk list`", name));
 }
 
 Json current_disk_json(const AdminCall& call, size_t position) {
@@ -206,22 +196,19 @@ Result<Json> admin_disks(const AdminCall& call) {
 
 // While `can_unmount` is false, the drain continues in the background. The client repeats the call to wait again.
 Result<Json> admin_drain(const AdminCall& call) {
-  const auto grace_ms = call.integer("grace_ms", 0, kMaxGraceMs, 0);
-  if (!grace_ms) return std::unexpected(grace_ms.error());
-  const auto disk = find_disk(call);
-  if (!disk) return std::unexpected(disk.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto grace_ms, call.integer("grace_ms", 0, kMaxGraceMs, 0));
+  RAGFS_ASSIGN_OR_RETURN(const auto disk, find_disk(call));
   const Deadline until = Deadline::earlier(call.ctx.deadline, Deadline::in_ms(kDrainWaitMs));
-  const auto drained = call.cache().provider().drain_disk(disk->directory, *grace_ms, until);
+  const auto drained = call.cache().provider().drain_disk(disk.directory, grace_ms, until);
   if (!drained && drained.error().code != ErrorCode::timeout) return std::unexpected(drained.error());
-  return Json{{"can_unmount", drained.has_value()}, {"disk", current_disk_json(call, disk->position)}};
+  return Json{{"can_unmount", drained.has_value()}, {"disk", current_disk_json(call, disk.position)}};
 }
 
 Result<Json> admin_attach(const AdminCall& call) {
-  const auto disk = find_disk(call);
-  if (!disk) return std::unexpected(disk.error());
-  const auto attached = call.cache().provider().attach_disk(disk->directory, call.ctx.deadline);
-  if (!attached) return std::unexpected(attached.error());
-  return current_disk_json(call, disk->position);
+  RAGFS_ASSIGN_OR_RETURN(const auto disk, find_disk(call));
+  const auto attached = call.cache().provider().attach_disk(disk.directory, call.ctx.deadline);
+  RAGFS_RETURN_IF_ERROR(attached);
+  return current_disk_json(call, disk.position);
 }
 
 enum class AdminKind : uint8_t {

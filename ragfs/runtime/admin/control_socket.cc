@@ -12,6 +12,7 @@
 #include <nlohmann/json.hpp>
 
 #include "ragfs/base/interrupt.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/thread.h"
 #include "ragfs/runtime/admin/admin.h"
 #include "ragfs/runtime/admin/control_wire.h"
@@ -40,15 +41,15 @@ constexpr int kMaxRecordWrites = 16;
 
 Result<Json> run_control_request(const Admin& admin, ControlConnection& connection) try {
   const int fd = connection.fd.get();
-  const auto request = receive_message(fd, kMaxControlRequestBytes, Deadline::in_ms(kControlTransferTimeoutMs));
-  if (!request) return request;
+  RAGFS_ASSIGN_OR_RETURN(const auto request,
+                         receive_message(fd, kMaxControlRequestBytes, Deadline::in_ms(kControlTransferTimeoutMs)));
   Context ctx;
   ctx.cancellation = &connection.cancellation;
-  if (request->contains("timeout_ms")) {
+  if (request.contains("timeout_ms")) {
     ctx.deadline =
-        Deadline::in_ms(std::clamp<int64_t>(request->at("timeout_ms").get<int64_t>(), 0, kMaxControlTimeoutMs));
+        Deadline::in_ms(std::clamp<int64_t>(request.at("timeout_ms").get<int64_t>(), 0, kMaxControlTimeoutMs));
   }
-  return admin.call(request->at("operation").get<std::string>(), request->at("arguments"), ctx);
+  return admin.call(request.at("operation").get<std::string>(), request.at("arguments"), ctx);
 } catch (const std::exception& error) {
   return fail(ErrorCode::internal, error.what());
 }
@@ -89,7 +90,7 @@ class ControlSocket::Server {
   Result<void> start() {
     wake_ = OwnedFd(PosixFiles::system(), ::eventfd(0, EFD_CLOEXEC));
     if (!wake_) return std::unexpected(error_from_errno(errno, "eventfd"));
-    if (auto listening = listen(); !listening) return listening;
+    RAGFS_RETURN_IF_ERROR(listen());
     return thread_.start("ragfs-control", [this] { run(); });
   }
 
@@ -142,16 +143,14 @@ class ControlSocket::Server {
   }
 
   Result<void> listen_in(const std::string& directory) {
-    const Result<std::string> base = new_registry_entry(directory);
-    if (!base) return std::unexpected(base.error());
+    RAGFS_ASSIGN_OR_RETURN(const std::string base, new_registry_entry(directory));
     {
       const DeferFork defer_fork;
-      Result<OwnedFd> listener = listen_at(socket_path_of(*base));
-      if (!listener) return std::unexpected(listener.error());
-      listener_ = *std::move(listener);
+      RAGFS_ASSIGN_OR_RETURN(OwnedFd listener, listen_at(socket_path_of(base)));
+      listener_ = std::move(listener);
       listener_guard_ = close_on_fork(listener_.get());
     }
-    exchange_base(*base);
+    exchange_base(base);
     return write_record();
   }
 

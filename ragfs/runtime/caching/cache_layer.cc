@@ -11,6 +11,7 @@
 #include "ragfs/base/encoding.h"
 #include "ragfs/base/log_value.h"
 #include "ragfs/base/pause_point.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/cache/coherence/invalidation_worker.h"
 #include "ragfs/fs/backend_file_system.h"
 #include "ragfs/json/json.h"
@@ -226,9 +227,8 @@ CacheLayer::~CacheLayer() {
 
 Result<std::unique_ptr<CacheLayer>> CacheLayer::open(const Config& config, std::vector<std::string>& warnings,
                                                      std::shared_ptr<Log> log) {
-  auto joined = ProcessCache::join(config, log, warnings);
-  if (!joined) return std::unexpected(std::move(joined.error()));
-  return std::unique_ptr<CacheLayer>(new CacheLayer(config, std::move(log), *std::move(joined)));
+  RAGFS_ASSIGN_OR_RETURN(auto joined, ProcessCache::join(config, log, warnings));
+  return std::unique_ptr<CacheLayer>(new CacheLayer(config, std::move(log), std::move(joined)));
 }
 
 std::shared_ptr<ProcessCache> CacheLayer::process() const {
@@ -340,10 +340,9 @@ Result<void> CacheLayer::wrap(OpenedMount& mount, std::vector<std::string>& warn
                        .tree = with_canonical_paths({mount.config, mount.backend}),
                        .config = mount_config(mount),
                        .watches = root != nullptr && config_.is_long_running};
-  if (auto valid = plan.config.validate(); !valid) return valid;
-  auto source = make_log_source(plan.tree, config_, log_);
-  if (!source) return std::unexpected(std::move(source.error()));
-  MountCache parts = open_mount(plan, *std::move(source));
+  RAGFS_RETURN_IF_ERROR(plan.config.validate());
+  RAGFS_ASSIGN_OR_RETURN(auto source, make_log_source(plan.tree, config_, log_));
+  MountCache parts = open_mount(plan, std::move(source));
 
   mount.uses_cache = plan.config.enabled && process()->caches() && !closed_;
   if (const CoordinationStatus status = parts.file_system->coordinator().status();
@@ -486,11 +485,11 @@ Result<void> CacheLayer::for_each_mount(PathView path,
     if (containing == nullptr || mount.path.view().depth() > containing->path.view().depth()) containing = &mount;
   }
   if (containing != nullptr) {
-    if (auto done = visit(*containing, path.relative_to(containing->path)); !done) return done;
+    RAGFS_RETURN_IF_ERROR(visit(*containing, path.relative_to(containing->path)));
   }
   for (const Mount& mount : mounts) {
     if (&mount == containing || !mount.path.view().is_within(path)) continue;
-    if (auto done = visit(mount, PathView()); !done) return done;
+    RAGFS_RETURN_IF_ERROR(visit(mount, PathView()));
   }
   return {};
 }
@@ -512,7 +511,7 @@ Result<VerifyReport> CacheLayer::verify(const Context& ctx, PathView path) {
     }
     return verified;
   });
-  if (!done) return std::unexpected(std::move(done.error()));
+  RAGFS_RETURN_IF_ERROR(done);
   return report;
 }
 
@@ -537,7 +536,7 @@ Result<WarmReport> CacheLayer::warm(const Context& ctx, PathView path) {
   auto done = for_each_mount(path, [&](const Mount& mount, PathView relative) {
     return mount.file_system->cache()->warm(ctx, relative, report);
   });
-  if (!done) return std::unexpected(std::move(done.error()));
+  RAGFS_RETURN_IF_ERROR(done);
   return report;
 }
 
@@ -557,10 +556,10 @@ Result<WarmReport> CacheLayer::warm_subtree(const Context& ctx, PathView path, s
     if (!report.next.empty()) report.next = prefix + to_hex(report.next);
     return warmed;
   });
-  if (!done) return std::unexpected(std::move(done.error()));
+  RAGFS_RETURN_IF_ERROR(done);
   if (!token.empty())
     return fail(ErrorCode::invalid_argument, "token is not valid for this path; start again without it");
-  if (!found) return std::unexpected(std::move(found.error()));
+  RAGFS_RETURN_IF_ERROR(found);
   return report;
 }
 

@@ -11,6 +11,7 @@
 #include "ragfs/base/features.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/log_value.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/coordination/epoch/record_log_source.h"
 #include "ragfs/coordination/redis/redis_log.h"
 #include "ragfs/json/json.h"
@@ -63,7 +64,7 @@ Result<void> add_redis_log([[maybe_unused]] const RedisSection& server, [[maybe_
     settings.redis.pool_size = kLogConnections;
     settings.redis.read_from_replica = false;
     auto client = open_shared_redis_client(settings);
-    if (!client) return std::unexpected(std::move(client.error()));
+    RAGFS_RETURN_IF_ERROR(client);
     options.open_redis = [client = *std::move(client), prefix = server.key_prefix, tree_hash = options.tree.tree_hash](
                              std::string_view id, Deadline deadline) {
       return open_redis_log(client, prefix, tree_hash, id, deadline);
@@ -92,7 +93,7 @@ Result<std::unique_ptr<LogSource>> make_log_source(const MountedTree& tree, cons
     return make_host_log_source(std::move(options.tree));
   }
   if (const RedisSection* const server = cache.coordination_redis()) {
-    if (auto added = add_redis_log(*server, options); !added) return std::unexpected(std::move(added.error()));
+    RAGFS_RETURN_IF_ERROR(add_redis_log(*server, options));
   }
   return make_record_log_source(std::move(options));
 }

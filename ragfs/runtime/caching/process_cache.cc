@@ -9,6 +9,7 @@
 #include <utility>
 
 #include "ragfs/backend.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/cache/prefetch/state_dir.h"
 #include "ragfs/config/field_text.h"
 #include "ragfs/config/fields.h"
@@ -185,18 +186,17 @@ Result<void> ProcessCache::start_provider(const Config& config, std::vector<std:
 
 Result<void> ProcessCache::open(const Config& config, std::vector<std::string>& warnings) {
   CoherenceConfig coherence = coherence_config(config.cache);
-  if (auto valid = coherence.validate(); !valid) return valid;
+  RAGFS_RETURN_IF_ERROR(coherence.validate());
   caches_ = wants_cache(config.cache);
   provider_ = std::make_shared<DisabledProvider>();
   if (caches_) {
-    Result<std::string> directory = make_state_dir(config);
-    if (!directory) return std::unexpected(std::move(directory.error()));
-    state_dir_ = *std::move(directory);
-    if (auto started = start_provider(config, warnings); !started) return started;
+    RAGFS_ASSIGN_OR_RETURN(std::string directory, make_state_dir(config));
+    state_dir_ = std::move(directory);
+    RAGFS_RETURN_IF_ERROR(start_provider(config, warnings));
   }
   Result<std::shared_ptr<CacheProvider>> near;
   if (caches_) near = open_near_memory(config.cache, *provider_);
-  if (!near) return std::unexpected(near.error());
+  RAGFS_RETURN_IF_ERROR(near);
   if (caches_ && coherence.hot_keys) {
     std::vector<HotKeysOfBackend> saved = HotKeysFile(StateDir(state_dir_)).read();
     const MutexLock lock(mutex_);

@@ -182,9 +182,7 @@ Result<engine::EngineConfig> mooncake_engine(const MooncakeSection& section, con
   engine::EngineConfig config;
   config.name = "mooncake";
   if (section.client == "library") {
-    if (auto found = use_plugin(config, section.isolation, section.environment); !found) {
-      return std::unexpected(found.error());
-    }
+    RAGFS_RETURN_IF_ERROR(use_plugin(config, section.isolation, section.environment));
   } else {
     const std::string host = find_installed_file("mooncake_host.py");
     if (host.empty()) return missing_engine_file(config.name, "mooncake_host.py");
@@ -216,7 +214,7 @@ Result<void> check_engine_files(const CacheConfig& cache) {
     return use_yuanrong_plugin(config, cache.yuanrong);
   }
   if (cache.provider == "mooncake") {
-    if (const auto config = mooncake_engine(cache.mooncake); !config) return std::unexpected(config.error());
+    RAGFS_RETURN_IF_ERROR(mooncake_engine(cache.mooncake));
   }
   return {};
 }

@@ -20,6 +20,7 @@
 #include "ragfs/backends/sql/sql_backend.h"
 #include "ragfs/base/features.h"
 #include "ragfs/base/memory_limit.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/secret_file.h"
 #include "ragfs/base/secret_text.h"
 #include "ragfs/build_config.h"
@@ -45,9 +46,8 @@ Result<std::shared_ptr<Backend>> open_localfs(const MountConfig& mount) {
   LocalConfig config;
   config.root_dir = mount.local_dir;
   config.durability = durability_of(mount);
-  auto mount_path = Path::parse(mount.path);
-  if (!mount_path) return std::unexpected(mount_path.error());
-  config.mount_path = *std::move(mount_path);
+  RAGFS_ASSIGN_OR_RETURN(auto mount_path, Path::parse(mount.path));
+  config.mount_path = std::move(mount_path);
   return LocalBackend::open(config);
 }
 
@@ -83,7 +83,7 @@ Result<std::shared_ptr<Backend>> open_redis_queues(const QueueSection& queue, co
     } else if (*client == nullptr) {
       client = open_shared_redis_client(cache);
     }
-    if (!client) return std::unexpected(client.error());
+    RAGFS_RETURN_IF_ERROR(client);
     redis::RedisQueueStore::Times times;
     times.visibility_timeout_sec = queue.visibility_timeout_sec;
     return std::make_shared<QueueBackend>(std::make_unique<redis::RedisQueueStore>(
@@ -153,12 +153,12 @@ Result<Secret> read_secret(std::string_view field, const std::string& env, const
 Result<std::shared_ptr<Backend>> open_s3fs(const MountConfig& mount) {
   if constexpr (feature::kS3.built) {
     const S3Section& section = mount.s3;
-    auto secret_key = read_secret("s3.secret_access_key", section.secret_access_key_env, section.secret_access_key_file,
-                                  section.given_secret_access_key);
-    if (!secret_key) return std::unexpected(secret_key.error());
-    auto token = read_secret("s3.session_token", section.session_token_env, "", section.given_session_token);
-    if (!token) return std::unexpected(token.error());
-    s3::S3Config config{section, *std::move(secret_key), token->value()};
+    RAGFS_ASSIGN_OR_RETURN(auto secret_key,
+                           read_secret("s3.secret_access_key", section.secret_access_key_env,
+                                       section.secret_access_key_file, section.given_secret_access_key));
+    RAGFS_ASSIGN_OR_RETURN(auto token,
+                           read_secret("s3.session_token", section.session_token_env, "", section.given_session_token));
+    s3::S3Config config{section, std::move(secret_key), token.value()};
     config.confirm_writes = mount.cache;  // only the cache needs it
     return s3::S3Backend::open(config);
   }
@@ -167,8 +167,8 @@ Result<std::shared_ptr<Backend>> open_s3fs(const MountConfig& mount) {
 
 Result<std::shared_ptr<Backend>> open_sqlfs(const MountConfig& mount) {
   const SqlSection& section = mount.sql;
-  auto password = read_secret("sql.password", section.password_env, section.password_file, section.given_password);
-  if (!password) return std::unexpected(password.error());
+  RAGFS_ASSIGN_OR_RETURN(
+      auto password, read_secret("sql.password", section.password_env, section.password_file, section.given_password));
   SqlConfig config;
   config.database = section.backend == "postgresql" ? SqlConfig::Database::postgresql
                     : section.backend == "mariadb"  ? SqlConfig::Database::mariadb
@@ -178,7 +178,7 @@ Result<std::shared_ptr<Backend>> open_sqlfs(const MountConfig& mount) {
   config.server = {.host = section.host,
                    .port = section.port,
                    .user = section.user,
-                   .password = *std::move(password),
+                   .password = std::move(password),
                    .database = section.database,
                    .tls = section.tls,
                    .ca_file = section.ca_file,
@@ -198,17 +198,15 @@ Result<redis::RedisConfig> redis_config(const CacheConfig& cache) {
              : section.mode == "cluster" ? redis::Mode::cluster
                                          : redis::Mode::standalone;
   for (const std::string& text : section.endpoints) {
-    auto endpoint = redis::Endpoint::parse(text);
-    if (!endpoint) return std::unexpected(endpoint.error());
-    out.endpoints.push_back(*std::move(endpoint));
+    RAGFS_ASSIGN_OR_RETURN(auto endpoint, redis::Endpoint::parse(text));
+    out.endpoints.push_back(std::move(endpoint));
   }
-  auto password = read_secret("redis.password", section.password_env, section.password_file, section.given_password);
-  if (!password) return std::unexpected(password.error());
-  auto sentinel = read_secret("redis.sentinel_password", section.sentinel_password_env, section.sentinel_password_file,
-                              section.given_sentinel_password);
-  if (!sentinel) return std::unexpected(sentinel.error());
-  out.credentials = {section.username, *password};
-  out.sentinel_credentials = {section.sentinel_username, *sentinel};
+  RAGFS_ASSIGN_OR_RETURN(auto password, read_secret("redis.password", section.password_env, section.password_file,
+                                                    section.given_password));
+  RAGFS_ASSIGN_OR_RETURN(auto sentinel, read_secret("redis.sentinel_password", section.sentinel_password_env,
+                                                    section.sentinel_password_file, section.given_sentinel_password));
+  out.credentials = {section.username, password};
+  out.sentinel_credentials = {section.sentinel_username, sentinel};
   out.master_name = section.master_name;
   out.db = section.db;
   out.key_prefix = section.key_prefix;
@@ -225,9 +223,8 @@ Result<redis::RedisConfig> redis_config(const CacheConfig& cache) {
 }
 
 Result<std::shared_ptr<CacheProvider>> open_redis_for(const CacheConfig& cache, [[maybe_unused]] redis::ServerUse use) {
-  auto config = redis_config(cache);
-  if (!config) return std::unexpected(config.error());
-  if constexpr (feature::kRedis.built) return redis::RedisProvider::create(*std::move(config), use);
+  RAGFS_ASSIGN_OR_RETURN(auto config, redis_config(cache));
+  if constexpr (feature::kRedis.built) return redis::RedisProvider::create(std::move(config), use);
   return feature::kRedis.missing();
 }
 
@@ -237,7 +234,7 @@ Result<std::shared_ptr<CacheProvider>> open_redis(const CacheConfig& cache, cons
 
 Result<std::shared_ptr<CacheProvider>> open_engine(Result<engine::EngineConfig> config, const CacheConfig& cache,
                                                    const std::shared_ptr<Log>& log) {
-  if (!config) return std::unexpected(config.error());
+  RAGFS_RETURN_IF_ERROR(config);
   if (log != nullptr) config->log = [log](std::string_view line) { log->write(LogLevel::warn, line); };
   if (cache.waits_for_engine || cache.failure_mode == "strict") config->start_wait_ms += config->connect_timeout_ms;
   return engine::EngineProvider::create(*std::move(config));
@@ -249,11 +246,9 @@ Result<std::shared_ptr<CacheProvider>> open_mooncake(const CacheConfig& cache, c
 
 Result<std::shared_ptr<CacheProvider>> open_yuanrong(const CacheConfig& cache, const std::shared_ptr<Log>& log) {
   const YuanrongSection& section = cache.yuanrong;
-  auto token = read_secret("yuanrong.token", section.token_env, section.token_file);
-  if (!token) return std::unexpected(token.error());
-  auto key = read_secret("yuanrong.secret_key", section.secret_key_env, section.secret_key_file);
-  if (!key) return std::unexpected(key.error());
-  return open_engine(yuanrong_engine(section, {*token, *key}), cache, log);
+  RAGFS_ASSIGN_OR_RETURN(auto token, read_secret("yuanrong.token", section.token_env, section.token_file));
+  RAGFS_ASSIGN_OR_RETURN(auto key, read_secret("yuanrong.secret_key", section.secret_key_env, section.secret_key_file));
+  return open_engine(yuanrong_engine(section, {token, key}), cache, log);
 }
 
 Result<std::shared_ptr<CacheProvider>> open_dynamic(const CacheConfig& cache, const std::shared_ptr<Log>& /*log*/) {
@@ -358,9 +353,8 @@ Result<std::shared_ptr<CacheProvider>> open_instance_provider(const Config& conf
 }
 
 Result<std::shared_ptr<redis::RedisClient>> open_shared_redis_client(const CacheConfig& cache) {
-  auto config = redis_config(cache);
-  if (!config) return std::unexpected(config.error());
-  if constexpr (feature::kRedis.built) return redis::RedisClient::create(*std::move(config));
+  RAGFS_ASSIGN_OR_RETURN(auto config, redis_config(cache));
+  if constexpr (feature::kRedis.built) return redis::RedisClient::create(std::move(config));
   return feature::kRedis.missing();
 }
 
@@ -397,9 +391,8 @@ Result<std::shared_ptr<const KeyRing>> open_keys(const EncryptionConfig& encrypt
                                                encryption.key_service));
   }
   const bool is_file = encryption.root_key_env.empty();
-  const Result<Secret> text = read_secret("encryption.root_key", encryption.root_key_env, "");
-  if (!text) return std::unexpected(text.error());
-  auto keys = is_file ? KeyRing::load(encryption.root_key_file, std::move(log)) : KeyRing::parse(text->value());
+  RAGFS_ASSIGN_OR_RETURN(const Secret text, read_secret("encryption.root_key", encryption.root_key_env, ""));
+  auto keys = is_file ? KeyRing::load(encryption.root_key_file, std::move(log)) : KeyRing::parse(text.value());
   if (!keys) {
     return fail(ErrorCode::config,
                 fmt::format("encryption.root_key_{}: {}", is_file ? "file" : "env", keys.error().message));

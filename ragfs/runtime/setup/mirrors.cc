@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/config/storage_location.h"
 #include "ragfs/encryption/encrypted_file_system.h"
 #include "ragfs/fs/backend_file_system.h"
@@ -21,21 +22,18 @@ Result<bool> overlaps_through_alias(const PrimaryStore& primary, const MountConf
   const std::string location = storage_location(alias);
   if (location != storage_location(backup) && !locations_overlap(location, storage_location(backup))) return false;
   const Context ctx;
-  const Result<uint64_t> id = primary.read_or_create_id(ctx);
-  if (!id) return std::unexpected(id.error());
-  const Result<std::shared_ptr<Backend>> backend = open_backend(alias, CacheConfig());
-  if (!backend) return std::unexpected(backend.error());
-  const auto files = std::make_shared<BackendFileSystem>(*backend);
-  const auto found = PrimaryStore(*backend, {files, files}, PathView()).read_id(ctx);
+  RAGFS_ASSIGN_OR_RETURN(const uint64_t id, primary.read_or_create_id(ctx));
+  RAGFS_ASSIGN_OR_RETURN(const std::shared_ptr<Backend> backend, open_backend(alias, CacheConfig()));
+  const auto files = std::make_shared<BackendFileSystem>(backend);
+  const auto found = PrimaryStore(backend, {files, files}, PathView()).read_id(ctx);
   if (!found && found.error().code != ErrorCode::permission_denied) return std::unexpected(found.error());
-  return found && *found == *id;
+  return found && *found == id;
 }
 
 Result<std::shared_ptr<Backend>> open_backup(const PrimaryStore& primary, const MountConfig& mount,
                                              const MountConfig& backup) {
-  const Result<bool> overlaps = overlaps_through_alias(primary, mount, backup);
-  if (!overlaps) return std::unexpected(overlaps.error());
-  if (!*overlaps) return open_backend(backup, CacheConfig());
+  RAGFS_ASSIGN_OR_RETURN(const bool overlaps, overlaps_through_alias(primary, mount, backup));
+  if (!overlaps) return open_backend(backup, CacheConfig());
   return fail(ErrorCode::invalid_data,
               "the backup overlaps its primary, since both endpoints show the same ragfs-mirror.id; choose a separate "
               "prefix, or delete that file from the backup if it is a copy on another server");
@@ -66,8 +64,7 @@ Result<std::vector<std::shared_ptr<Mirror>>> open_mirrors(const OpenedMount& mou
     mirrors.push_back(
         std::make_shared<Mirror>(primary, std::move(options), is_long_running ? config.backup_compare_ms : 0, log));
     if (!is_long_running) continue;  // a short command that only reads never opens its backups
-    const Result<void> checked = mirrors.back()->check_storage(Deadline::in_ms(kCheckTimeoutMs));
-    if (!checked) return std::unexpected(checked.error());
+    RAGFS_RETURN_IF_ERROR(mirrors.back()->check_storage(Deadline::in_ms(kCheckTimeoutMs)));
   }
   return mirrors;
 }

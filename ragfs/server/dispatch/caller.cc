@@ -9,6 +9,7 @@
 #include <optional>
 #include <span>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/secret_file.h"
 #include "ragfs/base/secret_text.h"
 
@@ -82,10 +83,9 @@ Result<Caller> parse_attributes(std::span<const std::string_view> words) {
   }
   const bool confined = !caller.root.view().is_root();
   // By default, only a token that is confined to a subtree may write.
-  const auto granted = parse_scopes(scopes.value_or(confined ? "read,write" : "read"));
-  if (!granted) return std::unexpected(granted.error());
-  caller.scopes = *granted;
-  if ((confined || account) && (granted->admin || granted->metrics)) {
+  RAGFS_ASSIGN_OR_RETURN(const auto granted, parse_scopes(scopes.value_or(confined ? "read,write" : "read")));
+  caller.scopes = granted;
+  if ((confined || account) && (granted.admin || granted.metrics)) {
     return bad_entry("the admin and metrics scopes cover all tenants; use a separate token without account= and root=");
   }
   return caller;
@@ -119,10 +119,9 @@ Result<void> TokenSet::add(const std::vector<std::string_view>& words) {
                                  kMinTokenBytes));
   }
   if (find(token) != nullptr) return bad_entry("duplicate token");
-  auto caller = parse_attributes(std::span(words).subspan(1));
-  if (!caller) return std::unexpected(caller.error());
-  caller->id = caller->number = ++last_id_;
-  entries_.push_back({digest_of(token), std::move(*caller)});
+  RAGFS_ASSIGN_OR_RETURN(auto caller, parse_attributes(std::span(words).subspan(1)));
+  caller.id = caller.number = ++last_id_;
+  entries_.push_back({digest_of(token), std::move(caller)});
   return {};
 }
 

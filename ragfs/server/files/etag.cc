@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "ragfs/base/hash.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/sleep.h"
 #include "ragfs/server/routes/reply.h"
 
@@ -50,12 +51,11 @@ Result<TaggedFile> read_tagged(FileSystem& fs, const Context& ctx, PathView path
   Context stat_ctx = ctx;
   if (size_source == SizeSource::backend) stat_ctx.bypass.cache = true;
   auto info = fs.stat(stat_ctx, path);
-  if (!info) return std::unexpected(std::move(info.error()));
+  RAGFS_RETURN_IF_ERROR(info);
   if (!info->is_dir() && info->size <= kMaxHashedBytes) {
-    auto content = fs.read(ctx, path, 0, 0);
-    if (!content) return std::unexpected(std::move(content.error()));
-    info->size = content->size();
-    if (info->size <= kMaxHashedBytes) return TaggedFile{*std::move(info), content_etag(content->view()), *content};
+    RAGFS_ASSIGN_OR_RETURN(auto content, fs.read(ctx, path, 0, 0));
+    info->size = content.size();
+    if (info->size <= kMaxHashedBytes) return TaggedFile{*std::move(info), content_etag(content.view()), content};
   }
   if (info->is_dir()) return TaggedFile{*std::move(info), "", std::nullopt};
   const std::string version = fs.version(ctx, path).value_or(std::string());
@@ -63,7 +63,7 @@ Result<TaggedFile> read_tagged(FileSystem& fs, const Context& ctx, PathView path
   // Read the size again, after the version. If the file grew after the first stat(), the old size would truncate the
   // response, and the client would cache that truncated content under the current tag.
   info = fs.stat(stat_ctx, path);
-  if (!info) return std::unexpected(std::move(info.error()));
+  RAGFS_RETURN_IF_ERROR(info);
   // File times advance in ticks, so a second write in the same tick can leave the version unchanged. If the file was
   // just modified, sleep until that tick has ended. Any write after this function returns then changes the tag, so the
   // caller can detect it by comparing tags.

@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
+
 namespace ragfs::server {
 
 LargeChunkPermit try_acquire_large_chunk(Services& services) {
@@ -56,12 +58,11 @@ Result<Bytes> FileSource::next() {
   if (unsent_.empty()) {
     if (remaining_bytes_ == 0U) return Bytes();
     context_.deadline = Deadline::in_ms(timeout_ms_);
-    Result<FileContent> chunk = reader_.next_split(context_, chunk_bytes());
-    if (!chunk) return std::unexpected(std::move(chunk.error()));
-    if (remaining_bytes_ && chunk->data.empty()) {
+    RAGFS_ASSIGN_OR_RETURN(FileContent chunk, reader_.next_split(context_, chunk_bytes()));
+    if (remaining_bytes_ && chunk.data.empty()) {
       return fail(ErrorCode::io, path_.text() + ": the file is shorter than expected");
     }
-    add_chunk(*std::move(chunk));
+    add_chunk(std::move(chunk));
   }
   Bytes part = unsent_.front().slice(0, kPartBytes);
   unsent_.front().remove_prefix(part.size());

@@ -30,16 +30,12 @@ struct WriteRequest {
 };
 
 Result<WriteRequest> parse_write(const Call& call) {
-  auto path = path_parameter(call);
-  if (!path) return std::unexpected(path.error());
-  const auto append = flag_parameter(call, "append");
-  if (!append) return std::unexpected(append.error());
-  const auto offset = integer_parameter(call, "offset", 0, INT64_MAX);
-  if (!offset) return std::unexpected(offset.error());
-  if (*append && *offset) return fail(ErrorCode::invalid_argument, "append and offset cannot be combined");
-  auto conditions = Preconditions::parse(call.request);
-  if (!conditions) return std::unexpected(conditions.error());
-  return WriteRequest{*std::move(path), *append, *offset, *std::move(conditions)};
+  RAGFS_ASSIGN_OR_RETURN(auto path, path_parameter(call));
+  RAGFS_ASSIGN_OR_RETURN(const auto append, flag_parameter(call, "append"));
+  RAGFS_ASSIGN_OR_RETURN(const auto offset, integer_parameter(call, "offset", 0, INT64_MAX));
+  if (append && offset) return fail(ErrorCode::invalid_argument, "append and offset cannot be combined");
+  RAGFS_ASSIGN_OR_RETURN(auto conditions, Preconditions::parse(call.request));
+  return WriteRequest{std::move(path), append, offset, std::move(conditions)};
 }
 
 std::unexpected<Error> unsupported_on_control_file(PathView path) {
@@ -57,9 +53,8 @@ Result<std::optional<TaggedFile>> read_current(Services& services, const Context
   auto file = read_tagged(services.fs(), uncached, path);
   const uint64_t max_bytes = services.config.max_request_body_bytes;
   if (file && for_swap && !file->content && !file->info.is_dir() && file->info.size <= max_bytes) {
-    auto reserved = reserve_for_rewrite(services, ctx, path, file->info.size);
-    if (!reserved) return std::unexpected(std::move(reserved.error()));
-    memory = *std::move(reserved);
+    RAGFS_ASSIGN_OR_RETURN(auto reserved, reserve_for_rewrite(services, ctx, path, file->info.size));
+    memory = std::move(reserved);
     // Read the content first and then the tag again. If the file changes in between, the swap fails on the old content.
     auto content = services.fs().read(uncached, path, 0, max_bytes + 1);
     file = content ? read_tagged(services.fs(), uncached, path) : std::unexpected(content.error());
@@ -93,7 +88,7 @@ Result<void> write_without_swap(Services& services, const Call& call, const Writ
   Result<MemoryBudget::Reservation> memory;
   if (request.in_place() || services.instance.is_control(request.path)) {
     memory = reserve_for_change(services, call.context, request.path, request.offset, call.request.body.size());
-    if (!memory) return std::unexpected(memory.error());
+    RAGFS_RETURN_IF_ERROR(memory);
   }
   if (request.append) return drop_value(append_or_create(services.fs(), call.context, request.path, call.request.body));
   return drop_value(write_body(services, call, request, request.offset ? WriteFlag::none : WriteFlag::create, version));
@@ -324,9 +319,8 @@ Result<bool> remove_if(Services& services, Call& call, const Path& path, const P
 }
 
 Result<void> check_write_offset(Services& services, const Context& ctx, PathView path, uint64_t offset) {
-  const auto info = stat_confirming(Unusual::absence, services.fs(), ctx, path);
-  if (!info) return std::unexpected(info.error());
-  if (offset > info->size && offset - info->size > services.config.max_request_body_bytes) {
+  RAGFS_ASSIGN_OR_RETURN(const auto info, stat_confirming(Unusual::absence, services.fs(), ctx, path));
+  if (offset > info.size && offset - info.size > services.config.max_request_body_bytes) {
     return fail(ErrorCode::invalid_argument, "the offset is too far past the end of the file");
   }
   return {};

@@ -2,6 +2,7 @@
 
 #include <nlohmann/json.hpp>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/server/routes/reply.h"
 
 namespace ragfs::server {
@@ -119,7 +120,7 @@ Result<void> GrepSource::search() {
     if (!context_.deadline.is_never()) context_.deadline = Deadline::in_ns(remaining_ns);
     return pushed;
   });
-  if (!summary) return std::unexpected(summary.error());
+  RAGFS_RETURN_IF_ERROR(summary);
   const MutexLock lock(mutex_);
   buffer_ += summary->line();
   return {};

@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <array>
 
+#include "ragfs/base/result_macros.h"
+
 namespace ragfs::server {
 
 Result<HandleTable::Guard> HandleTable::lock_file(PathView path, Deadline deadline) {
@@ -66,24 +68,19 @@ Result<HandleTable::Entry*> HandleTable::find(size_t owner, int64_t id) {
 
 Result<HandleTable::Use> HandleTable::use(size_t owner, int64_t id, Deadline deadline) {
   Use use;
-  const auto before = info(owner, id);
-  if (!before) return std::unexpected(before.error());
-  auto lock_name = Path::parse(fmt::format("/{}", id));
-  if (!lock_name) return std::unexpected(lock_name.error());
-  const std::array request{PathLockRequest{*lock_name, PathLockKind::exact}};
-  auto handle_lock = handle_locks_.acquire(request, deadline);
-  if (!handle_lock) return std::unexpected(handle_lock.error());
-  use.handle_lock_ = std::move(*handle_lock);
-  auto file_lock = lock_file(before->path, deadline);
-  if (!file_lock) return std::unexpected(file_lock.error());
-  use.file_lock_ = std::move(*file_lock);
+  RAGFS_ASSIGN_OR_RETURN(const auto before, info(owner, id));
+  RAGFS_ASSIGN_OR_RETURN(auto lock_name, Path::parse(fmt::format("/{}", id)));
+  const std::array request{PathLockRequest{lock_name, PathLockKind::exact}};
+  RAGFS_ASSIGN_OR_RETURN(auto handle_lock, handle_locks_.acquire(request, deadline));
+  use.handle_lock_ = std::move(handle_lock);
+  RAGFS_ASSIGN_OR_RETURN(auto file_lock, lock_file(before.path, deadline));
+  use.file_lock_ = std::move(file_lock);
   // Look the handle up again: it may have become stale while this call waited for the locks.
   const MutexLock lock(mutex_);
-  auto entry = find(owner, id);
-  if (!entry) return std::unexpected(entry.error());
-  renew(**entry);
-  (*entry)->expires_monotonic_ns = INT64_MAX;  // until finish_use(): a call may take longer than the lease
-  use.info = (*entry)->info;
+  RAGFS_ASSIGN_OR_RETURN(auto entry, find(owner, id));
+  renew(*entry);
+  entry->expires_monotonic_ns = INT64_MAX;  // until finish_use(): a call may take longer than the lease
+  use.info = entry->info;
   use.table_ = this;
   return use;
 }
@@ -115,20 +112,18 @@ void HandleTable::close_all(size_t owner) {
 
 Result<HandleInfo> HandleTable::info(size_t owner, int64_t id) {
   const MutexLock lock(mutex_);
-  const auto entry = find(owner, id);
-  if (!entry) return std::unexpected(entry.error());
-  return (*entry)->info;
+  RAGFS_ASSIGN_OR_RETURN(const auto entry, find(owner, id));
+  return entry->info;
 }
 
 Result<HandleInfo> HandleTable::renew(size_t owner, int64_t id, int64_t lease_s) {
   const MutexLock lock(mutex_);
-  const auto entry = find(owner, id);
-  if (!entry) return std::unexpected(entry.error());
-  const bool in_use = (*entry)->expires_monotonic_ns == INT64_MAX;
-  (*entry)->info.lease_s = lease_s;
-  renew(**entry);
-  if (in_use) (*entry)->expires_monotonic_ns = INT64_MAX;  // see use()
-  return (*entry)->info;
+  RAGFS_ASSIGN_OR_RETURN(const auto entry, find(owner, id));
+  const bool in_use = entry->expires_monotonic_ns == INT64_MAX;
+  entry->info.lease_s = lease_s;
+  renew(*entry);
+  if (in_use) entry->expires_monotonic_ns = INT64_MAX;  // see use()
+  return entry->info;
 }
 
 std::vector<HandleInfo> HandleTable::list(size_t owner) {

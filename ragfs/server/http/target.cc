@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "ragfs/base/encoding.h"
+#include "ragfs/base/result_macros.h"
 
 namespace ragfs::server {
 namespace {
@@ -32,9 +33,8 @@ Result<Target> Target::parse(std::string_view text) {
   if (text.contains('#')) return fail(ErrorCode::invalid_argument, "a '#' in a target must be written as %23");
   const size_t query_start = text.find('?');
   Target target;
-  auto path = percent_decode(text.substr(0, query_start), false);
-  if (!path) return std::unexpected(path.error());
-  target.path_ = std::move(*path);
+  RAGFS_ASSIGN_OR_RETURN(auto path, percent_decode(text.substr(0, query_start), false));
+  target.path_ = std::move(path);
   if (query_start == std::string_view::npos) return target;
   std::string_view rest = text.substr(query_start + 1);
   while (!rest.empty()) {
@@ -44,8 +44,8 @@ Result<Target> Target::parse(std::string_view text) {
     const size_t equals = pair.find('=');
     auto name = percent_decode(pair.substr(0, equals), true);
     auto value = percent_decode(equals == std::string_view::npos ? "" : pair.substr(equals + 1), true);
-    if (!name) return std::unexpected(name.error());
-    if (!value) return std::unexpected(value.error());
+    RAGFS_RETURN_IF_ERROR(name);
+    RAGFS_RETURN_IF_ERROR(value);
     if (target.parameter(*name) != nullptr) {
       return fail(ErrorCode::invalid_argument, "parameter \"" + *name + "\" is given twice");
     }

@@ -4,6 +4,8 @@
 
 #include <algorithm>
 
+#include "ragfs/base/result_macros.h"
+
 namespace ragfs::server {
 namespace {
 
@@ -41,14 +43,13 @@ Result<MemoryBudget::Reservation> reserve_for_read(Services& services, const Con
     return services.queue_memory.reserve(name == "messages" ? 2 * third_bytes : third_bytes, ctx.deadline);
   }
   if (!services.instance.reads_whole(path)) return nullptr;
-  const auto info = services.fs().stat(ctx, path);
-  if (!info) return std::unexpected(info.error());
-  return reserve_copies(services.file_memory, ctx, info->size, 2);  // the ciphertext and the plaintext
+  RAGFS_ASSIGN_OR_RETURN(const auto info, services.fs().stat(ctx, path));
+  return reserve_copies(services.file_memory, ctx, info.size, 2);  // the ciphertext and the plaintext
 }
 
 Result<Bytes> read_reserved(Services& services, const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
   const auto memory = reserve_for_read(services, ctx, path);
-  if (!memory) return std::unexpected(memory.error());
+  RAGFS_RETURN_IF_ERROR(memory);
   return services.fs().read(ctx, path, offset, size);
 }
 

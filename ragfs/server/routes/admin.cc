@@ -1,6 +1,7 @@
 // Routes for the statistics, the cache and its disks. Each one calls the Admin operation of the same name.
 #include <nlohmann/json.hpp>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/server/routes/api.h"
 #include "ragfs/server/routes/arguments.h"
 
@@ -10,15 +11,13 @@ namespace {
 // The arguments are the JSON body or the query parameters. RequestRules has rejected any that the route does not take.
 Result<Json> admin_arguments(const Call& call) {
   if (!call.request.body.empty()) {
-    const auto body = BodyFields::parse(call);
-    if (!body) return std::unexpected(body.error());
-    return body->json();
+    RAGFS_ASSIGN_OR_RETURN(const auto body, BodyFields::parse(call));
+    return body.json();
   }
   Json arguments = Json::object();
   if (const std::string* path = call.target.parameter("path")) arguments["path"] = *path;
-  const auto limit = integer_parameter(call, "limit", 1, Admin::kMaxHotKeys);
-  if (!limit) return std::unexpected(limit.error());
-  if (*limit) arguments["limit"] = **limit;
+  RAGFS_ASSIGN_OR_RETURN(const auto limit, integer_parameter(call, "limit", 1, Admin::kMaxHotKeys));
+  if (limit) arguments["limit"] = *limit;
   return arguments;
 }
 

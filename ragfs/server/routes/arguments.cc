@@ -4,6 +4,7 @@
 
 #include <nlohmann/json.hpp>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/json/json.h"
 
 namespace ragfs::server {
@@ -81,9 +82,8 @@ Result<std::string> BodyFields::text(const std::string& name) const {
 }
 
 Result<Path> BodyFields::path(const Call& call) const {
-  const auto value = text("path");
-  if (!value) return std::unexpected(value.error());
-  return checked_path(call.caller, *value);
+  RAGFS_ASSIGN_OR_RETURN(const auto value, text("path"));
+  return checked_path(call.caller, value);
 }
 
 Result<std::string> BodyFields::text_or(const std::string& name, std::string default_value) const {

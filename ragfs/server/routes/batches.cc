@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <nlohmann/json.hpp>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fs/agent_context.h"
 #include "ragfs/fs/agent_listing.h"
 #include "ragfs/server/dispatch/redaction.h"
@@ -21,18 +22,16 @@ constexpr int64_t kMaxEntries = 100'000;
 constexpr uint64_t kMaxAbstractsBytes = 64ULL << 20;
 
 Result<std::vector<Path>> parse_paths(const Call& call) {
-  const auto body = BodyFields::parse(call);
-  if (!body) return std::unexpected(body.error());
-  const auto found = body->json().find("paths");
-  const bool valid = found != body->json().end() && found->is_array() && !found->empty() && found->size() <= kMaxPaths;
+  RAGFS_ASSIGN_OR_RETURN(const auto body, BodyFields::parse(call));
+  const auto found = body.json().find("paths");
+  const bool valid = found != body.json().end() && found->is_array() && !found->empty() && found->size() <= kMaxPaths;
   if (!valid)
     return fail(ErrorCode::invalid_argument, fmt::format("paths must be an array of 1 to {} strings", kMaxPaths));
   std::vector<Path> paths;
   for (const Json& item : *found) {
     if (!item.is_string()) return fail(ErrorCode::invalid_argument, "paths must contain only strings");
-    auto path = checked_path(call.caller, item.get_ref<const std::string&>());
-    if (!path) return std::unexpected(std::move(path.error()));
-    paths.push_back(*std::move(path));
+    RAGFS_ASSIGN_OR_RETURN(auto path, checked_path(call.caller, item.get_ref<const std::string&>()));
+    paths.push_back(std::move(path));
   }
   return paths;
 }

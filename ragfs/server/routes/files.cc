@@ -9,6 +9,7 @@
 #include <nlohmann/json.hpp>
 
 #include "ragfs/base/encoding.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fs/file_reader.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/server/dispatch/request_rules.h"
@@ -73,26 +74,21 @@ struct ReadRequest {
 
 Result<ReadRequest> parse_read(const Call& call) {
   ReadRequest request;
-  auto path = path_parameter(call);
-  if (!path) return std::unexpected(path.error());
-  request.path = std::move(*path);
-  const auto offset = integer_parameter(call, "offset", 0, kMaxOffset);
-  if (!offset) return std::unexpected(offset.error());
-  const auto size = integer_parameter(call, "size", -1, kMaxOffset);
-  if (!size) return std::unexpected(size.error());
-  const auto stream = flag_parameter(call, "stream");
-  if (!stream) return std::unexpected(stream.error());
-  request.stream = *stream;
-  request.span.offset = static_cast<uint64_t>(offset->value_or(0));
-  if (size->value_or(-1) >= 0) request.span.size = static_cast<uint64_t>(**size);
+  RAGFS_ASSIGN_OR_RETURN(auto path, path_parameter(call));
+  request.path = std::move(path);
+  RAGFS_ASSIGN_OR_RETURN(const auto offset, integer_parameter(call, "offset", 0, kMaxOffset));
+  RAGFS_ASSIGN_OR_RETURN(const auto size, integer_parameter(call, "size", -1, kMaxOffset));
+  RAGFS_ASSIGN_OR_RETURN(const auto stream, flag_parameter(call, "stream"));
+  request.stream = stream;
+  request.span.offset = static_cast<uint64_t>(offset.value_or(0));
+  if (size.value_or(-1) >= 0) request.span.size = static_cast<uint64_t>(*size);
   request.range = call.request.header("range");
   request.if_range = call.request.header("if-range");
-  if (request.range != nullptr && (*offset || *size)) {
+  if (request.range != nullptr && (offset || size)) {
     return fail(ErrorCode::invalid_argument, "a Range header cannot be combined with offset or size");
   }
-  auto conditions = Preconditions::parse(call.request);
-  if (!conditions) return std::unexpected(conditions.error());
-  request.conditions = *std::move(conditions);
+  RAGFS_ASSIGN_OR_RETURN(auto conditions, Preconditions::parse(call.request));
+  request.conditions = std::move(conditions);
   return request;
 }
 
@@ -195,7 +191,7 @@ Result<TaggedFile> read_for_request(Services& services, const Call& call, const 
   const uint64_t size = std::min(wanted, first.permit ? FileSource::kLargeChunkBytes : kMaxHashedBytes);
   Result<FileContent> chunk =
       fs.read_range(call.context, path, {.offset = span.offset, .size = size, .may_split = first.permit != nullptr});
-  if (!chunk) return std::unexpected(std::move(chunk.error()));
+  RAGFS_RETURN_IF_ERROR(chunk);
   if (chunk->meta.size <= kMaxHashedBytes && chunk->data.size() != chunk->meta.size) {
     // The tag needs the whole content, with which the range has filled the cache.
     chunk = fs.read_range(call.context, path, {.size = kMaxHashedBytes});

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <nlohmann/json.hpp>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/time_text.h"
 #include "ragfs/server/files/file_source.h"
 #include "ragfs/server/files/file_writes.h"
@@ -79,8 +80,8 @@ Result<void> open_file(Services& services, const Context& context, const Path& p
     }
   } else if ((flags & kOpenTruncate) != 0 && (flags & kOpenAccessMask) != 0) {
     const auto memory = reserve_for_change(services, context, path, 0, 0);
-    if (!memory) return std::unexpected(memory.error());
-    if (const auto truncated = fs.truncate(context, path, 0); !truncated) return std::unexpected(truncated.error());
+    RAGFS_RETURN_IF_ERROR(memory);
+    RAGFS_RETURN_IF_ERROR(fs.truncate(context, path, 0));
   }
   return {};
 }
@@ -130,9 +131,8 @@ HttpResponse open_handle(Services& services, Call& call) {
 
 // Locks the handle for one call. The result's destructor saves `info.position` and renews the lease.
 Result<HandleTable::Use> use_handle(Services& services, const Call& call) {
-  const auto id = parse_handle_id(call);
-  if (!id) return std::unexpected(id.error());
-  return services.handles.use(call.caller.id, *id, call.context.deadline);
+  RAGFS_ASSIGN_OR_RETURN(const auto id, parse_handle_id(call));
+  return services.handles.use(call.caller.id, id, call.context.deadline);
 }
 
 std::unexpected<Error> not_opened_for(std::string_view access) {

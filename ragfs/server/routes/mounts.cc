@@ -3,6 +3,7 @@
 
 #include <nlohmann/json.hpp>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/config/loader.h"
 #include "ragfs/runtime/setup/factories.h"
 #include "ragfs/runtime/setup/private_files.h"
@@ -52,9 +53,8 @@ Result<MountConfig> parse_mount(const std::string& type, const Path& path, const
     if (key == "backups") {
       return fail_client_safe(ErrorCode::config, "backups (multi-write) can be set only in the configuration file");
     }
-    const auto yaml = config_value(key, value);
-    if (!yaml) return std::unexpected(yaml.error());
-    text += fmt::format("        {}: {}\n", dump(Json(key)), *yaml);
+    RAGFS_ASSIGN_OR_RETURN(const auto yaml, config_value(key, value));
+    text += fmt::format("        {}: {}\n", dump(Json(key)), yaml);
   }
   auto parsed = parse_config(text, "mount");
   // The parser's message describes the client's own request, so it need not be redacted.

@@ -8,6 +8,7 @@
 
 #include "ragfs/base/encoding.h"
 #include "ragfs/base/hash.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fs/search/line_search.h"
 #include "ragfs/server/files/file_source.h"
 #include "ragfs/server/files/grep_source.h"
@@ -31,44 +32,40 @@ struct GrepRequest {
 };
 
 Result<GrepRequest> parse_grep(const Call& call) {
-  const auto body = BodyFields::parse(call);
-  if (!body) return std::unexpected(body.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto body, BodyFields::parse(call));
   GrepRequest request;
-  auto path = body->path(call);
-  if (!path) return std::unexpected(path.error());
-  request.path = std::move(*path);
+  RAGFS_ASSIGN_OR_RETURN(auto path, body.path(call));
+  request.path = std::move(path);
   const auto assign = [](const auto& from, auto& into) {
     if (from) into = *from;
     return from ? Result<void>() : std::unexpected(from.error());
   };
   const auto count = [&](const char* name, std::optional<uint64_t>& into, int64_t max = kMaxCount) -> Result<void> {
-    const auto value = body->integer(name, 0, max);
-    if (!value) return std::unexpected(value.error());
-    if (*value) into = static_cast<uint64_t>(**value);
+    RAGFS_ASSIGN_OR_RETURN(const auto value, body.integer(name, 0, max));
+    if (value) into = static_cast<uint64_t>(*value);
     return {};
   };
   GrepFilter& filter = request.options.filter.emplace();
   std::optional<uint64_t> before;
   std::optional<uint64_t> after;
   for (const Result<void>& checked :
-       {assign(body->text("pattern"), request.options.pattern),
-        assign(body->flag("recursive"), request.options.recursive),
-        assign(body->flag("case_insensitive"), request.options.case_insensitive),
-        assign(body->flag("hidden"), filter.hidden), assign(body->flag("no_ignore"), filter.no_ignore),
-        assign(body->flag("stream"), request.stream), count("node_limit", request.options.node_limit),
+       {assign(body.text("pattern"), request.options.pattern),
+        assign(body.flag("recursive"), request.options.recursive),
+        assign(body.flag("case_insensitive"), request.options.case_insensitive),
+        assign(body.flag("hidden"), filter.hidden), assign(body.flag("no_ignore"), filter.no_ignore),
+        assign(body.flag("stream"), request.stream), count("node_limit", request.options.node_limit),
         count("limit", request.options.node_limit), count("level_limit", request.options.level_limit),
         count("before_context", before, kMaxContextLines), count("after_context", after, kMaxContextLines),
-        assign(body->text_or("exclude_path", ""), request.options.exclude_path)}) {
-    if (!checked) return std::unexpected(checked.error());
+        assign(body.text_or("exclude_path", ""), request.options.exclude_path)}) {
+    RAGFS_RETURN_IF_ERROR(checked);
   }
   // "limit" and "node_limit" are two names for the maximum number of matches.
-  if (body->json().contains("limit") && body->json().contains("node_limit")) {
+  if (body.json().contains("limit") && body.json().contains("node_limit")) {
     return fail(ErrorCode::invalid_argument, "limit and node_limit cannot be combined");
   }
   if (!request.options.exclude_path.empty()) {
-    const auto excluded = Path::parse(request.options.exclude_path);
-    if (!excluded) return std::unexpected(excluded.error());
-    request.options.exclude_path = excluded->text();
+    RAGFS_ASSIGN_OR_RETURN(const auto excluded, Path::parse(request.options.exclude_path));
+    request.options.exclude_path = excluded.text();
   }
   request.options.before_context = before.value_or(0);
   request.options.after_context = after.value_or(0);

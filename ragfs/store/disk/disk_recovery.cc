@@ -11,6 +11,7 @@
 #include <string_view>
 
 #include "ragfs/base/pause_point.h"
+#include "ragfs/base/result_macros.h"
 
 namespace ragfs {
 namespace {
@@ -31,8 +32,8 @@ std::optional<uint32_t> parse_bucket_id(std::string_view name, std::string_view 
 Result<uint32_t> DiskRecovery::prepare(OwnedDirectory& directory, TombstoneLog& tombstones, DiskProber& prober) {
   Result<uint32_t> next_id = scan_directory();
   if (!next_id) return next_id;
-  if (auto begun = begin_run(directory, prober); !begun) return std::unexpected(begun.error());
-  if (auto opened = open_log(tombstones); !opened) return std::unexpected(opened.error());
+  RAGFS_RETURN_IF_ERROR(begin_run(directory, prober));
+  RAGFS_RETURN_IF_ERROR(open_log(tombstones));
   return next_id;
 }
 
@@ -83,9 +84,8 @@ Result<void> DiskRecovery::begin_run(OwnedDirectory& directory, DiskProber& prob
 }
 
 Result<void> DiskRecovery::open_log(TombstoneLog& tombstones) {
-  Result<TombstoneLog::Loaded> loaded = config_.attach ? TombstoneLog::Loaded() : tombstones.load();
-  if (!loaded) return std::unexpected(loaded.error());
-  if (loaded->damaged || (loaded->missing && !bucket_ids_.empty())) {
+  RAGFS_ASSIGN_OR_RETURN(TombstoneLog::Loaded loaded, config_.attach ? TombstoneLog::Loaded() : tombstones.load());
+  if (loaded.damaged || (loaded.missing && !bucket_ids_.empty())) {
     // Any bucket may contain deleted records. Quarantine them all before a new log exists, or the next run would trust
     // them.
     for (const uint32_t id : bucket_ids_) {
@@ -102,10 +102,10 @@ Result<void> DiskRecovery::open_log(TombstoneLog& tombstones) {
   // tombstones therefore keeps recover_bucket() from indexing a record that an earlier run deleted.
   PendingTombstones& pending = index_.pending_tombstones();
   window_ = std::make_unique<PendingTombstones::Window>(pending);
-  for (const Tombstone& tombstone : loaded->tombstones) pending.add(tombstone.hash, tombstone.generation);
-  Result<void> started = tombstones.start(loaded->tombstones);
+  for (const Tombstone& tombstone : loaded.tombstones) pending.add(tombstone.hash, tombstone.generation);
+  Result<void> started = tombstones.start(loaded.tombstones);
   while (!started && started.error().code == ErrorCode::full && free_some_space()) {
-    started = tombstones.start(loaded->tombstones);
+    started = tombstones.start(loaded.tombstones);
   }
   return started;
 }

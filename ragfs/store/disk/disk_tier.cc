@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "ragfs/base/pause_point.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/store/disk/fence_rules.h"
 
 namespace ragfs {
@@ -25,9 +26,9 @@ class CallerCount {
 
 Result<std::unique_ptr<DiskTier>> DiskTier::open(DiskTierConfig config, DiskTierEvents events, PosixFiles& files,
                                                  std::shared_ptr<DiskIndex> index) {
-  if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
+  RAGFS_RETURN_IF_ERROR(config.validate());
   auto tier = std::unique_ptr<DiskTier>(new DiskTier(std::move(config), std::move(events), files, std::move(index)));
-  if (auto started = tier->start(); !started) return std::unexpected(started.error());
+  RAGFS_RETURN_IF_ERROR(tier->start());
   return tier;
 }
 
@@ -46,9 +47,8 @@ DiskTier::DiskTier(DiskTierConfig config, DiskTierEvents events, PosixFiles& fil
       prober_(config_, events_.log, io_, fence_, status_, buckets_) {}
 
 Result<void> DiskTier::start() {
-  auto directory = OwnedDirectory::open(io_, config_.directory);
-  if (!directory) return std::unexpected(directory.error());
-  directory_ = std::move(*directory);
+  RAGFS_ASSIGN_OR_RETURN(auto directory, OwnedDirectory::open(io_, config_.directory));
+  directory_ = std::move(directory);
   if (config_.attach) {
     directory_.disown_contents();
   } else if (has_drain_file()) {
@@ -62,8 +62,7 @@ Result<void> DiskTier::start() {
   tombstones_ = std::make_unique<TombstoneLog>(io_, store_id);
   files_ = std::make_unique<BucketFiles>(config_.directory, store_id, events_.log, io_, counters_);
   recovery_ = std::make_unique<DiskRecovery>(config_, events_.log, io_, status_, counters_, *index_, buckets_, *files_);
-  const Result<uint32_t> first_bucket_id = recovery_->prepare(directory_, *tombstones_, prober_);
-  if (!first_bucket_id) return std::unexpected(first_bucket_id.error());
+  RAGFS_ASSIGN_OR_RETURN(const uint32_t first_bucket_id, recovery_->prepare(directory_, *tombstones_, prober_));
   if (config_.attach && has_drain_file()) {
     int result = io_.unlink(DiskTierConfig::kDrainName);
     if (result == 0) result = io_.fsync_directory();
@@ -75,7 +74,7 @@ Result<void> DiskTier::start() {
   reclaimer_ = std::make_unique<Reclaimer>(config_, events_, io_, fence_, status_, counters_, *index_, buckets_,
                                            *files_, *tombstones_, prober_);
   writer_ = std::make_unique<BucketWriter>(config_, io_, status_, counters_, *index_, buckets_, *files_, prober_,
-                                           *reclaimer_, *first_bucket_id);
+                                           *reclaimer_, first_bucket_id);
   reader_ = std::make_unique<DiskReader>(config_, io_, status_, counters_, *index_, buckets_, prober_, *reclaimer_);
   recovery_->start([this] { reclaimer_->on_recovered(); });
   return {};

@@ -11,6 +11,7 @@
 #include <utility>
 
 #include "ragfs/base/pause_point.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/store/disk/aligned_buffer.h"
 #include "ragfs/store/index/change_tracker.h"
 
@@ -213,9 +214,8 @@ std::vector<DiskRecord> Reclaimer::read_records(const Bucket& bucket, const Buck
 Result<uint64_t> Reclaimer::purge(std::span<const std::string> prefixes, Deadline deadline) {
   uint64_t purged = 0;
   for (const std::shared_ptr<Bucket>& bucket : buckets_.all()) {
-    const Result<bool> matches = data_contains_any(*bucket, prefixes, deadline);
-    if (!matches) return std::unexpected(matches.error());
-    if (*matches) purged += purge_bucket(*bucket, prefixes);
+    RAGFS_ASSIGN_OR_RETURN(const bool matches, data_contains_any(*bucket, prefixes, deadline));
+    if (matches) purged += purge_bucket(*bucket, prefixes);
   }
   while (files_.remove_one_quarantined()) {
   }

@@ -4,6 +4,8 @@
 #include <bit>
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
+
 namespace ragfs {
 
 namespace {
@@ -35,9 +37,8 @@ Result<EntryTable> EntryTable::create(size_t max_entries) {
   table.overflow_limit_ = static_cast<uint32_t>(std::min<size_t>(table.bucket_limit_ / 4 + 64, UINT32_MAX / 2));
   for (auto [range, buckets] : {std::pair{&table.range_, table.bucket_limit_},
                                 std::pair{&table.overflow_range_, size_t{table.overflow_limit_}}}) {
-    Result<VirtualRange> reserved = VirtualRange::reserve(buckets * sizeof(Bucket));
-    if (!reserved) return std::unexpected(reserved.error());
-    *range = std::move(*reserved);
+    RAGFS_ASSIGN_OR_RETURN(VirtualRange reserved, VirtualRange::reserve(buckets * sizeof(Bucket)));
+    *range = std::move(reserved);
     range->advise(0, range->reserved_bytes(), PageSize::small);
   }
   table.buckets_ = reinterpret_cast<Bucket*>(table.range_.base());

@@ -9,6 +9,8 @@
 #include <cstring>
 #include <thread>
 
+#include "ragfs/base/result_macros.h"
+
 namespace ragfs {
 
 namespace {
@@ -67,20 +69,18 @@ Result<void> MemoryTierConfig::validate() const {
 }
 
 Result<std::unique_ptr<MemoryTier>> MemoryTier::create(const MemoryTierConfig& config) {
-  if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
+  RAGFS_RETURN_IF_ERROR(config.validate());
   const uint64_t max_object = std::min(config.max_object_bytes, config.capacity_bytes / 8);
-  Result<SlabHeap::Ref> heap = SlabHeap::create(config.capacity_bytes, max_object + sizeof(Entry));
-  if (!heap) return std::unexpected(heap.error());
-  auto tier = std::unique_ptr<MemoryTier>(new MemoryTier(config, std::move(*heap)));
+  RAGFS_ASSIGN_OR_RETURN(SlabHeap::Ref heap, SlabHeap::create(config.capacity_bytes, max_object + sizeof(Entry)));
+  auto tier = std::unique_ptr<MemoryTier>(new MemoryTier(config, std::move(heap)));
   tier->max_object_bytes_ = max_object;
   const uint32_t shards = pick_shards(config);
   size_t index_bytes = tier->shares_.enabled() ? OwnerShare::memory_bytes() : 0;
   for (uint32_t i = 0; i < shards; ++i) {
     // Twice the average, because the shards do not fill evenly.
-    Result<EntryTable> table = EntryTable::create(2 * config.capacity_bytes / kMinEntryBytes / shards);
-    if (!table) return std::unexpected(table.error());
-    index_bytes += table->memory_bytes();
-    tier->shards_.push_back(std::make_unique<MemoryShard>(std::move(*table)));
+    RAGFS_ASSIGN_OR_RETURN(EntryTable table, EntryTable::create(2 * config.capacity_bytes / kMinEntryBytes / shards));
+    index_bytes += table.memory_bytes();
+    tier->shards_.push_back(std::make_unique<MemoryShard>(std::move(table)));
   }
   tier->heap_->charge_external(static_cast<int64_t>(index_bytes));  // counts the tables against the capacity
   tier->index_bytes_ = static_cast<int64_t>(index_bytes);
@@ -226,7 +226,7 @@ Entry* MemoryTier::make_entry(const Item& item) {
 }
 
 Result<void> MemoryTier::put(const Item& item) {
-  if (auto valid = check(item); !valid) return valid;
+  RAGFS_RETURN_IF_ERROR(check(item));
   enforce_object_limit(item.key);
   Entry* entry = make_entry(item);
   if (entry == nullptr) return reject(item, ErrorCode::full);

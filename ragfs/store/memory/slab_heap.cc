@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "ragfs/base/hash.h"
+#include "ragfs/base/result_macros.h"
 
 namespace ragfs {
 
@@ -36,7 +37,7 @@ Result<SlabHeap::Ref> SlabHeap::create(size_t budget_bytes, size_t max_cell_byte
   const size_t slab_bytes = pick_slab_bytes(budget_bytes);
   const size_t small_limit = std::min(slab_bytes / 4, kMaxSmallCellBytes);
   auto heap = std::unique_ptr<SlabHeap, Drop>(new SlabHeap(budget_bytes, slab_bytes, small_limit, max_cell_bytes));
-  if (auto done = heap->initialize_classes(); !done) return std::unexpected(done.error());
+  RAGFS_RETURN_IF_ERROR(heap->initialize_classes());
   return heap;
 }
 
@@ -72,9 +73,8 @@ Result<void> SlabHeap::initialize_classes() {
     size_class.spans = std::make_unique<GrowingRange>(std::max(size_class.cell_bytes, kHugePageBytes));
     records += size_class.span_limit;
   }
-  Result<VirtualRange> reserved = VirtualRange::reserve(records * sizeof(Slab));
-  if (!reserved) return std::unexpected(reserved.error());
-  records_ = std::move(*reserved);
+  RAGFS_ASSIGN_OR_RETURN(VirtualRange reserved, VirtualRange::reserve(records * sizeof(Slab)));
+  records_ = std::move(reserved);
   records_.advise(0, records_.reserved_bytes(), PageSize::small);
   if (!records_.commit(0, records_.reserved_bytes())) return fail(ErrorCode::full, "out of memory for slab metadata");
   return {};

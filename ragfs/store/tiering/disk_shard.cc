@@ -7,6 +7,7 @@
 #include <system_error>
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/store/disk/fence_rules.h"  // fence_rule() is true unless a test disables the rule
 
 namespace ragfs {
@@ -207,9 +208,8 @@ Result<uint64_t> DiskShard::purge(std::span<const std::string> prefixes, Deadlin
   if (!queue_.wait_empty(deadline)) {
     return fail(ErrorCode::timeout, fmt::format("disk directory {}: objects are still being written", directory()));
   }
-  auto on_disk = disk_->purge(prefixes, deadline);
-  if (!on_disk) return on_disk;
-  return waiting + *on_disk;
+  RAGFS_ASSIGN_OR_RETURN(auto on_disk, disk_->purge(prefixes, deadline));
+  return waiting + on_disk;
 }
 
 void DiskShard::invalidate(uint64_t hash, Deadline deadline) {

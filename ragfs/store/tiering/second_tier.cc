@@ -6,6 +6,8 @@
 #include <set>
 #include <utility>
 
+#include "ragfs/base/result_macros.h"
+
 namespace ragfs {
 namespace {
 
@@ -36,7 +38,7 @@ Result<void> SecondTierConfig::validate() const {
   }
   std::set<std::string> names;
   for (const DiskTierConfig& disk : disks) {
-    if (auto valid = disk.validate(); !valid) return valid;
+    RAGFS_RETURN_IF_ERROR(disk.validate());
     if (!names.insert(disk.directory).second) {
       return fail(ErrorCode::config, fmt::format("directory {} is listed twice", disk.directory));
     }
@@ -57,10 +59,10 @@ SecondTier::SecondTier(SecondTierConfig config, StoreLog log, PosixFiles& files)
       disks_(shard_configs(config_), shared_, files) {}
 
 Result<std::unique_ptr<SecondTier>> SecondTier::open(SecondTierConfig config, StoreLog log, PosixFiles& files) {
-  if (auto valid = config.validate(); !valid) return std::unexpected(valid.error());
+  RAGFS_RETURN_IF_ERROR(config.validate());
   auto tier = std::unique_ptr<SecondTier>(new SecondTier(std::move(config), std::move(log), files));
   tier->shared_->wake_control_thread.set([raw = tier.get()] { (void)raw->control_.wake(); });
-  if (auto started = tier->control_.wake(); !started) return std::unexpected(started.error());
+  RAGFS_RETURN_IF_ERROR(tier->control_.wake());
   // Wait briefly, so that a small cache is fully recovered before the first request.
   const Deadline timeout = Deadline::in_ms(kRecoveryWaitMs);
   for (const auto& shard : tier->shards()) {

@@ -7,6 +7,7 @@
 
 #include "ragfs/base/hash.h"
 #include "ragfs/base/pause_point.h"
+#include "ragfs/base/result_macros.h"
 
 namespace ragfs {
 namespace {
@@ -67,9 +68,8 @@ Result<ShardSet::Slot*> ShardSet::find(std::string_view directory) const {
 }
 
 Result<void> ShardSet::drain(std::string_view directory, int64_t grace_ms, Deadline deadline) {
-  const Result<Slot*> slot = find(directory);
-  if (!slot) return std::unexpected(slot.error());
-  const std::vector<std::shared_ptr<DiskShard>> users = (*slot)->users();
+  RAGFS_ASSIGN_OR_RETURN(Slot * slot, find(directory));
+  const std::vector<std::shared_ptr<DiskShard>> users = slot->users();
   RAGFS_PAUSE_POINT("shards.before_drain");
   for (const auto& shard : users) {
     shard->drain(grace_ms);
@@ -77,14 +77,13 @@ Result<void> ShardSet::drain(std::string_view directory, int64_t grace_ms, Deadl
     return fail(ErrorCode::timeout, fmt::format("{} is still in use; the drain continues", directory));
   }
   // An attach may have begun in the meantime. It is not locked out, because it may replace a disk that hangs.
-  if (!users.empty() && (*slot)->users() == users) return {};
+  if (!users.empty() && slot->users() == users) return {};
   return fail(ErrorCode::would_block, fmt::format("{} is being attached; try again", directory));
 }
 
 Result<void> ShardSet::attach(std::string_view directory, Deadline deadline) {
-  const Result<Slot*> slot = find(directory);
-  if (!slot) return std::unexpected(slot.error());
-  Slot& found = **slot;
+  RAGFS_ASSIGN_OR_RETURN(Slot * slot, find(directory));
+  Slot& found = *slot;
   {
     const MutexLock lock(found.mutex);
     if (std::exchange(found.attaching, true)) {

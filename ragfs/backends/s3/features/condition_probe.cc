@@ -8,6 +8,7 @@
 #include "ragfs/backends/s3/keys/key_codec.h"
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/random.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/coordination/intent_lock.h"
 
 namespace ragfs::s3 {
@@ -38,11 +39,9 @@ class ConditionProbe {
   Result<void> test(StoreFeature condition) {
     // One success proves nothing, because another client may have deleted the object just before.
     for (int round = 0; round < 2; ++round) {
-      if (Result<void> prepared = set_exists(condition != StoreFeature::existence_condition); !prepared)
-        return prepared;
-      const Result<bool> refused = is_refused(condition);
-      if (!refused) return std::unexpected(refused.error());
-      if (*refused) {
+      RAGFS_RETURN_IF_ERROR(set_exists(condition != StoreFeature::existence_condition));
+      RAGFS_ASSIGN_OR_RETURN(const bool refused, is_refused(condition));
+      if (refused) {
         endpoint_.features.set_enforced(condition);
         return {};
       }
@@ -73,10 +72,9 @@ class ConditionProbe {
   Result<S3Response> upload(Pairs condition) {
     const Result<S3Response> begun = group_.run({.method = "POST", .key = key_, .query = {{"uploads", ""}}});
     if (!begun || !begun->ok()) return begun;
-    const Result<std::string> id = parse_upload_id(begun->http.body);
-    if (!id) return std::unexpected(id.error());
-    const Pairs query = {{"uploadId", *id}};
-    Result<S3Response> response = checked(put({}, {{"partNumber", "1"}, {"uploadId", *id}}));
+    RAGFS_ASSIGN_OR_RETURN(const std::string id, parse_upload_id(begun->http.body));
+    const Pairs query = {{"uploadId", id}};
+    Result<S3Response> response = checked(put({}, {{"partNumber", "1"}, {"uploadId", id}}));
     if (response) {
       const std::string body = make_complete_body({std::string(without_quotes(response->http.header("etag")))});
       response =
@@ -111,7 +109,7 @@ class ConditionProbe {
   // Whether the store refuses a request because its condition is false.
   Result<bool> is_refused(StoreFeature condition) {
     const Result<S3Response> response = send_false(condition);
-    if (!response) return std::unexpected(response.error());
+    RAGFS_RETURN_IF_ERROR(response);
     if (response->status == 412) return true;
     if (response->status == 404) return condition == StoreFeature::existence_condition;
     // A PUT without the condition has succeeded, so a 400 is taken as a rejection of the header.
@@ -135,15 +133,14 @@ Result<bool> enforces(const Bucket& bucket, const Context& ctx, std::initializer
   const auto is_missing = [&](StoreFeature condition) { return endpoint.features.lacks(condition); };
   if (std::ranges::any_of(conditions, is_missing)) return false;
   if (std::ranges::all_of(conditions, is_enforced)) return true;
-  Result<RequestGroup> group = RequestGroup::begin(endpoint, ctx);
-  if (!group) return std::unexpected(std::move(group.error()));
-  Result<void> probed = ConditionProbe(endpoint, *group, endpoint.key_base).run(conditions);
+  RAGFS_ASSIGN_OR_RETURN(RequestGroup group, RequestGroup::begin(endpoint, ctx));
+  Result<void> probed = ConditionProbe(endpoint, group, endpoint.key_base).run(conditions);
   // The credentials may allow writes only below some prefixes. In that case, probe in the directory of `key`.
   const std::string_view directory = key.substr(0, key.rfind('/') + 1);
   if (!probed && probed.error().code == ErrorCode::permission_denied && directory.size() > endpoint.key_base.size()) {
-    probed = ConditionProbe(endpoint, *group, directory).run(conditions);
+    probed = ConditionProbe(endpoint, group, directory).run(conditions);
   }
-  if (!probed) return std::unexpected(std::move(probed.error()));
+  RAGFS_RETURN_IF_ERROR(probed);
   return std::ranges::all_of(conditions, is_enforced);
 }
 
@@ -182,9 +179,8 @@ Result<std::string> describe_conditions(const Bucket& bucket, const Context& ctx
   std::vector<std::string_view> enforced;
   std::vector<std::string_view> ignored;
   for (const auto& [condition, name] : kNames) {
-    const Result<bool> works = enforces(bucket, ctx, {condition}, "");
-    if (!works) return std::unexpected(works.error());
-    (*works ? enforced : ignored).push_back(name);
+    RAGFS_ASSIGN_OR_RETURN(const bool works, enforces(bucket, ctx, {condition}, ""));
+    (works ? enforced : ignored).push_back(name);
   }
   if (enforced.empty()) enforced.emplace_back("none");
   std::string text = fmt::format("enforced: {}", fmt::join(enforced, ", "));
@@ -203,9 +199,8 @@ Result<void> protect_conditional_removal(const Bucket& bucket, const Context& ct
   if (ctx.locks.intent == nullptr) return {};
   // The lock comes first, because it is cheaper than the probe, and also keeps two moves of one file apart.
   if (const Result<bool> excluded = exclude_writers(ctx); !excluded || *excluded) return drop_value(excluded);
-  const Result<bool> enforced = enforces(bucket, ctx, {StoreFeature::delete_condition}, key);
-  if (!enforced) return std::unexpected(enforced.error());
-  if (!*enforced) return refuse_unsafe("a DELETE");
+  RAGFS_ASSIGN_OR_RETURN(const bool enforced, enforces(bucket, ctx, {StoreFeature::delete_condition}, key));
+  if (!enforced) return refuse_unsafe("a DELETE");
   return drop_value(enforces(bucket, ctx, {StoreFeature::batch_delete_condition}, key));  // for Bucket::remove_many()
 }
 

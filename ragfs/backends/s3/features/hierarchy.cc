@@ -5,6 +5,7 @@
 #include <set>
 
 #include "ragfs/backends/s3/requests/object_headers.h"
+#include "ragfs/base/result_macros.h"
 
 namespace ragfs::s3 {
 namespace {
@@ -38,7 +39,7 @@ Result<ListingPage> whole_directory(const Bucket& bucket, const Context& ctx, co
     std::ranges::move(page.prefixes, std::back_inserter(all.prefixes));
     return true;
   });
-  if (!listed) return std::unexpected(listed.error());
+  RAGFS_RETURN_IF_ERROR(listed);
   return all;
 }
 
@@ -54,12 +55,11 @@ Result<std::string> skip_names(const Bucket& bucket, const Context& ctx, const s
   for (size_t skipped = kObjectsPerPage; skipped < kNamesPerWindow; skipped += kObjectsPerPage) {
     S3Request request{.query = {{"versions", ""}, {"prefix", prefix}, {"delimiter", "/"}}};
     if (cursor != prefix) request.query.emplace_back("key-marker", cursor);
-    const Result<S3Response> response = bucket.send(ctx, std::move(request));
-    if (!response) return std::unexpected(response.error());
+    RAGFS_ASSIGN_OR_RETURN(const S3Response response, bucket.send(ctx, std::move(request)));
     // A bucket that shows no sign of versions must work without the permission to list them.
-    if (response->status == 403 && !bucket.endpoint().features.is_versioned) return "";
-    if (!response->ok()) return std::unexpected(error_of(*response, "listing of versions", bucket.config()));
-    Result<std::string> next = parse_next_key_marker(response->http.body);
+    if (response.status == 403 && !bucket.endpoint().features.is_versioned) return "";
+    if (!response.ok()) return std::unexpected(error_of(response, "listing of versions", bucket.config()));
+    Result<std::string> next = parse_next_key_marker(response.http.body);
     if (!next || next->empty()) return next;
     if (*next <= cursor) return fail(ErrorCode::invalid_data, "s3 listing: the store repeated the key " + *next);
     cursor = *std::move(next);
@@ -71,7 +71,7 @@ Result<std::string> skip_names(const Bucket& bucket, const Context& ctx, const s
 // help: the store's pending cleanup goes by name, and would delete the new file instead.
 Result<void> refuse_directory_name(const Bucket& bucket, const Context& ctx, const std::string& prefix) {
   const Bucket::FirstObjects found = std::move(bucket.first_objects(ctx, {prefix}, 1).front());
-  if (!found) return std::unexpected(found.error());
+  RAGFS_RETURN_IF_ERROR(found);
   if (!found->empty()) return fail(ErrorCode::is_a_directory, prefix);
   if (bucket.endpoint().features.is_versioned) return {};  // the store keeps versions under another name
   return fail(ErrorCode::would_block,
@@ -154,10 +154,9 @@ Result<void> list_each_directory(const Bucket& bucket, const Context& ctx, const
       continue;
     }
     if (ctx.should_stop()) return fail(ErrorCode::timeout, "s3 listing: " + prefix);
-    Result<ListingPage> listing = whole_directory(bucket, ctx, next.key());
-    if (!listing) return std::unexpected(std::move(listing.error()));
-    for (const ListedObject& object : listing->objects) pending.emplace(object.key, object);
-    for (const std::string& child : listing->prefixes) {
+    RAGFS_ASSIGN_OR_RETURN(ListingPage listing, whole_directory(bucket, ctx, next.key()));
+    for (const ListedObject& object : listing.objects) pending.emplace(object.key, object);
+    for (const std::string& child : listing.prefixes) {
       // Avoids an endless loop if the store lists a directory as its own child.
       if (child != next.key()) pending.emplace(child, std::nullopt);
     }
@@ -179,19 +178,17 @@ Result<void> list_versioned_directory(const Bucket& bucket, const Context& ctx, 
   for (std::string cursor = prefix; !cursor.empty();) {
     S3Request request = Bucket::list_request(prefix, /*by_directory=*/true, kNamesPerWindow);
     if (cursor != prefix) request.query.emplace_back("start-after", cursor);
-    Result<ListingPage> page = bucket.parse_list(bucket.send(ctx, std::move(request)));
-    if (!page) return std::unexpected(std::move(page.error()));
+    RAGFS_ASSIGN_OR_RETURN(ListingPage page, bucket.parse_list(bucket.send(ctx, std::move(request))));
     std::string last = cursor;
     const auto is_repeated = [&](const std::string& key) {
       last = std::max(last, without_final_slash(key));
       return !seen.insert(key).second;
     };
-    std::erase_if(page->objects, [&](const ListedObject& object) { return is_repeated(object.key); });
-    std::erase_if(page->prefixes, is_repeated);
-    const Result<std::string> next = last == cursor ? skip_names(bucket, ctx, prefix, cursor) : last;
-    if (!next) return std::unexpected(next.error());
-    page->next = cursor = *next;
-    if (!on_page(*std::move(page))) break;
+    std::erase_if(page.objects, [&](const ListedObject& object) { return is_repeated(object.key); });
+    std::erase_if(page.prefixes, is_repeated);
+    RAGFS_ASSIGN_OR_RETURN(const std::string next, last == cursor ? skip_names(bucket, ctx, prefix, cursor) : last);
+    page.next = cursor = next;
+    if (!on_page(std::move(page))) break;
   }
   return {};
 }
@@ -235,7 +232,7 @@ Result<void> overwrite_undeletable_markers(const Bucket& bucket, TrackedCall& ca
   std::vector<Bucket::Put> puts;
   for (const ListedObject& marker : markers) puts.push_back({marker.key, kRemovedMarker, {.confirm = false}});
   for (const Bucket::PutResult& written : bucket.put_many(call, puts)) {
-    if (!written) return std::unexpected(written.error());
+    RAGFS_RETURN_IF_ERROR(written);
   }
   return {};
 }

@@ -6,6 +6,7 @@
 
 #include "ragfs/backends/s3/keys/key_codec.h"
 #include "ragfs/base/random.h"
+#include "ragfs/base/result_macros.h"
 
 namespace ragfs::s3 {
 namespace {
@@ -21,11 +22,11 @@ Result<S3Response> run_key_probe(const Endpoint& endpoint, RequestGroup& group, 
 Result<bool> lists_entry(const Endpoint& endpoint, RequestGroup& group, const std::string& prefix, bool by_directory,
                          const std::string& wanted) {
   const Result<S3Response> response = run_key_probe(endpoint, group, Bucket::list_request(prefix, by_directory));
-  const Result<ListingPage> page = response ? parse_listing(response->http.body) : std::unexpected(response.error());
-  if (!page) return std::unexpected(page.error());
+  RAGFS_ASSIGN_OR_RETURN(const ListingPage page,
+                         response ? parse_listing(response->http.body) : std::unexpected(response.error()));
   const auto is_wanted = [&](const std::string& key) { return key.starts_with(wanted); };
-  return std::ranges::any_of(page->prefixes, is_wanted) ||
-         std::ranges::any_of(page->objects, is_wanted, &ListedObject::key);
+  return std::ranges::any_of(page.prefixes, is_wanted) ||
+         std::ranges::any_of(page.objects, is_wanted, &ListedObject::key);
 }
 
 // Whether the store lists a new key in `directory` that ends with `suffix`. Remembers the answer in `known`.
@@ -37,7 +38,7 @@ Result<bool> keeps_key(const Endpoint& endpoint, RequestGroup& group, std::atomi
   const Result<S3Response> written = run_key_probe(
       endpoint, group,
       {.method = "PUT", .key = key, .headers = {{"content-type", "application/octet-stream"}}, .body = "probe"});
-  if (!written) return std::unexpected(written.error());
+  RAGFS_RETURN_IF_ERROR(written);
   Result<bool> listed = lists_entry(endpoint, group, stem, /*by_directory=*/false, key);
   (void)run_key_probe(endpoint, group, {.method = "DELETE", .key = key});  // if this fails, a hidden object remains
   if (listed) known = *listed ? Answer::yes : Answer::no;
@@ -46,9 +47,8 @@ Result<bool> keeps_key(const Endpoint& endpoint, RequestGroup& group, std::atomi
 
 Result<void> check_listable(Endpoint& endpoint, const Context& ctx, std::atomic<Answer>& known,
                             const std::string& directory, std::string_view suffix, std::string refusal) {
-  Result<RequestGroup> group = RequestGroup::begin(endpoint, ctx);
-  if (!group) return std::unexpected(std::move(group.error()));
-  const Result<bool> kept = keeps_key(endpoint, *group, known, directory, suffix);
+  RAGFS_ASSIGN_OR_RETURN(RequestGroup group, RequestGroup::begin(endpoint, ctx));
+  const Result<bool> kept = keeps_key(endpoint, group, known, directory, suffix);
   if (!kept && !is_denied(kept)) return std::unexpected(kept.error());
   return kept.value_or(true) ? Result<void>() : fail_client_safe(ErrorCode::invalid_path, std::move(refusal));
 }
@@ -100,10 +100,9 @@ Result<bool> keeps_leading_slash(const Bucket& bucket, const Context& ctx) {
     if (!found && !is_denied(found)) return std::unexpected(found.error());
   }
   if (endpoint.features.is_aws) return true;
-  Result<RequestGroup> group = RequestGroup::begin(endpoint, ctx);
-  if (!group) return std::unexpected(std::move(group.error()));
+  RAGFS_ASSIGN_OR_RETURN(RequestGroup group, RequestGroup::begin(endpoint, ctx));
   std::atomic<Answer> known{Answer::unknown};
-  const Result<bool> kept = keeps_key(endpoint, *group, known, base, "");
+  const Result<bool> kept = keeps_key(endpoint, group, known, base, "");
   return is_denied(kept) || is_rejected(kept) ? Result<bool>(false) : kept;
 }
 

@@ -7,6 +7,7 @@
 #include <set>
 
 #include "ragfs/backends/s3/features/key_probe.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fs/names.h"
 
 namespace ragfs::s3 {
@@ -60,13 +61,12 @@ Result<void> judge_conflict(const Bucket& bucket, const Context& ctx, const std:
                             Result<S3Response> response) {
   if (key.ends_with('/')) {
     const Bucket::FirstObjects below = bucket.parse_first_objects(ctx, key, 1, std::move(response));
-    if (!below) return std::unexpected(below.error());
+    RAGFS_RETURN_IF_ERROR(below);
     return below->empty() ? Result<void>() : fail(ErrorCode::is_a_directory, "");
   }
   if (response && response->is_delete_marker()) return check_below_deleted_file(bucket.endpoint(), ctx, key);
-  const Result<std::optional<ObjectMeta>> file = bucket.parse_head(std::move(response));
-  if (!file) return std::unexpected(file.error());
-  if (!*file) return {};
+  RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> file, bucket.parse_head(std::move(response)));
+  if (!file) return {};
   // Some programs mark a directory with an empty object of the same name.
   const Bucket::FirstObjects below = std::move(bucket.first_objects(ctx, {key + "/"}, 1).front());
   if (!below && !is_denied(below)) return std::unexpected(below.error());
@@ -76,16 +76,14 @@ Result<void> judge_conflict(const Bucket& bucket, const Context& ctx, const std:
 }  // namespace
 
 Result<std::vector<std::string>> KeyLookup::prefixes(const Context& ctx, PathView path) const {
-  const Result<std::string> escaped = codec_.directory_key(path);
-  if (!escaped) return std::unexpected(escaped.error());
-  if (!codec_.is_escaped(path)) return std::vector{*escaped};
+  RAGFS_ASSIGN_OR_RETURN(const std::string escaped, codec_.directory_key(path));
+  if (!codec_.is_escaped(path)) return std::vector{escaped};
   std::vector<std::string> found = {codec_.base()};
   for (size_t depth = 1; depth <= path.depth(); ++depth) {
     const std::string_view name = PathView::from_normal(path.text().substr(0, path.prefix_bytes(depth))).name();
     const bool has_literal = codec_.has_literal_spelling(name);
     if (has_literal && found.size() >= kMaxUncheckedPrefixes) {
-      const Result<void> dropped = drop_unused_prefixes(bucket_, ctx, found);
-      if (!dropped) return std::unexpected(dropped.error());
+      RAGFS_RETURN_IF_ERROR(drop_unused_prefixes(bucket_, ctx, found));
     }
     if (found.size() > kMaxPrefixes) {
       return fail(ErrorCode::too_large, fmt::format("{}: the bucket has too many spellings of this path", path.text()));
@@ -102,8 +100,7 @@ Result<std::vector<std::string>> KeyLookup::prefixes(const Context& ctx, PathVie
 Result<std::vector<std::string>> KeyLookup::literal_prefixes(const Context& ctx, PathView path) const {
   Result<std::vector<std::string>> found = prefixes(ctx, path);
   if (!found) return found;
-  const Result<void> dropped = drop_unused_prefixes(bucket_, ctx, *found);
-  if (!dropped) return std::unexpected(dropped.error());
+  RAGFS_RETURN_IF_ERROR(drop_unused_prefixes(bucket_, ctx, *found));
   found->erase(found->begin());
   return found;
 }
@@ -131,15 +128,13 @@ std::vector<Result<std::vector<ObjectMeta>>> KeyLookup::literal_objects(const Co
 }
 
 Result<std::optional<ObjectMeta>> KeyLookup::head(const Context& ctx, PathView path) const {
-  const Result<std::string> key = codec_.file_key(path);
-  if (!key) return std::unexpected(key.error());
-  Result<std::optional<ObjectMeta>> object = bucket_.head(ctx, *key);
-  if (object && *object) (*object)->key = *key;
+  RAGFS_ASSIGN_OR_RETURN(const std::string key, codec_.file_key(path));
+  Result<std::optional<ObjectMeta>> object = bucket_.head(ctx, key);
+  if (object && *object) (*object)->key = key;
   if (!object || *object) return object;
-  const Result<std::vector<ObjectMeta>> others = literal_objects(ctx, path);
-  if (!others) return std::unexpected(others.error());
-  if (others->empty()) return std::nullopt;
-  return others->front();
+  RAGFS_ASSIGN_OR_RETURN(const std::vector<ObjectMeta> others, literal_objects(ctx, path));
+  if (others.empty()) return std::nullopt;
+  return others.front();
 }
 
 std::vector<Result<std::string>> KeyLookup::keys_to_write(const Context& ctx, std::span<const PathView> paths) const {
@@ -158,10 +153,9 @@ std::vector<Result<std::string>> KeyLookup::keys_to_write(const Context& ctx, st
 
 Result<std::vector<std::string>> KeyLookup::conflicts_of(const Context& ctx, PathView path, NewEntry entry,
                                                          CreationHints hints) const {
-  const Result<std::string> own = entry == NewEntry::directory ? codec_.directory_key(path) : codec_.file_key(path);
-  if (!own) return std::unexpected(own.error());
-  const Result<void> listable = check_store_names(bucket_.endpoint(), ctx, *own);
-  if (!listable) return std::unexpected(listable.error());
+  RAGFS_ASSIGN_OR_RETURN(const std::string own,
+                         entry == NewEntry::directory ? codec_.directory_key(path) : codec_.file_key(path));
+  RAGFS_RETURN_IF_ERROR(check_store_names(bucket_.endpoint(), ctx, own));
   std::vector<std::string> keys;
   const StoreFeatures& features = bucket_.endpoint().features;
   const bool is_lock = is_lock_file_name(path.name());
@@ -171,15 +165,13 @@ Result<std::vector<std::string>> KeyLookup::conflicts_of(const Context& ctx, Pat
     return keys;
   }
   if (entry == NewEntry::file && !is_lock && !hints.is_not_directory) {
-    Result<std::vector<std::string>> below = prefixes(ctx, path);
-    if (!below) return below;
-    keys = *std::move(below);
+    RAGFS_ASSIGN_OR_RETURN(std::vector<std::string> below, prefixes(ctx, path));
+    keys = std::move(below);
   }
-  if (entry == NewEntry::directory && features.is_versioned) keys.push_back(own->substr(0, own->size() - 1));
+  if (entry == NewEntry::directory && features.is_versioned) keys.push_back(own.substr(0, own.size() - 1));
   for (PathView dir = path.parent(); !dir.is_root() && !hints.has_parent; dir = dir.parent()) {
-    Result<std::vector<std::string>> above = prefixes(ctx, dir);
-    if (!above) return above;
-    for (const std::string& prefix : *above) keys.push_back(prefix.substr(0, prefix.size() - 1));
+    RAGFS_ASSIGN_OR_RETURN(std::vector<std::string> above, prefixes(ctx, dir));
+    for (const std::string& prefix : above) keys.push_back(prefix.substr(0, prefix.size() - 1));
   }
   return keys;
 }
@@ -206,7 +198,7 @@ std::vector<Result<void>> KeyLookup::check_new(const Context& ctx, std::span<con
     if (!verdict && !is_denied(verdict)) failures.emplace(keys[i], verdict.error());
   }
   const auto result_for = [&](size_t i) -> Result<void> {
-    if (!conflicts[i]) return std::unexpected(conflicts[i].error());
+    RAGFS_RETURN_IF_ERROR(conflicts[i]);
     for (const std::string& key : *conflicts[i]) {
       const auto found = failures.find(key);
       if (found == failures.end()) continue;

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fs/names.h"
 
 namespace ragfs::s3 {
@@ -21,13 +22,12 @@ Result<PathState> PathProber::probe(const Context& ctx, PathView path) const {
     if (state) state->marker = true;
     return state;
   }
-  const Result<std::string> key = codec_.file_key(path);
-  if (!key) return std::unexpected(key.error());
-  const std::string directory = *key + "/";
+  RAGFS_ASSIGN_OR_RETURN(const std::string key, codec_.file_key(path));
+  const std::string directory = key + "/";
   Result<S3Response> responses[2];
   bucket_.send_all(
       ctx, 2,
-      [&](size_t i) { return i == 0 ? Bucket::head_request(*key) : bucket_.first_objects_request(directory, 2); },
+      [&](size_t i) { return i == 0 ? Bucket::head_request(key) : bucket_.first_objects_request(directory, 2); },
       [&](size_t i, Result<S3Response> response) { responses[i] = std::move(response); });
   const Result<std::optional<ObjectMeta>> object = bucket_.parse_head(std::move(responses[0]));
   const Bucket::FirstObjects below = bucket_.parse_first_objects(ctx, directory, 2, std::move(responses[1]));
@@ -42,11 +42,10 @@ Result<PathState> PathProber::probe(const Context& ctx, PathView path) const {
   if (below) state.add(directory, *below);
   state.is_unlisted = !below;
   if (state.object) {
-    state.object->key = *key;
+    state.object->key = key;
   } else {
-    const Result<std::vector<ObjectMeta>> others = keys_.literal_objects(ctx, path);
-    if (!others) return std::unexpected(others.error());
-    if (!others->empty()) state.object = others->front();
+    RAGFS_ASSIGN_OR_RETURN(const std::vector<ObjectMeta> others, keys_.literal_objects(ctx, path));
+    if (!others.empty()) state.object = others.front();
   }
   return with_literal_prefixes(ctx, path, std::move(state));
 }
@@ -56,32 +55,29 @@ Result<PathState> PathProber::probe_move_target(const Context& ctx, PathView pat
   if (!is_denied(state) || !source.is_unlisted || path.is_root()) return state;
   // A caller without the permission to list may still move files, if the store confirms that both keys are missing.
   for (const std::string& key : {*codec_.file_key(path), *codec_.file_key(path) + "/"}) {
-    const Result<std::optional<ObjectMeta>> object = bucket_.head(ctx, key);
-    if (!object) return std::unexpected(object.error());
-    if (*object) return state;
+    RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> object, bucket_.head(ctx, key));
+    if (object) return state;
   }
   return PathState();
 }
 
 Result<PathState> PathProber::probe_directory(const Context& ctx, PathView path) const {
-  const Result<std::string> key = codec_.directory_key(path);
-  if (!key) return std::unexpected(key.error());
-  const Bucket::FirstObjects below = std::move(bucket_.first_objects(ctx, {*key}, 2).front());
-  if (!below) return std::unexpected(below.error());
+  RAGFS_ASSIGN_OR_RETURN(const std::string key, codec_.directory_key(path));
+  const Bucket::FirstObjects below = std::move(bucket_.first_objects(ctx, {key}, 2).front());
+  RAGFS_RETURN_IF_ERROR(below);
   PathState state;
-  state.add(*key, *below);
+  state.add(key, *below);
   return with_literal_prefixes(ctx, path, std::move(state));
 }
 
 Result<PathState> PathProber::with_literal_prefixes(const Context& ctx, PathView path, PathState state) const {
-  Result<std::vector<std::string>> prefixes = keys_.literal_prefixes(ctx, path);
-  if (!prefixes) return std::unexpected(std::move(prefixes.error()));
-  const std::vector<Bucket::FirstObjects> below = bucket_.first_objects(ctx, *prefixes, 2);
+  RAGFS_ASSIGN_OR_RETURN(std::vector<std::string> prefixes, keys_.literal_prefixes(ctx, path));
+  const std::vector<Bucket::FirstObjects> below = bucket_.first_objects(ctx, prefixes, 2);
   for (size_t i = 0; i < below.size(); ++i) {
-    if (!below[i]) return std::unexpected(below[i].error());
-    state.add((*prefixes)[i], *below[i]);
+    RAGFS_RETURN_IF_ERROR(below[i]);
+    state.add(prefixes[i], *below[i]);
   }
-  state.literal_prefixes = *std::move(prefixes);
+  state.literal_prefixes = std::move(prefixes);
   return state;
 }
 
@@ -90,22 +86,19 @@ Result<void> PathProber::check_not_directory(const Context& ctx, PathView path, 
   if (is_internal_name(path.name())) return object_exists ? Result<void>{} : fail_at(ErrorCode::not_found, path);
   const Result<PathState> state = probe_directory(ctx, path);
   if (object_exists && is_denied(state)) return {};
-  if (!state) return std::unexpected(state.error());
+  RAGFS_RETURN_IF_ERROR(state);
   if (state->marker || state->has_children) return fail_at(ErrorCode::is_a_directory, path);
   return object_exists ? Result<void>{} : fail_at(ErrorCode::not_found, path);
 }
 
 Result<std::vector<ListedObject>> PathProber::literal_subtree(const Context& ctx, PathView path) const {
-  const Result<std::vector<std::string>> prefixes = keys_.literal_prefixes(ctx, path);
-  if (!prefixes) return std::unexpected(prefixes.error());
-  const Result<std::vector<ObjectMeta>> files = keys_.literal_objects(ctx, path);
-  if (!files) return std::unexpected(files.error());
+  RAGFS_ASSIGN_OR_RETURN(const std::vector<std::string> prefixes, keys_.literal_prefixes(ctx, path));
+  RAGFS_ASSIGN_OR_RETURN(const std::vector<ObjectMeta> files, keys_.literal_objects(ctx, path));
   std::vector<ListedObject> objects;
-  for (const ObjectMeta& file : *files) objects.push_back({file.key, file.size, file.mtime_ns, file.etag});
-  for (const std::string& prefix : *prefixes) {
-    Result<std::vector<ListedObject>> below = bucket_.objects_below(ctx, prefix);
-    if (!below) return below;
-    std::ranges::move(*below, std::back_inserter(objects));
+  for (const ObjectMeta& file : files) objects.push_back({file.key, file.size, file.mtime_ns, file.etag});
+  for (const std::string& prefix : prefixes) {
+    RAGFS_ASSIGN_OR_RETURN(std::vector<ListedObject> below, bucket_.objects_below(ctx, prefix));
+    std::ranges::move(below, std::back_inserter(objects));
   }
   return objects;
 }

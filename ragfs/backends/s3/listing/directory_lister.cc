@@ -29,11 +29,10 @@ Result<bool> DirectoryLister::list_prefix(const Context& ctx, const std::string&
     is_too_large = size + expected > max_entries;
     return !is_too_large;
   });
-  if (!listed) return std::unexpected(listed.error());
+  RAGFS_RETURN_IF_ERROR(listed);
   if (is_too_large) return fail(ErrorCode::too_large, prefix);
   // Some stores keep listing a directory after its last key was deleted (hierarchy.h).
-  const Result<void> dropped = drop_leftover_directories(bucket_, ctx, prefix, prefixes);
-  if (!dropped) return std::unexpected(dropped.error());
+  RAGFS_RETURN_IF_ERROR(drop_leftover_directories(bucket_, ctx, prefix, prefixes));
   for (const std::string& child : prefixes) {
     if (child != prefix) entries.add_directory(child);
   }
@@ -42,26 +41,23 @@ Result<bool> DirectoryLister::list_prefix(const Context& ctx, const std::string&
 
 FlaggedResult<std::vector<FileInfo>> DirectoryLister::read_dir(const Context& ctx, PathView path,
                                                                const ReadDirOptions& options) const {
-  const Result<std::vector<std::string>> prefixes = keys_.prefixes(ctx, path);
-  if (!prefixes) return std::unexpected(prefixes.error());
+  RAGFS_ASSIGN_OR_RETURN(const std::vector<std::string> prefixes, keys_.prefixes(ctx, path));
   ListingBuilder entries(codec_);
   bool exists = path.is_root();
-  for (const std::string& prefix : *prefixes) {
+  for (const std::string& prefix : prefixes) {
     const Result<bool> found = list_prefix(ctx, prefix, options.max_entries, entries);
-    if (!found && !(exists && is_denied(found) && prefix != prefixes->front())) return std::unexpected(found.error());
+    if (!found && !(exists && is_denied(found) && prefix != prefixes.front())) return std::unexpected(found.error());
     exists = exists || *found;
   }
   if (exists) return std::move(entries).build();
   // No key has this prefix, so the path is not a directory. One HEAD decides which error to return.
-  const Result<std::optional<ObjectMeta>> file = keys_.head(ctx, path);
-  if (!file) return std::unexpected(file.error());
-  return fail_at(*file ? ErrorCode::not_a_directory : ErrorCode::not_found, path);
+  RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> file, keys_.head(ctx, path));
+  return fail_at(file ? ErrorCode::not_a_directory : ErrorCode::not_found, path);
 }
 
 Result<void> DirectoryLister::load_tree(const Context& ctx, PathView root, size_t max_requests, KeyTree& tree) const {
-  const Result<std::vector<std::string>> prefixes = keys_.prefixes(ctx, root);
-  if (!prefixes) return std::unexpected(prefixes.error());
-  for (const std::string& prefix : *prefixes) {
+  RAGFS_ASSIGN_OR_RETURN(const std::vector<std::string> prefixes, keys_.prefixes(ctx, root));
+  for (const std::string& prefix : prefixes) {
     size_t requests_left = max_requests;
     bool complete = true;
     const auto add_page = [&](ListingPage&& page) {

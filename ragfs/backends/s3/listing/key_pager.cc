@@ -4,6 +4,7 @@
 
 #include "ragfs/backends/s3/features/hierarchy.h"
 #include "ragfs/base/hash.h"
+#include "ragfs/base/result_macros.h"
 
 namespace ragfs::s3 {
 namespace {
@@ -65,16 +66,15 @@ Result<KeyPage> KeyPager::list_keys(const Context& ctx, const std::string& after
   const std::string start = base + after;
   S3Request request = Bucket::list_request(base, /*by_directory=*/false);
   if (!after.empty()) request.query.emplace_back("start-after", start);
-  Result<ListingPage> listed = bucket_.parse_list(bucket_.send(ctx, std::move(request)));
-  if (!listed) return std::unexpected(std::move(listed.error()));
-  std::vector<ListedObject>& objects = listed->objects;
+  RAGFS_ASSIGN_OR_RETURN(ListingPage listed, bucket_.parse_list(bucket_.send(ctx, std::move(request))));
+  std::vector<ListedObject>& objects = listed.objects;
   KeyPage page;
   page.may_omit_keys =
-      is_hierarchical(bucket_, ctx, base, *listed) || !std::ranges::is_sorted(objects, {}, &ListedObject::key);
+      is_hierarchical(bucket_, ctx, base, listed) || !std::ranges::is_sorted(objects, {}, &ListedObject::key);
   std::erase_if(objects,
                 [&](const ListedObject& object) { return object.key <= start || !object.key.starts_with(base); });
   if (page.may_omit_keys) std::ranges::sort(objects, {}, &ListedObject::key);
-  if (!listed->next.empty()) {
+  if (!listed.next.empty()) {
     if (objects.empty()) return fail(ErrorCode::not_supported, "s3 listing: the store returned no key after " + start);
     page.next_after = objects.back().key.substr(base.size());
   }

@@ -9,6 +9,7 @@
 #include "ragfs/backends/s3/keys/key_codec.h"
 #include "ragfs/backends/s3/requests/range_reader.h"
 #include "ragfs/base/drop_value.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fs/names.h"
 
 namespace ragfs::s3 {
@@ -49,16 +50,14 @@ DirectoryMove::DirectoryMove(const Bucket& bucket, TrackedCall& call, std::strin
 
 Result<bool> DirectoryMove::is_unfinished() const {
   if (marker_name_.empty()) return false;
-  const Result<std::optional<ObjectMeta>> in_target = bucket_.head(call_.ctx, to_ + marker_name_);
-  if (!in_target) return std::unexpected(in_target.error());
-  if (!*in_target) return false;
-  const Result<std::vector<ListedObject>> source = bucket_.objects_below(call_.ctx, from_);
-  if (!source) return std::unexpected(source.error());
-  if (std::ranges::count(*source, from_ + marker_name_, &ListedObject::key) > 0) return true;
+  RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> in_target, bucket_.head(call_.ctx, to_ + marker_name_));
+  if (!in_target) return false;
+  RAGFS_ASSIGN_OR_RETURN(const std::vector<ListedObject> source, bucket_.objects_below(call_.ctx, from_));
+  if (std::ranges::count(source, from_ + marker_name_, &ListedObject::key) > 0) return true;
   // The source was removed by someone else before the target was complete.
-  if ((*in_target)->size != kCopiedMarker.size()) return false;
+  if (in_target->size != kCopiedMarker.size()) return false;
   // The source's marker is deleted after its files. If there are files again, this is a new directory.
-  return std::ranges::all_of(*source,
+  return std::ranges::all_of(source,
                              [&](const ListedObject& object) { return object.key == from_ || is_bookkeeping(object); });
 }
 
@@ -74,15 +73,14 @@ Result<void> DirectoryMove::remove_move_marker(const std::string& directory) con
 Result<void> DirectoryMove::plan() {
   std::unordered_set<std::string> targets;
   for (const std::string& prefix : other_sources_) {
-    if (Result<void> planned = plan_prefix(prefix, targets); !planned) return planned;
+    RAGFS_RETURN_IF_ERROR(plan_prefix(prefix, targets));
   }
   return plan_prefix(from_, targets);
 }
 
 Result<void> DirectoryMove::plan_prefix(const std::string& prefix, std::unordered_set<std::string>& targets) {
-  const Result<std::vector<ListedObject>> objects = bucket_.objects_below(call_.ctx, prefix);
-  if (!objects) return std::unexpected(objects.error());
-  for (const ListedObject& object : *objects) {
+  RAGFS_ASSIGN_OR_RETURN(const std::vector<ListedObject> objects, bucket_.objects_below(call_.ctx, prefix));
+  for (const ListedObject& object : objects) {
     moved_.emplace(object.key, object.etag);
     if (is_bookkeeping(object)) continue;
     std::string key = to_ + object.key.substr(prefix.size());
@@ -134,27 +132,25 @@ Result<void> DirectoryMove::create_targets() {
 }
 
 Result<void> DirectoryMove::verify_targets() const {
-  const Result<std::vector<ListedObject>> listed = bucket_.objects_below(call_.ctx, to_);
-  if (!listed) return std::unexpected(listed.error());
+  RAGFS_ASSIGN_OR_RETURN(const std::vector<ListedObject> listed, bucket_.objects_below(call_.ctx, to_));
   std::unordered_map<std::string_view, const Bucket::Copy*> copy_by_target;
   for (const Bucket::Copy& copy : copies_) copy_by_target.emplace(copy.to, &copy);
-  for (const ListedObject& object : *listed) {
+  for (const ListedObject& object : listed) {
     const auto it = copy_by_target.find(object.key);
     if (it == copy_by_target.end()) continue;
     const Bucket::Copy& copy = *it->second;
     if (object.size == copy.size && object.etag == created_.at(copy.to)) continue;
-    const Result<bool> same = has_same_content(copy, object);
-    if (!same) return std::unexpected(same.error());
-    if (!*same) return fail(ErrorCode::io, fmt::format("{} differs from {} after the copy", copy.to, copy.from));
+    RAGFS_ASSIGN_OR_RETURN(const bool same, has_same_content(copy, object));
+    if (!same) return fail(ErrorCode::io, fmt::format("{} differs from {} after the copy", copy.to, copy.from));
   }
-  const auto found = std::ranges::count_if(*listed, [&](const auto& object) { return created_.contains(object.key); });
+  const auto found = std::ranges::count_if(listed, [&](const auto& object) { return created_.contains(object.key); });
   if (static_cast<size_t>(found) >= created_.size()) return {};
   return fail(ErrorCode::io,
               fmt::format("{}: only {} of {} objects exist after the copy", to_, found, created_.size()));
 }
 
 Result<void> DirectoryMove::copy(bool target_exists) {
-  if (Result<void> planned = plan(); !planned) return planned;
+  RAGFS_RETURN_IF_ERROR(plan());
   Result<void> status = put_move_marker(from_, kStartedMarker);
   if (!status && !may_have_applied(status.error())) return status;
   if (status) status = put_move_marker(to_, kStartedMarker);
@@ -189,36 +185,31 @@ Result<bool> DirectoryMove::has_same_content(const Bucket::Copy& copy, const Lis
     const auto read = [&](const std::string& key) {
       return get_range(bucket_, call_.ctx, key, {.offset = offset, .size = kBlockBytes, .data_only = true});
     };
-    const auto ours = read(copy.from);
-    if (!ours) return std::unexpected(ours.error());
-    const auto theirs = read(copy.to);
-    if (!theirs) return std::unexpected(theirs.error());
-    if (!*ours || !*theirs || (*ours)->data.view() != (*theirs)->data.view()) return false;
+    RAGFS_ASSIGN_OR_RETURN(const auto ours, read(copy.from));
+    RAGFS_ASSIGN_OR_RETURN(const auto theirs, read(copy.to));
+    if (!ours || !theirs || ours->data.view() != theirs->data.view()) return false;
   }
   return true;
 }
 
 Result<void> DirectoryMove::copy_remaining() {
-  const Result<std::optional<ObjectMeta>> marker = bucket_.head(call_.ctx, to_ + marker_name_);
-  if (!marker) return std::unexpected(marker.error());
+  RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> marker, bucket_.head(call_.ctx, to_ + marker_name_));
   // Once the source's marker is deleted, only kCopiedMarker lets the move be repeated, so it must stay.
-  const bool was_copied = *marker && (*marker)->size == kCopiedMarker.size();
+  const bool was_copied = marker && marker->size == kCopiedMarker.size();
   if (!was_copied) {
-    if (Result<void> marked = put_move_marker(to_, kResumedMarker); !marked) return marked;  // see roll_back()
+    RAGFS_RETURN_IF_ERROR(put_move_marker(to_, kResumedMarker));  // see roll_back()
   }
-  if (Result<void> planned = plan(); !planned) return planned;
+  RAGFS_RETURN_IF_ERROR(plan());
   if (!copies_.empty() && !moved_.contains(from_ + marker_name_)) {
     return fail(ErrorCode::would_block, fmt::format("{}: another process is cancelling this move; retry later", from_));
   }
-  const Result<std::vector<ListedObject>> listed = bucket_.objects_below(call_.ctx, to_);
-  if (!listed) return std::unexpected(listed.error());
+  RAGFS_ASSIGN_OR_RETURN(const std::vector<ListedObject> listed, bucket_.objects_below(call_.ctx, to_));
   std::unordered_map<std::string_view, const ListedObject*> existing;
-  for (const ListedObject& object : *listed) existing.emplace(object.key, &object);
+  for (const ListedObject& object : listed) existing.emplace(object.key, &object);
   for (const Bucket::Copy& copy : copies_) {
     const auto target = existing.find(copy.to);
-    const Result<bool> same = target == existing.end() ? true : has_same_content(copy, *target->second);
-    if (!same) return std::unexpected(same.error());
-    if (*same) continue;
+    RAGFS_ASSIGN_OR_RETURN(const bool same, target == existing.end() ? true : has_same_content(copy, *target->second));
+    if (same) continue;
     return fail(ErrorCode::directory_not_empty,
                 fmt::format("cannot finish the interrupted move, because {} differs from {}; remove the outdated one "
                             "and repeat the move",
@@ -227,19 +218,18 @@ Result<void> DirectoryMove::copy_remaining() {
   std::erase_if(copies_, [&](const Bucket::Copy& copy) { return existing.contains(copy.to); });
   std::erase_if(directory_markers_, [&](const Bucket::Put& put) { return existing.contains(put.key); });
   if (was_copied && !copies_.empty()) {  // the target is no longer complete
-    if (Result<void> marked = put_move_marker(to_, kResumedMarker); !marked) return marked;
+    RAGFS_RETURN_IF_ERROR(put_move_marker(to_, kResumedMarker));
   }
   return create_targets();
 }
 
 Result<void> DirectoryMove::remove_known(const std::string& prefix, const Etags& known) const {
-  const Result<std::vector<ListedObject>> listed = bucket_.objects_below(call_.ctx, prefix);
-  if (!listed) return std::unexpected(listed.error());
+  RAGFS_ASSIGN_OR_RETURN(const std::vector<ListedObject> listed, bucket_.objects_below(call_.ctx, prefix));
   std::vector<ListedObject> unchanged;
   std::string_view last_kept;  // the most recently visited key that is kept
   bool remove_directory = false;
   Result<void> status;
-  for (const ListedObject& object : std::views::reverse(*listed)) {
+  for (const ListedObject& object : std::views::reverse(listed)) {
     if (!marker_name_.empty() && object.key == prefix + marker_name_) continue;
     const auto it = known.find(object.key);
     const bool is_known = it != known.end();
@@ -254,8 +244,7 @@ Result<void> DirectoryMove::remove_known(const std::string& prefix, const Etags&
     if (is_known && !is_marker) status = fail(ErrorCode::io, object.key + " was modified concurrently");
   }
   // Conditional deletes, where supported, protect objects that change after the listing.
-  if (Result<void> removed = bucket_.remove_objects(call_, unchanged, /*only_unchanged=*/true); !removed)
-    return removed;
+  RAGFS_RETURN_IF_ERROR(bucket_.remove_objects(call_, unchanged, /*only_unchanged=*/true));
   // A modified file in the target is not our copy, so it does not make a rollback incomplete.
   if (status || prefix == to_) status = remove_move_marker(prefix);
   if (status && remove_directory)

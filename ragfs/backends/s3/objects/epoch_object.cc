@@ -3,24 +3,24 @@
 #include <fmt/format.h>
 
 #include "ragfs/backends/s3/features/condition_probe.h"
+#include "ragfs/base/result_macros.h"
 
 namespace ragfs::s3 {
 
 Result<StoredEpoch> EpochObject::read_epoch(Deadline deadline) {
   const Context ctx{.deadline = deadline};
-  const auto content = bucket_.parse_get(bucket_.send(ctx, Bucket::get_request(codec_.epoch_key(), 0, 0)));
-  if (!content) return std::unexpected(content.error());
-  if (!*content) return StoredEpoch();
+  RAGFS_ASSIGN_OR_RETURN(const auto content,
+                         bucket_.parse_get(bucket_.send(ctx, Bucket::get_request(codec_.epoch_key(), 0, 0))));
+  if (!content) return StoredEpoch();
   EpochVersion version{.exists = true};
-  if (!(*content)->meta.etag.empty()) version.tag = (*content)->meta.etag;
-  return StoredEpoch{(*content)->data.str(), std::move(version)};
+  if (!content->meta.etag.empty()) version.tag = content->meta.etag;
+  return StoredEpoch{content->data.str(), std::move(version)};
 }
 
 Result<bool> EpochObject::swap_epoch(const EpochVersion& version, std::string_view bytes, Deadline deadline) {
   const Context ctx{.deadline = deadline};
-  const Result<bool> supported = supports_put_conditions(bucket_, ctx);
-  if (!supported) return std::unexpected(supported.error());
-  if (!*supported) {
+  RAGFS_ASSIGN_OR_RETURN(const bool supported, supports_put_conditions(bucket_, ctx));
+  if (!supported) {
     return fail(ErrorCode::not_supported,
                 fmt::format("s3 PUT {}: the store does not enforce conditional writes", codec_.epoch_key()));
   }

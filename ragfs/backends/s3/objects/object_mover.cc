@@ -4,12 +4,13 @@
 
 #include "ragfs/backends/s3/features/condition_probe.h"
 #include "ragfs/backends/s3/objects/directory_move.h"
+#include "ragfs/base/result_macros.h"
 
 namespace ragfs::s3 {
 namespace {
 
 Result<WriteResult> copy_result(const Result<ObjectMeta>& meta) {
-  if (!meta) return std::unexpected(meta.error());
+  RAGFS_RETURN_IF_ERROR(meta);
   return WriteResult{meta->size, meta->file_meta()};
 }
 
@@ -17,11 +18,9 @@ Result<WriteResult> copy_result(const Result<ObjectMeta>& meta) {
 
 Result<WriteResult> ObjectMover::copy_object(TrackedCall& call, PathView to, const ObjectMeta& source,
                                              KeyLookup::NewEntry entry) const {
-  const Result<void> free = keys_.check_new(call.ctx, to, entry);
-  if (!free) return std::unexpected(free.error());
-  const Result<std::string> to_key = keys_.key_to_write(call.ctx, to);
-  if (!to_key) return std::unexpected(to_key.error());
-  const Bucket::Copy copy{source.key, *to_key, source.size, source.etag, source.kept_headers};
+  RAGFS_RETURN_IF_ERROR(keys_.check_new(call.ctx, to, entry));
+  RAGFS_ASSIGN_OR_RETURN(const std::string to_key, keys_.key_to_write(call.ctx, to));
+  const Bucket::Copy copy{source.key, to_key, source.size, source.etag, source.kept_headers};
   return copy_result(bucket_.copy(call, {copy}, Bucket::OnFailure::stop).front());
 }
 
@@ -64,45 +63,40 @@ std::vector<Result<WriteResult>> ObjectMover::copy_many(TrackedCall& call, std::
 }
 
 Result<void> ObjectMover::rename(TrackedCall& call, PathView from, PathView to, RenameSource allowed) const {
-  if (auto safe = protect_conditional_removal(bucket_, call.ctx, codec_.file_key(from).value_or("")); !safe)
-    return safe;
-  const Result<PathState> source = prober_.probe(call.ctx, from);
-  if (!source) return std::unexpected(source.error());
-  if (allowed == RenameSource::file && !source->is_file()) {
-    if (source->is_absent()) return fail_at(ErrorCode::not_found, from);
+  RAGFS_RETURN_IF_ERROR(protect_conditional_removal(bucket_, call.ctx, codec_.file_key(from).value_or("")));
+  RAGFS_ASSIGN_OR_RETURN(const PathState source, prober_.probe(call.ctx, from));
+  if (allowed == RenameSource::file && !source.is_file()) {
+    if (source.is_absent()) return fail_at(ErrorCode::not_found, from);
     return fail(ErrorCode::invalid_operation, fmt::format("{} is a directory", from.text()));
   }
-  if (source->is_absent()) {
+  if (source.is_absent()) {
     // An interrupted move may have done everything except its last step.
-    const Result<bool> unfinished = is_unfinished_move(call.ctx, from, to);
-    if (!unfinished) return std::unexpected(unfinished.error());
-    if (!*unfinished) return fail_at(ErrorCode::not_found, from);
-    return move_directory(call, from, to, *source, {}, /*resume=*/true);
+    RAGFS_ASSIGN_OR_RETURN(const bool unfinished, is_unfinished_move(call.ctx, from, to));
+    if (!unfinished) return fail_at(ErrorCode::not_found, from);
+    return move_directory(call, from, to, source, {}, /*resume=*/true);
   }
   if (from == to) return {};
-  if (source->is_dir() && to.is_within(from)) {
+  if (source.is_dir() && to.is_within(from)) {
     return fail(ErrorCode::invalid_operation, fmt::format("{} cannot move into itself", from.text()));
   }
   if (from.is_within(to)) return fail_at(ErrorCode::directory_not_empty, to);
-  const Result<PathState> target =
-      source->is_file() ? prober_.probe_move_target(call.ctx, to, *source) : prober_.probe(call.ctx, to);
-  if (!target) return std::unexpected(target.error());
-  if (source->is_file()) {
-    if (target->is_dir()) return fail_at(ErrorCode::is_a_directory, to);
-    return move_file(call, from, to, *source->object);
+  RAGFS_ASSIGN_OR_RETURN(const PathState target, source.is_file() ? prober_.probe_move_target(call.ctx, to, source)
+                                                                  : prober_.probe(call.ctx, to));
+  if (source.is_file()) {
+    if (target.is_dir()) return fail_at(ErrorCode::is_a_directory, to);
+    return move_file(call, from, to, *source.object);
   }
-  if (target->is_file()) return fail_at(ErrorCode::not_a_directory, to);
-  if (target->has_children) {
-    const Result<bool> unfinished = is_unfinished_move(call.ctx, from, to);
-    if (!unfinished) return std::unexpected(unfinished.error());
-    if (!*unfinished) return fail_at(ErrorCode::directory_not_empty, to);
+  if (target.is_file()) return fail_at(ErrorCode::not_a_directory, to);
+  if (target.has_children) {
+    RAGFS_ASSIGN_OR_RETURN(const bool unfinished, is_unfinished_move(call.ctx, from, to));
+    if (!unfinished) return fail_at(ErrorCode::directory_not_empty, to);
   }
-  return move_directory(call, from, to, *source, *target, /*resume=*/target->has_children);
+  return move_directory(call, from, to, source, target, /*resume=*/target.has_children);
 }
 
 Result<void> ObjectMover::move_file(TrackedCall& call, PathView from, PathView to, const ObjectMeta& source) const {
   const Result<WriteResult> copied = copy_object(call, to, source, KeyLookup::NewEntry::probed_file);
-  if (!copied) return std::unexpected(copied.error());
+  RAGFS_RETURN_IF_ERROR(copied);
   // The lock does not exclude other programs. A HEAD detects most of their writes if the store ignores the condition.
   const std::string& key = source.key;
   const bool is_enforced = bucket_.endpoint().features.enforces(StoreFeature::delete_condition);
@@ -127,9 +121,9 @@ Result<bool> ObjectMover::is_unfinished_move(const Context& ctx, PathView from, 
 
 Result<void> ObjectMover::move_directory(TrackedCall& call, PathView from, PathView to, const PathState& source,
                                          const PathState& target, bool resume) const {
-  if (Result<void> free = keys_.check_new(call.ctx, to, KeyLookup::NewEntry::directory); !free) return free;
+  RAGFS_RETURN_IF_ERROR(keys_.check_new(call.ctx, to, KeyLookup::NewEntry::directory));
   DirectoryMove move(bucket_, call, *codec_.directory_key(from), *codec_.directory_key(to), source.literal_prefixes);
-  if (Result<void> copied = resume ? move.copy_remaining() : move.copy(target.marker); !copied) return copied;
+  RAGFS_RETURN_IF_ERROR(resume ? move.copy_remaining() : move.copy(target.marker));
   // Also delete an empty object with the directory's name. It would appear as a file once the directory is gone.
   std::vector<ListedObject> same_name;
   if (source.object) same_name.push_back({.key = source.object->key, .etag = source.object->etag});

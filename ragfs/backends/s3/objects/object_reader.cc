@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "ragfs/backends/s3/requests/range_reader.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fs/names.h"
 
 namespace ragfs::s3 {
@@ -23,19 +24,18 @@ FileInfo directory_info(PathView path) {
 Result<Bucket::Content> ObjectReader::read(const Context& ctx, PathView path, ReadRange range) const {
   if (path.is_root()) return fail_at(ErrorCode::is_a_directory, path);
   Result<std::string> key = codec_.file_key(path);
-  if (!key) return std::unexpected(key.error());
+  RAGFS_RETURN_IF_ERROR(key);
   range.offset = std::min(range.offset, kMaxOffset);
   if (range.size >= kMaxOffset) range.size = 0;
   auto content = get_range(bucket_, ctx, *key, range);
   if (content && !*content) {
-    const Result<std::vector<ObjectMeta>> others = keys_.literal_objects(ctx, path);
-    if (!others) return std::unexpected(others.error());
-    if (!others->empty()) {
-      key = others->front().key;
+    RAGFS_ASSIGN_OR_RETURN(const std::vector<ObjectMeta> others, keys_.literal_objects(ctx, path));
+    if (!others.empty()) {
+      key = others.front().key;
       content = get_range(bucket_, ctx, *key, range);
     }
   }
-  if (!content) return std::unexpected(std::move(content.error()));
+  RAGFS_RETURN_IF_ERROR(content);
   if (*content) (*content)->meta.key = *key;
   if (!*content || ((*content)->data.empty() && range.offset == 0)) {
     if (Result<void> is_file = prober_.check_not_directory(ctx, path, content->has_value()); !is_file) {
@@ -76,10 +76,9 @@ Result<ObjectMeta> ObjectReader::head(const Context& ctx, PathView path) const {
     const Result<PathState> state = prober_.probe_directory(ctx, path);
     if (state && !state->is_absent()) return fail_at(ErrorCode::is_a_directory, path);
   }
-  if (!meta) return std::unexpected(meta.error());
+  RAGFS_RETURN_IF_ERROR(meta);
   if (!*meta || (*meta)->size == 0) {
-    const Result<void> is_file = prober_.check_not_directory(ctx, path, meta->has_value());
-    if (!is_file) return std::unexpected(is_file.error());
+    RAGFS_RETURN_IF_ERROR(prober_.check_not_directory(ctx, path, meta->has_value()));
   }
   return **std::move(meta);
 }

@@ -6,6 +6,7 @@
 #include "ragfs/backends/s3/features/key_probe.h"
 #include "ragfs/backends/s3/objects/content_types.h"
 #include "ragfs/base/drop_value.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/coordination/intent_lock.h"
 #include "ragfs/fs/names.h"
 
@@ -52,11 +53,10 @@ Bucket::PutResult replace_object(const Bucket& bucket, TrackedCall& call, PathVi
     return fail(ErrorCode::io,
                 fmt::format("{} was not changed: S3 sent no ETag; check that no proxy removes it", path.text()));
   }
-  if (auto allowed = allow_lock_file_fallback(bucket, ctx, put); !allowed) return std::unexpected(allowed.error());
+  RAGFS_RETURN_IF_ERROR(allow_lock_file_fallback(bucket, ctx, put));
   if (put.options.may_drop_condition && ctx.locks.intent != nullptr) {
-    const Result<bool> needs_test = protect_conditional_write(bucket, ctx, put.key, put.size());
-    if (!needs_test) return std::unexpected(needs_test.error());
-    if (*needs_test) {
+    RAGFS_ASSIGN_OR_RETURN(const bool needs_test, protect_conditional_write(bucket, ctx, put.key, put.size()));
+    if (needs_test) {
       const Bucket::PutResult current = bucket.head(ctx, put.key);
       if (!current) return current;
       if (!*current || (*current)->etag != old.etag || (*current)->write_ids != old.write_ids) return std::nullopt;
@@ -64,7 +64,7 @@ Bucket::PutResult replace_object(const Bucket& bucket, TrackedCall& call, PathVi
     // Some stores ignore If-Match if the key is missing, so the file must not be removed meanwhile.
     if (ctx.locks.path_expiry == nullptr) ctx.locks.intent->require();
   }
-  if (auto kept = bucket.keep_metadata(ctx, put.key, old, put.options); !kept) return std::unexpected(kept.error());
+  RAGFS_RETURN_IF_ERROR(bucket.keep_metadata(ctx, put.key, old, put.options));
   put.options.only_if_etag = old.etag;
   put.options.write_ids = old.write_ids;  // an earlier writer whose response was lost searches them for its own ID
   return std::move(bucket.put_many(call, {std::move(put)}).front());
@@ -83,17 +83,15 @@ PutOptions ObjectWriter::put_options(PathView path) const {
 
 Result<void> ObjectWriter::check_absent(const Context& ctx, PathView path, const Bucket::Put& put) const {
   const std::string& key = put.key;
-  const Result<bool> needs_test = protect_conditional_write(bucket_, ctx, key, put.size());
-  if (!needs_test) return std::unexpected(needs_test.error());
+  RAGFS_ASSIGN_OR_RETURN(const bool needs_test, protect_conditional_write(bucket_, ctx, key, put.size()));
   const bool in_parts = put.size() > bucket_.config().part_bytes;  // the HEAD may save a whole upload
   if (!in_parts && bucket_.endpoint().features.enforces(StoreFeature::create_condition)) return {};
   const Result<std::optional<ObjectMeta>> existing = bucket_.head(ctx, key);
   if (existing) return *existing ? fail_at(ErrorCode::already_exists, path) : Result<void>();
   if (!is_denied(existing)) return std::unexpected(existing.error());
   // The HEAD was denied, so the file may exist. The write is safe only if the store enforces If-None-Match.
-  const Result<bool> supported = supports_put_conditions(bucket_, ctx, key);
-  if (!supported) return std::unexpected(supported.error());
-  return *supported && !*needs_test ? Result<void>() : std::unexpected(existing.error());
+  RAGFS_ASSIGN_OR_RETURN(const bool supported, supports_put_conditions(bucket_, ctx, key));
+  return supported && !needs_test ? Result<void>() : std::unexpected(existing.error());
 }
 
 Bucket::PutResult ObjectWriter::put_if_unchanged(TrackedCall& call, PathView path, std::string_view data,
@@ -115,31 +113,29 @@ Result<WriteResult> ObjectWriter::write_whole(TrackedCall& call, PathView path, 
                                               CreationHints hints) const {
   const bool only_new = flag == WriteFlag::create_new;
   if (path.is_root()) return fail_at(only_new ? ErrorCode::already_exists : ErrorCode::is_a_directory, path);
-  const Result<std::string> key = keys_.key_to_write(call.ctx, path);
-  if (!key) return std::unexpected(key.error());
+  RAGFS_ASSIGN_OR_RETURN(const std::string key, keys_.key_to_write(call.ctx, path));
   if (flag == WriteFlag::truncate) {  // requires an existing file, but a PUT would create one
     const Result<ObjectMeta> exists = reader_.head(call.ctx, path);
-    if (!exists) return std::unexpected(exists.error());
+    RAGFS_RETURN_IF_ERROR(exists);
   } else if (const Result<void> free = keys_.check_new(call.ctx, path, KeyLookup::NewEntry::file, hints); !free) {
     const bool occupied = only_new && free.error().code == ErrorCode::is_a_directory;
     return occupied ? fail_at(ErrorCode::already_exists, path) : std::unexpected(free.error());
   }
-  put.key = *key;
+  put.key = key;
   put.options = put_options(path);
   put.options.only_new = only_new;
   if (only_new) {
-    const Result<void> allowed = allow_lock_file_fallback(bucket_, call.ctx, put);
-    if (!allowed) return std::unexpected(allowed.error());
+    RAGFS_RETURN_IF_ERROR(allow_lock_file_fallback(bucket_, call.ctx, put));
   }
   // If the store may ignore If-None-Match for this write, check first that the file does not exist.
   if (only_new && put.options.may_drop_condition) {
-    if (Result<void> absent = check_absent(call.ctx, path, put); !absent) return std::unexpected(absent.error());
+    RAGFS_RETURN_IF_ERROR(check_absent(call.ctx, path, put));
   }
   if (!only_new && call.condition.is_set()) {
     Bucket::PutResult old = bucket_.head(call.ctx, put.key);
     if (old && *old) drop_content_encoding(**old);
     const Bucket::PutResult replaced = old && *old ? replace_object(bucket_, call, path, put, **old) : old;
-    if (!replaced) return std::unexpected(replaced.error());
+    RAGFS_RETURN_IF_ERROR(replaced);
     if (!*replaced) return unexpected_version(path);
     return result_of(put.size(), **replaced);
   }
@@ -178,13 +174,11 @@ std::vector<Result<WriteResult>> ObjectWriter::write_many(TrackedCall& call, std
 
 Result<WriteResult> ObjectWriter::rewrite(TrackedCall& call, PathView path, const Change& change) const {
   for (int attempt = 0; attempt < kRewriteAttempts; ++attempt) {
-    const Result<Bucket::Content> old = reader_.read(call.ctx, path, {});
-    if (!old) return std::unexpected(old.error());
-    Result<std::string> text = change(old->data.view());
-    if (!text) return std::unexpected(std::move(text.error()));
-    const Bucket::PutResult written = put_if_unchanged(call, path, *text, old->meta);
-    if (!written) return std::unexpected(written.error());
-    if (*written) return result_of(text->size(), **written);
+    RAGFS_ASSIGN_OR_RETURN(const Bucket::Content old, reader_.read(call.ctx, path, {}));
+    RAGFS_ASSIGN_OR_RETURN(std::string text, change(old.data.view()));
+    const Bucket::PutResult written = put_if_unchanged(call, path, text, old.meta);
+    RAGFS_RETURN_IF_ERROR(written);
+    if (*written) return result_of(text.size(), **written);
   }
   return fail(ErrorCode::would_block,
               fmt::format("{}: too many conflicts with concurrent writers; retry later", path.text()));
@@ -211,12 +205,12 @@ Result<bool> ObjectWriter::compare_and_write(TrackedCall& call, PathView path, s
                                              std::string_view replacement) const {
   Result<Bucket::Content> old = reader_.read(call.ctx, path, {});
   if (!old && old.error().code == ErrorCode::not_found) return false;
-  if (!old) return std::unexpected(old.error());
+  RAGFS_RETURN_IF_ERROR(old);
   if (old->data.view() != expected) return false;
   drop_content_encoding(old->meta);
   const Bucket::PutResult written = put_if_unchanged(call, path, replacement, old->meta);
   if (!written && written.error().code == ErrorCode::not_found) return false;
-  if (!written) return std::unexpected(written.error());
+  RAGFS_RETURN_IF_ERROR(written);
   return written->has_value();
 }
 
@@ -227,10 +221,9 @@ Result<void> ObjectWriter::mkdir(TrackedCall& call, PathView path, CreationHints
   const bool is_flat = bucket_.endpoint().features.key_namespace == Namespace::flat;
   const bool has_parent = hints.has_parent || path.parent().is_root();
   if (hints.is_absent && has_parent && key && is_flat && markers != "none" && !path.is_root()) {
-    if (Result<void> listable = check_store_names(bucket_.endpoint(), call.ctx, *key + "/"); !listable) return listable;
-    const Result<std::optional<bool>> created = bucket_.put_marker_unless_file(call, *key, body);
-    if (!created) return std::unexpected(created.error());
-    if (*created) return **created ? Result<void>() : fail_at(ErrorCode::already_exists, path);
+    RAGFS_RETURN_IF_ERROR(check_store_names(bucket_.endpoint(), call.ctx, *key + "/"));
+    RAGFS_ASSIGN_OR_RETURN(const std::optional<bool> created, bucket_.put_marker_unless_file(call, *key, body));
+    if (created) return *created ? Result<void>() : fail_at(ErrorCode::already_exists, path);
   }
   // Of several processes that pass the probe, only one may succeed. A hierarchical store also finds markers that were
   // removed, so it needs a lock instead of a condition.
@@ -238,19 +231,18 @@ Result<void> ObjectWriter::mkdir(TrackedCall& call, PathView path, CreationHints
   const bool needs_lock = is_hierarchical && markers != "none" && call.ctx.locks.intent != nullptr;
   if (needs_lock) {
     const Result<bool> locked = call.ctx.locks.intent->make_exclusive(call.ctx.deadline);
-    if (!locked) return std::unexpected(locked.error());
+    RAGFS_RETURN_IF_ERROR(locked);
   }
-  const Result<PathState> state = prober_.probe(call.ctx, path);
-  if (!state) return std::unexpected(state.error());
-  if (!state->is_absent()) return fail_at(ErrorCode::already_exists, path);
-  if (Result<void> free = keys_.check_new(call.ctx, path, KeyLookup::NewEntry::directory, hints); !free) return free;
+  RAGFS_ASSIGN_OR_RETURN(const PathState state, prober_.probe(call.ctx, path));
+  if (!state.is_absent()) return fail_at(ErrorCode::already_exists, path);
+  RAGFS_RETURN_IF_ERROR(keys_.check_new(call.ctx, path, KeyLookup::NewEntry::directory, hints));
   if (markers == "none") return {};
   // The kind of the store was learned just now, so the lock is missing.
   if (!is_hierarchical && bucket_.is_known_hierarchical()) return mkdir(call, path, hints);
   const bool only_new = !is_hierarchical;
   const Bucket::PutResult created = bucket_.put(call, *codec_.directory_key(path), body,
                                                 {.only_new = only_new, .may_drop_condition = true, .confirm = false});
-  if (!created) return std::unexpected(created.error());
+  RAGFS_RETURN_IF_ERROR(created);
   return *created ? Result<void>() : fail_at(ErrorCode::already_exists, path);
 }
 

@@ -6,6 +6,7 @@
 
 #include "ragfs/backends/s3/features/hierarchy.h"
 #include "ragfs/backends/s3/requests/object_headers.h"
+#include "ragfs/base/result_macros.h"
 
 namespace ragfs::s3 {
 namespace {
@@ -41,7 +42,7 @@ S3Request Bucket::get_request(std::string key, uint64_t offset, uint64_t size) {
 }
 
 Result<std::optional<ObjectMeta>> Bucket::parse_head(Result<S3Response> response) const {
-  if (!response) return std::unexpected(std::move(response.error()));
+  RAGFS_RETURN_IF_ERROR(response);
   if (response->status == 404) return std::nullopt;
   if (!response->ok()) return std::unexpected(error_of(*response, "HEAD", config()));
   // The HEAD was denied, and RequestGroup found the object with a listing instead. There are no headers to parse.
@@ -56,7 +57,7 @@ Result<std::optional<ObjectMeta>> Bucket::parse_head(Result<S3Response> response
 }
 
 Result<std::optional<Bucket::Content>> Bucket::parse_body(Result<S3Response> response) const {
-  if (!response) return std::unexpected(std::move(response.error()));
+  RAGFS_RETURN_IF_ERROR(response);
   // Unlike HEAD, GET distinguishes a missing bucket from a missing object.
   const bool absent = response->status == 404 && !(response->error && response->error->code == "NoSuchBucket");
   // A hierarchical store answers the GET of a directory's name with status 200, although no object has that key.
@@ -81,9 +82,8 @@ Result<std::optional<Bucket::Content>> Bucket::parse_get(Result<S3Response> resp
 }
 
 Result<S3Response> Bucket::send(const Context& ctx, S3Request request) const {
-  Result<RequestGroup> group = RequestGroup::begin(*endpoint_, ctx);
-  if (!group) return std::unexpected(std::move(group.error()));
-  return group->run(std::move(request));
+  RAGFS_ASSIGN_OR_RETURN(RequestGroup group, RequestGroup::begin(*endpoint_, ctx));
+  return group.run(std::move(request));
 }
 
 void Bucket::send_all(const Context& ctx, size_t count, const std::function<S3Request(size_t)>& make_request,
@@ -132,12 +132,10 @@ Result<void> Bucket::keep_metadata(const Context& ctx, const std::string& key, c
                                    PutOptions& options) const {
   options.kept_headers = object.kept_headers.value_or(Pairs());
   if (!object.has_tags) return {};
-  const Result<S3Response> response = send(ctx, {.key = key, .query = {{"tagging", ""}}});
-  if (!response) return std::unexpected(response.error());
-  if (!response->ok()) return std::unexpected(error_of(*response, "GetObjectTagging " + key, config()));
-  const Result<Pairs> tags = parse_tags(response->http.body);
-  if (!tags) return std::unexpected(tags.error());
-  options.kept_headers.emplace_back("x-amz-tagging", canonical_query(*tags));
+  RAGFS_ASSIGN_OR_RETURN(const S3Response response, send(ctx, {.key = key, .query = {{"tagging", ""}}}));
+  if (!response.ok()) return std::unexpected(error_of(response, "GetObjectTagging " + key, config()));
+  RAGFS_ASSIGN_OR_RETURN(const Pairs tags, parse_tags(response.http.body));
+  options.kept_headers.emplace_back("x-amz-tagging", canonical_query(tags));
   return {};
 }
 

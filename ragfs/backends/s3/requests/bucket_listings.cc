@@ -6,6 +6,7 @@
 
 #include "ragfs/backends/s3/features/hierarchy.h"
 #include "ragfs/backends/s3/requests/bucket.h"
+#include "ragfs/base/result_macros.h"
 
 namespace ragfs::s3 {
 namespace {
@@ -28,7 +29,7 @@ S3Request Bucket::list_request(std::string prefix, bool by_directory, size_t max
 }
 
 Result<ListingPage> Bucket::parse_list(Result<S3Response> response) const {
-  if (!response) return std::unexpected(std::move(response.error()));
+  RAGFS_RETURN_IF_ERROR(response);
   // An empty listing has status 200, so 404 means that the bucket does not exist.
   if (!response->ok()) {
     Error error = error_of(*response, "listing", config());
@@ -50,7 +51,7 @@ Result<void> Bucket::list(const Context& ctx, const std::string& prefix, bool by
   for (std::string token;;) {
     Result<ListingPage> page = parse_list(first ? std::move(*first) : send(ctx, std::move(request)));
     first.reset();
-    if (!page) return std::unexpected(std::move(page.error()));
+    RAGFS_RETURN_IF_ERROR(page);
     // is_hierarchical() detects the kind of store and remembers it. On the first page, `on_page` has not been called
     // yet, so the listing can still start again.
     if (token.empty() && is_hierarchical(*this, ctx, prefix, *page)) {
@@ -78,8 +79,7 @@ Result<std::vector<ListedObject>> Bucket::objects_below(const Context& ctx, cons
     std::ranges::move(page.objects, std::back_inserter(objects));
     return true;
   };
-  const Result<void> listed = list(ctx, prefix, /*by_directory=*/false, collect, /*after=*/"", std::move(first));
-  if (!listed) return std::unexpected(listed.error());
+  RAGFS_RETURN_IF_ERROR(list(ctx, prefix, /*by_directory=*/false, collect, /*after=*/"", std::move(first)));
   return objects;
 }
 
@@ -89,14 +89,13 @@ S3Request Bucket::first_objects_request(std::string prefix, size_t count) const 
 
 Bucket::FirstObjects Bucket::parse_first_objects(const Context& ctx, const std::string& prefix, size_t count,
                                                  Result<S3Response> response) const {
-  Result<ListingPage> first = parse_list(std::move(response));
-  if (!first) return std::unexpected(std::move(first.error()));
-  const bool hierarchical = is_hierarchical(*this, ctx, prefix, *first);
-  if (first->objects.size() >= count) return std::move(first->objects);
+  RAGFS_ASSIGN_OR_RETURN(ListingPage first, parse_list(std::move(response)));
+  const bool hierarchical = is_hierarchical(*this, ctx, prefix, first);
+  if (first.objects.size() >= count) return std::move(first.objects);
   // The page has fewer than `count` objects. They are all that exist if there is no further page and no subdirectory,
   // unless the page is a hierarchical store's listing without a delimiter, or that store has versions.
-  const bool is_complete = first->next.empty() && first->prefixes.empty() && (first->by_directory || !hierarchical);
-  if (is_complete && !is_versioned_hierarchy(*this, ctx)) return std::move(first->objects);
+  const bool is_complete = first.next.empty() && first.prefixes.empty() && (first.by_directory || !hierarchical);
+  if (is_complete && !is_versioned_hierarchy(*this, ctx)) return std::move(first.objects);
   // Lists again from the start. Any store may return a short page that is not the last one. A hierarchical store is
   // listed with a delimiter, and its subdirectories are searched recursively until there are enough objects.
   std::vector<ListedObject> objects;

@@ -14,6 +14,7 @@
 #include "ragfs/backends/s3/requests/object_headers.h"
 #include "ragfs/backends/s3/requests/outcome_checks.h"
 #include "ragfs/base/encoding.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/clients/s3/signature.h"
 #include "ragfs/fs/names.h"
 
@@ -111,27 +112,22 @@ Result<std::vector<std::string>> Bucket::send_parts(RequestGroup& group, const U
   };
   const auto on_response = [&](size_t n, Result<S3Response> response) -> Result<void> {
     const size_t i = first + n;
-    if (!response) return std::unexpected(std::move(response.error()));
+    RAGFS_RETURN_IF_ERROR(response);
     if (!response->ok())
       return std::unexpected(error_of(*response, fmt::format("part {} of {}", i + 1, upload.key), config()));
     etags[i] = without_quotes(response->http.header("etag"));
     if (!etags[i].empty()) return {};
     // UploadPartCopy returns the ETag in the body.
-    const Result<StoredObject> copied = parse_stored(response->http.body);
-    if (!copied) return std::unexpected(copied.error());
-    etags[i] = copied->etag;
+    RAGFS_ASSIGN_OR_RETURN(const StoredObject copied, parse_stored(response->http.body));
+    etags[i] = copied.etag;
     return {};
   };
   while (first < upload.count) {
-    const Result<size_t> count = upload.load ? upload.load(first) : upload.count;
-    if (!count) return std::unexpected(count.error());
-    const Result<void> status = run_requests(group, *count, make_request, on_response);
-    if (!status) return std::unexpected(status.error());
-    first += *count;
+    RAGFS_ASSIGN_OR_RETURN(const size_t count, upload.load ? upload.load(first) : upload.count);
+    RAGFS_RETURN_IF_ERROR(run_requests(group, count, make_request, on_response));
+    first += count;
   }
-  if (const Result<void> valid = upload.verify ? upload.verify(group) : Result<void>(); !valid) {
-    return std::unexpected(valid.error());
-  }
+  RAGFS_RETURN_IF_ERROR(upload.verify ? upload.verify(group) : Result<void>());
   return etags;
 }
 
@@ -142,22 +138,21 @@ Result<S3Response> Bucket::send_upload(RequestGroup& group, const Upload& upload
   Result<S3Response> response = group.run(std::move(begin));
   if (response && response->is_not_implemented()) endpoint_->features.set_missing(StoreFeature::multipart_upload);
   if (!response || !response->ok()) return response;
-  const Result<std::string> upload_id = parse_upload_id(response->http.body);
-  if (!upload_id) return std::unexpected(upload_id.error());
+  RAGFS_ASSIGN_OR_RETURN(const std::string upload_id, parse_upload_id(response->http.body));
 
-  const Result<std::vector<std::string>> etags = send_parts(group, upload, *upload_id);
+  const Result<std::vector<std::string>> etags = send_parts(group, upload, upload_id);
   const std::string body = etags ? make_complete_body(*etags) : "";
   if (etags) {
     S3Request complete{.method = "POST", .key = upload.key, .body = body, .is_slow = true};
-    complete.query = {{"uploadId", *upload_id}};
+    complete.query = {{"uploadId", upload_id}};
     add_conditions(options, complete);
     complete.check_outcome = write_check(*this, upload.key, options, write_ids, [&] { return multipart_etag(*etags); });
     response = group.run(std::move(complete));
     if (response && response->ok() && !response->listed) return response;  // else another upload may have stored it
   }
   // Abort the upload, or the store keeps and bills its parts. A failure to abort does not change the result.
-  group.run_cleanup({.method = "DELETE", .key = upload.key, .query = {{"uploadId", *upload_id}}});
-  if (!etags) return std::unexpected(etags.error());
+  group.run_cleanup({.method = "DELETE", .key = upload.key, .query = {{"uploadId", upload_id}}});
+  RAGFS_RETURN_IF_ERROR(etags);
   return response;
 }
 
@@ -184,9 +179,8 @@ Bucket::SentWrite Bucket::send_large(TrackedCall& call, const Put& put) const {
     const size_t parts = std::clamp<size_t>(kMaxLoadedBytes / part_bytes, 1, count - first);
     loaded = Bytes();  // frees the previous parts first
     const uint64_t offset = first * part_bytes;
-    Result<Bytes> data = put.source->read(offset, std::min(parts * part_bytes, put.size() - offset));
-    if (!data) return std::unexpected(std::move(data.error()));
-    loaded = *std::move(data);
+    RAGFS_ASSIGN_OR_RETURN(Bytes data, put.source->read(offset, std::min(parts * part_bytes, put.size() - offset)));
+    loaded = std::move(data);
     first_loaded = first;
     return parts;
   };
@@ -286,7 +280,7 @@ std::vector<Bucket::PutResult> Bucket::resolve_writes(const Context& ctx, const 
 
 // `current` is the result of a HEAD after the write; it holds nullopt if none was sent.
 Bucket::PutResult Bucket::resolve_write(const std::string& key, SentWrite& sent, const PutResult& current) const {
-  if (!sent.response) return std::unexpected(sent.response.error());
+  RAGFS_RETURN_IF_ERROR(sent.response);
   const S3Response& response = *sent.response;
   if (response.status == 412) return std::nullopt;  // Precondition Failed
   if (!response.ok()) {
@@ -310,40 +304,37 @@ Result<std::optional<bool>> Bucket::put_marker_unless_file(TrackedCall& call, co
   put.headers.emplace_back("content-type", "application/octet-stream");
   add_conditions({.only_new = true, .may_drop_condition = true}, put);
   put.check_outcome = write_check(*this, put.key, {}, "", {});
-  Result<RequestGroup> group = RequestGroup::begin(*endpoint_, call);
-  if (!group) return std::unexpected(std::move(group.error()));
-  const size_t head_id = group->start(head_request(key));
-  const Result<S3Response> response = group->run(std::move(put));
-  const Result<S3Response> head_response = group->wait(head_id);
+  RAGFS_ASSIGN_OR_RETURN(RequestGroup group, RequestGroup::begin(*endpoint_, call));
+  const size_t head_id = group.start(head_request(key));
+  const Result<S3Response> response = group.run(std::move(put));
+  const Result<S3Response> head_response = group.wait(head_id);
   const Result<std::optional<ObjectMeta>> file = parse_head(head_response);
-  if (!response) return std::unexpected(response.error());
+  RAGFS_RETURN_IF_ERROR(response);
   const bool exists = response->status == 412;
   if (exists && !response->has_unknown_attempt) return std::optional(false);  // otherwise, that attempt has created it
   if (!exists && !response->ok()) return std::optional<bool>();
   // Without proof of a file, the marker stays: another node may have created it, or may already rely on it.
-  if (!file) return std::unexpected(file.error());
+  RAGFS_RETURN_IF_ERROR(file);
   const bool may_be_hidden =  // see check_below_deleted_file()
       head_response->is_delete_marker() && endpoint_->features.lists_below_deleted_files != Answer::yes;
   if (!*file && !may_be_hidden) return std::optional(true);
-  const Result<void> undone = check_delete(group->run(delete_request(key + "/", "")), key + "/");
-  if (!undone) return std::unexpected(undone.error());
+  RAGFS_RETURN_IF_ERROR(check_delete(group.run(delete_request(key + "/", "")), key + "/"));
   return may_be_hidden ? std::optional<bool>() : std::optional(false);
 }
 
 Result<bool> Bucket::remove(TrackedCall& call, const std::string& key, const std::string& only_if_etag) const {
-  Result<RequestGroup> group = RequestGroup::begin(*endpoint_, call);
-  if (!group) return std::unexpected(std::move(group.error()));
+  RAGFS_ASSIGN_OR_RETURN(RequestGroup group, RequestGroup::begin(*endpoint_, call));
   const ListedObject object{.key = key, .etag = only_if_etag};
   S3Request request = delete_request(key, only_if_etag);
   request.check_outcome = delete_check(*this, {&object, 1});
-  const Result<S3Response> response = group->run(std::move(request));
+  const Result<S3Response> response = group.run(std::move(request));
   if (response && response->status == 412) return false;
-  if (Result<void> removed = check_delete(response, key); !removed) return std::unexpected(std::move(removed.error()));
+  RAGFS_RETURN_IF_ERROR(check_delete(response, key));
   return true;
 }
 
 Result<void> Bucket::check_delete(const Result<S3Response>& response, std::string_view target) const {
-  if (!response) return std::unexpected(response.error());
+  RAGFS_RETURN_IF_ERROR(response);
   // A 404 with some other body is the error page of a proxy.
   const bool is_missing = response->status == 404 && (response->error || response->http.body.empty());
   if (response->ok() || is_missing) return {};
@@ -374,9 +365,8 @@ Result<void> Bucket::remove_in_batches(RequestGroup& group, std::span<const List
           return fail(ErrorCode::not_supported, "DeleteObjects");
         }
         if (Result<void> status = check_delete(response, "(batch)"); !status || response->listed) return status;
-        const Result<std::vector<FailedKey>> failed = parse_deleted(response->http.body);
-        if (!failed) return std::unexpected(failed.error());
-        for (const FailedKey& key : *failed) {
+        RAGFS_ASSIGN_OR_RETURN(const std::vector<FailedKey> failed, parse_deleted(response->http.body));
+        for (const FailedKey& key : failed) {
           if (key.code == "NotImplemented") return fail(ErrorCode::not_supported, "DeleteObjects");
           if (key.code != "NoSuchKey") failed_keys.push_back(key);
         }
@@ -401,19 +391,18 @@ Result<void> Bucket::remove_individually(RequestGroup& group, std::span<const Li
 
 Result<void> Bucket::remove_many(TrackedCall& call, std::span<const ListedObject> objects, bool only_unchanged) const {
   if (objects.empty()) return {};
-  Result<RequestGroup> group = RequestGroup::begin(*endpoint_, call);
-  if (!group) return std::unexpected(std::move(group.error()));
+  RAGFS_ASSIGN_OR_RETURN(RequestGroup group, RequestGroup::begin(*endpoint_, call));
   std::vector<FailedKey> failed_keys;
   const bool needs_single_conditions =
-      only_unchanged && !group->excludes_writers() && endpoint_->features.lacks(StoreFeature::batch_delete_condition);
+      only_unchanged && !group.excludes_writers() && endpoint_->features.lacks(StoreFeature::batch_delete_condition);
   const bool in_batches = !config().disable_batch_delete && !needs_single_conditions &&
                           !endpoint_->features.lacks(StoreFeature::batch_delete);
-  Result<void> done = in_batches ? remove_in_batches(*group, objects, only_unchanged, failed_keys) : Result<void>();
+  Result<void> done = in_batches ? remove_in_batches(group, objects, only_unchanged, failed_keys) : Result<void>();
   if (!in_batches || (!done && done.error().code == ErrorCode::not_supported)) {
     // If the batch had ETag conditions, the store may still support batches without them.
     if (in_batches && !only_unchanged) endpoint_->features.set_missing(StoreFeature::batch_delete);
     failed_keys.clear();
-    done = remove_individually(*group, objects, only_unchanged, failed_keys);
+    done = remove_individually(group, objects, only_unchanged, failed_keys);
   }
   if (!done) return done;
   if (failed_keys.empty()) return {};
@@ -429,17 +418,17 @@ Result<void> Bucket::remove_objects(TrackedCall& call, const std::vector<ListedO
   std::vector<ListedObject> markers;
   for (const ListedObject& object : objects) (object.key.ends_with('/') ? markers : files).push_back(object);
   if (files.size() == 1 && markers.empty()) {
-    const Result<bool> removed = remove(call, files.front().key, only_unchanged ? files.front().etag : "");
-    if (!removed) return std::unexpected(removed.error());
-    return *removed ? Result<void>{} : fail(ErrorCode::io, files.front().key + " was modified concurrently");
+    RAGFS_ASSIGN_OR_RETURN(const bool removed,
+                           remove(call, files.front().key, only_unchanged ? files.front().etag : ""));
+    return removed ? Result<void>{} : fail(ErrorCode::io, files.front().key + " was modified concurrently");
   }
   // The lock of a tree must outlast its contents, including the lock files of competitors (docs/internals/locks.md).
   std::optional<ListedObject> tree_lock = extract_tree_lock(files);
-  if (Result<void> removed = remove_many(call, files, only_unchanged); !removed) return removed;
+  RAGFS_RETURN_IF_ERROR(remove_many(call, files, only_unchanged));
   std::ranges::sort(markers, std::greater(), &ListedObject::key);  // children before parents
   std::vector<ListedObject> last = markers;
   if (tree_lock) last.insert(last.begin(), *std::move(tree_lock));
-  if (Result<void> removed = remove_many(call, last, /*only_unchanged=*/false); !removed) return removed;
+  RAGFS_RETURN_IF_ERROR(remove_many(call, last, /*only_unchanged=*/false));
   return overwrite_undeletable_markers(*this, call, markers);
 }
 
@@ -452,7 +441,7 @@ S3Request Bucket::copy_request(const std::string& from, const std::string& to, P
 }
 
 Result<ObjectMeta> Bucket::parse_copy(const Copy& copy, Result<S3Response> response) const {
-  if (!response) return std::unexpected(std::move(response.error()));
+  RAGFS_RETURN_IF_ERROR(response);
   if (const auto conflict = file_directory_conflict(*response)) return fail(*conflict, copy.to);
   if (const std::optional<ListedObject>& found = response->listed) {
     return ObjectMeta{.size = copy.size, .mtime_ns = found->mtime_ns, .etag = found->etag};
@@ -465,10 +454,9 @@ Result<ObjectMeta> Bucket::parse_copy(const Copy& copy, Result<S3Response> respo
   if (!response->ok()) {
     return std::unexpected(error_of(*response, fmt::format("copying {} to {}", copy.from, copy.to), config()));
   }
-  Result<StoredObject> stored = parse_stored(response->http.body);
-  if (!stored) return std::unexpected(std::move(stored.error()));
+  RAGFS_ASSIGN_OR_RETURN(StoredObject stored, parse_stored(response->http.body));
   return ObjectMeta{
-      .size = copy.size, .mtime_ns = stored->mtime_ns, .etag = std::move(stored->etag), .exact = stored->mtime_ns != 0};
+      .size = copy.size, .mtime_ns = stored.mtime_ns, .etag = std::move(stored.etag), .exact = stored.mtime_ns != 0};
 }
 
 std::vector<Result<ObjectMeta>> Bucket::copy(TrackedCall& call, std::vector<Copy> copies, OnFailure on_failure) const {
@@ -514,14 +502,12 @@ std::vector<Result<ObjectMeta>> Bucket::copy(TrackedCall& call, std::vector<Copy
 }
 
 Result<ObjectMeta> Bucket::copy_through_client(TrackedCall& call, const Copy& copy) const {
-  const Result<std::optional<Content>> source = parse_get(send(call.ctx, get_request(copy.from, 0, 0)));
-  if (!source) return std::unexpected(source.error());
-  if (!*source) return fail(ErrorCode::not_found, copy.from);
+  RAGFS_ASSIGN_OR_RETURN(const std::optional<Content> source, parse_get(send(call.ctx, get_request(copy.from, 0, 0))));
+  if (!source) return fail(ErrorCode::not_found, copy.from);
   PutOptions options;
-  if (auto kept = keep_metadata(call.ctx, copy.from, (*source)->meta, options); !kept)
-    return std::unexpected(kept.error());
-  const PutResult written = put(call, copy.to, (*source)->data.view(), options);
-  if (!written) return std::unexpected(written.error());
+  RAGFS_RETURN_IF_ERROR(keep_metadata(call.ctx, copy.from, source->meta, options));
+  const PutResult written = put(call, copy.to, source->data.view(), options);
+  RAGFS_RETURN_IF_ERROR(written);
   if (!*written) return fail(ErrorCode::io, copy.to + ": the store reported a failed precondition");
   return **written;
 }
@@ -555,22 +541,20 @@ Result<ObjectMeta> Bucket::copy_in_parts(TrackedCall& call, const Copy& copy) co
   };
   const size_t parts = (copy.size + part_bytes - 1) / part_bytes;
   // Unlike a single copy, an upload does not inherit the metadata.
-  const Result<std::optional<ObjectMeta>> source = head(call.ctx, copy.from);
-  if (!source) return std::unexpected(source.error());
-  if (!*source) return fail(ErrorCode::not_found, copy.from);
+  RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> source, head(call.ctx, copy.from));
+  if (!source) return fail(ErrorCode::not_found, copy.from);
   PutOptions options;
-  if (auto kept = keep_metadata(call.ctx, copy.from, **source, options); !kept) return std::unexpected(kept.error());
+  RAGFS_RETURN_IF_ERROR(keep_metadata(call.ctx, copy.from, *source, options));
   std::vector<SentWrite> sent;
   Upload upload{copy.to, copy.size, parts, part};
   upload.verify = [&](RequestGroup& group) -> Result<void> {  // the store may ignore the condition of the parts
-    const Result<std::optional<ObjectMeta>> now = parse_head(group.run(head_request(copy.from)));
-    if (!now) return std::unexpected(now.error());
-    if (*now && (copy.etag.empty() || (*now)->etag == copy.etag)) return {};
+    RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> now, parse_head(group.run(head_request(copy.from))));
+    if (now && (copy.etag.empty() || now->etag == copy.etag)) return {};
     return fail(ErrorCode::io, copy.from + " was modified concurrently during the copy");
   };
   sent.push_back(send_upload(call, upload, options));
   PutResult result = std::move(resolve_writes(call.ctx, {copy.to}, std::move(sent)).front());
-  if (!result) return std::unexpected(std::move(result.error()));
+  RAGFS_RETURN_IF_ERROR(result);
   if (!*result) return fail(ErrorCode::io, copy.to + " was modified concurrently during the copy");
   return **std::move(result);
 }

@@ -6,6 +6,7 @@
 #include <charconv>
 
 #include "ragfs/base/random.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/fs/names.h"
 
 namespace ragfs::s3 {
@@ -160,7 +161,7 @@ OutcomeCheck delete_check(const Bucket& bucket, std::span<const ListedObject> ob
     const auto on_head = [&](size_t i, const Result<S3Response>& head) -> Result<void> {
       const ListedObject& object = objects[i];
       const KeyState state(bucket, object.key, asked_ns, head);
-      if (!state.object) return std::unexpected(state.object.error());
+      RAGFS_RETURN_IF_ERROR(state.object);
       if (!*state.object) return {};
       has_remaining = true;
       if (object.key.ends_with('/')) return {};
@@ -174,7 +175,7 @@ OutcomeCheck delete_check(const Bucket& bucket, std::span<const ListedObject> ob
     };
     const Result<void> checked =
         run_requests(group, objects.size(), [&](size_t i) { return Bucket::head_request(objects[i].key); }, on_head);
-    if (!checked) return std::unexpected(checked.error());
+    RAGFS_RETURN_IF_ERROR(checked);
     return has_remaining ? std::nullopt : std::optional(applied());
   };
 }

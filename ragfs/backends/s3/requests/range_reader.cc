@@ -5,6 +5,8 @@
 #include <algorithm>
 #include <charconv>
 
+#include "ragfs/base/result_macros.h"
+
 namespace ragfs::s3 {
 namespace {
 
@@ -91,10 +93,9 @@ RangeResult reuse_whole_object(const Bucket& bucket, const Context& ctx, const s
                                const ReadRange& range) {
   const std::optional<WholeObjects::Object> kept = bucket.whole_objects().find(key);
   if (!kept) return std::nullopt;
-  const Result<std::optional<ObjectMeta>> meta = bucket.head(ctx, key);
-  if (!meta) return std::unexpected(meta.error());
-  if (*meta && (*meta)->is_readable && (*meta)->file_meta().version == kept->version) {
-    return cut_range({kept->data, **meta}, {.first = 0}, range);
+  RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> meta, bucket.head(ctx, key));
+  if (meta && meta->is_readable && meta->file_meta().version == kept->version) {
+    return cut_range({kept->data, *meta}, {.first = 0}, range);
   }
   bucket.whole_objects().remove(key);
   return std::nullopt;
@@ -108,7 +109,7 @@ RangeResult get_range(const Bucket& bucket, const Context& ctx, const std::strin
 
   for (int attempt = 0; attempt < kRangeAttempts; ++attempt) {
     Result<S3Response> response = send_get(bucket, ctx, key, range);
-    if (!response) return std::unexpected(std::move(response.error()));
+    RAGFS_RETURN_IF_ERROR(response);
     const bool is_past_end = response->status == 416;
     Bucket::Content body{.meta = {.exact = false}};
     if (is_past_end && range.data_only && range.expected_version.empty()) return body;
@@ -124,11 +125,10 @@ RangeResult get_range(const Bucket& bucket, const Context& ctx, const std::strin
       body.meta.size = *place.object_bytes;
     } else {
       // The response does not describe the object. A HEAD does, if it finds the same version.
-      const Result<std::optional<ObjectMeta>> meta = bucket.head(ctx, key);
-      if (!meta) return std::unexpected(meta.error());
-      if (!*meta) return std::nullopt;
-      if (!is_past_end && (*meta)->etag != body.meta.etag) continue;
-      body.meta = **meta;
+      RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> meta, bucket.head(ctx, key));
+      if (!meta) return std::nullopt;
+      if (!is_past_end && meta->etag != body.meta.etag) continue;
+      body.meta = *meta;
     }
 
     std::optional<Bucket::Content> content = cut_range(body, place, range);

@@ -12,6 +12,7 @@
 #include "ragfs/backends/s3/requests/object_headers.h"
 #include "ragfs/base/backoff.h"
 #include "ragfs/base/interrupt.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/clock.h"
 #include "ragfs/coordination/intent_lock.h"
 #include "ragfs/fs/lock_expiry.h"
@@ -148,9 +149,8 @@ struct RequestGroup::PendingRequest {
 };
 
 Result<RequestGroup> RequestGroup::begin(Endpoint& endpoint, const Context& ctx) {
-  Result<HttpSessionPool::Lease> session = endpoint.sessions.acquire(ctx.deadline);
-  if (!session) return std::unexpected(std::move(session.error()));
-  return RequestGroup(endpoint, ctx, *std::move(session));
+  RAGFS_ASSIGN_OR_RETURN(HttpSessionPool::Lease session, endpoint.sessions.acquire(ctx.deadline));
+  return RequestGroup(endpoint, ctx, std::move(session));
 }
 
 Result<RequestGroup> RequestGroup::begin(Endpoint& endpoint, TrackedCall& call) {
