@@ -115,6 +115,20 @@ Result<void> check_unencrypted(FileSystem& backend, GuardState state) {
       fmt::format("{} shows whether the storage is encrypted; allow this user to read it", guard_path().text()));
 }
 
+// Returns `content` with `data` written at `offset`.
+Result<std::string> patched_plaintext(PathView path, std::string_view content, std::string_view data, uint64_t offset) {
+  if (offset > kMaxPartialWriteBytes || data.size() > kMaxPartialWriteBytes) {
+    return fail(
+        ErrorCode::full,
+        fmt::format("{}: partial writes to an encrypted file are limited to 1 GiB; write the whole file", path.text()));
+  }
+  std::string next(content);
+  if (data.empty()) return next;  // an empty write does not extend the file
+  next.resize(std::max<size_t>(next.size(), offset + data.size()));
+  data.copy(next.data() + offset, data.size());
+  return next;
+}
+
 }  // namespace
 
 EncryptedFileSystem::EncryptedFileSystem(std::shared_ptr<FileSystem> inner, std::shared_ptr<const KeyRing> keys,
@@ -306,20 +320,12 @@ Result<WriteResult> EncryptedFileSystem::write(const Context& ctx, PathView path
     RAGFS_ASSIGN_OR_RETURN(const std::string sealed, seal(ctx, path, data));
     return plaintext_write_result(inner_->write(ctx, path, sealed, offset, flag, options), data.size());
   }
-  auto modified = read_modify_write(
-      ctx, path, options.condition, [&](std::string_view content) -> Result<std::optional<std::string>> {
-        const uint64_t at = flag == WriteFlag::append ? content.size() : offset;
-        if (at > kMaxPartialWriteBytes || data.size() > kMaxPartialWriteBytes) {
-          return fail(ErrorCode::full,
-                      fmt::format("{}: partial writes to an encrypted file are limited to 1 GiB; write the whole file",
-                                  path.text()));
-        }
-        std::string next(content);
-        if (!data.empty()) next.resize(std::max<size_t>(next.size(), at + data.size()));
-        std::ranges::copy(data, next.begin() + static_cast<std::ptrdiff_t>(data.empty() ? 0 : at));
-        return next;
-      });
-  RAGFS_RETURN_IF_ERROR(modified);
+  const auto patch = [&](std::string_view content) -> Result<std::optional<std::string>> {
+    const uint64_t at = flag == WriteFlag::append ? content.size() : offset;
+    RAGFS_ASSIGN_OR_RETURN(std::string next, patched_plaintext(path, content, data, at));
+    return next;
+  };
+  RAGFS_RETURN_IF_ERROR(read_modify_write(ctx, path, options.condition, patch));
   const Result<FileInfo> info = stat(ctx, path);
   if (!info) return WriteResult{data.size(), {.cacheable = false}};  // an error would make the caller write again
   return WriteResult{data.size(),

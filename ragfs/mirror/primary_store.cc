@@ -91,8 +91,7 @@ Result<void> PrimaryStore::invalidate_upstream_log(const Context& ctx) {
   const Result<Bytes> text = files().read(ctx, path, 0, 0);
   if (!text && !is_absence(text.error().code)) return std::unexpected(text.error());
   if (text && text->view() != kMigrating) {  // a missing file has the same effect
-    const Result<WriteResult> written = files().write(ctx, path, kMigrating, 0, WriteFlag::create);
-    RAGFS_RETURN_IF_ERROR(written);
+    RAGFS_RETURN_IF_ERROR(files().write(ctx, path, kMigrating, 0, WriteFlag::create));
   }
   is_upstream_log_invalid_ = true;
   return {};
