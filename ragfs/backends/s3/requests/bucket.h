@@ -171,6 +171,9 @@ class Bucket {
   std::vector<Result<ObjectMeta>> copy(TrackedCall& call, std::vector<Copy> copies, OnFailure on_failure) const;
 
  private:
+  // Passes `page` and the pages that follow it to `on_page`.
+  Result<void> list_from(const Context& ctx, const std::string& prefix, bool by_directory, const PageSink& on_page,
+                         ListingPage page) const;
   S3Request copy_request(const std::string& from, const std::string& to, Pairs headers = {}) const;
   // Interprets the response to a delete. A missing key is a success. `target` is used in the error message.
   Result<void> check_delete(const Result<S3Response>& response, std::string_view target) const;
@@ -210,10 +213,19 @@ class Bucket {
                                               const std::string& upload_id) const;
   // Sends a put that exceeds S3Config::part_bytes as a multipart upload.
   SentWrite send_large(TrackedCall& call, const Put& put) const;
+  // Calls send_large() if the put needs it. Returns nullopt if it must be sent as a single PUT instead.
+  std::optional<SentWrite> try_send_large(TrackedCall& call, const Put& put) const;
+  // Sends the puts with these `indexes` concurrently, as one PUT each, and sets their elements of `sent`.
+  void send_small(TrackedCall& call, const std::vector<Put>& puts, std::span<const size_t> indexes,
+                  std::vector<SentWrite>& sent) const;
   // Returns the outcome of each write. Sends a HEAD where the modification time is needed and cannot be derived.
   std::vector<PutResult> resolve_writes(const Context& ctx, const std::vector<std::string>& keys,
                                         std::vector<SentWrite> sent) const;
   PutResult resolve_write(const std::string& key, SentWrite& sent, const PutResult& current) const;
+  bool can_copy() const { return !endpoint_->features.lacks(StoreFeature::copy); }
+  // Sends the copies with these `indexes` concurrently, as one request each, and sets their elements of `results`.
+  void copy_small(RequestGroup& group, const std::vector<Copy>& copies, std::span<const size_t> indexes,
+                  OnFailure on_failure, std::vector<Result<ObjectMeta>>& results) const;
   // Downloads the source and uploads it, for stores that cannot copy.
   Result<ObjectMeta> copy_through_client(TrackedCall& call, const Copy& copy) const;
   // Copies an object above S3Config::max_single_copy_bytes. Each attempt is one copy_in_parts(), a multipart copy.

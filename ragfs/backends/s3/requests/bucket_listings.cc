@@ -46,29 +46,37 @@ Result<void> Bucket::list(const Context& ctx, const std::string& prefix, bool by
   // These two ignore `after`. That is allowed, because skipping keys is optional.
   if (!by_directory && is_known_hierarchical()) return list_each_directory(*this, ctx, prefix, on_page);
   if (by_directory && is_versioned_hierarchy(*this, ctx)) return list_versioned_directory(*this, ctx, prefix, on_page);
-  S3Request request = list_request(prefix, by_directory);
-  if (!after.empty()) request.query.emplace_back("start-after", after);
-  for (std::string token;;) {
-    Result<ListingPage> page = parse_list(first ? std::move(*first) : send(ctx, std::move(request)));
-    first.reset();
-    RAGFS_RETURN_IF_ERROR(page);
-    // is_hierarchical() detects the kind of store and remembers it. On the first page, `on_page` has not been called
-    // yet, so the listing can still start again.
-    if (token.empty() && is_hierarchical(*this, ctx, prefix, *page)) {
-      if (!by_directory) return list_each_directory(*this, ctx, prefix, on_page);
-      if (is_versioned_hierarchy(*this, ctx)) return list_versioned_directory(*this, ctx, prefix, on_page);
-    }
-    if (!page->next.empty() && page->next == token) {
-      return fail(ErrorCode::invalid_data, "s3 listing: the store repeated a continuation token");
-    }
-    token = page->next;
-    request = list_request(prefix, by_directory);
-    continue_after(*page, request);
-    if (!on_page(*std::move(page)) || token.empty()) return {};
+
+  if (!first) {
+    S3Request request = list_request(prefix, by_directory);
+    if (!after.empty()) request.query.emplace_back("start-after", after);
+    first = send(ctx, std::move(request));
+  }
+  RAGFS_ASSIGN_OR_RETURN(ListingPage page, parse_list(*std::move(first)));
+  // is_hierarchical() detects the kind of store and remembers it. `on_page` has not been called yet, so the listing can
+  // still start again.
+  if (is_hierarchical(*this, ctx, prefix, page)) {
+    if (!by_directory) return list_each_directory(*this, ctx, prefix, on_page);
+    if (is_versioned_hierarchy(*this, ctx)) return list_versioned_directory(*this, ctx, prefix, on_page);
+  }
+  return list_from(ctx, prefix, by_directory, on_page, std::move(page));
+}
+
+Result<void> Bucket::list_from(const Context& ctx, const std::string& prefix, bool by_directory,
+                               const PageSink& on_page, ListingPage page) const {
+  while (true) {
+    const std::string token = page.next;
+    S3Request next = list_request(prefix, by_directory);
+    continue_after(page, next);
+    const bool wants_more = on_page(std::exchange(page, {}));
+    if (!wants_more || token.empty()) return {};
     // The cache shares a single-directory listing among concurrent callers (single-flight). One caller's cancellation
     // must not fail the others, so only the deadline stops such a listing.
     const bool must_stop = by_directory ? ctx.deadline.expired() : ctx.should_stop();
     if (must_stop) return fail(ErrorCode::timeout, "s3 listing: " + prefix);
+
+    RAGFS_ASSIGN_OR_RETURN(page, parse_list(send(ctx, std::move(next))));
+    if (page.next == token) return fail(ErrorCode::invalid_data, "s3 listing: the store repeated a continuation token");
   }
 }
 

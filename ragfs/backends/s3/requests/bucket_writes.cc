@@ -99,6 +99,16 @@ std::string multipart_etag(const std::vector<std::string>& part_etags) {
   return fmt::format("{}-{}", md5_hex(digests), part_etags.size());
 }
 
+// `put` must outlive the request.
+S3Request single_put_request(const Bucket& bucket, const Bucket::Put& put) {
+  S3Request request{.method = "PUT", .key = put.key, .body = put.data.data() == nullptr ? "" : put.data};
+  const std::string write_ids = put.key.ends_with('/') ? "" : new_write_ids(put.options);
+  request.headers = write_headers(put.options, write_ids);
+  request.check_outcome = write_check(bucket, put.key, put.options, write_ids, [&put] { return md5_hex(put.data); });
+  add_conditions(put.options, request);
+  return request;
+}
+
 }  // namespace
 
 Result<std::vector<std::string>> Bucket::send_parts(RequestGroup& group, const Upload& upload,
@@ -127,7 +137,7 @@ Result<std::vector<std::string>> Bucket::send_parts(RequestGroup& group, const U
     RAGFS_RETURN_IF_ERROR(run_requests(group, count, make_request, on_response));
     first += count;
   }
-  RAGFS_RETURN_IF_ERROR(upload.verify ? upload.verify(group) : Result<void>());
+  if (upload.verify) RAGFS_RETURN_IF_ERROR(upload.verify(group));
   return etags;
 }
 
@@ -148,7 +158,8 @@ Result<S3Response> Bucket::send_upload(RequestGroup& group, const Upload& upload
     add_conditions(options, complete);
     complete.check_outcome = write_check(*this, upload.key, options, write_ids, [&] { return multipart_etag(*etags); });
     response = group.run(std::move(complete));
-    if (response && response->ok() && !response->listed) return response;  // else another upload may have stored it
+    // If only the outcome check has found the content, another upload may have stored it, and ours is still open.
+    if (response && response->ok() && !response->listed) return response;
   }
   // Abort the upload, or the store keeps and bills its parts. A failure to abort does not change the result.
   group.run_cleanup({.method = "DELETE", .key = upload.key, .query = {{"uploadId", upload_id}}});
@@ -209,55 +220,60 @@ std::vector<Result<void>> Bucket::prepare_puts(TrackedCall& call, const std::vec
 
 std::vector<Bucket::PutResult> Bucket::put_many(TrackedCall& call, const std::vector<Put>& puts) const {
   const std::vector<Result<void>> prepared = prepare_puts(call, puts);
-  const auto can_upload_parts = [&] { return !endpoint_->features.lacks(StoreFeature::multipart_upload); };
   std::vector<SentWrite> sent;
   std::vector<std::string> keys;
   std::vector<size_t> small;
   for (size_t i = 0; i < puts.size(); ++i) {
-    keys.push_back(puts[i].key);
+    const Put& put = puts[i];
+    keys.push_back(put.key);
     if (!prepared[i]) {
       sent.push_back({std::unexpected(prepared[i].error()), {}});
-      continue;
+    } else if (std::optional<SentWrite> uploaded = try_send_large(call, put)) {
+      sent.push_back(*std::move(uploaded));
+    } else {
+      sent.push_back({fail(ErrorCode::internal, "not sent"), {.size = put.data.size()}, put.options.confirm});
+      small.push_back(i);
     }
-    const bool needs_parts = puts[i].source != nullptr;
-    if (needs_parts || (puts[i].size() > config().part_bytes && can_upload_parts())) {
-      sent.push_back(send_large(call, puts[i]));
-      if (needs_parts || can_upload_parts() || (sent.back().response && sent.back().response->ok())) continue;
-      sent.pop_back();  // the store has no multipart uploads; send the object with a single PUT
-    }
-    sent.push_back({fail(ErrorCode::internal, "not sent"), {.size = puts[i].data.size()}, puts[i].options.confirm});
-    small.push_back(i);
+  }
+  if (!small.empty()) send_small(call, puts, small, sent);
+  return resolve_writes(call.ctx, keys, std::move(sent));
+}
+
+std::optional<Bucket::SentWrite> Bucket::try_send_large(TrackedCall& call, const Put& put) const {
+  if (put.source != nullptr) return send_large(call, put);  // a single PUT needs all bytes in memory
+  const StoreFeatures& features = endpoint_->features;
+  if (put.size() <= config().part_bytes || features.lacks(StoreFeature::multipart_upload)) return std::nullopt;
+  SentWrite sent = send_large(call, put);
+  if (sent.response && sent.response->ok()) return sent;
+  if (features.lacks(StoreFeature::multipart_upload)) return std::nullopt;  // this upload has shown that
+  return sent;
+}
+
+void Bucket::send_small(TrackedCall& call, const std::vector<Put>& puts, std::span<const size_t> indexes,
+                        std::vector<SentWrite>& sent) const {
+  Result<RequestGroup> group = RequestGroup::begin(*endpoint_, call);
+  if (!group) {
+    for (const size_t i : indexes) sent[i].response = std::unexpected(group.error());
+    return;
   }
   WriteTimes& times = endpoint_->write_times;
-  std::vector<int64_t> sent_ns(small.size());
+  std::vector<int64_t> sent_ns(indexes.size());
   const auto make_request = [&](size_t n) {
-    const Put& put = puts[small[n]];
     sent_ns[n] = times.earliest_ns(Clock::system().monotonic_ns());
-    S3Request request{.method = "PUT", .key = put.key, .body = put.data.data() == nullptr ? "" : put.data};
-    const std::string write_ids = put.key.ends_with('/') ? "" : new_write_ids(put.options);
-    request.headers = write_headers(put.options, write_ids);
-    request.check_outcome = write_check(*this, put.key, put.options, write_ids, [&put] { return md5_hex(put.data); });
-    add_conditions(put.options, request);
-    return request;
+    return single_put_request(*this, puts[indexes[n]]);
   };
   const auto on_response = [&](size_t n, Result<S3Response> response) -> Result<void> {
-    SentWrite& write = sent[small[n]];
-    if (write.confirm && response && response->ok() && !response->listed && !response->has_unknown_attempt) {
+    SentWrite& write = sent[indexes[n]];
+    // The Date header gives the modification time only if no other attempt can have stored the object.
+    const bool is_plain_success = response && response->ok() && !response->listed && !response->has_unknown_attempt;
+    if (write.confirm && is_plain_success) {
       const int64_t date_ns = parse_http_time(response->http.header("date"));
       write.time = times.derive(sent_ns[n], date_ns, Clock::system().monotonic_ns());
     }
     write.response = std::move(response);
     return {};
   };
-  if (!small.empty()) {
-    Result<RequestGroup> group = RequestGroup::begin(*endpoint_, call);
-    if (!group) {
-      for (const size_t i : small) sent[i].response = std::unexpected(group.error());
-    } else {
-      (void)run_requests(*group, small.size(), make_request, on_response);  // on_response never fails
-    }
-  }
-  return resolve_writes(call.ctx, keys, std::move(sent));
+  (void)run_requests(*group, indexes.size(), make_request, on_response);  // on_response never fails
 }
 
 std::vector<Bucket::PutResult> Bucket::resolve_writes(const Context& ctx, const std::vector<std::string>& keys,
@@ -462,7 +478,6 @@ Result<ObjectMeta> Bucket::parse_copy(const Copy& copy, Result<S3Response> respo
 std::vector<Result<ObjectMeta>> Bucket::copy(TrackedCall& call, std::vector<Copy> copies, OnFailure on_failure) const {
   std::vector<Result<ObjectMeta>> results(copies.size(), fail(ErrorCode::cancelled, "another copy failed"));
   const std::vector<Result<void>> prepared = prepare_copies(call, copies);
-  const auto store_copies = [&] { return !endpoint_->features.lacks(StoreFeature::copy); };
   std::vector<size_t> small;
   for (size_t i = 0; i < copies.size(); ++i) {
     if (prepared[i] && copies[i].size <= config().max_single_copy_bytes) {
@@ -472,33 +487,40 @@ std::vector<Result<ObjectMeta>> Bucket::copy(TrackedCall& call, std::vector<Copy
     results[i] = prepared[i] ? copy_large(call, copies[i]) : std::unexpected(prepared[i].error());
     if (!results[i] && on_failure == OnFailure::stop) return results;
   }
-  if (store_copies()) {
+  if (can_copy()) {
     Result<RequestGroup> group = RequestGroup::begin(*endpoint_, call);
     if (!group) {
       for (const size_t i : small) results[i] = std::unexpected(group.error());
       return results;
     }
-    (void)run_requests(
-        *group, small.size(),
-        [&](size_t n) {
-          S3Request request = copy_request(copies[small[n]].from, copies[small[n]].to, *copies[small[n]].kept_headers);
-          request.check_outcome = copy_check(*this, copies[small[n]]);
-          return request;
-        },
-        [&](size_t n, Result<S3Response> response) -> Result<void> {
-          Result<ObjectMeta>& result = results[small[n]];
-          result = parse_copy(copies[small[n]], std::move(response));
-          if (result || (on_failure == OnFailure::keep_going && store_copies())) return {};
-          return std::unexpected(result.error());
-        });
+    copy_small(*group, copies, small, on_failure, results);
   }
-  if (store_copies()) return results;
+  if (can_copy()) return results;
   // The store cannot copy. That was known before, or parse_copy() has just detected it.
   for (const size_t i : small) {
     if (!results[i]) results[i] = copy_through_client(call, copies[i]);
     if (!results[i] && on_failure == OnFailure::stop) break;
   }
   return results;
+}
+
+void Bucket::copy_small(RequestGroup& group, const std::vector<Copy>& copies, std::span<const size_t> indexes,
+                        OnFailure on_failure, std::vector<Result<ObjectMeta>>& results) const {
+  const auto make_request = [&](size_t n) {
+    const Copy& item = copies[indexes[n]];
+    S3Request request = copy_request(item.from, item.to, *item.kept_headers);
+    request.check_outcome = copy_check(*this, item);
+    return request;
+  };
+  const auto on_response = [&](size_t n, Result<S3Response> response) -> Result<void> {
+    const size_t i = indexes[n];
+    results[i] = parse_copy(copies[i], std::move(response));
+    if (results[i]) return {};
+    // If the store cannot copy, further requests would fail too, or would store empty objects.
+    if (on_failure == OnFailure::keep_going && can_copy()) return {};
+    return std::unexpected(results[i].error());
+  };
+  (void)run_requests(group, indexes.size(), make_request, on_response);  // `results` has the errors
 }
 
 Result<ObjectMeta> Bucket::copy_through_client(TrackedCall& call, const Copy& copy) const {

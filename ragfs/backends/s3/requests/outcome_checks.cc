@@ -53,6 +53,10 @@ class KeyState {
     return {bucket, key, asked_ns, group.run(Bucket::head_request(key))};
   }
 
+  const std::string& key() const { return key_; }
+  // The HEAD must have succeeded.
+  bool exists() const { return object->has_value(); }
+
   // Whether the object, which must exist, was stored before the first attempt. No attempt has then been applied.
   bool precedes(const Attempts& attempts, RequestGroup& group) const {
     const ObjectMeta& meta = **object;
@@ -96,6 +100,62 @@ Outcome outcome_of_replacement(const std::string& key, const PutOptions& options
   return changed_since(key);
 }
 
+// For a write with If-None-Match whose ID the object does not have.
+Outcome outcome_of_creation(const KeyState& state, const PutOptions& options, RequestGroup& group,
+                            const Attempts& attempts) {
+  if (!state.exists()) return std::nullopt;
+  if (!options.may_drop_condition || state.precedes(attempts, group)) return S3Response{.status = 412};
+  return changed_since(state.key());  // the newer object may have replaced ours
+}
+
+// For a write without a condition whose ID the object does not have.
+Outcome outcome_of_overwrite(const KeyState& state, const std::function<std::string()>& expected_etag,
+                             RequestGroup& group, const Attempts& attempts) {
+  if (!state.exists() || state.precedes(attempts, group)) return std::nullopt;
+  const ObjectMeta& current = **state.object;
+  if (current.etag == expected_etag()) return applied(current);
+  return changed_since(state.key());  // a retry could undo that later write
+}
+
+// A directory marker has no write ID, and it does not matter who has written it.
+OutcomeCheck marker_check(const Bucket& bucket, std::string key) {
+  return [&bucket, key = std::move(key)](RequestGroup& group, const Attempts& attempts) -> Outcome {
+    if (attempts.were_throttled) return std::nullopt;
+    // A hierarchical store also answers the HEAD of a marker that was never written, or was removed.
+    if (bucket.is_known_hierarchical()) return std::nullopt;
+    const KeyState state = KeyState::read(bucket, group, key);
+    if (!state.object) return outcome_without_reading(state, attempts);
+    if (!state.exists()) return std::nullopt;
+    return applied(**state.object);
+  };
+}
+
+// For a key that still exists after a DELETE. Fails unless it holds the object that was to be deleted.
+Result<void> check_not_rewritten(const KeyState& state, const ListedObject& object, RequestGroup& group,
+                                 const Attempts& attempts) {
+  if (object.key.ends_with('/')) return {};  // a marker has no content that could be lost
+  const bool has_same_etag = object.etag.empty() || object.etag == (*state.object)->etag;
+  if (has_same_etag && state.precedes(attempts, group)) return {};
+  return changed_since(object.key);
+}
+
+// Sends a HEAD for each object. Returns whether any of them still exists, and can safely be deleted again.
+Result<bool> has_undeleted(const Bucket& bucket, std::span<const ListedObject> objects, RequestGroup& group,
+                           const Attempts& attempts) {
+  bool has_remaining = false;
+  const int64_t asked_ns = Clock::system().wall_ns();
+  const auto make_request = [&](size_t i) { return Bucket::head_request(objects[i].key); };
+  const auto on_head = [&](size_t i, const Result<S3Response>& head) -> Result<void> {
+    const KeyState state(bucket, objects[i].key, asked_ns, head);
+    RAGFS_RETURN_IF_ERROR(state.object);
+    if (!state.exists()) return {};
+    has_remaining = true;
+    return check_not_rewritten(state, objects[i], group, attempts);
+  };
+  RAGFS_RETURN_IF_ERROR(run_requests(group, objects.size(), make_request, on_head));
+  return has_remaining;
+}
+
 }  // namespace
 
 std::string new_write_ids(const PutOptions& options) {
@@ -108,28 +168,20 @@ std::string new_write_ids(const PutOptions& options) {
 // failed condition, so a write that another one has replaced may be reported as such a failure.
 OutcomeCheck write_check(const Bucket& bucket, std::string key, const PutOptions& options, std::string_view write_ids,
                          std::function<std::string()> expected_etag) {
+  if (key.ends_with('/')) return marker_check(bucket, std::move(key));
   return [&bucket, key = std::move(key), options, id = std::string(newest_id(write_ids)),
           expected_etag = std::move(expected_etag)](RequestGroup& group, const Attempts& attempts) -> Outcome {
-    const bool is_marker = key.ends_with('/');  // it has no ID, and it does not matter who has written it
-    // A hierarchical store also answers the HEAD of a marker that was never written, or was removed.
-    if (is_marker && (attempts.were_throttled || bucket.is_known_hierarchical())) return std::nullopt;
     const KeyState state = KeyState::read(bucket, group, key);
     if (!state.object) return outcome_without_reading(state, attempts);
     const std::optional<ObjectMeta>& current = *state.object;
-    if (is_marker) return current ? std::optional(applied(*current)) : std::nullopt;
-    if (current && current->write_ids.contains(id)) {
-      return current->write_ids.starts_with(id) ? applied(*current) : applied();
-    }
+    if (current && current->write_ids.starts_with(id)) return applied(*current);
+    if (current && current->write_ids.contains(id)) return applied();  // a later write has built on ours
+
+    // Without our ID, the write was either not applied or has been overwritten.
     if (attempts.were_rejected) return std::nullopt;
     if (!options.only_if_etag.empty()) return outcome_of_replacement(key, options, current);
-    if (!current) return std::nullopt;
-    if (options.only_new) {
-      if (!options.may_drop_condition || state.precedes(attempts, group)) return S3Response{.status = 412};
-      return changed_since(key);
-    }
-    if (state.precedes(attempts, group)) return std::nullopt;
-    if (current->etag == expected_etag()) return applied(*current);
-    return changed_since(key);
+    if (options.only_new) return outcome_of_creation(state, options, group, attempts);
+    return outcome_of_overwrite(state, expected_etag, group, attempts);
   };
 }
 
@@ -138,7 +190,7 @@ OutcomeCheck copy_check(const Bucket& bucket, const Bucket::Copy& copy) {
     if (attempts.were_rejected) return std::nullopt;
     const KeyState target = KeyState::read(bucket, group, copy.to);
     if (!target.object) return outcome_without_reading(target, attempts);
-    if (!*target.object || target.precedes(attempts, group)) return std::nullopt;
+    if (!target.exists() || target.precedes(attempts, group)) return std::nullopt;
     const ObjectMeta& current = **target.object;
     if (current.etag == copy.etag) return applied(current);
     // The ETag of a copy differs after a multipart upload and with some kinds of encryption, but its write IDs do not.
@@ -156,27 +208,12 @@ OutcomeCheck delete_check(const Bucket& bucket, std::span<const ListedObject> ob
     if (attempts.were_rejected) return std::nullopt;
     // A store that asks for fewer requests is spared a HEAD per key if no other writer can have intervened.
     if (objects.size() > 1 && attempts.were_throttled && group.excludes_writers()) return std::nullopt;
-    bool has_remaining = false;
-    const int64_t asked_ns = Clock::system().wall_ns();
-    const auto on_head = [&](size_t i, const Result<S3Response>& head) -> Result<void> {
-      const ListedObject& object = objects[i];
-      const KeyState state(bucket, object.key, asked_ns, head);
-      RAGFS_RETURN_IF_ERROR(state.object);
-      if (!*state.object) return {};
-      has_remaining = true;
-      if (object.key.ends_with('/')) return {};
-      const bool has_same_etag = object.etag.empty() || object.etag == (*state.object)->etag;
-      if (!has_same_etag || !state.precedes(attempts, group)) return changed_since(object.key);
-      // If a second DELETE released the lock, the first one could arrive later and delete the next holder's file.
-      if (attempts.unanswered > 0 && objects.size() == 1 && is_lock_file_name(last_name(object.key))) {
-        return fail(ErrorCode::network, "the lock file is left to expire");
-      }
-      return {};
-    };
-    const Result<void> checked =
-        run_requests(group, objects.size(), [&](size_t i) { return Bucket::head_request(objects[i].key); }, on_head);
-    RAGFS_RETURN_IF_ERROR(checked);
-    return has_remaining ? std::nullopt : std::optional(applied());
+    RAGFS_ASSIGN_OR_RETURN(const bool has_remaining, has_undeleted(bucket, objects, group, attempts));
+    if (!has_remaining) return applied();
+    // If a second DELETE released the lock, the first one could arrive later and delete the next holder's file.
+    const bool releases_lock = objects.size() == 1 && is_lock_file_name(last_name(objects.front().key));
+    if (releases_lock && attempts.unanswered > 0) return fail(ErrorCode::network, "the lock file is left to expire");
+    return std::nullopt;
   };
 }
 

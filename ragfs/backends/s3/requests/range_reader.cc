@@ -101,40 +101,67 @@ RangeResult reuse_whole_object(const Bucket& bucket, const Context& ctx, const s
   return std::nullopt;
 }
 
+// The result of one GET of a range.
+struct RangeAttempt {
+  enum class State : uint8_t {
+    found,
+    missing,   // the object does not exist
+    unusable,  // the response lacks a part of the range, or the object has changed meanwhile
+  };
+  State state;
+  Bucket::Content content = {};  // if found
+};
+
+// Takes the range from a body. A body that is the whole object is kept, so that the next range needs no download.
+RangeAttempt take_range(const Bucket& bucket, const std::string& key, const Bucket::Content& body,
+                        const BodyPlace& place, const ReadRange& range) {
+  std::optional<Bucket::Content> content = cut_range(body, place, range);
+  if (!content) return {RangeAttempt::State::unusable};
+  if (content->range_ignored) bucket.whole_objects().add({key, body.meta.file_meta().version, body.data});
+  return {RangeAttempt::State::found, *std::move(content)};
+}
+
+// After the status 416: the range starts at or after the end of the object. Only a HEAD can supply the metadata.
+Result<RangeAttempt> read_past_end(const Bucket& bucket, const Context& ctx, const std::string& key,
+                                   const ReadRange& range) {
+  const bool needs_meta = !range.data_only || !range.expected_version.empty();
+  if (!needs_meta) return RangeAttempt{RangeAttempt::State::found, {.meta = {.exact = false}}};
+  RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> meta, bucket.head(ctx, key));
+  if (!meta) return RangeAttempt{RangeAttempt::State::missing};
+  return take_range(bucket, key, {.meta = *meta}, BodyPlace(), range);  // unusable if the object has grown since
+}
+
+Result<RangeAttempt> try_get_range(const Bucket& bucket, const Context& ctx, const std::string& key,
+                                   const ReadRange& range) {
+  RAGFS_ASSIGN_OR_RETURN(S3Response response, send_get(bucket, ctx, key, range));
+  if (response.status == 416) return read_past_end(bucket, ctx, key, range);
+  const BodyPlace place = place_of_body(response, range);
+  RAGFS_ASSIGN_OR_RETURN(std::optional<Bucket::Content> body, bucket.parse_body(std::move(response)));
+  if (!body) return RangeAttempt{RangeAttempt::State::missing};
+
+  if (place.object_bytes) {
+    body->meta.size = *place.object_bytes;
+  } else {
+    // The response does not describe the object. A HEAD does, if it finds the same version.
+    RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> meta, bucket.head(ctx, key));
+    if (!meta) return RangeAttempt{RangeAttempt::State::missing};
+    if (meta->etag != body->meta.etag) return RangeAttempt{RangeAttempt::State::unusable};
+    body->meta = *meta;
+  }
+  return take_range(bucket, key, *body, place, range);
+}
+
 }  // namespace
 
 RangeResult get_range(const Bucket& bucket, const Context& ctx, const std::string& key, const ReadRange& range) {
   if (range.is_whole()) return bucket.parse_get(send_get(bucket, ctx, key, range));
-  if (RangeResult reused = reuse_whole_object(bucket, ctx, key, range); !reused || *reused) return reused;
+  RAGFS_ASSIGN_OR_RETURN(std::optional<Bucket::Content> reused, reuse_whole_object(bucket, ctx, key, range));
+  if (reused) return reused;
 
-  for (int attempt = 0; attempt < kRangeAttempts; ++attempt) {
-    Result<S3Response> response = send_get(bucket, ctx, key, range);
-    RAGFS_RETURN_IF_ERROR(response);
-    const bool is_past_end = response->status == 416;
-    Bucket::Content body{.meta = {.exact = false}};
-    if (is_past_end && range.data_only && range.expected_version.empty()) return body;
-
-    BodyPlace place;
-    if (!is_past_end) {
-      place = place_of_body(*response, range);
-      RangeResult parsed = bucket.parse_body(std::move(response));
-      if (!parsed || !*parsed) return parsed;
-      body = **std::move(parsed);
-    }
-    if (place.object_bytes) {
-      body.meta.size = *place.object_bytes;
-    } else {
-      // The response does not describe the object. A HEAD does, if it finds the same version.
-      RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> meta, bucket.head(ctx, key));
-      if (!meta) return std::nullopt;
-      if (!is_past_end && meta->etag != body.meta.etag) continue;
-      body.meta = *meta;
-    }
-
-    std::optional<Bucket::Content> content = cut_range(body, place, range);
-    if (!content) continue;
-    if (content->range_ignored) bucket.whole_objects().add({key, body.meta.file_meta().version, body.data});
-    return content;
+  for (int i = 0; i < kRangeAttempts; ++i) {
+    RAGFS_ASSIGN_OR_RETURN(RangeAttempt attempt, try_get_range(bucket, ctx, key, range));
+    if (attempt.state == RangeAttempt::State::found) return std::move(attempt.content);
+    if (attempt.state == RangeAttempt::State::missing) return std::nullopt;
   }
   return fail(ErrorCode::io, fmt::format("s3 GET {}: no response held the requested range of one version; retry later, "
                                          "and check that no proxy changes ranges",

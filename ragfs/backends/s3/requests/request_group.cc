@@ -90,6 +90,14 @@ void hide_session_token(const Credentials& credentials, S3Error& error) {
   if (at != std::string::npos) error.message.replace(at, std::string::npos, "***");
 }
 
+// The delay that the store asks for, or 0.
+int64_t retry_after_ms(const HttpResponse& http) {
+  const std::string_view header = http.header("retry-after");
+  int64_t seconds = 0;
+  std::from_chars(header.data(), header.data() + header.size(), seconds);
+  return std::min<int64_t>(seconds * 1000, kMaxRetryAfterMs);
+}
+
 }  // namespace
 
 Endpoint::Endpoint(const S3Config& settings, std::unique_ptr<CredentialSource> source, HttpLimits limits)
@@ -222,20 +230,8 @@ void RequestGroup::adjust_pace(PendingRequest& pending, const S3Response& respon
   if (config.attempts > 1 && now_ns - pending.throttled_since_ns < limit_ms * kNsPerMs) ++pending.throttled_attempts;
 }
 
-void RequestGroup::send(size_t id, PendingRequest& pending) {
+HttpRequest RequestGroup::signed_request(const PendingRequest& pending) const {
   const S3Config& config = endpoint_->config;
-  auto credentials = endpoint_->credentials->current(deadline_);
-  if (!credentials) {
-    pending.result = std::unexpected(std::move(credentials.error()));
-    return;
-  }
-  const bool confirms = locks_.intent != nullptr && changes_objects(pending.request);
-  Result<void> allowed = confirms ? locks_.intent->confirm(deadline_) : Result<void>();
-  if (allowed) allowed = check_lock(locks_);
-  if (!allowed) pending.result = std::unexpected(std::move(allowed.error()));
-  if (pending.result || deadline_.expired()) return;  // wait() reports the deadline
-  if (pending.attempt == 0) pending.attempts.first_sent_wall_ns = Clock::system().wall_ns();
-  pending.signed_with = *std::move(credentials);
   const int64_t now_s = Clock::system().wall_ns() / kNsPerSec + endpoint_->clock_offset_s.load();
   const std::string date = amz_date(now_s);
   Pairs headers = pending.request.headers;
@@ -261,6 +257,23 @@ void RequestGroup::send(size_t id, PendingRequest& pending) {
   http.headers = std::move(headers);
   http.body = pending.request.body;
   http.stall_timeout_ms = config.stall_timeout_ms * (pending.request.is_slow ? kSlowTimeoutFactor : 1);
+  return http;
+}
+
+void RequestGroup::send(size_t id, PendingRequest& pending) {
+  auto credentials = endpoint_->credentials->current(deadline_);
+  if (!credentials) {
+    pending.result = std::unexpected(std::move(credentials.error()));
+    return;
+  }
+  const bool confirms = locks_.intent != nullptr && changes_objects(pending.request);
+  Result<void> allowed = confirms ? locks_.intent->confirm(deadline_) : Result<void>();
+  if (allowed) allowed = check_lock(locks_);
+  if (!allowed) pending.result = std::unexpected(std::move(allowed.error()));
+  if (pending.result || deadline_.expired()) return;  // wait() reports the deadline
+  if (pending.attempt == 0) pending.attempts.first_sent_wall_ns = Clock::system().wall_ns();
+  pending.signed_with = *std::move(credentials);
+  const HttpRequest http = signed_request(pending);
   ++pending.attempt;
   ++endpoint_->stats.requests[std::to_underlying(kind_of(pending.request))];
   endpoint_->stats.sent_bytes += pending.request.body.size();
@@ -352,60 +365,77 @@ void RequestGroup::finish(PendingRequest& pending, HttpResponse http) {
   S3Stats& stats = endpoint_->stats;
   stats.latencies[std::to_underlying(kind_of(pending.request))].add(Clock::system().monotonic_ns() - pending.sent_ns);
   stats.received_bytes += http.body.size();
-  const std::string description =
-      fmt::format("s3 {} at {}", describe_request(pending.request), endpoint_->scheme_and_host);
-  switch (http.fault) {
-    case HttpFault::none: break;
-    case HttpFault::permanent:
-      pending.result = fail(ErrorCode::config, fmt::format("{}: {}", description, http.problem));
-      return;
-    case HttpFault::not_sent:
-      ++stats.unreachable;
-      return retry_or_fail(pending, {ErrorCode::io, fmt::format("{}: {}", description, http.problem)}, 0);
-    case HttpFault::lost:
-    case HttpFault::stalled:
-      ++(http.fault == HttpFault::lost ? stats.lost : stats.stalled);
-      if (http.fault == HttpFault::stalled) ++pending.stalled_attempts;
-      pending.add_doubt(/*is_throttled=*/false);
-      const ErrorCode kind = http.fault == HttpFault::lost ? ErrorCode::network : ErrorCode::timeout;
-      return retry_or_fail(pending, {kind, fmt::format("{}: {}", description, http.problem)}, 0);
-  }
-  S3Response response;
-  response.status = http.status;
-  response.http = std::move(http);
-  learn_from(*endpoint_, pending.request, response);
-  if (response.status >= 300 || pending.request.is_slow || pending.request.check_outcome)
-    response.error = parse_error(response.http.body);
-  if (response.error) hide_session_token(*pending.signed_with, *response.error);
-  const bool reads_content = kind_of(pending.request) == S3Call::get && pending.request.query.empty();
-  const bool needs_proof = pending.request.check_outcome || reads_content;
-  if (response.ok() && !response.error && needs_proof && !proves_success(pending.request, response)) {
-    response.error = S3Error{.code = fmt::format("status {}", response.status), .message = "no proof of success"};
-  }
-  if (response.ok() && response.error) response.status = 500;  // the request failed after the 200 header was sent
+  if (http.fault != HttpFault::none) return on_transport_fault(pending, http);
+
+  S3Response response = interpret(pending, std::move(http));
   adjust_pace(pending, response);
-  if (is_transient(response.status, response.error)) {
-    const bool busy = response.status == 429 || response.status == 503;
-    ++(busy ? stats.throttled : stats.server_errors);
-    // Any other 503 may come from a proxy that has passed the request on.
-    const bool is_throttled =
-        response.status < 500 || (busy && response.error && response.error->code.starts_with("SlowDown"));
-    pending.add_doubt(is_throttled);
-    const std::string_view retry_after = response.http.header("retry-after");
-    int64_t retry_after_s = 0;
-    std::from_chars(retry_after.data(), retry_after.data() + retry_after.size(), retry_after_s);
-    Error error = error_of(response, describe_request(pending.request), endpoint_->config);
-    error.code = busy || response.status < 500 ? ErrorCode::io : ErrorCode::network;
-    return retry_or_fail(pending, std::move(error), std::min<int64_t>(retry_after_s * 1000, kMaxRetryAfterMs));
-  }
+  if (is_transient(response.status, response.error)) return on_transient_error(pending, response);
   if (response.status == 401 || response.status == 403) ++stats.denied;
   if (fall_back(pending, response) || correct_auth(pending, response)) {
-    pending.due_ns = 0;
+    pending.due_ns = 0;  // the cause is removed, so the next attempt needs no backoff
     return;
   }
   response.has_unknown_attempt = !pending.attempts.were_rejected;
+  // An error does not prove that nothing was applied: a retry can fail because the first attempt has succeeded.
   pending.needs_check = pending.request.check_outcome && !response.ok();
   pending.result = std::move(response);
+}
+
+S3Response RequestGroup::interpret(const PendingRequest& pending, HttpResponse http) {
+  const S3Request& request = pending.request;
+  S3Response response;
+  response.status = http.status;
+  response.http = std::move(http);
+  learn_from(*endpoint_, request, response);
+  // The body of a successful GET is a file's content, even if it looks like an error document.
+  const bool may_hold_error = response.status >= 300 || request.is_slow || request.check_outcome;
+  if (may_hold_error) response.error = parse_error(response.http.body);
+  if (response.error) hide_session_token(*pending.signed_with, *response.error);
+  if (!response.ok()) return response;
+
+  const bool reads_content = kind_of(request) == S3Call::get && request.query.empty();
+  const bool needs_proof = request.check_outcome || reads_content;
+  if (!response.error && needs_proof && !proves_success(request, response)) {
+    response.error = S3Error{.code = fmt::format("status {}", response.status), .message = "no proof of success"};
+  }
+  if (response.error) response.status = 500;  // the request failed after the 200 header was sent
+  return response;
+}
+
+void RequestGroup::on_transport_fault(PendingRequest& pending, const HttpResponse& http) {
+  S3Stats& stats = endpoint_->stats;
+  const std::string message =
+      fmt::format("s3 {} at {}: {}", describe_request(pending.request), endpoint_->scheme_and_host, http.problem);
+  switch (http.fault) {
+    case HttpFault::none: return;
+    case HttpFault::permanent: pending.result = fail(ErrorCode::config, message); return;
+    case HttpFault::not_sent:
+      ++stats.unreachable;
+      return retry_or_fail(pending, {ErrorCode::io, message}, /*min_delay_ms=*/0);
+    case HttpFault::lost:
+      ++stats.lost;
+      pending.add_doubt(/*is_throttled=*/false);
+      return retry_or_fail(pending, {ErrorCode::network, message}, /*min_delay_ms=*/0);
+    case HttpFault::stalled:
+      ++stats.stalled;
+      ++pending.stalled_attempts;
+      pending.add_doubt(/*is_throttled=*/false);
+      return retry_or_fail(pending, {ErrorCode::timeout, message}, /*min_delay_ms=*/0);
+  }
+}
+
+void RequestGroup::on_transient_error(PendingRequest& pending, const S3Response& response) {
+  const bool is_busy = response.status == 429 || response.status == 503;
+  ++(is_busy ? endpoint_->stats.throttled : endpoint_->stats.server_errors);
+  // Only these two show that the store has not started the request. Any other 5xx may come from a proxy that has
+  // passed the request on.
+  const bool is_refusal = response.status < 500;
+  const bool is_slow_down = is_busy && response.error && response.error->code.starts_with("SlowDown");
+  pending.add_doubt(/*is_throttled=*/is_refusal || is_slow_down);
+
+  Error error = error_of(response, describe_request(pending.request), endpoint_->config);
+  error.code = is_busy || is_refusal ? ErrorCode::io : ErrorCode::network;
+  retry_or_fail(pending, std::move(error), retry_after_ms(response.http));
 }
 
 int64_t RequestGroup::next_due_ns() const {
@@ -461,9 +491,11 @@ void RequestGroup::check_outcome(PendingRequest& pending) {
 }
 
 void RequestGroup::report_unknown_outcome(const PendingRequest& pending, Result<S3Response>& result) {
+  if (!changes_objects(pending.request)) return;
   const bool is_unanswered = pending.in_flight || pending.attempts.unanswered > 0;
   const bool is_unchecked = pending.is_undecided || (pending.needs_check && !pending.attempts.were_rejected);
-  if (!changes_objects(pending.request) || (!is_unanswered && !is_unchecked && pending.attempts.were_throttled)) return;
+  const bool is_known = !is_unanswered && !is_unchecked && pending.attempts.were_throttled;
+  if (is_known) return;
   if (flags_ != nullptr) flags_->outcome_unknown = true;
   // A late request for the temporary object of a probe cannot change the locked paths.
   const bool is_probe = pending.request.key.contains(fmt::format("{}probe-", kReservedPrefix));
@@ -472,10 +504,11 @@ void RequestGroup::report_unknown_outcome(const PendingRequest& pending, Result<
     locks_.intent->keep_until_expiry(overwrites_any_version(pending.request) ? exclusive : as_held);
   }
   // After a rejection, an earlier attempt may still be applied, unless its condition or its object is gone too.
-  if (result && !result->ok() && result->status != 412 && (result->status != 404 || pending.request.is_slow)) {
+  if (result) {
+    const bool is_object_gone = result->status == 404 && !pending.request.is_slow;
+    if (result->ok() || result->status == 412 || is_object_gone) return;
     result = std::unexpected(error_of(*result, describe_request(pending.request), endpoint_->config));
   }
-  if (result) return;
   // Any other error code would tell the caller that nothing changed.
   const bool timed_out = result.error().code == ErrorCode::timeout || result.error().code == ErrorCode::lock_conflict;
   result = fail(timed_out ? ErrorCode::timeout : ErrorCode::network, "outcome unknown: " + result.error().message);

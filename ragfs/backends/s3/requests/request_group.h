@@ -150,7 +150,16 @@ class RequestGroup {
   // Informs the Pacer. For a limited time, a throttled attempt does not count against S3Config::attempts.
   void adjust_pace(PendingRequest& pending, const S3Response& response);
   void send(size_t id, PendingRequest& pending);
+  // Builds the next attempt, with the present time and the credentials in `pending`.
+  HttpRequest signed_request(const PendingRequest& pending) const;
+  // Ends an attempt. The request then has a result, or is due for another attempt.
   void finish(PendingRequest& pending, HttpResponse http);
+  // Parses the error of a response. A status of 2xx becomes 500 if there is an error or no proof of success.
+  S3Response interpret(const PendingRequest& pending, HttpResponse http);
+  // For an attempt without a complete response.
+  void on_transport_fault(PendingRequest& pending, const HttpResponse& http);
+  // For a response that is_transient().
+  void on_transient_error(PendingRequest& pending, const S3Response& response);
   // After an authentication error, corrects the clock offset or reloads the credentials. Returns true if the request
   // should be retried immediately. This happens at most once per request.
   bool correct_auth(PendingRequest& pending, const S3Response& response);

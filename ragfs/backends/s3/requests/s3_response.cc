@@ -6,6 +6,73 @@
 #include "ragfs/backends/s3/requests/request_group.h"
 
 namespace ragfs::s3 {
+namespace {
+
+struct ErrorDiagnosis {
+  ErrorCode code;
+  std::string advice = {};  // for the operator
+  int sys_errno = 0;
+};
+
+// Empty unless the error code says why the authentication has failed.
+std::string_view authentication_advice(std::string_view code) {
+  if (code == "SignatureDoesNotMatch") {
+    return "check the secret access key, and that no proxy changes the path or a header such as Host";
+  }
+  if (code == "InvalidAccessKeyId" || code == "XAdminUserNotFound") return "check the access key ID";
+  if (is_token_error(code)) return "renew the session token";
+  if (code == "RequestTimeTooSkewed") return "synchronize this machine's clock";
+  return "";
+}
+
+std::string region_advice(const S3Response& response) {
+  std::string region(response.http.header("x-amz-bucket-region"));
+  if (region.empty() && response.error) region = response.error->region;
+  if (region.empty()) return "check region and endpoint";
+  return fmt::format("the bucket is in region {}; set region to it", region);
+}
+
+// Recognizes the errors that an operator must fix. Error codes come first, because many share the status 403 or 404.
+std::optional<ErrorDiagnosis> diagnose_setup(const S3Response& response, std::string_view code,
+                                             const S3Config& config) {
+  const int status = response.status;
+  if (code == "NoSuchBucket") {
+    return ErrorDiagnosis{ErrorCode::config, fmt::format("bucket {} does not exist at this endpoint", config.bucket)};
+  }
+  if (const std::string_view advice = authentication_advice(code); !advice.empty()) {
+    return ErrorDiagnosis{ErrorCode::permission_denied, std::string(advice)};
+  }
+  if (code == "AuthorizationHeaderMalformed" || status == 301 || status == 307) {
+    return ErrorDiagnosis{ErrorCode::config, region_advice(response)};
+  }
+  if (status == 401 || status == 403) {
+    return ErrorDiagnosis{ErrorCode::permission_denied,
+                          fmt::format("check the credentials and their permissions on bucket {}", config.bucket),
+                          code == "AccessDenied" ? EACCES : 0};
+  }
+  if (status == 407) return ErrorDiagnosis{ErrorCode::config, "add the proxy's credentials to http_proxy"};
+  if (status == 413) {
+    return ErrorDiagnosis{
+        ErrorCode::full,
+        fmt::format("raise the request size limit of the proxy or store to part_bytes ({})", config.part_bytes)};
+  }
+  return std::nullopt;
+}
+
+// Classifies all other errors.
+ErrorDiagnosis diagnose_request(const S3Response& response, std::string_view code, std::string_view operation) {
+  if (response.status == 404) return {ErrorCode::not_found};
+  if (code == "KeyTooLongError" || code == "XMinioInvalidObjectName" || code == "XMinioInvalidResourceName") {
+    return {ErrorCode::invalid_path};
+  }
+  if (code == "EntityTooLarge" || code.ends_with("QuotaExceeded") || response.status == 507) return {ErrorCode::full};
+  if (response.is_not_implemented()) return {ErrorCode::not_supported};
+  // A HEAD of an invalid name gives no reason. Any client can cause this, so it must not count as a failing store.
+  if (response.status == 400 && operation == "HEAD") return {.code = ErrorCode::io, .sys_errno = EINVAL};
+  return {ErrorCode::io};
+}
+
+}  // namespace
 
 bool S3Response::is_not_implemented() const {
   const std::string_view code = error ? std::string_view(error->code) : "";
@@ -42,54 +109,13 @@ Error error_of(const S3Response& response, std::string_view operation, const S3C
   const std::string code = response.error ? response.error->code : fmt::format("status {}", response.status);
   std::string detail = response.error ? response.error->message : std::string();
   while (detail.ends_with('.')) detail.pop_back();
-  const auto make_error = [&](ErrorCode kind, std::string_view advice) {
-    std::string text = fmt::format("s3 {}: {}{}{}", operation, code, detail.empty() ? "" : ": ", detail);
-    if (!advice.empty()) text += fmt::format("; {}", advice);
-    return Error{kind, std::move(text)};
-  };
-  if (code == "NoSuchBucket") {
-    return make_error(ErrorCode::config, fmt::format("bucket {} does not exist at this endpoint", config.bucket));
-  }
-  if (code == "SignatureDoesNotMatch") {
-    return make_error(ErrorCode::permission_denied,
-                      "check the secret access key, and that no proxy changes the path or a header such as Host");
-  }
-  if (code == "InvalidAccessKeyId" || code == "XAdminUserNotFound")
-    return make_error(ErrorCode::permission_denied, "check the access key ID");
-  if (is_token_error(code)) return make_error(ErrorCode::permission_denied, "renew the session token");
-  if (code == "RequestTimeTooSkewed")
-    return make_error(ErrorCode::permission_denied, "synchronize this machine's clock");
-  std::string region(response.http.header("x-amz-bucket-region"));
-  if (region.empty() && response.error) region = response.error->region;
-  const bool misdirected = response.status == 301 || code == "AuthorizationHeaderMalformed" || response.status == 307;
-  if (misdirected) {
-    return make_error(ErrorCode::config, region.empty()
-                                             ? "check region and endpoint"
-                                             : fmt::format("the bucket is in region {}; set region to it", region));
-  }
-  if (response.status == 401 || response.status == 403) {
-    Error error = make_error(ErrorCode::permission_denied,
-                             fmt::format("check the credentials and their permissions on bucket {}", config.bucket));
-    if (code == "AccessDenied") error.sys_errno = EACCES;
-    return error;
-  }
-  if (response.status == 407) return make_error(ErrorCode::config, "add the proxy's credentials to http_proxy");
-  if (response.status == 413) {
-    return make_error(
-        ErrorCode::full,
-        fmt::format("raise the request size limit of the proxy or store to part_bytes ({})", config.part_bytes));
-  }
-  if (response.status == 404) return make_error(ErrorCode::not_found, "");
-  if (code == "KeyTooLongError" || code == "XMinioInvalidObjectName" || code == "XMinioInvalidResourceName")
-    return make_error(ErrorCode::invalid_path, "");
-  if (code == "EntityTooLarge" || code.ends_with("QuotaExceeded") || response.status == 507) {
-    return make_error(ErrorCode::full, "");
-  }
-  if (response.is_not_implemented()) return make_error(ErrorCode::not_supported, "");
-  Error error = make_error(ErrorCode::io, "");
-  // A HEAD of an invalid name gives no reason. Any client can cause this, so it must not count as a failing store.
-  if (response.status == 400 && operation == "HEAD") error.sys_errno = EINVAL;
-  return error;
+  std::optional<ErrorDiagnosis> diagnosis = diagnose_setup(response, code, config);
+  if (!diagnosis) diagnosis = diagnose_request(response, code, operation);
+
+  std::string text = fmt::format("s3 {}: {}", operation, code);
+  if (!detail.empty()) text += ": " + detail;
+  if (!diagnosis->advice.empty()) text += "; " + diagnosis->advice;
+  return Error{diagnosis->code, std::move(text), diagnosis->sys_errno};
 }
 
 }  // namespace ragfs::s3
