@@ -280,9 +280,9 @@ Result<void> S3Backend::health(Deadline deadline) {
 
 std::vector<BackendMetric> S3Backend::metrics() const {
   std::vector<BackendMetric> series;
-  const auto count = [&](const char* name, uint64_t value, const char* kind = nullptr) {
+  const auto count = [&](const char* name, uint64_t value, std::string_view kind = "") {
     series.push_back({name, static_cast<double>(value)});
-    if (kind != nullptr) series.back().labels.emplace_back("kind", kind);
+    if (!kind.empty()) series.back().labels.emplace_back("kind", kind);
   };
   for (size_t i = 0; i < kS3CallCount; ++i) {
     count("ragfs_s3_requests_total", stats().requests[i], kS3CallNames[i]);

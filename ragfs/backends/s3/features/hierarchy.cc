@@ -90,6 +90,55 @@ std::vector<std::string> conflicting_keys(const std::string& key, size_t base_by
   return keys;
 }
 
+using HeadsByKey = std::map<std::string, Result<std::optional<ObjectMeta>>>;
+
+// Sends one HEAD for each distinct key among the conflicting_keys() of `keys`.
+HeadsByKey head_conflicting_keys(const Bucket& bucket, const Context& ctx, const std::vector<std::string>& keys) {
+  HeadsByKey heads;
+  std::vector<std::string> distinct;
+  for (const std::string& key : keys) {
+    for (const std::string& other : conflicting_keys(key, bucket.endpoint().key_base.size())) {
+      if (heads.try_emplace(other).second) distinct.push_back(other);
+    }
+  }
+  bucket.send_all(
+      ctx, distinct.size(), [&](size_t i) { return Bucket::head_request(distinct[i]); },
+      [&](size_t i, Result<S3Response> response) { heads[distinct[i]] = bucket.parse_head(std::move(response)); });
+  return heads;
+}
+
+Result<void> check_key_is_free(const Bucket& bucket, const Context& ctx, const std::string& key,
+                               const HeadsByKey& heads) {
+  for (const std::string& other : conflicting_keys(key, bucket.endpoint().key_base.size())) {
+    const Result<std::optional<ObjectMeta>>& found = heads.at(other);
+    if (is_denied(found)) continue;  // a policy may allow the write, but not this check
+    RAGFS_RETURN_IF_ERROR(found);
+    if (!found->has_value()) continue;
+    if (!other.ends_with('/')) return fail(ErrorCode::not_a_directory, key);
+    RAGFS_RETURN_IF_ERROR(refuse_directory_name(bucket, ctx, other));
+  }
+  return {};
+}
+
+// Determines the kind of store with a listing, if no Server header has identified it, as behind a proxy.
+void probe_namespace_once(const Bucket& bucket, const Context& ctx) {
+  Endpoint& endpoint = bucket.endpoint();
+  // Waiting for a first response saves the probe on stores that identify themselves. KeyLookup checks such a write.
+  if (!endpoint.has_responded) return;
+  if (endpoint.features.key_namespace != Namespace::unknown) return;
+  if (endpoint.features.namespace_probed.exchange(true)) return;
+  const std::string& base = endpoint.key_base;
+  const auto page = bucket.parse_list(bucket.send(ctx, Bucket::list_request(base, /*by_directory=*/true)));
+  if (page) (void)is_hierarchical(bucket, ctx, base, *page);
+}
+
+// Prefers an entry of `page`, a listing of `prefix`, because its directory is known to exist.
+std::string key_in_directory_to_test(const std::string& prefix, const ListingPage& page) {
+  if (!page.prefixes.empty()) return page.prefixes.front();
+  if (!page.objects.empty()) return page.objects.back().key;
+  return prefix;
+}
+
 }  // namespace
 
 void learn_from(Endpoint& endpoint, const S3Request& request, const S3Response& response) {
@@ -114,12 +163,10 @@ void learn_from(Endpoint& endpoint, const S3Request& request, const S3Response& 
 bool is_hierarchical(const Bucket& bucket, const Context& ctx, const std::string& prefix, const ListingPage& page) {
   std::atomic<Namespace>& known = bucket.endpoint().features.key_namespace;
   if (known != Namespace::unknown) return known == Namespace::hierarchical;
-  // Choose a directory to test: a listed subdirectory, else the parent of a listed object, else the directory of
-  // `prefix`. The first two are known to exist. The bucket's root has no name and cannot be tested.
   const bool has_entries = !page.prefixes.empty() || !page.objects.empty();
-  const std::string& inner = !page.prefixes.empty() ? page.prefixes[0] : has_entries ? page.objects.back().key : prefix;
+  const std::string inner = key_in_directory_to_test(prefix, page);
   const size_t slash = inner.rfind('/');
-  if (slash == std::string::npos || slash == 0) return false;
+  if (slash == std::string::npos || slash == 0) return false;  // the bucket's root has no name to test
   const Result<S3Response> response = bucket.send(ctx, Bucket::get_request(inner.substr(0, slash), 0, 0));
   if (!response || known != Namespace::unknown) return known == Namespace::hierarchical;
   // A denied GET proves nothing, even if a listing has turned its status into 404.
@@ -256,42 +303,11 @@ void hide_stored_directory(Endpoint& endpoint, RequestGroup& group, const std::s
 
 std::vector<Result<void>> prepare_keys(const Bucket& bucket, TrackedCall& call, const std::vector<std::string>& keys) {
   std::vector<Result<void>> results(keys.size());
-  StoreFeatures& features = bucket.endpoint().features;
-  const std::string& base = bucket.endpoint().key_base;
-  // The Server header of any response usually identifies the kind of store (see learn_from()).
-  // If a response has arrived and the kind is still unknown, as behind a proxy, probe once per mount with a listing.
-  // Before the first response there is no probe, which saves requests on stores that identify themselves. KeyLookup
-  // checks such a write.
-  const bool has_responded = bucket.endpoint().has_responded;
-  if (has_responded && features.key_namespace == Namespace::unknown && !features.namespace_probed.exchange(true)) {
-    const auto page = bucket.parse_list(bucket.send(call.ctx, Bucket::list_request(base, /*by_directory=*/true)));
-    if (page) (void)is_hierarchical(bucket, call.ctx, base, *page);
-  }
-  if (features.key_namespace != Namespace::hierarchical) return results;
+  probe_namespace_once(bucket, call.ctx);
+  if (!bucket.is_known_hierarchical()) return results;
 
-  // Send one HEAD per distinct conflicting key. If a HEAD is denied, the write proceeds without that check.
-  std::map<std::string, Result<std::optional<ObjectMeta>>> existing;
-  std::vector<std::string> distinct;
-  for (const std::string& key : keys) {
-    for (const std::string& other : conflicting_keys(key, base.size())) {
-      if (existing.try_emplace(other).second) distinct.push_back(other);
-    }
-  }
-  bucket.send_all(
-      call.ctx, distinct.size(), [&](size_t i) { return Bucket::head_request(distinct[i]); },
-      [&](size_t i, Result<S3Response> response) { existing[distinct[i]] = bucket.parse_head(std::move(response)); });
-  for (size_t i = 0; i < keys.size(); ++i) {
-    for (const std::string& other : conflicting_keys(keys[i], base.size())) {
-      const Result<std::optional<ObjectMeta>>& found = existing[other];
-      if (!found && !is_denied(found)) {
-        results[i] = std::unexpected(found.error());
-      } else if (found && *found) {
-        results[i] = other.ends_with('/') ? refuse_directory_name(bucket, call.ctx, other)
-                                          : fail(ErrorCode::not_a_directory, keys[i]);
-      }
-      if (!results[i]) break;
-    }
-  }
+  const HeadsByKey heads = head_conflicting_keys(bucket, call.ctx, keys);
+  for (size_t i = 0; i < keys.size(); ++i) results[i] = check_key_is_free(bucket, call.ctx, keys[i], heads);
   return results;
 }
 

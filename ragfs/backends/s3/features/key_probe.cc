@@ -35,10 +35,9 @@ Result<bool> keeps_key(const Endpoint& endpoint, RequestGroup& group, std::atomi
   if (known != Answer::unknown) return known == Answer::yes;
   const std::string stem = fmt::format("{}{}probe-{}", directory, kReservedPrefix, random_uuid());
   const std::string key = stem + std::string(suffix);
-  const Result<S3Response> written = run_key_probe(
+  RAGFS_RETURN_IF_ERROR(run_key_probe(
       endpoint, group,
-      {.method = "PUT", .key = key, .headers = {{"content-type", "application/octet-stream"}}, .body = "probe"});
-  RAGFS_RETURN_IF_ERROR(written);
+      {.method = "PUT", .key = key, .headers = {{"content-type", "application/octet-stream"}}, .body = "probe"}));
   Result<bool> listed = lists_entry(endpoint, group, stem, /*by_directory=*/false, key);
   (void)run_key_probe(endpoint, group, {.method = "DELETE", .key = key});  // if this fails, a hidden object remains
   if (listed) known = *listed ? Answer::yes : Answer::no;

@@ -73,6 +73,55 @@ Result<void> judge_conflict(const Bucket& bucket, const Context& ctx, const std:
   return below && !below->empty() ? Result<void>() : fail(ErrorCode::not_a_directory, "");
 }
 
+using ConflictErrors = std::map<std::string, Error>;  // by key
+
+// Checks all `candidates` concurrently. A check that is denied counts as passed.
+ConflictErrors find_conflicts(const Bucket& bucket, const Context& ctx, std::set<std::string> candidates) {
+  drop_unlisted_keys(bucket, ctx, candidates);
+  const std::vector<std::string> keys(candidates.begin(), candidates.end());
+  std::vector<Result<S3Response>> responses(keys.size());
+  const auto make_request = [&](size_t i) {
+    return keys[i].ends_with('/') ? bucket.first_objects_request(keys[i], 1) : Bucket::head_request(keys[i]);
+  };
+  bucket.send_all(ctx, keys.size(), make_request,
+                  [&](size_t i, Result<S3Response> response) { responses[i] = std::move(response); });
+  // judge_conflict() may send requests, so it must not run while send_all() holds a RequestGroup.
+  ConflictErrors errors;
+  for (size_t i = 0; i < keys.size(); ++i) {
+    const Result<void> verdict = judge_conflict(bucket, ctx, keys[i], std::move(responses[i]));
+    if (!verdict && !is_denied(verdict)) errors.emplace(keys[i], verdict.error());
+  }
+  return errors;
+}
+
+// Returns the first error among the `candidates` of `path`.
+Result<void> first_conflict(PathView path, const Result<std::vector<std::string>>& candidates,
+                            const ConflictErrors& errors) {
+  RAGFS_RETURN_IF_ERROR(candidates);
+  for (const std::string& key : *candidates) {
+    const auto found = errors.find(key);
+    if (found == errors.end()) continue;
+    const Error& error = found->second;
+    // Several paths can share a key, so judge_conflict() cannot name the path.
+    if (error.message.empty()) return fail_at(error.code, path);
+    return std::unexpected(error);
+  }
+  return {};
+}
+
+// Fails the paths that lie below an accepted path of the same batch. The store does not show these conflicts yet.
+void reject_nested_paths(std::span<const PathView> paths, std::vector<Result<void>>& results) {
+  std::set<PathView> accepted;
+  for (size_t i = 0; i < paths.size(); ++i) {
+    if (results[i]) accepted.insert(paths[i]);
+  }
+  for (size_t i = 0; i < paths.size(); ++i) {
+    for (PathView dir = paths[i].parent(); !dir.is_root(); dir = dir.parent()) {
+      if (accepted.contains(dir)) results[i] = fail_at(ErrorCode::not_a_directory, paths[i]);
+    }
+  }
+}
+
 }  // namespace
 
 Result<std::vector<std::string>> KeyLookup::prefixes(const Context& ctx, PathView path) const {
@@ -160,10 +209,8 @@ Result<std::vector<std::string>> KeyLookup::conflicts_of(const Context& ctx, Pat
   const StoreFeatures& features = bucket_.endpoint().features;
   const bool is_lock = is_lock_file_name(path.name());
   // prepare_keys() checks a hierarchical store. On a flat one, a lock file can hide nothing.
-  if (is_lock ? features.key_namespace != Namespace::unknown
-              : bucket_.is_known_hierarchical() && !codec_.is_escaped(path)) {
-    return keys;
-  }
+  if (is_lock && features.key_namespace != Namespace::unknown) return keys;
+  if (!is_lock && bucket_.is_known_hierarchical() && !codec_.is_escaped(path)) return keys;
   if (entry == NewEntry::file && !is_lock && !hints.is_not_directory) {
     RAGFS_ASSIGN_OR_RETURN(std::vector<std::string> below, prefixes(ctx, path));
     keys = std::move(below);
@@ -184,39 +231,10 @@ std::vector<Result<void>> KeyLookup::check_new(const Context& ctx, std::span<con
     conflicts.push_back(conflicts_of(ctx, path, entry, hints));
     if (conflicts.back()) distinct.insert(conflicts.back()->begin(), conflicts.back()->end());
   }
-  drop_unlisted_keys(bucket_, ctx, distinct);
-  const std::vector<std::string> keys(distinct.begin(), distinct.end());
-  std::vector<Result<S3Response>> responses(keys.size());
-  const auto make_request = [&](size_t i) {
-    return keys[i].ends_with('/') ? bucket_.first_objects_request(keys[i], 1) : Bucket::head_request(keys[i]);
-  };
-  bucket_.send_all(ctx, keys.size(), make_request,
-                   [&](size_t i, Result<S3Response> response) { responses[i] = std::move(response); });
-  std::map<std::string_view, Error> failures;
-  for (size_t i = 0; i < keys.size(); ++i) {
-    const Result<void> verdict = judge_conflict(bucket_, ctx, keys[i], std::move(responses[i]));
-    if (!verdict && !is_denied(verdict)) failures.emplace(keys[i], verdict.error());
-  }
-  const auto result_for = [&](size_t i) -> Result<void> {
-    RAGFS_RETURN_IF_ERROR(conflicts[i]);
-    for (const std::string& key : *conflicts[i]) {
-      const auto found = failures.find(key);
-      if (found == failures.end()) continue;
-      return found->second.message.empty() ? fail_at(found->second.code, paths[i]) : std::unexpected(found->second);
-    }
-    return {};
-  };
-  std::vector<Result<void>> results;
-  std::set<PathView> accepted;
-  for (size_t i = 0; i < paths.size(); ++i) {
-    if (results.emplace_back(result_for(i))) accepted.insert(paths[i]);
-  }
-  // The paths may also conflict with each other.
-  for (size_t i = 0; i < paths.size(); ++i) {
-    for (PathView dir = paths[i].parent(); !dir.is_root(); dir = dir.parent()) {
-      if (accepted.contains(dir)) results[i] = fail_at(ErrorCode::not_a_directory, paths[i]);
-    }
-  }
+  const ConflictErrors errors = find_conflicts(bucket_, ctx, std::move(distinct));
+  std::vector<Result<void>> results(paths.size());
+  for (size_t i = 0; i < paths.size(); ++i) results[i] = first_conflict(paths[i], conflicts[i], errors);
+  reject_nested_paths(paths, results);
   return results;
 }
 

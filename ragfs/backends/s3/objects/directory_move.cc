@@ -103,6 +103,12 @@ Result<void> DirectoryMove::plan_prefix(const std::string& prefix, std::unordere
 }
 
 Result<void> DirectoryMove::create_targets() {
+  RAGFS_RETURN_IF_ERROR(copy_files());
+  RAGFS_RETURN_IF_ERROR(create_directories());
+  return verify_targets();
+}
+
+Result<void> DirectoryMove::copy_files() {
   Result<void> status;
   const std::vector<Result<ObjectMeta>> copied = bucket_.copy(call_, copies_, Bucket::OnFailure::stop);
   for (size_t i = 0; i < copies_.size(); ++i) {
@@ -114,6 +120,10 @@ Result<void> DirectoryMove::create_targets() {
     // `cancelled` only means that the copy was skipped after another one failed. Report that other error.
     if (status && copied[i].error().code != ErrorCode::cancelled) status = std::unexpected(copied[i].error());
   }
+  return status;
+}
+
+Result<void> DirectoryMove::create_directories() {
   // On a hierarchical store, a concurrent PUT below a new directory can erase its marker (hierarchy.h).
   std::map<ptrdiff_t, std::vector<Bucket::Put>> markers_by_depth;
   const bool parents_first = bucket_.is_known_hierarchical();
@@ -121,14 +131,19 @@ Result<void> DirectoryMove::create_targets() {
     markers_by_depth[parents_first ? std::ranges::count(put.key, '/') : 0].push_back(put);
   }
   for (const auto& [depth, markers] : markers_by_depth) {
-    if (!status) break;
-    const std::vector<Bucket::PutResult> written = bucket_.put_many(call_, markers);
-    for (size_t i = 0; i < written.size(); ++i) {
-      if (written[i] || may_have_applied(written[i].error())) created_.emplace(markers[i].key, "");
-      if (status && !written[i]) status = std::unexpected(written[i].error());
-    }
+    RAGFS_RETURN_IF_ERROR(put_directory_markers(markers));
   }
-  return status ? verify_targets() : status;
+  return {};
+}
+
+Result<void> DirectoryMove::put_directory_markers(const std::vector<Bucket::Put>& markers) {
+  Result<void> status;
+  const std::vector<Bucket::PutResult> written = bucket_.put_many(call_, markers);
+  for (size_t i = 0; i < written.size(); ++i) {
+    if (written[i] || may_have_applied(written[i].error())) created_.emplace(markers[i].key, "");
+    if (status && !written[i]) status = std::unexpected(written[i].error());
+  }
+  return status;
 }
 
 Result<void> DirectoryMove::verify_targets() const {
@@ -208,7 +223,8 @@ Result<void> DirectoryMove::copy_remaining() {
   for (const ListedObject& object : listed) existing.emplace(object.key, &object);
   for (const Bucket::Copy& copy : copies_) {
     const auto target = existing.find(copy.to);
-    RAGFS_ASSIGN_OR_RETURN(const bool same, target == existing.end() ? true : has_same_content(copy, *target->second));
+    if (target == existing.end()) continue;
+    RAGFS_ASSIGN_OR_RETURN(const bool same, has_same_content(copy, *target->second));
     if (same) continue;
     return fail(ErrorCode::directory_not_empty,
                 fmt::format("cannot finish the interrupted move, because {} differs from {}; remove the outdated one "
@@ -246,20 +262,20 @@ Result<void> DirectoryMove::remove_known(const std::string& prefix, const Etags&
   // Conditional deletes, where supported, protect objects that change after the listing.
   RAGFS_RETURN_IF_ERROR(bucket_.remove_objects(call_, unchanged, /*only_unchanged=*/true));
   // A modified file in the target is not our copy, so it does not make a rollback incomplete.
-  if (status || prefix == to_) status = remove_move_marker(prefix);
-  if (status && remove_directory)
-    status = bucket_.remove_objects(call_, {ListedObject{prefix}}, /*only_unchanged=*/false);
-  return status;
+  if (!status && prefix != to_) return status;
+  RAGFS_RETURN_IF_ERROR(remove_move_marker(prefix));
+  if (!remove_directory) return {};
+  return bucket_.remove_objects(call_, {ListedObject{prefix}}, /*only_unchanged=*/false);
 }
 
 Result<void> DirectoryMove::remove_source(const std::vector<ListedObject>& extra) {
-  Result<void> status = put_move_marker(to_, kCopiedMarker);
+  RAGFS_RETURN_IF_ERROR(put_move_marker(to_, kCopiedMarker));
   for (const std::string& prefix : other_sources_) {
-    if (status) status = remove_known(prefix, moved_);
+    RAGFS_RETURN_IF_ERROR(remove_known(prefix, moved_));
   }
-  if (status) status = remove_known(from_, moved_);
-  if (status) status = bucket_.remove_objects(call_, extra, /*only_unchanged=*/true);
-  return status ? remove_move_marker(to_) : status;
+  RAGFS_RETURN_IF_ERROR(remove_known(from_, moved_));
+  RAGFS_RETURN_IF_ERROR(bucket_.remove_objects(call_, extra, /*only_unchanged=*/true));
+  return remove_move_marker(to_);
 }
 
 }  // namespace ragfs::s3

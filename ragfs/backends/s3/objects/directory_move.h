@@ -53,6 +53,10 @@ class DirectoryMove {
   Result<void> plan_prefix(const std::string& prefix, std::unordered_set<std::string>& targets);
   // Creates copies_ and directory_markers_, and verifies them.
   Result<void> create_targets();
+  // Its steps. They return the first error, but add every object that may exist to created_, for roll_back().
+  Result<void> copy_files();
+  Result<void> create_directories();
+  Result<void> put_directory_markers(const std::vector<Bucket::Put>& markers);
   // Checks with a listing that all of created_ exists, and that each copy has the expected size and ETag.
   Result<void> verify_targets() const;
   // Undoes a failed copy(): removes the copies and both move markers. With `target_exists`, keeps the target's

@@ -14,6 +14,17 @@ Result<WriteResult> copy_result(const Result<ObjectMeta>& meta) {
   return WriteResult{meta->size, meta->file_meta()};
 }
 
+// Deletes the object that was copied. Returns false, and keeps it, if it has been modified since.
+Result<bool> remove_copied_source(const Bucket& bucket, TrackedCall& call, const ObjectMeta& source) {
+  // The lock does not exclude other programs. A HEAD detects most of their writes if the store ignores the condition.
+  if (!bucket.endpoint().features.enforces(StoreFeature::delete_condition)) {
+    RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> current, bucket.head(call.ctx, source.key));
+    if (!current) return true;
+    if (current->etag != source.etag) return false;
+  }
+  return bucket.remove(call, source.key, source.etag);
+}
+
 }  // namespace
 
 Result<WriteResult> ObjectMover::copy_object(TrackedCall& call, PathView to, const ObjectMeta& source,
@@ -65,10 +76,22 @@ std::vector<Result<WriteResult>> ObjectMover::copy_many(TrackedCall& call, std::
 Result<void> ObjectMover::rename(TrackedCall& call, PathView from, PathView to, RenameSource allowed) const {
   RAGFS_RETURN_IF_ERROR(protect_conditional_removal(bucket_, call.ctx, codec_.file_key(from).value_or("")));
   RAGFS_ASSIGN_OR_RETURN(const PathState source, prober_.probe(call.ctx, from));
-  if (allowed == RenameSource::file && !source.is_file()) {
-    if (source.is_absent()) return fail_at(ErrorCode::not_found, from);
-    return fail(ErrorCode::invalid_operation, fmt::format("{} is a directory", from.text()));
-  }
+  if (source.is_file()) return rename_file(call, from, to, source);
+  if (allowed != RenameSource::file) return rename_directory(call, from, to, source);
+  if (source.is_absent()) return fail_at(ErrorCode::not_found, from);
+  return fail(ErrorCode::invalid_operation, fmt::format("{} is a directory", from.text()));
+}
+
+Result<void> ObjectMover::rename_file(TrackedCall& call, PathView from, PathView to, const PathState& source) const {
+  if (from == to) return {};
+  if (from.is_within(to)) return fail_at(ErrorCode::directory_not_empty, to);
+  RAGFS_ASSIGN_OR_RETURN(const PathState target, prober_.probe_move_target(call.ctx, to, source));
+  if (target.is_dir()) return fail_at(ErrorCode::is_a_directory, to);
+  return move_file(call, from, to, *source.object);
+}
+
+Result<void> ObjectMover::rename_directory(TrackedCall& call, PathView from, PathView to,
+                                           const PathState& source) const {
   if (source.is_absent()) {
     // An interrupted move may have done everything except its last step.
     RAGFS_ASSIGN_OR_RETURN(const bool unfinished, is_unfinished_move(call.ctx, from, to));
@@ -76,18 +99,15 @@ Result<void> ObjectMover::rename(TrackedCall& call, PathView from, PathView to, 
     return move_directory(call, from, to, source, {}, /*resume=*/true);
   }
   if (from == to) return {};
-  if (source.is_dir() && to.is_within(from)) {
+  if (to.is_within(from)) {
     return fail(ErrorCode::invalid_operation, fmt::format("{} cannot move into itself", from.text()));
   }
   if (from.is_within(to)) return fail_at(ErrorCode::directory_not_empty, to);
-  RAGFS_ASSIGN_OR_RETURN(const PathState target, source.is_file() ? prober_.probe_move_target(call.ctx, to, source)
-                                                                  : prober_.probe(call.ctx, to));
-  if (source.is_file()) {
-    if (target.is_dir()) return fail_at(ErrorCode::is_a_directory, to);
-    return move_file(call, from, to, *source.object);
-  }
+
+  RAGFS_ASSIGN_OR_RETURN(const PathState target, prober_.probe(call.ctx, to));
   if (target.is_file()) return fail_at(ErrorCode::not_a_directory, to);
   if (target.has_children) {
+    // The children may be the copies that an interrupted move has made.
     RAGFS_ASSIGN_OR_RETURN(const bool unfinished, is_unfinished_move(call.ctx, from, to));
     if (!unfinished) return fail_at(ErrorCode::directory_not_empty, to);
   }
@@ -95,18 +115,14 @@ Result<void> ObjectMover::rename(TrackedCall& call, PathView from, PathView to, 
 }
 
 Result<void> ObjectMover::move_file(TrackedCall& call, PathView from, PathView to, const ObjectMeta& source) const {
-  const Result<WriteResult> copied = copy_object(call, to, source, KeyLookup::NewEntry::probed_file);
-  RAGFS_RETURN_IF_ERROR(copied);
-  // The lock does not exclude other programs. A HEAD detects most of their writes if the store ignores the condition.
-  const std::string& key = source.key;
-  const bool is_enforced = bucket_.endpoint().features.enforces(StoreFeature::delete_condition);
-  const Result<std::optional<ObjectMeta>> now = is_enforced ? std::optional(source) : bucket_.head(call.ctx, key);
-  Result<bool> removed = now ? Result<bool>(!*now) : std::unexpected(now.error());
-  if (now && *now && (*now)->etag == source.etag) removed = bucket_.remove(call, key, source.etag);
-  if (removed && *removed) return {};
-  const std::string reason = removed ? "it was modified concurrently" : removed.error().message + "; repeat the move";
-  return fail(removed ? ErrorCode::io : removed.error().code,
-              fmt::format("{} was copied to {} but not deleted: {}", from.text(), to.text(), reason));
+  RAGFS_RETURN_IF_ERROR(copy_object(call, to, source, KeyLookup::NewEntry::probed_file));
+  const auto not_deleted = [&](ErrorCode code, std::string_view reason) {
+    return fail(code, fmt::format("{} was copied to {} but not deleted: {}", from.text(), to.text(), reason));
+  };
+  const Result<bool> removed = remove_copied_source(bucket_, call, source);
+  if (!removed) return not_deleted(removed.error().code, removed.error().message + "; repeat the move");
+  if (!*removed) return not_deleted(ErrorCode::io, "it was modified concurrently");
+  return {};
 }
 
 Result<bool> ObjectMover::is_unfinished_move(const Context& ctx, PathView from, PathView to) const {

@@ -24,6 +24,9 @@ class ObjectMover {
  private:
   Result<WriteResult> copy_object(TrackedCall& call, PathView to, const ObjectMeta& source,
                                   KeyLookup::NewEntry entry) const;
+  // The cases of rename(). They check the target, and then call move_file() or move_directory().
+  Result<void> rename_file(TrackedCall& call, PathView from, PathView to, const PathState& source) const;
+  Result<void> rename_directory(TrackedCall& call, PathView from, PathView to, const PathState& source) const;
   // The caller has checked that the target is not a directory.
   Result<void> move_file(TrackedCall& call, PathView from, PathView to, const ObjectMeta& source) const;
   // `resume`: finish an interrupted move. Otherwise the caller has checked that the target is missing or empty.

@@ -23,27 +23,31 @@ FileInfo directory_info(PathView path) {
 
 Result<Bucket::Content> ObjectReader::read(const Context& ctx, PathView path, ReadRange range) const {
   if (path.is_root()) return fail_at(ErrorCode::is_a_directory, path);
-  Result<std::string> key = codec_.file_key(path);
-  RAGFS_RETURN_IF_ERROR(key);
   range.offset = std::min(range.offset, kMaxOffset);
   if (range.size >= kMaxOffset) range.size = 0;
-  auto content = get_range(bucket_, ctx, *key, range);
-  if (content && !*content) {
+  RAGFS_ASSIGN_OR_RETURN(std::optional<Bucket::Content> content, read_object(ctx, path, range));
+  // Some programs mark a directory with an empty object of the same name.
+  const bool may_be_directory = !content || (content->data.empty() && range.offset == 0);
+  if (!may_be_directory) return *std::move(content);
+
+  const Result<void> is_empty_file = prober_.check_not_directory(ctx, path, content.has_value());
+  if (is_denied(is_empty_file)) return fail_at(ErrorCode::not_found, path);  // no object exists, so it is not a file
+  RAGFS_RETURN_IF_ERROR(is_empty_file);
+  return *std::move(content);
+}
+
+Result<std::optional<Bucket::Content>> ObjectReader::read_object(const Context& ctx, PathView path,
+                                                                 const ReadRange& range) const {
+  RAGFS_ASSIGN_OR_RETURN(std::string key, codec_.file_key(path));
+  RAGFS_ASSIGN_OR_RETURN(std::optional<Bucket::Content> content, get_range(bucket_, ctx, key, range));
+  if (!content) {
     RAGFS_ASSIGN_OR_RETURN(const std::vector<ObjectMeta> others, keys_.literal_objects(ctx, path));
-    if (!others.empty()) {
-      key = others.front().key;
-      content = get_range(bucket_, ctx, *key, range);
-    }
+    if (others.empty()) return std::nullopt;
+    key = others.front().key;
+    RAGFS_ASSIGN_OR_RETURN(content, get_range(bucket_, ctx, key, range));
   }
-  RAGFS_RETURN_IF_ERROR(content);
-  if (*content) (*content)->meta.key = *key;
-  if (!*content || ((*content)->data.empty() && range.offset == 0)) {
-    if (Result<void> is_file = prober_.check_not_directory(ctx, path, content->has_value()); !is_file) {
-      if (is_denied(is_file)) return fail_at(ErrorCode::not_found, path);  // no object exists, so it is not a file
-      return std::unexpected(std::move(is_file.error()));
-    }
-  }
-  return **std::move(content);
+  if (content) content->meta.key = std::move(key);
+  return content;
 }
 
 std::vector<Result<Bytes>> ObjectReader::read_many(const Context& ctx, std::span<const PathView> paths) const {

@@ -25,6 +25,9 @@ class ObjectReader {
   std::vector<Result<Bytes>> read_many(const Context& ctx, std::span<const PathView> paths) const;
 
  private:
+  // Reads the object of `path` under the first spelling that exists (key_lookup.h). Returns nullopt if none does.
+  Result<std::optional<Bucket::Content>> read_object(const Context& ctx, PathView path, const ReadRange& range) const;
+
   const Bucket& bucket_;
   const KeyCodec& codec_;
   const KeyLookup keys_{bucket_, codec_};

@@ -27,28 +27,11 @@ Result<void> ObjectRemover::remove(TrackedCall& call, PathView path) const {
   if (state.is_file() && call.condition.is_set()) {
     return remove_expected_version(bucket_, call, path, *state.object);
   }
-  std::vector<ListedObject> keys;
-  if (state.is_dir() && state.has_children) {
-    if (!state.has_reserved) return fail_at(ErrorCode::directory_not_empty, path);
-    // Internal objects (kReservedPrefix), such as those left by an interrupted move, are hidden from listings. A
-    // directory that has no other children counts as empty, and they are deleted with it.
-    const std::string directory = *codec_.directory_key(path);
-    RAGFS_ASSIGN_OR_RETURN(const std::vector<ListedObject> below, bucket_.objects_below(call.ctx, directory));
-    for (const ListedObject& object : below) {
-      if (object.key == directory) continue;
-      if (!object.key.starts_with(directory) || !is_own_object(std::string_view(object.key).substr(directory.size()))) {
-        return fail_at(ErrorCode::directory_not_empty, path);
-      }
-      keys.push_back(object);
-    }
-  }
-  if (state.is_dir() && !state.literal_prefixes.empty()) {
-    RAGFS_ASSIGN_OR_RETURN(const std::vector<ListedObject> others, prober_.literal_subtree(call.ctx, path));
-    for (const ListedObject& object : others) {
-      const auto is_below = [&](const std::string& dir) { return object.key != dir && object.key.starts_with(dir); };
-      if (std::ranges::any_of(state.literal_prefixes, is_below)) return fail_at(ErrorCode::directory_not_empty, path);
-      if (object.key.ends_with('/')) keys.push_back(object);
-    }
+  Objects keys;
+  if (state.is_dir()) {
+    RAGFS_ASSIGN_OR_RETURN(keys, hidden_children(call.ctx, path, state));
+    RAGFS_ASSIGN_OR_RETURN(const Objects markers, literal_markers(call.ctx, path, state));
+    keys.insert(keys.end(), markers.begin(), markers.end());
   }
   if (path.is_root()) return fail(ErrorCode::invalid_operation, "the root cannot be removed");
   // S3 allows a file "a" and a directory "a/" to coexist. If the file is not empty, only the file is removed. An
@@ -58,36 +41,81 @@ Result<void> ObjectRemover::remove(TrackedCall& call, PathView path) const {
   return bucket_.remove_objects(call, keys, /*only_unchanged=*/false);
 }
 
+Result<ObjectRemover::Objects> ObjectRemover::hidden_children(const Context& ctx, PathView path,
+                                                              const PathState& state) const {
+  if (!state.has_children) return Objects();
+  if (!state.has_reserved) return fail_at(ErrorCode::directory_not_empty, path);
+
+  // The probe has seen only the first objects, so a visible child may follow them.
+  const std::string directory = *codec_.directory_key(path);
+  RAGFS_ASSIGN_OR_RETURN(const Objects below, bucket_.objects_below(ctx, directory));
+  Objects hidden;
+  for (const ListedObject& object : below) {
+    const std::string_view key = object.key;
+    if (key == directory) continue;
+    const bool is_hidden = key.starts_with(directory) && is_own_object(key.substr(directory.size()));
+    if (!is_hidden) return fail_at(ErrorCode::directory_not_empty, path);
+    hidden.push_back(object);
+  }
+  return hidden;
+}
+
+Result<ObjectRemover::Objects> ObjectRemover::literal_markers(const Context& ctx, PathView path,
+                                                              const PathState& state) const {
+  if (state.literal_prefixes.empty()) return Objects();
+  RAGFS_ASSIGN_OR_RETURN(const Objects others, prober_.literal_subtree(ctx, path));
+  Objects markers;
+  for (const ListedObject& object : others) {
+    const auto is_below = [&](const std::string& dir) { return object.key != dir && object.key.starts_with(dir); };
+    if (std::ranges::any_of(state.literal_prefixes, is_below)) return fail_at(ErrorCode::directory_not_empty, path);
+    if (object.key.ends_with('/')) markers.push_back(object);
+  }
+  return markers;
+}
+
 Result<void> ObjectRemover::remove_all(TrackedCall& call, PathView path) const {
   RAGFS_RETURN_IF_ERROR(protect_removal(call.ctx));
-  RAGFS_ASSIGN_OR_RETURN(const std::string key, codec_.directory_key(path));
-  // The HEAD for a file of this name runs together with the first request of the listing.
-  std::optional<Result<S3Response>> responses[2];
-  if (!path.is_root()) {
-    const auto make_request = [&](size_t i) {
-      return i == 0 ? Bucket::head_request(*codec_.file_key(path)) : Bucket::list_request(key, false);
-    };
-    bucket_.send_all(call.ctx, bucket_.is_known_hierarchical() ? 1 : 2, make_request,
-                     [&](size_t i, Result<S3Response> response) { responses[i] = std::move(response); });
-  }
-  Result<std::vector<ListedObject>> objects = bucket_.objects_below(call.ctx, key, std::move(responses[1]));
-  if (!objects && (path.is_root() || !is_denied(objects))) return std::unexpected(std::move(objects.error()));
-  if (!path.is_root()) {
-    const std::string file_key = *codec_.file_key(path);
-    const Result<std::optional<ObjectMeta>> file = bucket_.parse_head(*std::move(responses[0]));
-    // An access policy may allow only one of the two requests. A denied listing is ignored if the HEAD found a file,
-    // and a denied HEAD is ignored if the listing found objects. Any other failure is returned.
-    if (!objects && !(file && *file)) return std::unexpected(std::move(objects.error()));
-    if (!objects) objects = std::vector<ListedObject>();
-    if (!file && (objects->empty() || !is_denied(file))) return std::unexpected(file.error());
-    if (file && *file) objects->push_back({file_key});
-    RAGFS_ASSIGN_OR_RETURN(const std::vector<ListedObject> others, prober_.literal_subtree(call.ctx, path));
-    objects->insert(objects->end(), others.begin(), others.end());
-    if (objects->empty()) return fail_at(ErrorCode::not_found, path);
-  }
+  RAGFS_ASSIGN_OR_RETURN(Objects objects, subtree(call.ctx, path));
   // Other hosts hold leases on the record. That of a nested mount is deleted, or its directory would remain.
-  std::erase_if(*objects, [record = codec_.epoch_key()](const ListedObject& object) { return object.key == record; });
-  return bucket_.remove_objects(call, *objects, /*only_unchanged=*/false);
+  std::erase_if(objects, [record = codec_.epoch_key()](const ListedObject& object) { return object.key == record; });
+  return bucket_.remove_objects(call, objects, /*only_unchanged=*/false);
+}
+
+Result<ObjectRemover::Objects> ObjectRemover::subtree(const Context& ctx, PathView path) const {
+  RAGFS_ASSIGN_OR_RETURN(const std::string directory, codec_.directory_key(path));
+  // The root always exists, has one spelling, and cannot be a file.
+  if (path.is_root()) return bucket_.objects_below(ctx, directory);
+
+  RAGFS_ASSIGN_OR_RETURN(Objects objects, list_with_file(ctx, directory, *codec_.file_key(path)));
+  RAGFS_ASSIGN_OR_RETURN(const Objects others, prober_.literal_subtree(ctx, path));
+  objects.insert(objects.end(), others.begin(), others.end());
+  if (objects.empty()) return fail_at(ErrorCode::not_found, path);
+  return objects;
+}
+
+Result<ObjectRemover::Objects> ObjectRemover::list_with_file(const Context& ctx, const std::string& directory_key,
+                                                             const std::string& file_key) const {
+  // The HEAD runs together with the first request of the listing. A hierarchical store is listed with other requests.
+  const size_t count = bucket_.is_known_hierarchical() ? 1 : 2;
+  const auto make_request = [&](size_t i) {
+    return i == 0 ? Bucket::head_request(file_key) : Bucket::list_request(directory_key, /*by_directory=*/false);
+  };
+  std::optional<Result<S3Response>> responses[2];
+  bucket_.send_all(ctx, count, make_request,
+                   [&](size_t i, Result<S3Response> response) { responses[i] = std::move(response); });
+  Result<Objects> below = bucket_.objects_below(ctx, directory_key, std::move(responses[1]));
+  if (!below && !is_denied(below)) return below;
+  const Result<std::optional<ObjectMeta>> file = bucket_.parse_head(*std::move(responses[0]));
+
+  // An access policy may allow only one of the two requests. A denial is ignored if the other request found an object.
+  const bool is_file = file && file->has_value();
+  if (is_denied(below) && is_file) return Objects{ListedObject{file_key}};
+  RAGFS_RETURN_IF_ERROR(below);
+  if (is_denied(file) && !below->empty()) return below;
+  RAGFS_RETURN_IF_ERROR(file);
+
+  if (is_file) below->push_back({file_key});
+  return below;
 }
 
 Result<bool> ObjectRemover::compare_and_remove(TrackedCall& call, PathView path, std::string_view expected) const {

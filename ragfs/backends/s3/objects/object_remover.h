@@ -18,6 +18,20 @@ class ObjectRemover {
   Result<bool> compare_and_remove(TrackedCall& call, PathView path, std::string_view expected) const;
 
  private:
+  using Objects = std::vector<ListedObject>;
+
+  // The next two return objects that are deleted with an empty directory. Errors: directory_not_empty.
+  // Internal objects (kReservedPrefix), such as those left by an interrupted move. Listings do not show them.
+  Result<Objects> hidden_children(const Context& ctx, PathView path, const PathState& state) const;
+  // The markers of the directory's other spellings (key_lookup.h).
+  Result<Objects> literal_markers(const Context& ctx, PathView path, const PathState& state) const;
+
+  // The objects at and below `path`, in all spellings. Errors: not_found, except for the root.
+  Result<Objects> subtree(const Context& ctx, PathView path) const;
+  // The objects below `directory_key`, and the object `file_key` if it exists.
+  Result<Objects> list_with_file(const Context& ctx, const std::string& directory_key,
+                                 const std::string& file_key) const;
+
   const Bucket& bucket_;
   const KeyCodec& codec_;
   const PathProber prober_{bucket_, codec_};

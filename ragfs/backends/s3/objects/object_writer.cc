@@ -44,6 +44,22 @@ void drop_content_encoding(ObjectMeta& old) {
   std::erase_if(*old.kept_headers, [](const auto& header) { return header.first == "content-encoding"; });
 }
 
+// Takes the lock that stands in for If-Match where the store ignores it. Returns false if a HEAD under that lock shows
+// that the object is no longer `old`.
+Result<bool> protect_replacement(const Bucket& bucket, const Context& ctx, const Bucket::Put& put,
+                                 const ObjectMeta& old) {
+  if (!put.options.may_drop_condition || ctx.locks.intent == nullptr) return true;
+  RAGFS_ASSIGN_OR_RETURN(const bool needs_test, protect_conditional_write(bucket, ctx, put.key, put.size()));
+  if (needs_test) {
+    RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> current, bucket.head(ctx, put.key));
+    const bool is_unchanged = current && current->etag == old.etag && current->write_ids == old.write_ids;
+    if (!is_unchanged) return false;
+  }
+  // Some stores ignore If-Match if the key is missing, so the file must not be removed meanwhile.
+  if (ctx.locks.path_expiry == nullptr) ctx.locks.intent->require();
+  return true;
+}
+
 // Sends `put` unless its object has changed since it had the metadata `old`. Errors: also stale_handle.
 Bucket::PutResult replace_object(const Bucket& bucket, TrackedCall& call, PathView path, Bucket::Put put,
                                  const ObjectMeta& old) {
@@ -54,20 +70,25 @@ Bucket::PutResult replace_object(const Bucket& bucket, TrackedCall& call, PathVi
                 fmt::format("{} was not changed: S3 sent no ETag; check that no proxy removes it", path.text()));
   }
   RAGFS_RETURN_IF_ERROR(allow_lock_file_fallback(bucket, ctx, put));
-  if (put.options.may_drop_condition && ctx.locks.intent != nullptr) {
-    RAGFS_ASSIGN_OR_RETURN(const bool needs_test, protect_conditional_write(bucket, ctx, put.key, put.size()));
-    if (needs_test) {
-      const Bucket::PutResult current = bucket.head(ctx, put.key);
-      if (!current) return current;
-      if (!*current || (*current)->etag != old.etag || (*current)->write_ids != old.write_ids) return std::nullopt;
-    }
-    // Some stores ignore If-Match if the key is missing, so the file must not be removed meanwhile.
-    if (ctx.locks.path_expiry == nullptr) ctx.locks.intent->require();
-  }
+  RAGFS_ASSIGN_OR_RETURN(const bool may_replace, protect_replacement(bucket, ctx, put, old));
+  if (!may_replace) return std::nullopt;
   RAGFS_RETURN_IF_ERROR(bucket.keep_metadata(ctx, put.key, old, put.options));
   put.options.only_if_etag = old.etag;
   put.options.write_ids = old.write_ids;  // an earlier writer whose response was lost searches them for its own ID
   return std::move(bucket.put_many(call, {std::move(put)}).front());
+}
+
+// For WriteFlag::create_new, a directory occupies the name just as a file does.
+template <typename T>
+Result<T> directory_as_existing(PathView path, Result<T> result) {
+  if (!result && result.error().code == ErrorCode::is_a_directory) return fail_at(ErrorCode::already_exists, path);
+  return result;
+}
+
+bool writes_markers(const S3Config& config) { return config.directory_marker_mode != "none"; }
+
+std::string_view marker_content(const S3Config& config) {
+  return config.directory_marker_mode == "nonempty" ? "\n" : "";
 }
 
 }  // namespace
@@ -113,40 +134,44 @@ Result<WriteResult> ObjectWriter::write_whole(TrackedCall& call, PathView path, 
                                               CreationHints hints) const {
   const bool only_new = flag == WriteFlag::create_new;
   if (path.is_root()) return fail_at(only_new ? ErrorCode::already_exists : ErrorCode::is_a_directory, path);
-  RAGFS_ASSIGN_OR_RETURN(const std::string key, keys_.key_to_write(call.ctx, path));
-  if (flag == WriteFlag::truncate) {  // requires an existing file, but a PUT would create one
-    const Result<ObjectMeta> exists = reader_.head(call.ctx, path);
-    RAGFS_RETURN_IF_ERROR(exists);
-  } else if (const Result<void> free = keys_.check_new(call.ctx, path, KeyLookup::NewEntry::file, hints); !free) {
-    const bool occupied = only_new && free.error().code == ErrorCode::is_a_directory;
-    return occupied ? fail_at(ErrorCode::already_exists, path) : std::unexpected(free.error());
-  }
-  put.key = key;
+  RAGFS_ASSIGN_OR_RETURN(put.key, keys_.key_to_write(call.ctx, path));
   put.options = put_options(path);
-  put.options.only_new = only_new;
-  if (only_new) {
-    RAGFS_RETURN_IF_ERROR(allow_lock_file_fallback(bucket_, call.ctx, put));
+  if (only_new) return put_new(call, path, std::move(put), hints);
+
+  if (flag == WriteFlag::truncate) {  // requires an existing file, but a PUT would create one
+    RAGFS_RETURN_IF_ERROR(reader_.head(call.ctx, path));
+  } else {
+    RAGFS_RETURN_IF_ERROR(keys_.check_new(call.ctx, path, KeyLookup::NewEntry::file, hints));
   }
+  if (call.condition.is_set()) return put_over_expected_version(call, path, put);
+  return send_put(call, path, put);
+}
+
+Result<WriteResult> ObjectWriter::put_new(TrackedCall& call, PathView path, Bucket::Put put,
+                                          CreationHints hints) const {
+  RAGFS_RETURN_IF_ERROR(directory_as_existing(path, keys_.check_new(call.ctx, path, KeyLookup::NewEntry::file, hints)));
+  put.options.only_new = true;
+  RAGFS_RETURN_IF_ERROR(allow_lock_file_fallback(bucket_, call.ctx, put));
   // If the store may ignore If-None-Match for this write, check first that the file does not exist.
-  if (only_new && put.options.may_drop_condition) {
-    RAGFS_RETURN_IF_ERROR(check_absent(call.ctx, path, put));
-  }
-  if (!only_new && call.condition.is_set()) {
-    Bucket::PutResult old = bucket_.head(call.ctx, put.key);
-    if (old && *old) drop_content_encoding(**old);
-    const Bucket::PutResult replaced = old && *old ? replace_object(bucket_, call, path, put, **old) : old;
-    RAGFS_RETURN_IF_ERROR(replaced);
-    if (!*replaced) return unexpected_version(path);
-    return result_of(put.size(), **replaced);
-  }
-  const Bucket::PutResult written = std::move(bucket_.put_many(call, {put}).front());
-  if (!written) {
-    // A store that is backed by a file system rejects a PUT to the name of a directory.
-    const bool occupied = only_new && written.error().code == ErrorCode::is_a_directory;
-    return occupied ? fail_at(ErrorCode::already_exists, path) : std::unexpected(written.error());
-  }
-  if (!*written) return fail_at(ErrorCode::already_exists, path);
-  return result_of(put.size(), **written);
+  if (put.options.may_drop_condition) RAGFS_RETURN_IF_ERROR(check_absent(call.ctx, path, put));
+  // A store that is backed by a file system rejects a PUT to the name of a directory.
+  return directory_as_existing(path, send_put(call, path, put));
+}
+
+Result<WriteResult> ObjectWriter::put_over_expected_version(TrackedCall& call, PathView path,
+                                                            const Bucket::Put& put) const {
+  RAGFS_ASSIGN_OR_RETURN(std::optional<ObjectMeta> old, bucket_.head(call.ctx, put.key));
+  if (!old) return unexpected_version(path);
+  drop_content_encoding(*old);
+  RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> written, replace_object(bucket_, call, path, put, *old));
+  if (!written) return unexpected_version(path);
+  return result_of(put.size(), *written);
+}
+
+Result<WriteResult> ObjectWriter::send_put(TrackedCall& call, PathView path, const Bucket::Put& put) const {
+  RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> written, std::move(bucket_.put_many(call, {put}).front()));
+  if (!written) return fail_at(ErrorCode::already_exists, path);  // If-None-Match has failed
+  return result_of(put.size(), *written);
 }
 
 std::vector<Result<WriteResult>> ObjectWriter::write_many(TrackedCall& call, std::span<const WriteItem> items) const {
@@ -214,36 +239,44 @@ Result<bool> ObjectWriter::compare_and_write(TrackedCall& call, PathView path, s
   return written->has_value();
 }
 
-Result<void> ObjectWriter::mkdir(TrackedCall& call, PathView path, CreationHints hints) const {
-  const std::string_view markers = bucket_.config().directory_marker_mode;
-  const std::string_view body = markers == "nonempty" ? "\n" : "";
-  const Result<std::string> key = codec_.file_key(path);
+Result<bool> ObjectWriter::try_mkdir_without_probe(TrackedCall& call, PathView path, CreationHints hints) const {
+  if (!hints.is_absent || path.is_root()) return false;
+  if (!hints.has_parent && !path.parent().is_root()) return false;  // an ancestor may be a file
   const bool is_flat = bucket_.endpoint().features.key_namespace == Namespace::flat;
-  const bool has_parent = hints.has_parent || path.parent().is_root();
-  if (hints.is_absent && has_parent && key && is_flat && markers != "none" && !path.is_root()) {
-    RAGFS_RETURN_IF_ERROR(check_store_names(bucket_.endpoint(), call.ctx, *key + "/"));
-    RAGFS_ASSIGN_OR_RETURN(const std::optional<bool> created, bucket_.put_marker_unless_file(call, *key, body));
-    if (created) return *created ? Result<void>() : fail_at(ErrorCode::already_exists, path);
-  }
+  if (!is_flat || !writes_markers(bucket_.config())) return false;
+  const Result<std::string> key = codec_.file_key(path);
+  if (!key) return false;  // the probe reports the error
+
+  RAGFS_RETURN_IF_ERROR(check_store_names(bucket_.endpoint(), call.ctx, *key + "/"));
+  RAGFS_ASSIGN_OR_RETURN(const std::optional<bool> created,
+                         bucket_.put_marker_unless_file(call, *key, marker_content(bucket_.config())));
+  if (!created.has_value()) return false;
+  if (!*created) return fail_at(ErrorCode::already_exists, path);
+  return true;
+}
+
+Result<void> ObjectWriter::mkdir(TrackedCall& call, PathView path, CreationHints hints) const {
+  RAGFS_ASSIGN_OR_RETURN(const bool is_created, try_mkdir_without_probe(call, path, hints));
+  if (is_created) return {};
+
   // Of several processes that pass the probe, only one may succeed. A hierarchical store also finds markers that were
   // removed, so it needs a lock instead of a condition.
   const bool is_hierarchical = bucket_.is_known_hierarchical();
-  const bool needs_lock = is_hierarchical && markers != "none" && call.ctx.locks.intent != nullptr;
-  if (needs_lock) {
-    const Result<bool> locked = call.ctx.locks.intent->make_exclusive(call.ctx.deadline);
-    RAGFS_RETURN_IF_ERROR(locked);
-  }
+  const bool needs_lock = is_hierarchical && writes_markers(bucket_.config()) && call.ctx.locks.intent != nullptr;
+  if (needs_lock) RAGFS_RETURN_IF_ERROR(call.ctx.locks.intent->make_exclusive(call.ctx.deadline));
+
   RAGFS_ASSIGN_OR_RETURN(const PathState state, prober_.probe(call.ctx, path));
   if (!state.is_absent()) return fail_at(ErrorCode::already_exists, path);
   RAGFS_RETURN_IF_ERROR(keys_.check_new(call.ctx, path, KeyLookup::NewEntry::directory, hints));
-  if (markers == "none") return {};
+  if (!writes_markers(bucket_.config())) return {};
   // The kind of the store was learned just now, so the lock is missing.
   if (!is_hierarchical && bucket_.is_known_hierarchical()) return mkdir(call, path, hints);
-  const bool only_new = !is_hierarchical;
-  const Bucket::PutResult created = bucket_.put(call, *codec_.directory_key(path), body,
-                                                {.only_new = only_new, .may_drop_condition = true, .confirm = false});
-  RAGFS_RETURN_IF_ERROR(created);
-  return *created ? Result<void>() : fail_at(ErrorCode::already_exists, path);
+
+  const PutOptions options{.only_new = !is_hierarchical, .may_drop_condition = true, .confirm = false};
+  RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> marker,
+                         bucket_.put(call, *codec_.directory_key(path), marker_content(bucket_.config()), options));
+  if (!marker) return fail_at(ErrorCode::already_exists, path);
+  return {};
 }
 
 }  // namespace ragfs::s3

@@ -31,6 +31,14 @@ class ObjectWriter {
   Result<void> mkdir(TrackedCall& call, PathView path, CreationHints hints) const;
 
  private:
+  // The cases of write_whole(): WriteFlag::create_new, a write with call.condition, and any other write.
+  Result<WriteResult> put_new(TrackedCall& call, PathView path, Bucket::Put put, CreationHints hints) const;
+  Result<WriteResult> put_over_expected_version(TrackedCall& call, PathView path, const Bucket::Put& put) const;
+  Result<WriteResult> send_put(TrackedCall& call, PathView path, const Bucket::Put& put) const;
+
+  // Creates a directory in one round trip. Returns false if the hints or the store do not allow that.
+  Result<bool> try_mkdir_without_probe(TrackedCall& call, PathView path, CreationHints hints) const;
+
   // Read-modify-write: replaces the content with the result of `change`. Retries if another writer intervened.
   using Change = std::function<Result<std::string>(std::string_view)>;
   Result<WriteResult> rewrite(TrackedCall& call, PathView path, const Change& change) const;
