@@ -173,6 +173,13 @@ def test_server_without_tokens_numbers_its_disks(tmp_path):
         assert unknown.returncode == 1 and "/elsewhere is not a cache disk" in unknown.stderr
 
 
+def test_relative_path_starts_at_the_directory_of_the_command(tmp_path, monkeypatch):
+    with DiskServer(tmp_path) as server:
+        monkeypatch.chdir(tmp_path.parent)
+        assert server.must("drain", f"./{tmp_path.name}")["disk"]["state"] == "drained"
+        assert server.must("attach", tmp_path.name)["state"] == "serving"
+
+
 def test_tokens_and_tls(tmp_path):
     key, certificate, token = tmp_path / "key.pem", tmp_path / "cert.pem", tmp_path / "token"
     run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", key,

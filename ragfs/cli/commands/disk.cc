@@ -3,6 +3,7 @@
 
 #include <algorithm>
 #include <cmath>
+#include <filesystem>
 #include <nlohmann/json.hpp>
 
 #include "ragfs/cli/admin/admin_command.h"
@@ -34,6 +35,15 @@ void print_disks(Console& console, const Json& reply) {
   }
 }
 
+// Makes a path absolute, because the server has its own working directory. A number is the position of a disk.
+// Symbolic links stay, since resolving them could hang on a failed disk.
+std::string disk_name_for_server(const std::string& name) {
+  if (name.find_first_not_of("0123456789") == std::string::npos) return name;
+  std::error_code error;
+  const std::filesystem::path path = std::filesystem::absolute(name, error);
+  return error ? name : path.lexically_normal().string();
+}
+
 // Repeats the call until the disk can be unmounted. The loop needs no sleep: the process waits for the drain, for up to
 // kDrainWaitMs (runtime/admin/admin.cc), before it replies with `can_unmount: false`.
 Result<Json> drain_and_wait(const AdminTarget& target, const Json& arguments, Deadline deadline) {
@@ -61,8 +71,9 @@ ExitCode run_disk_drain(Session& session, const std::string& directory, double g
     console.line(fmt::format("{} is {} and can be unmounted", console.name(directory),
                              disk_field(console, reply.at("disk"), "state")));
   };
-  return run_admin_command(session, {.name = "disk drain", .print = print, .call = drain_and_wait},
-                           {{"directory", directory}, {"grace_ms", std::llround(grace_s * 1000)}});
+  return run_admin_command(
+      session, {.name = "disk drain", .print = print, .call = drain_and_wait},
+      {{"directory", disk_name_for_server(directory)}, {"grace_ms", std::llround(grace_s * 1000)}});
 }
 
 ExitCode run_disk_attach(Session& session, const std::string& directory) {
@@ -70,7 +81,7 @@ ExitCode run_disk_attach(Session& session, const std::string& directory) {
     console.line(fmt::format("{} is {}", console.name(directory), disk_field(console, disk, "state")));
   };
   return run_admin_command(session, {.name = "disk attach", .operation = "disks/attach", .print = print},
-                           {{"directory", directory}});
+                           {{"directory", disk_name_for_server(directory)}});
 }
 
 }  // namespace ragfs::cli
