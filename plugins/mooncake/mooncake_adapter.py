@@ -27,6 +27,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import mooncake_disk
+import mooncake_purge
 from mooncake_network import NO_SPACE, NO_TRANSFER, PEER_TO_PEER, NodeProbe, Unreachable, captured_errors, check_servers
 
 # The values of ragfs_engine_v1_status.
@@ -39,6 +40,7 @@ PINNED_VERSION = "0.3.13"
 MAX_KEYS = 256  # per call, so that a batch finishes before its read leases expire
 RETRY_S = 0.02  # time for the store to evict
 BUSY_S = 0.005  # between attempts to erase an object that is BUSY
+ANNOUNCE_S = 3
 MAX_EXPIRING = 100_000  # expiry times that Expiry tracks
 SPACE_PROBE_BYTES = 1 << 20
 
@@ -229,6 +231,8 @@ class Store:
                 raise InvalidOptions(f"ssd_dir: {self.ssd_dir} is not a directory")
             self.real_ssd_dir = os.path.realpath(self.ssd_dir)  # resolved now, because a failed disk may hang
             mooncake_disk.configure(self.ssd_dir, ssd_bytes, buffer_bytes)
+            self.crash_marker = mooncake_disk.CrashMarker(self.ssd_dir)
+            self.reclaimer = mooncake_disk.SpaceReclaimer(self.ssd_dir, self.force_remove)
         self.store_module = self.load()
         if problem := metadata_problem(self.metadata, self.store_module.__file__):
             raise InvalidOptions(problem)
@@ -262,6 +266,8 @@ class Store:
         routed = check_servers(self.master, self.metadata)
         if self.ssd_dir:
             mooncake_disk.prepare_files(self.ssd_dir)
+            self.crash_marker.wait_after_crash()
+            self.crash_marker.create()
         disk = {"enable_ssd_offload": True, "ssd_offload_path": self.ssd_dir} if self.ssd_dir else {}
         try:
             with captured_errors() as errors:
@@ -270,6 +276,7 @@ class Store:
         except ValueError as error:
             raise InvalidOptions(f"the store's client rejected its configuration: {[*errors, error][0]}") from error
         if code == NO_OFFLOAD:
+            self.crash_marker.remove()
             raise Unreachable(f"ssd_dir needs offloading; start the master at {self.master} with --enable_offload=true")
         if code != 0:
             raise Unreachable(f"cannot join the store at {self.master} (error {code}): {'; '.join(errors[:2])}")
@@ -320,6 +327,8 @@ class Store:
         # The master keeps one SSD copy of an object. While it lists ours, it ignores those that our successor reports.
         has_disk = self.candidates and not self.candidates.unmounted
         is_master_up = not has_disk or self.client.unmount_local_disk_segment(0) == 0
+        if has_disk and is_master_up:
+            self.crash_marker.remove()
         if self.segment_ids and is_master_up:
             self.client.unmount_and_free_segment(self.segment_ids)
         if not (self.abort_guard and self.abort_guard.has_blocked_thread):  # close() would wait for that thread
@@ -451,8 +460,9 @@ class Store:
         return flatten((OK, 0, 0, 0) if codes[key] in (0, NOT_FOUND)
                        else (self.put_status(codes[key]), 0, codes[key], 0) for key in items.keys)
 
-    def erase_prefixes(self, items: Items) -> list[int]:
+    def erase_prefixes(self, items: Items, deadline: float) -> list[int]:
         """The size in each result counts the removed objects. Raises FilesRemain or Unreachable."""
+        deadline = min(deadline, time.monotonic() + mooncake_purge.MAX_WAIT_S)
         counts = [self.client.remove_by_regex(f"^{re.escape(prefix)}", True) for prefix in items.keys]
         if min(counts) < 0:
             raise Unreachable(f"the master returned error {min(counts)}")
@@ -460,12 +470,35 @@ class Store:
             if not any(counts) and mooncake_disk.has_only_other_namespaces(self.ssd_dir, items.keys):
                 raise FilesRemain(f"all files in {self.ssd_dir} belong to other namespaces; give this node the "
                                   "`namespace` of the applications")
-            for prefix in items.keys:
-                mooncake_disk.erase_files(self.ssd_dir, prefix)
-        if others := self.nodes.other_disks():
-            raise FilesRemain(f"{sum(counts)} objects were removed, but each storage node must delete its own files; "
-                              f"unless you have done so, also run the purge on {', '.join(others)}")
+            self.erase_files(items.keys)
+        others, unreadable = self.nodes.other_disks()
+        problems = mooncake_purge.ask(self.client, others, items.keys, deadline)
+        problems |= dict.fromkeys(unreadable, "it cannot be reached")
+        if problems:
+            nodes = ", ".join(f"{node} ({problem})" for node, problem in sorted(problems.items()))
+            raise FilesRemain(f"{sum(counts)} objects were removed, but files may remain on the storage node at "
+                              f"{nodes}; check that node, and repeat the purge")
         return flatten((OK, count, 0, 0) for count in counts)
+
+    def erase_files(self, prefixes: list[str]) -> None:
+        """Raises OSError."""
+        if self.candidates.unmounted:
+            raise OSError("its disk is out of service; `ragfs disk attach` deletes all files")
+        for prefix in prefixes:
+            mooncake_disk.erase_files(self.ssd_dir, prefix)
+
+    def periodic_tasks(self) -> list[tuple[float, Callable[[], None]]]:
+        """Returns the interval in seconds and the function of each task. A task may block, so each needs a thread."""
+        tasks = [(1, self.expiry.erase_expired), (ANNOUNCE_S, self.announce_segment)]
+        if self.ssd_dir:
+            tasks += [(self.reclaimer.INTERVAL_S, self.reclaimer.reclaim),
+                      (mooncake_purge.POLL_S, lambda: mooncake_purge.answer(self.client, self.erase_files))]
+        return tasks
+
+    def cancel_tasks(self) -> None:
+        """Ends a long walk of the disk early."""
+        if self.ssd_dir:
+            self.reclaimer.stopped.set()
 
     def unmount_disk(self) -> tuple[int, str]:
         """Returns OK once the master has confirmed the unmount and no file on the disk is open."""
@@ -477,6 +510,8 @@ class Store:
             return UNAVAILABLE, "the master did not confirm the unmount"
         self.candidates.unmounted = True
         self.abort_guard.on_unmount()
+        self.reclaimer.stopped.set()
+        self.crash_marker.release()
         for descriptor in os.listdir("/proc/self/fd"):
             with contextlib.suppress(OSError):
                 if (path := os.readlink(f"/proc/self/fd/{descriptor}")).startswith(self.real_ssd_dir + "/"):

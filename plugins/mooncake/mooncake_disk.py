@@ -1,21 +1,25 @@
 """The settings and the files of Mooncake's SSD tier. docs/internals/design.md compares its storage backends.
 
 Thread safety: configure() and prepare_files() must run before the client starts. The other functions may be called
-from any thread.
+from any thread. One thread at a time may use a SpaceReclaimer.
 """
 
 import contextlib
 import ctypes
+import fcntl
+import glob
+import itertools
 import math
 import os
 import shutil
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 OBJECT_FOLDER = "file_per_key_dir"  # also in disk_monitor.cc
 TENANT = "default"
+INTERNAL_PREFIX = "ragfs-probe:"  # of the keys that are not cache entries; also in disk_monitor.cc
 MAX_KEY_BYTES = 4096
 READ_LIMIT_S = 240  # the files are read twice, and the host has 600 s to start (engine_configs.cc)
 QUOTA_SHARE = 0.9  # Mooncake's quota is always this share of the file system
@@ -44,6 +48,107 @@ def configure(directory: str, capacity_bytes: int, buffer_bytes: int) -> None:
         variable = f"MOONCAKE_OFFLOAD_{name}"
         if os.environ.setdefault(variable, str(value)) != str(value) and name in required:
             raise ValueError(f"{variable} conflicts with ssd_dir and ssd_capacity_bytes; unset that variable")
+
+
+class CrashMarker:
+    """A file that exists while the master may list the objects of this disk. A running host holds a lock on it.
+
+    The master keeps one SSD copy of an object. While it lists those of a crashed client, it ignores those that the
+    successor reports at its start, which would leave the whole disk unused.
+    """
+
+    EXPIRY_S = 13  # the master's default --client_ttl of 10 s, and the delays of its checks
+
+    def __init__(self, directory: str):
+        self.mounted, self.crashed = Path(directory, "MOUNTED"), Path(directory, "CRASHED")
+        self.directory = directory
+        self.file = None
+
+    def wait_after_crash(self) -> None:
+        """The wait counts from the first start that noticed the crash, so that interrupted starts make progress."""
+        with contextlib.suppress(OSError), self.mounted.open("rb") as file:
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)  # fails in a `ragfs doctor` beside the running node
+            self.mounted.touch()
+            self.mounted.replace(self.crashed)
+        with contextlib.suppress(FileNotFoundError):
+            elapsed_s = max(0, time.time() - self.crashed.stat().st_mtime)
+            if any(object_files(self.directory)):
+                time.sleep(max(0, self.EXPIRY_S - elapsed_s))
+            self.crashed.unlink()
+
+    def create(self) -> None:
+        try:
+            self.file = self.mounted.open("xb")
+            fcntl.flock(self.file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except OSError:
+            self.release()
+
+    def release(self) -> None:
+        """Leaves the file, because the disk may hang."""
+        if self.file:
+            with contextlib.suppress(OSError):
+                self.file.close()
+        self.file = None
+
+    def remove(self) -> None:
+        if self.file:
+            with contextlib.suppress(OSError):
+                self.mounted.unlink()
+        self.release()
+
+
+class SpaceReclaimer:
+    """Deletes the oldest files before the file system runs out of space or inodes.
+
+    Mooncake evicts only by the sizes of its files. Without an inode, or with less than 256 MiB free, it drops each
+    offload, and the master then cannot evict that object from memory. If no file is left, DiskMonitor fences the disk.
+    """
+
+    INTERVAL_S = 0.1
+    FIRST_SHARE = 0.1  # of the files; doubles while the shortage lasts
+    SAMPLE_FILES = 1000
+
+    def __init__(self, directory: str, remove: Callable[[list[str]], object]):
+        """`remove` removes objects from the master."""
+        self.directory, self.remove = directory, remove
+        self.share = self.FIRST_SHARE
+        self.stopped = threading.Event()
+
+    def is_short(self) -> bool:
+        """disk_monitor.cc has the same reserves. They include room for the offloads between two checks."""
+        space = os.statvfs(self.directory)
+        reserve_bytes = (256 << 20) + min(256 << 20, space.f_blocks * space.f_frsize // 50)
+        return space.f_bavail * space.f_frsize < reserve_bytes or space.f_favail < min(10_000, space.f_files // 10)
+
+    def reclaim(self) -> None:
+        if self.stopped.is_set():
+            return
+        with contextlib.suppress(OSError):  # DiskMonitor judges the disk
+            if self.is_short():
+                self.delete_oldest()
+                self.share = min(1, 2 * self.share)
+            else:
+                self.share = self.FIRST_SHARE
+
+    def delete_oldest(self) -> None:
+        # A hash selects the folder of a file, so the first files are a random sample.
+        sample = sorted(written for _, written in itertools.islice(self.write_times(), self.SAMPLE_FILES))
+        if not sample:
+            return
+        cutoff = sample[int(self.share * (len(sample) - 1))]
+        oldest = (file for file, written in self.write_times() if written <= cutoff)
+        while batch := list(itertools.islice(oldest, 256)):
+            keys = [key_of(file).partition(b"\0")[2].decode(errors="replace") for file in batch]
+            self.remove([key for key in keys if key and not key.startswith(INTERNAL_PREFIX)])
+            for file in batch:
+                file.unlink(missing_ok=True)
+
+    def write_times(self) -> Iterator[tuple[Path, float]]:
+        for file in object_files(self.directory):
+            if self.stopped.is_set():
+                return
+            with contextlib.suppress(FileNotFoundError):
+                yield file, file.stat().st_mtime
 
 
 class AbortGuard:
@@ -78,6 +183,10 @@ class AbortGuard:
         if not self.unmounted.wait(self.FENCE_WAIT_S):
             os.abort()
         threading.Event().wait()
+
+
+def object_files(directory: str) -> Iterator[Path]:
+    return Path(directory, OBJECT_FOLDER).glob("*/*/*")
 
 
 def read_field_size(file, tag: bytes) -> int:
@@ -119,14 +228,15 @@ def prepare_files(directory: str, limit_s: float = READ_LIMIT_S) -> None:
             bucket.with_suffix(".meta").unlink(missing_ok=True)
             bucket.unlink(missing_ok=True)
     deadline = time.monotonic() + limit_s
-    for file in Path(directory, OBJECT_FOLDER).glob("*/*/*"):
+    for file in object_files(directory):
         if time.monotonic() >= deadline or not is_intact(file):
             file.unlink(missing_ok=True)
 
 
 def files_named(directory: str, prefix: str) -> Iterator[Path]:
     """Includes the files of all keys that begin with `prefix`. A name is ambiguous if the key contains "_"."""
-    return Path(directory, OBJECT_FOLDER).glob(f"*/*/{TENANT}_{prefix.replace(':', '_')}*")
+    name = glob.escape(prefix.replace(":", "_").replace("/", "_"))  # the prefix may come from another node
+    return Path(directory, OBJECT_FOLDER).glob(f"*/*/{TENANT}_{name}*")
 
 
 def has_only_other_namespaces(directory: str, prefixes: list[str]) -> bool:

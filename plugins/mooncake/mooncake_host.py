@@ -49,7 +49,6 @@ MAX_PACKET = HEADER.size + (96 << 10)
 WORKERS = 8
 MAX_FRAMES = 64  # per call of receive_frames()
 HANDOVER_S = 0.01  # after a call has run this long, another thread takes over reading
-ANNOUNCE_S = 3
 CLOSE_S = 8.0  # a call to a dead master takes four seconds to fail; the parent enforces its own deadline
 
 
@@ -76,12 +75,12 @@ class Server:
     def run(self) -> bool:
         """Serves until the parent disconnects or SIGTERM arrives. Returns False if a call is still running."""
         threads = [threading.Thread(target=self.work, daemon=True) for _ in range(WORKERS)]
-        threads += [threading.Thread(target=self.hand_over, daemon=True),
-                    threading.Thread(target=self.erase_expired, daemon=True),
-                    threading.Thread(target=self.announce_segment, daemon=True)]
+        threads.append(threading.Thread(target=self.hand_over, daemon=True))
+        threads += [threading.Thread(target=self.repeat, args=one, daemon=True) for one in self.store.periodic_tasks()]
         for thread in threads:
             thread.start()
         self.ended.wait()
+        self.store.cancel_tasks()
         deadline = time.monotonic() + CLOSE_S
         self.busy.set()
         with contextlib.suppress(OSError):
@@ -90,14 +89,9 @@ class Server:
             thread.join(max(0.0, deadline - time.monotonic()))
         return not any(thread.is_alive() for thread in threads)
 
-    def erase_expired(self) -> None:
-        """Mooncake has no time to live, so this thread erases the expired objects that this process has put."""
-        while not self.ended.wait(1):
-            self.store.expiry.erase_expired()
-
-    def announce_segment(self) -> None:
-        while not self.ended.wait(ANNOUNCE_S):
-            self.store.announce_segment()
+    def repeat(self, interval_s: float, task: Callable[[], None]) -> None:
+        while not self.ended.wait(interval_s):
+            task()
 
     def hand_over(self) -> None:
         """Releases reader_lock for a reader whose call is slow, so that an idle worker becomes the reader.
@@ -167,7 +161,7 @@ class Server:
             elif header[2] == ERASE:
                 self.call_and_reply([frame], self.store.erase, items, deadline)
             elif header[2] == ERASE_PREFIX:
-                self.call_and_reply([frame], self.store.erase_prefixes, items)
+                self.call_and_reply([frame], self.store.erase_prefixes, items, deadline)
             elif header[2] == HEALTH:
                 self.reply(header, [], *self.store.health())
             elif header[2] == UNMOUNT_DISK:

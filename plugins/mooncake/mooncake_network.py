@@ -13,6 +13,8 @@ import urllib.parse
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from mooncake_disk import INTERNAL_PREFIX
+
 PEER_TO_PEER = "P2PHANDSHAKE"  # the metadata_server that needs no server
 CONNECT_S = 1
 NO_SPACE, NO_TRANSFER = -200, -800
@@ -88,7 +90,7 @@ class NodeProbe:
     stores one. A test object describes its writer, and disappears with its segment.
     """
 
-    KEYS = [f"ragfs-probe:{number}" for number in range(64)]
+    KEYS = [f"{INTERNAL_PREFIX}{number}" for number in range(64)]
     VALUE_BYTES = 320  # for a Writer
 
     def __init__(self, client, config, storage: str):
@@ -138,11 +140,11 @@ class NodeProbe:
         neighbors = {writer for key, writer in writers.items() if nodes[key] == nodes[own]} - {self.writer}
         return own if any(writer.storage != "nothing" for writer in neighbors) else ""
 
-    def other_disks(self) -> list[str]:
-        """Returns the other nodes that have a disk, or cannot be asked. Raises Unreachable."""
+    def other_disks(self) -> tuple[list[str], list[str]]:
+        """Returns the other nodes that have a disk, and the nodes that cannot be read. Raises Unreachable."""
         with self.locked():
             writers, failed = self.read(self.find_nodes())
-        return sorted([*failed, *(one.name for one in set(writers.values()) - {self.writer} if one.storage == "disk")])
+        return [one.name for one in set(writers.values()) - {self.writer} if one.storage == "disk"], list(failed)
 
     def warnings(self) -> list[str]:
         return [] if self.has_free_key else [f"health checks and purges know only {len(self.KEYS)} storage nodes"]

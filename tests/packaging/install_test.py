@@ -95,7 +95,8 @@ def test_installed_build_works(tmp_path):
     optional = {"libragfs_engine_mooncake.so", "libragfs_engine_yuanrong.so", "yuanrong"}
     assert set(os.listdir(installed.plugins)) - optional == {"ragfs-engine-host", "libragfs_engine_example.so",
                                                              "mooncake_host.py", "mooncake_adapter.py",
-                                                             "mooncake_disk.py", "mooncake_network.py"}
+                                                             "mooncake_disk.py", "mooncake_network.py",
+                                                             "mooncake_purge.py"}
     for shell, file in completions.items():
         assert (installed.prefix / file).read_text() == run(installed.program, "completion", shell)
     for binary in installed.binaries():

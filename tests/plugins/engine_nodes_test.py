@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import os
 import re
 import shutil
 import signal
@@ -35,7 +36,7 @@ def disk_of(node: Node) -> dict:
 
 
 def stored_files(site: Site) -> list[Path]:
-    return list(site.home.glob("storage-ssd/*/*/*/default_file_*"))
+    return list(site.home.glob("*-ssd/*/*/*/default_file_*"))
 
 
 def assert_engine_has(node: Node, files: dict) -> None:
@@ -67,6 +68,18 @@ def fill(node: Node, files: dict) -> None:
     pytest.fail(f"{len(missing)} of {len(files)} files have not reached the SSD")
 
 
+def host_pid(node: Node) -> int:
+    return int(node.get("cache/stats")["provider_metrics"]["host_pid"])
+
+
+def node_on_tmpfs(master: MooncakeMaster, options: str) -> tuple[Node, Path]:
+    (ssd := master.site.home / "small-ssd").mkdir()
+    run(["mount", "-t", "tmpfs", "-o", options, "tmpfs", ssd])
+    master.site.callback(run, ["umount", "--lazy", ssd])
+    cache = master.cache(global_segment_size="64MiB", ssd_dir=str(ssd))
+    return Node(master.site, "small", cache, {"path": "/", "type": "memfs"}).healthy(), ssd
+
+
 def test_guides_have_the_flags_of_the_tests():
     for guide, flags in (("mooncake", MASTER_FLAGS), ("yuanrong", WORKER_FLAGS)):
         text = (ROOT / f"docs/guides/{guide}.md").read_text().replace("=", " ")
@@ -95,14 +108,81 @@ def test_ssd_keeps_rewritten_files_across_restarts_until_a_purge(site):
     assert re.search(r"^provider +mooncake: [1-9]\d* hits?, \d+ miss", application.ragfs("stats"), re.MULTILINE)
 
     assert json.loads(storage.ragfs("cache", "purge", "--account", "files0", "--json"))["erased"] >= 25
-    with pytest.raises(Failure, match="also run the purge on 127.0.0.1"):
-        application.ragfs("cache", "purge", "--account", "files0")
     assert sum("_files1_" in file.name for file in stored_files(site)) == len(others)
     assert sum("_files0_" in file.name for file in stored_files(site)) <= 5, "only a late offload may remain"
 
     for _ in range(3):
         fill(application, site.add_files(32, 256 << 10))  # 8 MiB
     wait_for("the eviction", lambda: 48 <= len(stored_files(site)) <= 64)
+
+
+def test_ssd_is_served_after_a_crash_and_an_immediate_restart(site):
+    master = MooncakeMaster(site)
+    storage = master.storage_node().healthy()
+    first, second = (Node(site, name, master.cache()) for name in ("first", "second"))
+    fill(first.healthy(), files := site.add_files(30))
+    fill(first, site.add_files(1))  # the master has been told of the earlier offload
+    os.kill(host_pid(storage), signal.SIGKILL)
+    storage.process.kill()
+    storage.restart()
+    storage.healthy()
+    assert_engine_has(second, files)
+    storage.kill()
+    assert not list(site.home.glob("storage-ssd/[MC]*ED")), "after an orderly stop, the next start would wait too"
+
+
+def test_one_purge_deletes_the_files_of_all_nodes_or_names_the_rest(site):
+    master = MooncakeMaster(site)
+    first, second = (master.storage_node(name).healthy() for name in ("first", "second"))
+    application = Node(site, "application", master.cache()).healthy()
+    fill(application, site.add_files(30) | site.add_files(30))
+    fill(application, site.add_files(30))  # no earlier offload is pending afterwards
+
+    def disks_with(account: str) -> set[str]:
+        return {file.parents[3].name for file in stored_files(site) if f"_{account}_" in file.name}
+
+    for node, account in ((first, "files0"), (application, "files1")):
+        assert len(disks_with(account)) == 2
+        node.ragfs("cache", "purge", "--account", account)
+        assert not disks_with(account)
+    second.ragfs("disk", "drain", "0")
+    with pytest.raises(Failure, match=r"files may remain .* 127.0.0.1:\d+ \(its disk is out of service"):
+        application.ragfs("cache", "purge", "--account", "files2")
+    assert disks_with("files2") == {"second-ssd"}
+
+
+@pytest.mark.parametrize(("options", "too_small", "reason"), [
+    ("size=268m", "size=200m", "less than 260 MiB free"), ("size=1g,nr_inodes=600", "", "fewer than 60 free inodes"),
+], ids=["bytes", "inodes"])
+def test_full_file_system_evicts_old_files_or_is_reported(site, options, too_small, reason):
+    master = MooncakeMaster(site)
+    storage, ssd = node_on_tmpfs(master, options)
+    application = Node(site, "application", master.cache()).healthy()
+    for _ in range(8):  # more than fits
+        fill(application, site.add_files(55, 32 << 10))
+    assert not any("_files0_" in file.name for file in stored_files(site))
+    assert storage.get("health")["status"] == "healthy"
+    assert disk_of(storage)["capacity_bytes"] < 1 << 30
+
+    (other := ssd / "other").mkdir()
+
+    def is_fenced() -> bool:
+        with contextlib.suppress(OSError):  # another program takes what the node frees
+            while not too_small:
+                os.close(tempfile.mkstemp(dir=other)[0])
+        return disk_of(storage)["state"] == "fenced"
+
+    run(["mount", "-o", f"remount,{too_small or options}", ssd])
+    wait_for("the fence", is_fenced)
+    health = storage.get("health")
+    assert health["status"] == "degraded" and reason in str(health["components"])
+    storage.ragfs("disk", "drain", ssd)
+    with pytest.raises(Failure, match=reason):
+        storage.ragfs("disk", "attach", ssd)
+    shutil.rmtree(other)
+    run(["mount", "-o", f"remount,{options}", ssd])
+    storage.ragfs("disk", "attach", ssd)
+    fill(application.healthy(), site.add_files(3))
 
 
 def test_memory_survives_an_offload_to_a_disk_that_is_not_fenced_yet(site):

@@ -41,6 +41,31 @@ def test_start_deletes_old_buckets_and_what_it_cannot_read_in_time(tmp_path):
     assert not file.exists()
 
 
+def test_only_a_crash_delays_the_start(tmp_path, monkeypatch):
+    monkeypatch.setattr("time.sleep", (waits := []).append)
+    store(tmp_path, "file:n:a:1")
+
+    def start():
+        marker = disk.CrashMarker(tmp_path)
+        marker.wait_after_crash()
+        marker.create()
+        return marker
+
+    start().remove()
+    node = start()
+    start().remove()  # `ragfs doctor` beside the node
+    assert not waits
+    node.release()
+    start().remove()
+    assert len(waits) == 1 and waits[0] > 0
+
+
+def test_purge_request_cannot_name_other_files(tmp_path):
+    torn = store(tmp_path, "file:n:a:1", b"torn")
+    disk.erase_files(tmp_path, "?")
+    assert torn.exists()
+
+
 def test_fatal_error_long_after_an_unmount_ends_the_host(tmp_path):
     code = (f"import ctypes, runpy; guard = runpy.run_path('{SOURCE}')['AbortGuard'](); guard.LATE_ERROR_S = 0;"
             "guard.on_unmount(); ctypes.CDLL('libstdc++.so.6')._ZSt9terminatev()")

@@ -4,7 +4,9 @@
 #include <fmt/format.h>
 #include <sys/file.h>
 #include <sys/stat.h>
+#include <sys/statvfs.h>
 
+#include <algorithm>
 #include <cerrno>
 #include <filesystem>
 #include <utility>
@@ -30,6 +32,14 @@ constexpr const char* kProbeFilePrefix = "default_ragfs-probe_";  // the host's 
 
 using FileWalk = std::filesystem::recursive_directory_iterator;
 
+// The host deletes its oldest files to keep these two reserves free (SpaceReclaimer in mooncake_disk.py).
+uint64_t offload_reserve_bytes(const struct statvfs& space) {
+  constexpr uint64_t kMinFreeBytes = 256 << 20;  // below this, Mooncake writes nothing
+  return kMinFreeBytes + std::min<uint64_t>(kMinFreeBytes, space.f_blocks * space.f_frsize / 50);
+}
+
+uint64_t offload_reserve_inodes(const struct statvfs& space) { return std::min<uint64_t>(10'000, space.f_files / 10); }
+
 }  // namespace
 
 // The open directory. Only the monitor's thread uses it.
@@ -49,9 +59,13 @@ class DiskMonitor::Directory {
     if (result == 0) result = files_.fstat(lock_fd_.get(), &identity_);
     // An attach must not skip the probe: the lock's holder may be an earlier monitor whose probe hangs.
     if (result == 0) result = probe(/*wait_for_lock=*/attach);
-    if (result == -ENOSPC || result == -EDQUOT) result = 0;  // a full disk has not failed; the engine evicts objects
+    if (result == -ENOSPC || result == -EDQUOT) result = 0;  // the host may be able to free space
     if (result == 0 && attach) result = delete_old_files();
-    if (result == 0) return {};
+    if (result == 0) {
+      const std::optional<std::string> shortage = lasting_shortage();
+      if (!shortage) return {};
+      return fail(ErrorCode::unavailable, fmt::format("{}: {}; delete other files or enlarge it", path_, *shortage));
+    }
     if (result == -ENOENT || result == -ENOTDIR) {
       return fail(ErrorCode::config, fmt::format("ssd_dir: {} is not a directory; create it", path_));
     }
@@ -71,6 +85,9 @@ class DiskMonitor::Directory {
     const bool replaced = error == 0 && (now.st_dev != identity_.st_dev || now.st_ino != identity_.st_ino);
     if (replaced || error == ENOENT) fence_.fence("the directory was removed or unmounted", DiskOp::stat, ENOENT);
     if (error != 0) fence_.report(DiskOp::stat, error, path_);
+    if (fence_.fenced()) return;
+    // The master cannot evict an object whose offload was dropped, so a full disk would block the memory too.
+    if (const auto shortage = lasting_shortage()) fence_.fence(*shortage, DiskOp::write, ENOSPC);
     if (fence_.fenced() || !(requested ? next_early_probe_ : next_probe_).expired()) return;
     // DiskIo reports every failed system call to DiskFence. For an errno that only suggests a disk failure, such as EIO
     // (ErrnoClass::check), DiskFence fences only if an fstat() of the directory fails too. That fstat() can succeed on
@@ -79,6 +96,8 @@ class DiskMonitor::Directory {
     const int result = probe(/*wait_for_lock=*/false);
     if (result == -EBADMSG) {
       fence_.fence("probe: data read back differs", DiskOp::read, EBADMSG);
+    } else if (result == -EDQUOT) {  // statvfs() does not show a user's quota, so the host frees no space for it
+      fence_.fence("probe: the disk quota is exceeded", DiskOp::write, EDQUOT);
     } else if (errno_class(-result) == ErrnoClass::check) {
       fence_.fence("probe: cannot write a file", DiskOp::write, -result);
     }
@@ -90,7 +109,7 @@ class DiskMonitor::Directory {
     if (walk_ == FileWalk()) {
       if (!next_count_.expired()) return;
       walk_ = FileWalk(path_ + kObjectFolder, error);
-      counted_ = {};
+      counted_ = {.max_bytes = counted_.max_bytes};
       count_pause_ms_ = kCountPauseMs;
     }
     for (int step = 0; step < kCountedFilesPerCheck && walk_ != FileWalk(); ++step, walk_.increment(error)) {
@@ -103,6 +122,7 @@ class DiskMonitor::Directory {
     next_count_ = Deadline::in_ms(count_pause_ms_);
     count_pause_ms_ += kCountPausePerStepMs;
     const bool is_complete = walk_ == FileWalk() && !error;
+    if (is_complete) counted_.max_bytes = counted_.bytes + spare_bytes();
     // A partial count is a lower bound, and is better than none while the first walk lasts.
     const MutexLock lock(monitor_.mutex_);
     if (is_complete || counted_.objects > monitor_.usage_.objects) monitor_.usage_ = counted_;
@@ -116,6 +136,40 @@ class DiskMonitor::Directory {
   FenceStats stats() const { return fence_.stats(); }
 
  private:
+  // Says which reserve the file system lacks although the host has no file left to delete.
+  std::optional<std::string> lasting_shortage() {
+    if (!current_shortage() || has_object_files()) return std::nullopt;
+    return current_shortage();  // the last files may have been deleted just now
+  }
+
+  std::optional<std::string> current_shortage() {
+    struct statvfs space = {};
+    if (files_.fstatvfs(lock_fd_.get(), &space) != 0) return std::nullopt;  // the probe finds a failed disk
+    if (space.f_bavail * space.f_frsize < offload_reserve_bytes(space)) {
+      return fmt::format("the file system has less than {} MiB free", offload_reserve_bytes(space) >> 20);
+    }
+    if (space.f_favail < offload_reserve_inodes(space)) {
+      return fmt::format("the file system has fewer than {} free inodes", offload_reserve_inodes(space));
+    }
+    return std::nullopt;
+  }
+
+  // The free space above the reserve. Returns 0 if it is unknown.
+  uint64_t spare_bytes() {
+    struct statvfs space = {};
+    if (files_.fstatvfs(lock_fd_.get(), &space) != 0) return 0;
+    const uint64_t free_bytes = space.f_bavail * space.f_frsize;
+    return free_bytes - std::min(free_bytes, offload_reserve_bytes(space));
+  }
+
+  bool has_object_files() const {
+    std::error_code error;
+    for (FileWalk file(path_ + kObjectFolder, error); file != FileWalk(); file.increment(error)) {
+      if (file->is_regular_file(error)) return true;
+    }
+    return false;
+  }
+
   // Returns 0 or a negated errno.
   int probe(bool wait_for_lock) {
     // Another process with the same configuration, such as `ragfs doctor`, would overwrite the probe's file.

@@ -3,7 +3,8 @@
 // The engine does not report the errno of a failed call. Mooncake clients on other machines also read objects from this
 // disk, and this process does not see their errors. So the monitor tests the disk itself. A check is a stat() of the
 // directory, and runs every 100 ms. Every 500 ms, a check includes a probe, which writes a file and reads it back
-// (probe_disk()). DiskFence classifies the errors of both.
+// (probe_disk()). DiskFence classifies the errors of both. A file system that is too full for offloading, even
+// without Mooncake's files, also counts as failed.
 //
 // A monitor ends at the first failure or at stop(), and cannot be restarted. OffloadDisk starts a new one when the disk
 // is attached again. A running monitor keeps the directory open, so the operator cannot unmount the file system until
@@ -44,7 +45,8 @@ class DiskMonitor {
 
   struct Usage {
     uint64_t objects = 0;
-    uint64_t bytes = 0;  // allocated by the file system
+    uint64_t bytes = 0;               // allocated by the file system
+    uint64_t max_bytes = UINT64_MAX;  // that the file system had room for at the last complete count
   };
 
   // `changed` is called after a failure and after the descriptors are closed, but not after unwatch() has returned.
@@ -52,7 +54,7 @@ class DiskMonitor {
   explicit DiskMonitor(Config config) : config_(std::move(config)) {}  // for start()
 
   // Waits for the mount check and the first probe. Errors: config (the directory is missing or not writable);
-  // unavailable (the disk is not mounted or has failed); timeout.
+  // unavailable (the disk is not mounted, is full or has failed); timeout.
   Result<void> wait_until_open(Deadline deadline);
   // Runs the next check early, for example after a read error. It includes a probe only if none has run recently.
   void check_soon();

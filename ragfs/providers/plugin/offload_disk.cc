@@ -213,7 +213,7 @@ ProviderDisk OffloadDisk::describe() const {
   const DiskMonitor::Usage usage = monitor_->usage();
   disk.objects = usage.objects;
   disk.used_bytes = usage.bytes;
-  disk.capacity_bytes = config_.capacity_bytes;
+  disk.capacity_bytes = std::min(config_.capacity_bytes, usage.max_bytes);
   return disk;
 }
 
