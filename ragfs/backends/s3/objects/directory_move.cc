@@ -118,7 +118,7 @@ Result<void> DirectoryMove::copy_files() {
     }
     if (may_have_applied(copied[i].error())) created_.emplace(copies_[i].to, copies_[i].etag);  // usually the same ETag
     // `cancelled` only means that the copy was skipped after another one failed. Report that other error.
-    if (status && copied[i].error().code != ErrorCode::cancelled) status = std::unexpected(copied[i].error());
+    if (status || status.error().code == ErrorCode::cancelled) status = std::unexpected(copied[i].error());
   }
   return status;
 }

@@ -192,7 +192,13 @@ std::vector<Result<WriteResult>> ObjectWriter::write_many(TrackedCall& call, std
   for (size_t i = 0, next = 0; i < items.size(); ++i) {
     if (!results[i]) continue;
     const Bucket::PutResult& put = written[next++];
-    results[i] = put ? Result<WriteResult>(result_of(items[i].data.size(), **put)) : std::unexpected(put.error());
+    if (!put) {
+      results[i] = std::unexpected(put.error());
+    } else if (!*put) {  // the request had no condition, so a proxy is at fault
+      results[i] = fail(ErrorCode::io, *keys[i] + ": the store reported a failed precondition");
+    } else {
+      results[i] = result_of(items[i].data.size(), **put);
+    }
   }
   return results;
 }

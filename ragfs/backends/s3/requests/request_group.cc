@@ -95,7 +95,7 @@ int64_t retry_after_ms(const HttpResponse& http) {
   const std::string_view header = http.header("retry-after");
   int64_t seconds = 0;
   std::from_chars(header.data(), header.data() + header.size(), seconds);
-  return std::min<int64_t>(seconds * 1000, kMaxRetryAfterMs);
+  return std::clamp<int64_t>(seconds, 0, kMaxRetryAfterMs / 1000) * 1000;
 }
 
 }  // namespace
