@@ -116,7 +116,7 @@ class MooncakeFence : public testing::Test {
 
   // Destroyed in reverse order, so that no process uses the disk when it is unmounted.
   std::unique_ptr<faults::FaultDisk> disk_;
-  MooncakeCluster cluster_{/*offload=*/true, /*lease_ttl_s=*/1};
+  MooncakeCluster cluster_{/*offload=*/true};
   std::unique_ptr<CacheProvider> owner_;
   std::unique_ptr<CacheProvider> peer_;
   Keys on_disk_;

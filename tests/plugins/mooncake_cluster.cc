@@ -71,7 +71,6 @@ void MooncakeCluster::start() {
                                       "--http_metadata_server_host=127.0.0.1",
                                       "--http_metadata_server_port=8080",
                                       "--default_kv_lease_ttl=" + std::to_string(lease_ttl_s_) + "s",
-                                      "--client_ttl=4",
                                       "--logtostderr"};
   if (offload_) command.emplace_back("--enable_offload=true");
   master_ = redis_test::start_program(inside(command), dir_ / "master");

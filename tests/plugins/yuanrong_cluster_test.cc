@@ -59,8 +59,6 @@ TEST_F(YuanrongClusterCoherence, FailsOverWhenWorkerIsKilled) {
   YuanrongSection section;
   section.port = second_->port();
   section.other_workers = {first_->address()};
-  section.connect_timeout_ms = 2'000;
-  section.request_timeout_ms = 2'000;
   engine::EngineConfig config = yuanrong_engine(section, {}).value();
   config.start_wait_ms = 20'000;
   const std::shared_ptr<CacheProvider> provider = EngineProvider::create(std::move(config)).value();

@@ -110,9 +110,6 @@ TEST_F(CaseC07, UsesNextWorkerWhenFirstIsDead) {
   YuanrongSection section;
   section.port = first.port();
   section.other_workers = {second.address()};
-  // Long enough that a slow worker is not mistaken for a dead one.
-  section.connect_timeout_ms = 3'000;
-  section.request_timeout_ms = 3'000;
   first.kill();
   engine::EngineConfig config = yuanrong_engine(section, {}).value();
   config.start_wait_ms = 20'000;

@@ -64,7 +64,6 @@ engine::EngineConfig YuanrongWorker::config(bool in_process) const {
   static std::atomic<int> made{0};
   YuanrongSection section;
   section.port = port_;
-  section.request_timeout_ms = 2'000;
   section.isolation = in_process ? "in_process" : "process";
   section.log_dir = dir_ / "client-log";
   engine::EngineConfig config = yuanrong_engine(section, {}).value();
