@@ -8,6 +8,7 @@
 #include <cstdlib>
 #include <optional>
 #include <span>
+#include <utility>
 
 #include "ragfs/base/result_macros.h"
 #include "ragfs/base/secret_file.h"
@@ -42,34 +43,51 @@ std::string_view without_comment(std::string_view line) {
   return line;
 }
 
+// Returns false if the scope is unknown or was granted before.
+bool grant_scope(Scopes& scopes, std::string_view name) {
+  if (name == "read") return !std::exchange(scopes.read, true);
+  if (name == "write") return !std::exchange(scopes.write, true);
+  if (name == "admin") return !std::exchange(scopes.admin, true);
+  if (name == "metrics") return !std::exchange(scopes.metrics, true);
+  return false;
+}
+
 Result<Scopes> parse_scopes(std::string_view list) {
   Scopes scopes;
   for (const std::string_view name : split_at(list, ",")) {
-    bool* const scope = name == "read"      ? &scopes.read
-                        : name == "write"   ? &scopes.write
-                        : name == "admin"   ? &scopes.admin
-                        : name == "metrics" ? &scopes.metrics
-                                            : nullptr;
-    if (scope == nullptr || *scope) {
+    if (!grant_scope(scopes, name)) {
       return bad_entry("scopes= takes a comma-separated list of read, write, admin and metrics, each at most once");
     }
-    *scope = true;
   }
   return scopes;
 }
 
-Result<Caller> parse_attributes(std::span<const std::string_view> words) {
+// The values of the words after a token, not yet validated.
+struct TokenAttributes {
   std::optional<std::string_view> account;
   std::optional<std::string_view> root;
   std::optional<std::string_view> scopes;
-  for (std::string_view word : words) {
-    if (word == "read-only") word = "scopes=read";
-    const std::string_view key = word.substr(0, word.find('=') + 1);  // includes the '='; empty if there is none
-    auto* const value = key == "account=" ? &account : key == "root=" ? &root : key == "scopes=" ? &scopes : nullptr;
-    if (value == nullptr) return bad_entry("unknown attribute; use account=NAME, root=/PATH, scopes=LIST or read-only");
-    if (*value) return bad_entry(fmt::format("{} is given twice", key == "scopes=" ? "scopes= or read-only" : key));
-    *value = word.substr(key.size());
-  }
+};
+
+Result<void> add_attribute(TokenAttributes& attributes, std::string_view word) {
+  if (word == "read-only") word = "scopes=read";
+  const std::string_view key = word.substr(0, word.find('=') + 1);  // includes the '='; empty if there is none
+  const auto set_once = [&](std::optional<std::string_view>& value, std::string_view name) -> Result<void> {
+    if (value) return bad_entry(fmt::format("{} is given twice", name));
+    value = word.substr(key.size());
+    return {};
+  };
+  if (key == "account=") return set_once(attributes.account, key);
+  if (key == "root=") return set_once(attributes.root, key);
+  if (key == "scopes=") return set_once(attributes.scopes, "scopes= or read-only");
+  return bad_entry("unknown attribute; use account=NAME, root=/PATH, scopes=LIST or read-only");
+}
+
+Result<Caller> parse_attributes(std::span<const std::string_view> words) {
+  TokenAttributes attributes;
+  for (const std::string_view word : words) RAGFS_RETURN_IF_ERROR(add_attribute(attributes, word));
+  const auto& [account, root, scopes] = attributes;
+
   Caller caller;
   if (account) {
     if (!is_identifier(*account, "-_.@")) return bad_entry("account= takes letters, digits and - _ . @");

@@ -43,6 +43,17 @@ std::unexpected<Error> unsupported_on_control_file(PathView path) {
               fmt::format("{}: control files support no conditions or offsets", path.text()));
 }
 
+// True for a file that read_tagged() has found too large to read.
+bool lacks_content(const Result<TaggedFile>& file) { return file && !file->content && !file->info.is_dir(); }
+
+// Reads the content first and then the tag. If the file changes in between, the swap fails on the old content.
+Result<TaggedFile> read_large_for_swap(FileSystem& fs, const Context& ctx, PathView path, uint64_t max_bytes) {
+  RAGFS_ASSIGN_OR_RETURN(Bytes content, fs.read(ctx, path, 0, max_bytes + 1));
+  Result<TaggedFile> file = read_tagged(fs, ctx, path);
+  if (lacks_content(file)) file->content = std::move(content);
+  return file;
+}
+
 // Returns the backend's current metadata and ETag of a path, or nothing if it does not exist. The content is included
 // for a file of up to kMaxHashedBytes. A compare-and-swap needs the old content, so `for_swap` raises that limit to the
 // maximum size of a request body. `memory` then receives the reservation for the swap.
@@ -52,13 +63,9 @@ Result<std::optional<TaggedFile>> read_current(Services& services, const Context
   uncached.bypass.cache = true;
   auto file = read_tagged(services.fs(), uncached, path);
   const uint64_t max_bytes = services.config.max_request_body_bytes;
-  if (file && for_swap && !file->content && !file->info.is_dir() && file->info.size <= max_bytes) {
-    RAGFS_ASSIGN_OR_RETURN(auto reserved, reserve_for_rewrite(services, ctx, path, file->info.size));
-    memory = std::move(reserved);
-    // Read the content first and then the tag again. If the file changes in between, the swap fails on the old content.
-    auto content = services.fs().read(uncached, path, 0, max_bytes + 1);
-    file = content ? read_tagged(services.fs(), uncached, path) : std::unexpected(content.error());
-    if (file && !file->content && !file->info.is_dir()) file->content = *std::move(content);
+  if (for_swap && lacks_content(file) && file->info.size <= max_bytes) {
+    RAGFS_ASSIGN_OR_RETURN(memory, reserve_for_rewrite(services, ctx, path, file->info.size));
+    file = read_large_for_swap(services.fs(), uncached, path, max_bytes);
   }
   if (file) return *std::move(file);
   if (file.error().code == ErrorCode::not_found) return std::nullopt;
@@ -82,8 +89,7 @@ Result<WriteResult> write_body(Services& services, const Call& call, const Write
 Result<void> write_without_swap(Services& services, const Call& call, const WriteRequest& request,
                                 const VersionCondition& version) {
   if (request.offset) {
-    const auto allowed = check_write_offset(services, call.context, request.path, *request.offset);
-    if (!allowed) return allowed;
+    RAGFS_RETURN_IF_ERROR(check_write_offset(services, call.context, request.path, *request.offset));
   }
   Result<MemoryBudget::Reservation> memory;
   if (request.in_place() || services.instance.is_control(request.path)) {
@@ -210,6 +216,14 @@ Result<bool> write_if(Services& services, const Call& call, const WriteRequest& 
   return change_conditionally(services, call, request.path, attempt);
 }
 
+// Reads back the ETag after a write. The write has succeeded, so a failure here only omits the header.
+void add_stored_etag(Services& services, Call& call, PathView path, HttpResponse& response) {
+  // A spooled upload has its own, longer deadline, so that of the request may have passed.
+  if (call.request.spool) call.context.deadline = Deadline::in_ms(services.live.request_timeout_ms);
+  const auto file = read_tagged(services.fs(), call.context, path);
+  if (file && !file->etag.empty()) response.headers.emplace_back("ETag", file->etag);
+}
+
 // `condition` protects a file that has replaced the directory since the check, if the backend can detect that.
 FlaggedResult<void> remove_tree(Services& services, const Context& ctx, PathView path,
                                 const VersionCondition& condition) {
@@ -267,26 +281,25 @@ HttpResponse write_file(Services& services, Call& call) {
   if (control && (request->offset || !request->conditions.empty())) {
     return error_reply(unsupported_on_control_file(path).error());
   }
+
   // The ETag of a partial or large write cannot be computed from the request, so it is read back from the file. That,
   // like a condition, needs the exclusive lock_trees(). Other writes take the shared lock_file(). lock_trees() takes
   // two paths, as a rename needs; here they are equal.
   const bool reads_back =
       !control && (request->in_place() || call.request.spool || call.request.body.size() > kMaxHashedBytes);
   const Path real = real_path(services, call.context, path);
-  const auto lock = reads_back || !request->conditions.empty()
-                        ? services.handles.lock_trees(real, real, call.context.deadline)
-                        : services.handles.lock_file(real, call.context.deadline);
+  const bool is_exclusive = reads_back || !request->conditions.empty();
+  const auto lock = is_exclusive ? services.handles.lock_trees(real, real, call.context.deadline)
+                                 : services.handles.lock_file(real, call.context.deadline);
   if (!lock) return error_reply(lock.error());
   const Result<bool> written = write_if(services, call, *request);
   if (!written) return error_reply(written.error());
   if (!*written) return precondition_failed(path);
+
   HttpResponse response = message_reply(fmt::format("Written {} bytes", call.request.body_bytes()));
   if (!call.caller.scopes.read) return response;  // a tag would let the caller test guesses at the content
   if (reads_back) {
-    // The write succeeded, so a failure here only omits the header.
-    if (call.request.spool) call.context.deadline = Deadline::in_ms(services.live.request_timeout_ms);
-    const auto file = read_tagged(services.fs(), call.context, path);
-    if (file && !file->etag.empty()) response.headers.emplace_back("ETag", file->etag);
+    add_stored_etag(services, call, path, response);
   } else if (!control) {
     response.headers.emplace_back("ETag", content_etag(call.request.body));
   }

@@ -89,8 +89,9 @@ void Connection::enter(Phase phase, int64_t timeout_ms) {
   phase_ = phase;
   phase_start_ns_ = Clock::system().monotonic_ns();
   deadline_ns_ = timeout_ms < 0 ? kNever : phase_start_ns_ + timeout_ms * 1'000'000;
-  const bool transfer = phase == Phase::body || phase == Phase::sending;
-  const int64_t since_ns = phase == Phase::work ? ConnectionTable::kBusy : transfer ? progress_ns_ : phase_start_ns_;
+  int64_t since_ns = phase_start_ns_;
+  if (phase == Phase::body || phase == Phase::sending) since_ns = progress_ns_;
+  if (phase == Phase::work) since_ns = ConnectionTable::kBusy;
   entry_->waiting_since_ns.store(since_ns, std::memory_order_relaxed);
 }
 
@@ -256,9 +257,15 @@ void Connection::replace_body_charge(HttpResponse& response) {
 }
 
 Connection::Awaitable<bool> Connection::read_body(Admission& admission) {
+  begin_transfer();
+  if (parser_->request().expects_continue && !parser_->done()) {
+    const bool sent = co_await write_all("HTTP/1.1 100 Continue\r\n\r\n", "");
+    if (!sent) co_return false;
+  }
+  // A part of the body may have arrived with the header.
   if (!parser_->request().body.empty()) co_await store_body(admission);
   if (!parser_->done() && in_.size() < kBodyReadBytes) in_.resize(kBodyReadBytes);
-  while (!parser_->done() && parser_->error() == nullptr && !admission.rejection) {
+  while (!parser_->done() && is_accepted(admission)) {
     enter(Phase::body, credit_ns_ / 1'000'000);
     const bool more = co_await read_more();
     if (!more) co_return false;
@@ -318,53 +325,78 @@ Connection::Awaitable<HttpResponse> Connection::execute(Admission& admission) {
   co_return response;
 }
 
-Connection::Awaitable<bool> Connection::serve_one() {
+void Connection::begin_request() {
   services_.connections.set_body_bytes(*entry_, 0);
   received_bytes_ = 0;
   sent_bytes_ = 0;
   parser_ = std::make_unique<RequestParser>(RequestLimits{});
-  const bool got_header = co_await read_header();
-  if (!got_header) co_return false;
-  add(services_.counters.requests_total);
-  HttpRequest& request = parser_->request();
-  Admission admission;
-  HttpResponse response;
-  if (parser_->error() == nullptr) {
-    admission = dispatcher_.admit(request);
-    if (!admission.rejection) {
-      // ConnectionTable counts the connection towards this caller. An open route does not prove who the caller is.
-      if (admission.route->access != Access::open) entry_->owner.store(admission.caller.id, std::memory_order_relaxed);
-      caller_id_ = admission.caller.id;
-      begin_transfer();
-      if (request.expects_continue && !parser_->done()) {
-        const bool sent = co_await write_all("HTTP/1.1 100 Continue\r\n\r\n", "");
-        if (!sent) co_return false;
-      }
-      const bool got_body = co_await read_body(admission);
-      if (!got_body) co_return false;
-    }
-  }
-  if (parser_->error() != nullptr) {
+}
+
+void Connection::admit(Admission& admission) {
+  if (parser_->error() != nullptr) return;
+  admission = dispatcher_.admit(parser_->request());
+  if (admission.rejection) return;
+  // ConnectionTable counts the connection towards this caller. An open route does not prove who the caller is.
+  if (admission.route->access != Access::open) entry_->owner.store(admission.caller.id, std::memory_order_relaxed);
+  caller_id_ = admission.caller.id;
+}
+
+bool Connection::is_accepted(const Admission& admission) const {
+  return parser_->error() == nullptr && !admission.rejection;
+}
+
+HttpResponse Connection::reject(Admission& admission) {
+  if (const ParseError* const error = parser_->error()) {
     add(services_.counters.malformed);
-    response = error_reply(parser_->error()->status, "invalid_argument", parser_->error()->message);
-    response.close = true;
-  } else if (admission.rejection) {
-    response = std::move(*admission.rejection);
-    response.close = response.close || !parser_->done();
-  } else {
-    response = co_await execute(admission);
+    HttpResponse response = error_reply(error->status, "invalid_argument", error->message);
+    response.close = true;  // the start of the next request is unknown
+    return response;
   }
-  replace_body_charge(response);
-  if (response.status >= 500) log_failure(response, admission, error_of(response));
+  HttpResponse response = std::move(*admission.rejection);
+  if (!parser_->done()) response.close = true;  // the unread body would be parsed as the next request
+  return response;
+}
+
+bool Connection::may_keep_alive(const HttpResponse& response) const {
+  const HttpRequest& request = parser_->request();
   // HTTP/1.0 has no chunked encoding, so closing the connection marks the end of a body of unknown length.
-  if (response.source && !response.source_size && !request.http11) response.close = true;
-  const bool keep_alive = request.keep_alive && !response.close && !services_.draining && !entry_->evicted;
-  begin_transfer();
-  const bool complete = co_await send(response, keep_alive);
+  if (response.source && !response.source_size && !request.http11) return false;
+  return request.keep_alive && !response.close && !services_.draining && !entry_->evicted;
+}
+
+void Connection::end_request(const HttpResponse& response, const Admission& admission, bool complete) {
   if (!complete) add(services_.counters.incomplete_responses);
   if (!body_error_.empty()) log_failure(response, admission, body_error_);  // the connection closes next
   log(response, admission, complete);
   caller_id_ = 0;
+}
+
+Connection::Awaitable<bool> Connection::serve_one() {
+  begin_request();
+  const bool got_header = co_await read_header();
+  if (!got_header) co_return false;
+  add(services_.counters.requests_total);
+
+  Admission admission;
+  admit(admission);
+  if (is_accepted(admission)) {
+    const bool got_body = co_await read_body(admission);
+    if (!got_body) co_return false;
+  }
+
+  HttpResponse response;
+  if (is_accepted(admission)) {  // the body may have been malformed or too large
+    response = co_await execute(admission);
+  } else {
+    response = reject(admission);
+  }
+  replace_body_charge(response);
+  if (response.status >= 500) log_failure(response, admission, error_of(response));
+
+  const bool keep_alive = may_keep_alive(response);
+  begin_transfer();
+  const bool complete = co_await send(response, keep_alive);
+  end_request(response, admission, complete);
   co_return keep_alive&& complete;
 }
 

@@ -57,6 +57,14 @@ class Connection {
   Awaitable<void> run();
   // Serves one request. Returns false if the connection must be closed.
   Awaitable<bool> serve_one();
+  void begin_request();
+  // Fills `admission` from the header, unless that is malformed.
+  void admit(Admission& admission);
+  // False once the parser or `admission` has rejected the request. reject() then returns the response.
+  bool is_accepted(const Admission& admission) const;
+  HttpResponse reject(Admission& admission);
+  bool may_keep_alive(const HttpResponse& response) const;
+  void end_request(const HttpResponse& response, const Admission& admission, bool complete);
   // These return false if the client has disconnected. A rejection is left in the parser or in `admission`.
   Awaitable<bool> read_header();
   Awaitable<bool> read_body(Admission& admission);

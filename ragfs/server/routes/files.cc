@@ -166,6 +166,11 @@ struct FirstChunk {
   uint64_t offset = 0;
   FileContent content;
   LargeChunkPermit permit;
+
+  // False if nothing was read, or if expected_span() has guessed wrong. `span` must have a size.
+  bool is_start_of(const Span& span) const {
+    return !content.data.empty() && offset == span.offset && content.size_bytes() <= *span.size;
+  }
 };
 
 // The bytes that the response will probably have, before the size and the tag of the file are known. At least one.
@@ -217,22 +222,25 @@ HttpResponse read_file(Services& services, Call& call) {
   if (file->info.is_dir()) return error_reply({ErrorCode::is_a_directory, request->path.text()});
   HttpResponse response = begin_read(*request, file->etag, file->info.size);
   if (!has_content(response)) return response;
+
+  // Most responses need no further read.
   const Span& span = request->span;
   if (file->content && !request->stream) {
     response.body = std::move(*file->content).slice(span.offset, *span.size);
     return response;
   }
-  const bool has_first =
-      !first.content.data.empty() && first.offset == span.offset && first.content.size_bytes() <= *span.size;
-  if (has_first && !request->stream && *span.size <= kMaxHashedBytes && first.content.data.size() == *span.size) {
+  const bool is_buffered = !request->stream && *span.size <= kMaxHashedBytes;
+  const bool has_first = first.is_start_of(span);
+  if (is_buffered && has_first && first.content.data.size() == *span.size) {
     response.body = std::move(first.content.data);
     return response;
   }
+
   // A stream would keep a decrypted file in memory without counting it. A body counts towards max_buffered_bytes.
   const bool is_decrypted =
       !file->content && call.request.method != "HEAD" && services.instance.reads_whole(request->path);
-  if (is_decrypted || (!request->stream && *span.size <= kMaxHashedBytes))
-    return read_part(services, call, *request, *file, std::move(response));
+  if (is_buffered || is_decrypted) return read_part(services, call, *request, *file, std::move(response));
+
   auto source = std::make_unique<FileSource>(services, call.context, request->path, span.offset, span.size);
   source->pin(*std::move(file));  // the stream fails unless the file still has this ETag
   if (has_first && first.permit) source->start_with(std::move(first.content), std::move(first.permit));

@@ -53,36 +53,39 @@ Result<uint32_t> open_mode(const Call& call) {
   return static_cast<uint32_t>(**decimal);
 }
 
+Result<void> create_on_open(FileSystem& fs, const Context& context, const Path& path, int64_t flags, uint32_t mode) {
+  const auto created = fs.create(context, path);
+  const bool lost_race = !created && created.error().code == ErrorCode::already_exists;
+  if (lost_race && (flags & kOpenExclusive) == 0) return {};  // opens the other client's file
+  RAGFS_RETURN_IF_ERROR(created);
+
+  // The default mode is subject to the umask, and is accepted by backends without modes.
+  if (mode == kDefaultFileMode) return {};
+  const auto changed = fs.chmod(context, path, mode);
+  if (changed) return {};
+  // Removes the new file, unless another client has written to it in the meantime.
+  (void)fs.compare_and_remove(context, path, "");
+  return std::unexpected(changed.error());
+}
+
 // Creates or truncates the file as the flags require. The caller holds HandleTable::lock_file().
 Result<void> open_file(Services& services, const Context& context, const Path& path, int64_t flags, uint32_t mode) {
   FileSystem& fs = services.fs();
+  const bool may_create = (flags & kOpenCreate) != 0;
   Context lookup = context;
-  if ((flags & kOpenCreate) != 0) lookup.bypass.cache = true;  // an outdated entry must not decide whether to create
-  auto info = fs.stat(lookup, path);
-  if (!info && info.error().code != ErrorCode::not_found) return std::unexpected(info.error());
-  if (info && info->is_dir()) return fail(ErrorCode::is_a_directory, path.text());
-  if (info && (flags & kOpenCreate) != 0 && (flags & kOpenExclusive) != 0) {
-    return fail(ErrorCode::already_exists, path.text());
-  }
-  if (!info) {
-    if ((flags & kOpenCreate) == 0) return std::unexpected(info.error());
-    const auto created = fs.create(context, path);
-    const bool lost_race =
-        !created && created.error().code == ErrorCode::already_exists && (flags & kOpenExclusive) == 0;
-    if (!created && !lost_race) return std::unexpected(created.error());
-    // The default mode is subject to the umask, and is accepted by backends without modes.
-    if (created && mode != kDefaultFileMode) {
-      if (const auto changed = fs.chmod(context, path, mode); !changed) {
-        // Removes the new file, unless another client has written to it in the meantime.
-        (void)fs.compare_and_remove(context, path, "");
-        return std::unexpected(changed.error());
-      }
-    }
-  } else if ((flags & kOpenTruncate) != 0 && (flags & kOpenAccessMask) != 0) {
-    const auto memory = reserve_for_change(services, context, path, 0, 0);
-    RAGFS_RETURN_IF_ERROR(memory);
-    RAGFS_RETURN_IF_ERROR(fs.truncate(context, path, 0));
-  }
+  if (may_create) lookup.bypass.cache = true;  // an outdated entry must not decide whether to create
+  const auto info = fs.stat(lookup, path);
+  const bool is_missing = !info && info.error().code == ErrorCode::not_found;
+  if (is_missing && may_create) return create_on_open(fs, context, path, flags, mode);
+  RAGFS_RETURN_IF_ERROR(info);
+  if (info->is_dir()) return fail(ErrorCode::is_a_directory, path.text());
+  if (may_create && (flags & kOpenExclusive) != 0) return fail(ErrorCode::already_exists, path.text());
+
+  const bool truncates = (flags & kOpenTruncate) != 0 && (flags & kOpenAccessMask) != 0;
+  if (!truncates) return {};
+  const auto memory = reserve_for_change(services, context, path, 0, 0);
+  RAGFS_RETURN_IF_ERROR(memory);
+  RAGFS_RETURN_IF_ERROR(fs.truncate(context, path, 0));
   return {};
 }
 

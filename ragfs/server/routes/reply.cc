@@ -71,7 +71,9 @@ Json file_json(const FileInfo& info) {
   json["mode"] = info.mode & 07777;
   json["modTime"] = format_rfc3339(info.mtime_ns, TimeFraction::unless_zero);
   json["isDir"] = info.is_dir();
-  const char* type = info.is_dir() ? "directory" : info.kind == FileKind::file ? "file" : "other";
+  const char* type = "other";
+  if (info.is_dir()) type = "directory";
+  if (info.kind == FileKind::file) type = "file";
   json["meta"] = {{"Name", ""}, {"Type", type}, {"Content", Json::object()}};
   return json;
 }

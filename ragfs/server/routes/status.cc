@@ -24,7 +24,8 @@ HttpResponse health(Services& services, Call& call) {
   // The details require the metrics or admin scope, because they may name another tenant's mount.
   const bool sees_details = call.caller.scopes.metrics || call.caller.scopes.admin;
   Json json;
-  json["status"] = !report.can_serve() ? "unhealthy" : problems.empty() ? "healthy" : "degraded";
+  json["status"] = problems.empty() ? "healthy" : "degraded";
+  if (!report.can_serve()) json["status"] = "unhealthy";
   json["version"] = services.version;
   json["gitCommit"] = "";
   json["buildTime"] = "";
