@@ -350,8 +350,7 @@ Result<void> File::refresh(PathView path) {
   if (!descriptors_.any() || claims_path(state_)) return {};
   const Result<FileInfo> found = tree_.stat(path);
   if (status().matches(found)) return {};
-  const Result<bool> reconciled = reconcile(path, found);
-  RAGFS_RETURN_IF_ERROR(reconciled);
+  RAGFS_RETURN_IF_ERROR(reconcile(path, found));
   return {};
 }
 

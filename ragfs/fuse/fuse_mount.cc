@@ -66,31 +66,38 @@ bool disconnect(fuse_session* session) {
   return ::dup3(writer.get(), fuse_session_fd(session), O_CLOEXEC) >= 0;
 }
 
-// Makes the kernel send the pages that were changed through mmap(). This takes an fsync() through the mount, because
-// syncfs() does not wait for FUSE. Returns the number of files that have failed for good, or were not reached.
-size_t sync_mapped_files(MountParts& parts, bool is_at_mount_point) {
-  std::unordered_set<NodeId> reached;
-  const Deadline deadline = parts.tree.retry_deadline();
+struct MappedSyncResult {
+  std::unordered_set<NodeId> reached;  // the nodes that have received an fsync()
   size_t failures = 0;
-  const auto sync_all = [&] {
-    // The wait for a reply is uninterruptible. If this thread kept /dev/fuse open, SIGKILL could not end the process.
-    if (::close_range(STDERR_FILENO + 1, ~0U, CLOSE_RANGE_UNSHARE) != 0) return;
-    for (const Node& node : parts.nodes.within(PathView())) {
-      const File::Status status = node.file ? node.file->status() : File::Status();
-      if (!status.may_be_mapped || status.stored_state == StoredFile::State::superseded) continue;
-      const std::string path = fmt::format("{}{}", parts.options.directory, node.path.text());
-      const OwnedFd file(PosixFiles::system(), ::open(path.c_str(), O_RDONLY | O_CLOEXEC));
-      if (!file && errno == EIO) return;  // in an outage, keeping the staged data is more urgent
-      if (!file) continue;
-      // The lookup has led to another node if another host has changed the file.
-      if (node.file->status().stored_state != StoredFile::State::superseded) reached.insert(node.id);
-      if (::fsync(file.get()) == 0) continue;
-      if (!needs_upload(node.file->status().state)) ++failures;
-      if (deadline.expired()) return;
-    }
-  };
-  if (Thread thread; is_at_mount_point && thread.start("ragfs-fuse-sync", sync_all)) thread.join();
+};
 
+// Calls fsync() through the mount on each file that may be mapped. Needs its own thread, whose descriptors it closes.
+void fsync_through_mount(MountParts& parts, Deadline deadline, MappedSyncResult& result) {
+  // The wait for a reply is uninterruptible. If this thread kept /dev/fuse open, SIGKILL could not end the process.
+  if (::close_range(STDERR_FILENO + 1, ~0U, CLOSE_RANGE_UNSHARE) != 0) return;
+  for (const Node& node : parts.nodes.within(PathView())) {
+    if (!node.file) continue;
+    const File::Status status = node.file->status();
+    if (!status.may_be_mapped) continue;
+    if (status.stored_state == StoredFile::State::superseded) continue;  // its path no longer leads to it
+
+    const std::string path = fmt::format("{}{}", parts.options.directory, node.path.text());
+    const OwnedFd file(PosixFiles::system(), ::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+    if (!file && errno == EIO) return;  // in an outage, keeping the staged data is more urgent
+    if (!file) continue;
+    // The lookup has led to another node if another host has changed the file.
+    if (node.file->status().stored_state != StoredFile::State::superseded) result.reached.insert(node.id);
+
+    if (::fsync(file.get()) == 0) continue;
+    // WriteBack::drain() retries and counts a file that still needs an upload.
+    if (!needs_upload(node.file->status().state)) ++result.failures;
+    if (deadline.expired()) return;
+  }
+}
+
+// Reports a lost write for each file that may be mapped and was not reached. Returns their number.
+size_t report_unreached_files(MountParts& parts, const std::unordered_set<NodeId>& reached) {
+  size_t failures = 0;
   const auto missed = fail(ErrorCode::io, "the mount has stopped; changes through mmap(), if any, were not received");
   for (const Node& node : parts.nodes.within(PathView())) {
     if (!node.file || !node.file->status().may_be_mapped || reached.contains(node.id)) continue;
@@ -98,6 +105,18 @@ size_t sync_mapped_files(MountParts& parts, bool is_at_mount_point) {
     ++failures;
   }
   return failures;
+}
+
+// Makes the kernel send the pages that were changed through mmap(). This takes an fsync() through the mount, because
+// syncfs() does not wait for FUSE. Returns the number of files that have failed for good, or were not reached.
+size_t sync_mapped_files(MountParts& parts, bool is_at_mount_point) {
+  const Deadline deadline = parts.tree.retry_deadline();
+  MappedSyncResult result;
+  if (is_at_mount_point) {
+    Thread thread;
+    if (thread.start("ragfs-fuse-sync", [&] { fsync_through_mount(parts, deadline, result); })) thread.join();
+  }
+  return result.failures + report_unreached_files(parts, result.reached);
 }
 
 }  // namespace

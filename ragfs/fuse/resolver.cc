@@ -142,26 +142,35 @@ Result<NodeInfo> Resolver::look_up_locked(PathView path, pid_t thread) {
   Result<FileInfo> found = stat(path);
   std::optional<FileContent> content;
   if (found && found->kind == FileKind::file && is_retrying(path, thread)) {
+    // The kernel repeats a stale open only once, so this lookup reserves the data for it.
     Result<FileContent> read = read_for_open(services_.tree, path, found->size);
     found = read ? Result<FileInfo>(file_info_of(read->meta)) : std::unexpected(read.error());
     if (read) content = *std::move(read);
   }
+  RAGFS_ASSIGN_OR_RETURN(NodeInfo result, reuse_or_add(path, found, thread));
+  if (content) result.node.file->reserve(*content, thread);
+  return result;
+}
+
+Result<NodeInfo> Resolver::reuse_or_add(PathView path, const Result<FileInfo>& found, pid_t thread) {
   const std::optional<Node> known = nodes_.newest(path);
-  std::optional<NodeInfo> result = reuse(known, found);
-  if (!result && known && known->file && (found || is_missing(found))) {
+  if (std::optional<NodeInfo> same = reuse(known, found)) return *std::move(same);
+
+  // This mount may have caused the difference itself, for example with a failed upload that was applied.
+  const bool storage_has_answered = found || is_missing(found);
+  if (known && known->file && storage_has_answered) {
     RAGFS_ASSIGN_OR_RETURN(const bool is_same_file, known->file->reconcile(path, found));
-    if (is_same_file && nodes_.add_reference(known->id)) result = NodeInfo{*known, known->file->status().shown};
+    if (is_same_file && nodes_.add_reference(known->id)) return NodeInfo{*known, known->file->status().shown};
   }
-  if (!result && !found) {
+
+  if (!found) {
     on_open(path, thread, /*is_stale=*/false);  // none will follow
-    return is_missing(found) ? refuse(ENOENT) : std::unexpected(std::move(found.error()));
+    if (is_missing(found)) return refuse(ENOENT);
+    return std::unexpected(found.error());
   }
-  if (!result) {
-    auto file = found->kind == FileKind::file ? std::make_shared<File>(services_, *found) : nullptr;
-    result = NodeInfo{nodes_.add(path, found->kind, std::move(file)), *found};
-  }
-  if (content) result->node.file->reserve(*content, thread);
-  return *std::move(result);
+  std::shared_ptr<File> file;
+  if (found->kind == FileKind::file) file = std::make_shared<File>(services_, *found);
+  return NodeInfo{nodes_.add(path, found->kind, std::move(file)), *found};
 }
 
 void Resolver::on_open(PathView path, pid_t thread, bool is_stale) {

@@ -74,6 +74,8 @@ class Resolver {
   bool is_retrying(PathView path, pid_t thread);
   std::optional<NodeInfo> reuse(const std::optional<Node>& node, const Result<FileInfo>& found);
   Result<NodeInfo> look_up_locked(PathView path, pid_t thread);
+  // Returns the node for a stat of the locked `path` that has `found` this result.
+  Result<NodeInfo> reuse_or_add(PathView path, const Result<FileInfo>& found, pid_t thread);
 
   const FileServices& services_;
   NodeTable& nodes_;

@@ -176,27 +176,37 @@ Result<StoredFile::Match> StoredFile::compare(PathView path, const std::optional
     return Match::certain;
   }
 
-  const bool has_expected_attributes = expected_change_ && expected_change_->size == found->size &&
-                                       expected_change_->mtime_ns.value_or(found->mtime_ns) == found->mtime_ns;
-  if (has_expected_attributes && !expected_change_->content_hash) {
-    adopt(*found, std::nullopt);
-    return Match::probable;
-  }
+  // Without a hash of the expected data, only the attributes can identify the result of our own change.
+  if (has_expected_attributes(*found) && !expected_change_->content_hash) return compare_attributes(*found);
+  return compare_content(path, *found);
+}
 
+bool StoredFile::has_expected_attributes(const FileInfo& found) const {
+  if (!expected_change_ || expected_change_->size != found.size) return false;
+  return !expected_change_->mtime_ns || *expected_change_->mtime_ns == found.mtime_ns;
+}
+
+StoredFile::Match StoredFile::compare_attributes(const FileInfo& found) {
+  if (!has_expected_attributes(found)) return Match::none;
+  adopt(found, std::nullopt);
+  return Match::probable;
+}
+
+Result<StoredFile::Match> StoredFile::compare_content(PathView path, const FileInfo& found) {
+  // The version is ours if it has the data of a failed upload, or unchanged data.
   std::vector<Fingerprint> candidates = expected_uploads_;
   if (state_ != State::superseded && content_hash_) candidates.push_back({info_.size, content_hash_});
-  if (std::ranges::count(candidates, found->size, &Fingerprint::size) == 0) return Match::none;
-  const Result<uint64_t> hash = hash_version(path, *found);
-  if (failed_with(hash, ErrorCode::stale_handle)) return Match::none;
-  // The new mode forbids the comparison.
+  if (std::ranges::count(candidates, found.size, &Fingerprint::size) == 0) return Match::none;  // saves the read
+
+  const Result<uint64_t> hash = hash_version(path, found);
+  if (failed_with(hash, ErrorCode::stale_handle)) return Match::none;  // replaced again since the stat
+  // The new mode forbids reading the file.
   if (failed_with(hash, ErrorCode::permission_denied) && tree_.stores_attributes(path)) {
-    if (!has_expected_attributes) return Match::none;
-    adopt(*found, std::nullopt);
-    return Match::probable;
+    return compare_attributes(found);
   }
   RAGFS_RETURN_IF_ERROR(hash);
-  if (std::ranges::count(candidates, Fingerprint{found->size, *hash}) == 0) return Match::none;
-  adopt(*found, *hash);
+  if (std::ranges::count(candidates, Fingerprint{found.size, *hash}) == 0) return Match::none;
+  adopt(found, *hash);
   return Match::certain;
 }
 

@@ -82,7 +82,11 @@ class StoredFile {
   Result<Match> identify(PathView path, const std::optional<FileInfo>& found);
 
  private:
+  // These three adopt `found` if it matches.
   Result<Match> compare(PathView path, const std::optional<FileInfo>& found);
+  Match compare_attributes(const FileInfo& found);
+  Result<Match> compare_content(PathView path, const FileInfo& found);
+  bool has_expected_attributes(const FileInfo& found) const;
   Result<Bytes> read_version(PathView path, const FileInfo& wanted, const ReadRange& range) const;
   Result<uint64_t> hash_version(PathView path, const FileInfo& wanted) const;
   void adopt(const FileInfo& info, std::optional<uint64_t> content_hash);
