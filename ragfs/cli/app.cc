@@ -398,8 +398,23 @@ std::string ignored_global_option(const CLI::App& app) {
   return app.count("--bypass-cache") > 0 && !supports_bypass ? "--bypass-cache" : "";
 }
 
-// Appends the program (`name` is "") and every visible command that has no subcommands. An empty group hides an item.
-void describe(const CLI::App& app, const std::string& name, std::vector<CommandDescription>& out) {
+OptionDescription describe_option(const CLI::Option& option) {
+  OptionDescription entry;
+  entry.positional = option.get_positional();
+  entry.names = option.get_name(entry.positional, !entry.positional);
+  entry.takes_value = !entry.positional && option.get_type_size() != 0 && !option.get_type_name().empty();
+  entry.description = option.get_description();
+  if (entry.takes_value) entry.names += " " + option.get_type_name();
+  return entry;
+}
+
+// Returns, for example, "PATH" or "[PATH...]".
+std::string positional_usage(const CLI::Option& option, std::string name) {
+  if (option.get_items_expected_max() > 1) name += "...";
+  return option.get_required() ? name : "[" + name + "]";
+}
+
+CommandDescription describe_command(const CLI::App& app, const std::string& name) {
   CommandDescription description;
   description.name = name;
   description.summary = app.get_description();
@@ -408,22 +423,19 @@ void describe(const CLI::App& app, const std::string& name, std::vector<CommandD
   }
   description.usage = name.empty() ? "ragfs [OPTIONS] COMMAND" : "ragfs " + name + " [OPTIONS]";
   for (const CLI::Option* option : app.get_options()) {
-    if (option->get_group().empty() || (option == app.get_help_ptr() && !name.empty())) continue;
-    OptionDescription entry;
-    entry.positional = option->get_positional();
-    entry.names = option->get_name(entry.positional, !entry.positional);
-    entry.takes_value = !entry.positional && option->get_type_size() != 0 && !option->get_type_name().empty();
-    entry.description = option->get_description();
-    if (entry.takes_value) entry.names += " " + option->get_type_name();
-    if (entry.positional) {
-      const bool repeated = option->get_items_expected_max() > 1;
-      const std::string usage = entry.names + (repeated ? "..." : "");
-      description.usage += option->get_required() ? " " + usage : " [" + usage + "]";
-    }
+    if (option->get_group().empty()) continue;                    // hidden
+    if (option == app.get_help_ptr() && !name.empty()) continue;  // --help is listed once, for the program
+    OptionDescription entry = describe_option(*option);
+    if (entry.positional) description.usage += " " + positional_usage(*option, entry.names);
     description.options.push_back(std::move(entry));
   }
+  return description;
+}
+
+// Appends the program (`name` is "") and every visible command that has no subcommands. An empty group hides an item.
+void describe(const CLI::App& app, const std::string& name, std::vector<CommandDescription>& out) {
   const auto subs = app.get_subcommands([](const CLI::App* sub) { return !sub->get_group().empty(); });
-  if (subs.empty() || name.empty()) out.push_back(std::move(description));
+  if (subs.empty() || name.empty()) out.push_back(describe_command(app, name));
   for (const CLI::App* sub : subs) describe(*sub, name.empty() ? sub->get_name() : name + " " + sub->get_name(), out);
 }
 

@@ -193,10 +193,16 @@ std::string fish_script() {
   return out;
 }
 
+std::string completion_script(const std::string& shell) {
+  if (shell == "zsh") return zsh_script();
+  if (shell == "fish") return fish_script();
+  return bash_script();
+}
+
 }  // namespace
 
 ExitCode run_completion(Session& session, const std::string& shell) {
-  const std::string script = shell == "zsh" ? zsh_script() : shell == "fish" ? fish_script() : bash_script();
+  const std::string script = completion_script(shell);
   if (session.console().json()) {
     session.console().print_json({{"shell", shell}, {"script", script}});
   } else {

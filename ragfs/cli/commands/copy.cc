@@ -73,34 +73,14 @@ class InTreeCopier final : public Copier {
 
   // tree() hides all internal names, but only lock files are ours. Adds the others, so that the copy reports them.
   Result<void> list_reserved_names(Instance& instance) {
-    std::set<Path> pending = {Path(root_)};
-    for (const auto& [dir, children] : listings_) {
-      for (const FileInfo& child : children) {
-        if (!child.is_dir()) continue;
-        if (const Result<Path> path = Path::join(dir, child.name)) pending.insert(*path);
-      }
-    }
-    const auto add = [&](const Path& dir, const std::vector<FileInfo>& entries) {
-      for (const FileInfo& info : entries) {
-        if (is_internal_name(info.name) && !is_own_file(info)) listings_[dir].push_back(info);
-      }
-    };
-    // Saves a request per directory where the backend supports it.
-    if (const Result<Mount> mount = instance.table().mount_of(root_)) {
-      Result<std::vector<DirectoryListing>> below = mount->file_system->read_dirs_below(
-          context_, root_.relative_to(mount->path), {.max_requests = pending.size()});
-      for (const auto& [within, entries] : std::move(below).value_or(std::vector<DirectoryListing>())) {
-        const Result<Path> dir = Path::concat(mount->path, within);
-        if (!dir) continue;
-        const Result<Mount> owner = instance.table().mount_of(*dir);
-        if (owner && owner->path == mount->path && pending.erase(*dir) > 0) add(*dir, entries);
-      }
-    }
+    std::set<Path> pending = listed_directories();
+    list_reserved_names_in_bulk(instance, pending);
     for (const Path& dir : pending) {
       if (unreadable_.contains(dir) || !instance.table().mount_of(dir) || instance.is_control(dir)) continue;
       const Result<std::vector<FileInfo>> entries = fs_.read_internal_dir(context_, dir);
-      if (!entries && !is_absence(entries.error().code)) return std::unexpected(entries.error());
-      if (entries) add(dir, *entries);
+      if (!entries && is_absence(entries.error().code)) continue;  // removed since list_tree()
+      RAGFS_RETURN_IF_ERROR(entries);
+      add_reserved_names(dir, *entries);
     }
     return {};
   }
@@ -147,6 +127,39 @@ class InTreeCopier final : public Copier {
   }
 
  private:
+  std::set<Path> listed_directories() const {
+    std::set<Path> directories = {Path(root_)};
+    for (const auto& [dir, children] : listings_) {
+      for (const FileInfo& child : children) {
+        if (!child.is_dir()) continue;
+        if (const Result<Path> path = Path::join(dir, child.name)) directories.insert(*path);
+      }
+    }
+    return directories;
+  }
+
+  // Saves a request per directory where the backend supports it. Removes the finished directories from `pending`.
+  void list_reserved_names_in_bulk(Instance& instance, std::set<Path>& pending) {
+    const Result<Mount> mount = instance.table().mount_of(root_);
+    if (!mount) return;
+    const Result<std::vector<DirectoryListing>> below =
+        mount->file_system->read_dirs_below(context_, root_.relative_to(mount->path), {.max_requests = pending.size()});
+    if (!below) return;
+    for (const auto& [within, entries] : *below) {
+      const Result<Path> dir = Path::concat(mount->path, within);
+      if (!dir) continue;
+      const Result<Mount> owner = instance.table().mount_of(*dir);
+      if (!owner || owner->path != mount->path) continue;  // a nested mount hides this directory
+      if (pending.erase(*dir) > 0) add_reserved_names(*dir, entries);
+    }
+  }
+
+  void add_reserved_names(const Path& dir, const std::vector<FileInfo>& entries) {
+    for (const FileInfo& info : entries) {
+      if (is_internal_name(info.name) && !is_own_file(info)) listings_[dir].push_back(info);
+    }
+  }
+
   FileSystem& fs_;
   const Context& context_;
   const PathView root_;

@@ -17,7 +17,8 @@ namespace ragfs::cli {
 namespace {
 
 Style style_of(FileKind kind) {
-  return kind == FileKind::directory ? Style::directory : kind == FileKind::other ? Style::other : Style::plain;
+  if (kind == FileKind::directory) return Style::directory;
+  return kind == FileKind::other ? Style::other : Style::plain;
 }
 
 std::string display_name(const Console& console, const FileInfo& info) {

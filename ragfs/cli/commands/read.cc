@@ -4,6 +4,7 @@
 #include <algorithm>
 #include <nlohmann/json.hpp>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/cli/commands/command_support.h"
 #include "ragfs/cli/commands/commands.h"
 #include "ragfs/cli/output/json_list_printer.h"
@@ -98,6 +99,67 @@ ExitCode print_chunks(Session& session, Instance& instance, PathView path, const
   return ExitCode::ok;
 }
 
+Result<GrepOptions> grep_request(const GrepCommandOptions& options) {
+  GrepOptions request;
+  request.pattern = options.pattern;
+  request.recursive = !options.flat;
+  request.case_insensitive = options.ignore_case;
+  request.filter = GrepFilter{.hidden = options.hidden, .no_ignore = options.no_ignore};
+  request.node_limit = options.limit;
+  request.level_limit = options.levels;
+  request.before_context = std::max(options.before, options.context);
+  request.after_context = std::max(options.after, options.context);
+  if (!options.exclude.empty()) {
+    RAGFS_ASSIGN_OR_RETURN(const Path exclude, Path::parse(options.exclude));
+    request.exclude_path = exclude.text();
+  }
+  return request;
+}
+
+Json grep_match_json(PathView path, const GrepOptions& request, GrepMatch&& match) {
+  Json item = json_with_name("path", absolute_match_path(path, match.file));
+  add_name(item, "file", match.file);
+  item["line"] = match.line;
+  item["content"] = nullptr;  // the line comes last, because adding a key may copy the other values
+  if (request.before_context > 0) item["before"] = context_lines_json(std::move(match.before));
+  if (request.after_context > 0) item["after"] = context_lines_json(std::move(match.after));
+  item["content"] = std::move(match.content);
+  return item;
+}
+
+// Searches `path`, and prints each match as it is found.
+ExitCode print_matches(Session& session, FileSystem& fs, const Context& context, PathView path, GrepOptions request) {
+  Console& console = session.console();
+  ExitCode unreadable_code = ExitCode::ok;
+  request.on_unreadable = report_skipped(session, "grep", unreadable_code);
+  MatchPrinter printer(console, path, request.before_context + request.after_context > 0);
+  Json first = json_with_name("path", path.text());
+  add_name(first, "pattern", request.pattern);
+  JsonListPrinter matches(console, std::move(first), "matches");
+
+  uint64_t count = 0;
+  bool is_in_time = true;
+  Result<void> result = fs.grep(context, path, request, [&](GrepMatch&& match) {
+    ++count;
+    if (!console.json()) {
+      printer.print(std::move(match));
+      return !console.out_closed();
+    }
+    is_in_time = matches.add(grep_match_json(path, request, std::move(match)), context.deadline);
+    return is_in_time && !console.out_closed();
+  });
+  if (!is_in_time) result = fail(ErrorCode::timeout, "the matches were not printed in time; raise --timeout");
+  if (!result) return report_path_error(session, "grep", path, result.error());
+
+  const bool is_at_limit = count == request.node_limit;
+  if (console.json()) {
+    matches.finish({{"count", count}, {"more", is_at_limit}});
+  } else if (is_at_limit) {
+    console.warn("grep", "stopped at --limit; there may be more matches");
+  }
+  return first_failure(unreadable_code, count == 0 ? ExitCode::negative : ExitCode::ok);
+}
+
 }  // namespace
 
 ExitCode run_cat(Session& session, const CatOptions& options) {
@@ -147,52 +209,9 @@ ExitCode run_cat(Session& session, const CatOptions& options) {
 
 ExitCode run_grep(Session& session, const GrepCommandOptions& options) {
   return with_path(session, "grep", options.path, [&](Instance& instance, const Context& context, PathView path) {
-    GrepOptions request;
-    request.pattern = options.pattern;
-    request.recursive = !options.flat;
-    request.case_insensitive = options.ignore_case;
-    request.filter = GrepFilter{.hidden = options.hidden, .no_ignore = options.no_ignore};
-    request.node_limit = options.limit;
-    request.level_limit = options.levels;
-    request.before_context = std::max(options.before, options.context);
-    request.after_context = std::max(options.after, options.context);
-    if (!options.exclude.empty()) {
-      const auto exclude = Path::parse(options.exclude);
-      if (!exclude) return session.console().report("grep", exclude.error());
-      request.exclude_path = exclude->text();
-    }
-    Console& console = session.console();
-    ExitCode unreadable_code = ExitCode::ok;
-    request.on_unreadable = report_skipped(session, "grep", unreadable_code);
-    MatchPrinter printer(console, path, request.before_context + request.after_context > 0);
-    Json first = json_with_name("path", path.text());
-    add_name(first, "pattern", options.pattern);
-    JsonListPrinter matches(console, std::move(first), "matches");
-    uint64_t count = 0;
-    bool is_in_time = true;
-    Result<void> result = instance.fs().grep(context, path, request, [&](GrepMatch&& match) {
-      ++count;
-      if (!console.json()) {
-        printer.print(std::move(match));
-        return !console.out_closed();
-      }
-      Json item = json_with_name("path", absolute_match_path(path, match.file));
-      add_name(item, "file", match.file);
-      item["line"] = match.line;
-      item["content"] = nullptr;  // the line comes last, because adding a key may copy the other values
-      if (request.before_context > 0) item["before"] = context_lines_json(std::move(match.before));
-      if (request.after_context > 0) item["after"] = context_lines_json(std::move(match.after));
-      item["content"] = std::move(match.content);
-      is_in_time = matches.add(std::move(item), context.deadline);
-      return is_in_time && !console.out_closed();
-    });
-    if (!is_in_time) result = fail(ErrorCode::timeout, "the matches were not printed in time; raise --timeout");
-    if (!result) return report_path_error(session, "grep", path, result.error());
-    if (console.json()) matches.finish({{"count", count}, {"more", count == options.limit}});
-    if (count == options.limit && !console.json()) {
-      console.warn("grep", "stopped at --limit; there may be more matches");
-    }
-    return first_failure(unreadable_code, count == 0 ? ExitCode::negative : ExitCode::ok);
+    Result<GrepOptions> request = grep_request(options);
+    if (!request) return session.console().report("grep", request.error());
+    return print_matches(session, instance.fs(), context, path, *std::move(request));
   });
 }
 

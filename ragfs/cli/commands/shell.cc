@@ -6,6 +6,7 @@
 #include <iostream>
 #include <string>
 
+#include "ragfs/base/result_macros.h"
 #include "ragfs/cli/app.h"
 #include "ragfs/cli/commands/commands.h"
 #include "ragfs/cli/stop_signals.h"
@@ -14,44 +15,53 @@
 namespace ragfs::cli {
 namespace {
 
+constexpr std::string_view kWordSeparators = " \t\r";
+
+char take_char(std::string_view& rest) {
+  const char c = rest.front();
+  rest.remove_prefix(1);
+  return c;
+}
+
+// Consumes the text after an opening `quote`, including the closing one.
+Result<std::string> take_quoted(std::string_view& rest, char quote) {
+  std::string text;
+  while (!rest.empty()) {
+    const char c = take_char(rest);
+    if (c == quote) return text;
+    const bool is_escape = c == '\\' && quote == '"' && !rest.empty();
+    text += is_escape ? take_char(rest) : c;
+  }
+  return fail(ErrorCode::invalid_argument, "unterminated quote");
+}
+
+Result<std::string> take_word(std::string_view& rest) {
+  std::string word;
+  while (!rest.empty() && !kWordSeparators.contains(rest.front())) {
+    const char c = take_char(rest);
+    if (c == '\'' || c == '"') {
+      RAGFS_ASSIGN_OR_RETURN(const std::string text, take_quoted(rest, c));
+      word += text;
+      continue;
+    }
+    const bool is_escape = c == '\\' && !rest.empty();
+    word += is_escape ? take_char(rest) : c;
+  }
+  return word;
+}
+
 // White space separates words, except inside single or double quotes. Outside single quotes, a backslash escapes the
 // next character. A '#' at the start of a word begins a comment.
 // Errors: invalid_argument for an unterminated quote.
 Result<std::vector<std::string>> split_words(std::string_view line) {
   std::vector<std::string> words;
-  std::string word;
-  bool in_word = false;
-  char quote = 0;
-  for (size_t i = 0; i < line.size(); ++i) {
-    const char c = line[i];
-    if (quote != 0) {
-      if (c == quote) {
-        quote = 0;
-      } else if (quote == '"' && c == '\\' && i + 1 < line.size()) {
-        word += line[++i];
-      } else {
-        word += c;
-      }
-    } else if (c == ' ' || c == '\t' || c == '\r') {
-      if (in_word) words.push_back(std::move(word));
-      word.clear();
-      in_word = false;
-    } else if (c == '#' && !in_word) {
-      break;
-    } else {
-      in_word = true;
-      if (c == '\'' || c == '"') {
-        quote = c;
-      } else if (c == '\\' && i + 1 < line.size()) {
-        word += line[++i];
-      } else {
-        word += c;
-      }
-    }
+  while (true) {
+    const size_t start = line.find_first_not_of(kWordSeparators);
+    if (start == line.npos || line[start] == '#') return words;
+    line.remove_prefix(start);
+    RAGFS_ASSIGN_OR_RETURN(std::string word, take_word(line));
+    words.push_back(std::move(word));
   }
-  if (quote != 0) return fail(ErrorCode::invalid_argument, "unterminated quote");
-  if (in_word) words.push_back(std::move(word));
-  return words;
 }
 
 ExitCode run_line(Session& session, const std::vector<std::string>& words) {
@@ -76,18 +86,9 @@ ExitCode run_line(Session& session, const std::vector<std::string>& words) {
   return code;
 }
 
-}  // namespace
-
-ExitCode run_shell(Session& session) {
+// Runs the commands on standard input until it ends, or until `exit`.
+ExitCode run_input_lines(Session& session, bool prompt) {
   Console& console = session.console();
-  if (session.in_shell()) return console.report("shell", ErrorCode::invalid_argument, "`shell` cannot be nested");
-  session.set_in_shell();  // before the instance is opened, which then caches as a server does
-  const Result<const Admin*> admin = session.admin();
-  if (!admin) return console.report("shell", admin.error());
-  const auto control = ControlSocket::open(**admin, "ragfs shell");
-  if (!control) console.warn("shell", control.error().message);
-  const bool prompt = ::isatty(STDIN_FILENO) != 0 && console.out_is_terminal() && !console.json();
-  if (prompt) console.err("enter commands without the leading `ragfs`; `help` lists them and `exit` quits\n");
   ExitCode code = ExitCode::ok;
   std::string line;
   for (;;) {
@@ -106,6 +107,22 @@ ExitCode run_shell(Session& session) {
     code = prompt ? result : first_failure(code, result);
     if (console.out_closed() || stop_requested()) break;
   }
+  return code;
+}
+
+}  // namespace
+
+ExitCode run_shell(Session& session) {
+  Console& console = session.console();
+  if (session.in_shell()) return console.report("shell", ErrorCode::invalid_argument, "`shell` cannot be nested");
+  session.set_in_shell();  // before the instance is opened, which then caches as a server does
+  const Result<const Admin*> admin = session.admin();
+  if (!admin) return console.report("shell", admin.error());
+  const auto control = ControlSocket::open(**admin, "ragfs shell");
+  if (!control) console.warn("shell", control.error().message);
+  const bool prompt = ::isatty(STDIN_FILENO) != 0 && console.out_is_terminal() && !console.json();
+  if (prompt) console.err("enter commands without the leading `ragfs`; `help` lists them and `exit` quits\n");
+  const ExitCode code = run_input_lines(session, prompt);
   if (prompt) console.err("\n");
   return code;
 }

@@ -52,8 +52,9 @@ class WriteInput {
   }
 
   std::string_view text() const { return text_; }
-  // Returns nullptr if the content is text(). The result refers to this object.
-  const DataSource* source() const { return source_.read ? &source_ : nullptr; }
+  // True if the content is source() instead of text(). The source refers to this object.
+  bool is_streamed() const { return static_cast<bool>(source_.read); }
+  const DataSource& source() const { return source_; }
 
  private:
   std::unexpected<Error> input_error(int error_number) const {
@@ -105,8 +106,8 @@ Result<WriteResult> write_with_options(FileSystem& fs, const Context& context, P
   if (options.parents) {
     RAGFS_RETURN_IF_ERROR(fs.ensure_parent_dirs(context, path, kDefaultDirMode));
   }
-  if (const DataSource* const source = input.source()) {
-    return fs.write_from(context, path, *source, options.create_new ? WriteFlag::create_new : WriteFlag::create);
+  if (input.is_streamed()) {
+    return fs.write_from(context, path, input.source(), options.create_new ? WriteFlag::create_new : WriteFlag::create);
   }
   const std::string_view data = input.text();
   if (options.append) return append_or_create(fs, context, path, data);

@@ -67,9 +67,9 @@ ExitCode run_doctor(Session& session) {
     }
     const bool is_warning = finding.detail.starts_with("warning: ");
     has_warnings = has_warnings || is_warning;
-    const std::string mark = !finding.passed() ? console.styled(Style::bad, "FAIL")
-                             : is_warning      ? std::string("warn")
-                                               : console.styled(Style::good, "ok  ");
+    std::string mark = console.styled(Style::good, "ok  ");
+    if (is_warning) mark = "warn";
+    if (!finding.passed()) mark = console.styled(Style::bad, "FAIL");
     // The detail has one line per problem.
     std::string prefix = fmt::format("{}  {}: ", mark, finding.subject);
     for (const std::string_view line : split_text(finding.detail, '\n')) {

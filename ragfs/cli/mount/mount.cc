@@ -8,6 +8,7 @@
 
 #include <cstdlib>
 #include <nlohmann/json.hpp>
+#include <optional>
 
 #include "ragfs/base/log.h"
 #include "ragfs/base/log_value.h"
@@ -112,23 +113,24 @@ Json fuse_metrics_json(const fuse::FuseMount& mount) {
   return values;
 }
 
-// Tells the caller that the mount is ready. `daemon` is nullptr in the foreground.
-ExitCode announce_mount(Console& console, const fuse::MountOptions& options, Daemon* daemon) {
+// Tells the caller that the mount is ready. `daemon` is empty in the foreground.
+ExitCode announce_mount(Console& console, const fuse::MountOptions& options, std::optional<Daemon>& daemon) {
   if (console.json()) {
     Json result = {{"directory", options.directory}, {"read_only", options.read_only}, {"pid", ::getpid()}};
-    if (daemon != nullptr) result["log_file"] = daemon->log_file();
+    if (daemon) result["log_file"] = daemon->log_file();
     console.print_json(std::move(result));
   } else {
-    const std::string details =
-        daemon == nullptr ? "" : fmt::format("; process {} logs to {}", ::getpid(), daemon->log_file());
+    const std::string details = daemon ? fmt::format("; process {} logs to {}", ::getpid(), daemon->log_file()) : "";
     console.line(console.name(fmt::format("mounted {}{} at {}{}", options.source, options.read_only ? " read-only" : "",
                                           options.directory, details)));
   }
   const ExitCode code = console.finish(ExitCode::ok);
-  return code == ExitCode::ok && daemon != nullptr && !daemon->detach() ? ExitCode::io : code;
+  if (code != ExitCode::ok) return code;
+  if (daemon && !daemon->detach()) return ExitCode::io;
+  return ExitCode::ok;
 }
 
-ExitCode serve_mount(Session& session, fuse::MountOptions options, Daemon* daemon) {
+ExitCode serve_mount(Session& session, fuse::MountOptions options, std::optional<Daemon> daemon) {
   // Unlike in `serve`, the signals stay blocked to the end: a second one must not abandon the changes of open files.
   const sigset_t signals = signal_set({SIGTERM, SIGINT, SIGHUP});
   pthread_sigmask(SIG_BLOCK, &signals, nullptr);
@@ -136,7 +138,7 @@ ExitCode serve_mount(Session& session, fuse::MountOptions options, Daemon* daemo
   raise_descriptor_limit();
   session.set_long_running();
   Result<Instance*> opened;
-  if (daemon == nullptr) {
+  if (!daemon) {
     opened = session.instance();
   } else {
     daemon->run_redirected([&] { opened = session.instance(); });
@@ -167,7 +169,7 @@ ExitCode serve_mount(Session& session, fuse::MountOptions options, Daemon* daemo
   log.write(LogLevel::info,
             fmt::format("action=fuse_mounted directory={} version={} pid={}", directory, RAGFS_VERSION, ::getpid()));
   for (int number = 0; sigwait(&signals, &number) == 0 && number == SIGHUP;) {
-    if (daemon != nullptr) daemon->redirect_streams();
+    if (daemon) daemon->redirect_streams();
     if (const auto reopened = log.reopen(); !reopened) {
       log.write(LogLevel::error,
                 fmt::format("action=log_reopen_failed - {}; writing to the old file", reopened.error().text()));
@@ -188,10 +190,10 @@ ExitCode run_mount(Session& session, const MountCommandOptions& options) {
   if (!config) return session.console().report("mount", config.error());
   const Result<fuse::MountOptions> prepared = prepare_mount(session, *config, options);
   if (!prepared) return report_mount_error(session, prepared.error());
-  if (!options.background) return serve_mount(session, *prepared, nullptr);
+  if (!options.background) return serve_mount(session, *prepared, /*daemon=*/std::nullopt);
   Result<Daemon> daemon = fork_mount_daemon(config->log);
   if (!daemon) return report_mount_error(session, daemon.error());
-  if (!daemon->is_parent()) return serve_mount(session, *prepared, &*daemon);
+  if (!daemon->is_parent()) return serve_mount(session, *prepared, *std::move(daemon));
   const Result<ExitCode> code = daemon->wait_until_ready();
   return code ? *code : report_mount_error(session, code.error());
 }

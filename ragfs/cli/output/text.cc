@@ -104,7 +104,9 @@ std::string format_local_time(int64_t ns) {
 }
 
 std::string format_mode(const FileInfo& info) {
-  std::string out = info.kind == FileKind::directory ? "d" : info.kind == FileKind::other ? "?" : "-";
+  std::string out = "-";
+  if (info.kind == FileKind::directory) out[0] = 'd';
+  if (info.kind == FileKind::other) out[0] = '?';
   for (int shift = 6; shift >= 0; shift -= 3) {
     const uint32_t bits = info.mode >> shift;
     out += (bits & 4) != 0 ? 'r' : '-';
