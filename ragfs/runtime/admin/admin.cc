@@ -206,8 +206,7 @@ Result<Json> admin_drain(const AdminCall& call) {
 
 Result<Json> admin_attach(const AdminCall& call) {
   RAGFS_ASSIGN_OR_RETURN(const auto disk, find_disk(call));
-  const auto attached = call.cache().provider().attach_disk(disk.directory, call.ctx.deadline);
-  RAGFS_RETURN_IF_ERROR(attached);
+  RAGFS_RETURN_IF_ERROR(call.cache().provider().attach_disk(disk.directory, call.ctx.deadline));
   return current_disk_json(call, disk.position);
 }
 

@@ -5,7 +5,6 @@
 #include <algorithm>
 #include <filesystem>
 #include <initializer_list>
-#include <nlohmann/json.hpp>
 
 #include "ragfs/backends/local/local_backend.h"
 #include "ragfs/base/encoding.h"
@@ -14,8 +13,8 @@
 #include "ragfs/base/result_macros.h"
 #include "ragfs/cache/coherence/invalidation_worker.h"
 #include "ragfs/fs/backend_file_system.h"
-#include "ragfs/json/json.h"
 #include "ragfs/runtime/caching/cached_mount.h"
+#include "ragfs/runtime/caching/mode_log.h"
 #include "ragfs/runtime/caching/process_cache.h"
 
 namespace ragfs {
@@ -117,40 +116,6 @@ class FailedLogSource final : public LogSource {
   const Error error_;
 };
 
-// Logs the changes of a tree's mode, once its first mount is complete.
-class ModeLog {
- public:
-  ModeLog(std::shared_ptr<Log> log, std::string mount) : log_(std::move(log)), mount_(std::move(mount)) {}
-
-  // `is_quiet`: a working mode is logged only after a warning.
-  void start(bool is_quiet) {
-    is_quiet_ = is_quiet;
-    is_started_ = true;
-  }
-  void write(const CoordinationStatus& status) {
-    if (!is_started_) return;
-    const bool revalidates = status.mode == CoordinationMode::revalidate;
-    if (revalidates) is_quiet_ = false;
-    if (is_quiet_) return;
-    log_->write_rate_limited(
-        revalidates ? LogLevel::warn : LogLevel::info,
-        fmt::format("action=coordination mount={} mode={}{}", log_value(mount_), mode_name(status.mode),
-                    revalidates ? " reason=" + dump(Json(status.reason)) : ""));
-  }
-  void write_floor_rise(FloorCause cause) {
-    const bool is_routine = !is_started_ || is_quiet_ || cause == FloorCause::start;
-    log_->write(is_routine ? LogLevel::debug : LogLevel::info,
-                fmt::format("action=floor_raised mount={} cause={}", log_value(mount_),
-                            kFloorCauseNames[static_cast<size_t>(cause)]));
-  }
-
- private:
-  const std::shared_ptr<Log> log_;
-  const std::string mount_;
-  std::atomic<bool> is_started_{false};
-  std::atomic<bool> is_quiet_{false};
-};
-
 // The first scan of a large local tree is no reason for a warning. Nor is a tree that was never written.
 bool needs_warning(const CoordinationStatus& status) {
   return status.mode == CoordinationMode::revalidate && !status.reason.contains("being scanned") &&
@@ -200,7 +165,9 @@ void report_provider_calls(CoherenceDomain& domain, CacheReport& report) {
 }  // namespace
 
 std::string_view mode_name(CoordinationMode mode) {
-  return mode == CoordinationMode::host ? "host" : mode == CoordinationMode::redis ? "redis" : "revalidate";
+  if (mode == CoordinationMode::host) return "host";
+  if (mode == CoordinationMode::redis) return "redis";
+  return "revalidate";
 }
 
 // Everything that a process needs to open the cache of a mount.
@@ -392,7 +359,11 @@ CacheReport CacheLayer::report() const {
   report.on = on_;
   report.provider = process->provider().name();
   report.outlives_process = process->provider().capabilities().outlives_process;
-  report.availability = closed_ ? "closed" : process->caches() ? "active" : "off";
+  if (closed_) {
+    report.availability = "closed";
+  } else {
+    report.availability = process->caches() ? "active" : "off";
+  }
   report_mounts(*process, report);
   const auto sum = [&](std::initializer_list<CacheCounter> counters) {
     uint64_t total = 0;

@@ -224,46 +224,53 @@ HealthReport HealthMonitor::report() const { return report(instance_.cache_repor
 HealthReport HealthMonitor::report(const CacheReport& cache) const {
   const std::vector<MountStatus> mounts = instance_.mounts();
   const bool has_provider = cache.configured && instance_.is_caching();
-  const std::vector<ProviderDisk>& disks = cache.disks;
   std::vector<ComponentHealth> backups;
   for (const auto& mirror : instance_.mirrors()) backups.push_back(backup_health(mirror->status()));
+
   HealthReport report;
   const ForkSafeLock lock(mutex_);
-  const Targets targets = targets_;  // a copy: the thread-safety analysis does not follow the lock into a lambda
-  const auto failure_of = [&](std::string_view name, uint64_t mount_id) -> std::optional<Error> {
-    for (const auto& target : targets) {
-      if (target->name != name || target->mount_id != mount_id) continue;
-      const std::optional<Error> rejection =
-          name == kProviderTarget ? target->recent_rejection(cache) : target->failing_writes;
-      const std::optional<Error> failure = target->probe.latest().error;
-      return failure ? failure : rejection;
-    }
-    return std::nullopt;
-  };
   const CacheConfig& config = instance_.config().cache;
   const ComponentHealth provider =
-      has_provider ? provider_health(config, cache, failure_of(kProviderTarget, 0)) : ComponentHealth();
+      has_provider ? provider_health(config, cache, failure_of(kProviderTarget, 0, cache)) : ComponentHealth();
+  // In strict mode, reads do not fall back to the backend, so a failed provider also affects the mounts.
   const bool is_blocked = provider.state == HealthState::down && config.failure_mode == "strict" && cache.on;
   for (const MountStatus& mount : mounts) {
-    report.components.push_back(mount_health(mount, cache, failure_of(mount.path, mount.id), is_blocked));
+    report.components.push_back(mount_health(mount, cache, failure_of(mount.path, mount.id, cache), is_blocked));
   }
   report.components.insert(report.components.end(), backups.begin(), backups.end());
   if (has_provider) report.components.push_back(provider);
   if (instance_.lock_server() != nullptr) {
-    report.components.push_back(lock_server_health(failure_of(kLockServerTarget, 0)));
+    report.components.push_back(lock_server_health(failure_of(kLockServerTarget, 0, cache)));
   }
-  for (const ProviderDisk& disk : disks) {
-    if (has_provider) report.components.push_back(disk_health(disk));
+  if (has_provider) {
+    for (const ProviderDisk& disk : cache.disks) report.components.push_back(disk_health(disk));
   }
+  add_times(report);
+  return report;
+}
+
+std::optional<Error> HealthMonitor::failure_of(std::string_view name, uint64_t mount_id,
+                                               const CacheReport& cache) const {
+  for (const auto& target : targets_) {
+    if (target->name != name || target->mount_id != mount_id) continue;
+    // A component may pass its probe and still reject writes.
+    const std::optional<Error> rejection =
+        name == kProviderTarget ? target->recent_rejection(cache) : target->failing_writes;
+    const std::optional<Error> failure = target->probe.latest().error;
+    return failure ? failure : rejection;
+  }
+  return std::nullopt;
+}
+
+void HealthMonitor::add_times(HealthReport& report) const {
   for (ComponentHealth& component : report.components) {
     const auto found = known_.find(component.subject());
     const KnownState known = found == known_.end() ? KnownState{.since_ms = created_ms_} : found->second;
     component.since_ms = known.state == component.state ? known.since_ms : unix_time_ms();
   }
   int64_t finished_ns = 0;
-  for (const auto& target : targets) finished_ns = std::max(finished_ns, target->probe.latest().finished_ns);
+  for (const auto& target : targets_) finished_ns = std::max(finished_ns, target->probe.latest().finished_ns);
   if (finished_ns != 0) report.age_ms = (Clock::system().monotonic_ns() - finished_ns) / 1'000'000;
-  return report;
 }
 
 HealthReport HealthMonitor::check_now(Deadline deadline) {

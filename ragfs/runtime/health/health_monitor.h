@@ -11,7 +11,9 @@
 #include <cstdint>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "ragfs/base/fork_guard.h"
@@ -62,6 +64,11 @@ class HealthMonitor {
   // Adds a target for each new component, removes those of unmounted backends, and returns all.
   Targets update_targets();
   HealthReport report(const CacheReport& cache) const;
+  // Returns the current error of the Target with this name and mount ID, if any.
+  std::optional<Error> failure_of(std::string_view name, uint64_t mount_id, const CacheReport& cache) const
+      RAGFS_REQUIRES(mutex_);
+  // Sets the age of the report, and the time at which the state of each component began.
+  void add_times(HealthReport& report) const RAGFS_REQUIRES(mutex_);
   Deadline tick();
   void start_due_probes(Polling polling);
   // Stores the states of `report`, and returns the components whose state or reason has changed.

@@ -104,9 +104,9 @@ ComponentHealth disk_health(const ProviderDisk& disk) {
                                 "this process caches in memory, and takes the disk over when it is released");
   }
   const bool is_drained = disk.state == draining || disk.state == drained;
-  const char* const hint = is_drained                ? "run `ragfs disk attach` to use it again"
-                           : disk.state == suspended ? "check the device; the disk is used again when it responds"
-                                                     : "mount or replace the disk, then run `ragfs disk attach`";
+  const char* hint = "mount or replace the disk, then run `ragfs disk attach`";
+  if (is_drained) hint = "run `ragfs disk attach` to use it again";
+  if (disk.state == suspended) hint = "check the device; the disk is used again when it responds";
   return state_setter(health)(is_drained ? HealthState::degraded : HealthState::down,
                               fmt::format("the disk is {}", disk.state_name()), disk.reason, hint);
 }

@@ -69,9 +69,9 @@ void add_in_base_unit(MetricsPage& page, std::string name, double value, const M
 // their own prefixes.
 void add_provider_metrics(MetricsPage& page, const std::vector<ProviderMetric>& metrics) {
   for (const ProviderMetric& metric : metrics) {
-    const std::string prefix = metric.name.starts_with("disk_")   ? "ragfs_store_"
-                               : metric.name.starts_with("near_") ? "ragfs_cache_"
-                                                                  : "ragfs_cache_provider_";
+    std::string prefix = "ragfs_cache_provider_";
+    if (metric.name.starts_with("disk_")) prefix = "ragfs_store_";
+    if (metric.name.starts_with("near_")) prefix = "ragfs_cache_";
     add_in_base_unit(page, prefix + metric.name, metric.value, metric.labels);
   }
 }

@@ -170,9 +170,9 @@ Result<std::shared_ptr<Backend>> open_sqlfs(const MountConfig& mount) {
   RAGFS_ASSIGN_OR_RETURN(
       auto password, read_secret("sql.password", section.password_env, section.password_file, section.given_password));
   SqlConfig config;
-  config.database = section.backend == "postgresql" ? SqlConfig::Database::postgresql
-                    : section.backend == "mariadb"  ? SqlConfig::Database::mariadb
-                                                    : SqlConfig::Database::sqlite;
+  config.database = SqlConfig::Database::sqlite;
+  if (section.backend == "postgresql") config.database = SqlConfig::Database::postgresql;
+  if (section.backend == "mariadb") config.database = SqlConfig::Database::mariadb;
   // The default db_path is ":memory:". An empty one makes SQLite use a temporary file.
   if (!section.db_path.empty() || section.temporary) config.db_path = section.db_path;
   config.server = {.host = section.host,
@@ -194,9 +194,9 @@ Result<std::shared_ptr<Backend>> open_sqlfs(const MountConfig& mount) {
 Result<redis::RedisConfig> redis_config(const CacheConfig& cache) {
   const RedisSection& section = cache.redis;
   redis::RedisConfig out;
-  out.mode = section.mode == "sentinel"  ? redis::Mode::sentinel
-             : section.mode == "cluster" ? redis::Mode::cluster
-                                         : redis::Mode::standalone;
+  out.mode = redis::Mode::standalone;
+  if (section.mode == "sentinel") out.mode = redis::Mode::sentinel;
+  if (section.mode == "cluster") out.mode = redis::Mode::cluster;
   for (const std::string& text : section.endpoints) {
     RAGFS_ASSIGN_OR_RETURN(auto endpoint, redis::Endpoint::parse(text));
     out.endpoints.push_back(std::move(endpoint));

@@ -1,0 +1,34 @@
+// ModeLog: logs the changes of a tree's coordination mode, once its first mount is complete.
+//
+// Thread safety: all methods may be called from any thread.
+#pragma once
+
+#include <atomic>
+#include <memory>
+#include <string>
+#include <utility>
+
+#include "ragfs/runtime/caching/cache_layer.h"
+
+namespace ragfs {
+
+class ModeLog {
+ public:
+  ModeLog(std::shared_ptr<Log> log, std::string mount) : log_(std::move(log)), mount_(std::move(mount)) {}
+
+  // `is_quiet`: a working mode is logged only after a warning.
+  void start(bool is_quiet) {
+    is_quiet_ = is_quiet;
+    is_started_ = true;
+  }
+  void write(const CoordinationStatus& status);
+  void write_floor_rise(FloorCause cause);
+
+ private:
+  const std::shared_ptr<Log> log_;
+  const std::string mount_;
+  std::atomic<bool> is_started_{false};
+  std::atomic<bool> is_quiet_{false};
+};
+
+}  // namespace ragfs
