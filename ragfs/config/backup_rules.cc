@@ -36,7 +36,8 @@ std::string occupied_location(MountConfig storage) {
   if (path.empty()) return "";
   std::error_code error;
   const std::filesystem::path real = std::filesystem::weakly_canonical(std::filesystem::absolute(path, error), error);
-  return error ? path : (real.has_filename() ? real : real.parent_path()).string();
+  if (error) return path;
+  return (real.has_filename() ? real : real.parent_path()).string();
 }
 
 }  // namespace

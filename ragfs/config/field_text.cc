@@ -87,7 +87,8 @@ std::string field_value_text(const Field& field, const void* owner) {
     case FieldKind::boolean: return *static_cast<const bool*>(member) ? "true" : "false";
     case FieldKind::optional_boolean: {
       const auto& value = *static_cast<const std::optional<bool>*>(member);
-      return !value ? "" : *value ? "true" : "false";
+      if (!value) return "";
+      return *value ? "true" : "false";
     }
     case FieldKind::integer: return fmt::format("{}", *static_cast<const int64_t*>(member));
     case FieldKind::optional_integer: {

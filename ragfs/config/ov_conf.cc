@@ -317,7 +317,8 @@ class Translator {
     if (!conf_.has(item + ".backend")) return values_.error(item + ".backend", "is missing; use local or s3");
     const std::string backend =
         values_.choice(item + ".backend", {"local", "memory", "s3", "localfs", "memfs", "s3fs", "sqlfs"});
-    backup.type = backend == "memory" ? "memfs" : backend.ends_with("fs") ? backend : backend + "fs";
+    backup.type = backend == "memory" ? "memfs" : backend;
+    if (!backup.type.ends_with("fs")) backup.type += "fs";
     std::string params = item + ".params";
     if (!conf_.has(params)) params = item + ".backend_params";
     if (!conf_.has(params)) params = key_path_in(item, backend);
