@@ -208,8 +208,8 @@ Result<void> AgfsView::grep(const Context& ctx, PathView path, const GrepOptions
   }
   const std::vector<Mount> nested = mounts_->mounts_below(path);
   if (nested.empty()) return inner_->grep(ctx, path, options, sink);
-  const Result<LinePattern> pattern = LinePattern::compile(options.pattern, options.case_insensitive);
-  RAGFS_RETURN_IF_ERROR(pattern);  // even if no mount is searched
+  // An invalid pattern is an error even if no mount is searched.
+  RAGFS_RETURN_IF_ERROR(LinePattern::compile(options.pattern, options.case_insensitive));
   if (options.node_limit == 0) return {};
   MultiMountGrep search(path, options, sink);
   Result<void> root_result = inner_->grep(ctx, path, search.options_for(path), search.sink_for(path, nested));

@@ -172,8 +172,12 @@ class TreeComparison final : private WalkSource {
     const bool source_has_etags = fs().traits().content_versions;
     const bool reads_target =
         source_has_etags == target_.fs().traits().content_versions ? source_digest.has_value() : source_has_etags;
-    RAGFS_ASSIGN_OR_RETURN(const DataSource content, (reads_target ? target_ : source_).open(ctx(), path));
-    return (reads_target ? source_ : target_).has_content(ctx(), path, reads_target ? original : copy, content);
+    if (reads_target) {
+      RAGFS_ASSIGN_OR_RETURN(const DataSource content, target_.open(ctx(), path));
+      return source_.has_content(ctx(), path, original, content);
+    }
+    RAGFS_ASSIGN_OR_RETURN(const DataSource content, source_.open(ctx(), path));
+    return target_.has_content(ctx(), path, copy, content);
   }
 
   const ComparedTree& source_;

@@ -27,6 +27,7 @@ constexpr uint64_t kSerialGrepFiles = 256;
 constexpr uint64_t kSerialGrepBytes = uint64_t{4} << 20;
 // Relative to the directory that they apply to, in order of precedence.
 constexpr std::array<std::string_view, 3> kIgnoreFiles = {"/.ignore", "/.gitignore", "/.git/info/exclude"};
+constexpr size_t kGitExcludeKind = 2;  // an index in kIgnoreFiles
 // A path is matched against every ignore rule, so each of its bytes earns as much search budget as this many bytes of
 // file content.
 constexpr uint64_t kPathByteWeight = 256;
@@ -131,21 +132,31 @@ class FileSelector {
     return global != nullptr ? global->evaluate(path, is_dir, &budget_) : IgnoreRules::Verdict::none;
   }
 
+  // Returns the index in kIgnoreFiles of the file that a directory entry is or contains.
+  std::optional<size_t> ignore_file_kind(const FileInfo& info) const {
+    if (style_.as_upstream && info.name == ".git") return kGitExcludeKind;
+    if (info.is_dir()) return std::nullopt;
+    for (size_t kind = 0; kind < kGitExcludeKind; ++kind) {
+      if (info.name == kIgnoreFiles[kind].substr(1)) return kind;
+    }
+    return std::nullopt;
+  }
+
   Result<void> load_rules(PathView dir, const std::vector<FileInfo>& entries) {
     // Drop the rules of directories that the walk has left.
     std::erase_if(rules_, [&](const auto& entry) { return !dir.is_within(PathView::from_normal(entry.first)); });
     DirectoryRules found;
     for (const FileInfo& info : entries) {
-      const bool is_repository = style_.as_upstream && info.name == ".git";
-      if (!is_repository && (info.is_dir() || (info.name != ".ignore" && info.name != ".gitignore"))) continue;
-      const size_t kind = is_repository ? 2 : info.name == ".gitignore" ? 1 : 0;
-      const Result<Path> path = Path::concat(dir, PathView::from_normal(kIgnoreFiles[kind]));
+      const std::optional<size_t> kind = ignore_file_kind(info);
+      if (!kind) continue;
+      const Result<Path> path = Path::concat(dir, PathView::from_normal(kIgnoreFiles[*kind]));
       if (!path) continue;
-      const Result<Bytes> text = read_rules(*path, /*is_file=*/!is_repository && info.kind == FileKind::file);
+      const bool is_file = *kind != kGitExcludeKind && info.kind == FileKind::file;
+      const Result<Bytes> text = read_rules(*path, is_file);
       if (!text && has_no_rules(text.error())) continue;
       RAGFS_RETURN_IF_ERROR(text);
       found.bytes += text->size();
-      found.files[kind] = IgnoreRules::parse(text->view(), {.match_bytes = style_.as_upstream});
+      found.files[*kind] = IgnoreRules::parse(text->view(), {.match_bytes = style_.as_upstream});
     }
     uint64_t bytes = found.bytes;
     for (const auto& entry : rules_) bytes += entry.second.bytes;
@@ -300,24 +311,12 @@ class Grep {
 
   // Searches one file. `whole` is the result of reading it, if that was done. Returns false if the search should stop.
   Result<bool> search(PathView path, std::optional<Result<Bytes>> whole = {}) {
-    if (options_.decoder != nullptr)
-      whole = decode_stored(options_, path, whole ? *std::move(whole) : source_.read(path, 0, 0));
-    LineSearch search(pattern_, line_options_, label_of(path), matches_left_, sink_, budget_);
-    uint64_t offset = 0;
-    while (true) {
-      if (ctx_.should_stop() || is_interrupted()) return fail_at(ErrorCode::timeout, path);
-      Result<Bytes> chunk = whole ? *whole : source_.read(path, offset, kChunkBytes);
-      if (whole && chunk) chunk = chunk->slice(offset, kChunkBytes);
-      if (!chunk) {
-        const bool skip =
-            path != root_ && (was_removed(chunk.error()) || skip_unreadable(on_unreadable_, path, chunk.error()));
-        if (!skip) return std::unexpected(std::move(chunk.error()));
-        break;
-      }
-      searched_bytes_ += chunk->size();
-      if (!search.feed(chunk->view()) || chunk->size() < kChunkBytes) break;
-      offset += chunk->size();
+    if (options_.decoder != nullptr) {  // it needs the whole file
+      if (!whole) whole = source_.read(path, 0, 0);
+      whole = decode_stored(options_, path, *std::move(whole));
     }
+    LineSearch search(pattern_, line_options_, label_of(path), matches_left_, sink_, budget_);
+    RAGFS_RETURN_IF_ERROR(feed_chunks(search, path, whole));
     search.finish();
     if (!budget_.ok()) return std::unexpected(budget_.error(path.text(), kCostlyPattern));
     if (const std::string_view limit = search.exceeded_limit(); !limit.empty()) {
@@ -325,6 +324,32 @@ class Grep {
     }
     matches_left_ -= search.found();
     return matches_left_ > 0 && !search.stopped();
+  }
+
+  Result<void> feed_chunks(LineSearch& lines, PathView path, const std::optional<Result<Bytes>>& whole) {
+    uint64_t offset = 0;
+    while (true) {
+      if (ctx_.should_stop() || is_interrupted()) return fail_at(ErrorCode::timeout, path);
+      Result<Bytes> chunk = read_chunk(path, offset, whole);
+      if (!chunk) return skip_or_fail(path, std::move(chunk.error()));
+      searched_bytes_ += chunk->size();
+      const bool wants_more = lines.feed(chunk->view());
+      if (!wants_more || chunk->size() < kChunkBytes) return {};
+      offset += chunk->size();
+    }
+  }
+
+  Result<Bytes> read_chunk(PathView path, uint64_t offset, const std::optional<Result<Bytes>>& whole) {
+    if (!whole) return source_.read(path, offset, kChunkBytes);
+    RAGFS_RETURN_IF_ERROR(*whole);
+    return (*whole)->slice(offset, kChunkBytes);
+  }
+
+  // Handles a failed read. A file that the walk has found may be skipped, but not one that the caller has named.
+  Result<void> skip_or_fail(PathView path, Error error) {
+    if (path == root_) return std::unexpected(std::move(error));
+    if (was_removed(error) || skip_unreadable(on_unreadable_, path, error)) return {};
+    return std::unexpected(std::move(error));
   }
 
   const Context& ctx_;
