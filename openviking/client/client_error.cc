@@ -51,32 +51,47 @@ bool is_storage_failure(ErrorCode code) {
          code == ErrorCode::full;
 }
 
-// Upstream's localfs reports some failures as plugin errors. Returns nothing for other failures.
-std::optional<ClientError> translate_localfs_error(const Error& error, ClientOp op) {
+// Upstream's localfs reports the errno of a failed rename().
+std::optional<ClientError> translate_rename_error(const Error& error) {
+  if (error.code == ErrorCode::directory_not_empty) {
+    return ClientError{"AGFSDirectoryNotEmptyError", os_error("rename", ENOTEMPTY).message};
+  }
+  if (error.code == ErrorCode::is_a_directory) return os_error("rename", EISDIR);
+  if (error.code == ErrorCode::not_a_directory) return os_error("rename", ENOTDIR);
+  if (error.code == ErrorCode::invalid_operation && error.message.contains("into itself")) {
+    return os_error("rename", EINVAL);
+  }
+  return std::nullopt;
+}
+
+// Returns the words after "failed to" in upstream's message.
+std::string_view localfs_action(ClientOp op) {
+  if (op == ClientOp::create) return "create file";
+  if (op == ClientOp::mkdir) return "create directory";
+  return "open file";
+}
+
+// Translates the errors which mean that the path does not suit `op`.
+std::optional<ClientError> translate_path_error(const Error& error, ClientOp op) {
+  if (op == ClientOp::rename) return translate_rename_error(error);
   const bool needs_file =
       op == ClientOp::read || op == ClientOp::write || op == ClientOp::touch || op == ClientOp::copy;
   if (error.code == ErrorCode::is_a_directory && needs_file) return plugin_error("is a directory: " + error.message);
-  if (op == ClientOp::rename) {
-    if (error.code == ErrorCode::directory_not_empty) {
-      return ClientError{"AGFSDirectoryNotEmptyError", os_error("rename", ENOTEMPTY).message};
-    }
-    if (error.code == ErrorCode::is_a_directory) return os_error("rename", EISDIR);
-    if (error.code == ErrorCode::not_a_directory) return os_error("rename", ENOTDIR);
-    if (error.code == ErrorCode::invalid_operation && error.message.contains("into itself")) {
-      return os_error("rename", EINVAL);
-    }
-  }
   if (error.code == ErrorCode::directory_not_empty && op == ClientOp::remove) {
     return ClientError{"AGFSDirectoryNotEmptyError", "plugin error: directory not empty: " + error.message};
   }
-  const char* action = op == ClientOp::create  ? "create file"
-                       : op == ClientOp::mkdir ? "create directory"
-                                               : "open file";
   if (error.code == ErrorCode::not_a_directory) {
     if (op == ClientOp::make_parents) return os_error("create parent directories", ENOTDIR);
-    if (op == ClientOp::create || op == ClientOp::mkdir || op == ClientOp::write) return os_error(action, ENOTDIR);
+    const bool creates = op == ClientOp::create || op == ClientOp::mkdir || op == ClientOp::write;
+    if (creates) return os_error(localfs_action(op), ENOTDIR);
   }
-  if (error.sys_errno == ENAMETOOLONG && op != ClientOp::rename) return os_error(action, ENAMETOOLONG);
+  if (error.sys_errno == ENAMETOOLONG) return os_error(localfs_action(op), ENAMETOOLONG);
+  return std::nullopt;
+}
+
+// Upstream's localfs reports some failures as plugin errors. Returns nothing for other failures.
+std::optional<ClientError> translate_localfs_error(const Error& error, ClientOp op) {
+  if (auto translated = translate_path_error(error, op)) return translated;
   const bool system_call_failed = error.sys_errno == EROFS || (error.sys_errno != 0 && is_storage_failure(error.code));
   if (system_call_failed) return plugin_error(error.text());
   return std::nullopt;

@@ -120,9 +120,9 @@ bool ClientReader::try_tree(const Context& ctx, std::string_view path, const Tre
 }
 
 std::optional<ClientError> ClientReader::try_not_found(const Context& ctx, std::string_view path, ReadCall call) {
-  const ClientOp op = call == ReadCall::read   ? ClientOp::read
-                      : call == ReadCall::stat ? ClientOp::stat
-                                               : ClientOp::list;
+  ClientOp op = ClientOp::list;
+  if (call == ReadCall::read) op = ClientOp::read;
+  if (call == ReadCall::stat) op = ClientOp::stat;
   ResolvedPath location;
   if (!resolve_cached(path, op, location)) return std::nullopt;
   if (!location.mount.file_system->try_not_found(ctx, location.in_mount(), call)) return std::nullopt;

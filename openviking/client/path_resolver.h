@@ -45,6 +45,9 @@ class PathResolver {
   }
 
  private:
+  // Sets the path of `location` from text that is not plain.
+  ClientResult<void> normalize(std::string_view raw, ClientOp op, ResolvedPath& location) const;
+  ClientResult<void> check_repeated_slashes(std::string_view text, PathView normalized) const;
   // Always fails, with upstream's exception for a path that is too long or contains a NUL. That is
   // AGFSPluginError if `op` can create the path, else AGFSNotFoundError; outside all mounts,
   // AGFSMountPointNotFoundError.

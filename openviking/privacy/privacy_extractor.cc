@@ -37,7 +37,9 @@ bool is_word_start(Text text, size_t i) { return i == 0 || !(is_word(text[i - 1]
 // Case folding for ASCII words. The Kelvin sign and the long s are the only other characters that fold to ASCII.
 char32_t fold(char32_t c) {
   if (c >= 'A' && c <= 'Z') return c + ('a' - 'A');
-  return c == U'\u212a' ? 'k' : c == U'\u017f' ? 's' : c;
+  if (c == U'\u212a') return 'k';
+  if (c == U'\u017f') return 's';
+  return c;
 }
 
 bool is_name_start(char32_t c) { return is_ascii_letter(c) || c == '_'; }

@@ -64,26 +64,6 @@ GitChanges changes_between(const GitFiles& before, const GitFiles& after) {
   return changes;
 }
 
-// Runs the writes and deletions of a restore. If a step fails after kStallMs, the remaining steps fail without being
-// tried. Otherwise an unresponsive server would cost one timeout per file.
-class StallDetector {
- public:
-  // Returns the error message, or nothing if `step` succeeded.
-  template <typename Step>
-  std::optional<std::string> run(const Step& step) {
-    constexpr int64_t kStallMs = 10'000;
-    if (stall_) return "not attempted after an earlier failure: " + *stall_;
-    const Deadline slow = Deadline::in_ms(kStallMs);
-    const ClientResult<void> status = step();
-    if (status) return std::nullopt;
-    if (slow.expired()) stall_ = status.error().message;
-    return status.error().message;
-  }
-
- private:
-  std::optional<std::string> stall_;
-};
-
 GitAuthor with_current_time(GitAuthor author) {
   author.time_seconds = Clock::system().wall_ns() / kNsPerSec;
   return author;
@@ -180,44 +160,50 @@ ClientResult<std::map<std::string, FileInfo>> GitSnapshots::list_files(const std
   std::map<std::string, FileInfo> files;
   for (const std::string& path : paths) {
     const auto info = client_.reader().stat(ctx_, client_path(path));
-    if (!info && (path.empty() || !is_absent(info.error()))) return vfs_error(info.error());
-    if (!info || !info->is_dir()) {
+    // A named path may be missing, which commits its deletion. The account's directory must exist.
+    const bool was_deleted = !info && !path.empty() && is_absent(info.error());
+    if (!info && !was_deleted) return vfs_error(info.error());
+    if (info && info->is_dir()) {
+      RAGFS_RETURN_IF_ERROR(list_directory(path, files));
+    } else {
       files[path] = info.value_or(FileInfo());
-      continue;
-    }
-    TreeQuery query;  // without on_unreadable: the files of a skipped directory would be recorded as deleted
-    query.options.show_hidden = true;
-    const auto entries = client_.reader().tree(ctx_, client_path(path), query);
-    if (!entries) return vfs_error(entries.error());
-    for (const TreeEntry& entry : *entries) {
-      if (entry.info.is_dir()) continue;
-      const std::string file = path.empty() ? entry.rel_path : path + "/" + entry.rel_path;
-      if (entry.info.kind == FileKind::other) {
-        // A link to a directory is not followed. If stat() fails, the read reports the error.
-        const auto target = client_.reader().stat(ctx_, client_path(file));
-        if (target && target->is_dir()) continue;
-      }
-      files[file] = entry.info;
     }
   }
   return files;
 }
 
-ClientResult<uint64_t> GitSnapshots::collect(const std::vector<std::string>& paths, const GitFiles& known,
-                                             GitFiles& out) {
-  const auto rules = client_.reader().read(ctx_, client_path(SnapshotFilter::kIgnoreFile), 0, 0);
-  if (!rules && !is_absent(rules.error())) return vfs_error(rules.error());
-  RAGFS_ASSIGN_OR_RETURN(const auto filter, SnapshotFilter::parse(rules ? rules->view() : ""));
-  RAGFS_ASSIGN_OR_RETURN(const auto files, list_files(paths));
-
-  // Only an ETag identifies the content. A local file can change without a new timestamp.
-  std::optional<SnapshotIndex> index;
-  if (files.size() >= kMinIndexedFiles && client_.reader().has_content_versions(client_path(""))) {
-    index.emplace(store_.storage());
+ClientResult<void> GitSnapshots::list_directory(const std::string& path, std::map<std::string, FileInfo>& files) {
+  TreeQuery query;  // without on_unreadable: the files of a skipped directory would be recorded as deleted
+  query.options.show_hidden = true;
+  const auto entries = client_.reader().tree(ctx_, client_path(path), query);
+  if (!entries) return vfs_error(entries.error());
+  for (const TreeEntry& entry : *entries) {
+    if (entry.info.is_dir()) continue;
+    const std::string file = path.empty() ? entry.rel_path : path + "/" + entry.rel_path;
+    // A link to a directory is not followed. If stat() fails, the read reports the error.
+    if (entry.info.kind == FileKind::other && is_directory(file)) continue;
+    files[file] = entry.info;
   }
+  return {};
+}
+
+bool GitSnapshots::is_directory(std::string_view path) {
+  const auto info = client_.reader().stat(ctx_, client_path(path));
+  return info && info->is_dir();
+}
+
+// The state of one collect().
+struct GitSnapshots::Collection {
+  const SnapshotFilter& filter;
+  const std::map<std::string, FileInfo>& files;
+  const GitFiles& known;
+  GitFiles& out;
+  std::map<std::string, FileInfo>::const_iterator next = files.begin();
+  std::optional<SnapshotIndex> index = std::nullopt;
   uint64_t ignored = 0;
-  for (auto next = files.begin(); next != files.end();) {
-    if (is_interrupted()) return fail_with("RuntimeError", "the commit was interrupted");
+
+  // Advances `next`, and returns the files on the way that have to be read.
+  std::vector<std::string> take_batch() {
     std::vector<std::string> batch;
     uint64_t batch_bytes = 0;
     for (; next != files.end() && batch.size() < kMaxReadBatchFiles && batch_bytes < kMaxReadBatchBytes; ++next) {
@@ -227,35 +213,59 @@ ClientResult<uint64_t> GitSnapshots::collect(const std::vector<std::string>& pat
         ++ignored;
         continue;
       }
-      const auto old = known.find(file);
-      if (index && old != known.end() && index->has_blob(file, info.version_hash, old->second)) {
-        out.insert(*old);
-        continue;
-      }
+      if (add_if_unchanged(file, info)) continue;
       batch.push_back(file);
       batch_bytes += info.size;
     }
-    auto done = collect_batch(batch, known, index ? &*index : nullptr, out);
-    RAGFS_RETURN_IF_ERROR(done);
+    return batch;
   }
-  if (index) index->save(/*saw_all_files=*/paths.front().empty());
-  return ignored;
+
+  // Saves the read if the index shows that the listed version has the committed content.
+  bool add_if_unchanged(const std::string& file, const FileInfo& info) {
+    const auto old = known.find(file);
+    if (!index || old == known.end()) return false;
+    if (!index->has_blob(file, info.version_hash, old->second)) return false;
+    out.insert(*old);
+    return true;
+  }
+};
+
+ClientResult<uint64_t> GitSnapshots::collect(const std::vector<std::string>& paths, const GitFiles& known,
+                                             GitFiles& out) {
+  const auto rules = client_.reader().read(ctx_, client_path(SnapshotFilter::kIgnoreFile), 0, 0);
+  if (!rules && !is_absent(rules.error())) return vfs_error(rules.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto filter, SnapshotFilter::parse(rules ? rules->view() : ""));
+  RAGFS_ASSIGN_OR_RETURN(const auto files, list_files(paths));
+
+  Collection collection{.filter = filter, .files = files, .known = known, .out = out};
+  // Only an ETag identifies the content. A local file can change without a new timestamp.
+  if (files.size() >= kMinIndexedFiles && client_.reader().has_content_versions(client_path(""))) {
+    collection.index.emplace(store_.storage());
+  }
+  while (collection.next != files.end()) {
+    if (is_interrupted()) return fail_with("RuntimeError", "the commit was interrupted");
+    RAGFS_RETURN_IF_ERROR(collect_batch(collection));
+  }
+  if (collection.index) collection.index->save(/*saw_all_files=*/paths.front().empty());
+  return collection.ignored;
 }
 
-ClientResult<void> GitSnapshots::collect_batch(const std::vector<std::string>& files, const GitFiles& known,
-                                               SnapshotIndex* index, GitFiles& out) {
+ClientResult<void> GitSnapshots::collect_batch(Collection& collection) {
+  std::optional<SnapshotIndex>& index = collection.index;
+  const std::vector<std::string> files = collection.take_batch();
   std::vector<std::string> paths;
   for (const std::string& file : files) paths.push_back(client_path(file));
-  const auto contents = read_contents(client_.reader(), ctx_, paths, /*with_versions=*/index != nullptr);
+  const auto contents = read_contents(client_.reader(), ctx_, paths, /*with_versions=*/index.has_value());
   for (size_t i = 0; i < files.size(); ++i) {
     if (!contents[i] && is_absent(contents[i].error())) continue;
     if (!contents[i]) return vfs_error(contents[i].error());
     RAGFS_ASSIGN_OR_RETURN(const auto oid, hash_object("blob", contents[i]->data.view()));
-    out[files[i]] = oid;
-    if (index != nullptr && client_.reader().has_content_versions(paths[i])) {  // another backend may be mounted inside
+    collection.out[files[i]] = oid;
+    if (index && client_.reader().has_content_versions(paths[i])) {  // another backend may be mounted inside
       index->add(files[i], contents[i]->meta.version, oid);
     }
-    if (const auto old = known.find(files[i]); old != known.end() && old->second == oid) continue;
+    const auto old = collection.known.find(files[i]);
+    if (old != collection.known.end() && old->second == oid) continue;  // already stored
     RAGFS_RETURN_IF_ERROR(store_.add_file(oid, contents[i]->data.view()));
   }
   return {};
@@ -281,53 +291,82 @@ ClientResult<CommitResult> GitSnapshots::commit(CommitRequest request) {
   return result;
 }
 
-void GitSnapshots::write_back(RestoreResult& result) {
-  using Files = std::vector<std::pair<std::string, Oid>>;
-  // The branch has moved, so repeating the restore would not finish it. An interrupt has to wait.
-  const UninterruptibleScope uninterruptible;
-  StallDetector steps;
-  // Returns the files that could not be written.
-  const auto write = [&](Files files) {
-    Files failed;
-    result.failed_writes.clear();
-    for (auto& file : files) {
-      const auto error = steps.run([&]() -> ClientResult<void> {
-        RAGFS_ASSIGN_OR_RETURN(const auto content, store_.read_file(file.second));
-        const auto written = client_.writer().write(ctx_, client_path(file.first), content);
-        if (!written) return vfs_error(written.error());
-        return {};
-      });
-      if (error) result.failed_writes.emplace_back(file.first, *error);
-      (error ? failed : result.written).push_back(std::move(file));
+// Runs the writes and deletions of a restore. If a step fails after kStallMs, the remaining steps fail without being
+// tried. Otherwise an unresponsive server would cost one timeout per file.
+class GitSnapshots::StallDetector {
+ public:
+  // Returns the error message, or nothing if `step` succeeded.
+  template <typename Step>
+  std::optional<std::string> run(const Step& step) {
+    constexpr int64_t kStallMs = 10'000;
+    if (stall_) return "not attempted after an earlier failure: " + *stall_;
+    const Deadline slow = Deadline::in_ms(kStallMs);
+    const ClientResult<void> status = step();
+    if (status) return std::nullopt;
+    if (slow.expired()) stall_ = status.error().message;
+    return status.error().message;
+  }
+
+ private:
+  std::optional<std::string> stall_;
+};
+
+ClientResult<void> GitSnapshots::restore_file(const std::string& file, const Oid& oid) {
+  RAGFS_ASSIGN_OR_RETURN(const auto content, store_.read_file(oid));
+  const auto written = client_.writer().write(ctx_, client_path(file), content);
+  if (!written) return vfs_error(written.error());
+  return {};
+}
+
+ClientResult<void> GitSnapshots::delete_file(const std::string& file) {
+  const auto removed = client_.writer().remove(ctx_, client_path(file), /*recursive=*/false);
+  if (!removed && !is_absent(removed.error())) return vfs_error(removed.error());
+  return {};
+}
+
+void GitSnapshots::remove_empty_ancestors(std::string_view path) {
+  while (path.contains('/')) {
+    path = path.substr(0, path.rfind('/'));
+    if (!is_directory(path)) return;  // a restored file may have replaced it
+    if (!client_.writer().remove(ctx_, client_path(path), /*recursive=*/false)) return;
+  }
+}
+
+GitSnapshots::FileList GitSnapshots::restore_files(FileList files, StallDetector& steps, RestoreResult& result) {
+  FileList failed;
+  result.failed_writes.clear();
+  for (auto& file : files) {
+    const auto error = steps.run([&] { return restore_file(file.first, file.second); });
+    if (error) {
+      result.failed_writes.emplace_back(file.first, *error);
+      failed.push_back(std::move(file));
+      continue;
     }
-    return failed;
-  };
-  Files failed = write(std::exchange(result.written, {}));
-  const auto is_dir = [&](const std::string& path) {
-    const auto info = client_.reader().stat(ctx_, path);
-    return info && info->is_dir();
-  };
-  std::vector<std::string> deleted;
-  for (std::string& file : result.deleted) {
-    const auto error = steps.run([&]() -> ClientResult<void> {
-      const auto removed = client_.writer().remove(ctx_, client_path(file), /*recursive=*/false);
-      if (!removed && !is_absent(removed.error())) return vfs_error(removed.error());
-      return {};
-    });
+    result.written.push_back(std::move(file));
+  }
+  return failed;
+}
+
+void GitSnapshots::delete_files(std::vector<std::string> files, StallDetector& steps, RestoreResult& result) {
+  for (std::string& file : files) {
+    const auto error = steps.run([&] { return delete_file(file); });
     if (error) {
       result.failed_deletes.emplace_back(file, *error);
       continue;
     }
-    // Also remove ancestors that are now empty, unless a restored file has replaced one.
-    for (size_t slash = file.rfind('/'); slash != std::string::npos; slash = file.rfind('/', slash - 1)) {
-      const std::string parent = client_path(file.substr(0, slash));
-      if (!is_dir(parent) || !client_.writer().remove(ctx_, parent, /*recursive=*/false) || slash == 0) break;
-    }
-    deleted.push_back(std::move(file));
+    remove_empty_ancestors(file);
+    result.deleted.push_back(std::move(file));
   }
-  result.deleted = std::move(deleted);
+}
+
+void GitSnapshots::write_back(RestoreResult& result) {
+  // The branch has moved, so repeating the restore would not finish it. An interrupt has to wait.
+  const UninterruptibleScope uninterruptible;
+  StallDetector steps;
+  FileList failed = restore_files(std::exchange(result.written, {}), steps, result);
+  delete_files(std::exchange(result.deleted, {}), steps, result);
   // Retry the failed writes. A file or directory that blocked them may have been deleted above.
-  (void)write(std::move(failed));
+  (void)restore_files(std::move(failed), steps, result);
   std::ranges::sort(result.written);
 }
 
@@ -454,8 +493,10 @@ ClientResult<std::vector<std::pair<std::string, std::string>>> GitSnapshots::dif
     RAGFS_ASSIGN_OR_RETURN(const auto current, files_below(store_, after, directory));
     for (const auto& [file, oid] : changes_between(old, current)) {
       const std::string path = directory + "/" + file;
-      if (seen.insert(path).second)
-        out.emplace_back(path, !oid ? "deleted" : old.contains(file) ? "modified" : "added");
+      if (!seen.insert(path).second) continue;
+      const char* change = "deleted";
+      if (oid) change = old.contains(file) ? "modified" : "added";
+      out.emplace_back(path, change);
     }
   }
   return out;

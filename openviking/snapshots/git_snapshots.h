@@ -18,8 +18,6 @@
 
 namespace ragfs::openviking {
 
-class SnapshotIndex;
-
 struct CommitRequest {
   std::string branch;
   std::string message;
@@ -87,6 +85,10 @@ class GitSnapshots {
                                                                       const std::vector<std::string>& directories);
 
  private:
+  struct Collection;
+  class StallDetector;
+  using FileList = std::vector<std::pair<std::string, Oid>>;
+
   GitSnapshots(Client& client, Context ctx, std::unique_ptr<GitStorage> storage)
       : client_(client), ctx_(std::move(ctx)), store_(std::move(storage)) {}
 
@@ -95,12 +97,13 @@ class GitSnapshots {
   // Returns the attributes of each file at and below `paths`. A path that does not exist is listed with size 0;
   // collect_batch() skips it when the read finds no file.
   ClientResult<std::map<std::string, FileInfo>> list_files(const std::vector<std::string>& paths);
+  ClientResult<void> list_directory(const std::string& path, std::map<std::string, FileInfo>& files);
+  // Follows links. Returns false if stat() fails.
+  bool is_directory(std::string_view path);
   // Adds the files at and below `paths` to `out`, and stores the contents that differ from `known`. Returns the number
   // of ignored files.
   ClientResult<uint64_t> collect(const std::vector<std::string>& paths, const GitFiles& known, GitFiles& out);
-  // Also adds the files to `index`, unless that is nullptr.
-  ClientResult<void> collect_batch(const std::vector<std::string>& files, const GitFiles& known, SnapshotIndex* index,
-                                   GitFiles& out);
+  ClientResult<void> collect_batch(Collection& collection);
 
   // Computes the changes that a restore of `directory` would make.
   ClientResult<RestoreResult> plan(const GitCommit& parent, const GitCommit& source, const std::string& directory);
@@ -110,6 +113,12 @@ class GitSnapshots {
   // Applies the writes and deletions that result.written and result.deleted list. Moves the files that failed from
   // these lists to result.failed_writes and result.failed_deletes.
   void write_back(RestoreResult& result);
+  // These two record the outcome for each file in `result`. restore_files() also returns the files that failed.
+  FileList restore_files(FileList files, StallDetector& steps, RestoreResult& result);
+  void delete_files(std::vector<std::string> files, StallDetector& steps, RestoreResult& result);
+  ClientResult<void> restore_file(const std::string& file, const Oid& oid);
+  ClientResult<void> delete_file(const std::string& file);
+  void remove_empty_ancestors(std::string_view path);
 
   Client& client_;
   Context ctx_;
