@@ -217,11 +217,14 @@ py::object git_restore(BoundClient& self, const py::kwargs& kwargs) {
                                            .dry_run = args.flag("dry_run")};
   const auto result = with_snapshots(self, ctx, [&](GitSnapshots& git) { return git.restore(request); });
   if (!result.failed_writes.empty() || !result.failed_deletes.empty()) throw_partial(result);
-  py::dict out;
   // `created` is the ID of the new commit. It is empty for a dry run, or if nothing had to change.
-  if (!result.created.empty()) out = applied_dict(result);
-  out["result"] = !result.created.empty() ? "applied" : request.dry_run ? "dry_run" : "noop";
-  if (!result.created.empty()) return out;
+  if (!result.created.empty()) {
+    py::dict applied = applied_dict(result);
+    applied["result"] = "applied";
+    return applied;
+  }
+  py::dict out;
+  out["result"] = request.dry_run ? "dry_run" : "noop";
   out["head"] = result.head;
   out["source"] = result.source;
   if (request.dry_run) out["diff"] = plan_dict(result);

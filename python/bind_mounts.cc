@@ -267,8 +267,12 @@ py::object health(BoundClient& self) {
   const HealthReport report =
       without_gil([&] { return self.client->instance().health().check_now(Deadline::never()); });
   py::dict out;
-  out["status"] = report.is_healthy() ? "healthy" : report.can_serve() ? "degraded" : "unhealthy";
-  if (!report.is_healthy()) out["problems"] = text_object(fmt::format("{}", fmt::join(report.problems(), "\n")));
+  if (report.is_healthy()) {
+    out["status"] = "healthy";
+  } else {
+    out["status"] = report.can_serve() ? "degraded" : "unhealthy";
+    out["problems"] = text_object(fmt::format("{}", fmt::join(report.problems(), "\n")));
+  }
   out["git_enabled"] = self.client->options().git.enabled ? "true" : "false";
   if (self.client->options().git.backend) out["git_backend"] = *self.client->options().git.backend;
   return out;
