@@ -149,7 +149,7 @@ TEST_F(MooncakeDiskFailure, KeysWrittenJustBeforeTheFenceStayWritable) {
   fmt::print("1,200 keys overwritten in {} ms\n", ms_since(start_ns));
   EXPECT_LT(ms_since(start_ns), 1'200 * 20) << "each put waited for a retry";
   EXPECT_EQ(hits(*peer_, all, '2').size(), all.size());
-  wait_ms(1'000);  // the read leases, which prevent eviction
+  wait_ms(2'000);  // the read leases, which prevent eviction
   EXPECT_EQ(put_all(*owner_, keys("later", 2 * kLargePerSegment), kLargeBytes), "");
   EXPECT_EQ(metric(*owner_, "host_starts_total"), 1);
 }

@@ -96,7 +96,7 @@ class Connection {
   Result<void> spool_body(size_t caller);
   void free_body();
   // Frees the request body and releases its charge, then charges the body of `response` if it is large. If that fails,
-  // replaces `response` with a "try again" error. This is safe because only read-only routes have large responses.
+  // replaces `response` with an error, which the client must treat like a lost reply.
   void replace_body_charge(HttpResponse& response);
   void log(const HttpResponse& response, const Admission& admission, bool complete);
   // Writes a response with a 5xx status, or one whose body failed, to the server's log.
