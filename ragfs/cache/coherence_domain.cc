@@ -10,8 +10,7 @@ namespace {
 Result<void> commit_root(BackendDomain& backend, Deadline deadline) {
   const ObjectId root = backend.object_id(PathView(), ObjectKind::subtree);
   RAGFS_ASSIGN_OR_RETURN(Coordinator::Intent intent, backend.coordinator->begin({root}, {}, deadline));
-  const Result<Coordinator::Committed> committed = backend.coordinator->commit(std::move(intent), {}, 0);
-  RAGFS_RETURN_IF_ERROR(committed);
+  RAGFS_RETURN_IF_ERROR(backend.coordinator->commit(std::move(intent), {}, 0));
   return {};
 }
 

@@ -32,6 +32,57 @@ struct CacheWarmer::Batch {
   std::vector<LookupKey> keys;
 };
 
+// Collects the files of warm_subtree() into batches, and applies the pass to each full batch.
+class CacheWarmer::FileBatcher {
+ public:
+  FileBatcher(CacheWarmer& warmer, const Context& ctx, WarmPass pass, WarmReport& report)
+      : warmer_(warmer), ctx_(ctx), pass_(pass), report_(report) {}
+
+  void add(PathView file, const FileInfo& info) {
+    if (info.kind != FileKind::file) return;
+    const MountState& mount = warmer_.mount_;
+    if (!mount.serves(file) || info.aliased || info.size > mount.policy().config().max_file_size_bytes) {
+      ++report_.skipped;
+      return;
+    }
+    batch_.push_back({std::string(file.text()), ObjectKind::file, 0});
+    batch_bytes_ += info.size;
+    if (batch_.size() == kWarmBatchSize || batch_bytes_ >= kWarmBatchBytes) flush();
+  }
+
+  void flush() {
+    if (batch_.empty()) return;
+    switch (pass_) {
+      case WarmPass::count: report_.keys += batch_.size(); break;
+      case WarmPass::load: load(); break;
+      case WarmPass::check:
+        report_.keys += batch_.size();
+        report_.missing += count_missing();
+        break;
+    }
+    batch_.clear();
+    batch_bytes_ = 0;
+  }
+
+ private:
+  size_t count_missing() { return batch_.size() - warmer_.count_cached(ctx_, batch_); }
+
+  void load() {
+    warmer_.warm_batch(ctx_, batch_, report_);
+    if (report_.failed != 0 || count_missing() == 0) return;
+    // Concurrent fills of a small cache can displace each other before they reach the disk.
+    WarmReport already_counted;
+    warmer_.warm_batch(ctx_, batch_, already_counted);
+  }
+
+  CacheWarmer& warmer_;
+  const Context& ctx_;
+  const WarmPass pass_;
+  WarmReport& report_;
+  std::vector<HotKey> batch_;
+  uint64_t batch_bytes_ = 0;
+};
+
 std::vector<HotKey> CacheWarmer::hot_keys(PathView path, size_t max_keys) const {
   return mount_.identity()->hot.top(path, max_keys);
 }
@@ -57,55 +108,33 @@ Result<void> CacheWarmer::warm_subtree(const Context& ctx, PathView path, PathVi
                                        WarmReport& report) {
   if (!mount_.uses_cache()) return {};
   const int64_t began_ns = Clock::system().monotonic_ns();
-  std::optional<Deadline> step_end;
-  std::vector<HotKey> batch;
-  uint64_t batch_bytes = 0;
-  const auto flush = [&] {
-    if (batch.empty()) return;
-    if (pass == WarmPass::load) {
-      warm_batch(ctx, batch, report);
-      // Concurrent fills of a small cache can displace each other before they reach the disk.
-      if (WarmReport retry; report.failed == 0 && count_cached(ctx, batch) < batch.size())
-        warm_batch(ctx, batch, retry);
-    } else {
-      report.keys += batch.size();
-      if (pass == WarmPass::check) report.missing += batch.size() - count_cached(ctx, batch);
-    }
-    batch.clear();
-    batch_bytes = 0;
-  };
-  const auto add = [&](PathView file, const FileInfo& info) {
-    if (info.kind != FileKind::file) return;
-    if (!mount_.serves(file) || info.aliased || info.size > mount_.policy().config().max_file_size_bytes) {
-      ++report.skipped;
-      return;
-    }
-    batch.push_back({std::string(file.text()), ObjectKind::file, 0});
-    batch_bytes += info.size;
-    if (batch.size() == kWarmBatchSize || batch_bytes >= kWarmBatchBytes) flush();
-  };
+  FileBatcher files(*this, ctx, pass, report);
   RAGFS_ASSIGN_OR_RETURN(const FileInfo top, reads_.stat(ctx, path));
   if (!top.is_dir()) {
-    add(path, top);
-    flush();
+    files.add(path, top);
+    files.flush();
     return {};
   }
+
+  // Earlier steps have covered the paths up to `after`.
+  const auto is_new = [&](PathView visited) { return is_walked_before(after.text(), visited.text()); };
   WalkRules rules;
-  rules.enter = [&](const WalkItem& item) {
-    return after.is_within(item.path) || is_walked_before(after.text(), item.path.text());
+  rules.enter = [&](const WalkItem& item) { return after.is_within(item.path) || is_new(item.path); };
+  rules.on_unreadable = [&](PathView dir) {
+    if (is_new(dir)) ++report.failed;
   };
-  rules.on_unreadable = [&](PathView dir) { report.failed += is_walked_before(after.text(), dir.text()) ? 1 : 0; };
+  std::optional<Deadline> step_end;
   Result<void> walked = walker_.walk(ctx, path, rules, [&](const WalkItem& item) -> Result<bool> {
-    if (!is_walked_before(after.text(), item.path.text())) return true;
+    if (!is_new(item.path)) return true;
     // Each step first walks to `after`, which is slow in a directory that is too large for the cache. The step's time
     // therefore starts here, and is at least as long as that walk.
     if (!step_end) step_end = Deadline::in_ns(std::max(kWarmStepNs, Clock::system().monotonic_ns() - began_ns));
-    add(item.path, *item.info);
+    files.add(item.path, *item.info);
     if (item.info->is_dir() || !step_end->expired()) return true;
     report.next = item.path.text();
     return false;
   });
-  if (walked) flush();
+  if (walked) files.flush();
   return walked;
 }
 

@@ -45,6 +45,7 @@ class CacheWarmer {
 
  private:
   struct Batch;
+  class FileBatcher;
   void warm_batch(const Context& ctx, std::span<const HotKey> hot_keys, WarmReport& report);
   // Returns the number of entries that are cached, including those that need a version check.
   size_t count_cached(const Context& ctx, std::span<const HotKey> hot_keys);

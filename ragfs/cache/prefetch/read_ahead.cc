@@ -345,42 +345,64 @@ bool ReadAhead::is_futile(const Item& item) {
   return !entry || entry->is_dir() || entry->size > mount_.policy().config().max_file_size_bytes;
 }
 
-void ReadAhead::read_items(const std::vector<Item>& items, PrefetchPriority priority) {
-  expire_unread();
-  if (!can_fill()) return count(CacheCounter::prefetch_dropped);
-  const size_t limit = executor_.config().max_objects;
-  std::deque<CachePath> targets;
-  std::vector<const Item*> candidates;
-  std::vector<LookupKey> keys_to_find;
+// The items that need a lookup. All three members have one element per item.
+struct ReadAhead::Candidates {
+  std::vector<const Item*> items;
+  std::deque<CachePath> targets;  // a deque, because `keys` points into it
+  std::vector<LookupKey> keys;
+};
+
+void ReadAhead::select_candidates(const std::vector<Item>& items, Candidates& candidates) {
+  const size_t limit = executor_.config().max_objects * kCandidatesPerObject;
   for (const Item& item : items) {
-    if (candidates.size() >= limit * kCandidatesPerObject) break;
+    if (candidates.items.size() >= limit) break;
     if (!may_read(item.path, item.kind)) continue;
-    const CachePath& target = targets.emplace_back(mount_.cache_path(item.path));
+    const CachePath& target = candidates.targets.emplace_back(mount_.cache_path(item.path));
     // Skip the lookup of an entry that is probably in memory. If it is absent or invalid, only a prefetch is lost.
     if (tiers_.may_hold_in_memory(target, item.kind) || is_futile(item)) {
-      targets.pop_back();
+      candidates.targets.pop_back();
       continue;
     }
-    candidates.push_back(&item);
-    keys_to_find.push_back({&target, item.kind});
+    candidates.items.push_back(&item);
+    candidates.keys.push_back({&target, item.kind});
   }
-  Context ctx;
-  if (keys_to_find.empty() || !keys_to_find.front().at->make_current(ctx.deadline)) return;
-  const auto found = reader_.lookup_many(keys_to_find, ctx.deadline,
-                                         priority == PrefetchPriority::warm ? NearCopy::yes : NearCopy::prefetch);
-  RAGFS_PAUSE_POINT("prefetch.looked_up");
-  const auto reads = std::make_shared<Reads>();
-  for (size_t i = 0; i < candidates.size(); ++i) {
+}
+
+std::vector<ReadAhead::Item> ReadAhead::select_missing(const Candidates& candidates,
+                                                       const std::vector<LookupResult>& found, Deadline deadline) {
+  const size_t limit = executor_.config().max_objects;
+  std::vector<Item> missing;
+  for (size_t i = 0; i < candidates.items.size(); ++i) {
+    const Item& item = *candidates.items[i];
     // An unconfirmed entry is left to its next reader, which revalidates it and reads the file only if it changed.
     if (found[i].hit || found[i].unconfirmed) {
       // A copy to the near cache saves a later reader the round trip.
-      if (found[i].copied_to_near) count_fill(*candidates[i], found[i].hit->envelope.payload.size());
+      if (found[i].copied_to_near) count_fill(item, found[i].hit->envelope.payload.size());
       continue;
     }
-    if (reads->items.size() >= limit) break;
-    if (candidates[i]->kind == ObjectKind::file && reader_.is_known_absent(targets[i], ctx.deadline)) continue;
-    reads->items.push_back(*candidates[i]);
+    if (missing.size() >= limit) break;
+    if (item.kind == ObjectKind::file && reader_.is_known_absent(candidates.targets[i], deadline)) continue;
+    missing.push_back(item);
   }
+  return missing;
+}
+
+void ReadAhead::read_items(const std::vector<Item>& items, PrefetchPriority priority) {
+  expire_unread();
+  if (!can_fill()) return count(CacheCounter::prefetch_dropped);
+  Candidates candidates;
+  select_candidates(items, candidates);
+  if (candidates.items.empty()) return;
+
+  const Context ctx;
+  // Without a current view, the new entries would have no valid stamp.
+  if (!candidates.targets.front().make_current(ctx.deadline)) return;
+  const NearCopy near_copy = priority == PrefetchPriority::warm ? NearCopy::yes : NearCopy::prefetch;
+  const std::vector<LookupResult> found = reader_.lookup_many(candidates.keys, ctx.deadline, near_copy);
+  RAGFS_PAUSE_POINT("prefetch.looked_up");
+
+  const auto reads = std::make_shared<Reads>();
+  reads->items = select_missing(candidates, found, ctx.deadline);
   const size_t threads = is_remote(mount_.backend().traits()) ? executor_.config().concurrency : 1;
   for (size_t i = 1; i < std::min(threads, reads->items.size()); ++i) {
     submit(priority, [this, reads] { read_remaining(*reads); });

@@ -101,6 +101,7 @@ class ReadAhead {
     Path directory;
     SharedListing entries;
   };
+  struct Candidates;
   // The backend reads of one task, which several threads may share.
   struct Reads {
     std::vector<Item> items;
@@ -146,6 +147,10 @@ class ReadAhead {
   void read_below_overview(const Path& directory, const Bytes& overview);
   // Looks up all items with one get_many and reads up to PrefetchConfig::max_objects of the missing ones.
   void read_items(const std::vector<Item>& items, PrefetchPriority priority);
+  void select_candidates(const std::vector<Item>& items, Candidates& candidates);
+  // Returns the candidates that need a backend read, given their lookups. Counts the copies to the near cache.
+  std::vector<Item> select_missing(const Candidates& candidates, const std::vector<LookupResult>& found,
+                                   Deadline deadline);
   // Reads items until none is left or the executor refuses. Several tasks may share `reads`.
   void read_remaining(Reads& reads);
   // True if a cached listing or an earlier prefetch has shown that the entry is missing or too large to be cached.

@@ -78,6 +78,8 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
     reads_.count_hit(paths[i], payload, waited, /*triggers_read_ahead=*/false);
     results[i] = std::move(payload);
   };
+
+  // Step 1: serve from memory.
   for (size_t i = 0; i < paths.size(); ++i) {
     if (ctx.bypass.cache || !mount_.serves(paths[i])) {
       for_backend.push_back(i);
@@ -87,6 +89,8 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
       slots[i] = lookups.add(paths[i], ObjectKind::file);
     }
   }
+
+  // Step 2: serve from the provider.
   lookups.run(reader_, ctx.deadline);
   for (size_t i = 0; i < paths.size(); ++i) {
     if (slots[i] == kNoSlot) continue;
@@ -102,6 +106,8 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
       for_backend.push_back(i);
     }
   }
+
+  // Step 3: revalidate or load the rest in parallel.
   load_all(executor_, mount_, for_backend, results, [&](size_t i) {
     if (slots[i] == kNoSlot) {
       results[i] = reads_.read(ctx, paths[i], 0, 0);
@@ -132,13 +138,62 @@ void BatchReader::revalidate(const Context& ctx, std::span<const PathView> paths
   executor_.for_each_read(mount_, slots.size(), [&](size_t i) { (void)lookups.accept(ctx, slots[i]); });
 }
 
+// The lookups of stat_many(). A path is answered by its own entry, or else by its parent's listing.
+// `i` is an index into `paths`. After run(), different paths may be served concurrently.
+class BatchReader::StatLookups {
+ public:
+  StatLookups(const MountState& mount, ReadPath& reads, std::span<const PathView> paths)
+      : mount_(mount), reads_(reads), paths_(paths), slots_(paths.size()), lookups_(mount, reads) {}
+
+  void add(size_t i) {
+    slots_[i].file = lookups_.add(paths_[i], ObjectKind::file);
+    const PathView parent = paths_[i].parent();
+    if (!mount_.serves(parent)) return;
+    const auto [slot, is_new] = listing_slots_.try_emplace(parent.text(), 0);
+    if (is_new) slot->second = lookups_.add(parent, ObjectKind::listing);
+    slots_[i].listing = slot->second;
+  }
+  void run(CacheReader& reader, Deadline deadline) { lookups_.run(reader, deadline); }
+
+  bool contains(size_t i) const { return slots_[i].file != kNoSlot; }
+  bool needs_revalidation(size_t i) const { return contains(i) && lookups_.needs_revalidation(slots_[i].file); }
+
+  // Sets `result`, or returns false if neither entry can answer. May call the backend if needs_revalidation().
+  bool serve(const Context& ctx, size_t i, Result<FileInfo>& result) {
+    const ReadPath::Found file = lookups_.accept(ctx, slots_[i].file);
+    if (file.entry) {
+      result = ReadPath::stat_from_file(paths_[i], *file.entry);
+    } else {
+      const CacheHit* const listing = lookups_.hit(slots_[i].listing);
+      if (listing == nullptr) return false;
+      CachedStat listed = reads_.stat_from_listing(paths_[i], *listing);
+      if (!listed) return false;
+      result = *std::move(listed);
+    }
+    reads_.count_stat_hit(file.waited);
+    return true;
+  }
+
+ private:
+  struct Slots {
+    size_t file = kNoSlot;
+    size_t listing = kNoSlot;
+  };
+
+  const MountState& mount_;
+  ReadPath& reads_;
+  const std::span<const PathView> paths_;
+  std::vector<Slots> slots_;
+  std::map<std::string_view, size_t> listing_slots_;  // each directory is looked up once
+  Lookups lookups_;
+};
+
 std::vector<Result<FileInfo>> BatchReader::stat_many(const Context& ctx, std::span<const PathView> paths) {
   std::vector<Result<FileInfo>> results(paths.size());
-  std::vector<size_t> files(paths.size(), kNoSlot);
-  std::vector<size_t> listings(paths.size(), kNoSlot);
-  std::map<std::string_view, size_t> listing_slots;  // each directory is looked up once
   std::vector<size_t> for_backend;
-  Lookups lookups(mount_, reads_);
+  StatLookups lookups(mount_, reads_, paths);
+
+  // Step 1: serve from memory.
   for (size_t i = 0; i < paths.size(); ++i) {
     const PathView path = paths[i];
     if (path.is_root() || ctx.bypass.cache || !mount_.serves(path)) {
@@ -146,35 +201,21 @@ std::vector<Result<FileInfo>> BatchReader::stat_many(const Context& ctx, std::sp
     } else if (std::optional<FileInfo> info = reads_.try_stat(ctx, path)) {
       results[i] = *std::move(info);
     } else {
-      files[i] = lookups.add(path, ObjectKind::file);
-      if (!mount_.serves(path.parent())) continue;
-      const auto [slot, is_new] = listing_slots.try_emplace(path.parent().text(), 0);
-      if (is_new) slot->second = lookups.add(path.parent(), ObjectKind::listing);
-      listings[i] = slot->second;
+      lookups.add(i);
     }
   }
+
+  // Step 2: serve from the provider.
   lookups.run(reader_, ctx.deadline);
-  // Serves path `i` from its own entry, or else from its parent's listing. Returns false if neither can answer.
-  const auto serve = [&](size_t i) {
-    const ReadPath::Found file = lookups.accept(ctx, files[i]);
-    if (file.entry) {
-      results[i] = ReadPath::stat_from_file(paths[i], *file.entry);
-    } else {
-      const CacheHit* const listing = lookups.hit(listings[i]);
-      CachedStat listed = listing != nullptr ? reads_.stat_from_listing(paths[i], *listing) : std::nullopt;
-      if (!listed) return false;
-      results[i] = *std::move(listed);
-    }
-    reads_.count_stat_hit(file.waited);
-    return true;
-  };
   for (size_t i = 0; i < paths.size(); ++i) {
-    if (files[i] == kNoSlot) continue;
+    if (!lookups.contains(i)) continue;
     // As in ReadPath::stat(), the file's own entry takes precedence over the listing, even if it needs revalidation.
-    if (lookups.needs_revalidation(files[i]) || !serve(i)) for_backend.push_back(i);
+    if (lookups.needs_revalidation(i) || !lookups.serve(ctx, i, results[i])) for_backend.push_back(i);
   }
+
+  // Step 3: revalidate or load the rest in parallel.
   load_all(executor_, mount_, for_backend, results, [&](size_t i) {
-    if (files[i] != kNoSlot && lookups.needs_revalidation(files[i]) && serve(i)) return;
+    if (lookups.needs_revalidation(i) && lookups.serve(ctx, i, results[i])) return;
     results[i] = paths[i].is_root() ? reads_.stat(ctx, paths[i]) : reads_.load_stat(ctx, paths[i]);
   });
   return results;

@@ -32,6 +32,7 @@ class BatchReader {
 
  private:
   class Lookups;  // collects the cache lookups of one batch and runs them together
+  class StatLookups;
 
   MountState& mount_;
   CacheReader& reader_;

@@ -29,6 +29,22 @@ void publish_to_followers(Lead& lead, const Result<T>& result, bool aliased) {
   lead.publish(result, aliased);
 }
 
+// Whether the leader's `result` also answers a follower whose read began at `start`.
+template <typename T>
+bool answers_follower(const Context& ctx, const Flight<T>& flight, const Result<T>& result, Stamp start,
+                      bool wants_all) {
+  const auto failed_with = [&](ErrorCode code) { return !result && result.error().code == code; };
+  if (failed_with(ErrorCode::cancelled)) return false;               // only the leader was interrupted
+  if (wants_all && failed_with(ErrorCode::too_large)) return false;  // the leader had a lower limit on the size
+  if (!flight.aliased()) return true;
+
+  // An aliased file can be mutated through another name, which leaves no record for this path. Its result is
+  // therefore usable only if nothing was appended to the log between the leader's start and ours.
+  if (flight.stamp().position < start.position) return false;
+  // Whether a symlink may be followed depends on the caller's root, and the leader's root may differ.
+  return !ctx.is_confined() && !failed_with(ErrorCode::permission_denied);
+}
+
 }  // namespace
 
 void normalize_listing(std::vector<FileInfo>& entries) {
@@ -91,18 +107,9 @@ FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, cons
     if (entry.role == InflightTable<T>::Role::follower) {
       ticket.fill.reset();  // a follower stores nothing
       const Result<T>& result = ticket.result.emplace(flights.follow(*entry.flight, ctx.deadline));
-      // An aliased file can be mutated through another name, which leaves no record for this path. Its result is
-      // therefore usable only if nothing was appended to the log between the leader's start and ours.
-      const bool may_be_older = entry.flight->aliased() && entry.flight->stamp().position < start.stamp.position;
-      // Whether a symlink may be followed depends on the caller's root, and the leader's root may differ.
-      const bool denied = !result && result.error().code == ErrorCode::permission_denied;
-      const bool depends_on_root = entry.flight->aliased() && (ctx.is_confined() || denied);
-      // The leader was interrupted, or it had a lower limit on the size.
-      const bool wants_all = kind == ObjectKind::file || range_hash == 0;
-      const bool leader_interrupted = !result && (result.error().code == ErrorCode::cancelled ||
-                                                  (wants_all && result.error().code == ErrorCode::too_large));
       ticket.aliased = entry.flight->aliased();
-      if (!may_be_older && !depends_on_root && !leader_interrupted) return ticket;
+      const bool wants_all = kind == ObjectKind::file || range_hash == 0;
+      if (answers_follower(ctx, *entry.flight, result, start.stamp, wants_all)) return ticket;
       ticket.result.reset();  // the leader's result is unusable, so read the backend below
     }
   }
@@ -186,26 +193,14 @@ Result<FileContent> FillCoordinator::load_file(const Context& ctx, MountState& m
   if (!ticket.fill) return content;
   if (content) mount.counters().add(CacheCounter::bytes_from_backend, content->data.size());
   if (aliased) return content;
-  const CacheDecision policy = mount.policy().cache_policy(target.path, CacheOp::read, ctx);
-  if (!content) {
-    const bool absent = content.error().code == ErrorCode::not_found || !rule_enabled(Rule::kNegativeTrueNotFound);
-    if (absent && policy.negative_ttl_ms > 0) store_absence(target, *ticket.fill, policy.negative_ttl_ms);
+
+  if (content) {
+    store_file(ctx, mount, target, ticket, range, *content);
+    return content;
   }
-  if (!content || !policy.may_fill) return content;
-  const uint64_t bytes = content->data.size();
-  const bool is_complete = range.is_whole() || (range.offset == 0 && bytes == content->meta.size);
-  const bool fits_whole = is_complete && bytes <= policy.max_bytes;
-  if (FileBlocks::applies_to(mount, content->meta) &&
-      (!fits_whole || bytes > tiers_.provider().capabilities().max_value_bytes)) {
-    if (ticket.fill_kind == FillKind::speculative) return content;
-    // The attributes come last, so that other readers join this flight until the blocks are stored.
-    FileBlocks(mount, tiers_, clock_, target.path, content->meta, *ticket.fill)
-        .put(range.offset, content->data.view(), 0, ctx.deadline);
-    store(target, ObjectKind::file, *ticket.fill, content->meta, "", {.preferred = true}, ctx.deadline);
-  } else if (fits_whole) {
-    store(target, ObjectKind::file, *ticket.fill, content->meta, content->data.view(),
-          {.preferred = policy.preferred, .prefetched = ticket.fill_kind == FillKind::speculative}, ctx.deadline);
-  }
+  const int64_t ttl_ms = mount.policy().cache_policy(target.path, CacheOp::read, ctx).negative_ttl_ms;
+  const bool absent = content.error().code == ErrorCode::not_found || !rule_enabled(Rule::kNegativeTrueNotFound);
+  if (absent && ttl_ms > 0) store_absence(target, *ticket.fill, ttl_ms);
   return content;
 }
 
@@ -285,6 +280,31 @@ bool FillCoordinator::renew(const Context& ctx, MountState& mount, const CachePa
 }
 
 // --- Storing ---
+
+void FillCoordinator::store_file(const Context& ctx, MountState& mount, const CachePath& target,
+                                 const FlightTicket<FileContent>& ticket, const ReadRange& range,
+                                 const FileContent& content) {
+  const CacheDecision policy = mount.policy().cache_policy(target.path, CacheOp::read, ctx);
+  if (!policy.may_fill) return;
+  const bool is_speculative = ticket.fill_kind == FillKind::speculative;
+  const uint64_t bytes = content.data.size();
+  const bool is_complete = range.is_whole() || (range.offset == 0 && bytes == content.meta.size);
+  const bool fits_whole = is_complete && bytes <= policy.max_bytes;
+  const bool uses_blocks = FileBlocks::applies_to(mount, content.meta) &&
+                           (!fits_whole || bytes > tiers_.provider().capabilities().max_value_bytes);
+  if (!uses_blocks) {
+    if (!fits_whole) return;
+    store(target, ObjectKind::file, *ticket.fill, content.meta, content.data.view(),
+          {.preferred = policy.preferred, .prefetched = is_speculative}, ctx.deadline);
+    return;
+  }
+
+  if (is_speculative) return;  // its blocks could evict entries that have been used
+  // The attributes come last, so that other readers join this flight until the blocks are stored.
+  FileBlocks(mount, tiers_, clock_, target.path, content.meta, *ticket.fill)
+      .put(range.offset, content.data.view(), 0, ctx.deadline);
+  store(target, ObjectKind::file, *ticket.fill, content.meta, "", {.preferred = true}, ctx.deadline);
+}
 
 void FillCoordinator::store_listing(const Context& ctx, const MountState& mount, const CachePath& target,
                                     const ReadStart& fill, const std::vector<FileInfo>& entries, FillKind fill_kind) {

@@ -114,6 +114,9 @@ class FillCoordinator {
                                 FlightTicket<FileContent>& ticket, const ReadRange& range = {});
   Result<SharedListing> load_listing(const Context& ctx, MountState& mount, const CachePath& target,
                                      FlightTicket<SharedListing>& ticket, const ReadDirOptions& options = {});
+  // Step 3 for a `range` of a file: stores it as one entry or as blocks, if the policy admits it.
+  void store_file(const Context& ctx, MountState& mount, const CachePath& target,
+                  const FlightTicket<FileContent>& ticket, const ReadRange& range, const FileContent& content);
   void store(const CachePath& at, ObjectKind kind, const ReadStart& fill, const FileMeta& meta,
              std::string_view payload, PutOptions options, Deadline deadline);
   void store_absence(const CachePath& at, const ReadStart& fill, int64_t ttl_ms);

@@ -46,38 +46,52 @@ std::optional<ReadRange> RangeLoader::range_to_fill(const Context& ctx, const Ca
 }
 
 Result<FileContent> RangeLoader::load(const Context& ctx, const CachePath& target, const ReadRange& range) {
-  // One request always yields one version, so this is also the way to read a file that keeps changing.
-  const auto read_exactly = [&] { return mount_.backend().read_range(ctx, target.path, range); };
   const std::optional<ReadRange> filled = range_to_fill(ctx, target, range);
-  if (!filled) return read_exactly();
+  if (!filled) return read_exactly(ctx, target, range);
   Result<FileContent> content = fills_.read_file(ctx, mount_, target, *filled);
-  const bool is_missing = !content && content.error().code == ErrorCode::not_found;
-  if (is_missing && !ctx.bypass.cache) ancestors_.on_not_found(ctx, target);
-  // A flight may be older than an outside change that the caller knows of.
-  if (content && !check_expected_version(target.path, range, content->meta.version)) return read_exactly();
-  if (range.is_whole() && filled->is_whole()) return content;
-
-  // A local file that grows all the time, such as a log, has no snapshot of that length.
-  if (!content && content.error().code == ErrorCode::io && !is_remote(mount_.backend().traits())) {
-    if (!mount_.blocks().enabled()) hints_.set(unfillable_hint(target), 1);
-    return read_exactly();
+  const bool is_whole = range.is_whole() && filled->is_whole();
+  if (content) {
+    // A flight may be older than an outside change that the caller knows of.
+    if (!check_expected_version(target.path, range, content->meta.version)) return read_exactly(ctx, target, range);
+    if (is_whole) return content;
+    return fit_to_range(ctx, target, range, filled->offset, *std::move(content));
   }
-  if (!content) return content;
-  const uint64_t filled_bytes = content->data.size();
-  content->data = content->data.slice(range.offset - filled->offset, range.size == 0 ? SIZE_MAX : range.size);
-  if (FileBlocks::applies_to(mount_, content->meta)) {
-    Result<BlockRead> rest = blocks_.read(ctx, target, range, *std::move(content));
+
+  const ErrorCode code = content.error().code;
+  if (code == ErrorCode::not_found && !ctx.bypass.cache) ancestors_.on_not_found(ctx, target);
+  // A local file that grows all the time, such as a log, has no snapshot of the extended length.
+  const bool may_be_growing = code == ErrorCode::io && !is_remote(mount_.backend().traits());
+  if (is_whole || !may_be_growing) return content;
+  if (!mount_.blocks().enabled()) hints_.set(unfillable_hint(target), 1);
+  return read_exactly(ctx, target, range);
+}
+
+Result<FileContent> RangeLoader::fit_to_range(const Context& ctx, const CachePath& target, const ReadRange& range,
+                                              uint64_t filled_offset, FileContent content) {
+  const uint64_t filled_bytes = content.data.size();
+  content.data = content.data.slice(range.offset - filled_offset, range.size == 0 ? SIZE_MAX : range.size);
+  if (FileBlocks::applies_to(mount_, content.meta)) {
+    Result<BlockRead> rest = blocks_.read(ctx, target, range, std::move(content));
     if (rest) return std::move(rest->content);
-    if (rest.error().code == ErrorCode::stale_handle) return read_exactly();
+    const bool was_replaced = rest.error().code == ErrorCode::stale_handle;
+    if (was_replaced) return read_exactly(ctx, target, range);
     return std::unexpected(std::move(rest.error()));
   }
+
+  // Without blocks, only a small file can be stored. Later ranges of any other file need not be extended.
   const uint64_t small_bytes = std::min(kMaxRangeFillBytes, mount_.policy().config().max_file_size_bytes);
-  if (content->meta.size > small_bytes || !content->meta.cacheable) hints_.set(unfillable_hint(target), 1);
-  const bool is_at_end = filled->offset + filled_bytes >= content->meta.size;
-  if (!is_at_end && (range.size == 0 || content->data.size() < range.size)) return read_exactly();
+  if (content.meta.size > small_bytes || !content.meta.cacheable) hints_.set(unfillable_hint(target), 1);
+
+  const bool is_at_end = filled_offset + filled_bytes >= content.meta.size;
+  const bool has_requested_size = range.size != 0 && content.data.size() >= range.size;
+  if (!is_at_end && !has_requested_size) return read_exactly(ctx, target, range);
   // A few bytes must not keep the whole buffer alive.
-  if (content->data.size() < filled_bytes / 2) content->data = Bytes::copy(content->data.view());
+  if (content.data.size() < filled_bytes / 2) content.data = Bytes::copy(content.data.view());
   return content;
+}
+
+Result<FileContent> RangeLoader::read_exactly(const Context& ctx, const CachePath& target, const ReadRange& range) {
+  return mount_.backend().read_range(ctx, target.path, range);
 }
 
 }  // namespace ragfs

@@ -25,6 +25,11 @@ class RangeLoader {
  private:
   // The first request of load(); nullopt if nothing could be stored.
   std::optional<ReadRange> range_to_fill(const Context& ctx, const CachePath& target, const ReadRange& range);
+  // Cuts the result of that request, which began at `filled_offset`, to `range`. Reads the part that it lacks.
+  Result<FileContent> fit_to_range(const Context& ctx, const CachePath& target, const ReadRange& range,
+                                   uint64_t filled_offset, FileContent content);
+  // Stores nothing. One request always yields one version, so this can also read a file that keeps changing.
+  Result<FileContent> read_exactly(const Context& ctx, const CachePath& target, const ReadRange& range);
 
   MountState& mount_;
   FillCoordinator& fills_;

@@ -267,8 +267,8 @@ Result<std::vector<FileInfo>> ReadPath::read_dir(const Context& ctx, PathView pa
     if (entries) std::erase_if(*entries, [](const FileInfo& entry) { return is_lock_file_name(entry.name); });
     return entries;
   }
-  RAGFS_ASSIGN_OR_RETURN(SharedListing listing,
-                         list(ctx, path));  // complete despite `options`, because other callers share it
+  // The listing is complete despite `options`, because other callers share it.
+  RAGFS_ASSIGN_OR_RETURN(SharedListing listing, list(ctx, path));
   if (read_ahead_ != nullptr && triggers_read_ahead && !ctx.bypass.cache) {
     read_ahead_->on_listing(path, listing, options);
   }
@@ -378,8 +378,7 @@ Result<FileInfo> ReadPath::load_stat(const Context& ctx, PathView path) {
 
 Result<bool> ReadPath::exists(const Context& ctx, PathView path) {
   if (path.is_root() && may_answer_stat(ctx, path)) {
-    const Result<FileInfo> root = stat(ctx, path);  // unlike the backend's exists(), this fills the cache
-    RAGFS_RETURN_IF_ERROR(root);
+    RAGFS_RETURN_IF_ERROR(stat(ctx, path));  // unlike the backend's exists(), this fills the cache
     return true;
   }
   const CachePath target = mount_.cache_path(path);

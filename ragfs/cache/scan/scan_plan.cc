@@ -63,7 +63,8 @@ std::string key_before(std::string key) {
 
 void ScanPlan::add_key(const std::string& key, bool is_directory, double uses, int64_t now_ns) {
   make_room_in_plan(ranges_);
-  const std::string last = key.empty() ? "\x01" : is_directory ? key + '/' : key;
+  std::string last = is_directory ? key + '/' : key;
+  if (key.empty()) last = "\x01";
   auto range = ranges_.lower_bound(last);
   if (range == ranges_.end() || range->second.after >= last) {
     range = ranges_.emplace_hint(range, last, Range{{}, key_before(key)});

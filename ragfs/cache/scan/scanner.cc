@@ -85,7 +85,8 @@ Deadline Scanner::run() {
     set_warning("the last scan was aborted, so reads may wait for a version check; check the memory limit");
   }
   const int64_t until_scan_ns = next_scan_ns_ - clock_.now_ns();
-  const int64_t wait_ns = until_scan_ns > 0 ? until_scan_ns : is_in_use_ ? period_ns_ / 8 : period_ns_;
+  const int64_t poll_ns = is_in_use_ ? period_ns_ / 8 : period_ns_;
+  const int64_t wait_ns = until_scan_ns > 0 ? until_scan_ns : poll_ns;
   return Deadline::in_ns(std::min(wait_ns, kScannerTickNs));
 }
 

@@ -75,41 +75,52 @@ bool Verifier::sample_hit(const Context& ctx, PathView path) {
 
 Result<void> Verifier::verify(const Context& ctx, PathView path, VerifyReport& report) {
   if (!mount_.serves(path)) return {};
-  const Result<FileInfo> top =
-      path.is_root() ? Result<FileInfo>(FileInfo{.kind = FileKind::directory}) : mount_.backend().stat(ctx, path);
-  if (!top && top.error().code == ErrorCode::not_found && !verify_entry(ctx, path, ObjectKind::file, report)) {
+  if (path.is_root()) return verify_subtree(ctx, path, report);
+  const Result<FileInfo> top = mount_.backend().stat(ctx, path);
+  if (!top) {
+    // A file that another program has removed may still be cached.
+    const bool is_stale =
+        top.error().code == ErrorCode::not_found && !verify_entry(ctx, path, ObjectKind::file, report);
+    if (!is_stale) return std::unexpected(top.error());
     ++report.scanned_paths;
     return writes_.invalidate(ctx, path);
   }
-  RAGFS_RETURN_IF_ERROR(top);
-  if (!top->is_dir()) {
-    ++report.scanned_paths;
-    return verify_entry(ctx, path, ObjectKind::file, report) ? Result<void>{} : writes_.invalidate(ctx, path);
-  }
+  if (top->is_dir()) return verify_subtree(ctx, path, report);
+
+  ++report.scanned_paths;
+  if (verify_entry(ctx, path, ObjectKind::file, report)) return {};
+  return writes_.invalidate(ctx, path);
+}
+
+Result<void> Verifier::verify_subtree(const Context& ctx, PathView path, VerifyReport& report) {
   std::deque<Path> directories{Path(path)};
   while (!directories.empty()) {
     if (ctx.should_stop()) return fail(ErrorCode::timeout, directories.front().text());
     const Path directory = std::move(directories.front());
     directories.pop_front();
-    bool matches = verify_entry(ctx, directory, ObjectKind::listing, report);
-    // verify_entry() has already counted an unreadable directory.
-    for (const FileInfo& entry : mount_.backend().read_dir(ctx, directory).value_or(std::vector<FileInfo>())) {
-      Result<Path> child = Path::join(directory, entry.name);
-      if (!child || !mount_.serves(*child)) continue;
-      ++report.scanned_paths;
-      if (!entry.is_dir()) {
-        matches = verify_entry(ctx, *child, ObjectKind::file, report) && matches;
-      } else if (directories.size() < VerifyReport::kMaxDirectories) {
-        directories.push_back(*std::move(child));
-      } else {
-        ++report.skipped_directories;
-      }
-    }
-    if (matches) continue;
+    if (verify_directory(ctx, directory, directories, report)) continue;
     // One invalidation of the directory's subtree covers its listing and all files that differed.
     RAGFS_RETURN_IF_ERROR(writes_.invalidate(ctx, directory));
   }
   return {};
+}
+
+bool Verifier::verify_directory(const Context& ctx, PathView directory, std::deque<Path>& queue, VerifyReport& report) {
+  bool matches = verify_entry(ctx, directory, ObjectKind::listing, report);
+  // verify_entry() has already counted an unreadable directory.
+  for (const FileInfo& entry : mount_.backend().read_dir(ctx, directory).value_or(std::vector<FileInfo>())) {
+    Result<Path> child = Path::join(directory, entry.name);
+    if (!child || !mount_.serves(*child)) continue;
+    ++report.scanned_paths;
+    if (!entry.is_dir()) {
+      matches = verify_entry(ctx, *child, ObjectKind::file, report) && matches;
+    } else if (queue.size() < VerifyReport::kMaxDirectories) {
+      queue.push_back(*std::move(child));
+    } else {
+      ++report.skipped_directories;
+    }
+  }
+  return matches;
 }
 
 }  // namespace ragfs

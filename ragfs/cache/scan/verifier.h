@@ -6,6 +6,7 @@
 
 #include <atomic>
 #include <cstdint>
+#include <deque>
 #include <string>
 
 #include "ragfs/cache/coherence/cache_reader.h"
@@ -37,6 +38,9 @@ class Verifier {
   bool is_sample_due() const;
   bool sample_hit(const Context& ctx, PathView path);
   bool defer_sample();
+  Result<void> verify_subtree(const Context& ctx, PathView path, VerifyReport& report);
+  // False if the listing or one of its files differs from the backend. Appends the subdirectories to `queue`.
+  bool verify_directory(const Context& ctx, PathView directory, std::deque<Path>& queue, VerifyReport& report);
   // False if the entry differs from the backend.
   bool verify_entry(const Context& ctx, PathView path, ObjectKind kind, VerifyReport& report);
   // The payload that a fill would store now.

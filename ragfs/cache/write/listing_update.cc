@@ -83,28 +83,43 @@ ListingUpdate::ListingUpdate(MountState& mount, CoherenceDomain& domain, PathVie
 bool ListingUpdate::collect() {
   for (size_t depth = 1; depth <= path_.depth(); ++depth) {
     const PathView child = PathView::from_normal(path_.text().substr(0, path_.prefix_bytes(depth)));
-    const PathView dir = child.parent();
-    if (is_internal_name(child.name()) && !(child == path_ && is_lock_file_name(child.name()))) return false;
-    if (!mount_.serves(dir)) {
-      absent_at_ns_.reset();
-      continue;
-    }
-    const std::optional<CacheHit> hit = domain_.reader().try_lookup(mount_.cache_path(dir), ObjectKind::listing);
-    const bool is_usable = hit && may_update(hit->envelope.info);
-    const std::optional<ListingView> view = is_usable ? ListingView::parse(hit->envelope.payload) : std::nullopt;
-    if (!view) {
-      if (absent_at_ns_) listings_.push_back({dir, child, {}, {}, *absent_at_ns_});  // the mutation creates `dir`
-      continue;
-    }
-    const int64_t time_ns = hit->envelope.info.filled_at_ns;
-    const std::optional<FileInfo> entry = view->find(child.name());
-    if (entry && child != path_ && !entry->is_dir()) return false;
-    is_recent_ = !hit->is_old();
-    had_parent_ = child == path_ || (entry && child == path_.parent());
-    was_file_ = child == path_ && entry && !entry->is_dir();
-    absent_at_ns_ = entry ? std::nullopt : std::optional(time_ns);
-    if (entry || (view->size() + 1) % kDropEveryEntries != 0) listings_.push_back({dir, child, hit, entry, time_ns});
+    // Listings omit internal names. Only the mutation of a lock file is handled, by on_lock_file().
+    const bool is_own_lock_file = child == path_ && is_lock_file_name(child.name());
+    if (is_internal_name(child.name()) && !is_own_lock_file) return false;
+    if (!collect_parent_of(child)) return false;
   }
+  return true;
+}
+
+bool ListingUpdate::collect_parent_of(PathView child) {
+  const PathView dir = child.parent();
+  if (!mount_.serves(dir)) {
+    absent_at_ns_.reset();
+    return true;
+  }
+  const std::optional<CacheHit> hit = domain_.reader().try_lookup(mount_.cache_path(dir), ObjectKind::listing);
+  const bool is_usable = hit && may_update(hit->envelope.info);
+  const std::optional<ListingView> view = is_usable ? ListingView::parse(hit->envelope.payload) : std::nullopt;
+  if (!view) {
+    // If a listing further up showed that `dir` is missing, the mutation creates it with `child` as its only entry.
+    if (absent_at_ns_) listings_.push_back({dir, child, {}, {}, *absent_at_ns_});
+    return true;
+  }
+
+  const std::optional<FileInfo> entry = view->find(child.name());
+  const bool is_target = child == path_;
+  const bool is_file = entry && !entry->is_dir();
+  if (is_file && !is_target) return false;
+
+  // The deepest cached listing decides, so these replace the findings from further up.
+  const int64_t time_ns = hit->envelope.info.filled_at_ns;
+  is_recent_ = !hit->is_old();
+  had_parent_ = is_target || (entry && child == path_.parent());
+  was_file_ = is_file;
+  absent_at_ns_ = entry ? std::nullopt : std::optional(time_ns);
+
+  const bool is_dropped = !entry && (view->size() + 1) % kDropEveryEntries == 0;
+  if (!is_dropped) listings_.push_back({dir, child, hit, entry, time_ns});
   return true;
 }
 

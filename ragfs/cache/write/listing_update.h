@@ -50,6 +50,8 @@ class ListingUpdate {
 
   // False if a listing shows that an ancestor is not a directory, or if a name is not listed like others.
   bool collect();
+  // One level of collect(). `child` is the path or one of its ancestors.
+  bool collect_parent_of(PathView child);
   bool may_update(const EnvelopeInfo& listing) const;
   // False if the view may have missed a change since the constructor.
   bool may_store(Stamp commit) const;

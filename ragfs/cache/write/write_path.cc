@@ -37,12 +37,38 @@ R fail_all([[maybe_unused]] size_t count, const Error& error) {
   }
 }
 
+// Turns each success into `error`. A failure keeps its own error.
+template <typename R>
+void fail_successes(R& result, const Error& error) {
+  for (auto& one : as_batch(result)) {
+    if (one.has_value()) one = std::unexpected(error);
+  }
+}
+
 // True if the backend may still apply the operation after the call has returned.
 template <typename R>
 bool may_land_late(const R& result) {
   if (flags_of(result).outcome_unknown) return true;
   return !result.has_value() &&
          (result.error().code == ErrorCode::timeout || result.error().code == ErrorCode::network);
+}
+
+// The summary of a backend call's results.
+struct BackendOutcome {
+  bool succeeded = false;  // for at least one path
+  bool aliased = false;
+  bool may_land_late = false;
+
+  // Aliased files are never cached. After an unknown outcome, the state of the path is uncertain.
+  bool is_cacheable() const { return !aliased && !may_land_late; }
+};
+
+template <typename R>
+BackendOutcome summarize_results(R& result) {
+  const auto results = as_batch(result);
+  return {.succeeded = std::ranges::any_of(results, [](const auto& one) { return one.has_value(); }),
+          .aliased = flags_of(result).aliased,
+          .may_land_late = std::ranges::any_of(results, [](const auto& one) { return may_land_late(one); })};
 }
 
 }  // namespace
@@ -69,36 +95,27 @@ class WritePath::Write {
     R result = call_under_locks<R>(changes, call_backend);
     RAGFS_PAUSE_POINT("mutation.after_backend");
     const auto results = as_batch(result);
-    const bool aliased = flags_of(result).aliased;
-    const bool late = std::ranges::any_of(results, [](const auto& one) { return may_land_late(one); });
+    const BackendOutcome outcome = summarize_results(result);
     std::vector<NewValue> values;
     if constexpr (kWritesFiles) {
-      // Aliased files are never cached. After an unknown outcome, the file's content is uncertain.
-      if (!aliased && !late) values = collect_values(changes, results, began_ns);
+      if (outcome.is_cacheable()) values = collect_values(changes, results, began_ns);
     }
 
     // Step 3: invalidate the affected entries, even if the call failed.
-    for (const Change& change : changes) {
-      if (aliased) mutation_.discover(writes_.real_directory(ctx_, change.path));
-      if (writes_.read_ahead_ != nullptr) writes_.read_ahead_->on_change(change.path);
-    }
-    const bool succeeded = std::ranges::any_of(results, [](const auto& one) { return one.has_value(); });
-    mutation_.commit({.succeeded = succeeded, .may_land_late = late});
+    commit_changes(changes, outcome);
 
     // Step 4: store the new contents and delete the other entries.
-    for (size_t i = 0; i < results.size(); ++i) {
-      if (proves_existence && results[i].has_value() && !aliased && !late) add_known_path(changes[i], began_ns);
-    }
+    if (proves_existence && outcome.is_cacheable()) add_known_paths(changes, results, began_ns);
     Result<void> finished = mutation_.publish(values, ctx_.deadline);
 
-    // Step 5: outwait a request that may be in transit. A lock file does not, because its token could expire meanwhile.
-    if (finished && succeeded && late && !is_lock_file_) finished = mutation_.wait_for_late_requests(ctx_.deadline);
+    // Step 5: outwait a request that may be in transit.
+    if (finished) finished = wait_for_late_requests(outcome);
     if (!finished) {
-      for (auto& one : results) {
-        if (one.has_value()) one = std::unexpected(finished.error());
-      }
+      fail_successes(result, finished.error());
+      return result;
     }
-    if (listings_ && results.front().has_value() && !aliased && !late) update_listings(results.front(), began_ns);
+
+    if (listings_ && results.front().has_value() && outcome.is_cacheable()) update_listings(results.front(), began_ns);
     return result;
   }
 
@@ -138,14 +155,13 @@ class WritePath::Write {
                 .message = "outcome unknown: the path lock expired before the storage confirmed the change",
                 .client_safe = true,
                 .flags = {.aliased = flags_of(result).aliased, .outcome_unknown = true}};
-    for (auto& one : as_batch(result)) {
-      if (one.has_value()) one = std::unexpected(error);
-    }
+    fail_successes(result, error);
     return result;
   }
 
   Result<void> begin(std::span<const Change> changes, bool proves_existence) {
     const Deadline deadline = writes_.domain_.config().mutation_deadline(ctx_.deadline);
+    // Without directory markers, a mkdir stores nothing that a listing would show.
     const bool adds_entry =
         proves_existence && changes.size() == 1 && (!changes.front().is_mkdir || writes_.directories_.has_markers());
     RAGFS_RETURN_IF_ERROR(mutation_.lock(deadline));
@@ -168,6 +184,28 @@ class WritePath::Write {
     was_absent_ = listings_->was_absent();
     const bool was_file = listings_->was_file() || (!was_absent_ && is_cached_file());
     had_parent_ = was_file || listings_->had_parent() || writes_.directories_.is_expected(target.parent());
+  }
+
+  void commit_changes(std::span<const Change> changes, const BackendOutcome& outcome) {
+    for (const Change& change : changes) {
+      // The change is also visible under another name, which the intent did not cover.
+      if (outcome.aliased) mutation_.discover(writes_.real_directory(ctx_, change.path));
+      if (writes_.read_ahead_ != nullptr) writes_.read_ahead_->on_change(change.path);
+    }
+    mutation_.commit({.succeeded = outcome.succeeded, .may_land_late = outcome.may_land_late});
+  }
+
+  Result<void> wait_for_late_requests(const BackendOutcome& outcome) {
+    if (!outcome.succeeded || !outcome.may_land_late) return {};
+    if (is_lock_file_) return {};  // its token could expire during the wait
+    return mutation_.wait_for_late_requests(ctx_.deadline);
+  }
+
+  template <typename R>
+  void add_known_paths(std::span<const Change> changes, std::span<R> results, int64_t began_ns) {
+    for (size_t i = 0; i < results.size(); ++i) {
+      if (results[i].has_value()) add_known_path(changes[i], began_ns);
+    }
   }
 
   // Tells KnownDirectories that the changed path exists.
