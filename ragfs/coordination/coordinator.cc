@@ -90,7 +90,7 @@ bool Coordinator::learn_all_intents(Deadline deadline) {
   if (!make_current(deadline) || parts_->follower.is_epoch_new()) return false;
   const std::shared_ptr<LogSession> session = parts_->follower.session();
   if (session->grant.log == nullptr) return false;
-  return parts_->follower.exchange(*session, nullptr, LeaseRenewer::kMarkRingTimeoutMs, deadline).has_value();
+  return parts_->follower.poll(*session, LeaseRenewer::kMarkRingTimeoutMs, deadline).has_value();
 }
 
 const UnknownOutcomes& Coordinator::unknown_outcomes() const { return parts_->follower.unknown_outcomes(); }

@@ -131,7 +131,7 @@ bool IntentLock::poll(int attempt) {
   const auto limit_ns = static_cast<uint64_t>(std::min(2 + attempt, kMaxLockPollMs) * kNsPerMs);
   sleep_interruptibly(Deadline::in_ns(static_cast<int64_t>(random_u64() % limit_ns)));
   (void)is_interrupted();  // the pause may be too short to run the check
-  Result<LogReply> reply = exchange(nullptr);
+  Result<LogReply> reply = poll_log();
   if (!reply) return false;
   intent_.reply = *std::move(reply);
   return true;
@@ -204,7 +204,7 @@ Result<void> IntentLock::confirm(Deadline deadline) {
   // A writer with another log waits only until the epoch lease has ended.
   if (is_required_ && is_exclusive_ && intent_.session->grant.log != nullptr) {
     const Deadline limit = Deadline::earlier(deadline, Deadline::in_ms(kIntentRenewalMs));
-    is_lost_ = is_lost_ || !announcer_.confirm_session(nullptr, limit);
+    is_lost_ = is_lost_ || !announcer_.confirm_session(limit);
   }
   if (Result<void> renewed = renew(); !renewed || !is_lost_) return renewed;
   close(intent_.entry.id);

@@ -68,6 +68,7 @@ class IntentLock {
   InvalidationLog* log() const;
   // Appends `entry` unless it is nullptr.
   Result<LogReply> exchange(const LogEntry* entry) const;
+  Result<LogReply> poll_log() const { return exchange(nullptr); }
   // Appends the intent to LogGrant::lock_log, if the epoch has no other log. After a failure, the mutation has no lock.
   void append_to_lock_log();
   // Commits the intent `id`. Returns whether it was still open.

@@ -63,7 +63,7 @@ void LeaseRenewer::catch_up(int64_t at_ns, int64_t ring_timeout_ms, Deadline wai
     if (follower_.needs_new_floor() && !follower_.is_blocked()) {
       succeeded = follower_.raise_floor(*session, ring_timeout_ms, deadline);
     } else if (!follower_.is_synchronized(at_ns)) {
-      succeeded = follower_.exchange(*session, nullptr, ring_timeout_ms, deadline).has_value();
+      succeeded = follower_.poll(*session, ring_timeout_ms, deadline).has_value();
     }
     if (!succeeded && !caller_gave_up(deadline)) poll_failed_at_ns_ = options_.clock->monotonic_ns();
   });
@@ -141,7 +141,7 @@ Deadline LeaseRenewer::poll_ahead() {
   // The lease must last until the next poll has been answered.
   const int64_t needed_until_ns = options_.clock->monotonic_ns() + interval_ns + interval_ns / 2;
   if (session->grant.log != nullptr && !follower_.is_synchronized(needed_until_ns)) {
-    poll_gate_.run(Deadline::in_ms(0), [&] { (void)follower_.exchange(*session, nullptr, 0, Deadline::never()); });
+    poll_gate_.run(Deadline::in_ms(0), [&] { (void)follower_.poll(*session, 0, Deadline::never()); });
   }
   return next;
 }

@@ -82,6 +82,10 @@ class LogFollower {
   // log. Waits at most `ring_timeout_ms` for a ring, and kRequestTimeoutMs for Redis. Errors: the log's.
   Result<LogReply> exchange(const LogSession& session, const LogEntry* entry, int64_t ring_timeout_ms,
                             Deadline deadline);
+  // An exchange() that appends nothing.
+  Result<LogReply> poll(const LogSession& session, int64_t ring_timeout_ms, Deadline deadline) {
+    return exchange(session, nullptr, ring_timeout_ms, deadline);
+  }
   // As the methods of LogView.
   void begin_overlap_check(uint64_t intent_id, std::vector<ObjectId> covering);
   bool end_overlap_check(uint64_t intent_id);

@@ -130,36 +130,49 @@ Result<Coordinator::Committed> MutationAnnouncer::commit(IntentState& intent, st
                                                          int64_t may_land_for_ms, Deadline deadline) {
   const UninterruptibleScope uninterruptible;
   intent.entry.kind = LogEntryKind::commit;
+  add_discovered(intent, discovered);
+  std::shared_ptr<LogSession> session = intent.session;
+  const Result<Appended> appended = commit_in_current_epoch(intent, session, may_land_for_ms, deadline);
+  if (!appended) {
+    follower_.require_new_floor();  // at least this node serves no older entry
+    return fail(ErrorCode::cache_not_updated,
+                "the change was made, but other processes may not see it for a while: " + appended.error().message);
+  }
+  if (rule_enabled(Rule::kCommitWait)) sleep_before_deadline(appended->seen_by_all, Deadline::never());
+  return appended->committed;
+}
+
+void MutationAnnouncer::add_discovered(IntentState& intent, std::span<const ObjectId> discovered) const {
   for (const ObjectId object : discovered) {
     if (std::ranges::find(intent.entry.objects, object) != intent.entry.objects.end()) continue;
     intent.entry.objects.push_back(object);
     intent.seen_by_all = Deadline::never();  // the intent did not name this object
     limit_objects(intent.entry.objects);
   }
-  const auto give_up = [&](const Error& cause) {
-    follower_.require_new_floor();  // at least this node serves no older entry
-    return fail(ErrorCode::cache_not_updated,
-                "the change was made, but other processes may not see it for a while: " + cause.message);
-  };
-  // Appends the commit, then checks the epoch. If the session has changed, the commit is repeated in the new one.
-  std::shared_ptr<LogSession> session = intent.session;
+}
+
+Result<MutationAnnouncer::Appended> MutationAnnouncer::commit_in_current_epoch(IntentState& intent,
+                                                                               std::shared_ptr<LogSession>& session,
+                                                                               int64_t may_land_for_ms,
+                                                                               Deadline deadline) {
   while (true) {
     const Result<void> waited = wait_for_foreign_readers(*session, deadline);
-    const Result<Appended> appended =
+    Result<Appended> appended =
         waited ? append_commit(intent, *session, may_land_for_ms, deadline) : std::unexpected(waited.error());
-    if (!appended && deadline.expired()) return give_up(appended.error());
+    if (!appended && deadline.expired()) return appended;
+
     RAGFS_PAUSE_POINT("commit.before_epoch_check");
-    const bool checks = !appended || rule_enabled(Rule::kWriterChecksEpoch);
-    auto current = checks ? confirm_session(waited && !appended ? session.get() : nullptr, deadline) : session;
-    if (!current) return give_up(current.error());
-    if (*current != session) {
-      session = *std::move(current);
-    } else if (appended) {
-      if (rule_enabled(Rule::kCommitWait)) sleep_before_deadline(appended->seen_by_all, Deadline::never());
-      return appended->committed;
-    } else if (!sleep_before_deadline(Deadline::in_ms(kWriteRetryMs), deadline)) {
-      return give_up(appended.error());
+    if (appended && !rule_enabled(Rule::kWriterChecksEpoch)) return appended;
+    const bool log_failed = waited && !appended;
+    RAGFS_ASSIGN_OR_RETURN(std::shared_ptr<LogSession> current,
+                           log_failed ? recover_session(*session, deadline) : confirm_session(deadline));
+    if (current != session) {
+      // The readers of the new session do not see a commit in the old one.
+      session = std::move(current);
+      continue;
     }
+    if (appended) return appended;
+    if (!sleep_before_deadline(Deadline::in_ms(kWriteRetryMs), deadline)) return appended;
   }
 }
 
@@ -173,8 +186,7 @@ Result<MutationAnnouncer::Appended> MutationAnnouncer::append_commit(IntentState
                   .objects = intent.entry.objects,
                   .ttl_ms = may_land_for_ms};
     if (intent.is_lock) add_objects(late.objects, {&IntentLock::kLateCallObject, 1});
-    const Result<LogReply> reply = follower_.exchange(session, &late, kWriteRingTimeoutMs, deadline);
-    RAGFS_RETURN_IF_ERROR(reply);
+    RAGFS_RETURN_IF_ERROR(follower_.exchange(session, &late, kWriteRingTimeoutMs, deadline));
   }
   RAGFS_ASSIGN_OR_RETURN(const LogReply reply,
                          follower_.exchange(session, &intent.entry, kWriteRingTimeoutMs, deadline));
@@ -197,7 +209,7 @@ void MutationAnnouncer::invalidate(std::vector<ObjectId> objects, Deadline deadl
   sleep_before_deadline(after_read_lease(*session), deadline);
 }
 
-Result<std::shared_ptr<LogSession>> MutationAnnouncer::confirm_session(const LogSession* failed, Deadline deadline) {
+Result<std::shared_ptr<LogSession>> MutationAnnouncer::wait_for_session(const LogSession* failed, Deadline deadline) {
   const int64_t now_ns = options_.clock->monotonic_ns();
   while (true) {
     auto session = epochs_.session_for_write(now_ns, failed, deadline);

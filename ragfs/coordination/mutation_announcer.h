@@ -51,7 +51,7 @@ class MutationAnnouncer {
   Result<void> announce(IntentState& intent, Deadline deadline);
   Result<void> append_intent(IntentState& intent, Deadline deadline);
   // Like EpochTracker::session_for_write() for the present, but retries until the deadline.
-  Result<std::shared_ptr<LogSession>> confirm_session(const LogSession* failed, Deadline deadline);
+  Result<std::shared_ptr<LogSession>> confirm_session(Deadline deadline) { return wait_for_session(nullptr, deadline); }
   // Appends a few objects. If they do not fit, the root's subtree replaces the previous ones.
   void add_objects(std::vector<ObjectId>& objects, std::span<const ObjectId> added) const;
   // The time since the first call for this intent.
@@ -66,6 +66,16 @@ class MutationAnnouncer {
 
   // Replaces more than kMaxLogObjects objects by the root's subtree.
   void limit_objects(std::vector<ObjectId>& objects) const;
+  void add_discovered(IntentState& intent, std::span<const ObjectId> discovered) const;
+  // Like confirm_session(), after the log of `failed` has returned an error.
+  Result<std::shared_ptr<LogSession>> recover_session(const LogSession& failed, Deadline deadline) {
+    return wait_for_session(&failed, deadline);
+  }
+  Result<std::shared_ptr<LogSession>> wait_for_session(const LogSession* failed, Deadline deadline);
+  // Appends the commit in `session`, then checks the epoch. If the session has changed, updates `session` and repeats
+  // the commit. Retries errors until the deadline.
+  Result<Appended> commit_in_current_epoch(IntentState& intent, std::shared_ptr<LogSession>& session,
+                                           int64_t may_land_for_ms, Deadline deadline);
   Result<Appended> append_commit(IntentState& intent, const LogSession& session, int64_t may_land_for_ms,
                                  Deadline deadline);
 

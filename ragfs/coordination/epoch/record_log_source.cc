@@ -87,31 +87,24 @@ class RecordLogSource final : public LogSource {
     has_amended_ = false;
     for (int swaps = 0;;) {
       RAGFS_RETURN_IF_ERROR(read_record_promptly(need, deadline));
-      Result<LogGrant> grant = make_grant(need, std::exchange(failed, 0), deadline);
-      if (!grant) return grant;
-      const bool is_blocked = need == LogNeed::write && !grant->may_write;
+      RAGFS_ASSIGN_OR_RETURN(LogGrant grant, make_grant(need, std::exchange(failed, 0), deadline));
+      // A blocked writer needs another record. Any other caller can continue, so it pauses after a failed swap.
+      const bool is_blocked = need == LogNeed::write && !grant.may_write;
       const bool may_swap = is_blocked || (!swap_failed && now_ns() >= next_swap_ns_);
-      if (const std::optional<EpochRecord> next = may_swap ? propose(*grant, need, deadline) : std::nullopt) {
-        swap_failed = !swap(*next, ++swaps, deadline);
-        if (swap_failed && is_blocked) {
-          return fail(ErrorCode::unavailable,
-                      fmt::format("cannot announce the write to other caches: {}. Changing the epoch record failed: {}",
-                                  grant->reason, swap_error_));
-        }
-        continue;  // whatever the outcome, only a read grants a lease
+      const std::optional<EpochRecord> next = may_swap ? propose(grant, need, deadline) : std::nullopt;
+      if (!next) {
+        if (!is_blocked) return complete_grant(std::move(grant), need, deadline);
+        RAGFS_RETURN_IF_ERROR(wait_while_pending(deadline));
+        continue;
       }
-      // A record that names no log shows that the writers share none. Without a record, they probably do.
-      if (grant->log == nullptr && grant->may_write && (!seen_.version.exists || options_.single_host)) {
-        grant->lock_log = logs_.open_lock_log(deadline);
+
+      // Even a successful swap is followed by another read, because only a read grants a lease.
+      swap_failed = !swap(*next, ++swaps, deadline);
+      if (swap_failed && is_blocked) {
+        return fail(ErrorCode::unavailable,
+                    fmt::format("cannot announce the write to other caches: {}. Changing the epoch record failed: {}",
+                                grant.reason, swap_error_));
       }
-      if (!is_blocked) {
-        warn_if_unannounced(deadline);
-        grant->has_unannounced_writes = has_warned_of_denial_ || is_nested_;
-        grant->renews_soon = is_unsettled();
-        if (need == LogNeed::write) has_granted_write_ = true;
-        return grant;
-      }
-      RAGFS_RETURN_IF_ERROR(wait_while_pending(deadline));
     }
   }
 
@@ -228,6 +221,18 @@ class RecordLogSource final : public LogSource {
     return grant;
   }
 
+  // The last step of a successful acquire().
+  LogGrant complete_grant(LogGrant grant, LogNeed need, Deadline deadline) {
+    // A record that names no log shows that the writers share none. Without a record, they probably do.
+    const bool may_share_log = !seen_.version.exists || options_.single_host;
+    if (grant.log == nullptr && grant.may_write && may_share_log) grant.lock_log = logs_.open_lock_log(deadline);
+    warn_if_unannounced(deadline);
+    grant.has_unannounced_writes = has_warned_of_denial_ || is_nested_;
+    grant.renews_soon = is_unsettled();
+    if (need == LogNeed::write) has_granted_write_ = true;
+    return grant;
+  }
+
   std::string describe_missing_record() const {
     if (!seen_.denial && swap_error_.empty()) return "the backend has no epoch record yet. The first write creates it";
     const std::string cause =
@@ -240,34 +245,47 @@ class RecordLogSource final : public LogSource {
   // Returns the record that should replace the one that was read, if any.
   std::optional<EpochRecord> propose(const LogGrant& grant, LogNeed need, Deadline deadline) {
     if (seen_.denial || (options_.is_short_lived && !is_writer())) return std::nullopt;
-    if (!seen_.version.exists) {
-      EpochRecord first = new_record(/*failures=*/0);
-      first.pending = has_seen_record_;  // leases on a deleted record may still be running
-      logs_.name_own_log(first, deadline);
-      return first;
-    }
+    if (!seen_.version.exists) return propose_first(deadline);
     // A damaged record is treated like one that names a log which this node cannot use.
     const EpochRecord current = seen_.record.value_or(EpochRecord{.log = LogKind::host});
-    if (current.pending) {
-      if (now_ns() < seen_.first_seen_ns + kEpochLeaseNs && rule_enabled(Rule::kEpochWait)) return std::nullopt;
-      EpochRecord active = current;
-      active.pending = false;
-      return active;
+    if (current.pending) return propose_activation(current);
+    if (current.log == LogKind::none) {
+      if (need == LogNeed::read) return std::nullopt;
+      return propose_claim(current, need, deadline);
     }
-    if (current.log == LogKind::none)
-      return need == LogNeed::read ? std::nullopt : propose_claim(current, need, deadline);
+
     const uint32_t failures = age_s(current) >= kStableLogS ? 0 : std::min(current.failures, kMaxFailures);
-    if (grant.may_write) {
-      // A short command ends before its background thread could answer a challenge.
-      const bool answers = need == LogNeed::write && options_.is_short_lived && current.challenged && !has_amended_;
-      return need == LogNeed::background || answers ? propose_as_user(current, failures, deadline) : std::nullopt;
-    }
-    // This node cannot use the log that the record names. A writer always proposes another one. Others do so
-    // only if the log is lost or abandoned.
+    if (!grant.may_write) return propose_replacement(current, need, failures, deadline);
+    // A short command ends before its background thread could answer a challenge.
+    const bool answers = need == LogNeed::write && options_.is_short_lived && current.challenged && !has_amended_;
+    if (need == LogNeed::background || answers) return propose_as_user(current, failures, deadline);
+    return std::nullopt;
+  }
+
+  // For a missing record.
+  EpochRecord propose_first(Deadline deadline) {
+    EpochRecord first = new_record(/*failures=*/0);
+    first.pending = has_seen_record_;  // leases on a deleted record may still be running
+    logs_.name_own_log(first, deadline);
+    return first;
+  }
+
+  // For a pending record. Returns nullopt until all leases on the previous record have ended.
+  std::optional<EpochRecord> propose_activation(const EpochRecord& current) const {
+    if (!is_unchanged_for(kEpochLeaseNs) && rule_enabled(Rule::kEpochWait)) return std::nullopt;
+    EpochRecord active = current;
+    active.pending = false;
+    return active;
+  }
+
+  // For a log that this node cannot use. A writer always proposes another one. Others do so only if the log is lost or
+  // abandoned.
+  std::optional<EpochRecord> propose_replacement(const EpochRecord& current, LogNeed need, uint32_t failures,
+                                                 Deadline deadline) {
     const bool is_lost = logs_.has_lost_log(current);
-    if (need != LogNeed::write && !is_lost) {
-      return need == LogNeed::background ? propose_takeover(current, failures, deadline) : std::nullopt;
-    }
+    if (!is_lost && need == LogNeed::read) return std::nullopt;
+    if (!is_lost && need == LogNeed::background) return propose_takeover(current, failures, deadline);
+
     own_log_failed_ = logs_.is_redis_down(current);
     if (!is_lost && !own_log_failed_) contested_at_ns_ = now_ns();
     // A restart of Redis is no failure. Nor is the log of a short command, which the next writer can simply replace.
@@ -330,9 +348,15 @@ class RecordLogSource final : public LogSource {
       next.log_id = own_claim_->log_id;
       return next;
     }
-    const bool is_agreed = is_own ? now_ns() >= claim_seen_ns_ + (own_log_failed_ ? kRepairedClaimWaitNs : kClaimWaitNs)
-                                  : is_unchanged_for(kForeignClaimWaitNs);
-    return is_agreed && own_claim_->log != LogKind::none ? propose_own_log(current.failures, deadline) : std::nullopt;
+    if (!is_claim_agreed(is_own) || own_claim_->log == LogKind::none) return std::nullopt;
+    return propose_own_log(current.failures, deadline);
+  }
+
+  // True once the other writers have had enough time to replace the record's claim.
+  bool is_claim_agreed(bool is_own) const {
+    if (!is_own) return is_unchanged_for(kForeignClaimWaitNs);
+    const int64_t wait_ns = own_log_failed_ ? kRepairedClaimWaitNs : kClaimWaitNs;
+    return now_ns() >= claim_seen_ns_ + wait_ns;
   }
 
   // Returns nullopt while this node's own log does not work.
