@@ -48,6 +48,7 @@ void DiskFence::report(DiskOp op, int sys_errno, std::string_view path) {
   if (!pending_.due) {
     pending_ = {true, write_kind, op, sys_errno, std::string(path)};
   } else {
+    // One check covers all waiting errors. It needs syncfs if any of them does.
     pending_.write_kind |= write_kind;
   }
   changed_.notify_all();
@@ -72,23 +73,24 @@ void DiskFence::fence(std::string_view reason, DiskOp op, int sys_errno) {
   if (config_.on_fence) config_.on_fence();
 }
 
+std::optional<DiskFence::CheckRequest> DiskFence::wait_for_request() {
+  const MutexLock lock(mutex_);
+  while (!stopping_ && !pending_.due) {
+    const Deadline until =
+        deferred_.due ? Deadline::in_ns(next_sync_ns_ - config_.clock->monotonic_ns()) : Deadline::never();
+    changed_.wait_until(mutex_, until);
+    // Run the check whose syncfs was deferred by the rate limit.
+    if (deferred_.due && !pending_.due && config_.clock->monotonic_ns() >= next_sync_ns_) pending_ = deferred_;
+  }
+  if (stopping_) return std::nullopt;
+  CheckRequest next = std::exchange(pending_, CheckRequest{});
+  checking_ = true;
+  return next;
+}
+
 void DiskFence::run() {
-  while (true) {
-    CheckRequest next;
-    {
-      const MutexLock lock(mutex_);
-      while (!stopping_ && !pending_.due) {
-        const Deadline until =
-            deferred_.due ? Deadline::in_ns(next_sync_ns_ - config_.clock->monotonic_ns()) : Deadline::never();
-        changed_.wait_until(mutex_, until);
-        // Run the check whose syncfs was deferred by the rate limit.
-        if (deferred_.due && !pending_.due && config_.clock->monotonic_ns() >= next_sync_ns_) pending_ = deferred_;
-      }
-      if (stopping_) return;
-      next = std::exchange(pending_, CheckRequest{});
-      checking_ = true;
-    }
-    if (!fenced()) check(next);
+  while (const std::optional<CheckRequest> next = wait_for_request()) {
+    if (!fenced()) check(*next);
     const MutexLock lock(mutex_);
     checking_ = false;
     if (fenced()) deferred_ = CheckRequest{};  // otherwise it would stay due and this loop would spin
@@ -128,6 +130,8 @@ void DiskFence::check(const CheckRequest& pending) {
   const int64_t began = config_.clock->monotonic_ns();
   check_began_ns_.store(began, std::memory_order_relaxed);
   RAGFS_PAUSE_POINT("fence.check");
+
+  // XFS reports a failed device to fstat only after a journal write, which syncfs forces.
   const bool wants_sync = pending.write_kind && fence_rule(FenceRule::kSyncOnWriteKind);
   bool synced = false;
   if (wants_sync && acquire_sync_slot(pending)) {
@@ -137,6 +141,7 @@ void DiskFence::check(const CheckRequest& pending) {
   }
   const int stat_errno = stat_directory();
   const bool dead = errno_class(stat_errno) != ErrnoClass::ignore;  // success (0) is in the class `ignore`
+
   uint64_t skipped = 0;
   {
     const MutexLock lock(mutex_);
@@ -147,6 +152,7 @@ void DiskFence::check(const CheckRequest& pending) {
     skipped = stats_.checks_skipped;
   }
   check_began_ns_.store(0, std::memory_order_relaxed);
+
   if (dead) {
     fence("check", pending.op, stat_errno);
     return;

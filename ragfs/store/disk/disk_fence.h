@@ -25,6 +25,7 @@
 #include <atomic>
 #include <cstdint>
 #include <functional>
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -106,6 +107,8 @@ class DiskFence {
   };
 
   void run();
+  // Takes the next request and sets `checking_`. Returns nullopt once the destructor has begun.
+  std::optional<CheckRequest> wait_for_request() RAGFS_EXCLUDES(mutex_);
   void check(const CheckRequest& pending);
   int directory_fd() const RAGFS_EXCLUDES(mutex_);  // -1 if there is no descriptor
   // Returns 0 or an errno.

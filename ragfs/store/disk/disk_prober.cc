@@ -28,14 +28,16 @@ int probe_once(DiskIo& io, bool direct_io) {
   }
   const int direct = direct_io ? O_DIRECT : 0;
   OwnedFd fd;
+  const auto read_back = [&] {
+    const ssize_t got = io.read(fd.get(), in.data(), kProbeBytes, 0, kProbeName);
+    if (got < 0) return static_cast<int>(got);
+    const bool same = got == static_cast<ssize_t>(kProbeBytes) && std::memcmp(in.data(), out.data(), kProbeBytes) == 0;
+    return same ? 0 : -EBADMSG;
+  };
   int result = io.open(kProbeName, O_RDWR | O_CREAT | O_TRUNC | direct, fd);
   if (result == 0) result = io.write(fd.get(), {out.data(), kProbeBytes}, 0, kProbeName);
   if (result == 0) result = io.fdatasync(fd.get(), kProbeName);
-  if (result == 0) {
-    const ssize_t got = io.read(fd.get(), in.data(), kProbeBytes, 0, kProbeName);
-    const bool same = got == static_cast<ssize_t>(kProbeBytes) && std::memcmp(in.data(), out.data(), kProbeBytes) == 0;
-    result = got < 0 ? static_cast<int>(got) : same ? 0 : -EBADMSG;
-  }
+  if (result == 0) result = read_back();
   fd.close();
   io.unlink(kProbeName);
   return result;

@@ -25,6 +25,25 @@ std::optional<uint32_t> parse_bucket_id(std::string_view name, std::string_view 
   return id;
 }
 
+// Incomplete and quarantined buckets count too, because their files may remain.
+uint32_t first_unused_bucket_id(const std::vector<std::string>& names) {
+  uint32_t next_id = 0;
+  for (const std::string& name : names) {
+    for (const std::string_view suffix : {".data", ".tmp", ".meta", ".data.bad"}) {
+      if (const auto id = parse_bucket_id(name, suffix)) next_id = std::max(next_id, *id + 1);
+    }
+  }
+  return next_id;
+}
+
+// BucketWriter commits a bucket by renaming its .tmp file to .meta. Without a .meta file, it is incomplete.
+// Returns the bucket's ID if `name` is left from such a write.
+std::optional<uint32_t> incomplete_bucket_id(std::string_view name, const std::set<uint32_t>& with_meta) {
+  const std::optional<uint32_t> data = parse_bucket_id(name, ".data");
+  if (data && !with_meta.contains(*data)) return data;
+  return parse_bucket_id(name, ".tmp");
+}
+
 }  // namespace
 
 // --- before the first request ---
@@ -47,18 +66,11 @@ Result<uint32_t> DiskRecovery::scan_directory() {
   for (const std::string& name : names) {
     if (const auto id = parse_bucket_id(name, ".meta")) with_meta.insert(*id);
   }
-  uint32_t next_id = 0;
   for (const std::string& name : names) {
-    const auto data = parse_bucket_id(name, ".data");
-    const auto temporary = parse_bucket_id(name, ".tmp");
-    for (const auto& id : {data, temporary, parse_bucket_id(name, ".meta"), parse_bucket_id(name, ".data.bad")}) {
-      if (id) next_id = std::max(next_id, *id + 1);
-    }
-    // BucketWriter commits a bucket by renaming its .tmp file to .meta. Without a .meta file, it is incomplete.
-    if (temporary || (data && !with_meta.contains(*data))) {
+    if (const std::optional<uint32_t> id = incomplete_bucket_id(name, with_meta)) {
       const int result = io_.unlink(name);
       if (result == 0) counters_.add(DiskCounter::orphans_removed);
-      if (result < 0 && result != -ENOENT) files_.keep_as_stray(temporary ? *temporary : *data, result);
+      if (result < 0 && result != -ENOENT) files_.keep_as_stray(*id, result);
     } else if (name.ends_with(".bad")) {
       uint64_t bytes = 0;
       io_.size_of(name, bytes);
@@ -66,7 +78,7 @@ Result<uint32_t> DiskRecovery::scan_directory() {
     }
   }
   bucket_ids_.assign(with_meta.begin(), with_meta.end());
-  return next_id;
+  return first_unused_bucket_id(names);
 }
 
 // An attach or an unclean shutdown may follow a disk failure, so the disk must then pass a write and read-back test.

@@ -113,16 +113,23 @@ Entry* S3Fifo::evict(uint64_t now_ms, Effort effort, const EvictionScope& scope)
     // The main queue may hold only pinned entries, or only those of other owners.
     const bool main_failed = main_.count == 0 || (effort == Effort::any && scanned >= kMaxScanned / 2);
     if (small_.count != 0 && (has_surplus || main_failed)) {
-      Entry* entry = small_.oldest;
-      if (entry->prev != nullptr) Entry::prefetch(entry->prev);
-      if (scope.covers(entry->key()) && !is_pinned(entry)) return admit_or_evict(entry, now_ms, scope);
-      move_to_main(entry);
-    } else if (main_.count != 0) {
-      // A full rotation would clear all frequencies, and the ghosts of a loop would then replace the whole queue.
-      if (scope.covers(main_.oldest->key()) && ++steps >= kMaxShrinkSteps) main_.oldest->set_frequency(0);
-      if (Entry* victim = step_main(now_ms, scope)) return victim;
+      if (Entry* victim = step_small(now_ms, scope)) return victim;
+      continue;
     }
+    if (main_.count == 0) continue;
+
+    // A full rotation would clear all frequencies, and the ghosts of a loop would then replace the whole queue.
+    if (scope.covers(main_.oldest->key()) && ++steps >= kMaxShrinkSteps) main_.oldest->set_frequency(0);
+    if (Entry* victim = step_main(now_ms, scope)) return victim;
   }
+  return nullptr;
+}
+
+Entry* S3Fifo::step_small(uint64_t now_ms, const EvictionScope& scope) {
+  Entry* entry = small_.oldest;
+  if (entry->prev != nullptr) Entry::prefetch(entry->prev);
+  if (scope.covers(entry->key()) && !is_pinned(entry)) return admit_or_evict(entry, now_ms, scope);
+  move_to_main(entry);
   return nullptr;
 }
 

@@ -83,6 +83,9 @@ class S3Fifo {
   // than 1/32 of the bytes, if the other queues are empty, or on every 16th call. The last rule ensures that entries
   // also leave a short probation queue.
   Entry* evict_probation(uint64_t now_ms, const EvictionScope& scope);
+  // Calls admit_or_evict() for the tail of the small queue. If that entry is pinned or has another owner, moves it to
+  // the main queue instead and returns nullptr.
+  Entry* step_small(uint64_t now_ms, const EvictionScope& scope);
   // Runs the admission test. Removes and returns either `candidate` or the entry that it replaces in the main queue.
   Entry* admit_or_evict(Entry* candidate, uint64_t now_ms, const EvictionScope& scope);
   // One CLOCK step. Removes and returns the tail of the main queue, or moves it to the head and returns nullptr.
