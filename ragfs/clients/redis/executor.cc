@@ -21,6 +21,14 @@ bool is_redirect(ReplyError kind) {
   return kind == ReplyError::moved || kind == ReplyError::ask || kind == ReplyError::try_again;
 }
 
+// A node that is still importing a slot accepts a command for it only after ASKING. Omits the reply to ASKING.
+Result<std::vector<RespValue>> run_after_asking(NodePool& pool, const KeyedCommands& keyed, Deadline deadline) {
+  const std::string commands = encode_command({"ASKING"}).append(keyed.commands);
+  auto replies = pool.run(commands, keyed.reply_count + 1, deadline, keyed.repeatable);
+  if (replies) replies->erase(replies->begin());
+  return replies;
+}
+
 }  // namespace
 
 Error Executor::handle_error_reply(NodePool& pool, const RespValue& reply) {
@@ -39,45 +47,50 @@ Error Executor::handle_error_reply(NodePool& pool, const RespValue& reply) {
 }
 
 Result<std::vector<RespValue>> Executor::run(const KeyedCommands& keyed, Deadline deadline) {
-  // After any failure of the replica, the commands are sent to the primary below.
   if (keyed.allow_replica) {
-    if (const auto replica = router_.replica()) {
-      auto replies = replica->run(keyed.commands, keyed.reply_count, deadline, /*repeatable=*/true);
-      const RespValue* error = replies ? first_error(*replies) : nullptr;
-      if (replies && error == nullptr) {
-        context_.stats.add(Event::replica_reads);
-        return replies;
-      }
-      if (error != nullptr) context_.stats.add(classify(error->text.view()));
-    }
+    if (std::optional<std::vector<RespValue>> replies = try_replica(keyed, deadline)) return *std::move(replies);
   }
-  auto pool = router_.owner(keyed.slot, deadline);
-  RAGFS_RETURN_IF_ERROR(pool);
-  std::string with_asking;  // after an ASK redirect: ASKING followed by the commands
+  return run_on_primary(keyed, deadline);
+}
+
+std::optional<std::vector<RespValue>> Executor::try_replica(const KeyedCommands& keyed, Deadline deadline) {
+  const auto replica = router_.replica();
+  if (!replica) return std::nullopt;
+  auto replies = replica->run(keyed.commands, keyed.reply_count, deadline, /*repeatable=*/true);
+  if (!replies) return std::nullopt;
+  if (const RespValue* error = first_error(*replies)) {
+    context_.stats.add(classify(error->text.view()));
+    return std::nullopt;
+  }
+  context_.stats.add(Event::replica_reads);
+  return *std::move(replies);
+}
+
+Result<std::vector<RespValue>> Executor::run_on_primary(const KeyedCommands& keyed, Deadline deadline) {
+  RAGFS_ASSIGN_OR_RETURN(std::shared_ptr<NodePool> pool, router_.owner(keyed.slot, deadline));
+  bool is_asking = false;
   for (int redirect = 0;; ++redirect) {
-    const std::string_view commands = with_asking.empty() ? keyed.commands : std::string_view(with_asking);
-    const size_t extra = with_asking.empty() ? 0 : 1;
-    auto replies = (*pool)->run(commands, keyed.reply_count + extra, deadline, keyed.repeatable);
+    auto replies = is_asking ? run_after_asking(*pool, keyed, deadline)
+                             : pool->run(keyed.commands, keyed.reply_count, deadline, keyed.repeatable);
     if (!replies) {
-      if (router_.clustered()) router_.suspect_topology_change(**pool);
+      // Another node may have taken over the slots of one that does not respond.
+      if (router_.clustered()) router_.suspect_topology_change(*pool);
       return replies;
     }
-    if (extra == 1) replies->erase(replies->begin());
     const RespValue* error = first_error(*replies);
     if (error == nullptr) return replies;
+
     const ReplyError kind = classify(error->text.view());
-    if (!is_redirect(kind) || redirect == kMaxRedirects || deadline.expired()) {
-      return std::unexpected(handle_error_reply(**pool, *error));
-    }
+    const bool may_resend = is_redirect(kind) && redirect < kMaxRedirects && !deadline.expired();
+    if (!may_resend) return std::unexpected(handle_error_reply(*pool, *error));
     context_.stats.add(kind);
-    with_asking.clear();
-    if (kind == ReplyError::try_again) continue;
+    is_asking = kind == ReplyError::ask;
+    if (kind == ReplyError::try_again) continue;  // the slot is being migrated, and the reply names no other node
+
     const auto to = parse_redirect(error->text.view());
-    if (!to) return std::unexpected(handle_error_reply(**pool, *error));
+    if (!to) return std::unexpected(handle_error_reply(*pool, *error));
     context_.stats.add(Event::redirects_followed);
-    pool = router_.redirected(**pool, *to, kind == ReplyError::moved);
-    RAGFS_RETURN_IF_ERROR(pool);
-    if (kind == ReplyError::ask) with_asking = encode_command({"ASKING"}).append(keyed.commands);
+    RAGFS_ASSIGN_OR_RETURN(pool, router_.redirected(*pool, *to, kind == ReplyError::moved));
   }
 }
 

@@ -6,6 +6,7 @@
 #pragma once
 
 #include <functional>
+#include <optional>
 #include <span>
 #include <string>
 #include <vector>
@@ -60,6 +61,10 @@ class Executor {
 
  private:
   using Results = std::vector<Result<RespValue>>;
+  // Returns nullopt if there is no replica, or after any failure.
+  std::optional<std::vector<RespValue>> try_replica(const KeyedCommands& keyed, Deadline deadline);
+  // Starts at the owner of the slot, and follows redirects.
+  Result<std::vector<RespValue>> run_on_primary(const KeyedCommands& keyed, Deadline deadline);
   // `commands` holds the commands of `items`, followed by the batch's suffix.
   void run_pipeline(NodePool& pool, const Batch& batch, std::span<const size_t> items, const std::string& commands,
                     Results& results, Deadline deadline);

@@ -19,6 +19,14 @@ constexpr size_t kBusyLoad = 1;
 constexpr int64_t kIdleNs = 500 * kNsPerMs;
 constexpr int kMaxAttempts = 3;
 
+// Returns false, and closes the connection, if the server has closed it while it was idle.
+bool passes_idle_check(Connection& connection, int64_t now_ns) {
+  const bool idle = connection.pipeline.load() == 0 && now_ns - connection.used_ns.load() > kIdleNs;
+  if (!idle || connection.pipeline.looks_alive()) return true;
+  connection.pipeline.close({ErrorCode::unavailable, "the server closed the idle connection"});
+  return false;
+}
+
 }  // namespace
 
 NodePool::NodePool(ClientContext& context, std::string name, ServerRole role, Locate locate)
@@ -105,33 +113,40 @@ Result<std::shared_ptr<Connection>> NodePool::acquire(Deadline deadline) {
   for (;;) {
     if (closed_) return closed_error();
     std::shared_ptr<Connection> best = pick_locked();
-    const bool busy = best == nullptr || best->pipeline.load() >= kBusyLoad;
+    // A failure from before this call does not count, because the server may have recovered.
     if (best == nullptr && failed_openings_ != failed_before) return std::unexpected(open_error_);
-    if (busy && !opening_ && connections_.size() < max_connections_locked()) start_opening_locked();
+    const bool busy = best == nullptr || best->pipeline.load() >= kBusyLoad;
+    if (busy) grow_locked();
+
+    // The caller shares a busy connection instead of waiting for the new one.
     if (best != nullptr) {
       const int64_t now_ns = Clock::system().monotonic_ns();
       if (waited_since_ns != 0) {
         context_.stats.add(Event::pool_wait_ns, static_cast<uint64_t>(now_ns - waited_since_ns));
       }
-      const bool idle = best->pipeline.load() == 0 && now_ns - best->used_ns.load() > kIdleNs;
-      if (!idle || best->pipeline.looks_alive()) return best;
-      best->pipeline.close({ErrorCode::unavailable, "the server closed the idle connection"});
+      if (passes_idle_check(*best, now_ns)) return best;
       continue;
     }
+
     if (waited_since_ns == 0) {
       waited_since_ns = Clock::system().monotonic_ns();
       context_.stats.add(Event::pool_waits);
     }
-    if (!wait_interruptibly(opened_, mutex_, deadline) && connections_.empty() && failed_openings_ == failed_before) {
-      const std::string previous =
-          open_error_.message.empty() ? "" : fmt::format("; previous error: {}", open_error_.message);
-      // Nothing was sent, but the caller waited until its deadline, so this counts as a server timeout.
-      return fail(ErrorCode::timeout, fmt::format("redis {}: timed out waiting for a connection{}", name_, previous));
-    }
+    if (wait_interruptibly(opened_, mutex_, deadline)) continue;
+    // An attempt may have ended together with the wait. The next round then returns its result.
+    if (connections_.empty() && failed_openings_ == failed_before) return wait_timeout_locked();
   }
 }
 
-void NodePool::start_opening_locked() {
+// Nothing was sent, but the caller waited until its deadline, so this counts as a server timeout.
+std::unexpected<Error> NodePool::wait_timeout_locked() const {
+  const std::string previous =
+      open_error_.message.empty() ? "" : fmt::format("; previous error: {}", open_error_.message);
+  return fail(ErrorCode::timeout, fmt::format("redis {}: timed out waiting for a connection{}", name_, previous));
+}
+
+void NodePool::grow_locked() {
+  if (opening_ || connections_.size() >= max_connections_locked()) return;
   const Result<void> started = opener_.wake();
   opening_ = started.has_value();
   if (started) return;

@@ -57,7 +57,9 @@ class NodePool {
   std::shared_ptr<Connection> pick_locked() RAGFS_REQUIRES(mutex_);
   // pool_size, or 1 if the server does not report its identity: each new connection then closes the others.
   size_t max_connections_locked() const RAGFS_REQUIRES(mutex_);
-  void start_opening_locked() RAGFS_REQUIRES(mutex_);
+  std::unexpected<Error> wait_timeout_locked() const RAGFS_REQUIRES(mutex_);
+  // Starts to open a connection, unless one is being opened or the pool is full.
+  void grow_locked() RAGFS_REQUIRES(mutex_);
   void open_one();
   Result<std::shared_ptr<Connection>> open_any(Deadline deadline);
   void close_connections_locked(const std::string& reason) RAGFS_REQUIRES(mutex_);

@@ -60,13 +60,17 @@ int connect_to(const SocketAddress& address, Deadline deadline, ForkGuard& socke
   return fd;
 }
 
+std::string describe_socket_errno(int sys_errno) {
+  if (sys_errno == 0) return "the server closed the connection";
+  if (sys_errno == ETIMEDOUT) return "timed out";
+  return ::strerror(sys_errno);
+}
+
 }  // namespace
 
 std::unexpected<Error> Transport::io_error(std::string_view operation, int sys_errno) const {
   const ErrorCode code = sys_errno == ETIMEDOUT ? ErrorCode::timeout : ErrorCode::unavailable;
-  const std::string reason = sys_errno == 0           ? "the server closed the connection"
-                             : sys_errno == ETIMEDOUT ? "timed out"
-                                                      : ::strerror(sys_errno);
+  const std::string reason = describe_socket_errno(sys_errno);
   return fail(code, fmt::format("redis {}: {}: {}", server_, operation, reason), sys_errno);
 }
 
@@ -117,22 +121,29 @@ Result<void> Transport::tls_handshake(Deadline deadline) {
   }
 }
 
+Result<TlsStream::Progress> Transport::try_write(std::string_view bytes) {
+  if (tls_ != nullptr) return tls_->write(bytes);
+  const ssize_t sent = ::send(fd_, bytes.data(), bytes.size(), MSG_NOSIGNAL);
+  if (sent > 0) return TlsStream::Progress{.bytes = static_cast<size_t>(sent)};
+  if (sent < 0 && errno != EAGAIN && errno != EINTR) return io_error("send", errno);
+  return TlsStream::Progress{.want = TlsStream::Want::write};
+}
+
+Result<TlsStream::Progress> Transport::try_read(std::span<char> to) {
+  if (tls_ != nullptr) return tls_->read(to);
+  const ssize_t got = ::recv(fd_, to.data(), to.size(), 0);
+  if (got > 0) return TlsStream::Progress{.bytes = static_cast<size_t>(got)};
+  if (got == 0) return io_error("receive", 0);
+  if (errno != EAGAIN && errno != EINTR) return io_error("receive", errno);
+  return TlsStream::Progress{.want = TlsStream::Want::read};
+}
+
 Result<void> Transport::write_all(std::string_view bytes, Deadline deadline) {
   while (!bytes.empty()) {
-    size_t sent = 0;
-    TlsStream::Want want = TlsStream::Want::write;
-    if (tls_ != nullptr) {
-      RAGFS_ASSIGN_OR_RETURN(const auto progress, tls_->write(bytes));
-      sent = progress.bytes;
-      want = progress.want;
-    } else {
-      const ssize_t result = ::send(fd_, bytes.data(), bytes.size(), MSG_NOSIGNAL);
-      if (result < 0 && errno != EAGAIN && errno != EINTR) return io_error("send", errno);
-      sent = result < 0 ? 0 : static_cast<size_t>(result);
-    }
-    bytes.remove_prefix(sent);
-    if (sent > 0) continue;
-    RAGFS_RETURN_IF_ERROR(wait_for(want, "send", deadline));
+    RAGFS_ASSIGN_OR_RETURN(const TlsStream::Progress progress, try_write(bytes));
+    bytes.remove_prefix(progress.bytes);
+    if (progress.bytes > 0) continue;
+    RAGFS_RETURN_IF_ERROR(wait_for(progress.want, "send", deadline));
   }
   return {};
 }
@@ -143,18 +154,9 @@ Result<size_t> Transport::read_some(std::span<char> to, bool expect_wait, Deadli
     RAGFS_RETURN_IF_ERROR(wait(POLLIN, "receive", deadline));
   }
   for (;;) {
-    TlsStream::Want want = TlsStream::Want::read;
-    if (tls_ != nullptr) {
-      RAGFS_ASSIGN_OR_RETURN(const auto progress, tls_->read(to));
-      if (progress.bytes > 0) return progress.bytes;
-      want = progress.want;
-    } else {
-      const ssize_t got = ::recv(fd_, to.data(), to.size(), 0);
-      if (got > 0) return static_cast<size_t>(got);
-      if (got == 0) return io_error("receive", 0);
-      if (errno != EAGAIN && errno != EINTR) return io_error("receive", errno);
-    }
-    RAGFS_RETURN_IF_ERROR(wait_for(want, "receive", deadline));
+    RAGFS_ASSIGN_OR_RETURN(const TlsStream::Progress progress, try_read(to));
+    if (progress.bytes > 0) return progress.bytes;
+    RAGFS_RETURN_IF_ERROR(wait_for(progress.want, "receive", deadline));
   }
 }
 

@@ -41,6 +41,9 @@ class Transport {
  private:
   Transport(int fd, ForkGuard socket_guard, std::string server)
       : fd_(fd), socket_guard_(std::move(socket_guard)), server_(std::move(server)) {}
+  // One attempt that does not block, with or without TLS.
+  Result<TlsStream::Progress> try_write(std::string_view bytes);
+  Result<TlsStream::Progress> try_read(std::span<char> to);
   Result<void> wait(short events, std::string_view operation, Deadline deadline) const;
   Result<void> wait_for(TlsStream::Want want, std::string_view operation, Deadline deadline) const;
   Result<void> tls_handshake(Deadline deadline);
