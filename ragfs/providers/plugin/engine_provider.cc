@@ -86,8 +86,7 @@ Result<std::unique_ptr<EngineProvider>> EngineProvider::create(EngineConfig conf
   }
   // NOLINTNEXTLINE: a private constructor
   std::unique_ptr<EngineProvider> provider(new EngineProvider(std::move(config), std::move(disk)));
-  auto started = provider->channel_->wait_for_start(Deadline::in_ms(provider->config_.start_wait_ms));
-  RAGFS_RETURN_IF_ERROR(started);
+  RAGFS_RETURN_IF_ERROR(provider->channel_->wait_for_start(Deadline::in_ms(provider->config_.start_wait_ms)));
   RAGFS_RETURN_IF_ERROR(provider->set_capabilities());
   return provider;
 }
@@ -131,13 +130,18 @@ std::string EngineProvider::stored_key(std::string_view key) const {
   return fmt::format("{}:{}", config_.key_prefix, key);
 }
 
-Result<void> EngineProvider::check(const CacheKey& key, const ValueParts* value) const {
+Result<void> EngineProvider::check_key(const CacheKey& key) {
   if (!is_key(key.text())) {
     return fail(ErrorCode::invalid_argument, "a key must have 1 to 128 characters of [A-Za-z0-9:_-]");
   }
-  if (value != nullptr && value->size() > capabilities_.max_value_bytes) {
-    return fail(ErrorCode::too_large, fmt::format("the value has {} bytes, but {} accepts at most {}", value->size(),
-                                                  config_.name, capabilities_.max_value_bytes));
+  return {};
+}
+
+Result<void> EngineProvider::check_put(const PutItem& item) const {
+  RAGFS_RETURN_IF_ERROR(check_key(item.key));
+  if (item.value.size() > capabilities_.max_value_bytes) {
+    return fail(ErrorCode::too_large, fmt::format("the value has {} bytes, but {} accepts at most {}",
+                                                  item.value.size(), config_.name, capabilities_.max_value_bytes));
   }
   return {};
 }
@@ -224,7 +228,7 @@ std::vector<GetResult> EngineProvider::get_many(std::span<const CacheKey> keys, 
   std::vector<size_t> indexes(keys.size(), kNotSent);
   Batch batch(keys.size());
   for (size_t i = 0; i < keys.size(); ++i) {
-    if (auto valid = check(keys[i], nullptr); !valid) {
+    if (auto valid = check_key(keys[i]); !valid) {
       out[i] = std::unexpected(valid.error());
       continue;
     }
@@ -287,7 +291,7 @@ std::vector<Result<void>> EngineProvider::put_many(std::span<const PutItem> item
   std::vector<size_t> indexes(items.size(), kNotSent);
   Batch batch(items.size());
   for (size_t i = 0; i < items.size(); ++i) {
-    if (auto valid = check(items[i].key, &items[i].value); !valid) {
+    if (auto valid = check_put(items[i]); !valid) {
       out[i] = valid;
       continue;
     }
@@ -304,7 +308,7 @@ std::vector<Result<void>> EngineProvider::erase_many(std::span<const CacheKey> k
   std::vector<size_t> indexes(keys.size(), kNotSent);
   Batch batch(keys.size());
   for (size_t i = 0; i < keys.size(); ++i) {
-    if (auto valid = check(keys[i], nullptr); !valid) {
+    if (auto valid = check_key(keys[i]); !valid) {
       out[i] = valid;
     } else {
       indexes[i] = batch.add(stored_key(keys[i].text()), keys[i].hash());
@@ -325,7 +329,7 @@ Result<void> EngineProvider::put_atomic(std::span<const PutItem> items, Deadline
   if (items.empty()) return {};
   Batch batch(items.size());
   for (const PutItem& item : items) {
-    RAGFS_RETURN_IF_ERROR(check(item.key, &item.value));
+    RAGFS_RETURN_IF_ERROR(check_put(item));
     batch.set_value(batch.add(stored_key(item.key.text()), item.key.hash()), tag_kind_, item.value, item.options);
     record_size(item.key.hash(), item.value.size() + kTagBytes);
   }

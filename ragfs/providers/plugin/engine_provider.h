@@ -60,8 +60,10 @@ class EngineProvider final : public CacheProvider {
   EngineProvider(EngineConfig config, std::unique_ptr<OffloadDisk> disk);
   // The key in the engine: `key` preceded by EngineConfig::key_prefix, if that is set.
   std::string stored_key(std::string_view key) const;
+  // Errors: invalid_argument.
+  static Result<void> check_key(const CacheKey& key);
   // Errors: invalid_argument, too_large.
-  Result<void> check(const CacheKey& key, const ValueParts* value) const;
+  Result<void> check_put(const PutItem& item) const;
   // Errors: config if the engine's maximum value size is too small for a cache.
   Result<void> set_capabilities();
   // The size of the buffer for the first attempt to get `key`.
@@ -73,7 +75,7 @@ class EngineProvider final : public CacheProvider {
   // last error message, as Channel::call() does.
   Result<std::string> fetch(Batch& batch, std::vector<size_t> pending, Deadline deadline);
   // Sends the puts or erases of `batch`. out[i] receives the result of the batch's item indexes[i]. It is left
-  // unchanged if indexes[i] is kNotSent, which marks a key or value that check() rejected.
+  // unchanged if indexes[i] is kNotSent, which marks an invalid key or value.
   void write_batch(Op op, Batch& batch, std::span<const size_t> indexes, std::span<Result<void>> out,
                    Deadline deadline);
   Error error_of(const ChannelItem& item, std::string_view message) const;

@@ -32,6 +32,58 @@ size_t chunk_size(Op op, std::span<const ChannelItem> items, const EngineConfig&
   return std::max<size_t>(count, 1);
 }
 
+// One call whose items are sent in several requests, without waiting for each reply.
+class ChunkedCall {
+ public:
+  ChunkedCall(HostSession& session, EngineStats& stats, Op op, Deadline deadline)
+      : session_(session), stats_(stats), op_(op), deadline_(deadline) {}
+
+  Result<void> send(std::span<ChannelItem> items) {
+    while (true) {
+      // Waiting for arena space while holding some could deadlock. Receive this call's own replies first instead.
+      const Deadline space_deadline = in_flight_.empty() ? deadline_ : Deadline::in_ms(0);
+      auto request = session_.send(op_, items, space_deadline, deadline_);
+      if (request) {
+        in_flight_.push_back({*std::move(request), items});
+        return {};
+      }
+      if (request.error().code != ErrorCode::would_block) return std::unexpected(request.error());
+      if (in_flight_.empty()) {
+        stats_.add(Event::arena_waits);
+        return fail(ErrorCode::timeout, request.error().message);
+      }
+      RAGFS_RETURN_IF_ERROR(receive_oldest());
+    }
+  }
+
+  // Receives the remaining replies. Returns the last message that was not empty.
+  Result<std::string> finish() {
+    while (!in_flight_.empty()) RAGFS_RETURN_IF_ERROR(receive_oldest());
+    return std::move(message_);
+  }
+
+ private:
+  struct Chunk {
+    std::shared_ptr<HostSession::Request> request;
+    std::span<ChannelItem> items;
+  };
+
+  Result<void> receive_oldest() {
+    const Chunk chunk = std::move(in_flight_.front());
+    in_flight_.pop_front();
+    RAGFS_RETURN_IF_ERROR(session_.receive(*chunk.request, chunk.items, deadline_));
+    if (!chunk.request->message.empty()) message_ = chunk.request->message;
+    return {};
+  }
+
+  HostSession& session_;
+  EngineStats& stats_;
+  const Op op_;
+  const Deadline deadline_;
+  std::deque<Chunk> in_flight_;
+  std::string message_;
+};
+
 }  // namespace
 
 HostChannel::HostChannel(EngineConfig config, EngineStats& stats, StartOptions start_options)
@@ -59,20 +111,8 @@ Result<std::string> HostChannel::call(Op op, std::span<ChannelItem> items, Deadl
     if (got.error().code != ErrorCode::would_block) return std::unexpected(got.error());
     // The batcher did not send the item, so it is sent below in a request of its own.
   }
-  struct Part {
-    std::shared_ptr<HostSession::Request> request;
-    std::span<ChannelItem> items;
-  };
-  std::deque<Part> in_flight;
-  std::string message;
-  const auto receive_oldest = [&]() -> Result<void> {
-    const Part part = std::move(in_flight.front());
-    in_flight.pop_front();
-    auto received = session->receive(*part.request, part.items, deadline);
-    if (!received) return received;
-    if (!part.request->message.empty()) message = part.request->message;
-    return {};
-  };
+
+  ChunkedCall chunks(*session, stats_, op, deadline);
   const uint32_t max_keys = op == Op::put_if_absent_tx ? kMaxItems : session->abilities().max_batch_keys;
   for (std::span<ChannelItem> rest = items; !rest.empty();) {
     const size_t count = chunk_size(op, rest, config_, max_keys);
@@ -81,25 +121,10 @@ Result<std::string> HostChannel::call(Op op, std::span<ChannelItem> items, Deadl
                   fmt::format("an atomic put of {} values needs more than half of arena_bytes ({})", items.size(),
                               config_.arena_bytes));
     }
-    // Waiting for arena space while holding some could deadlock. Receive this call's own replies first instead.
-    const Deadline space_deadline = in_flight.empty() ? deadline : Deadline::in_ms(0);
-    auto request = session->send(op, rest.first(count), space_deadline, deadline);
-    if (!request) {
-      if (request.error().code != ErrorCode::would_block) return std::unexpected(request.error());
-      if (in_flight.empty()) {
-        stats_.add(Event::arena_waits);
-        return fail(ErrorCode::timeout, request.error().message);
-      }
-      RAGFS_RETURN_IF_ERROR(receive_oldest());
-      continue;
-    }
-    in_flight.push_back({*std::move(request), rest.first(count)});
+    RAGFS_RETURN_IF_ERROR(chunks.send(rest.first(count)));
     rest = rest.subspan(count);
   }
-  while (!in_flight.empty()) {
-    RAGFS_RETURN_IF_ERROR(receive_oldest());
-  }
-  return message;
+  return chunks.finish();
 }
 
 Result<std::string> HostChannel::call_without_items(Op op, Deadline deadline) {
@@ -126,8 +151,7 @@ Result<void> HostChannel::restart(Deadline deadline) {
 }
 
 Result<void> HostChannel::health(Deadline deadline) {
-  auto reply = call_without_items(Op::health, deadline);
-  RAGFS_RETURN_IF_ERROR(reply);
+  RAGFS_RETURN_IF_ERROR(call_without_items(Op::health, deadline));
   return {};
 }
 

@@ -140,8 +140,7 @@ Result<void> MemoryGuard::renew_credit(NodePool& pool, Deadline deadline) {
 Result<MemoryGuard::Memory> MemoryGuard::measure(NodePool& pool, Deadline deadline) const {
   // A proxy may close the connection on INFO, and is recognized only while connecting.
   if (pool.connections() == 0) {
-    const auto pong = pool.run(encode_command({"PING"}), 1, deadline, /*repeatable=*/true);
-    RAGFS_RETURN_IF_ERROR(pong);
+    RAGFS_RETURN_IF_ERROR(pool.run(encode_command({"PING"}), 1, deadline, /*repeatable=*/true));
   }
   if (context_.behind_proxy) return Memory();
   RAGFS_ASSIGN_OR_RETURN(const auto replies,
@@ -165,8 +164,7 @@ Result<MemoryGuard::Memory> MemoryGuard::make_room(NodePool& pool, Memory memory
       ++victims;
     }
     if (victims > 0) {
-      const auto deleted = pool.run(commands, victims, deadline, /*repeatable=*/true);
-      RAGFS_RETURN_IF_ERROR(deleted);
+      RAGFS_RETURN_IF_ERROR(pool.run(commands, victims, deadline, /*repeatable=*/true));
       has_deleted = true;
       RAGFS_ASSIGN_OR_RETURN(const Memory measured, measure(pool, deadline));
       memory = measured;

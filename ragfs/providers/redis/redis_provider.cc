@@ -53,6 +53,50 @@ ProviderCapabilities redis_capabilities(const RedisConfig& config) {
           .max_batch_keys = static_cast<size_t>(config.max_batch_keys)};
 }
 
+// Escapes glob characters, which the configured key prefix may contain.
+std::string scan_pattern_for_prefix(std::string_view prefix) {
+  std::string pattern;
+  for (const char c : prefix) {
+    if (std::string_view("*?[]\\").contains(c)) pattern += '\\';
+    pattern += c;
+  }
+  pattern += '*';
+  return pattern;
+}
+
+// Reads the memory and persistence settings of one server, and reports those that do not suit a cache.
+void add_setting_warnings(NodePool& pool, ServerUse use, Deadline deadline, std::vector<std::string>& out) {
+  const std::string commands = encode_command({"INFO", "memory"}) + encode_command({"INFO", "persistence"}) +
+                               encode_command({"CONFIG", "GET", "save"});
+  auto replies = pool.run(commands, 3, deadline, /*repeatable=*/true);
+  if (!replies) return;
+  const RespValue& memory = (*replies)[0];
+  const RespValue& persistence = (*replies)[1];
+  const RespValue& save = (*replies)[2];
+
+  const std::string server = "redis " + pool.name();
+  const bool holds_only_cache = use == ServerUse::cache_only;
+  if (memory.is_error()) {
+    out.push_back(server + " denies INFO: RAGFS uses one connection; allow +info and +role");
+    return;
+  }
+  if (info_field(memory.text.view(), "maxmemory") == "0") {
+    out.push_back(server + " has no maxmemory: the cache will grow until the host runs out of memory");
+  } else if (holds_only_cache && info_field(memory.text.view(), "maxmemory_policy") == "noeviction") {
+    out.push_back(server +
+                  " has maxmemory-policy noeviction: a full server accepts no new cache entries; use "
+                  "allkeys-lfu or allkeys-lru, unless it also holds queues or path locks");
+  }
+
+  if (!holds_only_cache) return;  // queues need persistence
+  if (info_field(persistence.text.view(), "aof_enabled") == "1") {
+    out.push_back(server + " writes an append-only file, which a cache does not need");
+  }
+  if (save.is_array() && save.items.size() >= 2 && !save.items[1].text.empty()) {
+    out.push_back(server + " saves snapshots (save \"" + save.items[1].text.str() + "\"), which a cache does not need");
+  }
+}
+
 // Records the latency and outcome of one provider call.
 class CallTimer {
  public:
@@ -413,39 +457,40 @@ Result<void> RedisProvider::put_atomic(std::span<const PutItem> items, Deadline 
   return timer.end(Result<void>{});
 }
 
+Result<std::vector<RespValue>> RedisProvider::run_repeatable(NodePool& pool, std::string_view commands,
+                                                             size_t reply_count, Deadline deadline) {
+  RAGFS_ASSIGN_OR_RETURN(std::vector<RespValue> replies,
+                         pool.run(commands, reply_count, deadline, /*repeatable=*/true));
+  const auto error = std::ranges::find_if(replies, [](const RespValue& entry) { return entry.is_error(); });
+  if (error != replies.end()) return std::unexpected(executor_.handle_error_reply(pool, *error));
+  return replies;
+}
+
+Result<uint64_t> RedisProvider::unlink_keys(NodePool& pool, std::span<const RespValue> keys, Deadline deadline) {
+  if (keys.empty()) return 0;  // a page of SCAN may have no match
+  std::string commands;
+  // One command per key, because the keys may be in different cluster slots.
+  for (const RespValue& key : keys) append_command(commands, {"UNLINK", key.text.view()});
+  RAGFS_ASSIGN_OR_RETURN(const auto replies, run_repeatable(pool, commands, keys.size(), deadline));
+  return static_cast<uint64_t>(
+      std::ranges::count_if(replies, [](const RespValue& reply) { return reply.integer > 0; }));
+}
+
 Result<uint64_t> RedisProvider::purge(NodePool& pool, std::string_view prefix, Deadline deadline) {
-  // Escape glob characters, which the configured key prefix may contain.
-  std::string pattern;
-  for (const char c : key_base_ + std::string(prefix)) {
-    if (std::string_view("*?[]\\").contains(c)) pattern += '\\';
-    pattern += c;
-  }
-  pattern += '*';
-  const auto run_on_pool = [&](const std::string& commands, size_t reply_count) -> Result<std::vector<RespValue>> {
-    auto replies = pool.run(commands, reply_count, deadline, /*repeatable=*/true);
-    if (!replies) return replies;
-    const auto error = std::ranges::find_if(*replies, [](const RespValue& entry) { return entry.is_error(); });
-    if (error != replies->end()) return std::unexpected(executor_.handle_error_reply(pool, *error));
-    return replies;
-  };
+  const std::string pattern = scan_pattern_for_prefix(key_base_ + std::string(prefix));
   uint64_t erased = 0;
   std::string cursor = "0";
   do {
     if (deadline.expired()) return fail(ErrorCode::timeout, pool.name() + ": timed out while scanning keys");
-    RAGFS_ASSIGN_OR_RETURN(const auto pages,
-                           run_on_pool(encode_command({"SCAN", cursor, "MATCH", pattern, "COUNT", "1000"}), 1));
+    const std::string scan = encode_command({"SCAN", cursor, "MATCH", pattern, "COUNT", "1000"});
+    RAGFS_ASSIGN_OR_RETURN(const auto pages, run_repeatable(pool, scan, 1, deadline));
     const RespValue& page = pages.front();
     if (!page.is_array() || page.items.size() != 2 || !page.items[1].is_array()) {
       return std::unexpected(reply_mismatch("unexpected reply to SCAN"));
     }
     cursor = std::string(page.items[0].text.view());
-    const std::vector<RespValue>& keys = page.items[1].items;
-    if (keys.empty()) continue;
-    std::string commands;
-    // One command per key, because the keys may be in different cluster slots.
-    for (const RespValue& key : keys) append_command(commands, {"UNLINK", key.text.view()});
-    RAGFS_ASSIGN_OR_RETURN(const auto unlinked, run_on_pool(commands, keys.size()));
-    for (const RespValue& entry : unlinked) erased += entry.integer > 0 ? 1 : 0;
+    RAGFS_ASSIGN_OR_RETURN(const uint64_t unlinked, unlink_keys(pool, page.items[1].items, deadline));
+    erased += unlinked;
   } while (cursor != "0");
   return erased;
 }
@@ -481,12 +526,10 @@ std::vector<std::string> RedisProvider::warnings(Deadline deadline) {
   std::vector<std::string> out;
   auto pools = router_->primaries(deadline);
   if (!pools) return out;
-  const std::string commands = encode_command({"INFO", "memory"}) + encode_command({"INFO", "persistence"}) +
-                               encode_command({"CONFIG", "GET", "save"});
   for (const auto& pool : *pools) {
     const std::string server = "redis " + pool->name();
-    const bool holds_only_cache = memory_.detect_use(*pool, deadline) == ServerUse::cache_only;
-    if (!holds_only_cache) {
+    const ServerUse use = memory_.detect_use(*pool, deadline);
+    if (use != ServerUse::cache_only) {
       if (auto warning = eviction_warning(context_, *pool, deadline)) out.push_back(*std::move(warning));
     }
     if (is_behind_proxy()) {
@@ -498,29 +541,7 @@ std::vector<std::string> RedisProvider::warnings(Deadline deadline) {
       out.push_back(
           fmt::format("{} has a {}: files over {} bytes are not cached", server, limit->setting, limit->max_bytes));
     }
-    auto replies = pool->run(commands, 3, deadline, /*repeatable=*/true);
-    if (!replies) continue;
-    const std::string_view memory = (*replies)[0].text.view();
-    if ((*replies)[0].is_error()) {
-      out.push_back(server + " denies INFO: RAGFS uses one connection; allow +info and +role");
-      continue;
-    }
-    if (info_field(memory, "maxmemory") == "0") {
-      out.push_back(server + " has no maxmemory: the cache will grow until the host runs out of memory");
-    } else if (holds_only_cache && info_field(memory, "maxmemory_policy") == "noeviction") {
-      out.push_back(server +
-                    " has maxmemory-policy noeviction: a full server accepts no new cache entries; use "
-                    "allkeys-lfu or allkeys-lru, unless it also holds queues or path locks");
-    }
-    if (!holds_only_cache) continue;  // queues need persistence
-    if (info_field((*replies)[1].text.view(), "aof_enabled") == "1") {
-      out.push_back(server + " writes an append-only file, which a cache does not need");
-    }
-    const RespValue& save = (*replies)[2];
-    if (save.is_array() && save.items.size() >= 2 && !save.items[1].text.empty()) {
-      out.push_back(server + " saves snapshots (save \"" + save.items[1].text.str() +
-                    "\"), which a cache does not need");
-    }
+    add_setting_warnings(*pool, use, deadline, out);
   }
   return out;
 }

@@ -85,6 +85,11 @@ class RedisProvider final : public CacheProvider {
   std::vector<GetResult> mget(std::span<const CacheKey> keys, Deadline deadline);
   // Counts a reply that does not match its request, closes the connections to all primaries, and returns the error.
   Error reply_mismatch(std::string_view reason);
+  // Errors: those of NodePool::run(), or the first error reply.
+  Result<std::vector<RespValue>> run_repeatable(NodePool& pool, std::string_view commands, size_t reply_count,
+                                                Deadline deadline);
+  // Deletes `keys` from one server, and returns how many existed.
+  Result<uint64_t> unlink_keys(NodePool& pool, std::span<const RespValue> keys, Deadline deadline);
   // Deletes the keys that start with `prefix` from one server, and returns their number.
   Result<uint64_t> purge(NodePool& pool, std::string_view prefix, Deadline deadline);
 
