@@ -15,9 +15,9 @@ WriteProgress write_loop(std::string_view data, Call call) {
     const size_t size = std::min(data.size() - progress.written, kMaxTransferBytes);
     const ssize_t result = call(data.data() + progress.written, size, progress.written);
     if (result == -EINTR) continue;
+    if (result < 0) return {.error = static_cast<int>(result), .written = progress.written};
     // A write that makes no progress and reports no error counts as EIO, because retrying could loop forever.
-    progress.error = result == 0 ? -EIO : result < 0 ? static_cast<int>(result) : 0;
-    if (progress.error != 0) return progress;
+    if (result == 0) return {.error = -EIO, .written = progress.written};
     progress.written += static_cast<size_t>(result);
   }
   return progress;
