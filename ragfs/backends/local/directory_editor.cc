@@ -5,6 +5,7 @@
 #include <strings.h>
 
 #include <algorithm>
+#include <iterator>
 
 #include "ragfs/backends/local/dir_reader.h"
 #include "ragfs/backends/local/entry_lock.h"
@@ -95,6 +96,40 @@ bool may_be_same_entry(PosixFiles& files, const NamedEntry& a, const NamedEntry&
   return dir_a.st_ino == dir_b.st_ino && dir_a.st_dev == dir_b.st_dev;
 }
 
+// Returns whether the two entries are different names of one file. `source` is the status of `old_entry`.
+bool are_hard_links(PosixFiles& files, const NamedEntry& old_entry, const struct stat& source,
+                    const NamedEntry& new_entry) {
+  if (source.st_nlink <= 1 || S_ISDIR(source.st_mode)) return false;
+  struct stat target = {};
+  if (files.fstatat(new_entry.dir_fd, new_entry.name.c_str(), &target, AT_SYMLINK_NOFOLLOW) != 0) return false;
+  if (target.st_ino != source.st_ino || target.st_dev != source.st_dev) return false;
+  return !may_be_same_entry(files, old_entry, new_entry);
+}
+
+// These two return 0 or a negated errno.
+int unlink_entry(PosixFiles& files, const NamedEntry& entry) {
+  return retry_interrupted([&] { return files.unlinkat(entry.dir_fd, entry.name.c_str(), 0); });
+}
+
+int rmdir_entry(PosixFiles& files, const NamedEntry& entry) {
+  return retry_interrupted([&] { return files.unlinkat(entry.dir_fd, entry.name.c_str(), AT_REMOVEDIR); });
+}
+
+// POSIX allows both errors for a directory that is not empty.
+bool means_not_empty(int negated_errno) { return negated_errno == -ENOTEMPTY || negated_errno == -EEXIST; }
+
+// Returns `dir` and its ancestors as far as they are missing, the deepest first.
+Result<std::vector<PathView>> find_missing_directories(const LocalPaths& paths, TrackedCall& call, PathView dir) {
+  std::vector<PathView> missing;
+  for (; !dir.is_root(); dir = dir.parent()) {
+    auto found = paths.open(call, dir, O_PATH | O_DIRECTORY);
+    if (found) break;
+    if (found.error().code != ErrorCode::not_found) return std::unexpected(std::move(found.error()));
+    missing.push_back(dir);
+  }
+  return missing;
+}
+
 }  // namespace
 
 int DirectoryEditor::make_directory(const NamedEntry& entry, uint32_t mode) const {
@@ -135,33 +170,11 @@ Result<void> DirectoryEditor::make_parents(TrackedCall& call, PathView path, uin
     return fail(ErrorCode::invalid_path, fmt::format("{}: this name is reserved for temporary files", path.text()));
   }
   RAGFS_RETURN_IF_ERROR(check_directory_mode(call.ctx, parent, mode, /*is_root=*/false));
-  // Find the deepest existing ancestor and create the missing ones below it. Retry after concurrent changes.
   for (int attempt = 0; attempt < kMaxRaceAttempts; ++attempt) {
-    PathView current = parent;
-    std::vector<PathView> missing;
-    while (!current.is_root()) {
-      auto found = paths_.open(call, current, O_PATH | O_DIRECTORY);
-      if (found) break;
-      if (found.error().code != ErrorCode::not_found) return std::unexpected(std::move(found.error()));
-      missing.push_back(current);
-      current = current.parent();
-    }
-    int result = 0;
-    for (; !missing.empty() && result == 0; missing.pop_back()) {
-      auto entry = paths_.open_parent(call, missing.back());
-      if (!entry) {
-        if (entry.error().code != ErrorCode::not_found) return std::unexpected(std::move(entry.error()));
-        result = -ENOENT;
-        break;
-      }
-      result = make_directory(*entry, mode);
-      // Sync the parent also after EEXIST: a concurrent call may have created the directory and not synced it yet.
-      if (syncer_.durability() == Durability::sync) directories.add(entry->dir_fd);
-      // EEXIST means a concurrent mkdir, a file or a dangling symlink. The next attempt distinguishes them.
-      if (result < 0 && result != -EEXIST && result != -ENOENT) return fail_errno(result, missing.back());
-    }
-    if (result == 0) return {};
+    RAGFS_ASSIGN_OR_RETURN(const bool created, try_make_directories(call, parent, mode, directories));
+    if (created) return {};
   }
+  // The last attempt may have lost to a process that created the same directory.
   auto found = paths_.open(call, parent, O_PATH | O_DIRECTORY);
   if (!found && found.error().code == ErrorCode::not_found) {
     return fail(
@@ -171,17 +184,32 @@ Result<void> DirectoryEditor::make_parents(TrackedCall& call, PathView path, uin
   return drop_value(found);
 }
 
+Result<bool> DirectoryEditor::try_make_directories(TrackedCall& call, PathView dir, uint32_t mode,
+                                                   DirectorySyncs& directories) {
+  RAGFS_ASSIGN_OR_RETURN(std::vector<PathView> missing, find_missing_directories(paths_, call, dir));
+  for (; !missing.empty(); missing.pop_back()) {
+    const auto entry = paths_.open_parent(call, missing.back());
+    if (!entry && entry.error().code == ErrorCode::not_found) return false;  // removed concurrently
+    RAGFS_RETURN_IF_ERROR(entry);
+    const int result = make_directory(*entry, mode);
+    // Sync the parent also after EEXIST: a concurrent call may have created the directory and not synced it yet.
+    if (syncer_.durability() == Durability::sync) directories.add(entry->dir_fd);
+    // EEXIST means a concurrent mkdir, a file or a dangling symlink. The next attempt distinguishes them.
+    if (result == -EEXIST || result == -ENOENT) return false;
+    if (result < 0) return fail_errno(result, missing.back());
+  }
+  return true;
+}
+
 FlaggedResult<void> DirectoryEditor::remove(TrackedCall& call, PathView path) {
   RAGFS_ASSIGN_OR_RETURN(auto entry, paths_.open_parent_of_existing(call, path));
   const char* const name = entry.name.c_str();
   RAGFS_ASSIGN_OR_RETURN(auto lock, EntryLock::acquire(files_, call, path, entry));
-  int result = lock->exists() ? retry_interrupted([&] { return files_.unlinkat(entry.dir_fd, name, 0); }) : -ENOENT;
+  int result = lock->exists() ? unlink_entry(files_, entry) : -ENOENT;
   if (result == -EISDIR) {
-    const auto remove_dir = [&] { return files_.unlinkat(entry.dir_fd, name, AT_REMOVEDIR); };
-    result = retry_interrupted(remove_dir);
-    if ((result == -ENOTEMPTY || result == -EEXIST) && temp_cleaner_.clean(entry.dir_fd, name)) {
-      result = retry_interrupted(remove_dir);
-    }
+    result = rmdir_entry(files_, entry);
+    // A directory that contains only stale temporary files looks empty to users.
+    if (means_not_empty(result) && temp_cleaner_.clean(entry.dir_fd, name)) result = rmdir_entry(files_, entry);
     if (result == -EEXIST) result = -ENOTEMPTY;
   }
   if (result == -ENOENT) return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
@@ -198,24 +226,29 @@ FlaggedResult<void> DirectoryEditor::remove_all(TrackedCall& call, PathView path
     return syncer_.sync_parent(path, paths_.root_fd());
   }
   RAGFS_ASSIGN_OR_RETURN(auto entry, paths_.open_parent_of_existing(call, path));
-  const char* const name = entry.name.c_str();
   for (int attempt = 0; attempt < kMaxRaceAttempts; ++attempt) {
     // Files below a directory need no lock. If a compare-and-swap brings one back, it is removed again.
     RAGFS_ASSIGN_OR_RETURN(const auto lock, EntryLock::acquire(files_, call, path, entry));
-    int result = lock->exists() ? retry_interrupted([&] { return files_.unlinkat(entry.dir_fd, name, 0); }) : -ENOENT;
+    int result = lock->exists() ? unlink_entry(files_, entry) : -ENOENT;
     if (result == -EISDIR) {
-      RAGFS_ASSIGN_OR_RETURN(const Path real, resolve_ancestors(paths_, call.ctx, path, entry));
-      if (auto emptied = remove_children(call, real); !emptied && emptied.error().code != ErrorCode::not_found)
-        return emptied;
-      result = retry_interrupted([&] { return files_.unlinkat(entry.dir_fd, name, AT_REMOVEDIR); });
+      RAGFS_RETURN_IF_ERROR(make_empty(call, path, entry));
+      result = rmdir_entry(files_, entry);
     }
+    // In a later attempt, ENOENT means that another process has finished the removal.
     if (result == -ENOENT && attempt == 0) return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
     if (result == 0 || result == -ENOENT) return syncer_.sync_parent(path, entry.dir_fd);
-    // Retry if an entry was added (ENOTEMPTY, EEXIST) or a file has replaced the directory (ENOTDIR).
-    if (result != -ENOTEMPTY && result != -EEXIST && result != -ENOTDIR) return fail_errno(result, path);
+    // Retry if an entry was added, or if a file has replaced the directory (ENOTDIR).
+    if (!means_not_empty(result) && result != -ENOTDIR) return fail_errno(result, path);
   }
   return fail(ErrorCode::directory_not_empty,
               fmt::format("{}: new entries keep appearing during the removal", path.text()), ENOTEMPTY);
+}
+
+Result<void> DirectoryEditor::make_empty(TrackedCall& call, PathView path, const NamedEntry& entry) {
+  RAGFS_ASSIGN_OR_RETURN(const Path real, resolve_ancestors(paths_, call.ctx, path, entry));
+  Result<void> emptied = remove_children(call, real);
+  if (!emptied && emptied.error().code == ErrorCode::not_found) return {};  // removed concurrently
+  return emptied;
 }
 
 // Processes one directory at a time and opens it by path, so a tree of any depth or size needs only one descriptor.
@@ -223,34 +256,39 @@ FlaggedResult<void> DirectoryEditor::remove_all(TrackedCall& call, PathView path
 // has replaced it concurrently and may lead out of the tree. Such a directory counts as removed.
 Result<void> DirectoryEditor::remove_children(TrackedCall& call, PathView path) {
   std::vector<Path> pending{Path(path)};  // a stack; a directory is removed after its subdirectories
-  while (!pending.empty()) {
+  while (true) {
     const Path dir_path = pending.back();
-    std::vector<Path> subdirs;
-    if (auto emptied = unlink_files(call, dir_path, subdirs); !emptied) {
-      if (emptied.error().code != ErrorCode::not_found || pending.size() == 1) return emptied;
+    const bool is_top = pending.size() == 1;
+    auto subdirs = unlink_files(call, dir_path);
+    if (!subdirs && subdirs.error().code == ErrorCode::not_found && !is_top) {
       pending.pop_back();  // removed concurrently
       continue;
     }
-    if (!subdirs.empty()) {
-      pending.insert(pending.end(), std::make_move_iterator(subdirs.begin()), std::make_move_iterator(subdirs.end()));
+    RAGFS_RETURN_IF_ERROR(subdirs);
+    if (!subdirs->empty()) {
+      std::ranges::move(*subdirs, std::back_inserter(pending));
       continue;
     }
-    pending.pop_back();
-    if (pending.empty()) return {};
-    auto entry = paths_.open_parent_of_existing(call, dir_path);
-    if (!entry && entry.error().code != ErrorCode::not_found) return std::unexpected(std::move(entry.error()));
-    if (!entry || entry->via_symlink) continue;
-    const int result =
-        retry_interrupted([&] { return files_.unlinkat(entry->dir_fd, entry->name.c_str(), AT_REMOVEDIR); });
-    if (result == 0 || result == -ENOENT || result == -ENOTDIR) continue;
-    if (result != -ENOTEMPTY && result != -EEXIST) return fail_errno(result, dir_path);
-    pending.push_back(dir_path);  // an entry was added concurrently; retry
-    if (call.ctx.deadline.expired()) return fail_removal_deadline(dir_path);
+    if (is_top) return {};
+    RAGFS_ASSIGN_OR_RETURN(const bool is_gone, remove_if_empty(call, dir_path));
+    if (is_gone) pending.pop_back();
   }
-  return {};
 }
 
-Result<void> DirectoryEditor::unlink_files(TrackedCall& call, PathView dir_path, std::vector<Path>& subdirs) {
+Result<bool> DirectoryEditor::remove_if_empty(TrackedCall& call, PathView dir_path) {
+  const auto entry = paths_.open_parent_of_existing(call, dir_path);
+  if (!entry && entry.error().code == ErrorCode::not_found) return true;
+  RAGFS_RETURN_IF_ERROR(entry);
+  if (entry->via_symlink) return true;  // see remove_children()
+  const int result = rmdir_entry(files_, *entry);
+  // After ENOTDIR, the next pass over the parent unlinks the file that has replaced the directory.
+  if (result == 0 || result == -ENOENT || result == -ENOTDIR) return true;
+  if (!means_not_empty(result)) return fail_errno(result, dir_path);
+  if (call.ctx.deadline.expired()) return fail_removal_deadline(dir_path);
+  return false;
+}
+
+Result<std::vector<Path>> DirectoryEditor::unlink_files(TrackedCall& call, PathView dir_path) {
   RAGFS_ASSIGN_OR_RETURN(auto opened, paths_.open(call, dir_path, O_RDONLY | O_DIRECTORY));
   if (opened.via_symlink) return fail(ErrorCode::not_found, std::string(dir_path.text()), ENOENT);
   const int dir_fd = opened.fd.get();
@@ -258,47 +296,60 @@ Result<void> DirectoryEditor::unlink_files(TrackedCall& call, PathView dir_path,
   bool keeps_lock_file = true;
   // A file system may skip entries if the directory changes while it is read. Repeat until a pass removes nothing.
   while (true) {
-    bool removed_any = false;
-    bool has_lock_file = false;
-    DirReader reader(files_, dir_fd);
-    while (const char* const name = reader.next()) {
-      if (call.ctx.deadline.expired()) return fail_removal_deadline(dir_path);
-      RAGFS_RETURN_IF_ERROR(check_lock(call.ctx));
-      if (keeps_lock_file && std::string_view(name) == kDirectoryLock) {
-        has_lock_file = true;
-        continue;
-      }
-      const int result = retry_interrupted([&] { return files_.unlinkat(dir_fd, name, 0); });
-      if (result == 0) removed_any = true;
-      if (result == 0 || result == -ENOENT) continue;
-      auto child = Path::join(dir_path, name);
-      if (result == -EISDIR && (!child || TempNames::is_temp(name))) {
-        const int removed = remove_by_flattening(files_, temp_names_, call.ctx.deadline, dir_fd, name);
-        if (removed < 0 && removed != -ENOENT) return fail_errno(removed, dir_path);
-        removed_any = true;
-        continue;
-      }
-      if (!child) return fail_errno(result, dir_path);
-      if (result != -EISDIR) return fail_errno(result, *child);
-      subdirs.push_back(std::move(*child));
-    }
-    if (reader.error() < 0) return fail_errno(reader.error(), dir_path);
-    if (!removed_any) {
-      if (!has_lock_file || !subdirs.empty()) return {};
+    RAGFS_ASSIGN_OR_RETURN(UnlinkPass pass, run_unlink_pass(call.ctx, dir_path, dir_fd, keeps_lock_file));
+    if (!pass.removed_any) {
+      const bool only_lock_file_remains = pass.kept_lock_file && pass.subdirs.empty();
+      if (!only_lock_file_remains) return std::move(pass.subdirs);
       keeps_lock_file = false;
     }
-    subdirs.clear();
     const int rewound = retry_interrupted([&] { return files_.rewind(dir_fd); });
     if (rewound < 0) return fail_errno(rewound, dir_path);
   }
+}
+
+Result<DirectoryEditor::UnlinkPass> DirectoryEditor::run_unlink_pass(const Context& ctx, PathView dir_path, int dir_fd,
+                                                                     bool keeps_lock_file) {
+  UnlinkPass pass;
+  DirReader reader(files_, dir_fd);
+  while (const char* const name = reader.next()) {
+    if (ctx.deadline.expired()) return fail_removal_deadline(dir_path);
+    RAGFS_RETURN_IF_ERROR(check_lock(ctx));
+    if (keeps_lock_file && std::string_view(name) == kDirectoryLock) {
+      pass.kept_lock_file = true;
+      continue;
+    }
+    RAGFS_RETURN_IF_ERROR(unlink_child(ctx, dir_path, dir_fd, name, pass));
+  }
+  if (reader.error() < 0) return fail_errno(reader.error(), dir_path);
+  return pass;
+}
+
+Result<void> DirectoryEditor::unlink_child(const Context& ctx, PathView dir_path, int dir_fd, const char* name,
+                                           UnlinkPass& pass) {
+  const int result = retry_interrupted([&] { return files_.unlinkat(dir_fd, name, 0); });
+  if (result == 0) {
+    pass.removed_any = true;
+    return {};
+  }
+  if (result == -ENOENT) return {};  // removed concurrently
+  auto child = Path::join(dir_path, name);
+  if (result != -EISDIR) return fail_errno(result, child ? child->view() : dir_path);
+  if (child && !TempNames::is_temp(name)) {
+    pass.subdirs.push_back(std::move(*child));
+    return {};
+  }
+  // This subdirectory cannot be reached by its path, which is too long or has a reserved name.
+  const int removed = remove_by_flattening(files_, temp_names_, ctx.deadline, dir_fd, name);
+  if (removed < 0 && removed != -ENOENT) return fail_errno(removed, dir_path);
+  pass.removed_any = true;
+  return {};
 }
 
 FlaggedResult<void> DirectoryEditor::rename(TrackedCall& call, PathView from, PathView to, RenameSource allowed) {
   struct stat source = {};
   NamedEntry old_entry;
   if (!from.is_root()) {
-    RAGFS_ASSIGN_OR_RETURN(auto entry, paths_.find_entry(call, from, source));
-    old_entry = std::move(entry);
+    RAGFS_ASSIGN_OR_RETURN(old_entry, paths_.find_entry(call, from, source));
   }
   if (allowed == RenameSource::file && (from.is_root() || S_ISDIR(source.st_mode))) {
     return fail(ErrorCode::invalid_operation, fmt::format("{} is a directory; replace moves files", from.text()));
@@ -311,7 +362,9 @@ FlaggedResult<void> DirectoryEditor::rename(TrackedCall& call, PathView from, Pa
   // An ancestor of the source cannot be replaced, because it still contains the source.
   if (from.is_within(to)) return fail(ErrorCode::directory_not_empty, std::string(to.text()), ENOTEMPTY);
   RAGFS_ASSIGN_OR_RETURN(auto new_entry, paths_.open_parent(call, to));
-  return rename_entry(call, from, old_entry, source, to, new_entry);
+  // The two durabilities differ only if one name is that of a lock file, which needs no sync. The stricter one applies.
+  const Durability durability = std::max(syncer_.durability_of(from), syncer_.durability_of(to));
+  return rename_entry(call, {from, old_entry, source, to, new_entry, durability});
 }
 
 bool DirectoryEditor::is_unfinished_move(const Context& ctx, PathView from, PathView to) const {
@@ -320,61 +373,62 @@ bool DirectoryEditor::is_unfinished_move(const Context& ctx, PathView from, Path
   return target && StepwiseMove::was_interrupted(files_, from, *target);
 }
 
-Result<void> DirectoryEditor::sync_before_replacing(PathView from, const NamedEntry& entry, const struct stat& source) {
-  const OwnedFd fd = open_entry(files_, entry, O_RDONLY);
-  // A file that cannot be opened cannot be synced on its own, so sync its whole file system.
-  if (fd.get() == -EACCES) return check_synced(syncer_.sync_device(source.st_dev), from);
-  if (!fd) return fail_errno(fd.get(), from);
-  return check_synced(syncer_.sync_file(fd.get()), from);
+Result<void> DirectoryEditor::rename_entry(const TrackedCall& call, const Move& move) {
+  RAGFS_ASSIGN_OR_RETURN(auto lock, EntryLock::acquire_both(files_, call, move.from, move.old_entry, move.new_entry));
+  if (are_hard_links(files_, move.old_entry, move.source, move.new_entry)) {
+    // rename(2) would succeed without removing either name.
+    const int result = unlink_entry(files_, move.old_entry);
+    if (result < 0) return fail_errno(result, move.from);
+    return syncer_.sync_parent(move.from, move.old_entry.dir_fd);
+  }
+  RAGFS_RETURN_IF_ERROR(sync_before_replacing(move));
+  RAGFS_RETURN_IF_ERROR(rename_or_move_stepwise(call.ctx, move));
+  lock.reset();
+
+  if (move.durability != Durability::sync) return {};
+  DirectorySyncs directories(syncer_);
+  directories.add(move.new_entry.dir_fd);
+  directories.add(move.old_entry.dir_fd);
+  return check_synced(directories.flush(), move.to);
 }
 
-Result<void> DirectoryEditor::rename_entry(const TrackedCall& call, PathView from, const NamedEntry& old_entry,
-                                           const struct stat& source, PathView to, const NamedEntry& new_entry) {
-  const char* const old_name = old_entry.name.c_str();
-  const char* const new_name = new_entry.name.c_str();
-  RAGFS_ASSIGN_OR_RETURN(auto lock, EntryLock::acquire(files_, call, from, old_entry, &new_entry));
+Result<void> DirectoryEditor::sync_before_replacing(const Move& move) {
+  if (move.durability == Durability::none || !S_ISREG(move.source.st_mode)) return {};
   struct stat target = {};
-  if (source.st_nlink > 1 && !S_ISDIR(source.st_mode) &&
-      files_.fstatat(new_entry.dir_fd, new_name, &target, AT_SYMLINK_NOFOLLOW) == 0 && target.st_ino == source.st_ino &&
-      target.st_dev == source.st_dev && !may_be_same_entry(files_, old_entry, new_entry)) {
-    // Both names are hard links to the same file, so rename(2) would succeed without removing either.
-    const int result = retry_interrupted([&] { return files_.unlinkat(old_entry.dir_fd, old_name, 0); });
-    return result < 0 ? fail_errno(result, from) : syncer_.sync_parent(from, old_entry.dir_fd);
-  }
-  // The source's contents may not be on disk yet. If it replaces a file, sync it first: otherwise a power cut could
-  // lose both the old and the new contents. A rename to a new name destroys no data and skips this sync.
-  // The two durabilities differ only if one name is that of a lock file, which needs no sync. The stricter one applies.
-  const Durability durability = std::max(syncer_.durability_of(from), syncer_.durability_of(to));
-  if (durability != Durability::none && S_ISREG(source.st_mode)) {
-    const int found = stat_entry(files_, new_entry, target);
-    if (found < 0 && found != -ENOENT) return fail_errno(found, to);
-    RAGFS_RETURN_IF_ERROR(found == 0 ? sync_before_replacing(from, old_entry, source) : Result<void>());
-  }
-  const auto move = [&] { return files_.renameat2(old_entry.dir_fd, old_name, new_entry.dir_fd, new_name, 0); };
-  int result = retry_interrupted(move);
-  if (S_ISDIR(source.st_mode)) paths_.root().note_new_directory();
-  // Three failures are recoverable:
-  // - The target is the partial result of an interrupted StepwiseMove: continue that move. This is tested first,
-  //   because the move's marker is a temporary file that the TempCleaner could delete.
-  // - The target directory contains only stale temporary files, so it looks empty to users: delete them and retry.
-  // - The kernel cannot rename between the two locations (EXDEV): move the files one by one.
-  if (result == -ENOTEMPTY || result == -EEXIST || result == -EXDEV) {
-    const bool resumes = S_ISDIR(source.st_mode) && StepwiseMove::was_interrupted(files_, from, new_entry);
-    if (!resumes && temp_cleaner_.clean(new_entry.dir_fd, new_name)) result = retry_interrupted(move);
-    if (resumes || result == -EXDEV) {
-      StepwiseMove stepwise(files_, temp_names_, durability == Durability::none ? nullptr : &syncer_, call.ctx, from,
-                            to);
-      RAGFS_RETURN_IF_ERROR(stepwise.run(old_entry, source, new_entry));
-      result = 0;
-    }
-  }
-  lock.reset();
-  if (result < 0) return fail_rename(result, from, to);
-  if (durability != Durability::sync) return {};
-  DirectorySyncs directories(syncer_);
-  directories.add(new_entry.dir_fd);
-  directories.add(old_entry.dir_fd);
-  return check_synced(directories.flush(), to);
+  const int found = stat_entry(files_, move.new_entry, target);
+  if (found == -ENOENT) return {};  // a rename to a new name destroys no data
+  if (found < 0) return fail_errno(found, move.to);
+
+  const OwnedFd fd = open_entry(files_, move.old_entry, O_RDONLY);
+  // A file that cannot be opened cannot be synced on its own, so sync its whole file system.
+  if (fd.get() == -EACCES) return check_synced(syncer_.sync_device(move.source.st_dev), move.from);
+  if (!fd) return fail_errno(fd.get(), move.from);
+  return check_synced(syncer_.sync_file(fd.get()), move.from);
+}
+
+Result<void> DirectoryEditor::rename_or_move_stepwise(const Context& ctx, const Move& move) {
+  const NamedEntry& target = move.new_entry;
+  const bool is_directory = S_ISDIR(move.source.st_mode);
+  const auto rename_once = [&] {
+    return files_.renameat2(move.old_entry.dir_fd, move.old_entry.name.c_str(), target.dir_fd, target.name.c_str(), 0);
+  };
+  int result = retry_interrupted(rename_once);
+  if (is_directory) paths_.root().note_new_directory();
+  if (result == 0) return {};
+  if (!means_not_empty(result) && result != -EXDEV) return fail_rename(result, move.from, move.to);
+
+  // Continue an interrupted move. This comes first, because the TempCleaner could delete the move's marker.
+  if (is_directory && StepwiseMove::was_interrupted(files_, move.from, target)) return move_stepwise(ctx, move);
+  // A target directory that contains only stale temporary files looks empty to users.
+  if (temp_cleaner_.clean(target.dir_fd, target.name.c_str())) result = retry_interrupted(rename_once);
+  if (result == -EXDEV) return move_stepwise(ctx, move);  // the kernel cannot rename between the two locations
+  if (result < 0) return fail_rename(result, move.from, move.to);
+  return {};
+}
+
+Result<void> DirectoryEditor::move_stepwise(const Context& ctx, const Move& move) {
+  StepwiseMove stepwise(files_, temp_names_, syncer_, move.durability, ctx, move.from, move.to);
+  return stepwise.run(move.old_entry, move.source, move.new_entry);
 }
 
 }  // namespace ragfs

@@ -31,18 +31,45 @@ class DirectoryEditor {
   bool is_unfinished_move(const Context& ctx, PathView from, PathView to) const;
 
  private:
+  // The result of reading a directory once and unlinking its files.
+  struct UnlinkPass {
+    bool removed_any = false;
+    bool kept_lock_file = false;
+    std::vector<Path> subdirs;
+  };
+  // A rename whose paths have been resolved.
+  struct Move {
+    PathView from;
+    const NamedEntry& old_entry;
+    const struct stat& source;  // the status of `old_entry`
+    PathView to;
+    const NamedEntry& new_entry;
+    Durability durability;
+  };
+
   // Creates a directory with `mode`, regardless of the umask. kDefaultDirMode means "no preference": the umask or the
   // parent's default ACL then applies. Returns 0 or a negated errno.
   int make_directory(const NamedEntry& entry, uint32_t mode) const;
+  // Creates `dir` and its missing ancestors. Returns false if the attempt must be repeated.
+  Result<bool> try_make_directories(TrackedCall& call, PathView dir, uint32_t mode, DirectorySyncs& directories);
+
+  // remove_children() for a directory that may have symlinks among its ancestors, and may vanish meanwhile.
+  Result<void> make_empty(TrackedCall& call, PathView path, const NamedEntry& entry);
   // Recursively removes the contents of a directory. Errors: those of remove_all().
   Result<void> remove_children(TrackedCall& call, PathView path);
-  // Unlinks the files in one directory and appends its subdirectories to `subdirs`.
-  Result<void> unlink_files(TrackedCall& call, PathView dir_path, std::vector<Path>& subdirs);
-  // Syncs a file that is about to replace another, so that a power cut cannot leave the target empty.
-  Result<void> sync_before_replacing(PathView from, const NamedEntry& entry, const struct stat& source);
-  // Renames an entry whose status is `source`, and syncs as far as the durability requires.
-  Result<void> rename_entry(const TrackedCall& call, PathView from, const NamedEntry& old_entry,
-                            const struct stat& source, PathView to, const NamedEntry& new_entry);
+  // Returns true if the directory is gone, and false if it has new entries and the deadline allows a retry.
+  Result<bool> remove_if_empty(TrackedCall& call, PathView dir_path);
+  // Unlinks the files in one directory and returns its subdirectories.
+  Result<std::vector<Path>> unlink_files(TrackedCall& call, PathView dir_path);
+  Result<UnlinkPass> run_unlink_pass(const Context& ctx, PathView dir_path, int dir_fd, bool keeps_lock_file);
+  Result<void> unlink_child(const Context& ctx, PathView dir_path, int dir_fd, const char* name, UnlinkPass& pass);
+
+  // Locks both entries, renames, and syncs as far as the durability requires.
+  Result<void> rename_entry(const TrackedCall& call, const Move& move);
+  // Syncs the source if it replaces a file. A power cut could otherwise lose both the old and the new contents.
+  Result<void> sync_before_replacing(const Move& move);
+  Result<void> rename_or_move_stepwise(const Context& ctx, const Move& move);
+  Result<void> move_stepwise(const Context& ctx, const Move& move);
 
   const LocalPaths& paths_;
   PosixFiles& files_ = paths_.files();

@@ -88,26 +88,46 @@ int EntryLock::open_and_lock(const NamedEntry& entry, int access) {
   fork_guard_ = close_on_fork(fd_.get());
   struct stat opened = {};
   int result = stat_fd(files_, fd_.get(), opened);
-  if (result < 0) return result == -EAGAIN || result == -ENOENT ? -EIO : result;  // those two would mean a retry
-  result = access == O_RDONLY ? -EAGAIN : set_lock(F_WRLCK);                      // a write lock needs write access
-  if (result == -EAGAIN) {
-    struct flock holder = range(F_WRLCK);
-    if (const int queried = files_.get_lock(fd_.get(), &holder); queried < 0) return queried;
-    if (holder.l_type == F_WRLCK) return is_entry_lock(holder) ? -EAGAIN : -EBUSY;
-    if (holder.l_type == F_UNLCK && access != O_RDONLY) return -EAGAIN;
-    among_readers_ = std::make_unique<WriteOnlyLock>(files_, entry.dir_fd, opened.st_ino);
-    result = set_lock(F_RDLCK);
-    if (result == 0) result = among_readers_->try_lock();
-  }
-  if (result == 0) result = stat_entry(files_, entry, status_);
-  return result == 0 && !same_inode(opened, status_) ? -ENOENT : result;
+  if (result == -EAGAIN || result == -ENOENT) return -EIO;  // the caller would take these two for a race
+  if (result < 0) return result;
+
+  result = access == O_RDONLY ? -EAGAIN : set_lock(F_WRLCK);  // a write lock needs write access
+  if (result == -EAGAIN) result = lock_among_readers(entry.dir_fd, opened.st_ino, access);
+  if (result < 0) return result;
+
+  // The previous holder may have replaced the file after it was opened here.
+  result = stat_entry(files_, entry, status_);
+  if (result < 0) return result;
+  return same_inode(opened, status_) ? 0 : -ENOENT;
 }
 
-int EntryLock::try_lock_entry(const NamedEntry& entry, const EntryLock* held) {
-  int result = stat_entry(files_, entry, status_);
-  if (result < 0) return result == -ENOENT ? 0 : result;
-  if (!S_ISREG(status_.st_mode) || (held != nullptr && same_inode(status_, held->status_))) return 0;
-  result = open_and_lock(entry, O_RDWR);
+int EntryLock::lock_among_readers(int dir_fd, ino_t inode, int access) {
+  struct flock holder = range(F_WRLCK);
+  if (const int queried = files_.get_lock(fd_.get(), &holder); queried < 0) return queried;
+  if (holder.l_type == F_WRLCK) return is_entry_lock(holder) ? -EAGAIN : -EBUSY;
+  if (holder.l_type == F_UNLCK && access != O_RDONLY) return -EAGAIN;  // just released, so retry the write lock
+  among_readers_ = std::make_unique<WriteOnlyLock>(files_, dir_fd, inode);
+  if (const int locked = set_lock(F_RDLCK); locked < 0) return locked;
+  return among_readers_->try_lock();
+}
+
+int EntryLock::try_lock_entry(const NamedEntry& entry) {
+  const int found = stat_entry(files_, entry, status_);
+  if (found < 0) return found == -ENOENT ? 0 : found;
+  return try_lock_existing(entry);
+}
+
+int EntryLock::try_lock_other(const NamedEntry& entry) {
+  other_ = std::unique_ptr<EntryLock>(new EntryLock(files_, start_, length_));
+  const int found = stat_entry(files_, entry, other_->status_);
+  if (found < 0) return found == -ENOENT ? 0 : found;
+  if (same_inode(other_->status_, status_)) return 0;  // a second lock of one file would conflict with the first
+  return other_->try_lock_existing(entry);
+}
+
+int EntryLock::try_lock_existing(const NamedEntry& entry) {
+  if (!S_ISREG(status_.st_mode)) return 0;
+  int result = open_and_lock(entry, O_RDWR);
   if (fd_.get() == -EACCES) result = open_and_lock(entry, O_RDONLY);
   if (result == -ENOENT) return -EAGAIN;
   return is_transient_failure(result) ? result : 0;
@@ -119,8 +139,9 @@ Result<void> EntryLock::check_version(const VersionCondition& condition, PathVie
   return fail(ErrorCode::stale_handle, fmt::format("{}: another process has changed the file", path.text()));
 }
 
-Result<EntryLock::Held> EntryLock::acquire(PosixFiles& files, const TrackedCall& call, PathView path,
-                                           const NamedEntry& entry, const NamedEntry* other) {
+template <typename TryLock>
+Result<EntryLock::Held> EntryLock::poll_until_locked(PosixFiles& files, const TrackedCall& call, PathView path,
+                                                     const TryLock& try_lock) {
   const Deadline deadline = Deadline::earlier(call.ctx.deadline, Deadline::in_ms(kMaxEntryWaitMs));
   // Polls, because a blocking fcntl() lock has no timeout. Nothing is held meanwhile, so renames cannot deadlock.
   for (const int64_t began_ns = Clock::system().monotonic_ns();;) {
@@ -130,11 +151,7 @@ Result<EntryLock::Held> EntryLock::acquire(PosixFiles& files, const TrackedCall&
     const off_t start = kFirstEntryByte + (is_conditional ? 0 : waited_s % kEntryLockBytes);
     const off_t length = is_conditional ? kEntryLockBytes : 1;
     Held lock = std::unique_ptr<EntryLock>(new EntryLock(files, start, length));
-    int result = lock->try_lock_entry(entry, nullptr);
-    if (result == 0 && other != nullptr) {
-      lock->other_ = std::unique_ptr<EntryLock>(new EntryLock(files, start, length));
-      result = lock->other_->try_lock_entry(*other, lock.get());
-    }
+    const int result = try_lock(*lock);
     if (result == 0) {
       RAGFS_RETURN_IF_ERROR(lock->check_version(call.condition, path));
       return lock;
@@ -147,6 +164,19 @@ Result<EntryLock::Held> EntryLock::acquire(PosixFiles& files, const TrackedCall&
     }
     sleep_until(Deadline::in_ns(static_cast<int64_t>(random_u64() % kMaxEntryPauseNs)));
   }
+}
+
+Result<EntryLock::Held> EntryLock::acquire(PosixFiles& files, const TrackedCall& call, PathView path,
+                                           const NamedEntry& entry) {
+  return poll_until_locked(files, call, path, [&](EntryLock& lock) { return lock.try_lock_entry(entry); });
+}
+
+Result<EntryLock::Held> EntryLock::acquire_both(PosixFiles& files, const TrackedCall& call, PathView path,
+                                                const NamedEntry& entry, const NamedEntry& other) {
+  return poll_until_locked(files, call, path, [&](EntryLock& lock) {
+    const int result = lock.try_lock_entry(entry);
+    return result == 0 ? lock.try_lock_other(other) : result;
+  });
 }
 
 Result<EntryLock::Held> EntryLock::try_acquire_contents(PosixFiles& files, const TrackedCall& call, PathView path,

@@ -47,11 +47,13 @@ class EntryLock {
  public:
   using Held = std::unique_ptr<EntryLock>;
 
-  // Locks `entry`, and also `other` unless it is null. Their directories must stay open. Waits until the deadline, and
-  // for 30 s at most. An entry that is missing, is no regular file or cannot be locked by this user stays unlocked.
+  // Locks `entry`, whose directory must stay open. Waits until the deadline, and for 30 s at most.
+  // An entry that is missing, is no regular file or cannot be locked by this user stays unlocked.
   // Errors: would_block, io, stale_handle (call.condition).
-  static Result<Held> acquire(PosixFiles& files, const TrackedCall& call, PathView path, const NamedEntry& entry,
-                              const NamedEntry* other = nullptr);
+  static Result<Held> acquire(PosixFiles& files, const TrackedCall& call, PathView path, const NamedEntry& entry);
+  // The same for the two entries of a rename. The condition and the status are those of `entry`.
+  static Result<Held> acquire_both(PosixFiles& files, const TrackedCall& call, PathView path, const NamedEntry& entry,
+                                   const NamedEntry& other);
   // For a compare-and-swap; does not wait. Returns null if the file is missing or has just been replaced.
   // Errors: would_block, not_supported, stale_handle, those of open(2).
   static Result<Held> try_acquire_contents(PosixFiles& files, const TrackedCall& call, PathView path,
@@ -73,11 +75,20 @@ class EntryLock {
   struct flock range(short type) const {
     return {.l_type = type, .l_whence = SEEK_SET, .l_start = start_, .l_len = length_};
   }
+  // Calls `try_lock` with a new object until it returns something other than -EAGAIN.
+  template <typename TryLock>
+  static Result<Held> poll_until_locked(PosixFiles& files, const TrackedCall& call, PathView path,
+                                        const TryLock& try_lock);
   // These return 0, -EAGAIN if the attempt must be repeated with a new object, or another negated errno.
-  // Skips a file that `held` has locked under another name.
-  int try_lock_entry(const NamedEntry& entry, const EntryLock* held);
+  int try_lock_entry(const NamedEntry& entry);
+  // Locks a second entry in other_.
+  int try_lock_other(const NamedEntry& entry);
+  // Requires the entry's status in status_.
+  int try_lock_existing(const NamedEntry& entry);
   // Returns -EBUSY if another program has a write lock, -ENOENT if the name has changed.
   int open_and_lock(const NamedEntry& entry, int access);
+  // The fallback without a write lock; see the file comment. Returns -EBUSY like open_and_lock().
+  int lock_among_readers(int dir_fd, ino_t inode, int access);
   int set_lock(short type) const;
   Result<void> check_version(const VersionCondition& condition, PathView path) const;
 

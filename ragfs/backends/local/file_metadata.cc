@@ -141,7 +141,9 @@ int update_mtime(PosixFiles& files, int fd) {
 }
 
 Result<void> check_directory_mode(const Context& ctx, PathView path, uint32_t mode, bool is_root) {
-  const uint32_t needed = ctx.is_confined() ? S_IRWXU : is_root ? S_IRUSR | S_IXUSR : 0;
+  uint32_t needed = 0;
+  if (is_root) needed |= S_IRUSR | S_IXUSR;
+  if (ctx.is_confined()) needed |= S_IRWXU;
   if ((mode & needed) == needed) return {};
   return fail_client_safe(
       ErrorCode::permission_denied,

@@ -42,6 +42,27 @@ std::unexpected<Error> fail_copy_deadline(PathView path) {
   return fail(ErrorCode::timeout, fmt::format("{}: deadline exceeded during a copy", path.text()));
 }
 
+// Renames `temp` over the existing file `name`. Returns false if that file must be rewritten in place instead.
+Result<bool> rename_over_file(TempFile& temp, const char* name, PathView path) {
+  const int result = temp.try_rename(name, /*exclusive=*/false);
+  if (result == 0) return true;
+  if (allows_rewrite(result)) return false;
+  return fail_errno(result, path);
+}
+
+// Gives `temp` a name that was free. `was_rechecked`: it was still free after `temp` had been written.
+// Returns 0, -EEXIST if the caller must look at the name again, or another negated errno.
+int rename_to_free_name(TempFile& temp, const char* name, bool was_rechecked) {
+  // A missing file cannot be locked, so the rename must not replace one that has appeared since.
+  int result = temp.try_rename(name, /*exclusive=*/true);
+  if (!is_unsupported(result)) return result;
+  // Without an exclusive rename, look for such a file once more, and then use a plain rename.
+  if (!was_rechecked) return -EEXIST;
+  result = temp.try_rename(name, /*exclusive=*/false);
+  if (!is_unsupported(result)) return result;
+  return temp.rename_to(name, /*exclusive=*/true);  // falls back to a link or a copy
+}
+
 }  // namespace
 
 Result<void> FileReplacer::check_writable(PathView path, const Target& target) const {
@@ -79,10 +100,11 @@ Result<FileReplacer::Staged> FileReplacer::stage(TrackedCall& call, PathView pat
   RAGFS_ASSIGN_OR_RETURN(auto temp, make_temp(path, target));
   Staged staged{.path = path, .target = std::move(target), .temp = std::move(temp), .compared = compared, .result = {}};
   if (staged.temp == nullptr) {
-    const auto lock = compared ? nullptr : EntryLock::acquire(files_, call, path, staged.target.entry);
-    RAGFS_RETURN_IF_ERROR(lock);
-    RAGFS_ASSIGN_OR_RETURN(auto written, in_place_.rewrite(call, path, staged.target, data));
-    staged.result = std::move(written);
+    EntryLock::Held lock;
+    if (!compared) {  // a compare-and-swap already holds it
+      RAGFS_ASSIGN_OR_RETURN(lock, EntryLock::acquire(files_, call, path, staged.target.entry));
+    }
+    RAGFS_ASSIGN_OR_RETURN(staged.result, in_place_.rewrite(call, path, staged.target, data));
     return staged;
   }
   for (uint64_t offset = 0; offset < data.size; offset += kLocalWritePartBytes) {
@@ -100,18 +122,7 @@ Result<FileReplacer::Staged> FileReplacer::stage(TrackedCall& call, PathView pat
 
 Result<FileReplacer::Staged> FileReplacer::stage_write(TrackedCall& call, PathView path, const DataSource& data,
                                                        WriteFlag flag) {
-  if (flag == WriteFlag::create_new) {
-    if (path.is_root()) return fail(ErrorCode::already_exists, "/");
-    RAGFS_ASSIGN_OR_RETURN(auto entry, paths_.open_parent(call, path));
-    struct stat status = {};
-    int found = stat_entry(files_, entry, status);
-    if (found == 0 && is_lock_file_name(path.name()) && !may_be_lock_file(status)) found = clear_lock_name(entry);
-    if (found == 0) return fail(ErrorCode::already_exists, std::string(path.text()), EEXIST);
-    if (found != -ENOENT) return std::unexpected(paths_.lookup_error(found, path));
-    auto staged = stage(call, path, Target{.entry = std::move(entry), .exists = false, .status = {}}, data);
-    if (staged) staged->exclusive = true;
-    return staged;
-  }
+  if (flag == WriteFlag::create_new) return stage_new_file(call, path, data);
   auto target = paths_.find_target(call, path);
   if (!target) {
     // WriteFlag::truncate needs an existing file, and no file exists below another file.
@@ -123,6 +134,19 @@ Result<FileReplacer::Staged> FileReplacer::stage_write(TrackedCall& call, PathVi
   if (!target->exists && flag == WriteFlag::truncate)
     return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
   return stage(call, path, std::move(*target), data);
+}
+
+Result<FileReplacer::Staged> FileReplacer::stage_new_file(TrackedCall& call, PathView path, const DataSource& data) {
+  if (path.is_root()) return fail(ErrorCode::already_exists, "/");
+  RAGFS_ASSIGN_OR_RETURN(auto entry, paths_.open_parent(call, path));
+  struct stat status = {};
+  int found = stat_entry(files_, entry, status);
+  if (found == 0 && is_lock_file_name(path.name()) && !may_be_lock_file(status)) found = clear_lock_name(entry);
+  if (found == 0) return fail(ErrorCode::already_exists, std::string(path.text()), EEXIST);
+  if (found != -ENOENT) return std::unexpected(paths_.lookup_error(found, path));
+  auto staged = stage(call, path, Target{.entry = std::move(entry), .exists = false, .status = {}}, data);
+  if (staged) staged->exclusive = true;
+  return staged;
 }
 
 // First step of a copy: creates the parents of `to` and copies `from` to a temporary file, which
@@ -138,8 +162,8 @@ Result<FileReplacer::Staged> FileReplacer::stage_copy(TrackedCall& call, PathVie
   }
   if (call.ctx.deadline.expired()) return fail_copy_deadline(from);
   RAGFS_RETURN_IF_ERROR(editor_.make_parents(call, to, kDefaultDirMode, directories));
-  RAGFS_ASSIGN_OR_RETURN(auto target, paths_.find_target(call, to));
-  staged.target = std::move(target);
+  RAGFS_ASSIGN_OR_RETURN(staged.target, paths_.find_target(call, to));
+
   for (int attempt = 0; attempt < reader_.snapshot_attempts(); ++attempt) {
     if (call.ctx.deadline.expired()) return fail_copy_deadline(from);
     RAGFS_ASSIGN_OR_RETURN(auto temp, make_temp(to, staged.target));
@@ -151,24 +175,32 @@ Result<FileReplacer::Staged> FileReplacer::stage_copy(TrackedCall& call, PathVie
     }
     // The first attempt takes no lock, because the source rarely changes and has_changed() detects it if it does.
     // A retry holds the source's RewriteLock, so that in-place rewrites cannot make it fail again. block_rewrites()
-    // also refreshes `source->status`, which provides the size to copy and the state that has_changed() compares with.
-    const auto lock = attempt == 0 ? nullptr : reader_.block_rewrites(call.ctx, from, source);
-    RAGFS_RETURN_IF_ERROR(lock);
+    // also refreshes `source.status`, which provides the size to copy and the state that has_changed() compares with.
+    std::unique_ptr<RewriteLock> lock;
+    if (attempt > 0) {
+      RAGFS_ASSIGN_OR_RETURN(lock, reader_.block_rewrites(call.ctx, from, source));
+    }
+    RAGFS_ASSIGN_OR_RETURN(const bool copied, try_copy(from, source, to, *temp));
+    if (!copied) continue;
     staged.result.bytes = static_cast<uint64_t>(source.status.st_size);
-    const int copied = copy_bytes(files_, source.fd.get(), temp->fd(), staged.result.bytes);
-    if (copied < 0 && copied != -ENODATA) return fail_errno(copied, to);
-    RAGFS_PAUSE_POINT("localfs.copied");
-    RAGFS_ASSIGN_OR_RETURN(const bool changed, reader_.has_changed(from, source));
-    if (copied < 0 || changed) continue;  // the source shrank (ENODATA) or changed during the copy
-    // The mtime that the kernel sets is too coarse to give every copy a different version.
-    if (const int mtime_result = update_mtime(files_, temp->fd()); mtime_result < 0)
-      return fail_errno(mtime_result, to);
     staged.temp = std::move(temp);
     return staged;
   }
   return fail(ErrorCode::io,
               fmt::format("{}: changed while it was copied, {} times; retry when no other program is writing to it",
                           from.text(), reader_.snapshot_attempts()));
+}
+
+Result<bool> FileReplacer::try_copy(PathView from, const OpenFile& source, PathView to, TempFile& temp) {
+  const int copied = copy_bytes(files_, source.fd.get(), temp.fd(), static_cast<uint64_t>(source.status.st_size));
+  const bool has_shrunk = copied == -ENODATA;
+  if (copied < 0 && !has_shrunk) return fail_errno(copied, to);
+  RAGFS_PAUSE_POINT("localfs.copied");
+  RAGFS_ASSIGN_OR_RETURN(const bool changed, reader_.has_changed(from, source));
+  if (has_shrunk || changed) return false;
+  // The mtime that the kernel sets is too coarse to give every copy a different version.
+  if (const int result = update_mtime(files_, temp.fd()); result < 0) return fail_errno(result, to);
+  return true;
 }
 
 int FileReplacer::clear_lock_name(const NamedEntry& entry) const {
@@ -188,32 +220,38 @@ int FileReplacer::clear_lock_name(const NamedEntry& entry) const {
 }
 
 Result<bool> FileReplacer::rename_into_place(const TrackedCall& call, Staged& staged, EntryLock::Held& lock) {
-  const NamedEntry& entry = staged.target.entry;
-  const char* const name = entry.name.c_str();
   TempFile& temp = *staged.temp;
   // The sync of the temporary file may have outlasted the path lock.
   RAGFS_RETURN_IF_ERROR(check_lock(call.ctx));
-  bool exists = staged.target.exists || call.condition.is_set();
-  int result = staged.exclusive ? temp.rename_to(name, /*exclusive=*/true) : -EEXIST;
-  for (int attempt = 0; !staged.exclusive && result == -EEXIST && attempt < kMaxPublishAttempts; ++attempt) {
-    if (!staged.compared && (exists || attempt > 0)) {
-      RAGFS_ASSIGN_OR_RETURN(auto locked, EntryLock::acquire(files_, call, staged.path, entry));
-      lock = std::move(locked);
-      exists = lock->exists();
-    }
-    // A missing file cannot be locked, so the rename must not replace one that has appeared since.
-    result = temp.try_rename(name, /*exclusive=*/!exists);
-    if (exists && allows_rewrite(result)) return false;
-    if (exists) break;
-    // Without an exclusive rename, look for such a file once more, and then use a plain rename, a link or a copy.
-    if (is_unsupported(result)) result = lock == nullptr ? -EEXIST : temp.try_rename(name, /*exclusive=*/false);
-    if (is_unsupported(result)) result = temp.rename_to(name, /*exclusive=*/true);
+  if (staged.exclusive) {
+    const int result = temp.rename_to(staged.target.entry.name.c_str(), /*exclusive=*/true);
+    if (result < 0) return fail_errno(result, staged.path);
+  } else {
+    RAGFS_ASSIGN_OR_RETURN(const bool renamed, replace_or_create(call, staged, lock));
+    if (!renamed) return false;
   }
-  if (result < 0) return fail_errno(result, staged.path);
   if (!temp.was_renamed() && syncer_.durability_of(staged.path) != Durability::none) {  // it may have been copied
     RAGFS_RETURN_IF_ERROR(check_synced(syncer_.sync_file(temp.fd()), staged.path));
   }
   return true;
+}
+
+Result<bool> FileReplacer::replace_or_create(const TrackedCall& call, Staged& staged, EntryLock::Held& lock) {
+  const NamedEntry& entry = staged.target.entry;
+  // A conditional write always takes the lock, because EntryLock::acquire() checks the condition.
+  bool exists = staged.target.exists || call.condition.is_set();
+  for (int attempt = 0; attempt < kMaxPublishAttempts; ++attempt) {
+    const bool may_exist = exists || attempt > 0;
+    if (may_exist && !staged.compared) {
+      RAGFS_ASSIGN_OR_RETURN(lock, EntryLock::acquire(files_, call, staged.path, entry));
+      exists = lock->exists();
+    }
+    if (exists) return rename_over_file(*staged.temp, entry.name.c_str(), staged.path);
+    const int result = rename_to_free_name(*staged.temp, entry.name.c_str(), /*was_rechecked=*/lock != nullptr);
+    if (result == 0) return true;
+    if (result != -EEXIST) return fail_errno(result, staged.path);
+  }
+  return fail_errno(-EEXIST, staged.path);
 }
 
 Result<WriteResult> FileReplacer::publish(TrackedCall& call, Staged& staged, DirectorySyncs& directories) {
@@ -342,8 +380,7 @@ Result<std::optional<LockedFile>> FileReplacer::lock_and_compare(TrackedCall& ca
 
 FlaggedResult<bool> FileReplacer::compare_and_swap(TrackedCall& call, PathView path, std::string_view expected,
                                                    std::optional<std::string_view> replacement) {
-  RAGFS_ASSIGN_OR_RETURN(auto compared, lock_and_compare(call, path, expected));
-  std::optional<LockedFile>& found = compared;
+  RAGFS_ASSIGN_OR_RETURN(std::optional<LockedFile> found, lock_and_compare(call, path, expected));
   if (!found) return false;
   const NamedEntry& entry = found->target.entry;
   if (!replacement) {

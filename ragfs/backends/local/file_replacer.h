@@ -61,10 +61,15 @@ class FileReplacer {
   // The stage functions fill a temporary file, or at once rewrite the target in place. publish() renames that file.
   Result<Staged> stage(TrackedCall& call, PathView path, Target target, const DataSource& data, bool compared = false);
   Result<Staged> stage_write(TrackedCall& call, PathView path, const DataSource& data, WriteFlag flag);
+  Result<Staged> stage_new_file(TrackedCall& call, PathView path, const DataSource& data);
   Result<Staged> stage_copy(TrackedCall& call, PathView from, PathView to, DirectorySyncs& directories);
   Result<WriteResult> publish(TrackedCall& call, Staged& staged, DirectorySyncs& directories);
+  // Copies `source`, the file at `from`, to `temp`. Returns false if the source has changed meanwhile.
+  Result<bool> try_copy(PathView from, const OpenFile& source, PathView to, TempFile& temp);
   // Renames the temporary file under `lock`. Returns false if the target, which then exists, must be rewritten instead.
   Result<bool> rename_into_place(const TrackedCall& call, Staged& staged, EntryLock::Held& lock);
+  // The rename of a write that is not exclusive. Returns false like rename_into_place().
+  Result<bool> replace_or_create(const TrackedCall& call, Staged& staged, EntryLock::Held& lock);
   // Frees the name of a lock file unless may_be_lock_file(). Returns -ENOENT if it is free, 0 if it is not, or an
   // errno.
   int clear_lock_name(const NamedEntry& entry) const;

@@ -145,8 +145,7 @@ FlaggedResult<void> InPlaceWriter::truncate(TrackedCall& call, PathView path, ui
   RAGFS_RETURN_IF_ERROR(begin_change(call, path, file));
   const int result = retry_interrupted([&] { return files_.ftruncate(file.fd.get(), static_cast<off_t>(size)); });
   if (result < 0) return fail_errno(result, path);
-  auto meta = finish_change(path, file);
-  RAGFS_RETURN_IF_ERROR(meta);
+  RAGFS_RETURN_IF_ERROR(finish_change(path, file));
   locked.lock.reset();
   return syncer_.sync_change(path, file.fd.get());
 }

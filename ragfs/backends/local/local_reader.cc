@@ -151,16 +151,20 @@ std::optional<Result<FileContent>> LocalReader::try_read_small(PathView path, Op
 Result<FileContent> LocalReader::read_snapshot(TrackedCall& call, PathView path, const ReadRange& range) {
   RAGFS_ASSIGN_OR_RETURN(auto opened, open_noatime(call, path));
   OpenFile file{.fd = std::move(opened.fd), .status = {}, .via_symlink = opened.via_symlink};
-  if (range.offset == 0 && (range.size == 0 || range.size >= kSmallFileBytes)) {
+  const bool covers_small_file = range.offset == 0 && (range.size == 0 || range.size >= kSmallFileBytes);
+  // Both branches fill `file.status`.
+  if (covers_small_file) {
     if (auto small = try_read_small(path, file)) return *std::move(small);
-  } else if (auto checked = stat_open_file(files_, path, file); !checked) {
-    return std::unexpected(std::move(checked.error()));
+  } else {
+    RAGFS_RETURN_IF_ERROR(stat_open_file(files_, path, file));
   }
   for (int attempt = 0; attempt < snapshot_attempts_; ++attempt) {
     // The first attempt takes no lock, because has_changed() detects a concurrent change. A retry holds the file's
     // RewriteLock, so that in-place rewrites cannot make it fail again. block_rewrites() refreshes `file.status`.
-    const auto lock = attempt == 0 ? nullptr : block_rewrites(call.ctx, path, file);
-    RAGFS_RETURN_IF_ERROR(lock);
+    std::unique_ptr<RewriteLock> lock;
+    if (attempt > 0) {
+      RAGFS_ASSIGN_OR_RETURN(lock, block_rewrites(call.ctx, path, file));
+    }
     FileMeta meta = meta_of(file.status, file.via_symlink);
     // Without this check, a file that keeps changing would give `io` instead of stale_handle.
     RAGFS_RETURN_IF_ERROR(check_expected_version(path, range, meta.version));

@@ -57,39 +57,73 @@ int read_symlink_target(PosixFiles& files, int dir_fd, const std::string& name, 
   return target.starts_with('/') ? -EXDEV : 0;
 }
 
+// The position of a lookup in its path.
+class PathCursor {
+ public:
+  PathCursor(int top_fd, std::string_view path) : top_fd_(top_fd), rest_(path) {}
+
+  int dir_fd() const { return current_ ? current_.get() : top_fd_; }
+  // Whether take_name() has returned the last name of the path.
+  bool at_end() const { return at_end_; }
+
+  std::string take_name() {
+    const size_t slash = rest_.find('/');
+    at_end_ = slash == std::string::npos;
+    std::string name = rest_.substr(0, slash);
+    rest_.erase(0, at_end_ ? slash : slash + 1);
+    if (name.empty()) name = ".";
+    return name;
+  }
+
+  void descend(const std::string& name, OwnedFd dir) {
+    current_ = std::move(dir);
+    if (name != ".") resolved_ += name + '/';
+  }
+
+  // Returns false at the top. Opening ".." could leave the tree after a concurrent rename, so this starts again at the
+  // top, with the resolved path minus its last name.
+  bool ascend() {
+    if (resolved_.empty()) return false;
+    resolved_.pop_back();
+    rest_.insert(0, resolved_, 0, resolved_.rfind('/') + 1);  // npos + 1 is 0
+    resolved_.clear();
+    current_.close();
+    return true;
+  }
+
+  // Continues with `target` in place of the name that was taken last.
+  void follow_link(const std::string& target) { rest_.insert(0, at_end_ ? target : target + '/'); }
+
+ private:
+  const int top_fd_;
+  OwnedFd current_;       // empty while at the top
+  std::string resolved_;  // the path from the top to current_, with a '/' after each name
+  std::string rest_;      // the path from current_ to the file
+  bool at_end_ = false;
+};
+
 }  // namespace
 
 int resolve_without_openat2(PosixFiles& files, int dir_fd, std::string_view path, int flags, Symlinks symlinks) {
-  OwnedFd current;         // empty while at `dir_fd`
-  std::string resolved;    // the path from `dir_fd` to `current`, with a '/' after each name
-  std::string rest(path);  // the path from `current` to the file
-  int links = 0;
+  PathCursor cursor(dir_fd, path);
+  int links_left = symlinks == Symlinks::beneath ? kMaxSymlinks : 0;
   for (int step = 0; step < kMaxResolveSteps; ++step) {
-    const size_t slash = rest.find('/');
-    const bool is_last = slash == std::string::npos;
-    std::string name = rest.substr(0, slash);
-    rest.erase(0, is_last ? slash : slash + 1);
-    if (name.empty()) name = ".";
+    const std::string name = cursor.take_name();
     if (name == "..") {
-      // Instead of opening "..", start again at `dir_fd` with the resolved path, minus its last name, before `rest`.
-      if (resolved.empty()) return -EXDEV;
-      resolved.pop_back();
-      rest.insert(0, resolved, 0, resolved.rfind('/') + 1);  // npos + 1 is 0
-      resolved.clear();
-      current.close();
+      if (!cursor.ascend()) return -EXDEV;
       continue;
     }
-    const int parent = current ? current.get() : dir_fd;
-    OwnedFd next = open_component(files, parent, name, is_last ? flags : O_PATH | O_DIRECTORY | O_CLOEXEC);
-    if (next.get() == -ELOOP && symlinks == Symlinks::beneath && ++links <= kMaxSymlinks) {
+    const int open_flags = cursor.at_end() ? flags : O_PATH | O_DIRECTORY | O_CLOEXEC;
+    OwnedFd next = open_component(files, cursor.dir_fd(), name, open_flags);
+    if (next.get() == -ELOOP && links_left > 0) {
+      --links_left;
       std::string target;
-      if (const int result = read_symlink_target(files, parent, name, target); result < 0) return result;
-      rest.insert(0, is_last ? target : target + '/');
+      if (const int result = read_symlink_target(files, cursor.dir_fd(), name, target); result < 0) return result;
+      cursor.follow_link(target);
       continue;
     }
-    if (!next || is_last) return next.release();
-    current = std::move(next);
-    if (name != ".") resolved += name + '/';
+    if (!next || cursor.at_end()) return next.release();
+    cursor.descend(name, std::move(next));
   }
   return -ELOOP;
 }

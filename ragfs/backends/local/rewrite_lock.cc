@@ -22,6 +22,16 @@ struct flock rewrite_range(short type) {
   return range;
 }
 
+// Returns whether a caller may continue without the lock, although `holder` conflicts with it.
+bool may_ignore_holder(const struct flock& holder, RewriteLock::Mode mode, Deadline readers_deadline) {
+  if (holder.l_type == F_UNLCK) return false;  // just released, so the next attempt can succeed
+  const bool is_other_program = holder.l_start != RewriteLock::kOffset;
+  // Read access must not be enough to block rewrites.
+  if (holder.l_type == F_RDLCK) return is_other_program || readers_deadline.expired();
+  // Another program's write lock also blocks rewrites, which is all that a reader needs.
+  return is_other_program && mode == RewriteLock::Mode::shared;
+}
+
 }  // namespace
 
 bool locks_are_unsupported(int result) {
@@ -35,21 +45,17 @@ Result<std::unique_ptr<RewriteLock>> RewriteLock::acquire(PosixFiles& files, int
   // Polls, because a blocking fcntl() lock has no timeout.
   while (true) {
     struct flock range = rewrite_range(mode == Mode::shared ? F_RDLCK : F_WRLCK);
-    int result = retry_interrupted([&] { return files.try_lock(fd, &range); });
-    if ((result == -EAGAIN || result == -EACCES) && files.get_lock(fd, &range) == 0 && range.l_type != F_UNLCK) {
-      const bool is_foreign = range.l_start != kOffset;
-      // Another program's write lock also blocks rewrites. Read access must not be enough to block them.
-      if (mode == Mode::shared && is_foreign) result = 0;
-      if (range.l_type == F_RDLCK && (is_foreign || readers_deadline.expired())) result = 0;
-    }
-    if (result == 0 || locks_are_unsupported(result)) return std::unique_ptr<RewriteLock>(new RewriteLock(files, fd));
+    const int result = retry_interrupted([&] { return files.try_lock(fd, &range); });
+    if (result == 0 || locks_are_unsupported(result)) break;
     if (result != -EAGAIN && result != -EACCES) return fail_errno(result, path);
+    if (files.get_lock(fd, &range) == 0 && may_ignore_holder(range, mode, readers_deadline)) break;
     if (deadline.expired() || should_abandon_wait()) {
       return fail(ErrorCode::would_block,
                   fmt::format("{}: the file is locked by another process; try again", path.text()), EAGAIN);
     }
     sleep_until(Deadline::in_ns(kRewritePollNs));
   }
+  return std::unique_ptr<RewriteLock>(new RewriteLock(files, fd));
 }
 
 bool RewriteLock::is_held(PosixFiles& files, int fd) {

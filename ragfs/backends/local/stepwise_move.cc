@@ -52,11 +52,12 @@ bool copy_acl(PosixFiles& files, const NamedEntry& source, int fd, bool same_gro
 
 }  // namespace
 
-StepwiseMove::StepwiseMove(PosixFiles& files, TempNames& temp_names, Syncer* syncer, const Context& ctx, PathView from,
-                           PathView to)
+StepwiseMove::StepwiseMove(PosixFiles& files, TempNames& temp_names, Syncer& syncer, Durability durability,
+                           const Context& ctx, PathView from, PathView to)
     : files_(files),
       temp_names_(temp_names),
       syncer_(syncer),
+      durability_(durability),
       ctx_(ctx),
       from_(from),
       to_(to),
@@ -108,36 +109,51 @@ Result<void> StepwiseMove::check_target(const NamedEntry& target) const {
 Result<void> StepwiseMove::check_source(const NamedEntry& source, PathView path, dev_t device,
                                         const struct stat& target_dir) const {
   if (ctx_.should_stop()) return fail_at(ErrorCode::timeout, path);
-  const auto reject = [&](std::string_view reason) {
-    return fail(ErrorCode::invalid_operation,
-                fmt::format("{} must be moved file by file, but {} {}", from_.text(), path.text(), reason));
-  };
   struct stat status = {};
-  int result = stat_entry(files_, source, status);
-  if (result == -ENOENT || (result == 0 && S_ISLNK(status.st_mode))) return {};
+  const int result = stat_entry(files_, source, status);
+  if (result == -ENOENT) return {};  // removed concurrently
   if (result < 0) return fail_errno(result, path);
-  if (!S_ISDIR(status.st_mode)) {
-    // Within one mount, as with overlayfs, files can be renamed, so their type and read permission do not matter.
-    if (!crosses_mounts_) return {};
-    if (!S_ISREG(status.st_mode)) return reject("is not a regular file");
-    result = files_.faccessat(source.dir_fd, source.name.c_str(), R_OK, AT_EACCESS);
-    return result < 0 ? fail_errno(result, path) : Result<void>();
-  }
-  if (status.st_dev != device) return reject("is a mount point");
+  if (!S_ISDIR(status.st_mode)) return check_file(source, path, status);
+
+  if (status.st_dev != device) return reject(path, "is a mount point");
   // The caller has only compared paths. Through a symlink or a bind mount, the target can still be inside the source.
-  if (device == target_dir.st_dev && status.st_ino == target_dir.st_ino) return reject("contains the target");
-  if (path.depth() - from_.depth() >= kMaxMoveLevels) return reject("is nested too deeply");
+  if (device == target_dir.st_dev && status.st_ino == target_dir.st_ino) return reject(path, "contains the target");
+  if (path.depth() - from_.depth() >= kMaxMoveLevels) return reject(path, "is nested too deeply");
+  return check_children(source, path, device, target_dir);
+}
+
+Result<void> StepwiseMove::check_file(const NamedEntry& source, PathView path, const struct stat& status) const {
+  // Within one mount, as with overlayfs, files can be renamed, so their type and read permission do not matter.
+  if (!crosses_mounts_) return {};
+  if (S_ISLNK(status.st_mode)) return {};  // reading a link needs no permission
+  if (!S_ISREG(status.st_mode)) return reject(path, "is not a regular file");
+  const int readable = files_.faccessat(source.dir_fd, source.name.c_str(), R_OK, AT_EACCESS);
+  if (readable < 0) return fail_errno(readable, path);
+  return {};
+}
+
+Result<void> StepwiseMove::check_children(const NamedEntry& source, PathView path, dev_t device,
+                                          const struct stat& target_dir) const {
   const OwnedFd dir = open_subdirectory(files_, source.dir_fd, source.name.c_str());
-  if (dir && mount_id_of(dir.get()) != mount_id_of(source.dir_fd)) return reject("is a mount point");
+  if (!dir) return fail_errno(dir.get(), path);
+  // A bind mount can have the same device as its parent.
+  if (mount_id_of(dir.get()) != mount_id_of(source.dir_fd)) return reject(path, "is a mount point");
   std::vector<std::string> names;
-  result = dir ? list_names(dir.get(), names) : dir.get();
-  if (result == 0 && !names.empty()) result = files_.faccessat(dir.get(), ".", W_OK | X_OK, AT_EACCESS);
-  if (result < 0) return fail_errno(result, path);
+  if (const int listed = list_names(dir.get(), names); listed < 0) return fail_errno(listed, path);
+  if (names.empty()) return {};
+  // The move removes each child from this directory.
+  const int writable = files_.faccessat(dir.get(), ".", W_OK | X_OK, AT_EACCESS);
+  if (writable < 0) return fail_errno(writable, path);
   for (const std::string& name : names) {
     RAGFS_ASSIGN_OR_RETURN(const Path child, Path::join(path, name));
     RAGFS_RETURN_IF_ERROR(check_source(entry_in(dir.get(), name), child, device, target_dir));
   }
   return {};
+}
+
+std::unexpected<Error> StepwiseMove::reject(PathView path, std::string_view reason) const {
+  return fail(ErrorCode::invalid_operation,
+              fmt::format("{} must be moved file by file, but {} {}", from_.text(), path.text(), reason));
 }
 
 int StepwiseMove::list_names(int dir_fd, std::vector<std::string>& names) const {
@@ -229,7 +245,7 @@ int StepwiseMove::copy_file(const NamedEntry& source, const struct stat& status,
   if (result == 0 && !same_state(status, after)) result = -EBUSY;
   if (result == 0) result = copy_attributes(source, status, temp.fd());
   if (result == 0) result = copy_times(files_, status, temp.fd());
-  if (result == 0 && syncer_ != nullptr) result = syncer_->sync_file(temp.fd());
+  if (result == 0 && durability_ != Durability::none) result = syncer_.sync_file(temp.fd());
   if (result == 0) result = temp.close();
   return result < 0 ? result : temp.rename_to(target.name.c_str(), /*exclusive=*/false);
 }
@@ -268,8 +284,8 @@ int StepwiseMove::copy_attributes(const NamedEntry& source, const struct stat& s
 }
 
 int StepwiseMove::sync_directory(int dir_fd) const {
-  if (syncer_ == nullptr) return 0;
-  DirectorySyncs directories(*syncer_);
+  if (durability_ == Durability::none) return 0;
+  DirectorySyncs directories(syncer_);
   directories.add(dir_fd);
   return directories.flush();
 }

@@ -22,9 +22,9 @@ namespace ragfs {
 
 class StepwiseMove {
  public:
-  // `syncer` is null if the mount does not sync. All arguments must outlive the object.
-  StepwiseMove(PosixFiles& files, TempNames& temp_names, Syncer* syncer, const Context& ctx, PathView from,
-               PathView to);
+  // Syncs unless `durability` is none. All arguments must outlive the object.
+  StepwiseMove(PosixFiles& files, TempNames& temp_names, Syncer& syncer, Durability durability, const Context& ctx,
+               PathView from, PathView to);
 
   // Returns whether `target` is what an interrupted move of `from` left behind.
   static bool was_interrupted(PosixFiles& files, PathView from, const NamedEntry& target);
@@ -37,6 +37,10 @@ class StepwiseMove {
   // Checks recursively that `source` can be moved into `target_dir`. `device` is that of the directory that contains
   // `from`. A directory on another device is a mount point, which cannot be moved.
   Result<void> check_source(const NamedEntry& source, PathView path, dev_t device, const struct stat& target_dir) const;
+  Result<void> check_file(const NamedEntry& source, PathView path, const struct stat& status) const;
+  Result<void> check_children(const NamedEntry& source, PathView path, dev_t device,
+                              const struct stat& target_dir) const;
+  std::unexpected<Error> reject(PathView path, std::string_view reason) const;
 
   // These return 0 or a negated errno.
   int list_names(int dir_fd, std::vector<std::string>& names) const;
@@ -51,7 +55,8 @@ class StepwiseMove {
 
   PosixFiles& files_;
   TempNames& temp_names_;
-  Syncer* const syncer_;
+  Syncer& syncer_;
+  const Durability durability_;
   const Context& ctx_;
   const PathView from_;
   const PathView to_;
