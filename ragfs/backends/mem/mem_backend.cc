@@ -144,8 +144,7 @@ void MemBackend::destroy(std::string_view name, std::unique_ptr<MemNode> node) {
 
 Result<std::unique_ptr<MemNode>> MemBackend::move_node(PathView from, PathView to) {
   if (mem_find(*root_, to) == nullptr) {  // otherwise the new name is already counted
-    auto fits = check_capacity(mem_node_cost(from.name()), mem_node_cost(to.name()), 0, to);
-    RAGFS_RETURN_IF_ERROR(fits);
+    RAGFS_RETURN_IF_ERROR(check_capacity(mem_node_cost(from.name()), mem_node_cost(to.name()), 0, to));
   }
   std::unique_ptr<MemNode> source = detach(from);
   used_bytes_ += mem_node_cost(to.name());
@@ -244,8 +243,7 @@ Result<WriteResult> MemBackend::write(const Context& /*ctx*/, PathView path, std
     // Check the node and its content together, so that a write that does not fit leaves no empty file.
     const uint64_t old_bytes = existing == nullptr ? 0 : existing->content.size();
     const uint64_t name_bytes = existing == nullptr ? mem_node_cost(path.name()) : 0;
-    auto fits = check_capacity(old_bytes, data.size() + name_bytes, 0, path);
-    RAGFS_RETURN_IF_ERROR(fits);
+    RAGFS_RETURN_IF_ERROR(check_capacity(old_bytes, data.size() + name_bytes, 0, path));
   }
   RAGFS_ASSIGN_OR_RETURN(auto node, may_create ? find_or_add_file(path) : find_file(path));
   old = node->content;

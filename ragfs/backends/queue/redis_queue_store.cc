@@ -326,8 +326,7 @@ Result<std::optional<QueueMessage>> RedisQueueStore::peek(std::string_view queue
   }
 }
 
-Result<std::vector<QueueMessage>> RedisQueueStore::messages(std::string_view queue, uint64_t max_bytes) {
-  RAGFS_RETURN_IF_ERROR(check_exists(queue));
+Result<std::vector<std::string>> RedisQueueStore::message_keys(std::string_view queue) {
   // Read pending first, so that a message that is dequeued concurrently appears in both lists rather than in neither.
   RAGFS_ASSIGN_OR_RETURN(const auto pending, call({"LRANGE", key(queue, "pending"), "0", "-1"}));
   RAGFS_ASSIGN_OR_RETURN(const auto processing, call({"ZRANGE", key(queue, "processing"), "0", "-1"}));
@@ -339,18 +338,29 @@ Result<std::vector<QueueMessage>> RedisQueueStore::messages(std::string_view que
       if (seen.insert(id).second) keys.push_back(key(queue, "msg:" + id));
     }
   }
+  return keys;
+}
+
+Result<RespValue> RedisQueueStore::read_first_messages(std::string_view queue, std::span<const std::string> keys) {
   constexpr size_t kKeysPerRead = 256;
+  const auto batch = keys.first(std::min(keys.size(), kKeysPerRead));
+  RAGFS_ASSIGN_OR_RETURN(RespValue texts, run(read_, queue, std::vector<std::string>(batch.begin(), batch.end()), {}));
+  if (texts.items.empty() || texts.items.size() > batch.size()) {
+    return io_error({ErrorCode::invalid_data, "unexpected reply"});
+  }
+  return texts;
+}
+
+Result<std::vector<QueueMessage>> RedisQueueStore::messages(std::string_view queue, uint64_t max_bytes) {
+  RAGFS_RETURN_IF_ERROR(check_exists(queue));
+  RAGFS_ASSIGN_OR_RETURN(const std::vector<std::string> keys, message_keys(queue));
   std::vector<QueueMessage> messages;
   uint64_t bytes = 0;
   for (std::span<const std::string> rest = keys; !rest.empty();) {
-    const auto batch = rest.first(std::min(rest.size(), kKeysPerRead));
-    RAGFS_ASSIGN_OR_RETURN(const auto texts,
-                           run(read_, queue, std::vector<std::string>(batch.begin(), batch.end()), {}));
-    if (texts.items.empty() || texts.items.size() > batch.size())
-      return io_error({ErrorCode::invalid_data, "unexpected reply"});
+    RAGFS_ASSIGN_OR_RETURN(const RespValue texts, read_first_messages(queue, rest));
     rest = rest.subspan(texts.items.size());
     for (const RespValue& text : texts.items) {
-      if (text.text.empty()) continue;
+      if (text.text.empty()) continue;  // deleted since its key was listed
       RAGFS_ASSIGN_OR_RETURN(auto message, parse_message(text.text.view()));
       bytes += message.size_bytes();
       if (bytes > max_bytes) return queue_too_large(max_bytes);

@@ -14,6 +14,7 @@
 
 #include <map>
 #include <memory>
+#include <span>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -69,6 +70,10 @@ class RedisQueueStore final : public QueueStore {
   // Like run(), for a mutation. An io error has the flag outcome_unknown.
   Result<int64_t> run_once(const OnceScript& once, std::string_view queue, std::vector<std::string> keys,
                            const std::vector<std::string>& arguments);
+  // The keys of a queue's messages, without duplicates. Those of unacknowledged messages come first.
+  Result<std::vector<std::string>> message_keys(std::string_view queue);
+  // Returns the values of the first keys: at least one, and as many as one reply contains.
+  Result<RespValue> read_first_messages(std::string_view queue, std::span<const std::string> keys);
   // `mode` is "clear", or "remove" to delete the queue too.
   Result<void> delete_messages(std::string_view queue, std::string_view mode);
   Result<void> start_heartbeat();

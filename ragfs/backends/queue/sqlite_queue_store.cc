@@ -161,8 +161,8 @@ class SqliteQueueStore final : public QueueStore {
 
 Result<std::unique_ptr<Connection>> SqliteQueueStore::connect(const QueueConfig& config) {
   RAGFS_ASSIGN_OR_RETURN(auto opened, sql::SqliteConnection::open({config.db_path, config.busy_timeout_ms}));
-  auto ready = opened->script(sql::synchronous_pragma(config.durability == Durability::sync), Deadline::never());
-  RAGFS_RETURN_IF_ERROR(ready);
+  RAGFS_RETURN_IF_ERROR(
+      opened->script(sql::synchronous_pragma(config.durability == Durability::sync), Deadline::never()));
   return std::unique_ptr<Connection>(std::move(opened));
 }
 
@@ -313,12 +313,11 @@ Result<void> SqliteQueueStore::push(std::string_view queue, const QueueMessage& 
   const std::string text = message_text(message);
   return transact([&](Connection& connection) -> Result<void> {
     RAGFS_RETURN_IF_ERROR(require(connection, queue));
-    const auto added =
+    RAGFS_RETURN_IF_ERROR(
         run(connection,
             "INSERT INTO queue_messages (queue_name, message_id, data, timestamp, status) "
             "VALUES (?, ?, ?, ?, 'pending')",
-            {queue, std::string_view(message.id), std::string_view(text), message.timestamp_ns / kNsPerSec});
-    RAGFS_RETURN_IF_ERROR(added);
+            {queue, std::string_view(message.id), std::string_view(text), message.timestamp_ns / kNsPerSec}));
     return drop_value(run(
         connection, "UPDATE queue_metadata SET last_updated = strftime('%s', 'now') WHERE queue_name = ?", {queue}));
   });
@@ -339,19 +338,17 @@ Result<std::optional<QueueMessage>> SqliteQueueStore::take_overdue(Connection& c
     auto message = parse_message(overdue.rows[0][1].text);
     if (!message) {
       // The first consumer of this malformed row got an error. Restart its timeout, so that it does not block others.
-      const auto skipped =
-          run(connection, "UPDATE queue_messages SET processing_started_at = ? WHERE id = ?", {now_secs, row});
-      RAGFS_RETURN_IF_ERROR(skipped);
+      RAGFS_RETURN_IF_ERROR(
+          run(connection, "UPDATE queue_messages SET processing_started_at = ? WHERE id = ?", {now_secs, row}));
       continue;
     }
     // With a new ID, a late acknowledgement from the previous consumer has no effect.
     message->id = random_uuid();
     const std::string text = message_text(*message);
-    const auto taken =
+    RAGFS_RETURN_IF_ERROR(
         run(connection,
             "UPDATE queue_messages SET message_id = ?, data = ?, processing_started_at = ?, consumer = ? WHERE id = ?",
-            {std::string_view(message->id), std::string_view(text), now_secs, consumer, row});
-    RAGFS_RETURN_IF_ERROR(taken);
+            {std::string_view(message->id), std::string_view(text), now_secs, consumer, row}));
     return std::move(*message);
   }
 }

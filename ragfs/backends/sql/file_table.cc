@@ -72,6 +72,23 @@ std::string pad_in_list(std::vector<Param>& params) {
   return list + ")";
 }
 
+// The index of each directory's listing, by dir_key().
+using ListingIndexes = std::map<std::string, size_t, std::less<>>;
+
+// Adds a row of FileTable::select_listings() to the listing that it belongs to.
+void add_listing_row(const Row& row, const ListingIndexes& indexes, std::vector<SqlListing>& listings) {
+  if (!PathView::is_normal(row[1].text)) return;  // a malformed path written by another program
+  const bool is_child = row[0].number == 1;
+  const PathView path = PathView::from_normal(row[1].text);
+  const PathView dir = is_child ? path.parent() : path;
+  SqlListing& listing = listings[indexes.find(dir_key(dir))->second];
+  if (is_child) {
+    listing.children.push_back(entry_of(row, 2).info(path.name()));
+  } else {
+    listing.self = entry_of(row, 2);
+  }
+}
+
 }  // namespace
 
 FileMeta SqlEntry::meta() const {
@@ -204,47 +221,47 @@ Result<std::vector<SqlFile>> FileTable::find_many(std::span<const PathView> path
   return files;
 }
 
+Result<QueryResult> FileTable::select_listings(std::span<const PathView> dirs, std::string_view limit) {
+  std::vector<Param> params;
+  std::vector<std::string> keys;
+  for (const PathView dir : dirs) {
+    params.emplace_back(dir.text());
+    keys.push_back(dir_key(dir));
+  }
+  const std::string list = pad_in_list(params);
+  const size_t list_size = params.size();  // the statement has two lists of this size
+  for (const std::string& key : keys) params.emplace_back(std::string_view(key));
+  params.resize(2 * list_size, params.back());
+  // A single statement reads each directory and its children from the same snapshot. The first column is 0 for the
+  // row of a directory itself and 1 for a child.
+  return run(dirs.front(),
+             fmt::format("SELECT 0, path, {0} FROM files WHERE path IN {1} UNION ALL "
+                         "SELECT 1, path, {0} FROM files WHERE dir IN {1} AND path <> '/'{2}",
+                         kEntryColumns, list, limit),
+             params);
+}
+
 Result<std::vector<SqlListing>> FileTable::list(std::span<const PathView> dirs, uint32_t max_entries) {
   const bool is_bounded = dirs.size() == 1 && max_entries != UINT32_MAX;
   const uint64_t max_rows = uint64_t{max_entries} + 1;  // including the directory itself
   const std::string limit = is_bounded ? fmt::format(" LIMIT {}", max_rows + 1) : "";
-  std::vector<SqlListing> listings(dirs.size());
-  std::map<std::string, size_t, std::less<>> first_index;  // index in `dirs`, by dir_key()
-  std::vector<size_t> unique_dirs;
+
+  ListingIndexes first_index;
+  std::vector<PathView> unique_dirs;
   for (size_t i = 0; i < dirs.size(); ++i) {
-    if (is_valid_utf8(dirs[i].text()) && first_index.emplace(dir_key(dirs[i]), i).second) unique_dirs.push_back(i);
+    if (!is_valid_utf8(dirs[i].text())) continue;  // cannot exist; see check_new()
+    if (first_index.emplace(dir_key(dirs[i]), i).second) unique_dirs.push_back(dirs[i]);
   }
+
+  std::vector<SqlListing> listings(dirs.size());
   for (size_t at = 0; at < unique_dirs.size(); at += kMaxPaths) {
-    const size_t count = std::min(unique_dirs.size() - at, kMaxPaths);
-    std::vector<std::string> keys;
-    for (size_t i = 0; i < count; ++i) keys.push_back(dir_key(dirs[unique_dirs[at + i]]));
-    std::vector<Param> params;
-    for (size_t i = 0; i < count; ++i) params.emplace_back(dirs[unique_dirs[at + i]].text());
-    const std::string list = pad_in_list(params);
-    const size_t list_size = params.size();  // the statement has two lists of this size
-    for (const std::string& key : keys) params.emplace_back(std::string_view(key));
-    params.resize(2 * list_size, params.back());
-    // A single statement reads each directory and its children from the same snapshot. The first column is 0 for the
-    // row of a directory itself and 1 for a child.
-    RAGFS_ASSIGN_OR_RETURN(auto result,
-                           run(dirs[unique_dirs[at]],
-                               fmt::format("SELECT 0, path, {0} FROM files WHERE path IN {1} UNION ALL "
-                                           "SELECT 1, path, {0} FROM files WHERE dir IN {1} AND path <> '/'{2}",
-                                           kEntryColumns, list, limit),
-                               params));
+    const auto batch = std::span(unique_dirs).subspan(at, std::min(unique_dirs.size() - at, kMaxPaths));
+    RAGFS_ASSIGN_OR_RETURN(const QueryResult result, select_listings(batch, limit));
     if (is_bounded && result.rows.size() > max_rows) return fail_at(ErrorCode::too_large, dirs.front());
-    for (const Row& row : result.rows) {
-      if (!PathView::is_normal(row[1].text)) continue;  // a malformed path written by another program
-      const bool is_child = row[0].number == 1;
-      const PathView path = PathView::from_normal(row[1].text);
-      SqlListing& listing = listings[first_index.find(dir_key(is_child ? path.parent() : path))->second];
-      if (is_child) {
-        listing.children.push_back(entry_of(row, 2).info(path.name()));
-      } else {
-        listing.self = entry_of(row, 2);
-      }
-    }
+    for (const Row& row : result.rows) add_listing_row(row, first_index, listings);
   }
+
+  // A repeated directory gets a copy of its first listing.
   for (size_t i = 0; i < dirs.size(); ++i) {
     const auto it = first_index.find(dir_key(dirs[i]));
     if (it != first_index.end() && it->second != i) listings[i] = listings[it->second];
@@ -280,12 +297,11 @@ Result<SqlEntry> FileTable::add_file(PathView path, std::string_view data, int64
     data = {};
   }
   const SqlTime now(now_ns);
-  auto added = run(path,
-                   "INSERT INTO files (path, is_dir, mode, size, mod_time, mod_nanos, version, parts, data) "
-                   "VALUES (?, 0, ?, ?, ?, ?, ?, ?, ?)",
-                   {path.text(), int64_t{entry.mode}, static_cast<int64_t>(entry.size), now.secs, now.nanos,
-                    entry.version, entry.parts, sql::Blob{data}});
-  RAGFS_RETURN_IF_ERROR(added);
+  RAGFS_RETURN_IF_ERROR(run(path,
+                            "INSERT INTO files (path, is_dir, mode, size, mod_time, mod_nanos, version, parts, data) "
+                            "VALUES (?, 0, ?, ?, ?, ?, ?, ?, ?)",
+                            {path.text(), int64_t{entry.mode}, static_cast<int64_t>(entry.size), now.secs, now.nanos,
+                             entry.version, entry.parts, sql::Blob{data}}));
   return entry;
 }
 
@@ -304,12 +320,11 @@ Result<SqlEntry> FileTable::set_content(PathView path, const SqlEntry& old, std:
     data = {};
   }
   const SqlTime now(now_ns);
-  auto changed = run(path,
-                     "UPDATE files SET size = ?, mod_time = ?, mod_nanos = ?, version = ?, parts = ?, data = ? "
-                     "WHERE path = ?",
-                     {static_cast<int64_t>(entry.size), now.secs, now.nanos, entry.version, entry.parts,
-                      sql::Blob{data}, path.text()});
-  RAGFS_RETURN_IF_ERROR(changed);
+  RAGFS_RETURN_IF_ERROR(run(path,
+                            "UPDATE files SET size = ?, mod_time = ?, mod_nanos = ?, version = ?, parts = ?, data = ? "
+                            "WHERE path = ?",
+                            {static_cast<int64_t>(entry.size), now.secs, now.nanos, entry.version, entry.parts,
+                             sql::Blob{data}, path.text()}));
   return entry;
 }
 
@@ -322,9 +337,8 @@ Result<void> FileTable::check_content_size(PathView path, uint64_t size) const {
 Result<void> FileTable::put_parts(PathView path, int64_t owner, std::string_view data) {
   for (int64_t part = 0; !data.empty(); ++part) {
     const std::string_view piece = data.substr(0, kPartBytes);
-    auto put =
-        run(path, "INSERT INTO file_parts (owner, part, data) VALUES (?, ?, ?)", {owner, part, sql::Blob{piece}});
-    RAGFS_RETURN_IF_ERROR(put);
+    RAGFS_RETURN_IF_ERROR(
+        run(path, "INSERT INTO file_parts (owner, part, data) VALUES (?, ?, ?)", {owner, part, sql::Blob{piece}}));
     data.remove_prefix(piece.size());
   }
   return {};
@@ -358,8 +372,7 @@ Result<void> FileTable::erase_below(PathView dir) {
   for (const std::string_view statement :
        {"DELETE FROM file_parts WHERE owner IN (SELECT parts FROM files WHERE parts <> 0 AND path > ? AND path < ?)",
         "DELETE FROM files WHERE path > ? AND path < ?"}) {
-    auto erased = run_bulk(dir, statement, {range.first, range.end});
-    RAGFS_RETURN_IF_ERROR(erased);
+    RAGFS_RETURN_IF_ERROR(run_bulk(dir, statement, {range.first, range.end}));
   }
   return {};
 }

@@ -93,6 +93,8 @@ class FileTable {
   Result<sql::QueryResult> checked(PathView path, Result<sql::QueryResult> result);
   // `lock` is appended to the SELECT: Dialect::lock_row, or "" for no lock.
   Result<std::optional<SqlEntry>> find_one(PathView path, std::string_view lock);
+  // Selects the rows of `dirs` and of their children. `limit` is appended to the statement.
+  Result<sql::QueryResult> select_listings(std::span<const PathView> dirs, std::string_view limit);
   // Errors: too_large. No statement has run then, so the transaction can continue with other files.
   Result<void> check_content_size(PathView path, uint64_t size) const;
   Result<void> put_parts(PathView path, int64_t owner, std::string_view data);

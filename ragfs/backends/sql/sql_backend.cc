@@ -55,6 +55,20 @@ Result<void> check_parent(FileTable& table, PathView path) {
   }
 }
 
+Result<WriteResult> insert_file_row(FileTable& table, PathView path, std::string_view data, int64_t now_ns) {
+  RAGFS_RETURN_IF_ERROR(table.check_new(path));
+  RAGFS_RETURN_IF_ERROR(check_parent(table, path));
+  RAGFS_ASSIGN_OR_RETURN(const SqlEntry entry, table.add_file(path, data, now_ns));
+  return write_result(data.size(), entry);
+}
+
+// Like pwrite(2): fills a gap with zeros, but does not extend `content` if `data` is empty.
+void overwrite_range(std::string& content, uint64_t offset, std::string_view data) {
+  if (data.empty()) return;
+  if (content.size() < offset + data.size()) content.resize(offset + data.size());
+  content.replace(offset, data.size(), data);
+}
+
 Result<void> add_parents(FileTable& table, PathView path, uint32_t mode, int64_t now_ns) {
   std::vector<PathView> missing;  // deepest first
   for (PathView ancestor = path.parent();; ancestor = ancestor.parent()) {
@@ -195,46 +209,46 @@ Result<void> SqlBackend::check_size(uint64_t size) const {
               fmt::format("file size exceeds maximum limit of {}MB (got {} bytes)", max_file_bytes_ >> 20, size));
 }
 
+Result<void> SqlBackend::check_range(PathView path, uint64_t offset, uint64_t size) const {
+  if (size == 0) return {};
+  if (offset > UINT64_MAX - size) {
+    return fail(ErrorCode::invalid_operation, fmt::format("{}: offset + size exceeds 64 bits", path.text()));
+  }
+  return check_size(offset + size);
+}
+
 Result<WriteResult> SqlBackend::write_in(FileTable& table, PathView path, std::string_view data, uint64_t offset,
                                          WriteFlag flag) const {
   RAGFS_ASSIGN_OR_RETURN(const auto found, table.find_for_update(path));
   const int64_t now_ns = clock_.wall_ns();
-  Result<SqlEntry> entry;
   if (!found) {
     if (flag != WriteFlag::create && flag != WriteFlag::create_new) return fail_at(ErrorCode::not_found, path);
-    RAGFS_RETURN_IF_ERROR(table.check_new(path));
-    RAGFS_RETURN_IF_ERROR(check_parent(table, path));
-    entry = table.add_file(path, data, now_ns);
-  } else if (flag == WriteFlag::create_new) {
-    return fail_at(ErrorCode::already_exists, path);
-  } else if (found->is_dir) {
-    return fail_at(ErrorCode::is_a_directory, path);
-  } else if (flag == WriteFlag::append || flag == WriteFlag::none) {
-    uint64_t start = flag == WriteFlag::append ? found->size : offset;
-    if (start > UINT64_MAX - data.size()) {
-      return fail(ErrorCode::invalid_operation, fmt::format("{}: offset + size exceeds 64 bits", path.text()));
-    }
-    RAGFS_RETURN_IF_ERROR(check_size(data.empty() ? 0 : start + data.size()));
-    RAGFS_ASSIGN_OR_RETURN(auto file, table.read(path));
-    std::string& content = file.data;
-    if (flag == WriteFlag::append) start = content.size();  // another program may have set `data` without `size`
-    if (!data.empty() && content.size() < start + data.size()) content.resize(start + data.size());
-    content.replace(std::min<size_t>(start, content.size()), data.size(), data);
-    entry = table.set_content(path, *found, content, now_ns);
-  } else {
-    entry = table.set_content(path, *found, data, now_ns);
+    return insert_file_row(table, path, data, now_ns);
   }
-  RAGFS_RETURN_IF_ERROR(entry);
-  return write_result(data.size(), *entry);
+  if (flag == WriteFlag::create_new) return fail_at(ErrorCode::already_exists, path);
+  if (found->is_dir) return fail_at(ErrorCode::is_a_directory, path);
+
+  const bool appends = flag == WriteFlag::append;
+  const bool is_whole_file = !appends && flag != WriteFlag::none;
+  if (is_whole_file) {
+    RAGFS_ASSIGN_OR_RETURN(const SqlEntry entry, table.set_content(path, *found, data, now_ns));
+    return write_result(data.size(), entry);
+  }
+
+  RAGFS_RETURN_IF_ERROR(check_range(path, appends ? found->size : offset, data.size()));
+  RAGFS_ASSIGN_OR_RETURN(SqlFile file, table.read(path));
+  // Append at the real end, because another program may have set the column `data` without `size`.
+  overwrite_range(file.data, appends ? file.data.size() : offset, data);
+  RAGFS_ASSIGN_OR_RETURN(const SqlEntry entry, table.set_content(path, *found, file.data, now_ns));
+  return write_result(data.size(), entry);
 }
 
 Result<WriteResult> SqlBackend::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                                       WriteFlag flag, const WriteOptions& options) {
   RAGFS_RETURN_IF_ERROR(check_size(data.size()));
   return database_->transact(ctx, TreeLock::shared, [&](FileTable& table) -> Result<WriteResult> {
-    const Result<void> same =
-        flag == WriteFlag::create_new ? Result<void>() : check_row_version(table, options.condition, path);
-    return same ? write_in(table, path, data, offset, flag) : std::unexpected(same.error());
+    if (flag != WriteFlag::create_new) RAGFS_RETURN_IF_ERROR(check_row_version(table, options.condition, path));
+    return write_in(table, path, data, offset, flag);
   });
 }
 

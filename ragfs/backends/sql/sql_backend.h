@@ -58,6 +58,8 @@ class SqlBackend final : public Backend {
   SqlBackend(std::unique_ptr<SqlDatabase> database, const Clock& clock, uint64_t max_file_bytes);
 
   Result<void> check_size(uint64_t size) const;
+  // Checks the size that a file needs for `size` bytes at `offset`.
+  Result<void> check_range(PathView path, uint64_t offset, uint64_t size) const;
   // `max_entries` applies only to a single path.
   std::vector<Result<std::vector<FileInfo>>> list(const Context& ctx, std::span<const PathView> paths,
                                                   uint32_t max_entries);

@@ -112,7 +112,8 @@ class MariadbConnection::Call {
   // For MARIADB_OPT_IO_WAIT. Returns 1 if the socket is ready, and 0 on timeout.
   static int wait(my_socket socket, my_bool is_read, int /*timeout*/) {
     if (current_ == nullptr) return 0;  // the connection is being closed, which must not wait
-    return current_->wait_for(socket, is_read != 0 ? POLLIN : POLLOUT) ? 1 : 0;
+    const short events = is_read != 0 ? POLLIN : POLLOUT;
+    return current_->wait_for(socket, events) ? 1 : 0;
   }
 
  private:
@@ -138,8 +139,8 @@ class MariadbConnection::Call {
 
 Result<std::unique_ptr<Connection>> MariadbConnection::open(const ServerAddress& address, Deadline deadline) {
   std::unique_ptr<MariadbConnection> opened(new MariadbConnection(address));
-  auto ready = opened->connect(address, Deadline::earlier(deadline, Deadline::in_ms(address.connect_timeout_ms)));
-  RAGFS_RETURN_IF_ERROR(ready);
+  RAGFS_RETURN_IF_ERROR(
+      opened->connect(address, Deadline::earlier(deadline, Deadline::in_ms(address.connect_timeout_ms))));
   opened->lock_timeout_ms_ = address.lock_timeout_ms;
   RAGFS_ASSIGN_OR_RETURN(const auto limit, opened->run("SELECT CAST(@@max_allowed_packet AS SIGNED)", {}, deadline));
   opened->max_packet_bytes_ = static_cast<uint64_t>(limit.rows.front().front().number);

@@ -40,6 +40,14 @@ ErrorCode postgres_error_code(std::string_view state) {
   return ErrorCode::io;
 }
 
+// libpq provides no SQLSTATE for a failed connection attempt, so the error is classified by its text.
+ErrorCode connect_error_code(std::string_view message) {
+  if (message.contains("authentication") || message.contains("role \"")) return ErrorCode::permission_denied;
+  if (message.contains("does not exist")) return ErrorCode::config;
+  if (message.contains("no such database")) return ErrorCode::config;  // from PgBouncer
+  return ErrorCode::network;
+}
+
 std::string one_line(const char* text) {
   std::string line = text == nullptr ? "" : text;
   while (line.ends_with('\n')) line.pop_back();
@@ -156,13 +164,8 @@ Result<std::unique_ptr<Connection>> PostgresConnection::open(const ServerAddress
     socket_guard = close_on_fork(PQsocket(connection.get()));
   }
   if (state == PGRES_POLLING_FAILED) {
-    // libpq provides no SQLSTATE for a failed connection attempt, so the error is classified by its text.
     const std::string why = one_line(PQerrorMessage(connection.get()));
-    const bool denied = why.contains("authentication") || why.contains("role \"");
-    const bool absent =
-        why.contains("does not exist") || why.contains("no such database");  // the second is PgBouncer's
-    const ErrorCode code = denied ? ErrorCode::permission_denied : absent ? ErrorCode::config : ErrorCode::network;
-    return fail(code, fmt::format("{}: {}", name, why));
+    return fail(connect_error_code(why), fmt::format("{}: {}", name, why));
   }
   PQsetnonblocking(connection.get(), 1);  // otherwise sending a large statement could block without a limit
   return std::unique_ptr<Connection>(new PostgresConnection(std::move(connection), std::move(socket_guard), address));
@@ -189,24 +192,32 @@ Error PostgresConnection::error(const PGresult* result) const {
   return {code, fmt::format("{}: {}", name_, message == nullptr ? one_line(PQresultErrorMessage(result)) : message)};
 }
 
-Result<PostgresConnection::Reply> PostgresConnection::await_result(bool sent, Deadline deadline) {
-  if (!usable_ || !sent) return mark_unusable(ErrorCode::network, one_line(PQerrorMessage(connection_.get())));
-  Reply last;
-  for (;;) {
-    while (PQisBusy(connection_.get())) {
-      // The connection is non-blocking, so part of the query may still be buffered. PQflush() then returns 1.
-      const int unsent = PQflush(connection_.get());
-      if (unsent < 0) return mark_unusable(ErrorCode::network, one_line(PQerrorMessage(connection_.get())));
-      if (!PQisBusy(connection_.get())) break;  // PQflush() also reads
-      const short events = unsent == 0 ? POLLIN : POLLIN | POLLOUT;
-      if (!wait_for_socket(PQsocket(connection_.get()), events, stall_deadline(stall_timeout_ms_, deadline))) {
-        usable_ = false;
-        return std::unexpected(stall_error(name_, deadline));
-      }
-      if (PQconsumeInput(connection_.get()) == 0) {
-        return mark_unusable(ErrorCode::network, one_line(PQerrorMessage(connection_.get())));
-      }
+std::unexpected<Error> PostgresConnection::connection_lost() {
+  return mark_unusable(ErrorCode::network, one_line(PQerrorMessage(connection_.get())));
+}
+
+Result<void> PostgresConnection::wait_while_busy(Deadline deadline) {
+  while (PQisBusy(connection_.get())) {
+    // The connection is non-blocking, so part of the query may still be buffered. PQflush() then returns 1.
+    const int unsent = PQflush(connection_.get());
+    if (unsent < 0) return connection_lost();
+    if (!PQisBusy(connection_.get())) break;  // PQflush() also reads
+    const short events = unsent == 0 ? POLLIN : POLLIN | POLLOUT;
+    if (!wait_for_socket(PQsocket(connection_.get()), events, stall_deadline(stall_timeout_ms_, deadline))) {
+      usable_ = false;
+      return std::unexpected(stall_error(name_, deadline));
     }
+    if (PQconsumeInput(connection_.get()) == 0) return connection_lost();
+  }
+  return {};
+}
+
+Result<PostgresConnection::Reply> PostgresConnection::await_result(bool sent, Deadline deadline) {
+  if (!usable_ || !sent) return connection_lost();
+  Reply last;
+  // libpq accepts the next query only after all results have been read, even those after a failure.
+  for (;;) {
+    RAGFS_RETURN_IF_ERROR(wait_while_busy(deadline));
     Reply next(PQgetResult(connection_.get()));
     if (next == nullptr) break;
     // If several statements ran, report the first failure.

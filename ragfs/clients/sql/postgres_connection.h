@@ -40,6 +40,10 @@ class PostgresConnection final : public Connection {
   // Waits for the results of the last query. Returns the first error, or else the last result.
   // `sent` is false if libpq failed to send the query; the connection then becomes unusable.
   Result<Reply> await_result(bool sent, Deadline deadline);
+  // Sends and receives until PQgetResult() would not block. After an error, the connection is unusable.
+  Result<void> wait_while_busy(Deadline deadline);
+  // mark_unusable() with libpq's last error.
+  std::unexpected<Error> connection_lost();
   std::unexpected<Error> mark_unusable(ErrorCode code, std::string_view why);
   Error error(const PGresult* result) const;
 
