@@ -88,8 +88,9 @@ LockOutcome FileLeaseStore::acquire(const Requests& requests, const std::string&
   return outcome;
 }
 
-Result<FileLeaseStore::FilePtr> FileLeaseStore::attach(const LockTarget& target, const std::string& owner,
-                                                       const LockToken* adopted) {
+template <typename WriteToken>
+Result<FileLeaseStore::FilePtr> FileLeaseStore::add_reference(const LockTarget& target, const std::string& owner,
+                                                              const WriteToken& write_token) {
   const std::shared_ptr<KernelLocks> kernel_locks = io_.kernel_locks(target.file);
   FilePtr file;
   bool is_new = false;
@@ -101,19 +102,10 @@ Result<FileLeaseStore::FilePtr> FileLeaseStore::attach(const LockTarget& target,
     file = entry;
   }
   const Exclusive exclusive(*this, *file, is_new);
-  if (file->invalid) return attach(target, owner, adopted);  // another thread has just erased it from files_
+  if (file->invalid) return add_reference(target, owner, write_token);  // another thread has just erased it from files_
   // Counted before the I/O, because rewrite() derives the token's kind from it. A failure undoes this below.
   file->tree_references += target.tree ? 1 : 0;
-  Result<bool> held = true;
-  if (adopted != nullptr) {
-    held = is_new ? take_over(*file, *adopted) : rewrite(*file, owner + adopter_suffix_in(file->name));
-  } else if (is_new) {
-    held = create(*file, target);
-  } else {
-    // The owner already has this file. The write confirms that the lock is still held, and upgrades an exact token to a
-    // tree token if `target` needs one.
-    held = rewrite(*file, file->stored.owner);
-  }
+  const Result<bool> held = write_token(*file, is_new);
   if (held && *held) {
     ++file->references;
     return file;
@@ -122,6 +114,23 @@ Result<FileLeaseStore::FilePtr> FileLeaseStore::attach(const LockTarget& target,
   if (is_new) forget(*file);
   RAGFS_RETURN_IF_ERROR(held);
   return FilePtr();
+}
+
+Result<FileLeaseStore::FilePtr> FileLeaseStore::attach(const LockTarget& target, const std::string& owner) {
+  return add_reference(target, owner, [&](File& file, bool is_new) {
+    if (is_new) return create(file, target);
+    // The owner already has this file. The write confirms that the lock is still held, and upgrades an exact token to a
+    // tree token if `target` needs one.
+    return rewrite(file, file.stored.owner);
+  });
+}
+
+Result<FileLeaseStore::FilePtr> FileLeaseStore::attach_adopted(const LockTarget& target, const std::string& owner,
+                                                               const LockToken& adopted) {
+  return add_reference(target, owner, [&](File& file, bool is_new) {
+    if (is_new) return take_over(file, adopted);
+    return rewrite(file, owner + adopter_suffix_in(file.name));
+  });
 }
 
 Result<bool> FileLeaseStore::create(File& file, const LockTarget& target) {
@@ -490,7 +499,7 @@ Result<std::optional<FileLeaseStore::Offer>> FileLeaseStore::read_offer(const Lo
 
 Result<bool> FileLeaseStore::accept(Offer& offer, const std::string& owner) {
   for (const auto& [target, token] : offer.files) {
-    RAGFS_ASSIGN_OR_RETURN(const auto file, attach(target, owner, &token));
+    RAGFS_ASSIGN_OR_RETURN(const auto file, attach_adopted(target, owner, token));
     if (file == nullptr) return false;
     offer.adopted.push_back({file, target.tree});
   }

@@ -130,9 +130,14 @@ class FileLeaseStore final : public LeaseStore {
   // has attached, even if it fails.
   LockOutcome create_and_confirm(std::vector<LockTarget>& targets, const std::string& owner, size_t threads,
                                  References& references);
-  // Adds a reference to the owner's file, which is created or, if `adopted` is given, taken over from that token.
-  // Returns nullptr if the file belongs to another owner.
-  Result<FilePtr> attach(const LockTarget& target, const std::string& owner, const LockToken* adopted = nullptr);
+  // Adds a reference to the owner's file, and creates the file if necessary. Returns nullptr if it belongs to another
+  // owner.
+  Result<FilePtr> attach(const LockTarget& target, const std::string& owner);
+  // The same for an adoption, which takes over the file from the token `adopted`.
+  Result<FilePtr> attach_adopted(const LockTarget& target, const std::string& owner, const LockToken& adopted);
+  // The common part of these two. `write_token(file, is_new)` returns whether the lock is held.
+  template <typename WriteToken>
+  Result<FilePtr> add_reference(const LockTarget& target, const std::string& owner, const WriteToken& write_token);
   // Drops a reference. The last one removes the lock file, unless `parked` leaves it for another process to adopt.
   void detach(const Reference& reference, bool parked);
   // Erases one grant per request and detaches its references.

@@ -9,10 +9,8 @@
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/random.h"
 #include "ragfs/base/result_macros.h"
-#include "ragfs/clock.h"
 #include "ragfs/locks/leases/adoption.h"
 #include "ragfs/locks/leases/lease_store.h"
-#include "ragfs/locks/leases/lock_names.h"
 #include "ragfs/locks/leases/lock_wait.h"
 
 namespace ragfs {
@@ -24,12 +22,6 @@ constexpr int64_t kMaxPollIntervalMs = 400;
 // While another thread polls the lock. It may have changed so that it only conflicts with that thread's request.
 constexpr int64_t kSharedPollIntervalMs = 2'000;
 constexpr size_t kMaxAdoptionsPerLease = 16;
-
-// The lock file to name in a conflict. An automatic lock has no lock_path, so the name is derived from the locked path.
-std::string reported_lock_path(const std::string& lock_path, std::string_view path, bool tree) {
-  if (!lock_path.empty()) return lock_path;
-  return tree ? directory_lock_path(path) : sidecar_lock_path(path);
-}
 
 LeaseRef borrowed_ref(std::string_view lease_ref, const std::string& owner, const std::vector<LockRequest>& requests) {
   LeaseRef ref{.lease_ref = std::string(lease_ref), .owner_id = owner, .covered = requests};
@@ -109,70 +101,8 @@ Deadline LeaseManager::erase_lost_handoffs() {
   return Deadline::never();
 }
 
-std::optional<LockConflict> LeaseManager::conflict(const LockRequest& request, std::string_view owner) {
-  const auto make_conflict = [&](const std::string& path, const Entry& entry) {
-    return LockConflict{reported_lock_path(entry.lock_path, path, entry.tree), entry.owner, entry.tree};
-  };
-  if (held_.empty()) return std::nullopt;
-  const auto own = held_.find(request.path);
-  if (own != held_.end()) {
-    for (const Entry& entry : own->second) {
-      if (entry.owner != owner) return make_conflict(own->first, entry);
-    }
-  }
-  for (std::string_view path = request.path; path != "/";) {
-    path = parent_of_locked(path);
-    const auto above = held_.find(path);
-    if (above == held_.end()) continue;
-    for (const Entry& entry : above->second) {
-      if (entry.tree && entry.owner != owner) return make_conflict(above->first, entry);
-    }
-  }
-  if (!request.tree) return std::nullopt;
-  const int64_t start_ns = Clock::system().monotonic_ns();
-  ++counts_.descendant_scans;
-  std::optional<LockConflict> found;
-  const std::string prefix = request.path == "/" ? "/" : request.path + "/";
-  for (auto at = held_.lower_bound(prefix); !found && at != held_.end() && at->first.starts_with(prefix); ++at) {
-    if (!is_descendant(at->first, request.path)) continue;
-    for (const Entry& entry : at->second) {
-      if (entry.owner != owner) found = make_conflict(at->first, entry);
-    }
-  }
-  counts_.descendant_scan_ns += static_cast<uint64_t>(Clock::system().monotonic_ns() - start_ns);
-  return found;
-}
-
-std::optional<LockConflict> LeaseManager::conflict(const std::vector<LockRequest>& requests, std::string_view owner) {
-  for (const LockRequest& request : requests) {
-    if (auto found = conflict(request, owner)) return found;
-  }
-  return std::nullopt;
-}
-
-void LeaseManager::add(const std::vector<LockRequest>& requests, const std::string& owner) {
-  for (const LockRequest& request : requests) {
-    std::vector<Entry>& entries = held_[request.path];
-    const auto same = std::ranges::find_if(
-        entries, [&](const Entry& entry) { return entry.owner == owner && entry.tree == request.tree; });
-    if (same != entries.end()) {
-      ++same->count;
-    } else {
-      entries.push_back({owner, request.tree, 1, request.lock_path});
-    }
-  }
-}
-
-void LeaseManager::remove_one(const LockRequest& request, std::string_view owner) {
-  const auto at = held_.find(request.path);
-  if (at == held_.end()) return;
-  std::erase_if(at->second,
-                [&](Entry& entry) { return entry.owner == owner && entry.tree == request.tree && --entry.count == 0; });
-  if (at->second.empty()) held_.erase(at);
-}
-
 void LeaseManager::remove(const std::vector<LockRequest>& requests, std::string_view owner) {
-  for (const LockRequest& request : requests) remove_one(request, owner);
+  held_.remove(requests, owner);
   ++changes_;
   changed_.notify_all();
 }
@@ -205,14 +135,14 @@ LeaseRef LeaseManager::open_lease(const std::vector<LockRequest>& requests, cons
 LockOutcome LeaseManager::attempt(std::vector<LockRequest>& requests, const std::string& owner) {
   {
     const MutexLock lock(mutex_);
-    if (auto blocked = conflict(requests, owner)) return blocked;
+    if (auto blocked = held_.conflict(requests, owner)) return blocked;
     if (store_ == nullptr) {
-      add(requests, owner);
+      held_.add(requests, owner);
       return std::nullopt;
     }
   }
-  // Probe before add(). While another process holds the lock, each poll would otherwise put the locks into held_ for
-  // the duration of its I/O, and other threads would conflict with locks that are never granted.
+  // Probe before held_.add(). While another process holds the lock, each poll would otherwise put the locks into held_
+  // for the duration of its I/O, and other threads would conflict with locks that are never granted.
   const LockOutcome found = store_->probe(requests, owner);
   return is_free(found) ? take_tokens(requests, owner) : found;
 }
@@ -221,14 +151,14 @@ LockOutcome LeaseManager::take_tokens(const std::vector<LockRequest>& requests, 
   RAGFS_RETURN_IF_ERROR(start_renewal());
   {
     const MutexLock lock(mutex_);
-    if (auto blocked = conflict(requests, owner)) return blocked;
-    add(requests, owner);
+    if (auto blocked = held_.conflict(requests, owner)) return blocked;
+    held_.add(requests, owner);
   }
   auto found = store_->acquire(requests, owner);
   if (found && !*found) return std::nullopt;
   // Not counted in changes_: that would make polling waiters wake each other continuously.
   const MutexLock lock(mutex_);
-  for (const LockRequest& request : requests) remove_one(request, owner);
+  held_.remove(requests, owner);
   changed_.notify_all();
   return found;
 }
@@ -241,27 +171,59 @@ LockOutcome LeaseManager::retry_until(Deadline deadline, std::vector<LockRequest
   Backoff backoff(kMinPollIntervalMs, kMaxPollIntervalMs);  // its jitter separates processes that block each other
   std::optional<std::string> polled;
   for (;; outcome = attempt(requests, owner)) {
-    const bool is_done = !outcome || !*outcome || deadline.expired() || is_interrupted();
+    const bool is_done = !outcome || is_free(outcome) || deadline.expired() || is_interrupted();
     const MutexLock lock(mutex_);
-    const bool is_remote = !is_done && store_ != nullptr && !conflict(requests, owner);
-    if (polled && (!is_remote || *polled != (*outcome)->lock_path)) {
-      polled_.erase(*polled);
-      polled.reset();
-      changed_.notify_all();
+    if (is_done) {
+      stop_polling(polled);
+      return outcome;
     }
-    if (is_done) return outcome;
     const std::string& lock_path = (*outcome)->lock_path;
-    if (is_remote && polled_.insert(lock_path).second) polled = lock_path;
-    const Deadline poll = polled ? Deadline::in_ns(backoff.next_ns()) : Deadline::in_ms(kSharedPollIntervalMs);
-    const Deadline retry = is_remote ? Deadline::earlier(deadline, poll) : deadline;
+    const bool is_local = store_ == nullptr || held_.conflict(requests, owner).has_value();
+    if (is_local || polled != lock_path) stop_polling(polled);
+    if (!is_local && polled_.insert(lock_path).second) polled = lock_path;
+
     ++counts_.waiting;
-    do {
-      const bool may_be_free = polled ? changes_ != seen : !polled_.contains(lock_path);
-      if (is_remote ? may_be_free : !conflict(requests, owner)) break;
-    } while (wait_interruptibly(changed_, mutex_, retry) && !retry.expired());
+    if (is_local) {
+      wait_for_local_holders(requests, owner, deadline);
+    } else if (polled) {
+      // The holder may also have been a thread of this process that has released the lock since the attempt.
+      wait_for_any_release(seen, Deadline::earlier(deadline, Deadline::in_ns(backoff.next_ns())));
+    } else {
+      wait_for_poller(lock_path, Deadline::earlier(deadline, Deadline::in_ms(kSharedPollIntervalMs)));
+    }
     --counts_.waiting;
     seen = changes_;
   }
+}
+
+void LeaseManager::stop_polling(std::optional<std::string>& polled) {
+  if (!polled) return;
+  polled_.erase(*polled);
+  polled.reset();
+  changed_.notify_all();
+}
+
+void LeaseManager::wait_for_local_holders(const std::vector<LockRequest>& requests, std::string_view owner,
+                                          Deadline deadline) {
+  while (held_.conflict(requests, owner)) {
+    if (!wait_once(deadline)) return;
+  }
+}
+
+void LeaseManager::wait_for_any_release(uint64_t seen, Deadline deadline) {
+  while (changes_ == seen) {
+    if (!wait_once(deadline)) return;
+  }
+}
+
+void LeaseManager::wait_for_poller(const std::string& lock_path, Deadline deadline) {
+  while (polled_.contains(lock_path)) {
+    if (!wait_once(deadline)) return;
+  }
+}
+
+bool LeaseManager::wait_once(Deadline deadline) {
+  return wait_interruptibly(changed_, mutex_, deadline) && !deadline.expired();
 }
 
 Result<void> LeaseManager::obtain(std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms) {
@@ -310,12 +272,12 @@ Result<std::optional<LeaseRef>> LeaseManager::try_acquire(const std::vector<Lock
 bool LeaseManager::has_local_conflict(const std::vector<LockRequest>& requests, std::string_view owner_lease) {
   const MutexLock lock(mutex_);
   const Result<std::string> owner = owner_of(owner_lease);
-  return owner && conflict(requests, *owner).has_value();
+  return owner && held_.conflict(requests, *owner).has_value();
 }
 
 Error LeaseManager::report_timeout(const std::vector<LockRequest>& requests, int64_t waited_ms) {
   const MutexLock lock(mutex_);
-  const auto blocked = conflict(requests, "");
+  const auto blocked = held_.conflict(requests, "");
   return record_conflict(blocked.value_or(LockConflict()), waited_ms);
 }
 
@@ -500,7 +462,7 @@ Result<LeaseRef> LeaseManager::adopt_local(const std::string& lease_ref, const L
       leases_[lease_ref].busy = false;
       return std::unexpected(resumed.error());
     }
-    if (*resumed) add(source.requests, source.owner_id);
+    if (*resumed) held_.add(source.requests, source.owner_id);
     drop_lease(lease_ref);
   }
   if (*resumed) return open_lease(source.requests, source.owner_id, source.adoptions);
@@ -514,13 +476,13 @@ Result<LeaseRef> LeaseManager::adopt_remote(const LockHandoff& handoff) {
   const auto adopted = adopt_or_wait(*store_, handoff, expire_ms_, [&](const std::vector<LockRequest>& locks) {
     if (renewal_.stopping()) return true;
     const MutexLock lock(mutex_);
-    return conflict(locks, handoff.owner_id).has_value();  // another job of this owner shares the tokens
+    return held_.conflict(locks, handoff.owner_id).has_value();  // another job of this owner shares the tokens
   });
   RAGFS_RETURN_IF_ERROR(adopted);
   if (!*adopted) return no_longer_owned(handoff);
   {
     const MutexLock lock(mutex_);
-    add(**adopted, handoff.owner_id);
+    held_.add(**adopted, handoff.owner_id);
   }
   return open_lease(**adopted, handoff.owner_id, {handoff.lease_ref});
 }
@@ -552,7 +514,7 @@ Result<LeaseManager::Hold> LeaseManager::check_covers(std::string_view lease_ref
 Result<bool> LeaseManager::is_locked(const std::string& path, bool ignore_stale) {
   {
     const MutexLock lock(mutex_);
-    if (conflict(LockRequest{path, false, ""}, "")) return true;
+    if (held_.conflict(LockRequest{path, false, ""}, "")) return true;
   }
   if (store_ == nullptr) return false;
   return store_->is_locked(path, ignore_stale);
@@ -561,6 +523,8 @@ Result<bool> LeaseManager::is_locked(const std::string& path, bool ignore_stale)
 LockReport LeaseManager::report() {
   const MutexLock lock(mutex_);
   LockReport report = counts_;
+  report.descendant_scans = held_.descendant_scans();
+  report.descendant_scan_ns = held_.descendant_scan_ns();
   report.active = leases_.size();
   if (store_ != nullptr) report.stale_removed = store_->stale_removed();
   report.conflicts.assign(conflicts_.begin(), conflicts_.end());

@@ -26,7 +26,6 @@
 #include <cstdint>
 #include <deque>
 #include <functional>
-#include <map>
 #include <memory>
 #include <optional>
 #include <set>
@@ -41,6 +40,7 @@
 #include "ragfs/error.h"
 #include "ragfs/fs/lock_expiry.h"
 #include "ragfs/locks/leases/lock_request.h"
+#include "ragfs/locks/leases/owner_lock_table.h"
 
 namespace ragfs {
 
@@ -153,12 +153,6 @@ class LeaseManager {
   void wake();
 
  private:
-  struct Entry {
-    std::string owner;
-    bool tree = false;
-    uint32_t count = 1;  // leases and operations of the owner that hold it
-    std::string lock_path;
-  };
   struct Lease {
     std::string owner_id;
     std::string ownership_ref;
@@ -173,13 +167,8 @@ class LeaseManager {
     bool busy = false;  // a release, handoff or adoption is updating its tokens
   };
 
-  // Returns a lock of another owner in held_ that conflicts with the request.
-  std::optional<LockConflict> conflict(const LockRequest& request, std::string_view owner) RAGFS_REQUIRES(mutex_);
-  std::optional<LockConflict> conflict(const std::vector<LockRequest>& requests, std::string_view owner)
-      RAGFS_REQUIRES(mutex_);
-  void add(const std::vector<LockRequest>& requests, const std::string& owner) RAGFS_REQUIRES(mutex_);
+  // Removes the locks from held_ and wakes the waiters.
   void remove(const std::vector<LockRequest>& requests, std::string_view owner) RAGFS_REQUIRES(mutex_);
-  void remove_one(const LockRequest& request, std::string_view owner) RAGFS_REQUIRES(mutex_);
   // Adds the locks and takes their tokens, waiting up to the timeout.
   Result<void> obtain(std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms);
   // One attempt of obtain().
@@ -189,6 +178,16 @@ class LeaseManager {
   // Repeats an attempt whose result was the conflict `outcome`. `seen` is the value of changes_ before that attempt.
   LockOutcome retry_until(Deadline deadline, std::vector<LockRequest>& requests, const std::string& owner,
                           LockOutcome outcome, uint64_t seen);
+  // Removes this thread's entry `polled`, if any, from polled_, so that another waiter takes over.
+  void stop_polling(std::optional<std::string>& polled) RAGFS_REQUIRES(mutex_);
+  // Each waits until the deadline, an interrupt, or its event: no lock in held_ conflicts any more; a thread of this
+  // process has released a lock since `seen`; no thread polls `lock_path` any more.
+  void wait_for_local_holders(const std::vector<LockRequest>& requests, std::string_view owner, Deadline deadline)
+      RAGFS_REQUIRES(mutex_);
+  void wait_for_any_release(uint64_t seen, Deadline deadline) RAGFS_REQUIRES(mutex_);
+  void wait_for_poller(const std::string& lock_path, Deadline deadline) RAGFS_REQUIRES(mutex_);
+  // Waits for one notification. Returns false after the deadline or an interrupt.
+  bool wait_once(Deadline deadline) RAGFS_REQUIRES(mutex_);
   // Starts the renewal thread unless it is running or stopped. Errors: would_block.
   Result<void> start_renewal();
   Deadline next_renewal() const;
@@ -227,7 +226,7 @@ class LeaseManager {
   Mutex mutex_;
   CondVar changed_;
   uint64_t changes_ RAGFS_GUARDED_BY(mutex_) = 0;
-  std::map<std::string, std::vector<Entry>, std::less<>> held_ RAGFS_GUARDED_BY(mutex_);  // by path
+  OwnerLockTable held_ RAGFS_GUARDED_BY(mutex_);
   std::unordered_map<std::string, Lease, TextHash, std::equal_to<>> leases_ RAGFS_GUARDED_BY(mutex_);
   std::set<std::string> polled_ RAGFS_GUARDED_BY(mutex_);    // see retry_until(); at most one lock path per waiter
   std::set<std::string> adopting_ RAGFS_GUARDED_BY(mutex_);  // the handoffs of the running adopt() calls

@@ -47,6 +47,56 @@ bool responds_soon(FileSystem& backend, PathView file) {
   return content || content.error().code != ErrorCode::timeout;
 }
 
+// Returns when the lock file with the content `text` was last renewed: 0 if it is stale at any age, and nullopt if it
+// no longer exists. `token` is the result of parsing `text`.
+Result<std::optional<int64_t>> last_renewal_ns(FileSystem& backend, PathView file, std::string_view text,
+                                               const Result<LockToken>& token, int64_t now_ns) {
+  if (token && token->time_ns <= now_ns) return token->time_ns;
+  if (!token && text.starts_with("OVE1")) return 0;  // an encrypted lock file is left over from an old OpenViking
+  // Without a plausible time in the token, use the file's modification time, which each renewal also updates.
+  const auto info = backend.stat(Context(), file);
+  if (!info && is_absence(info.error().code)) return std::nullopt;
+  if (!info) return lock_io_error(info.error());
+  if (info->mtime_ns > now_ns + kMaxClockSkewMs * kNsPerMs) return 0;
+  return info->mtime_ns;
+}
+
+// Lists the directories of one subtree for a search for lock files.
+class LockSearchLister {
+ public:
+  LockSearchLister(FileSystem& backend, PathView top) : backend_(backend) {
+    if (!backend.traits().recursive_listing) return;
+    auto all = backend.read_dirs_below(ctx_, top, {.max_requests = kMaxListingPages});
+    if (!all) return;  // it only saves round trips
+    for (DirectoryListing& listing : *all) prefetched_.emplace(std::move(listing.path), std::move(listing.entries));
+  }
+
+  // A missing directory has no entries.
+  Result<std::vector<FileInfo>> list(const Path& dir) {
+    if (auto prefetched = prefetched_.extract(dir)) return std::move(prefetched.mapped());
+    const ReadDirOptions options{.names_only = true};  // saves a local directory one system call per entry
+    Result<std::vector<FileInfo>> entries = backend_.read_internal_dir(ctx_, dir, options);
+    if (entries) return entries;
+    const ErrorCode code = entries.error().code;
+    if (is_absence(code)) return std::vector<FileInfo>();
+    // An unreadable directory may contain another user's lock, unless it is the one that fsck owns.
+    if (code == ErrorCode::permission_denied && dir.view().name() == "lost+found") return std::vector<FileInfo>();
+    return lock_io_error(entries.error());
+  }
+
+ private:
+  FileSystem& backend_;
+  const Context ctx_{};
+  std::map<Path, std::vector<FileInfo>> prefetched_;
+};
+
+// Returns whether a compare-and-swap took effect. A missing file and a concurrent compare-and-swap are not errors.
+Result<bool> took_effect(const Result<bool>& swapped) {
+  if (swapped) return *swapped;
+  if (swapped.error().code == ErrorCode::would_block || is_absence(swapped.error().code)) return false;
+  return lock_io_error(swapped.error());
+}
+
 }  // namespace
 
 void pause_before_retry(int attempt) {
@@ -220,37 +270,46 @@ LockConflict LockFileIo::conflict_with(const std::string& file, const LockToken&
           .is_running = holder_of(file, token) == HolderState::running};
 }
 
+bool LockFileIo::dismiss_stale(const Location& file, std::string_view text, bool tree, StaleTokens stale) {
+  if (stale == StaleTokens::remove) return remove_stale(file, text, tree);
+  return stale == StaleTokens::ignore;
+}
+
 LockOutcome LockFileIo::check(const Location& file, const Result<Bytes>& content, bool trees_only,
                               std::string_view owner, StaleTokens stale) {
   if (!content) {
     if (is_absence(content.error().code) || content.error().code == ErrorCode::is_a_directory) return std::nullopt;
     return lock_io_error(content.error());
   }
-  const auto token = parse_lock_token(content->view());
-  // An abandoned token is stale at any age. This precedes the owner test, because the leftover file would also keep its
-  // own owner from creating the lock file again.
-  if (token && stale != StaleTokens::count && is_abandoned(file.path.text(), *token)) {
-    if (stale == StaleTokens::ignore || remove_stale(file, content->view(), token->tree)) return std::nullopt;
+  const std::string_view text = content->view();
+  const Result<LockToken> token = parse_lock_token(text);
+  if (token) {
+    // An abandoned token is stale at any age. This precedes the owner test, because the leftover file would also keep
+    // its own owner from creating the lock file again.
+    const bool abandoned = stale != StaleTokens::count && is_abandoned(file.path.text(), *token);
+    if (abandoned && dismiss_stale(file, text, token->tree, stale)) return std::nullopt;
+    if (token->owner_id() == owner) return std::nullopt;
+    if (trees_only && !token->tree) return std::nullopt;
   }
-  if (token && (token->owner_id() == owner || (trees_only && !token->tree))) return std::nullopt;
+  return conflict_unless_expired(file, text, token, stale);
+}
+
+LockOutcome LockFileIo::conflict_unless_expired(const Location& file, std::string_view text,
+                                                const Result<LockToken>& token, StaleTokens stale) {
+  // Without a token, the kind of the lock is unknown, so assume a tree lock.
   LockConflict conflict = token ? conflict_with(file.path.text(), *token) : LockConflict{file.path.text(), "", true};
   if (stale == StaleTokens::count) return conflict;
+
   const int64_t now_ns = Clock::system().wall_ns();
-  int64_t renewed_ns = token ? token->time_ns : 0;
-  // If the token has no plausible time, use the file's modification time, which each renewal also updates.
-  // An encrypted lock file is left over from an old OpenViking, and is stale at any age.
-  if (token ? renewed_ns > now_ns : !content->view().starts_with("OVE1")) {
-    const auto info = file.backend->stat(Context(), file.within());
-    if (!info && is_absence(info.error().code)) return std::nullopt;
-    if (!info) return lock_io_error(info.error());
-    renewed_ns = info->mtime_ns > now_ns + kMaxClockSkewMs * kNsPerMs ? 0 : info->mtime_ns;
-  }
-  if (renewed_ns >= now_ns - (content->empty() ? kEmptyFileExpiryMs : expire_ms_) * kNsPerMs) {
-    // An empty file is a lock whose token is about to be written. Any other content without a token is damaged.
-    if (!token && !content->empty()) return std::unexpected(token.error());
+  RAGFS_ASSIGN_OR_RETURN(const auto renewed_ns, last_renewal_ns(*file.backend, file.within(), text, token, now_ns));
+  if (!renewed_ns) return std::nullopt;
+  const int64_t lifetime_ms = text.empty() ? kEmptyFileExpiryMs : expire_ms_;
+  if (*renewed_ns < now_ns - lifetime_ms * kNsPerMs) {
+    if (dismiss_stale(file, text, conflict.tree, stale)) return std::nullopt;
     return conflict;
   }
-  if (stale == StaleTokens::ignore || remove_stale(file, content->view(), conflict.tree)) return std::nullopt;
+  // An empty file is a lock whose token is about to be written. Any other content without a token is damaged.
+  if (!token && !text.empty()) return std::unexpected(token.error());
   return conflict;
 }
 
@@ -295,27 +354,12 @@ Result<std::vector<LockFileIo::Candidate>> LockFileIo::lock_files_below(const st
   std::vector<Candidate> found;
   const auto top = locate(dir);
   if (!top) return found;
-  const Context ctx;
-  const ReadDirOptions options{.names_only = true};  // saves a local directory one system call per entry
-  std::map<Path, std::vector<FileInfo>> listed;
-  if (top->backend->traits().recursive_listing) {
-    // Only saves round trips: after a failure the loop below lists each directory.
-    if (auto all = top->backend->read_dirs_below(ctx, top->within(), {.max_requests = kMaxListingPages})) {
-      for (DirectoryListing& listing : *all) listed.emplace(std::move(listing.path), std::move(listing.entries));
-    }
-  }
+  LockSearchLister lister(*top->backend, top->within());
   for (std::vector<Path> pending{Path(top->within())}; !pending.empty();) {
     const Path current = std::move(pending.back());
     pending.pop_back();
-    auto prefetched = listed.extract(current);
-    const Result<std::vector<FileInfo>> entries =
-        prefetched ? std::move(prefetched.mapped()) : top->backend->read_internal_dir(ctx, current, options);
-    if (!entries && is_absence(entries.error().code)) continue;
-    // An unreadable directory may contain another user's lock, unless it is the one that fsck owns.
-    if (!entries && entries.error().code == ErrorCode::permission_denied && current.view().name() == "lost+found")
-      continue;
-    if (!entries) return lock_io_error(entries.error());
-    for (const FileInfo& entry : *entries) {
+    RAGFS_ASSIGN_OR_RETURN(const std::vector<FileInfo> entries, lister.list(current));
+    for (const FileInfo& entry : entries) {
       if (!entry.is_dir() && !is_lock_file_name(entry.name)) continue;
       auto child = Path::join(current, entry.name);
       if (!child) continue;  // too long to be locked
@@ -440,56 +484,72 @@ Result<void> LockFileIo::create(const std::string& file, const LockToken& token,
   }
 }
 
-Result<LockFileIo::Update> LockFileIo::update(const std::string& file, LockToken& stored, const LockToken* next,
-                                              bool exact, const Cancellation* stop) const {
+Result<std::optional<LockFileIo::Update>> LockFileIo::resolve_mismatch(const Context& ctx, const Location& file,
+                                                                       LockToken& stored, std::string_view next_owner,
+                                                                       bool exact) {
+  const auto content = file.backend->read(ctx, file.within(), 0, 0);
+  if (!content && is_absence(content.error().code)) return Update::missing;
+  if (!content) return lock_io_error(content.error());
+  if (content->empty()) return std::nullopt;  // upstream is rewriting the file, and truncates it first
+  // The token is unchanged if a concurrent compare-and-swap had only locked the file.
+  if (content->view() == lock_token_text(stored)) return std::nullopt;
+  // An earlier update may have been applied although it reported an error. The file then has another time, or already
+  // `next_owner`, which differs after an adoption. Retry with the token that was found.
+  const auto token = parse_lock_token(content->view());
+  const bool same_owner = token && (token->owner == stored.owner || token->owner == next_owner);
+  if (!same_owner || exact) return Update::foreign;
+  stored = *token;
+  return std::nullopt;
+}
+
+Result<LockFileIo::Update> LockFileIo::replace(const std::string& file, LockToken& stored, const LockToken& next,
+                                               bool exact, const Cancellation* stop) const {
   const auto location = locate(file);
   if (!location) return Update::missing;
   Context ctx;
   ctx.cancellation = stop;
   for (int attempt = 0; attempt < kMaxLockFileAttempts && !ctx.should_stop(); ++attempt) {
     pause_before_retry(attempt);
-    // An object store may ignore the condition of a DELETE, so the token must be valid until the request has arrived.
-    const bool needs_valid_token = next == nullptr && location->backend->traits().implicit_directories;
-    if (needs_valid_token && usable_until(stored.time_ns, expire_ms_ / 2).expired()) {
-      const LockToken renewed{stored.owner, Clock::system().wall_ns(), stored.tree};
-      const Result<Update> updated = update(file, stored, &renewed, exact, stop);
-      if (!updated || *updated != Update::done) return updated;
-    }
-    if (needs_valid_token) ctx.deadline = usable_until(stored.time_ns, expire_ms_);
-    const std::string expected = lock_token_text(stored);
-    const Result<bool> swapped = next != nullptr
-                                     ? location->swap_token(ctx, expected, *next)
-                                     : location->writer().compare_and_remove(ctx, location->within(), expected);
-    if (swapped && *swapped) {
-      if (next != nullptr) stored = *next;
+    RAGFS_ASSIGN_OR_RETURN(const bool swapped, took_effect(location->swap_token(ctx, lock_token_text(stored), next)));
+    if (swapped) {
+      stored = next;
       return Update::done;
     }
-    if (!swapped && swapped.error().code != ErrorCode::would_block && !is_absence(swapped.error().code)) {
-      return lock_io_error(swapped.error());
-    }
-    // The file differed from `stored`, was missing, or was locked by a concurrent compare-and-swap. Find out which.
-    const auto content = location->backend->read(ctx, location->within(), 0, 0);
-    if (!content && is_absence(content.error().code)) return Update::missing;
-    if (!content) return lock_io_error(content.error());
-    // Retry if upstream is rewriting the file (it truncates first), or if the token is unchanged.
-    if (content->empty() || content->view() == expected) continue;
-    // An earlier update may have been applied although it reported an error. The file then has another time, or already
-    // the owner of `next`, which differs after an adoption. Retry with the token that was found.
-    const auto token = parse_lock_token(content->view());
-    const bool same_owner = token && (token->owner == stored.owner || (next != nullptr && token->owner == next->owner));
-    if (!same_owner || exact) return Update::foreign;
-    stored = *token;
+    RAGFS_ASSIGN_OR_RETURN(const auto result, resolve_mismatch(ctx, *location, stored, next.owner, exact));
+    if (result) return *result;
   }
   return lock_io_error({ErrorCode::would_block, file});
 }
 
-Result<LockFileIo::Update> LockFileIo::replace(const std::string& file, LockToken& stored, const LockToken& next,
-                                               bool exact, const Cancellation* stop) const {
-  return update(file, stored, &next, exact, stop);
+Result<LockFileIo::Update> LockFileIo::renew_if_half_expired(const std::string& file, LockToken& stored) const {
+  if (!usable_until(stored.time_ns, expire_ms_ / 2).expired()) return Update::done;
+  const LockToken renewed{stored.owner, Clock::system().wall_ns(), stored.tree};
+  return replace(file, stored, renewed, /*exact=*/false, /*stop=*/nullptr);
+}
+
+Result<LockFileIo::Update> LockFileIo::remove_token(const std::string& file, LockToken& stored) const {
+  const auto location = locate(file);
+  if (!location) return Update::missing;
+  Context ctx;
+  for (int attempt = 0; attempt < kMaxLockFileAttempts && !ctx.should_stop(); ++attempt) {
+    pause_before_retry(attempt);
+    // An object store may ignore the condition of a DELETE, so the token must be valid until the request has arrived.
+    if (location->backend->traits().implicit_directories) {
+      RAGFS_ASSIGN_OR_RETURN(const Update renewal, renew_if_half_expired(file, stored));
+      if (renewal != Update::done) return renewal;
+      ctx.deadline = usable_until(stored.time_ns, expire_ms_);
+    }
+    const Result<bool> reply = location->writer().compare_and_remove(ctx, location->within(), lock_token_text(stored));
+    RAGFS_ASSIGN_OR_RETURN(const bool removed, took_effect(reply));
+    if (removed) return Update::done;
+    RAGFS_ASSIGN_OR_RETURN(const auto result, resolve_mismatch(ctx, *location, stored, stored.owner, /*exact=*/false));
+    if (result) return *result;
+  }
+  return lock_io_error({ErrorCode::would_block, file});
 }
 
 Result<LockFileIo::Update> LockFileIo::remove(const std::string& file, LockToken stored) {
-  Result<Update> removed = update(file, stored, nullptr, false, nullptr);
+  Result<Update> removed = remove_token(file, stored);
   if (removed && *removed == Update::done && has_high_latency(file)) remember_release(file, stored);
   // A DELETE that is still in transit could remove the next holder's file from an object store. The token must expire.
   const auto location = removed ? std::nullopt : locate(file);

@@ -142,6 +142,11 @@ class LockFileIo {
   // Returns the conflict, if any, for one lock file. `content` is the result of reading it.
   LockOutcome check(const Location& file, const Result<Bytes>& content, bool trees_only, std::string_view owner,
                     StaleTokens stale);
+  // The part of check() for a lock that is in the way. `token` is the result of parsing the file's content `text`.
+  LockOutcome conflict_unless_expired(const Location& file, std::string_view text, const Result<LockToken>& token,
+                                      StaleTokens stale);
+  // Applies `stale` to a file with the stale content `text`. Returns whether the search may pass the file.
+  bool dismiss_stale(const Location& file, std::string_view text, bool tree, StaleTokens stale);
   LockConflict conflict_with(const std::string& file, const LockToken& token) const;
   Result<std::vector<Candidate>> lock_files_below(const std::string& dir) const;
   // Removes the lock file if it still contains `text`. Returns false if it has changed or an error occurred.
@@ -152,9 +157,13 @@ class LockFileIo {
   void remember_release(const std::string& file, const LockToken& token);
   // Whether the token is stale at any age.
   bool is_abandoned(const std::string& file, const LockToken& token);
-  // replace(), or remove() if `next` is nullptr.
-  Result<Update> update(const std::string& file, LockToken& stored, const LockToken* next, bool exact,
-                        const Cancellation* stop) const;
+  // The I/O of remove(). Sets `stored` to the last token that the file was known to contain.
+  Result<Update> remove_token(const std::string& file, LockToken& stored) const;
+  Result<Update> renew_if_half_expired(const std::string& file, LockToken& stored) const;
+  // Reads the file after a compare-and-swap of `stored` had no effect. Returns the result of the update, or nullopt if
+  // it must be retried, possibly with a new `stored`. A token of `next_owner` is ours too. `exact`: see replace().
+  static Result<std::optional<Update>> resolve_mismatch(const Context& ctx, const Location& file, LockToken& stored,
+                                                        std::string_view next_owner, bool exact);
 
   const std::shared_ptr<MountTable> table_;
   const std::shared_ptr<MountTable> backends_;

@@ -348,52 +348,65 @@ Result<bool> RedisLeaseStore::is_locked(const std::string& path, bool ignore_sta
 }
 
 Result<void> RedisLeaseStore::renew_batch(std::span<const Renewal> batch, std::string_view mode) {
+  const std::vector<BeforeRenewal> before = states_before(batch);
   std::vector<std::string> paths;
   std::vector<std::string> arguments = {std::to_string(expire_ms_), adopter_suffix_, std::string(mode)};
-  std::vector<std::string> expected;
-  std::vector<bool> trees;
-  std::vector<int64_t> renewed_ns;
-  {
-    const MutexLock lock(mutex_);
-    for (const auto& [path, owner] : batch) {
-      const Held* const held = find(path, owner);
-      // Upstream adopts a token without changing its owner, so any change to a parked token is an adoption.
-      const bool exact = held != nullptr && held->parked == held->count;
-      expected.push_back(exact ? held->token : "");
-      trees.push_back(held != nullptr && held->tree);
-      renewed_ns.push_back(held != nullptr ? held->renewed_ns : INT64_MAX);
-      paths.push_back(path);
-      arguments.insert(arguments.end(), {path, owner, expected.back()});
-    }
+  for (size_t i = 0; i < batch.size(); ++i) {
+    paths.push_back(batch[i].path);
+    arguments.insert(arguments.end(), {batch[i].path, batch[i].owner, before[i].expected});
   }
   const int64_t start_ns = Clock::system().wall_ns();
   RAGFS_ASSIGN_OR_RETURN(const auto results, run(renew_, paths, std::move(arguments)));
   if (results.items.size() != 2 * batch.size()) return unexpected_lock_reply();
+
   for (size_t i = 0; i < batch.size(); ++i) {
-    const auto& [path, owner] = batch[i];
     std::string token = results.items[2 * i].text.str();
-    // The token was stale before this renewal. Upstream may have taken a conflicting lock without removing it.
-    // The reply that said so may have been lost, so the local time counts too.
-    const bool is_overdue = !token.empty() && renewed_ns[i] < Clock::system().wall_ns() - expire_ms_ * kNsPerMs;
-    if (results.items[2 * i + 1].integer == 1 || is_overdue) {
-      if (const auto found = run_acquire({{path, trees[i], {}}}, owner, "check"); !found || *found) {
-        (void)drop({path}, owner, 0);
-        token.clear();
-      }
-    }
-    const MutexLock lock(mutex_);
-    Held* const held = find(path, owner);
-    if (held == nullptr) continue;
-    if (!token.empty()) {
-      held->renewed_ns = std::max(held->renewed_ns, start_ns);
-      // Replies of concurrent renewals arrive in any order. The times in the tokens have equal lengths.
-      const auto time_of = [](std::string_view text) { return text.substr(std::min(text.find(':'), text.size())); };
-      if (time_of(token) > time_of(held->token)) held->token = std::move(token);
-    } else if (held->renewed_ns <= start_ns && (expected[i].empty() || expected[i] == held->token)) {
-      held_.erase(path);  // the token is lost, and no other thread has changed it meanwhile
-    }
+    // An earlier reply that reported a stale token may have been lost, so the local time counts too.
+    const bool is_overdue = !token.empty() && before[i].renewed_ns < Clock::system().wall_ns() - expire_ms_ * kNsPerMs;
+    const bool was_stale = results.items[2 * i + 1].integer == 1 || is_overdue;
+    // Upstream may have taken a conflicting lock without removing the stale token.
+    if (was_stale && drop_if_contested(batch[i], before[i].tree)) token.clear();
+    record_renewal(batch[i], before[i], std::move(token), start_ns);
   }
   return {};
+}
+
+std::vector<RedisLeaseStore::BeforeRenewal> RedisLeaseStore::states_before(std::span<const Renewal> batch) {
+  std::vector<BeforeRenewal> states(batch.size());
+  const MutexLock lock(mutex_);
+  for (size_t i = 0; i < batch.size(); ++i) {
+    const Held* const held = find(batch[i].path, batch[i].owner);
+    if (held == nullptr) continue;
+    // Upstream adopts a token without changing its owner, so any change to a parked token is an adoption.
+    if (held->parked == held->count) states[i].expected = held->token;
+    states[i].tree = held->tree;
+    states[i].renewed_ns = held->renewed_ns;
+  }
+  return states;
+}
+
+bool RedisLeaseStore::drop_if_contested(const Renewal& renewal, bool tree) {
+  if (is_free(run_acquire({{renewal.path, tree, {}}}, renewal.owner, "check"))) return false;
+  (void)drop({renewal.path}, renewal.owner, 0);
+  return true;
+}
+
+void RedisLeaseStore::record_renewal(const Renewal& renewal, const BeforeRenewal& before, std::string token,
+                                     int64_t start_ns) {
+  const MutexLock lock(mutex_);
+  Held* const held = find(renewal.path, renewal.owner);
+  if (held == nullptr) return;
+  if (!token.empty()) {
+    held->renewed_ns = std::max(held->renewed_ns, start_ns);
+    // Replies of concurrent renewals arrive in any order. The times in the tokens have equal lengths.
+    const auto time_of = [](std::string_view text) { return text.substr(std::min(text.find(':'), text.size())); };
+    if (time_of(token) > time_of(held->token)) held->token = std::move(token);
+    return;
+  }
+  // The token is lost, unless another thread has changed it meanwhile.
+  if (held->renewed_ns > start_ns) return;
+  if (!before.expected.empty() && before.expected != held->token) return;
+  held_.erase(renewal.path);
 }
 
 Result<bool> RedisLeaseStore::renew_owned(const Requests& requests, const std::string& owner, std::string_view mode) {

@@ -65,6 +65,12 @@ class RedisLeaseStore final : public LeaseStore {
     std::string path;
     std::string owner;
   };
+  // A token's state before its renewal was sent. The defaults are for a token that is no longer held.
+  struct BeforeRenewal {
+    std::string expected;  // the token that Redis must have; "" = any of the owner
+    bool tree = false;
+    int64_t renewed_ns = INT64_MAX;
+  };
   struct PendingRelease {
     std::string path;
     std::string owner;
@@ -80,6 +86,11 @@ class RedisLeaseStore final : public LeaseStore {
   Result<std::optional<Requests>> run_adopt(const LockHandoff& handoff, std::string_view mode);
   // Renews tokens in one script and forgets those that are lost. `mode` is "renew", "park" or "resume".
   Result<void> renew_batch(std::span<const Renewal> batch, std::string_view mode);
+  std::vector<BeforeRenewal> states_before(std::span<const Renewal> batch);
+  // Removes a renewed token from Redis unless it is certain to have no conflict. Returns whether the lock is given up.
+  bool drop_if_contested(const Renewal& renewal, bool tree);
+  // Updates held_ after a renewal that began at `start_ns`. `token` is the new token, or "" if it is lost.
+  void record_renewal(const Renewal& renewal, const BeforeRenewal& before, std::string token, int64_t start_ns);
   // Renews the tokens of one owner. Returns whether all of them are still held.
   Result<bool> renew_owned(const Requests& requests, const std::string& owner, std::string_view mode);
   // The held tokens of `requests` that have exactly `users` references that are not parked.
