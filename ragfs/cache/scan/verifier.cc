@@ -106,9 +106,15 @@ Result<void> Verifier::verify_subtree(const Context& ctx, PathView path, VerifyR
 }
 
 bool Verifier::verify_directory(const Context& ctx, PathView directory, std::deque<Path>& queue, VerifyReport& report) {
+  const auto unreadable_before = report.unreadable;
   bool matches = verify_entry(ctx, directory, ObjectKind::listing, report);
-  // verify_entry() has already counted an unreadable directory.
-  for (const FileInfo& entry : mount_.backend().read_dir(ctx, directory).value_or(std::vector<FileInfo>())) {
+  const Result<std::vector<FileInfo>> entries = mount_.backend().read_dir(ctx, directory);
+  if (!entries) {
+    // The cached files below it stay unverified. It counts once, whether or not its listing is cached.
+    if (entries.error().code != ErrorCode::not_found) report.unreadable = unreadable_before + 1;
+    return matches;
+  }
+  for (const FileInfo& entry : *entries) {
     Result<Path> child = Path::join(directory, entry.name);
     if (!child || !mount_.serves(*child)) continue;
     ++report.scanned_paths;

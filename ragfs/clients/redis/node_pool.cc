@@ -128,6 +128,7 @@ Result<std::shared_ptr<Connection>> NodePool::acquire(Deadline deadline) {
       continue;
     }
 
+    if (failed_openings_ != failed_before) return std::unexpected(open_error_);  // the thread could not start
     if (waited_since_ns == 0) {
       waited_since_ns = Clock::system().monotonic_ns();
       context_.stats.add(Event::pool_waits);
