@@ -238,8 +238,9 @@ py::object git_show(BoundClient& self, const py::kwargs& kwargs) {
   const std::string reference = args.text("target_ref");
   const auto path = args.optional_text("path");
   const uint64_t max_bytes = args.number("max_blob_bytes").value_or(UINT64_MAX);
-  if (!path)
+  if (!path) {
     return commit_dict(with_snapshots(self, ctx, [&](GitSnapshots& git) { return git.show_commit(reference); }));
+  }
   const auto file =
       with_snapshots(self, ctx, [&](GitSnapshots& git) { return git.show_file(reference, *path, max_bytes); });
   py::dict out;

@@ -92,8 +92,9 @@ py::list extract(py::handle content, py::handle field_name) {
   if (!field_name.is_none()) field = code_points_of(field_name, "field_name");
   const auto spans = value_or_throw(without_gil([&] { return openviking::extract_credentials(text, field); }));
   py::list out;
-  for (const openviking::PrivacySpan& span : spans)
+  for (const openviking::PrivacySpan& span : spans) {
     out.append(py::make_tuple(span.begin, span.end, text_object(span.kind)));
+  }
   return out;
 }
 

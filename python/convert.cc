@@ -199,8 +199,9 @@ nlohmann::json config_of(py::handle object) {
     const char* data = PyBytes_AsString(object.ptr());
     return Json::binary(std::vector<uint8_t>(data, data + PyBytes_Size(object.ptr())));
   }
-  if (PyByteArray_Check(object.ptr()))
+  if (PyByteArray_Check(object.ptr())) {
     return config_of(py::reinterpret_steal<py::object>(PyBytes_FromObject(object.ptr())));
+  }
   // Raises RecursionError for a container that contains itself.
   if (Py_EnterRecursiveCall(" in config") != 0) throw py::error_already_set();
   struct LeaveCall {

@@ -81,8 +81,9 @@ std::shared_ptr<BoundClient> make_client(py::handle config_path, py::handle conf
   const nlohmann::json git_section = git_path && !has_git ? read_git_section(*git_path) : nlohmann::json();
   openviking::Options options = value_or_throw(openviking::parse_options(path, sections, git_section));
   default_to_own_interpreter(options.config.cache);
-  if (git_path && has_git)
+  if (git_path && has_git) {
     options.warnings.emplace_back("git_config_path is ignored, because config has the section git");
+  }
   // Not on import: OpenViking has then not configured its log, and would use its own module after an ImportError.
   set_up_inline_hits(options.cache_enabled);
   auto bound = std::make_shared<BoundClient>();

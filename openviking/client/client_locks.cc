@@ -20,8 +20,9 @@ ClientResult<void> ClientLocks::make_lock_dir(const std::string& path, const Res
   const PathView in_mount = lock_file->view().relative_to(location.mount.path);
   // In an object store, ensure_parent_dirs() creates nothing, so the directory markers ("dir/" objects) are created
   // here. For all other backends, make_marker_parents() does nothing.
-  if (auto marked = make_marker_parents(*location.mount.file_system, Context(), in_mount); !marked)
+  if (auto marked = make_marker_parents(*location.mount.file_system, Context(), in_mount); !marked) {
     return std::unexpected(to_client_error(marked.error(), location.plugin(), ClientOp::other));
+  }
   auto created = table_.ensure_parent_dirs(Context(), *lock_file, kDefaultDirMode);
   // The lock works without the directory, so most errors are ignored. If an ancestor is a file, the call fails with
   // upstream's message, which repeats its prefix (tests/python/oracle_calls.json).
@@ -51,8 +52,9 @@ ClientResult<LockRequest> ClientLocks::request_for(std::string_view path, bool t
   // If the lock gets a real file, the name returned here is provisional. FileLeaseStore::probe() corrects it before
   // each attempt, and FileLeaseStore::acquire() creates the directory.
   const FileLeaseStore* const files = locks_.file_store();
-  if (files != nullptr && files->is_shared(normalized))
+  if (files != nullptr && files->is_shared(normalized)) {
     return LockRequest{normalized, tree, lease_lock_path(normalized, tree)};
+  }
   // The lock is only in memory. Its holder still gets the name of the lock file that upstream would create.
   bool is_dir = tree;
   if (FileSystem* const fs = location.mount.file_system.get()) {
@@ -89,8 +91,9 @@ ClientResult<LeaseManager::Hold> ClientLocks::hold(const Context& ctx, const std
   // created together with the lock files. Other backends get their directories later, from the mutation itself.
   if (guard && make_parents && !in_redis_ && locks_.file_store() == nullptr) {
     for (const auto& [location, tree] : targets) {
-      if (auto marked = make_marker_parents(*location->mount.file_system, ctx, location->in_mount()); !marked)
+      if (auto marked = make_marker_parents(*location->mount.file_system, ctx, location->in_mount()); !marked) {
         return std::unexpected(to_client_error(marked.error(), location->plugin(), op));
+      }
     }
   }
   if (guard) return std::move(*guard);

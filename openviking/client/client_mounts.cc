@@ -219,8 +219,9 @@ ClientResult<std::string> ClientMounts::mount(const std::string& type, const std
 ClientResult<void> ClientMounts::unmount(const std::string& path) {
   const auto mount_path = Path::parse(trim_path(path));
   if (!mount_path) return std::unexpected(to_client_error(mount_path.error(), "", ClientOp::other));
-  if (auto unmounted = instance_.unmount(*mount_path); !unmounted)
+  if (auto unmounted = instance_.unmount(*mount_path); !unmounted) {
     return std::unexpected(to_client_error(unmounted.error(), "", ClientOp::other));
+  }
   changed_();
   return {};
 }

@@ -213,8 +213,9 @@ void parse_backup(MountParameters& in, const Json& item, MountConfig& backup) {
 
 void parse_backups(MountParameters& in, MountConfig& mount) {
   const Json backups = in.peek("backups");
-  if (!backups.is_structured())
+  if (!backups.is_structured()) {
     return in.reject(fmt::format("'backups' must be a JSON object/array, got {}", kind_of(backups)));
+  }
   if (!backups.contains("items") || !backups["items"].is_array()) return in.reject("'backups' needs a list 'items'");
   const Json provider = backups.value("provider", Json("filesystem"));
   if (provider != "filesystem" && provider != "cache") in.reject("backups provider must be 'filesystem' or 'cache'");

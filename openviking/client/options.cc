@@ -209,9 +209,10 @@ ClientResult<void> parse_ragfs_config(bool has_service_name, Options& options) {
   options.warnings.insert(options.warnings.end(), file_config->warnings.begin(), file_config->warnings.end());
   // The ragfs command reads the same variable, so one file may configure both.
   for (const char* key : {"storage.agfs.mounts", "storage.agfs.pathlock", "server"}) {
-    if (sets_key(key))
+    if (sets_key(key)) {
       options.warnings.push_back(file_config->place(key) +
                                  ": applies only to the ragfs command; the module ignores it");
+    }
   }
   const std::string& service_name = options.config.cache.name_space;
   if (has_service_name && sets_key("storage.agfs.cache.namespace") && file_config->cache.name_space != service_name) {

@@ -99,8 +99,9 @@ class DelimiterBlanker {
       const bool may_open = open == 0 || is_white_space(prose[open - 1]) || is_one_of(prose[open - 1], U"(:=>");
       if (!may_open || !is_edge(open + 2)) continue;
       size_t close = open + 3;  // would close a single character, so the loop skips this offset
-      while (close < prose.size() && !is_one_of(prose[close], U"\r\n") && (close == open + 3 || !closes(close)))
+      while (close < prose.size() && !is_one_of(prose[close], U"\r\n") && (close == open + 3 || !closes(close))) {
         ++close;
+      }
       if (!closes(close) && closes(open + 3)) close = open + 3;
       if (closes(close)) {
         blank({begin + open, 2});

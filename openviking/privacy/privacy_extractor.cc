@@ -83,8 +83,9 @@ size_t skip_with_brackets(Text text, size_t i, const Predicate& predicate) {
 // Whether `value` is empty, or stands for a secret: a reference ({{ov_privacy:...}}), <name>, $NAME or ${NAME}.
 bool is_placeholder(Text value) {
   if (References::size_at_start(value) == value.size() || skip_variable(value, 0) == value.size()) return true;
-  if (value[0] == '<')
+  if (value[0] == '<') {
     return value.size() > 2 && value.find_first_of(U"<>", 1) == value.size() - 1 && value.back() == '>';
+  }
   return value[0] == '$' && is_name_start(char_at(value, 1)) && skip(value, 1, is_word) == value.size();
 }
 

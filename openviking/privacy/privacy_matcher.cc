@@ -44,8 +44,9 @@ ClientResult<std::unique_ptr<PrivacyMatcher>> PrivacyMatcher::compile(
   options.set_log_errors(false);
   options.set_max_mem(kMaxProgramBytes);
   matcher->pattern_ = std::make_unique<re2::RE2>("(" + pattern + ")", options);
-  if (!matcher->pattern_->ok())
+  if (!matcher->pattern_->ok()) {
     return fail_with("ValueError", "privacy match patterns cannot be compiled: " + matcher->pattern_->error());
+  }
   return matcher;
 }
 

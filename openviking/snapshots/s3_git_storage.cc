@@ -39,8 +39,9 @@ class S3GitStorage final : public GitStorage {
   // The writes need no condition, because a key determines its content.
   ClientResult<void> write_objects(std::span<const LooseObject> objects) override {
     std::vector<s3::Bucket::Put> puts;
-    for (const LooseObject& object : objects)
+    for (const LooseObject& object : objects) {
       puts.push_back({key_prefix_ + object_path(object.oid), object.stored, {}});
+    }
     TrackedCall call{ctx_};  // its unknown-outcome flag is unused, because a late write stores the same content
     for (const s3::Bucket::PutResult& put : bucket_.put_many(call, puts)) {
       if (!put) return object_store_error(put.error().text());

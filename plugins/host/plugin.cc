@@ -74,8 +74,9 @@ Result<std::unique_ptr<Plugin>> Plugin::open(const std::string& file, const std:
   std::vector<std::string> values;
   for (const std::string& option : options) {
     const size_t equals = option.find('=');
-    if (equals == std::string::npos)
+    if (equals == std::string::npos) {
       return fail(ErrorCode::config, fmt::format("option {}: expected name=value", option));
+    }
     names.push_back(option.substr(0, equals));
     values.push_back(option.substr(equals + 1));
   }

@@ -67,8 +67,9 @@ Result<RequestView> read_request(const Frame& frame, uint64_t arena_bytes) {
   out.keys.reserve(count);
   std::string_view rest = frame.body.substr(count * sizeof(WireItem));
   for (const WireItem& item : out.items) {
-    if (item.key_size == 0 || item.key_size > 255 || item.key_size > rest.size())
+    if (item.key_size == 0 || item.key_size > 255 || item.key_size > rest.size()) {
       return malformed("invalid key length");
+    }
     out.keys.push_back(rest.substr(0, item.key_size));
     rest.remove_prefix(item.key_size);
     const uint64_t used = item.size > item.capacity ? item.size : item.capacity;

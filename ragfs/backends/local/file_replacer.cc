@@ -131,8 +131,9 @@ Result<FileReplacer::Staged> FileReplacer::stage_write(TrackedCall& call, PathVi
     }
     return std::unexpected(std::move(target.error()));
   }
-  if (!target->exists && flag == WriteFlag::truncate)
+  if (!target->exists && flag == WriteFlag::truncate) {
     return fail(ErrorCode::not_found, std::string(path.text()), ENOENT);
+  }
   return stage(call, path, std::move(*target), data);
 }
 

@@ -97,8 +97,9 @@ Result<std::string> local_identity(PosixFiles& files, int directory_fd, const st
   const int result = files.statx(directory_fd, "", AT_EMPTY_PATH, STATX_INO | STATX_BTIME, &status);
   if (result < 0) return std::unexpected(error_from_errno(-result, display_path));
   int64_t birth_ns = 0;
-  if ((status.stx_mask & STATX_BTIME) != 0)
+  if ((status.stx_mask & STATX_BTIME) != 0) {
     birth_ns = status.stx_btime.tv_sec * 1'000'000'000LL + status.stx_btime.tv_nsec;
+  }
   return fmt::format("local:{}:{}:{}", makedev(status.stx_dev_major, status.stx_dev_minor), status.stx_ino, birth_ns);
 }
 

@@ -67,8 +67,9 @@ Result<Bytes> read_at(PosixFiles& files, PathView path, int fd, uint64_t offset,
 LocalReader::LocalReader(const LocalPaths& paths, TempCleaner& temp_cleaner, const Clock& clock, int snapshot_attempts)
     : paths_(paths), temp_cleaner_(temp_cleaner), clock_(clock), snapshot_attempts_(snapshot_attempts) {
   struct stat status = {};
-  if (uses_local_clock(files_, paths_.root_fd()) && files_.fstat(paths_.root_fd(), &status) == 0)
+  if (uses_local_clock(files_, paths_.root_fd()) && files_.fstat(paths_.root_fd(), &status) == 0) {
     local_clock_device_ = status.st_dev;
+  }
 }
 
 Result<OpenedPath> LocalReader::open_noatime(TrackedCall& call, PathView path) {
@@ -137,8 +138,9 @@ std::optional<Result<FileContent>> LocalReader::try_read_small(PathView path, Op
     is_being_rewritten = RewriteLock::is_held(files_, file.fd.get());
   }
   // Check the status before the read error, so that a directory is reported as is_a_directory.
-  if (auto checked = stat_open_file(files_, path, file); !checked)
+  if (auto checked = stat_open_file(files_, path, file); !checked) {
     return Result<FileContent>(std::unexpect, std::move(checked.error()));
+  }
   if (bytes_read < 0) return Result<FileContent>(fail_errno(static_cast<int>(bytes_read), path));
   const bool whole = bytes_read == file.status.st_size && bytes_read < static_cast<ssize_t>(buffer.size());
   if (!whole || is_being_rewritten || file.status.st_dev != local_clock_device_ || !read.unchanged(file.status)) {

@@ -231,8 +231,9 @@ Result<WriteResult> MemBackend::write(const Context& /*ctx*/, PathView path, std
     return fail(ErrorCode::full, fmt::format("{}: {} bytes exceed memfs capacity_bytes", path.text(), data.size()));
   }
   MemContent new_content;
-  if (whole_file && !new_content.assign(data))
+  if (whole_file && !new_content.assign(data)) {
     return fail(ErrorCode::full, fmt::format("{}: out of memory", path.text()));
+  }
 
   MemContent old;  // destroyed after the lock is released
   const ForkSafeWriterLock lock(lock_);

@@ -32,9 +32,10 @@ Result<void> S3Config::validate() const {
                 fmt::format("invalid directory_marker_mode: {} (valid: none, empty, nonempty)", directory_marker_mode));
   }
   if (bucket.empty()) return fail(ErrorCode::config, "'bucket' is required for S3FS");
-  if (!is_bucket_name(bucket))
+  if (!is_bucket_name(bucket)) {
     return invalid_setting("bucket", address_has_credentials(bucket) ? "***" : bucket,
                            "a bucket name (3 to 255 letters, digits, '.', '-', '_')");
+  }
   if (access_key_id.empty() != secret_access_key.empty()) {
     return fail(ErrorCode::config, "s3fs access_key_id and secret_access_key must be set together");
   }

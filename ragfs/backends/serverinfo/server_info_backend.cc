@@ -73,8 +73,9 @@ Result<FileContent> ServerInfoBackend::read(const Context& /*ctx*/, PathView pat
 
 Result<FileStatus> ServerInfoBackend::stat(const Context& /*ctx*/, PathView path) {
   const int64_t now_ns = Clock::system().wall_ns();
-  if (path.is_root())
+  if (path.is_root()) {
     return FileStatus{{.name = "/", .mode = kDirMode, .mtime_ns = now_ns, .kind = FileKind::directory}};
+  }
   RAGFS_ASSIGN_OR_RETURN(const auto text, content(path));
   return FileStatus{{.name = std::string(path.name()), .size = text.size(), .mode = kFileMode, .mtime_ns = now_ns}};
 }

@@ -34,8 +34,9 @@ Result<std::string> initialize_tree(sql::Connection& connection) {
   if (!probe) {
     const ErrorCode code = probe.error().code;
     if (code == ErrorCode::timeout || code == ErrorCode::network || code == ErrorCode::permission_denied ||
-        code == ErrorCode::read_only)
+        code == ErrorCode::read_only) {
       return std::unexpected(probe.error());
+    }
     return fail(ErrorCode::config,
                 fmt::format("the table `files` was not created by sqlfs: {}", probe.error().message));
   }

@@ -91,8 +91,9 @@ FlaggedResult<std::vector<DirectoryListing>> DirectoryLister::read_dirs_below(co
   KeyTree tree(codec_, key, std::move(after));
   RAGFS_RETURN_IF_ERROR(load_tree(ctx, path, range.max_requests, tree));
   tree.extract([&](std::string_view relative_key, std::vector<FileInfo> entries) {
-    if (std::optional<Path> dir = path_below(path, relative_key))
+    if (std::optional<Path> dir = path_below(path, relative_key)) {
       listings.push_back({*std::move(dir), std::move(entries)});
+    }
   });
   return listings;
 }

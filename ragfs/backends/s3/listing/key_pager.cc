@@ -33,8 +33,9 @@ ListedKey describe_key(const KeyCodec& codec, const ListedObject& object, const 
     Result<Path> child = Path::join(listed.directory, name.value_or(""));
     // Another spelling of a path may be hidden by the key that RAGFS itself uses.
     const size_t key_bytes = object.key.size() - rest.size() + std::min(slash, rest.size());
-    if (!child || codec.file_key(*child).value_or("") != std::string_view(object.key).substr(0, key_bytes))
+    if (!child || codec.file_key(*child).value_or("") != std::string_view(object.key).substr(0, key_bytes)) {
       return listed;
+    }
     if (slash == std::string_view::npos) {
       const FileMeta meta =
           ObjectMeta{.size = object.size, .mtime_ns = object.mtime_ns, .etag = object.etag}.file_meta();

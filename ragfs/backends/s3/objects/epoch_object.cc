@@ -47,8 +47,9 @@ std::string EpochObject::find_enclosing_tree(Deadline deadline) {
       Context{.deadline = deadline}, prefixes.size(),
       [&](size_t i) { return Bucket::get_request(prefixes[i] + std::string(kEpochRecordName), 0, 0); },
       [&](size_t i, Result<S3Response> response) {
-        if (response && response->ok())
+        if (response && response->ok()) {
           found = fmt::format("s3://{}/{}", bucket_.endpoint().config.bucket, prefixes[i]);
+        }
       });
   return found;
 }

@@ -123,8 +123,9 @@ Result<std::vector<std::string>> Bucket::send_parts(RequestGroup& group, const U
   const auto on_response = [&](size_t n, Result<S3Response> response) -> Result<void> {
     const size_t i = first + n;
     RAGFS_RETURN_IF_ERROR(response);
-    if (!response->ok())
+    if (!response->ok()) {
       return std::unexpected(error_of(*response, fmt::format("part {} of {}", i + 1, upload.key), config()));
+    }
     etags[i] = without_quotes(response->http.header("etag"));
     if (!etags[i].empty()) return {};
     // UploadPartCopy returns the ETag in the body.

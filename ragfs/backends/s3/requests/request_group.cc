@@ -288,8 +288,9 @@ void RequestGroup::send(size_t id, PendingRequest& pending) {
 }
 
 bool RequestGroup::correct_auth(PendingRequest& pending, const S3Response& response) {
-  if (pending.auth_corrected || (response.status != 403 && response.status != 400 && response.status != 401))
+  if (pending.auth_corrected || (response.status != 403 && response.status != 400 && response.status != 401)) {
     return false;
+  }
   // A HEAD response has no error body, so detect clock skew from the Date header.
   const int64_t server_s = parse_http_time(response.http.header("date")) / kNsPerSec;
   const int64_t local_s = Clock::system().wall_ns() / kNsPerSec;

@@ -94,8 +94,9 @@ bool is_token_error(std::string_view code) {
 
 bool proves_success(const S3Request& request, const S3Response& response) {
   // The page of a proxy must not be taken for the content, which an append would then store.
-  if (request.method == "GET")
+  if (request.method == "GET") {
     return !response.http.header("etag").empty() || !response.http.header("last-modified").empty();
+  }
   if (request.method == "DELETE") return response.status == 204;
   if (request.key.empty()) return parse_deleted(response.http.body).has_value();
   const std::string_view etag = without_quotes(response.http.header("etag"));
