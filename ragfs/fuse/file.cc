@@ -46,7 +46,7 @@ File::File(const FileServices& services, const std::optional<FileInfo>& info)
       contents_(stored_, services.staging),
       appender_(tree_, stored_, contents_),
       changed_at_ns_(stored_.info().mtime_ns) {
-  publish();
+  update_status();
 }
 
 // --- State ---
@@ -75,11 +75,11 @@ void File::apply(FileEvent event) {
   if (event == FileEvent::truncate) ++replacers_;
   if (!claims_path(state_)) replacers_ = 0;
   if (!needs_upload(state_) && state_ != FileState::conflicted) contents_.mark_saved();
-  publish();
+  update_status();
 }
 
 // Ends every change of the members: frees the data that is no longer needed, and updates status().
-void File::publish() {
+void File::update_status() {
   if (!is_in_use()) contents_.discard();
   const FileInfo& stored = stored_.info();
   const bool equals_stored =
@@ -100,7 +100,7 @@ void File::publish() {
 
 Descriptor File::add_descriptor(int flags) {
   const Descriptor descriptor = descriptors_.add(access_of(flags));
-  publish();
+  update_status();
   return descriptor;
 }
 
@@ -176,7 +176,7 @@ void File::reserve(const FileContent& content, pid_t thread) {
 void File::close(Access access) {
   descriptors_.remove(access);
   replacers_ = std::min(replacers_, descriptors_.writer_count());
-  publish();
+  update_status();
 }
 
 // --- Changes ---
@@ -256,7 +256,7 @@ Result<void> File::set_mode(PathView path, uint32_t mode) {
     RAGFS_RETURN_IF_ERROR(store_mode(path, mode & kFileModeBits));
     pending_.mode.reset();
   }
-  publish();
+  update_status();
   return {};
 }
 
@@ -272,7 +272,7 @@ Result<void> File::set_mtime(PathView path, std::optional<int64_t> mtime_ns) {
     pending_.mtime_ns.reset();
   }
   changed_at_ns_ = time_ns;
-  publish();
+  update_status();
   return {};
 }
 
@@ -314,7 +314,7 @@ Result<void> File::expect_change(PathView path, std::optional<int64_t> new_mtime
   // Only its cached pages depend on the data of an unused file, and they can be dropped. So this needs no request.
   if (!is_in_use()) {
     stored_.expect_change({.size = stored_.info().size});
-    publish();
+    update_status();
     return {};
   }
   // An earlier write by another host must not pass for the result of our change.
@@ -331,7 +331,7 @@ Result<void> File::expect_change(PathView path, std::optional<int64_t> new_mtime
   }
   result.content_hash = stored_.content_hash();
   stored_.expect_change(result);
-  publish();
+  update_status();
   return {};
 }
 
@@ -380,7 +380,7 @@ Result<void> File::identify(PathView path, const Result<FileInfo>& found) {
   RAGFS_ASSIGN_OR_RETURN(const StoredFile::Match match,
                          stored_.identify(path, found ? std::optional(*found) : std::nullopt));
   if (match == StoredFile::Match::probable) descriptors_.suspect_pages();
-  publish();
+  update_status();
   return {};
 }
 
@@ -403,22 +403,24 @@ Result<void> File::flush(PathView path, FlushCause cause, Deadline deadline) {
 
   Result<void> completed = retry_until(deadline, traits, [&] { return store_pending_attributes(path); });
   if (!completed && !is_transient(traits, completed.error())) pending_ = {};
-  publish();
+  update_status();
   return completed;
 }
 
 void File::on_failed_upload(PathView path, const Error& error) {
   if (!needs_upload(state_)) return;
   (void)describe_changes(path, state_);  // a part of the appended data may have been saved
-  const bool is_over = is_conflict(error.code);
-  if (has_failed() && !is_over) {
+  const bool had_failed = has_failed();
+  const Result<std::string> kept = contents_.staged()->keep();  // after an earlier failure, this syncs the newer data
+  // WriteBack also retries errors that are not transient, because an operator can free space or grant access.
+  const bool will_retry = !is_conflict(error.code);
+  if (had_failed && will_retry) {
     monitor_.on_failed_retry(path, error);
-    const Result<std::string> kept = contents_.staged()->keep();  // syncs the newer data
     if (!kept && descriptors_.any()) monitor_.on_lost_write(path, kept.error());
   } else {
-    monitor_.on_failed_upload(path, error, contents_.staged()->keep(), contents_.remedy(), /*will_retry=*/!is_over);
+    monitor_.on_failed_upload(path, error, kept, contents_.remedy(), will_retry);
   }
-  apply(is_over ? FileEvent::conflict : FileEvent::failed);
+  apply(will_retry ? FileEvent::failed : FileEvent::conflict);
 }
 
 void File::drop_if_abandoned(PathView path) {
@@ -489,6 +491,7 @@ Result<void> File::send_whole(PathView path, WriteFlag flag, std::string_view ex
   }
   if (!written && !may_be_applied(tree_.traits(path), written.error())) return std::unexpected(written.error());
 
+  // Without a version, only the hash lets settle() tell this upload from another writer's file.
   const bool has_version = written && !written->meta.version.empty();
   if (!has_version && !sent.content_hash) {
     RAGFS_ASSIGN_OR_RETURN(const uint64_t hash, hash_of(source));

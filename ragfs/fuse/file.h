@@ -106,7 +106,7 @@ class File {
   };
 
   void apply(FileEvent event);
-  void publish();
+  void update_status();
   bool is_in_doubt() const;
   bool awaits_replacement() const;
   Descriptor add_descriptor(int flags);

@@ -9,6 +9,7 @@
 
 namespace ragfs::fuse {
 
+// Only a backend behind a connection can apply a request after the call has returned.
 inline bool is_server(const FileSystemTraits& traits) { return traits.late_apply_bound_ms > 0; }
 
 inline bool is_transient(const FileSystemTraits& traits, const Error& error) {
@@ -30,7 +31,8 @@ inline bool may_be_applied(const FileSystemTraits& traits, const Error& error) {
   return !is_server(traits) && (error.code == ErrorCode::io || error.code == ErrorCode::full);
 }
 
-// Repeats `attempt`, which returns a Result, while `may_repeat` accepts its error. None starts after `deadline`.
+// Repeats `attempt`, which returns a Result, while `may_repeat` accepts its error. No repetition starts after
+// `deadline`, so Deadline::at_ns(0) means exactly one attempt.
 auto retry_while(Deadline deadline, const auto& may_repeat, const auto& attempt) {
   for (Backoff backoff(/*first_ms=*/2, /*max_ms=*/500);;) {
     auto result = attempt();
