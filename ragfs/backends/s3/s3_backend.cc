@@ -241,6 +241,7 @@ FlaggedResult<void> S3Backend::remove_all(const Context& ctx, PathView path, con
                                      [&](TrackedCall& call) { return remover_.remove_all(call, path); });
 }
 
+// BackendFileSystem refuses a condition, because the traits lack conditional_tree_changes.
 FlaggedResult<void> S3Backend::rename(const Context& ctx, PathView from, PathView to, RenameSource allowed,
                                       const VersionCondition& /*condition*/) {
   const PathLockKind kind = allowed == RenameSource::file ? PathLockKind::exact : PathLockKind::subtree;

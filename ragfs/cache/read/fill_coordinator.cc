@@ -18,6 +18,9 @@
 namespace ragfs {
 namespace {
 
+// False if the fill began without a current view of the log.
+bool has_stamp(const ReadStart& fill) { return fill.stamp.epoch != 0; }
+
 bool has_aliased_entry(const std::vector<FileInfo>& entries) {
   return std::ranges::any_of(entries, [](const FileInfo& entry) { return entry.aliased; });
 }
@@ -91,7 +94,7 @@ FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, cons
   // A flight also shares errors, so both records of the path count. For example, an implicitly created directory
   // changes only the listing's record, yet changes a file read from not_found to is_a_directory.
   const auto is_valid = [&](Stamp stamp) {
-    if (start.stamp.epoch == 0) return !rule_enabled(Rule::kNoJoinWithoutLog);
+    if (!has_stamp(start)) return !rule_enabled(Rule::kNoJoinWithoutLog);
     return target.check_path(stamp) == Freshness::valid || !rule_enabled(Rule::kJoinChecksRecords);
   };
   if (!ctx.bypass.cache && is_valid(start.stamp)) {
@@ -108,7 +111,7 @@ FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, cons
       ticket.fill.reset();  // a follower stores nothing
       const Result<T>& result = ticket.result.emplace(flights.follow(*entry.flight, ctx.deadline));
       ticket.aliased = entry.flight->aliased();
-      const bool wants_all = kind == ObjectKind::file || range_hash == 0;
+      const bool wants_all = kind == ObjectKind::file || range_hash == 0;  // not a listing with a limit
       if (answers_follower(ctx, *entry.flight, result, start.stamp, wants_all)) return ticket;
       ticket.result.reset();  // the leader's result is unusable, so read the backend below
     }
@@ -266,7 +269,7 @@ bool FillCoordinator::renew(const Context& ctx, MountState& mount, const CachePa
     return false;
   }
   counters_.add(CacheCounter::revalidated);
-  if (fill.stamp.epoch == 0) return true;  // the next read would have to revalidate the new entry too
+  if (!has_stamp(fill)) return true;  // the next read would have to revalidate the new entry too
   // A put would write the file to the cache disk again. In a shared provider, it also saves other nodes the check.
   const ProviderCapabilities& provider = tiers_.provider().capabilities();
   if (provider.by_hash && provider.outlives_process &&
@@ -312,17 +315,16 @@ void FillCoordinator::store_listing(const Context& ctx, const MountState& mount,
   const std::string packed = pack_listing(entries);
   if (!policy.may_fill || packed.size() > policy.max_bytes) return;
   FileMeta meta;
-  if (mount.backend().traits().recursive_listing && fill.stamp.epoch != 0)
-    meta.version = ListingVersion(entries).text();
+  if (mount.backend().traits().recursive_listing && has_stamp(fill)) meta.version = ListingVersion(entries).text();
   store(target, ObjectKind::listing, fill, meta, packed,
         {.preferred = policy.preferred, .prefetched = fill_kind == FillKind::speculative}, ctx.deadline);
 }
 
 void FillCoordinator::store(const CachePath& at, ObjectKind kind, const ReadStart& fill, const FileMeta& meta,
                             std::string_view payload, PutOptions options, Deadline deadline) {
-  if (fill.stamp.epoch == 0) {
+  if (!has_stamp(fill)) {
     if (meta.version.empty()) return;  // neither the view nor the backend could ever confirm the entry
-  } else if (at.check_entry(kind, fill.stamp) >= Freshness::changed) {
+  } else if (at.check_entry(kind, fill.stamp) >= Freshness::changed) {  // or an intent is open
     // A large directory with busy subdirectories would otherwise never be stored.
     const bool is_useful = kind == ObjectKind::listing && may_pass_recheck(at, fill.stamp);
     if (!is_useful) return counters_.add(CacheCounter::inflight_fill_aborted_by_mutation);

@@ -367,6 +367,7 @@ FlaggedResult<void> WritePath::ensure_parent_dirs(const Context& ctx, PathView p
 
 FlaggedResult<void> WritePath::rename(const Context& ctx, PathView from, PathView to,
                                       const VersionCondition& condition) {
+  // The stat only decides whether old entries are swept. Validity does not depend on it, so it needs no lock.
   const Result<FileInfo> info = backend_.stat(ctx, from);
   MutationPlan plan = new_plan();
   for (const PathView side : {from, to}) {

@@ -261,8 +261,9 @@ Result<void> DirectoryMove::remove_known(const std::string& prefix, const Etags&
   }
   // Conditional deletes, where supported, protect objects that change after the listing.
   RAGFS_RETURN_IF_ERROR(bucket_.remove_objects(call_, unchanged, /*only_unchanged=*/true));
+  const bool is_rollback = prefix == to_;
   // A modified file in the target is not our copy, so it does not make a rollback incomplete.
-  if (!status && prefix != to_) return status;
+  if (!status && !is_rollback) return status;
   RAGFS_RETURN_IF_ERROR(remove_move_marker(prefix));
   if (!remove_directory) return {};
   return bucket_.remove_objects(call_, {ListedObject{prefix}}, /*only_unchanged=*/false);

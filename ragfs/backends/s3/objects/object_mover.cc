@@ -74,9 +74,12 @@ std::vector<Result<WriteResult>> ObjectMover::copy_many(TrackedCall& call, std::
 }
 
 Result<void> ObjectMover::rename(TrackedCall& call, PathView from, PathView to, RenameSource allowed) const {
+  // S3Backend's locks cover only this process. Another process's write between the copy and the delete must not be
+  // lost, so this makes the IntentLock exclusive. Without a common lock, it requires conditional deletes.
   RAGFS_RETURN_IF_ERROR(protect_conditional_removal(bucket_, call.ctx, codec_.file_key(from).value_or("")));
   RAGFS_ASSIGN_OR_RETURN(const PathState source, prober_.probe(call.ctx, from));
   if (source.is_file()) return rename_file(call, from, to, source);
+  // A missing source may be a directory whose move was interrupted.
   if (allowed != RenameSource::file) return rename_directory(call, from, to, source);
   if (source.is_absent()) return fail_at(ErrorCode::not_found, from);
   return fail(ErrorCode::invalid_operation, fmt::format("{} is a directory", from.text()));

@@ -1,7 +1,8 @@
 // ObjectMover: copies and renames in an s3fs mount.
 //
-// S3 has no rename operation, so a rename copies the objects on the server, verifies the copies and only then deletes
-// the source. A failure loses no data, and a repeated rename finishes the work.
+// S3 has no rename operation, so a rename copies the objects on the server, and only then deletes the source. For a
+// file, the store's reply confirms the copy. For a directory, DirectoryMove also verifies the copies with a listing.
+// A failure loses no data, and a repeated rename finishes the work.
 // Thread-safety: may be called from any thread. The caller holds the locks of the paths (s3_backend.h).
 #pragma once
 
