@@ -2,6 +2,7 @@
 //
 // That API cannot overwrite, so a put removes the key first. The key is briefly absent, and either of two concurrent
 // puts may win. mooncake_host.py provides the same engine with the client from the Python wheel.
+// Only that client has the SSD tier.
 #include <store_c.h>
 
 #include <algorithm>

@@ -301,6 +301,8 @@ void DiskMonitor::fail_with(FenceReason reason) {
   changed_callback_.invoke();
 }
 
+// The embedded store only suspends a hung disk. Here a hang is a failure, because an unmount cannot be undone and is
+// our only way to stop Mooncake's I/O.
 std::optional<FenceReason> DiskMonitor::failure() const {
   const MutexLock lock(mutex_);
   if (!failure_ && hung_at_.expired()) return FenceReason{"the disk does not respond", DiskOp::write, ETIMEDOUT};

@@ -204,7 +204,7 @@ void OffloadDisk::probe_space() {
 void OffloadDisk::restart_host(std::string_view why) {
   store_log(log_, fmt::format("action=disk_host_restart dir={} - {}; restarting the engine host without the disk.",
                               config_.directory, why));
-  (void)host_->restart(Deadline::in_ms(0));  // on_host_start() reports the result
+  (void)host_->restart(Deadline::in_ms(0));  // does not wait; on_host_start() clears mounted_
 }
 
 ProviderDisk OffloadDisk::describe() const {

@@ -16,6 +16,8 @@
 //                             ^  | further errors are counted and queue one more check
 //                             '--'
 //
+// Other detectors (DiskProber, DiskMonitor) and a drain call fence() directly.
+//
 // Checks run on a dedicated thread because they can hang. syncfs() is rate limited; a deferred call is made when the
 // interval ends. DiskShard::tick() releases resources after a fence.
 //

@@ -7,7 +7,7 @@
 // A probe writes a file, syncs it, reads it back (with O_DIRECT where supported) and compares the bytes. It becomes due
 // after several consecutive bad reads, or after a bucket write failed with EIO or similar (ErrnoClass::check). A read
 // is bad if it fails with such an errno, is too short, or returns an invalid disk record. A bad read alone never fences
-// the directory.
+// the directory. The Reclaimer's background pass runs the probes that are due.
 //
 // Thread-safety: the record_*() methods may be called from any thread, the probe methods by one thread at a time.
 #pragma once
