@@ -7,6 +7,7 @@
 
 #include "ragfs/backends/s3/condition_probe.h"
 #include "ragfs/backends/s3/key_probe.h"
+#include "ragfs/base/ca_bundle.h"
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/secret_text.h"
 #include "ragfs/clients/s3/signature.h"
@@ -43,6 +44,7 @@ Result<std::unique_ptr<Endpoint>> open_endpoint(S3Config config) {
                 "s3fs: the endpoint contains a user, password or parameter; give the keys separately");
   }
   if (config.ca_file.empty()) config.ca_file = profile->ca_file;
+  if (config.ca_file.empty()) config.ca_file = fallback_ca_bundle();
   const HttpLimits limits{config.connect_timeout_ms, config.ca_file, profile->ca_dir, profile->http_proxy};
   Result<std::unique_ptr<CredentialSource>> credentials =
       keys_given

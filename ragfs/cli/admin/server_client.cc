@@ -8,6 +8,7 @@
 #include <memory>
 #include <nlohmann/json.hpp>
 
+#include "ragfs/base/ca_bundle.h"
 #include "ragfs/base/secret_file.h"
 #include "ragfs/json/json.h"
 
@@ -91,6 +92,8 @@ Result<Json> ServerClient::send(std::string_view route, const std::optional<std:
   curl_easy_setopt(curl, CURLOPT_WRITEDATA, &response);
   if (const char* trusted = std::getenv("SSL_CERT_FILE"); trusted != nullptr && *trusted != '\0') {
     curl_easy_setopt(curl, CURLOPT_CAINFO, trusted);
+  } else if (const std::string bundle = fallback_ca_bundle(); !bundle.empty()) {
+    curl_easy_setopt(curl, CURLOPT_CAINFO, bundle.c_str());
   }
   if (!token_.empty()) {
     curl_easy_setopt(curl, CURLOPT_HTTPAUTH, CURLAUTH_BEARER);

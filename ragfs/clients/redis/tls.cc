@@ -16,6 +16,7 @@
 #include <functional>
 #include <optional>
 
+#include "ragfs/base/ca_bundle.h"
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/secret_file.h"
 
@@ -113,6 +114,10 @@ Result<std::shared_ptr<const TlsContext>> TlsContext::create(const TlsConfig& co
     }
   } else {
     SSL_CTX_set_default_verify_paths(context);
+    const std::string bundle = config.skip_verify ? "" : fallback_ca_bundle();
+    if (!bundle.empty() && SSL_CTX_load_verify_locations(context, bundle.c_str(), nullptr) != 1) {
+      return load_error("the system's CA bundle", bundle);
+    }
   }
   if (!config.cert_file.empty()) {
     if (SSL_CTX_use_certificate_chain_file(context, config.cert_file.c_str()) != 1) {

@@ -11,6 +11,7 @@
 #include <optional>
 #include <utility>
 
+#include "ragfs/base/ca_bundle.h"
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/encoding.h"
 #include "ragfs/base/interrupt.h"
@@ -165,7 +166,8 @@ Result<void> MariadbConnection::connect(const ServerAddress& address, Deadline d
   const my_bool verify = address.tls == "verify" ? 1 : 0;
   mysql_options(raw, MYSQL_OPT_SSL_ENFORCE, &use_tls);
   mysql_options(raw, MYSQL_OPT_SSL_VERIFY_SERVER_CERT, &verify);
-  if (use_tls != 0 && !address.ca_file.empty()) mysql_options(raw, MYSQL_OPT_SSL_CA, address.ca_file.c_str());
+  const std::string ca_file = verify != 0 && address.ca_file.empty() ? fallback_ca_bundle() : address.ca_file;
+  if (use_tls != 0 && !ca_file.empty()) mysql_options(raw, MYSQL_OPT_SSL_CA, ca_file.c_str());
   const std::string password = address.password.value();
   // CLIENT_FOUND_ROWS makes an UPDATE count the matched rows, even if unchanged, as SQLite and PostgreSQL do.
   if (mysql_real_connect(raw, is_socket ? nullptr : address.host.c_str(), address.user.c_str(), password.c_str(),
