@@ -21,6 +21,8 @@ constinit std::atomic<int64_t> first_stop_signal_ms{0};
 
 // Inside the handler of `number`, the process ends when the handler returns.
 void die_by_signal(int number) {
+  // The kernel discards this signal for a container's first process, so exit with the code that a shell would report.
+  if (::getpid() == 1) ::_exit(128 + number);
   std::signal(number, SIG_DFL);
   std::raise(number);
 }

@@ -10,7 +10,7 @@ import pytest
 
 from cold_reads_test import sent  # noqa: F401 (a fixture)
 from roots import USAGE, make_tree, ragfs, ragfs_json, s3_root, serving  # noqa: F401 (a fixture)
-from support import BUILD, wait_until
+from support import BUILD, NEW_PID_NAMESPACE, only_child, wait_until
 
 CACHE = 6  # an exit code
 
@@ -48,6 +48,21 @@ def test_no_temporary_file_stays(tmp_path):
         errors = stop(arguments, temporary_files, number)
         assert not temporary_files() and (target / "big").read_bytes() == b"old", arguments
         assert ("repeat the command" in errors) == (arguments[2] in ("import", "export"))
+
+
+@pytest.mark.integration
+@pytest.mark.skipif(os.getuid() != 0, reason="requires root")
+def test_first_process_of_a_container_reports_the_signal(tmp_path):
+    source, target = make_tree(tmp_path / "source", {"big": b""}), make_tree(tmp_path / "target", {})
+    os.truncate(source / "big", 16 << 30)
+    with subprocess.Popen([*NEW_PID_NAMESPACE, BUILD / "ragfs", "--root", target, "import", source]) as namespace:
+        try:
+            assert wait_until(lambda: any(target.glob(".ragfs-tmp-*")))
+            os.kill(only_child(namespace.pid), signal.SIGTERM)
+            assert namespace.wait(120) == 128 + signal.SIGTERM
+        finally:
+            namespace.kill()
+    assert not any(target.glob(".ragfs-tmp-*"))
 
 
 @pytest.mark.integration
