@@ -17,6 +17,7 @@ from previous_release import build_previous_release
 from recording_proxy import RecordingProxy
 from roots import make_tree, ragfs, s3_root  # noqa: F401 (a fixture)
 from support import BUILD, ROOT, run, wait_until
+from workers import OURS, run_python
 
 pytestmark = pytest.mark.full
 
@@ -25,6 +26,19 @@ INVALID_CONFIG = 3  # exit code
 CHINESE = "/\u8d44\u6599/\u8bf4\u660e.md"
 CHANGING = ["/docs/.abstract.md", "/docs/C++ 100%?.md", CHINESE, "/large"]
 UNCHANGED = [f"/unchanged/{number}.bin" for number in range(60)]  # together larger than the memory tier
+USE_MODULE = """
+import json, sys, ragfs_python
+start, mount = int(sys.argv[1]), json.loads(sys.argv[2])
+client = ragfs_python.RAGFSBindingClient(config={"service_name": "test"})
+client.mount("s3fs", "/local", mount)
+for number in range(20):
+    if start == 0:
+        client.write(f"/local/{number}.bin", bytes([number]) * 5000)
+    assert client.read(f"/local/{number}.bin") == bytes([number]) * 5000
+assert start == 0 or client.read("/local/start") == bytes([start - 1])
+client.write("/local/start", bytes([start]))
+client.close()
+"""
 
 
 @pytest.fixture(scope="module")
@@ -190,6 +204,18 @@ def test_upgrade_and_rollback_keep_the_files_and_the_cache_disk(old, serve, stor
                 server.kill()
         with serve(program, uncached) as server:  # makes entries on the disk stale
             server.change_tree()
+
+
+def test_python_module_keeps_the_bucket_and_the_cache_disk(old, proxy, tmp_path):
+    cache = {"embedded": {"disk": {"directories": [str(make_tree(tmp_path / "disk", {}))]}},
+             "operation_timeout_ms": 5000}
+    mount = {"bucket": "tree", "prefix": "team", "endpoint": f"http://127.0.0.1:{proxy.port}"}
+    for start, module in enumerate([old.parent, OURS] * 2):
+        proxy.requests.clear()
+        run_python("-c", USE_MODULE, str(start), json.dumps(mount), module=module,
+                   config="storage: " + json.dumps({"agfs": {"cache": cache}}))
+        downloads = [path for method, path, _ in list(proxy.requests) if method == "GET" and path.endswith(".bin")]
+        assert start == 0 or downloads == []
 
 
 @pytest.mark.parametrize("mode", ["host", "redis"])
