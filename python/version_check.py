@@ -13,7 +13,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-# Add a version only after tests/python/versions_test.py has passed with it.
+# Add a version only after tests/python/versions_test.py has passed with it. pyproject.toml has them too.
 SUPPORTED_VERSIONS = ("0.5.1", "0.5.1.1", "0.5.2")
 TIMEOUT_S = 30
 
@@ -70,15 +70,20 @@ def accepts_calls(member, signature: str) -> bool:
                     for name, default in theirs.items()))
 
 
-def uncovered(module, bundled: str) -> list[str]:
-    """The members of the module in the file `bundled` that `module` lacks, or has with other parameters."""
-    child = subprocess.run([sys.executable, "-I", "-c", DESCRIBE, bundled, *sys.path], stdin=subprocess.DEVNULL,
-                           capture_output=True, errors="replace", timeout=TIMEOUT_S, check=False)
+def interface_of(bundled: str, prelude: str = "") -> dict[str, str | None]:
+    """The signature of each member of the module in the file `bundled`. The code `prelude` runs first."""
+    child = subprocess.run([sys.executable, "-I", "-c", prelude + DESCRIBE, bundled, *sys.path], check=False,
+                           stdin=subprocess.DEVNULL, capture_output=True, errors="replace", timeout=TIMEOUT_S)
     answer = re.search(r"^interface (\{.*\})$", child.stdout, re.MULTILINE)
     if not answer:
         raise ImportError(child.stderr.strip().rpartition("\n")[2])
+    return json.loads(answer[1])
+
+
+def uncovered(module, bundled: str) -> list[str]:
+    """The members of the module in the file `bundled` that `module` lacks, or has with other parameters."""
     missing = []
-    for name, signature in sorted(json.loads(answer[1]).items()):
+    for name, signature in sorted(interface_of(bundled).items()):
         member = module
         for part in name.split("."):
             member = getattr(member, part, None)
@@ -131,8 +136,9 @@ def decide(module, importing: bool) -> tuple[str, str]:
                         "To run without these settings, unset RAGFS_CONFIG.")
     if not importing:
         return "stop", f"{problem} OpenViking cannot load its own module, as ragfs_python was imported first. {advice}"
-    return "fall back", (f"{problem} OpenViking will load its own module. Replicas that still use ragfs-python see "
-                         f"this server's writes as outside changes, which can take a minute to appear. {advice}")
+    return "fall back", (f"{problem} OpenViking will load its own module. The backups that ragfs-python maintains "
+                         "stop. Replicas that still use ragfs-python see this server's writes as outside changes, "
+                         f"which can take up to a day to appear. {advice}")
 
 
 def check(module, importing: bool) -> None:

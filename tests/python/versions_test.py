@@ -1,12 +1,15 @@
 """Other releases of OpenViking beside our module: which module serves, what is logged, and what doctor says."""
 
+import runpy
 import shutil
 import subprocess
+import sys
 
 import pytest
 
 import upstream
 from drop_in_test import CONFIG, Installation
+from support import ROOT, run
 from workers import EMBEDDED, HERE, config_file
 
 pytestmark = pytest.mark.integration
@@ -43,7 +46,7 @@ def assert_unsupported(installation, reason):
     output = serve(installation)
     assert "found zero" in output and OUR_LINE not in output, output
     (warning,) = (line[line.index("ragfs-python"):] for line in output.splitlines() if "ragfs-python" in line)
-    assert reason in warning and "outside changes" in warning
+    assert reason in warning and "outside changes" in warning and "backups that ragfs-python maintains stop" in warning
     assert warning in installation.doctor()
 
     settings = config_file(EMBEDDED)
@@ -88,3 +91,18 @@ def test_doctor_ignores_log_lines_after_the_answer(tmp_path):
     installation = install(tmp_path, upstream.package())
     (installation.packages / "z.pth").write_text("import atexit; atexit.register(print, 'closing\\n{}')\n")
     assert "will load RAGFS" in installation.doctor()
+
+
+def test_extra_pins_the_supported_releases():
+    versions = runpy.run_path(ROOT / "python/version_check.py")["SUPPORTED_VERSIONS"]
+    assert f'openviking = ["openviking>={versions[0]},<={versions[-1]}"]' in (ROOT / "pyproject.toml").read_text()
+
+
+def test_comparison_prints_what_a_release_has_changed(tmp_path):
+    compare = [sys.executable, ROOT / "scripts/compare_openviking.py", "--since", upstream.package()]
+    assert "unchanged" in run([*compare, upstream.package()])
+    package = future_release(tmp_path, b"after_context=0", b"after_context=2")
+    (package / "openviking" / "pyagfs" / "new.py").write_text("KEY = 1\n")
+    lines = run([*compare, package]).splitlines()
+    signature, code = (line for line in lines if line.startswith("+") and not line.startswith("+++"))
+    assert "after_context=2" in signature and code == "+KEY = 1"

@@ -293,7 +293,7 @@ Finding check_module() {
   if (!module->ragfs_version.empty()) {
     return {"module", fmt::format("{} will load RAGFS {} from {}", openviking, module->ragfs_version, module->file)};
   }
-  const std::string install = fmt::format("run `{} -m pip install .` in the source directory of RAGFS", module->python);
+  const std::string install = fmt::format("run `{}` in the source directory of RAGFS", install_command(*module));
   if (module->import_error.empty()) {
     return {"module", fmt::format("warning: {} will load its own module; to replace it, {}", openviking, install)};
   }

@@ -101,4 +101,11 @@ Result<LoadedModule> probe_openviking() {
                       .stops = answer.value("stops", false)};
 }
 
+std::string install_command(const LoadedModule& module) {
+  const std::filesystem::path environment = std::filesystem::path(module.python).parent_path().parent_path();
+  const bool is_uv_tool = ::access((environment / "uv-receipt.toml").c_str(), F_OK) == 0;
+  if (is_uv_tool) return "uv tool install openviking --with-executables-from 'ragfs-python[openviking] @ .'";
+  return module.python + " -m pip install .";
+}
+
 }  // namespace ragfs::cli

@@ -27,4 +27,7 @@ struct LoadedModule {
 // Errors: not_found if there is none; io if its interpreter cannot import OpenViking.
 Result<LoadedModule> probe_openviking();
 
+// The shell command that installs our module from source into that OpenViking's environment.
+std::string install_command(const LoadedModule& module);
+
 }  // namespace ragfs::cli
