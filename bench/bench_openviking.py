@@ -20,7 +20,7 @@ sys.path += [str(ROOT / "tests" / folder) for folder in ("", "python", "upstream
 from delayed_s3 import LATENCY_MS  # noqa: E402
 from openviking_rows import ROWS, WARM_TREE, Row, create_sessions  # noqa: E402
 from openviking_servers import VARIANTS, BenchServer, Servers  # noqa: E402
-from paired import Samples, in_parallel, measure, print_table, progress, take_turn  # noqa: E402
+from paired import MIN_PLOTTED_ROUNDS, Samples, in_parallel, measure, print_table, progress, take_turn  # noqa: E402
 
 # paired.py explains rows, rounds and the control. VARIANTS describes the servers; "floor" has no storage latency.
 # Each ratio is the time of the first server divided by the time of the second in the same round.
@@ -84,7 +84,7 @@ def measure_group(row: Row, backend: str, group: dict[str, BenchServer], options
             for server in group.values():
                 server.load_page_cache(row.target(number))
     if is_brief:
-        least = 1 if options.quick else 3
+        least = MIN_PLOTTED_ROUNDS
     else:
         least = 2 if options.quick and backend == "s3" else 7
     seconds = row.weight * (4 if options.quick else 40) / (4 if is_brief else 1)
@@ -226,7 +226,7 @@ def parse_options():
     parser = argparse.ArgumentParser(
         prog="bench/run openviking", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter,
         epilog="servers:\n" + "\n".join(f"  {name:18}{variant.description}" for name, variant in VARIANTS.items()))
-    parser.add_argument("--quick", action="store_true", help="finish in about 15 minutes, using fewer rounds")
+    parser.add_argument("--quick", action="store_true", help="finish in about 20 minutes, using fewer rounds")
     for option, names in (("backends", ["local", "s3"]), ("rows", [row.name for row in ROWS]),
                           ("servers", list(VARIANTS))):
         parser.add_argument(f"--{option}", nargs="+", choices=names, default=names, metavar="NAME",

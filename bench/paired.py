@@ -16,6 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 
 PRECISION = 0.015  # a row ends early at this standard error of its control; the goal is an error below 5 % in all rows
+MIN_PLOTTED_ROUNDS = 5  # of each value in the README's chart
 PRECISE_ROUNDS = 12  # fewer rounds cannot show the standard error
 
 

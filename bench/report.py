@@ -7,15 +7,14 @@ from pathlib import Path
 
 import report_sections
 from declarations import BENCHMARKS
+from paired import MIN_PLOTTED_ROUNDS
 from report_sections import REQUESTS
 from report_summary import summary
 from report_tables import number
 
 ROOT = Path(__file__).resolve().parents[1]
 RESULTS, PAGE, CHART = ROOT / "bench/results.json", ROOT / "bench/RESULTS.md", ROOT / "docs/img/openviking.png"
-# The label, colour and marker of each series of the chart, by the name of its ratio in bench_openviking.py.
-SERIES = {"default": ("default settings", "#1f6fb4", "o"), "paused": ("the same, after a 130 s pause", "#8e44ad", "D"),
-          "speedup": ("locks in memory, no sync", "#d9730d", "s")}
+FASTER, SLOWER = "#1f6fb4", "#d9730d"
 
 
 def section(name: str, entry: dict | None) -> list[str]:
@@ -25,6 +24,8 @@ def section(name: str, entry: dict | None) -> list[str]:
     command = f"`bench/run {name}{' --quick' if entry['mode'] == 'quick' else ''}`"
     if "error" in entry:
         return [f"## {name}", description, f"{command} **failed**: {entry['error']}."]
+    if "outdated" in entry:
+        return [f"## {name}", description, f"The stored result of {command} is out of date. {entry['outdated']}"]
     return [f"## {name}", f"{description} Command: {command}.", *filter(None, blocks(entry["result"]))]
 
 
@@ -60,21 +61,24 @@ def page(run: dict) -> str:
         *sections.values()]) + "\n"
 
 
-def draw_panel(axes, rows: dict, limits: tuple[float, float]) -> None:
-    """Draws one backend: for each request and series, a marker at the median and a line between the quartiles."""
-    shown = [ratio for ratio in SERIES if any(ratio in row["ratios"] for row in rows.values())]
+def has_enough_samples(row: dict) -> bool:
+    return row["rounds"]["default_rounds"] >= MIN_PLOTTED_ROUNDS
+
+
+def draw_panel(axes, rows: dict) -> None:
+    """Draws one backend: for each request, a marker at the median and a line between the quartiles."""
     for position, name in enumerate(REQUESTS):
         if position % 2 == 0:
             axes.axhspan(position - 0.5, position + 0.5, color="#f1f1f1", linewidth=0, zorder=0)
-        row = rows.get(name, {"ratios": {}})
-        for ratio in (ratio for ratio in shown if ratio in row["ratios"]):
-            (label, colour, marker), value = SERIES[ratio], row["ratios"][ratio]
-            low, high = row.get("spread", {}).get(ratio) or (value, value)
-            y = position + (shown.index(ratio) - (len(shown) - 1) / 2) * 0.31
-            axes.plot([low, high], [y, y], color=colour, linewidth=1.6)
-            axes.plot(value, y, color=colour, marker=marker, markersize=5, linestyle="", label=label)
-            axes.annotate(number(value), (1.01, y), xycoords=("axes fraction", "data"), va="center", color=colour,
-                          fontsize=8.5)
+        row = rows[name]
+        value = row["ratios"]["default"]
+        colour = FASTER if value >= 1 else SLOWER
+        axes.plot(row["spread"]["default"], [position, position], color=colour, linewidth=1.6)
+        axes.plot(value, position, "o", color=colour, markerfacecolor=colour if has_enough_samples(row) else "white")
+        axes.annotate(f"{number(value)}×", (1.01, position), xycoords=("axes fraction", "data"), va="center",
+                      color=colour, fontsize=9)
+    quartiles = [value for row in rows.values() for value in row["spread"]["default"]]
+    limits = min(*quartiles, 1) / 1.15, max(*quartiles, 2) * 1.15
     axes.axvline(1, color="#444444", linewidth=1, zorder=1)
     axes.set_xscale("log")
     axes.minorticks_off()
@@ -89,27 +93,20 @@ def draw_panel(axes, rows: dict, limits: tuple[float, float]) -> None:
 def draw_chart(result: dict, file: Path) -> None:
     from matplotlib.figure import Figure  # the page does not need it
 
-    def limits(rows: dict) -> tuple[float, float]:
-        values = [value for row in rows.values() for ratio in SERIES if ratio in row["ratios"]
-                  for value in [row["ratios"][ratio], *(row.get("spread", {}).get(ratio) or [])]]
-        return min(*values, 1) / 1.15, max(*values, 2) * 1.15
-
     titles = {"local": "Local disk", "s3": f"S3, {result['s3_latency_ms']} ms per request"}
-    figure = Figure(figsize=(8, 6.8))
+    figure = Figure(figsize=(8, 4.6))
     panels = figure.subplots(1, 2, sharey=True, width_ratios=(2, 3))
     for axes, (backend, title) in zip(panels, titles.items()):
-        draw_panel(axes, result["rows"][backend], limits(result["rows"][backend]))
+        draw_panel(axes, result["rows"][backend])
         axes.set_title(title, fontsize=11)
     panels[0].set_yticks(range(len(REQUESTS)), REQUESTS.values())
     panels[0].set_ylim(len(REQUESTS) - 0.5, -0.5)
-    handles = {label: handle for axes in panels for handle, label in zip(*axes.get_legend_handles_labels())}
-    legend = {label: handles[label] for label, _, _ in SERIES.values() if label in handles}
-    figure.legend(legend.values(), legend, loc="upper center", bbox_to_anchor=(0.5, 0.965), ncols=2, frameon=False)
-    figure.suptitle("OpenViking requests: speed-up over upstream's RAGFS", y=0.99, fontweight="bold")
-    has_spread = any("spread" in row for row in result["rows"]["local"].values())
-    figure.supxlabel(f"1× means no gain. Medians{', with lines from the first to the third quartile' * has_spread}. "
-                     "The scales are logarithmic.", fontsize=9.5)
-    figure.subplots_adjust(left=0.19, right=0.95, top=0.85, bottom=0.075, wspace=0.2)
+    figure.suptitle("OpenViking with default settings: speed-up over its own module", fontweight="bold")
+    samples = f"Each has at least {MIN_PLOTTED_ROUNDS} samples."
+    if not all(has_enough_samples(row) for rows in result["rows"].values() for row in rows.values()):
+        samples = f"Hollow points have fewer than {MIN_PLOTTED_ROUNDS} samples."
+    figure.supxlabel(f"Below 1×, RAGFS is slower. Medians and quartiles, on logarithmic scales. {samples}", fontsize=9)
+    figure.subplots_adjust(left=0.17, right=0.93, top=0.86, bottom=0.11, wspace=0.26)
     figure.savefig(file, dpi=200, metadata={"Software": None})
 
 

@@ -60,6 +60,7 @@ def parse_options():
     parser.add_argument("--quick", action="store_true", help="run the short form of each benchmark")
     parser.add_argument("--full", **names, help="with --quick: run these benchmarks at full length")
     parser.add_argument("--skip", **names, help="do not run these benchmarks")
+    parser.add_argument("--only", **names, help="run only these benchmarks, and keep the other stored results")
     parser.add_argument("--resume", action="store_true",
                         help="keep the stored results, and run only the benchmarks that are missing or have failed")
     return parser.parse_args()
@@ -67,10 +68,12 @@ def parse_options():
 
 def main() -> int:
     options = parse_options()
-    resumes = options.resume and report.RESULTS.exists()  # a run may be interrupted before its first result
+    # A run may be interrupted before its first result.
+    resumes = (options.resume or options.only) and report.RESULTS.exists()
     run = json.loads(report.RESULTS.read_text()) if resumes else {"benchmarks": {}}
     entries = run["benchmarks"]
-    pending = [name for name in BENCHMARKS if name not in options.skip and "result" not in entries.get(name, {})]
+    missing = [name for name in BENCHMARKS if name not in options.skip and "result" not in entries.get(name, {})]
+    pending = options.only or missing
     for number, name in enumerate(pending, start=1):
         mode = "quick" if options.quick and name not in options.full else "full"
         print(f"{time.strftime('%T')} benchmark {number} of {len(pending)}: {name}, {mode}", file=sys.stderr)
