@@ -10,6 +10,7 @@
 #   yuanrong    build/yuanrong: openYuanrong's SDK and worker, with any version of Python
 #   cargo       build/cargo: the file system test suites fsx and pjdfstest from crates.io; needs Rust 1.85 or later
 #   rclone      build/rclone: a newer rclone than Debian's, from conda-forge, for `bench/run mount`
+#   compose     build/compose: Docker Compose from conda-forge, for `./test containers`
 #   guest       build/guest: Debian's kernel and an initramfs, for the QEMU guest of tests/rdma
 #   sysroot     build/sysroot: Debian's ARM64 libraries in packages/sysroot.txt, for `./test arm64`
 #   python3.N   build/python3.N: that version of Python from conda-forge, for scripts/build_packages.sh
@@ -44,6 +45,7 @@ install_from_conda() {
 }
 
 install_servers() { install_from_conda build/servers "${SERVERS[@]}"; }
+install_compose() { install_from_conda build/compose docker-compose=5.5.1; }
 install_rclone() { install_from_conda build/rclone rclone=1.73; }
 
 install_venv() {
@@ -170,7 +172,7 @@ flock 9
 (($#)) || set -- servers venv prometheus etcd
 for part in "$@"; do
   case $part in
-    servers | venv | prometheus | etcd | yuanrong | cargo | rclone | guest | sysroot) "install_$part" ;;
+    servers | venv | prometheus | etcd | yuanrong | cargo | rclone | compose | guest | sysroot) "install_$part" ;;
     # The build string excludes the free-threaded interpreter, whose wheels are different.
     python3.*) install_from_conda "build/$part" "python=${part#python}" "python_abi=*=*_cp3${part#*.}" ;;
     *) die "unknown argument '$part'; the top of this script lists the parts" ;;

@@ -34,6 +34,7 @@ examples:
   ./test store.reclaim   the tests of that group with "reclaim" in their name
   ./test upstream        OpenViking's own tests on both modules, and its real server on ours
   ./test fuse            `ragfs mount` under git, fsx, pjdfstest and others; needs root, /dev/fuse and cargo
+  ./test containers      the Dockerfiles and Compose files under Podman; needs root, and compiles RAGFS again
   ./test arm64           the store, cache and coordination tests, cross-compiled and run under qemu-user
   ./test --full asan     one part
   ./test tsan flights    matching tests of one part, at normal length

@@ -21,7 +21,7 @@ from support import ROOT, reserved_port, run
 
 # Never run from a page: the first does not exit, and the second runs these tests. check_fresh_install.sh runs both.
 # The demos have their own tests.
-ENTRY_POINTS = re.compile(r"\./(run( --demo \w+)?|test) *(#.*)?$")
+ENTRY_POINTS = re.compile(r"\./(run( --demo \w+)?|test) *(#.*)?$|docker compose ")
 # Commands that install or compile. The tests replace them with the existing build; check_fresh_install.sh runs them.
 SETUP = re.compile(r"(sudo apt-get|scripts/install_packages\.sh|\./run --exit|cmake|python3 -m venv|pip install)\b")
 END_OF_BLOCK = "--- end of the example ---"

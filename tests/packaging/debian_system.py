@@ -51,7 +51,7 @@ class Debian:
         with subprocess.Popen([*self.nspawn, "--private-network", *options], stdin=subprocess.DEVNULL) as container:
             def find_init() -> bool:
                 assert container.poll() is None, "the container has stopped"
-                found = subprocess.run(["pgrep", "--parent", str(container.pid), "--exact", "systemd|ragfs"],
+                found = subprocess.run(["pgrep", "--parent", str(container.pid), "--exact", "systemd"],
                                        capture_output=True, check=False).stdout
                 self.init_pid = int(found) if found else None
                 return self.init_pid is not None

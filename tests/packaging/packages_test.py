@@ -4,7 +4,6 @@ import json
 import os
 import re
 import shlex
-import signal
 from pathlib import Path
 
 import pytest
@@ -105,35 +104,6 @@ def test_deb_is_installed_upgraded_removed_and_purged_under_systemd(tmp_path):
         assert service("ActiveState") == "inactive"
         assert system.sh("find /etc /usr /var/log -path '*ragfs*'").split() == ["/etc/ragfs", "/etc/ragfs/key"]
         assert system.sh("stat -c %U /var/lib/ragfs/data/note.md; cat /var/lib/ragfs/data/note.md") == "ragfs\nkept"
-
-
-def test_last_stage_of_the_dockerfile_runs_a_healthy_server(tmp_path):
-    """Executes the instructions without a Docker engine."""
-    stage = (ROOT / "deploy/Dockerfile").read_text().replace("\\\n", "").rpartition("\nFROM ")[2]
-    instructions = re.findall(r"^([A-Z]+) +(?:--\S+ +)*(.*)", stage, re.MULTILINE)
-    image = dict(instructions)
-    assert set(image) == {"RUN", "USER", "VOLUME", "EXPOSE", "HEALTHCHECK", "ENTRYPOINT", "CMD"}
-    system = Debian(tmp_path)
-    build_package("deb", system.packages)
-    for name, script in instructions:
-        if name == "RUN":
-            system.sh(script)
-    system.assert_has_no_compiler()
-    assert not (system.root / "usr/lib/systemd/systemd").exists()
-    health_check = image["HEALTHCHECK"].removeprefix("CMD ")
-
-    user, group = image["USER"].split(":")
-    entrypoint = ["setpriv", f"--reuid={user}", f"--regid={group}", "--clear-groups", *json.loads(image["ENTRYPOINT"])]
-    arguments = commands_of_page("docker run")[-1].partition(':/files:ro" ragfs ')[2]
-    system.sh("mkdir /files; touch /files/index.md")
-    assert "index.md" in system.sh(f"cd /; HOME={image['VOLUME']} {shlex.join(entrypoint)} {arguments}")
-
-    with system.started("--", *entrypoint, *json.loads(image["CMD"])) as container:
-        system.wait_for(health_check, "me")
-        system.sh(f"{CURL} --request PUT --data-binary kept {FILE_URL}", "me")
-        os.kill(system.init_pid, signal.SIGTERM)  # as `docker stop` does
-        assert container.wait(120) == 0
-    assert (system.root / image["VOLUME"][1:] / "data/note.md").stat().st_uid == int(user) != 0
 
 
 def test_wheel_needs_nothing_but_python(tmp_path):

@@ -1,0 +1,22 @@
+"""The container engine of these tests."""
+
+import os
+
+import pytest
+
+from podman_engine import Podman
+from support import ROOT, build_lock, run
+
+
+@pytest.fixture
+def podman():
+    if os.getuid() != 0:
+        pytest.skip("requires root")
+    run([ROOT / "scripts/install_test_tools.sh", "compose"])
+    with build_lock("containers"):
+        engine = Podman()
+        engine.remove_containers()  # of an interrupted run
+        engine.remove_outdated_images()
+        engine.import_debian()
+        yield engine
+        engine.remove_containers()

@@ -1,0 +1,113 @@
+"""Builds deploy/Dockerfile unchanged, and runs it alone and from the Compose files."""
+
+import json
+import os
+import re
+import shutil
+import signal
+
+import pytest
+
+from podman_engine import DEBIAN_IMAGE, documented_command, private_network
+from roots import make_tree, read_tree
+from s3_servers import responds
+from support import ROOT, installed_tool, run, wait_until
+
+pytestmark = [pytest.mark.full, pytest.mark.serial]
+
+PAGE = "docs/getting-started/packages.md"
+USER = 10001
+RUN = ["run", "--pull=never", "--network=none"]
+CURL = ["curl", "--fail", "--silent", "--show-error", "--noproxy", "*"]
+URL = "http://127.0.0.1:8080"
+NOTE = f"{URL}/api/v1/files?path=/note.md"
+
+
+def test_server_is_healthy_stops_and_keeps_its_volume(podman):
+    podman.build_as_documented(PAGE)
+    assert "index.md" in podman(*RUN, *documented_command(PAGE, "docker run")[2:])
+
+    def start() -> str:
+        container = podman(*RUN, "--detach", "--volume=data:/var/lib/ragfs", "ragfs")
+        assert wait_until(lambda: podman.succeeds("healthcheck", "run", container))
+        return container
+
+    first = start()
+    podman("exec", first, *CURL, "--request", "PUT", "--data-binary", "kept", NOTE)
+    assert podman("exec", first, "stat", "--format=%u", "/var/lib/ragfs/data/note.md") == str(USER)
+    unwanted = "cc c++ gcc g++ clang /usr/lib/systemd/systemd"
+    assert podman("exec", first, "sh", "-c", f"for name in {unwanted}; do command -v $name || true; done") == ""
+    assert podman.stop(first) == 0
+    podman("rm", first)
+    assert podman("exec", start(), *CURL, NOTE) == "kept"
+
+    without_server = podman(*RUN, "--detach", "--entrypoint=sleep", "ragfs", "infinity")
+    assert not podman.succeeds("healthcheck", "run", without_server)
+
+
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL], ids=["stopped", "killed"])
+def test_import_completes_after_a_restart(podman, tmp_path, number):
+    podman.build_as_documented(PAGE)
+    source = make_tree(tmp_path / "source", {"big": b"", **{f"d/{i}.md": os.urandom(100) for i in range(100)}})
+    os.truncate(source / "big", 64 << 30)  # sparse; only its beginning is ever copied
+    target = make_tree(tmp_path / "target", {"big": b"old"})
+    run(["chown", "-R", f"{USER}:{USER}", source, target])
+    container = podman(*RUN, "--detach", f"--volume={source}:/source:ro", f"--volume={target}:/target", "ragfs",
+                       "--root", "/target", "import", "/source")
+    assert wait_until(lambda: any(target.glob(".ragfs-tmp-*")))
+    podman("kill", f"--signal={number.name}", container)
+    assert podman("wait", container) == str(128 + number)
+    assert (target / "big").read_bytes() == b"old"
+    assert number == signal.SIGKILL or not any(target.rglob(".ragfs-tmp-*"))
+
+    os.truncate(source / "big", 1 << 20)
+    podman("start", "--attach", container)
+    for file in target.rglob(".ragfs-tmp-*"):  # of the killed process
+        file.unlink()
+    assert read_tree(target) == read_tree(source)
+
+
+def test_demonstration_of_the_readme(podman):
+    file = ROOT / documented_command("README.md", "docker compose --file")[3]
+    podman.build_services(file)
+    with private_network(), podman.compose(file) as compose:
+        compose("up", "--detach", "--no-build", "--pull=never")
+        assert wait_until(lambda: responds(f"{URL}/ready"), 180)
+        assert "% hits" in compose("logs")
+        assert "<html" in run([*CURL, "--location", "--header", "Accept: text/html", URL])
+        assert json.loads(run([*CURL, f"{URL}/api/v1/directories?path=/"]))["files"]
+        with pytest.raises(AssertionError, match="error: 403"):
+            run([*CURL, "--request", "PUT", "--data-binary", "refused", NOTE])
+        assert podman.stop("ragfs-demo-demo-1") == 0
+
+
+def test_two_servers_with_compose(podman, tmp_path):
+    folder = shutil.copytree(ROOT / "deploy/compose", tmp_path / "compose", ignore=shutil.ignore_patterns("secrets"))
+    podman.build_services(ROOT / "deploy/compose/compose.yaml")
+    valkey, weed = re.findall(r"image: (\S+)", (folder / "compose.yaml").read_text())
+    for image, instructions in ((valkey, "RUN apt-get update && apt-get install --yes libssl3 && useradd valkey\n"
+                                         "COPY valkey-server /usr/bin/"),
+                                (weed, 'COPY weed /usr/bin/\nENTRYPOINT ["weed"]')):
+        podman.build_stand_in(f"docker.io/{image}", f"FROM {DEBIAN_IMAGE}\n{instructions}",
+                              installed_tool("servers/bin"))
+    run([folder / "create_secrets.sh"])
+    function, write, read = re.findall(r"^api.*", (ROOT / PAGE).read_text(), re.MULTILINE)
+
+    def shell(command: str) -> str:
+        return run(["bash", "-ec", f"{function}; {command}"], cwd=folder)
+
+    def has_hits_in_redis_mode() -> bool:
+        assert shell(read) == "hello"
+        stats = json.loads(shell("api https://127.0.0.1:8082/api/v1/cache/stats"))
+        return stats["coordination"]["/"]["mode"] == "redis" and stats["hits"] > 0
+
+    with private_network(), podman.compose(folder / "compose.yaml") as compose:
+        compose("up", "--detach", "--no-build", "--pull=never")
+        shell(write)
+        assert wait_until(has_hits_in_redis_mode, 120)
+        shell(write.replace("hello", "again"))
+        assert shell(read) == "again"
+        podman("healthcheck", "run", "ragfs-ragfs-1-1")  # over TLS
+        compose("down")
+        compose("up", "--detach", "--no-build", "--pull=never")
+        assert shell(f"{read} --fail") == "again"
