@@ -68,8 +68,9 @@ class CachedFileSystem final : public FileSystem {
   }
   std::vector<Result<std::vector<FileInfo>>> read_dir_many(const Context& ctx,
                                                            std::span<const PathView> paths) override {
-    if (auto ok = reads_.check_responsive(ctx); !ok)
+    if (auto ok = reads_.check_responsive(ctx); !ok) {
       return repeat_error<std::vector<FileInfo>>(paths.size(), ok.error());
+    }
     return batches_.read_dir_many(ctx, paths);
   }
 

@@ -113,8 +113,9 @@ class MountState {
   bool tracks_hot_keys() const { return tracks_hot_keys_; }
   void track_read(PathView path, ObjectKind kind) {  // samples the read for the hot keys
     const uint64_t reads = tracks_hot_keys_ ? identity_->hot.sample() : 0;
-    if (reads != 0) [[unlikely]]
+    if (reads != 0) [[unlikely]] {
       add_hot_key(path, kind, reads);
+    }
   }
 
   CacheCounters& counters() { return counters_; }

@@ -144,8 +144,9 @@ CacheDecision MountPolicy::cache_policy(PathView path, CacheOp op, const Context
   decision.max_bytes = op == CacheOp::list ? config_.max_listing_bytes : config_.max_file_size_bytes;
   decision.preferred = op == CacheOp::list || is_listed(config_.preferred_names);
   decision.may_prefetch = reads && !ctx.bypass.cache && !is_below_any(no_prefetch_, path);
-  if (config_.negative_ttl_ms != 0 && op == CacheOp::read && is_listed(config_.negative_names))
+  if (config_.negative_ttl_ms != 0 && op == CacheOp::read && is_listed(config_.negative_names)) {
     decision.negative_ttl_ms = config_.negative_ttl_ms;
+  }
   return decision;
 }
 

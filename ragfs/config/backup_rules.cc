@@ -30,8 +30,9 @@ std::string occupied_location(MountConfig storage) {
     storage.s3.endpoint = canonical_server(storage.s3.endpoint);
     return storage_location(storage);
   }
-  if (sql.backend != "sqlite")
+  if (sql.backend != "sqlite") {
     return fmt::format("{}:{}:{}/{}", sql.backend, canonical_server(sql.host), sql.port, sql.database);
+  }
   const std::string& path = storage.type == "sqlfs" ? sql.db_path : storage.local_dir;
   if (path.empty()) return "";
   std::error_code error;

@@ -47,8 +47,9 @@ struct Converter {
 
   Result<Node> convert(const YAML::Node& from, int depth) {
     if (++nodes > kMaxNodes) return error(from.Mark(), fmt::format("more than {} values", kMaxNodes));
-    if (depth > kMaxConfigDepth)
+    if (depth > kMaxConfigDepth) {
       return error(from.Mark(), fmt::format("nested deeper than {} levels", kMaxConfigDepth));
+    }
     Node node;
     node.line = from.Mark().is_null() ? 0 : from.Mark().line + 1;
     switch (from.Type()) {

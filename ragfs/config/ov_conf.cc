@@ -176,8 +176,9 @@ class Translator {
     }
     for (const nlohmann::json& prefix : prefixes) {
       // A malformed prefix cannot match any path.
-      if (const auto path = Path::parse("/" + prefix.get<std::string>()))
+      if (const auto path = Path::parse("/" + prefix.get<std::string>())) {
         cache_.bypass_prefixes.push_back(path->text());
+      }
     }
   }
 
@@ -330,14 +331,16 @@ class Translator {
     // With the name of a plugin, the parameters are those of the module's mount().
     if (backend == "localfs") backup.local_dir = workspace_path(values_.text(params + ".local_dir"));
     if (backend == "s3fs") {
-      for (const Field& field : s3_fields().fields)
+      for (const Field& field : s3_fields().fields) {
         values_.copy(key_path_in(params, field.name), path + ".s3." + field.name);
+      }
       backup.s3.given_secret_access_key = values_.secret(params + ".secret_access_key");
       if (!backup.s3.access_key_id.empty()) backup.s3.secret_access_key_env = "AWS_SECRET_ACCESS_KEY";  // see read_s3()
     }
     if (backend == "sqlfs") {
-      for (const Field& field : sql_fields().fields)
+      for (const Field& field : sql_fields().fields) {
         values_.copy(key_path_in(params, field.name), path + ".sql." + field.name);
+      }
       backup.sql.db_path = workspace_path(values_.text(params + ".db_path"));
       backup.sql.given_password = values_.secret(params + ".password");
     }
@@ -411,8 +414,9 @@ std::expected<OvSettings, OvConfError> translate_ov_conf(const JsonDocument& con
   OvSettings settings;
   Config& config = settings.config;
   config.mounts_come_later = scope == OvScope::module;
-  if (scope == OvScope::command)
+  if (scope == OvScope::command) {
     config.mounts.emplace_back().backups.resize(conf.at("storage.agfs.backups.items").size());
+  }
   ParseReport report;
   config.source = report.file = conf.file();
   Translator(conf, settings, report).run(scope);

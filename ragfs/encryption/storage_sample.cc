@@ -24,8 +24,9 @@ Result<StorageSample> sample_storage(FileSystem& storage, size_t max_files) {
   const Result<void> walked = walk(source, PathView(), rules, [&](const WalkItem& item) -> Result<bool> {
     if (item.info->kind != FileKind::file || item.info->size == 0) return true;
     const Result<Bytes> prefix = storage.read(ctx, item.path, 0, kSealedOverheadBytes);
-    if (!prefix && (prefix.error().code == ErrorCode::permission_denied || is_absence(prefix.error().code)))
+    if (!prefix && (prefix.error().code == ErrorCode::permission_denied || is_absence(prefix.error().code))) {
       return true;
+    }
     RAGFS_RETURN_IF_ERROR(prefix);
     (is_sealed(prefix->view()) ? sample.sealed : sample.plaintext).emplace_back(item.path);
     return sample.sealed.size() + sample.plaintext.size() < max_files;

@@ -118,8 +118,9 @@ class StripedSnapshot {
       ForkSafeLock lock(mutex_);
       --node->ref_count;
     }
-    if (any_retired_.load(std::memory_order_seq_cst)) [[unlikely]]
+    if (any_retired_.load(std::memory_order_seq_cst)) [[unlikely]] {
       destroy_unpinned();
+    }
   }
 
   bool is_pinned(const Node* node) const RAGFS_REQUIRES(mutex_) {

@@ -126,8 +126,9 @@ Result<void> DirectoryWriter::prepare_move(PathView from) {
   for (const Node& node : nodes_.within(from)) {
     if (!node.file) continue;
     Result<void> prepared;
-    if (node.file->has_pending_changes())
+    if (node.file->has_pending_changes()) {
       prepared = node.file->flush(node.path, FlushCause::sync, tree_.retry_deadline());
+    }
     // After ESTALE, the kernel would repeat the rename, and move the other writer's file.
     if (failed_with(prepared, ErrorCode::stale_handle)) return fail(ErrorCode::io, prepared.error().message);
     if (prepared) prepared = node.file->expect_change(node.path);
@@ -149,8 +150,9 @@ Result<void> DirectoryWriter::move_stored(PathView from, PathView to) {
       tree_.traits(from).reads_whole) {
     return refuse(EXDEV);
   }
-  if (!is_missing(moved) || !tree_.traits(from).implicit_directories || nodes_.unstored_within(from).empty())
+  if (!is_missing(moved) || !tree_.traits(from).implicit_directories || nodes_.unstored_within(from).empty()) {
     return moved;
+  }
   return is_missing(tree_.stat(to)) ? Result<void>() : refuse(ENOTEMPTY);
 }
 

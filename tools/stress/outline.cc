@@ -69,8 +69,9 @@ std::vector<Script> make_outlines(const Oracle& oracle, const StressSetting& set
                                   std::vector<CompletedOperation> operations) {
   const PathMap map(oracle, failed_path);
   if (operations.empty()) {  // an earlier process left the stale entry
-    for (const OpKind kind : {OpKind::read, OpKind::append})
+    for (const OpKind kind : {OpKind::read, OpKind::append}) {
       operations.push_back({.op = {.kind = kind, .path = failed_path}});
+    }
   }
   std::vector<Script> outlines;
   for (size_t length = kMinOutlineSteps; length <= kMaxOutlineSteps; length *= 2) {

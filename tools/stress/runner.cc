@@ -83,8 +83,10 @@ class Run {
     Workload workload(setting_.workload, stack_.layout(), mix64(config_.seed * 64 + number));
     if (config_.between_restarts) verify_all_paths(number, config_.threads);
     while (!failed_.load(std::memory_order_relaxed)) {
-      if (config_.operations != 0 && claimed_operations_.fetch_add(1, std::memory_order_relaxed) >= config_.operations)
+      if (config_.operations != 0 &&
+          claimed_operations_.fetch_add(1, std::memory_order_relaxed) >= config_.operations) {
         return;
+      }
       if (config_.deadline.expired() || stopped_.load(std::memory_order_relaxed)) return;
       const Operation op = workload.next();
       Outcome outcome = executor_.run(op, number);

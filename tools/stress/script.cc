@@ -136,8 +136,9 @@ class Parser {
       run.closes = first == "closes";
       return true;
     }
-    if (index_of(kEffectNames, first) < kEffectCount)
+    if (index_of(kEffectNames, first) < kEffectCount) {
       return parse_injection(run, index_of(kEffectNames, first), tokens);
+    }
     return parse_step(run.threads.empty() ? run.before : run.threads.back(), first, tokens);
   }
   Script script() { return std::move(script_); }
@@ -217,8 +218,9 @@ Result<void> Script::validate() const {
   }
   if (has(Trait::near) && !has(Trait::remote)) return invalid("the trait near requires remote");
   for (const ScriptRun& run : runs) {
-    if (run.threads.size() > kMaxScriptThreads)
+    if (run.threads.size() > kMaxScriptThreads) {
       return invalid(fmt::format("a run has more than {} threads", kMaxScriptThreads));
+    }
   }
   return {};
 }

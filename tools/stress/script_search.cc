@@ -166,15 +166,17 @@ class ScriptGenerator {
                                    StepKind::suspect,
                                    StepKind::evict};
     if (!script.has(Trait::remote)) kinds.push_back(StepKind::sweep);
-    if (script.has(Trait::restarts))
+    if (script.has(Trait::restarts)) {
       kinds.insert(kinds.end(), {StepKind::lose_writes, StepKind::provider_down, StepKind::provider_up});
+    }
     if (script.has(Trait::two_nodes)) kinds.push_back(StepKind::trim_log);
     if (script.has(Trait::expires) || script.revalidates()) {
       kinds.insert(kinds.end(), {StepKind::wait, StepKind::external_edit, StepKind::external_edit});
     }
     step.kind = kinds[random_.below(kinds.size())];
-    if (step.kind == StepKind::external_edit)
+    if (step.kind == StepKind::external_edit) {
       step.op.path = layout_.hot_files()[random_.below(layout_.hot_files().size())];
+    }
     const bool takes_number = step.kind == StepKind::external_edit || step.kind == StepKind::fail_over ||
                               step.kind == StepKind::lose_writes || step.kind == StepKind::resurrect;
     if (takes_number) step.op.number = 1 + random_.below(8);

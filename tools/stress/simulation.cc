@@ -214,8 +214,9 @@ void Simulation::suspend(Actor& actor) {
 }
 
 std::optional<Effect> Simulation::reach(std::string_view point) {
-  if (current_actor == &driver_ || current_run_ == nullptr || DeterministicScheduler::current() != &scheduler_)
+  if (current_actor == &driver_ || current_run_ == nullptr || DeterministicScheduler::current() != &scheduler_) {
     return std::nullopt;
+  }
   Actor& actor = current_actor != nullptr ? *current_actor : background_;
   const Location location{actor.thread, actor.step, std::string(point), ++actor.visits[std::string(point)]};
   report_.trace.back().push_back(location);

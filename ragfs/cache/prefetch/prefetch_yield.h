@@ -32,8 +32,9 @@ class PrefetchYield {
   bool should_prefetch(size_t reason) noexcept {
     Cell& cell = cells_[reason];
     const uint32_t prefetched = cell.prefetched.load(std::memory_order_relaxed);
-    if (prefetched < kMinSamples || cell.used.load(std::memory_order_relaxed) * kMinUsedOneIn >= prefetched)
+    if (prefetched < kMinSamples || cell.used.load(std::memory_order_relaxed) * kMinUsedOneIn >= prefetched) {
       return true;
+    }
     return cell.skipped.fetch_add(1, std::memory_order_relaxed) % kTrialEvery == kTrialEvery - 1;
   }
 

@@ -102,8 +102,9 @@ void ReadAhead::count_use(PathView path, UnreadPrefetches::Note note, bool may_t
   count(CacheCounter::prefetch_hit);
   yield_.record_use(note.reason);
   if (note.marked && may_trigger) continue_sequence(path);
-  if (may_trigger && note.reason == static_cast<uint8_t>(Reason::sibling))
+  if (may_trigger && note.reason == static_cast<uint8_t>(Reason::sibling)) {
     detect_siblings(path, /*was_prefetched=*/true);
+  }
 }
 
 void ReadAhead::on_miss(PathView path, bool may_trigger) {
@@ -147,8 +148,9 @@ void ReadAhead::on_tree(std::vector<Path> directories) {
     if (!is_worthwhile(Reason::abstract)) return;
     std::vector<Item> items;
     for (const Path& directory : directories) {
-      if (auto path = child_path(directory, kAbstract))
+      if (auto path = child_path(directory, kAbstract)) {
         items.push_back({*std::move(path), ObjectKind::file, Reason::abstract});
+      }
     }
     read_items(items, PrefetchPriority::high);
   });
@@ -284,8 +286,9 @@ void ReadAhead::read_sequence(const Path& directory, const std::string& before, 
   std::vector<Item> items;
   for (auto next = std::next(at); next != files.end() && items.size() < executor_.config().max_objects; ++next) {
     if ((*next)->size > mount_.policy().config().max_file_size_bytes) continue;
-    if (auto path = child_path(directory, (*next)->name))
+    if (auto path = child_path(directory, (*next)->name)) {
       items.push_back({*std::move(path), ObjectKind::file, Reason::sequence});
+    }
   }
   // A read of the middle file starts the next prefetch, before the reader reaches the end of this one.
   if (!items.empty()) items[items.size() / 2].marked = true;

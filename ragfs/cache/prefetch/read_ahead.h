@@ -50,11 +50,13 @@ class ReadAhead {
   // starts no prefetch and only counts an earlier one as used or wasted.
   void on_hit(PathView path, const Bytes& payload, bool may_trigger) {
     if (unread_.size() != 0) {
-      if (const auto note = unread_.take(id_of(path, ObjectKind::file))) [[unlikely]]
+      if (const auto note = unread_.take(id_of(path, ObjectKind::file))) [[unlikely]] {
         count_use(path, *note, may_trigger);
+      }
     }
-    if (may_trigger && path.text().ends_with(kOverviewEnd)) [[unlikely]]
+    if (may_trigger && path.text().ends_with(kOverviewEnd)) [[unlikely]] {
       on_overview(path, payload);
+    }
   }
   void on_miss(PathView path, bool may_trigger);
   // These two report the lookup of a listing and start no prefetch. A miss of a prefetched entry means that it was
@@ -114,8 +116,9 @@ class ReadAhead {
   static uint64_t id_of(PathView path, ObjectKind kind) { return hash64(path.text(), static_cast<uint64_t>(kind)); }
   // True, and counted, while the read rate is too high for prefetching.
   bool throttled() {
-    if (!executor_.busy()) [[likely]]
+    if (!executor_.busy()) [[likely]] {
       return false;
+    }
     count(CacheCounter::prefetch_throttled);
     return true;
   }

@@ -71,8 +71,9 @@ CachedStat AncestorListings::stat_from_parent(PathView path, const CacheHit& par
 
 template <typename Find>
 AncestorListings::Search AncestorListings::search(PathView path, const Find& find_listing) const {
-  if (std::optional<FileInfo> known = directories_.find(path))
+  if (std::optional<FileInfo> known = directories_.find(path)) {
     return {CachedStat(std::in_place, *std::move(known)), path};
+  }
   PathView child = path;
   for (size_t i = 0; i < kMaxAncestors && !child.is_root(); ++i, child = child.parent()) {
     const PathView dir = child.parent();

@@ -30,8 +30,9 @@ std::optional<CacheHit> listing_in_memory(CacheTiers& tiers, const CachePath& di
   Bytes object = tiers.near() != nullptr ? tiers.near()->get_by_hash(key_hash) : tiers.provider().get_by_hash(key_hash);
   const std::optional<DecodedEnvelope> entry = decode_envelope(object.view(), /*verify_checksum=*/true);
   if (!entry || entry->info.kind != ObjectKind::listing) return std::nullopt;
-  if (entry->info.identity_hash != dir.backend->identity_hash || entry->info.path != dir.path.text())
+  if (entry->info.identity_hash != dir.backend->identity_hash || entry->info.path != dir.path.text()) {
     return std::nullopt;
+  }
   return CacheHit{std::move(object), *entry};
 }
 
@@ -86,8 +87,9 @@ std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountState& 
   std::optional<ListingHistory::Children> children = children_changed_since(dir, stamp_of(info));
   if (!children || now.epoch != info.epoch) return std::nullopt;
   const std::optional<std::vector<Path>> in_doubt = subdirectories_in_doubt(dir, *listing, *std::move(children));
-  if (!in_doubt || in_doubt->size() > std::min(max_stats, listing->size() / kEntriesPerRecheckStat))
+  if (!in_doubt || in_doubt->size() > std::min(max_stats, listing->size() / kEntriesPerRecheckStat)) {
     return std::nullopt;
+  }
   if (!are_still_directories(ctx, mount.backend(), *in_doubt)) return std::nullopt;
 
   // A confirmation saves storing megabytes again.

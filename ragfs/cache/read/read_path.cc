@@ -40,8 +40,9 @@ Result<Bytes> ReadPath::read(const Context& ctx, PathView path, uint64_t offset,
 Result<FileContent> ReadPath::read_range(const Context& ctx, PathView path, const ReadRange& range) {
   if (!ctx.bypass.cache && mount_.may_hit(path)) {
     std::optional<CacheHit> hit = try_find(mount_.cache_path(path), ObjectKind::file);
-    if (hit && has_expected_version(*hit, range) && !verifier_.defers_hit())
+    if (hit && has_expected_version(*hit, range) && !verifier_.defers_hit()) {
       return serve(path, {std::move(hit)}, range);
+    }
   }
   return read_blocking(ctx, path, range);
 }
@@ -66,8 +67,9 @@ Result<FileContent> ReadPath::read_blocking(const Context& ctx, PathView path, c
   RAGFS_ASSIGN_OR_RETURN(Found found, find_for_read(ctx, target, range));
   if (found.entry && found.entry->has_content()) return serve(path, std::move(found), range);
   if (found.entry) return read_blocks(ctx, target, found, range);
-  if (is_known_absent(ctx, target) || is_unlisted(ctx, target, found.waited))
+  if (is_known_absent(ctx, target) || is_unlisted(ctx, target, found.waited)) {
     return fail_at(ErrorCode::not_found, path);
+  }
 
   count_miss(path, /*triggers_read_ahead=*/true);
   return load_range(ctx, target, range);
@@ -246,14 +248,16 @@ void ReadPath::count_hit(PathView path, const Bytes& payload, bool waited, bool 
   mount_.counters().add(waited ? CacheCounter::file_miss : CacheCounter::file_hit);
   mount_.counters().add(CacheCounter::bytes_from_cache, payload.size());
   mount_.track_read(path, ObjectKind::file);
-  if (read_ahead_ != nullptr) [[unlikely]]
+  if (read_ahead_ != nullptr) [[unlikely]] {
     read_ahead_->on_hit(path, payload, triggers_read_ahead);
+  }
 }
 
 void ReadPath::count_miss(PathView path, bool triggers_read_ahead) {
   mount_.counters().add(CacheCounter::file_miss);
-  if (read_ahead_ != nullptr) [[unlikely]]
+  if (read_ahead_ != nullptr) [[unlikely]] {
     read_ahead_->on_miss(path, triggers_read_ahead);
+  }
   mount_.track_read(path, ObjectKind::file);
 }
 

@@ -205,8 +205,9 @@ void ReplyChecker::compare_file(const Context& ctx, const CachePath& target, con
   if (!is_denied) announce_file_if_unexplained(ctx, target, entry, reply.start);
   // A listing could confirm a denied file again after the mark.
   domain_.tiers().erase_file(target, ctx.deadline);
-  if (entry.validity != Validity::unconfirmed)
+  if (entry.validity != Validity::unconfirmed) {
     stale.push_back(target.backend->object_id(target.path, ObjectKind::file));
+  }
 }
 
 void ReplyChecker::compare_directory(const Context& ctx, const CachePath& target, const Reply& reply, Objects& stale) {

@@ -318,8 +318,9 @@ bool TreeWalker::try_tree(const Context& ctx, PathView path, const TreeOptions& 
   std::vector<Path> directories;
   tree.emit([&](const TreeNode& node) {
     if (node.is_dir() && directories.size() < wanted) {
-      if (Result<Path> dir = Path::join(PathView::from_normal(node.dir), node.name))
+      if (Result<Path> dir = Path::join(PathView::from_normal(node.dir), node.name)) {
         directories.push_back(*std::move(dir));
+      }
     }
     return sink(node);
   });

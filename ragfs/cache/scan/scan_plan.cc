@@ -137,8 +137,9 @@ std::vector<std::string> ScanPlan::most_used_ranges(size_t count) const {
   const size_t single_keys = std::max(count / 8, (count - std::min(count, used_pages) + 1) / 2);
   std::vector<std::string> keys;
   for (const auto* item : pending) {
-    if (item->second.scan == 0 && item->second.uses >= kMinRecentUses && keys.size() < single_keys)
+    if (item->second.scan == 0 && item->second.uses >= kMinRecentUses && keys.size() < single_keys) {
       keys.push_back(item->first);
+    }
   }
   for (const auto* item : pending) {
     if (item->second.scan != 0 && keys.size() < count) keys.push_back(item->first);

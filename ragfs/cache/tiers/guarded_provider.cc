@@ -195,8 +195,9 @@ GetResult GuardedProvider::get(const CacheKey& key, Deadline deadline) {
   if (in_process_ && state_.load(std::memory_order_relaxed) == BreakerState::closed) {
     const LatencyTimer timer(timed(gets_));
     GetResult result = provider_->get(key, Deadline::never());
-    if (!result) [[unlikely]]
+    if (!result) [[unlikely]] {
       record_result(result);
+    }
     return result;
   }
   if (stuck_keys_.is_bypassed(key.hash())) return shed_stuck_key();

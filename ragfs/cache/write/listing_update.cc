@@ -72,8 +72,9 @@ ListingUpdate::ListingUpdate(MountState& mount, CoherenceDomain& domain, PathVie
   if (!mount.serves(is_lock_file_name(path.name()) ? path.parent() : path)) return;
   if (traits.is_unlistable && traits.is_unlistable(path)) return;
   // The read lease of a Redis log ends soon after the last read, and the lookups below would then miss.
-  if (!mount.identity()->coordinator->needs_epoch_lease() && may_hold_listing_above(mount, domain, path))
+  if (!mount.identity()->coordinator->needs_epoch_lease() && may_hold_listing_above(mount, domain, path)) {
     (void)mount.cache_path(path).make_current(Deadline::in_ms(kListingPollTimeoutMs));
+  }
   before_ = log_.now();
   if (collect()) return;
   before_ = Stamp();
@@ -131,8 +132,9 @@ bool ListingUpdate::may_update(const EnvelopeInfo& listing) const {
 // that commits later invalidates the new copy as usual.
 bool ListingUpdate::was_alone_in(PathView dir) const {
   const CachePath target = mount_.cache_path(dir);
-  if (log_.changed_twice_since(mount_.identity()->object_id(target.path, ObjectKind::listing), before_.position))
+  if (log_.changed_twice_since(mount_.identity()->object_id(target.path, ObjectKind::listing), before_.position)) {
     return false;
+  }
   if (dir != path_ && target.check_own(ObjectKind::file, before_) != Freshness::valid) return false;
   return target.check_subtrees(before_) == Freshness::valid;  // also checks the epoch and the floor
 }

@@ -349,11 +349,13 @@ ExitCode run_backup_empty_trash(Session& session, const EmptyTrashOptions& optio
       days += erased.value_or(0);
       if (!erased) code = first_failure(code, report_about(console, kEmptyTrash, subject, erased.error()));
     };
-    for (const auto& mirror : mirrors)
+    for (const auto& mirror : mirrors) {
       add(subject_of(mirror->status()), empty_trash_of(context, *mirror, options.force));
+    }
     if (!options.name && code == ExitCode::ok) {
-      for (const MountStatus& mount : mounts_with_files(instance))
+      for (const MountStatus& mount : mounts_with_files(instance)) {
         add(mount.path, empty_trash_of(context, instance, mount, options.force));
+      }
     }
     if (code != ExitCode::ok) return code;
     console.line(console.json() ? Json{{"erased_days", days}}.dump()

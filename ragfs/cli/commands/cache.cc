@@ -24,8 +24,9 @@ void print_message(Console& console, const Json& result) { console.line(text_in(
 
 void print_counters(Console& console, const Json& counters) {
   for (const auto& [name, value] : counters.items()) {
-    if (value != 0)
+    if (value != 0) {
       console.line(fmt::format("  {:<32} {:>14}", console.name(name), format_count(value.get<uint64_t>())));
+    }
   }
 }
 
@@ -70,8 +71,9 @@ void print_verify_report(Console& console, const Json& report) {
   const Json& listed = report.at("mismatched_paths");
   for (const Json& path : listed) console.line("mismatch: " + console.name(path.get<std::string>()));
   const uint64_t mismatches = count_in(report, "mismatches");
-  if (mismatches > listed.size())
+  if (mismatches > listed.size()) {
     console.line(fmt::format("mismatch: {} more, not listed", mismatches - listed.size()));
+  }
   console.line(fmt::format("{} compared of {}: {} mismatched, {} unreadable",
                            format_quantity(count_in(report, "objects"), "object", "objects"),
                            format_quantity(count_in(report, "scanned_paths"), "path", "paths"), mismatches,

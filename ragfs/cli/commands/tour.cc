@@ -124,8 +124,9 @@ void print_passes(Console& console, const Pass& cold, const Pass& warm) {
   print_pass(console, "cold", cold);
   print_pass(console, "warm", warm);
   console.line(fmt::format("           the warm pass was {:.1f}x as fast as the cold pass", speedup(cold, warm)));
-  if (cold.s3_requests == 0)
+  if (cold.s3_requests == 0) {
     return console.line("           (the cold pass read from the backend, which may use the kernel's page cache)");
+  }
   // The cold pass includes the cache's own requests, so credit at most one request per file.
   const uint64_t uncached = std::min<uint64_t>(cold.s3_requests, cold.files);
   const uint64_t saved = uncached - std::min(uncached, warm.s3_requests);

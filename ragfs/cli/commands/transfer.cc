@@ -148,8 +148,9 @@ class Exporter final : public Copier {
     if (instance_.table().mounts_below(dir).empty()) return stored;
     if (!stored && !is_absence(stored.error().code)) return stored;
     Result<std::vector<FileInfo>> entries = instance_.fs().read_dir(context_, dir);
-    if (entries && stored)
+    if (entries && stored) {
       std::ranges::copy_if(*stored, std::back_inserter(*entries), is_internal_name, &FileInfo::name);
+    }
     return entries;
   }
 
@@ -190,8 +191,9 @@ class Exporter final : public Copier {
 
   Result<CopiedFile> copy_small(const CopyEntry& file, const Result<Bytes>& content) const {
     RAGFS_RETURN_IF_ERROR(content);
-    if (const auto from = digests_.locate(file.from))
+    if (const auto from = digests_.locate(file.from)) {
       from->mount.remember_listed(from->path, file.info, content->view());
+    }
     return write(file, source_of(content->view()));
   }
 

@@ -32,8 +32,9 @@ void check_running(const AdminTarget& target, Deadline deadline, std::vector<Fin
   }
   // A server also reports problems of its own, such as busy workers.
   for (const Json& problem : (*health)["problems"]) {
-    if (report.is_healthy() && problem.is_string())
+    if (report.is_healthy() && problem.is_string()) {
       findings.push_back({subject, "warning: " + problem.get<std::string>()});
+    }
   }
 }
 

@@ -193,8 +193,9 @@ Result<void> check_target_options(Session& session, const CLI::App& app) {
     return {};
   }
   const std::string unsupported = fmt::format("`{}` does not support RAGFS_SERVER", command);
-  if (!session.server_url().empty())
+  if (!session.server_url().empty()) {
     return reject(unsupported + "; unset it, or select a tree with --root or --config");
+  }
   session.console().warn(command, supports_server
                                       ? "ignoring RAGFS_SERVER, because the command line selects " + session.source()
                                       : unsupported + "; opening " + session.source() + " in this process");

@@ -46,8 +46,9 @@ bool percent_decode(std::string_view text, std::string& out) {
 // Escapes the characters that Url::parse() would interpret.
 std::string percent_encode(std::string_view text) {
   std::string out;
-  for (const char& c : text)
+  for (const char& c : text) {
     out += std::string_view("%@/?&:").contains(c) ? "%" + to_hex(std::string_view(&c, 1)) : std::string(1, c);
+  }
   return out;
 }
 

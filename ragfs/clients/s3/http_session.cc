@@ -243,8 +243,9 @@ void HttpSession::collect(std::vector<Completion>& completed) {
     if (code != CURLE_OK) {
       response.problem = transfer->problem[0] != '\0' ? transfer->problem : curl_easy_strerror(code);
       // libcurl quotes the URL of a proxy that it cannot use, including the password.
-      if (response.problem.contains('@'))
+      if (response.problem.contains('@')) {
         response.problem = std::string(curl_easy_strerror(code)) + "; check the proxy's URL";
+      }
     }
     completed.push_back({transfer->id, std::move(response)});
   }

@@ -195,8 +195,9 @@ std::unexpected<Error> MariadbConnection::make_error(unsigned int code, const ch
   const ErrorCode kind = mariadb_error_code(code);
   // The server closes the connection after a packet that is too large.
   if (kind == ErrorCode::network || kind == ErrorCode::too_large) usable_ = false;
-  if (kind == ErrorCode::invalid_argument)
+  if (kind == ErrorCode::invalid_argument) {
     return fail(kind, message);  // omits the server URL, because any HTTP client can see this error
+  }
   return fail(kind, fmt::format("{}: {}", name_, message));
 }
 

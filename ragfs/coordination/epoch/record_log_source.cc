@@ -301,8 +301,9 @@ class RecordLogSource final : public LogSource {
     // A node that lacks the Redis setting must not displace idle users of Redis, unless they have displaced it.
     const bool lacks_redis = current.log == LogKind::redis && !options_.open_redis && !has_used_log_;
     if (!seen_.record || lacks_redis || logs_.is_redis_down(current)) return std::nullopt;
-    if (current.challenged)
+    if (current.challenged) {
       return is_unchanged_for(kChallengeWaitNs) ? propose_own_log(failures, deadline) : std::nullopt;
+    }
     if (now_ns() < next_challenge_ns_) return std::nullopt;
     next_challenge_ns_ = now_ns() + kRetryChallengeNs;
     EpochRecord next = amended(current);
@@ -313,8 +314,9 @@ class RecordLogSource final : public LogSource {
   // For a log that this node uses. Clears a challenge, or proposes this node's setting of the read lease.
   std::optional<EpochRecord> propose_as_user(const EpochRecord& current, uint32_t failures, Deadline deadline) {
     // A node with a Redis uses its host's ring only as long as no other host misses a shared log.
-    if (current.challenged && current.log == LogKind::host && options_.open_redis)
+    if (current.challenged && current.log == LogKind::host && options_.open_redis) {
       return propose_takeover(current, failures, deadline);
+    }
     if (current.challenged && !std::exchange(has_amended_, true)) {
       EpochRecord next = amended(current);
       next.challenged = false;

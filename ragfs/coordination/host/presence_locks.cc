@@ -129,8 +129,9 @@ class PresenceLocks final : public Presence {
   }
 
   Result<void> take(Role role) RAGFS_REQUIRES(mutex_) {
-    if (inherited_)
+    if (inherited_) {
       return fail(ErrorCode::unavailable, "a child of fork() cannot use the presence locks of its parent");
+    }
     if (held_[static_cast<size_t>(role)]) return {};
     if (sites_.empty()) {
       RAGFS_RETURN_IF_ERROR(open_sites());

@@ -103,8 +103,9 @@ class DirectoryWatcher::Impl {
 
   // A retry keeps the reason of the failure until it has succeeded.
   void report_incomplete() {
-    if (state_.value_or("").empty())
+    if (state_.value_or("").empty()) {
       set_state(fmt::format("the directories of {} are being scanned for watching", root_));
+    }
   }
 
   void give_up(std::string_view cause) {

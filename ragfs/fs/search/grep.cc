@@ -237,8 +237,9 @@ class Grep {
     if (!is_large_ && (++added_files_ > kSerialGrepFiles || searched_bytes_ > kSerialGrepBytes)) {
       is_large_ = true;
       const size_t threads = source_.search_threads();
-      if (threads > 1)
+      if (threads > 1) {
         parallel_ = std::make_unique<ParallelSearch>(source_, options_, pattern_, line_options_, threads);
+      }
     }
     if (!parallel_) return enqueue(std::move(file));
     return !parallel_->add(std::move(file)) || take_parallel_results(/*drain=*/false);

@@ -17,8 +17,9 @@ std::string_view trim(std::string_view line) {
   for (std::string_view rest = line; !rest.empty();) {
     const bool is_escaped_space = rest.starts_with("\\ ");
     if (is_escaped_space) rest.remove_prefix(1);
-    if (!u_isUWhiteSpace(static_cast<UChar32>(take_code_point(rest))) || is_escaped_space)
+    if (!u_isUWhiteSpace(static_cast<UChar32>(take_code_point(rest))) || is_escaped_space) {
       end = line.size() - rest.size();
+    }
   }
   return line.substr(0, end);
 }

@@ -102,8 +102,9 @@ class Re2Translator {
     // In the order of RegexAssertion.
     static constexpr const char* kAssertions[] = {"\\A",       "\\z",       "\\b",    "\\B",
                                                   "(?m:^)\\b", "(?m:$)\\b", "(?m:^)", "(?m:$)"};
-    if (node.kind == Kind::assertion)
+    if (node.kind == Kind::assertion) {
       return {.text = kAssertions[std::to_underlying(node.assertion)], .steps_per_byte = 1};
+    }
     if (node.kind == Kind::repetition) return translate_repetition(node, repeated);
     if (node.kind != Kind::character) return translate_list(node, repeated);
     if (repeated) is_repeated_[node.set] = true;
@@ -147,8 +148,9 @@ class Re2Translator {
       // In a run of characters, a second partial match can start only where the first character can occur again.
       const bool in_run = is_sequence && child.kind == Kind::character && item.steps_per_byte == 1;
       if (!in_run) run_start = nullptr;
-      if (run_start == nullptr || run_start->containsSome(symbols_[child.set]))
+      if (run_start == nullptr || run_start->containsSome(symbols_[child.set])) {
         list.steps_per_byte += item.steps_per_byte;
+      }
       if (in_run && run_start == nullptr) run_start = &symbols_[child.set];
       if (list.is_too_large()) break;
     }
@@ -262,8 +264,9 @@ size_t LinePattern::next_window_start(std::string_view text, size_t begin, size_
   if (program_->counted_symbols.isEmpty()) return begin;
   for (uint64_t counted = 0; end > begin && counted <= program_->max_counted_symbols;) {
     std::string_view rest = text.substr(--end);
-    if (!U8_IS_TRAIL(rest[0]) && program_->counted_symbols.contains(static_cast<UChar32>(take_code_point(rest))))
+    if (!U8_IS_TRAIL(rest[0]) && program_->counted_symbols.contains(static_cast<UChar32>(take_code_point(rest)))) {
       ++counted;
+    }
   }
   return end;
 }

@@ -60,8 +60,9 @@ bool LineSearch::feed_text(std::string_view text) {
   size_t unfiltered_bytes = SIZE_MAX;
   while (!text.empty() && !ended_) {
     // No line may be skipped if it continues a line of the previous chunk, or if a match needs it as context.
-    if (text.size() < unfiltered_bytes && partial_line_.empty() && pending_.empty())
+    if (text.size() < unfiltered_bytes && partial_line_.empty() && pending_.empty()) {
       unfiltered_bytes = skip_lines(text);
+    }
     const size_t newline = text.find('\n');
     const std::string_view segment = text.substr(0, newline);
     if (partial_line_.size() + segment.size() > kMaxLineBytes) {

@@ -7,8 +7,9 @@ Result<void> make_marker_parents(FileSystem& fs, const Context& ctx, PathView pa
   if (!fs.traits().implicit_directories || fs.traits().process_local) return {};
   // Call the base class's version, which uses stat() and mkdir(). An object store's override creates nothing.
   Result<void> created = fs.FileSystem::ensure_parent_dirs(ctx, path, kDefaultDirMode);
-  if (created || created.error().code == ErrorCode::timeout || created.error().code == ErrorCode::network)
+  if (created || created.error().code == ErrorCode::timeout || created.error().code == ErrorCode::network) {
     return created;
+  }
   return {};
 }
 

@@ -469,8 +469,9 @@ Result<void> LockFileIo::create(const std::string& file, const LockToken& token,
     if (code == ErrorCode::timeout || code == ErrorCode::network) {
       // The write may have been applied although its reply was lost, or may still be applied. A backend that is still
       // silent would make the caller wait for a second timeout.
-      if (code == ErrorCode::network || responds_soon(*location->backend, location->within()))
+      if (code == ErrorCode::network || responds_soon(*location->backend, location->within())) {
         (void)remove(file, token);
+      }
       abandon_token(file, token.owner);
     }
     if (!is_absence(written.error().code) || !make_parents || attempt == kMaxLockFileAttempts) {

@@ -200,8 +200,9 @@ Result<std::string> EngineProvider::fetch(Batch& batch, std::vector<size_t> pend
   for (int round = 0; round < 3 && !pending.empty(); ++round) {
     std::vector<ChannelItem> items;
     items.reserve(pending.size());
-    for (const size_t index : pending)
+    for (const size_t index : pending) {
       items.push_back({.key = batch.keys[index], .capacity = batch.items[index].capacity});
+    }
     RAGFS_ASSIGN_OR_RETURN(auto reply, channel_->call(Op::get, items, deadline));
     if (!reply.empty()) message = std::move(reply);
     std::vector<size_t> larger;
@@ -320,8 +321,9 @@ std::vector<Result<void>> EngineProvider::erase_many(std::span<const CacheKey> k
 
 Result<void> EngineProvider::put_atomic(std::span<const PutItem> items, Deadline deadline) {
   const uint32_t max_items = capabilities_.atomic_put;
-  if (max_items == 0)
+  if (max_items == 0) {
     return fail(ErrorCode::not_supported, fmt::format("{} does not support atomic puts", config_.name));
+  }
   if (items.size() > max_items) {
     return fail(ErrorCode::too_large, fmt::format("the atomic put has {} values, but {} accepts at most {}",
                                                   items.size(), config_.name, max_items));

@@ -140,8 +140,9 @@ Result<void> HostSession::handshake(const EngineConfig& config, Deadline deadlin
     if (deadline.expired()) return fail(ErrorCode::timeout, "the engine host did not reply in time");
   }
   const ssize_t got = ::recv(socket_, packet_.data(), packet_.size(), 0);
-  if (got <= 0)
+  if (got <= 0) {
     return fail(ErrorCode::unavailable, fmt::format("{} exited during startup", fmt::join(config.command, " ")));
+  }
   const auto frame = read_frame({packet_.data(), static_cast<size_t>(got)});
   if (!frame || !frame->is_reply() || frame->op() != Op::hello || frame->body.size() < sizeof(HelloReply)) {
     return fail(ErrorCode::config,
@@ -167,8 +168,9 @@ Result<void> HostSession::send_frame(std::string_view frame, Deadline deadline) 
     if (::send(socket_, frame.data(), frame.size(), MSG_NOSIGNAL | MSG_DONTWAIT) >= 0) return {};
     if (errno == EINTR) continue;
     if (errno != EAGAIN) return fail(ErrorCode::unavailable, "the engine host has exited", errno);
-    if (!wait_for(socket_, POLLOUT, deadline))
+    if (!wait_for(socket_, POLLOUT, deadline)) {
       return fail(ErrorCode::timeout, "the engine host is not accepting requests");
+    }
   }
 }
 
@@ -224,8 +226,9 @@ Result<void> HostSession::try_to_send(const std::shared_ptr<Request>& request, O
   header.count = static_cast<uint32_t>(items.size());
   {
     const MutexLock lock(mutex_);
-    if (pending_.size() >= kMaxPending)
+    if (pending_.size() >= kMaxPending) {
       return fail(ErrorCode::would_block, "too many requests to the engine host are pending");
+    }
     request->id = header.id = ++last_id_;
     pending_.emplace(request->id, request);
   }

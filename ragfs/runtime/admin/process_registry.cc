@@ -78,13 +78,15 @@ std::vector<std::string> registry_directories() {
   // `su` passes on the variable of the previous user.
   if (const char* runtime = std::getenv("XDG_RUNTIME_DIR"); runtime != nullptr && runtime[0] == '/') {
     struct stat info{};
-    if (::stat(runtime, &info) == 0 && info.st_uid == ::geteuid())
+    if (::stat(runtime, &info) == 0 && info.st_uid == ::geteuid()) {
       directories.push_back(std::string(runtime) + "/ragfs");
+    }
   }
   if (private_directory(std::string(kServiceDirectory))) directories.emplace_back(kServiceDirectory);
   // Not $TMPDIR, which often differs between a service and a shell. A read-only container can still write /dev/shm.
-  for (const char* parent : {"/tmp", "/dev/shm"})
+  for (const char* parent : {"/tmp", "/dev/shm"}) {
     directories.push_back(fmt::format("{}/ragfs-{}", parent, ::geteuid()));
+  }
   return directories;
 }
 

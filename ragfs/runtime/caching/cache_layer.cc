@@ -528,8 +528,9 @@ Result<WarmReport> CacheLayer::warm_subtree(const Context& ctx, PathView path, s
     return warmed;
   });
   RAGFS_RETURN_IF_ERROR(done);
-  if (!token.empty())
+  if (!token.empty()) {
     return fail(ErrorCode::invalid_argument, "token is not valid for this path; start again without it");
+  }
   RAGFS_RETURN_IF_ERROR(found);
   return report;
 }

@@ -182,8 +182,9 @@ void add_instance_metrics(MetricsPage& page, const Instance& instance, const Cac
   add_backend_metrics(page, instance.backends());
   for (const auto& mirror : instance.mirrors()) {
     const BackupStatus status = mirror->status();
-    for (const auto& [name, value] : metrics_of(status))
+    for (const auto& [name, value] : metrics_of(status)) {
       page.add(name, value, {{"mount", status.mount}, {"backend", status.name}});
+    }
   }
 }
 

@@ -249,8 +249,9 @@ HttpResponse Dispatcher::handle(const Admission& admission, HttpRequest& request
     }
     Call call = make_call(admission, caller, request);
     // The deadline passed, or the request was cancelled, while it waited for a worker.
-    if (call.context.should_stop())
+    if (call.context.should_stop()) {
       return error_reply({ErrorCode::would_block, "the server is busy; nothing was done"});
+    }
     if (auto rejection = admission.rules->check_body(request)) return *std::move(rejection);
     return redact_reply(admission, request, admission.route->handler(services_, call));
   } catch (const std::bad_alloc&) {

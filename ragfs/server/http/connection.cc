@@ -230,8 +230,9 @@ Connection::Awaitable<void> Connection::store_body(Admission& admission) {
       co_return;
     }
   }
-  if (services_.connections.set_body_bytes(*entry_, request.body.size(), spools ? 0 : request.content_length))
+  if (services_.connections.set_body_bytes(*entry_, request.body.size(), spools ? 0 : request.content_length)) {
     co_return;
+  }
   add(services_.counters.overloaded);
   admission.rejection = out_of_body_memory();
 }

@@ -28,8 +28,9 @@ Result<std::string> percent_decode(std::string_view text, bool plus_is_space) {
 }  // namespace
 
 Result<Target> Target::parse(std::string_view text) {
-  if (text.empty() || text.front() != '/')
+  if (text.empty() || text.front() != '/') {
     return fail(ErrorCode::invalid_argument, "the request target must start with '/'");
+  }
   if (text.contains('#')) return fail(ErrorCode::invalid_argument, "a '#' in a target must be written as %23");
   const size_t query_start = text.find('?');
   Target target;

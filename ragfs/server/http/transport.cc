@@ -22,8 +22,9 @@ Transport::Transport(asio::ip::tcp::socket socket, asio::ssl::context* tls) : so
 
 asio::awaitable<error_code> Transport::handshake() {
   error_code ec;
-  if (tls_)
+  if (tls_) {
     co_await tls_->async_handshake(asio::ssl::stream_base::server, asio::redirect_error(asio::use_awaitable, ec));
+  }
   co_return ec;
 }
 

@@ -68,8 +68,9 @@ Result<MemoryBudget::Reservation> reserve_for_change(Services& services, const C
   const uint64_t new_size = std::max(old_size, offset.value_or(old_size) + bytes);
   const uint64_t max_bytes =
       std::max(config.max_request_body_bytes, config.max_buffered_bytes / rewrite_copies(services, path));
-  if (new_size > max_bytes && bytes > 0)
+  if (new_size > max_bytes && bytes > 0) {
     return exceeds_budget(path, "on this mount, a file that is written in parts", max_bytes);
+  }
   return reserve_for_rewrite(services, ctx, path, new_size);
 }
 

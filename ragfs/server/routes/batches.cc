@@ -25,8 +25,9 @@ Result<std::vector<Path>> parse_paths(const Call& call) {
   RAGFS_ASSIGN_OR_RETURN(const auto body, BodyFields::parse(call));
   const auto found = body.json().find("paths");
   const bool valid = found != body.json().end() && found->is_array() && !found->empty() && found->size() <= kMaxPaths;
-  if (!valid)
+  if (!valid) {
     return fail(ErrorCode::invalid_argument, fmt::format("paths must be an array of 1 to {} strings", kMaxPaths));
+  }
   std::vector<Path> paths;
   for (const Json& item : *found) {
     if (!item.is_string()) return fail(ErrorCode::invalid_argument, "paths must contain only strings");
@@ -107,8 +108,9 @@ HttpResponse read_many(Services& services, Call& call) {
     if (!errors[i] && !is_control[i]) wanted.push_back(views[i]);
   }
   Result<MemoryBudget::Reservation> memory;
-  if (std::ranges::count(is_control, true) > 0)
+  if (std::ranges::count(is_control, true) > 0) {
     memory = services.queue_memory.reserve(UINT64_MAX, call.context.deadline);
+  }
   if (!memory) return error_reply(memory.error());
   const auto contents = services.fs().read_many(call.context, wanted);
   Json files = Json::array();
@@ -158,8 +160,9 @@ HttpResponse list_abstracts(Services& services, Call& call) {
     item["info"] = file_json(entry.info);
     if (entry.abstract) add_name(item, "abstract", entry.abstract->view());
     if (entry.abstract_truncated) item["abstract_truncated"] = true;
-    if (entry.error)
+    if (entry.error) {
       item["abstract_error"] = redact(call.caller, *entry.error, entry.path, services.error_log.get()).text();
+    }
     items.push_back(std::move(item));
   }
   const size_t count = items.size();

@@ -187,8 +187,9 @@ HttpResponse write_handle(Services& services, Call& call) {
   if (!use->info.may_write()) return error_reply(not_opened_for("writing").error());
   const bool append = (use->info.flags & kOpenAppend) != 0;
   const uint64_t write_offset = *offset ? static_cast<uint64_t>(**offset) : use->info.position;
-  if (append && *offset)
+  if (append && *offset) {
     return error_reply({ErrorCode::invalid_argument, "offset is not allowed on a handle in append mode"});
+  }
   if (!append) {
     const auto allowed = check_write_offset(services, call.context, use->info.path, write_offset);
     if (!allowed) return error_reply(allowed.error());

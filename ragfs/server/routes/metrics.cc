@@ -32,8 +32,9 @@ void add_http(MetricsPage& page, const HttpCounters& counters) {
   uint64_t count = 0;
   for (size_t i = 0; i < HttpCounters::kBuckets; ++i) {
     count += counters.latency[i].load();
-    if (i + 1 < HttpCounters::kBuckets)
+    if (i + 1 < HttpCounters::kBuckets) {
       buckets.push_back({static_cast<double>(HttpCounters::bound_us(i)) / 1e6, count});
+    }
   }
   page.add_histogram("ragfs_http_request_duration_seconds", {}, buckets, count,
                      value_of(counters.latency_sum_us) / 1e6);

@@ -101,8 +101,9 @@ Result<void> DiskRecovery::open_log(TombstoneLog& tombstones) {
     // Any bucket may contain deleted records. Quarantine them all before a new log exists, or the next run would trust
     // them.
     for (const uint32_t id : bucket_ids_) {
-      if (files_.quarantine(id, "the tombstone log is damaged or missing, so deleted records cannot be identified"))
+      if (files_.quarantine(id, "the tombstone log is damaged or missing, so deleted records cannot be identified")) {
         continue;
+      }
       return fail(ErrorCode::io,
                   fmt::format("{}: the tombstone log is damaged and bucket {:08x} cannot be quarantined; "
                               "empty the directory and restart",

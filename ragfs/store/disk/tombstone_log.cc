@@ -93,8 +93,9 @@ void TombstoneLog::run() {
     uint64_t compact_below = 0;
     {
       const MutexLock lock(mutex_);
-      while (!stopping_ && !abandoned_ && pending_.empty() && compact_below_ == 0)
+      while (!stopping_ && !abandoned_ && pending_.empty() && compact_below_ == 0) {
         changed_.wait_until(mutex_, Deadline::never());
+      }
       if (abandoned_) break;
       if (stopping_ && pending_.empty()) return;
       batch.swap(pending_);

@@ -23,8 +23,9 @@ bool commit_to(VirtualRange& range, size_t& committed, size_t needed) {
   step = std::min(step, range.reserved_bytes() - committed);
   if (committed + step < needed || !range.commit(committed, step)) return false;
   committed += step;
-  if (committed >= kMinHugePageTableBytes && committed % kHugePageBytes == 0)
+  if (committed >= kMinHugePageTableBytes && committed % kHugePageBytes == 0) {
     range.advise(0, committed, PageSize::huge);
+  }
   return true;
 }
 

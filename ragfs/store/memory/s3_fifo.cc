@@ -85,8 +85,9 @@ void S3Fifo::move_to_main(Entry* entry) noexcept {
 
 Entry* S3Fifo::evict_probation(uint64_t now_ms, const EvictionScope& scope) {
   const bool only_probation = small_.count + main_.count == 0;
-  if (!only_probation && probation_.bytes * kProbationShare <= bytes() && ++since_probation_ < kProbationInterval)
+  if (!only_probation && probation_.bytes * kProbationShare <= bytes() && ++since_probation_ < kProbationInterval) {
     return nullptr;
+  }
   since_probation_ = 0;
   for (int scanned = 0; scanned < kMaxScanned && probation_.count != 0; ++scanned) {
     Entry* entry = probation_.oldest;
