@@ -7,6 +7,7 @@
 #include <utility>
 
 // Evaluates a Result, and returns its error if it has one. A value is discarded.
+// The argument must not be a reference into a temporary, such as `results().front()`.
 #define RAGFS_RETURN_IF_ERROR(...)                                                        \
   do {                                                                                    \
     auto&& ragfs_result = (__VA_ARGS__);                                                  \

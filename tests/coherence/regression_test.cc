@@ -107,6 +107,7 @@ TEST_F(HookedFixture, VerifyInvalidatesAStaleListingDespiteABackendError) {
   VerifyReport report;
   ASSERT_TRUE(cached->verify(ctx, path_of("/d"), report));
   EXPECT_EQ(report.mismatches, 1U);
+  EXPECT_EQ(report.unreadable, 1U);
   EXPECT_EQ(listed, 2);
   hooked->set_before({});
   const auto entries = cached->read_dir(ctx, path_of("/d"));

@@ -46,7 +46,7 @@ MAY_INCLUDE = {
     "ragfs/mirror": [*CORE, "ragfs/backends/local", "ragfs/backends/s3", "ragfs/encryption", "ragfs/json"],
     "ragfs/config": ["ragfs/base", "ragfs/clients/redis", "ragfs/json"],
     "ragfs/runtime": RUNTIME,
-    "ragfs/api": ["ragfs/config", "ragfs/runtime"],
+    "ragfs/api": ["ragfs/base", "ragfs/config", "ragfs/runtime"],
     "ragfs/server": RUNTIME,
     "ragfs/fuse": RUNTIME,
     "ragfs/cli": [*RUNTIME, "ragfs/fuse", "ragfs/server"],

@@ -81,7 +81,9 @@ void add_listing_row(const Row& row, const ListingIndexes& indexes, std::vector<
   const bool is_child = row[0].number == 1;
   const PathView path = PathView::from_normal(row[1].text);
   const PathView dir = is_child ? path.parent() : path;
-  SqlListing& listing = listings[indexes.find(dir_key(dir))->second];
+  const auto index = indexes.find(dir_key(dir));
+  if (index == indexes.end()) return;  // another directory, which a table with a changed collation treats as equal
+  SqlListing& listing = listings[index->second];
   if (is_child) {
     listing.children.push_back(entry_of(row, 2).info(path.name()));
   } else {

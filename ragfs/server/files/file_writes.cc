@@ -172,6 +172,9 @@ Result<ChangeOutcome> create_if_still_absent(Services& services, const Call& cal
 // A file that has met the conditions and has been removed since must not be created again.
 Result<ChangeOutcome> append_if_still_present(Services& services, const Call& call, const WriteRequest& request,
                                               const VersionCondition& version) {
+  RAGFS_ASSIGN_OR_RETURN(
+      const MemoryBudget::Reservation memory,
+      reserve_for_change(services, call.context, request.path, request.offset, call.request.body.size()));
   const Result<WriteResult> appended = write_body(services, call, request, WriteFlag::append, version);
   if (appended) return ChangeOutcome::applied;
   if (appended.error().code == ErrorCode::not_found && version.is_set()) {
