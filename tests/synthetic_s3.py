@@ -8,7 +8,6 @@ import asyncio
 import bisect
 import contextlib
 import hashlib
-import heapq
 import html
 import itertools
 import re
@@ -22,6 +21,7 @@ from urllib.parse import parse_qsl, unquote
 PAGE_KEYS = 1000
 CONTENT_BYTES = 2500
 LAST_CHARACTER = "\U0010ffff"
+END = LAST_CHARACTER * 2  # sorts after every key
 
 
 @dataclass(slots=True)
@@ -65,11 +65,31 @@ def error(status: int, code: str) -> tuple[int, str, bytes]:
     return status, "", f"<Error><Code>{code}</Code></Error>".encode()
 
 
+class Cursor:
+    """A position in the ascending keys `key_at(0)` to `key_at(count - 1)`. `key` is END after the last one."""
+
+    def __init__(self, count: int, key_at: Callable[[int], str], start: str):
+        self._count, self._key_at = count, key_at
+        self._move_to(0)
+        self.seek(start)
+
+    def advance(self) -> None:
+        self._move_to(self._number + 1)
+
+    def seek(self, key: str) -> None:
+        """Skips the keys before `key`."""
+        if self.key < key:  # a search computes about 20 keys
+            self._move_to(bisect.bisect_left(range(self._count), key, self._number, key=self._key_at))
+
+    def _move_to(self, number: int) -> None:
+        self._number, self.key = number, self._key_at(number) if number < self._count else END
+
+
 class Objects:
     """The keys `key_at(0)` to `key_at(count - 1)`, which must ascend, and the changes to them. Not thread-safe."""
 
     def __init__(self, count: int, key_at: Callable[[int], str]):
-        self._numbers, self._key_at = range(count), key_at
+        self._count, self._key_at = count, key_at
         self._changes: dict[str, Object | None] = {}
         self._added: list[str] = []  # sorted
 
@@ -90,28 +110,24 @@ class Objects:
 
     def listing(self, prefix: str, start: str, by_directory: bool) -> Iterator[tuple[str, str]]:
         """Yields the last key that each entry covers, and its XML."""
-        keys = self._keys_from(max(prefix, start))
-        while (key := next(keys, None)) and key.startswith(prefix):
+        generated, added = (Cursor(count, key_at, max(prefix, start)) for count, key_at in
+                            ((self._count, self._key_at), (len(self._added), self._added.__getitem__)))
+        while (key := min(generated.key, added.key)) != END and key.startswith(prefix):
+            (generated if key == generated.key else added).advance()
             if not (value := self._changes.get(key, GENERATED)):
                 continue
             if by_directory and (end := key.find("/", len(prefix)) + 1):
                 last = key[:end] + LAST_CHARACTER
                 yield last, f"<CommonPrefixes><Prefix>{html.escape(key[:end])}</Prefix></CommonPrefixes>"
-                keys = self._keys_from(last)
+                generated.seek(last)
+                added.seek(last)
             elif value is GENERATED:
                 yield key, f"<Contents><Key>{key}</Key>{GENERATED_XML}</Contents>"
             else:
                 yield key, f"<Contents><Key>{html.escape(key)}</Key>{value.xml()}</Contents>"
 
-    def _generated_from(self, key: str) -> Iterator[str]:
-        return map(self._key_at, self._numbers[bisect.bisect_left(self._numbers, key, key=self._key_at):])
-
     def _is_generated(self, key: str) -> bool:
-        return next(self._generated_from(key), None) == key
-
-    def _keys_from(self, key: str) -> Iterator[str]:
-        added = map(self._added.__getitem__, range(bisect.bisect_left(self._added, key), len(self._added)))
-        return heapq.merge(self._generated_from(key), added)
+        return Cursor(self._count, self._key_at, key).key == key
 
 
 class LoopbackServer:
