@@ -170,3 +170,14 @@ def test_a_slow_epoch_read_is_repeated_and_voids_nothing(minio):
         wait_for(lambda: len(reads) >= 3, node.log)
         assert reads[1] - reads[0] < 4.5, "the read was repeated only after its timeout of 5 s"
         assert node.coordination()["floor_rises"] == before["floor_rises"]
+
+
+def test_a_rise_of_the_floor_is_logged_with_its_cause(tmp_path):
+    with Node(("sqlfs", {"db_path": f"{tmp_path}/tree.db"})) as node:
+        node.call("write", "/local/file", b"text")
+        node.wait_for_hit("/local/file", b"text")
+        with node.stopped():
+            time.sleep(2.5)  # longer than the presence lease
+        node.wait_for_hit("/local/file", b"text")
+        wait_for(lambda: "action=floor_raised mount=/local cause=presence_lapsed" in node.log(), node.log, 15)
+        assert node.coordination()["floor_rises"]["presence_lapsed"] > 0
