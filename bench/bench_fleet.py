@@ -44,6 +44,10 @@ REWRITTEN_FILES, WRITTEN_NAME = 10, "written.md"
 FILES_PER_CALL = 1000
 
 
+def path_at(number: int) -> str:
+    return "/local" + key_at(number).removeprefix(PREFIX)
+
+
 class Process(Node):
     """A process with the Python module, whose requests to `storage` are those of the client `name`. Thread-safe."""
 
@@ -65,8 +69,7 @@ class Fleet:
     def __init__(self, stack: contextlib.ExitStack, options, storage: Bucket | DelayedDatabase):
         self._stack, self._minute_s = stack, options.minute_s
         self.storage = stack.enter_context(storage)
-        self.paths = ["/local" + key_at(number).removeprefix(PREFIX)
-                      for number in random.sample(range(options.keys), options.files)]
+        self.paths = [path_at(number) for number in random.sample(range(options.keys), options.files)]
         self.stale_reads = 0
         self.growth_mib = 0  # the most that a reader's memory has grown during measure()
 
@@ -156,8 +159,7 @@ def restart(stack: contextlib.ExitStack, work: Path, options) -> dict:
 def new_host(stack: contextlib.ExitStack, _work: Path, options) -> dict:
     fleet = Fleet(stack, options, Bucket(options.keys))
     cache = {"provider": "redis", "redis": {"endpoints": [stack.enter_context(RedisServer()).url]}}
-    # The fill saturates the machine. With the default timeout, Redis would not get all files.
-    writer = fleet.start_warm("writer", cache={**cache, "operation_timeout_ms": 5000})
+    writer = fleet.start_warm("writer", cache=cache)
     waited = fleet.measure([fleet.start("reader", cache=cache, host=stack.enter_context(Host()))], writer, 2, 3)
     return {"new_host_waited": waited, "confirmation_mib": fleet.growth_mib, "stale_reads": fleet.stale_reads}
 
@@ -165,8 +167,7 @@ def new_host(stack: contextlib.ExitStack, _work: Path, options) -> dict:
 def after_import(stack: contextlib.ExitStack, _work: Path, options) -> dict:
     fleet = Fleet(stack, options, Bucket(options.keys))
     writer, reader = fleet.start("writer"), fleet.start_warm("reader")
-    fleet.import_files([f"/local/default/resources/new/s{number // 1000:03}/d{number // 4 % 250:03}/p{number % 4}.md"
-                        for number in range(options.imported)])
+    fleet.import_files([path_at(options.keys + number) for number in range(options.imported)])
     return {"after_import_waited": fleet.measure([reader], writer, 1, 1), "stale_reads": fleet.stale_reads}
 
 

@@ -3,7 +3,7 @@
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-THREADS = 16
+READ_THREADS, WRITE_THREADS = 16, 5
 
 
 def timed_read(client, path: str) -> tuple[bytes, float, float]:
@@ -12,14 +12,16 @@ def timed_read(client, path: str) -> tuple[bytes, float, float]:
 
 
 def read_all(client, paths: list[str]) -> set[bytes]:
-    with ThreadPoolExecutor(THREADS) as pool:
+    with ThreadPoolExecutor(READ_THREADS) as pool:
         return set(pool.map(client.read, paths))
 
 
 def write_all(client, paths: list[str], data: bytes) -> None:
-    def write(path: str) -> None:
-        client.ensure_parent_dirs(path)
-        client.write(path, data)
+    """Each thread writes consecutive paths. Threads that race to create one directory need more requests."""
+    def write(part: int) -> None:
+        for path in paths[len(paths) * part // WRITE_THREADS:len(paths) * (part + 1) // WRITE_THREADS]:
+            client.ensure_parent_dirs(path)
+            client.write(path, data)
 
-    with ThreadPoolExecutor(THREADS) as pool:
-        list(pool.map(write, paths))
+    with ThreadPoolExecutor(WRITE_THREADS) as pool:
+        list(pool.map(write, range(WRITE_THREADS)))
