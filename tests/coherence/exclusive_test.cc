@@ -53,6 +53,15 @@ class Exclusive : public Scans {
     cached = std::make_unique<CachedFileSystem>(hooked, domain, config);
     return hooked;
   }
+  // The same, and delays each reply.
+  std::shared_ptr<HookedFileSystem> mount_with_delay(int64_t delay_ms) {
+    auto hooked = mount_with_hooks();
+    hooked->set_after([this, delay_ms](std::string_view, PathView) {
+      sleep_ms(delay_ms);
+      return std::optional<Error>();
+    });
+    return hooked;
+  }
 
   const Context uncached{.bypass = {.cache = true}};
 };
@@ -385,6 +394,41 @@ TEST_F(Exclusive, TheListingYieldsToThrottlingAndOutlastsErrors) {
   read_twice_a_second(0, 50, 60);
   EXPECT_EQ(requests(), 1U);
   EXPECT_TRUE(cached->scan_warning().contains("failed"));
+}
+
+TEST_F(Exclusive, AHangingCheckDelaysNoOtherCheck) {
+  create_tree(20);
+  const auto hooked = mount_with_hooks();
+  const Path directory = at("/r/g00/d0");
+  read_files(0, 20);
+  for (const Path& each : {directory, at("/r")}) ASSERT_TRUE(cached->read_dir(ctx, each));
+  make_old();
+  hooked->set_before([&](std::string_view, PathView path) {
+    if (path == file(0).view() || path == directory.view()) sleep_ms(20'000);
+    return std::optional<Error>();
+  });
+  for (int read = 0; read < 20; ++read, run_checks()) {  // these must not occupy further workers
+    content(0);
+    EXPECT_TRUE(cached->read_dir(ctx, directory));
+  }
+  read_files(1, 20);
+  EXPECT_TRUE(cached->read_dir(ctx, at("/r")));
+  run_checks();
+  EXPECT_EQ(checks(), 20U);
+  sleep_ms(20'000);
+  EXPECT_EQ(checks(), 22U);
+}
+
+TEST_F(Exclusive, EightFilesAreCheckedAtATime) {
+  create_tree(20);
+  const auto hooked = mount_with_delay(100);
+  read_files(0, 20);
+  make_old();
+  read_files(0, 20);
+  run_checks();
+  EXPECT_EQ(hooked->calls("version"), 8U);
+  sleep_ms(300);
+  EXPECT_EQ(checks(), 20U);
 }
 
 TEST(MostUsedQueue, AFrequentPathOvertakesAFloodOfOthers) {

@@ -17,6 +17,9 @@ constexpr int64_t kMaxBudgetPeriodMs = 60'000;
 constexpr int64_t kBurstPeriods = 50;  // an unused budget accumulates for this long
 constexpr int64_t kMaxCheckBackoffMs = 3'600'000;
 
+// A database has few connections, and readers need them.
+size_t max_running_file_checks(const FileSystemTraits& traits) { return traits.recursive_listing ? 8 : 2; }
+
 int64_t pages_for_entries(size_t entries) { return static_cast<int64_t>(1 + entries / kKeysPerPage); }
 
 }  // namespace
@@ -29,7 +32,8 @@ BackgroundChecker::BackgroundChecker(MountState& mount, CoherenceDomain& domain,
       replies_(replies),
       checks_access_(config.checks_access),
       access_period_ms_(std::max(config.revalidate_ms / 2, kMinAccessPeriodMs)),
-      budget_period_ms_(std::min(config.revalidate_ms, kMaxBudgetPeriodMs)) {}
+      budget_period_ms_(std::min(config.revalidate_ms, kMaxBudgetPeriodMs)),
+      files_{.max_running = max_running_file_checks(mount.backend().traits()), .requests_per_period = 240} {}
 
 // --- Queues ---
 
@@ -49,42 +53,68 @@ void BackgroundChecker::add_access_check(PathView path) {
 
 template <typename Queue>
 void BackgroundChecker::add(Queue& queue, PathView path) {
-  const bool is_scheduled = !queue.paths.empty() && task_.has_thread();
+  if (!queue.running.empty() && queue.running.contains(Path(path))) return;
+  const bool has_thread = timer_.has_thread() || workers_.threads() > 0;
+  const bool is_scheduled = !queue.paths.empty() && has_thread;
   queue.paths.add(path);
-  if (!is_scheduled) (void)task_.wake_at(queue.paused_until);  // or the next call tries again
+  if (!is_scheduled) schedule();
 }
 
 template <typename Queue>
 std::optional<Path> BackgroundChecker::take(Queue& queue) {
   const MutexLock lock(mutex_);
-  if (task_.stopping() || !queue.paused_until.expired()) return std::nullopt;
-  return queue.paths.take();
+  if (timer_.stopping() || !queue.ready_at().expired()) return std::nullopt;
+  std::optional<Path> path = queue.paths.take();
+  if (path) queue.running.insert(*path);
+  schedule();  // this worker may hang
+  return path;
 }
 
-void BackgroundChecker::pause(OldEntries& queue, Deadline until) {
+template <typename Queue>
+void BackgroundChecker::pause(Queue& queue, Deadline until) {
   const MutexLock lock(mutex_);
   if (until.at_monotonic_ns() > queue.paused_until.at_monotonic_ns()) queue.paused_until = until;
 }
 
-Deadline BackgroundChecker::run() {
-  try {
-    run_checks();
-  } catch (const std::exception&) {
-    return Deadline::in_ms(kPauseAfterErrorMs);  // out of memory; the path is added again at its next use
-  }
-  const MutexLock lock(mutex_);
-  Deadline next = access_.paths.empty() ? Deadline::never() : access_.paused_until;
+// If no thread can be started, a later add() tries again.
+void BackgroundChecker::schedule() try {
+  if (timer_.stopping()) return;
+  Deadline next = access_.ready_at();
   for (const OldEntries* queue : {&files_, &listings_, &known_directories_}) {
-    if (!queue->paths.empty()) next = Deadline::earlier(next, queue->paused_until);
+    next = Deadline::earlier(next, queue->ready_at());
   }
-  return next;
+  (void)(next.expired() ? workers_.wake() : timer_.wake_at(next));
+} catch (const std::exception&) {  // NOLINT(bugprone-empty-catch): no memory for a thread
+}
+
+Deadline BackgroundChecker::on_timer() {
+  const MutexLock lock(mutex_);
+  schedule();
+  return Deadline::never();
 }
 
 void BackgroundChecker::run_checks() {
-  if (const std::optional<Path> path = take(files_)) check_file(*path);
-  if (const std::optional<Path> path = take(listings_)) check_listing(*path);
-  if (const std::optional<Path> path = take(known_directories_)) check_directory(*path);
-  if (const std::optional<Path> path = take(access_)) check_access(*path);
+  const InterruptScope until_stopped(timer_.cancellation());
+  run_check(files_, &BackgroundChecker::check_file);
+  run_check(listings_, &BackgroundChecker::check_listing);
+  run_check(known_directories_, &BackgroundChecker::check_directory);
+  run_check(access_, &BackgroundChecker::check_access);
+  const MutexLock lock(mutex_);
+  schedule();
+}
+
+template <typename Queue>
+void BackgroundChecker::run_check(Queue& queue, void (BackgroundChecker::*check)(PathView)) {
+  std::optional<Path> path;
+  try {
+    path = take(queue);
+    if (!path) return;
+    (this->*check)(*path);
+  } catch (const std::exception&) {
+    pause(queue, Deadline::in_ms(kPauseAfterErrorMs));  // out of memory; the path is added again at its next use
+  }
+  const MutexLock lock(mutex_);
+  if (path) queue.running.erase(*path);
 }
 
 // --- Budgets ---
@@ -92,9 +122,11 @@ void BackgroundChecker::run_checks() {
 void BackgroundChecker::charge(OldEntries& queue, int64_t requests) {
   if (!mount_.backend().traits().recursive_listing) return;
   const int64_t period_ns = budget_period_ms_ * kNsPerMs;
+  const MutexLock lock(mutex_);
   queue.paid_at_ns = std::max(queue.paid_at_ns, Clock::system().monotonic_ns());
   queue.paid_at_ns += requests * period_ns / queue.requests_per_period;
-  pause(queue, Deadline::at_ns(queue.paid_at_ns - kBurstPeriods * period_ns));
+  const int64_t affordable_at_ns = queue.paid_at_ns - kBurstPeriods * period_ns;
+  queue.paused_until = Deadline::at_ns(std::max(queue.paused_until.at_monotonic_ns(), affordable_at_ns));
 }
 
 bool BackgroundChecker::is_postponed(PathView listing) const {
@@ -103,10 +135,9 @@ bool BackgroundChecker::is_postponed(PathView listing) const {
 }
 
 void BackgroundChecker::schedule_next_check(const Path& listing, int64_t pages, bool has_failed) {
+  const MutexLock lock(mutex_);
   const int64_t unpaid_ms = (listings_.paid_at_ns - Clock::system().monotonic_ns()) / kNsPerMs;
   const bool is_budget_low = unpaid_ms > kBurstPeriods * budget_period_ms_ / 2;
-  const MutexLock lock(mutex_);
-  listings_.paths.erase(listing);  // the reads during the check have queued it again
   if (postponed_.size() >= kMaxQueuedPaths) postponed_.clear();
 
   Postponement& next = postponed_[listing];
@@ -123,7 +154,7 @@ void BackgroundChecker::schedule_next_check(const Path& listing, int64_t pages, 
 
 Context BackgroundChecker::check_context() const {
   return {
-      .deadline = Deadline::in_ms(kCheckTimeoutMs), .cancellation = &task_.cancellation(), .bypass = {.cache = true}};
+      .deadline = Deadline::in_ms(kCheckTimeoutMs), .cancellation = &timer_.cancellation(), .bypass = {.cache = true}};
 }
 
 void BackgroundChecker::check_file(PathView path) {
