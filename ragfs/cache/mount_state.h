@@ -43,6 +43,8 @@ struct CachedMountConfig {
   BlockConfig blocks;
   // Called from any thread when an exclusive mount finds a change of another program. May be empty.
   std::function<void(PathView)> on_outside_change;
+  // Likewise when a bulk confirmation has failed, with the time before the next one may start.
+  std::function<void(const Error&, int64_t pause_ms)> on_bulk_failure;
 
   // Errors: config, naming the field, its value and the allowed range.
   Result<void> validate() const;

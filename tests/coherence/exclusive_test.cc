@@ -431,6 +431,36 @@ TEST_F(Exclusive, EightFilesAreCheckedAtATime) {
   EXPECT_EQ(checks(), 20U);
 }
 
+TEST_F(Exclusive, AFailedListingIsReportedAndRepeatedWithBackoff) {
+  std::vector<int64_t> pauses_s;
+  config.on_bulk_failure = [&](const Error&, int64_t pause_ms) { pauses_s.push_back((pause_ms + 500) / 1'000); };
+  restart_with_entries(150);
+  lister->on_page = [&](Result<KeyPage>& page) {
+    if (pauses_s.size() < 2) page = fail(ErrorCode::network, "reset");
+  };
+  for (size_t second = 0; second < 75; ++second, sleep_ms(1'000)) content(second);  // a listing fails after 17 s
+  EXPECT_EQ(pauses_s, (std::vector<int64_t>{10, 20}));
+  EXPECT_EQ(read_files(75, 150), 0U);
+  EXPECT_EQ(cached->scan_warning(), "");
+}
+
+TEST_F(Exclusive, AMemoryCacheListsTheTreeOnlyForEnoughEntries) {
+  create_tree(200);  // 25 pages
+  const auto lose_the_log = [&] {
+    cached->suspect(PathView());
+    EXPECT_EQ(read_files(0, 1), 1U);
+    sleep_ms(20'000);
+  };
+  read_files(0, 1);
+  for (int loss = 0; loss < 3; ++loss) lose_the_log();
+  EXPECT_EQ(requests(), 2U);
+  EXPECT_EQ(cached->scan_warning(), "");
+
+  read_files(0, 200, 10);  // less than one entry per page
+  lose_the_log();
+  EXPECT_EQ(read_files(0, 200, 10), 0U);
+}
+
 TEST(MostUsedQueue, AFrequentPathOvertakesAFloodOfOthers) {
   MostUsedQueue queue(8);
   const Path frequent = Path::parse("/frequent").value();

@@ -13,6 +13,14 @@ CacheTiers::CacheTiers(std::string_view name_space, std::shared_ptr<CacheProvide
       provider_(std::move(provider), guard),
       near_(near ? std::make_unique<NearTier>(std::move(near)) : nullptr) {}
 
+std::optional<size_t> CacheTiers::entry_count() const {
+  if (!provider_.capabilities().by_hash || provider_.capabilities().outlives_process) return std::nullopt;
+  for (const ProviderMetric& metric : provider_.provider().metrics()) {
+    if (metric.name == "dram_objects") return static_cast<size_t>(metric.value);
+  }
+  return std::nullopt;
+}
+
 void CacheTiers::put_near(Stamp stamp, const CacheKey& key, const ValueParts& value, const PutOptions& options) {
   if (near_ && stamp.epoch != 0) near_->put(key, value, options);
 }

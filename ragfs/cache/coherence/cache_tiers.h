@@ -6,6 +6,7 @@
 
 #include <atomic>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 
@@ -35,6 +36,8 @@ class CacheTiers {
     return keys_.key_hash(kind, at.backend->identity_hash, at.path);
   }
 
+  // The number of entries of all mounts. Empty unless they are only in this process's memory.
+  std::optional<size_t> entry_count() const;
   // True if entries can be found in this process's memory, without blocking.
   bool has_memory_tier() const { return near_ != nullptr || provider_.capabilities().by_hash; }
   // True if that memory probably holds the entry, valid or not.

@@ -82,6 +82,7 @@ class FillCoordinator {
   bool renew(const Context& ctx, MountState& mount, const CachePath& target, const CacheHit& entry,
              uint64_t version_hash, ReadStart fill);
 
+  const CacheTiers& tiers() const { return tiers_; }
   const InflightTable<FileContent>& file_flights() const { return file_flights_; }
   const InflightTable<SharedListing>& listing_flights() const { return listing_flights_; }
 

@@ -5,12 +5,17 @@
 #include <algorithm>
 #include <exception>
 
+#include "ragfs/base/backoff.h"
+
 namespace ragfs {
 namespace {
 
 constexpr int64_t kBulkTimeoutNs = 3600 * kNsPerSec;
 constexpr int64_t kBulkPauseNs = 10 * kNsPerSec;
-constexpr int64_t kBulkPauseAfterErrorNs = 300 * kNsPerSec;
+constexpr int64_t kMaxBulkPauseNs = 300 * kNsPerSec;
+constexpr Backoff kBulkBackoff(kBulkPauseNs / kNsPerMs, kMaxBulkPauseNs / kNsPerMs);
+// The highest price of saving one wait. In S3, it equals that of 25 version checks.
+constexpr size_t kMaxBulkRequestsPerEntry = 2;
 constexpr int64_t kTypicalVersionCheckNs = 20 * kNsPerMs;
 
 }  // namespace
@@ -46,28 +51,52 @@ void BulkConfirmer::confirm_tree() {
   const Freshness previous = root.check_subtrees(confirmed_at_);
   if (previous == Freshness::valid || previous == Freshness::open_intent) return;
 
+  const size_t limit = request_limit();
+  if (limit < expected_requests_) {
+    confirmed_at_ = start.stamp;
+    return set_warning("");
+  }
+
   root.confirmations->reset_bulk(start);
   expiry_ = Deadline::in_ns(AgePolicy::kMaxUncheckedNs);
   ParallelListing listing(ctx, mount_, *lister_, start, [this] { return allowed_workers(); });
-  const Result<void> listed = listing.run();
+  const Result<void> listed = listing.run(limit);
+  const size_t requests = listing.requests();
+  if (!listed && listed.error().code != ErrorCode::too_large) return handle_failure(listed.error(), requests);
 
-  std::string warning;
-  int64_t pause_ns = kBulkPauseNs;
-  if (listed) {
-    confirmed_at_ = start.stamp;
-  } else if (listed.error().code == ErrorCode::too_large) {
-    confirmed_at_ = start.stamp;
-    warning =
-        "the tree is too large to confirm all entries after a start, so some wait for one version check; mount a "
-        "longer prefix if that matters";
-  } else if (listed.error().code != ErrorCode::cancelled) {
-    pause_ns = kBulkPauseAfterErrorNs;
-    warning = fmt::format(
-        "the last scan failed ({}), so entries may wait for one version check; check that the store allows recursive "
-        "listings of the mount's prefix",
-        kind_name(listed.error().code));
+  confirmed_at_ = start.stamp;
+  failures_ = 0;
+  // A listing that was cut short is repeated only if it can get much further.
+  expected_requests_ = listed ? requests : std::min(requests + requests / 2, ParallelListing::kMaxRequests);
+  delay_next_listing(requests, kBulkPauseNs);
+  const bool has_few_entries = requests == limit && limit < ParallelListing::kMaxRequests;
+  if (listed || has_few_entries) return set_warning("");
+  set_warning(
+      "the tree is too large to confirm all entries after a start, so some wait for one version check; mount a "
+      "longer prefix if that matters");
+}
+
+size_t BulkConfirmer::request_limit() const {
+  const std::optional<size_t> entries = fills_.tiers().entry_count();
+  if (!entries) return ParallelListing::kMaxRequests;
+  return std::min(*entries * kMaxBulkRequestsPerEntry, ParallelListing::kMaxRequests);
+}
+
+void BulkConfirmer::handle_failure(const Error& error, size_t requests) {
+  if (error.code == ErrorCode::cancelled || task_.stopping()) {
+    delay_next_listing(requests, kBulkPauseNs);
+    return set_warning("");
   }
-  delay_next_listing(listing.requests(), pause_ns);
+  const int64_t backoff_ns = std::clamp(kBulkBackoff.delay_ns(++failures_), kBulkPauseNs, kMaxBulkPauseNs);
+  delay_next_listing(requests, ParallelListing::is_lasting(error.code) ? kMaxBulkPauseNs : backoff_ns);
+  set_warning(fmt::format(
+      "the last scan failed ({}), so entries may wait for one version check; check that the store allows recursive "
+      "listings of the mount's prefix",
+      kind_name(error.code)));
+  if (on_failure_) on_failure_(error, next_listing_.remaining_ns() / kNsPerMs);
+}
+
+void BulkConfirmer::set_warning(std::string warning) {
   const MutexLock lock(mutex_);
   warning_ = std::move(warning);
 }

@@ -51,10 +51,10 @@ size_t ParallelListing::requests() const {
   return requests_;
 }
 
-Result<void> ParallelListing::run() {
-  work(0, kSequentialRequests);
+Result<void> ParallelListing::run(size_t max_requests) {
+  work(0, std::min(kSequentialRequests, max_requests));
   if (requests() == kSequentialRequests) {
-    parallel_for("ragfs-read", kMaxWorkers, kMaxWorkers, [&](size_t worker) { work(worker, kMaxRequests); });
+    parallel_for("ragfs-read", kMaxWorkers, kMaxWorkers, [&](size_t worker) { work(worker, max_requests); });
   }
   const MutexLock lock(mutex_);
   if (result_ && !ranges_.empty()) return fail(ErrorCode::too_large, "too many pages");
@@ -133,9 +133,7 @@ Result<void> ParallelListing::list_page(RangeRef range) {
   range->is_taken = false;
   changed_.notify_all();
   if (!page) {
-    const ErrorCode code = page.error().code;
-    const bool is_lasting = code == ErrorCode::permission_denied || code == ErrorCode::not_supported;
-    if (is_lasting || ++failures_ >= kMaxListingFailures) return std::unexpected(page.error());
+    if (is_lasting(page.error().code) || ++failures_ >= kMaxListingFailures) return std::unexpected(page.error());
     paused_until_ = Deadline::in_ms(kPauseAfterFailureMs);
   } else if (page->next_after.empty() || page->next_after >= range->last) {
     ranges_.erase(range);

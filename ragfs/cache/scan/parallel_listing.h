@@ -28,9 +28,14 @@ class ParallelListing {
   ParallelListing(const Context& ctx, MountState& mount, KeyLister& lister, const ReadStart& start,
                   std::function<size_t()> allowed_workers);
 
+  // Sends at most `max_requests`, which must not exceed kMaxRequests.
   // Errors: too_large; cancelled if the confirmations are no longer of use; timeout; the lister's.
-  Result<void> run();
+  Result<void> run(size_t max_requests);
   size_t requests() const;
+  // True if repeating a request soon would not help.
+  static bool is_lasting(ErrorCode code) {
+    return code == ErrorCode::permission_denied || code == ErrorCode::not_supported;
+  }
 
  private:
   // The keys above `after`, up to and including `last`.

@@ -76,6 +76,7 @@ class GuardedProvider {
   // False while the breaker rejects calls. May run a health probe, which blocks for up to one timeout.
   bool is_available() { return state_.load(std::memory_order_acquire) == BreakerState::closed || probe_if_due(); }
   CacheProvider& provider() { return *provider_; }
+  const CacheProvider& provider() const { return *provider_; }
 
   // The following methods are those of CacheProvider. A call that takes a deadline ends by that deadline or after
   // operation_timeout_ms, whichever is earlier. Neither applies to an in-process provider.

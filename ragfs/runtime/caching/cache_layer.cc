@@ -106,6 +106,14 @@ std::function<void(PathView)> log_outside_changes(const std::shared_ptr<Log>& lo
   };
 }
 
+std::function<void(const Error&, int64_t)> log_bulk_failures(const std::shared_ptr<Log>& log, const Path& mount) {
+  return [log, mount](const Error& error, int64_t pause_ms) {
+    log->write_rate_limited(LogLevel::warn,
+                            fmt::format("action=bulk_confirmation_failed mount={} retry_after_ms={} reason={}",
+                                        log_value(mount.text()), pause_ms, log_value(error.text())));
+  };
+}
+
 // Grants no log, so that reads revalidate and mutations fail.
 class FailedLogSource final : public LogSource {
  public:
@@ -228,6 +236,7 @@ CachedMountConfig CacheLayer::mount_config(const OpenedMount& mount) const {
   }
   config.exclusive = mount.config.is_exclusive() && !config.use.shared && !traits.process_local;
   config.on_outside_change = log_outside_changes(log_, path);
+  config.on_bulk_failure = log_bulk_failures(log_, path);
   if (config_.is_long_running) config.key_lister = std::shared_ptr<KeyLister>(mount.backend, services.key_lister);
   config.scan_requests_per_minute = config_.cache.scan_requests_per_minute;
   // A database's own search needs fewer statements than a single command's first one, or than a version check per file.
