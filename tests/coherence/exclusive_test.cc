@@ -1,4 +1,5 @@
 // Exclusive mounts over hours of simulated time. A write to `store` is an outside change.
+#include "ragfs/base/thread.h"
 #include "ragfs/cache/read/background_call.h"
 #include "ragfs/cache/scan/most_used_queue.h"
 #include "ragfs/fs/confirmed_stat.h"
@@ -459,6 +460,22 @@ TEST_F(Exclusive, AMemoryCacheListsTheTreeOnlyForEnoughEntries) {
   read_files(0, 200, 10);  // less than one entry per page
   lose_the_log();
   EXPECT_EQ(read_files(0, 200, 10), 0U);
+}
+
+TEST_F(Exclusive, WithoutALogReadersShareOnlyAReadThatBeginsAfterThem) {
+  create_tree(2);
+  for (const size_t n : {0, 1}) {
+    const int64_t delay_ms = n == 0 ? 100 : 5'000;  // the readers do not wait for the end of a slow read
+    const auto hooked = mount_with_delay(delay_ms);
+    cached->coordinator().set_unwatched("a test");
+    std::vector<Thread> readers;
+    readers.emplace_back("first", [&] { EXPECT_EQ(content(n), "old"); });
+    sleep_ms(10);
+    put(*store, file(n), "new");
+    for (int reader = 0; reader < 20; ++reader) readers.emplace_back("later", [&] { EXPECT_EQ(content(n), "new"); });
+    sleep_ms(300);
+    EXPECT_EQ(hooked->calls("read_file") + hooked->calls("read"), 2U);
+  }
 }
 
 TEST(MostUsedQueue, AFrequentPathOvertakesAFloodOfOthers) {

@@ -1,8 +1,9 @@
 // InflightTable: single-flight for backend reads. Concurrent misses of one key share one read, called a flight.
 //
 // The first reader (the leader) reads the backend, and the others (followers) receive its result or error. A reader may
-// join only a flight whose stamp is still valid, so it never gets data from before a completed mutation. Otherwise it
-// leads a new flight. The old flight's followers keep the old result, which is valid for them.
+// join only a flight whose stamp is still valid, or that began after the reader did, so it never gets data from before
+// a completed mutation. Otherwise it leads a new flight. The old flight's followers keep the old result, which is valid
+// for them.
 //
 // A leader is also replaced after `leader_timeout_ms`. A follower that times out does not start a second read. If a
 // leader ends without a result, its followers get the error `internal`.
@@ -132,16 +133,17 @@ class InflightTable {
 
   // Joins a flight if `is_valid(its stamp)`, which must not block, and otherwise starts one with `stamp`. `now_ns` must
   // always come from the same clock. Flights of age `max_age_ns` or more are not joined: they could hide an outside
-  // change for too long.
+  // change for too long. Neither is `excluded`.
   template <typename IsValid>
-  Entry enter(const FlightKey& key, Stamp stamp, int64_t now_ns, int64_t max_age_ns, const IsValid& is_valid) {
+  Entry enter(const FlightKey& key, Stamp stamp, int64_t now_ns, int64_t max_age_ns, const IsValid& is_valid,
+              const Flight<T>* excluded = nullptr) {
     Shard& shard = shard_of(key.hash);
     MutexLock lock(shard.mutex);
     if (Slot* const found = shard.find(key); found != nullptr) {
       const Flight<T>& flight = *found->flight;
       const int64_t age_ns = now_ns - flight.began_ns();
       const bool late = age_ns > limits_.leader_timeout_ms * 1'000'000;
-      if (!late && age_ns < max_age_ns && is_valid(flight.stamp())) {
+      if (!late && age_ns < max_age_ns && &flight != excluded && is_valid(flight.stamp())) {
         counts_.followers.fetch_add(1, std::memory_order_relaxed);
         return {Role::follower, found->flight, std::nullopt};
       }
@@ -156,6 +158,19 @@ class InflightTable {
     shard.slots.push_back({key.hash, std::make_shared<Flight<T>>(key, stamp, now_ns)});
     size_.fetch_add(1, std::memory_order_relaxed);
     return lead(shard.slots.back().flight);
+  }
+
+  // Waits until `deadline` for the present flight of `key`, and returns it, or nullptr. Any other flight that enter()
+  // finds afterwards has begun after the start of this call.
+  std::shared_ptr<Flight<T>> await_present_flight(const FlightKey& key, Deadline deadline) {
+    std::shared_ptr<Flight<T>> flight;
+    {
+      Shard& shard = shard_of(key.hash);
+      MutexLock lock(shard.mutex);
+      if (const Slot* const found = shard.find(key)) flight = found->flight;
+    }
+    if (flight != nullptr) (void)flight->wait(deadline);
+    return flight;
   }
 
   // Waits for the leader's result. Errors: timeout (`deadline` or follower_timeout_ms), the leader's.

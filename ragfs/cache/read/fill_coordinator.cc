@@ -18,6 +18,9 @@
 namespace ragfs {
 namespace {
 
+// How long readers without a stamp wait for an earlier flight, in order to share the next one.
+constexpr int64_t kMaxWaitForNextFlightNs = 250 * kNsPerMs;
+
 // False if the fill began without a current view of the log.
 bool has_stamp(const ReadStart& fill) { return fill.stamp.epoch != 0; }
 
@@ -94,16 +97,23 @@ FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, cons
   // A flight also shares errors, so both records of the path count. For example, an implicitly created directory
   // changes only the listing's record, yet changes a file read from not_found to is_a_directory.
   const auto is_valid = [&](Stamp stamp) {
-    if (!has_stamp(start)) return !rule_enabled(Rule::kNoJoinWithoutLog);
+    if (!has_stamp(start)) return is_remote(mount.backend().traits()) || !rule_enabled(Rule::kNoJoinWithoutLog);
     return target.check_path(stamp) == Freshness::valid || !rule_enabled(Rule::kJoinChecksRecords);
   };
   if (!ctx.bypass.cache && is_valid(start.stamp)) {
     const FlightKey key{tiers_.key_hash(target, kind) ^ range_hash, target.backend->identity_hash, target.path.text()};
     const int64_t max_age_ns = std::min(max_flight_age_ns, mount.max_flight_age_ns(target.path));
-    auto entry = flights.enter(key, start.stamp, start.time_ns, max_age_ns, is_valid);
+    // Without a log, only a flight that begins after this read is known to include every completed mutation.
+    std::shared_ptr<Flight<T>> too_early;
+    if (!has_stamp(start) && rule_enabled(Rule::kNoJoinWithoutLog)) {
+      const int64_t wait_ns = std::min(kMaxWaitForNextFlightNs, ctx.deadline.remaining_ns() / 4);
+      too_early = flights.await_present_flight(key, Deadline::in_ns(wait_ns));
+    }
+    const int64_t now_ns = too_early ? clock_.now_ns() : start.time_ns;
+    auto entry = flights.enter(key, start.stamp, now_ns, max_age_ns, is_valid, too_early.get());
     if (entry.role == InflightTable<T>::Role::leader) {
       ticket.lead.emplace(*std::move(entry.lead));
-      ticket.began_ns = start.time_ns;
+      ticket.began_ns = now_ns;
       RAGFS_PAUSE_POINT("flight.leads");
       return ticket;
     }

@@ -7,10 +7,10 @@
 //      is harmless, because its commit has a higher position than the stamp.
 //
 // Without a current view, the stamp is empty and never valid. Files are then stored for revalidation, but listings and
-// negative entries are not.
+// negative entries are not. Such readers of a remote backend briefly wait for a running read, and share the next one.
 //
 // A "direct read" is a backend read outside single-flight. It is used, for example, while a mutation of the path is
-// running, without a current view, or if the table of flights is full.
+// running, or if the table of flights is full.
 // Bounds: at most `max_direct_reads` direct reads run at a time.
 // Thread-safety: all methods may be called from any thread.
 #pragma once

@@ -29,7 +29,7 @@ constexpr std::array<RuleInfo, kRuleCount> kRules{{
     {Rule::kJoinChecksRecords, "join_checks_records",
      "A flight is joined only if its stamp would be valid for an entry."},
     {Rule::kNoHitWithoutLog, "no_hit_without_log", "Without a log, every entry is revalidated."},
-    {Rule::kNoJoinWithoutLog, "no_join_without_log", "Without a log, no flight is joined."},
+    {Rule::kNoJoinWithoutLog, "no_join_without_log", "Without a log, no earlier flight is joined."},
 
     {Rule::kExpiryInLog, "expiry_in_log", "Only a log entry closes an intent, never a node's own timer."},
     {Rule::kExpiryInvalidates, "expiry_invalidates", "An expiry raises the records like a commit."},
