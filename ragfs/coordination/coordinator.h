@@ -27,9 +27,9 @@ inline constexpr int64_t kCommitTimeoutMs = 30'000;
 inline constexpr int64_t kFailedCommitTimeoutMs = 1'000;
 
 // Why a node has raised its floor, so that all its entries need revalidation.
-enum class FloorCause : uint8_t { start, new_epoch, gap, presence_lapsed, append_failed, watch_resumed };
-inline constexpr std::array<std::string_view, 6> kFloorCauseNames = {
-    "start", "new_epoch", "gap", "presence_lapsed", "append_failed", "watch_resumed"};
+enum class FloorCause : uint8_t { start, new_epoch, gap, presence_lapsed, append_failed, watch_resumed, mark_skipped };
+inline constexpr std::array<std::string_view, 7> kFloorCauseNames = {
+    "start", "new_epoch", "gap", "presence_lapsed", "append_failed", "watch_resumed", "mark_skipped"};
 using FloorRises = std::array<uint64_t, kFloorCauseNames.size()>;  // by FloorCause
 
 struct CoordinationStatus {

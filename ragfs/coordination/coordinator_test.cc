@@ -34,6 +34,30 @@ TEST_F(CoordinatorTest, ASlowEpochReadKeepsTheFloorAndEachRiseHasACause) {
   EXPECT_EQ(reader->status().floor_rises, (FloorRises{/*start*/ 1, /*new_epoch*/ 1, /*gap*/ 0, /*presence_lapsed*/ 1}));
 }
 
+TEST_F(CoordinatorTest, OnlyAFailedAppendIsReportedAsOne) {
+  Node& reader = nodes.emplace_back();
+  FloorRises expected = {};
+  const auto suspect_and_recover = [&](FloorCause cause) {
+    reader->suspect({&kFile, 1});
+    reader.record_is_unreachable = false;
+    reader.unreachable_log = nullptr;
+    sleep_ms(10'000);
+    reader.fill();
+    ++expected[static_cast<size_t>(cause)];
+    EXPECT_EQ(reader->status().floor_rises, expected);
+  };
+  reader.record_is_unreachable = true;
+  start_node(reader);
+  suspect_and_recover(FloorCause::start);
+
+  reader.record_is_unreachable = true;
+  sleep_ms(5'000);
+  suspect_and_recover(FloorCause::mark_skipped);
+
+  reader.unreachable_log = record.log;
+  suspect_and_recover(FloorCause::append_failed);
+}
+
 TEST_F(CoordinatorTest, TheEpochLeaseIsKeptUntilTheIdleTimeout) {
   Node& reader = add_node();
   reader->set_idle_timeout_ms(100'000);

@@ -120,7 +120,7 @@ void LogFollower::start_session(LogGrant grant) {
     const bool is_starting = floors_raised_ == 0;
     if (!is_starting) missed_writes_until_ns_ = epoch_is_new_until_ns_;
   }
-  request_floor(floors_raised_ == 0 ? FloorCause::start : FloorCause::new_epoch);
+  request_floor(FloorCause::new_epoch);
   abandon_open_intents();
   session_ = std::make_shared<LogSession>(std::move(grant));
   const LogGrant& granted = session_->grant;
@@ -261,7 +261,7 @@ void LogFollower::renew_presence_lease(const LogSession& session) {
 }
 
 void LogFollower::request_floor(FloorCause cause) {
-  if (floors_required_ == floors_raised_) floor_cause_ = cause;
+  if (floors_required_ == floors_raised_) floor_cause_ = floors_raised_ == 0 ? FloorCause::start : cause;
   ++floors_required_;
 }
 
@@ -271,9 +271,9 @@ void LogFollower::count_floor_rise(FloorCause cause) {
   floor_has_risen_ = true;
 }
 
-void LogFollower::require_new_floor() {
+void LogFollower::require_new_floor(FloorCause cause) {
   const MutexLock lock(mutex_);
-  request_floor(problems_.unwatched.empty() ? FloorCause::append_failed : FloorCause::watch_resumed);
+  request_floor(problems_.unwatched.empty() ? cause : FloorCause::watch_resumed);
   publish();
 }
 
@@ -300,10 +300,10 @@ void LogFollower::suspect(std::span<const ObjectId> objects, int64_t ring_timeou
   const std::shared_ptr<LogSession> used = session();
   // While hits are revalidated anyway, one later mark can replace many, and nothing waits for a failing log.
   if (is_blocked() || used == nullptr || used->grant.log == nullptr || objects.size() > kMaxLogObjects) {
-    return require_new_floor();
+    return require_new_floor(FloorCause::mark_skipped);
   }
   if (!append_mark(*used, {objects.begin(), objects.end()}, false, ring_timeout_ms, Deadline::never())) {
-    require_new_floor();
+    require_new_floor(FloorCause::append_failed);
   }
 }
 

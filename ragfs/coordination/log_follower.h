@@ -105,8 +105,8 @@ class LogFollower {
   bool has_unannounced_writes() const noexcept { return has_unannounced_writes_.load(std::memory_order_relaxed); }
   bool has_presence_lease(int64_t at_ns) const;
   void renew_presence_lease(const LogSession& session);
-  // For an entry that could not be appended. No read is covered until raise_floor() has been called afterwards.
-  void require_new_floor();
+  // For an entry that was not appended. No read is covered until raise_floor() has been called afterwards.
+  void require_new_floor(FloorCause cause);
   bool needs_new_floor() const;
   // Appends a mark and raises the floor to it. Returns false if the log failed.
   bool raise_floor(const LogSession& session, int64_t ring_timeout_ms, Deadline deadline);

@@ -134,7 +134,7 @@ Result<Coordinator::Committed> MutationAnnouncer::commit(IntentState& intent, st
   std::shared_ptr<LogSession> session = intent.session;
   const Result<Appended> appended = commit_in_current_epoch(intent, session, may_land_for_ms, deadline);
   if (!appended) {
-    follower_.require_new_floor();  // at least this node serves no older entry
+    follower_.require_new_floor(FloorCause::append_failed);  // at least this node serves no older entry
     return fail(ErrorCode::cache_not_updated,
                 "the change was made, but other processes may not see it for a while: " + appended.error().message);
   }

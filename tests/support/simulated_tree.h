@@ -74,8 +74,8 @@ class SimulatedTree : public ::testing::Test {
   }
   void pause_all_ms(int64_t ms) { scheduler.advance_ns(ms * kNsPerMs); }
 
-  Node& add_node(bool caches = true) {
-    Node& node = nodes.emplace_back();
+  Node& add_node(bool caches = true) { return start_node(nodes.emplace_back(), caches); }
+  Node& start_node(Node& node, bool caches = true) {
     const auto on_change = [&node](const CoordinationStatus& status) { node.reported_modes.push_back(status.mode); };
     node.coordinator =
         std::make_unique<Coordinator>(std::make_unique<Source>(*this, node),
