@@ -1,14 +1,17 @@
 """What an operator uses: `ragfs backup verify`, /health, and the procedures of docs/operations/backup.md."""
 
+import contextlib
 import json
 import os
 import shutil
+import sqlite3
+import subprocess
 
 import pytest
 
 from ragfs_server import Server
 from roots import make_tree, ragfs, ragfs_json, s3_root  # noqa: F401 (a fixture)
-from support import run, wait_until
+from support import BUILD, run, wait_until
 
 
 def configure(folder, mount: dict, **agfs) -> tuple:
@@ -43,6 +46,25 @@ def test_verify_reports_and_repairs(tmp_path, config):
     assert ragfs_json(*verify, "--repair")["equal"]
     assert (copy / "d/a").read_bytes() == b"a" and (copy / "photos/cat").exists()
     assert 'no backup named "other"' in ragfs(*verify, "other", code=3).stderr
+
+
+@pytest.mark.parametrize("command", ["backup verify --repair", "export /m copy"], ids=["mirror", "export"])
+def test_copy_of_an_exclusive_mount_has_an_outside_change_at_once(tmp_path, command):
+    make_tree(tmp_path, {"copy": None})
+    mount = {"path": "/m", "type": "sqlfs", "sql": {"db_path": "tree.db"}, "exclusive": True}
+    ragfs(*configure(tmp_path, mount), "write", "/m/f", "old\n")
+    if command.startswith("backup"):
+        mount["backups"] = [{"name": "b", "type": "localfs", "local_dir": "copy"}]
+    with subprocess.Popen([BUILD / "ragfs", *configure(tmp_path, mount), "shell"], cwd=tmp_path, text=True,
+                          stdin=subprocess.PIPE, stdout=subprocess.PIPE) as shell:
+        print(command, "ls /m", "cat /m/f", sep="\n", file=shell.stdin, flush=True)
+        assert "old\n" in shell.stdout  # reads up to that line
+        assert (tmp_path / "copy/f").read_text() == "old\n"
+        with contextlib.closing(sqlite3.connect(tmp_path / "tree.db")) as database, database:
+            database.execute("UPDATE files SET data = ?, size = 6 WHERE size = 4", (b"newer\n",))
+        output, _ = shell.communicate(f"cat /m/f\n{command}\n", timeout=60)
+    assert output.startswith("old\n"), "the cache must still have the old content"
+    assert shell.returncode == 0 and (tmp_path / "copy/f").read_text() == "newer\n"
 
 
 @pytest.mark.integration
