@@ -1,6 +1,8 @@
 #include "ragfs/fs/agent_listing.h"
 
 #include <algorithm>
+#include <deque>
+#include <iterator>
 #include <utility>
 
 #include "ragfs/base/result_macros.h"
@@ -13,70 +15,75 @@ namespace {
 // Listings or abstracts per batch call. Bounds the memory that is used in addition to the result.
 constexpr size_t kBatchSize = 1'000;
 
+// The assumed size of a directory before it is listed. It decides how many listings the node limit leaves room for.
+constexpr uint64_t kAssumedEntries = 16;
+
 struct ListingNode {
   Path path;
   FileInfo info;
-  std::vector<size_t> children;  // indexes into the next level
+  uint64_t levels_to_list = 0;  // 0 for a file, at the depth limit, and after the directory has been listed
 };
-using Level = std::vector<ListingNode>;
+using ListingNodes = std::deque<ListingNode>;
 
+// Walks depth first. Together with a directory, it lists the following ones that the result will probably include.
 class ListingCollector {
  public:
   ListingCollector(FileSystem& fs, const Context& ctx, PathView root, const AgentListingOptions& options)
       : fs_(fs), ctx_(ctx), root_(root), options_(options) {}
 
-  // Lists the tree breadth first. Keeps the first node_limit entries of each level, which include all entries of that
-  // level that are among the first node_limit in depth-first order.
-  Result<void> collect() {
-    levels_.push_back({ListingNode{Path(root_), FileInfo{.kind = FileKind::directory}, {}}});
-    const uint64_t max_depth = std::min(options_.levels, AgentListingOptions::kMaxLevels);
-    for (uint64_t depth = 0; depth < max_depth && !levels_.back().empty(); ++depth) {
-      if (ctx_.should_stop()) return fail_at(ErrorCode::timeout, root_);
-      Level next;
-      RAGFS_RETURN_IF_ERROR(list_level(levels_.back(), depth == 0, next));
-      levels_.push_back(std::move(next));
+  Result<std::vector<AgentEntry>> collect() && {
+    const uint64_t levels = std::min(options_.levels, AgentListingOptions::kMaxLevels);
+    if (levels > 0) RAGFS_RETURN_IF_ERROR(list_root(levels));
+    while (!pending_.empty()) {
+      ListingNode& node = pending_.front();
+      if (node.levels_to_list > 0 && room() > 1) {
+        RAGFS_RETURN_IF_ERROR(list_next_directories());
+        continue;
+      }
+      const std::string_view rel_path = node.path.view().relative_to(root_).text().substr(1);
+      entries_.push_back({node.path.text(), std::string(rel_path), std::move(node.info), std::nullopt, std::nullopt});
+      pending_.pop_front();
     }
-    return {};
-  }
-
-  std::vector<AgentEntry> depth_first_entries() {
-    std::vector<AgentEntry> entries;
-    append_descendants(0, 0, entries);
-    return entries;
+    return std::move(entries_);
   }
 
  private:
-  // Appends the children of the directories in `level` to `next`. The root is listed even if node_limit is 0, so that
-  // its errors are always reported.
-  Result<void> list_level(Level& level, bool is_root, Level& next) {
-    std::vector<size_t> directories;
-    for (size_t i = 0; i < level.size(); ++i) {
-      if (level[i].info.is_dir()) directories.push_back(i);
+  uint64_t room() const { return options_.node_limit - entries_.size(); }
+
+  // Runs even if node_limit is 0, so that the errors of the root are always reported.
+  Result<void> list_root(uint64_t levels) {
+    if (ctx_.should_stop()) return fail_at(ErrorCode::timeout, root_);
+    // A prefetch would also read the abstracts of directories beyond the node limit.
+    Result<std::vector<FileInfo>> listing = fs_.read_dir(ctx_, root_, {.prefetch_abstracts = false});
+    RAGFS_RETURN_IF_ERROR(listing);
+    return add_children({Path(root_), {}, levels}, std::move(listing), pending_);
+  }
+
+  // Lists the first directories of pending_ in one batch, and inserts the children of each behind it.
+  Result<void> list_next_directories() {
+    if (ctx_.should_stop()) return fail_at(ErrorCode::timeout, root_);
+    std::vector<PathView> paths;
+    for (size_t i = 0; i < pending_.size() && paths.size() < kBatchSize; ++i) {
+      if (i + 1 + paths.size() * kAssumedEntries >= room()) break;
+      if (pending_[i].levels_to_list > 0) paths.push_back(pending_[i].path);
     }
-    for (size_t start = 0; start < directories.size() && (is_root || next.size() < options_.node_limit);
-         start += kBatchSize) {
-      if (ctx_.should_stop()) return fail_at(ErrorCode::timeout, root_);
-      const size_t count = std::min(kBatchSize, directories.size() - start);
-      std::vector<PathView> paths;
-      for (size_t i = 0; i < count; ++i) paths.push_back(level[directories[start + i]].path);
-      std::vector<Result<std::vector<FileInfo>>> listings;
-      if (is_root) {
-        listings.push_back(fs_.read_dir(ctx_, root_));
-      } else {
-        listings = fs_.read_dir_many(ctx_, paths);
-      }
-      for (size_t i = 0; i < count; ++i) {
-        RAGFS_RETURN_IF_ERROR(add_children(level[directories[start + i]], std::move(listings[i]), is_root, next));
-      }
+    std::vector<Result<std::vector<FileInfo>>> listings = fs_.read_dir_many(ctx_, paths);
+    ListingNodes expanded;
+    for (size_t next = 0; next < listings.size() && expanded.size() < room(); pending_.pop_front()) {
+      const ListingNode& node = pending_.front();
+      expanded.push_back({node.path, node.info});
+      if (node.levels_to_list > 0) RAGFS_RETURN_IF_ERROR(add_children(node, std::move(listings[next++]), expanded));
     }
+    std::move(expanded.rbegin(), expanded.rend(), std::front_inserter(pending_));
+    if (pending_.size() > room()) pending_.resize(room());
     return {};
   }
 
-  Result<void> add_children(ListingNode& parent, Result<std::vector<FileInfo>> listing, bool is_root,
-                            Level& next) const {
+  Result<void> add_children(const ListingNode& parent, Result<std::vector<FileInfo>> listing,
+                            ListingNodes& nodes) const {
     if (!listing) {
-      if (!is_root && is_absence(listing.error().code)) return {};
-      if (!is_root && skip_unreadable(options_.on_unreadable, parent.path, listing.error())) return {};
+      if (is_absence(listing.error().code)) return {};
+      if (skip_unreadable(options_.on_unreadable, parent.path, listing.error())) return {};
       return std::unexpected(std::move(listing.error()));
     }
     std::erase_if(*listing, [&](const FileInfo& info) {
@@ -86,34 +93,25 @@ class ListingCollector {
     sort_entries(*listing);
     bool is_reported = false;
     for (FileInfo& info : *listing) {
-      if (next.size() >= options_.node_limit) break;
+      if (nodes.size() >= room()) break;
       Result<Path> path = Path::join(parent.path, info.name);
       if (!path) {  // too long to be accessed
         if (!options_.on_unreadable) return std::unexpected(path.error());
         if (!std::exchange(is_reported, true)) options_.on_unreadable(parent.path);
         continue;
       }
-      parent.children.push_back(next.size());
-      next.push_back({*std::move(path), std::move(info), {}});
+      const uint64_t levels_to_list = info.is_dir() ? parent.levels_to_list - 1 : 0;
+      nodes.push_back({*std::move(path), std::move(info), levels_to_list});
     }
     return {};
-  }
-
-  void append_descendants(size_t depth, size_t index, std::vector<AgentEntry>& entries) {
-    for (const size_t child : levels_[depth][index].children) {
-      if (entries.size() >= options_.node_limit) return;
-      ListingNode& node = levels_[depth + 1][child];
-      const std::string_view rel_path = node.path.view().relative_to(root_).text().substr(1);
-      entries.push_back({node.path.text(), std::string(rel_path), node.info, std::nullopt, std::nullopt});
-      append_descendants(depth + 1, child, entries);
-    }
   }
 
   FileSystem& fs_;
   const Context& ctx_;
   const PathView root_;
   const AgentListingOptions& options_;
-  std::vector<Level> levels_;
+  std::vector<AgentEntry> entries_;
+  ListingNodes pending_;  // the known entries that follow entries_, in order; at most room()
 };
 
 Bytes truncate_utf8(Bytes text, uint64_t max_bytes) {
@@ -191,9 +189,7 @@ Result<void> add_abstracts(FileSystem& fs, const Context& ctx, std::vector<Agent
 
 Result<std::vector<AgentEntry>> list_with_abstracts(FileSystem& fs, const Context& ctx, PathView directory,
                                                     const AgentListingOptions& options) {
-  ListingCollector collector(fs, ctx, directory, options);
-  RAGFS_RETURN_IF_ERROR(collector.collect());
-  std::vector<AgentEntry> entries = collector.depth_first_entries();
+  RAGFS_ASSIGN_OR_RETURN(std::vector<AgentEntry> entries, ListingCollector(fs, ctx, directory, options).collect());
   RAGFS_RETURN_IF_ERROR(add_abstracts(fs, ctx, entries, options));
   return entries;
 }

@@ -1,7 +1,7 @@
 // list_with_abstracts(): lists a directory tree together with the abstract (`.abstract.md`) of each subdirectory.
 //
-// Agents use it to get an overview of a tree. It makes batch calls, so a remote cache needs one round trip per level
-// and one per batch of abstracts instead of one per directory. Entries are in the order of FileSystem::tree(). The
+// Agents use it to get an overview of a tree. It makes batch calls, so a remote cache needs one round trip per batch
+// of listings or abstracts instead of one per directory. Entries are in the order of FileSystem::tree(). The
 // abstract of the listed directory itself is not included.
 // Thread safety: no shared state; runs on the caller's thread.
 #pragma once
