@@ -83,6 +83,19 @@ def test_a_limit_bounds_the_requests(cache):
                         assert run()[-1] == last
 
 
+@pytest.mark.parametrize("levels, nodes, requests",
+                         [(1, 10, 32), (2, 10, 30), (3, 10, 12), (3, 100, 115), (4, 10, 20), (4, 100, 215)])
+def test_limits_bound_the_requests_for_abstracts(levels, nodes, requests):
+    """Prefetching is on. Only the directories of the third level have abstracts."""
+    defaults = {"prefetch": {}}
+    with SyntheticS3(500_000, lambda n: f"p/r{n // 1000:03}/s{n // 40 % 25:02}/d{n % 40:02}/.abstract.md") as s3:
+        with node(s3, defaults) as client, at_most(6 + 2 * nodes, s3):
+            expected = tree(client, "/local", nodes, level_limit=levels)
+        with node(s3, defaults) as client, at_most(requests, s3):
+            entries = client.call("list_with_abstracts", "/local", levels, nodes)
+        assert [entry["rel_path"] for entry in entries] == expected
+
+
 def test_a_later_page_of_a_glob_skips_the_earlier_directories():
     with users_bucket() as s3, node(s3, RAGFS_CACHE="off") as client:
         found, token = [], None
@@ -267,13 +280,17 @@ def test_readers_share_the_check_that_a_slow_mount_has_postponed():
 
 def test_cached_metadata_needs_no_worker():
     calls = [("stat", "/sessions/s00000", 200), ("stat", "/sessions/s00000/chat.md", 200), ("list", "/sessions", 200),
-             ("directories", "/sessions&page_size=3", 200),
+             ("directories", "/sessions&page_size=3", 200), ("abstracts", "/sessions/s00004", 200),
+             ("abstracts", "/sessions&levels=2&node_limit=12", 200), ("tree", "/sessions&node_limit=16", 200),
+             ("tree", "&level_limit=2", 200),
              *((route, f"/sessions/s0000{n}/none", 404) for n, route in enumerate(["stat", "directories", "files"], 1))]
     with sessions_bucket(30) as s3, serve(s3_mount(s3.endpoint), **QUIET) as server, ThreadPoolExecutor(20) as pool:
         def replies() -> list[bytes]:
             return [call(server, route, path, status=status) for route, path, status in calls]
 
+        put(f"{s3.endpoint}/tree/p/sessions/s00005/.abstract.md", b"summary")
         expected = replies()
+        assert any(b"summary" in reply for reply in expected)
         s3.holds = lambda request: request.key.endswith("/chat.md")
         misses = [pool.submit(call, server, "files", f"/sessions/s{n:05}/chat.md") for n in range(10, 30)]
         wait_for(lambda: sum(map(s3.holds, s3.requests)) >= 16, lambda: "some workers are idle")

@@ -11,6 +11,7 @@
 #include "ragfs/server/files/file_writes.h"
 #include "ragfs/server/routes/api.h"
 #include "ragfs/server/routes/arguments.h"
+#include "ragfs/server/routes/cached_tree.h"
 
 namespace ragfs::server {
 namespace {
@@ -132,29 +133,26 @@ HttpResponse read_many(Services& services, Call& call) {
   return json_reply({{"files", std::move(files)}});
 }
 
-HttpResponse list_abstracts(Services& services, Call& call) {
-  const auto path = path_parameter(call);
-  if (!path) return error_reply(path.error());
-  const auto levels = integer_parameter(call, "levels", 1, AgentListingOptions::kMaxLevels);
-  if (!levels) return error_reply(levels.error());
-  const auto limit = integer_parameter(call, "node_limit", 0, kMaxEntries);
-  if (!limit) return error_reply(limit.error());
-  const auto hidden = flag_parameter(call, "show_hidden");
-  if (!hidden) return error_reply(hidden.error());
+// The node limit includes one extra entry, which detects truncation.
+Result<AgentListingOptions> parse_abstracts_options(const Call& call) {
+  RAGFS_ASSIGN_OR_RETURN(const auto levels, integer_parameter(call, "levels", 1, AgentListingOptions::kMaxLevels));
+  RAGFS_ASSIGN_OR_RETURN(const auto limit, integer_parameter(call, "node_limit", 0, kMaxEntries));
+  RAGFS_ASSIGN_OR_RETURN(const bool hidden, flag_parameter(call, "show_hidden"));
   AgentListingOptions options;
-  options.levels = static_cast<uint64_t>(levels->value_or(1));
-  options.show_hidden = *hidden;
-  const uint64_t wanted = *limit ? static_cast<uint64_t>(**limit) : options.node_limit;
-  options.node_limit = wanted + 1;  // the extra entry detects truncation
+  options.levels = static_cast<uint64_t>(levels.value_or(1));
+  options.show_hidden = hidden;
+  if (limit) options.node_limit = static_cast<uint64_t>(*limit);
+  ++options.node_limit;
   options.max_total_bytes = kMaxAbstractsBytes;
-  SkippedPaths skipped;
-  options.on_unreadable = skipped.sink();
-  auto entries = list_with_abstracts(services.fs(), call.context, *path, options);
-  if (!entries) return error_reply(entries.error());
-  const bool truncated = entries->size() > wanted;
-  if (truncated) entries->resize(wanted);
+  return options;
+}
+
+HttpResponse abstracts_reply(Services& services, const Call& call, std::vector<AgentEntry> entries,
+                             const AgentListingOptions& options, const SkippedPaths& skipped) {
+  const bool truncated = entries.size() == options.node_limit;
+  if (truncated) entries.pop_back();
   Json items = Json::array();
-  for (const AgentEntry& entry : *entries) {
+  for (const AgentEntry& entry : entries) {
     Json item = json_with_name("path", entry.path);
     add_name(item, "rel_path", entry.rel_path);
     item["info"] = file_json(entry.info);
@@ -167,6 +165,48 @@ HttpResponse list_abstracts(Services& services, Call& call) {
   }
   const size_t count = items.size();
   return json_reply(with_skipped({{"entries", std::move(items)}, {"count", count}, {"truncated", truncated}}, skipped));
+}
+
+HttpResponse list_abstracts(Services& services, Call& call) {
+  const auto path = path_parameter(call);
+  if (!path) return error_reply(path.error());
+  auto options = parse_abstracts_options(call);
+  if (!options) return error_reply(options.error());
+  SkippedPaths skipped;
+  options->on_unreadable = skipped.sink();
+  auto entries = list_with_abstracts(services.fs(), call.context, *path, *options);
+  if (!entries) return error_reply(entries.error());
+  return abstracts_reply(services, call, *std::move(entries), *options, skipped);
+}
+
+// Returns false unless the abstract of `directory`, or its absence, is cached in memory. Never blocks.
+bool try_add_abstract(FileSystem& fs, const Context& ctx, AgentEntry& directory) {
+  const Result<Path> file = Path::join(PathView::from_normal(directory.path), kAbstractName);
+  if (!file) return false;
+  directory.abstract = fs.try_read(ctx, *file);
+  return directory.abstract || fs.try_not_found(ctx, *file, ReadCall::read);
+}
+
+// The fast path of list_abstracts().
+std::optional<HttpResponse> list_cached_abstracts(Services& services, Call& call) {
+  const auto path = path_parameter(call);
+  const auto options = parse_abstracts_options(call);
+  if (!path || !options) return std::nullopt;
+  auto nodes = try_small_tree(
+      services, call.context, *path,
+      {.show_hidden = options->show_hidden, .node_limit = options->node_limit, .level_limit = options->levels});
+  if (!nodes) return std::nullopt;
+  std::vector<AgentEntry> entries;
+  uint64_t total_bytes = 0;
+  for (TreeEntry& node : *nodes) {
+    AgentEntry entry{.path = std::move(node.path), .rel_path = std::move(node.rel_path), .info = std::move(node.info)};
+    if (entry.info.is_dir() && !try_add_abstract(services.fs(), call.context, entry)) return std::nullopt;
+    if (entry.abstract) total_bytes += entry.abstract->size();
+    // Within this limit, the reply is small and no abstract needs truncation.
+    if (total_bytes > options->abstract_bytes) return std::nullopt;
+    entries.push_back(std::move(entry));
+  }
+  return abstracts_reply(services, call, std::move(entries), *options, SkippedPaths());
 }
 
 HttpResponse write_agent_context(Services& services, Call& call) {
@@ -214,7 +254,7 @@ HttpResponse write_agent_context(Services& services, Call& call) {
 void add_batch_routes(Router& router) {
   router.add({"POST", "/api/v1/read_many", Access::read, read_many});
   router.add({"POST", "/api/v1/stat_many", Access::read, stat_many});
-  router.add({"GET", "/api/v1/abstracts", Access::read, list_abstracts});
+  router.add({"GET", "/api/v1/abstracts", Access::read, list_abstracts, RunOn::worker, list_cached_abstracts});
   router.add({"POST", "/api/v1/context", Access::write, write_agent_context});
 }
 

@@ -18,6 +18,7 @@
 #include "ragfs/server/limits/request_memory.h"
 #include "ragfs/server/routes/api.h"
 #include "ragfs/server/routes/arguments.h"
+#include "ragfs/server/routes/cached_tree.h"
 #include "ragfs/server/routes/list_reply.h"
 
 namespace ragfs::server {
@@ -369,11 +370,10 @@ HttpResponse list_directory(Services& services, Call& call) {
 
 // The fast path of list_directory().
 std::optional<HttpResponse> list_cached_directory(Services& services, Call& call) {
-  constexpr size_t kMaxEntries = 256;  // a longer reply would delay the other connections of the event loop
   const auto path = path_parameter(call);
   const auto page_size = integer_parameter(call, "page_size", 1, INT64_MAX);
   if (!path || !page_size) return std::nullopt;
-  const auto entries = services.fs().try_read_dir(call.context, *path, {.max_entries = kMaxEntries});
+  const auto entries = services.fs().try_read_dir(call.context, *path, {.max_entries = kMaxFastPathEntries});
   if (!entries) return cached_absence(services, call, *path, ReadCall::read_dir);
   return listing_reply(services, call, *entries, *page_size);
 }

@@ -15,6 +15,7 @@
 #include "ragfs/server/limits/request_memory.h"
 #include "ragfs/server/routes/api.h"
 #include "ragfs/server/routes/arguments.h"
+#include "ragfs/server/routes/cached_tree.h"
 #include "ragfs/server/routes/list_reply.h"
 
 namespace ragfs::server {
@@ -154,35 +155,60 @@ HttpResponse glob(Services& services, Call& call) {
       with_skipped({{"next_token", std::move(token)}, {"truncated", !found->next_token.empty()}}, skipped));
 }
 
+// The node limit includes one extra entry, which detects truncation.
+Result<TreeOptions> parse_tree_options(const Call& call) {
+  RAGFS_ASSIGN_OR_RETURN(const bool hidden, flag_parameter(call, "show_hidden"));
+  RAGFS_ASSIGN_OR_RETURN(const auto nodes, integer_parameter(call, "node_limit", 0, kMaxCount));
+  RAGFS_ASSIGN_OR_RETURN(const auto levels, integer_parameter(call, "level_limit", 0, kMaxCount));
+  TreeOptions options;
+  options.show_hidden = hidden;
+  options.node_limit = static_cast<uint64_t>(nodes.value_or(kDefaultNodes)) + 1;
+  if (levels) options.level_limit = static_cast<uint64_t>(*levels);
+  return options;
+}
+
+Json tree_entry_json(const TreeEntry& entry) {
+  Json json = json_with_name("path", entry.path);
+  add_name(json, "rel_path", entry.rel_path);
+  json["info"] = file_json(entry.info);
+  return json;
+}
+
+HttpResponse finish_tree(ListReply& reply, bool truncated, const SkippedPaths& skipped) {
+  const Json rest = with_skipped({{"count", reply.count()}, {"truncated", truncated}}, skipped);
+  return std::move(reply).finish(rest);
+}
+
 HttpResponse tree(Services& services, Call& call) {
   const auto path = path_parameter(call);
   if (!path) return error_reply(path.error());
-  TreeOptions options;
-  const auto hidden = flag_parameter(call, "show_hidden");
-  if (!hidden) return error_reply(hidden.error());
-  options.show_hidden = *hidden;
-  const auto nodes = integer_parameter(call, "node_limit", 0, kMaxCount);
-  if (!nodes) return error_reply(nodes.error());
-  const auto limit = static_cast<uint64_t>(nodes->value_or(kDefaultNodes));
-  options.node_limit = limit + 1;  // the extra entry detects truncation
-  const auto levels = integer_parameter(call, "level_limit", 0, kMaxCount);
-  if (!levels) return error_reply(levels.error());
-  if (*levels) options.level_limit = static_cast<uint64_t>(**levels);
+  auto options = parse_tree_options(call);
+  if (!options) return error_reply(options.error());
   SkippedPaths skipped;
-  options.on_unreadable = skipped.sink();
+  options->on_unreadable = skipped.sink();
   ListReply reply(services, call, "entries");
   bool truncated = false;
-  options.on_entry = [&](TreeEntry&& entry) {
-    truncated = reply.count() == limit;
-    if (truncated) return false;
-    Json json = json_with_name("path", entry.path);
-    add_name(json, "rel_path", entry.rel_path);
-    json["info"] = file_json(entry.info);
-    return reply.add(json);
+  options->on_entry = [&](TreeEntry&& entry) {
+    truncated = reply.count() + 1 == options->node_limit;
+    return !truncated && reply.add(tree_entry_json(entry));
   };
-  if (const auto walked = services.fs().tree(call.context, *path, options); !walked) return error_reply(walked.error());
-  const Json rest = with_skipped({{"count", reply.count()}, {"truncated", truncated}}, skipped);
-  return std::move(reply).finish(rest);
+  const auto walked = services.fs().tree(call.context, *path, *options);
+  if (!walked) return error_reply(walked.error());
+  return finish_tree(reply, truncated, skipped);
+}
+
+// The fast path of tree().
+std::optional<HttpResponse> tree_cached(Services& services, Call& call) {
+  const auto path = path_parameter(call);
+  const auto options = parse_tree_options(call);
+  if (!path || !options) return std::nullopt;
+  auto entries = try_small_tree(services, call.context, *path, *options);
+  if (!entries) return std::nullopt;
+  const bool truncated = entries->size() == options->node_limit;
+  if (truncated) entries->pop_back();
+  ListReply reply(services, call, "entries");
+  for (const TreeEntry& entry : *entries) reply.add(tree_entry_json(entry));
+  return finish_tree(reply, truncated, SkippedPaths());
 }
 
 class Digest {
@@ -257,7 +283,7 @@ void add_search_routes(Router& router) {
   router.add({"POST", "/api/v1/grep", Access::read, grep});
   router.add({"POST", "/api/v1/digest", Access::read, digest});
   router.add({"GET", "/api/v1/glob", Access::read, glob});
-  router.add({"GET", "/api/v1/tree", Access::read, tree});
+  router.add({"GET", "/api/v1/tree", Access::read, tree, RunOn::worker, tree_cached});
 }
 
 }  // namespace ragfs::server
