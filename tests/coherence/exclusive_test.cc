@@ -399,6 +399,7 @@ TEST_F(Exclusive, TheListingYieldsToThrottlingAndOutlastsErrors) {
 
 TEST_F(Exclusive, AHangingCheckDelaysNoOtherCheck) {
   create_tree(20);
+  make_old();  // a check of a racy entry would take a second request
   const auto hooked = mount_with_hooks();
   const Path directory = at("/r/g00/d0");
   read_files(0, 20);
@@ -422,6 +423,7 @@ TEST_F(Exclusive, AHangingCheckDelaysNoOtherCheck) {
 
 TEST_F(Exclusive, EightFilesAreCheckedAtATime) {
   create_tree(20);
+  make_old();  // a check of a racy entry would take a second request
   const auto hooked = mount_with_delay(100);
   read_files(0, 20);
   make_old();

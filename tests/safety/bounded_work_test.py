@@ -17,14 +17,14 @@ from workers import run_python
 ALICE, MALLORY = "alice-token-0123456789", "mallory-token-01234567"
 HOSTILE_PATTERN = "a" + "[ab]{1000}" * 8 + "[cd]"
 MIB = 1 << 20
-NO_TIMEOUTS = "\n".join(f"{name}_timeout_ms: 3600000" for name in ("header", "idle", "stall", "request"))
+NO_TIMEOUTS = "\n".join(f"{name}_timeout_ms: 3600000" for name in ("idle", "stall", "request"))
 
 
 def start(tokens, settings=""):
     settings += "\ndrain_timeout_ms: 100"
     if not tokens:
         return Server(settings)
-    tokens = f"{ALICE} scopes=read,write\n{MALLORY} scopes=read,write"
+    tokens = f"{ALICE} scopes=read,write,admin\n{MALLORY} scopes=read,write"
     return Server(f"tokens_env: TOKENS\n{settings}", environment={"TOKENS": tokens})
 
 
@@ -51,6 +51,11 @@ def assert_served(server, size=100):
     content = os.urandom(size)
     assert as_alice(server, "PUT", "/api/v1/files?path=/memfs/valid", content)[0] == 200
     assert as_alice(server, "GET", "/api/v1/files?path=/memfs/valid")[2] == content
+
+
+def assert_room_was_made_by_eviction(server):
+    """The fixed header timeout would also let a client in, but only after 10 s."""
+    assert b"\nragfs_http_header_timeouts_total 0\n" in as_alice(server, "GET", "/metrics")[2]
 
 
 @pytest.fixture
@@ -140,6 +145,7 @@ def test_waiting_connections_do_not_lock_out_a_client(connect, tokens, attack):
                     sock.recv(1)
         assert wait_until(lambda: server.request("GET", "/ready")[0] == 200)
         assert_served(server)
+        assert_room_was_made_by_eviction(server)
         assert server.stop() == 0
 
 
@@ -165,6 +171,7 @@ def test_idle_connections_do_not_use_up_file_descriptors(connect):
                 for _ in range(300):
                     connect(template)
                 assert template.request("PUT", "/api/v1/files?path=/local/f", b"x")[0] == 200
+                assert_room_was_made_by_eviction(template)
             finally:
                 process.kill()
 
