@@ -24,7 +24,7 @@ def start(tokens, settings=""):
     settings += "\ndrain_timeout_ms: 100"
     if not tokens:
         return Server(settings)
-    tokens = f"{ALICE} scopes=read,write,admin\n{MALLORY} scopes=read,write"
+    tokens = f"{ALICE} scopes=read,write,metrics\n{MALLORY} scopes=read,write"
     return Server(f"tokens_env: TOKENS\n{settings}", environment={"TOKENS": tokens})
 
 
