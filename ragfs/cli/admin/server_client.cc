@@ -8,8 +8,8 @@
 #include <memory>
 #include <nlohmann/json.hpp>
 
-#include "ragfs/base/result_macros.h"
 #include "ragfs/base/ca_bundle.h"
+#include "ragfs/base/result_macros.h"
 #include "ragfs/base/secret_file.h"
 #include "ragfs/json/json.h"
 
