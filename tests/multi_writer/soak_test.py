@@ -1,7 +1,7 @@
 """Two servers and a FUSE mount on three hosts share a bucket, a Redis log and a backup, under load and repeated faults.
 
 No read may be wrong, no write may be lost, and the memory, threads and descriptors of these nodes must not grow.
-At the end, the backup must equal the primary.
+At the end, the backup must equal the primary. malloc and all pools have their default settings.
 The test takes 30 minutes with RAGFS_TEST_FULL=1, and otherwise 40 seconds. RAGFS_SOAK_SECONDS sets another length.
 """
 
@@ -41,8 +41,7 @@ MAX_FAILED = {"reads": 0.05, "mutations": 0.3}  # the share on each node; all mo
 # The allowed growth from the second to the last quarter of the run. A short run ends before all pools are full.
 MAX_GROWTH = ({"RSS, MiB": 12, "threads": 8, "descriptors": 16} if IS_LONG
               else {"RSS, MiB": 32, "threads": 32, "descriptors": 48})
-# Each of glibc's arenas keeps a few MiB once it has held a large file. With many arenas, that looks like a slow leak.
-ENVIRONMENT = {"MALLOC_ARENA_MAX": "1", "S3_SECRET": SECRET}
+ENVIRONMENT = {"S3_SECRET": SECRET}
 SERIES = {"hits": "ragfs_cache_file_hit_total", "misses": "ragfs_cache_file_miss_total",
           "version checks": "ragfs_cache_revalidated_total", "disk hits": "ragfs_store_disk_hits_total",
           "corrupt disk records": "ragfs_store_disk_corrupt_records_total", "S3 retries": "ragfs_s3_retries_total",
@@ -50,11 +49,9 @@ SERIES = {"hits": "ragfs_cache_file_hit_total", "misses": "ragfs_cache_file_miss
           "backup errors": "ragfs_multiwrite_errors_total"}
 
 
-def s3_settings(storage: Prefix, max_calls: int) -> dict:
-    """With the default limits, each burst would change the number of pooled connections by more than MAX_GROWTH."""
+def s3_settings(storage: Prefix) -> dict:
     return {"type": "s3fs", "s3": {"bucket": "tree", "prefix": storage.name, "endpoint": storage.parameters["endpoint"],
-                                   "access_key_id": KEY, "secret_access_key_env": "S3_SECRET",
-                                   "max_calls": max_calls, "max_parallel": 2}}
+                                   "access_key_id": KEY, "secret_access_key_env": "S3_SECRET"}}
 
 
 class Deployment:
@@ -67,11 +64,10 @@ class Deployment:
         self._s3_link.random.seed(seed)
         make_public(endpoint)
         self.primary, self.backup = Prefix(endpoint, self._s3_link), Prefix(endpoint, backup_link)
-        self._tree = {"path": ROOT, **s3_settings(self.primary, max_calls=8),
-                      "backups": [{"name": "b", **s3_settings(self.backup, max_calls=4)}]}
-        # Small caches and thread pools reach their limits during the warm-up.
-        self._cache = {"prefetch": {"concurrency": 4},
-                       "coordination": {"redis": {"endpoints": [f"redis://127.0.0.1:{self._redis_link.port}"]}}}
+        self._tree = {"path": ROOT, **s3_settings(self.primary),
+                      "backups": [{"name": "b", **s3_settings(self.backup)}]}
+        self._cache = {"coordination": {"redis": {"endpoints": [f"redis://127.0.0.1:{self._redis_link.port}"]}}}
+        # Small caches reach their limits during the warm-up.
         disk = {"directories": ["disk"], "capacity_bytes": "16MiB"}
         self.servers = [self.start_server(embedded={"dram_bytes": "2MiB", "disk": disk}),
                         self.start_server(embedded={"dram_bytes": "8MiB", "disk": disk})]
