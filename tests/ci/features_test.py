@@ -19,6 +19,7 @@ FEATURES = {
     **{f"./run --demo {name}": rf"run\.demos\.demo\.{name}" for name in ("redis", "mooncake", "yuanrong", "fence")},
     "the README's examples": r"docs\.examples\.page\.README",
     "the installed program": r"packaging\.install\.installed_build_works",
+    "the server's image": r"containers\.server_image\.",
     "the command line": r"command_line\.",
     "the C++ library": r"packaging\.embedding\.examples_work",
     "the web console": r"console\.console\.",

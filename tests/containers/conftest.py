@@ -9,10 +9,11 @@ from support import ROOT, build_lock, run
 
 
 @pytest.fixture
-def podman():
+def podman(request):
     if os.getuid() != 0:
         pytest.skip("requires root")
-    run([ROOT / "scripts/install_test_tools.sh", "compose"])
+    if request.node.get_closest_marker("full"):
+        run([ROOT / "scripts/install_test_tools.sh", "compose"])
     with build_lock("containers"):
         engine = Podman()
         engine.remove_containers()  # of an interrupted run

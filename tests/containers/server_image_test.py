@@ -11,9 +11,9 @@ import pytest
 from podman_engine import DEBIAN_IMAGE, documented_command, private_network
 from roots import make_tree, read_tree
 from s3_servers import responds
-from support import ROOT, installed_tool, run, wait_until
+from support import ROOT, build_package, installed_tool, run, wait_until
 
-pytestmark = [pytest.mark.full, pytest.mark.serial]
+pytestmark = pytest.mark.serial
 
 PAGE = "docs/getting-started/packages.md"
 USER = 10001
@@ -23,8 +23,7 @@ URL = "http://127.0.0.1:8080"
 NOTE = f"{URL}/api/v1/files?path=/note.md"
 
 
-def test_server_is_healthy_stops_and_keeps_its_volume(podman):
-    podman.build_as_documented(PAGE)
+def check_server_is_healthy_stops_and_keeps_its_volume(podman) -> None:
     assert "index.md" in podman(*RUN, *documented_command(PAGE, "docker run")[2:])
 
     def start() -> str:
@@ -45,6 +44,26 @@ def test_server_is_healthy_stops_and_keeps_its_volume(podman):
     assert not podman.succeeds("healthcheck", "run", without_server)
 
 
+@pytest.mark.integration
+@pytest.mark.wheel  # so ./test has compiled the release libraries
+def test_server_from_a_ready_package(podman, tmp_path):
+    """This machine's package replaces the stage that compiles."""
+    packages = tmp_path / "source/build/packages"
+    packages.mkdir(parents=True)
+    build_package("deb", packages)
+    podman.build(f"--build-context=build={tmp_path}", "--layers=false", *documented_command(PAGE, "docker build")[2:])
+    check_server_is_healthy_stops_and_keeps_its_volume(podman)
+    podman.remove_containers()
+    podman("rmi", "ragfs")
+
+
+@pytest.mark.full
+def test_server_from_source(podman):
+    podman.build_as_documented(PAGE)
+    check_server_is_healthy_stops_and_keeps_its_volume(podman)
+
+
+@pytest.mark.full
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL], ids=["stopped", "killed"])
 def test_import_completes_after_a_restart(podman, tmp_path, number):
     podman.build_as_documented(PAGE)
@@ -67,6 +86,7 @@ def test_import_completes_after_a_restart(podman, tmp_path, number):
     assert read_tree(target) == read_tree(source)
 
 
+@pytest.mark.full
 def test_demonstration_of_the_readme(podman):
     file = ROOT / documented_command("README.md", "docker compose --file")[3]
     podman.build_services(file)
@@ -81,6 +101,7 @@ def test_demonstration_of_the_readme(podman):
         assert podman.stop("ragfs-demo-demo-1") == 0
 
 
+@pytest.mark.full
 def test_two_servers_with_compose(podman, tmp_path):
     folder = shutil.copytree(ROOT / "deploy/compose", tmp_path / "compose", ignore=shutil.ignore_patterns("secrets"))
     podman.build_services(ROOT / "deploy/compose/compose.yaml")
