@@ -48,15 +48,16 @@ class Writer:
         names = [name for name in files_of(primary) if name.startswith(f"acme/{folder}/")]
         action = self.rng.choice(["keep", "remove", "remove_each", "move", "move_each"])
         target = f"/local/acme/moved{next(self._numbers)}"
+        move_context = None if primary.plugin == "s3fs" else UNLOCKED  # on MinIO, several hosts need a lock to rename
         if action == "remove":
             process("rm", f"/local/acme/{folder}", True, UNLOCKED)
         elif action == "move":
-            process("mv", f"/local/acme/{folder}", target, UNLOCKED)
+            process("mv", f"/local/acme/{folder}", target, move_context)
         for number, name in enumerate(names):
             if action == "remove_each":
                 process("rm", f"/local/{name}", False, UNLOCKED)
             elif action == "move_each":
-                process("mv", f"/local/{name}", f"{target}-{number}", UNLOCKED)
+                process("mv", f"/local/{name}", f"{target}-{number}", move_context)
 
 
 class Disasters:
