@@ -18,11 +18,13 @@ RUN --mount=from=build,source=/source/build/packages,target=/packages \
     apt-get update \
  && DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends /packages/*.deb ca-certificates curl \
  && rm -rf /var/lib/apt/lists/*
+COPY --chmod=755 deploy/entrypoint.sh /entrypoint.sh
+ENV RAGFS_CONFIG=/etc/ragfs/ragfs.yaml
 USER 10001:10001
 VOLUME /var/lib/ragfs
 EXPOSE 8080
 # The server may or may not use TLS. The probe sends no secret, so it does not verify the certificate.
 HEALTHCHECK --interval=10s --start-period=30s \
     CMD curl --noproxy '*' -fsk https://127.0.0.1:8080/ready || curl --noproxy '*' -fsS http://127.0.0.1:8080/ready
-ENTRYPOINT ["ragfs"]
-CMD ["--config", "/etc/ragfs/ragfs.yaml", "serve"]
+ENTRYPOINT ["/entrypoint.sh"]
+CMD ["serve"]

@@ -10,7 +10,11 @@ services:
     command:
       - sh
       - -c
-      - ./run --exit && exec $$RAGFS_PROGRAM --root workspace serve --read-only --insecure --address 0.0.0.0:8080
+      - >-
+        ./run --exit &&
+        echo "Those commands work inside the container. On your computer, open http://127.0.0.1:8080" &&
+        exec $$RAGFS_PROGRAM --root workspace serve --read-only --insecure --address 0.0.0.0:8080
     ports: ["127.0.0.1:8080:8080"]
+    stop_grace_period: 10s  # Podman would otherwise kill it at once
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]

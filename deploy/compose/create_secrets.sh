@@ -2,9 +2,13 @@
 # Creates random passwords, a token and a self-signed certificate for compose.yaml in secrets/. Keeps existing secrets.
 set -eu
 cd "$(dirname "$0")"
-if [ -e secrets ]; then
+if [ -f secrets/token ]; then
   echo "$PWD/secrets exists and was not changed."
   exit 0
+fi
+if [ -e secrets ]; then
+  echo "$PWD/secrets has no token, perhaps because Compose ran first. Remove that directory, and try again." >&2
+  exit 1
 fi
 
 # Compose mounts each file with its mode, and the containers run as other users. The private directory protects them.

@@ -23,11 +23,11 @@ URL = "http://127.0.0.1:8080"
 NOTE = f"{URL}/api/v1/files?path=/note.md"
 
 
-def check_server_is_healthy_stops_and_keeps_its_volume(podman) -> None:
+def check_server_is_healthy_stops_and_keeps_its_volume(podman, tmp_path) -> None:
     assert "index.md" in podman(*RUN, *documented_command(PAGE, "docker run")[2:])
 
-    def start() -> str:
-        container = podman(*RUN, "--detach", "--volume=data:/var/lib/ragfs", "ragfs")
+    def start(volume="data") -> str:
+        container = podman(*RUN, "--detach", f"--volume={volume}:/var/lib/ragfs", "ragfs")
         assert wait_until(lambda: podman.succeeds("healthcheck", "run", container))
         return container
 
@@ -39,6 +39,12 @@ def check_server_is_healthy_stops_and_keeps_its_volume(podman) -> None:
     assert podman.stop(first) == 0
     podman("rm", first)
     assert podman("exec", start(), *CURL, NOTE) == "kept"
+
+    (empty := tmp_path / "empty").mkdir()
+    with pytest.raises(AssertionError, match=f"writable for user {USER}"):
+        podman(*RUN, f"--volume={empty}:/var/lib/ragfs", "ragfs")
+    os.chown(empty, USER, USER)
+    podman("exec", start(empty), "ragfs", "doctor")
 
     without_server = podman(*RUN, "--detach", "--entrypoint=sleep", "ragfs", "infinity")
     assert not podman.succeeds("healthcheck", "run", without_server)
@@ -52,15 +58,15 @@ def test_server_from_a_ready_package(podman, tmp_path):
     packages.mkdir(parents=True)
     build_package("deb", packages)
     podman.build(f"--build-context=build={tmp_path}", "--layers=false", *documented_command(PAGE, "docker build")[2:])
-    check_server_is_healthy_stops_and_keeps_its_volume(podman)
+    check_server_is_healthy_stops_and_keeps_its_volume(podman, tmp_path)
     podman.remove_containers()
     podman("rmi", "ragfs")
 
 
 @pytest.mark.full
-def test_server_from_source(podman):
+def test_server_from_source(podman, tmp_path):
     podman.build_as_documented(PAGE)
-    check_server_is_healthy_stops_and_keeps_its_volume(podman)
+    check_server_is_healthy_stops_and_keeps_its_volume(podman, tmp_path)
 
 
 @pytest.mark.full
