@@ -28,7 +28,7 @@ std::optional<CacheHit> listing_in_memory(CacheTiers& tiers, const CachePath& di
   if (!tiers.has_memory_tier()) return std::nullopt;
   const uint64_t key_hash = tiers.key_hash(dir, ObjectKind::listing);
   Bytes object = tiers.near() != nullptr ? tiers.near()->get_by_hash(key_hash) : tiers.provider().get_by_hash(key_hash);
-  const std::optional<DecodedEnvelope> entry = decode_envelope(object.view(), /*verify_checksum=*/true);
+  const std::optional<DecodedEnvelope> entry = decode_envelope(object.view(), /*verify=*/true);
   if (!entry || entry->info.kind != ObjectKind::listing) return std::nullopt;
   if (entry->info.identity_hash != dir.backend->identity_hash || entry->info.path != dir.path.text()) {
     return std::nullopt;
