@@ -29,8 +29,9 @@ def show_reads(node: Node, files: Files) -> float:
     share = node.read(files)
     requests = node.get("status")["backend"]["requests"] - before
     errors = node.get("cache/stats")["counters"]["error"] - errors_before
-    print(f"   {node.name} reads {len(files)} files correctly: {round(share * len(files))} from the backend, "
-          f"{requests} backend requests" + (f", {errors} failed or slow provider calls" if errors else ""))
+    print(f"   {node.name} reads {len(files)} files correctly: {round(share * len(files))} from the backend "
+          f"({requests} requests, including version checks)"
+          + (f", {errors} failed or slow provider calls" if errors else ""))
     return share
 
 
