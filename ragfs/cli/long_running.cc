@@ -24,6 +24,19 @@ void limit_retained_memory() {
 #endif
 }
 
+// free() shrinks an arena only at its end. Without malloc_trim(), each arena stays near its own peak, and the sum of
+// those peaks grows for hours.
+int wait_for_signal(const sigset_t& signals) {
+  constexpr timespec kTrimInterval{.tv_sec = 10, .tv_nsec = 0};
+  while (true) {
+    const int number = ::sigtimedwait(&signals, /*info=*/nullptr, &kTrimInterval);
+    if (number > 0) return number;
+#ifdef __GLIBC__
+    ::malloc_trim(0);
+#endif
+  }
+}
+
 rlim_t raise_descriptor_limit() {
   rlimit limit{};
   if (::getrlimit(RLIMIT_NOFILE, &limit) != 0) return RLIM_INFINITY;

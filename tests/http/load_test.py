@@ -273,3 +273,15 @@ def test_sigterm_cancels_a_search_without_matches():
         sock.sendall(b"POST /api/v1/grep HTTP/1.1\r\n" + HOST + b"Content-Length: %d\r\n\r\n" % len(body) + body)
         assert sock.recv(100).startswith(b"HTTP/1.1 200"), "the search has started"
         assert server.stop(signal.SIGTERM) == 0, "the server must not wait for the search"
+
+
+@pytest.mark.integration  # waits for up to 10 seconds
+def test_memory_between_live_blocks_is_returned(server):
+    before = server.memory_bytes()
+    paths = [f"/api/v1/files?path=/memfs/{number}" for number in range(512)]
+    for path in paths:
+        assert server.request("PUT", path, bytes(256 << 10))[0] == 200
+    assert server.memory_bytes() > before + (100 << 20)
+    for path in set(paths) - set(paths[7::8]):
+        assert server.request("DELETE", path)[0] == 200
+    assert wait_until(lambda: server.memory_bytes() < before + (64 << 20))

@@ -75,7 +75,7 @@ void stop_or_exit(server::HttpServer& server, int64_t drain_timeout_ms, Console&
 }  // namespace
 
 ExitCode run_serve(Session& session, const ServeOptions& options) {
-  // sigwait() receives only blocked signals. Threads that start later inherit the mask. A SIGHUP that arrives during
+  // wait_for_signal() needs blocked signals. Threads that start later inherit the mask. A SIGHUP that arrives during
   // the start stays pending, and one during the shutdown is never delivered.
   const sigset_t signals = signal_set({SIGTERM, SIGINT, SIGHUP});
   pthread_sigmask(SIG_BLOCK, &signals, nullptr);
@@ -107,9 +107,10 @@ ExitCode run_serve(Session& session, const ServeOptions& options) {
   }
   // Flush standard output now, so that a parent process can read the URL while the server runs.
   if (const ExitCode code = console.finish(ExitCode::ok); code != ExitCode::ok) return code;
-  int signal_number = 0;
-  while (sigwait(&signals, &signal_number) == 0 && signal_number == SIGHUP) {
+  int signal_number = wait_for_signal(signals);
+  while (signal_number == SIGHUP) {
     reloader.reload(load_again(session, options));
+    signal_number = wait_for_signal(signals);
   }
   // A second signal terminates the process immediately.
   const sigset_t stop_signals = signal_set({SIGTERM, SIGINT});

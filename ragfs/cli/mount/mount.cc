@@ -168,7 +168,7 @@ ExitCode serve_mount(Session& session, fuse::MountOptions options, std::optional
   const std::string directory = log_value(options.directory);
   log.write(LogLevel::info,
             fmt::format("action=fuse_mounted directory={} version={} pid={}", directory, RAGFS_VERSION, ::getpid()));
-  for (int number = 0; sigwait(&signals, &number) == 0 && number == SIGHUP;) {
+  while (wait_for_signal(signals) == SIGHUP) {
     if (daemon) daemon->redirect_streams();
     if (const auto reopened = log.reopen(); !reopened) {
       log.write(LogLevel::error,
