@@ -230,7 +230,7 @@ class MountClient(Client):
 
     def _rename(self, source: str, target: str) -> None:
         self._create_parent(target)  # a failed replace_directory() may have removed it
-        with self._using(source, errno.EINVAL, errno.EBUSY) as file:  # see is_move_without_lock()
+        with self._using(source, errno.ENOLCK, errno.EBUSY) as file:  # see is_move_without_lock()
             file.rename(self._mount / target[1:])
 
     def _create_parent(self, path: str) -> None:

@@ -39,8 +39,9 @@ BACKUP_DELAY_S = 600 if IS_LONG else 120
 MIN_HIT_RATIO = 0.5
 MAX_FAILED = {"reads": 0.05, "mutations": 0.3}  # the share on each node; all moves fail while the log is suspended
 # The allowed growth from the second to the last quarter of the run. A short run ends before all pools are full.
-MAX_GROWTH = ({"RSS, MiB": 12, "threads": 8, "descriptors": 16} if IS_LONG
-              else {"RSS, MiB": 32, "threads": 32, "descriptors": 48})
+# The S3 pools open and close dozens of sockets with each burst of requests.
+MAX_GROWTH = ({"RSS, MiB": 12, "threads": 8, "sockets": 40, "other descriptors": 8} if IS_LONG
+              else {"RSS, MiB": 32, "threads": 32, "sockets": 128, "other descriptors": 48})
 ENVIRONMENT = {"S3_SECRET": SECRET}
 SERIES = {"hits": "ragfs_cache_file_hit_total", "misses": "ragfs_cache_file_miss_total",
           "version checks": "ragfs_cache_revalidated_total", "disk hits": "ragfs_store_disk_hits_total",
@@ -193,20 +194,22 @@ def hit_ratios(counters: Counter) -> tuple[float, float]:
     return (counters["hits"] + counters["version checks"]) / reads, counters["hits"] / reads
 
 
-def descriptors(process: Path) -> int:
+def descriptors(process: Path) -> dict[str, int]:
     """Omits one descriptor for each existing file of the disk tier, because their number varies with the load."""
     targets = []
     for link in (process / "fd").iterdir():
         with contextlib.suppress(FileNotFoundError):
             targets.append(os.readlink(link))
-    return len(targets) - len({target for target in targets if target.endswith(".data")})
+    sockets = sum(target.startswith("socket:") for target in targets)
+    cache_files = {target for target in targets if target.endswith(".data")}
+    return {"sockets": sockets, "other descriptors": len(targets) - sockets - len(cache_files)}
 
 
 def resources(node: Server | Mount) -> dict:
     assert node.process.poll() is None
     process = Path(f"/proc/{node.process.pid}")
     return {"RSS, MiB": int((process / "statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE") / 2**20,
-            "descriptors": descriptors(process), "threads": len(list((process / "task").iterdir()))}
+            **descriptors(process), "threads": len(list((process / "task").iterdir()))}
 
 
 def growing_resources(node_names, samples: list[list[dict]]) -> list[str]:
@@ -237,7 +240,7 @@ def run_rounds(deployment: Deployment) -> list[list[dict]]:
             time.sleep(max(0, end - time.monotonic()))
         samples.append([resources(node) for node in deployment.nodes.values()])
         print(f"round {number} of {ROUNDS}, {inject.__name__}{', backup down' if is_backup_down else ''}:",
-              f"{load.totals()}; RSS/descriptors/threads:",
+              f"{load.totals()}; RSS/sockets/other descriptors/threads:",
               *("/".join(f"{value:.0f}" for value in sample.values()) for sample in samples[-1]), flush=True)
     backup_link.heal()
     return samples
