@@ -5,6 +5,7 @@
 #include <cstdlib>
 
 #include "tests/contract/backend_contract.h"
+#include "tests/support/run_length.h"
 #include "tests/support/seed.h"
 #include "tools/stress/runner.h"
 
@@ -29,7 +30,7 @@ TEST_P(BackendCoherence, ReadsAreNeverStale) {
       stress::with_backend(stress::find_setting("in-process-faulty").value(), backend);
   stress::StressConfig config;
   config.seed = seed_of_run();
-  config.operations = std::getenv("RAGFS_TEST_FULL") != nullptr ? 100'000 : GetParam().remote ? 3'000 : 10'000;
+  config.operations = run_length(GetParam().remote ? 3'000 : 10'000, 100'000);
   config.deadline = Deadline::in_ms(300'000);
   const Result<stress::StressReport> report = stress::run_stress(setting, config);
   ASSERT_TRUE(report) << report.error().text();

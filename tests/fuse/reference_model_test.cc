@@ -15,6 +15,7 @@
 #include "ragfs/fuse/errors.h"
 #include "ragfs/fuse/handlers.h"
 #include "ragfs/runtime/instance.h"
+#include "tests/support/run_length.h"
 #include "tests/support/seed.h"
 
 namespace ragfs::fuse {
@@ -275,8 +276,8 @@ class ReferenceModel : public MountTest {
 };
 
 TEST_P(ReferenceModel, MatchesALocalDirectory) {
-  const int steps = std::getenv("RAGFS_TEST_FULL") != nullptr ? 30'000 : 400;
-  for (int i = 0; i < steps || storage_->lost_replies < 10; ++i) {
+  const uint64_t steps = run_length(400, 30'000);
+  for (uint64_t i = 0; i < steps || storage_->lost_replies < 10; ++i) {
     step();
     ASSERT_FALSE(HasFailure()) << history_.substr(history_.size() - std::min<size_t>(history_.size(), 3000));
   }

@@ -16,6 +16,7 @@
 #include "ragfs/locks/leases/lock_names.h"
 #include "ragfs/locks/path_locks.h"
 #include "tests/locks/simulated_bucket.h"
+#include "tests/support/run_length.h"
 #include "tests/support/seed.h"
 #include "tools/stress/shared_log.h"
 #include "tools/stress/simulated_provider.h"
@@ -49,7 +50,7 @@ class LockSimulation : public testing::TestWithParam<bool> {
   // Runs `work` in three processes at once, in many rounds with a new bucket each.
   void simulate(int rounds_per_seed, const std::function<void(SimulatedProcess&, int)>& work) {
     const uint64_t first_seed = seed_of_run();
-    const uint64_t seeds = std::getenv("RAGFS_TEST_FULL") != nullptr ? 200 : 10;
+    const uint64_t seeds = run_length(10, 200);
     bucket_.enforces_put_conditions = GetParam();
     constexpr uint64_t kRegressionSeed = 1706650534;  // a renewal after the removal finds a contender's file
     for (uint64_t run = 0; run <= seeds; ++run) {

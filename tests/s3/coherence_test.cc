@@ -4,6 +4,7 @@
 #include <cstdlib>
 
 #include "tests/s3/s3_fixture.h"
+#include "tests/support/run_length.h"
 #include "tests/support/seed.h"
 #include "tools/stress/runner.h"
 
@@ -25,7 +26,7 @@ TEST_P(S3Coherence, ReadsAreNeverStale) {
   setting.mount.has_markers = true;
   stress::StressConfig config;
   config.seed = seed_of_run();
-  config.operations = std::getenv("RAGFS_TEST_FULL") != nullptr ? 100'000 : 2'000;
+  config.operations = run_length(2'000, 100'000);
   config.deadline = Deadline::in_ms(300'000);
   const Result<stress::StressReport> report = stress::run_stress(setting, config);
   ASSERT_TRUE(report) << report.error().text();
