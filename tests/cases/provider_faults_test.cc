@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 
 #include <atomic>
+#include <latch>
 #include <thread>
 
 #include "tests/cases/stack_fixture.h"
@@ -208,8 +209,14 @@ TEST_P(CaseF19, FailedLeaderCausesNoStampede) {
   });
   std::vector<std::string> results(kReaders);
   {
+    std::latch started(kReaders);  // under TSan, starting the threads can take longer than a reader waits
     std::vector<std::jthread> readers;
-    for (size_t i = 0; i < kReaders; ++i) readers.emplace_back([&, i] { results[i] = read("/f"); });
+    for (size_t i = 0; i < kReaders; ++i) {
+      readers.emplace_back([&, i] {
+        started.arrive_and_wait();
+        results[i] = read("/f");
+      });
+    }
     const Deadline deadline = Deadline::in_ms(20'000);
     const auto& counts = domain->fills().file_flights().counts();
     while (counts.followers.load() + counts.leaders.load() < kReaders && !deadline.expired()) std::this_thread::yield();
