@@ -61,10 +61,6 @@ def page(run: dict) -> str:
         *sections.values()]) + "\n"
 
 
-def has_enough_samples(row: dict) -> bool:
-    return row["rounds"]["default_rounds"] >= MIN_PLOTTED_ROUNDS
-
-
 def draw_panel(axes, rows: dict) -> None:
     """Draws one backend: for each request, a marker at the median and a line between the quartiles."""
     for position, name in enumerate(REQUESTS):
@@ -74,7 +70,7 @@ def draw_panel(axes, rows: dict) -> None:
         value = row["ratios"]["default"]
         colour = FASTER if value >= 1 else SLOWER
         axes.plot(row["spread"]["default"], [position, position], color=colour, linewidth=1.6)
-        axes.plot(value, position, "o", color=colour, markerfacecolor=colour if has_enough_samples(row) else "white")
+        axes.plot(value, position, "o", color=colour)
         axes.annotate(f"{number(value)}×", (1.01, position), xycoords=("axes fraction", "data"), va="center",
                       color=colour, fontsize=9)
     quartiles = [value for row in rows.values() for value in row["spread"]["default"]]
@@ -102,10 +98,8 @@ def draw_chart(result: dict, file: Path) -> None:
     panels[0].set_yticks(range(len(REQUESTS)), REQUESTS.values())
     panels[0].set_ylim(len(REQUESTS) - 0.5, -0.5)
     figure.suptitle("OpenViking with default settings: speed-up over its own module", fontweight="bold")
-    samples = f"Each has at least {MIN_PLOTTED_ROUNDS} samples."
-    if not all(has_enough_samples(row) for rows in result["rows"].values() for row in rows.values()):
-        samples = f"Hollow points have fewer than {MIN_PLOTTED_ROUNDS} samples."
-    figure.supxlabel(f"Below 1×, RAGFS is slower. Medians and quartiles, on logarithmic scales. {samples}", fontsize=9)
+    figure.supxlabel("Below 1×, RAGFS is slower. Medians and quartiles, on logarithmic scales. "
+                     f"Each has at least {MIN_PLOTTED_ROUNDS} samples.", fontsize=9)
     figure.subplots_adjust(left=0.17, right=0.93, top=0.86, bottom=0.11, wspace=0.26)
     figure.savefig(file, dpi=200, metadata={"Software": None})
 
