@@ -126,17 +126,27 @@ TEST_F(MirrorLoss, OldOrRejectedRemovalExplainsNoLaterLoss) {
 }
 
 TEST_F(MirrorLoss, RemovalThatIsRetiredDuringAComparisonIsNoLoss) {
-  plant_copies("d", 20);
-  ASSERT_EQ(repair(), "ok");
-  const auto remover = command();
-  mirror_of(*remover).begin_restore();  // pauses its copying
-  for (int i = 0; i < 20; ++i) ASSERT_TRUE(remover->fs().remove(ctx, P(fmt::format("/d/{}", i))));
-  const auto pause = PausePoints::arm("mirror.prune");
-  const std::jthread comparer([&] { EXPECT_EQ(repair(), "ok"); });
-  EXPECT_TRUE(pause->wait_for_arrival());
-  EXPECT_TRUE(mirror_of(*remover).end_restore(ctx));
-  EXPECT_TRUE(catches_up(*remover));
-  pause->release();
+  plant_copies("kept", 1);
+  for (const int count : {3, 20}) {  // too few for a hold, and enough
+    plant_copies("d", count);
+    plant_copies("lost", 1);
+    ASSERT_EQ(repair(), "ok");
+    host::remove_all(root / "lost");
+    const auto remover = command();
+    mirror_of(*remover).begin_restore();  // pauses its copying
+    for (int i = 0; i < count; ++i) ASSERT_TRUE(remover->fs().remove(ctx, P(fmt::format("/d/{}", i))));
+
+    config.log = {.file = base / fmt::format("{}.log", count)};
+    const auto pause = PausePoints::arm("mirror.prune");
+    std::jthread comparer([&] { EXPECT_EQ(repair(), "ok"); });
+    EXPECT_TRUE(pause->wait_for_arrival());
+    EXPECT_TRUE(mirror_of(*remover).end_restore(ctx));
+    EXPECT_TRUE(catches_up(*remover));
+    pause->release();
+    comparer.join();
+    const std::string log = host_read(config.log.file);
+    EXPECT_TRUE(log.contains(" lost=1\n")) << log;
+  }
 }
 
 TEST_F(MirrorLoss, RenameExplainsOnlyTheFilesThatArrive) {
