@@ -147,8 +147,12 @@ def test_written_and_large_files_need_few_requests(s3_root, sent, tmp_path):
     large = os.urandom(9 << 19).hex()  # 9 MiB
     source = make_tree(tmp_path / "source", {**files, "large.txt": large.encode()})
     options = ["--root", s3_root, "--cache-dir", tmp_path / "cache"]
+    # The process that creates the epoch appends its first mark after 500 ms, and stores no write that overlaps it.
+    ragfs(*options, "write", "/first", "creates the epoch")
+    sent.hold = lambda method, _: time.sleep(0.7 if method == "PUT" else 0)
     ragfs(*options, "import", source, "/")
     ragfs(*options, "write", "/single.md", "single")
+    sent.hold = None
     sent.clear()
     assert ragfs(*options, "cat", "/large.txt").stdout == large and len(sent.of("GET", "large.txt")) == 2
     with serving(*options) as (_, request):

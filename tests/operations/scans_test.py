@@ -45,6 +45,10 @@ def stats(request) -> dict:
     return json.loads(request("/api/v1/cache/stats"))
 
 
+def is_healthy(request) -> bool:
+    return all(component["state"] == "ok" for component in json.loads(request("/api/v1/health"))["components"])
+
+
 def file_requests(sent) -> list[str]:
     return [method for method, path, _ in list(sent) if path.endswith((".md", "/0", "\u6587"))]
 
@@ -64,12 +68,12 @@ def test_a_new_process_confirms_the_tree_with_one_listing(sent, cache, tmp_path)
     options = configured(tmp_path, {**cache, "operation_timeout_ms": 5000})
     with contextlib.ExitStack() as first:
         _, request = first.enter_context(serving(*options))
-        assert wait_until(lambda: [c["state"] for c in json.loads(request("/api/v1/health"))["components"]
-                                   if c["state"] != "ok"] == [])
+        assert wait_until(lambda: is_healthy(request))
         read(request, FILES)
         if "embedded" in cache:  # otherwise it stays, because Mooncake keeps the entries in its clients
             first.close()
         with serving(*options) as (_, request):
+            assert wait_until(lambda: is_healthy(request))  # until an engine has responded, reads bypass it
             names = iter(FILES)
             sent.clear()
             read(request, [next(names)])
