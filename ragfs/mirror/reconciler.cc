@@ -187,8 +187,9 @@ Result<void> Reconciler::settle_loss() {
     RAGFS_RETURN_IF_ERROR(set_hold(counts().lost_files));
     return pruner_.remove_lost();  // only directories are left if the hold has ended
   }
-  // On a busy primary, concurrent removals make a few files appear lost in most comparisons.
-  if (counts().lost_files > 0 && !is_large_loss()) RAGFS_RETURN_IF_ERROR(pruner_.recheck_lost());
+  // On a busy primary, concurrent removals make a few files appear lost in most comparisons. If this check fails, only
+  // the count is too high: remove_lost() looks at each file again, and reports errors per path.
+  if (counts().lost_files > 0 && !is_large_loss()) (void)pruner_.recheck_lost();
   for (int i = 0; i < kLossRechecks && is_large_loss(); ++i) {
     sleep_until(Deadline::in_ms(kLossRecheckPauseMs));
     RAGFS_RETURN_IF_ERROR(pruner_.recheck_lost());

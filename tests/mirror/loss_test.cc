@@ -1,5 +1,8 @@
 // Tests the trash, the limits of a hold, and the races around them. drills_test.py has the disasters from outside.
 #include <fmt/format.h>
+#include <linux/capability.h>
+#include <sys/syscall.h>
+#include <unistd.h>
 
 #include <fstream>
 #include <set>
@@ -14,6 +17,13 @@ namespace ragfs {
 namespace {
 
 using Contents = std::multiset<std::string>;
+
+// Makes permissions apply to the calling thread and to those that it starts, also for root.
+void drop_capabilities() {
+  __user_cap_header_struct header{.version = _LINUX_CAPABILITY_VERSION_3, .pid = 0};
+  __user_cap_data_struct none[_LINUX_CAPABILITY_U32S_3] = {};
+  ASSERT_EQ(::syscall(SYS_capset, &header, none), 0);
+}
 
 class MirrorLoss : public Mirroring {
  protected:
@@ -147,6 +157,24 @@ TEST_F(MirrorLoss, RemovalThatIsRetiredDuringAComparisonIsNoLoss) {
     const std::string log = host_read(config.log.file);
     EXPECT_TRUE(log.contains(" lost=1\n")) << log;
   }
+}
+
+TEST_F(MirrorLoss, LostFileThatCannotBeLookedUpDoesNotKeepTheOthers) {
+  for (const char* dir : {"kept", "lost", "denied"}) plant_copies(dir, 1);
+  ASSERT_EQ(repair(), "ok");
+  for (const char* file : {"lost/0", "denied/0"}) host::remove(root / file);
+
+  const auto pause = PausePoints::arm("mirror.prune");
+  std::jthread comparer([&] {
+    drop_capabilities();
+    EXPECT_NE(repair(), "ok");
+  });
+  EXPECT_TRUE(pause->wait_for_arrival());
+  host::permissions(root / "denied", host::perms::none);
+  pause->release();
+  comparer.join();
+  host::permissions(root / "denied", host::perms::owner_all);
+  EXPECT_EQ(files_in(backup), HostFiles({{"kept/0", "x"}, {"denied/0", "x"}}));
 }
 
 TEST_F(MirrorLoss, RenameExplainsOnlyTheFilesThatArrive) {
