@@ -48,6 +48,11 @@ def content(file: int, value: int) -> bytes:
     return b"value %020d\n" % value + line * (LARGE.get(file, SIZES[file % len(NAMES)]) // len(line))
 
 
+def is_stopped_move(reply: bytes) -> bool:
+    """If a move loses its lock after the copy, the server's reply has only the kind of the error and the remedy."""
+    return is_move_without_lock(reply) or b'repeat the move to finish it","kind":"lock_conflict"' in reply
+
+
 class Unavailable(Exception):
     """A request failed in a way that a fault can explain."""
 
@@ -173,7 +178,7 @@ class HttpClient(Client):
             raise Unavailable(f"{method} {route}: {error!r}") from error
         if response.status == 404 and may_be_absent:
             return None
-        if response.status >= 500 or (response.status >= 400 and is_move_without_lock(data)):
+        if response.status >= 500 or (response.status >= 400 and is_stopped_move(data)):
             raise Unavailable(f"{method} {route}: {response.status} {data[:200]}")
         if response.status >= 300:
             raise Unexpected(f"{method} {route}: {response.status} {data[:200]}")
