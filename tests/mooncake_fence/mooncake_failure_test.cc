@@ -142,13 +142,22 @@ TEST_F(MooncakeDiskFailure, KeysWrittenJustBeforeTheFenceStayWritable) {
   start_owner(kNeverS);
   start_peer();
   ASSERT_NO_FATAL_FAILURE(fence_with_queued(*owner_, 1'200, 4'096));
-  const Keys all = keys("queued", 1'200);
-  const int64_t start_ns = Clock::system().monotonic_ns();
-  EXPECT_EQ(put_all(*owner_, {all.begin(), all.begin() + 600}, 4'096, '2'), "");
-  EXPECT_EQ(put_all(*peer_, {all.begin() + 600, all.end()}, 4'096, '2'), "");
-  fmt::print("1,200 keys overwritten in {} ms\n", ms_since(start_ns));
-  EXPECT_LT(ms_since(start_ns), 1'200 * 20) << "each put waited for a retry";
-  EXPECT_EQ(hits(*peer_, all, '2').size(), all.size());
+  const auto overwrite_ms = [&](const Keys& all) {
+    const int64_t start_ns = Clock::system().monotonic_ns();
+    EXPECT_EQ(put_all(*owner_, {all.begin(), all.begin() + 600}, 4'096, '2'), "");
+    EXPECT_EQ(put_all(*peer_, {all.begin() + 600, all.end()}, 4'096, '2'), "");
+    return ms_since(start_ns);
+  };
+  const Keys queued = keys("queued", 1'200);
+  const int64_t queued_ms = overwrite_ms(queued);
+  EXPECT_EQ(hits(*peer_, queued, '2').size(), queued.size());
+
+  // Keys that were never queued show the speed of this machine. A retry would add 20 ms to each put.
+  const Keys control = keys("control", 1'200);
+  EXPECT_EQ(put_all(*owner_, control, 4'096), "");
+  const int64_t control_ms = overwrite_ms(control);
+  fmt::print("1,200 keys overwritten in {} ms, and as many others in {} ms\n", queued_ms, control_ms);
+  EXPECT_LT(queued_ms, 2 * control_ms + int64_t{1'200} * 10) << "each put waited for a retry";
   wait_ms(2'000);  // the read leases, which prevent eviction
   EXPECT_EQ(put_all(*owner_, keys("later", 2 * kLargePerSegment), kLargeBytes), "");
   EXPECT_EQ(metric(*owner_, "host_starts_total"), 1);
