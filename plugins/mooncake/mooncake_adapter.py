@@ -42,7 +42,8 @@ RETRY_S = 0.02  # time for the store to evict
 BUSY_S = 0.005  # between attempts to erase an object that is BUSY
 ANNOUNCE_S = 3
 MAX_EXPIRING = 100_000  # expiry times that Expiry tracks
-SPACE_PROBE_BYTES = 1 << 20
+SPACE_PROBE_VALUES = 256
+SPACE_PROBE_VALUE_BYTES = 4 << 10
 
 # Mooncake's error codes. plugins/mooncake/status.h has the same table with the name of each code, and
 # tests/engine_host/mooncake_mapping_test.cc compares the two. Codes missing from STATUS map to INTERNAL.
@@ -519,16 +520,26 @@ class Store:
         return OK, ""
 
     def probe_space(self) -> tuple[int, str]:
-        """Returns FULL if the store has no room for a test value. Other errors say nothing about its space."""
-        key, value = f"ragfs:space:{uuid.uuid4().hex}", ctypes.create_string_buffer(SPACE_PROBE_BYTES)
+        """Returns FULL if the store has no room for 1 MiB of test values. Other errors say nothing about its space.
+
+        The values are small, because eviction leaves only small gaps in a store of small files.
+        """
+        value = ctypes.create_string_buffer(SPACE_PROBE_VALUE_BYTES)
+        keys = [f"ragfs:space:{uuid.uuid4().hex}" for _ in range(SPACE_PROBE_VALUES)]
+
+        def has_room() -> bool:
+            codes = self.client.batch_put_from(keys, [ctypes.addressof(value)] * len(keys), [len(value)] * len(keys),
+                                               self.default_config)
+            self.force_remove(keys)
+            return NO_SPACE not in codes
+
         self.client.register_buffer(ctypes.addressof(value), len(value))
-        code = self.client.put_from(key, ctypes.addressof(value), len(value), self.default_config)
-        if code == NO_SPACE:  # the failure starts an eviction
+        is_full = not has_room()
+        if is_full:  # the failure starts an eviction
             time.sleep(5 * RETRY_S)
-            code = self.client.put_from(key, ctypes.addressof(value), len(value), self.default_config)
+            is_full = not has_room()
         self.client.unregister_buffer(ctypes.addressof(value))
-        self.force_remove([key])
-        return (FULL, "the store is full") if code == NO_SPACE else (OK, "")
+        return (FULL, "the store is full") if is_full else (OK, "")
 
     def health(self) -> tuple[int, str]:
         """Healthy means that the master and all nodes respond. After a master restart, segments take time to return."""

@@ -46,6 +46,10 @@ class MooncakeDiskFailure : public MooncakeFence {
     ASSERT_TRUE(disk_->shut_down());
     ASSERT_TRUE(eventually([&] { return unmounted(); }));
   }
+  // A full store refuses a large value until eviction has left a gap for it.
+  bool put_when_there_is_room(const std::string& key) {
+    return eventually([&] { return put_all(*owner_, {key}, kLargeBytes).empty(); });
+  }
   static constexpr size_t kFillsSegment = 250;  // large objects; the allocator has room for 256
   static constexpr int kNeverS = 600;           // an offload interval that keeps all objects queued
 };
@@ -159,7 +163,7 @@ TEST_F(MooncakeDiskFailure, KeysWrittenJustBeforeTheFenceStayWritable) {
   fmt::print("1,200 keys overwritten in {} ms, and as many others in {} ms\n", queued_ms, control_ms);
   EXPECT_LT(queued_ms, 2 * control_ms + int64_t{1'200} * 10) << "each put waited for a retry";
   wait_ms(2'000);  // the read leases, which prevent eviction
-  EXPECT_EQ(put_all(*owner_, keys("later", 2 * kLargePerSegment), kLargeBytes), "");
+  for (const std::string& key : keys("later", 2 * kLargePerSegment)) ASSERT_TRUE(put_when_there_is_room(key)) << key;
   EXPECT_EQ(metric(*owner_, "host_starts_total"), 1);
 }
 
@@ -182,6 +186,24 @@ TEST_F(MooncakeDiskFailure, QueuedObjectsOfAnotherClientDoNotBlockTheSegment) {
   const Keys later = keys("later", kLargePerSegment / 2);
   EXPECT_EQ(put_all(*peer_, later, kLargeBytes), "");
   EXPECT_EQ(hits(*peer_, later), later);
+}
+
+// A full cache is fragmented, because eviction follows the reads. That must not pass for a blocked segment.
+TEST_F(MooncakeDiskFailure, FragmentedSegmentIsKept) {
+  ASSERT_NO_FATAL_FAILURE(make_disk());
+  start_owner(kNeverS);
+  ASSERT_NO_FATAL_FAILURE(fence_with_queued(*owner_, 1, 100));
+  const Keys hot = keys("hot", kFillsSegment / 2);
+  for (const std::string& key : hot) {
+    ASSERT_TRUE(put_when_there_is_room("cold:" + key));
+    ASSERT_TRUE(put_when_there_is_room(key));
+    hits(*owner_, {key});
+  }
+  // Twice as long as the probes that would lead to a restart.
+  for (const Deadline until = Deadline::in_ms(6'000); !until.expired(); wait_ms(100)) {
+    ASSERT_GT(hits(*owner_, hot).size(), hot.size() / 2);
+  }
+  EXPECT_EQ(metric(*owner_, "host_starts_total"), 1);
 }
 
 TEST_F(MooncakeDiskFailure, StartsOnADeadDisk) {
