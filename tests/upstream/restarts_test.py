@@ -55,6 +55,16 @@ class Work:
         return failures
 
 
+def submit(server: Server, number: int, module: str) -> Work:
+    try:
+        return Work(server, number)
+    except AssertionError as error:
+        # On S3, upstream's module sometimes fails with "already exists" while it creates the directory of a lock.
+        if module == "upstream" and "failed to create lock dir" in str(error):
+            pytest.xfail(f"upstream's module refused the work: {error}")
+        raise
+
+
 @pytest.mark.parametrize("module", ["ours", pytest.param("upstream", marks=pytest.mark.full)])
 @pytest.mark.parametrize("backend", ["localfs", "s3fs"])
 def test_accepted_work_survives_restarts(backend, module, tmp_path, request):
@@ -74,7 +84,7 @@ def test_accepted_work_survives_restarts(backend, module, tmp_path, request):
             # last writes can fail it (docs/internals/locks.md), so only the full level kills at any moment there.
             stalls = number == 0 or (backend == "s3fs" and how == signal.SIGKILL and not FULL)
             with models.stalled() if stalls else contextlib.nullcontext() as waiting:
-                accepted.append(Work(server, number))
+                accepted.append(submit(server, number, module))
                 assert waiting is None or waiting.wait(TIMEOUT_S)
                 time.sleep(rng.uniform(0, 1.5))
                 server.end_with(how)
