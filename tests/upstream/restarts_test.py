@@ -55,16 +55,6 @@ class Work:
         return failures
 
 
-def submit(server: Server, number: int, module: str) -> Work:
-    try:
-        return Work(server, number)
-    except AssertionError as error:
-        # On S3, upstream's module sometimes fails with "already exists" while it creates the directory of a lock.
-        if module == "upstream" and "failed to create lock dir" in str(error):
-            pytest.xfail(f"upstream's module refused the work: {error}")
-        raise
-
-
 @pytest.mark.parametrize("module", ["ours", pytest.param("upstream", marks=pytest.mark.full)])
 @pytest.mark.parametrize("backend", ["localfs", "s3fs"])
 def test_accepted_work_survives_restarts(backend, module, tmp_path, request):
@@ -72,7 +62,7 @@ def test_accepted_work_survives_restarts(backend, module, tmp_path, request):
     environment = Environment(tmp_path / "venv")
     if module == "ours":
         environment.install()
-    rng, accepted = random.Random(stress_seed(1)), []
+    rng, accepted, failures = random.Random(stress_seed(1)), [], []
     with FakeModels() as models, Server(environment, tmp_path / "server",
                                         {**models.settings(), "storage": storage}) as server:
         server.has_own_pids = True
@@ -84,13 +74,19 @@ def test_accepted_work_survives_restarts(backend, module, tmp_path, request):
             # last writes can fail it (docs/internals/locks.md), so only the full level kills at any moment there.
             stalls = number == 0 or (backend == "s3fs" and how == signal.SIGKILL and not FULL)
             with models.stalled() if stalls else contextlib.nullcontext() as waiting:
-                accepted.append(submit(server, number, module))
+                try:
+                    accepted.append(Work(server, number))
+                except AssertionError as error:
+                    # On S3, upstream's module can fail with "already exists" while it creates a lock's directory.
+                    if "failed to create lock dir" not in str(error):
+                        raise
+                    failures.append(f"refused: {error}")
                 assert waiting is None or waiting.wait(TIMEOUT_S)
                 time.sleep(rng.uniform(0, 1.5))
                 server.end_with(how)
             print(*(line for line in server.log().splitlines() if "ERROR" in line), sep="\n")
             server.start()
-        failures = [failure for work in accepted for failure in work.failures()]
+        failures += [failure for work in accepted for failure in work.failures()]
     print(f"{module} on {backend}: {len(failures)} of {3 * RESTARTS} tasks failed", json.dumps(failures, indent=2))
     if module == "upstream" and failures:
         pytest.xfail(f"with upstream's module, {len(failures)} of {3 * RESTARTS} tasks failed")
