@@ -33,6 +33,24 @@ class AncestorListingsTest : public HookedFixture {
   ManualClock clock;
 };
 
+// MinIO lists the name of a file as a directory while it creates or deletes that file.
+TEST_F(AncestorListingsTest, AFileThatChangesDuringTheFetchIsNeverADirectory) {
+  const Path path = path_of("/a/b");
+  PausePoints::set_handler("fill.before_backend_list", [&] {
+    EXPECT_TRUE(write("/a/b", "new"));
+    EXPECT_TRUE(backend->remove(ctx, path));
+    EXPECT_TRUE(backend->mkdir(ctx, path, kDefaultDirMode));
+  });
+  PausePoints::set_handler("fill.after_backend_list", [&] {
+    EXPECT_TRUE(backend->remove(ctx, path));
+    put_in_backend("/a/b", "new");
+  });
+  const Result<FileInfo> info = cached->stat(ctx, path);
+  PausePoints::clear();
+  ASSERT_TRUE(info);
+  EXPECT_EQ(info->kind, FileKind::file);
+}
+
 TEST_F(AncestorListingsTest, ACreationDuringOrAfterTheFetchIsSeen) {
   for (const char* point : {"fill.after_backend_list", "fill.before_put", ""}) {
     open_remote({});

@@ -31,6 +31,8 @@ CachedStat cached_not_found(PathView path) { return CachedStat(std::in_place, fa
 
 bool says_absent(const CachedStat& answer) { return answer && !answer->has_value(); }
 
+bool says_directory(const CachedStat& answer) { return answer && *answer && (*answer)->is_dir(); }
+
 // The child of `dir` that is `path` or contains it.
 PathView child_toward(PathView dir, PathView path) {
   return PathView::from_normal(path.text().substr(0, path.prefix_bytes(dir.depth() + 1)));
@@ -87,7 +89,7 @@ AncestorListings::Search AncestorListings::search(PathView path, const Find& fin
       return {std::nullopt, dir};
     }
     if (answer) mount_.on_served(dir, *listing);
-    if (answer && *answer && (*answer)->is_dir()) {
+    if (says_directory(answer)) {
       directories_.add(path, **answer, stamp_of(listing->envelope.info), listing->envelope.info.filled_at_ns);
     }
     // If the parent's listing cannot answer, no other one can.
@@ -146,9 +148,14 @@ CachedStat AncestorListings::fetch(const Context& ctx, const CachePath& target) 
     hints_.set(history_key(above), kNothing);
     dir = above.parent();
   }
+  const Stamp start = target.view().now();
   CachedStat answer = fetch_upward(ctx, path, dir);
-  // find() adds the directory to KnownDirectories. That needs a stamp, which only the cached listing has.
-  if (answer && *answer && (*answer)->is_dir() && directories_.is_enabled()) (void)find(ctx, target);
+  if (says_directory(answer)) {
+    // MinIO lists the name of a file as a directory while it creates or deletes that file.
+    if (target.check_entry(ObjectKind::file, start) != Freshness::valid) return std::nullopt;
+    // find() adds the directory to KnownDirectories. That needs a stamp, which only the cached listing has.
+    if (directories_.is_enabled()) (void)find(ctx, target);
+  }
   return remember(target, std::move(answer));
 }
 

@@ -28,6 +28,13 @@ bool has_aliased_entry(const std::vector<FileInfo>& entries) {
   return std::ranges::any_of(entries, [](const FileInfo& entry) { return entry.aliased; });
 }
 
+// MinIO lists the name of a file as a directory while it creates or deletes that file. The intent of that mutation
+// keeps the listing out of the cache, but a read lease may hide it.
+void learn_running_mutations(const Context& ctx, MountState& mount, const std::vector<FileInfo>& entries) {
+  if (!mount.backend().traits().prefix_directories || std::ranges::none_of(entries, &FileInfo::is_dir)) return;
+  (void)mount.identity()->coordinator->learn_all_intents(Deadline::earlier(ctx.deadline, Deadline::in_ms(kLeaseMs)));
+}
+
 // An interrupt concerns only the leader's caller. Followers that receive `cancelled` read the backend themselves.
 template <typename Lead, typename T>
 void publish_to_followers(Lead& lead, const Result<T>& result, bool aliased) {
@@ -230,6 +237,7 @@ Result<SharedListing> FillCoordinator::load_listing(const Context& ctx, MountSta
   if (entries) {
     normalize_listing(*entries);
     aliased = aliased || has_aliased_entry(*entries);
+    if (ticket.fill && has_stamp(*ticket.fill)) learn_running_mutations(ctx, mount, *entries);
     listing = std::make_shared<const std::vector<FileInfo>>(*std::move(entries));
   } else {
     listing = std::unexpected(std::move(entries.error()));
