@@ -16,9 +16,13 @@ constexpr size_t kMaxPrefetchedEntries = 10'000;
 }  // namespace
 
 Result<uint64_t> DirectoryReader::open(NodeId id) {
-  RAGFS_ASSIGN_OR_RETURN(Snapshot snapshot, take_snapshot(id));
+  Result<Snapshot> snapshot = take_snapshot(id);
+  if (is_missing(snapshot)) {
+    RAGFS_RETURN_IF_ERROR(resolver_.describe(id));  // the caller may want the file that has taken its place
+  }
+  RAGFS_RETURN_IF_ERROR(snapshot);
   const MutexLock lock(mutex_);
-  open_[++last_handle_].snapshot = std::move(snapshot);
+  open_[++last_handle_].snapshot = *std::move(snapshot);
   return last_handle_;
 }
 
@@ -46,7 +50,7 @@ Result<DirectoryReader::Snapshot> DirectoryReader::take_snapshot(NodeId id) {
   // In this order, a file that is uploaded meanwhile is in at least one of the two.
   const std::vector<Node> unstored = nodes_.unstored_within(path);
   Result<std::vector<FileInfo>> listing = list(path);
-  if (is_missing(listing) && unstored.empty()) return fail_at(ErrorCode::stale_handle, path);
+  if (is_missing(listing) && unstored.empty()) return fail_at(ErrorCode::not_found, path);
   if (is_missing(listing)) listing.emplace();
   RAGFS_RETURN_IF_ERROR(listing);
   for (const Node& other : unstored) {

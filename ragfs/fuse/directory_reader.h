@@ -30,9 +30,10 @@ class DirectoryReader {
   DirectoryReader(ExportedTree& tree, NodeTable& nodes, Resolver& resolver, bool prefetches)
       : tree_(tree), nodes_(nodes), resolver_(resolver), prefetches_(prefetches) {}
 
-  // Returns a handle. Errors: stale_handle if the directory is gone.
+  // Returns a handle. Errors: those of Resolver::describe() if the directory is gone.
   Result<uint64_t> open(NodeId id);
   // Includes "." and "..". A second read `from_start` takes a new snapshot, as rewinddir() requires.
+  // Errors: not_found if the directory is gone, which readdir() takes for the end of the listing.
   Result<Snapshot> read(NodeId id, uint64_t handle, bool from_start);
   void close(uint64_t handle);
 

@@ -1,6 +1,7 @@
 #include "ragfs/fuse/resolver.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "ragfs/base/result_macros.h"
 #include "ragfs/base/sleep.h"
@@ -88,10 +89,9 @@ Result<NodeInfo> Resolver::describe(NodeId id) {
   if (node.file) return NodeInfo{node, node.file->status().shown};
   RAGFS_ASSIGN_OR_RETURN(const LockedNode locked, lock(id, PathLockKind::shared));
   if (locked.is_unlinked) return NodeInfo{locked, {.mode = kDefaultDirMode, .kind = node.kind}};
-  Result<FileInfo> info = stat(locked.path);
-  if (is_missing(info) || (info && info->kind != node.kind)) return fail_at(ErrorCode::stale_handle, locked.path);
-  RAGFS_RETURN_IF_ERROR(info);
-  return NodeInfo{locked, *std::move(info)};
+  RAGFS_ASSIGN_OR_RETURN(FileInfo info, stat(locked.path));
+  if (info.kind != node.kind) return fail_at(ErrorCode::stale_handle, locked.path);
+  return NodeInfo{locked, std::move(info)};
 }
 
 std::optional<NodeInfo> Resolver::reuse(const std::optional<Node>& node, const Result<FileInfo>& found) {
@@ -164,7 +164,7 @@ Result<NodeInfo> Resolver::reuse_or_add(PathView path, const Result<FileInfo>& f
   }
 
   if (!found) {
-    on_open(path, thread, /*is_stale=*/false);  // none will follow
+    on_failed_lookup(thread);
     if (is_missing(found)) return refuse(ENOENT);
     return std::unexpected(found.error());
   }
@@ -177,7 +177,7 @@ void Resolver::on_open(PathView path, pid_t thread, bool is_stale) {
   const MutexLock lock(mutex_);
   if (retries_.size() == kMaxThreadRecords) retries_.clear();
   if (is_stale) {
-    retries_.insert_or_assign(thread, Path(path));
+    retries_.insert_or_assign(thread, Retry{Path(path)});
   } else {
     retries_.erase(thread);
   }
@@ -186,7 +186,16 @@ void Resolver::on_open(PathView path, pid_t thread, bool is_stale) {
 bool Resolver::is_retrying(PathView path, pid_t thread) {
   const MutexLock lock(mutex_);
   const auto found = retries_.find(thread);
-  return found != retries_.end() && found->second.view() == path;
+  return found != retries_.end() && found->second.path.view() == path;
+}
+
+// If the lookup of a name that it knew fails, the kernel sends a second one, which may find a new file and be followed
+// by the open. So only a second failure ends the retry.
+void Resolver::on_failed_lookup(pid_t thread) {
+  const MutexLock lock(mutex_);
+  const auto found = retries_.find(thread);
+  if (found == retries_.end()) return;
+  if (std::exchange(found->second.has_failed_lookup, true)) retries_.erase(found);
 }
 
 }  // namespace ragfs::fuse

@@ -49,7 +49,8 @@ class Resolver {
   // this returns the known node as unconfirmed, and the thread's next request for that node gets the error.
   Result<NodeInfo> look_up(Name name, pid_t thread);
   Result<void> take_lookup_error(NodeId id, pid_t thread);
-  // Errors: stale_handle for a directory that is gone, so that the kernel looks it up again.
+  // Errors: not_found for a directory that is gone. stale_handle if another kind of entry has taken its place, so that
+  // the kernel looks the name up again. It does so once per system call, and never for the fstat() in opendir().
   Result<NodeInfo> describe(NodeId id);
   // Like ExportedTree::stat(), but includes the directories that have only unstored nodes.
   Result<FileInfo> stat(PathView path);
@@ -67,11 +68,16 @@ class Resolver {
     NodeId id = 0;
     Error error;
   };
+  struct Retry {
+    Path path;
+    bool has_failed_lookup = false;
+  };
 
   Result<NodeInfo> find(Name name, PathView path, pid_t thread);
   Result<Path> path_of(Name name) const;
   Result<PathLockTable::Held> acquire(std::span<const PathLockRequest> requests);
   bool is_retrying(PathView path, pid_t thread);
+  void on_failed_lookup(pid_t thread);
   std::optional<NodeInfo> reuse(const std::optional<Node>& node, const Result<FileInfo>& found);
   Result<NodeInfo> look_up_locked(PathView path, pid_t thread);
   // Returns the node for a stat of the locked `path` that has `found` this result.
@@ -82,7 +88,7 @@ class Resolver {
   RequestLoop& loop_;
   PathLockTable locks_;
   Mutex mutex_;
-  std::unordered_map<pid_t, Path> retries_ RAGFS_GUARDED_BY(mutex_);
+  std::unordered_map<pid_t, Retry> retries_ RAGFS_GUARDED_BY(mutex_);
   std::unordered_map<pid_t, LookupError> lookup_errors_ RAGFS_GUARDED_BY(mutex_);
 };
 

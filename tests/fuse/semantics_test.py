@@ -277,6 +277,22 @@ def test_directory_removed_elsewhere(a, b):
 
 
 @all_backends
+def test_open_directory_removed_elsewhere(a, b):
+    """The kernel does not repeat these calls, or repeats them with the same node. opendir() ends with an fstat()."""
+    (a / "d").mkdir()
+    with contextlib.ExitStack() as stack:
+        fd = os.open(a / "d", os.O_RDONLY)
+        stack.callback(os.close, fd)
+        (b / "d").rmdir()
+        for call in (lambda: os.fstat(fd), lambda: os.open(".", os.O_RDONLY, dir_fd=fd),
+                     lambda: os.open("f", os.O_WRONLY | os.O_CREAT, dir_fd=fd)):
+            with fails_with(errno.ENOENT):
+                call()
+        (b / "d").write_text("text")
+        assert (a / "d").read_text() == "text"
+
+
+@all_backends
 def test_modes_and_times(root, a, b):
     (a / "d").mkdir(0o700)
     with open(a / "f", "wb", 0) as file:

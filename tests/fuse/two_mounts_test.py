@@ -6,8 +6,11 @@ import functools
 import itertools
 import json
 import os
+import random
 import shutil
+import stat
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -94,6 +97,34 @@ def test_no_stale_read_and_no_lost_write(root, redis, tmp_path):
     print([workload.progress() for workload in workloads], f"hit ratio {hit_ratio:.3f}")
     assert not [(index, history.KIND_NAMES[event.kind], FILES[event.file], age_ns) for index, event, age_ns in stale]
     assert hit_ratio > 0.5
+
+
+@pytest.mark.parametrize(("root", "uses_redis"), [("s3", True), ("s3", False), ("sqlite", False), ("local", False)],
+                         indirect=["root"])
+def test_calls_that_race_with_removals_succeed_or_find_nothing(root, uses_redis, redis, mount, tmp_path):
+    """`d` is only ever a directory, and `f` a file. A local disk would give no other error than ENOENT."""
+    tree = ["-c", s3_config(tmp_path, redis.url)] if uses_redis else root
+    a, b = mount(tree), mount(tree)
+
+    def create_and_remove() -> None:
+        for _ in range(2 * MUTATIONS):
+            (b / "d").mkdir()
+            (b / "f").write_text("text")
+            (b / "d").rmdir()
+            (b / "f").unlink()
+
+    def stat_file() -> None:
+        assert stat.S_ISREG((a / "f").stat().st_mode)
+
+    calls = [lambda: os.listdir(a / "d"), lambda: os.stat(a / "d"), lambda: os.stat(a / "d/absent"),
+             lambda: os.chmod(a / "d", 0o755), lambda: os.utime(a / "d"), (a / "f").read_bytes, stat_file]
+    rng = random.Random(stress_seed(1))
+    with ThreadPoolExecutor(1) as pool:
+        writer = pool.submit(create_and_remove)
+        while not writer.done():
+            with contextlib.suppress(FileNotFoundError):
+                rng.choice(calls)()
+        writer.result()
 
 
 def test_rename_without_a_common_lock_names_the_remedy(s3_root, tmp_path):
