@@ -16,6 +16,7 @@
 #include "openviking/snapshots/libgit2.h"
 #include "ragfs/backends/local/entry_lock.h"
 #include "ragfs/base/file_io.h"
+#include "ragfs/base/file_system_kind.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/random.h"
 #include "ragfs/base/result_macros.h"
@@ -137,7 +138,7 @@ class LocalGitStorage final : public GitStorage {
     }
     RAGFS_ASSIGN_OR_RETURN(const auto current, read_ref(ref));
     if (current != before) return ref_moved(ref, before, current);
-    int error = replace_file(path, after + "\n", /*sync_first=*/true);
+    int error = write_ref(path, after + "\n", file_system_kind(files_, dir.get()));
     if (error == 0) error = retry_interrupted([&] { return files_.syncfs(dir.get()); });
     if (error < 0) return ref_store_error(describe_errno(path, error));
     return {};
@@ -156,6 +157,19 @@ class LocalGitStorage final : public GitStorage {
  private:
   std::string path_of(std::string_view name) const { return fmt::format("{}/{}", directory_, name); }
 
+  // On a non-local file system, a rename can hide or destroy a ref that is being read. All refs have the same small
+  // size, so one write in place is atomic.
+  int write_ref(const std::string& path, std::string_view text, FileSystemKind kind) {
+    if (kind == FileSystemKind::local) return replace_file(path, text, /*sync_first=*/true);
+    OwnedFd fd(files_,
+               retry_interrupted([&] { return files_.openat(AT_FDCWD, path.c_str(), O_WRONLY | O_CLOEXEC, 0); }));
+    if (fd.get() == -ENOENT || fd.get() == -EACCES) return replace_file(path, text, /*sync_first=*/true);
+    if (!fd) return fd.get();
+    int error = write_fully(files_, fd.get(), text).error;
+    if (error == 0) error = retry_interrupted([&] { return files_.fsync(fd.get()); });
+    return error < 0 ? error : fd.close();
+  }
+
   // Writes a temporary file and renames it. `sync_first` makes it and all earlier writes durable before the rename.
   int replace_file(const std::string& path, std::string_view data, bool sync_first) {
     constexpr mode_t kMode = 0666;
@@ -165,6 +179,9 @@ class LocalGitStorage final : public GitStorage {
                }));
     if (!fd) return fd.get();
     int error = write_fully(files_, fd.get(), data).error;
+    // syncfs may not reach the server.
+    const bool is_local = file_system_kind(files_, fd.get()) == FileSystemKind::local;
+    if (error == 0 && !is_local) error = retry_interrupted([&] { return files_.fsync(fd.get()); });
     if (error == 0 && sync_first) error = retry_interrupted([&] { return files_.syncfs(fd.get()); });
     if (error == 0) error = fd.close();
     if (error == 0 && ::rename(staged.c_str(), path.c_str()) != 0) error = -errno;

@@ -61,7 +61,7 @@ class SystemFiles final : public PosixFiles {
     if (result != -EPERM && result != -ENOSYS) return result;
     // Older container runtimes filter statx. Report the fields that identify the file.
     struct stat status = {};
-    result = fstatat(dir_fd, path, &status, flags);
+    result = fstatat(dir_fd, path, &status, flags & ~AT_STATX_SYNC_TYPE);
     *out = {};
     out->stx_mask = STATX_INO;
     out->stx_ino = status.st_ino;

@@ -28,6 +28,7 @@ struct CachedMountConfig {
   std::string mount_path = "/";  // policy prefixes are resolved against it
   std::string identity;          // of a local root that was replaced; "" = the backend's own
   bool enabled = true;
+  bool cacheable = true;  // false keeps the cache off, even after set_enabled()
   IdentityUse use;
   int64_t revalidate_ms = 0;              // older entries are compared with the backend's version; 0 = never
   bool exclusive = false;                 // they are compared after they were served; see AgePolicy
@@ -70,8 +71,8 @@ class MountState {
   CachePath cache_path(PathView path) const { return {*identity_, path, ages_, confirmations_, scanner_}; }
   const MountPolicy& policy() const { return policy_; }
   const BlockConfig& blocks() const { return blocks_; }
-  // False if the backend has no identity or ignores case. If it ignores case, one file has several cache keys, and a
-  // mutation would invalidate only one of them.
+  // False if the config says so, or the backend has no identity or ignores case. If it ignores case, one file has
+  // several cache keys, and a mutation would invalidate only one of them.
   bool is_cacheable() const { return cacheable_; }
 
   void set_enabled(bool enabled) { enabled_.store(enabled); }

@@ -28,7 +28,9 @@ THROWS = {
 SLEEPS = {
     "ragfs/base/sleep.h": "defines the sleeps",
     "plugins/host/main.cc": "backoff after a failed poll()",
+    "ragfs/backends/local/directory_editor.cc": "nothing reports the last close of a removed file",
     "ragfs/backends/local/entry_lock.cc": "the kernel has no timed wait for a file lock",
+    "ragfs/backends/local/name_lock.cc": "the kernel has no timed wait for a file lock",
     "ragfs/cache/coherence/mutation.cc": "waits until a late request can no longer be applied",
     "ragfs/cli/commands/tour.cc": "polls until all directories are watched",
     "ragfs/clients/s3/credential_process.cc": "polls for the exit of a child process",

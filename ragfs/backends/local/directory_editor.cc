@@ -2,7 +2,6 @@
 
 #include <fcntl.h>
 #include <fmt/format.h>
-#include <strings.h>
 
 #include <algorithm>
 #include <iterator>
@@ -11,9 +10,12 @@
 #include "ragfs/backends/local/entry_lock.h"
 #include "ragfs/backends/local/file_metadata.h"
 #include "ragfs/backends/local/local_status.h"
+#include "ragfs/backends/local/revalidation.h"
+#include "ragfs/backends/local/silly_rename.h"
 #include "ragfs/backends/local/stepwise_move.h"
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/base/sleep.h"
 #include "ragfs/fs/lock_expiry.h"
 #include "ragfs/fs/names.h"
 
@@ -21,6 +23,8 @@ namespace ragfs {
 namespace {
 
 constexpr int kMaxRaceAttempts = 16;  // other processes may fill or remove a directory during an operation
+constexpr int64_t kMaxCloseWaitMs = 3'000;
+constexpr int64_t kClosePollMs = 5;
 
 std::unexpected<Error> fail_removal_deadline(PathView path) {
   return fail(ErrorCode::timeout, fmt::format("{}: deadline exceeded during a recursive removal", path.text()));
@@ -87,15 +91,6 @@ int remove_by_flattening(PosixFiles& files, TempNames& names, Deadline deadline,
   return files.unlinkat(parent_fd, name, AT_REMOVEDIR);
 }
 
-// Returns whether `a` and `b` may be the same directory entry, allowing for case-insensitive file systems.
-bool may_be_same_entry(PosixFiles& files, const NamedEntry& a, const NamedEntry& b) {
-  struct stat dir_a = {};
-  struct stat dir_b = {};
-  if (::strcasecmp(a.name.c_str(), b.name.c_str()) != 0) return false;
-  if (files.fstat(a.dir_fd, &dir_a) < 0 || files.fstat(b.dir_fd, &dir_b) < 0) return true;
-  return dir_a.st_ino == dir_b.st_ino && dir_a.st_dev == dir_b.st_dev;
-}
-
 // Returns whether the two entries are different names of one file. `source` is the status of `old_entry`.
 bool are_hard_links(PosixFiles& files, const NamedEntry& old_entry, const struct stat& source,
                     const NamedEntry& new_entry) {
@@ -106,17 +101,40 @@ bool are_hard_links(PosixFiles& files, const NamedEntry& old_entry, const struct
   return !may_be_same_entry(files, old_entry, new_entry);
 }
 
-// These two return 0 or a negated errno.
+// Returns 0 or a negated errno.
 int unlink_entry(PosixFiles& files, const NamedEntry& entry) {
-  return retry_interrupted([&] { return files.unlinkat(entry.dir_fd, entry.name.c_str(), 0); });
-}
-
-int rmdir_entry(PosixFiles& files, const NamedEntry& entry) {
-  return retry_interrupted([&] { return files.unlinkat(entry.dir_fd, entry.name.c_str(), AT_REMOVEDIR); });
+  return unlink_file(files, entry.file_system, entry.dir_fd, entry.name.c_str());
 }
 
 // POSIX allows both errors for a directory that is not empty.
 bool means_not_empty(int negated_errno) { return negated_errno == -ENOTEMPTY || negated_errno == -EEXIST; }
+
+// A non-local file system lists a removed file until its last close. Returns whether the directory has other entries.
+bool has_live_entries(PosixFiles& files, const NamedEntry& entry) {
+  const OwnedFd dir = open_subdirectory(files, entry.dir_fd, entry.name.c_str());
+  if (!dir) return true;
+  DirReader reader(files, dir.get());
+  while (const char* const name = reader.next()) {
+    if (is_silly_rename(name)) {
+      (void)files.unlinkat(dir.get(), name, 0);  // a host that has crashed never removes it
+    } else if (revalidate_attributes(files, entry.file_system, dir.get(), name) != -ENOENT) {
+      return true;
+    }
+  }
+  return false;
+}
+
+// Returns 0 or a negated errno, which is -EBUSY if a program keeps a removed file of the directory open.
+int rmdir_entry(PosixFiles& files, const NamedEntry& entry) {
+  const Deadline deadline = Deadline::in_ms(kMaxCloseWaitMs);
+  while (true) {
+    const int result =
+        retry_interrupted([&] { return files.unlinkat(entry.dir_fd, entry.name.c_str(), AT_REMOVEDIR); });
+    if (!means_not_empty(result) || entry.is_local() || has_live_entries(files, entry)) return result;
+    if (deadline.expired()) return -EBUSY;
+    sleep_until(Deadline::in_ms(kClosePollMs));
+  }
+}
 
 // Returns `dir` and its ancestors as far as they are missing, the deepest first.
 Result<std::vector<PathView>> find_missing_directories(const LocalPaths& paths, TrackedCall& call, PathView dir) {
@@ -148,6 +166,7 @@ int DirectoryEditor::make_directory(const NamedEntry& entry, uint32_t mode) cons
   const OwnedFd created = open_subdirectory(files_, entry.dir_fd, name);
   if (!created) return created.get();
   result = retry_interrupted([&] { return files_.fchmod(created.get(), mode); });
+  if (!entry.is_local()) return is_unsupported(result) ? 0 : result;  // FAT has no modes
   if (result < 0 || syncer_.durability() != Durability::sync) return result;
   return retry_interrupted([&] { return files_.fsync(created.get()); });
 }
@@ -204,7 +223,7 @@ Result<bool> DirectoryEditor::try_make_directories(TrackedCall& call, PathView d
 FlaggedResult<void> DirectoryEditor::remove(TrackedCall& call, PathView path) {
   RAGFS_ASSIGN_OR_RETURN(auto entry, paths_.open_parent_of_existing(call, path));
   const char* const name = entry.name.c_str();
-  RAGFS_ASSIGN_OR_RETURN(auto lock, EntryLock::acquire(files_, call, path, entry));
+  RAGFS_ASSIGN_OR_RETURN(auto lock, EntryLock::acquire(files_, call, path, entry, EntryLock::Change::name));
   int result = lock->exists() ? unlink_entry(files_, entry) : -ENOENT;
   if (result == -EISDIR) {
     result = rmdir_entry(files_, entry);
@@ -228,7 +247,7 @@ FlaggedResult<void> DirectoryEditor::remove_all(TrackedCall& call, PathView path
   RAGFS_ASSIGN_OR_RETURN(auto entry, paths_.open_parent_of_existing(call, path));
   for (int attempt = 0; attempt < kMaxRaceAttempts; ++attempt) {
     // Files below a directory need no lock. If a compare-and-swap brings one back, it is removed again.
-    RAGFS_ASSIGN_OR_RETURN(const auto lock, EntryLock::acquire(files_, call, path, entry));
+    RAGFS_ASSIGN_OR_RETURN(const auto lock, EntryLock::acquire(files_, call, path, entry, EntryLock::Change::name));
     int result = lock->exists() ? unlink_entry(files_, entry) : -ENOENT;
     if (result == -EISDIR) {
       RAGFS_RETURN_IF_ERROR(make_empty(call, path, entry));
@@ -309,11 +328,13 @@ Result<std::vector<Path>> DirectoryEditor::unlink_files(TrackedCall& call, PathV
 
 Result<DirectoryEditor::UnlinkPass> DirectoryEditor::run_unlink_pass(const Context& ctx, PathView dir_path, int dir_fd,
                                                                      bool keeps_lock_file) {
+  const FileSystemKind kind = paths_.root().file_system_of(dir_fd);
   UnlinkPass pass;
   DirReader reader(files_, dir_fd);
   while (const char* const name = reader.next()) {
     if (ctx.deadline.expired()) return fail_removal_deadline(dir_path);
     RAGFS_RETURN_IF_ERROR(check_lock(ctx));
+    if (kind != FileSystemKind::local && is_silly_rename(name)) continue;  // left to rmdir_entry()
     if (keeps_lock_file && std::string_view(name) == kDirectoryLock) {
       pass.kept_lock_file = true;
       continue;
@@ -326,7 +347,7 @@ Result<DirectoryEditor::UnlinkPass> DirectoryEditor::run_unlink_pass(const Conte
 
 Result<void> DirectoryEditor::unlink_child(const Context& ctx, PathView dir_path, int dir_fd, const char* name,
                                            UnlinkPass& pass) {
-  const int result = retry_interrupted([&] { return files_.unlinkat(dir_fd, name, 0); });
+  const int result = unlink_file(files_, paths_.root().file_system_of(dir_fd), dir_fd, name);
   if (result == 0) {
     pass.removed_any = true;
     return {};
@@ -406,13 +427,22 @@ Result<void> DirectoryEditor::sync_before_replacing(const Move& move) {
   return check_synced(syncer_.sync_file(fd.get()), move.from);
 }
 
+bool DirectoryEditor::endangers_target(const Move& move) {
+  if (move.new_entry.is_local() || S_ISDIR(move.source.st_mode)) return false;
+  struct stat target = {};
+  if (stat_entry(files_, move.new_entry, target) == -ENOENT) return false;
+  if (target.st_ino == move.source.st_ino) return false;  // only the case of the name changes
+  return !rename_probe_.may_replace(move.new_entry);
+}
+
 Result<void> DirectoryEditor::rename_or_move_stepwise(const Context& ctx, const Move& move) {
   const NamedEntry& target = move.new_entry;
   const bool is_directory = S_ISDIR(move.source.st_mode);
   const auto rename_once = [&] {
     return files_.renameat2(move.old_entry.dir_fd, move.old_entry.name.c_str(), target.dir_fd, target.name.c_str(), 0);
   };
-  int result = retry_interrupted(rename_once);
+  int result = endangers_target(move) ? replace_in_steps(files_, target.dir_fd, target.name.c_str(), rename_once)
+                                      : retry_interrupted(rename_once);
   if (is_directory) paths_.root().note_new_directory();
   if (result == 0) return {};
   if (!means_not_empty(result) && result != -EXDEV) return fail_rename(result, move.from, move.to);

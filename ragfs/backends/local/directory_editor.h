@@ -8,6 +8,7 @@
 
 #include "ragfs/backend.h"
 #include "ragfs/backends/local/local_paths.h"
+#include "ragfs/backends/local/rename_probe.h"
 #include "ragfs/backends/local/syncer.h"
 #include "ragfs/backends/local/temp_files.h"
 
@@ -16,8 +17,13 @@ namespace ragfs {
 class DirectoryEditor {
  public:
   // The arguments must outlive the object.
-  DirectoryEditor(const LocalPaths& paths, Syncer& syncer, TempNames& temp_names, const TempCleaner& temp_cleaner)
-      : paths_(paths), syncer_(syncer), temp_names_(temp_names), temp_cleaner_(temp_cleaner) {}
+  DirectoryEditor(const LocalPaths& paths, Syncer& syncer, TempNames& temp_names, const TempCleaner& temp_cleaner,
+                  RenameProbe& rename_probe)
+      : paths_(paths),
+        syncer_(syncer),
+        temp_names_(temp_names),
+        temp_cleaner_(temp_cleaner),
+        rename_probe_(rename_probe) {}
 
   FlaggedResult<void> mkdir(TrackedCall& call, PathView path, uint32_t mode);
   // Creates the missing ancestors of `path`. The caller must flush `directories`.
@@ -68,6 +74,8 @@ class DirectoryEditor {
   Result<void> rename_entry(const TrackedCall& call, const Move& move);
   // Syncs the source if it replaces a file. A power cut could otherwise lose both the old and the new contents.
   Result<void> sync_before_replacing(const Move& move);
+  // Whether rename(2) could fail after it has deleted the target.
+  bool endangers_target(const Move& move);
   Result<void> rename_or_move_stepwise(const Context& ctx, const Move& move);
   Result<void> move_stepwise(const Context& ctx, const Move& move);
 
@@ -76,6 +84,7 @@ class DirectoryEditor {
   Syncer& syncer_;
   TempNames& temp_names_;
   const TempCleaner& temp_cleaner_;
+  RenameProbe& rename_probe_;
 };
 
 }  // namespace ragfs

@@ -4,7 +4,9 @@
 #include <sys/file.h>
 
 #include "ragfs/backends/local/local_status.h"
+#include "ragfs/backends/local/revalidation.h"
 #include "ragfs/backends/local/rewrite_lock.h"
+#include "ragfs/backends/local/silly_rename.h"
 #include "ragfs/backends/local/temp_files.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/random.h"
@@ -33,7 +35,8 @@ bool is_transient_failure(int result) {
 }  // namespace
 
 WriteOnlyLock::WriteOnlyLock(PosixFiles& files, int dir_fd, uint64_t id)
-    : files_(files), entry_{.dir_fd = dir_fd, .name = TempNames::fixed(id)} {}
+    : files_(files),
+      entry_{.dir_fd = dir_fd, .name = TempNames::fixed(id), .file_system = file_system_kind(files, dir_fd)} {}
 
 int WriteOnlyLock::open_file() {
   fd_ = OwnedFd(files_, retry_interrupted([&] {
@@ -57,7 +60,10 @@ int WriteOnlyLock::try_lock() {
     if (const int result = open_file(); result < 0) return result;
     fork_guard_ = close_on_fork(fd_.get());
   }
-  if (::flock(fd_.get(), LOCK_EX | LOCK_NB) != 0) return -errno;
+  // SMB reports another holder as EACCES, and NFS a removed file as ESTALE.
+  if (::flock(fd_.get(), LOCK_EX | LOCK_NB) != 0)
+    return errno == EACCES || errno == ESTALE ? retry_with_new_file() : -errno;
+  revalidate_name(files_, entry_);
   struct stat opened = {};
   struct stat named = {};
   is_held_ =
@@ -65,13 +71,18 @@ int WriteOnlyLock::try_lock() {
   if (is_held_) return 0;
   // The previous holder has removed this file.
   (void)::flock(fd_.get(), LOCK_UN);
+  return retry_with_new_file();
+}
+
+int WriteOnlyLock::retry_with_new_file() {
+  fork_guard_ = {};
   fd_.close();
   return -EAGAIN;
 }
 
 WriteOnlyLock::~WriteOnlyLock() {
   if (!is_held_) return;
-  (void)files_.unlinkat(entry_.dir_fd, entry_.name.c_str(), 0);
+  (void)unlink_file(files_, entry_.file_system, entry_.dir_fd, entry_.name.c_str());
   (void)::flock(fd_.get(), LOCK_UN);
 }
 
@@ -88,7 +99,8 @@ int EntryLock::open_and_lock(const NamedEntry& entry, int access) {
   fork_guard_ = close_on_fork(fd_.get());
   struct stat opened = {};
   int result = stat_fd(files_, fd_.get(), opened);
-  if (result == -EAGAIN || result == -ENOENT) return -EIO;  // the caller would take these two for a race
+  if (result == -ENOENT && !entry.is_local()) return result;  // another host has removed it
+  if (result == -EAGAIN || result == -ENOENT) return -EIO;    // the caller would take these two for a race
   if (result < 0) return result;
 
   result = access == O_RDONLY ? -EAGAIN : set_lock(F_WRLCK);  // a write lock needs write access
@@ -96,6 +108,7 @@ int EntryLock::open_and_lock(const NamedEntry& entry, int access) {
   if (result < 0) return result;
 
   // The previous holder may have replaced the file after it was opened here.
+  revalidate_name(files_, entry);
   result = stat_entry(files_, entry, status_);
   if (result < 0) return result;
   return same_inode(opened, status_) ? 0 : -ENOENT;
@@ -111,25 +124,38 @@ int EntryLock::lock_among_readers(int dir_fd, ino_t inode, int access) {
   return among_readers_->try_lock();
 }
 
-int EntryLock::try_lock_entry(const NamedEntry& entry) {
+int EntryLock::try_lock_name(const NamedEntry& entry) {
+  if (entry.is_local()) return 0;
+  name_lock_ = NameLock::try_acquire_exclusive(files_, entry);
+  return name_lock_ == nullptr ? -EAGAIN : 0;
+}
+
+int EntryLock::try_lock_entry(const NamedEntry& entry, Change change, const VersionCondition& condition) {
+  if (const int locked = try_lock_name(entry); locked < 0) return locked;
+  if (condition.is_set()) {
+    revalidate_name(files_, entry);
+    revalidate_in_daemon(files_, entry);
+  }
   const int found = stat_entry(files_, entry, status_);
   if (found < 0) return found == -ENOENT ? 0 : found;
-  return try_lock_existing(entry);
+  return try_lock_existing(entry, change);
 }
 
 int EntryLock::try_lock_other(const NamedEntry& entry) {
   other_ = std::unique_ptr<EntryLock>(new EntryLock(files_, start_, length_));
+  if (const int locked = other_->try_lock_name(entry); locked < 0) return locked;
   const int found = stat_entry(files_, entry, other_->status_);
   if (found < 0) return found == -ENOENT ? 0 : found;
   if (same_inode(other_->status_, status_)) return 0;  // a second lock of one file would conflict with the first
-  return other_->try_lock_existing(entry);
+  return other_->try_lock_existing(entry, Change::name);
 }
 
-int EntryLock::try_lock_existing(const NamedEntry& entry) {
+int EntryLock::try_lock_existing(const NamedEntry& entry, Change change) {
   if (!S_ISREG(status_.st_mode)) return 0;
+  if (change == Change::name && !entry.is_local()) return 0;
   int result = open_and_lock(entry, O_RDWR);
   if (fd_.get() == -EACCES) result = open_and_lock(entry, O_RDONLY);
-  if (result == -ENOENT) return -EAGAIN;
+  if (result == -ENOENT || result == -ESTALE) return -EAGAIN;
   return is_transient_failure(result) ? result : 0;
 }
 
@@ -167,22 +193,28 @@ Result<EntryLock::Held> EntryLock::poll_until_locked(PosixFiles& files, const Tr
 }
 
 Result<EntryLock::Held> EntryLock::acquire(PosixFiles& files, const TrackedCall& call, PathView path,
-                                           const NamedEntry& entry) {
-  return poll_until_locked(files, call, path, [&](EntryLock& lock) { return lock.try_lock_entry(entry); });
+                                           const NamedEntry& entry, Change change) {
+  return poll_until_locked(files, call, path,
+                           [&](EntryLock& lock) { return lock.try_lock_entry(entry, change, call.condition); });
 }
 
 Result<EntryLock::Held> EntryLock::acquire_both(PosixFiles& files, const TrackedCall& call, PathView path,
                                                 const NamedEntry& entry, const NamedEntry& other) {
   return poll_until_locked(files, call, path, [&](EntryLock& lock) {
-    const int result = lock.try_lock_entry(entry);
-    return result == 0 ? lock.try_lock_other(other) : result;
+    const int result = lock.try_lock_entry(entry, Change::name, call.condition);
+    if (result < 0) return result;
+    if (!entry.is_local() && may_be_same_entry(files, entry, other)) return 0;  // they share one NameLock
+    return lock.try_lock_other(other);
   });
 }
 
 Result<EntryLock::Held> EntryLock::try_acquire_contents(PosixFiles& files, const TrackedCall& call, PathView path,
                                                         const NamedEntry& entry) {
-  Held lock = std::unique_ptr<EntryLock>(new EntryLock(files, 0, RewriteLock::kOffset));
-  const int result = lock->open_and_lock(entry, O_RDWR);
+  // On SMB, a lock of the contents would make reads fail. Upstream's lock includes the bytes beyond them.
+  const off_t start = entry.is_local() ? 0 : kFirstEntryByte;
+  Held lock = std::unique_ptr<EntryLock>(new EntryLock(files, start, RewriteLock::kOffset - start));
+  int result = lock->try_lock_name(entry);
+  if (result == 0) result = lock->open_and_lock(entry, O_RDWR);
   if (result == -ENOENT) return Held();
   if (result == -EAGAIN || result == -EBUSY) return fail(ErrorCode::would_block, std::string(path.text()), EAGAIN);
   if (result == -ENOLCK) {

@@ -9,6 +9,9 @@
 // Anyone who may read a file can set a read lock, which prevents write locks. In that case, the call takes a read lock
 // too, which excludes all holders of a write lock. Such calls exclude each other with a WriteOnlyLock.
 //
+// On a non-local file system, every call takes the NameLock. Only a change in place also opens and locks the file,
+// which orders it among hosts.
+//
 // Thread-safety: an object belongs to one thread. Threads exclude each other as processes do.
 #pragma once
 
@@ -16,6 +19,7 @@
 #include <string>
 
 #include "ragfs/backends/local/local_paths.h"
+#include "ragfs/backends/local/name_lock.h"
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/fs/tracked_call.h"
 
@@ -35,6 +39,8 @@ class WriteOnlyLock {
 
  private:
   int open_file();
+  // Closes the file, and returns -EAGAIN.
+  int retry_with_new_file();
 
   PosixFiles& files_;
   const NamedEntry entry_;
@@ -46,11 +52,14 @@ class WriteOnlyLock {
 class EntryLock {
  public:
   using Held = std::unique_ptr<EntryLock>;
+  // What the holder changes: the file in place, or its name by a rename or a removal.
+  enum class Change : uint8_t { contents, name };
 
   // Locks `entry`, whose directory must stay open. Waits until the deadline, and for 30 s at most.
   // An entry that is missing, is no regular file or cannot be locked by this user stays unlocked.
   // Errors: would_block, io, stale_handle (call.condition).
-  static Result<Held> acquire(PosixFiles& files, const TrackedCall& call, PathView path, const NamedEntry& entry);
+  static Result<Held> acquire(PosixFiles& files, const TrackedCall& call, PathView path, const NamedEntry& entry,
+                              Change change);
   // The same for the two entries of a rename. The condition and the status are those of `entry`.
   static Result<Held> acquire_both(PosixFiles& files, const TrackedCall& call, PathView path, const NamedEntry& entry,
                                    const NamedEntry& other);
@@ -80,11 +89,12 @@ class EntryLock {
   static Result<Held> poll_until_locked(PosixFiles& files, const TrackedCall& call, PathView path,
                                         const TryLock& try_lock);
   // These return 0, -EAGAIN if the attempt must be repeated with a new object, or another negated errno.
-  int try_lock_entry(const NamedEntry& entry);
+  int try_lock_entry(const NamedEntry& entry, Change change, const VersionCondition& condition);
+  int try_lock_name(const NamedEntry& entry);
   // Locks a second entry in other_.
   int try_lock_other(const NamedEntry& entry);
   // Requires the entry's status in status_.
-  int try_lock_existing(const NamedEntry& entry);
+  int try_lock_existing(const NamedEntry& entry, Change change);
   // Returns -EBUSY if another program has a write lock, -ENOENT if the name has changed.
   int open_and_lock(const NamedEntry& entry, int access);
   // The fallback without a write lock; see the file comment. Returns -EBUSY like open_and_lock().
@@ -95,6 +105,7 @@ class EntryLock {
   PosixFiles& files_;
   const off_t start_;
   const off_t length_;
+  NameLock::Held name_lock_;  // released after fd_ is closed
   ForkGuard fork_guard_;
   OwnedFd fd_;
   struct stat status_ = {};

@@ -19,6 +19,7 @@ namespace ragfs {
 namespace {
 
 constexpr int64_t kMaxClockTickMs = 2'000;  // the coarsest file times in use (FAT)
+constexpr int64_t kMaxMtimeLeadSec = 60;
 
 using Xattrs = std::map<std::string, std::string>;
 
@@ -137,6 +138,21 @@ int set_mtime(PosixFiles& files, int fd) {
 
 int update_mtime(PosixFiles& files, int fd) {
   const int result = set_mtime(files, fd);
+  return is_unsupported(result) ? 0 : result;
+}
+
+int advance_mtime(PosixFiles& files, FileSystemKind kind, int fd, const struct stat& before) {
+  int result = update_mtime(files, fd);
+  if (result < 0 || kind == FileSystemKind::local || before.st_mtim.tv_nsec != 0) return result;
+  struct stat now = {};
+  result = stat_fd(files, fd, now);
+  if (result < 0 || now.st_mtim.tv_nsec != 0) return result;
+  const int64_t lead_s = before.st_mtim.tv_sec - now.st_mtim.tv_sec;
+  if (lead_s < 0 || lead_s >= kMaxMtimeLeadSec) return 0;
+  // The pair of time and size must rise, so that no earlier version returns.
+  const int64_t step_s = now.st_size > before.st_size ? 0 : kMaxClockTickMs / 1'000;
+  const struct timespec times[2] = {now.st_atim, {.tv_sec = before.st_mtim.tv_sec + step_s, .tv_nsec = 0}};
+  result = retry_interrupted([&] { return files.futimens(fd, times); });
   return is_unsupported(result) ? 0 : result;
 }
 

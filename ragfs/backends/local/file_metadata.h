@@ -22,6 +22,9 @@ int copy_metadata(PosixFiles& files, const Target& target, int temp_fd);
 int set_mtime(PosixFiles& files, int fd);
 // The same after a write. If the file system cannot set times, the time of the write stays.
 int update_mtime(PosixFiles& files, int fd);
+// The same for a write that replaces the state `before`. A non-local file system may store only whole seconds, and no
+// ctime or inode number. The time then runs ahead of the clock, by a minute at most, if the version needs that.
+int advance_mtime(PosixFiles& files, FileSystemKind kind, int fd, const struct stat& before);
 
 // Errors: permission_denied if `mode` would lock this process out of the root, or out of a tenant's directory.
 Result<void> check_directory_mode(const Context& ctx, PathView path, uint32_t mode, bool is_root);

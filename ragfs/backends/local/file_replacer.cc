@@ -8,6 +8,8 @@
 
 #include "ragfs/backends/local/file_metadata.h"
 #include "ragfs/backends/local/local_status.h"
+#include "ragfs/backends/local/revalidation.h"
+#include "ragfs/backends/local/silly_rename.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
@@ -52,7 +54,8 @@ Result<bool> rename_over_file(TempFile& temp, const char* name, PathView path) {
 
 // Gives `temp` a name that was free. `was_rechecked`: it was still free after `temp` had been written.
 // Returns 0, -EEXIST if the caller must look at the name again, or another negated errno.
-int rename_to_free_name(TempFile& temp, const char* name, bool was_rechecked) {
+int rename_to_free_name(TempFile& temp, const NamedEntry& entry, bool was_rechecked) {
+  const char* const name = entry.name.c_str();
   // A missing file cannot be locked, so the rename must not replace one that has appeared since.
   int result = temp.try_rename(name, /*exclusive=*/true);
   if (!is_unsupported(result)) return result;
@@ -60,7 +63,7 @@ int rename_to_free_name(TempFile& temp, const char* name, bool was_rechecked) {
   if (!was_rechecked) return -EEXIST;
   result = temp.try_rename(name, /*exclusive=*/false);
   if (!is_unsupported(result)) return result;
-  return temp.rename_to(name, /*exclusive=*/true);  // falls back to a link or a copy
+  return temp.rename_exclusively(name, entry.file_system);  // falls back to a link or a copy
 }
 
 }  // namespace
@@ -80,6 +83,7 @@ Result<std::unique_ptr<TempFile>> FileReplacer::make_temp(PathView path, const T
     RAGFS_RETURN_IF_ERROR(check_writable(path, target));
     // A rename would separate the file from its hard links. A lock file must not change any other file.
     if (target.status.st_nlink > 1 && !is_lock_file_name(path.name())) return nullptr;
+    if (!rename_probe_.may_replace(target.entry)) return nullptr;
   }
   auto temp = std::make_unique<TempFile>(files_, temp_names_, target.entry.dir_fd,
                                          target.exists ? mode_t{S_IRUSR | S_IWUSR} : kNewFileMode);
@@ -102,7 +106,8 @@ Result<FileReplacer::Staged> FileReplacer::stage(TrackedCall& call, PathView pat
   if (staged.temp == nullptr) {
     EntryLock::Held lock;
     if (!compared) {  // a compare-and-swap already holds it
-      RAGFS_ASSIGN_OR_RETURN(lock, EntryLock::acquire(files_, call, path, staged.target.entry));
+      RAGFS_ASSIGN_OR_RETURN(lock,
+                             EntryLock::acquire(files_, call, path, staged.target.entry, EntryLock::Change::contents));
     }
     RAGFS_ASSIGN_OR_RETURN(staged.result, in_place_.rewrite(call, path, staged.target, data));
     return staged;
@@ -116,7 +121,8 @@ Result<FileReplacer::Staged> FileReplacer::stage(TrackedCall& call, PathView pat
   staged.result.bytes = data.size;
   if (is_lock_file_name(path.name())) return staged;  // compared by its content, never by its version
   // The mtime that the kernel sets is too coarse to give every write a different version.
-  if (const int result = update_mtime(files_, staged.temp->fd()); result < 0) return fail_errno(result, path);
+  const int result = advance_mtime(files_, staged.target.entry.file_system, staged.temp->fd(), staged.target.status);
+  if (result < 0) return fail_errno(result, path);
   return staged;
 }
 
@@ -140,6 +146,7 @@ Result<FileReplacer::Staged> FileReplacer::stage_write(TrackedCall& call, PathVi
 Result<FileReplacer::Staged> FileReplacer::stage_new_file(TrackedCall& call, PathView path, const DataSource& data) {
   if (path.is_root()) return fail(ErrorCode::already_exists, "/");
   RAGFS_ASSIGN_OR_RETURN(auto entry, paths_.open_parent(call, path));
+  revalidate_in_daemon(files_, entry);
   struct stat status = {};
   int found = stat_entry(files_, entry, status);
   if (found == 0 && is_lock_file_name(path.name()) && !may_be_lock_file(status)) found = clear_lock_name(entry);
@@ -224,14 +231,21 @@ Result<bool> FileReplacer::rename_into_place(const TrackedCall& call, Staged& st
   TempFile& temp = *staged.temp;
   // The sync of the temporary file may have outlasted the path lock.
   RAGFS_RETURN_IF_ERROR(check_lock(call.ctx));
+  const NamedEntry& entry = staged.target.entry;
+  if (!entry.is_local()) {
+    // The server may reject the data only now.
+    if (const int closed = temp.close(); closed < 0) return fail_errno(closed, staged.path);
+    RAGFS_ASSIGN_OR_RETURN(lock, EntryLock::acquire(files_, call, staged.path, entry, EntryLock::Change::name));
+  }
   if (staged.exclusive) {
-    const int result = temp.rename_to(staged.target.entry.name.c_str(), /*exclusive=*/true);
+    const int result = temp.rename_exclusively(entry.name.c_str(), entry.file_system);
     if (result < 0) return fail_errno(result, staged.path);
   } else {
     RAGFS_ASSIGN_OR_RETURN(const bool renamed, replace_or_create(call, staged, lock));
     if (!renamed) return false;
   }
-  if (!temp.was_renamed() && syncer_.durability_of(staged.path) != Durability::none) {  // it may have been copied
+  const bool may_be_copy = !temp.was_renamed() && temp.fd() >= 0;
+  if (may_be_copy && syncer_.durability_of(staged.path) != Durability::none) {
     RAGFS_RETURN_IF_ERROR(check_synced(syncer_.sync_file(temp.fd()), staged.path));
   }
   return true;
@@ -243,14 +257,16 @@ Result<bool> FileReplacer::replace_or_create(const TrackedCall& call, Staged& st
   bool exists = staged.target.exists || call.condition.is_set();
   for (int attempt = 0; attempt < kMaxPublishAttempts; ++attempt) {
     const bool may_exist = exists || attempt > 0;
-    if (may_exist && !staged.compared) {
-      RAGFS_ASSIGN_OR_RETURN(lock, EntryLock::acquire(files_, call, staged.path, entry));
-      exists = lock->exists();
+    if (may_exist && !staged.compared && lock == nullptr) {
+      RAGFS_ASSIGN_OR_RETURN(lock, EntryLock::acquire(files_, call, staged.path, entry, EntryLock::Change::name));
     }
+    if (lock != nullptr) exists = lock->exists();
+    if (exists && !rename_probe_.may_replace(entry)) return false;
     if (exists) return rename_over_file(*staged.temp, entry.name.c_str(), staged.path);
-    const int result = rename_to_free_name(*staged.temp, entry.name.c_str(), /*was_rechecked=*/lock != nullptr);
+    const int result = rename_to_free_name(*staged.temp, entry, /*was_rechecked=*/lock != nullptr);
     if (result == 0) return true;
     if (result != -EEXIST) return fail_errno(result, staged.path);
+    lock.reset();
   }
   return fail_errno(-EEXIST, staged.path);
 }
@@ -273,22 +289,32 @@ Result<WriteResult> FileReplacer::publish(TrackedCall& call, Staged& staged, Dir
   EntryLock::Held lock;
   RAGFS_ASSIGN_OR_RETURN(const bool renamed, rename_into_place(call, staged, lock));
   if (!renamed) {
+    if (const int opened = temp.reopen(); opened < 0) return fail_errno(opened, path);
     const auto read = [&](uint64_t offset, uint64_t size) { return read_at(files_, path, temp.fd(), offset, size); };
     call.flags.aliased = true;  // a bind-mounted file has another name
     return in_place_.rewrite(call, path, staged.target, {staged.result.bytes, read});
   }
   if (lock != nullptr) lock->note_unlinked();
+  Result<WriteResult> written = close_published(staged);
   lock.reset();
   // A listing may have found temporary files of a crashed process here. Removing them changes the directory's times,
   // so it is left to the next write, which invalidates the cached times anyway.
   if (temp_cleaner_.unmark(path.parent())) temp_cleaner_.clean(entry.dir_fd, ".");
+  if (written && syncer_.durability_of(path) == Durability::sync) directories.add(entry.dir_fd);
+  return written;
+}
+
+Result<WriteResult> FileReplacer::close_published(Staged& staged) {
+  const NamedEntry& entry = staged.target.entry;
   // The rename changed the ctime, which is part of the version.
   struct stat status = {};
-  int result = stat_fd(files_, temp.fd(), status);
-  const int closed = temp.close();
+  int result = entry.is_local() ? stat_fd(files_, staged.temp->fd(), status) : 0;
+  const int closed = staged.temp->close();
   if (result == 0) result = closed;
-  if (result < 0) return fail_errno(result, path);
-  if (syncer_.durability_of(path) == Durability::sync) directories.add(entry.dir_fd);
+  if (result < 0) return fail_errno(result, staged.path);
+  if (!entry.is_local() && stat_entry(files_, entry, status) < 0) {  // another host has already removed the file
+    return WriteResult{.bytes = staged.result.bytes, .meta = {.size = staged.result.bytes, .cacheable = false}};
+  }
   return result_of_write(staged.result.bytes, status, entry.via_symlink);
 }
 
@@ -385,7 +411,7 @@ FlaggedResult<bool> FileReplacer::compare_and_swap(TrackedCall& call, PathView p
   if (!found) return false;
   const NamedEntry& entry = found->target.entry;
   if (!replacement) {
-    const int result = retry_interrupted([&] { return files_.unlinkat(entry.dir_fd, entry.name.c_str(), 0); });
+    const int result = unlink_file(files_, entry.file_system, entry.dir_fd, entry.name.c_str());
     if (result == -ENOENT) return false;
     if (result < 0) return fail_errno(result, path);
     found->lock->note_unlinked();
@@ -399,8 +425,13 @@ FlaggedResult<bool> FileReplacer::compare_and_swap(TrackedCall& call, PathView p
     return true;
   };
   // Renews a path lock in place. A rename would make ext4 write the file to disk each time.
-  if (is_token && replacement->size() == expected.size()) return overwrite_token();
+  if (is_token && entry.is_local() && replacement->size() == expected.size()) return overwrite_token();
   RAGFS_PAUSE_POINT("localfs.compared");
+  // The lock that excludes other hosts keeps the file open, so a rename must not replace it.
+  if (!entry.is_local()) {
+    RAGFS_RETURN_IF_ERROR(in_place_.rewrite(call, path, found->target, source_of(*replacement)));
+    return true;
+  }
   // `found` keeps the directory open, because the lock uses it.
   Target target{.entry = {.dir_fd = entry.dir_fd, .name = entry.name, .via_symlink = entry.via_symlink},
                 .exists = true,

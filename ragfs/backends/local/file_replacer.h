@@ -6,6 +6,8 @@
 // A rename cannot replace a file that has hard links or whose metadata cannot be copied; see also allows_rewrite().
 // make_temp() then returns null, and stage() rewrites the target in place. Such a write is complete after step 1, and
 // its Staged::temp is null. If only the rename fails, publish() does the rewrite.
+//
+// On a non-local file system, both files are closed during the rename (name_lock.h), and the RenameProbe must allow it.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -18,6 +20,7 @@
 #include "ragfs/backends/local/directory_editor.h"
 #include "ragfs/backends/local/in_place_writer.h"
 #include "ragfs/backends/local/local_reader.h"
+#include "ragfs/backends/local/rename_probe.h"
 
 namespace ragfs {
 
@@ -25,11 +28,12 @@ class FileReplacer {
  public:
   // The arguments must outlive the object. Only copies use `reader` and `editor`.
   FileReplacer(const LocalPaths& paths, Syncer& syncer, TempNames& temp_names, TempCleaner& temp_cleaner,
-               InPlaceWriter& in_place, LocalReader& reader, DirectoryEditor& editor)
+               RenameProbe& rename_probe, InPlaceWriter& in_place, LocalReader& reader, DirectoryEditor& editor)
       : paths_(paths),
         syncer_(syncer),
         temp_names_(temp_names),
         temp_cleaner_(temp_cleaner),
+        rename_probe_(rename_probe),
         in_place_(in_place),
         reader_(reader),
         editor_(editor) {}
@@ -64,6 +68,8 @@ class FileReplacer {
   Result<Staged> stage_new_file(TrackedCall& call, PathView path, const DataSource& data);
   Result<Staged> stage_copy(TrackedCall& call, PathView from, PathView to, DirectorySyncs& directories);
   Result<WriteResult> publish(TrackedCall& call, Staged& staged, DirectorySyncs& directories);
+  // Closes the file that publish() has renamed, and returns its metadata.
+  Result<WriteResult> close_published(Staged& staged);
   // Copies `source`, the file at `from`, to `temp`. Returns false if the source has changed meanwhile.
   Result<bool> try_copy(PathView from, const OpenFile& source, PathView to, TempFile& temp);
   // Renames the temporary file under `lock`. Returns false if the target, which then exists, must be rewritten instead.
@@ -88,6 +94,7 @@ class FileReplacer {
   Syncer& syncer_;
   TempNames& temp_names_;
   TempCleaner& temp_cleaner_;
+  RenameProbe& rename_probe_;
   InPlaceWriter& in_place_;
   LocalReader& reader_;
   DirectoryEditor& editor_;

@@ -7,11 +7,14 @@
 #include <limits>
 
 #include "ragfs/backends/local/file_metadata.h"
+#include "ragfs/backends/local/local_reader.h"
 #include "ragfs/backends/local/local_status.h"
+#include "ragfs/backends/local/revalidation.h"
 #include "ragfs/backends/local/rewrite_lock.h"
 #include "ragfs/backends/local/temp_files.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/base/timespec.h"
+#include "ragfs/fs/data_source.h"
 #include "ragfs/fs/lock_expiry.h"
 
 namespace ragfs {
@@ -43,6 +46,40 @@ Result<void> overwrite(PosixFiles& files, PathView path, int fd, off_t old_size,
   return result < 0 ? fail_errno(result, path) : Result<void>();
 }
 
+// Sends the cached writes to the server, and returns their first error.
+int flush_to_server(PosixFiles& files, int fd) {
+  const int result = retry_interrupted([&] { return files.fdatasync(fd); });
+  return is_unsupported(result) ? 0 : result;
+}
+
+// Makes `data` the contents of `fd`, and waits until the server has accepted them.
+Result<void> write_and_flush(PosixFiles& files, PathView path, int fd, const DataSource& data) {
+  RAGFS_RETURN_IF_ERROR(write_range(files, path, fd, data, 0, data.size));
+  int result = retry_interrupted([&] { return files.ftruncate(fd, static_cast<off_t>(data.size)); });
+  if (result == 0) result = flush_to_server(files, fd);
+  if (result < 0) return fail_errno(result, path);
+  return {};
+}
+
+// For a file system that may report a full disk only after the write. `fd` must be readable.
+Result<void> overwrite_or_restore(PosixFiles& files, PathView path, int fd, off_t old_size, const DataSource& data) {
+  Spool old;
+  for (uint64_t offset = 0, end = static_cast<uint64_t>(old_size); offset < end; offset += kLocalWritePartBytes) {
+    const uint64_t size = std::min(kLocalWritePartBytes, end - offset);
+    RAGFS_ASSIGN_OR_RETURN(const Bytes part, read_at(files, path, fd, offset, size));
+    RAGFS_RETURN_IF_ERROR(old.append(part.view()));
+  }
+  Result<void> written = write_and_flush(files, path, fd, data);
+  if (written) return {};
+  // Free the space, and consume the errors of writes that are still pending.
+  (void)flush_to_server(files, fd);
+  (void)files.ftruncate(fd, old_size);
+  if (!write_and_flush(files, path, fd, source_of(old))) {
+    written.error().message += "; the old content could not be restored, so write the file again";
+  }
+  return written;
+}
+
 }  // namespace
 
 Result<LockedFile> InPlaceWriter::lock_existing(TrackedCall& call, PathView path) const {
@@ -53,7 +90,7 @@ Result<LockedFile> InPlaceWriter::lock_existing(TrackedCall& call, PathView path
     if (target.error().sys_errno == EXDEV) return LockedFile();
     return std::unexpected(std::move(target.error()));
   }
-  RAGFS_ASSIGN_OR_RETURN(auto lock, EntryLock::acquire(files_, call, path, target->entry));
+  RAGFS_ASSIGN_OR_RETURN(auto lock, EntryLock::acquire(files_, call, path, target->entry, EntryLock::Change::contents));
   if (!lock->exists()) return std::unexpected(paths_.lookup_error(-ENOENT, path));
   return LockedFile{.target = *std::move(target), .lock = std::move(lock)};
 }
@@ -70,9 +107,12 @@ Result<void> InPlaceWriter::begin_change(TrackedCall& call, PathView path, const
 
 Result<FileMeta> InPlaceWriter::finish_change(PathView path, const OpenFile& file) const {
   struct stat after = {};
+  const FileSystemKind kind = paths_.root().file_system_of(file.fd.get());
   int result = stat_fd(files_, file.fd.get(), after);
-  if (result == 0 && same_state(file.status, after)) {
-    result = update_mtime(files_, file.fd.get());
+  // An SMB server delays the update of the time.
+  if (result == 0 && (kind != FileSystemKind::local || same_state(file.status, after))) {
+    result = advance_mtime(files_, kind, file.fd.get(), file.status);
+    if (result == 0) result = revalidate_attributes(files_, kind, file.fd.get());
     if (result == 0) result = stat_fd(files_, file.fd.get(), after);
   }
   if (result < 0) return fail_errno(result, path);
@@ -89,14 +129,19 @@ Result<WriteResult> InPlaceWriter::write(TrackedCall& call, PathView path, std::
   }
   RAGFS_RETURN_IF_ERROR(begin_change(call, path, file));
   const int fd = file.fd.get();
-  const WriteProgress progress =
+  WriteProgress progress =
       append ? write_fully(files_, fd, data) : pwrite_fully(files_, fd, data, static_cast<off_t>(offset));
+  // Another host must find the data when it gets the lock.
+  if (!locked.target.entry.is_local()) {
+    const int flushed = flush_to_server(files_, fd);
+    if (progress.error == 0) progress.error = flushed;
+  }
   if (progress.error != 0) {
     // Roll back a partial append, so that a retry does not follow half a record. Skip this after a concurrent append.
     struct stat current = {};
-    if (append && progress.written > 0 && files_.fstat(fd, &current) == 0 &&
-        current.st_size == file.status.st_size + static_cast<off_t>(progress.written)) {
-      (void)files_.ftruncate(fd, file.status.st_size);
+    if (append && progress.written > 0 && files_.fstat(fd, &current) == 0) {
+      const off_t growth = current.st_size - file.status.st_size;
+      if (growth > 0 && growth <= static_cast<off_t>(progress.written)) (void)files_.ftruncate(fd, file.status.st_size);
     }
     return fail_errno(progress.error, path);
   }
@@ -109,22 +154,30 @@ Result<WriteResult> InPlaceWriter::write(TrackedCall& call, PathView path, std::
 
 Result<WriteResult> InPlaceWriter::rewrite(TrackedCall& call, PathView path, const Target& target,
                                            const DataSource& data) {
-  OpenFile file{.fd = open_entry(files_, target.entry, O_WRONLY), .via_symlink = target.entry.via_symlink};
+  const NamedEntry& entry = target.entry;
+  OpenFile file{.fd = open_entry(files_, entry, entry.is_local() ? O_WRONLY : O_RDWR),
+                .via_symlink = entry.via_symlink};
   const int fd = file.fd.get();
+  if (fd == -ENOENT && !entry.is_local()) return fail_errno(-ESTALE, path);  // the repeated call creates the file
   if (fd < 0) return fail_errno(fd, path);
   {
     // While this lock is held, localfs readers in all processes wait instead of returning a partly rewritten file.
     const auto lock = RewriteLock::acquire(files_, fd, RewriteLock::Mode::exclusive, path, call.ctx.deadline);
     RAGFS_RETURN_IF_ERROR(lock);
     RAGFS_RETURN_IF_ERROR(check_lock(call.ctx));
+    if (const int result = revalidate_attributes(files_, entry.file_system, fd); result < 0) {
+      return fail_errno(result, path);
+    }
     RAGFS_RETURN_IF_ERROR(stat_open_file(files_, path, file));
     // Clear the set-ID bits, and report the path as aliased if the file has hard links.
     RAGFS_RETURN_IF_ERROR(begin_change(call, path, file));
-    const Result<void> written = overwrite(files_, path, fd, file.status.st_size, data);
+    const Result<void> written = entry.is_local() ? overwrite(files_, path, fd, file.status.st_size, data)
+                                                  : overwrite_or_restore(files_, path, fd, file.status.st_size, data);
     // Readers detect the rewrite by the file's version, but the mtime that the kernel sets is too coarse to always
     // change it. Set the mtime also after a failure, which may have changed part of the file.
-    int result = update_mtime(files_, fd);
+    int result = advance_mtime(files_, entry.file_system, fd, file.status);
     RAGFS_RETURN_IF_ERROR(written);
+    if (result == 0) result = revalidate_attributes(files_, entry.file_system, fd);
     if (result == 0) result = stat_fd(files_, fd, file.status);
     if (result < 0) return fail_errno(result, path);
   }

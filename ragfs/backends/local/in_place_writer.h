@@ -20,6 +20,7 @@ class InPlaceWriter {
   // `flag` is none or append. Not atomic for readers.
   Result<WriteResult> write(TrackedCall& call, PathView path, std::string_view data, uint64_t offset, WriteFlag flag);
   // Overwrites the whole file, atomically for localfs readers (rewrite_lock.h). The caller holds its EntryLock.
+  // On a non-local file system, it writes the old contents back after a failure.
   Result<WriteResult> rewrite(TrackedCall& call, PathView path, const Target& target, const DataSource& data);
   FlaggedResult<void> truncate(TrackedCall& call, PathView path, uint64_t size);
   // Does not create a missing file.

@@ -11,6 +11,21 @@
 #include "ragfs/fs/default_calls.h"
 
 namespace ragfs {
+namespace {
+
+constexpr int kMaxStaleAttempts = 64;
+
+// Like track_flags(), but repeats `body` after ESTALE: another host has replaced or removed a file or directory between
+// two system calls. Whatever `body` did to that object is gone with it.
+template <typename Body>
+auto retry_stale(const Context& ctx, const VersionCondition& condition, const Body& body) {
+  for (int attempt = 1;; ++attempt) {
+    auto result = track_flags(ctx, condition, body);
+    if (result.has_value() || result.error().sys_errno != ESTALE || attempt == kMaxStaleAttempts) return result;
+  }
+}
+
+}  // namespace
 
 Result<void> LocalConfig::validate() const {
   if (root_dir.empty()) return fail(ErrorCode::config, "local_dir is required in configuration");
@@ -37,7 +52,8 @@ LocalBackend::LocalBackend(const LocalConfig& config, const Clock& clock, LocalP
     : paths_(std::move(paths)),
       syncer_(paths_.files(), paths_.root_fd(), config.durability),
       temp_cleaner_(paths_.files(), temp_names_, config.stale_temp_age_ms),
-      reader_(paths_, temp_cleaner_, clock, config.snapshot_attempts) {
+      reader_(paths_, temp_cleaner_, clock, config.snapshot_attempts),
+      non_local_reader_(paths_, config.snapshot_attempts) {
   traits_.type = "localfs";
   traits_.identity = std::move(identity);
   traits_.listings_prove_absence = true;
@@ -70,8 +86,8 @@ Result<void> LocalBackend::check_file_locks() {
 }
 
 Result<FileStatus> LocalBackend::stat(const Context& ctx, PathView path) {
-  return track_flags(ctx, [&](TrackedCall& call) -> Result<FileStatus> {
-    RAGFS_ASSIGN_OR_RETURN(auto found, paths_.stat_path(call, path));
+  return retry_stale(ctx, {}, [&](TrackedCall& call) -> Result<FileStatus> {
+    RAGFS_ASSIGN_OR_RETURN(auto found, is_local() ? paths_.stat_path(call, path) : non_local_reader_.stat(call, path));
     // The open descriptor makes a removed root look like an empty directory, but nothing can be created in it.
     if (path.is_root() && found.st_nlink == 0) {
       return fail(ErrorCode::io, "the root directory of this mount was removed; restore it", ENOENT);
@@ -82,16 +98,20 @@ Result<FileStatus> LocalBackend::stat(const Context& ctx, PathView path) {
 }
 
 Result<FileContent> LocalBackend::read(const Context& ctx, PathView path, const ReadRange& range) {
-  return track_flags(ctx, [&](TrackedCall& call) {
-    const bool needs_snapshot = !range.data_only || !range.expected_version.empty();
-    return needs_snapshot ? reader_.read_snapshot(call, path, range) : reader_.read_data(call, path, range);
+  return retry_stale(ctx, {}, [&](TrackedCall& call) {
+    if (is_local()) {
+      const bool needs_snapshot = !range.data_only || !range.expected_version.empty();
+      auto content = needs_snapshot ? reader_.read_snapshot(call, path, range) : reader_.read_data(call, path, range);
+      if (is_local()) return content;  // otherwise this read was the first to reach a non-local mount
+    }
+    return non_local_reader_.read(call, path, range);
   });
 }
 
 std::vector<Result<Bytes>> LocalBackend::read_many(const Context& ctx, std::span<const PathView> paths) {
   paths_.root().follow();
   // A search for locks reads many names, most of which are missing. A single one is a holder's own file.
-  const bool expects_misses = paths.size() > 1;
+  const bool expects_misses = paths.size() > 1 && is_local();
   return one_by_one<Bytes>(paths, [&](PathView path) -> Result<Bytes> {
     if (expects_misses && reader_.is_missing_lock_file(path)) return fail_at(ErrorCode::not_found, path);
     RAGFS_ASSIGN_OR_RETURN(FileContent content, read(ctx, path, {.data_only = true}));
@@ -101,7 +121,7 @@ std::vector<Result<Bytes>> LocalBackend::read_many(const Context& ctx, std::span
 
 FlaggedResult<std::vector<FileInfo>> LocalBackend::read_dir(const Context& ctx, PathView path,
                                                             const ReadDirOptions& options) {
-  return track_flags(ctx, [&](TrackedCall& call) { return reader_.list(call, path, options); });
+  return retry_stale(ctx, {}, [&](TrackedCall& call) { return reader_.list(call, path, options); });
 }
 
 Result<Path> LocalBackend::resolve(const Context& ctx, PathView path) { return paths_.real_path(ctx, path); }
@@ -111,33 +131,53 @@ Result<WriteResult> LocalBackend::write(const Context& ctx, PathView path, std::
   if (flag != WriteFlag::none && flag != WriteFlag::append) {
     return write_from(ctx, path, source_of(data), flag, options);
   }
+  // Not repeated, because the host that replaced the file may have copied the appended data.
   return track_flags(ctx, options.condition,
                      [&](TrackedCall& call) { return in_place_.write(call, path, data, offset, flag); });
 }
 
 Result<WriteResult> LocalBackend::write_from(const Context& ctx, PathView path, const DataSource& source,
                                              WriteFlag flag, const WriteOptions& options) {
-  return track_flags(ctx, options.condition,
+  return retry_stale(ctx, options.condition,
                      [&](TrackedCall& call) { return replacer_.write_from(call, path, source, flag); });
 }
 
 std::vector<Result<WriteResult>> LocalBackend::write_many(const Context& ctx, std::span<const WriteItem> items) {
-  return track_flags(ctx, [&](TrackedCall& call) { return replacer_.write_many(call, items); });
+  if (is_local()) return track_flags(ctx, [&](TrackedCall& call) { return replacer_.write_many(call, items); });
+  return one_by_one<WriteResult>(
+      items, [&](const WriteItem& item) { return write(ctx, item.path, item.data, 0, WriteFlag::create); });
 }
 
 std::vector<Result<WriteResult>> LocalBackend::copy_many(const Context& ctx, std::span<const CopyItem> items) {
-  return track_flags(ctx, [&](TrackedCall& call) { return replacer_.copy_many(call, items); });
+  if (is_local()) return track_flags(ctx, [&](TrackedCall& call) { return replacer_.copy_many(call, items); });
+  return one_by_one<WriteResult>(items,
+                                 [&](const CopyItem& item) { return copy_through_memory(ctx, item.from, item.to); });
+}
+
+Result<WriteResult> LocalBackend::copy_through_memory(const Context& ctx, PathView from, PathView to) {
+  RAGFS_ASSIGN_OR_RETURN(const FileContent first, read(ctx, from, {.size = kLocalWritePartBytes}));
+  if (from == to) return WriteResult{first.meta.size, first.meta};
+  if (ctx.should_stop()) return fail_at(ErrorCode::timeout, from);
+  const auto read_part = [&](uint64_t offset, uint64_t size) -> Result<Bytes> {
+    if (offset + size <= first.data.size()) return first.data.slice(offset, size);
+    const ReadRange range{.offset = offset, .size = size, .expected_version = first.meta.version};
+    RAGFS_ASSIGN_OR_RETURN(FileContent part, read(ctx, from, range));
+    RAGFS_RETURN_IF_ERROR(check_expected_version(from, range, part.meta.version));
+    return std::move(part.data);
+  };
+  RAGFS_RETURN_IF_ERROR(ensure_parent_dirs(ctx, to, kDefaultDirMode));
+  return write_from(ctx, to, {first.meta.size, read_part}, WriteFlag::create);
 }
 
 FlaggedResult<bool> LocalBackend::compare_and_swap(const Context& ctx, PathView path, std::string_view expected,
                                                    std::optional<std::string_view> replacement,
                                                    const VersionCondition& condition) {
-  return track_flags(ctx, condition,
+  return retry_stale(ctx, condition,
                      [&](TrackedCall& call) { return replacer_.compare_and_swap(call, path, expected, replacement); });
 }
 
 FlaggedResult<void> LocalBackend::set_attributes(const Context& ctx, PathView path, const AttributeChange& change) {
-  return track_flags(ctx, change.condition, [&](TrackedCall& call) -> FlaggedResult<void> {
+  return retry_stale(ctx, change.condition, [&](TrackedCall& call) -> FlaggedResult<void> {
     if (change.size) return in_place_.truncate(call, path, *change.size);
     if (change.mtime_ns) return in_place_.set_time(call, path, *change.mtime_ns);
     if (change.mode) return in_place_.chmod(call, path, *change.mode);
@@ -171,11 +211,11 @@ Result<void> LocalBackend::sync(const Context& ctx, PathView path) {
 }
 
 FlaggedResult<void> LocalBackend::mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints /*hints*/) {
-  return track_flags(ctx, [&](TrackedCall& call) { return editor_.mkdir(call, path, mode); });
+  return retry_stale(ctx, {}, [&](TrackedCall& call) { return editor_.mkdir(call, path, mode); });
 }
 
 FlaggedResult<void> LocalBackend::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
-  return track_flags(ctx, [&](TrackedCall& call) -> FlaggedResult<void> {
+  return retry_stale(ctx, {}, [&](TrackedCall& call) -> FlaggedResult<void> {
     DirectorySyncs directories(syncer_);
     RAGFS_RETURN_IF_ERROR(editor_.make_parents(call, path, mode, directories));
     return check_synced(directories.flush(), path.parent());
@@ -184,7 +224,7 @@ FlaggedResult<void> LocalBackend::ensure_parent_dirs(const Context& ctx, PathVie
 
 FlaggedResult<void> LocalBackend::remove(const Context& ctx, PathView path, const VersionCondition& condition) {
   if (!path.is_root()) {
-    return track_flags(ctx, condition, [&](TrackedCall& call) { return editor_.remove(call, path); });
+    return retry_stale(ctx, condition, [&](TrackedCall& call) { return editor_.remove(call, path); });
   }
   // The root is never removed. The listing only selects the error: directory_not_empty takes precedence.
   RAGFS_ASSIGN_OR_RETURN(auto entries, read_dir({}, path));
@@ -193,12 +233,12 @@ FlaggedResult<void> LocalBackend::remove(const Context& ctx, PathView path, cons
 }
 
 FlaggedResult<void> LocalBackend::remove_all(const Context& ctx, PathView path, const VersionCondition& condition) {
-  return track_flags(ctx, condition, [&](TrackedCall& call) { return editor_.remove_all(call, path); });
+  return retry_stale(ctx, condition, [&](TrackedCall& call) { return editor_.remove_all(call, path); });
 }
 
 FlaggedResult<void> LocalBackend::rename(const Context& ctx, PathView from, PathView to, RenameSource allowed,
                                          const VersionCondition& condition) {
-  return track_flags(ctx, condition, [&](TrackedCall& call) { return editor_.rename(call, from, to, allowed); });
+  return retry_stale(ctx, condition, [&](TrackedCall& call) { return editor_.rename(call, from, to, allowed); });
 }
 
 Result<void> LocalBackend::health(Deadline deadline) {

@@ -12,6 +12,7 @@
 // A whole-file write preserves the file's metadata and hard links. If a rename cannot preserve them, the file is
 // rewritten in place. localfs readers still see the old or the new contents, but a crash can tear the file
 // (docs/operations/durability.md). Appends and writes at an offset happen in place and are not atomic for readers.
+// docs/internals/local-assumptions.md says how these guarantees are kept on NFS, SMB and FUSE, and where they end.
 //
 // Thread-safety: all methods may be called from any thread.
 #pragma once
@@ -25,6 +26,7 @@
 #include "ragfs/backends/local/in_place_writer.h"
 #include "ragfs/backends/local/local_config.h"
 #include "ragfs/backends/local/local_reader.h"
+#include "ragfs/backends/local/non_local_reader.h"
 
 namespace ragfs {
 
@@ -73,15 +75,20 @@ class LocalBackend final : public Backend {
   LocalBackend(const LocalConfig& config, const Clock& clock, LocalPaths paths, std::string identity);
   // Errors: config if the file locks that compare-and-swap needs are known to be unavailable.
   Result<void> check_file_locks();
+  // A copy by read() and write_from(), for non-local file systems.
+  Result<WriteResult> copy_through_memory(const Context& ctx, PathView from, PathView to);
+  bool is_local() const { return paths_.root().is_local(); }
 
   const LocalPaths paths_;
   Syncer syncer_;
   TempNames temp_names_;
   TempCleaner temp_cleaner_;
   LocalReader reader_;
+  NonLocalReader non_local_reader_;
+  RenameProbe rename_probe_{paths_.files(), temp_names_};
   InPlaceWriter in_place_{paths_, syncer_};
-  DirectoryEditor editor_{paths_, syncer_, temp_names_, temp_cleaner_};
-  FileReplacer replacer_{paths_, syncer_, temp_names_, temp_cleaner_, in_place_, reader_, editor_};
+  DirectoryEditor editor_{paths_, syncer_, temp_names_, temp_cleaner_, rename_probe_};
+  FileReplacer replacer_{paths_, syncer_, temp_names_, temp_cleaner_, rename_probe_, in_place_, reader_, editor_};
 };
 
 }  // namespace ragfs

@@ -395,16 +395,6 @@ TEST_F(LocalCosts, OldSmallFileNeedsOneStat) {
   EXPECT_EQ(get("/"), "<is_a_directory>");
 }
 
-TEST_F(LocalCosts, UnknownFileSystemNeedsTwoStats) {
-  ManualClock clock(Clock::system().wall_ns() + 3'600'000'000'000);
-  files.add(Fault("fstatfs", EIO));
-  open({}, clock);
-  host_write(root / "f", "x");
-  files.reset_calls();
-  ASSERT_EQ(get("/f"), "x");
-  EXPECT_EQ(files.all_calls(), 6) << "open, fstat, read, test the rewrite lock, fstat, close";
-}
-
 TEST_F(LocalCosts, RangeReadDoesNotReadWholeFile) {
   host_write(root / "f", "");
   ASSERT_EQ(::truncate((root / "f").c_str(), 1LL << 42), 0);  // 4 TiB, sparse: reading it whole cannot work

@@ -2,10 +2,12 @@
 
 #include <fmt/format.h>
 #include <linux/openat2.h>
+#include <strings.h>
 
 #include <climits>
 #include <cstring>
 
+#include "ragfs/backends/local/revalidation.h"
 #include "ragfs/backends/local/temp_files.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/fs/names.h"
@@ -35,12 +37,22 @@ OwnedFd open_subdirectory(PosixFiles& files, int dir_fd, const char* name) {
 }
 
 int stat_entry(PosixFiles& files, const NamedEntry& entry, struct stat& status) {
+  const int revalidated = revalidate_attributes(files, entry.file_system, entry.dir_fd, entry.name.c_str());
+  if (revalidated < 0) return revalidated;
   return retry_interrupted(
       [&] { return files.fstatat(entry.dir_fd, entry.name.c_str(), &status, AT_SYMLINK_NOFOLLOW); });
 }
 
 int stat_fd(PosixFiles& files, int fd, struct stat& status) {
   return retry_interrupted([&] { return files.fstat(fd, &status); });
+}
+
+bool may_be_same_entry(PosixFiles& files, const NamedEntry& a, const NamedEntry& b) {
+  struct stat dir_a = {};
+  struct stat dir_b = {};
+  if (::strcasecmp(a.name.c_str(), b.name.c_str()) != 0) return false;
+  if (files.fstat(a.dir_fd, &dir_a) < 0 || files.fstat(b.dir_fd, &dir_b) < 0) return true;
+  return dir_a.st_ino == dir_b.st_ino && dir_a.st_dev == dir_b.st_dev;
 }
 
 Result<void> check_regular_file(PathView path, const struct stat& status) {
@@ -128,10 +140,18 @@ PathView LocalPaths::boundary(const Context& ctx) const {
 }
 
 int LocalPaths::resolve(int dir_fd, const char* relative, int flags, Symlinks symlinks) const {
-  if (!has_openat2_) return resolve_without_openat2(*files_, dir_fd, relative, flags, symlinks);
   // RESOLVE_NO_SYMLINKS cannot leave `dir_fd`, because the callers' paths are normalized.
   const uint64_t how = symlinks == Symlinks::reject ? RESOLVE_NO_SYMLINKS : RESOLVE_BENEATH | RESOLVE_NO_MAGICLINKS;
-  return retry_interrupted([&] { return files_->openat2(dir_fd, relative, flags, 0, how); });
+  const auto open_with = [&](uint64_t rules) {
+    return retry_interrupted([&] { return files_->openat2(dir_fd, relative, flags, 0, rules); });
+  };
+  if (has_openat2_) {
+    const int fd = open_with(how | RESOLVE_NO_XDEV);
+    if (fd != -EXDEV) return fd;
+  }
+  const int fd = has_openat2_ ? open_with(how) : resolve_without_openat2(*files_, dir_fd, relative, flags, symlinks);
+  if (fd >= 0) root_->note_mount_of(fd);
+  return fd;
 }
 
 int LocalPaths::open_following(const Context& ctx, PathView path, int flags) const {
@@ -244,6 +264,24 @@ Result<struct stat> LocalPaths::stat_path(TrackedCall& call, PathView path) cons
 }
 
 Result<NamedEntry> LocalPaths::open_parent(TrackedCall& call, PathView path) const {
+  Result<NamedEntry> entry = look_up_parent(call, path);
+  if (root_->is_local()) return entry;
+  // Another host may have created an ancestor that the kernel remembers as missing.
+  if (!entry && entry.error().code == ErrorCode::not_found) {
+    revalidate_missing_ancestor(call, path);
+    entry = look_up_parent(call, path);
+  }
+  if (entry) revalidate_name(*files_, *entry);
+  return entry;
+}
+
+void LocalPaths::revalidate_missing_ancestor(TrackedCall& call, PathView path) const {
+  for (PathView ancestor = path.parent(); !ancestor.is_root(); ancestor = ancestor.parent()) {
+    if (const auto entry = look_up_parent(call, ancestor)) return revalidate_name(*files_, *entry);
+  }
+}
+
+Result<NamedEntry> LocalPaths::look_up_parent(TrackedCall& call, PathView path) const {
   if (path.is_root()) return fail(ErrorCode::invalid_operation, "the root has no parent");
   if (TempNames::in_path(path)) {
     return fail(ErrorCode::invalid_path, fmt::format("{}: this name is reserved for temporary files", path.text()));
@@ -254,6 +292,7 @@ Result<NamedEntry> LocalPaths::open_parent(TrackedCall& call, PathView path) con
   const PathView parent = path.parent();
   if (parent.is_root()) {
     entry.dir_fd = root_fd();
+    entry.file_system = root_->file_system_of(root_fd());
     return entry;
   }
   const RelativePath relative(parent);
@@ -273,6 +312,7 @@ Result<NamedEntry> LocalPaths::open_parent(TrackedCall& call, PathView path) con
   }
   entry.dir_owned = OwnedFd(*files_, fd);
   entry.dir_fd = fd;
+  entry.file_system = root_->file_system_of(fd);
   if (struct stat dir = {};
       entry.via_symlink && entry.name == kStorageGuardName && (stat_fd(*files_, fd, dir) < 0 || is_root(dir))) {
     return fail_reserved(path);

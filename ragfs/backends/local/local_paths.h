@@ -53,6 +53,9 @@ struct NamedEntry {
   OwnedFd dir_owned;  // empty when dir_fd is the root's
   std::string name;
   bool via_symlink = false;
+  FileSystemKind file_system = FileSystemKind::local;  // of the directory
+
+  bool is_local() const { return file_system == FileSystemKind::local; }
 };
 
 // The directory entry that a path resolves to after following symlinks.
@@ -86,6 +89,7 @@ class LocalPaths {
   // Follows symlinks. Errors: those of open().
   Result<struct stat> stat_path(TrackedCall& call, PathView path) const;
   // Opens the parent directory of `path`. `path` itself need not exist and is not followed if it is a symlink.
+  // Calls revalidate_name() for the result.
   // Errors: not_found and not_a_directory for the parent; invalid_operation for the root; invalid_path for the name of
   // a temporary file.
   Result<NamedEntry> open_parent(TrackedCall& call, PathView path) const;
@@ -117,8 +121,11 @@ class LocalPaths {
         mount_path_(std::move(mount_path)) {}
   // The directory of this file system that the caller's links must stay in.
   PathView boundary(const Context& ctx) const;
+  // open_parent() with the names that the kernel has cached.
+  Result<NamedEntry> look_up_parent(TrackedCall& call, PathView path) const;
+  void revalidate_missing_ancestor(TrackedCall& call, PathView path) const;
   // The next four return a descriptor or a negated errno; -EXDEV when a link leaves the boundary.
-  // One openat2 call, or its equivalent in user space.
+  // openat2, or its equivalent in user space. Reports the mounts that it reaches to the LocalRoot.
   int resolve(int dir_fd, const char* relative, int flags, Symlinks symlinks) const;
   // Steps 2 and 3 of the file comment; for a confined caller, only step 2.
   int open_following(const Context& ctx, PathView path, int flags) const;
@@ -145,10 +152,14 @@ inline constexpr mode_t kNewDirMode = 0777;
 
 // These four retry after EINTR and never follow a symlink. On failure, the result or its get() is a negated errno.
 // open_entry() takes O_RDONLY, O_WRONLY or O_RDWR, and does not block if the entry is a FIFO.
+// stat_entry() revalidates the attributes.
 OwnedFd open_entry(PosixFiles& files, const NamedEntry& entry, int access);
 OwnedFd open_subdirectory(PosixFiles& files, int dir_fd, const char* name);
 int stat_entry(PosixFiles& files, const NamedEntry& entry, struct stat& status);
 int stat_fd(PosixFiles& files, int fd, struct stat& status);
+
+// Returns whether `a` and `b` may be the same directory entry, allowing for case-insensitive file systems.
+bool may_be_same_entry(PosixFiles& files, const NamedEntry& a, const NamedEntry& b);
 
 // Errors: is_a_directory, invalid_operation (a device, a socket).
 Result<void> check_regular_file(PathView path, const struct stat& status);

@@ -9,6 +9,8 @@
 
 #include "ragfs/backends/local/dir_reader.h"
 #include "ragfs/backends/local/local_status.h"
+#include "ragfs/backends/local/revalidation.h"
+#include "ragfs/backends/local/silly_rename.h"
 #include "ragfs/backends/local/stable_read.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/fs/names.h"
@@ -44,14 +46,19 @@ Result<bool> proves_absence(PosixFiles& files, PathView path, int dir_fd, const 
   return true;
 }
 
-// The number of bytes of `file` that lie in `range`.
+}  // namespace
+
 uint64_t bytes_in_range(const OpenFile& file, const ReadRange& range) {
   const auto file_size = static_cast<uint64_t>(file.status.st_size);
   const uint64_t remaining = file_size - std::min(range.offset, file_size);
   return range.size == 0 ? remaining : std::min(range.size, remaining);
 }
 
-}  // namespace
+std::unexpected<Error> fail_keeps_changing(PathView path, int attempts) {
+  return fail(ErrorCode::io,
+              fmt::format("{}: changed while it was read, {} times; retry when no other program is writing to it",
+                          path.text(), attempts));
+}
 
 Result<Bytes> read_at(PosixFiles& files, PathView path, int fd, uint64_t offset, uint64_t size) try {
   if (size == 0) return Bytes();
@@ -65,12 +72,7 @@ Result<Bytes> read_at(PosixFiles& files, PathView path, int fd, uint64_t offset,
 }
 
 LocalReader::LocalReader(const LocalPaths& paths, TempCleaner& temp_cleaner, const Clock& clock, int snapshot_attempts)
-    : paths_(paths), temp_cleaner_(temp_cleaner), clock_(clock), snapshot_attempts_(snapshot_attempts) {
-  struct stat status = {};
-  if (uses_local_clock(files_, paths_.root_fd()) && files_.fstat(paths_.root_fd(), &status) == 0) {
-    local_clock_device_ = status.st_dev;
-  }
-}
+    : paths_(paths), temp_cleaner_(temp_cleaner), clock_(clock), snapshot_attempts_(snapshot_attempts) {}
 
 Result<OpenedPath> LocalReader::open_noatime(TrackedCall& call, PathView path) {
   if (use_noatime_.load(std::memory_order_relaxed)) {
@@ -128,24 +130,18 @@ Result<std::unique_ptr<RewriteLock>> LocalReader::block_rewrites(const Context& 
 
 std::optional<Result<FileContent>> LocalReader::try_read_small(PathView path, OpenFile& file) const {
   std::array<char, kSmallFileBytes> buffer;
-  ssize_t bytes_read = 0;
-  bool is_being_rewritten = false;
   const StableRead read(clock_);
-  // StableRead needs file times from the local clock. Without them, only refresh the status for the caller's slow path.
-  if (local_clock_device_ != 0) {
-    bytes_read = retry_interrupted([&] { return files_.pread(file.fd.get(), buffer.data(), buffer.size(), 0); });
-    // A stalled rewrite has an old ctime, so only its lock reveals it. As in has_changed(), this precedes the fstat.
-    is_being_rewritten = RewriteLock::is_held(files_, file.fd.get());
-  }
+  const ssize_t bytes_read =
+      retry_interrupted([&] { return files_.pread(file.fd.get(), buffer.data(), buffer.size(), 0); });
+  // A stalled rewrite has an old ctime, so only its lock reveals it. As in has_changed(), this precedes the fstat.
+  const bool is_being_rewritten = RewriteLock::is_held(files_, file.fd.get());
   // Check the status before the read error, so that a directory is reported as is_a_directory.
   if (auto checked = stat_open_file(files_, path, file); !checked) {
     return Result<FileContent>(std::unexpect, std::move(checked.error()));
   }
   if (bytes_read < 0) return Result<FileContent>(fail_errno(static_cast<int>(bytes_read), path));
   const bool whole = bytes_read == file.status.st_size && bytes_read < static_cast<ssize_t>(buffer.size());
-  if (!whole || is_being_rewritten || file.status.st_dev != local_clock_device_ || !read.unchanged(file.status)) {
-    return std::nullopt;
-  }
+  if (!whole || is_being_rewritten || !read.unchanged(file.status)) return std::nullopt;
   return Result<FileContent>(std::in_place, Bytes::copy({buffer.data(), static_cast<size_t>(bytes_read)}),
                              meta_of(file.status, file.via_symlink));
 }
@@ -175,9 +171,7 @@ Result<FileContent> LocalReader::read_snapshot(TrackedCall& call, PathView path,
     RAGFS_ASSIGN_OR_RETURN(const bool changed, has_changed(path, file));
     if (data.size() == size && !changed) return FileContent{std::move(data), std::move(meta)};
   }
-  return fail(ErrorCode::io,
-              fmt::format("{}: changed while it was read, {} times; retry when no other program is writing to it",
-                          path.text(), snapshot_attempts_));
+  return fail_keeps_changing(path, snapshot_attempts_);
 }
 
 Result<FileContent> LocalReader::read_data(TrackedCall& call, PathView path, const ReadRange& range) const {
@@ -209,8 +203,11 @@ Result<FileContent> LocalReader::read_data(TrackedCall& call, PathView path, con
 
 FlaggedResult<std::vector<FileInfo>> LocalReader::list(TrackedCall& call, PathView path,
                                                        const ReadDirOptions& options) {
+  if (!paths_.root().is_local()) (void)paths_.open_parent(call, path);  // revalidates the directory's own name
   RAGFS_ASSIGN_OR_RETURN(auto opened, paths_.open(call, path, O_RDONLY | O_DIRECTORY));
   const int dir_fd = opened.fd.get();
+  const FileSystemKind kind = paths_.root().file_system_of(dir_fd);
+  if (const int result = revalidate_attributes(files_, kind, dir_fd); result < 0) return fail_errno(result, path);
   std::vector<FileInfo> entries;
   DirReader reader(files_, dir_fd);
   bool has_stale_temps = false;
@@ -219,6 +216,7 @@ FlaggedResult<std::vector<FileInfo>> LocalReader::list(TrackedCall& call, PathVi
       has_stale_temps = has_stale_temps || temp_cleaner_.is_stale(dir_fd, name);
       continue;
     }
+    if (kind != FileSystemKind::local && is_silly_rename(name)) continue;
     if (entries.size() >= options.max_entries) return fail_at(ErrorCode::too_large, path);
     // Most file systems return the kind without a stat call per entry.
     if (options.names_only && reader.type() != DT_UNKNOWN) {
@@ -233,6 +231,7 @@ FlaggedResult<std::vector<FileInfo>> LocalReader::list(TrackedCall& call, PathVi
   }
   if (reader.error() < 0) return fail_errno(reader.error(), path);
   if (has_stale_temps) temp_cleaner_.mark(path);
+  if (kind != FileSystemKind::local) return entries;  // the mount has no cache
   RAGFS_ASSIGN_OR_RETURN(bool is_proof, options.names_only ? false : proves_absence(files_, path, dir_fd, entries));
   if (!is_proof) call.flags.aliased = true;  // keeps the listing out of the cache
   return entries;

@@ -1,4 +1,5 @@
 // LocalReader: reads the files and directories of one localfs, and detects changes that overlap a read.
+// Only list() is valid on a non-local file system; see NonLocalReader.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -16,6 +17,9 @@ namespace ragfs {
 
 // Reads up to `size` bytes at `offset`. Errors: io, too_large (allocation failed).
 Result<Bytes> read_at(PosixFiles& files, PathView path, int fd, uint64_t offset, uint64_t size);
+// The number of bytes of `file` that lie in `range`.
+uint64_t bytes_in_range(const OpenFile& file, const ReadRange& range);
+std::unexpected<Error> fail_keeps_changing(PathView path, int attempts);
 
 class LocalReader {
  public:
@@ -54,8 +58,6 @@ class LocalReader {
   TempCleaner& temp_cleaner_;
   const Clock& clock_;
   const int snapshot_attempts_;
-  // The root's device if its file times come from clock_, otherwise 0. try_read_small() accepts only files on it.
-  uint64_t local_clock_device_ = 0;
   std::atomic<bool> use_noatime_{true};  // cleared when the kernel first rejects O_NOATIME
 };
 

@@ -57,10 +57,12 @@ const char* LocalRoot::reason_to_refuse(int fd, const struct stat& status) const
 }
 
 void LocalRoot::switch_to(uint64_t inode_hash, int fd, const char* problem) {
+  const FileSystemKind kind = problem == nullptr ? file_system_kind(files_, fd) : kind_.load();
   const ForkSafeLock lock(mutex_);
   if (problem != nullptr) inode_hash = 0;
   if (inode_hash_ == inode_hash && problem_ == problem) return;
   if (problem == nullptr && ::dup3(fd, fd_.get(), O_CLOEXEC) < 0) return;
+  kind_ = kind;
   problem_ = problem;
   ++changes_;
   inode_hash_ = inode_hash;  // last, because follow() returns at once if it matches
@@ -80,6 +82,10 @@ void LocalRoot::follow() {
       return;
     }
   }
+}
+
+void LocalRoot::note_mount_of(int fd) {
+  if (!has_other_kinds_ && file_system_kind(files_, fd) != kind_) has_other_kinds_ = true;
 }
 
 Result<void> LocalRoot::check(PathView file) const {

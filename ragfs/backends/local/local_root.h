@@ -8,6 +8,7 @@
 #include <string>
 
 #include "ragfs/base/file_io.h"
+#include "ragfs/base/file_system_kind.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/path.h"
 
@@ -28,6 +29,13 @@ class LocalRoot {
   // Errors: io, naming `file`, if follow() has found no directory that may be served.
   Result<void> check(PathView file) const;
 
+  // Whether the root, and every mount below it that a lookup has reached so far, is on FileSystemKind::local.
+  bool is_local() const { return kind_ == FileSystemKind::local && !has_other_kinds_; }
+  // `fd` is the result of a lookup. Makes a system call only if the tree has file systems of several kinds.
+  FileSystemKind file_system_of(int fd) const { return has_other_kinds_ ? file_system_kind(files_, fd) : kind_.load(); }
+  // Must be called with the result of each lookup that may have crossed a mount point.
+  void note_mount_of(int fd);
+
   // Records that this process has created or moved a directory, which a watcher has yet to see.
   void note_new_directory() { has_new_directory_ = true; }
   // Whether that has happened since the last call.
@@ -47,6 +55,8 @@ class LocalRoot {
   std::atomic<uint64_t> inode_hash_{0};  // of the served directory; 0 if there is a problem
   std::atomic<const char*> problem_{nullptr};
   std::atomic<uint64_t> changes_{0};
+  std::atomic<FileSystemKind> kind_{file_system_kind(files_, fd_.get())};
+  std::atomic<bool> has_other_kinds_{false};
   std::atomic<bool> has_new_directory_{false};
 };
 

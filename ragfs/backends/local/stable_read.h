@@ -5,13 +5,12 @@
 // file systems store whole seconds, and because a long write may still be copying data after it set the ctime. The
 // check is inconclusive for recently changed files and after a step of the wall clock.
 //
-// Valid only if file times come from this machine's clock; see uses_local_clock().
+// Valid only if file times come from this machine's clock, as on FileSystemKind::local.
 // Thread-safety: an object belongs to one call.
 #pragma once
 
 #include <sys/stat.h>
 
-#include "ragfs/base/posix_files.h"
 #include "ragfs/clock.h"
 
 namespace ragfs {
@@ -30,8 +29,5 @@ class StableRead {
   const int64_t start_wall_ns_;
   const int64_t start_monotonic_ns_;
 };
-
-// Returns whether the file system of `fd` is of a type that is known to take file times from this machine's clock.
-bool uses_local_clock(PosixFiles& files, int fd);
 
 }  // namespace ragfs

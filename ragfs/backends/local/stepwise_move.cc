@@ -246,8 +246,7 @@ int StepwiseMove::copy_file(const NamedEntry& source, const struct stat& status,
   if (result == 0) result = copy_attributes(source, status, temp.fd());
   if (result == 0) result = copy_times(files_, status, temp.fd());
   if (result == 0 && durability_ != Durability::none) result = syncer_.sync_file(temp.fd());
-  if (result == 0) result = temp.close();
-  return result < 0 ? result : temp.rename_to(target.name.c_str(), /*exclusive=*/false);
+  return result < 0 ? result : temp.close_and_replace(target.name.c_str());
 }
 
 int StepwiseMove::copy_symlink(const NamedEntry& source, const struct stat& status, const NamedEntry& target) {

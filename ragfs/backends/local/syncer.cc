@@ -4,8 +4,8 @@
 
 #include <algorithm>
 
-#include "ragfs/backends/local/stable_read.h"
 #include "ragfs/backends/local/temp_files.h"
+#include "ragfs/base/file_system_kind.h"
 #include "ragfs/fs/names.h"
 
 namespace ragfs {
@@ -54,9 +54,7 @@ int Syncer::sync_file(int fd) {
 }
 
 bool Syncer::try_syncfs(std::span<const int> fds) {
-  // Network and FUSE file systems may not pass syncfs on to their storage. uses_local_clock() accepts only known local
-  // file system types, so it excludes them.
-  if (fds.size() < kMinSyncfsFiles || !uses_local_clock(files_, fds.front())) return false;
+  if (fds.size() < kMinSyncfsFiles || !has_reliable_syncfs(files_, fds.front())) return false;
   struct stat first = {};
   if (files_.fstat(fds.front(), &first) < 0) return false;
   const bool one_device = std::ranges::all_of(fds, [&](int fd) {
@@ -101,7 +99,9 @@ int Syncer::sync_directory(int fd, Inode inode) {
     if (commit->done) return commit->result;
     directory = {.syncing = true, .next = nullptr};
   }
-  const int result = sync_file(fd);
+  int result = sync_file(fd);
+  // A network file system may lack this call, because its server applies each change of a directory before it replies.
+  if (is_unsupported(result) && file_system_kind(files_, fd) != FileSystemKind::local) result = 0;
   const MutexLock lock(group_.mutex);
   *commit = {.done = true, .result = result};
   Directory& directory = group_.directories[inode];

@@ -6,11 +6,13 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <cstdio>
 #include <cstdlib>
 
 #include "ragfs/backends/local/dir_reader.h"
 #include "ragfs/backends/local/local_paths.h"
 #include "ragfs/backends/local/local_status.h"
+#include "ragfs/backends/local/silly_rename.h"
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/interrupt.h"
@@ -123,40 +125,59 @@ TempFile::TempFile(PosixFiles& files, TempNames& names, int dir_fd, mode_t mode)
 }
 
 TempFile::~TempFile() {
+  fd_.close();  // first, to avoid a silly rename
   // If the unlink fails, the file stays hidden and a later write removes it once it is stale.
   if (!temp_name_.empty()) (void)retry_interrupted([&] { return files_.unlinkat(dir_fd_, temp_name_.c_str(), 0); });
 }
 
 int TempFile::try_rename(const char* name, bool exclusive) {
-  const unsigned flags = exclusive ? 1 : 0;  // RENAME_NOREPLACE
+  const unsigned flags = exclusive ? RENAME_NOREPLACE : 0;
   const int result =
       retry_interrupted([&] { return files_.renameat2(dir_fd_, temp_name_.c_str(), dir_fd_, name, flags); });
   if (result == 0) temp_name_.clear();
   return result == -EXDEV ? -EOPNOTSUPP : result;  // within one directory, it can mean nothing else
 }
 
-int TempFile::rename_to(const char* name, bool exclusive) {
-  int result = try_rename(name, exclusive);
-  if (!exclusive || !is_unsupported(result)) return result;
-  // RENAME_NOREPLACE is unsupported. Use linkat, which also fails if `name` exists. The destructor then removes the
-  // temporary name.
+int TempFile::rename_exclusively(const char* name, FileSystemKind kind) {
+  // The SMB client checks RENAME_NOREPLACE itself, and then lets the server replace the file.
+  int result = kind == FileSystemKind::local ? try_rename(name, /*exclusive=*/true) : -EOPNOTSUPP;
+  if (!is_unsupported(result)) return result;
+  // linkat also fails if `name` exists.
   result = retry_interrupted([&] { return files_.linkat(dir_fd_, temp_name_.c_str(), dir_fd_, name); });
+  if (result == 0 && files_.unlinkat(dir_fd_, temp_name_.c_str(), 0) == 0) temp_name_.clear();
   if (!is_unsupported(result)) return result;
   // There are no hard links either, as on many FUSE file systems. O_EXCL still selects one winner, but readers can see
-  // an empty file until the rename.
+  // an empty file for a moment.
   OwnedFd reserved(files_, retry_interrupted([&] {
-                     return files_.openat(dir_fd_, name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0666);
+                     return files_.openat(dir_fd_, name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, kNewFileMode);
                    }));
   if (!reserved) return reserved.get();
-  result = try_rename(name, /*exclusive=*/false);
-  if (struct stat status = {}; is_unsupported(result) && fd_) {
-    // Nothing can be renamed, so the reserved file takes the place of this one.
-    result = files_.fstat(fd_.get(), &status);
-    if (result == 0) result = copy_bytes(files_, fd_.get(), reserved.get(), static_cast<uint64_t>(status.st_size));
-    if (result == 0) fd_ = std::move(reserved);
-  }
+  // Elsewhere, a rename over the open file could free the name for a second winner.
+  if (kind == FileSystemKind::local) result = try_rename(name, /*exclusive=*/false);
+  if (is_unsupported(result)) result = copy_to(std::move(reserved));
   if (result < 0) (void)files_.unlinkat(dir_fd_, name, 0);
   return result;
+}
+
+int TempFile::copy_to(OwnedFd reserved) {
+  struct stat status = {};
+  int result = reopen();
+  if (result == 0) result = stat_fd(files_, fd_.get(), status);
+  if (result == 0) result = copy_bytes(files_, fd_.get(), reserved.get(), static_cast<uint64_t>(status.st_size));
+  if (result == 0) fd_ = std::move(reserved);
+  return result;
+}
+
+int TempFile::reopen() {
+  if (!fd_) fd_ = open_entry(files_, {.dir_fd = dir_fd_, .name = temp_name_}, O_RDONLY);
+  return std::min(fd_.get(), 0);
+}
+
+int TempFile::close_and_replace(const char* name) {
+  if (const int closed = close(); closed < 0) return closed;
+  const auto rename = [&] { return try_rename(name, /*exclusive=*/false); };
+  if (file_system_kind(files_, dir_fd_) != FileSystemKind::smb) return rename();
+  return replace_in_steps(files_, dir_fd_, name, rename);
 }
 
 int copy_bytes(PosixFiles& files, int from, int to, uint64_t size) {

@@ -17,6 +17,7 @@
 #include <string_view>
 
 #include "ragfs/base/file_io.h"
+#include "ragfs/base/file_system_kind.h"
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/path.h"
@@ -91,12 +92,21 @@ class TempFile {
   // Renames the file to `name`. An existing file is replaced, or gives -EEXIST if `exclusive` is set. Returns 0 or a
   // negated errno.
   int try_rename(const char* name, bool exclusive);
-  // The same, but an unsupported exclusive rename falls back to a hard link or a copy. fd() then refers to the copy.
-  int rename_to(const char* name, bool exclusive);
+  // Gives the file the name `name`, or returns -EEXIST. Of several hosts, only one succeeds. Without an exclusive
+  // rename, it uses a hard link or a copy. fd() then refers to the copy.
+  int rename_exclusively(const char* name, FileSystemKind kind);
+  // Closes the file, and renames it over `name` by a method that is safe on its file system.
+  int close_and_replace(const char* name);
+  const std::string& name() const { return temp_name_; }
   bool was_renamed() const { return temp_name_.empty(); }
   int close() { return fd_.close(); }
+  // Opens a closed file for reading.
+  int reopen();
 
  private:
+  // Fills `reserved`, which then takes the place of this file.
+  int copy_to(OwnedFd reserved);
+
   PosixFiles& files_;
   const int dir_fd_;
   std::string temp_name_;  // "" once renamed

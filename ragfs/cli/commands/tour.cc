@@ -181,6 +181,8 @@ void print_cache(Console& console, const CacheReport& report) {
                            report.state,
                            dram_bytes < 0 ? "" : ", holds " + format_bytes(static_cast<uint64_t>(dram_bytes))));
   for (const CacheMountReport& mount : report.mounts) {
+    if (mount.is_non_local)
+      console.line(escape_for_terminal(fmt::format("           {} is {}", mount.path, kNonLocalReason)));
     if (!mount.is_degraded) continue;
     console.line(escape_for_terminal(
         fmt::format("           every read in {} asks the backend: {}", mount.path, mount.coordination->reason)));

@@ -129,8 +129,7 @@ Result<uint64_t> HostDirectory::write(PathView file, uint32_t mode, int64_t mtim
   // Some file systems cannot set times.
   (void)files_.futimens(temp.fd(), times);
   int error = options_.sync ? retry_interrupted([&] { return files_.fsync(temp.fd()); }) : 0;
-  if (error == 0) error = temp.close();
-  if (error == 0) error = temp.rename_to(std::string(file.name()).c_str(), /*exclusive=*/false);
+  if (error == 0) error = temp.close_and_replace(std::string(file.name()).c_str());
   if (error < 0) return failure(error, file);
   return size;
 }

@@ -6,10 +6,10 @@
 
 #include <array>
 
+#include "ragfs/base/file_system_kind.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/coordination/host/host_log_source.h"
-#include "ragfs/coordination/remote_file_system.h"
 #include "ragfs/coordination/ring_file.h"
 
 namespace ragfs {
@@ -119,8 +119,8 @@ class PresenceLocks final : public Presence {
         continue;
       }
       const auto own = tree_.directories.find(tree_.identity_hash);
-      if (own != tree_.directories.end() && own->second == site.path && is_on_remote_file_system(site.fd.get())) {
-        problem_ = fmt::format("{} is on a network or FUSE file system, which other hosts can change", site.path);
+      if (own != tree_.directories.end() && own->second == site.path && !is_on_local_file_system(site.fd.get())) {
+        problem_ = fmt::format("{} is not on a known local file system, so other hosts may change it", site.path);
       }
       opened.push_back(std::move(site));
     }

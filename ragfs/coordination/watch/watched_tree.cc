@@ -10,8 +10,8 @@
 #include <filesystem>
 #include <vector>
 
+#include "ragfs/base/file_system_kind.h"
 #include "ragfs/base/result_macros.h"
-#include "ragfs/coordination/remote_file_system.h"
 #include "ragfs/fs/names.h"
 
 namespace ragfs {
@@ -107,7 +107,7 @@ Result<void> WatchedTree::scan_directory(const Path& path) {
     if (harmless && !path.view().is_root()) return {};
     return scan_failure(error, path);
   }
-  if (is_on_remote_file_system(fd.get())) {
+  if (!is_on_local_file_system(fd.get())) {
     return fail(ErrorCode::not_supported,
                 fmt::format("the directory {} is on a file system that does not report changes, such as NFS or FUSE",
                             path.text()));

@@ -2,13 +2,12 @@
 
 #include <fcntl.h>
 #include <fmt/format.h>
-#include <linux/magic.h>
 #include <sys/stat.h>
-#include <sys/vfs.h>
 
 #include <algorithm>
 #include <charconv>
 
+#include "ragfs/base/file_system_kind.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/process.h"
 #include "ragfs/base/random.h"
@@ -36,23 +35,12 @@ off_t byte_in_slot(int64_t wall_ns) { return 2 * std::max<int64_t>(wall_ns / kNs
 
 }  // namespace
 
-// Elsewhere, as on NFS or FUSE, equal device and inode numbers do not prove that two processes see the same locks.
-bool KernelLocks::is_local_disk(int fd) {
-  constexpr uint32_t kZfs = 0x2fc12fc1;
-  constexpr uint32_t kBcachefs = 0xca451a4e;
-  constexpr uint32_t kTypes[] = {
-      EXT4_SUPER_MAGIC, XFS_SUPER_MAGIC, BTRFS_SUPER_MAGIC, F2FS_SUPER_MAGIC, TMPFS_MAGIC, OVERLAYFS_SUPER_MAGIC, kZfs,
-      kBcachefs};
-  struct statfs status = {};
-  return ::fstatfs(fd, &status) == 0 && std::ranges::count(kTypes, static_cast<uint32_t>(status.f_type)) > 0;
-}
-
 std::shared_ptr<KernelLocks> KernelLocks::open(int root_fd) {
   const std::string boot = boot_id();
   const DeferFork defer_fork;
   OwnedFd fd(PosixFiles::system(), ::openat(root_fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC));
   struct stat status = {};
-  if (boot.empty() || !fd || !is_local_disk(fd.get()) || ::fstat(fd.get(), &status) != 0) return nullptr;
+  if (boot.empty() || !fd || !is_on_local_file_system(fd.get()) || ::fstat(fd.get(), &status) != 0) return nullptr;
 
   std::unique_ptr<KernelLocks> locks(new KernelLocks(std::move(fd)));
   const off_t own_byte = kFirstProcessByte + static_cast<off_t>(random_u64() % kRangeBytes);

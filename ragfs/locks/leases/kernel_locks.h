@@ -26,9 +26,8 @@ namespace ragfs {
 
 class KernelLocks {
  public:
-  // False if locks of `fd` would prove nothing, as on a network file system.
-  static bool is_local_disk(int fd);
-  // Does not keep `root_fd`. Returns nullptr unless is_local_disk(), and if a system call fails.
+  // Does not keep `root_fd`. Returns nullptr if a system call fails, and on a non-local file system. There, equal
+  // device and inode numbers do not prove that two processes see the same locks.
   static std::shared_ptr<KernelLocks> open(int root_fd);
 
   // "SCOPE-OFFSET". The scope stands for this boot and this directory.

@@ -8,6 +8,7 @@
 #include <optional>
 #include <utility>
 
+#include "ragfs/base/file_system_kind.h"
 #include "ragfs/fs/backend_file_system.h"
 #include "ragfs/locks/leases/kernel_locks.h"
 
@@ -27,7 +28,7 @@ class LocalLockStorage final : public BackendFileSystem {
       if (opened_at_ == changes) return locks_;
     }
     std::shared_ptr<KernelLocks> opened = KernelLocks::open(root_fd_);
-    if (opened == nullptr && KernelLocks::is_local_disk(root_fd_)) return nullptr;  // a failure like EMFILE may pass
+    if (opened == nullptr && is_on_local_file_system(root_fd_)) return nullptr;  // a failure like EMFILE may pass
     const MutexLock lock(mutex_);
     if (opened_at_ != changes) locks_.swap(opened);
     opened_at_ = changes;

@@ -229,6 +229,7 @@ CachedMountConfig CacheLayer::mount_config(const OpenedMount& mount) const {
   CachedMountConfig config;
   config.mount_path = path.text();
   config.enabled = configured() && mount.config.cache && !traits.identity.empty();
+  config.cacheable = services.local_root == nullptr || services.local_root->is_local();
   config.use = {.shared = config_.cache.shared && !traits.process_local, .process_local = traits.process_local};
   config.revalidate_ms = traits.process_local ? 0 : mount.config.revalidate_ms;
   if (services.local_root != nullptr && !config_.is_long_running) {
@@ -272,7 +273,7 @@ MountCache CacheLayer::open_mount(const MountPlan& plan, std::unique_ptr<LogSour
   const std::shared_ptr<CoherenceDomain> domain = process->share_domain();
   const auto mode_log = std::make_shared<ModeLog>(log_, plan.config.mount_path);
   CachedMountConfig config = plan.config;
-  config.enabled = config.enabled && process->caches() && !closed_;
+  config.enabled = config.enabled && config.cacheable && process->caches() && !closed_;
   // The constructor below calls it if the tree has no other mount in this ProcessCache.
   config.use.make_coordinator = [&](CoordinatorOptions options) {
     options.caches = process->caches();
@@ -280,7 +281,8 @@ MountCache CacheLayer::open_mount(const MountPlan& plan, std::unique_ptr<LogSour
     options.on_floor_rise = [mode_log](FloorCause cause) { mode_log->write_floor_rise(cause); };
     return std::make_shared<Coordinator>(std::move(source), std::move(options));
   };
-  MountCache parts{.file_system = std::make_shared<CachedFileSystem>(plan.backend, domain, config)};
+  MountCache parts{.file_system = std::make_shared<CachedFileSystem>(plan.backend, domain, config),
+                   .is_non_local = !config.cacheable};
   CachedFileSystem& cache = *parts.file_system;
   if (!config.enabled) return parts;
   if (config.use.shared) {
@@ -298,6 +300,7 @@ MountCache CacheLayer::open_mount(const MountPlan& plan, std::unique_ptr<LogSour
 MountCache CacheLayer::reopen_mount(MountPlan plan, LocalRoot* root) {
   const uint64_t root_changes = root == nullptr ? 0 : root->changes();
   if (root_changes > 0) relocate_mount(*root, plan.tree, plan.config);
+  if (root != nullptr && !root->is_local()) plan.config.cacheable = false;
   auto source = make_log_source(plan.tree, config_, log_);
   MountCache parts = open_mount(plan, source ? *std::move(source) : std::make_unique<FailedLogSource>(source.error()));
   parts.root_changes = root_changes;
@@ -321,6 +324,10 @@ Result<void> CacheLayer::wrap(OpenedMount& mount, std::vector<std::string>& warn
   MountCache parts = open_mount(plan, std::move(source));
 
   mount.uses_cache = plan.config.enabled && process()->caches() && !closed_;
+  if (mount.uses_cache && parts.is_non_local) {
+    mount.uses_cache = false;
+    warnings.push_back(fmt::format("{}: {}", mount.path.text(), kNonLocalReason));
+  }
   if (const CoordinationStatus status = parts.file_system->coordinator().status();
       mount.uses_cache && !plan.config.use.shared && needs_warning(status)) {
     warnings.push_back(fmt::format("{}: every cache hit is revalidated: {}", mount.path.text(), status.reason));
@@ -405,7 +412,8 @@ void CacheLayer::report_mounts(ProcessCache& process, CacheReport& report) const
     const std::shared_ptr<CachedFileSystem> held = mount.file_system->cache();
     CachedFileSystem& cache = *held;
     CacheMountReport& own = report.mounts.emplace_back(CacheMountReport{.path = mount.path.text()});
-    if (mount.uses_cache) {
+    own.is_non_local = mount.file_system->is_non_local();
+    if (mount.uses_cache && !own.is_non_local) {
       own.coordination = cache.coordinator().status();
       own.is_exclusive = cache.is_exclusive();
       own.scan_warning = cache.scan_warning();

@@ -42,6 +42,12 @@ struct MountCache;
 // Returns the name of the enumerator.
 std::string_view mode_name(CoordinationMode mode);
 
+// Explains to users why a mount with CacheMountReport::is_non_local is not cached.
+inline constexpr std::string_view kNonLocalReason =
+    "not cached, because it has files on a network, FUSE or other non-local file system. Only opening such a file "
+    "shows "
+    "whether it has changed, so a cache would gain nothing. For cached reads, use a local disk, S3 or SQL";
+
 // The counters that are kept per mount (cache_counters.h).
 struct CacheMountReport {
   std::string path;
@@ -49,6 +55,7 @@ struct CacheMountReport {
   std::optional<CoordinationStatus> coordination;  // empty unless the mount is cached
   bool is_degraded = false;                        // every hit is revalidated, although `cache.shared` is not set
   bool is_exclusive = false;                       // see AgePolicy::is_exclusive()
+  bool is_non_local = false;                       // see LocalRoot::is_local()
   std::string scan_warning;                        // see Scanner::warning()
 };
 

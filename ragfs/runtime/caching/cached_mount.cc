@@ -36,8 +36,12 @@ CachedMount::CachedMount(std::shared_ptr<FileSystem> backend, LocalRoot* root, M
       }) {}
 
 bool CachedMount::is_outdated(const MountCache& parts) const {
-  return parts.file_system == nullptr || (root_ != nullptr && root_->changes() != parts.root_changes);
+  if (parts.file_system == nullptr) return true;
+  if (root_ == nullptr) return false;
+  return root_->changes() != parts.root_changes || (is_non_local() && !parts.is_non_local);
 }
+
+bool CachedMount::is_non_local() const { return root_ != nullptr && !root_->is_local(); }
 
 void CachedMount::reopen_if_outdated() {
   if (!is_outdated(*parts_.pin())) return;
@@ -71,7 +75,7 @@ bool CachedMount::try_catch_up(const MountCache& parts) const {
     // Without the watcher's proof, the root must be looked up, which could block an event loop on a stalled disk.
     return proves_same_root(parts, parts.watch->try_catch_up(), *root_) && !is_outdated(parts);
   }
-  // Only a short-lived process has hits without a watcher. On a network file system, it has none either.
+  // Only a short-lived process has hits without a watcher.
   if (!parts.file_system->coordinator().is_current()) return false;
   root_->follow();
   return !is_outdated(parts);
@@ -95,7 +99,8 @@ void CachedMount::stop_caching(Deadline deadline) {
     if (parts.file_system == nullptr) return;
     parts.file_system->set_enabled(false);
     if (parts.watch != nullptr) {
-      parts_.replace(std::make_shared<const MountCache>(MountCache{parts.file_system, nullptr, parts.root_changes}));
+      parts_.replace(std::make_shared<const MountCache>(
+          MountCache{parts.file_system, nullptr, parts.root_changes, parts.is_non_local}));
     }
   }
   (void)parts.file_system->stop_prefetch(deadline);

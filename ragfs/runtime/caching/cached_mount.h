@@ -27,6 +27,7 @@ struct MountCache {
   std::shared_ptr<CachedFileSystem> file_system;
   std::shared_ptr<TreeWatch> watch;  // nullptr unless the mount caches a watched local directory
   uint64_t root_changes = 0;         // LocalRoot::changes() before these parts were opened
+  bool is_non_local = false;         // CachedMount::is_non_local() at that time
 };
 
 class CachedMount final : public ForwardingFileSystem<CachedMount> {
@@ -39,6 +40,8 @@ class CachedMount final : public ForwardingFileSystem<CachedMount> {
   std::shared_ptr<CachedFileSystem> cache();
   // Whether each read first learns of the changes by other programs.
   bool is_watched();
+  // Whether the directory is known to have files on a non-local file system, which turns the cache off.
+  bool is_non_local() const;
   // Stops serving hits, watching the directory and prefetching. Mutations are still announced.
   void stop_caching(Deadline deadline);
 
