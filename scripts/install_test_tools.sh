@@ -12,6 +12,7 @@
 #   rclone      build/rclone: a newer rclone than Debian's, from conda-forge, for `bench/run mount`
 #   compose     build/compose: Docker Compose from conda-forge, for `./test containers`
 #   guest       build/guest: Debian's kernel and an initramfs, for the QEMU guest of tests/rdma
+#   volumes     build/volumes: User-mode Linux and the NFS and SMB servers from Debian, for tests/storage_matrix
 #   sysroot     build/sysroot: Debian's ARM64 libraries in packages/sysroot.txt, for `./test arm64`
 #   python3.N   build/python3.N: that version of Python from conda-forge, for scripts/build_packages.sh
 set -euo pipefail
@@ -142,6 +143,19 @@ install_guest() (
   echo "${GUEST_MODULES[*]}" >"$marker"
 )
 
+# The guest lays build/volumes/usr over the host's /usr, so only the dependencies that the host lacks are unpacked.
+install_volumes() {
+  local marker=build/volumes/complete.txt packages=(nfs-kernel-server samba user-mode-linux) missing folder
+  up_to_date "$marker" "${packages[*]}" && return
+  mapfile -t missing < <(apt-get --simulate --no-install-recommends --reinstall install "${packages[@]}" |
+    awk '$1 == "Inst" {print $2}')
+  unpack_from_debian build/volumes "${missing[@]}"
+  for folder in build/volumes/{bin,sbin,lib}; do # before Debian 13
+    if [[ -d $folder ]]; then cp -a "$folder" build/volumes/usr; fi
+  done
+  echo "${packages[*]}" >"$marker"
+}
+
 # apt gets a private state, so this needs no root and adds no architecture to the system.
 install_sysroot() {
   local root=$PWD/build/sysroot marker=build/sysroot/packages.txt packages file
@@ -173,6 +187,7 @@ flock 9
 for part in "$@"; do
   case $part in
     servers | venv | prometheus | etcd | yuanrong | cargo | rclone | compose | guest | sysroot) "install_$part" ;;
+    volumes) install_volumes ;;
     # The build string excludes the free-threaded interpreter, whose wheels are different.
     python3.*) install_from_conda "build/$part" "python=${part#python}" "python_abi=*=*_cp3${part#*.}" ;;
     *) die "unknown argument '$part'; the top of this script lists the parts" ;;

@@ -34,8 +34,8 @@ namespace ragfs::contract {
 // A temporary directory that the destructor removes.
 class TempDir {
  public:
-  TempDir() {
-    std::string pattern = (std::filesystem::temp_directory_path() / "ragfs-contract-XXXXXX").string();
+  explicit TempDir(const std::filesystem::path& parent = std::filesystem::temp_directory_path()) {
+    std::string pattern = (parent / "ragfs-contract-XXXXXX").string();
     if (::mkdtemp(pattern.data()) == nullptr) std::abort();
     path_ = pattern;
   }
@@ -74,10 +74,23 @@ struct BackendCase {
   friend void PrintTo(const BackendCase& backend, std::ostream* out) { *out << backend.name; }
 };
 
+// tests/storage_matrix sets RAGFS_TEST_LOCAL_DIR to a directory on another file system, which RAGFS_TEST_VOLUME names.
 inline BackendHarness make_local_harness() {
-  auto dir = std::make_shared<TempDir>();
+  const char* const parent = std::getenv("RAGFS_TEST_LOCAL_DIR");
+  auto dir = parent != nullptr ? std::make_shared<TempDir>(parent) : std::make_shared<TempDir>();
   return {.dir = dir,
           .fs = as_file_system(LocalBackend::open({.root_dir = dir->path(), .durability = Durability::none})).value()};
+}
+
+inline BackendCase local_case() {
+  const char* const volume = std::getenv("RAGFS_TEST_VOLUME");
+  const std::string_view kind = volume != nullptr ? volume : "";
+  const bool is_posix = !kind.starts_with("smb") && kind != "exfat";
+  return {.name = "localfs",
+          .make = make_local_harness,
+          .keeps_modes = is_posix,
+          .sparse_files = is_posix,
+          .remote = !kind.empty()};
 }
 
 inline BackendHarness make_s3_harness(s3_test::S3Server::Kind store, bool is_versioned) {
@@ -139,7 +152,7 @@ inline std::vector<BackendCase> all_backends() {
        .sparse_files = false},
       {.name = "example",
        .make = [] { return BackendHarness{.fs = as_file_system(std::make_unique<example::MapBackend>())}; }},
-      {.name = "localfs", .make = make_local_harness, .keeps_modes = true, .sparse_files = true},
+      local_case(),
       s3_case("s3fs", s3_test::S3Server::Kind::minio),
       s3_case("s3fs_versioned", s3_test::S3Server::Kind::minio, /*is_versioned=*/true),
       s3_case("seaweedfs", s3_test::S3Server::Kind::seaweedfs),

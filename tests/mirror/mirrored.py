@@ -120,8 +120,8 @@ class Storage:
 class Directory(Storage):
     plugin = "localfs"
 
-    def __init__(self, encrypted: bool = False):
-        self.name, self.encrypted, self.path = uuid.uuid4().hex, encrypted, Path(tempfile.mkdtemp())
+    def __init__(self, encrypted: bool = False, parent: Path | None = None):
+        self.name, self.encrypted, self.path = uuid.uuid4().hex, encrypted, Path(tempfile.mkdtemp(dir=parent))
         self.parameters = {"local_dir": str(self.path)}
         self.settings = self.parameters
 

@@ -1,0 +1,1 @@
+"""Servers, storage and fault injection that the tests share."""

@@ -1,0 +1,54 @@
+"""The Python module in a child process. The module has process-wide state, so pytest itself never imports it."""
+
+import contextlib
+import multiprocessing
+import sys
+from concurrent.futures import Future, ProcessPoolExecutor
+from pathlib import Path
+
+from support import BUILD
+
+TIMEOUT_S = 300
+_client = None  # in the child
+
+
+def _mount(module: Path, plugin: str, parameters: dict) -> None:
+    global _client
+    import oracle
+
+    oracle.stand_in_for_openviking()
+    sys.path.insert(0, str(module))
+    import ragfs_python
+
+    _client = ragfs_python.RAGFSBindingClient(config={"service_name": "test"})
+    _client.mount(plugin, "/local", parameters)
+
+
+def _apply(function, arguments: tuple):
+    try:
+        return getattr(_client, function)(*arguments) if isinstance(function, str) else function(_client, *arguments)
+    except Exception as error:
+        raise RuntimeError(f"{type(error).__name__}: {error}") from error  # the parent lacks the class
+
+
+class ModuleProcess(contextlib.AbstractContextManager):
+    """A client with default settings and one mount at /local. `module` is the directory of either module.
+
+    A call takes the name of a method, or a function whose first parameter is the client. It raises RuntimeError.
+    """
+
+    def __init__(self, plugin: str, parameters: dict, module: Path = BUILD / "python"):
+        others = set(multiprocessing.active_children())
+        self._executor = ProcessPoolExecutor(1, multiprocessing.get_context("fork"))
+        self._executor.submit(_mount, module, plugin, parameters).result(TIMEOUT_S)
+        (self._process,) = set(multiprocessing.active_children()) - others
+
+    def __exit__(self, *_error):
+        self._process.kill()
+        self._executor.shutdown()
+
+    def __call__(self, function, *arguments):
+        return self.start(function, *arguments).result(TIMEOUT_S)
+
+    def start(self, function, *arguments) -> Future:
+        return self._executor.submit(_apply, function, arguments)
