@@ -4,6 +4,7 @@
 
 #include <utility>
 
+#include "ragfs/base/hash.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/mirror/record_file.h"
@@ -15,6 +16,17 @@ namespace {
 constexpr std::string_view kAttributeFormat = "ragfs-attributes 1";
 constexpr uint64_t kHasModeFlag = 0x1000;
 constexpr uint64_t kPlaintextFlag = 0x2000;
+// A retry folder is stored as the mode of a path that no file has, which earlier releases keep and ignore.
+constexpr std::string_view kRetryKeyPrefix = "/.ragfs-mirror/retry-";
+
+std::string retry_key_of(PathView path) { return fmt::format("{}{:016x}", kRetryKeyPrefix, hash64(path.text())); }
+
+// The path in the backup that an entry refers to.
+PathView subject_of_key(std::string_view key) {
+  const PathView path = PathView::from_normal(key);
+  if (!key.starts_with(kRetryKeyPrefix)) return path;
+  return path.relative_to(PathView::from_normal(key.substr(0, path.prefix_bytes(2))));
+}
 
 Result<AttributeFile> decode_attributes(const Bytes& stored) {
   Result<AttributeFile> file = AttributeFile::decode(stored.view());
@@ -106,10 +118,26 @@ void AttributeTable::set(PathView path, const CopyAttributes& attributes) {
 void AttributeTable::erase_subtree(PathView root) {
   const MutexLock lock(mutex_);
   for (auto& [path, attributes] : file_.by_path) {
-    if (!PathView::from_normal(path).is_within(root)) continue;
+    if (!subject_of_key(path).is_within(root)) continue;
     attributes = {};
     changes_[path] = {};
   }
+}
+
+std::optional<Path> AttributeTable::retry_folder(PathView path) const {
+  const std::string prefix = fmt::format("{}{}/", retry_key_of(path), kTrashPath);
+  const MutexLock lock(mutex_);
+  for (auto at = file_.by_path.lower_bound(prefix); at != file_.by_path.end() && at->first.starts_with(prefix); ++at) {
+    if (at->second.mode) return Path(subject_of_key(at->first));
+  }
+  return std::nullopt;
+}
+
+void AttributeTable::set_retry_folder(PathView path, const std::optional<Path>& folder) {
+  const auto key_of = [&](const Path& used) { return *Path::parse(retry_key_of(path) + used.text()); };
+  // Concurrent rounds may each have stored one.
+  while (const std::optional<Path> old = retry_folder(path)) set(key_of(*old), {});
+  if (folder) set(key_of(*folder), {.mode = 0});
 }
 
 uint32_t AttributeTable::implied_mode(const FileInfo& copy) const {

@@ -51,6 +51,10 @@ class AttributeTable {
   void set(PathView path, const CopyAttributes& attributes);
   void erase_subtree(PathView root);
 
+  // The folder of the trash that a failed attempt to discard `path` has used. erase_subtree() of it ends the entry.
+  std::optional<Path> retry_folder(PathView path) const;
+  void set_retry_folder(PathView path, const std::optional<Path>& folder);
+
   // The mode that `copy` stands for if it has no entry.
   uint32_t implied_mode(const FileInfo& copy) const;
   // The mode of the original.

@@ -169,7 +169,7 @@ Result<void> Copier::store_content(const CopyTask& task, const FileInfo& origina
                                     : trees_.target.has_content(ctx, task.path, *task.copy, content);
   if (!is_equal.value_or(false)) {
     if (is_plaintext) RAGFS_RETURN_IF_ERROR(check_was_plaintext(task, content));
-    RAGFS_RETURN_IF_ERROR(replace_keeping_old(task, content));
+    RAGFS_RETURN_IF_ERROR(round_.trash.overwrite_file(task.path, *task.copy, [&] { return write(task, content); }));
   }
   return store_attributes(task.path, original, is_plaintext);
 }
@@ -198,20 +198,6 @@ Result<void> Copier::check_was_plaintext(const CopyTask& task, const DataSource&
               fmt::format("{}: the file has lost its encryption header, so its copy is kept; bring that back with "
                           "`ragfs backup restore PATH --overwrite`, or write the file through RAGFS",
                           task.path.text()));
-}
-
-Result<void> Copier::replace_keeping_old(const CopyTask& task, const DataSource& content) const {
-  RAGFS_ASSIGN_OR_RETURN(const std::optional<Path> kept, round_.trash.keep_copy(task.path, *task.copy));
-  Result<void> written = write(task, content);
-  if (written || !kept) return written;
-  // Each retry would otherwise add the same contents to the trash.
-  const Error& error = written.error();
-  const bool may_be_applied_later =
-      error.flags.outcome_unknown || error.code == ErrorCode::timeout || error.code == ErrorCode::network;
-  if (may_be_applied_later) return written;
-  const bool is_intact = is_same_state(*task.copy, trees_.find_copy(task.path).value_or(std::nullopt));
-  if (is_intact && round_.lease.renew()) (void)trees_.copies.raw->remove(trees_.ctx, *kept);
-  return written;
 }
 
 Result<void> Copier::write(const CopyTask& task, const DataSource& content) const {

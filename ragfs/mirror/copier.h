@@ -55,7 +55,6 @@ class Copier {
   Result<bool> is_old_copy_dispensable(const CopyTask& task, const DataSource& content) const;
   // Errors: invalid_data if unencrypted `content` would replace the copy of an encrypted file.
   Result<void> check_was_plaintext(const CopyTask& task, const DataSource& content) const;
-  Result<void> replace_keeping_old(const CopyTask& task, const DataSource& content) const;
   Result<void> write(const CopyTask& task, const DataSource& content) const;
   Result<void> store_attributes(PathView path, const FileInfo& original, bool is_plaintext) const;
   // Gives the copy as much of the mode as possible, and returns its kind and mode.

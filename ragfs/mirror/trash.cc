@@ -9,6 +9,7 @@
 #include "ragfs/base/result_macros.h"
 #include "ragfs/base/time_text.h"
 #include "ragfs/fs/names.h"
+#include "ragfs/fs/tree_compare.h"
 #include "ragfs/mirror/stored_tree.h"
 
 namespace ragfs {
@@ -47,14 +48,14 @@ Result<void> ensure_directory(const Context& ctx, FileSystem& raw, PathView dir,
 
 void Trash::begin_batch() { folder_ = trash_folder_at(Clock::system().wall_ns()); }
 
-Result<void> Trash::copy_directory(PathView dir) const {
-  RAGFS_ASSIGN_OR_RETURN(const Path kept, Path::concat(folder_, dir));
+Result<void> Trash::copy_directory(const Path& folder, PathView dir) const {
+  RAGFS_ASSIGN_OR_RETURN(const Path kept, Path::concat(folder, dir));
   if (raw_.exists(ctx_, kept).value_or(false)) return {};
   if (dir.is_root()) {
-    RAGFS_RETURN_IF_ERROR(raw_.ensure_parent_dirs(ctx_, folder_, kDefaultDirMode));
-    return ensure_directory(ctx_, raw_, folder_, 0700);  // hides each file until it has its own mode
+    RAGFS_RETURN_IF_ERROR(raw_.ensure_parent_dirs(ctx_, folder, kDefaultDirMode));
+    return ensure_directory(ctx_, raw_, folder, 0700);  // hides each file until it has its own mode
   }
-  RAGFS_RETURN_IF_ERROR(copy_directory(dir.parent()));
+  RAGFS_RETURN_IF_ERROR(copy_directory(folder, dir.parent()));
   RAGFS_ASSIGN_OR_RETURN(const FileInfo original, raw_.stat(ctx_, dir));
   return ensure_directory(ctx_, raw_, kept, (original.mode & kCopiedModeBits) | 0700);
 }
@@ -64,41 +65,117 @@ bool Trash::is_too_long(PathView path) const {
   return !kept || (raw_.traits().is_unlistable && raw_.traits().is_unlistable(*kept));
 }
 
-Result<Path> Trash::prepare(PathView path) const {
-  Path place(path);
-  if (is_too_long(path)) {  // it stays in its account, whose key it needs
-    const std::string_view account = path.parent().text().substr(0, path.parent().prefix_bytes(1));
-    place = *Path::parse(fmt::format("{}/long-path-{:016x}", account, hash64(path.text())));
-  }
+Path Trash::place_of(PathView path) const {
+  if (!is_too_long(path)) return Path(path);
+  // It stays in its account, whose key it needs.
+  const std::string_view account = path.parent().text().substr(0, path.parent().prefix_bytes(1));
+  return *Path::parse(fmt::format("{}/long-path-{:016x}", account, hash64(path.text())));
+}
+
+Result<Path> Trash::prepare(const Path& folder, PathView path) const {
+  const Path place = place_of(path);
+  RAGFS_ASSIGN_OR_RETURN(Path kept, Path::concat(folder, place));
   RAGFS_RETURN_IF_ERROR(may_change_());
-  if (!raw_.traits().implicit_directories) RAGFS_RETURN_IF_ERROR(copy_directory(place.view().parent()));
+  if (!raw_.traits().implicit_directories) RAGFS_RETURN_IF_ERROR(copy_directory(folder, place.view().parent()));
   for (PathView dir = place.view().parent(); !dir.is_root(); dir = dir.parent()) {
-    attributes_.set(*Path::concat(folder_, dir), attributes_.get(dir));
+    attributes_.set(*Path::concat(folder, dir), attributes_.get(dir));
   }
-  Path kept = *Path::concat(folder_, place);
   attributes_.set(kept, attributes_.get(path));
   return kept;
 }
 
-Result<std::optional<Path>> Trash::keep_copy(PathView path, const FileInfo& info) const {
-  if (retention_days_ == 0) return std::optional<Path>();
-  RAGFS_ASSIGN_OR_RETURN(const Path kept, prepare(path));
+Result<void> Trash::discard(PathView path, const std::function<Result<void>(const Path& folder)>& step) const {
+  Path folder = folder_;
+  if (const std::optional<Path> earlier = attributes_.retry_folder(path)) {
+    RAGFS_ASSIGN_OR_RETURN(const bool may_reuse, is_reusable(*earlier, path));
+    if (may_reuse) folder = *earlier;
+  }
+  if (Result<void> done = step(folder); !done) {
+    if (!is_absence(done.error().code)) attributes_.set_retry_folder(path, folder);
+    return done;
+  }
+  attributes_.set_retry_folder(path, std::nullopt);
+  // The retention counts from now. After an error, the earlier folder still has the copy.
+  if (folder != folder_) (void)move_to_current_folder(folder, path);
+  return {};
+}
+
+Result<bool> Trash::is_reusable(const Path& folder, PathView path) const {
+  RAGFS_ASSIGN_OR_RETURN(const Path kept, Path::concat(folder, place_of(path)));
+  const Result<FileInfo> old = raw_.stat(ctx_, kept);
+  if (!old && is_absence(old.error().code)) return old.error().code == ErrorCode::not_found;
+  RAGFS_RETURN_IF_ERROR(old);
+  RAGFS_ASSIGN_OR_RETURN(const FileInfo current, raw_.stat(ctx_, path));
+  if (old->is_dir() || current.is_dir()) return old->kind == current.kind;
+  if (old->size != current.size) return false;
+  // Only the store sets the times of objects. This saves two downloads at each retry.
+  if (!raw_.traits().stores_attributes && current.mtime_ns < old->mtime_ns) return true;
+  DigestCache digests;
+  const ComparedTree tree(raw_, digests, "backup");
+  return have_same_bytes(tree.open(ctx_, kept), tree.open(ctx_, path));
+}
+
+Result<void> Trash::move_to_current_folder(const Path& folder, PathView path) const {
+  RAGFS_ASSIGN_OR_RETURN(const Path from, Path::concat(folder, place_of(path)));
+  RAGFS_ASSIGN_OR_RETURN(const FileInfo info, raw_.stat(ctx_, from));
+  if (info.is_dir()) return {};
+  RAGFS_ASSIGN_OR_RETURN(const Path to, prepare(folder_, path));
+  return raw_.replace(ctx_, from, to);
+}
+
+Result<Path> Trash::keep_copy(const Path& folder, PathView path, uint32_t mode) const {
+  RAGFS_ASSIGN_OR_RETURN(Path kept, prepare(folder, path));
+  // In a bucket with versioning, even a copy to the same key takes more space.
+  if (folder != folder_ && raw_.exists(ctx_, kept).value_or(false)) return kept;
   RAGFS_RETURN_IF_ERROR(raw_.copy(ctx_, path, kept));
-  if (stores_modes(raw_)) (void)raw_.chmod(ctx_, kept, info.mode & kCopiedModeBits);
-  return std::optional(kept);
+  if (stores_modes(raw_)) (void)raw_.chmod(ctx_, kept, mode & kCopiedModeBits);
+  return kept;
+}
+
+Result<void> Trash::keep_directory(const Path& folder, PathView path) const {
+  RAGFS_ASSIGN_OR_RETURN(const Path kept, prepare(folder, path));
+  if (raw_.traits().implicit_directories) return ensure_directory(ctx_, raw_, kept, kDefaultDirMode);
+  return copy_directory(folder, path);
+}
+
+Result<void> Trash::erase(PathView path) const {
+  RAGFS_RETURN_IF_ERROR(may_change_());
+  return raw_.remove(ctx_, path);
+}
+
+bool Trash::is_intact(PathView path, const FileInfo& before, const Error& error) const {
+  const bool may_be_applied_later =
+      error.flags.outcome_unknown || error.code == ErrorCode::timeout || error.code == ErrorCode::network;
+  if (may_be_applied_later) return false;
+  const Result<FileInfo> after = raw_.stat(ctx_, path);
+  return after && after->mtime_ns == before.mtime_ns && after->version_hash == before.version_hash;
+}
+
+Result<void> Trash::overwrite_file(PathView path, const FileInfo& info,
+                                   const std::function<Result<void>()>& write) const {
+  if (retention_days_ == 0) return write();
+  return discard(path, [&](const Path& folder) -> Result<void> {
+    RAGFS_ASSIGN_OR_RETURN(const Path kept, keep_copy(folder, path, info.mode));
+    Result<void> written = write();
+    if (!written && is_intact(path, info, written.error())) (void)erase(kept);  // a full backup needs the space
+    return written;
+  });
+}
+
+Result<void> Trash::move_file(const Path& folder, PathView path) const {
+  if (raw_.traits().rename_copies) {
+    // An object store moves a file in these two steps anyway, and the first can outlast the permission.
+    RAGFS_RETURN_IF_ERROR(keep_copy(folder, path, kDefaultFileMode));
+    return erase(path);
+  }
+  RAGFS_ASSIGN_OR_RETURN(const Path kept, prepare(folder, path));
+  RAGFS_RETURN_IF_ERROR(may_change_());
+  return raw_.replace(ctx_, path, kept);
 }
 
 Result<void> Trash::remove_file(PathView path) const {
-  if (retention_days_ > 0 && !raw_.traits().rename_copies) {
-    RAGFS_ASSIGN_OR_RETURN(const Path kept, prepare(path));
-    RAGFS_RETURN_IF_ERROR(may_change_());
-    RAGFS_RETURN_IF_ERROR(raw_.replace(ctx_, path, kept));
-  } else {
-    // An object store moves a file in these two steps anyway, and the first can outlast the permission.
-    RAGFS_RETURN_IF_ERROR(keep_copy(path, {}));
-    RAGFS_RETURN_IF_ERROR(may_change_());
-    RAGFS_RETURN_IF_ERROR(raw_.remove(ctx_, path));
-  }
+  const auto move = [&](const Path& folder) { return move_file(folder, path); };
+  RAGFS_RETURN_IF_ERROR(retention_days_ > 0 ? discard(path, move) : erase(path));
   attributes_.set(path, {});
   return {};
 }
@@ -115,13 +192,12 @@ Result<void> Trash::remove_directory(PathView path) const {
     RAGFS_ASSIGN_OR_RETURN(const Path file, Path::join(path, entry.name));
     RAGFS_RETURN_IF_ERROR(remove_file(file));
   }
-  if (retention_days_ > 0 && !is_too_long(path)) {
-    RAGFS_ASSIGN_OR_RETURN(const Path kept, prepare(path));
-    const bool needs_parents = !raw_.traits().implicit_directories;
-    RAGFS_RETURN_IF_ERROR(needs_parents ? copy_directory(path) : ensure_directory(ctx_, raw_, kept, kDefaultDirMode));
-  }
-  RAGFS_RETURN_IF_ERROR(may_change_());
-  RAGFS_RETURN_IF_ERROR(raw_.remove(ctx_, path));
+  const auto move = [&](const Path& folder) -> Result<void> {
+    RAGFS_RETURN_IF_ERROR(keep_directory(folder, path));
+    return erase(path);
+  };
+  const bool is_kept = retention_days_ > 0 && !is_too_long(path);
+  RAGFS_RETURN_IF_ERROR(is_kept ? discard(path, move) : erase(path));
   attributes_.set(path, {});
   return {};
 }

@@ -1,13 +1,13 @@
 // Trash: the copies that a mirror has removed or replaced, like the --backup-dir of rclone.
 //
 // A copy of /a/f is kept as /.ragfs-trash/2026-01-31/235959.123456789/a/f, with its stored bytes and its mode. The
-// folder has the time in UTC at which its batch began.
+// folder has the time in UTC at which its batch began. A step that has failed is retried in the folder of its first
+// attempt, by any process, so that retries add nothing to the trash.
 // Thread safety: the const methods may be called concurrently.
 #pragma once
 
 #include <cstdint>
 #include <functional>
-#include <optional>
 #include <utility>
 #include <vector>
 
@@ -39,16 +39,31 @@ class Trash {
   Result<void> remove_file(PathView path) const;
   // Errors: directory_not_empty.
   Result<void> remove_directory(PathView path) const;
-  // Keeps a file that is about to be overwritten. Returns its path in the trash; nullopt without retention.
-  Result<std::optional<Path>> keep_copy(PathView path, const FileInfo& info) const;
+  // Keeps the file `path`, which has the state `info`, and then calls `write`. Errors: also those of `write`.
+  Result<void> overwrite_file(PathView path, const FileInfo& info, const std::function<Result<void>()>& write) const;
   // Erases the days whose retention has ended, and returns their number.
   Result<size_t> expire() const;
 
  private:
+  // Passes `step` the folder in which to keep `path`, and remembers that folder if it fails.
+  Result<void> discard(PathView path, const std::function<Result<void>(const Path& folder)>& step) const;
+  // False if `folder` has another version of `path`.
+  Result<bool> is_reusable(const Path& folder, PathView path) const;
+  Result<void> move_to_current_folder(const Path& folder, PathView path) const;
+  Result<void> move_file(const Path& folder, PathView path) const;
+  // Returns the path of the copy.
+  Result<Path> keep_copy(const Path& folder, PathView path, uint32_t mode) const;
+  Result<void> keep_directory(const Path& folder, PathView path) const;
+  Result<void> erase(PathView path) const;
+  // Whether a write that has failed with `error` has certainly left the file in the state `before`.
+  bool is_intact(PathView path, const FileInfo& before, const Error& error) const;
+
   bool is_too_long(PathView path) const;
+  // The path that `path` gets within a folder.
+  Path place_of(PathView path) const;
   // Returns the path that `path` gets in the trash, and creates the directories above it.
-  Result<Path> prepare(PathView path) const;
-  Result<void> copy_directory(PathView dir) const;
+  Result<Path> prepare(const Path& folder, PathView path) const;
+  Result<void> copy_directory(const Path& folder, PathView dir) const;
 
   const Context& ctx_;
   FileSystem& raw_;
