@@ -1,32 +1,14 @@
 #include "ragfs/fs/names.h"
 
-#include <locale.h>
-#include <wctype.h>
-
 #include <algorithm>
 
+#include "ragfs/fs/letter_case.h"
 #include "ragfs/fs/utf8.h"
 
 namespace ragfs {
 namespace {
 
 constexpr std::string_view kExactLockPrefix = ".exact.ovlock.";
-
-// Returns a locale with Unicode case mappings, independent of the process's locale, or nullptr if there is none.
-locale_t unicode_locale() {
-  static const locale_t utf8_locale = newlocale(LC_CTYPE_MASK, "C.UTF-8", nullptr);
-  return utf8_locale;
-}
-
-constexpr unsigned char ascii_lower(unsigned char c) { return c >= 'A' && c <= 'Z' ? c + ('a' - 'A') : c; }
-
-char32_t lower(char32_t code) {
-  if (code < 0x80) return ascii_lower(static_cast<unsigned char>(code));
-  const locale_t utf8_locale = unicode_locale();
-  // take_code_point() returns a value above kMaxCodePoint for a byte that is not valid UTF-8.
-  if (code > kMaxCodePoint || utf8_locale == nullptr) return code;
-  return static_cast<char32_t>(towlower_l(static_cast<wint_t>(code), utf8_locale));
-}
 
 bool is_ascii(char c) { return static_cast<unsigned char>(c) < 0x80; }
 
@@ -60,8 +42,8 @@ std::strong_ordering compare_listing_names(std::string_view a, std::string_view 
   std::string_view left = a.substr(pos);
   std::string_view right = b.substr(pos);
   while (!left.empty() && !right.empty()) {
-    const char32_t x = lower(take_code_point(left));
-    const char32_t y = lower(take_code_point(right));
+    const char32_t x = unicode_lower(take_code_point(left));
+    const char32_t y = unicode_lower(take_code_point(right));
     if (x != y) return x <=> y;
   }
   if (left.empty() != right.empty()) return right.empty() <=> left.empty();  // a prefix sorts first

@@ -3,7 +3,9 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <cerrno>
 #include <new>
+#include <ranges>
 #include <set>
 #include <vector>
 
@@ -19,6 +21,17 @@ namespace {
 std::unexpected<Error> not_owned(PathView path) {
   return fail(ErrorCode::already_exists,
               fmt::format("{}: the backup has data there that the mirror did not write; move that away", path.text()));
+}
+
+std::unexpected<Error> unstorable_name(PathView path, std::string_view reason) {
+  return fail(ErrorCode::invalid_path,
+              fmt::format("{}: the backup cannot store this name ({}); rename it", path.text(), reason));
+}
+
+// exfat-fuse and SMB answer ENOENT to a name with a forbidden character.
+bool is_refusal_of_name(const Error& error) {
+  constexpr int kErrnos[] = {ENOENT, EINVAL, EILSEQ, ENAMETOOLONG};
+  return error.code == ErrorCode::not_found || std::ranges::count(kErrnos, error.sys_errno) > 0;
 }
 
 bool is_same_state(const FileInfo& a, const std::optional<FileInfo>& b) {
@@ -48,23 +61,28 @@ Result<void> Copier::copy(std::span<CopyTask> tasks) {
   if (std::ranges::any_of(tasks, has_raced)) {
     RAGFS_RETURN_IF_ERROR(round_.begin_batch());
     RAGFS_RETURN_IF_ERROR(ownership.claim(paths));
+    copy_ancestors(paths);
     for (CopyTask& task : tasks) {
       if (has_raced(task)) run(task);
     }
   }
-  for (const CopyTask& task : tasks) {
+  for (CopyTask& task : std::views::reverse(tasks)) {  // a directory can be removed only after its entries
+    check_new_name(task);
     if (task.repeat) round_.repeat(task.path, *task.repeat);
   }
   return round_.end_batch();
 }
 
 // A directory gets its mode before its files arrive. A file in its place must go first, also in S3, which would accept
-// keys below it.
+// keys below it. Tasks do not create their owned parents, so that their names are checked.
 void Copier::copy_ancestors(std::span<const PathView> paths) {
   std::set<PathView> owned;
   for (const PathView path : paths) {
     for (PathView dir = path.parent(); round_.record().owns(dir); dir = dir.parent()) owned.insert(dir);
   }
+  // The tasks below an alias report it.
+  std::erase_if(owned,
+                [&](PathView dir) { return trees_.target_names.find_alias(dir).value_or(std::nullopt).has_value(); });
   FileSystem& backup = trees_.target.fs();
   const std::vector<PathView> ancestors(owned.begin(), owned.end());
   const std::vector<Result<FileInfo>> copies = backup.stat_many(trees_.ctx, ancestors);
@@ -73,9 +91,27 @@ void Copier::copy_ancestors(std::span<const PathView> paths) {
     if (is_ready) continue;
     CopyTask task{Path(ancestors[i])};
     run(task);
+    if (has_raced(task)) run(task);
+    check_new_name(task);
     if (task.repeat) round_.repeat(task.path, *task.repeat);
     if (!task.outcome) round_.note_failure(task.path, task.change, task.outcome.error());
   }
+}
+
+void Copier::check_new_name(CopyTask& task) const {
+  if (task.copy || !trees_.target_names.may_have_aliases()) return;
+  if (!task.outcome) {
+    const Error& error = task.outcome.error();
+    if (is_refusal_of_name(error)) task.outcome = unstorable_name(task.path, error.text());
+    return;
+  }
+  if (task.outcome != CopyOutcome::file && task.outcome != CopyOutcome::directory) return;
+  if (!trees_.target_names.find_alias(task.path).value_or(std::nullopt)) return;
+  // After a rename in the primary, another round may have put the right copy there.
+  if (!trees_.find_original(task.path).value_or(std::nullopt)) return;
+  // The entry would pass for the copy of another path.
+  if (round_.lease.renew()) (void)trees_.copies.raw->remove(trees_.ctx, task.path);
+  task.outcome = unstorable_name(task.path, "it lists another one instead");
 }
 
 void Copier::run(CopyTask& task) const try {
@@ -105,6 +141,14 @@ Result<CopyOutcome> Copier::copy_and_recheck(CopyTask& task) const {
 }
 
 Result<CopyOutcome> Copier::store(CopyTask& task, const FileInfo& original) const {
+  if (!task.copy) {
+    RAGFS_ASSIGN_OR_RETURN(const std::optional<PathView> alias, trees_.target_names.find_alias(task.path));
+    if (alias) {
+      RAGFS_RETURN_IF_ERROR(check_no_collision(*alias));
+      task.alias = Path(*alias);
+      return CopyOutcome::name_taken;
+    }
+  }
   const OwnershipRecord& record = round_.record();
   if (record.is_shared(task.path) && task.copy && task.copy->is_dir()) {
     if (!original.is_dir()) return CopyOutcome::blocked;
@@ -114,6 +158,11 @@ Result<CopyOutcome> Copier::store(CopyTask& task, const FileInfo& original) cons
   if (!record.owns(task.path)) return not_owned(record.boundary(task.path));
   if (task.copy && task.copy->kind == FileKind::other) return not_owned(task.path);
 
+  // A shared directory may have been removed by the other program.
+  if (!task.copy && task.path.view().depth() > 1 && record.boundary(task.path) == task.path.view()) {
+    RAGFS_RETURN_IF_ERROR(round_.lease.renew());
+    RAGFS_RETURN_IF_ERROR(trees_.target.fs().ensure_parent_dirs(trees_.ctx, task.path, kDefaultDirMode));
+  }
   const bool is_file_in_the_way = task.copy && !task.copy->is_dir() && (original.is_dir() || task.has_two_kinds);
   if (is_file_in_the_way) {
     RAGFS_RETURN_IF_ERROR(round_.trash.remove_file(task.path));
@@ -129,13 +178,24 @@ Result<CopyOutcome> Copier::store(CopyTask& task, const FileInfo& original) cons
   return CopyOutcome::file;
 }
 
+Result<void> Copier::check_no_collision(PathView alias) const {
+  const std::optional<Path> stored = trees_.target_names.stored_path(alias);
+  if (!stored) return {};
+  RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> original, trees_.find_original(*stored));
+  if (!original) return {};
+  return fail(
+      ErrorCode::already_exists,
+      fmt::format("{}: the backup cannot tell this name from {}; rename one of the two", alias.text(), stored->text()));
+}
+
 Result<void> Copier::store_directory(const CopyTask& task, const FileInfo& original) const {
   if (!task.copy) {
     FileSystem& backup = trees_.target.fs();
     RAGFS_RETURN_IF_ERROR(round_.lease.renew());
-    RAGFS_RETURN_IF_ERROR(backup.ensure_parent_dirs(trees_.ctx, task.path, kDefaultDirMode));
     Result<void> created = backup.mkdir(trees_.ctx, task.path, kDefaultDirMode);
     if (!created && created.error().code != ErrorCode::already_exists) return created;
+    // Another task may have created it under a colliding name.
+    if (!created && trees_.target_names.may_have_aliases()) return created;
   }
   return store_attributes(task.path, original, /*is_plaintext=*/false);
 }
@@ -203,9 +263,7 @@ Result<void> Copier::check_was_plaintext(const CopyTask& task, const DataSource&
 Result<void> Copier::write(const CopyTask& task, const DataSource& content) const {
   FileSystem& backup = trees_.target.fs();
   RAGFS_RETURN_IF_ERROR(round_.lease.renew());
-  if (!task.copy) {
-    RAGFS_RETURN_IF_ERROR(backup.ensure_parent_dirs(trees_.ctx, task.path, kDefaultDirMode));
-  } else if ((task.copy->mode & 0200) == 0) {  // the copy of a read-only file
+  if (task.copy && (task.copy->mode & 0200) == 0) {  // the copy of a read-only file
     RAGFS_RETURN_IF_ERROR(backup.chmod(trees_.ctx, task.path, (task.copy->mode & kCopiedModeBits) | 0200));
   }
   const auto read = [&](uint64_t offset, uint64_t size) -> Result<Bytes> {
@@ -216,7 +274,12 @@ Result<void> Copier::write(const CopyTask& task, const DataSource& content) cons
   };
   // We have just looked at the path, so an object store need not repeat these checks.
   const CreationHints hints{.is_not_directory = true, .has_parent = task.copy.has_value()};
-  RAGFS_RETURN_IF_ERROR(trees_.target.write(trees_.ctx, task.path, {content.size, read}, hints));
+  if (!task.copy && trees_.target_names.may_have_aliases()) {
+    // Another task may be creating a colliding name.
+    RAGFS_RETURN_IF_ERROR(backup.write_from(trees_.ctx, task.path, {content.size, read}, WriteFlag::create_new));
+  } else {
+    RAGFS_RETURN_IF_ERROR(trees_.target.write(trees_.ctx, task.path, {content.size, read}, hints));
+  }
   ++trees_.counters.copied;
   return {};
 }

@@ -17,10 +17,11 @@ namespace ragfs {
 
 enum class CopyOutcome : uint8_t {
   file,
-  directory,  // without its entries
-  absent,     // the primary has nothing to copy there. Symlinks and special files count as absent.
-  vanished,   // the original was removed while it was copied
-  blocked,    // the primary has a file, and the backup a directory
+  directory,   // without its entries
+  absent,      // the primary has nothing to copy there. Symlinks and special files count as absent.
+  vanished,    // the original was removed while it was copied
+  blocked,     // the primary has a file, and the backup a directory
+  name_taken,  // in the backup, the path or an ancestor is an alias of an entry that may be surplus
 };
 
 struct CopyTask {
@@ -32,6 +33,7 @@ struct CopyTask {
   Result<CopyOutcome> outcome = CopyOutcome::absent;
   std::optional<FileInfo> copy = {};  // the previous one; for `vanished`, the new one
   std::optional<Change> repeat = {};
+  Path alias = {};  // for `name_taken`
 };
 
 class Copier {
@@ -44,11 +46,15 @@ class Copier {
 
  private:
   void copy_ancestors(std::span<const PathView> paths);
+  // Sets an error if the backup has refused or altered the name of a new copy.
+  void check_new_name(CopyTask& task) const;
 
   // These run on several threads.
   void run(CopyTask& task) const;
   Result<CopyOutcome> copy_and_recheck(CopyTask& task) const;
   Result<CopyOutcome> store(CopyTask& task, const FileInfo& original) const;
+  // Errors: already_exists if the entry that `alias` reaches is the copy of another original.
+  Result<void> check_no_collision(PathView alias) const;
   Result<void> store_directory(const CopyTask& task, const FileInfo& original) const;
   Result<void> store_file(const CopyTask& task, const FileInfo& original) const;
   Result<void> store_content(const CopyTask& task, const FileInfo& original, const DataSource& content) const;

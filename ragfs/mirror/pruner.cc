@@ -213,6 +213,8 @@ Result<void> Pruner::copy_destinations(std::span<Entry> entries) {
   for (const auto& [destination, moved] : sources) tasks.push_back({destination});
   RAGFS_RETURN_IF_ERROR(Copier(round_).copy(tasks));
   for (const CopyTask& task : tasks) {
+    // The old copy may itself have the name, so it goes first.
+    if (task.outcome == CopyOutcome::name_taken) round_.repeat(task.alias, {.scope = ChangeScope::subtree});
     for (Entry* const entry : sources[task.path]) {
       if (task.outcome != CopyOutcome::absent) entry->is_left_by_rename = false;
       const Result<void> moved = check_moved(entry->path, task);

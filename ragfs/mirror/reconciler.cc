@@ -31,15 +31,25 @@ Result<void> Reconciler::apply(const ChangeSet& changes) {
     if (path.is_root()) continue;
     const ChangeCause cause = removed.explains(path) ? ChangeCause::removed : change.cause;
     RAGFS_RETURN_IF_ERROR(add_task({Path(path), {change.scope, cause}}));
-    const Result<Path> real = trees_.source.fs().resolve(trees_.ctx, path);
-    if (real && real->view() != path) round_.enqueue(*real, change);  // it was changed through a symlink
+    enqueue_real_path(path, change);
   }
   RAGFS_RETURN_IF_ERROR(copy_batch());
-  for (const Path& root : std::exchange(subtrees_, {})) RAGFS_RETURN_IF_ERROR(compare(root, {}));
+  RAGFS_RETURN_IF_ERROR(compare_subtrees());
 
   RAGFS_RETURN_IF_ERROR(pruner_.remove_explained());
   if (counts().lost_files <= kMaxSmallLossFiles && !has_uncopied_paths_) RAGFS_RETURN_IF_ERROR(pruner_.remove_lost());
   return copy_blocked();
+}
+
+void Reconciler::enqueue_real_path(PathView path, Change change) {
+  const Result<Path> real = trees_.source.fs().resolve(trees_.ctx, path);
+  if (!real) return;
+  if (real->view() != path) return round_.enqueue(*real, change);
+  const std::optional<PathView> alias = trees_.source_names.find_alias(path).value_or(std::nullopt);
+  if (!alias) return;
+  const std::optional<Path> stored = trees_.source_names.stored_path(*alias);
+  if (!stored) return round_.enqueue(alias->parent(), {.scope = ChangeScope::subtree});
+  if (const Result<Path> changed = Path::concat(*stored, path.relative_to(*alias))) round_.enqueue(*changed, change);
 }
 
 bool Reconciler::needs_comparison() const {
@@ -107,6 +117,11 @@ Result<void> Reconciler::compare(PathView root, const ComparisonOptions& options
   return copy_batch();
 }
 
+Result<void> Reconciler::compare_subtrees() {
+  for (const Path& root : std::exchange(subtrees_, {})) RAGFS_RETURN_IF_ERROR(compare(root, {}));
+  return {};
+}
+
 Result<void> Reconciler::add_difference(const ComparedPath& item) {
   if (item.state == PathState::unreadable) {
     round_.note_failure(item.path, {.scope = ChangeScope::subtree}, *item.error);
@@ -144,6 +159,7 @@ Result<void> Reconciler::follow_up(const CopyTask& task) {
       if (task.change.scope == ChangeScope::subtree) subtrees_.push_back(task.path);
       return {};
     case CopyOutcome::blocked: blocked_.add(task.path, task.change); break;
+    case CopyOutcome::name_taken: blocked_.add(task.alias, {.scope = ChangeScope::subtree}); break;
     case CopyOutcome::vanished: pruner_.explain(task.path); break;
     case CopyOutcome::absent:
       // In an object store, a directory can disappear with its last entry.
@@ -155,10 +171,30 @@ Result<void> Reconciler::follow_up(const CopyTask& task) {
 }
 
 Result<void> Reconciler::copy_blocked() {
+  RAGFS_RETURN_IF_ERROR(retry_blocked());
+  RAGFS_RETURN_IF_ERROR(compare_subtrees());
+  for (const auto& [path, change] : blocked_.paths()) round_.repeat(PathView::from_normal(path), change);
+  return {};
+}
+
+Result<void> Reconciler::retry_blocked() {
   std::vector<CopyTask> tasks;
-  for (const auto& [path, change] : blocked_.paths()) tasks.push_back({Path(PathView::from_normal(path)), change});
+  std::vector<PathView> paths;
+  for (const auto& [text, change] : blocked_.paths()) {
+    paths.push_back(PathView::from_normal(text));
+    tasks.push_back({Path(paths.back()), change});
+  }
+  trees_.target_names.wait_for_stale_aliases(paths);
+  blocked_ = {};
   RAGFS_RETURN_IF_ERROR(Copier(round_).copy(tasks));
   for (CopyTask& task : tasks) {
+    if (task.outcome == CopyOutcome::directory) subtrees_.push_back(task.path);
+    if (task.outcome == CopyOutcome::name_taken) {
+      task.outcome = fail(ErrorCode::already_exists,
+                          fmt::format("{}: the backup cannot tell this name from another one in its directory; rename "
+                                      "one of the two",
+                                      task.alias.text()));
+    }
     if (task.outcome == CopyOutcome::blocked) {
       task.outcome = fail(ErrorCode::already_exists,
                           fmt::format("{}: the backup has a directory there, with lost files or with data that the "

@@ -42,7 +42,12 @@ class Reconciler {
   Result<void> add_task(CopyTask task);
   Result<void> copy_batch();
   Result<void> follow_up(const CopyTask& task);
+  // Copies the paths whose place the pruner may have freed.
   Result<void> copy_blocked();
+  Result<void> retry_blocked();
+  Result<void> compare_subtrees();
+  // Queues the stored path of a change that was made through a symlink or an alias.
+  void enqueue_real_path(PathView path, Change change);
   bool is_large_loss() const;
   // Removes the copies of lost files, or begins, continues or ends a hold.
   Result<void> settle_loss();
@@ -52,8 +57,8 @@ class Reconciler {
   const TreePair& trees_;
   Pruner pruner_;
   std::vector<CopyTask> batch_;
-  std::vector<Path> subtrees_;  // directories of apply() that are still to be compared
-  ChangeSet blocked_;           // files that wait for the removal of a directory
+  std::vector<Path> subtrees_;  // directories that are still to be compared
+  ChangeSet blocked_;           // paths that wait for the removal of another entry
   uint64_t primary_files_ = 0;
   uint64_t files_on_both_sides_ = 0;
   bool has_unreadable_paths_ = false;

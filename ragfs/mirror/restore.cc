@@ -10,11 +10,13 @@
 #include <utility>
 #include <vector>
 
+#include "ragfs/backends/local/temp_files.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/fs/reserved_paths.h"
 #include "ragfs/fs/tree_compare.h"
 #include "ragfs/fs/walk.h"
 #include "ragfs/mirror/attribute_table.h"
+#include "ragfs/mirror/name_checker.h"
 #include "ragfs/mirror/ownership_record.h"
 #include "ragfs/mirror/parallel.h"
 #include "ragfs/mirror/trash.h"
@@ -24,10 +26,12 @@ namespace {
 
 // Storage that holds copies, with its records.
 struct CopyStore {
-  CopyStore(const Context& ctx, const StoredTree& stored) : tree(stored), attributes(ctx, *stored.raw) {}
+  CopyStore(const Context& ctx, const StoredTree& stored)
+      : tree(stored), attributes(ctx, *stored.raw), names(ctx, *stored.raw) {}
 
   const StoredTree& tree;
   AttributeTable attributes;
+  mutable NameChecker names;
   OwnershipRecord record;
 };
 
@@ -70,7 +74,7 @@ class Restorer {
       report_({.path = Path(root_), .folder = folders[i].root, .action = std::unexpected(done.error())});
     }
     for (const auto& [dir, mode] : std::views::reverse(final_modes_)) {
-      RAGFS_RETURN_IF_ERROR(trees_.target.chmod(ctx_, dir, mode));
+      RAGFS_RETURN_IF_ERROR(set_mode(dir, mode, RestoreAction::restored));
     }
     if (has_found_copy_) return {};
     return fail(ErrorCode::not_found, "neither the backup nor its trash has a copy");
@@ -106,7 +110,10 @@ class Restorer {
   Result<FileInfo> stat_copy(const CopyFolder& folder, PathView path) const {
     const Result<Path> stored = Path::concat(folder.root, path);
     if (!stored || is_reserved_path(path)) return fail_at(ErrorCode::not_found, path);
-    return folder.store->tree.plain->stat(ctx_, *stored);
+    RAGFS_ASSIGN_OR_RETURN(FileInfo info, folder.store->tree.plain->stat(ctx_, *stored));
+    RAGFS_ASSIGN_OR_RETURN(const std::optional<PathView> alias, folder.store->names.find_alias(*stored));
+    if (alias) return fail_at(ErrorCode::not_found, path);
+    return info;
   }
 
   Result<void> restore_from(const CopyFolder& folder, const FileInfo& root_info) {
@@ -156,7 +163,9 @@ class Restorer {
   void restore_batch(const CopyFolder& folder) {
     std::vector<RestoredPath> items = std::exchange(batch_, {});
     run_in_parallel(ctx_, items.size(), [&](size_t i) { items[i].action = restore_file(*folder.store, items[i]); });
-    for (const RestoredPath& item : items) {
+    for (RestoredPath& item : items) {
+      const bool has_raced = !item.action && item.action.error().code == ErrorCode::already_exists;
+      if (has_raced) item.action = restore_file(*folder.store, item);
       const bool tries_older = wants_older_ && item.path.view() == root_ && item.action == RestoreAction::equal;
       if (tries_older) is_directory_.erase(hash64(item.path.text()));
       report_(item);
@@ -170,6 +179,22 @@ class Restorer {
     return std::unexpected(info.error());
   }
 
+  // Whether the primary has another entry under the name of `item`. That is normal for an old name in the trash.
+  // Errors: already_exists for a current copy.
+  Result<bool> is_superseded(const RestoredPath& item) {
+    RAGFS_ASSIGN_OR_RETURN(const std::optional<PathView> alias, primary_names_.find_alias(item.path));
+    if (!alias || !item.folder.view().is_root()) return alias.has_value();
+    return fail(ErrorCode::already_exists,
+                "the primary cannot tell this name from another one in its directory; rename that one first");
+  }
+
+  // For a path that this command has created, a refusal means that the disk stores no modes.
+  Result<void> set_mode(PathView target, uint32_t mode, RestoreAction action) const {
+    Result<void> changed = trees_.target.chmod(ctx_, target, mode);
+    if (changed || action != RestoreAction::restored) return changed;
+    return is_unsupported(-changed.error().sys_errno) ? Result<void>() : changed;
+  }
+
   bool has_mode(uint32_t actual, const RestoredPath& item) const {
     return !stores_modes(*trees_.primary.raw) || (actual & kCopiedModeBits) == item.copy.mode;
   }
@@ -177,6 +202,8 @@ class Restorer {
   Result<RestoreAction> restore_directory(const RestoredPath& item) {
     RAGFS_ASSIGN_OR_RETURN(const Path target, Path::concat(trees_.mount, item.path));
     RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> existing, find_existing(item.path));
+    RAGFS_ASSIGN_OR_RETURN(const bool is_old_name, is_superseded(item));
+    if (is_old_name) return RestoreAction::kept;
     if (existing && !existing->is_dir()) return RestoreAction::kept;
     const bool may_change_mode = options_.overwrite && item.path.view().is_within(root_);
     if (existing && (!may_change_mode || has_mode(existing->mode, item))) return RestoreAction::equal;
@@ -186,7 +213,7 @@ class Restorer {
     if (!existing) RAGFS_RETURN_IF_ERROR(trees_.target.mkdir(ctx_, target, kDefaultDirMode));
     if (!stores_modes(*trees_.primary.raw)) return action;
     const uint32_t writable_mode = item.copy.mode | 0700;
-    RAGFS_RETURN_IF_ERROR(trees_.target.chmod(ctx_, target, writable_mode));
+    RAGFS_RETURN_IF_ERROR(set_mode(target, writable_mode, action));
     if (writable_mode != item.copy.mode) final_modes_.emplace_back(target, item.copy.mode);
     return action;
   }
@@ -228,26 +255,29 @@ class Restorer {
     if (ctx_.should_stop()) return fail_at(ErrorCode::timeout, item.path);
     RAGFS_ASSIGN_OR_RETURN(const Path target, Path::concat(trees_.mount, item.path));
     RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> existing, find_existing(item.path));
+    RAGFS_ASSIGN_OR_RETURN(const bool is_old_name, is_superseded(item));
+    if (is_old_name) return RestoreAction::kept;
     if (existing && existing->kind != FileKind::file) return RestoreAction::kept;
     if (!existing && options_.dry_run) return RestoreAction::restored;
     const Context as_owner = context_for(item.path);
     RAGFS_ASSIGN_OR_RETURN(const DataSource content, open_copy(as_owner, store, item));
     if (!existing) {
-      RAGFS_RETURN_IF_ERROR(write(target, content, item, WriteFlag::create_new));
+      RAGFS_RETURN_IF_ERROR(write(target, content, item, RestoreAction::restored));
       return RestoreAction::restored;
     }
     if (has_content(item.path, content) && has_mode(existing->mode, item)) return RestoreAction::equal;
     if (!options_.overwrite) return RestoreAction::kept;
     if (options_.dry_run) return RestoreAction::overwritten;
     if ((existing->mode & 0200) == 0) RAGFS_RETURN_IF_ERROR(trees_.target.chmod(ctx_, target, 0600));
-    RAGFS_RETURN_IF_ERROR(write(target, content, item, WriteFlag::create));
+    RAGFS_RETURN_IF_ERROR(write(target, content, item, RestoreAction::overwritten));
     return RestoreAction::overwritten;
   }
 
-  Result<void> write(PathView target, const DataSource& content, const RestoredPath& item, WriteFlag flag) const {
+  Result<void> write(PathView target, const DataSource& content, const RestoredPath& item, RestoreAction action) const {
+    const WriteFlag flag = action == RestoreAction::restored ? WriteFlag::create_new : WriteFlag::create;
     RAGFS_ASSIGN_OR_RETURN(const WriteResult written, trees_.target.write_from(ctx_, target, content, flag));
     if (has_mode(written.meta.mode, item)) return {};
-    return trees_.target.chmod(ctx_, target, item.copy.mode);
+    return set_mode(target, item.copy.mode, action);
   }
 
   Context ctx_;
@@ -256,6 +286,7 @@ class Restorer {
   const RestoreOptions& options_;
   const std::function<void(const RestoredPath&)>& report_;
   std::deque<CopyStore> stores_;
+  NameChecker primary_names_{ctx_, *trees_.primary.raw};
   DigestCache digests_;
   std::unordered_map<uint64_t, bool> is_directory_ = {{hash64("/"), true}};  // of the decided paths, by their hash
   std::vector<RestoredPath> batch_;

@@ -20,6 +20,8 @@ struct Round {
   // Call these around each batch of changes to the backup.
   Result<void> begin_batch() {
     trash.begin_batch();
+    trees.source_names.forget();
+    trees.target_names.forget();
     RAGFS_RETURN_IF_ERROR(lease.renew());
     return lease.raise_generation();
   }

@@ -4,6 +4,28 @@
 #include "ragfs/fs/walk.h"
 
 namespace ragfs {
+namespace {
+
+Result<std::optional<FileInfo>> stat_without_symlinks(const Context& ctx, FileSystem& files, PathView path) {
+  // The nearest existing ancestor decides whether a missing path would be created through a symlink.
+  for (PathView at = path; files.traits().symlinks && !at.is_root(); at = at.parent()) {
+    const Result<Path> real = files.resolve(ctx, at);
+    if (real && real->view() != at) return std::optional(FileInfo{.kind = FileKind::other});
+    if (real || !is_absence(real.error().code)) break;
+  }
+  Result<FileInfo> info = files.stat(ctx, path);
+  if (info) return std::optional(*std::move(info));
+  if (is_absence(info.error().code)) return std::optional<FileInfo>();
+  // A link that leaves the root or loops cannot be followed.
+  for (PathView at = path; files.traits().symlinks && !at.is_root(); at = at.parent()) {
+    for (FileInfo& entry : files.read_dir(ctx, at.parent()).value_or(std::vector<FileInfo>())) {
+      if (entry.name == at.name() && entry.kind == FileKind::other) return std::optional(std::move(entry));
+    }
+  }
+  return std::unexpected(std::move(info.error()));
+}
+
+}  // namespace
 
 Result<void> TreePair::compare(PathView root, CompareOptions options, const CompareVisitor& visit) const {
   options.exclude = [&](PathView path) { return primary.is_excluded(path); };
@@ -64,23 +86,16 @@ Result<std::optional<FileInfo>> TreePair::find_copy(PathView path) const {
 }
 
 Result<std::optional<FileInfo>> TreePair::find(const ComparedTree& tree, PathView path) const {
-  FileSystem& files = tree.fs();
-  // The nearest existing ancestor decides whether a missing path would be created through a symlink.
-  for (PathView at = path; files.traits().symlinks && !at.is_root(); at = at.parent()) {
-    const Result<Path> real = files.resolve(ctx, at);
-    if (real && real->view() != at) return std::optional(FileInfo{.kind = FileKind::other});
-    if (real || !is_absence(real.error().code)) break;
-  }
-  Result<FileInfo> info = files.stat(ctx, path);
-  if (info) return std::optional(*std::move(info));
-  if (is_absence(info.error().code)) return std::optional<FileInfo>();
-  // A link that leaves the root or loops cannot be followed.
-  for (PathView at = path; files.traits().symlinks && !at.is_root(); at = at.parent()) {
-    for (FileInfo& entry : files.read_dir(ctx, at.parent()).value_or(std::vector<FileInfo>())) {
-      if (entry.name == at.name() && entry.kind == FileKind::other) return std::optional(std::move(entry));
-    }
-  }
-  return std::unexpected(std::move(info.error()));
+  // Nothing is looked up below an alias. The kernel may have a stale directory there, which makes exfat-fuse abort.
+  NameChecker& names = &tree == &source ? source_names : target_names;
+  const Result<std::optional<PathView>> alias = names.find_alias(path);
+  if (alias && *alias) return std::optional<FileInfo>();
+  RAGFS_ASSIGN_OR_RETURN(std::optional<FileInfo> info, stat_without_symlinks(ctx, tree.fs(), path));
+  if (!info || info->kind == FileKind::other) return info;
+  // A colliding name may have been created since the first check.
+  RAGFS_ASSIGN_OR_RETURN(const std::optional<PathView> new_alias, names.find_alias(path));
+  if (new_alias) info.reset();
+  return info;
 }
 
 }  // namespace ragfs

@@ -12,6 +12,7 @@
 #include "ragfs/fs/tree_compare.h"
 #include "ragfs/mirror/attribute_table.h"
 #include "ragfs/mirror/backup_store.h"
+#include "ragfs/mirror/name_checker.h"
 #include "ragfs/mirror/ownership_record.h"
 #include "ragfs/mirror/primary_store.h"
 
@@ -33,7 +34,7 @@ struct TreePair {
   Result<bool> primary_has_all_copies(const OwnershipRecord& record) const;
   // Whether a restore would give the original its mode. `item` must exist on both sides.
   bool has_same_mode(const ComparedPath& item, const AttributeTable& attributes) const;
-  // Like stat(), but returns nullopt for a missing path, and FileKind::other for one that contains a symlink.
+  // Like stat(), but returns nullopt for a missing path or an alias, and FileKind::other for a path with a symlink.
   Result<std::optional<FileInfo>> find(const ComparedTree& tree, PathView path) const;
   // find() in the primary. Symlinks and special files count as missing.
   Result<std::optional<FileInfo>> find_original(PathView path) const;
@@ -47,6 +48,8 @@ struct TreePair {
   const StoredTree copies;
   const ComparedTree source{primary.files(), backup.digests(), "primary"};
   const ComparedTree target{*copies.plain, backup.digests(), "backup"};
+  mutable NameChecker source_names{ctx, *primary.tree().raw};
+  mutable NameChecker target_names{ctx, *copies.raw};
 };
 
 }  // namespace ragfs
