@@ -36,6 +36,7 @@ nav:
       - operations/backup.md
       - operations/upgrade.md
       - operations/durability.md
+      - operations/storage-test.md
   - Reference:
       - reference/cli.md
       - reference/config.md

@@ -270,11 +270,14 @@ class CommandLine {
         ->check(check_not_empty);
     serve->add_flag("--read-only", serve_.read_only, "reject requests that change files, mounts or the cache");
     serve->add_flag("--insecure", serve_.insecure, "allow a non-loopback address without tokens or TLS");
-    add_command(
+    auto* doctor = add_command(
         app_, "doctor", "check configuration, backends, provider and running processes",
         "examples:\n  ragfs -c ragfs.yaml doctor\n  ragfs doctor --config ~/.openviking/ov.conf\n"
-        "For an ov.conf, it also reports which module OpenViking will load and which settings are not supported.",
-        [this] { return run_doctor(session_); });
+        "  ragfs -c ragfs.yaml doctor --test-storage\n"
+        "For an ov.conf, it also reports which module OpenViking will load and which settings are not supported.\n"
+        "--test-storage uses a hidden directory, is safe beside a server, and fails if data would be at risk.",
+        [this] { return run_doctor(session_, doctor_); });
+    doctor->add_flag("--test-storage", doctor_.test_storage, "instead, try real operations on each mount and backup");
     auto* tour = add_command(app_, "tour", "summarize the tree and compare cold and warm reads",
                              "examples:\n  ragfs --root ~/notes tour", [this] { return run_tour(session_, tour_); });
     tour->add_option("--max-files", tour_.max_files, "maximum number of files to read")->type_name("N");
@@ -316,6 +319,7 @@ class CommandLine {
   RmOptions rm_;
   MvOptions mv_;
   CpOptions cp_;
+  DoctorOptions doctor_;
   TourOptions tour_;
   ServeOptions serve_;
   std::string check_file_;

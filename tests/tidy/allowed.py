@@ -44,6 +44,7 @@ SLEEPS = {
     "ragfs/fuse/write_back.cc": "pause between rounds of uploads",
     "ragfs/locks/leases/adoption.cc": "polls the lock of another process",
     "ragfs/locks/leases/lock_file_io.cc": "backoff after a lost race for a lock file",
+    "ragfs/cli/doctor/storage_trials.cc": "backoff after a busy compare-and-swap",
     "ragfs/mirror/name_checker.cc": "no event tells when the kernel drops a cached lookup",
     "ragfs/mirror/promotion.cc": "waits until the lease of another process has ended",
     "ragfs/mirror/reconciler.cc": "pause before missing files are checked again",

@@ -173,7 +173,10 @@ ExitCode run_config_show(Session& session);
 ExitCode run_config_schema(Session& session);
 ExitCode run_config_keys(Session& session);
 
-ExitCode run_doctor(Session& session);
+struct DoctorOptions {
+  bool test_storage = false;
+};
+ExitCode run_doctor(Session& session, const DoctorOptions& options);
 
 struct TourOptions {
   uint64_t max_files = 100'000;

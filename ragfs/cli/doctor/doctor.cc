@@ -1,5 +1,5 @@
 // The `doctor` command: prints the findings of the offline checks (doctor_checks.h) and the health of the running
-// processes.
+// processes, or else those of the storage test (storage_tester.h).
 #include <fmt/format.h>
 
 #include <nlohmann/json.hpp>
@@ -8,6 +8,7 @@
 #include "ragfs/cli/commands/command_support.h"
 #include "ragfs/cli/commands/commands.h"
 #include "ragfs/cli/doctor/doctor_checks.h"
+#include "ragfs/cli/doctor/storage_tester.h"
 #include "ragfs/cli/output/text.h"
 
 namespace ragfs::cli {
@@ -51,33 +52,44 @@ std::vector<Finding> collect_findings(Session& session) {
   return findings;
 }
 
+bool is_warning(const Finding& finding) { return finding.detail.starts_with("warning: "); }
+
+void print_finding(Console& console, const Finding& finding) {
+  std::string mark = console.styled(Style::good, "ok  ");
+  if (is_warning(finding)) mark = "warn";
+  if (!finding.passed()) mark = console.styled(Style::bad, "FAIL");
+  // The detail has one line per problem.
+  std::string prefix = fmt::format("{}  {}: ", mark, finding.subject);
+  for (const std::string_view line : split_text(finding.detail, '\n')) {
+    console.line(prefix + escape_for_terminal(line));
+    prefix = "      ";
+  }
+  if (!finding.hint.empty()) console.line("      " + finding.hint);
+  console.flush();
+}
+
 }  // namespace
 
-ExitCode run_doctor(Session& session) {
+ExitCode run_doctor(Session& session, const DoctorOptions& options) {
   Console& console = session.console();
-  const std::vector<Finding> findings = collect_findings(session);
+  if (options.test_storage && !session.server_url().empty()) {
+    return console.report("doctor", ErrorCode::invalid_argument,
+                          "--test-storage does not work through a server; run it on the server's host, with --config");
+  }
   ExitCode code = ExitCode::ok;
   bool has_warnings = false;
   Json list = Json::array();
-  for (const Finding& finding : findings) {
+  const auto report = [&](const Finding& finding) {
     code = first_failure(code, finding.code);
-    if (console.json()) {
-      list.push_back(
-          {{"subject", finding.subject}, {"ok", finding.passed()}, {"detail", finding.detail}, {"hint", finding.hint}});
-      continue;
-    }
-    const bool is_warning = finding.detail.starts_with("warning: ");
-    has_warnings = has_warnings || is_warning;
-    std::string mark = console.styled(Style::good, "ok  ");
-    if (is_warning) mark = "warn";
-    if (!finding.passed()) mark = console.styled(Style::bad, "FAIL");
-    // The detail has one line per problem.
-    std::string prefix = fmt::format("{}  {}: ", mark, finding.subject);
-    for (const std::string_view line : split_text(finding.detail, '\n')) {
-      console.line(prefix + escape_for_terminal(line));
-      prefix = "      ";
-    }
-    if (!finding.hint.empty()) console.line("      " + finding.hint);
+    has_warnings = has_warnings || is_warning(finding);
+    if (!console.json()) return print_finding(console, finding);
+    list.push_back(
+        {{"subject", finding.subject}, {"ok", finding.passed()}, {"detail", finding.detail}, {"hint", finding.hint}});
+  };
+  if (options.test_storage) {
+    test_storage(session, report);
+  } else {
+    for (const Finding& finding : collect_findings(session)) report(finding);
   }
   if (console.json()) {
     console.print_json({{"findings", std::move(list)}, {"ok", code == ExitCode::ok}});

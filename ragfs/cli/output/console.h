@@ -42,6 +42,7 @@ class Console {
     out(text);
     out("\n");
   }
+  void flush();
   void print_json(Json json);
   // Writes `json` as one line, with `elements` in its empty array `key`.
   void print_json(Json json, std::string_view key, JsonArrayBuffer elements);
@@ -66,7 +67,6 @@ class Console {
   ExitCode finish(ExitCode code);
 
  private:
-  void flush();
   bool use_color(bool terminal) const;
 
   const int out_fd_;

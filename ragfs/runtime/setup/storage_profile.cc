@@ -88,6 +88,8 @@ bool uses_host_resources(const MountConfig& mount) {
          !mount.queue.db_path.empty();
 }
 
+bool has_persistent_files(const MountConfig& mount) { return mount.is_persistent() && mount.type != "queuefs"; }
+
 bool holds_user_data(std::string_view mount_type) { return mount_type != "serverinfofs"; }
 
 }  // namespace ragfs

@@ -51,6 +51,9 @@ bool may_be_shared(const MountConfig& mount);
 // from this machine's environment, files and cache configuration.
 bool uses_host_resources(const MountConfig& mount);
 
+// False for queues, and for a tree in memory.
+bool has_persistent_files(const MountConfig& mount);
+
 // False for a type of mount that only describes the process.
 bool holds_user_data(std::string_view mount_type);
 
