@@ -5,6 +5,7 @@
 
 #include <cerrno>
 
+#include "ragfs/backends/s3/features/request_adapter.h"
 #include "ragfs/backends/s3/keys/key_codec.h"
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/random.h"
@@ -18,37 +19,125 @@ constexpr std::string_view kCommonLockAdvice =
     "Give all writers the same working cache.coordination.redis, or the same pathlock.provider (filesystem or cache). "
     "If only this host writes, use one user and set cache.coordination.single_host: true";
 
+// One surprise proves nothing: another client may have deleted the object, or a retry may have met its first attempt.
+constexpr int kProbeRounds = 2;
+
 class ConditionProbe {
  public:
   ConditionProbe(Endpoint& endpoint, RequestGroup& group, std::string_view directory)
       : endpoint_(endpoint),
         group_(group),
         key_(fmt::format("{}{}probe-{}", directory, kReservedPrefix, random_uuid())) {}
+  ConditionProbe(const ConditionProbe&) = delete;
+  ConditionProbe& operator=(const ConditionProbe&) = delete;
+  // If the DELETE fails, a hidden object remains.
+  ~ConditionProbe() {
+    if (was_created_) group_.run_cleanup({.method = "DELETE", .key = key_, .is_probe = true});
+  }
 
   // Records the outcomes in the endpoint's StoreFeatures.
   Result<void> run(std::span<const StoreFeature> conditions) {
-    Result<void> status;
     for (const StoreFeature condition : conditions) {
-      if (status && !endpoint_.features.is_known(condition)) status = test(condition);
+      if (endpoint_.features.is_known(condition)) continue;
+      RAGFS_ASSIGN_OR_RETURN(const Support found, test(condition));
+      endpoint_.features.set_support(condition, found);
     }
-    if (was_created_) group_.run_cleanup({.method = "DELETE", .key = key_});  // if this fails, a hidden object remains
-    return status;
+    return {};
   }
 
  private:
-  Result<void> test(StoreFeature condition) {
-    // One success proves nothing, because another client may have deleted the object just before.
-    for (int round = 0; round < 2; ++round) {
-      RAGFS_RETURN_IF_ERROR(set_exists(condition != StoreFeature::existence_condition));
-      RAGFS_ASSIGN_OR_RETURN(const bool refused, is_refused(condition));
-      if (refused) {
-        endpoint_.features.set_enforced(condition);
-        return {};
+  enum class Object : uint8_t { absent, present, unknown };
+  enum class Quotes : uint8_t { with, without };
+  enum class Reply : uint8_t { accepted, condition_failed, key_missing, unsupported };
+
+  Result<Support> test(StoreFeature condition) {
+    for (int round = 0; round < kProbeRounds; ++round) {
+      for (const Quotes quotes : {Quotes::with, Quotes::without}) {
+        if (quotes == Quotes::without && !uses_if_match(condition)) continue;
+        RAGFS_ASSIGN_OR_RETURN(const Reply reply, send_true(condition, quotes));
+        if (reply == Reply::accepted) return test_false(condition, quotes);
+        object_ = Object::unknown;
       }
-      exists_.reset();
     }
-    endpoint_.features.set_missing(condition);
-    return {};
+    RAGFS_RETURN_IF_ERROR(make(Object::present));  // the condition is at fault only if a plain PUT works
+    return Support::rejected;
+  }
+
+  Result<Support> test_false(StoreFeature condition, Quotes quotes) {
+    const Object needed = condition == StoreFeature::existence_condition ? Object::absent : Object::present;
+    for (int round = 0; round < kProbeRounds; ++round) {
+      RAGFS_RETURN_IF_ERROR(make(needed));
+      RAGFS_ASSIGN_OR_RETURN(const Reply reply, send_false(condition, quotes));
+      const bool is_refused =
+          reply == Reply::condition_failed || (reply == Reply::key_missing && needed == Object::absent);
+      if (is_refused) return quotes == Quotes::with ? Support::enforced : Support::enforced_unquoted;
+      object_ = Object::unknown;
+    }
+    return Support::ignored;
+  }
+
+  static bool uses_if_none_match(StoreFeature condition) {
+    return condition == StoreFeature::create_condition || condition == StoreFeature::upload_condition;
+  }
+  static bool uses_if_match(StoreFeature condition) {
+    return condition != StoreFeature::create_condition && condition != StoreFeature::batch_delete_condition;
+  }
+
+  Result<Reply> send_true(StoreFeature condition, Quotes quotes) {
+    if (uses_if_none_match(condition)) {
+      RAGFS_RETURN_IF_ERROR(make(Object::absent));
+      RAGFS_ASSIGN_OR_RETURN(const Reply reply, send_if_absent(condition));
+      if (reply != Reply::accepted || !uses_if_match(condition)) return reply;
+    }
+    RAGFS_RETURN_IF_ERROR(make(Object::present));
+    // Real conditions use the ETag of a read, which a proxy may have changed. Some credentials may only write.
+    RAGFS_ASSIGN_OR_RETURN(const S3Response read, send({.method = "GET"}));
+    return send_if_etag(condition, read.ok() ? without_quotes(read.http.header("etag")) : written_etag_, quotes);
+  }
+
+  Result<Reply> send_false(StoreFeature condition, Quotes quotes) {
+    if (uses_if_none_match(condition)) {
+      RAGFS_ASSIGN_OR_RETURN(const Reply reply, send_if_absent(condition));
+      if (reply != Reply::condition_failed || !uses_if_match(condition)) return reply;
+    }
+    return send_if_etag(condition, "0123456789abcdef0123456789abcdef", quotes);
+  }
+
+  Result<Reply> send_if_absent(StoreFeature condition) {
+    const Pairs headers = {{"if-none-match", "*"}};
+    return classify(condition == StoreFeature::upload_condition ? upload(headers) : put(headers), Object::present);
+  }
+
+  Result<Reply> send_if_etag(StoreFeature condition, std::string_view etag, Quotes quotes) {
+    if (etag.empty()) return Reply::unsupported;
+    const Pairs headers = {{"if-match", quotes == Quotes::with ? fmt::format("\"{}\"", etag) : std::string(etag)}};
+    switch (condition) {
+      case StoreFeature::upload_condition: return classify(upload(headers), Object::present);
+      case StoreFeature::delete_condition:
+        return classify(send({.method = "DELETE", .headers = headers}), Object::absent);
+      case StoreFeature::batch_delete_condition: return classify(delete_in_batch(etag), Object::absent);
+      default: return classify(put(headers), Object::present);
+    }
+  }
+
+  Result<Reply> classify(const Result<S3Response>& response, Object if_accepted) {
+    RAGFS_RETURN_IF_ERROR(response);
+    const std::string& body = response->http.body;  // uploads and batches report errors with the status 200
+    if (response->status == 412 || body.contains("<Code>PreconditionFailed</Code>")) return Reply::condition_failed;
+    if (response->status == 404) return Reply::key_missing;
+    if (response->is_not_implemented() || response->status == 400) return Reply::unsupported;
+    RAGFS_RETURN_IF_ERROR(checked(response));
+    if (body.contains("<Error>")) return Reply::unsupported;
+    object_ = if_accepted;
+    return Reply::accepted;
+  }
+
+  Result<void> make(Object wanted) {
+    if (std::exchange(object_, wanted) == wanted) return {};
+    if (wanted == Object::present) return drop_value(checked(put({})));
+    const Result<S3Response> response = send({.method = "DELETE"});
+    if (response && response->status == 404) return {};
+    return drop_value(checked(response));
   }
 
   Result<S3Response> checked(Result<S3Response> response) const {
@@ -56,74 +145,62 @@ class ConditionProbe {
     return std::unexpected(error_of(*response, "testing conditions with " + key_, endpoint_.config));
   }
 
+  Result<S3Response> send(S3Request request) {
+    request.key = key_;
+    request.is_probe = true;
+    return group_.run(std::move(request));
+  }
+
   Result<S3Response> put(Pairs headers, Pairs query = {}) {
     headers.emplace_back("content-type", "application/octet-stream");
-    Result<S3Response> response = group_.run(
-        {.method = "PUT", .key = key_, .query = std::move(query), .headers = std::move(headers), .body = "probe"});
-    was_created_ = was_created_ || (response && response->ok());
+    Result<S3Response> response =
+        send({.method = "PUT", .query = std::move(query), .headers = std::move(headers), .body = "probe"});
+    if (!response || !response->ok()) return response;
+    was_created_ = true;
+    written_etag_ = without_quotes(response->http.header("etag"));
     return response;
   }
 
-  Result<void> set_exists(bool exists) {
-    if (std::exchange(exists_, exists) == exists) return {};
-    return drop_value(checked(exists ? put({}) : group_.run({.method = "DELETE", .key = key_})));
-  }
-
-  Result<S3Response> upload(Pairs condition) {
-    const Result<S3Response> begun = group_.run({.method = "POST", .key = key_, .query = {{"uploads", ""}}});
+  Result<S3Response> upload(const Pairs& condition) {
+    const Result<S3Response> begun = send({.method = "POST", .query = {{"uploads", ""}}});
     if (!begun || !begun->ok()) return begun;
     RAGFS_ASSIGN_OR_RETURN(const std::string id, parse_upload_id(begun->http.body));
     const Pairs query = {{"uploadId", id}};
     Result<S3Response> response = checked(put({}, {{"partNumber", "1"}, {"uploadId", id}}));
     if (response) {
-      const std::string body = make_complete_body({std::string(without_quotes(response->http.header("etag")))});
-      response =
-          group_.run({.method = "POST", .key = key_, .query = query, .headers = std::move(condition), .body = body});
+      const std::string body = make_complete_body({written_etag_});
+      response = send({.method = "POST", .query = query, .headers = condition, .body = body});
     }
-    (void)group_.run({.method = "DELETE", .key = key_, .query = query});
+    if (response) written_etag_ = parse_stored(response->http.body).value_or(StoredObject()).etag;
+    (void)send({.method = "DELETE", .query = query});
     return response;
   }
 
-  Result<S3Response> send_false(StoreFeature condition) {
-    const ListedObject other{.key = key_, .etag = md5_hex("other content")};
-    const Pairs if_match = {{"if-match", fmt::format("\"{}\"", other.etag)}};
-    const Pairs if_absent = {{"if-none-match", "*"}};
-    switch (condition) {
-      case StoreFeature::create_condition: return put(if_absent);
-      case StoreFeature::delete_condition: return group_.run({.method = "DELETE", .key = key_, .headers = if_match});
-      case StoreFeature::upload_condition: {
-        const Result<S3Response> first = upload(if_absent);
-        return first && first->status == 412 ? upload(if_match) : first;
-      }
-      case StoreFeature::batch_delete_condition: {
-        const std::string body = make_delete_body({&other, 1}, /*only_unchanged=*/true);
-        return group_.run({.method = "POST",
-                           .query = {{"delete", ""}},
-                           .headers = {{"content-md5", md5_base64(body)}},
-                           .body = body});
-      }
-      default: return put(if_match);
-    }
-  }
-
-  // Whether the store refuses a request because its condition is false.
-  Result<bool> is_refused(StoreFeature condition) {
-    const Result<S3Response> response = send_false(condition);
-    RAGFS_RETURN_IF_ERROR(response);
-    if (response->status == 412) return true;
-    if (response->status == 404) return condition == StoreFeature::existence_condition;
-    // A PUT without the condition has succeeded, so a 400 is taken as a rejection of the header.
-    if (response->is_not_implemented() || response->status == 400) return false;
-    if (!response->ok()) return std::unexpected(checked(response).error());
-    return response->http.body.contains("<Code>PreconditionFailed</Code>");
+  Result<S3Response> delete_in_batch(std::string_view etag) {
+    const ListedObject object{.key = key_, .etag = std::string(etag)};
+    const std::string body = make_delete_body({&object, 1}, /*only_unchanged=*/true);
+    S3Request request{.method = "POST", .query = {{"delete", ""}}, .body = body, .is_probe = true};
+    request.headers.emplace_back("content-md5", md5_base64(body));
+    return group_.run(std::move(request));
   }
 
   Endpoint& endpoint_;
   RequestGroup& group_;
   const std::string key_;
-  std::optional<bool> exists_ = false;  // unknown after an ignored condition
+  Object object_ = Object::absent;
+  std::string written_etag_;
   bool was_created_ = false;
 };
+
+Result<void> probe_conditions(Endpoint& endpoint, RequestGroup& group, std::initializer_list<StoreFeature> conditions,
+                              std::string_view key) {
+  const Result<void> probed = ConditionProbe(endpoint, group, endpoint.key_base).run(conditions);
+  if (probed || probed.error().code != ErrorCode::permission_denied) return probed;
+  // The credentials may allow writes only below some prefixes. In that case, probe in the directory of `key`.
+  const std::string_view directory = key.substr(0, key.rfind('/') + 1);
+  if (directory.size() <= endpoint.key_base.size()) return probed;
+  return ConditionProbe(endpoint, group, directory).run(conditions);
+}
 
 // Returns whether all `conditions` are enforced, after testing those that are not known yet.
 Result<bool> enforces(const Bucket& bucket, const Context& ctx, std::initializer_list<StoreFeature> conditions,
@@ -134,13 +211,7 @@ Result<bool> enforces(const Bucket& bucket, const Context& ctx, std::initializer
   if (std::ranges::any_of(conditions, is_missing)) return false;
   if (std::ranges::all_of(conditions, is_enforced)) return true;
   RAGFS_ASSIGN_OR_RETURN(RequestGroup group, RequestGroup::begin(endpoint, ctx));
-  Result<void> probed = ConditionProbe(endpoint, group, endpoint.key_base).run(conditions);
-  // The credentials may allow writes only below some prefixes. In that case, probe in the directory of `key`.
-  const std::string_view directory = key.substr(0, key.rfind('/') + 1);
-  if (!probed && probed.error().code == ErrorCode::permission_denied && directory.size() > endpoint.key_base.size()) {
-    probed = ConditionProbe(endpoint, group, directory).run(conditions);
-  }
-  RAGFS_RETURN_IF_ERROR(probed);
+  RAGFS_RETURN_IF_ERROR(probe_conditions(endpoint, group, conditions, key));
   return std::ranges::all_of(conditions, is_enforced);
 }
 
@@ -168,6 +239,21 @@ Result<bool> supports_put_conditions(const Bucket& bucket, const Context& ctx, s
   return enforces(bucket, ctx, {StoreFeature::create_condition, StoreFeature::replace_condition}, key);
 }
 
+Result<Support> support_of(Endpoint& endpoint, RequestGroup& group, StoreFeature condition, std::string_view key) {
+  const Result<void> probed = probe_conditions(endpoint, group, {condition}, key);
+  if (!is_denied(probed)) RAGFS_RETURN_IF_ERROR(probed);
+  return endpoint.features.support(condition);
+}
+
+Result<bool> is_wrong_refusal(Endpoint& endpoint, RequestGroup& group, const S3Request& request,
+                              const S3Response& response) {
+  if (response.http.status != 412 && response.http.status != 400) return false;
+  const std::optional<StoreFeature> condition = condition_of(request);
+  if (!condition || request.is_probe) return false;
+  RAGFS_ASSIGN_OR_RETURN(const Support support, support_of(endpoint, group, *condition, request.key));
+  return support == Support::rejected || support == Support::enforced_unquoted;
+}
+
 Result<std::string> describe_conditions(const Bucket& bucket, const Context& ctx) {
   constexpr std::pair<StoreFeature, std::string_view> kNames[] = {
       {StoreFeature::create_condition, "If-None-Match on PUT"},
@@ -176,19 +262,27 @@ Result<std::string> describe_conditions(const Bucket& bucket, const Context& ctx
       {StoreFeature::upload_condition, "conditions on multipart uploads"},
       {StoreFeature::delete_condition, "If-Match on DELETE"},
       {StoreFeature::batch_delete_condition, "ETags in DeleteObjects"}};
-  std::vector<std::string_view> enforced;
+  std::vector<std::string> enforced;
   std::vector<std::string_view> ignored;
+  std::vector<std::string_view> rejected;
   for (const auto& [condition, name] : kNames) {
-    RAGFS_ASSIGN_OR_RETURN(const bool works, enforces(bucket, ctx, {condition}, ""));
-    (works ? enforced : ignored).push_back(name);
+    RAGFS_RETURN_IF_ERROR(enforces(bucket, ctx, {condition}, ""));
+    switch (bucket.endpoint().features.support(condition)) {
+      case Support::enforced: enforced.emplace_back(name); break;
+      case Support::enforced_unquoted: enforced.push_back(fmt::format("{} (ETag without quotes)", name)); break;
+      case Support::ignored: ignored.push_back(name); break;
+      case Support::rejected: rejected.push_back(name); break;
+      case Support::unknown: return fail(ErrorCode::internal, "a probe had no result");
+    }
   }
   if (enforced.empty()) enforced.emplace_back("none");
   std::string text = fmt::format("enforced: {}", fmt::join(enforced, ", "));
-  if (ignored.empty()) return text;
-  return fmt::format(
-      "{}; ignored: {}. RAGFS locks instead; several hosts need the same cache.coordination.redis for that, or else a "
-      "rename fails (in a mount, with \"No locks available\")",
-      text, fmt::join(ignored, ", "));
+  if (ignored.empty() && rejected.empty()) return text;
+  if (!ignored.empty()) text += fmt::format("; ignored: {}", fmt::join(ignored, ", "));
+  if (!rejected.empty()) text += fmt::format("; rejected even if true: {}", fmt::join(rejected, ", "));
+  return text +
+         ". RAGFS locks instead; several hosts need the same cache.coordination.redis for that, or else a "
+         "rename fails (in a mount, with \"No locks available\")";
 }
 
 Result<void> protect_removal(const Context& ctx) {

@@ -1,7 +1,7 @@
 // Tests which conditions a store enforces, and replaces those that it does not by a lock.
 //
-// A store or proxy that ignores If-None-Match or If-Match gives no sign of it. A probe therefore creates a hidden
-// object, sends requests whose conditions are false, and deletes the object.
+// A store that ignores If-None-Match or If-Match gives no sign of it, and one that misreads the ETag seems to report a
+// concurrent write. A probe therefore sends true and false conditions for a hidden object, and then deletes it.
 // Thread-safety: may be called from any thread.
 #pragma once
 
@@ -16,6 +16,15 @@ namespace ragfs::s3 {
 // answer. The probe runs in the root of the mount or, if it may not write there, beside `key`.
 // Errors: those of a PUT, such as permission_denied; the answer is then still unknown.
 Result<bool> supports_put_conditions(const Bucket& bucket, const Context& ctx, std::string_view key = "");
+
+// Returns how the store treats `condition`, after a probe if that is not known. It stays unknown if the probe is
+// denied.
+Result<Support> support_of(Endpoint& endpoint, RequestGroup& group, StoreFeature condition, std::string_view key);
+
+// Whether `response` refuses a condition that the store may also refuse when it is true. The first refusal of each kind
+// causes a probe. Errors: those of support_of().
+Result<bool> is_wrong_refusal(Endpoint& endpoint, RequestGroup& group, const S3Request& request,
+                              const S3Response& response);
 
 // Tests every condition, and returns the results and their consequence for `ragfs doctor`. Errors: as above.
 Result<std::string> describe_conditions(const Bucket& bucket, const Context& ctx);

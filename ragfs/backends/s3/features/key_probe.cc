@@ -12,7 +12,7 @@ namespace ragfs::s3 {
 namespace {
 
 Result<S3Response> run_key_probe(const Endpoint& endpoint, RequestGroup& group, S3Request request) {
-  request.is_key_probe = true;
+  request.is_probe = true;
   Result<S3Response> response = group.run(std::move(request));
   if (response && !response->ok()) return std::unexpected(error_of(*response, "test of a name", endpoint.config));
   return response;
@@ -58,7 +58,7 @@ Result<void> check_backslashes(Endpoint& endpoint, RequestGroup& group, const S3
   const auto prefix = std::ranges::find(request.query, "prefix", &Pairs::value_type::first);
   const std::string& key = prefix == request.query.end() ? request.key : prefix->second;
   const size_t at = key.find('\\');
-  if (at == std::string::npos || request.is_key_probe) return {};
+  if (at == std::string::npos || request.is_probe) return {};
   std::atomic<Answer>& known = endpoint.features.keeps_backslashes;
   Result<bool> kept = keeps_key(endpoint, group, known, endpoint.key_base, "\\x");
   if (is_denied(kept)) {  // without the permission to write, an existing key is the proof

@@ -1,6 +1,6 @@
 // StoreFeatures: what one mount has learned about the optional parts of the S3 API at its store.
 //
-// Every feature is assumed to exist until a response shows otherwise. docs/guides/s3.md lists the fallbacks.
+// docs/internals/s3-assumptions.md lists the evidence for each of them, and the fallback.
 // Thread-safety: may be used from any thread.
 #pragma once
 
@@ -35,17 +35,30 @@ enum class Namespace : uint8_t {
 
 enum class Answer : uint8_t { unknown, yes, no };
 
+// How the store treats a feature. Only `unknown` and `rejected` apply to those that are not conditions.
+enum class Support : uint8_t {
+  unknown,
+  enforced,           // a true condition is accepted, and a false one is refused
+  enforced_unquoted,  // likewise, but only if the ETag has no quotes, as at Ceph 16
+  ignored,            // a false condition is accepted
+  rejected,           // not implemented, or even a true condition is refused
+};
+
 class StoreFeatures {
  public:
-  bool lacks(StoreFeature feature) const { return missing_[std::to_underlying(feature)].load(); }
-  void set_missing(StoreFeature feature) { missing_[std::to_underlying(feature)] = true; }
-  bool lacks_put_conditions() const {
-    return lacks(StoreFeature::create_condition) || lacks(StoreFeature::replace_condition);
+  Support support(StoreFeature feature) const { return support_[std::to_underlying(feature)]; }
+  // The first result stays, because other calls may already rely on it.
+  void set_support(StoreFeature feature, Support found) {
+    Support unknown = Support::unknown;
+    support_[std::to_underlying(feature)].compare_exchange_strong(unknown, found);
+  }
+  void set_missing(StoreFeature feature) { set_support(feature, Support::rejected); }
+  bool is_known(StoreFeature feature) const { return support(feature) != Support::unknown; }
+  bool lacks(StoreFeature feature) const {
+    return support(feature) == Support::ignored || support(feature) == Support::rejected;
   }
   // True once condition_probe.h has seen the condition work. Until then, the store may be ignoring it.
-  bool enforces(StoreFeature condition) const { return enforced_[std::to_underlying(condition)] && !lacks(condition); }
-  void set_enforced(StoreFeature condition) { enforced_[std::to_underlying(condition)] = true; }
-  bool is_known(StoreFeature condition) const { return enforces(condition) || lacks(condition); }
+  bool enforces(StoreFeature condition) const { return is_known(condition) && !lacks(condition); }
 
   std::atomic<Namespace> key_namespace{Namespace::unknown};
   // A write has tried to determine key_namespace. That fails while the mount has no directory.
@@ -60,8 +73,7 @@ class StoreFeatures {
   std::atomic<Answer> lists_below_deleted_files{Answer::unknown};
 
  private:
-  std::array<std::atomic<bool>, kStoreFeatureCount> missing_{};
-  std::array<std::atomic<bool>, kStoreFeatureCount> enforced_{};
+  std::array<std::atomic<Support>, kStoreFeatureCount> support_{};
 };
 
 }  // namespace ragfs::s3

@@ -385,6 +385,11 @@ Result<void> Bucket::remove_in_batches(RequestGroup& group, std::span<const List
         RAGFS_ASSIGN_OR_RETURN(const std::vector<FailedKey> failed, parse_deleted(response->http.body));
         for (const FailedKey& key : failed) {
           if (key.code == "NotImplemented") return fail(ErrorCode::not_supported, "DeleteObjects");
+          if (key.code == "PreconditionFailed") {
+            RAGFS_ASSIGN_OR_RETURN(const Support support,
+                                   support_of(*endpoint_, group, StoreFeature::batch_delete_condition, key.key));
+            if (support == Support::rejected) return fail(ErrorCode::not_supported, "DeleteObjects");
+          }
           if (key.code != "NoSuchKey") failed_keys.push_back(key);
         }
         return {};

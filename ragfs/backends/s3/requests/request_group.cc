@@ -6,8 +6,10 @@
 #include <charconv>
 #include <deque>
 
+#include "ragfs/backends/s3/features/condition_probe.h"
 #include "ragfs/backends/s3/features/hierarchy.h"
 #include "ragfs/backends/s3/features/key_probe.h"
+#include "ragfs/backends/s3/features/request_adapter.h"
 #include "ragfs/backends/s3/keys/key_codec.h"
 #include "ragfs/backends/s3/requests/object_headers.h"
 #include "ragfs/base/backoff.h"
@@ -47,33 +49,6 @@ bool changes_objects(const S3Request& request) {
   // "POST ?uploads" only begins a multipart upload. A PUT or DELETE with a query uploads a part or aborts an upload.
   if (request.method == "POST") return request.query.front().first != "uploads";
   return request.method != "GET" && request.method != "HEAD" && request.query.empty();
-}
-
-bool has_name(const Pairs& pairs, std::string_view name) {
-  return std::ranges::any_of(pairs, [&](const auto& pair) { return pair.first == name; });
-}
-
-// Returns the feature that the request uses but can do without.
-std::optional<StoreFeature> optional_feature_of(const S3Request& request) {
-  if (has_name(request.query, "list-type") && !has_name(request.query, "continuation-token")) {
-    return StoreFeature::list_v2;
-  }
-  const bool replaces = has_name(request.headers, "if-match");
-  if (!request.conditions_are_optional || (!replaces && !has_name(request.headers, "if-none-match"))) {
-    return std::nullopt;
-  }
-  if (request.method == "DELETE") return StoreFeature::delete_condition;
-  if (request.method == "POST") return StoreFeature::upload_condition;
-  return replaces ? StoreFeature::replace_condition : StoreFeature::create_condition;
-}
-
-// Removes the part of the request that optional_feature_of() has found.
-void remove_optional_feature(S3Request& request) {
-  std::erase_if(request.headers, [](const auto& header) { return header.first.starts_with("if-"); });
-  std::erase_if(request.query, [](const auto& pair) { return pair.first == "list-type"; });
-  for (auto& [name, value] : request.query) {
-    if (name == "start-after") name = "marker";
-  }
 }
 
 // Whether a late arrival would replace the content that a later write has stored. Parts and markers replace none.
@@ -177,9 +152,7 @@ RequestGroup::RequestGroup(RequestGroup&&) noexcept = default;
 RequestGroup::~RequestGroup() = default;
 
 size_t RequestGroup::start(S3Request request) {
-  if (const auto feature = optional_feature_of(request); feature && endpoint_->features.lacks(*feature)) {
-    remove_optional_feature(request);
-  }
+  adapt_request(endpoint_->features, request);
   auto pending = std::make_unique<PendingRequest>();
   pending->path = endpoint_->path_base + "/" + uri_encode(request.key, /*keep_slash=*/true);
   if (request.key.empty() && endpoint_->config.use_path_style) pending->path.pop_back();
@@ -312,12 +285,8 @@ bool RequestGroup::correct_auth(PendingRequest& pending, const S3Response& respo
 }
 
 bool RequestGroup::fall_back(PendingRequest& pending, const S3Response& response) {
-  const std::optional<StoreFeature> feature =
-      response.is_not_implemented() ? optional_feature_of(pending.request) : std::nullopt;
-  // If the condition is known to work, another part of the request was rejected. Removing it would not help.
-  if (!feature || endpoint_->features.enforces(*feature)) return false;
-  endpoint_->features.set_missing(*feature);
-  remove_optional_feature(pending.request);
+  if (!detect_missing_part(endpoint_->features, pending.request, response)) return false;
+  if (!adapt_request(endpoint_->features, pending.request)) return false;
   pending.query = canonical_query(pending.request.query);
   return true;
 }
@@ -499,8 +468,7 @@ void RequestGroup::report_unknown_outcome(const PendingRequest& pending, Result<
   if (is_known) return;
   if (flags_ != nullptr) flags_->outcome_unknown = true;
   // A late request for the temporary object of a probe cannot change the locked paths.
-  const bool is_probe = pending.request.key.contains(fmt::format("{}probe-", kReservedPrefix));
-  if (is_unanswered && !is_probe && locks_.intent != nullptr) {
+  if (is_unanswered && !pending.request.is_probe && locks_.intent != nullptr) {
     using enum IntentLock::Kept;
     locks_.intent->keep_until_expiry(overwrites_any_version(pending.request) ? exclusive : as_held);
   }
@@ -538,8 +506,12 @@ Result<S3Response> RequestGroup::wait(size_t id) {
   }
   Result<S3Response> result = *std::move(pending.result);
   report_unknown_outcome(pending, result);
-  const S3Request request = std::move(pending.request);
+  S3Request request = std::move(pending.request);
   pending_.erase(it);  // a transfer that is still running is cancelled when the session is released
+  if (result) {
+    RAGFS_ASSIGN_OR_RETURN(const bool is_wrong, is_wrong_refusal(*endpoint_, *this, request, *result));
+    if (is_wrong && adapt_request(endpoint_->features, request)) return run(std::move(request));
+  }
   const bool reads_object = !request.key.empty() && (request.method == "GET" || request.method == "HEAD");
   if (result && result->status == 403 && reads_object) resolve_denial(request.key, request.method == "HEAD", *result);
   if (reads_object) hide_stored_directory(*endpoint_, *this, request.key, result);
@@ -548,13 +520,20 @@ Result<S3Response> RequestGroup::wait(size_t id) {
 
 void RequestGroup::run_cleanup(S3Request request) {
   constexpr int64_t kCleanupMs = 3'000;
+  if (!pending_.empty()) {  // the other requests must stay bound by the deadline and the locks
+    (void)run(std::move(request));
+    return;
+  }
   session_->cancel_all();  // abandoned transfers would occupy every connection
   in_flight_ = 0;
+  const Deadline deadline = deadline_;
   std::optional<UninterruptibleScope> uninterrupted;
   if (cancellation_ != nullptr && cancellation_->is_requested()) uninterrupted.emplace();
   if (uninterrupted || deadline_.remaining_ns() < kCleanupMs * kNsPerMs) deadline_ = Deadline::in_ms(kCleanupMs);
-  locks_ = {};
+  const HeldLocks locks = std::exchange(locks_, {});
   (void)run(std::move(request));
+  locks_ = locks;
+  deadline_ = deadline;
 }
 
 Result<void> run_requests(RequestGroup& group, size_t count, const std::function<S3Request(size_t)>& make_request,

@@ -79,7 +79,7 @@ struct S3Request {
   // If-Match and If-None-Match are removed if the store does not implement them.
   bool conditions_are_optional = false;
   OutcomeCheck check_outcome = {};  // empty if the request may be applied any number of times
-  bool is_key_probe = false;        // sent by key_probe.h, and so exempt from its checks
+  bool is_probe = false;            // tests the store, so it starts no other probe and keeps its condition as it is
 };
 
 struct S3Response {
@@ -135,8 +135,8 @@ class RequestGroup {
   // - config: a TLS failure or a malformed endpoint.
   Result<S3Response> wait(size_t id);
   Result<S3Response> run(S3Request request) { return wait(start(std::move(request))); }
-  // Runs the group's last request, which undoes its work, and ignores the result. The request gets 3 s, even if the
-  // call has been cancelled or its deadline or locks have expired. Every other request must have been waited for.
+  // Runs a request that undoes earlier ones, and ignores the result. If all others have been waited for, it gets 3 s,
+  // even if the call has been cancelled or its deadline or locks have expired.
   void run_cleanup(S3Request request);
   // Whether a lock of the call keeps the writers of other processes away from its paths.
   bool excludes_writers() const;
