@@ -179,9 +179,7 @@ class ConditionProbe {
   Result<S3Response> delete_in_batch(std::string_view etag) {
     const ListedObject object{.key = key_, .etag = std::string(etag)};
     const std::string body = make_delete_body({&object, 1}, /*only_unchanged=*/true);
-    S3Request request{.method = "POST", .query = {{"delete", ""}}, .body = body, .is_probe = true};
-    request.headers.emplace_back("content-md5", md5_base64(body));
-    return group_.run(std::move(request));
+    return group_.run({.method = "POST", .query = {{"delete", ""}}, .body = body, .is_probe = true});
   }
 
   Endpoint& endpoint_;

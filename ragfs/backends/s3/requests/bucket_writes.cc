@@ -371,9 +371,7 @@ Result<void> Bucket::remove_in_batches(RequestGroup& group, std::span<const List
     checks.push_back(delete_check(*this, batch));
   }
   const auto make_request = [&](size_t i) {
-    S3Request request{.method = "POST", .query = {{"delete", ""}}, .body = bodies[i], .check_outcome = checks[i]};
-    request.headers.emplace_back("content-md5", md5_base64(bodies[i]));
-    return request;
+    return S3Request{.method = "POST", .query = {{"delete", ""}}, .body = bodies[i], .check_outcome = checks[i]};
   };
   return run_requests(
       group, bodies.size(), make_request, [&](size_t /*i*/, Result<S3Response> response) -> Result<void> {

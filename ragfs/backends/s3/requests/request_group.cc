@@ -51,6 +51,14 @@ bool changes_objects(const S3Request& request) {
   return request.method != "GET" && request.method != "HEAD" && request.query.empty();
 }
 
+// S3 requires a checksum for DeleteObjects and, under Object Lock, for each object and part.
+void add_checksum(S3Request& request) {
+  if (kind_of(request) != S3Call::put && !has_name(request.query, "delete")) return;
+  if (has_name(request.headers, "content-md5")) return;
+  std::string md5 = md5_base64(request.body);
+  if (!md5.empty()) request.headers.emplace_back("content-md5", std::move(md5));  // FIPS mode has no MD5
+}
+
 // Whether a late arrival would replace the content that a later write has stored. Parts and markers replace none.
 bool overwrites_any_version(const S3Request& request) {
   const bool puts_file = request.method == "PUT" && request.query.empty() && !request.key.ends_with('/');
@@ -153,6 +161,7 @@ RequestGroup::~RequestGroup() = default;
 
 size_t RequestGroup::start(S3Request request) {
   adapt_request(endpoint_->features, request);
+  add_checksum(request);
   auto pending = std::make_unique<PendingRequest>();
   pending->path = endpoint_->path_base + "/" + uri_encode(request.key, /*keep_slash=*/true);
   if (request.key.empty() && endpoint_->config.use_path_style) pending->path.pop_back();
