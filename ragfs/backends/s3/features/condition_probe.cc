@@ -5,10 +5,9 @@
 
 #include <cerrno>
 
+#include "ragfs/backends/s3/features/key_probe.h"
 #include "ragfs/backends/s3/features/request_adapter.h"
-#include "ragfs/backends/s3/keys/key_codec.h"
 #include "ragfs/base/drop_value.h"
-#include "ragfs/base/random.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/coordination/intent_lock.h"
 
@@ -25,9 +24,7 @@ constexpr int kProbeRounds = 2;
 class ConditionProbe {
  public:
   ConditionProbe(Endpoint& endpoint, RequestGroup& group, std::string_view directory)
-      : endpoint_(endpoint),
-        group_(group),
-        key_(fmt::format("{}{}probe-{}", directory, kReservedPrefix, random_uuid())) {}
+      : endpoint_(endpoint), group_(group), key_(new_probe_key(directory)) {}
   ConditionProbe(const ConditionProbe&) = delete;
   ConditionProbe& operator=(const ConditionProbe&) = delete;
   // If the DELETE fails, a hidden object remains.

@@ -152,6 +152,7 @@ void learn_from(Endpoint& endpoint, const S3Request& request, const S3Response& 
     features.key_namespace.compare_exchange_strong(
         unknown, server.starts_with("SeaweedFS") ? Namespace::hierarchical : Namespace::flat);
   }
+  if (server == "AmazonS3" || server.starts_with("MinIO")) set_if_unknown(features.sorts_keys, Answer::yes);
   if (!response.http.header("x-amz-version-id").empty()) features.is_versioned = true;
   const bool stored_file = response.ok() && request.method == "PUT" && request.query.empty() && !request.body.empty() &&
                            !request.key.ends_with('/');

@@ -18,6 +18,11 @@ Result<S3Response> run_key_probe(const Endpoint& endpoint, RequestGroup& group, 
   return response;
 }
 
+Result<S3Response> put_probe(const Endpoint& endpoint, RequestGroup& group, const std::string& key) {
+  const Pairs headers = {{"content-type", "application/octet-stream"}};
+  return run_key_probe(endpoint, group, {.method = "PUT", .key = key, .headers = headers, .body = "probe"});
+}
+
 // Whether the first page of the listing of `prefix` has an entry that starts with `wanted`.
 Result<bool> lists_entry(const Endpoint& endpoint, RequestGroup& group, const std::string& prefix, bool by_directory,
                          const std::string& wanted) {
@@ -33,11 +38,9 @@ Result<bool> lists_entry(const Endpoint& endpoint, RequestGroup& group, const st
 Result<bool> keeps_key(const Endpoint& endpoint, RequestGroup& group, std::atomic<Answer>& known,
                        const std::string& directory, std::string_view suffix) {
   if (known != Answer::unknown) return known == Answer::yes;
-  const std::string stem = fmt::format("{}{}probe-{}", directory, kReservedPrefix, random_uuid());
+  const std::string stem = new_probe_key(directory);
   const std::string key = stem + std::string(suffix);
-  RAGFS_RETURN_IF_ERROR(run_key_probe(
-      endpoint, group,
-      {.method = "PUT", .key = key, .headers = {{"content-type", "application/octet-stream"}}, .body = "probe"}));
+  RAGFS_RETURN_IF_ERROR(put_probe(endpoint, group, key));
   Result<bool> listed = lists_entry(endpoint, group, stem, /*by_directory=*/false, key);
   (void)run_key_probe(endpoint, group, {.method = "DELETE", .key = key});  // if this fails, a hidden object remains
   if (listed) known = *listed ? Answer::yes : Answer::no;
@@ -52,7 +55,52 @@ Result<void> check_listable(Endpoint& endpoint, const Context& ctx, std::atomic<
   return kept.value_or(true) ? Result<void>() : fail_client_safe(ErrorCode::invalid_path, std::move(refusal));
 }
 
+// Whether `request` lists the first of `keys`. A store may choose the length of the page.
+Result<bool> lists_in_order(const Endpoint& endpoint, RequestGroup& group, S3Request request,
+                            std::span<const std::string> keys) {
+  RAGFS_ASSIGN_OR_RETURN(const S3Response response, run_key_probe(endpoint, group, std::move(request)));
+  RAGFS_ASSIGN_OR_RETURN(const ListingPage page, parse_listing(response.http.body));
+  if (page.objects.size() < 2 || page.objects.size() > keys.size()) return false;
+  return std::ranges::equal(page.objects, keys.first(page.objects.size()), {}, &ListedObject::key);
+}
+
+// Appends the keys that it has created to `written`.
+Result<bool> test_key_order(const Endpoint& endpoint, RequestGroup& group, std::vector<std::string>& written) {
+  const std::string stem = new_probe_key(endpoint.key_base);
+  // Sorting these by time, by directory or without case gives another order.
+  const std::vector<std::string> keys = {stem + "-a", stem + "/a", stem + "B", stem + "a"};
+  for (const size_t i : {2U, 0U, 3U, 1U}) {
+    RAGFS_RETURN_IF_ERROR(put_probe(endpoint, group, keys[i]));
+    written.push_back(keys[i]);
+  }
+  const S3Request first_half = Bucket::list_request(stem, /*by_directory=*/false, 2);
+  RAGFS_ASSIGN_OR_RETURN(const bool starts_in_order, lists_in_order(endpoint, group, first_half, keys));
+  if (!starts_in_order) return false;
+  S3Request after_missing_key = Bucket::list_request(stem, /*by_directory=*/false);
+  after_missing_key.query.emplace_back("start-after", stem + "-b");
+  return lists_in_order(endpoint, group, after_missing_key, std::span(keys).subspan(1));
+}
+
 }  // namespace
+
+std::string new_probe_key(std::string_view directory) {
+  return fmt::format("{}{}probe-{}", directory, kReservedPrefix, random_uuid());
+}
+
+bool sorts_keys(const Bucket& bucket, const Context& ctx) {
+  Endpoint& endpoint = bucket.endpoint();
+  std::atomic<Answer>& known = endpoint.features.sorts_keys;
+  if (known != Answer::unknown) return known == Answer::yes;
+  Result<RequestGroup> group = RequestGroup::begin(endpoint, ctx);
+  if (!group) return false;
+  std::vector<std::string> written;
+  const Result<bool> sorted = test_key_order(endpoint, *group, written);
+  for (const std::string& key : written) group->run_cleanup({.method = "DELETE", .key = key, .is_probe = true});
+  if (!sorted && ctx.should_stop()) return false;  // the next call tries again
+  // Any other failure counts, or each listing would wait for a store that cannot be written.
+  set_if_unknown(known, sorted.value_or(false) ? Answer::yes : Answer::no);
+  return known == Answer::yes;
+}
 
 Result<void> check_backslashes(Endpoint& endpoint, RequestGroup& group, const S3Request& request) {
   const auto prefix = std::ranges::find(request.query, "prefix", &Pairs::value_type::first);

@@ -13,6 +13,9 @@
 
 namespace ragfs::s3 {
 
+// Returns an unused key in `directory`, which listings hide, also with a suffix.
+std::string new_probe_key(std::string_view directory);
+
 // These fail with invalid_path if the store has the defect, and with the errors of their requests.
 
 // SeaweedFS reads a backslash as a slash, so `request` would reach another path, possibly of another tenant.
@@ -21,6 +24,11 @@ Result<void> check_backslashes(Endpoint& endpoint, RequestGroup& group, const S3
 Result<void> check_store_names(Endpoint& endpoint, const Context& ctx, const std::string& key);
 // With versioning, MinIO lists no keys below the deleted file `key`, as long as it has old versions.
 Result<void> check_below_deleted_file(Endpoint& endpoint, const Context& ctx, const std::string& key);
+
+// Whether listings are in byte order across pages, and can start after any key. Only then does a part of a listing
+// prove that a key is absent. A sorted page is no evidence: rclone sorts by time, which often gives the same order.
+// Returns false if the test fails, as with read-only credentials.
+bool sorts_keys(const Bucket& bucket, const Context& ctx);
 
 // Whether a mount whose prefix starts with a slash must keep it in its keys, as upstream does. It must not if the store
 // removes or rejects the slash, or if only the prefix without it has objects, which is where RAGFS 0.2.0 put them.

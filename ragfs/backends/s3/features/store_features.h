@@ -35,6 +35,11 @@ enum class Namespace : uint8_t {
 
 enum class Answer : uint8_t { unknown, yes, no };
 
+inline void set_if_unknown(std::atomic<Answer>& answer, Answer found) {
+  Answer unknown = Answer::unknown;
+  answer.compare_exchange_strong(unknown, found);
+}
+
 // How the store treats a feature. Only `unknown` and `rejected` apply to those that are not conditions.
 enum class Support : uint8_t {
   unknown,
@@ -68,6 +73,7 @@ class StoreFeatures {
   std::atomic<Answer> reveals_versioning{Answer::unknown};  // no: GetBucketVersioning is denied
   std::atomic<bool> ignores_encryption{false};              // the response to a PUT did not confirm the encryption
   // The results of key_probe.h.
+  std::atomic<Answer> sorts_keys{Answer::unknown};
   std::atomic<Answer> keeps_backslashes{Answer::unknown};
   std::atomic<Answer> lists_all_directories{Answer::unknown};
   std::atomic<Answer> lists_below_deleted_files{Answer::unknown};

@@ -48,6 +48,7 @@ void drop_unlisted_keys(const Bucket& bucket, const Context& ctx, std::set<std::
     return --pages_left > 0;
   };
   (void)bucket.list(ctx, directory, /*by_directory=*/false, on_page, after);  // the other checks report an error
+  if (!is_complete && !bucket.is_known_sorted()) return;
   std::erase_if(keys, [&](const std::string& key) {
     // Only a HEAD shows that an ancestor is a deleted file.
     if (!is_prefix(key)) return false;

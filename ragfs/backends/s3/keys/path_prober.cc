@@ -7,7 +7,7 @@
 
 namespace ragfs::s3 {
 
-// Two objects are enough: the marker comes first, so any other key is a child.
+// Two objects are enough: at most one is the marker. Beside two children, an unsorted listing may omit it.
 void PathState::add(const std::string& directory_key, const std::vector<ListedObject>& first_objects) {
   for (const ListedObject& listed : first_objects) {
     (listed.key == directory_key ? marker : has_children) = true;

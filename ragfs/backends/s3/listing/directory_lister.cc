@@ -3,10 +3,19 @@
 #include <algorithm>
 
 #include "ragfs/backends/s3/features/hierarchy.h"
+#include "ragfs/backends/s3/features/key_probe.h"
 #include "ragfs/backends/s3/listing/key_tree.h"
 #include "ragfs/base/result_macros.h"
 
 namespace ragfs::s3 {
+namespace {
+
+// Bucket::list() sorts the keys of a hierarchical store itself.
+bool has_sorted_listings(const Bucket& bucket, const Context& ctx) {
+  return bucket.is_known_hierarchical() || sorts_keys(bucket, ctx);
+}
+
+}  // namespace
 
 Result<bool> DirectoryLister::list_prefix(const Context& ctx, const std::string& prefix, size_t max_entries,
                                           ListingBuilder& entries) const {
@@ -84,12 +93,14 @@ FlaggedResult<std::vector<DirectoryListing>> DirectoryLister::read_dirs_below(co
     RAGFS_ASSIGN_OR_RETURN(const Path child, Path::join(path, range.first_child));
     RAGFS_ASSIGN_OR_RETURN(after, codec_.file_key(child));
     // A directory with an escaped key is complete only in a listing of all its spellings.
-    if (after.find('!', codec_.base().size()) != std::string::npos) {
+    const bool is_escaped = after.find('!', codec_.base().size()) != std::string::npos;
+    if (is_escaped || !has_sorted_listings(bucket_, ctx)) {
       return read_dirs_below(ctx, child, {.max_requests = range.max_requests});
     }
   }
   KeyTree tree(codec_, key, std::move(after));
   RAGFS_RETURN_IF_ERROR(load_tree(ctx, path, range.max_requests, tree));
+  if (tree.relies_on_order() && !has_sorted_listings(bucket_, ctx)) return listings;
   tree.extract([&](std::string_view relative_key, std::vector<FileInfo> entries) {
     if (std::optional<Path> dir = path_below(path, relative_key)) {
       listings.push_back({*std::move(dir), std::move(entries)});

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "ragfs/backends/s3/features/hierarchy.h"
+#include "ragfs/backends/s3/features/key_probe.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/result_macros.h"
 
@@ -70,11 +71,10 @@ Result<KeyPage> KeyPager::list_keys(const Context& ctx, const std::string& after
   RAGFS_ASSIGN_OR_RETURN(ListingPage listed, bucket_.parse_list(bucket_.send(ctx, std::move(request))));
   std::vector<ListedObject>& objects = listed.objects;
   KeyPage page;
-  page.may_omit_keys =
-      is_hierarchical(bucket_, ctx, base, listed) || !std::ranges::is_sorted(objects, {}, &ListedObject::key);
+  const bool is_partial = !after.empty() || !listed.next.empty();
+  page.may_omit_keys = is_hierarchical(bucket_, ctx, base, listed) || (is_partial && !sorts_keys(bucket_, ctx));
   std::erase_if(objects,
                 [&](const ListedObject& object) { return object.key <= start || !object.key.starts_with(base); });
-  if (page.may_omit_keys) std::ranges::sort(objects, {}, &ListedObject::key);
   if (!listed.next.empty()) {
     if (objects.empty()) return fail(ErrorCode::not_supported, "s3 listing: the store returned no key after " + start);
     page.next_after = objects.back().key.substr(base.size());

@@ -26,10 +26,13 @@ class KeyTree {
 
   const std::string& after() const { return after_; }
 
-  // Objects must arrive in key order. Adds all of them, and returns false once kMaxKeysKept is reached.
+  // Adds all of `objects`, and returns false once kMaxKeysKept is reached.
   bool add(const std::vector<ListedObject>& objects);
   // Call it only after the last page of the listing has been added.
   void finish() { complete_ = true; }
+
+  // Whether extract() is right only if the store sorts its keys.
+  bool relies_on_order() const { return key_count_ > 0 && (!complete_ || !after_.empty()); }
 
   // Passes each completely listed directory to `visit`, with its key relative to the root, and empties the tree.
   void extract(const std::function<void(std::string_view, std::vector<FileInfo>)>& visit);

@@ -52,7 +52,10 @@ Result<ObjectRemover::Objects> ObjectRemover::hidden_children(const Context& ctx
   Objects hidden;
   for (const ListedObject& object : below) {
     const std::string_view key = object.key;
-    if (key == directory) continue;
+    if (key == directory) {
+      if (!state.marker) hidden.push_back(object);  // the probe of an unsorted listing has missed it
+      continue;
+    }
     const bool is_hidden = key.starts_with(directory) && is_own_object(key.substr(directory.size()));
     if (!is_hidden) return fail_at(ErrorCode::directory_not_empty, path);
     hidden.push_back(object);

@@ -81,6 +81,8 @@ class Bucket {
   // Lists up to `max_keys` keys that start with `prefix`. `by_directory` sets the delimiter "/", which limits the
   // listing to one level.
   static S3Request list_request(std::string prefix, bool by_directory, size_t max_keys = 1000);
+  // A listing that finds `key` itself. In a sorted one, it precedes all other keys that start with it.
+  static S3Request find_request(const Endpoint& endpoint, std::string key);
 
   // parse_head() and parse_get() return nullopt if the object does not exist. Errors: see error_of() in
   // request_group.h.
@@ -94,6 +96,7 @@ class Bucket {
   Result<std::optional<Content>> parse_get(Result<S3Response> response) const;
   // Takes the body for the whole object, without checking that.
   Result<std::optional<Content>> parse_body(Result<S3Response> response) const;
+  // Sorts the objects. If that was necessary, the store is no longer trusted to sort its keys.
   Result<ListingPage> parse_list(Result<S3Response> response) const;
 
   // Sends one request that only reads. Errors: those of RequestGroup::begin() and RequestGroup::wait().
@@ -112,11 +115,11 @@ class Bucket {
   // `first` is the response to list_request(), if the caller has already sent that together with other requests.
   Result<void> list(const Context& ctx, const std::string& prefix, bool by_directory, const PageSink& on_page,
                     const std::string& after = "", std::optional<Result<S3Response>> first = {}) const;
-  // Lists all objects whose keys start with `prefix`.
+  // Lists all objects whose keys start with `prefix`, in key order.
   Result<std::vector<ListedObject>> objects_below(const Context& ctx, const std::string& prefix,
                                                   std::optional<Result<S3Response>> first = {}) const;
 
-  // At least `count` objects below a prefix, or all if there are fewer. They include its marker, if there is one.
+  // At least `count` objects below a prefix, or all if there are fewer. They may be any of them.
   using FirstObjects = Result<std::vector<ListedObject>>;
   std::vector<FirstObjects> first_objects(const Context& ctx, const std::vector<std::string>& prefixes,
                                           size_t count) const;
@@ -126,6 +129,8 @@ class Bucket {
                                    Result<S3Response> response) const;
   // False also while the kind of store is unknown. is_hierarchical() in hierarchy.h determines it.
   bool is_known_hierarchical() const { return endpoint_->features.key_namespace == Namespace::hierarchical; }
+  // Likewise; sorts_keys() in key_probe.h determines it.
+  bool is_known_sorted() const { return endpoint_->features.sorts_keys == Answer::yes; }
 
   struct Put {
     std::string key;

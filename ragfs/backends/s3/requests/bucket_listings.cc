@@ -28,6 +28,10 @@ S3Request Bucket::list_request(std::string prefix, bool by_directory, size_t max
   return request;
 }
 
+S3Request Bucket::find_request(const Endpoint& endpoint, std::string key) {
+  return list_request(std::move(key), /*by_directory=*/true, endpoint.features.sorts_keys == Answer::yes ? 2 : 1000);
+}
+
 Result<ListingPage> Bucket::parse_list(Result<S3Response> response) const {
   RAGFS_RETURN_IF_ERROR(response);
   // An empty listing has status 200, so 404 means that the bucket does not exist.
@@ -36,8 +40,12 @@ Result<ListingPage> Bucket::parse_list(Result<S3Response> response) const {
     if (error.code == ErrorCode::not_found) error.code = ErrorCode::config;
     return std::unexpected(std::move(error));
   }
-  Result<ListingPage> page = parse_listing(response->http.body);
-  if (page) std::erase_if(page->objects, is_removed_marker);
+  RAGFS_ASSIGN_OR_RETURN(ListingPage page, parse_listing(response->http.body));
+  std::erase_if(page.objects, is_removed_marker);
+  if (!std::ranges::is_sorted(page.objects, {}, &ListedObject::key)) {
+    endpoint_->features.sorts_keys = Answer::no;
+    std::ranges::sort(page.objects, {}, &ListedObject::key);
+  }
   return page;
 }
 
@@ -49,7 +57,7 @@ Result<void> Bucket::list(const Context& ctx, const std::string& prefix, bool by
 
   if (!first) {
     S3Request request = list_request(prefix, by_directory);
-    if (!after.empty()) request.query.emplace_back("start-after", after);
+    if (!after.empty() && is_known_sorted()) request.query.emplace_back("start-after", after);
     first = send(ctx, std::move(request));
   }
   RAGFS_ASSIGN_OR_RETURN(ListingPage page, parse_list(*std::move(first)));
@@ -88,6 +96,9 @@ Result<std::vector<ListedObject>> Bucket::objects_below(const Context& ctx, cons
     return true;
   };
   RAGFS_RETURN_IF_ERROR(list(ctx, prefix, /*by_directory=*/false, collect, /*after=*/"", std::move(first)));
+  // Pages may be in any order, and may overlap.
+  std::ranges::stable_sort(objects, {}, &ListedObject::key);
+  objects.erase(std::ranges::unique(objects, {}, &ListedObject::key).begin(), objects.end());
   return objects;
 }
 

@@ -41,7 +41,7 @@ class KeyState {
  public:
   // `asked_ns`: the wall clock before the HEAD was sent.
   KeyState(const Bucket& bucket, std::string key, int64_t asked_ns, const Result<S3Response>& head)
-      : object(bucket.parse_head(head)), key_(std::move(key)) {
+      : object(bucket.parse_head(head)), endpoint_(bucket.endpoint()), key_(std::move(key)) {
     // The Date header has whole seconds. Assume the smallest difference between the clocks that it allows.
     const int64_t date_ns = head ? parse_http_time(head->http.header("date")) : 0;
     if (date_ns == 0) return;
@@ -68,16 +68,18 @@ class KeyState {
     int64_t written_us = 0;
     if (id.size() == kWriteIdBytes) std::from_chars(id.data(), id.data() + id.size(), written_us, 16);
     if (written_us > attempts.first_sent_wall_ns / 1000) return false;
-    const Result<S3Response> listed = group.run(Bucket::list_request(key_, /*by_directory=*/true, 1));
+    const Result<S3Response> listed = group.run(Bucket::find_request(endpoint_, key_));
     if (!listed) return false;
     const Result<ListingPage> page = parse_listing(listed->http.body);
-    if (!page || page->objects.empty() || page->objects.front().key != key_) return true;
-    return page->objects.front().mtime_ns + page->objects.front().mtime_fraction_ns <= sent_ns;
+    if (!page) return true;
+    const auto found = std::ranges::find(page->objects, key_, &ListedObject::key);
+    return found == page->objects.end() || found->mtime_ns + found->mtime_fraction_ns <= sent_ns;
   }
 
   const Result<std::optional<ObjectMeta>> object;
 
  private:
+  const Endpoint& endpoint_;
   const std::string key_;
   int64_t store_ahead_ns_ = 0;
 };

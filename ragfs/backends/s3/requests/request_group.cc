@@ -307,20 +307,18 @@ bool RequestGroup::fall_back(PendingRequest& pending, const S3Response& response
 //   the object's attributes from the listing.
 void RequestGroup::resolve_denial(const std::string& key, bool is_head, S3Response& response) {
   if (response.error && response.error->code != "AccessDenied") return;
-  const Result<S3Response> listed =
-      run({.query = {
-               {"list-type", "2"}, {"encoding-type", "url"}, {"prefix", key}, {"delimiter", "/"}, {"max-keys", "2"}}});
+  const Result<S3Response> listed = run(Bucket::find_request(*endpoint_, key));
   if (listed && !response.error) response.error = listed->error;  // the response to a HEAD gives no reason
   if (!listed || !listed->ok()) return;
   Result<ListingPage> page = parse_listing(listed->http.body);
-  // An empty page with a continuation does not prove that the key is missing.
-  if (!page || (page->objects.empty() && page->prefixes.empty() && !page->next.empty())) return;
-  // The key sorts before all other keys that start with it.
-  if (page->objects.empty() || page->objects.front().key != key) {
-    response = {.status = 404};
-  } else if (is_head) {
-    response = {.status = 200, .listed = std::move(page->objects.front())};
+  if (!page) return;
+  if (const auto found = std::ranges::find(page->objects, key, &ListedObject::key); found != page->objects.end()) {
+    if (is_head) response = {.status = 200, .listed = std::move(*found)};
+    return;
   }
+  const bool has_entries = !page->objects.empty() || !page->prefixes.empty();
+  const bool has_passed_key = has_entries && endpoint_->features.sorts_keys == Answer::yes;
+  if (page->next.empty() || has_passed_key) response = {.status = 404};
 }
 
 // Schedules a retry, or fails the request with `error` if no attempt or not enough time is left.
