@@ -51,15 +51,13 @@ class S3GitStorage final : public GitStorage {
 
   ClientResult<std::vector<Oid>> find_objects(const std::string& prefix) override {
     const std::string start = key_prefix_ + object_path(prefix);
+    const auto objects = bucket_.objects_below(ctx_, start);
+    if (!objects) return object_store_error(objects.error().text());
     std::vector<Oid> oids;
-    const Result<void> listed = bucket_.list(ctx_, start, /*by_directory=*/false, [&](s3::ListingPage&& page) {
-      for (const s3::ListedObject& object : page.objects) {
-        if (!object.key.starts_with(start)) continue;
-        if (Oid oid = prefix + object.key.substr(start.size()); oid.size() == kOidDigits) oids.push_back(oid);
-      }
-      return true;
-    });
-    if (!listed) return object_store_error(listed.error().text());
+    for (const s3::ListedObject& object : *objects) {
+      if (!object.key.starts_with(start)) continue;
+      if (Oid oid = prefix + object.key.substr(start.size()); oid.size() == kOidDigits) oids.push_back(oid);
+    }
     return oids;
   }
 

@@ -13,8 +13,16 @@ bool starts_v2_listing(const S3Request& request) {
   return has_name(request.query, "list-type") && !has_name(request.query, "continuation-token");
 }
 
+// A store that does not confirm encoding-type may have applied it or not.
+bool has_ambiguous_keys(const S3Request& request, const S3Response& response) {
+  if (!response.ok() || !has_name(request.query, "encoding-type")) return false;
+  const std::string& body = response.http.body;
+  return !body.contains(">url</EncodingType>") && (body.contains('%') || body.contains('+'));
+}
+
 bool adapt_listing(const StoreFeatures& features, S3Request& request) {
-  if (!features.lacks(StoreFeature::list_v2) || !starts_v2_listing(request)) return false;
+  const bool has_changed = features.lacks(StoreFeature::url_encoding) && erase_name(request.query, "encoding-type");
+  if (!features.lacks(StoreFeature::list_v2) || !starts_v2_listing(request)) return has_changed;
   for (auto& [name, value] : request.query) {
     if (name == "start-after") name = "marker";
   }
@@ -53,6 +61,10 @@ bool adapt_request(const StoreFeatures& features, S3Request& request) {
 }
 
 bool detect_missing_part(StoreFeatures& features, const S3Request& request, const S3Response& response) {
+  if (has_ambiguous_keys(request, response)) {
+    features.set_missing(StoreFeature::url_encoding);
+    return true;
+  }
   if (!response.is_not_implemented()) return false;
   std::optional<StoreFeature> part;
   if (starts_v2_listing(request)) part = StoreFeature::list_v2;

@@ -23,8 +23,9 @@ enum class StoreFeature : uint8_t {
   copy,
   multipart_upload,
   list_v2,
+  url_encoding,  // of the keys in a listing
 };
-inline constexpr size_t kStoreFeatureCount = 10;
+inline constexpr size_t kStoreFeatureCount = 11;
 
 // How the store organizes its keys. Unrelated to the cache namespace.
 enum class Namespace : uint8_t {

@@ -111,6 +111,7 @@ class Bucket {
                              PutOptions& options) const;
   using PageSink = std::function<bool(ListingPage&&)>;
   // Passes each page to `on_page` until it returns false. Keys up to and including `after` may be skipped.
+  // An entry may be repeated, and the pages are in order only if sorts_keys() says so.
   // On a hierarchical store, a listing without `by_directory` is assembled from one listing per directory.
   // `first` is the response to list_request(), if the caller has already sent that together with other requests.
   Result<void> list(const Context& ctx, const std::string& prefix, bool by_directory, const PageSink& on_page,

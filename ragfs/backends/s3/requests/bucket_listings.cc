@@ -2,7 +2,10 @@
 //
 // A hierarchical store (hierarchy.h) may end a listing without a delimiter early and still report it as complete. Such
 // a store is therefore listed one directory at a time. The kind of store may be unknown until a first page arrives.
+#include <fmt/format.h>
+
 #include <algorithm>
+#include <set>
 
 #include "ragfs/backends/s3/features/hierarchy.h"
 #include "ragfs/backends/s3/requests/bucket.h"
@@ -16,6 +19,37 @@ namespace {
 void continue_after(const ListingPage& page, S3Request& request) {
   if (page.next_is_marker) std::erase_if(request.query, [](const auto& pair) { return pair.first == "list-type"; });
   request.query.emplace_back(page.next_is_marker ? "marker" : "continuation-token", page.next);
+}
+
+// Pages may be in any order, and may overlap.
+void sort_distinct(std::vector<ListedObject>& objects) {
+  std::ranges::stable_sort(objects, {}, &ListedObject::key);
+  objects.erase(std::ranges::unique(objects, {}, &ListedObject::key).begin(), objects.end());
+}
+
+// A recursive removal would delete such a key. Skipping it could hide a file whose key the store has changed.
+Result<void> check_listed_prefix(const std::string& prefix, const ListingPage& page) {
+  if (prefix.starts_with('/')) return {};  // keeps_leading_slash() needs to see the changed keys
+  for (const ListedObject& object : page.objects) {
+    if (object.key.starts_with(prefix)) continue;
+    return fail(ErrorCode::invalid_data,
+                fmt::format("s3 listing of {}: the store returned a key without this prefix; check that no proxy "
+                            "drops the query or caches listings",
+                            prefix));
+  }
+  return {};
+}
+
+// Replaces the keys in subdirectories by their common prefixes, unless the store has done that.
+void apply_delimiter(const std::string& prefix, ListingPage& page) {
+  std::set<std::string> directories;
+  std::erase_if(page.objects, [&](const ListedObject& object) {
+    const size_t slash = object.key.find('/', prefix.size());
+    if (slash == std::string::npos) return false;
+    directories.insert(object.key.substr(0, slash + 1));
+    return true;
+  });
+  page.prefixes.insert(page.prefixes.end(), directories.begin(), directories.end());
 }
 
 }  // namespace
@@ -72,9 +106,13 @@ Result<void> Bucket::list(const Context& ctx, const std::string& prefix, bool by
 
 Result<void> Bucket::list_from(const Context& ctx, const std::string& prefix, bool by_directory,
                                const PageSink& on_page, ListingPage page) const {
+  std::set<std::string> tokens;
+  bool sends_delimiter = by_directory;
   while (true) {
+    RAGFS_RETURN_IF_ERROR(check_listed_prefix(prefix, page));
+    if (by_directory) apply_delimiter(prefix, page);
     const std::string token = page.next;
-    S3Request next = list_request(prefix, by_directory);
+    S3Request next = list_request(prefix, sends_delimiter);
     continue_after(page, next);
     const bool wants_more = on_page(std::exchange(page, {}));
     if (!wants_more || token.empty()) return {};
@@ -83,8 +121,14 @@ Result<void> Bucket::list_from(const Context& ctx, const std::string& prefix, bo
     const bool must_stop = by_directory ? ctx.deadline.expired() : ctx.should_stop();
     if (must_stop) return fail(ErrorCode::timeout, "s3 listing: " + prefix);
 
+    if (!tokens.insert(token).second) {
+      if (!sends_delimiter) return fail(ErrorCode::invalid_data, "s3 listing: the store repeated a continuation token");
+      // rclone repeats the subdirectories after each page of files, and never ends if they fill a page.
+      sends_delimiter = false;
+      tokens.clear();
+      next = list_request(prefix, sends_delimiter);
+    }
     RAGFS_ASSIGN_OR_RETURN(page, parse_list(send(ctx, std::move(next))));
-    if (page.next == token) return fail(ErrorCode::invalid_data, "s3 listing: the store repeated a continuation token");
   }
 }
 
@@ -96,9 +140,7 @@ Result<std::vector<ListedObject>> Bucket::objects_below(const Context& ctx, cons
     return true;
   };
   RAGFS_RETURN_IF_ERROR(list(ctx, prefix, /*by_directory=*/false, collect, /*after=*/"", std::move(first)));
-  // Pages may be in any order, and may overlap.
-  std::ranges::stable_sort(objects, {}, &ListedObject::key);
-  objects.erase(std::ranges::unique(objects, {}, &ListedObject::key).begin(), objects.end());
+  sort_distinct(objects);
   return objects;
 }
 
@@ -109,6 +151,7 @@ S3Request Bucket::first_objects_request(std::string prefix, size_t count) const 
 Bucket::FirstObjects Bucket::parse_first_objects(const Context& ctx, const std::string& prefix, size_t count,
                                                  Result<S3Response> response) const {
   RAGFS_ASSIGN_OR_RETURN(ListingPage first, parse_list(std::move(response)));
+  RAGFS_RETURN_IF_ERROR(check_listed_prefix(prefix, first));
   const bool hierarchical = is_hierarchical(*this, ctx, prefix, first);
   if (first.objects.size() >= count) return std::move(first.objects);
   // The page has fewer than `count` objects. They are all that exist if there is no further page and no subdirectory,
@@ -121,6 +164,7 @@ Bucket::FirstObjects Bucket::parse_first_objects(const Context& ctx, const std::
   Result<void> status;
   const Result<void> listed = list(ctx, prefix, hierarchical, [&](ListingPage&& page) {
     std::ranges::move(page.objects, std::back_inserter(objects));
+    sort_distinct(objects);
     for (const std::string& child : page.prefixes) {
       if (objects.size() >= count) break;
       if (child == prefix) continue;  // avoids endless recursion if the store lists a directory as its own child

@@ -108,9 +108,10 @@ Result<ListingPage> parse_listing(std::string_view body) {
   }
   for (const pugi::xml_node& node : root.children("CommonPrefixes")) page.prefixes.push_back(name(node, "Prefix"));
   page.by_directory = !text(root, "Delimiter").empty();
-  if (text(root, "IsTruncated") != "true") return page;
+  const std::string truncated = text(root, "IsTruncated");
+  if (truncated == "false") return page;
   page.next = text(root, "NextContinuationToken");
-  if (!page.next.empty()) return page;
+  if (!page.next.empty() || truncated != "true") return page;
   // Without a token, this is a response of ListObjects (version 1 of the API). The next page starts after NextMarker,
   // or else after the last entry.
   page.next_is_marker = true;
