@@ -88,8 +88,9 @@ std::optional<ListedObject> extract_tree_lock(std::vector<ListedObject>& files) 
 // The ETag in the successful response to a write.
 std::string stored_etag(const S3Response& response) {
   if (response.listed) return response.listed->etag;
-  if (response.http.body.empty()) return std::string(without_quotes(response.http.header("etag")));
-  return parse_stored(response.http.body).value_or(StoredObject()).etag;
+  const std::string in_body =
+      response.http.body.empty() ? "" : parse_stored(response.http.body).value_or(StoredObject()).etag;
+  return in_body.empty() ? std::string(without_quotes(response.http.header("etag"))) : in_body;
 }
 
 // The ETag that S3 gives to an object that consists of these parts.
@@ -160,7 +161,11 @@ Result<S3Response> Bucket::send_upload(RequestGroup& group, const Upload& upload
     complete.check_outcome = write_check(*this, upload.key, options, write_ids, [&] { return multipart_etag(*etags); });
     response = group.run(std::move(complete));
     // If only the outcome check has found the content, another upload may have stored it, and ours is still open.
-    if (response && response->ok() && !response->listed) return response;
+    if (response && response->ok() && !response->listed) {
+      // resolve_write() trusts the usual ETag only if a HEAD confirms it.
+      if (stored_etag(*response).empty()) response->http.headers.emplace_back("etag", multipart_etag(*etags));
+      return response;
+    }
   }
   // Abort the upload, or the store keeps and bills its parts. A failure to abort does not change the result.
   group.run_cleanup({.method = "DELETE", .key = upload.key, .query = {{"uploadId", upload_id}}});

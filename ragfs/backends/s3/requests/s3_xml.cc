@@ -193,7 +193,9 @@ Result<StoredObject> parse_stored(std::string_view body) {
   const bool parsed = document.load_buffer(body.data(), body.size(), kParse);
   const pugi::xml_node root = document.document_element();  // CopyObjectResult, CopyPartResult, ...
   StoredObject stored{std::string(without_quotes(text(root, "ETag"))), parse_iso_time(text(root, "LastModified"))};
-  if (!parsed || stored.etag.empty()) return malformed_response("a copy or upload", body);
+  const bool is_completed_upload =
+      std::string_view(root.name()) == "CompleteMultipartUploadResult" && root.child("Key");
+  if (!parsed || (stored.etag.empty() && !is_completed_upload)) return malformed_response("a copy or upload", body);
   return stored;
 }
 

@@ -62,7 +62,7 @@ Result<std::vector<std::pair<std::string, std::string>>> parse_tags(std::string_
 std::string make_complete_body(const std::vector<std::string>& etags);
 // The result of a copy or a completed upload. mtime_ns is 0 if the response has no time.
 struct StoredObject {
-  std::string etag;
+  std::string etag;  // Ceph 16 leaves it empty for an upload
   int64_t mtime_ns = 0;
 };
 // Errors: invalid_data.
