@@ -177,6 +177,8 @@ class Bucket {
   std::vector<Result<ObjectMeta>> copy(TrackedCall& call, std::vector<Copy> copies, OnFailure on_failure) const;
 
  private:
+  static constexpr size_t kMaxParts = 10'000;
+
   // Passes `page` and the pages that follow it to `on_page`.
   Result<void> list_from(const Context& ctx, const std::string& prefix, bool by_directory, const PageSink& on_page,
                          ListingPage page) const;

@@ -107,6 +107,8 @@ bool is_token_error(std::string_view code);
 // Whether a response with a status of 2xx has what the store sends after it has changed objects. A proxy may send such
 // a status on its own, and the store sends it before a copy or an upload is complete.
 bool proves_success(const S3Request& request, const S3Response& response);
+// Stores backed by a file system reject a name that would be both a file and a directory. Their error codes differ.
+std::optional<ErrorCode> file_directory_conflict(const S3Response& response);
 
 // Converts a failed response to an Error. `operation` describes the request, for example "GET notes/a.md".
 // sys_errno is EACCES if the credentials are valid but a policy denies the request.

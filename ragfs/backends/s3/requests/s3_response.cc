@@ -92,6 +92,13 @@ bool is_token_error(std::string_view code) {
   return code == "ExpiredToken" || code == "InvalidToken" || code == "InvalidTokenId" || code == "TokenRefreshRequired";
 }
 
+std::optional<ErrorCode> file_directory_conflict(const S3Response& response) {
+  const std::string code = response.error ? response.error->code : "";
+  if (code == "ObjectParentIsFile" || code == "XMinioParentIsObject") return ErrorCode::not_a_directory;
+  if (code == "ExistingObjectIsDirectory" || code == "XMinioObjectExistsAsDirectory") return ErrorCode::is_a_directory;
+  return std::nullopt;
+}
+
 bool proves_success(const S3Request& request, const S3Response& response) {
   // The page of a proxy must not be taken for the content, which an append would then store.
   if (request.method == "GET") {
