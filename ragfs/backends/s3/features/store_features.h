@@ -21,11 +21,12 @@ enum class StoreFeature : uint8_t {
   batch_delete_condition,  // the ETags in DeleteObjects
   batch_delete,
   copy,
+  part_copy,
   multipart_upload,
   list_v2,
   url_encoding,  // of the keys in a listing
 };
-inline constexpr size_t kStoreFeatureCount = 11;
+inline constexpr size_t kStoreFeatureCount = 12;
 
 // How the store organizes its keys. Unrelated to the cache namespace.
 enum class Namespace : uint8_t {

@@ -172,7 +172,7 @@ class Bucket {
   };
   enum class OnFailure : uint8_t { stop, keep_going };
   // Runs server-side copies in parallel and returns the metadata of each target, in input order. If the store
-  // cannot copy, objects up to S3Config::max_single_copy_bytes are downloaded and uploaded one by one.
+  // cannot copy, objects are downloaded and uploaded one by one.
   // Errors: not_found (the source is missing); cancelled (skipped because another copy failed).
   std::vector<Result<ObjectMeta>> copy(TrackedCall& call, std::vector<Copy> copies, OnFailure on_failure) const;
 
@@ -200,9 +200,10 @@ class Bucket {
     size_t count = 0;
     std::function<S3Request(size_t)> part;
     // Optional. Loads some parts from `first` on, and returns their number. They are all sent before the next call.
-    std::function<Result<size_t>(size_t first)> load = {};
+    std::function<Result<size_t>(RequestGroup&, size_t first)> load = {};
     // Optional. Runs after the last part; an error aborts the upload.
     std::function<Result<void>(RequestGroup&)> verify = {};
+    bool copies_parts = false;  // the requests are UploadPartCopy
   };
   // A write whose response has not been interpreted yet.
   struct SentWrite {
@@ -239,6 +240,9 @@ class Bucket {
   // Copies an object above S3Config::max_single_copy_bytes. Each attempt is one copy_in_parts(), a multipart copy.
   Result<ObjectMeta> copy_large(TrackedCall& call, Copy item) const;
   Result<ObjectMeta> copy_in_parts(TrackedCall& call, const Copy& copy) const;
+  // The two ways to supply the parts. The arguments must outlive the result; `buffer` holds the current part.
+  Upload copied_parts(const Copy& copy) const;
+  Upload downloaded_parts(const Copy& copy, std::string& buffer) const;
 
   const std::unique_ptr<Endpoint> endpoint_;
   mutable WholeObjects whole_objects_;

@@ -29,8 +29,7 @@ Result<ObjectMeta> Bucket::parse_copy(const Copy& copy, Result<S3Response> respo
   if (const std::optional<ListedObject>& found = response->listed) {
     return ObjectMeta{.size = copy.size, .mtime_ns = found->mtime_ns, .etag = found->etag};
   }
-  // A store that ignores x-amz-copy-source responds as to an ordinary PUT, and has stored an empty object.
-  if (response->is_not_implemented() || (response->ok() && response->http.body.empty())) {
+  if (response->is_unsupported_copy()) {
     endpoint_->features.set_missing(StoreFeature::copy);
     return fail(ErrorCode::not_supported, "the store cannot copy objects");
   }
@@ -105,7 +104,6 @@ Result<ObjectMeta> Bucket::copy_through_client(TrackedCall& call, const Copy& co
 Result<ObjectMeta> Bucket::copy_large(TrackedCall& call, Copy item) const {
   for (int attempt = 1;; ++attempt) {
     Result<ObjectMeta> result = copy_in_parts(call, item);
-    // A failed x-amz-copy-source-if-match gives status 412, which error_of() maps to io.
     const bool source_may_have_changed = !result && result.error().code == ErrorCode::io;
     if (!source_may_have_changed || attempt == kMaxCopyAttempts) return result;
     Result<std::optional<ObjectMeta>> source = head(call.ctx, item.from);
@@ -116,33 +114,58 @@ Result<ObjectMeta> Bucket::copy_large(TrackedCall& call, Copy item) const {
   }
 }
 
-Result<ObjectMeta> Bucket::copy_in_parts(TrackedCall& call, const Copy& copy) const {
+Bucket::Upload Bucket::copied_parts(const Copy& copy) const {
   const uint64_t part_bytes = std::max(config().copy_part_bytes, copy.size / kMaxParts + 1);
-  const auto part = [&](size_t i) {
+  const auto part = [this, &copy, part_bytes](size_t i) {
     S3Request request = copy_request(copy.from, copy.to);
     const uint64_t first = i * part_bytes;
     request.headers.emplace_back("x-amz-copy-source-range",
                                  fmt::format("bytes={}-{}", first, std::min(first + part_bytes, copy.size) - 1));
-    if (!copy.etag.empty()) {
-      request.headers.emplace_back("x-amz-copy-source-if-match", fmt::format("\"{}\"", copy.etag));
-    }
     return request;
   };
-  const size_t parts = (copy.size + part_bytes - 1) / part_bytes;
+  const size_t count = (copy.size + part_bytes - 1) / part_bytes;
+  return {.key = copy.to, .size = copy.size, .count = count, .part = part, .copies_parts = true};
+}
+
+Bucket::Upload Bucket::downloaded_parts(const Copy& copy, std::string& buffer) const {
+  const uint64_t part_bytes = std::max(config().part_bytes, copy.size / kMaxParts + 1);
+  Upload upload{.key = copy.to, .size = copy.size, .count = (copy.size + part_bytes - 1) / part_bytes};
+  upload.part = [&copy, &buffer](size_t) { return S3Request{.method = "PUT", .key = copy.to, .body = buffer}; };
+  upload.load = [this, &copy, &buffer, part_bytes](RequestGroup& group, size_t i) -> Result<size_t> {
+    const uint64_t first = i * part_bytes;
+    const uint64_t bytes = std::min(part_bytes, copy.size - first);
+    RAGFS_ASSIGN_OR_RETURN(S3Response response, group.run(get_request(copy.from, first, bytes)));
+    if (!response.ok()) return std::unexpected(error_of(response, "GET " + copy.from, config()));
+    const bool starts_at_first = response.http.header("content-range").starts_with(fmt::format("bytes {}-", first));
+    if (!starts_at_first || response.http.body.size() != bytes) {
+      return fail(ErrorCode::io, copy.from + " was not copied: the store neither copies parts nor returns ranges");
+    }
+    buffer = std::move(response.http.body);
+    return 1;
+  };
+  return upload;
+}
+
+Result<ObjectMeta> Bucket::copy_in_parts(TrackedCall& call, const Copy& copy) const {
   // Unlike a single copy, an upload does not inherit the metadata.
   RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> source, head(call.ctx, copy.from));
   if (!source) return fail(ErrorCode::not_found, copy.from);
   PutOptions options;
   RAGFS_RETURN_IF_ERROR(keep_metadata(call.ctx, copy.from, *source, options));
   std::vector<SentWrite> sent;
-  Upload upload{copy.to, copy.size, parts, part};
-  upload.verify = [&](RequestGroup& group) -> Result<void> {  // the store may ignore the condition of the parts
+  const auto lacks_part_copy = [&] { return endpoint_->features.lacks(StoreFeature::part_copy); };
+  std::string buffer;
+  Upload upload = lacks_part_copy() ? downloaded_parts(copy, buffer) : copied_parts(copy);
+  // Unlike x-amz-copy-source-if-match, this works at every store.
+  upload.verify = [&](RequestGroup& group) -> Result<void> {
     RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> now, parse_head(group.run(head_request(copy.from))));
-    if (now && (copy.etag.empty() || now->etag == copy.etag)) return {};
+    const bool is_same_write = now && now->mtime_ns == source->mtime_ns && now->write_ids == source->write_ids;
+    if (is_same_write && now->size == copy.size && (copy.etag.empty() || now->etag == copy.etag)) return {};
     return fail(ErrorCode::io, copy.from + " was modified concurrently during the copy");
   };
   sent.push_back(send_upload(call, upload, options));
   PutResult result = std::move(resolve_writes(call.ctx, {copy.to}, std::move(sent)).front());
+  if (!result && upload.copies_parts && lacks_part_copy()) return copy_in_parts(call, copy);
   RAGFS_RETURN_IF_ERROR(result);
   if (!*result) return fail(ErrorCode::io, copy.to + " was modified concurrently during the copy");
   return **std::move(result);

@@ -114,6 +114,10 @@ Result<std::vector<std::string>> Bucket::send_parts(RequestGroup& group, const U
   const auto on_response = [&](size_t n, Result<S3Response> response) -> Result<void> {
     const size_t i = first + n;
     RAGFS_RETURN_IF_ERROR(response);
+    if (upload.copies_parts && response->is_unsupported_copy()) {
+      endpoint_->features.set_missing(StoreFeature::part_copy);
+      return fail(ErrorCode::not_supported, "the store cannot copy parts");
+    }
     if (!response->ok()) {
       return std::unexpected(error_of(*response, fmt::format("part {} of {}", i + 1, upload.key), config()));
     }
@@ -125,7 +129,7 @@ Result<std::vector<std::string>> Bucket::send_parts(RequestGroup& group, const U
     return {};
   };
   while (first < upload.count) {
-    RAGFS_ASSIGN_OR_RETURN(const size_t count, upload.load ? upload.load(first) : upload.count);
+    RAGFS_ASSIGN_OR_RETURN(const size_t count, upload.load ? upload.load(group, first) : upload.count);
     RAGFS_RETURN_IF_ERROR(run_requests(group, count, make_request, on_response));
     first += count;
   }
@@ -181,7 +185,7 @@ Bucket::SentWrite Bucket::send_large(TrackedCall& call, const Put& put) const {
                   return S3Request{.method = "PUT", .key = put.key, .body = body};
                 }};
   if (put.source == nullptr) return send_upload(call, upload, put.options);
-  upload.load = [&](size_t first) -> Result<size_t> {
+  upload.load = [&](RequestGroup& /*group*/, size_t first) -> Result<size_t> {
     if (call.ctx.should_stop()) return fail(ErrorCode::timeout, "s3 PUT " + put.key);
     const size_t parts = std::clamp<size_t>(kMaxLoadedBytes / part_bytes, 1, count - first);
     loaded = Bytes();  // frees the previous parts first

@@ -94,6 +94,8 @@ struct S3Response {
   bool ok() const { return status >= 200 && status < 300; }
   // The store, or a proxy in front of it, does not implement the request or one of its headers.
   bool is_not_implemented() const;
+  // For a copy. A store that ignores x-amz-copy-source responds as to an ordinary PUT, and has stored no bytes.
+  bool is_unsupported_copy() const { return is_not_implemented() || (ok() && http.body.empty()); }
   // The key is missing, but the store has older versions of it.
   bool is_delete_marker() const { return status == 404 && http.header("x-amz-delete-marker") == "true"; }
   // SeaweedFS responds to the GET of a directory's name with an empty body and an empty ETag.
