@@ -148,6 +148,7 @@ void learn_from(Endpoint& endpoint, const S3Request& request, const S3Response& 
   const std::string_view server = response.http.header("server");
   if (server == "AmazonS3") features.is_aws = true;
   if (server == "AmazonS3" || server.starts_with("MinIO") || server.starts_with("SeaweedFS")) {
+    features.keeps_markers = Answer::yes;
     Namespace unknown = Namespace::unknown;
     features.key_namespace.compare_exchange_strong(
         unknown, server.starts_with("SeaweedFS") ? Namespace::hierarchical : Namespace::flat);

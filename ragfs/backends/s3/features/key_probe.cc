@@ -18,17 +18,31 @@ Result<S3Response> run_key_probe(const Endpoint& endpoint, RequestGroup& group, 
   return response;
 }
 
-Result<S3Response> put_probe(const Endpoint& endpoint, RequestGroup& group, const std::string& key) {
+Result<S3Response> put_probe(const Endpoint& endpoint, RequestGroup& group, const std::string& key,
+                             std::string_view content = "probe") {
   const Pairs headers = {{"content-type", "application/octet-stream"}};
-  return run_key_probe(endpoint, group, {.method = "PUT", .key = key, .headers = headers, .body = "probe"});
+  return run_key_probe(endpoint, group, {.method = "PUT", .key = key, .headers = headers, .body = content});
 }
 
-// Whether the first page of the listing of `prefix` has an entry that starts with `wanted`.
+// Returns the first page of the listing that has entries.
+Result<ListingPage> first_entries(const Endpoint& endpoint, RequestGroup& group, const S3Request& listing) {
+  constexpr int kMaxEmptyPages = 100;
+  S3Request request = listing;
+  for (int i = 0; i < kMaxEmptyPages; ++i) {
+    RAGFS_ASSIGN_OR_RETURN(const S3Response response, run_key_probe(endpoint, group, request));
+    RAGFS_ASSIGN_OR_RETURN(ListingPage page, parse_listing(response.http.body));
+    if (!page.objects.empty() || !page.prefixes.empty() || page.next.empty()) return page;
+    request = listing;
+    Bucket::continue_after(page, request);
+  }
+  return fail(ErrorCode::invalid_data, "s3 listing: the store returns only empty pages");
+}
+
+// Whether one of the first entries of the listing of `prefix` starts with `wanted`.
 Result<bool> lists_entry(const Endpoint& endpoint, RequestGroup& group, const std::string& prefix, bool by_directory,
                          const std::string& wanted) {
-  const Result<S3Response> response = run_key_probe(endpoint, group, Bucket::list_request(prefix, by_directory));
   RAGFS_ASSIGN_OR_RETURN(const ListingPage page,
-                         response ? parse_listing(response->http.body) : std::unexpected(response.error()));
+                         first_entries(endpoint, group, Bucket::list_request(prefix, by_directory)));
   const auto is_wanted = [&](const std::string& key) { return key.starts_with(wanted); };
   return std::ranges::any_of(page.prefixes, is_wanted) ||
          std::ranges::any_of(page.objects, is_wanted, &ListedObject::key);
@@ -36,11 +50,11 @@ Result<bool> lists_entry(const Endpoint& endpoint, RequestGroup& group, const st
 
 // Whether the store lists a new key in `directory` that ends with `suffix`. Remembers the answer in `known`.
 Result<bool> keeps_key(const Endpoint& endpoint, RequestGroup& group, std::atomic<Answer>& known,
-                       const std::string& directory, std::string_view suffix) {
+                       const std::string& directory, std::string_view suffix, std::string_view content = "probe") {
   if (known != Answer::unknown) return known == Answer::yes;
   const std::string stem = new_probe_key(directory);
   const std::string key = stem + std::string(suffix);
-  RAGFS_RETURN_IF_ERROR(put_probe(endpoint, group, key));
+  RAGFS_RETURN_IF_ERROR(put_probe(endpoint, group, key, content));
   Result<bool> listed = lists_entry(endpoint, group, stem, /*by_directory=*/false, key);
   (void)run_key_probe(endpoint, group, {.method = "DELETE", .key = key});  // if this fails, a hidden object remains
   if (listed) known = *listed ? Answer::yes : Answer::no;
@@ -56,10 +70,9 @@ Result<void> check_listable(Endpoint& endpoint, const Context& ctx, std::atomic<
 }
 
 // Whether `request` lists the first of `keys`. A store may choose the length of the page.
-Result<bool> lists_in_order(const Endpoint& endpoint, RequestGroup& group, S3Request request,
+Result<bool> lists_in_order(const Endpoint& endpoint, RequestGroup& group, const S3Request& request,
                             std::span<const std::string> keys) {
-  RAGFS_ASSIGN_OR_RETURN(const S3Response response, run_key_probe(endpoint, group, std::move(request)));
-  RAGFS_ASSIGN_OR_RETURN(const ListingPage page, parse_listing(response.http.body));
+  RAGFS_ASSIGN_OR_RETURN(const ListingPage page, first_entries(endpoint, group, request));
   if (page.objects.size() < 2 || page.objects.size() > keys.size()) return false;
   return std::ranges::equal(page.objects, keys.first(page.objects.size()), {}, &ListedObject::key);
 }
@@ -85,6 +98,17 @@ Result<bool> test_key_order(const Endpoint& endpoint, RequestGroup& group, std::
 
 std::string new_probe_key(std::string_view directory) {
   return fmt::format("{}{}probe-{}", directory, kReservedPrefix, random_uuid());
+}
+
+Result<bool> keeps_markers(const Bucket& bucket, const Context& ctx, std::string_view content) {
+  if (bucket.is_known_hierarchical()) return true;
+  Endpoint& endpoint = bucket.endpoint();
+  std::atomic<Answer>& known = endpoint.features.keeps_markers;
+  RAGFS_ASSIGN_OR_RETURN(RequestGroup group, RequestGroup::begin(endpoint, ctx));
+  const Result<bool> kept = keeps_key(endpoint, group, known, endpoint.key_base, "/", content);
+  if (!is_denied(kept)) return kept;
+  known = Answer::yes;  // other programs expect markers, and the test would be denied again
+  return true;
 }
 
 bool sorts_keys(const Bucket& bucket, const Context& ctx) {

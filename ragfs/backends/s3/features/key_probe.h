@@ -25,6 +25,10 @@ Result<void> check_store_names(Endpoint& endpoint, const Context& ctx, const std
 // With versioning, MinIO lists no keys below the deleted file `key`, as long as it has old versions.
 Result<void> check_below_deleted_file(Endpoint& endpoint, const Context& ctx, const std::string& key);
 
+// Whether the store lists a directory marker with this content. rclone stores "dir/" as the file "dir", which then
+// blocks every key below it. Errors: those of the requests.
+Result<bool> keeps_markers(const Bucket& bucket, const Context& ctx, std::string_view content);
+
 // Whether listings are in byte order across pages, and can start after any key. Only then does a part of a listing
 // prove that a key is absent. A sorted page is no evidence: rclone sorts by time, which often gives the same order.
 // Returns false if the test fails, as with read-only credentials.

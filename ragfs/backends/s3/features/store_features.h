@@ -76,6 +76,7 @@ class StoreFeatures {
   std::atomic<bool> ignores_encryption{false};              // the response to a PUT did not confirm the encryption
   // The results of key_probe.h.
   std::atomic<Answer> sorts_keys{Answer::unknown};
+  std::atomic<Answer> keeps_markers{Answer::unknown};
   std::atomic<Answer> keeps_backslashes{Answer::unknown};
   std::atomic<Answer> lists_all_directories{Answer::unknown};
   std::atomic<Answer> lists_below_deleted_files{Answer::unknown};

@@ -26,6 +26,8 @@ inline constexpr std::string_view kReservedPrefix = ".ragfs-s3-";
 // The epoch record (coordination/epoch_store.h), in the root of a mount.
 inline constexpr std::string_view kEpochRecordName = ".ragfs-s3-epoch";
 static_assert(kEpochRecordName.starts_with(kReservedPrefix));
+// The file that keeps a directory in place of its marker, if the store cannot hold markers (key_probe.h).
+inline constexpr std::string_view kPlaceholderName = ".ragfs-s3-directory";
 
 // Whether s3fs created `name`, the part of a key below some directory. Other programs can use kReservedPrefix too.
 bool is_own_object(std::string_view name);

@@ -11,6 +11,7 @@ namespace ragfs::s3 {
 void PathState::add(const std::string& directory_key, const std::vector<ListedObject>& first_objects) {
   for (const ListedObject& listed : first_objects) {
     (listed.key == directory_key ? marker : has_children) = true;
+    if (listed.key != directory_key && listed.key != directory_key + std::string(kPlaceholderName)) has_contents = true;
     if (std::string_view(listed.key).substr(listed.key.rfind('/') + 1).starts_with(kReservedPrefix)) {
       has_reserved = true;
     }

@@ -13,9 +13,10 @@ struct PathState {
   bool marker = false;                        // the object "path/" exists
   bool has_children = false;                  // other keys start with "path/"
   bool has_reserved = false;                  // one of those is an internal object of s3fs (kReservedPrefix)
+  bool has_contents = false;                  // one of those is not the directory's placeholder (kPlaceholderName)
   bool is_unlisted = false;                   // the object exists, but "path/" may not be listed
   std::vector<std::string> literal_prefixes;  // see KeyLookup; the flags above include their keys
-  // Sets `marker`, `has_children` and `has_reserved` from the first objects of a listing of `directory_key`.
+  // Sets the flags of the directory from the first objects of a listing of `directory_key`.
   void add(const std::string& directory_key, const std::vector<ListedObject>& first_objects);
   // Some programs mark a directory with an empty object of the same name.
   bool is_dir() const { return (marker || has_children) && (!object || object->size == 0); }

@@ -27,7 +27,7 @@ bool is_directory_marker(const ListedObject& object) { return object.key.ends_wi
 // Such objects are deleted with the source, but not copied. A copied lock file would block the repeated move.
 bool is_bookkeeping(const ListedObject& object) {
   const std::string_view name = std::string_view(object.key).substr(object.key.rfind('/') + 1);
-  return is_lock_file_name(name) || is_own_object(name);
+  return is_lock_file_name(name) || (is_own_object(name) && name != kPlaceholderName);
 }
 
 // A request that got no response may have been applied, or may still be.
@@ -186,7 +186,10 @@ void DirectoryMove::roll_back(bool target_exists) {
     if (marker && !*marker) return;  // the other process has finished
     may_remove = marker && (*marker)->size == kStartedMarker.size();
   }
-  if (target_exists) created_.erase(to_);
+  if (target_exists) {
+    created_.erase(to_);
+    created_.erase(to_ + std::string(kPlaceholderName));
+  }
   // If copies remain, restore the source's marker so that the move can be resumed.
   if (!may_remove || !remove_known(to_, created_)) (void)put_move_marker(from_, kStartedMarker);
 }

@@ -109,12 +109,12 @@ Result<void> ObjectMover::rename_directory(TrackedCall& call, PathView from, Pat
 
   RAGFS_ASSIGN_OR_RETURN(const PathState target, prober_.probe(call.ctx, to));
   if (target.is_file()) return fail_at(ErrorCode::not_a_directory, to);
-  if (target.has_children) {
+  if (target.has_contents) {
     // The children may be the copies that an interrupted move has made.
     RAGFS_ASSIGN_OR_RETURN(const bool unfinished, is_unfinished_move(call.ctx, from, to));
     if (!unfinished) return fail_at(ErrorCode::directory_not_empty, to);
   }
-  return move_directory(call, from, to, source, target, /*resume=*/target.has_children);
+  return move_directory(call, from, to, source, target, /*resume=*/target.has_contents);
 }
 
 Result<void> ObjectMover::move_file(TrackedCall& call, PathView from, PathView to, const ObjectMeta& source) const {
@@ -142,7 +142,7 @@ Result<void> ObjectMover::move_directory(TrackedCall& call, PathView from, PathV
                                          const PathState& target, bool resume) const {
   RAGFS_RETURN_IF_ERROR(keys_.check_new(call.ctx, to, KeyLookup::NewEntry::directory));
   DirectoryMove move(bucket_, call, *codec_.directory_key(from), *codec_.directory_key(to), source.literal_prefixes);
-  RAGFS_RETURN_IF_ERROR(resume ? move.copy_remaining() : move.copy(target.marker));
+  RAGFS_RETURN_IF_ERROR(resume ? move.copy_remaining() : move.copy(target.is_dir()));
   // Also delete an empty object with the directory's name. It would appear as a file once the directory is gone.
   std::vector<ListedObject> same_name;
   if (source.object) same_name.push_back({.key = source.object->key, .etag = source.object->etag});

@@ -91,6 +91,14 @@ std::string_view marker_content(const S3Config& config) {
   return config.directory_marker_mode == "nonempty" ? "\n" : "";
 }
 
+Bucket::PutResult put_marker_or_placeholder(const Bucket& bucket, TrackedCall& call, const std::string& directory,
+                                            const PutOptions& options) {
+  const std::string_view content = marker_content(bucket.config());
+  RAGFS_ASSIGN_OR_RETURN(const bool has_markers, keeps_markers(bucket, call.ctx, content));
+  if (has_markers) return bucket.put(call, directory, content, options);
+  return bucket.put(call, directory + std::string(kPlaceholderName), "\n", options);
+}
+
 }  // namespace
 
 PutOptions ObjectWriter::put_options(PathView path) const {
@@ -248,8 +256,9 @@ Result<bool> ObjectWriter::compare_and_write(TrackedCall& call, PathView path, s
 Result<bool> ObjectWriter::try_mkdir_without_probe(TrackedCall& call, PathView path, CreationHints hints) const {
   if (!hints.is_absent || path.is_root()) return false;
   if (!hints.has_parent && !path.parent().is_root()) return false;  // an ancestor may be a file
-  const bool is_flat = bucket_.endpoint().features.key_namespace == Namespace::flat;
-  if (!is_flat || !writes_markers(bucket_.config())) return false;
+  const StoreFeatures& features = bucket_.endpoint().features;
+  if (features.key_namespace != Namespace::flat || !writes_markers(bucket_.config())) return false;
+  if (features.keeps_markers != Answer::yes || features.lacks(StoreFeature::create_condition)) return false;
   const Result<std::string> key = codec_.file_key(path);
   if (!key) return false;  // the probe reports the error
 
@@ -268,7 +277,8 @@ Result<void> ObjectWriter::mkdir(TrackedCall& call, PathView path, CreationHints
   // Of several processes that pass the probe, only one may succeed. A hierarchical store also finds markers that were
   // removed, so it needs a lock instead of a condition.
   const bool is_hierarchical = bucket_.is_known_hierarchical();
-  const bool needs_lock = is_hierarchical && writes_markers(bucket_.config()) && call.ctx.locks.intent != nullptr;
+  const bool lacks_condition = is_hierarchical || bucket_.endpoint().features.lacks(StoreFeature::create_condition);
+  const bool needs_lock = lacks_condition && writes_markers(bucket_.config()) && call.ctx.locks.intent != nullptr;
   if (needs_lock) RAGFS_RETURN_IF_ERROR(call.ctx.locks.intent->make_exclusive(call.ctx.deadline));
 
   RAGFS_ASSIGN_OR_RETURN(const PathState state, prober_.probe(call.ctx, path));
@@ -280,7 +290,7 @@ Result<void> ObjectWriter::mkdir(TrackedCall& call, PathView path, CreationHints
 
   const PutOptions options{.only_new = !is_hierarchical, .may_drop_condition = true, .confirm = false};
   RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> marker,
-                         bucket_.put(call, *codec_.directory_key(path), marker_content(bucket_.config()), options));
+                         put_marker_or_placeholder(bucket_, call, *codec_.directory_key(path), options));
   if (!marker) return fail_at(ErrorCode::already_exists, path);
   return {};
 }

@@ -81,6 +81,8 @@ class Bucket {
   // Lists up to `max_keys` keys that start with `prefix`. `by_directory` sets the delimiter "/", which limits the
   // listing to one level.
   static S3Request list_request(std::string prefix, bool by_directory, size_t max_keys = 1000);
+  // Turns `request`, a new result of list_request(), into the request for the page after `page`.
+  static void continue_after(const ListingPage& page, S3Request& request);
   // A listing that finds `key` itself. In a sorted one, it precedes all other keys that start with it.
   static S3Request find_request(const Endpoint& endpoint, std::string key);
 

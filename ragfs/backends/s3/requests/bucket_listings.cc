@@ -14,13 +14,6 @@
 namespace ragfs::s3 {
 namespace {
 
-// Turns `request`, a new result of list_request(), into the request for the page after `page`. A store that supports
-// only version 1 of ListObjects continues after a key. That parameter, "marker", is unrelated to directory markers.
-void continue_after(const ListingPage& page, S3Request& request) {
-  if (page.next_is_marker) std::erase_if(request.query, [](const auto& pair) { return pair.first == "list-type"; });
-  request.query.emplace_back(page.next_is_marker ? "marker" : "continuation-token", page.next);
-}
-
 // Pages may be in any order, and may overlap.
 void sort_distinct(std::vector<ListedObject>& objects) {
   std::ranges::stable_sort(objects, {}, &ListedObject::key);
@@ -60,6 +53,12 @@ S3Request Bucket::list_request(std::string prefix, bool by_directory, size_t max
   if (by_directory) request.query.emplace_back("delimiter", "/");
   if (max_keys != 1000) request.query.emplace_back("max-keys", std::to_string(max_keys));  // S3's default is 1000
   return request;
+}
+
+// Version 1 of ListObjects continues after a key. That parameter, "marker", is unrelated to directory markers.
+void Bucket::continue_after(const ListingPage& page, S3Request& request) {
+  if (page.next_is_marker) std::erase_if(request.query, [](const auto& pair) { return pair.first == "list-type"; });
+  request.query.emplace_back(page.next_is_marker ? "marker" : "continuation-token", page.next);
 }
 
 S3Request Bucket::find_request(const Endpoint& endpoint, std::string key) {
