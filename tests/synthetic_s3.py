@@ -186,9 +186,10 @@ class SyntheticS3(LoopbackServer):
             client = headers.get("authorization", "").partition("Credential=")[2].partition("/")[0]
             request = Request(client, method, unquote(path[1:].partition("/")[2]), time.monotonic())
             status, fields, data = self._answer(request, dict(parse_qsl(query, keep_blank_values=True)), headers, body)
-            head = (f"HTTP/1.1 {status} -\r\nServer: AmazonS3\r\nDate: {http_time(time.time())}\r\n{fields}"
+            head = (f"HTTP/1.1 {status} -\r\nServer: MinIO\r\nDate: {http_time(time.time())}\r\n{fields}"
                     f"Content-Length: {len(data)}\r\n\r\n")
-            self.requests.append(request)
+            if not query.startswith("versioning"):  # a mount asks once, and not at AWS
+                self.requests.append(request)
             if delay_s := self.delay_s(request):
                 await asyncio.sleep(delay_s)
             while self.holds(request):

@@ -139,21 +139,33 @@ std::string key_in_directory_to_test(const std::string& prefix, const ListingPag
   return prefix;
 }
 
+bool is_aws_s3_host(std::string_view host) {
+  if (!host.ends_with(".amazonaws.com") && !host.ends_with(".amazonaws.com.cn")) return false;
+  if (host.contains(".elb.")) return false;  // a load balancer's owner chooses its name
+  return host.starts_with("s3.") || host.starts_with("s3-") || host.contains(".s3.") || host.contains(".s3-");
+}
+
+// Records what is known about a store with this Server header, which saves the probes.
+void identify_store(Endpoint& endpoint, std::string_view server) {
+  StoreFeatures& features = endpoint.features;
+  // rclone's server also calls itself AmazonS3.
+  if (server == "AmazonS3" && is_aws_s3_host(endpoint.host)) features.is_aws = true;
+  if (features.is_aws || server.starts_with("MinIO")) {
+    set_if_unknown(features.key_namespace, Namespace::flat);
+    set_if_unknown(features.sorts_keys, Answer::yes);
+    set_if_unknown(features.keeps_markers, Answer::yes);
+  } else if (server.starts_with("SeaweedFS")) {
+    set_if_unknown(features.key_namespace, Namespace::hierarchical);
+  }
+}
+
 }  // namespace
 
 void learn_from(Endpoint& endpoint, const S3Request& request, const S3Response& response) {
   StoreFeatures& features = endpoint.features;
   endpoint.has_responded = true;
   endpoint.write_times.on_response(parse_http_time(response.http.header("date")), Clock::system().monotonic_ns());
-  const std::string_view server = response.http.header("server");
-  if (server == "AmazonS3") features.is_aws = true;
-  if (server == "AmazonS3" || server.starts_with("MinIO") || server.starts_with("SeaweedFS")) {
-    features.keeps_markers = Answer::yes;
-    Namespace unknown = Namespace::unknown;
-    features.key_namespace.compare_exchange_strong(
-        unknown, server.starts_with("SeaweedFS") ? Namespace::hierarchical : Namespace::flat);
-  }
-  if (server == "AmazonS3" || server.starts_with("MinIO")) set_if_unknown(features.sorts_keys, Answer::yes);
+  identify_store(endpoint, response.http.header("server"));
   if (!response.http.header("x-amz-version-id").empty()) features.is_versioned = true;
   const bool stored_file = response.ok() && request.method == "PUT" && request.query.empty() && !request.body.empty() &&
                            !request.key.ends_with('/');

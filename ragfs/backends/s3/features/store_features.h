@@ -37,8 +37,9 @@ enum class Namespace : uint8_t {
 
 enum class Answer : uint8_t { unknown, yes, no };
 
-inline void set_if_unknown(std::atomic<Answer>& answer, Answer found) {
-  Answer unknown = Answer::unknown;
+template <typename Enum>
+void set_if_unknown(std::atomic<Enum>& answer, Enum found) {
+  Enum unknown = Enum::unknown;
   answer.compare_exchange_strong(unknown, found);
 }
 
@@ -56,8 +57,7 @@ class StoreFeatures {
   Support support(StoreFeature feature) const { return support_[std::to_underlying(feature)]; }
   // The first result stays, because other calls may already rely on it.
   void set_support(StoreFeature feature, Support found) {
-    Support unknown = Support::unknown;
-    support_[std::to_underlying(feature)].compare_exchange_strong(unknown, found);
+    set_if_unknown(support_[std::to_underlying(feature)], found);
   }
   void set_missing(StoreFeature feature) { set_support(feature, Support::rejected); }
   bool is_known(StoreFeature feature) const { return support(feature) != Support::unknown; }

@@ -106,9 +106,14 @@ Result<void> Bucket::list(const Context& ctx, const std::string& prefix, bool by
 Result<void> Bucket::list_from(const Context& ctx, const std::string& prefix, bool by_directory,
                                const PageSink& on_page, ListingPage page) const {
   std::set<std::string> tokens;
+  std::string last_key;
   bool sends_delimiter = by_directory;
   while (true) {
     RAGFS_RETURN_IF_ERROR(check_listed_prefix(prefix, page));
+    if (!by_directory && !page.objects.empty()) {
+      if (page.objects.front().key < last_key) endpoint_->features.sorts_keys = Answer::no;
+      last_key = page.objects.back().key;
+    }
     if (by_directory) apply_delimiter(prefix, page);
     const std::string token = page.next;
     S3Request next = list_request(prefix, sends_delimiter);
