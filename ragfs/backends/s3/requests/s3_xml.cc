@@ -175,7 +175,8 @@ Result<std::vector<std::pair<std::string, std::string>>> parse_tags(std::string_
 Result<std::string> parse_upload_id(std::string_view body) {
   pugi::xml_document document;
   const bool parsed = document.load_buffer(body.data(), body.size(), kParse);
-  std::string id = parsed ? text(document.child("InitiateMultipartUploadResult"), "UploadId") : "";
+  // rclone gives the root element another name than AWS.
+  std::string id = parsed ? text(document.document_element(), "UploadId") : "";
   if (id.empty()) return malformed_response("CreateMultipartUpload", body);
   return id;
 }
