@@ -9,7 +9,9 @@
 #   etcd        build/etcd: etcd from Debian, unless it is on the PATH
 #   yuanrong    build/yuanrong: openYuanrong's SDK and worker, with any version of Python
 #   cargo       build/cargo: the file system test suites fsx and pjdfstest from crates.io; needs Rust 1.85 or later
-#   rclone      build/rclone: a newer rclone than Debian's, from conda-forge, for `bench/run mount`
+#   rclone      build/rclone: a newer rclone than Debian's, from conda-forge, for `bench/run mount` and as an S3 store
+#   garage      build/garage: the S3 store Garage from conda-forge, for `./test storage_matrix`
+#   ceph        build/ceph: Debian's Ceph with its S3 gateway, for `./test storage_matrix`
 #   compose     build/compose: Docker Compose from conda-forge, for `./test containers`
 #   guest       build/guest: Debian's kernel and an initramfs, for the QEMU guest of tests/rdma
 #   volumes     build/volumes: User-mode Linux and the NFS and SMB servers from Debian, for tests/storage_matrix
@@ -48,6 +50,7 @@ install_from_conda() {
 install_servers() { install_from_conda build/servers "${SERVERS[@]}"; }
 install_compose() { install_from_conda build/compose docker-compose=5.5.1; }
 install_rclone() { install_from_conda build/rclone rclone=1.73; }
+install_garage() { install_from_conda build/garage garage=2.2; }
 
 install_venv() {
   local marker=build/venv/requirements.sha256 digest
@@ -102,6 +105,15 @@ install_prometheus() {
 install_etcd() {
   if [[ -f build/etcd/packages.txt ]] || type -P etcd >/dev/null; then return; fi
   unpack_from_debian build/etcd etcd-server
+}
+
+# Also unpacks the libraries that this machine lacks.
+install_ceph() {
+  local packages=(ceph-base ceph-common ceph-mon ceph-osd radosgw) libraries
+  if [[ -f build/ceph/packages.txt ]]; then return; fi
+  mapfile -t libraries < <(apt-get --simulate --no-install-recommends install "${packages[@]}" |
+    awk '$1 == "Inst" && $2 ~ /^(lib|python3-)/ {print $2}')
+  unpack_from_debian build/ceph "${packages[@]}" "${libraries[@]}"
 }
 
 # A debug build compiles several times faster, and these programs mostly wait for the file system.
@@ -187,7 +199,7 @@ flock 9
 for part in "$@"; do
   case $part in
     servers | venv | prometheus | etcd | yuanrong | cargo | rclone | compose | guest | sysroot) "install_$part" ;;
-    volumes) install_volumes ;;
+    ceph | garage | volumes) "install_$part" ;;
     # The build string excludes the free-threaded interpreter, whose wheels are different.
     python3.*) install_from_conda "build/$part" "python=${part#python}" "python_abi=*=*_cp3${part#*.}" ;;
     *) die "unknown argument '$part'; the top of this script lists the parts" ;;

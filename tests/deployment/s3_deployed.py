@@ -77,8 +77,8 @@ def endpoint(respond, pem: Path | None = None):
             server.shutdown()
 
 
-def send(store: str, request: Request, service: str = "s3") -> tuple[int, dict, bytes]:
-    """Signs the request with the root key and sends it. Like most proxies, this drops the response's Server header."""
+def send(store: str, request: Request, service: str = "s3", keys: tuple = (KEY, SECRET)) -> tuple[int, dict, bytes]:
+    """Signs the request and sends it. Like most proxies, this drops the response's Server header."""
     host, date = store.removeprefix("http://"), time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
     digest = hashlib.sha256(request.body).hexdigest()
     headers = {name: value for name, value in request.headers.items()
@@ -88,11 +88,11 @@ def send(store: str, request: Request, service: str = "s3") -> tuple[int, dict, 
     lines = [f"{name}:{' '.join(value.split())}" for name, value in headers.items()]
     canonical = "\n".join([request.method, request.path, query, *lines, "", ";".join(headers), digest])
     scope = [date[:8], "us-east-1", service, "aws4_request"]
-    key = f"AWS4{SECRET}".encode()
+    key = f"AWS4{keys[1]}".encode()
     to_sign = "\n".join(["AWS4-HMAC-SHA256", date, "/".join(scope), hashlib.sha256(canonical.encode()).hexdigest()])
     for text in (*scope, to_sign):
         key = hmac.digest(key, text.encode(), "sha256")
-    headers["authorization"] = (f"AWS4-HMAC-SHA256 Credential={KEY}/{'/'.join(scope)}, "
+    headers["authorization"] = (f"AWS4-HMAC-SHA256 Credential={keys[0]}/{'/'.join(scope)}, "
                                 f"SignedHeaders={';'.join(headers)}, Signature={key.hex()}")
     with contextlib.closing(http.client.HTTPConnection(host, timeout=60)) as connection:
         connection.request(request.method, f"{request.path}?{query}", request.body, headers)

@@ -294,6 +294,24 @@ TEST_F(S3Faults, MultipartCopyRestartsWhenTheSourceIsReplaced) {
   }
 }
 
+TEST_F(S3Faults, LargeFileIsMovedIfTheStoreCannotCopyParts) {
+  config.part_bytes = 5 << 20;
+  config.max_single_copy_bytes = 5 << 20;
+  ProxyAction stores_empty_part = ProxyAction::status(200);
+  stores_empty_part.text.insert(stores_empty_part.text.find("\r\n") + 2, "ETag: \"" + s3::md5_hex("") + "\"\r\n");
+  const std::string data = std::string(5 << 20, 'x') + "the second part";
+  for (const ProxyAction& action : {stores_empty_part, ProxyAction::status(501)}) {
+    open();
+    put("/from", data);
+    proxy.set_handler([action](const ProxyRequest& request) {
+      return request.head.contains("x-amz-copy-source") ? action : ProxyAction();
+    });
+    ASSERT_EQ(kind(fs->rename(ctx, P("/from"), P("/to"))), "ok");
+    EXPECT_TRUE(get("/to") == data);
+    ASSERT_EQ(kind(fs->remove(ctx, P("/to"))), "ok");
+  }
+}
+
 // The store no longer knows an upload that it has completed, nor one that it has lost.
 TEST_F(S3Faults, MultipartWriteSucceedsOnlyIfTheUploadWasCompleted) {
   config.part_bytes = 5 << 20;

@@ -202,6 +202,20 @@ TEST_F(S3Layout, LargeFilesAreUploadedAndCopiedInParts) {
   EXPECT_EQ(line, (6U << 20) + 1);
 }
 
+TEST_F(S3Layout, SortedPageOfAnUntestedStoreProvesNoAbsence) {
+  const auto may_omit_keys = [&] {
+    const auto backend = s3::S3Backend::open(config).value();
+    return backend->services().key_lister->list_keys(ctx, "a").value().may_omit_keys;
+  };
+  EXPECT_FALSE(may_omit_keys());
+  const std::string page =
+      "<ListBucketResult><Contents><Key>" + config.prefix + "/b</Key></Contents></ListBucketResult>";
+  proxy.set_handler([page](const ProxyRequest& request) {
+    return request.target.contains("list-type") ? ProxyAction::status(200, page) : ProxyAction::status(403);
+  });
+  EXPECT_TRUE(may_omit_keys());
+}
+
 TEST_F(S3Layout, SupportsVirtualHostedStyle) {
   config.endpoint = "http://localhost:" + config.endpoint.substr(config.endpoint.rfind(':') + 1);
   config.use_path_style = false;

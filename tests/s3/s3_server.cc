@@ -3,6 +3,7 @@
 #include <fmt/format.h>
 
 #include <atomic>
+#include <cstdlib>
 #include <filesystem>
 #include <memory>
 #include <set>
@@ -11,6 +12,7 @@
 #include <vector>
 
 #include "ragfs/backends/s3/requests/request_group.h"
+#include "ragfs/base/random.h"
 #include "ragfs/base/sync.h"
 
 namespace ragfs::s3_test {
@@ -57,9 +59,13 @@ std::string object_key(const std::string& target) {
   return key;
 }
 
+// tests/storage_matrix runs the contract on its own stores, which the AWS variables describe.
+const char* external_bucket() { return std::getenv("RAGFS_TEST_S3_BUCKET"); }
+
 }  // namespace
 
 S3Server::S3Server(Kind kind) : kind_(kind), port_(redis_test::free_port()) {
+  if (external_bucket() != nullptr) return;
   std::filesystem::create_directory(dir_ / "data");
   std::vector<std::string> arguments = command();
   arguments.insert(arguments.begin(), {"env", "-i", "HOME=" + dir_.path(), "TMPDIR=" + dir_.path(), "GOGC=400"});
@@ -126,7 +132,7 @@ std::vector<std::string> S3Server::command() {
 }
 
 void S3Server::stop() {
-  redis_test::end_program(pid_);
+  if (pid_ != 0) redis_test::end_program(pid_);
   std::error_code ignored;
   for (const std::string& socket : sockets_) std::filesystem::remove(socket, ignored);
 }
@@ -180,6 +186,14 @@ std::unique_ptr<proxy_test::HttpProxy> S3Server::hierarchical_proxy() const {
 s3::S3Config S3Server::fresh_config() const {
   static std::atomic<int> next{0};
   s3::S3Config config;
+  if (external_bucket() != nullptr) {
+    config.endpoint = std::getenv("AWS_ENDPOINT_URL");
+    config.access_key_id = std::getenv("AWS_ACCESS_KEY_ID");
+    config.secret_access_key = std::getenv("AWS_SECRET_ACCESS_KEY");
+    config.bucket = external_bucket();
+    config.prefix = random_uuid().substr(0, 8);
+    return config;
+  }
   config.endpoint = endpoint();
   config.bucket = kBucket;
   config.access_key_id = kAccessKey;

@@ -1,0 +1,117 @@
+"""A proxy in front of MinIO breaks each assumption of s3fs in turn. The result is correct, or a clear error."""
+
+import pytest
+
+from deployed import ragfs
+from git_checks import MAIN, scenario
+from harness.s3_deviations import (BY_TIME, CONDITIONS, LISTINGS, OBJECTS, READ_ONLY, Pages, both, deviating,
+                                   edits_header, ignores, reports_error_with_200)
+from harness.s3_stores import running_store
+from harness.s3_workloads import (check_locks, check_mirror, check_random_operations, check_walks, command, exported,
+                                  new_prefix)
+from s3_deployed import objects_below
+from support import FULL, stress_seed
+
+pytestmark = pytest.mark.integration
+
+DEVIATIONS = {**CONDITIONS, **LISTINGS, **OBJECTS}
+AFFECT_UPLOADS = {*CONDITIONS, "checksum_needed", "weak_etags", "etags_not_md5", "upload_reply_renamed",
+                  "multipart_rejected"}
+# In the order of writing, the first page is sorted, although it completes no directory.
+WALKED = [f"{directory}/{name}.md" for name in ("1", "é 2") for directory in ("a-b", "a", "b/c", *"cdefg")]
+READERS = {**LISTINGS, "read_only": both(READ_ONLY, Pages()), "read_only_order_by_time": both(READ_ONLY, BY_TIME)}
+
+DIAGNOSES = {
+    "ceph": "enforced: If-None-Match on PUT, If-Match on PUT (ETag without quotes), conditions on multipart uploads;",
+    "quotes_refused": "multipart uploads (ETag without quotes), If-Match on DELETE (ETag without quotes);",
+    "quotes_needed": "If-Match on PUT, conditions on multipart uploads, If-Match on DELETE;",
+    "conditions_always_false": "enforced: none; rejected even if true: If-None-Match on PUT, If-Match on PUT,",
+    "conditions_invalid": "rejected even if true: If-None-Match on PUT, If-Match on PUT,",
+    "conditions_ignored": "enforced: none; ignored: If-None-Match on PUT, If-Match on PUT,",
+}
+
+# Deviations that leave no safe method, each with a command and its error.
+REFUSALS = {
+    "prefix_ignored": (ignores("prefix"), "rm -r /a", "a key without this prefix"),
+    "token_ignored": (both(ignores("continuation-token"), Pages()), "tree", "repeated a continuation token"),
+    "etags_missing": (edits_header("etag", lambda _: None, ["GET", "HEAD"]), "write --append /a/1.md y", "no ETag"),
+    "copy_fails_with_200": (reports_error_with_200(lambda request: "x-amz-copy-source" in request.headers),
+                            "mv /a/1.md /moved", "InternalError"),
+    "batch_fails_with_200": (reports_error_with_200(lambda request: "delete" in request.query), "rm -r /a",
+                             "InternalError"),
+}
+
+
+@pytest.fixture(scope="module")
+def store():
+    with running_store("minio") as running:
+        yield running
+
+
+@pytest.fixture
+def filled(store) -> str:
+    """A prefix with the files WALKED."""
+    prefix = new_prefix()
+    for name in WALKED:
+        store.put({f"{prefix}/{name}": b"x"})
+    return prefix
+
+
+@pytest.mark.parametrize("name", DEVIATIONS)
+def test_random_operations_match_a_model(store, name):
+    with deviating(store, DEVIATIONS[name]) as proxy:
+        check_random_operations(proxy, stress_seed(1), 10 if FULL else 1, with_large_file=name in AFFECT_UPLOADS)
+
+
+@pytest.mark.parametrize("name", READERS)
+def test_walks_find_every_file(store, filled, name):
+    with deviating(store, READERS[name]) as proxy:
+        check_walks(proxy, filled, WALKED)
+    assert sorted(objects_below(store.endpoint, f"{filled}/")) == sorted(WALKED), "a probe has left an object"
+
+
+@pytest.mark.parametrize("name", REFUSALS)
+def test_unsafe_operation_fails_and_changes_nothing(store, filled, name):
+    deviation, arguments, message = REFUSALS[name]
+    with deviating(store, deviation) as proxy:
+        result = ragfs("--root", f"s3://tree/{filled}", *arguments.split(), env=proxy.variables())
+    assert result.returncode != 0 and message in result.stderr, result
+    assert exported(store, filled) == dict.fromkeys(WALKED, "x")
+
+
+@pytest.mark.parametrize("name", CONDITIONS)
+def test_doctor_reports_the_conditions(store, name):
+    with deviating(store, CONDITIONS[name]) as proxy:
+        assert DIAGNOSES[name] in command(proxy, new_prefix(), "doctor")
+
+
+def test_read_only_credentials_need_no_condition(store, filled):
+    store.put({f"{filled}/large": b"x" * (9 << 20)})
+    with deviating(store, both(READ_ONLY, CONDITIONS["quotes_refused"])) as proxy:
+        assert len(command(proxy, filled, "cat", "/large")) == 9 << 20
+        assert "conditions of /: not tested" in command(proxy, filled, "doctor")
+
+
+@pytest.mark.parametrize("name", ["ceph", "quotes_refused", "conditions_always_false", "checksum_needed"])
+def test_locks(store, name):
+    with deviating(store, DEVIATIONS[name]) as proxy:
+        check_locks(proxy, rounds=2)
+
+
+@pytest.mark.parametrize("name, role", [("ceph", "backup"), ("checksum_needed", "backup"),
+                                        ("order_by_time", "backup"), ("order_by_time", "primary")])
+def test_mirror(store, name, role):
+    with deviating(store, DEVIATIONS[name]) as proxy:
+        check_mirror(proxy, role, file_count=12)
+
+
+@pytest.mark.parametrize("name", ["ceph", "checksum_needed"])
+def test_snapshots(store, name, tmp_path):
+    (tmp_path / "acme").mkdir()
+    with deviating(store, DEVIATIONS[name]) as proxy:
+        git = {"backend": "s3", "s3": {"bucket": "tree", "region": "us-east-1", "endpoint": proxy.endpoint,
+                                       "prefix": new_prefix()}}
+        for message in ("creates the ref", "moves it"):
+            (tmp_path / "acme/f").write_text(message)
+            commit = {**MAIN, "message": message, "author_name": "N", "author_email": "n@e"}
+            assert "commit_oid" in scenario("call", git, tmp_path, "git_commit", commit, **proxy.variables())

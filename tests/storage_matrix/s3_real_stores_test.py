@@ -1,0 +1,105 @@
+"""The backend contract, the locks, the mirror and OpenViking on Ceph, Garage and rclone's server."""
+
+import re
+
+import pytest
+
+from fake_models import FakeModels
+from harness.s3_stores import running_store
+from harness.s3_workloads import check_locks, check_mirror, check_random_operations, check_walks, command, new_prefix
+from openviking_environment import Environment
+from openviking_server import Server, s3_storage
+from support import BUILD, run, stress_seed
+
+pytestmark = pytest.mark.full
+
+STORES = ("ceph", "garage", "rclone")
+on_each_store = pytest.mark.parametrize("store", STORES, indirect=True)
+
+DIAGNOSES = {"ceph": "enforced: If-None-Match on PUT, If-Match on PUT (ETag without quotes)",
+             "garage": "enforced: none; ignored", "rclone": "enforced: none; ignored"}
+
+# The contract cases that need a feature which the store lacks; docs/reference/tested.md gives the consequences.
+NEED_EPOCH_RECORD = "*/BackendRestarts.*"  # they count the hits that send no request
+NEED_ATOMIC_PUT = "*.ReadersSeeWholeContentsDuringOverwrites/*"
+EXCLUDED = {"ceph": [], "garage": [NEED_EPOCH_RECORD], "rclone": [NEED_EPOCH_RECORD, NEED_ATOMIC_PUT]}
+
+LARGE_TREES = {
+    "interleaved": [f"top/d{number % 40}/f{number}.md" for number in range(2400)],
+    "wide": [name for number in range(1050) for name in (f"top/d{number}/f.md", f"top/f{number}.md")],
+}
+
+
+@pytest.fixture
+def store(request):
+    with running_store(request.param) as running:
+        yield running
+
+
+@pytest.mark.parametrize("store, excluded", EXCLUDED.items(), indirect=["store"], ids=EXCLUDED)
+def test_backend_contract(store, excluded):
+    cases = f"*/s3fs-{':'.join(excluded)}"
+    output = run([BUILD / "tests/contract_test", f"--gtest_filter={cases}", "--gtest_brief=1"], timeout=3600,
+                 env={**store.variables(), "RAGFS_TEST_S3_BUCKET": "tree", "RAGFS_TEST_FULL": ""})
+    assert re.search(r"PASSED +\] [1-9]\d", output), output
+
+
+@pytest.mark.parametrize("store, diagnosis", DIAGNOSES.items(), indirect=["store"], ids=DIAGNOSES)
+def test_doctor_reports_the_conditions(store, diagnosis):
+    assert diagnosis in command(store, new_prefix(), "doctor")
+
+
+@on_each_store
+def test_random_operations_match_a_model(store):
+    check_random_operations(store, stress_seed(1), rounds=10)
+
+
+@on_each_store
+def test_locks(store):
+    check_locks(store, rounds=20)
+
+
+@on_each_store
+@pytest.mark.parametrize("role", ["primary", "backup"])
+def test_mirror(store, role):
+    check_mirror(store, role, file_count=1100)
+
+
+@on_each_store
+@pytest.mark.parametrize("shape", LARGE_TREES)
+def test_more_keys_than_one_page(store, shape):
+    prefix, names = new_prefix(), LARGE_TREES[shape]
+    store.put({f"{prefix}/{name}": b"x" for name in names})
+    command(store, prefix, "mv", "/top", "/moved")
+    check_walks(store, prefix, [name.replace("top", "moved") for name in names])
+    command(store, prefix, "rm", "-r", "/moved")
+    assert command(store, prefix, "ls", "/") == ""
+
+
+@pytest.mark.parametrize("store", ["ceph"], indirect=True)
+def test_openviking(store, tmp_path):
+    guide, pages = "viking://resources/guide", {"heron.md": "The heron wades.", "fish/carp.md": "The carp grows old."}
+    environment = Environment(tmp_path / "venv")
+    environment.install()
+    storage = s3_storage(store.endpoint, store.key, store.secret)
+    with FakeModels() as models, Server(environment, tmp_path / "server",
+                                        {**models.settings(), "storage": storage}) as server:
+        server.start()
+        server.wait_for_task(server.start_import(pages, guide))
+        server.wait_for_queues()
+        server.call("POST", "sessions", {"session_id": "chat"})
+        commits = []
+        for text in ("one", "two"):
+            server.call("POST", "sessions/chat/messages", {"role": "user", "content": text})
+            commits.insert(0, server.call("POST", "snapshot/commit", {"message": text})["commit_oid"])
+        server.wait_for_task(server.call("POST", "sessions/chat/commit", {})["task_id"])
+        server.stop()
+        assert re.findall(r".*\bERROR\b.*", server.log()) == []
+
+        server.start()
+        found = server.call("POST", "search/glob", {"uri": guide, "pattern": "**/*.md"})["matches"]
+        assert sorted(server.call("GET", "content/read", uri=uri).strip() for uri in found) == sorted(pages.values())
+        messages = server.call("GET", "sessions/chat/archives/archive_001")["messages"]
+        assert [message["parts"][0]["text"] for message in messages] == ["one", "two"]
+        assert [commit["oid"] for commit in server.call("GET", "snapshot/log")] == commits
+        server.call("DELETE", "fs", uri=guide, recursive="true")  # fails if the import has left its lock
