@@ -51,6 +51,7 @@ nav:
       - internals/design.md
       - internals/large-files.md
       - internals/s3-writes.md
+      - internals/s3-assumptions.md
       - internals/locks.md
       - internals/fuse.md
       - internals/mirror.md
