@@ -15,6 +15,7 @@
 #include "openviking/snapshots/git_storage.h"
 #include "openviking/snapshots/libgit2.h"
 #include "ragfs/backends/local/entry_lock.h"
+#include "ragfs/backends/local/revalidation.h"
 #include "ragfs/base/file_io.h"
 #include "ragfs/base/file_system_kind.h"
 #include "ragfs/base/interrupt.h"
@@ -48,6 +49,13 @@ int create_parent_directories(const std::string& path) {
   std::error_code error;
   std::filesystem::create_directories(std::filesystem::path(path).parent_path(), error);
   return -error.value();
+}
+
+void revalidate_host_path(PosixFiles& files, const std::filesystem::path& path) {
+  const OwnedFd dir = open_subdirectory(files, AT_FDCWD, path.parent_path().c_str());
+  if (!dir) return;
+  revalidate_name(files,
+                  {.dir_fd = dir.get(), .name = path.filename(), .file_system = file_system_kind(files, dir.get())});
 }
 
 // Polls, because flock(2) has no timeout.
@@ -136,6 +144,7 @@ class LocalGitStorage final : public GitStorage {
     if (const int error = dir ? lock_exclusively(lock) : dir.get(); error < 0) {
       return ref_store_error(fmt::format("cannot lock {}: {}", directory_, ::strerror(-error)));
     }
+    revalidate_host_path(files_, path);  // another host may have created the ref
     RAGFS_ASSIGN_OR_RETURN(const auto current, read_ref(ref));
     if (current != before) return ref_moved(ref, before, current);
     int error = write_ref(path, after + "\n", file_system_kind(files_, dir.get()));
@@ -165,6 +174,13 @@ class LocalGitStorage final : public GitStorage {
                retry_interrupted([&] { return files_.openat(AT_FDCWD, path.c_str(), O_WRONLY | O_CLOEXEC, 0); }));
     if (fd.get() == -ENOENT || fd.get() == -EACCES) return replace_file(path, text, /*sync_first=*/true);
     if (!fd) return fd.get();
+    struct stat status = {};
+    if (const int found = stat_fd(files_, fd.get(), status); found < 0) return found;
+    // A hard link may belong to a copy of the repository.
+    if (status.st_nlink > 1 || status.st_size != std::ssize(text)) {
+      fd.close();
+      return replace_file(path, text, /*sync_first=*/true);
+    }
     int error = write_fully(files_, fd.get(), text).error;
     if (error == 0) error = retry_interrupted([&] { return files_.fsync(fd.get()); });
     return error < 0 ? error : fd.close();

@@ -72,7 +72,6 @@ class SystemFiles final : public PosixFiles {
   ssize_t getdents64(int fd, void* buffer, size_t size_bytes) override {
     return or_negated_errno(::syscall(SYS_getdents64, fd, buffer, size_bytes));
   }
-  int rewind(int fd) override { return ::lseek(fd, 0, SEEK_SET) < 0 ? -errno : 0; }
   ssize_t readlinkat(int dir_fd, const char* path, char* buffer, size_t size_bytes) override {
     return or_negated_errno(::readlinkat(dir_fd, path, buffer, size_bytes));
   }

@@ -42,8 +42,6 @@ class PosixFiles {
   virtual int fstatat(int dir_fd, const char* path, struct stat* out, int flags) = 0;
   virtual int statx(int dir_fd, const char* path, int flags, unsigned mask, struct statx* out) = 0;
   virtual ssize_t getdents64(int fd, void* buffer, size_t size_bytes) = 0;
-  // Seeks to the start, so that a directory can be listed again.
-  virtual int rewind(int fd) = 0;
   virtual ssize_t readlinkat(int dir_fd, const char* path, char* buffer, size_t size_bytes) = 0;
   virtual int faccessat(int dir_fd, const char* path, int mode, int flags) = 0;
 

@@ -7,6 +7,7 @@
 #pragma once
 
 #include <algorithm>
+#include <atomic>
 #include <cstdint>
 #include <cstring>
 #include <functional>
@@ -54,6 +55,8 @@ class FaultyFiles final : public PosixFiles {
   };
 
   explicit FaultyFiles(PosixFiles& real = PosixFiles::system()) : real_(real) {}
+
+  std::atomic<uint32_t> file_system_magic{0};  // unless 0, fstatfs() reports this type
 
   void add(Fault fault) {
     const MutexLock lock(mutex_);
@@ -151,10 +154,6 @@ class FaultyFiles final : public PosixFiles {
     if (hit.dropped) clear_entry_types(static_cast<char*>(buffer), got);
     return got;
   }
-  int rewind(int fd) override {
-    if (const Hit hit = match_fault("rewind", path_of(fd)); hit.error != 0) return hit.error;
-    return real_.rewind(fd);
-  }
   ssize_t readlinkat(int dir_fd, const char* path, char* buffer, size_t size_bytes) override {
     if (const Hit hit = match_fault("readlinkat", path); hit.error != 0) return hit.error;
     return real_.readlinkat(dir_fd, path, buffer, size_bytes);
@@ -230,7 +229,9 @@ class FaultyFiles final : public PosixFiles {
   }
   int fstatfs(int fd, struct statfs* out) override {
     if (const Hit hit = match_fault("fstatfs", path_of(fd)); hit.error != 0) return hit.error;
-    return real_.fstatfs(fd, out);
+    const int result = real_.fstatfs(fd, out);
+    if (file_system_magic != 0) out->f_type = file_system_magic;
+    return result;
   }
   int try_lock(int fd, struct flock* lock) override {
     if (const Hit hit = match_fault("try_lock", path_of(fd)); hit.error != 0) return hit.error;

@@ -112,16 +112,23 @@ bool means_not_empty(int negated_errno) { return negated_errno == -ENOTEMPTY || 
 // A non-local file system lists a removed file until its last close. Returns whether the directory has other entries.
 bool has_live_entries(PosixFiles& files, const NamedEntry& entry) {
   const OwnedFd dir = open_subdirectory(files, entry.dir_fd, entry.name.c_str());
-  if (!dir) return true;
+  if (!dir) return false;
   DirReader reader(files, dir.get());
   while (const char* const name = reader.next()) {
-    if (is_silly_rename(name)) {
-      (void)files.unlinkat(dir.get(), name, 0);  // a host that has crashed never removes it
-    } else if (revalidate_attributes(files, entry.file_system, dir.get(), name) != -ENOENT) {
-      return true;
-    }
+    if (is_silly_rename(name)) continue;
+    if (revalidate_attributes(files, entry.file_system, dir.get(), name) != -ENOENT) return true;
   }
   return false;
+}
+
+// A host that has crashed never removes them.
+void unlink_silly_renames(PosixFiles& files, const NamedEntry& entry) {
+  const OwnedFd dir = open_subdirectory(files, entry.dir_fd, entry.name.c_str());
+  if (!dir) return;
+  DirReader reader(files, dir.get());
+  while (const char* const name = reader.next()) {
+    if (is_silly_rename(name)) (void)files.unlinkat(dir.get(), name, 0);
+  }
 }
 
 // Returns 0 or a negated errno, which is -EBUSY if a program keeps a removed file of the directory open.
@@ -132,6 +139,7 @@ int rmdir_entry(PosixFiles& files, const NamedEntry& entry) {
         retry_interrupted([&] { return files.unlinkat(entry.dir_fd, entry.name.c_str(), AT_REMOVEDIR); });
     if (!means_not_empty(result) || entry.is_local() || has_live_entries(files, entry)) return result;
     if (deadline.expired()) return -EBUSY;
+    unlink_silly_renames(files, entry);
     sleep_until(Deadline::in_ms(kClosePollMs));
   }
 }
@@ -308,21 +316,20 @@ Result<bool> DirectoryEditor::remove_if_empty(TrackedCall& call, PathView dir_pa
 }
 
 Result<std::vector<Path>> DirectoryEditor::unlink_files(TrackedCall& call, PathView dir_path) {
-  RAGFS_ASSIGN_OR_RETURN(auto opened, paths_.open(call, dir_path, O_RDONLY | O_DIRECTORY));
-  if (opened.via_symlink) return fail(ErrorCode::not_found, std::string(dir_path.text()), ENOENT);
-  const int dir_fd = opened.fd.get();
   // The directory's lock file goes last, because upstream's module sees no other sign of the lock.
   bool keeps_lock_file = true;
   // A file system may skip entries if the directory changes while it is read. Repeat until a pass removes nothing.
   while (true) {
+    // Opens it for each pass, because sshfs cannot rewind a directory.
+    RAGFS_ASSIGN_OR_RETURN(auto opened, paths_.open(call, dir_path, O_RDONLY | O_DIRECTORY));
+    if (opened.via_symlink) return fail(ErrorCode::not_found, std::string(dir_path.text()), ENOENT);
+    const int dir_fd = opened.fd.get();
     RAGFS_ASSIGN_OR_RETURN(UnlinkPass pass, run_unlink_pass(call.ctx, dir_path, dir_fd, keeps_lock_file));
     if (!pass.removed_any) {
       const bool only_lock_file_remains = pass.kept_lock_file && pass.subdirs.empty();
       if (!only_lock_file_remains) return std::move(pass.subdirs);
       keeps_lock_file = false;
     }
-    const int rewound = retry_interrupted([&] { return files_.rewind(dir_fd); });
-    if (rewound < 0) return fail_errno(rewound, dir_path);
   }
 }
 
@@ -432,7 +439,7 @@ bool DirectoryEditor::endangers_target(const Move& move) {
   struct stat target = {};
   if (stat_entry(files_, move.new_entry, target) == -ENOENT) return false;
   if (target.st_ino == move.source.st_ino) return false;  // only the case of the name changes
-  return !rename_probe_.may_replace(move.new_entry);
+  return !rename_probe_.may_replace(move.to, move.new_entry).value_or(false);
 }
 
 Result<void> DirectoryEditor::rename_or_move_stepwise(const Context& ctx, const Move& move) {
@@ -445,6 +452,9 @@ Result<void> DirectoryEditor::rename_or_move_stepwise(const Context& ctx, const 
                                       : retry_interrupted(rename_once);
   if (is_directory) paths_.root().note_new_directory();
   if (result == 0) return {};
+  // SFTP and SMB have no separate error for a target directory that is not empty.
+  const bool is_refused = is_directory && !target.is_local() && (result == -EPERM || result == -EACCES);
+  if (is_refused && has_live_entries(files_, target)) result = -ENOTEMPTY;
   if (!means_not_empty(result) && result != -EXDEV) return fail_rename(result, move.from, move.to);
 
   // Continue an interrupted move. This comes first, because the TempCleaner could delete the move's marker.

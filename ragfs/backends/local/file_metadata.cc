@@ -13,6 +13,7 @@
 
 #include "ragfs/backends/local/local_status.h"
 #include "ragfs/backends/local/temp_files.h"
+#include "ragfs/base/timespec.h"
 #include "ragfs/clock.h"
 
 namespace ragfs {
@@ -118,9 +119,8 @@ int copy_metadata(PosixFiles& files, const Target& target, int temp_fd) {
 // The kernel's clock for file times advances only every few milliseconds, so two different contents could get the same
 // version. An explicit mtime has nanosecond resolution.
 int set_mtime(PosixFiles& files, int fd) {
-  const int64_t now_ns = Clock::system().wall_ns();
-  const struct timespec times[2] = {{.tv_sec = 0, .tv_nsec = UTIME_OMIT},
-                                    {.tv_sec = now_ns / 1'000'000'000, .tv_nsec = now_ns % 1'000'000'000}};
+  const struct timespec now = timespec_of_ns(Clock::system().wall_ns());
+  const struct timespec times[2] = {now, now};  // libfuse 2 ignores a call that omits the access time
   int result = retry_interrupted([&] { return files.futimens(fd, times); });
   if (result != -EPERM) return result;
   // Only the owner may choose a time. Other writers must wait for the kernel's clock to tick.
@@ -149,7 +149,7 @@ int advance_mtime(PosixFiles& files, FileSystemKind kind, int fd, const struct s
   if (result < 0 || now.st_mtim.tv_nsec != 0) return result;
   const int64_t lead_s = before.st_mtim.tv_sec - now.st_mtim.tv_sec;
   if (lead_s < 0 || lead_s >= kMaxMtimeLeadSec) return 0;
-  // The pair of time and size must rise, so that no earlier version returns.
+  // The pair of time and size rises, so that no earlier version returns before the lead reaches its limit.
   const int64_t step_s = now.st_size > before.st_size ? 0 : kMaxClockTickMs / 1'000;
   const struct timespec times[2] = {now.st_atim, {.tv_sec = before.st_mtim.tv_sec + step_s, .tv_nsec = 0}};
   result = retry_interrupted([&] { return files.futimens(fd, times); });

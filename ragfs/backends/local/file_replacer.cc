@@ -83,7 +83,8 @@ Result<std::unique_ptr<TempFile>> FileReplacer::make_temp(PathView path, const T
     RAGFS_RETURN_IF_ERROR(check_writable(path, target));
     // A rename would separate the file from its hard links. A lock file must not change any other file.
     if (target.status.st_nlink > 1 && !is_lock_file_name(path.name())) return nullptr;
-    if (!rename_probe_.may_replace(target.entry)) return nullptr;
+    RAGFS_ASSIGN_OR_RETURN(const bool may_replace, rename_probe_.may_replace(path, target.entry));
+    if (!may_replace) return nullptr;
   }
   auto temp = std::make_unique<TempFile>(files_, temp_names_, target.entry.dir_fd,
                                          target.exists ? mode_t{S_IRUSR | S_IWUSR} : kNewFileMode);
@@ -261,8 +262,11 @@ Result<bool> FileReplacer::replace_or_create(const TrackedCall& call, Staged& st
       RAGFS_ASSIGN_OR_RETURN(lock, EntryLock::acquire(files_, call, staged.path, entry, EntryLock::Change::name));
     }
     if (lock != nullptr) exists = lock->exists();
-    if (exists && !rename_probe_.may_replace(entry)) return false;
-    if (exists) return rename_over_file(*staged.temp, entry.name.c_str(), staged.path);
+    if (exists) {
+      RAGFS_ASSIGN_OR_RETURN(const bool may_replace, rename_probe_.may_replace(staged.path, entry));
+      if (!may_replace) return false;
+      return rename_over_file(*staged.temp, entry.name.c_str(), staged.path);
+    }
     const int result = rename_to_free_name(*staged.temp, entry, /*was_rechecked=*/lock != nullptr);
     if (result == 0) return true;
     if (result != -EEXIST) return fail_errno(result, staged.path);
@@ -289,6 +293,10 @@ Result<WriteResult> FileReplacer::publish(TrackedCall& call, Staged& staged, Dir
   EntryLock::Held lock;
   RAGFS_ASSIGN_OR_RETURN(const bool renamed, rename_into_place(call, staged, lock));
   if (!renamed) {
+    if (!entry.is_local()) {
+      lock.reset();
+      RAGFS_ASSIGN_OR_RETURN(lock, EntryLock::acquire(files_, call, path, entry, EntryLock::Change::contents));
+    }
     if (const int opened = temp.reopen(); opened < 0) return fail_errno(opened, path);
     const auto read = [&](uint64_t offset, uint64_t size) { return read_at(files_, path, temp.fd(), offset, size); };
     call.flags.aliased = true;  // a bind-mounted file has another name
@@ -405,6 +413,24 @@ Result<std::optional<LockedFile>> FileReplacer::lock_and_compare(TrackedCall& ca
   return LockedFile{.target = *std::move(target), .lock = std::move(lock)};
 }
 
+Result<bool> FileReplacer::swap_non_local(TrackedCall& call, PathView path, LockedFile& file,
+                                          std::string_view replacement) {
+  // The lock that excludes other hosts keeps the file open, so a rename must not replace it.
+  if (file.target.status.st_nlink <= 1 || !is_lock_file_name(path.name())) {
+    RAGFS_RETURN_IF_ERROR(in_place_.rewrite(call, path, file.target, source_of(replacement)));
+    return true;
+  }
+  // A lock file must not change its hard links. The swap fails if another process takes the name in between.
+  const NamedEntry& entry = file.target.entry;
+  const int removed = unlink_file(files_, entry.file_system, entry.dir_fd, entry.name.c_str());
+  if (removed < 0) return fail_errno(removed, path);
+  file.lock.reset();
+  const Result<WriteResult> created = write_from(call, path, source_of(replacement), WriteFlag::create_new);
+  if (!created && created.error().code == ErrorCode::already_exists) return false;
+  RAGFS_RETURN_IF_ERROR(created);
+  return true;
+}
+
 FlaggedResult<bool> FileReplacer::compare_and_swap(TrackedCall& call, PathView path, std::string_view expected,
                                                    std::optional<std::string_view> replacement) {
   RAGFS_ASSIGN_OR_RETURN(std::optional<LockedFile> found, lock_and_compare(call, path, expected));
@@ -427,11 +453,7 @@ FlaggedResult<bool> FileReplacer::compare_and_swap(TrackedCall& call, PathView p
   // Renews a path lock in place. A rename would make ext4 write the file to disk each time.
   if (is_token && entry.is_local() && replacement->size() == expected.size()) return overwrite_token();
   RAGFS_PAUSE_POINT("localfs.compared");
-  // The lock that excludes other hosts keeps the file open, so a rename must not replace it.
-  if (!entry.is_local()) {
-    RAGFS_RETURN_IF_ERROR(in_place_.rewrite(call, path, found->target, source_of(*replacement)));
-    return true;
-  }
+  if (!entry.is_local()) return swap_non_local(call, path, *found, *replacement);
   // `found` keeps the directory open, because the lock uses it.
   Target target{.entry = {.dir_fd = entry.dir_fd, .name = entry.name, .via_symlink = entry.via_symlink},
                 .exists = true,

@@ -218,7 +218,7 @@ FlaggedResult<void> InPlaceWriter::set_time(TrackedCall& call, PathView path, in
   auto opened = paths_.open(call, path, O_RDONLY);
   if (!opened && opened.error().sys_errno == EACCES) opened = paths_.open(call, path, O_WRONLY);
   RAGFS_RETURN_IF_ERROR(opened);
-  const timespec times[2] = {{.tv_sec = 0, .tv_nsec = UTIME_OMIT}, timespec_of_ns(mtime_ns)};
+  const timespec times[2] = {status.st_atim, timespec_of_ns(mtime_ns)};  // not UTIME_OMIT; see set_mtime()
   const int result = retry_interrupted([&] { return files_.futimens(opened->fd.get(), times); });
   if (result < 0) return fail_errno(result, path);
   return syncer_.sync_change(path, opened->fd.get());

@@ -21,7 +21,8 @@ template <typename Body>
 auto retry_stale(const Context& ctx, const VersionCondition& condition, const Body& body) {
   for (int attempt = 1;; ++attempt) {
     auto result = track_flags(ctx, condition, body);
-    if (result.has_value() || result.error().sys_errno != ESTALE || attempt == kMaxStaleAttempts) return result;
+    if (result.has_value() || result.error().sys_errno != ESTALE) return result;
+    if (attempt == kMaxStaleAttempts || ctx.should_stop()) return result;
   }
 }
 

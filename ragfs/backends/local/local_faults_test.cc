@@ -23,10 +23,10 @@ class CaseB14 : public LocalTestTree {};
 class CaseD40LocalFullDisk : public LocalTestTree {};
 
 // The system calls into which the exhaustive tests below inject faults.
-constexpr const char* kCalls[] = {"openat",          "openat2",   "close",    "pread",  "write",      "pwrite",
-                                  "copy_file_range", "fstat",     "fstatat",  "statx",  "getdents64", "rewind",
-                                  "readlinkat",      "ftruncate", "futimens", "fchmod", "fdatasync",  "fsync",
-                                  "try_lock",        "mkdirat",   "unlinkat", "linkat", "renameat2",  "flistxattr"};
+constexpr const char* kCalls[] = {"openat",          "openat2",  "close",   "pread",     "write",      "pwrite",
+                                  "copy_file_range", "fstat",    "fstatat", "statx",     "getdents64", "readlinkat",
+                                  "ftruncate",       "futimens", "fchmod",  "fdatasync", "fsync",      "try_lock",
+                                  "mkdirat",         "unlinkat", "linkat",  "renameat2", "flistxattr"};
 
 struct TestedCall {
   const char* name;

@@ -7,6 +7,7 @@
 #include "ragfs/backends/local/name_lock.h"
 #include "ragfs/backends/local/revalidation.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/base/sleep.h"
 #include "ragfs/fs/names.h"
 
 namespace ragfs {
@@ -14,6 +15,7 @@ namespace {
 
 // No lock stops the writers of other hosts, so a few attempts may not be enough.
 constexpr int64_t kRereadMs = 2'000;
+constexpr int64_t kRereadPauseMs = 5;
 
 }  // namespace
 
@@ -40,7 +42,9 @@ Result<FileContent> NonLocalReader::read(TrackedCall& call, PathView path, const
     Result<Attempt> attempt = read_once(call, path, range);
     if (!attempt && attempt.error().code != ErrorCode::would_block) return std::unexpected(attempt.error());
     if (attempt && attempt->is_consistent) return std::move(attempt->content);
-    if (count < snapshot_attempts_ || !deadline.expired()) continue;
+    if (count < snapshot_attempts_) continue;
+    sleep_until(Deadline::in_ms(kRereadPauseMs));
+    if (!deadline.expired() && !call.ctx.should_stop()) continue;
 
     RAGFS_RETURN_IF_ERROR(attempt);
     RAGFS_RETURN_IF_ERROR(check_expected_version(path, range, attempt->content.meta.version));

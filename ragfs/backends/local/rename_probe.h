@@ -18,10 +18,12 @@ class RenameProbe {
   RenameProbe(PosixFiles& files, TempNames& names) : files_(files), names_(names) {}
 
   // For FileSystemKind::other, tries it with two temporary files beside `entry`, and remembers a success.
-  bool may_replace(const NamedEntry& entry);
+  // Errors, which name `path`: full, io.
+  Result<bool> may_replace(PathView path, const NamedEntry& entry);
 
  private:
-  bool try_replacing_open_file(int dir_fd);
+  // Returns 0 or a negated errno.
+  int try_replacing_open_file(int dir_fd);
 
   PosixFiles& files_;
   TempNames& names_;

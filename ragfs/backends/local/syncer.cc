@@ -29,6 +29,7 @@ Result<void> check_synced(int result, PathView path) {
                                       : "the change may not be on the disk";
   Error error = error_from_errno(-result, fmt::format("{}: sync failed ({})", path.text(), advice));
   if (error.code != ErrorCode::full) error.code = ErrorCode::io;  // other codes would imply that nothing changed
+  if (error.sys_errno == ESTALE) error.sys_errno = EIO;           // ESTALE would make LocalBackend repeat the change
   error.client_safe = true;
   return std::unexpected(std::move(error));
 }

@@ -147,7 +147,7 @@ int TempFile::rename_exclusively(const char* name, FileSystemKind kind) {
   if (result == 0 && files_.unlinkat(dir_fd_, temp_name_.c_str(), 0) == 0) temp_name_.clear();
   if (!is_unsupported(result)) return result;
   // There are no hard links either, as on many FUSE file systems. O_EXCL still selects one winner, but readers can see
-  // an empty file for a moment.
+  // an incomplete file for a moment.
   OwnedFd reserved(files_, retry_interrupted([&] {
                      return files_.openat(dir_fd_, name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, kNewFileMode);
                    }));

@@ -125,7 +125,7 @@ Result<uint64_t> HostDirectory::write(PathView file, uint32_t mode, int64_t mtim
     size += chunk.size();
   }
   const int64_t nanos = (mtime_ns % kNanosPerSecond + kNanosPerSecond) % kNanosPerSecond;
-  const struct timespec times[2] = {{0, UTIME_OMIT}, {(mtime_ns - nanos) / kNanosPerSecond, nanos}};
+  const struct timespec times[2] = {{0, UTIME_NOW}, {(mtime_ns - nanos) / kNanosPerSecond, nanos}};
   // Some file systems cannot set times.
   (void)files_.futimens(temp.fd(), times);
   int error = options_.sync ? retry_interrupted([&] { return files_.fsync(temp.fd()); }) : 0;
