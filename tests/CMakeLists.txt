@@ -142,6 +142,7 @@ ragfs_group_needs(ci command_line_test mooncake_fence_test recovery_test redis_t
 ragfs_group_needs(deployment backends_test contract_test store_test large_pages)
 ragfs_group_needs(packaging ragfs_shared)
 ragfs_group_needs(run cache_test)
+ragfs_group_needs(storage_matrix contract_test)
 add_dependencies(quick_tests pytest_programs ragfs_shared)
 
 add_custom_target(smoke_tests)

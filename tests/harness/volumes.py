@@ -15,10 +15,10 @@ from support import ROOT, installed_tool, run
 # The type, source and options of a mount. Each client has its own address, connection and kernel caches.
 GUEST_MOUNTS = {
     "nfs3": ("nfs", "{address}:/srv", "vers=3,nosharecache,proto=tcp,addr={address}"),
-    "nfs3_nolock": ("nfs", "{address}:/srv", "vers=3,nolock,nosharecache,proto=tcp,addr={address}"),
     "nfs4": ("nfs", "{address}:/", "vers=4.{client},nosharecache,proto=tcp,addr={address},clientaddr={address}"),
     "smb": ("cifs", "//{address}/share", "nosharesock,ip={address},username=guest,password=x"),
-    "smb_nobrl": ("cifs", "//{address}/share", "nosharesock,ip={address},username=guest,password=x,nobrl"),
+    # Without closetimeo=0, open() can return a file that the other client has removed.
+    "smb_nobrl": ("cifs", "//{address}/share", "nosharesock,ip={address},username=guest,password=x,nobrl,closetimeo=0"),
 }
 
 
@@ -96,7 +96,7 @@ def _client(kind: str, server: Path, folder: Path, client: int):
 
 @contextlib.contextmanager
 def mounted_volume(kind: str):
-    """Yields a Volume with default mount options. `kind` is "bindfs", "sshfs", "exfat" or a key of GUEST_MOUNTS."""
+    """Yields a Volume. `kind` is "bindfs", "sshfs", "exfat" or a key of GUEST_MOUNTS."""
     with tempfile.TemporaryDirectory(prefix="ragfs-volume-") as name, contextlib.ExitStack() as mounts:
         folder = Path(name)
         if kind == "exfat":

@@ -4,11 +4,10 @@ import re
 
 import pytest
 
-from fake_models import FakeModels
+from harness.openviking_scenario import use_and_restart
 from harness.s3_stores import running_store
 from harness.s3_workloads import check_locks, check_mirror, check_random_operations, check_walks, command, new_prefix
-from openviking_environment import Environment
-from openviking_server import Server, s3_storage
+from openviking_server import s3_storage
 from support import BUILD, run, stress_seed
 
 pytestmark = pytest.mark.full
@@ -78,28 +77,4 @@ def test_more_keys_than_one_page(store, shape):
 
 @pytest.mark.parametrize("store", ["ceph"], indirect=True)
 def test_openviking(store, tmp_path):
-    guide, pages = "viking://resources/guide", {"heron.md": "The heron wades.", "fish/carp.md": "The carp grows old."}
-    environment = Environment(tmp_path / "venv")
-    environment.install()
-    storage = s3_storage(store.endpoint, store.key, store.secret)
-    with FakeModels() as models, Server(environment, tmp_path / "server",
-                                        {**models.settings(), "storage": storage}) as server:
-        server.start()
-        server.wait_for_task(server.start_import(pages, guide))
-        server.wait_for_queues()
-        server.call("POST", "sessions", {"session_id": "chat"})
-        commits = []
-        for text in ("one", "two"):
-            server.call("POST", "sessions/chat/messages", {"role": "user", "content": text})
-            commits.insert(0, server.call("POST", "snapshot/commit", {"message": text})["commit_oid"])
-        server.wait_for_task(server.call("POST", "sessions/chat/commit", {})["task_id"])
-        server.stop()
-        assert re.findall(r".*\bERROR\b.*", server.log()) == []
-
-        server.start()
-        found = server.call("POST", "search/glob", {"uri": guide, "pattern": "**/*.md"})["matches"]
-        assert sorted(server.call("GET", "content/read", uri=uri).strip() for uri in found) == sorted(pages.values())
-        messages = server.call("GET", "sessions/chat/archives/archive_001")["messages"]
-        assert [message["parts"][0]["text"] for message in messages] == ["one", "two"]
-        assert [commit["oid"] for commit in server.call("GET", "snapshot/log")] == commits
-        server.call("DELETE", "fs", uri=guide, recursive="true")  # fails if the import has left its lock
+    use_and_restart(tmp_path, s3_storage(store.endpoint, store.key, store.secret))

@@ -15,12 +15,19 @@ import pytest
 import mirrored
 import upstream
 from harness.module_process import TIMEOUT_S, ModuleProcess
+from harness.openviking_scenario import use_and_restart
 from harness.volumes import mounted_volume
 from support import BUILD, ROOT, run, stress_seed
 
 ROUNDS = int(os.environ.get("RAGFS_TEST_ROUNDS", "30"))
 UNLOCKED = {"disable_auto_pathlock": "true"}
 CONTENTS = [bytes([65 + number]) * size for number, size in enumerate([10, 3000, 3000, 70_000, 500])]
+
+# The cases of the contract that a file system itself rules out.
+NOT_SUPPORTED = {
+    "NamesAreBytes": ("exfat", "smb"),  # they ignore case, and forbid some characters
+    "RejectsTooLongNamesAndPaths": ("bindfs", "sshfs", "smb"),  # the server's own path would exceed 4,095 bytes
+}
 
 
 @pytest.fixture(scope="module", params=os.environ["RAGFS_TEST_VOLUMES"].split())
@@ -180,7 +187,9 @@ def test_messages_in_turn_with_upstreams_module(volume):
         ours("mkdir", "/local/session")
         ours("write", "/local/session/messages", b"")
         for number in range(10):
-            time.sleep(1.1 if volume.kind in ("sshfs", "bindfs", "smb", "smb_nobrl") else 0.02)
+            if number % 2 == 1 and not volume.kind.startswith("nfs"):
+                time.sleep(1.1)  # upstream reads with the size that the kernel has cached for a second
+            next_server_tick()
             (ours, theirs)[number % 2](add_messages, str(number))
     assert (volume.server / "session/messages").read_text().split() == [str(number) for number in range(10)]
 
@@ -263,6 +272,17 @@ def test_volume_that_is_mounted_below_a_cached_directory(volume, tmp_path):
     assert (volume.server / "note").read_bytes() == b"ours"
 
 
+def test_storage_test_passes_and_cleans_up(volume):
+    ragfs(volume.first, "doctor", "--test-storage")
+    assert list(volume.server.iterdir()) == []
+
+
 def test_contract(volume):
-    run([BUILD / "tests/contract_test", "--gtest_brief=1", "--gtest_filter=*/localfs"], timeout=None,
-        env={"RAGFS_TEST_LOCAL_DIR": str(volume.first), "RAGFS_TEST_VOLUME": volume.kind})
+    excluded = ":".join(f"*.{case}/*" for case, kinds in NOT_SUPPORTED.items() if volume.kind.startswith(kinds))
+    output = run([BUILD / "tests/contract_test", "--gtest_brief=1", f"--gtest_filter=*/localfs-{excluded}"],
+                 env={"RAGFS_TEST_LOCAL_DIR": str(volume.first), "RAGFS_TEST_VOLUME": volume.kind}, timeout=None)
+    assert "[  PASSED  ] 0 tests" not in output
+
+
+def test_openviking(volume, tmp_path):
+    use_and_restart(tmp_path, {"workspace": str(volume.first)})
