@@ -16,6 +16,7 @@ nav:
       - guides/openviking.md
       - guides/openviking-containers.md
       - guides/provider-library.md
+      - guides/network-volumes.md
       - guides/s3.md
       - guides/sql.md
       - guides/disk-cache.md
@@ -50,6 +51,7 @@ nav:
       - internals/model.md
       - internals/design.md
       - internals/large-files.md
+      - internals/local-assumptions.md
       - internals/s3-writes.md
       - internals/s3-assumptions.md
       - internals/locks.md
