@@ -53,7 +53,7 @@ class ConditionProbe {
         if (quotes == Quotes::without && !uses_if_match(condition)) continue;
         RAGFS_ASSIGN_OR_RETURN(const Reply reply, send_true(condition, quotes));
         if (reply == Reply::accepted) return test_false(condition, quotes);
-        object_ = Object::unknown;
+        if (reply != Reply::unsupported) object_ = Object::unknown;
       }
     }
     RAGFS_RETURN_IF_ERROR(make(Object::present));  // the condition is at fault only if a plain PUT works
@@ -223,7 +223,7 @@ Result<bool> exclude_writers(const Context& ctx) {
 std::unexpected<Error> refuse_unsafe(std::string_view request) {
   return fail_client_safe(ErrorCode::invalid_operation,
                           fmt::format("nothing was changed, because a concurrent write could be lost: the S3 store "
-                                      "ignores the conditions of {}, and its writers have no common lock. {}",
+                                      "does not enforce the conditions of {}, and its writers have no common lock. {}",
                                       request, kCommonLockAdvice),
                           ENOLCK);
 }
