@@ -227,10 +227,10 @@ void ComparedTree::remember_listed(PathView path, const FileInfo& info, std::str
 }
 
 Result<WriteResult> ComparedTree::write(const Context& ctx, PathView path, const DataSource& content,
-                                        CreationHints hints) const {
+                                        CreationHints hints, WriteFlag flag) const {
   std::optional<uint64_t> digest;
-  Result<WriteResult> written = fs_.write_from(ctx, path, with_digest(content, [&](uint64_t value) { digest = value; }),
-                                               WriteFlag::create, {.hints = hints});
+  Result<WriteResult> written =
+      fs_.write_from(ctx, path, with_digest(content, [&](uint64_t value) { digest = value; }), flag, {.hints = hints});
   if (written && digest) remember_digest(path, written->meta, *digest);
   return written;
 }

@@ -27,9 +27,9 @@ class ComparedTree {
   void remember(PathView path, const FileMeta& meta, const DataSource& content) const;
   // The same for a read that returned no metadata, and that followed the listing with `info`.
   void remember_listed(PathView path, const FileInfo& info, std::string_view content) const;
-  // Like FileSystem::write_from() with WriteFlag::create, followed by remember().
-  Result<WriteResult> write(const Context& ctx, PathView path, const DataSource& content,
-                            CreationHints hints = {}) const;
+  // Like FileSystem::write_from(), followed by remember().
+  Result<WriteResult> write(const Context& ctx, PathView path, const DataSource& content, CreationHints hints = {},
+                            WriteFlag flag = WriteFlag::create) const;
   // Opens the current version of a file. Reading it from start to end includes remember(). A small file, or one that
   // cannot be read in parts, takes one request. The result borrows `ctx`, and fails with io if the file has changed.
   // Errors: those of FileSystem::read().

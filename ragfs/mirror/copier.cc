@@ -102,7 +102,9 @@ void Copier::check_new_name(CopyTask& task) const {
   if (task.copy || !trees_.target_names.may_have_aliases()) return;
   if (!task.outcome) {
     const Error& error = task.outcome.error();
-    if (is_refusal_of_name(error)) task.outcome = unstorable_name(task.path, error.text());
+    if (!is_refusal_of_name(error)) return;
+    const bool has_parent = trees_.find_copy(task.path.view().parent()).value_or(std::nullopt).has_value();
+    if (has_parent) task.outcome = unstorable_name(task.path, error.text());
     return;
   }
   if (task.outcome != CopyOutcome::file && task.outcome != CopyOutcome::directory) return;
@@ -274,12 +276,10 @@ Result<void> Copier::write(const CopyTask& task, const DataSource& content) cons
   };
   // We have just looked at the path, so an object store need not repeat these checks.
   const CreationHints hints{.is_not_directory = true, .has_parent = task.copy.has_value()};
-  if (!task.copy && trees_.target_names.may_have_aliases()) {
-    // Another task may be creating a colliding name.
-    RAGFS_RETURN_IF_ERROR(backup.write_from(trees_.ctx, task.path, {content.size, read}, WriteFlag::create_new));
-  } else {
-    RAGFS_RETURN_IF_ERROR(trees_.target.write(trees_.ctx, task.path, {content.size, read}, hints));
-  }
+  // Another task may be creating a colliding name.
+  const bool is_exclusive = !task.copy && trees_.target_names.may_have_aliases();
+  const WriteFlag flag = is_exclusive ? WriteFlag::create_new : WriteFlag::create;
+  RAGFS_RETURN_IF_ERROR(trees_.target.write(trees_.ctx, task.path, {content.size, read}, hints, flag));
   ++trees_.counters.copied;
   return {};
 }

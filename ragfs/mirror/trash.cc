@@ -104,6 +104,7 @@ Result<bool> Trash::is_reusable(const Path& folder, PathView path) const {
   RAGFS_ASSIGN_OR_RETURN(const Path kept, Path::concat(folder, place_of(path)));
   const Result<FileInfo> old = raw_.stat(ctx_, kept);
   if (!old && is_absence(old.error().code)) return old.error().code == ErrorCode::not_found;
+  if (!old && old.error().code == ErrorCode::permission_denied) return false;  // another user's attempt
   RAGFS_RETURN_IF_ERROR(old);
   RAGFS_ASSIGN_OR_RETURN(const FileInfo current, raw_.stat(ctx_, path));
   if (old->is_dir() || current.is_dir()) return old->kind == current.kind;
@@ -155,8 +156,11 @@ Result<void> Trash::overwrite_file(PathView path, const FileInfo& info,
                                    const std::function<Result<void>()>& write) const {
   if (retention_days_ == 0) return write();
   return discard(path, [&](const Path& folder) -> Result<void> {
-    RAGFS_ASSIGN_OR_RETURN(const Path kept, keep_copy(folder, path, info.mode));
+    RAGFS_ASSIGN_OR_RETURN(const Path kept, Path::concat(folder, place_of(path)));
+    const bool was_kept = attributes_.retry_folder(path).has_value() && raw_.exists(ctx_, kept).value_or(true);
+    RAGFS_RETURN_IF_ERROR(keep_copy(folder, path, info.mode));
     Result<void> written = write();
+    if (was_kept) return written;  // the write of the earlier attempt may still be applied
     if (!written && is_intact(path, info, written.error())) (void)erase(kept);  // a full backup needs the space
     return written;
   });
