@@ -10,11 +10,14 @@
 
 #include <atomic>
 #include <cerrno>
+#include <filesystem>
 #include <utility>
 
 #include "ragfs/backends/queue/message_text.h"
 #include "ragfs/backends/queue/queue_store.h"
 #include "ragfs/base/drop_value.h"
+#include "ragfs/base/file_io.h"
+#include "ragfs/base/file_system_kind.h"
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/random.h"
@@ -108,12 +111,20 @@ class ConsumerLocks {
   const ForkGuard fork_guard_;
 };
 
+// Looks at the directory, because closing a descriptor of the file would release SQLite's locks.
+bool is_on_non_local_volume(const std::filesystem::path& db_path) {
+  const std::filesystem::path directory = db_path.parent_path() / ".";
+  const OwnedFd fd(PosixFiles::system(), ::open(directory.c_str(), O_PATH | O_DIRECTORY | O_CLOEXEC));
+  return fd && !is_on_local_file_system(fd.get());
+}
+
 class SqliteQueueStore final : public QueueStore {
  public:
   explicit SqliteQueueStore(const QueueConfig& config)
       : config_(config),
         consumers_(config.db_path + ".lock"),
-        pool_({.connections = 4, .writers = 1, .embedded = true}, [config](Deadline) { return connect(config); }) {}
+        pool_({.connections = is_serialized_ ? 1 : 4, .writers = 1, .embedded = true},
+              [config](Deadline) { return connect(config); }) {}
 
   // Creates or migrates the tables, and recovers the messages of consumers that have ended.
   Result<void> prepare();
@@ -154,6 +165,9 @@ class SqliteQueueStore final : public QueueStore {
                                                    int64_t consumer);
 
   const QueueConfig config_;
+  // On a network volume, each of SQLite's locks is a round trip, and parallel connections delay each other for seconds.
+  // Calls then queue for one connection, as upstream's do, and that wait does not count as a busy database.
+  const bool is_serialized_ = is_on_non_local_volume(config_.db_path);
   ConsumerLocks consumers_;
   std::atomic<int64_t> next_recovery_ns_{0};  // monotonic
   sql::Pool pool_;  // `embedded`: SQLite runs in this process, so the pool closes its connections before fork()
@@ -170,7 +184,7 @@ template <typename Operation>
 std::invoke_result_t<Operation, Connection&> SqliteQueueStore::with_connection(bool for_writing, Operation operation) {
   const Deadline busy_end = Deadline::in_ms(config_.busy_timeout_ms);
   return sql::retry_while_busy(busy_end, [&]() -> std::invoke_result_t<Operation, Connection&> {
-    RAGFS_ASSIGN_OR_RETURN(auto connection, pool_.take(busy_end, for_writing));
+    RAGFS_ASSIGN_OR_RETURN(auto connection, pool_.take(is_serialized_ ? Deadline::never() : busy_end, for_writing));
     return operation(*connection);
   });
 }
