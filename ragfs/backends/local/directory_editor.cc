@@ -144,6 +144,14 @@ int rmdir_entry(PosixFiles& files, const NamedEntry& entry) {
   }
 }
 
+// If a rename replaces a directory on SMB, Linux keeps its inode as a dead one. Nothing can then be created in the next
+// directory that gets the same number.
+void remove_empty_target(PosixFiles& files, const struct stat& source, const NamedEntry& target) {
+  struct stat status = {};
+  if (stat_entry(files, target, status) < 0 || !S_ISDIR(status.st_mode)) return;
+  if (status.st_ino != source.st_ino) (void)rmdir_entry(files, target);  // the rename reports a failure
+}
+
 // Returns `dir` and its ancestors as far as they are missing, the deepest first.
 Result<std::vector<PathView>> find_missing_directories(const LocalPaths& paths, TrackedCall& call, PathView dir) {
   std::vector<PathView> missing;
@@ -448,6 +456,7 @@ Result<void> DirectoryEditor::rename_or_move_stepwise(const Context& ctx, const 
   const auto rename_once = [&] {
     return files_.renameat2(move.old_entry.dir_fd, move.old_entry.name.c_str(), target.dir_fd, target.name.c_str(), 0);
   };
+  if (is_directory && target.file_system == FileSystemKind::smb) remove_empty_target(files_, move.source, target);
   int result = endangers_target(move) ? replace_in_steps(files_, target.dir_fd, target.name.c_str(), rename_once)
                                       : retry_interrupted(rename_once);
   if (is_directory) paths_.root().note_new_directory();
