@@ -89,7 +89,7 @@ inline BackendCase local_case() {
   return {.name = "localfs",
           .make = make_local_harness,
           .keeps_modes = is_posix,
-          .sparse_files = is_posix,
+          .sparse_files = kind != "exfat",
           .remote = !kind.empty()};
 }
 

@@ -10,15 +10,16 @@ import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 
-from support import ROOT, installed_tool, run
+from support import ROOT, build_lock, installed_tool, run
 
+SMB_OPTIONS = "nosharesock,ip={address},username=guest,password=x,iocharset=utf8"
 # The type, source and options of a mount. Each client has its own address, connection and kernel caches.
 GUEST_MOUNTS = {
     "nfs3": ("nfs", "{address}:/srv", "vers=3,nosharecache,proto=tcp,addr={address}"),
     "nfs4": ("nfs", "{address}:/", "vers=4.{client},nosharecache,proto=tcp,addr={address},clientaddr={address}"),
-    "smb": ("cifs", "//{address}/share", "nosharesock,ip={address},username=guest,password=x"),
+    "smb": ("cifs", "//{address}/share", SMB_OPTIONS),
     # Without closetimeo=0, open() can return a file that the other client has removed.
-    "smb_nobrl": ("cifs", "//{address}/share", "nosharesock,ip={address},username=guest,password=x,nobrl,closetimeo=0"),
+    "smb_nobrl": ("cifs", "//{address}/share", SMB_OPTIONS + ",nobrl,closetimeo=0"),
 }
 
 
@@ -109,6 +110,19 @@ def mounted_volume(kind: str):
             server = mounts.enter_context(_mounted(["mount", "-o", "loop", image], folder / "server"))
         first, second = (mounts.enter_context(_client(kind, server, folder, client)) for client in (1, 2))
         yield Volume(kind, first, second, server)
+
+
+@contextlib.contextmanager
+def room_for_large_guest_processes():
+    """Raises a limit of the host meanwhile. The guest maps each page separately, and kills a process at that limit."""
+    limit = Path("/proc/sys/vm/max_map_count")
+    with build_lock(limit.name):
+        before = int(limit.read_text())
+        limit.write_text(str(max(before, 1 << 20)))
+        try:
+            yield
+        finally:
+            limit.write_text(str(before))
 
 
 def run_in_guest(command: list, timeout_s: float) -> str:

@@ -26,6 +26,9 @@ CONTENTS = [bytes([65 + number]) * size for number, size in enumerate([10, 3000,
 # The cases of the contract that a file system itself rules out.
 NOT_SUPPORTED = {
     "NamesAreBytes": ("exfat", "smb"),  # they ignore case, and forbid some characters
+    "ModesAreAppliedOrRejected": ("exfat", "smb"),  # the mount options decide the modes
+    "StatReportsNameSizeKindAndTime": ("exfat", "smb"),  # likewise
+    "RemoveAllToleratesConcurrentWrites": ("smb",),  # stalls in Linux 6.1; see docs/reference/tested.md
     "RejectsTooLongNamesAndPaths": ("bindfs", "sshfs", "smb"),  # the server's own path would exceed 4,095 bytes
 }
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 import upstream
-from harness.volumes import GUEST_MOUNTS, run_in_guest
+from harness.volumes import GUEST_MOUNTS, room_for_large_guest_processes, run_in_guest
 from openviking_environment import shared_environment
 from support import run
 
@@ -41,4 +41,5 @@ def test_volume(kind):
 @pytest.mark.parametrize("kind", ["nfs4", "smb_nobrl"])
 def test_openviking(kind):
     shared_environment()
-    run_cases([kind], "test_openviking")
+    with room_for_large_guest_processes():
+        run_cases([kind], "test_openviking")
