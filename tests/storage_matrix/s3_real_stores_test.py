@@ -48,6 +48,17 @@ def test_doctor_reports_the_conditions(store, diagnosis):
     assert diagnosis in command(store, new_prefix(), "doctor")
 
 
+@pytest.mark.parametrize("store", ["ceph", "garage"], indirect=True)
+def test_storage_test_passes(store):
+    command(store, new_prefix(), "doctor", "--test-storage")
+
+
+@pytest.mark.parametrize("store", ["rclone"], indirect=True)
+def test_storage_test_finds_writes_in_place(store):
+    with pytest.raises(AssertionError, match="damaged while it is overwritten"):
+        command(store, new_prefix(), "doctor", "--test-storage")
+
+
 @on_each_store
 def test_random_operations_match_a_model(store):
     check_random_operations(store, stress_seed(1), rounds=10)

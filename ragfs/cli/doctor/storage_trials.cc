@@ -19,6 +19,8 @@ namespace ragfs::cli {
 namespace {
 
 constexpr int kRaceRounds = 20;
+constexpr size_t kOverwriteRounds = 100;
+constexpr uint64_t kRaceFileBytes = 1 << 18;  // a store that writes in place does so too quickly for a small file
 constexpr int kMaxSwapAttempts = 200;
 constexpr int64_t kSwapPauseMs = 10;
 constexpr size_t kListingBatchFiles = 50;
@@ -79,11 +81,12 @@ Result<void> try_overwrite(const TrialSite& site) {
 
 Result<void> try_concurrent_read(const TrialSite& site) {
   const Path file = site.at("file");
-  const std::array<std::string, 2> contents = {std::string(500, 'a'), std::string(1'000, 'b')};
+  const size_t bytes = std::min(kRaceFileBytes, site.first.traits().max_file_bytes.value_or(kRaceFileBytes));
+  const std::array<std::string, 2> contents = {std::string(bytes / 2, 'a'), std::string(bytes, 'b')};
   RAGFS_RETURN_IF_ERROR(write_and_read(site, file, contents[0]));
   std::atomic<bool> has_ended{false};
   const auto write = [&]() -> Result<void> {
-    for (size_t round = 1; round <= kRaceRounds; ++round) {
+    for (size_t round = 1; round <= kOverwriteRounds; ++round) {
       RAGFS_RETURN_IF_ERROR(site.first.write(site.ctx, file, contents[round % 2], 0, WriteFlag::create));
     }
     return {};
