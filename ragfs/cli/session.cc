@@ -9,6 +9,7 @@
 #include <filesystem>
 #include <utility>
 
+#include "ragfs/backends/local/local_backend.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/cli/output/text.h"
 #include "ragfs/cli/stop_signals.h"
@@ -29,6 +30,20 @@ Result<void> override_exclusive(Config& config, bool exclusive) {
     if (mount.supports_exclusive()) mount.exclusive = exclusive;
   }
   return {};
+}
+
+bool needs_lock_files(const MountConfig& mount) {
+  if (mount.type != "localfs") return false;
+  const auto backend = LocalBackend::open({.root_dir = mount.local_dir});
+  if (!backend) return false;  // the start reports it
+  const BackendServices& services = (*backend)->services();
+  return !services.local_root->is_local() && services.check_lock_files().has_value();
+}
+
+// A non-local file system does not order the conditional writes and appends of several hosts.
+void choose_default_locks(Config& config) {
+  if (config.places.contains("storage.agfs.pathlock.provider")) return;
+  if (std::ranges::any_of(config.mounts, needs_lock_files)) config.pathlock.provider = "filesystem";
 }
 
 }  // namespace
@@ -60,6 +75,7 @@ std::string Session::command_prefix() const {
 
 Result<Config> Session::load(MountsNeeded mounts) const {
   Result<Config> config = load_without_overrides(mounts);
+  if (config) choose_default_locks(*config);
   if (config && !options_.log_format.empty()) config->log.format = options_.log_format;
   if (config && options_.exclusive) RAGFS_RETURN_IF_ERROR(override_exclusive(*config, *options_.exclusive));
   if (!config || options_.durability.empty()) return config;

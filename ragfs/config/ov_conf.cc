@@ -189,6 +189,7 @@ class Translator {
     const std::string expire = section + "lock_expire_secs";
     values_.copy(conf_.has(expire) ? expire : "storage.transaction.lock_expire", expire);  // its former name
     values_.copy(section + "lock_timeout_secs", section + "lock_timeout_secs");
+    values_.record_place(section + "provider", section + "provider");
     if (pathlock.provider != "cache") return;
     pathlock.service_name = cache_.name_space;
     if (conf_.at("cache.provider") != "redis") {

@@ -8,6 +8,7 @@ import contextlib
 import os
 import random
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -17,6 +18,7 @@ import upstream
 from harness.module_process import TIMEOUT_S, ModuleProcess
 from harness.openviking_scenario import use_and_restart
 from harness.volumes import mounted_volume
+from ragfs_server import Server
 from support import BUILD, ROOT, run, stress_seed
 
 ROUNDS = int(os.environ.get("RAGFS_TEST_ROUNDS", "30"))
@@ -183,6 +185,21 @@ def test_two_clients_add_messages_under_locks(volume, clients):
     for added in [client.start(add_messages, *messages[ROUNDS + i::2]) for i, client in enumerate(clients)]:
         added.result(TIMEOUT_S)
     assert sorted((volume.server / "session/messages").read_text().split(), key=int) == messages
+
+
+def test_two_servers_lose_no_conditional_write_or_append(volume):
+    (volume.first / "counter").touch()
+    counter, log = "/api/v1/files?path=/counter", "/api/v1/files?path=/log&append=true"
+    with contextlib.ExitStack() as stack, ThreadPoolExecutor(2) as threads:
+        servers = [stack.enter_context(Server(mounts=f"      - {{path: /, type: localfs, local_dir: {directory}}}\n",
+                                              default_mounts=False)) for directory in (volume.first, volume.second)]
+        for number in range(1, ROUNDS + 1):
+            conditions = [{"If-Match": server.request("GET", counter)[1]["ETag"]} for server in servers]
+            replies = [threads.submit(server.request, "PUT", counter, b"+" * number, condition)
+                       for server, condition in zip(servers, conditions)]
+            assert sorted(reply.result()[0] for reply in replies) == [200, 412]
+            list(threads.map(lambda server: server.succeed("PUT", log, b"+"), servers))
+    assert (volume.server / "log").read_bytes() == b"+" * 2 * ROUNDS
 
 
 def test_messages_in_turn_with_upstreams_module(volume):

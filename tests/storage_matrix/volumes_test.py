@@ -27,7 +27,7 @@ def test_nfs_and_smb_in_short():
 
 @pytest.mark.integration
 def test_sshfs_in_short():
-    run_cases(["sshfs"], f"{SHORT} or explain or mounted_below", rounds=5, timeout_s=450)
+    run_cases(["sshfs"], f"{SHORT} or two_servers or explain or mounted_below", rounds=5, timeout_s=450)
 
 
 @pytest.mark.full
