@@ -106,7 +106,8 @@ class ModelledTree:
             assert is_equal, path
 
 
-def check_random_operations(store: Store, seed: int, rounds: int, with_large_file: bool = True) -> None:
+def check_random_operations(store: Store, seed: int, rounds: int, with_large_file: bool = True,
+                            allows_server_errors: bool = False) -> None:
     prefix = new_prefix()
     mount = {"path": "/s3", "type": "s3fs", "s3": {"bucket": "tree", "prefix": prefix, "part_bytes": "5MiB"}}
     with server(mounts=f"      - {json.dumps(mount)}\n", default_mounts=False, environment=store.variables()) as served:
@@ -128,7 +129,8 @@ def check_random_operations(store: Store, seed: int, rounds: int, with_large_fil
         while tree.model:
             tree.remove(min(tree.model))
         tree.check()
-        assert not re.findall(rb'ragfs_s3_errors_total\{.*"server".*\} [1-9]', served.request("GET", "/metrics")[2])
+        errors = re.findall(rb'ragfs_s3_errors_total\{.*"server".*\} [1-9]', served.request("GET", "/metrics")[2])
+        assert allows_server_errors or not errors
 
 
 def check_walks(store: Store, prefix: str, names: list[str]) -> None:

@@ -59,9 +59,11 @@ def test_storage_test_finds_writes_in_place(store):
         command(store, new_prefix(), "doctor", "--test-storage")
 
 
-@on_each_store
-def test_random_operations_match_a_model(store):
-    check_random_operations(store, stress_seed(1), rounds=10)
+# On a busy machine, rclone answers some parallel copies with 500, and RAGFS repeats them.
+@pytest.mark.parametrize("store, sends_500", [(name, name == "rclone") for name in STORES], indirect=["store"],
+                         ids=STORES)
+def test_random_operations_match_a_model(store, sends_500):
+    check_random_operations(store, stress_seed(1), rounds=10, allows_server_errors=sends_500)
 
 
 @on_each_store
