@@ -33,7 +33,7 @@ Result<void> override_exclusive(Config& config, bool exclusive) {
 }
 
 bool needs_lock_files(const MountConfig& mount) {
-  if (mount.type != "localfs") return false;
+  if (mount.local_dir.empty()) return false;
   const auto backend = LocalBackend::open({.root_dir = mount.local_dir});
   if (!backend) return false;  // the start reports it
   const BackendServices& services = (*backend)->services();
