@@ -226,8 +226,9 @@ def test_generated_patterns_agree_with_ripgrep():
     lines = generator.lines()
 
     def ripgrep(pattern):
-        result = subprocess.run(["rg", "--no-config", "-ne", pattern], input="\n".join(lines) + "\n", text=True,
-                                capture_output=True, check=False)
+        # The lazy DFA of ripgrep 13 can miss a match of \b^ that its other engines find.
+        result = subprocess.run(["rg", "--no-config", "--dfa-size-limit=0", "-ne", pattern],
+                                input="\n".join(lines) + "\n", text=True, capture_output=True, check=False)
         return result.stderr or [int(line.split(":")[0]) for line in result.stdout.splitlines()]
 
     patterns = [generator.pattern(ASSERTIONS, 1) for _ in range(300)]
