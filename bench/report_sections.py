@@ -357,6 +357,13 @@ def durability(result: dict) -> list[str]:
                    for name in ("XFS", "ext4") for mode in ("none", "atomic", "sync")))]
 
 
+def volumes(result: dict) -> list[str]:
+    return ["NFS and SMB run in a User-mode Linux guest, where system calls are slow. Only our module syncs its writes.",
+            table(["volume and call", "ours, µs", "upstream, µs", "ours / upstream"],
+                  ([f"`{name}`", row["ours_us"], row["upstream_us"], with_spread(row["over_upstream"], row["spread"])]
+                   for name, row in result["results"].items()))]
+
+
 def mirror(result: dict) -> list[str]:
     return [figures(result, Row("lag at the 99th percentile, s", "lag_p99_seconds", target="<= 2"),
                     Row("write time, with / without a backup", "write_ratio_p50", target="<= 1.1"),
