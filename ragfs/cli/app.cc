@@ -181,7 +181,7 @@ class CommandLine {
     auto* write = add_command(app_, "write", "write a file from an argument, a local file or standard input",
                               "examples:\n  ragfs --root . write /a.md 'hello'\n  ragfs --root . write /a.md < a.md\n"
                               "  ragfs --root . write --append /log.txt --from today.txt\n"
-                              "A file is replaced atomically: readers see either the old or the new content.",
+                              "When a file is replaced, readers of RAGFS see either the old or the new content.",
                               [this] { return run_write(session_, write_); });
     write->add_option("PATH", write_.path, "file to write")->required();
     write->add_option("TEXT", write_.text, "content to write (default: --from or standard input)");

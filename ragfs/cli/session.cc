@@ -40,7 +40,7 @@ bool needs_lock_files(const MountConfig& mount) {
   return !services.local_root->is_local() && services.check_lock_files().has_value();
 }
 
-// A non-local file system does not order the conditional writes and appends of several hosts.
+// The backend orders hosts with file locks, which stay on one host on some volumes, such as sshfs. Lock files do not.
 void choose_default_locks(Config& config) {
   if (config.places.contains("storage.agfs.pathlock.provider")) return;
   if (std::ranges::any_of(config.mounts, needs_lock_files)) config.pathlock.provider = "filesystem";

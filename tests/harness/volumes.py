@@ -48,6 +48,14 @@ class Volume:
                 os.posix_fallocate(filler.fileno(), 0, size_bytes)
             yield
 
+    @contextlib.contextmanager
+    def completely_full(self):
+        with self.nearly_full(), tempfile.NamedTemporaryFile(dir=self.server, buffering=0) as filler:
+            with contextlib.suppress(OSError):
+                while filler.write(bytes(4096)):
+                    os.fsync(filler.fileno())
+            yield
+
 
 @contextlib.contextmanager
 def _mounted(command: list, mount_point: Path):

@@ -5,6 +5,7 @@ Invariants: a read is as fresh as open() and read(); an overwrite leaves the old
 
 import collections
 import contextlib
+import itertools
 import os
 import random
 import time
@@ -24,6 +25,9 @@ from support import BUILD, ROOT, run, stress_seed
 ROUNDS = int(os.environ.get("RAGFS_TEST_ROUNDS", "30"))
 UNLOCKED = {"disable_auto_pathlock": "true"}
 CONTENTS = [bytes([65 + number]) * size for number, size in enumerate([10, 3000, 3000, 70_000, 500])]
+# Leaves time between the check of a condition and the change. On one CPU, another client rarely runs there.
+SLOW_NAME_CHANGES = ["strace", "--daemonize", "--follow-forks", "--output=/dev/null", "--trace=unlinkat,/^rename",
+                     "--inject=unlinkat,/^rename:delay_enter=100ms"]
 
 # The cases of the contract that a file system itself rules out.
 NOT_SUPPORTED = {
@@ -91,6 +95,22 @@ def test_overwrite_on_a_full_disk_leaves_the_old_content(volume, clients):
         first("write", "/local/note", b"n" * (8 << 20))
     assert (volume.server / "note").read_bytes() == second("read", "/local/note") == b"old" * 2000
     assert first("read", "/local/note") == b"old" * 2000
+
+
+def overwrite_forever(client) -> None:
+    for content in itertools.cycle(CONTENTS):
+        client.write("/local/note", content, ctx=UNLOCKED)
+
+
+def test_killed_writer_leaves_a_usable_file(volume, clients):
+    rng = random.Random(stress_seed(80))
+    for _ in range(ROUNDS // 3):
+        clients[1]("write", "/local/note", CONTENTS[0])
+        with client_of(volume.first) as writer:
+            writer.start(overwrite_forever)
+            time.sleep(rng.uniform(0.05, 0.3))
+        is_whole = clients[1]("read", "/local/note") in CONTENTS
+        assert is_whole or volume.kind.startswith("smb"), "only SMB needs a rewrite in place"
 
 
 def test_reads_see_another_client_at_once(volume, clients):
@@ -187,12 +207,23 @@ def test_two_clients_add_messages_under_locks(volume, clients):
     assert sorted((volume.server / "session/messages").read_text().split(), key=int) == messages
 
 
-def test_two_servers_lose_no_conditional_write_or_append(volume):
+@contextlib.contextmanager
+def two_servers(volume, locks: str, prefix=()):
+    """Yields a server on each client. With "memory" locks, only the backend orders their writes."""
+    with contextlib.ExitStack() as stack:
+        # The file locks of the other kinds stay on one client.
+        second = volume.second if locks == "default" or volume.kind in ("nfs3", "nfs4", "smb") else volume.first
+        pathlock = "" if locks == "default" else f"    pathlock: {{provider: {locks}}}\n"
+        yield [stack.enter_context(Server(mounts=f"      - {{path: /, type: localfs, local_dir: {folder}}}\n{pathlock}",
+                                          default_mounts=False, prefix=prefix)) for folder in (volume.first, second)]
+
+
+@pytest.mark.parametrize("locks", ["default", "memory"])
+def test_two_servers_lose_no_conditional_write_or_append(volume, locks):
     (volume.first / "counter").touch()
     counter, log = "/api/v1/files?path=/counter", "/api/v1/files?path=/log&append=true"
-    with contextlib.ExitStack() as stack, ThreadPoolExecutor(2) as threads:
-        servers = [stack.enter_context(Server(mounts=f"      - {{path: /, type: localfs, local_dir: {directory}}}\n",
-                                              default_mounts=False)) for directory in (volume.first, volume.second)]
+    with two_servers(volume, locks, SLOW_NAME_CHANGES if locks == "memory" else ()) as servers, \
+            ThreadPoolExecutor(2) as threads:
         for number in range(1, ROUNDS + 1):
             conditions = [{"If-Match": server.request("GET", counter)[1]["ETag"]} for server in servers]
             replies = [threads.submit(server.request, "PUT", counter, b"+" * number, condition)
@@ -200,6 +231,26 @@ def test_two_servers_lose_no_conditional_write_or_append(volume):
             assert sorted(reply.result()[0] for reply in replies) == [200, 412]
             list(threads.map(lambda server: server.succeed("PUT", log, b"+"), servers))
     assert (volume.server / "log").read_bytes() == b"+" * 2 * ROUNDS
+
+
+def test_conditional_write_and_removal_have_one_winner(volume):
+    note = "/api/v1/files?path=/note"
+    with two_servers(volume, "memory", SLOW_NAME_CHANGES) as (first, second), ThreadPoolExecutor(1) as threads:
+        for number in range(ROUNDS // 3):
+            first.succeed("PUT", note, b"+" * number)
+            next_server_tick()
+            conditions = [{"If-Match": server.request("GET", note)[1]["ETag"]} for server in (first, second)]
+            removal = threads.submit(first.request, "DELETE", note, None, conditions[0])
+            is_written = second.request("PUT", note, b"a new and longer text", conditions[1])[0] == 200
+            assert removal.result()[0] == (412 if is_written else 200)
+            assert (volume.server / "note").exists() == is_written
+
+
+def test_removal_without_lock_files_frees_a_full_volume(volume):
+    (volume.first / "note").write_text("text")
+    with two_servers(volume, "memory") as (server, _), volume.completely_full():
+        server.succeed("DELETE", "/api/v1/files?path=/note")
+    assert not (volume.server / "note").exists()
 
 
 def test_messages_in_turn_with_upstreams_module(volume):

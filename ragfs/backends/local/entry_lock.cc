@@ -13,6 +13,7 @@
 #include "ragfs/base/result_macros.h"
 #include "ragfs/base/sleep.h"
 #include "ragfs/fs/lock_expiry.h"
+#include "ragfs/fs/names.h"
 
 namespace ragfs {
 namespace {
@@ -45,7 +46,8 @@ int WriteOnlyLock::open_file() {
                 }));
   if (fd_.get() == -EEXIST) {
     fd_ = open_entry(files_, entry_, O_WRONLY);
-    if (fd_.get() == -ENOENT || fd_.get() == -EACCES) return -EAGAIN;  // just released, or just created
+    // The file was just released, or just created.
+    if (fd_.get() == -ENOENT || fd_.get() == -ESTALE || fd_.get() == -EACCES) return -EAGAIN;
   } else if (struct stat dir = {}; fd_ && stat_fd(files_, entry_.dir_fd, dir) == 0) {
     // The other writers of the directory must be able to take over the file after a crash.
     const bool same_group = files_.fchown(fd_.get(), dir.st_uid, dir.st_gid) == 0 ||
@@ -130,6 +132,16 @@ int EntryLock::try_lock_name(const NamedEntry& entry) {
   return name_lock_ == nullptr ? -EAGAIN : 0;
 }
 
+int EntryLock::try_exclude_hosts(const NamedEntry& entry) {
+  if (entry.is_local()) return 0;
+  if (is_lock_file_name(entry.name)) return 0;  // changed only by compare-and-swap, which locks the file itself
+  among_hosts_ = std::make_unique<WriteOnlyLock>(files_, entry.dir_fd, hash_ignoring_case(entry.name));
+  // Other errors must not prevent the change. For example, a removal must work on a full volume.
+  if (const int locked = among_hosts_->try_lock(); is_transient_failure(locked)) return locked;
+  const int found = stat_entry(files_, entry, status_);
+  return found == -ENOENT || found == -ESTALE ? -EAGAIN : found;
+}
+
 int EntryLock::try_lock_entry(const NamedEntry& entry, Change change, const VersionCondition& condition) {
   if (const int locked = try_lock_name(entry); locked < 0) return locked;
   if (condition.is_set()) {
@@ -142,7 +154,7 @@ int EntryLock::try_lock_entry(const NamedEntry& entry, Change change, const Vers
 }
 
 int EntryLock::try_lock_other(const NamedEntry& entry) {
-  other_ = std::unique_ptr<EntryLock>(new EntryLock(files_, start_, length_));
+  other_ = std::unique_ptr<EntryLock>(new EntryLock(files_, ctx_, start_, length_));
   if (const int locked = other_->try_lock_name(entry); locked < 0) return locked;
   const int found = stat_entry(files_, entry, other_->status_);
   if (found < 0) return found == -ENOENT ? 0 : found;
@@ -152,6 +164,9 @@ int EntryLock::try_lock_other(const NamedEntry& entry) {
 
 int EntryLock::try_lock_existing(const NamedEntry& entry, Change change) {
   if (!S_ISREG(status_.st_mode)) return 0;
+  if (ctx_.locks.path_expiry == nullptr) {
+    if (const int excluded = try_exclude_hosts(entry); excluded < 0) return excluded;
+  }
   if (change == Change::name && !entry.is_local()) return 0;
   int result = open_and_lock(entry, O_RDWR);
   if (fd_.get() == -EACCES) result = open_and_lock(entry, O_RDONLY);
@@ -176,7 +191,7 @@ Result<EntryLock::Held> EntryLock::poll_until_locked(PosixFiles& files, const Tr
     const bool is_conditional = call.condition.is_set();
     const off_t start = kFirstEntryByte + (is_conditional ? 0 : waited_s % kEntryLockBytes);
     const off_t length = is_conditional ? kEntryLockBytes : 1;
-    Held lock = std::unique_ptr<EntryLock>(new EntryLock(files, start, length));
+    Held lock = std::unique_ptr<EntryLock>(new EntryLock(files, call.ctx, start, length));
     const int result = try_lock(*lock);
     if (result == 0) {
       RAGFS_RETURN_IF_ERROR(lock->check_version(call.condition, path));
@@ -212,8 +227,9 @@ Result<EntryLock::Held> EntryLock::try_acquire_contents(PosixFiles& files, const
                                                         const NamedEntry& entry) {
   // On SMB, a lock of the contents would make reads fail. Upstream's lock includes the bytes beyond them.
   const off_t start = entry.is_local() ? 0 : kFirstEntryByte;
-  Held lock = std::unique_ptr<EntryLock>(new EntryLock(files, start, RewriteLock::kOffset - start));
+  Held lock = std::unique_ptr<EntryLock>(new EntryLock(files, call.ctx, start, RewriteLock::kOffset - start));
   int result = lock->try_lock_name(entry);
+  if (result == 0) result = lock->try_exclude_hosts(entry);
   if (result == 0) result = lock->open_and_lock(entry, O_RDWR);
   if (result == -ENOENT) return Held();
   if (result == -EAGAIN || result == -EBUSY) return fail(ErrorCode::would_block, std::string(path.text()), EAGAIN);
@@ -228,10 +244,12 @@ Result<EntryLock::Held> EntryLock::try_acquire_contents(PosixFiles& files, const
   return lock;
 }
 
-EntryLock::~EntryLock() {
+void EntryLock::close_file() {
   // Closing the descriptor is not enough if a spawned child has a copy.
   struct flock held = range(F_UNLCK);
   if (fd_ && has_name_) (void)::fcntl(fd_.get(), F_OFD_SETLK, &held);
+  fork_guard_ = {};
+  fd_.close();
 }
 
 }  // namespace ragfs

@@ -9,8 +9,9 @@
 // Anyone who may read a file can set a read lock, which prevents write locks. In that case, the call takes a read lock
 // too, which excludes all holders of a write lock. Such calls exclude each other with a WriteOnlyLock.
 //
-// On a non-local file system, every call takes the NameLock. Only a change in place also opens and locks the file,
-// which orders it among hosts.
+// On a non-local file system, only a change in place opens and locks the file, because an open file cannot be replaced
+// atomically there. Every call takes the NameLock of this host. To exclude other hosts from an existing file, it takes
+// a WriteOnlyLock for that name. A call under a shared path lock omits this, unless it is a compare-and-swap.
 //
 // Thread-safety: an object belongs to one thread. Threads exclude each other as processes do.
 #pragma once
@@ -67,7 +68,7 @@ class EntryLock {
   // Errors: would_block, not_supported, stale_handle, those of open(2).
   static Result<Held> try_acquire_contents(PosixFiles& files, const TrackedCall& call, PathView path,
                                            const NamedEntry& entry);
-  ~EntryLock();
+  ~EntryLock() { close_file(); }
   EntryLock(const EntryLock&) = delete;
   EntryLock& operator=(const EntryLock&) = delete;
 
@@ -76,11 +77,14 @@ class EntryLock {
   const struct stat& status() const { return status_; }
   // After try_acquire_contents(): the file, open for reading and writing.
   int fd() const { return fd_.get(); }
+  // Unlocks and closes the file, so that a non-local file system can replace it. The locks of its name stay.
+  void close_file();
   // Says that the entry was removed or replaced. A file without a name needs no explicit unlock.
   void note_unlinked() { has_name_ = status_.st_nlink != 1; }
 
  private:
-  EntryLock(PosixFiles& files, off_t start, off_t length) : files_(files), start_(start), length_(length) {}
+  EntryLock(PosixFiles& files, const Context& ctx, off_t start, off_t length)
+      : files_(files), ctx_(ctx), start_(start), length_(length) {}
   struct flock range(short type) const {
     return {.l_type = type, .l_whence = SEEK_SET, .l_start = start_, .l_len = length_};
   }
@@ -91,6 +95,8 @@ class EntryLock {
   // These return 0, -EAGAIN if the attempt must be repeated with a new object, or another negated errno.
   int try_lock_entry(const NamedEntry& entry, Change change, const VersionCondition& condition);
   int try_lock_name(const NamedEntry& entry);
+  // Takes among_hosts_ if it is needed, and then refreshes status_.
+  int try_exclude_hosts(const NamedEntry& entry);
   // Locks a second entry in other_.
   int try_lock_other(const NamedEntry& entry);
   // Requires the entry's status in status_.
@@ -103,9 +109,12 @@ class EntryLock {
   Result<void> check_version(const VersionCondition& condition, PathView path) const;
 
   PosixFiles& files_;
+  const Context& ctx_;
   const off_t start_;
   const off_t length_;
-  NameLock::Held name_lock_;  // released after fd_ is closed
+  // These two are released after fd_ is closed.
+  NameLock::Held name_lock_;
+  std::unique_ptr<WriteOnlyLock> among_hosts_;
   ForkGuard fork_guard_;
   OwnedFd fd_;
   struct stat status_ = {};

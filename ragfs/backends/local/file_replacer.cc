@@ -105,12 +105,17 @@ Result<FileReplacer::Staged> FileReplacer::stage(TrackedCall& call, PathView pat
   RAGFS_ASSIGN_OR_RETURN(auto temp, make_temp(path, target));
   Staged staged{.path = path, .target = std::move(target), .temp = std::move(temp), .compared = compared, .result = {}};
   if (staged.temp == nullptr) {
+    // The source may be another file of the volume. Reading it under the lock could deadlock with an opposite copy.
+    const bool reads_first = !staged.target.entry.is_local() && data.size > kLocalWritePartBytes;
+    Spool spool;
+    if (reads_first) RAGFS_RETURN_IF_ERROR(append_to_spool(data, spool));
     EntryLock::Held lock;
     if (!compared) {  // a compare-and-swap already holds it
       RAGFS_ASSIGN_OR_RETURN(lock,
                              EntryLock::acquire(files_, call, path, staged.target.entry, EntryLock::Change::contents));
     }
-    RAGFS_ASSIGN_OR_RETURN(staged.result, in_place_.rewrite(call, path, staged.target, data));
+    RAGFS_ASSIGN_OR_RETURN(staged.result,
+                           in_place_.rewrite(call, path, staged.target, reads_first ? source_of(spool) : data));
     return staged;
   }
   for (uint64_t offset = 0; offset < data.size; offset += kLocalWritePartBytes) {
@@ -236,7 +241,9 @@ Result<bool> FileReplacer::rename_into_place(const TrackedCall& call, Staged& st
   if (!entry.is_local()) {
     // The server may reject the data only now.
     if (const int closed = temp.close(); closed < 0) return fail_errno(closed, staged.path);
-    RAGFS_ASSIGN_OR_RETURN(lock, EntryLock::acquire(files_, call, staged.path, entry, EntryLock::Change::name));
+    if (!staged.compared) {
+      RAGFS_ASSIGN_OR_RETURN(lock, EntryLock::acquire(files_, call, staged.path, entry, EntryLock::Change::name));
+    }
   }
   if (staged.exclusive) {
     const int result = temp.rename_exclusively(entry.name.c_str(), entry.file_system);
@@ -293,7 +300,7 @@ Result<WriteResult> FileReplacer::publish(TrackedCall& call, Staged& staged, Dir
   EntryLock::Held lock;
   RAGFS_ASSIGN_OR_RETURN(const bool renamed, rename_into_place(call, staged, lock));
   if (!renamed) {
-    if (!entry.is_local()) {
+    if (!entry.is_local() && !staged.compared) {
       lock.reset();
       RAGFS_ASSIGN_OR_RETURN(lock, EntryLock::acquire(files_, call, path, entry, EntryLock::Change::contents));
     }
@@ -413,10 +420,10 @@ Result<std::optional<LockedFile>> FileReplacer::lock_and_compare(TrackedCall& ca
   return LockedFile{.target = *std::move(target), .lock = std::move(lock)};
 }
 
-Result<bool> FileReplacer::swap_non_local(TrackedCall& call, PathView path, LockedFile& file,
-                                          std::string_view replacement) {
+Result<bool> FileReplacer::swap_non_local_token(TrackedCall& call, PathView path, LockedFile& file,
+                                                std::string_view replacement) {
   // The lock that excludes other hosts keeps the file open, so a rename must not replace it.
-  if (file.target.status.st_nlink <= 1 || !is_lock_file_name(path.name())) {
+  if (file.target.status.st_nlink <= 1) {
     RAGFS_RETURN_IF_ERROR(in_place_.rewrite(call, path, file.target, source_of(replacement)));
     return true;
   }
@@ -453,12 +460,18 @@ FlaggedResult<bool> FileReplacer::compare_and_swap(TrackedCall& call, PathView p
   // Renews a path lock in place. A rename would make ext4 write the file to disk each time.
   if (is_token && entry.is_local() && replacement->size() == expected.size()) return overwrite_token();
   RAGFS_PAUSE_POINT("localfs.compared");
-  if (!entry.is_local()) return swap_non_local(call, path, *found, *replacement);
+  if (!entry.is_local() && is_lock_file_name(path.name()))
+    return swap_non_local_token(call, path, *found, *replacement);
   // `found` keeps the directory open, because the lock uses it.
-  Target target{.entry = {.dir_fd = entry.dir_fd, .name = entry.name, .via_symlink = entry.via_symlink},
+  Target target{.entry = {.dir_fd = entry.dir_fd,
+                          .name = entry.name,
+                          .via_symlink = entry.via_symlink,
+                          .file_system = entry.file_system},
                 .exists = true,
                 .status = found->target.status};
-  auto written = commit_one(call, stage(call, path, std::move(target), source_of(*replacement), /*compared=*/true));
+  Result<Staged> staged = stage(call, path, std::move(target), source_of(*replacement), /*compared=*/true);
+  if (!entry.is_local()) found->lock->close_file();
+  auto written = commit_one(call, std::move(staged));
   if (!written && written.error().code == ErrorCode::not_found) return false;  // its directory was removed
   // An adopter's longer token fits into the file's block. A shorter one would need a truncation, which a kill can omit.
   const bool is_full = !written && written.error().code == ErrorCode::full;

@@ -64,11 +64,8 @@ Result<void> write_and_flush(PosixFiles& files, PathView path, int fd, const Dat
 // For a file system that may report a full disk only after the write. `fd` must be readable.
 Result<void> overwrite_or_restore(PosixFiles& files, PathView path, int fd, off_t old_size, const DataSource& data) {
   Spool old;
-  for (uint64_t offset = 0, end = static_cast<uint64_t>(old_size); offset < end; offset += kLocalWritePartBytes) {
-    const uint64_t size = std::min(kLocalWritePartBytes, end - offset);
-    RAGFS_ASSIGN_OR_RETURN(const Bytes part, read_at(files, path, fd, offset, size));
-    RAGFS_RETURN_IF_ERROR(old.append(part.view()));
-  }
+  const auto read_old = [&](uint64_t offset, uint64_t size) { return read_at(files, path, fd, offset, size); };
+  RAGFS_RETURN_IF_ERROR(append_to_spool({static_cast<uint64_t>(old_size), read_old}, old));
   Result<void> written = write_and_flush(files, path, fd, data);
   if (written) return {};
   // Free the space, and consume the errors of writes that are still pending.
@@ -81,6 +78,14 @@ Result<void> overwrite_or_restore(PosixFiles& files, PathView path, int fd, off_
 }
 
 }  // namespace
+
+Result<void> append_to_spool(const DataSource& data, Spool& spool) {
+  for (uint64_t offset = 0; offset < data.size; offset += kLocalWritePartBytes) {
+    RAGFS_ASSIGN_OR_RETURN(const Bytes part, data.read(offset, std::min(kLocalWritePartBytes, data.size - offset)));
+    RAGFS_RETURN_IF_ERROR(spool.append(part.view()));
+  }
+  return {};
+}
 
 Result<LockedFile> InPlaceWriter::lock_existing(TrackedCall& call, PathView path) const {
   auto target = paths_.find_target(call, path);

@@ -7,10 +7,14 @@
 #include "ragfs/backends/local/entry_lock.h"
 #include "ragfs/backends/local/local_paths.h"
 #include "ragfs/backends/local/syncer.h"
+#include "ragfs/base/spool.h"
 
 namespace ragfs {
 
 inline constexpr uint64_t kLocalWritePartBytes = 4 << 20;  // a DataSource is read in parts of this size
+
+// Reads all of `data`, one part at a time. Errors: those of the source and of Spool::append().
+Result<void> append_to_spool(const DataSource& data, Spool& spool);
 
 class InPlaceWriter {
  public:

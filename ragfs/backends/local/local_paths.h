@@ -93,6 +93,8 @@ class LocalPaths {
   // Errors: not_found and not_a_directory for the parent; invalid_operation for the root; invalid_path for the name of
   // a temporary file.
   Result<NamedEntry> open_parent(TrackedCall& call, PathView path) const;
+  // open_parent() with the names that the kernel has cached.
+  Result<NamedEntry> look_up_parent(TrackedCall& call, PathView path) const;
   // Like open_parent(), for a path that must exist: a missing parent is reported as not_found for `path`.
   Result<NamedEntry> open_parent_of_existing(TrackedCall& call, PathView path) const;
   // Returns the directory entry of `path` and fills `status`. Does not follow a final symlink. Errors: not_found.
@@ -121,8 +123,6 @@ class LocalPaths {
         mount_path_(std::move(mount_path)) {}
   // The directory of this file system that the caller's links must stay in.
   PathView boundary(const Context& ctx) const;
-  // open_parent() with the names that the kernel has cached.
-  Result<NamedEntry> look_up_parent(TrackedCall& call, PathView path) const;
   void revalidate_missing_ancestor(TrackedCall& call, PathView path) const;
   // The next four return a descriptor or a negated errno; -EXDEV when a link leaves the boundary.
   // openat2, or its equivalent in user space. Reports the mounts that it reaches to the LocalRoot.

@@ -14,14 +14,6 @@ constexpr uint64_t kNameSlots = uint64_t{1} << 58;
 constexpr int64_t kMaxNameWaitMs = 1'000;
 constexpr int64_t kNamePollNs = 200'000;
 
-// Ignores case, as the file system may.
-off_t first_byte_of(std::string name) {
-  for (char& c : name) {
-    if (c >= 'A' && c <= 'Z') c += 'a' - 'A';
-  }
-  return kFirstNameByte + 2 * static_cast<off_t>(hash64(name) % kNameSlots);
-}
-
 template <typename Condition>
 void poll_briefly_until(const Condition& is_met) {
   const Deadline deadline = Deadline::in_ms(kMaxNameWaitMs);
@@ -30,11 +22,18 @@ void poll_briefly_until(const Condition& is_met) {
 
 }  // namespace
 
+uint64_t hash_ignoring_case(std::string name) {
+  for (char& c : name) {
+    if (c >= 'A' && c <= 'Z') c += 'a' - 'A';
+  }
+  return hash64(name);
+}
+
 NameLock::NameLock(PosixFiles& files, const NamedEntry& entry)
     : files_(files),
       directory_(open_subdirectory(files, entry.dir_fd, ".")),
       fork_guard_(directory_ ? close_on_fork(directory_.get()) : ForkGuard()),
-      writers_byte_(first_byte_of(entry.name)) {}
+      writers_byte_(kFirstNameByte + 2 * static_cast<off_t>(hash_ignoring_case(entry.name) % kNameSlots)) {}
 
 NameLock::~NameLock() {
   // Closing the descriptor is not enough if a spawned child has a copy.

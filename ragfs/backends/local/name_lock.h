@@ -2,7 +2,7 @@
 //
 // A file must be closed while it is replaced or removed there. Otherwise NFS and libfuse first rename it to a hidden
 // name, so that other hosts find no file for a moment. A lock on the file would keep it open, so this lock is on two
-// bytes of its directory, which the kernel does not send to the server. Path locks order the writers of several hosts.
+// bytes of its directory, which the kernel does not send to the server. EntryLock orders the writers of several hosts.
 //
 // A directory allows only read locks, which never conflict. A caller therefore locks the byte of its mode, and then
 // looks for another holder of the writers' byte. If there is one, it unlocks and tries again. A writer then waits for
@@ -17,6 +17,9 @@
 #include "ragfs/base/fork_guard.h"
 
 namespace ragfs {
+
+// Selects the lock of a name. It ignores the case of ASCII letters, as the file system may.
+uint64_t hash_ignoring_case(std::string name);
 
 class NameLock {
  public:

@@ -16,8 +16,15 @@ namespace {
 // No lock stops the writers of other hosts, so a few attempts may not be enough.
 constexpr int64_t kRereadMs = 2'000;
 constexpr int64_t kRereadPauseMs = 5;
+constexpr size_t kDigestSlots = size_t{1} << 17;
+constexpr size_t kMaxDigestedBytes = size_t{256} << 10;  // a changed file is read twice
 
 }  // namespace
+
+NonLocalReader::NonLocalReader(const LocalPaths& paths, int snapshot_attempts)
+    : paths_(paths),
+      snapshot_attempts_(snapshot_attempts),
+      checked_reads_(paths.root().is_local() ? 1 : kDigestSlots) {}
 
 Result<struct stat> NonLocalReader::stat(TrackedCall& call, PathView path) const {
   if (TempNames::in_path(path)) return fail_at(ErrorCode::not_found, path);
@@ -34,14 +41,26 @@ Result<struct stat> NonLocalReader::stat(TrackedCall& call, PathView path) const
   return paths_.stat_path(call, path);  // selects the error, or finds the root
 }
 
-Result<FileContent> NonLocalReader::read(TrackedCall& call, PathView path, const ReadRange& range) const {
+Result<FileContent> NonLocalReader::read(TrackedCall& call, PathView path, const ReadRange& range) {
   if (TempNames::in_path(path)) return fail_at(ErrorCode::not_found, path);
   if (path.is_root()) return fail_at(ErrorCode::is_a_directory, path);
+  const uint64_t key = ReadDigests::key_of(path, range);
+  if (checked_reads_.contains(key)) {
+    Result<FileContent> content = read_plain(call, path, range);
+    if (content && checked_reads_.matches(key, *content)) return content;
+    checked_reads_.erase(key);
+  }
+
   const Deadline deadline = Deadline::earlier(call.ctx.deadline, Deadline::in_ms(kRereadMs));
   for (int count = 1;; ++count) {
     Result<Attempt> attempt = read_once(call, path, range);
     if (!attempt && attempt.error().code != ErrorCode::would_block) return std::unexpected(attempt.error());
-    if (attempt && attempt->is_consistent) return std::move(attempt->content);
+    if (attempt && attempt->is_consistent) {
+      // A lock must not rely on a cached name. Nor must a symlink, whose replacement leaves its target's version equal.
+      const bool needs_lookup = is_lock_file_name(path.name()) || call.flags.aliased;
+      if (!needs_lookup && attempt->content.data.size() <= kMaxDigestedBytes) checked_reads_.put(key, attempt->content);
+      return std::move(attempt->content);
+    }
     if (count < snapshot_attempts_) continue;
     sleep_until(Deadline::in_ms(kRereadPauseMs));
     if (!deadline.expired() && !call.ctx.should_stop()) continue;
@@ -51,6 +70,21 @@ Result<FileContent> NonLocalReader::read(TrackedCall& call, PathView path, const
     if (range.data_only && range.expected_version.empty()) return std::move(attempt->content);
     return fail_keeps_changing(path, count);
   }
+}
+
+Result<FileContent> NonLocalReader::read_plain(TrackedCall& call, PathView path, const ReadRange& range) const {
+  RAGFS_ASSIGN_OR_RETURN(const NamedEntry entry, paths_.look_up_parent(call, path));
+  const NameLock::Held lock = NameLock::acquire_shared(files_, entry);
+  OpenFile file{.fd = open_entry(files_, entry, O_RDONLY), .via_symlink = entry.via_symlink};
+  if (!file.fd) return fail_errno(file.fd.get(), path);
+  // Only NFS promises that open() revalidates the attributes (close-to-open consistency).
+  if (entry.file_system != FileSystemKind::nfs) {
+    const int result = revalidate_attributes(files_, entry.file_system, file.fd.get());
+    if (result < 0) return fail_errno(result, path);
+  }
+  RAGFS_RETURN_IF_ERROR(stat_open_file(files_, path, file));
+  RAGFS_ASSIGN_OR_RETURN(Bytes data, read_at(files_, path, file.fd.get(), range.offset, bytes_in_range(file, range)));
+  return FileContent{std::move(data), meta_of(file.status, file.via_symlink)};
 }
 
 Result<NonLocalReader::Attempt> NonLocalReader::read_once(TrackedCall& call, PathView path,

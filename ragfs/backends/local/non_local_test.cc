@@ -61,6 +61,15 @@ TEST_F(NonLocal, UnknownFileSystemIsProbedBeforeARenameReplacesAFile) {
   EXPECT_EQ(host_names(root), std::set<std::string>{"f"});
 }
 
+TEST_F(NonLocal, CompareAndWriteOnNfsReplacesTheFileAtomically) {
+  open_as(NFS_SUPER_MAGIC);
+  const ino_t inode = host_stat(root / "f").st_ino;
+  EXPECT_EQ(kind(fs->compare_and_write(ctx, P("/f"), "old content", "new")), "ok");
+  EXPECT_EQ(get("/f"), "new");
+  EXPECT_NE(host_stat(root / "f").st_ino, inode);
+  EXPECT_EQ(host_names(root), std::set<std::string>{"f"});
+}
+
 TEST_F(NonLocal, FailedMoveOnSmbKeepsBothFiles) {
   open_as(SMB2_SUPER_MAGIC);
   host_write(root / "source", "new");
@@ -76,6 +85,26 @@ TEST_F(NonLocal, StaleHandleIsRetriedAndNeverMeansNotFound) {
   EXPECT_EQ(get("/f"), "old content");
   files.add(Fault("pread", ESTALE).times(-1));
   EXPECT_EQ(get("/f"), "<io>");
+}
+
+TEST_F(NonLocal, LargeSourceOfARewriteMayReadItsTarget) {
+  open_as(SMB2_SUPER_MAGIC);
+  const auto read = [&](uint64_t /*offset*/, uint64_t size) -> Result<Bytes> {
+    EXPECT_EQ(get("/f"), "old content");  // as an opposite copy does
+    return Bytes::copy(std::string(size, 'n'));
+  };
+  EXPECT_EQ(kind(fs->write_from(ctx, P("/f"), {kLocalWritePartBytes + 1, read}, WriteFlag::create)), "ok");
+}
+
+TEST_F(NonLocal, RepeatedReadOnNfsAsksTheServerOnlyToOpenTheFile) {
+  open_as(NFS_SUPER_MAGIC);
+  EXPECT_EQ(get("/f"), "old content");
+  const auto revalidations = files.calls("statx");
+  EXPECT_EQ(get("/f"), "old content");
+  EXPECT_EQ(files.calls("statx"), revalidations);
+  host_write(root / "f", "new content");
+  EXPECT_EQ(get("/f"), "new content");
+  EXPECT_GT(files.calls("statx"), revalidations) << "another result must be checked";
 }
 
 }  // namespace
