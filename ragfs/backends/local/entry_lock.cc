@@ -28,7 +28,7 @@ bool is_entry_lock(const struct flock& holder) { return holder.l_len != 0; }
 
 bool same_inode(const struct stat& a, const struct stat& b) { return a.st_ino == b.st_ino && a.st_dev == b.st_dev; }
 
-// After any other error, a compare-and-swap of this user could not lock the file either.
+// Any other error means that this user cannot take the lock here at all.
 bool is_transient_failure(int result) {
   return result == -EAGAIN || result == -EIO || result == -EMFILE || result == -ENFILE || result == -ENOMEM;
 }
@@ -46,6 +46,9 @@ int WriteOnlyLock::open_file() {
                 }));
   if (fd_.get() == -EEXIST) {
     fd_ = open_entry(files_, entry_, O_WRONLY);
+    // A file that a crash has left must not look stale to the TempCleaner while it is in use.
+    if (fd_) (void)files_.futimens(fd_.get(), nullptr);
+    if (fd_.get() == -EACCES) remove_if_abandoned();
     // The file was just released, or just created.
     if (fd_.get() == -ENOENT || fd_.get() == -ESTALE || fd_.get() == -EACCES) return -EAGAIN;
   } else if (struct stat dir = {}; fd_ && stat_fd(files_, entry_.dir_fd, dir) == 0) {
@@ -55,6 +58,14 @@ int WriteOnlyLock::open_file() {
     (void)files_.fchmod(fd_.get(), S_IWUSR | (dir.st_mode & (same_group ? S_IWGRP | S_IWOTH : S_IWOTH)));
   }
   return fd_ ? 0 : fd_.get();
+}
+
+// Another user has crashed before making the file writable, or a server has refused that change.
+void WriteOnlyLock::remove_if_abandoned() {
+  struct stat status = {};
+  if (entry_.is_local() || stat_entry(files_, entry_, status) < 0) return;
+  const int64_t age_ns = Clock::system().wall_ns() - to_ns(status.st_mtim);
+  if (age_ns > kMaxEntryWaitMs * kNsPerMs) (void)files_.unlinkat(entry_.dir_fd, entry_.name.c_str(), 0);
 }
 
 int WriteOnlyLock::try_lock() {
@@ -138,8 +149,8 @@ int EntryLock::try_exclude_hosts(const NamedEntry& entry) {
   among_hosts_ = std::make_unique<WriteOnlyLock>(files_, entry.dir_fd, hash_ignoring_case(entry.name));
   // Other errors must not prevent the change. For example, a removal must work on a full volume.
   if (const int locked = among_hosts_->try_lock(); is_transient_failure(locked)) return locked;
-  const int found = stat_entry(files_, entry, status_);
-  return found == -ENOENT || found == -ESTALE ? -EAGAIN : found;
+  revalidate_in_daemon(files_, entry);
+  return stat_entry(files_, entry, status_);
 }
 
 int EntryLock::try_lock_entry(const NamedEntry& entry, Change change, const VersionCondition& condition) {
@@ -164,9 +175,10 @@ int EntryLock::try_lock_other(const NamedEntry& entry) {
 
 int EntryLock::try_lock_existing(const NamedEntry& entry, Change change) {
   if (!S_ISREG(status_.st_mode)) return 0;
-  if (ctx_.locks.path_expiry == nullptr) {
-    if (const int excluded = try_exclude_hosts(entry); excluded < 0) return excluded;
-  }
+  const bool path_lock_excludes_hosts = ctx_.locks.path_expiry != nullptr;
+  const int excluded = path_lock_excludes_hosts ? 0 : try_exclude_hosts(entry);
+  if (excluded == -ENOENT || excluded == -ESTALE) return -EAGAIN;
+  if (excluded < 0) return excluded;
   if (change == Change::name && !entry.is_local()) return 0;
   int result = open_and_lock(entry, O_RDWR);
   if (fd_.get() == -EACCES) result = open_and_lock(entry, O_RDONLY);

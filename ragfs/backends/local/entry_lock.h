@@ -11,7 +11,8 @@
 //
 // On a non-local file system, only a change in place opens and locks the file, because an open file cannot be replaced
 // atomically there. Every call takes the NameLock of this host. To exclude other hosts from an existing file, it takes
-// a WriteOnlyLock for that name. A call under a shared path lock omits this, unless it is a compare-and-swap.
+// a WriteOnlyLock for that name, unless its path lock excludes them. A compare-and-swap always takes it. A stopped
+// holder of these two locks blocks every change of that file.
 //
 // Thread-safety: an object belongs to one thread. Threads exclude each other as processes do.
 #pragma once
@@ -37,9 +38,11 @@ class WriteOnlyLock {
 
   // Returns 0, -EAGAIN if another holder exists, or another negated errno. May be repeated until it succeeds.
   int try_lock();
+  bool is_held() const { return is_held_; }
 
  private:
   int open_file();
+  void remove_if_abandoned();
   // Closes the file, and returns -EAGAIN.
   int retry_with_new_file();
 
@@ -77,6 +80,8 @@ class EntryLock {
   const struct stat& status() const { return status_; }
   // After try_acquire_contents(): the file, open for reading and writing.
   int fd() const { return fd_.get(); }
+  // Whether other hosts stay excluded after close_file().
+  bool excludes_hosts_by_name() const { return among_hosts_ != nullptr && among_hosts_->is_held(); }
   // Unlocks and closes the file, so that a non-local file system can replace it. The locks of its name stay.
   void close_file();
   // Says that the entry was removed or replaced. A file without a name needs no explicit unlock.
@@ -95,7 +100,7 @@ class EntryLock {
   // These return 0, -EAGAIN if the attempt must be repeated with a new object, or another negated errno.
   int try_lock_entry(const NamedEntry& entry, Change change, const VersionCondition& condition);
   int try_lock_name(const NamedEntry& entry);
-  // Takes among_hosts_ if it is needed, and then refreshes status_.
+  // Takes among_hosts_ if it is needed, and then refreshes status_. Returns -ENOENT if the file is gone.
   int try_exclude_hosts(const NamedEntry& entry);
   // Locks a second entry in other_.
   int try_lock_other(const NamedEntry& entry);

@@ -106,6 +106,7 @@ Result<FileReplacer::Staged> FileReplacer::stage(TrackedCall& call, PathView pat
   Staged staged{.path = path, .target = std::move(target), .temp = std::move(temp), .compared = compared, .result = {}};
   if (staged.temp == nullptr) {
     // The source may be another file of the volume. Reading it under the lock could deadlock with an opposite copy.
+    // A copy has already read its first part.
     const bool reads_first = !staged.target.entry.is_local() && data.size > kLocalWritePartBytes;
     Spool spool;
     if (reads_first) RAGFS_RETURN_IF_ERROR(append_to_spool(data, spool));
@@ -420,10 +421,10 @@ Result<std::optional<LockedFile>> FileReplacer::lock_and_compare(TrackedCall& ca
   return LockedFile{.target = *std::move(target), .lock = std::move(lock)};
 }
 
-Result<bool> FileReplacer::swap_non_local_token(TrackedCall& call, PathView path, LockedFile& file,
-                                                std::string_view replacement) {
+Result<bool> FileReplacer::swap_while_open(TrackedCall& call, PathView path, LockedFile& file,
+                                           std::string_view replacement) {
   // The lock that excludes other hosts keeps the file open, so a rename must not replace it.
-  if (file.target.status.st_nlink <= 1) {
+  if (file.target.status.st_nlink <= 1 || !is_lock_file_name(path.name())) {
     RAGFS_RETURN_IF_ERROR(in_place_.rewrite(call, path, file.target, source_of(replacement)));
     return true;
   }
@@ -460,8 +461,8 @@ FlaggedResult<bool> FileReplacer::compare_and_swap(TrackedCall& call, PathView p
   // Renews a path lock in place. A rename would make ext4 write the file to disk each time.
   if (is_token && entry.is_local() && replacement->size() == expected.size()) return overwrite_token();
   RAGFS_PAUSE_POINT("localfs.compared");
-  if (!entry.is_local() && is_lock_file_name(path.name()))
-    return swap_non_local_token(call, path, *found, *replacement);
+  if (!entry.is_local() && !found->lock->excludes_hosts_by_name())
+    return swap_while_open(call, path, *found, *replacement);
   // `found` keeps the directory open, because the lock uses it.
   Target target{.entry = {.dir_fd = entry.dir_fd,
                           .name = entry.name,

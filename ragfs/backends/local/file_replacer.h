@@ -88,8 +88,8 @@ class FileReplacer {
                                                const StageItem& stage_item);
   // Locks the file for a compare-and-swap. Returns nullopt if it is missing or differs from `expected`.
   Result<std::optional<LockedFile>> lock_and_compare(TrackedCall& call, PathView path, std::string_view expected) const;
-  // The second step of a compare-and-swap of a lock file on a non-local file system.
-  Result<bool> swap_non_local_token(TrackedCall& call, PathView path, LockedFile& file, std::string_view replacement);
+  // The second step of a compare-and-swap on a non-local file system, if only the open file excludes other hosts.
+  Result<bool> swap_while_open(TrackedCall& call, PathView path, LockedFile& file, std::string_view replacement);
 
   const LocalPaths& paths_;
   PosixFiles& files_ = paths_.files();

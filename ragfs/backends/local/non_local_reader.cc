@@ -16,8 +16,8 @@ namespace {
 // No lock stops the writers of other hosts, so a few attempts may not be enough.
 constexpr int64_t kRereadMs = 2'000;
 constexpr int64_t kRereadPauseMs = 5;
-constexpr size_t kDigestSlots = size_t{1} << 17;
-constexpr size_t kMaxDigestedBytes = size_t{256} << 10;  // a changed file is read twice
+constexpr size_t kDigestSlots = size_t{1} << 17;  // a local root does not pay for them, even with a volume below it
+constexpr size_t kMaxDigestedBytes = size_t{256} << 10;  // bounds the cost of reading a changed file twice
 
 }  // namespace
 

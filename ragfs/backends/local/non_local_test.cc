@@ -70,6 +70,15 @@ TEST_F(NonLocal, CompareAndWriteOnNfsReplacesTheFileAtomically) {
   EXPECT_EQ(host_names(root), std::set<std::string>{"f"});
 }
 
+TEST_F(NonLocal, CompareAndWriteKeepsTheFileLockedIfItsNameCannotBe) {
+  open_as(NFS_SUPER_MAGIC);
+  const ino_t inode = host_stat(root / "f").st_ino;
+  std::filesystem::create_directory(root / TempNames::fixed(hash_ignoring_case("f")));
+  EXPECT_EQ(kind(fs->compare_and_write(ctx, P("/f"), "old content", "new")), "ok");
+  EXPECT_EQ(get("/f"), "new");
+  EXPECT_EQ(host_stat(root / "f").st_ino, inode);
+}
+
 TEST_F(NonLocal, FailedMoveOnSmbKeepsBothFiles) {
   open_as(SMB2_SUPER_MAGIC);
   host_write(root / "source", "new");
