@@ -9,6 +9,7 @@ from types import SimpleNamespace
 from urllib.parse import urlencode
 
 from deployed import server, succeeds, write_files
+from harness.s3_deviations import PAGE_ENTRIES
 from harness.s3_stores import Store
 from lock_peer import Peer
 from mirrored import Directory, Process, files_of
@@ -64,8 +65,8 @@ class ModelledTree:
             path += "0"
         return path
 
-    def mkdir(self) -> None:
-        self.call("POST", "directories", path := self.new_path())
+    def mkdir(self, path: str = "") -> None:
+        self.call("POST", "directories", path := path or self.new_path())
         self.model[path] = None
 
     def write(self, path: str = "", data: bytes = b"") -> None:
@@ -106,14 +107,19 @@ class ModelledTree:
             assert is_equal, path
 
 
+def serve(store: Store, prefix: str):
+    """Returns a server with the prefix at /s3."""
+    mount = {"path": "/s3", "type": "s3fs", "s3": {"bucket": "tree", "prefix": prefix, "part_bytes": "5MiB"}}
+    return server(mounts=f"      - {json.dumps(mount)}\n", default_mounts=False, environment=store.variables())
+
+
 def check_random_operations(store: Store, seed: int, rounds: int, with_large_file: bool = True,
                             allows_server_errors: bool = False) -> None:
-    prefix = new_prefix()
-    mount = {"path": "/s3", "type": "s3fs", "s3": {"bucket": "tree", "prefix": prefix, "part_bytes": "5MiB"}}
-    with server(mounts=f"      - {json.dumps(mount)}\n", default_mounts=False, environment=store.variables()) as served:
+    """The seed chooses the paths and the order, but every seed causes every kind of request."""
+    with serve(store, new_prefix()) as served:
         tree = ModelledTree(served, seed)
         for _ in range(rounds):
-            tree.mkdir()
+            tree.mkdir()  # no step removes anything, so each finds a directory and a file
             for name in NAMES[:2]:
                 tree.write(f"{tree.directories()[-1]}/{name}")
             steps = [tree.mkdir, tree.write] * 2 + [tree.overwrite, tree.append, tree.move_file, tree.move_directory]
@@ -121,6 +127,10 @@ def check_random_operations(store: Store, seed: int, rounds: int, with_large_fil
                 step()
             tree.check()
             tree.remove(tree.random.choice(list(tree.model)))
+        # Whatever the rounds have left, the rest needs several pages, encoded keys, ranges and a batch delete.
+        tree.mkdir("/wide")
+        for number in range(PAGE_ENTRIES + 1):
+            tree.write(f"/wide/{NAMES[number % len(NAMES)]}{number}")
         if with_large_file:
             tree.write("/large", LARGE)
             tree.append("/large")
