@@ -4,13 +4,14 @@ import pytest
 
 from deployed import ragfs
 from git_checks import MAIN, scenario
-from harness.s3_deviations import (BY_TIME, CONDITIONS, LISTINGS, OBJECTS, READ_ONLY, Pages, both, deviating,
-                                   edits_header, ignores, reports_error_with_200)
+from harness.s3_deviations import (BY_TIME, CONDITIONS, LISTINGS, OBJECTS, READ_ONLY, Pages, answers, both, deviating,
+                                   edits_header, enforces_delete_condition, ignores, refuses_quotes,
+                                   reports_error_with_200)
 from harness.s3_stores import running_store
 from harness.s3_workloads import (check_locks, check_mirror, check_random_operations, check_walks, command, exported,
-                                  new_prefix)
-from s3_deployed import objects_below
-from support import FULL, stress_seed
+                                  new_prefix, serve)
+from s3_deployed import DENIED, Request, objects_below
+from support import FULL, rounds_until, stress_seed
 
 pytestmark = pytest.mark.integration
 
@@ -83,6 +84,81 @@ def test_unsafe_operation_fails_and_changes_nothing(store, filled, name):
 def test_doctor_reports_the_conditions(store, name):
     with deviating(store, CONDITIONS[name]) as proxy:
         assert DIAGNOSES[name] in command(proxy, new_prefix(), "doctor")
+
+
+def is_probe(request) -> bool:
+    return ".ragfs-s3-probe-" in request.path
+
+
+def move_with_refused_delete(store, deviation, before_delete, probes_fail: bool):
+    """Returns the exit code and the error of `mv /a /b`, and the files afterwards."""
+    prefix, deletes, probes = new_prefix(), [], []
+    store.put({f"{prefix}/a": b"old"})
+
+    def interfere(request, forward):
+        if request.method == "DELETE" and request.path.endswith("/a") and not deletes:
+            deletes.append(before_delete(prefix))
+        if deletes and is_probe(request):
+            probes.append(request)
+            if probes_fail:
+                return None
+        return forward(request)
+
+    with deviating(store, both(interfere, deviation)) as proxy:
+        result = ragfs("--root", f"s3://tree/{prefix}", "mv", "/a", "/b", env=proxy.variables())
+    assert probes
+    return result.returncode, result.stderr, exported(store, prefix)
+
+
+def test_failed_probe_does_not_hide_a_correct_refusal(store):
+    arguments = store, enforces_delete_condition, lambda prefix: store.put({f"{prefix}/a": b"new"})
+    expected = move_with_refused_delete(*arguments, probes_fail=False)
+    assert "new" in expected[2].values()
+    assert move_with_refused_delete(*arguments, probes_fail=True) == expected
+
+
+def test_failed_probe_does_not_confirm_a_wrong_refusal(store):
+    code, error, files = move_with_refused_delete(store, refuses_quotes("DELETE"), lambda _: None, probes_fail=True)
+    assert code != 0 and "probe" in error and "outcome unknown" not in error, error
+    assert files["a"] == "old"
+
+
+def test_key_order_is_tested_again_after_a_failure(store, filled):
+    is_down, failed, last_steps = True, [], []
+
+    def fails_order_probe(request, forward):
+        if is_down and is_probe(request) and request.path.endswith("B"):
+            failed.append(request)
+            return None
+        if ".ragfs-s3-probe-" in request.query.get("start-after", ""):
+            last_steps.append(request)
+        return forward(request)
+
+    with deviating(store, both(fails_order_probe, Pages())) as proxy, serve(proxy, filled) as served:
+        served.succeed("POST", "/api/v1/cache/off")
+        for _ in rounds_until(lambda: last_steps, seconds=30):
+            assert served.request("GET", "/api/v1/tree?path=/s3")[2].count(b'.md"') >= len(WALKED)
+            assert failed
+            is_down = False
+
+
+@pytest.mark.parametrize("name", ["short_pages", "ceph"])
+def test_probes_leave_no_further_objects_if_deletes_are_denied(store, filled, name):
+    no_deletes = answers(DENIED, lambda request: request.method == "DELETE" or "delete" in request.query)
+    left = []
+    with deviating(store, both(no_deletes, DEVIATIONS[name])) as proxy:
+        for start in range(2):
+            with serve(proxy, filled) as served:
+                served.succeed("POST", f"/api/v1/directories?path=/s3/new{start}")
+                served.succeed("PUT", "/api/v1/files?path=/s3/a/1.md&append=true", b"y")
+                assert b"probe" not in served.request("GET", "/api/v1/tree?path=/s3")[2]
+                # Only a process that finds the conditions enforced can create the epoch record.
+                record = f"/tree/{filled}/.ragfs-s3-epoch"
+                assert store.send(Request("HEAD", record, {}, {}))[0] == 200
+            store.send(Request("DELETE", record, {}, {}))
+            left.append({key for key in objects_below(store.endpoint, f"{filled}/") if "probe" in key})
+    assert left[0] and left[1] == left[0]
+    assert exported(store, filled)["a/1.md"] == "xyy"
 
 
 def test_read_only_credentials_need_no_condition(store, filled):

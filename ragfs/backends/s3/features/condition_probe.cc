@@ -23,13 +23,13 @@ constexpr int kProbeRounds = 2;
 
 class ConditionProbe {
  public:
-  ConditionProbe(Endpoint& endpoint, RequestGroup& group, std::string_view directory)
-      : endpoint_(endpoint), group_(group), key_(new_probe_key(directory)) {}
+  ConditionProbe(Endpoint& endpoint, RequestGroup& group, ProbeKey key)
+      : endpoint_(endpoint), group_(group), key_(std::move(key.stem)), is_permanent_(key.is_permanent) {}
   ConditionProbe(const ConditionProbe&) = delete;
   ConditionProbe& operator=(const ConditionProbe&) = delete;
   // If the DELETE fails, a hidden object remains.
   ~ConditionProbe() {
-    if (was_created_) group_.run_cleanup({.method = "DELETE", .key = key_, .is_probe = true});
+    if (was_created_ && !is_permanent_) group_.run_cleanup({.method = "DELETE", .key = key_, .is_probe = true});
   }
 
   // Records the outcomes in the endpoint's StoreFeatures.
@@ -82,14 +82,30 @@ class ConditionProbe {
 
   Result<Reply> send_true(StoreFeature condition, Quotes quotes) {
     if (uses_if_none_match(condition)) {
-      RAGFS_RETURN_IF_ERROR(make(Object::absent));
-      RAGFS_ASSIGN_OR_RETURN(const Reply reply, send_if_absent(condition));
+      RAGFS_ASSIGN_OR_RETURN(const Reply reply, is_permanent_ ? create_once(condition) : create(condition));
       if (reply != Reply::accepted || !uses_if_match(condition)) return reply;
     }
     RAGFS_RETURN_IF_ERROR(make(Object::present));
     // Real conditions use the ETag of a read, which a proxy may have changed. Some credentials may only write.
     RAGFS_ASSIGN_OR_RETURN(const S3Response read, send({.method = "GET"}));
     return send_if_etag(condition, read.ok() ? without_quotes(read.http.header("etag")) : written_etag_, quotes);
+  }
+
+  Result<Reply> create(StoreFeature condition) {
+    RAGFS_RETURN_IF_ERROR(make(Object::absent));
+    return send_if_absent(condition);
+  }
+
+  // Uses a key that is never written without `condition`. If it exists, the store has accepted an earlier probe.
+  Result<Reply> create_once(StoreFeature condition) {
+    const char* const suffix = condition == StoreFeature::upload_condition ? "-uploaded" : "-created";
+    ConditionProbe once(endpoint_, group_, {.stem = key_ + suffix, .is_permanent = true});
+    RAGFS_ASSIGN_OR_RETURN(const Reply reply, once.send_if_absent(condition));
+    if (reply != Reply::condition_failed) return reply;
+    RAGFS_ASSIGN_OR_RETURN(const S3Response found, once.send({.method = "HEAD"}));
+    if (found.status == 404) return reply;
+    if (found.status != 403) RAGFS_RETURN_IF_ERROR(checked(found));  // some credentials may only write
+    return Reply::accepted;
   }
 
   Result<Reply> send_false(StoreFeature condition, Quotes quotes) {
@@ -182,19 +198,33 @@ class ConditionProbe {
   Endpoint& endpoint_;
   RequestGroup& group_;
   const std::string key_;
-  Object object_ = Object::absent;
+  const bool is_permanent_;
+  Object object_ = is_permanent_ ? Object::unknown : Object::absent;
   std::string written_etag_;
   bool was_created_ = false;
 };
 
 Result<void> probe_conditions(Endpoint& endpoint, RequestGroup& group, std::initializer_list<StoreFeature> conditions,
                               std::string_view key) {
-  const Result<void> probed = ConditionProbe(endpoint, group, endpoint.key_base).run(conditions);
+  const auto probe_in = [&](std::string_view directory) -> Result<void> {
+    RAGFS_ASSIGN_OR_RETURN(ProbeKey probe, choose_probe_key(group, directory, "conditions"));
+    return ConditionProbe(endpoint, group, std::move(probe)).run(conditions);
+  };
+  const Result<void> probed = probe_in(endpoint.key_base);
   if (probed || probed.error().code != ErrorCode::permission_denied) return probed;
   // The credentials may allow writes only below some prefixes. In that case, probe in the directory of `key`.
   const std::string_view directory = key.substr(0, key.rfind('/') + 1);
   if (directory.size() <= endpoint.key_base.size()) return probed;
-  return ConditionProbe(endpoint, group, directory).run(conditions);
+  return probe_in(directory);
+}
+
+// Whether a HEAD shows that the condition of `request` is true.
+bool is_condition_true(RequestGroup& group, const S3Request& request) {
+  const Result<S3Response> found = group.run({.method = "HEAD", .key = request.key});
+  if (!found) return false;
+  const auto if_match = std::ranges::find(request.headers, "if-match", &Pairs::value_type::first);
+  if (if_match == request.headers.end()) return found->status == 404;
+  return found->ok() && without_quotes(found->http.header("etag")) == without_quotes(if_match->second);
 }
 
 // Returns whether all `conditions` are enforced, after testing those that are not known yet.
@@ -235,6 +265,7 @@ Result<bool> supports_put_conditions(const Bucket& bucket, const Context& ctx, s
 }
 
 Result<Support> support_of(Endpoint& endpoint, RequestGroup& group, StoreFeature condition, std::string_view key) {
+  if (endpoint.features.is_known(condition)) return endpoint.features.support(condition);
   const Result<void> probed = probe_conditions(endpoint, group, {condition}, key);
   if (!is_denied(probed)) RAGFS_RETURN_IF_ERROR(probed);
   return endpoint.features.support(condition);
@@ -245,8 +276,10 @@ Result<bool> is_wrong_refusal(Endpoint& endpoint, RequestGroup& group, const S3R
   if (response.http.status != 412 && response.http.status != 400) return false;
   const std::optional<StoreFeature> condition = condition_of(request);
   if (!condition || request.is_probe) return false;
-  RAGFS_ASSIGN_OR_RETURN(const Support support, support_of(endpoint, group, *condition, request.key));
-  return support == Support::rejected || support == Support::enforced_unquoted;
+  const Result<Support> support = support_of(endpoint, group, *condition, request.key);
+  if (support) return *support == Support::rejected || *support == Support::enforced_unquoted;
+  if (is_condition_true(group, request)) return std::unexpected(support.error());
+  return false;
 }
 
 Result<std::string> describe_conditions(const Bucket& bucket, const Context& ctx) {

@@ -22,7 +22,8 @@ Result<bool> supports_put_conditions(const Bucket& bucket, const Context& ctx, s
 Result<Support> support_of(Endpoint& endpoint, RequestGroup& group, StoreFeature condition, std::string_view key);
 
 // Whether `response` refuses a condition that the store may also refuse when it is true. The first refusal of each kind
-// causes a probe. Errors: those of support_of().
+// causes a probe. If that fails, the refusal stands, unless a HEAD shows that the condition is true.
+// Errors: those of support_of(), only in that last case.
 Result<bool> is_wrong_refusal(Endpoint& endpoint, RequestGroup& group, const S3Request& request,
                               const S3Response& response);
 

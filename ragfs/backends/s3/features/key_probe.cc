@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "ragfs/backends/s3/keys/key_codec.h"
+#include "ragfs/base/hash.h"
 #include "ragfs/base/random.h"
 #include "ragfs/base/result_macros.h"
 
@@ -52,11 +53,13 @@ Result<bool> lists_entry(const Endpoint& endpoint, RequestGroup& group, const st
 Result<bool> keeps_key(const Endpoint& endpoint, RequestGroup& group, std::atomic<Answer>& known,
                        const std::string& directory, std::string_view suffix, std::string_view content = "probe") {
   if (known != Answer::unknown) return known == Answer::yes;
-  const std::string stem = new_probe_key(directory);
+  RAGFS_ASSIGN_OR_RETURN(const ProbeKey probe, choose_probe_key(group, directory, suffix));
+  const std::string& stem = probe.stem;
   const std::string key = stem + std::string(suffix);
   RAGFS_RETURN_IF_ERROR(put_probe(endpoint, group, key, content));
   Result<bool> listed = lists_entry(endpoint, group, stem, /*by_directory=*/false, key);
-  (void)run_key_probe(endpoint, group, {.method = "DELETE", .key = key});  // if this fails, a hidden object remains
+  // If the DELETE fails, a hidden object remains.
+  if (!probe.is_permanent) (void)run_key_probe(endpoint, group, {.method = "DELETE", .key = key});
   if (listed) known = *listed ? Answer::yes : Answer::no;
   return listed;
 }
@@ -77,14 +80,15 @@ Result<bool> lists_in_order(const Endpoint& endpoint, RequestGroup& group, const
   return std::ranges::equal(page.objects, keys.first(page.objects.size()), {}, &ListedObject::key);
 }
 
-// Appends the keys that it has created to `written`.
+// Appends the keys that the caller must delete to `written`.
 Result<bool> test_key_order(const Endpoint& endpoint, RequestGroup& group, std::vector<std::string>& written) {
-  const std::string stem = new_probe_key(endpoint.key_base);
+  RAGFS_ASSIGN_OR_RETURN(const ProbeKey probe, choose_probe_key(group, endpoint.key_base, "order"));
+  const std::string& stem = probe.stem;
   // Sorting these by time, by directory or without case gives another order.
   const std::vector<std::string> keys = {stem + "-a", stem + "/a", stem + "B", stem + "a"};
   for (const size_t i : {2U, 0U, 3U, 1U}) {
     RAGFS_RETURN_IF_ERROR(put_probe(endpoint, group, keys[i]));
-    written.push_back(keys[i]);
+    if (!probe.is_permanent) written.push_back(keys[i]);
   }
   const S3Request first_half = Bucket::list_request(stem, /*by_directory=*/false, 2);
   RAGFS_ASSIGN_OR_RETURN(const bool starts_in_order, lists_in_order(endpoint, group, first_half, keys));
@@ -94,10 +98,27 @@ Result<bool> test_key_order(const Endpoint& endpoint, RequestGroup& group, std::
   return lists_in_order(endpoint, group, after_missing_key, std::span(keys).subspan(1));
 }
 
+// Without a pause, each listing would wait for a store that cannot be written.
+void postpone_order_probe(StoreFeatures& features, bool was_denied) {
+  constexpr int64_t kFirstPauseMs = 1'000;
+  constexpr int64_t kMaxPauseMs = 3'600'000;
+  if (!Deadline::at_ns(features.order_probe_due_ns).expired()) return;  // concurrent failures count once
+  const int64_t pause_ms =
+      was_denied ? kMaxPauseMs : std::clamp(features.order_probe_pause_ms * 2, kFirstPauseMs, kMaxPauseMs);
+  features.order_probe_pause_ms = pause_ms;
+  features.order_probe_due_ns = Deadline::in_ms(pause_ms).at_monotonic_ns();
+}
+
 }  // namespace
 
-std::string new_probe_key(std::string_view directory) {
-  return fmt::format("{}{}probe-{}", directory, kReservedPrefix, random_uuid());
+Result<ProbeKey> choose_probe_key(RequestGroup& group, std::string_view directory, std::string_view test) {
+  const std::string prefix = fmt::format("{}{}probe-", directory, kReservedPrefix);
+  // The probe gets another key, because a delete marker can hide the keys below it.
+  RAGFS_ASSIGN_OR_RETURN(const S3Response deleted,
+                         group.run({.method = "DELETE", .key = prefix + random_uuid(), .is_probe = true}));
+  if (deleted.status != 403 && !deleted.is_not_implemented()) return ProbeKey{prefix + random_uuid()};
+  return ProbeKey{.stem = fmt::format("{}00000000-0000-0000-0000-{:012x}", prefix, hash64(test) >> 16),
+                  .is_permanent = true};
 }
 
 Result<bool> keeps_markers(const Bucket& bucket, const Context& ctx, std::string_view content) {
@@ -115,14 +136,17 @@ bool sorts_keys(const Bucket& bucket, const Context& ctx) {
   Endpoint& endpoint = bucket.endpoint();
   std::atomic<Answer>& known = endpoint.features.sorts_keys;
   if (known != Answer::unknown) return known == Answer::yes;
+  if (!Deadline::at_ns(endpoint.features.order_probe_due_ns).expired()) return false;
   Result<RequestGroup> group = RequestGroup::begin(endpoint, ctx);
   if (!group) return false;
   std::vector<std::string> written;
   const Result<bool> sorted = test_key_order(endpoint, *group, written);
   for (const std::string& key : written) group->run_cleanup({.method = "DELETE", .key = key, .is_probe = true});
-  if (!sorted && ctx.should_stop()) return false;  // the next call tries again
-  // Any other failure counts, or each listing would wait for a store that cannot be written.
-  set_if_unknown(known, sorted.value_or(false) ? Answer::yes : Answer::no);
+  if (sorted) {
+    set_if_unknown(known, *sorted ? Answer::yes : Answer::no);
+  } else if (!ctx.should_stop()) {
+    postpone_order_probe(endpoint.features, is_denied(sorted));
+  }
   return known == Answer::yes;
 }
 

@@ -13,8 +13,15 @@
 
 namespace ragfs::s3 {
 
-// Returns an unused key in `directory`, which listings hide, also with a suffix.
-std::string new_probe_key(std::string_view directory);
+// The key for the objects of one probe. Listings hide it, also with a suffix.
+struct ProbeKey {
+  std::string stem;
+  bool is_permanent = false;  // the objects cannot be deleted, so other probes use them too
+};
+
+// Returns an unused key in `directory`. If a DELETE is refused there, returns a fixed key for each `test`, so that the
+// objects do not accumulate. Errors: those of a request without a response.
+Result<ProbeKey> choose_probe_key(RequestGroup& group, std::string_view directory, std::string_view test);
 
 // These fail with invalid_path if the store has the defect, and with the errors of their requests.
 
@@ -31,7 +38,7 @@ Result<bool> keeps_markers(const Bucket& bucket, const Context& ctx, std::string
 
 // Whether listings are in byte order across pages, and can start after any key. Only then does a part of a listing
 // prove that a key is absent. A sorted page is no evidence: rclone sorts by time, which often gives the same order.
-// Returns false if the test fails, as with read-only credentials.
+// Returns false if the test fails, as with read-only credentials. A call after a growing pause tests again.
 bool sorts_keys(const Bucket& bucket, const Context& ctx);
 
 // Whether a mount whose prefix starts with a slash must keep it in its keys, as upstream does. It must not if the store

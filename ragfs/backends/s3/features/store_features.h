@@ -76,6 +76,8 @@ class StoreFeatures {
   std::atomic<bool> ignores_encryption{false};              // the response to a PUT did not confirm the encryption
   // The results of key_probe.h.
   std::atomic<Answer> sorts_keys{Answer::unknown};
+  std::atomic<int64_t> order_probe_pause_ms{0};  // after the last failure to determine sorts_keys
+  std::atomic<int64_t> order_probe_due_ns{0};    // the end of that pause, in monotonic time
   std::atomic<Answer> keeps_markers{Answer::unknown};
   std::atomic<Answer> keeps_backslashes{Answer::unknown};
   std::atomic<Answer> lists_all_directories{Answer::unknown};

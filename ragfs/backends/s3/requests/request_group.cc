@@ -468,14 +468,13 @@ void RequestGroup::check_outcome(PendingRequest& pending) {
 }
 
 void RequestGroup::report_unknown_outcome(const PendingRequest& pending, Result<S3Response>& result) {
-  if (!changes_objects(pending.request)) return;
+  if (!changes_objects(pending.request) || pending.request.is_probe) return;  // a probe changes no path of the call
   const bool is_unanswered = pending.in_flight || pending.attempts.unanswered > 0;
   const bool is_unchecked = pending.is_undecided || (pending.needs_check && !pending.attempts.were_rejected);
   const bool is_known = !is_unanswered && !is_unchecked && pending.attempts.were_throttled;
   if (is_known) return;
   if (flags_ != nullptr) flags_->outcome_unknown = true;
-  // A late request for the temporary object of a probe cannot change the locked paths.
-  if (is_unanswered && !pending.request.is_probe && locks_.intent != nullptr) {
+  if (is_unanswered && locks_.intent != nullptr) {
     using enum IntentLock::Kept;
     locks_.intent->keep_until_expiry(overwrites_any_version(pending.request) ? exclusive : as_held);
   }
