@@ -4,6 +4,7 @@
 // Thread safety: all methods may be called concurrently.
 #pragma once
 
+#include <cstdint>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -23,6 +24,9 @@ struct EpochVersion {
 struct StoredEpoch {
   std::string bytes;
   EpochVersion version;
+  // Differs between copies of the storage that have one backend identity, and changes whenever the storage may have
+  // lost writes. A copy includes the record, so this is not stored in it. 0 if the storage offers no such value.
+  uint64_t incarnation = 0;
 };
 
 class EpochStore {
@@ -33,6 +37,8 @@ class EpochStore {
   // Creates or replaces the record if it is still in the state `version`. Returns false if the condition failed.
   // Errors: not_supported (no conditional writes), permission_denied, read_only; after others, read the record again.
   virtual Result<bool> swap_epoch(const EpochVersion& version, std::string_view bytes, Deadline deadline) = 0;
+  // Returns StoredEpoch::incarnation. Errors: the backend's.
+  virtual Result<uint64_t> read_incarnation(Deadline /*deadline*/) { return 0; }
   // Names another tree that contains this one and has its own record. Returns "" if none was found.
   virtual std::string find_enclosing_tree(Deadline /*deadline*/) { return ""; }
 };

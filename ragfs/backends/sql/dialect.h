@@ -29,14 +29,17 @@ struct Dialect {
   // Ends the sessions that hold the tree lock and whose client is silent, and returns a row for each. Parameter: the
   // length of the silence in milliseconds. Empty if the server's own timeouts cover all such sessions.
   std::string_view end_stalled_sessions = {};
+  // Text expression for StoredEpoch::incarnation. It needs no privilege, and waits for no lock.
+  std::string_view incarnation = {};
 };
 
 extern const Dialect kSqliteDialect;
 extern const Dialect kPostgresDialect;
 extern const Dialect kMariadbDialect;
 
-// Each function creates or migrates the tables and returns the backend identity, which differs between a database and a
-// copy of it. Errors: those of the connection; config if the table `files` was not created by sqlfs.
+// Each function creates or migrates the tables and returns the backend identity. It stays the same after a restart or a
+// failover, so a copy of a whole server has it too; only Dialect::incarnation tells them apart.
+// Errors: those of the connection; config if the table `files` was not created by sqlfs.
 Result<std::string> prepare_sqlite(sql::Connection& connection, const std::string& db_path);
 Result<std::string> prepare_postgres(sql::Connection& connection);
 Result<std::string> prepare_mariadb(sql::Connection& connection);

@@ -37,6 +37,13 @@ constexpr std::string_view kTriggers[] = {
     "CREATE TRIGGER files_updated BEFORE UPDATE ON files FOR EACH ROW "
     "SET NEW.version = IF(NEW.version = OLD.version, UUID_SHORT() & 0x7fffffffffffffff, NEW.version)"};
 
+// The server's location, the creation time of the table, and the server's ID and start time. Those two are the upper
+// bits of UUID_SHORT(), which TiDB lacks; only MariaDB executes the comment.
+constexpr std::string_view kMariadbIncarnation = R"sql(CONCAT_WS(':', @@hostname, @@port, @@datadir,
+  (SELECT UNIX_TIMESTAMP(CREATE_TIME) FROM information_schema.TABLES
+    WHERE TABLE_SCHEMA = DATABASE() AND TABLE_NAME = 'files')
+  /*M! , UUID_SHORT() >> 24 */))sql";
+
 }  // namespace
 
 // The tree lock (dialect.h) is row 1 of `file_tree`. max_path_bytes follows from InnoDB's 3,072-byte key limit.
@@ -48,6 +55,7 @@ const Dialect kMariadbDialect = {
     .path_bytes = "LENGTH(path)",
     .counts_bytes = true,
     .max_path_bytes = 2048,
+    .incarnation = kMariadbIncarnation,
 };
 
 Result<std::string> prepare_mariadb(sql::Connection& connection) {
@@ -70,11 +78,9 @@ Result<std::string> prepare_mariadb(sql::Connection& connection) {
     for (const std::string_view trigger : kTriggers) (void)connection.script(trigger, deadline);
   }
   RAGFS_ASSIGN_OR_RETURN(const auto id, initialize_tree(connection));
-  // A copy of the database has the same tree ID but may diverge, so the identity includes the location.
-  RAGFS_ASSIGN_OR_RETURN(
-      const auto location,
-      connection.run("SELECT CONCAT(@@hostname, ':', @@port, ':', @@datadir, ':', DATABASE())", {}, deadline));
-  return fmt::format("mariadb:{}:{}", id, location.rows.front().front().text);
+  // A copy of the database has the same tree ID. With the name, it can be mounted beside the original.
+  RAGFS_ASSIGN_OR_RETURN(const auto name, connection.run("SELECT DATABASE()", {}, deadline));
+  return fmt::format("mariadb:{}:{}", id, name.rows.front().front().text);
 }
 
 }  // namespace ragfs

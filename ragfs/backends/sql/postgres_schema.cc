@@ -25,6 +25,18 @@ WHERE locktype = 'advisory' AND granted AND (classid::bigint << 32) + objid::big
   AND state_change < clock_timestamp() - ? * interval '1 millisecond'
 )sql";
 
+// The parts change, in this order, with another server or a restart, a promotion, a recreated database, a recreated or
+// truncated table, and a crash that can lose commits. After the crash of one of its processes, the server keeps its
+// start time but resets its statistics, which are slow to read before version 15.
+// date_part() does not depend on the session's time zone.
+constexpr std::string_view kPostgresIncarnation = R"sql(concat_ws(':',
+  date_part('epoch', pg_postmaster_start_time()),
+  pg_is_in_recovery(),
+  (SELECT oid FROM pg_database WHERE datname = current_database()),
+  pg_relation_filenode(to_regclass('files')),
+  CASE WHEN current_setting('server_version_num')::int >= 150000 OR current_setting('synchronous_commit') = 'off'
+    THEN date_part('epoch', pg_stat_get_bgwriter_stat_reset_time()) END))sql";
+
 // random() returns a double in [0, 1). The factor 9e15 is just below 2^53, the limit of exact integers in a double.
 constexpr std::string_view kPostgresTables = R"sql(
 CREATE TABLE files (
@@ -80,20 +92,19 @@ const Dialect kPostgresDialect = {
     .path_bytes = "octet_length(path)",
     .max_path_bytes = 2048,
     .end_stalled_sessions = kEndStalledSessions,
+    .incarnation = kPostgresIncarnation,
 };
 
 Result<std::string> prepare_postgres(sql::Connection& connection) {
   const Deadline deadline = Deadline::never();
   RAGFS_RETURN_IF_ERROR(create_postgres_tables(connection));
   RAGFS_ASSIGN_OR_RETURN(const auto id, initialize_tree(connection));
-  // A copy of the database has the same tree ID but may diverge, so the identity includes the cluster and database.
+  // A copy of the database has the same tree ID. With the cluster and the name, it can be mounted beside the original.
   RAGFS_ASSIGN_OR_RETURN(
       const auto location,
-      connection.run(
-          "SELECT system_identifier, (SELECT oid::bigint FROM pg_database WHERE datname = current_database()) "
-          "FROM pg_control_system()",
-          {}, deadline));
-  return fmt::format("postgresql:{}:{}:{}", id, location.rows.front()[0].number, location.rows.front()[1].number);
+      connection.run("SELECT concat(system_identifier, ':', current_database()) FROM pg_control_system()", {},
+                     deadline));
+  return fmt::format("postgresql:{}:{}", id, location.rows.front().front().text);
 }
 
 }  // namespace ragfs

@@ -31,6 +31,7 @@ class SqlDatabase {
 
   // The traits that depend on the database: its identity, and what a commit survives.
   const FileSystemTraits& traits() const { return traits_; }
+  const Dialect& dialect() const { return dialect_; }
   bool is_embedded() const { return config_.database == SqlConfig::Database::sqlite; }
 
   // Runs `operation` without a transaction, and retries it on conflicts.

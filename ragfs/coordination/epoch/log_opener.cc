@@ -18,9 +18,6 @@ constexpr int64_t kReopenRedisNs = 1 * kNsPerSec;
 // Between two attempts with a log, the cause of the last failure probably still applies.
 constexpr int64_t kKeepCauseNs = 600 * kNsPerSec;
 
-// All nodes compute the same number, so they can use each other's entries in a shared provider.
-uint64_t grant_epoch(uint64_t record_epoch, std::string_view log_id) { return hash64(log_id, record_epoch) | 1; }
-
 // A server that is out of memory, or lacks replicas, answers polls but rejects appends.
 Result<void> test_append(InvalidationLog& log, Deadline deadline) {
   const LogEntry mark{.kind = LogEntryKind::mark, .id = random_u64() | 1};
@@ -39,6 +36,10 @@ std::string describe_redis_error(const Error& error) {
 
 LogOpener::LogOpener(const RecordLogOptions& options)
     : options_(options), host_id_(host_id(options.tree.ring_directory)) {}
+
+uint64_t LogOpener::grant_epoch(uint64_t record_epoch, std::string_view log_id) const {
+  return hash64(log_id, record_epoch ^ incarnation_) | 1;
+}
 
 Result<LogGrant> LogOpener::open(const EpochRecord& record, LogNeed need, uint64_t failed, Deadline deadline) {
   if (record.log == LogKind::none) return without_log(record.epoch, /*may_write=*/true, describe_missing_log());

@@ -18,6 +18,9 @@ class LogOpener {
   // `options` must outlive the opener.
   explicit LogOpener(const RecordLogOptions& options);
 
+  // Makes StoredEpoch::incarnation part of the epoch of later grants. It does not affect which log they name.
+  void set_incarnation(uint64_t incarnation) { incarnation_ = incarnation; }
+
   // Returns a grant for an active record, without its lease. If this node cannot use the log, `may_write` is false.
   // `failed`: see LogSource::acquire(). Errors: timeout (`deadline` or an interrupt), those of the host's LogSource.
   Result<LogGrant> open(const EpochRecord& record, LogNeed need, uint64_t failed, Deadline deadline);
@@ -48,6 +51,8 @@ class LogOpener {
     int64_t retry_at_ns = 0;
   };
 
+  // All nodes of one incarnation compute the same number, so they can use each other's entries in a shared provider.
+  uint64_t grant_epoch(uint64_t record_epoch, std::string_view log_id) const;
   Result<LogGrant> open_redis(const EpochRecord& record, LogNeed need, uint64_t failed, Deadline deadline);
   // Returns a grant for a record whose log this node cannot use, and remembers `cause`.
   LogGrant unusable(const EpochRecord& record, std::string cause);
@@ -60,6 +65,7 @@ class LogOpener {
 
   const RecordLogOptions& options_;
   const std::string host_id_;
+  uint64_t incarnation_ = 0;
   std::unique_ptr<LogSource> ring_source_;  // nullptr unless the last grant was for the ring
   uint64_t ring_epoch_ = 0;                 // of the last grant of ring_source_
   std::shared_ptr<Presence> presence_;      // for all other grants

@@ -179,6 +179,7 @@ class RecordLogSource final : public LogSource {
       seen_ = {.denial = std::move(stored.error()), .sent_ns = sent_ns};
       return {};
     }
+    logs_.set_incarnation(stored->incarnation);
     std::optional<EpochRecord> record = decode_epoch_record(stored->bytes);
     const bool is_same = stored->version == seen_.version && record == seen_.record;
     if (!record || !seen_.record || record->epoch != seen_.record->epoch || !name_same_log(*record, *seen_.record)) {

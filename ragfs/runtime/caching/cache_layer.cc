@@ -301,7 +301,13 @@ MountCache CacheLayer::reopen_mount(MountPlan plan, LocalRoot* root) {
   const uint64_t root_changes = root == nullptr ? 0 : root->changes();
   if (root_changes > 0) relocate_mount(*root, plan.tree, plan.config);
   if (root != nullptr && !root->is_local()) plan.config.cacheable = false;
-  auto source = make_log_source(plan.tree, config_, log_);
+  const auto claim = process()->claim_identity(plan.tree.backend);
+  auto source = make_log_source({plan.tree.config, claim.value_or(plan.tree.backend)}, config_, log_);
+  if (!claim && claim.error().code == ErrorCode::config) {  // a child of fork() has mounted a copy in the meantime
+    plan.config.identity = "refused:" + plan.tree.backend->traits().identity;
+    plan.config.enabled = false;
+    source = std::unexpected(claim.error());
+  }
   MountCache parts = open_mount(plan, source ? *std::move(source) : std::make_unique<FailedLogSource>(source.error()));
   parts.root_changes = root_changes;
   if (root_changes > 0) {
@@ -320,7 +326,8 @@ Result<void> CacheLayer::wrap(OpenedMount& mount, std::vector<std::string>& warn
                        .config = mount_config(mount),
                        .watches = root != nullptr && config_.is_long_running};
   RAGFS_RETURN_IF_ERROR(plan.config.validate());
-  RAGFS_ASSIGN_OR_RETURN(auto source, make_log_source(plan.tree, config_, log_));
+  RAGFS_ASSIGN_OR_RETURN(const auto claim, process()->claim_identity(mount.backend));
+  RAGFS_ASSIGN_OR_RETURN(auto source, make_log_source({plan.tree.config, claim}, config_, log_));
   MountCache parts = open_mount(plan, std::move(source));
 
   mount.uses_cache = plan.config.enabled && process()->caches() && !closed_;

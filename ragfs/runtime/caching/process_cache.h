@@ -45,6 +45,10 @@ class ProcessCache : public std::enable_shared_from_this<ProcessCache> {
 
   // Returns the watch of `backend`, which must have a local root and be mounted. Mounts of one identity share it.
   std::shared_ptr<TreeWatch> watch_of(const std::shared_ptr<Backend>& backend);
+  // Returns the backend from which all mounts with the identity of `backend` read their epoch record. That is `backend`
+  // itself, unless an earlier result still exists. Errors: config if the two are different copies of a database, whose
+  // mounts would share their entries; those of the backends.
+  Result<std::shared_ptr<Backend>> claim_identity(const std::shared_ptr<Backend>& backend);
   // Seeds the hot keys (most read paths) of `backend` from the previous run, once. Returns false if there are none.
   bool restore_hot_keys(BackendDomain& backend);
 
@@ -72,6 +76,7 @@ class ProcessCache : public std::enable_shared_from_this<ProcessCache> {
   Mutex mutex_;
   std::vector<HotKeysOfBackend> saved_hot_keys_ RAGFS_GUARDED_BY(mutex_);  // not yet restored
   std::map<std::string, std::weak_ptr<TreeWatch>> watches_ RAGFS_GUARDED_BY(mutex_);
+  std::map<std::string, std::weak_ptr<Backend>> claims_ RAGFS_GUARDED_BY(mutex_);  // by identity
 };
 
 }  // namespace ragfs
