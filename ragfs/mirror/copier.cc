@@ -48,6 +48,20 @@ bool has_raced(const CopyTask& task) {
 
 }  // namespace
 
+std::unexpected<Error> fail_blocked(PathView path) {
+  return fail(ErrorCode::already_exists,
+              fmt::format("{}: the backup has a directory there, with lost files or with data that the mirror did not "
+                          "write; rename one of the two",
+                          path.text()));
+}
+
+std::unexpected<Error> fail_name_taken(PathView alias) {
+  return fail(
+      ErrorCode::already_exists,
+      fmt::format("{}: the backup cannot tell this name from another one in its directory; rename one of the two",
+                  alias.text()));
+}
+
 Result<void> Copier::copy(std::span<CopyTask> tasks) {
   if (tasks.empty()) return {};
   std::vector<PathView> paths;

@@ -36,6 +36,10 @@ struct CopyTask {
   Path alias = {};  // for `name_taken`
 };
 
+// The errors for the outcomes `blocked` and `name_taken`, if the obstacle stays.
+std::unexpected<Error> fail_blocked(PathView path);
+std::unexpected<Error> fail_name_taken(PathView alias);
+
 class Copier {
  public:
   // Borrows `round`.

@@ -212,8 +212,14 @@ Result<void> Pruner::copy_destinations(std::span<Entry> entries) {
   std::vector<CopyTask> tasks;
   for (const auto& [destination, moved] : sources) tasks.push_back({destination});
   RAGFS_RETURN_IF_ERROR(Copier(round_).copy(tasks));
-  for (const CopyTask& task : tasks) {
-    // The old copy may itself have the name, so it goes first.
+  std::map<Path, Result<void>> aliases;
+  for (CopyTask& task : tasks) {
+    if (task.outcome == CopyOutcome::name_taken) {
+      const auto [checked, is_new] = aliases.try_emplace(task.alias);
+      if (is_new) checked->second = check_becomes_free(task.alias);
+      if (!checked->second) task.outcome = std::unexpected(checked->second.error());
+    }
+    // The old copy may itself have the name, or that of another destination, so it goes first.
     if (task.outcome == CopyOutcome::name_taken) round_.repeat(task.alias, {.scope = ChangeScope::subtree});
     for (Entry* const entry : sources[task.path]) {
       if (task.outcome != CopyOutcome::absent) entry->is_left_by_rename = false;
@@ -224,8 +230,23 @@ Result<void> Pruner::copy_destinations(std::span<Entry> entries) {
   return {};
 }
 
+Result<void> Pruner::check_becomes_free(PathView alias) const {
+  RAGFS_ASSIGN_OR_RETURN(const std::vector<FileInfo> holders, trees_.copies_reached_by(alias));
+  for (const FileInfo& holder : holders) {
+    RAGFS_ASSIGN_OR_RETURN(const Path path, Path::join(alias.parent(), holder.name));
+    RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> original, trees_.find_original(path));
+    if (original || !round_.record().owns(path)) continue;
+    // In an object store, a directory disappears with its last file, and has no record.
+    if (accepts_loss() || explained_.explains(path) || (holder.is_dir() && !round_.record().is_held())) return {};
+  }
+  return fail_name_taken(alias);
+}
+
 Result<void> Pruner::check_moved(PathView source, const CopyTask& destination) const {
   RAGFS_RETURN_IF_ERROR(destination.outcome);
+  if (destination.outcome == CopyOutcome::blocked && !round_.record().owns(destination.path)) {
+    return fail_blocked(destination.path);
+  }
   // Under a new name, a file that has lost its encryption header is copied like any new plaintext.
   const AttributeTable& attributes = round_.attributes;
   if (*destination.outcome != CopyOutcome::file || !attributes.get(destination.path).is_plaintext) return {};

@@ -62,6 +62,8 @@ class Pruner {
   Result<void> remove_entries(std::span<Entry> entries);
   // Sets an error in the entries whose destination could not be copied, and `is_left_by_rename`.
   Result<void> copy_destinations(std::span<Entry> entries);
+  // Errors: already_exists unless the entry that `alias` reaches is about to be removed.
+  Result<void> check_becomes_free(PathView alias) const;
   Result<void> check_moved(PathView source, const CopyTask& destination) const;
   Result<bool> remove(Entry& entry) const;
   // Keeps the lost files whose presence in `tree` equals `is_present`, and all directories.

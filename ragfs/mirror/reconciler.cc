@@ -1,7 +1,5 @@
 #include "ragfs/mirror/reconciler.h"
 
-#include <fmt/format.h>
-
 #include <utility>
 
 #include "ragfs/base/result_macros.h"
@@ -189,18 +187,8 @@ Result<void> Reconciler::retry_blocked() {
   RAGFS_RETURN_IF_ERROR(Copier(round_).copy(tasks));
   for (CopyTask& task : tasks) {
     if (task.outcome == CopyOutcome::directory) subtrees_.push_back(task.path);
-    if (task.outcome == CopyOutcome::name_taken) {
-      task.outcome = fail(ErrorCode::already_exists,
-                          fmt::format("{}: the backup cannot tell this name from another one in its directory; rename "
-                                      "one of the two",
-                                      task.alias.text()));
-    }
-    if (task.outcome == CopyOutcome::blocked) {
-      task.outcome = fail(ErrorCode::already_exists,
-                          fmt::format("{}: the backup has a directory there, with lost files or with data that the "
-                                      "mirror did not write; rename one of the two",
-                                      task.path.text()));
-    }
+    if (task.outcome == CopyOutcome::name_taken) task.outcome = fail_name_taken(task.alias);
+    if (task.outcome == CopyOutcome::blocked) task.outcome = fail_blocked(task.path);
     if (!task.outcome) round_.note_failure(task.path, task.change, task.outcome.error());
   }
   return {};

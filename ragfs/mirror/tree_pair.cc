@@ -85,6 +85,22 @@ Result<std::optional<FileInfo>> TreePair::find_copy(PathView path) const {
   return copy;
 }
 
+Result<std::vector<FileInfo>> TreePair::copies_reached_by(PathView alias) const {
+  RAGFS_ASSIGN_OR_RETURN(std::vector<FileInfo> entries, copies.raw->read_dir(ctx, alias.parent()));
+  if (const std::optional<Path> stored = target_names.stored_path(alias)) {
+    std::erase_if(entries, [&](const FileInfo& entry) { return entry.name != stored->view().name(); });
+    return entries;
+  }
+  // The disk's rule is unknown, and FUSE gives each spelling its own inode number.
+  RAGFS_ASSIGN_OR_RETURN(const FileInfo reached, copies.raw->stat(ctx, alias));
+  std::erase_if(entries, [&](const FileInfo& entry) {
+    const Result<Path> path = Path::join(alias.parent(), entry.name);
+    if (!path || entry.kind != reached.kind || entry.mtime_ns != reached.mtime_ns) return true;
+    return !entry.is_dir() && !have_same_bytes(target.open(ctx, *path), target.open(ctx, alias)).value_or(true);
+  });
+  return entries;
+}
+
 Result<std::optional<FileInfo>> TreePair::find(const ComparedTree& tree, PathView path) const {
   // Nothing is looked up below an alias. The kernel may have a stale directory there, which makes exfat-fuse abort.
   NameChecker& names = &tree == &source ? source_names : target_names;

@@ -8,6 +8,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "ragfs/fs/tree_compare.h"
 #include "ragfs/mirror/attribute_table.h"
@@ -40,6 +41,8 @@ struct TreePair {
   Result<std::optional<FileInfo>> find_original(PathView path) const;
   // find() in the backup. A path that it cannot store counts as missing.
   Result<std::optional<FileInfo>> find_copy(PathView path) const;
+  // The listed entries of the backup that `alias` may stand for. Usually one, and none for a stale alias.
+  Result<std::vector<FileInfo>> copies_reached_by(PathView alias) const;
 
   const Context& ctx;
   const PrimaryStore& primary;

@@ -60,11 +60,38 @@ def test_colliding_name_changes_no_other_copy(disk, old, new):
     command(pair, "backup", "verify")
 
 
-def test_rename_to_a_colliding_name_keeps_the_old_copy(disk):
-    pair = backed_up(Directory(), disk, ["dir/Notes", "dir/draft"])
+@pytest.mark.parametrize("obstacle", ["copy", "unrelated_file", "unrelated_directory"])
+@pytest.mark.parametrize("disk, old, new", SPELLINGS, indirect=["disk"])
+def test_rename_to_a_colliding_name_keeps_the_old_copy(disk, old, new, obstacle):
+    primary, inside = Directory(), "/file" if obstacle == "unrelated_directory" else ""
+    (primary if obstacle == "copy" else disk).put(f"dir/{old}{inside}", b"other")
+    pair = backed_up(primary, disk, [f"dir/draft{inside}"])
     before = files_of(disk)
-    assert "from /dir/Notes" in command(pair, "mv", "/local/dir/draft", "/local/dir/notes")
+    assert "backup_failed" in command(pair, "mv", "/local/dir/draft", f"/local/dir/{new}")
     assert files_of(disk) == before
+    command(pair, "mv", f"/local/dir/{new}", "/local/dir/free")
+    command(pair, "backup", "verify", "--repair")
+
+
+def test_rename_onto_a_shared_directory_keeps_the_old_copy():
+    backup = Directory()
+    backup.put("shared/unrelated", b"other")
+    pair = backed_up(Directory(), backup, ["shared/ours", "draft"])
+    command(pair, "rm", "-r", "/local/shared")
+    assert "has a directory there" in command(pair, "mv", "/local/draft", "/local/shared")
+    assert files_of(backup) == {"shared/unrelated": b"other", "draft": b"draft"}
+
+
+@pytest.mark.parametrize("disk, old, new", SPELLINGS, indirect=["disk"])
+def test_swap_with_other_spellings_converges(disk, old, new):
+    primary, _ = pair = backed_up(Directory(), disk, [f"dir/1{old}", f"dir/2{old}"])
+    with Process() as process:
+        process.mount(*pair)
+        process.wait_until_copied()
+        process("mv", f"/local/dir/1{old}", f"/local/dir/2{new}")
+        process("mv", f"/local/dir/2{old}", f"/local/dir/1{new}")
+        process.wait_until_healthy()
+    assert files_of(disk) == files_of(primary)
 
 
 def test_colliding_names_in_one_batch_have_one_winner(disk):
