@@ -102,7 +102,7 @@ Result<Config> Session::load_without_overrides(MountsNeeded mounts) const {
   return piped_config_ ? *piped_config_ : load_config(name, mounts);
 }
 
-Result<Instance*> Session::instance() {
+Result<Instance*> Session::instance(const std::function<void(Config&)>& prepare) {
   if (instance_ != nullptr) return instance_.get();
   RAGFS_ASSIGN_OR_RETURN(auto config, load());
   if (!options_.cache.directory.empty()) {
@@ -117,7 +117,8 @@ Result<Instance*> Session::instance() {
   // A single command would exit before it could use a prefetch.
   if (!config.is_long_running && !config.cache.prefetch.enabled) config.cache.prefetch.enabled = false;
   config.cache.waits_for_engine = waits_for_engine_;
-  auto opened = Instance::open(config);
+  if (prepare) prepare(config);
+  auto opened = Instance::open(config, mirror_start_);
   if (!opened) {
     constexpr std::string_view kMountKey = "storage.agfs.mounts[0]";  // a user of --root has written no such key
     std::string& message = opened.error().message;

@@ -3,6 +3,7 @@
 // Thread safety: not synchronized.
 #pragma once
 
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -52,6 +53,11 @@ class Session {
   void set_in_shell() { in_shell_ = true; }
   // Call it before instance(). Only a shell and a long-running command watch local directories for changes.
   void set_long_running() { is_long_running_ = true; }
+  // Like set_long_running(), but the mounts are also compared with their backups, which claims new ones.
+  void set_serving() {
+    is_long_running_ = true;
+    mirror_start_ = MirrorStart::at_once;
+  }
   // Call it before instance(). See CacheConfig::waits_for_engine.
   void set_waits_for_engine() { waits_for_engine_ = true; }
 
@@ -64,7 +70,8 @@ class Session {
   // Errors: config; invalid_argument if there is no configuration, or an option is unusable.
   Result<Config> load(MountsNeeded mounts = MountsNeeded::yes) const;
   // Returns the instance, which the session owns. Creates --cache-dir. Errors: those of load() and Instance::open().
-  Result<Instance*> instance();
+  // If this call opens the instance, it first passes the configuration to `prepare`.
+  Result<Instance*> instance(const std::function<void(Config&)>& prepare = {});
   // Returns the administrative operations of instance(), with the same errors.
   Result<const Admin*> admin();
 
@@ -82,6 +89,7 @@ class Session {
   GlobalOptions options_;
   bool in_shell_ = false;
   bool is_long_running_ = false;
+  MirrorStart mirror_start_ = MirrorStart::with_first_write;
   bool waits_for_engine_ = false;
   bool warnings_reported_ = false;
   mutable std::optional<Result<Config>> piped_config_;  // a pipe can be read only once

@@ -14,11 +14,12 @@ namespace ragfs {
 namespace {
 
 std::unexpected<Error> refuse_primary(std::string_view problem) {
-  return fail(ErrorCode::invalid_operation,
-              fmt::format("the primary {}, so the backup is kept; `ragfs backup restore / --as-of now` brings back "
-                          "missing files, and `ragfs backup verify --repair --force` moves all other copies that "
-                          "differ to the trash",
-                          problem));
+  return fail(
+      ErrorCode::invalid_operation,
+      fmt::format("the primary {}, so nothing is copied; to replace the backup's primary, run `ragfs backup restore / "
+                  "--no-trash` and then `ragfs backup take-over`, which needs every copy unchanged in the primary; "
+                  "`ragfs backup verify --repair --force` instead moves the copies that differ to the trash",
+                  problem));
 }
 
 Result<bool> has_any_data(const Context& ctx, FileSystem& files) {
@@ -37,8 +38,9 @@ std::unexpected<Error> BackupLease::refuse(Standing standing) {
     case Standing::unpaired:
     case Standing::other_storage:
       return fail(ErrorCode::invalid_operation,
-                  "the backup is unmounted, emptied or replaced, so nothing is written there; mount its disk, or "
-                  "accept the new storage with `ragfs backup verify NAME --repair --force`");
+                  "the backup is unmounted, emptied, replaced or not taken over, so nothing is written there; mount "
+                  "its disk, run `ragfs backup take-over` after a restore, or accept new storage with `ragfs backup "
+                  "verify NAME --repair --force`");
     case Standing::rolled_back: return refuse_primary("is older than the backup, as after a restore or in a clone");
     default: return refuse_primary("is empty, unmounted, or not the one that this backup was copied from");
   }
@@ -53,7 +55,7 @@ Result<BackupLease::Standing> BackupLease::standing_of(const OwnershipRecord& re
   if (header.primary_id == 0) return is_known ? Standing::other_storage : Standing::unpaired;
 
   RAGFS_ASSIGN_OR_RETURN(const std::optional<uint64_t> primary_id, trees_.primary.read_id(trees_.ctx));
-  if (primary_id != header.primary_id) return is_known ? Standing::former_primary : Standing::new_primary;
+  if (primary_id != header.primary_id) return Standing::other_primary;
   if (header.backup_id == 0) return Standing::unpaired;
   return pairings.generation(header.backup_id) < header.generation ? Standing::rolled_back : Standing::current;
 }
@@ -80,6 +82,17 @@ Result<void> BackupLease::check() {
   return {};
 }
 
+Result<void> BackupLease::forbid_claim() {
+  RAGFS_ASSIGN_OR_RETURN(const Standing standing, read_standing(record_));
+  if (standing != Standing::unpaired) return {};
+  RAGFS_ASSIGN_OR_RETURN(const bool has_data, has_any_data(trees_.ctx, *trees_.copies.raw));
+  if (!has_data) return {};
+  return trees_.primary.update_pairings(trees_.ctx, [&](PairingTable& pairings) -> Result<void> {
+    pairings.raise_generation(random_u64() | 1, trees_.backup.options().name);  // gives Standing::other_storage
+    return {};
+  });
+}
+
 Result<void> BackupLease::renew() {
   if (!Deadline::at_ns(expires_ns_).expired()) return {};
   OwnershipRecord record;
@@ -102,9 +115,8 @@ Result<void> BackupLease::acquire(Authority authority) {
 Result<bool> BackupLease::may_pair(Standing standing, Authority authority) const {
   if (standing == Standing::promoted) return false;
   if (standing == Standing::unpaired || authority == Authority::forcing) return true;
-  if (standing == Standing::other_storage) return false;
-  const Authority needed = standing == Standing::new_primary ? Authority::comparing : Authority::repairing;
-  if (authority < needed) return false;
+  if (authority < Authority::taking_over) return false;
+  if (standing == Standing::other_storage) return has_any_data(trees_.ctx, *trees_.copies.raw);
   return trees_.primary_has_all_copies(record_);
 }
 

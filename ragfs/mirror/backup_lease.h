@@ -19,10 +19,10 @@ namespace ragfs {
 
 // Who asks for a round. Each level accepts what the previous one does. None accepts a promoted backup.
 enum class Authority : uint8_t {
-  copying,    // accepts the current primary, and a backup that is used for the first time
-  comparing,  // also a primary that is new to the backup, if it has all copies
-  repairing,  // also any other primary that has all copies; ends a hold if no file is lost any more
-  forcing,    // also any primary and new storage; removes the copies of lost files, and overwrites unrelated files
+  copying,      // accepts the current primary, and a backup that is used for the first time
+  repairing,    // also ends a hold if no file is lost any more
+  taking_over,  // also accepts any other primary that has all copies
+  forcing,      // also any primary and new storage; removes the copies of lost files, and overwrites unrelated files
 };
 
 class BackupLease {
@@ -38,6 +38,9 @@ class BackupLease {
 
   // Changes nothing.
   Result<void> check();
+  // Keeps this primary from claiming a backup that has data but no record, until an operator takes it over. Such a
+  // backup may be in use by upstream's module. Changes only the primary.
+  Result<void> forbid_claim();
   // Like check(), but pairs the backup with the primary if `authority` allows that.
   Result<void> acquire(Authority authority);
 
@@ -56,11 +59,10 @@ class BackupLease {
  private:
   enum class Standing : uint8_t {
     current,
-    unpaired,        // a new backup, or one of release 0.3 or of upstream
-    other_storage,   // the primary knows a backup of this name, but the storage has no record
-    new_primary,     // the record names another primary, and this one has never had a backup of this name
-    former_primary,  // the record names another primary
-    rolled_back,     // the primary's generation is behind
+    unpaired,       // a new backup, or one of release 0.3 or of upstream
+    other_storage,  // the primary knows a backup of this name, but the storage has no record
+    other_primary,  // the record names another primary
+    rolled_back,    // the primary's generation is behind
     promoted,
   };
 

@@ -7,7 +7,7 @@ namespace ragfs {
 std::string describe_hold(uint64_t held_files) {
   return fmt::format(
       "the primary has lost {} of its files, so their copies and the trash are kept; bring them back with "
-      "`ragfs backup restore / --as-of TIME_BEFORE_THE_LOSS`, or give them up with "
+      "`ragfs backup restore / --trash-since TIME_BEFORE_THE_LOSS`, or give them up with "
       "`ragfs backup verify --repair --force`",
       held_files);
 }

@@ -28,8 +28,18 @@ Result<std::shared_ptr<Backend>> BackupStore::backend() {
   return current;
 }
 
+Result<void> BackupStore::create() {
+  if (options_.open_placeholder() == nullptr) return {};
+  RAGFS_RETURN_IF_ERROR(backend());
+  if (options_.open_placeholder() == nullptr) return {};
+  return fail(ErrorCode::io, options_.host_path + " was removed while it was open; bring it back, and restart");
+}
+
 Result<BackupStore::Opened> BackupStore::open(const Context& ctx) {
-  RAGFS_ASSIGN_OR_RETURN(const std::shared_ptr<Backend> opened, backend());
+  std::shared_ptr<Backend> opened = options_.open_placeholder();
+  if (opened == nullptr) {
+    RAGFS_ASSIGN_OR_RETURN(opened, backend());
+  }
   const std::shared_ptr<FileSystem> raw = std::make_shared<BackendFileSystem>(opened);
   const bool is_encrypted = options_.keys != nullptr;
   RAGFS_ASSIGN_OR_RETURN(const std::optional<Bytes> guard, read_if_present(ctx, *raw, *Path::parse(kStorageGuardName)));

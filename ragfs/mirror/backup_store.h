@@ -26,10 +26,15 @@ class BackupStore {
     std::string type = {};
     std::string detail = {};
     std::function<Result<std::shared_ptr<Backend>>()> open_backend;
+    // Returns an empty tree if open_backend() would create the storage, and otherwise nullptr.
+    std::function<std::shared_ptr<Backend>()> open_placeholder;
     std::shared_ptr<const KeyRing> keys = {};  // nullptr = store plaintext
     bool has_empty_directories = true;
     bool is_persistent = true;  // false: each process has its own, in memory
     int64_t trash_days = 0;
+    // The root directory or SQLite file of each side; "" for other storage.
+    std::string host_path = {};
+    std::string primary_host_path = {};
   };
   struct Opened {
     StoredTree tree;
@@ -43,6 +48,9 @@ class BackupStore {
 
   // Changes nothing. Errors: invalid_data if the guard file disagrees with Options::keys; those of the storage.
   Result<Opened> open(const Context& ctx);
+
+  // Creates a missing SQLite file, which open() shows as an empty tree. Errors: those of the storage.
+  Result<void> create();
 
   // In the methods below, the file system is from a result of open().
 

@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "ragfs/base/log_value.h"
+#include "ragfs/mirror/privacy.h"
 #include "ragfs/mirror/reconciler.h"
 #include "ragfs/mirror/verifier.h"
 
@@ -56,7 +57,8 @@ void Mirror::start() {
 void Mirror::add_change(PathView path, Change change) {
   if (primary_->is_excluded(path) || copier_.stopping()) return;
   if (path.is_root() && change.scope == ChangeScope::path) return;
-  if (is_restoring_) change.cause = ChangeCause::unknown;
+  if (restoring_ == Restoring::other_tree) return;
+  if (restoring_ == Restoring::current_primary) change.cause = ChangeCause::unknown;
   {
     const MutexLock lock(mutex_);
     state_.queued.add(path, change, Clock::system().monotonic_ns());
@@ -108,6 +110,7 @@ Result<BackupStore::Opened> Mirror::open_stores(const Context& ctx) {
 Result<StoredTree> Mirror::open_for_round(const Context& ctx, Authority authority) {
   primary_->follow_root();
   RAGFS_RETURN_IF_ERROR(primary_->invalidate_upstream_log(ctx));
+  RAGFS_RETURN_IF_ERROR(backup_.create());
   RAGFS_ASSIGN_OR_RETURN(BackupStore::Opened opened, open_stores(ctx));
   if (opened.has_guard) return opened.tree;
   // Not even the guard file may be written to a bare mount point.
@@ -124,6 +127,7 @@ Mirror::RoundResult Mirror::run_round(const Context& ctx, Authority authority,
   const TreePair trees{ctx, *primary_, backup_, counters_, *copies};
   BackupLease lease(trees);
   if (const Result<void> acquired = lease.acquire(authority); !acquired) return {acquired};
+  keep_private();
   record_hold(lease.record());
   const BackupHeader before = lease.record().header;
 
@@ -136,6 +140,14 @@ Mirror::RoundResult Mirror::run_round(const Context& ctx, Authority authority,
         "; add space to the backup, run `ragfs backup empty-trash`, or set backup_trash_days to 0";
   }
   return {.result = result, .is_down = false};
+}
+
+void Mirror::keep_private() {
+  if (make_private(options().host_path, options().primary_host_path)) {
+    log(LogLevel::info, "backup_restricted", "other users can no longer read " + options().host_path);
+  }
+  const Result<void> checked = check_privacy();
+  if (!is_exposed_.exchange(!checked) && !checked) log(LogLevel::warn, "backup_exposed", checked.error().message);
 }
 
 void Mirror::record_hold(const OwnershipRecord& record) {
@@ -184,6 +196,10 @@ Result<void> Mirror::check(const Context& ctx) {
   return fail(ErrorCode::invalid_operation, describe_hold(lease.record().header.lost_files));
 }
 
+Result<void> Mirror::check_privacy() const {
+  return ragfs::check_privacy(options().host_path, options().primary_host_path);
+}
+
 Result<void> Mirror::verify(const Context& ctx, const BackupVerifySinks& sinks) {
   RAGFS_ASSIGN_OR_RETURN(const BackupStore::Opened opened, open_stores(ctx));
   return verify_backup({ctx, *primary_, backup_, counters_, opened.tree}, sinks);
@@ -200,17 +216,31 @@ Result<void> Mirror::synchronize(const Context& ctx, bool force, std::function<v
   return repair(ctx, authority, {.read_all = true, .on_file = std::move(on_file)});
 }
 
+Result<void> Mirror::take_over(const Context& ctx) { return repair(ctx, Authority::taking_over, {}); }
+
 Result<StoredTree> Mirror::open_backup(const Context& ctx) {
   RAGFS_ASSIGN_OR_RETURN(const BackupStore::Opened opened, open_stores(ctx));
   if (opened.has_guard || backup_.options().keys == nullptr) return opened.tree;
   return fail(ErrorCode::not_found, "the backup has no backend_meta.json; check that its disk is mounted");
 }
 
+bool Mirror::begin_restore(const Context& ctx) {
+  restoring_ = Restoring::other_tree;
+  // If the backup is down, the next comparison by its primary finds the restored files.
+  const Result<BackupStore::Opened> opened = open_stores(ctx);
+  if (!opened) return false;
+  const TreePair trees{ctx, *primary_, backup_, counters_, opened->tree};
+  BackupLease lease(trees);
+  if (!lease.forbid_claim() || !lease.check() || lease.record().header.backup_id == 0) return false;
+  restoring_ = Restoring::current_primary;
+  return true;
+}
+
 Result<void> Mirror::end_restore(const Context& ctx, bool needs_trash) {
   Result<void> ready = check(ctx);
   const bool waits = !ready && ready.error().code == ErrorCode::invalid_operation;
-  if (waits && !needs_trash) ready = repair(ctx, Authority::repairing, {});
-  is_restoring_ = false;
+  if (waits && !needs_trash && restoring_ == Restoring::current_primary) ready = repair(ctx, Authority::repairing, {});
+  restoring_ = Restoring::no;
   (void)copier_.wake();
   return ready;
 }
@@ -218,7 +248,7 @@ Result<void> Mirror::end_restore(const Context& ctx, bool needs_trash) {
 // --- The tasks ---
 
 Deadline Mirror::copy_changes() {
-  if (is_restoring_) return Deadline::never();
+  if (restoring_ != Restoring::no) return Deadline::never();
   const Removals ended = removals_.own_ended();  // first, so that the queue has their paths
   ChangeSet changes;
   bool is_flush = false;
@@ -272,7 +302,7 @@ Deadline Mirror::compare_all(const Context& ctx) {
   const int64_t start_ns = Clock::system().monotonic_ns();
   const int64_t start_secs = std::time(nullptr);
   const auto [result, is_down] =
-      run_round(ctx, Authority::comparing, [&](Round& round) { return compare_trees(round, {}); });
+      run_round(ctx, Authority::copying, [&](Round& round) { return compare_trees(round, {}); });
   const Deadline retry = ctx.should_stop() ? Deadline::never() : record_result(&State::comparing, result, is_down);
   const Deadline next = Deadline::in_ms(compare_ms_);
   const MutexLock lock(mutex_);

@@ -46,21 +46,27 @@ class Mirror {
     return backup_.options().is_persistent && !primary_->is_excluded(path);
   }
   RemovalLog& removals() { return removals_; }
+  const BackupStore::Options& options() const { return backup_.options(); }
   // Sends no request.
   BackupStatus status() const;
 
   // Changes nothing. Errors: invalid_operation if the backup refuses this primary or is held; those of the storage.
   Result<void> check(const Context& ctx);
+  // Changes nothing. Errors: invalid_operation if the backup admits users that the primary does not.
+  Result<void> check_privacy() const;
   // See verify_backup().
   Result<void> verify(const Context& ctx, const BackupVerifySinks& sinks);
   // Like verify(), but removes the differences. For `force`, see Authority::forcing. Errors: those of check().
   Result<void> synchronize(const Context& ctx, bool force = false, std::function<void(uint64_t bytes)> on_file = {});
+  // Makes this mount the backup's primary, if it has every copy. Errors: those of check().
+  Result<void> take_over(const Context& ctx);
   // Returns the backup for restore_files(). Errors: not_found if it cannot be decrypted; those of BackupStore::open().
   Result<StoredTree> open_backup(const Context& ctx);
-  // Pauses the copying. The copies that the writes until end_restore() replace will go to the trash.
-  void begin_restore() { is_restoring_ = true; }
-  // Ends a refusal or a hold if the primary has its files again, unless the user still `needs_trash`, which could then
-  // expire. Errors: those of synchronize().
+  // Pauses the copying. The writes until end_restore() are copied only if this is the backup's current primary, and
+  // the copies that they replace go to the trash. Returns whether it is.
+  bool begin_restore(const Context& ctx);
+  // Ends a hold if the primary has its files again, unless the user still `needs_trash`, which could then expire.
+  // Never takes the backup over. Errors: those of synchronize().
   Result<void> end_restore(const Context& ctx, bool needs_trash = false);
 
   // Ends the comparisons, and waits until the queued changes are copied. Gives up with a warning in the log if a backup
@@ -70,6 +76,7 @@ class Mirror {
   static void stop(std::span<const std::shared_ptr<Mirror>> mirrors);
 
  private:
+  enum class Restoring : uint8_t { no, current_primary, other_tree };
   // The work that one task has taken and not completed.
   struct TaskState {
     size_t paths = 0;
@@ -113,6 +120,7 @@ class Mirror {
   Deadline copy_changes();
   Deadline compare_or_poll();
   Deadline compare_all(const Context& ctx);
+  void keep_private();
   void record_hold(const OwnershipRecord& record);
   // Records and logs the result of a task's round. Returns the time of the retry; never() after a success.
   Deadline record_result(TaskState State::* task, const Result<void>& result, bool is_down);
@@ -131,7 +139,8 @@ class Mirror {
   Retry retry_;
   // Belongs to the comparing task. Until then, it only polls a backup that waits for an operator.
   std::optional<Deadline> polls_until_;
-  std::atomic<bool> is_restoring_{false};
+  std::atomic<Restoring> restoring_{Restoring::no};
+  std::atomic<bool> is_exposed_{false};    // check_privacy() has failed, and the log says so
   std::atomic<bool> is_inherited_{false};  // in a child of fork(), before its first change
   mutable Mutex mutex_;
   CondVar round_ended_;

@@ -130,6 +130,7 @@ Result<void> Pruner::keep_lost_if(const ComparedTree& tree, bool is_present) {
     RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> info, found[i]);
     const bool is_file = info && info->kind == FileKind::file;
     if (lost_[i].is_directory || is_file == is_present) kept.push_back(lost_[i]);
+    if (is_file && is_present) counts_.newest_lost_ns = std::max(counts_.newest_lost_ns, info->mtime_ns);
   }
   lost_ = std::move(kept);
   return {};

@@ -22,6 +22,7 @@ class Pruner {
     uint64_t surplus_files = 0;  // explained or lost
     uint64_t lost_files = 0;
     uint64_t removed_files = 0;
+    int64_t newest_lost_ns = 0;  // the latest modification time of the copies that recheck_lost() has seen
   };
 
   // Borrows `round`.

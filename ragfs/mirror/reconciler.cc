@@ -1,5 +1,6 @@
 #include "ragfs/mirror/reconciler.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "ragfs/base/result_macros.h"
@@ -7,6 +8,7 @@
 #include "ragfs/fs/names.h"
 #include "ragfs/mirror/ownership.h"
 #include "ragfs/mirror/parallel.h"
+#include "ragfs/mirror/privacy.h"
 
 namespace ragfs {
 namespace {
@@ -56,6 +58,8 @@ bool Reconciler::needs_comparison() const {
 
 Result<void> Reconciler::apply_all(const ComparisonOptions& options) {
   RAGFS_RETURN_IF_ERROR(load_attributes());
+  const bool is_public_primary = is_public(trees_.backup.options().primary_host_path);
+  round_.attributes.set(PathView(), is_public_primary ? CopyAttributes{.mode = kDefaultDirMode} : CopyAttributes());
   trees_.backup.load_digests(trees_.ctx, trees_.target.fs());
   Result<void> compared = compare_and_prune(options);
   if (compared && round_.failed.empty()) trees_.backup.digests().drop_unused();
@@ -225,7 +229,8 @@ Result<void> Reconciler::settle_loss() {
 
 Result<void> Reconciler::set_hold(uint64_t lost_files) {
   return round_.lease.update([&](OwnershipRecord& record) -> Result<void> {
-    if (!record.is_held()) record.header.held_at_ns = Clock::system().wall_ns();
+    // The lost copies must be older than the hold, even if this host's clock is behind.
+    if (!record.is_held()) record.header.held_at_ns = std::max(Clock::system().wall_ns(), counts().newest_lost_ns + 1);
     if (lost_files == 0) record.header.held_at_ns = 0;
     record.header.lost_files = lost_files;
     return {};

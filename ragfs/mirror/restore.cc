@@ -61,7 +61,7 @@ class Restorer {
     run_in_parallel(ctx_, folders.size(), [&](size_t i) { roots[i] = stat_copy(folders[i], root_); });
     // A user who asks to overwrite one file wants other contents, and the mirror may have copied the bad ones. If the
     // trash has the present contents, they are the result of this very command.
-    wants_older_ = options_.overwrite && !options_.as_of;
+    wants_older_ = options_.overwrite && !options_.trash_since;
     for (size_t i = 0; i < folders.size() && wants_older_; ++i) {
       if (roots[i] && is_restored_from_trash(folders[i], *roots[i])) wants_older_ = false;
     }
@@ -85,9 +85,10 @@ class Restorer {
     CopyStore& store = stores_.emplace_back(ctx_, tree);
     RAGFS_RETURN_IF_ERROR(store.attributes.load());
     RAGFS_ASSIGN_OR_RETURN(store.record, read_ownership_record(ctx_, *tree.raw));
+    if (!options_.uses_trash) return {};
     RAGFS_ASSIGN_OR_RETURN(const std::vector<Path> roots, list_trash_folders(ctx_, *tree.raw));
     for (const Path& root : roots) {
-      if (digits_of(root.text()) >= options_.as_of.value_or("")) folders.push_back({&store, root});
+      if (digits_of(root.text()) >= options_.trash_since.value_or("")) folders.push_back({&store, root});
     }
     return {};
   }
@@ -98,7 +99,7 @@ class Restorer {
     if (trees_.backup) RAGFS_RETURN_IF_ERROR(add_trash(*trees_.backup, folders));
     std::ranges::sort(folders, {}, &CopyFolder::root);
     if (trees_.backup) folders.push_back({&stores_.back(), Path()});
-    if (!options_.as_of) std::ranges::reverse(folders);
+    if (!options_.trash_since) std::ranges::reverse(folders);
     return folders;
   }
 
@@ -247,7 +248,8 @@ class Restorer {
     if (header == BackupHeader() || item.copy.mtime_ns < header.taken_over_at_ns) return content;
     RAGFS_ASSIGN_OR_RETURN(const Bytes bytes, content.read(0, content.size));
     if (header.taken_over_at_ns != 0 && is_plain_text(bytes.view())) return content;
-    return fail(ErrorCode::invalid_data, "the copy has lost its encryption header; try --as-of or another backup");
+    return fail(ErrorCode::invalid_data,
+                "the copy has lost its encryption header; try --trash-since or another backup");
   }
 
   // Runs on several threads.
@@ -296,6 +298,12 @@ class Restorer {
 };
 
 }  // namespace
+
+Result<bool> had_public_primary(const Context& ctx, const StoredTree& backup) {
+  AttributeTable attributes(ctx, *backup.raw);
+  RAGFS_RETURN_IF_ERROR(attributes.load());
+  return attributes.get(PathView()).mode.has_value();
+}
 
 Result<void> restore_files(const Context& ctx, const RestoreTrees& trees, PathView root, const RestoreOptions& options,
                            const std::function<void(const RestoredPath&)>& report) {

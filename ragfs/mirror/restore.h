@@ -15,9 +15,10 @@ namespace ragfs {
 struct RestoreOptions {
   bool overwrite = false;  // also replace files and modes that differ
   bool dry_run = false;
+  bool uses_trash = true;
   // Without it, each path comes from the backup, or else from the newest trash. With it, each path comes from the first
   // trash since that time, or else from the backup. The digits of YYYYMMDDhhmmss and a fraction, in UTC, or a prefix.
-  std::optional<std::string> as_of = {};
+  std::optional<std::string> trash_since = {};
 };
 
 enum class RestoreAction : uint8_t {
@@ -41,6 +42,9 @@ struct RestoreTrees {
   StoredTree primary;  // has trash of its own if it was a backup once
   std::optional<StoredTree> backup = {};
 };
+
+// Whether the last comparison found the primary open to every user. Errors: those of AttributeTable::load().
+Result<bool> had_public_primary(const Context& ctx, const StoredTree& backup);
 
 // Restores `root`, which is relative to the mount, with everything below it. Reports each path that has a copy to
 // `report`, on the caller's thread, and continues after one has failed. Needs some 40 bytes of memory for each path.

@@ -10,7 +10,9 @@
 #include "ragfs/base/time_text.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/tree_compare.h"
+#include "ragfs/mirror/record_file.h"
 #include "ragfs/mirror/stored_tree.h"
+#include "ragfs/mirror/trash_calendar.h"
 
 namespace ragfs {
 namespace {
@@ -206,14 +208,42 @@ Result<void> Trash::remove_directory(PathView path) const {
   return {};
 }
 
+Result<std::vector<Path>> Trash::select_expired(std::vector<Path> days) const {
+  if (retention_days_ == 0 || days.empty()) return days;
+  const Path file = *Path::join(PathView::from_normal(kMirrorStatePath), "calendar");
+  const std::string today(folder_.view().parent().name());
+  RAGFS_ASSIGN_OR_RETURN(const std::optional<Bytes> stored, read_if_present(ctx_, raw_, file));
+  TrashCalendar calendar = TrashCalendar::decode(stored ? stored->view() : "");
+  // The first date and the last one are not whole days.
+  const auto is_kept = [&](const Path& day) { return calendar.dates_seen(day) < retention_days_ + 2; };
+  if (calendar.has_date(today) && std::ranges::all_of(days, is_kept)) return std::vector<Path>();
+
+  // A host whose clock is behind adds new folders to an old day.
+  std::vector<TrashCalendar::Day> seen;
+  for (const Path& day : days) {
+    const Result<std::vector<Path>> folders = list_subdirectories(ctx_, raw_, day);
+    if (!folders && folders.error().code == ErrorCode::permission_denied) continue;  // another user's
+    RAGFS_RETURN_IF_ERROR(folders);
+    seen.push_back({day, folders->size()});
+  }
+  const auto observe = [&](const std::optional<Bytes>& current) -> Result<std::string> {
+    RAGFS_RETURN_IF_ERROR(may_change_());
+    calendar = TrashCalendar::decode(current ? current->view() : "");
+    calendar.observe(seen, today);
+    return calendar.encode();
+  };
+  const Result<void> saved = update_file(ctx_, raw_, file, observe);
+  if (!saved && saved.error().code != ErrorCode::full) return std::unexpected(saved.error());
+  std::erase_if(days, is_kept);
+  return days;
+}
+
 Result<size_t> Trash::expire() const {
-  constexpr int64_t kDayNs = 86'400'000 * kNsPerMs;
-  const Path oldest_kept = trash_folder_at(Clock::system().wall_ns() - retention_days_ * kDayNs);
-  RAGFS_ASSIGN_OR_RETURN(const auto days, list_subdirectories(ctx_, raw_, PathView::from_normal(kTrashPath)));
+  RAGFS_ASSIGN_OR_RETURN(auto days, list_subdirectories(ctx_, raw_, PathView::from_normal(kTrashPath)));
+  RAGFS_ASSIGN_OR_RETURN(days, select_expired(std::move(days)));
   size_t erased = 0;
   Result<void> failure;
   for (const Path& day : days) {
-    if (retention_days_ > 0 && day.view() >= oldest_kept.view().parent()) break;
     RAGFS_RETURN_IF_ERROR(may_change_());
     const Result<void> removed = raw_.remove_all(ctx_, day);
     if (!removed && !is_absence(removed.error().code)) {

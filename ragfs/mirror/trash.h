@@ -47,6 +47,8 @@ class Trash {
  private:
   // Passes `step` the folder in which to keep `path`, and remembers that folder if it fails.
   Result<void> discard(PathView path, const std::function<Result<void>(const Path& folder)>& step) const;
+  // Records today's date in the TrashCalendar, and returns those of `days` whose retention has ended.
+  Result<std::vector<Path>> select_expired(std::vector<Path> days) const;
   // False if `folder` has another version of `path`.
   Result<bool> is_reusable(const Path& folder, PathView path) const;
   Result<void> move_to_current_folder(const Path& folder, PathView path) const;

@@ -35,7 +35,7 @@ std::unexpected<Error> mount_error(const std::string& subject, const Error& erro
 
 // --- Start-up ---
 
-Result<std::unique_ptr<Instance>> Instance::open(const Config& config) {
+Result<std::unique_ptr<Instance>> Instance::open(const Config& config, MirrorStart mirror_start) {
   // 1. Check the configuration.
   RAGFS_RETURN_IF_ERROR(config.validate());
   // `source` is set if the configuration comes from a file. The loader has then already checked for unused keys.
@@ -47,6 +47,7 @@ Result<std::unique_ptr<Instance>> Instance::open(const Config& config) {
   auto instance = create(config, std::move(keys), config.pathlock.provider == "cache" ? &config.cache : nullptr, log);
   if (!instance) return instance;
   Instance& self = **instance;
+  self.mirror_start_ = mirror_start;
 
   // 3. Open all backends, so that a wrong one is reported before the cache takes its memory and disks.
   const auto subject = [&](size_t i) { return config.place(fmt::format("storage.agfs.mounts[{}]", i)); };
@@ -168,7 +169,7 @@ Result<void> Instance::publish(const OpenedMount& mount) {
   cache()->add(mount);
   Result<void> added = mounts_.add(mount, with_mirrors(std::move(files), mirrors), mirrors);
   if (!added) cache()->remove(*mount.cache);
-  if (added) std::ranges::for_each(mirrors, &Mirror::start);
+  if (added && mirror_start_ == MirrorStart::at_once) std::ranges::for_each(mirrors, &Mirror::start);
   return added;
 }
 

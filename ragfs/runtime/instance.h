@@ -31,11 +31,14 @@ class KeyRing;
 class PathLocks;
 struct LockRequest;
 
+// When a long-running instance first changes, and thereby claims, its backups.
+enum class MirrorStart : uint8_t { at_once, with_first_write };
+
 class Instance {
  public:
   // Validates `config`, then opens its mounts and its cache. Errors: config (such as a missing directory or a provider
   // that is not in this build); in strict mode, those of a provider that cannot be started.
-  static Result<std::unique_ptr<Instance>> open(const Config& config);
+  static Result<std::unique_ptr<Instance>> open(const Config& config, MirrorStart mirror_start = MirrorStart::at_once);
   // Releases all leases and calls close().
   ~Instance();
   Instance(const Instance&) = delete;
@@ -136,6 +139,7 @@ class Instance {
   std::atomic<CacheLayer*> cache_{nullptr};
   std::atomic<bool> caching_{false};
   std::atomic<bool> closed_{false};
+  MirrorStart mirror_start_ = MirrorStart::at_once;
   MountManager mounts_;
   std::shared_ptr<PathLocks> locks_;
   std::shared_ptr<FileSystem> top_;

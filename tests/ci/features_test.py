@@ -35,7 +35,7 @@ FEATURES = {
     "a backup in S3": r"mirror\.convergence\..*local-(encrypted_)?s3",
     "a backup of S3": r"mirror\.convergence\..*s3-(encrypted_)?local",
     "restoring from a backup": r"mirror\.drills\.large_loss",
-    "OpenViking's backups": r"mirror\.openviking_backups\..* wheel",
+    "OpenViking's backups": r"procedures\.new_machine\.",
     "PostgreSQL and MariaDB on several hosts": r"multi_writer\.several_hosts\.databases",
     "Redis on several hosts": r"multi_writer\.several_hosts\.fill_of_one_host.*redis",
     "Mooncake on several hosts": r"multi_writer\.several_hosts\.fill_of_one_host.*mooncake",

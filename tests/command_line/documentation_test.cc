@@ -120,6 +120,7 @@ const std::map<std::string, std::string>& sample_arguments() {
       {"disk attach", ""},
       {"backup verify", ""},
       {"backup restore", ""},
+      {"backup take-over", ""},
       {"backup empty-trash", ""},
       {"config check", ""},
       {"config show", ""},
@@ -142,7 +143,7 @@ TEST_F(CommandJson, EveryCommandPrintsOneJsonDocument) {
   EXPECT_EQ(std::set<std::string>(names.begin(), names.end()).size(), sample_arguments().size());
   for (const std::string& name : names) {
     if (name == "serve" || name == "mount" || name.starts_with("disk ")) continue;
-    if (name == "backup verify" || name == "backup restore") continue;  // see tests/mirror
+    if (name.starts_with("backup ") && name != "backup empty-trash") continue;  // see tests/mirror
     const auto arguments = sample_arguments().find(name);
     ASSERT_NE(arguments, sample_arguments().end()) << name << " has no example in this test";
     std::filesystem::remove_all(dir_.file("new"));

@@ -10,6 +10,7 @@
 #include "ragfs/mirror/ownership_record.h"
 #include "ragfs/mirror/pairing_table.h"
 #include "ragfs/mirror/removal_log.h"
+#include "ragfs/mirror/trash_calendar.h"
 
 namespace {
 
@@ -23,6 +24,9 @@ void decode(std::string_view bytes) {
   check_round_trip<ragfs::AttributeFile>(bytes);
   check_round_trip<ragfs::PairingTable>(bytes);
   check_round_trip<ragfs::Removal>(bytes);
+  auto calendar = ragfs::TrashCalendar::decode(bytes);
+  calendar.observe({}, "2026-01-31");
+  if (!ragfs::TrashCalendar::decode(calendar.encode()).has_date("2026-01-31")) std::abort();
   auto record = ragfs::OwnershipRecord::decode(bytes);
   if (!record) return;
   if (record->owns(ragfs::PathView())) std::abort();
@@ -38,8 +42,8 @@ void decode(std::string_view bytes) {
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
   const std::string_view bytes(reinterpret_cast<const char*>(data), size);
   decode(bytes);
-  const std::pair<const char*, int> formats[] = {
-      {"mirror 1", 1}, {"mirror 2", 7}, {"attributes 1", 2}, {"pairings 1", 3}, {"removal 1", 2}};
+  const std::pair<const char*, int> formats[] = {{"mirror 1", 1},   {"mirror 2", 7},  {"attributes 1", 2},
+                                                 {"pairings 1", 3}, {"removal 1", 2}, {"calendar 1", 0}};
   for (const auto& [format, numbers] : formats) {  // with a valid header and checksum
     std::string header = fmt::format("ragfs-{}", format);
     for (int i = 0; i < numbers; ++i) header += " 0000000000000001";

@@ -74,7 +74,7 @@ def test_mirroring_resumes_after_a_restore(tmp_path, config):
     (tmp_path / "data").mkdir()
     assert ragfs(*config, "backup", "verify", "--repair", code=None).returncode != 0
     run(["cp", "-a", "copy/.", "data/"], cwd=tmp_path)
-    ragfs(*config, "backup", "verify", "--repair")
+    ragfs(*config, "backup", "take-over")
     ragfs(*config, "rm", "/m/d/a")
     assert ragfs_json(*config, "backup", "verify")["backups"][0]["files"] == 3
     ragfs(*config, "export", "/m", tmp_path / "exported")

@@ -106,7 +106,7 @@ def test_backups_are_added_removed_and_emptied(pair, start, seed):
     assert_converges(primary, first)
     first.clear()
     process = start(primary, first)
-    process.wait_for_problem("unmounted, emptied or replaced")
+    process.wait_for_problem("unmounted, emptied, replaced")
     assert not first.stored()
     command(pair, "backup", "verify", "--repair", "--force")
     process.wait_until_healthy()

@@ -1,7 +1,6 @@
 """The disasters that a backup is for, with default settings and the procedures of docs/operations/backup.md."""
 
 import contextlib
-import json
 import os
 import sqlite3
 import subprocess
@@ -148,9 +147,11 @@ def test_older_dump_is_refused(pair, start, tmp_path):
     process = store(start(*pair), numbered("later", 60))
     process.wait_for_problem("older than the backup")
     assert "older than the backup" in command(pair, *REPAIR, code=1)
-    assert "50 files restored, 0 overwritten, 1 kept" in command(pair, *RESTORE, "/", "--as-of", "now")
+    assert "50 files restored, 0 overwritten, 1 kept" in command(pair, *RESTORE, "/", "--no-trash", code=1)
     assert files_of(pair[1]) == newer
-    assert json.loads(command(pair, "--json", *RESTORE, "/", "--overwrite").splitlines()[-1])["mirroring"]
+    assert "older than the backup" in command(pair, "backup", "take-over", code=1)
+    assert '"mirroring":false' in command(pair, "--json", *RESTORE, "/", "--overwrite")
+    command(pair, "backup", "take-over")
     process.wait_until_healthy()
     assert files_of(pair[1]) == newer | numbered("later", 60)
 
@@ -193,7 +194,8 @@ def test_damaged_ciphertext_replaces_no_copy(pair, start):
 def test_rename_while_the_backup_is_full(pair, start, refused):
     primary, backup = pair
     files = {name: data * 2000 for name, data in numbered("first", 30).items()}
-    with contextlib.nullcontext() if refused else disk_at(backup.path, "-t", "tmpfs", "-o", "size=600k", "tmpfs"):
+    disk = ("-t", "tmpfs", "-o", "size=600k,mode=755", "tmpfs")
+    with contextlib.nullcontext() if refused else disk_at(backup.path, *disk):
         process = copied(start(*pair), files)
         if refused:
             backup.link.no_space_for = refused
@@ -259,18 +261,19 @@ def test_verify_passes_only_if_a_restore_gives_the_tree_back(pair):
     for lose in (primary.clear, lambda: command(pair, "rm", "-r", "/local/acme")):  # the second uses the trash
         lose()
         command(pair, *RESTORE, "/local")
+        command(pair, "backup", "take-over")
         assert {name: (primary.path / name).stat().st_mode & 0o777 for name in modes} == modes
         command(pair, *VERIFY)
 
-    for selection in (["/local/acme/private/key"], ["/local", "--as-of", "2000-01-01"]):
+    for selection in (["/local/acme/private/key"], ["/local", "--trash-since", "2000-01-01"]):
         primary.put("acme/private/key", b"bad")
         command(pair, *REPAIR)
-        assert "0 overwritten" in command(pair, *RESTORE, *selection)
+        assert "0 overwritten" in command(pair, *RESTORE, *selection, code=1 if "--trash-since" in selection else 0)
         assert "1 overwritten" in command(pair, *RESTORE, *selection, "--overwrite")
         assert "0 overwritten" in command(pair, *RESTORE, *selection, "--overwrite")
         assert files_of(primary)["acme/private/key"] == b"good"
     assert "has a copy" in command(pair, *RESTORE, "/local/acme/never", code=None)
-    assert "--as-of needs" in command(pair, *RESTORE, "/", "--as-of", "2026-13-01", code=None)
+    assert "--trash-since needs" in command(pair, *RESTORE, "/", "--trash-since", "2026-13-01", code=None)
 
 
 @on_pairs("local-local")
@@ -278,7 +281,7 @@ def test_restore_reports_the_data_that_the_mirror_did_not_write(pair):
     primary, backup = pair
     backup.put("acme/f", b"by upstream")
     command(pair, *REPAIR)
-    assert "unrelated    /local/acme" in command(pair, *RESTORE, "/") and not files_of(primary)
+    assert "unrelated    /local/acme" in command(pair, *RESTORE, "/", code=1) and not files_of(primary)
     command(pair, *RESTORE, "/local/acme")
     assert files_of(primary) == {"acme/f": b"by upstream"}
 

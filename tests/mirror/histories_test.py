@@ -149,8 +149,9 @@ class Disasters:
 
     def restore(self) -> None:
         names = files_of(self.backup).keys()
-        command((self.primary, self.backup), "backup", "restore", "/")
+        command((self.primary, self.backup), "backup", "restore", "/", code=None)  # 1 if it keeps a damaged file
         assert names <= files_of(self.primary).keys()
+        command((self.primary, self.backup), "backup", "take-over", code=None)
 
     def force(self) -> None:
         command((self.primary, self.backup), "backup", "verify", "--repair", "--force", code=None)

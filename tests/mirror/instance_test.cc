@@ -80,7 +80,7 @@ TEST_F(Mirroring, FillsANewBackupButAnEmptiedOneOnlyOnRequest) {
   ASSERT_TRUE(catches_up(*instance));
   for (const std::string& name : host_names(backup)) host::remove_all(backup / name);
   ASSERT_TRUE(store(*instance, "/g", "2"));
-  ASSERT_TRUE(reports(*instance, "unmounted, emptied or replaced"));
+  ASSERT_TRUE(reports(*instance, "unmounted, emptied, replaced"));
   EXPECT_EQ(repair(), "invalid_operation");
   EXPECT_TRUE(host::is_empty(backup));
   EXPECT_EQ(repair(/*force=*/true), "ok");
@@ -180,7 +180,8 @@ TEST_F(Mirroring, KeepsTheBackupOfAnEmptyOrReplacedPrimary) {
   EXPECT_EQ(files_in(backup), data);
 
   plant(root, data);  // a complete restore
-  EXPECT_EQ(repair(), "ok");
+  EXPECT_EQ(repair(), "invalid_operation");
+  EXPECT_EQ(kind(mirror_of(*command()).take_over(ctx)), "ok");
   host::remove_all(root);
   plant(root, {{"other", "3"}});
   EXPECT_EQ(repair(/*force=*/true), "ok");
@@ -229,11 +230,12 @@ TEST_F(Mirroring, RejectsOverlappingStorage) {
 }
 
 TEST_F(Mirroring, InterruptedMoveIsReportedButRejectedMoveIsNot) {
+  ASSERT_EQ(repair(), "ok");
   const auto paths_reported_after = [&](ErrorCode code) {
     const auto primary = std::make_shared<FakeFileSystem>();
     primary->set_hook([code](std::string_view, PathView) { return std::optional(fail(code, "stopped").error()); });
     const auto instance = command();
-    mirror_of(*instance).begin_restore();  // keeps the paths in the queue
+    mirror_of(*instance).begin_restore(ctx);  // keeps the paths in the queue
     EXPECT_FALSE(with_mirrors(primary, instance->mirrors())->rename(ctx, P("/from"), P("/to")).has_value());
     const auto paths = static_cast<int>(mirror_of(*instance).status().pending);
     EXPECT_EQ(mirror_of(*instance).removals().own_ended().empty(), paths == 0);

@@ -10,6 +10,7 @@
 
 #include "ragfs/base/time_text.h"
 #include "ragfs/mirror/record_file.h"
+#include "ragfs/mirror/trash_calendar.h"
 #include "tests/mirror/mirroring.h"
 #include "tests/support/hooks/pause_points.h"
 
@@ -38,9 +39,19 @@ class MirrorLoss : public Mirroring {
       for (const host::path& side : {root, backup}) plant(side, {{fmt::format("{}/{}", dir, i), "x"}});
     }
   }
-  void plant_trash(int age_days) {
-    const int64_t time_ns = Clock::system().wall_ns() - age_days * (86'400'000 * kNsPerMs);
-    plant(backup / ".ragfs-trash" / format_rfc3339(time_ns).substr(0, 10), {{"000000.0/f", std::to_string(age_days)}});
+  // Leaves the trash and the calendar of a mirror that has run daily until yesterday.
+  void plant_trash(const std::set<int>& ages_days) {
+    TrashCalendar calendar;
+    std::vector<TrashCalendar::Day> days;
+    for (int age = *ages_days.rbegin(); age > 0; --age) {
+      const std::string date = format_rfc3339(Clock::system().wall_ns() - age * (86'400'000 * kNsPerMs)).substr(0, 10);
+      if (ages_days.contains(age)) {
+        plant(backup / ".ragfs-trash" / date, {{"000000.0/f", std::to_string(age)}});
+        days.push_back({*Path::parse("/.ragfs-trash/" + date), 1});
+      }
+      calendar.observe(days, date);
+    }
+    plant(backup, {{".ragfs-mirror/calendar", calendar.encode()}});
   }
   Contents trash() {
     Contents found;
@@ -97,7 +108,7 @@ TEST_F(MirrorLoss, AppendToADamagedFileKeepsItsCopy) {
 TEST_F(MirrorLoss, NewFileOfAnotherProcessDoesNotMakeARemovalFinal) {
   ASSERT_TRUE(store(*command(), "/d/f", "removed"));
   const auto remover = command();
-  mirror_of(*remover).begin_restore();  // pauses its copying
+  mirror_of(*remover).begin_restore(ctx);  // pauses its copying
   ASSERT_TRUE(remover->fs().remove_all(ctx, P("/d")));
   ASSERT_TRUE(store(*command(), "/d/f", "new"));
   EXPECT_EQ(trash(), Contents{"removed"});
@@ -106,7 +117,7 @@ TEST_F(MirrorLoss, NewFileOfAnotherProcessDoesNotMakeARemovalFinal) {
 
 TEST_F(MirrorLoss, TrashExpiresButNotDuringAHold) {
   ASSERT_TRUE(holds_after_losing(11, 1));
-  for (const int age_days : {6, 8}) plant_trash(age_days);
+  plant_trash({6, 8});
   ASSERT_EQ(repair(), "invalid_operation");
   EXPECT_EQ(trash(), (Contents{"6", "8"}));
   plant_copies("lost", 11);
@@ -143,7 +154,7 @@ TEST_F(MirrorLoss, RemovalThatIsRetiredDuringAComparisonIsNoLoss) {
     ASSERT_EQ(repair(), "ok");
     host::remove_all(root / "lost");
     const auto remover = command();
-    mirror_of(*remover).begin_restore();  // pauses its copying
+    mirror_of(*remover).begin_restore(ctx);  // pauses its copying
     for (int i = 0; i < count; ++i) ASSERT_TRUE(remover->fs().remove(ctx, P(fmt::format("/d/{}", i))));
 
     config.log = {.file = base / fmt::format("{}.log", count)};
@@ -182,7 +193,7 @@ TEST_F(MirrorLoss, RenameExplainsOnlyTheFilesThatArrive) {
   ASSERT_EQ(repair(), "ok");
   host::remove_all(root / "d/lost");
   const auto mover = command();
-  mirror_of(*mover).begin_restore();  // pauses its copying
+  mirror_of(*mover).begin_restore(ctx);  // pauses its copying
   ASSERT_TRUE(mover->fs().rename(ctx, P("/d"), P("/e")));
   ASSERT_TRUE(command()->fs().remove_all(ctx, P("/e/removed")));
   ASSERT_TRUE(mirror_of(*mover).end_restore(ctx));

@@ -204,7 +204,7 @@ class Prefix(Storage):
         self.link.heal()
 
 
-def command(storages, *arguments, code: int | None = 0) -> str:
+def command(storages, *arguments, code: int | None = 0, launcher: tuple = ()) -> str:
     """Runs `ragfs` on the first of `storages`, with the others as its backups. Returns both outputs."""
     primary, *backups = storages
     mount = {"path": "/local", "type": primary.plugin, **primary.settings}
@@ -216,8 +216,9 @@ def command(storages, *arguments, code: int | None = 0) -> str:
     variables = {"ROOT_KEY": ROOT_KEY.hex(), "AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET}
     with tempfile.NamedTemporaryFile("w", suffix=".yaml") as config:
         print("storage:", json.dumps({"agfs": agfs}), file=config, flush=True)
-        done = subprocess.run([BUILD / "ragfs", "-c", config.name, *arguments], env=os.environ | variables, text=True,
-                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=TIMEOUT_S, check=False)
+        done = subprocess.run([*launcher, BUILD / "ragfs", "-c", config.name, *arguments], env=os.environ | variables,
+                              text=True, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                              timeout=TIMEOUT_S, check=False)
     assert code in (None, done.returncode), (arguments, done.returncode, done.stdout)
     return done.stdout
 

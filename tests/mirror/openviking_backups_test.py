@@ -47,6 +47,7 @@ def test_takeover_from_upstream_and_return(pair, start):
     assert_converges(*pair, meanwhile=wake_upstream)
 
 
+@pytest.mark.full
 @pytest.mark.slow
 @pytest.mark.wheel
 def test_new_server_reads_the_backup_alone(tmp_path, minio):

@@ -1,10 +1,12 @@
-// The `backup` commands: verify, restore and empty-trash.
+// The `backup` commands: verify, restore, take-over and empty-trash.
 #include <fmt/format.h>
+#include <sys/stat.h>
 
 #include <algorithm>
 #include <array>
 #include <cctype>
 #include <ctime>
+#include <filesystem>
 #include <nlohmann/json.hpp>
 
 #include "ragfs/cli/commands/command_support.h"
@@ -14,6 +16,7 @@
 #include "ragfs/cli/output/text.h"
 #include "ragfs/cli/stop_signals.h"
 #include "ragfs/mirror/mirror.h"
+#include "ragfs/mirror/privacy.h"
 #include "ragfs/mirror/restore.h"
 #include "ragfs/mirror/trash.h"
 
@@ -22,6 +25,7 @@ namespace {
 
 constexpr std::string_view kBackupVerify = "backup verify";
 constexpr std::string_view kBackupRestore = "backup restore";
+constexpr std::string_view kTakeOver = "backup take-over";
 constexpr std::string_view kEmptyTrash = "backup empty-trash";
 constexpr std::array<std::string_view, 4> kBackupProblemNames = {"missing", "different", "surplus", "mode"};
 constexpr std::array<std::string_view, 4> kRestoreActionNames = {"restored", "overwritten", "kept", "unrelated"};
@@ -59,6 +63,13 @@ ExitCode report_about(Console& console, std::string_view command, const std::str
 }
 
 std::string subject_of(const BackupStatus& backup) { return fmt::format("backup {}:{}", backup.mount, backup.name); }
+
+ExitCode report_backup_error(Console& console, std::string_view command, const BackupStatus& backup,
+                             const Error& error) {
+  const ExitCode code = report_about(console, command, subject_of(backup), error);
+  const bool needs_operator = error.code == ErrorCode::invalid_operation;
+  return needs_operator ? ExitCode::negative : code;
+}
 
 std::string path_in_tree(const std::string& mount, PathView path) {
   return (mount == "/" ? "" : mount) + std::string(path.text());
@@ -106,6 +117,7 @@ class BackupReport {
                                 skipped > 0 ? fmt::format(", {} skipped", skipped) : ""));
     }
     if (done) done = mirror.check(context_);
+    if (done) done = mirror.check_privacy();
     summaries_.push_back({{"mount", backup.mount},
                           {"name", backup.name},
                           {"files", files},
@@ -115,9 +127,7 @@ class BackupReport {
                           {"error", done ? "" : done.error().text()}});
     has_differences_ = has_differences_ || differences > 0;
     if (done) return;
-    const ExitCode code = report_about(console_, kBackupVerify, subject, done.error());
-    const bool needs_operator = done.error().code == ErrorCode::invalid_operation;
-    code_ = first_failure(code_, needs_operator ? ExitCode::negative : code);
+    code_ = first_failure(code_, report_backup_error(console_, kBackupVerify, backup, done.error()));
   }
 
   ExitCode finish() {
@@ -164,10 +174,9 @@ class BackupReport {
   ExitCode code_ = ExitCode::ok;  // of the first error
 };
 
-// Returns the digits for RestoreOptions::as_of. Errors: invalid_operation.
+// Returns the digits for RestoreOptions::trash_since. Errors: invalid_operation.
 Result<std::string> parse_restore_time(std::string text) {
   constexpr std::string_view kPattern = "0000-00-00T00:00:00.000000000";
-  if (text == "now") return "9999";  // also later than the trash of a host whose clock is ahead
   if (text.ends_with('Z')) text.pop_back();
   std::string shape = text;
   std::ranges::replace_if(shape, [](unsigned char c) { return std::isdigit(c) != 0; }, '0');
@@ -175,11 +184,23 @@ Result<std::string> parse_restore_time(std::string text) {
   std::tm fields = {};
   const bool is_in_range = strptime(text.c_str(), shape.size() == 10 ? "%F" : "%FT%R", &fields) != nullptr;
   if (!kPattern.starts_with(shape) || !has_whole_fields || !is_in_range) {
-    return fail(ErrorCode::invalid_operation, "--as-of needs `now` or a time in UTC, such as 2026-01-31T23:59:59");
+    return fail(ErrorCode::invalid_operation, "--trash-since needs a time in UTC, such as 2026-01-31T23:59:59");
   }
   std::erase_if(text, [](unsigned char c) { return std::isdigit(c) == 0; });
   return text;
 }
+
+// Hides new files from other users until they get their own modes.
+class PrivateUmask {
+ public:
+  PrivateUmask() = default;
+  ~PrivateUmask() { ::umask(previous_); }
+  PrivateUmask(const PrivateUmask&) = delete;
+  PrivateUmask& operator=(const PrivateUmask&) = delete;
+
+ private:
+  const mode_t previous_ = ::umask(S_IRWXG | S_IRWXO);
+};
 
 // Restores a subtree of each mount, and prints the paths that it changes or keeps.
 class RestoreReport {
@@ -195,12 +216,16 @@ class RestoreReport {
   // Reads the first of `sources`, if there is one.
   void restore(const MountStatus& mount, PathView root, const Mirrors& sources) {
     const Mirrors paused = options_.dry_run ? Mirrors() : mirrors_of_mount(instance_.mirrors(), mount);
-    std::ranges::for_each(paused, &Mirror::begin_restore);
-    const Result<void> done = restore_mount(mount, root, sources);
+    bool is_new_tree = !paused.empty();
+    for (const auto& mirror : paused) {
+      if (mirror->begin_restore(context_)) is_new_tree = false;
+    }
+    const Result<void> done = restore_mount(mount, root, sources, is_new_tree);
     progress_.clear();
     // A restore of the root also visits mounts that have never had a backup.
     const bool has_no_backup = !done && done.error().code == ErrorCode::not_found && sources.empty();
     if (!has_no_backup) has_found_backup_ = true;
+    if (has_no_backup) console_.warn(kBackupRestore, fmt::format("mount {} has no backup to read", mount.path));
     if (!done && !has_no_backup) report_failure(path_in_tree(mount.path, root), done.error());
     for (const auto& mirror : paused) {
       const Result<void> resumed = mirror->end_restore(context_, needs_trash_ || code_ != ExitCode::ok);
@@ -217,6 +242,7 @@ class RestoreReport {
       report_failure(std::string(path.text()), {ErrorCode::not_found, "its mount has no backup, and no trash with it"});
     }
     const auto [restored, overwritten, kept, unrelated] = files_;
+    if (kept + unrelated > 0) code_ = first_failure(code_, ExitCode::negative);
     if (console_.json()) {
       paths_.finish({{"restored", restored},
                      {"overwritten", overwritten},
@@ -233,19 +259,28 @@ class RestoreReport {
                     "to restore one, name it or its top directory");
     }
     if (kept > 0 && !options_.overwrite) {
-      console_.warn(kBackupRestore, "the kept files differ from their copies; --overwrite replaces them");
+      console_.warn(kBackupRestore, "incomplete: the kept files differ from their copies; --overwrite replaces them");
     }
     return code_;
   }
 
  private:
-  Result<void> restore_mount(const MountStatus& mount, PathView root, const Mirrors& sources) {
+  Result<void> restore_mount(const MountStatus& mount, PathView root, const Mirrors& sources, bool is_new_tree) {
     RestoreTrees trees{.target = instance_.fs(), .mount = PathView::from_normal(mount.path)};
     RAGFS_ASSIGN_OR_RETURN(trees.primary, instance_.stored_tree(mount));
     if (!sources.empty()) {
       RAGFS_ASSIGN_OR_RETURN(trees.backup, sources.front()->open_backup(context_));
+      RAGFS_ASSIGN_OR_RETURN(const bool was_public, had_public_primary(context_, *trees.backup));
+      if (is_new_tree && !was_public) restrict_tree(sources.front()->options().primary_host_path);
     }
+    const PrivateUmask private_umask;
     return restore_files(context_, trees, root, options_, [&](const RestoredPath& item) { print(mount, item); });
+  }
+
+  void restrict_tree(const std::string& root) {
+    if (make_private(root, "")) console_.warn(kBackupRestore, "other users can no longer read " + root);
+    if (const Result<void> checked = check_privacy(root, ""); !checked)
+      console_.warn(kBackupRestore, checked.error().message);
   }
 
   void print(const MountStatus& mount, const RestoredPath& item) {
@@ -257,7 +292,7 @@ class RestoreReport {
     const auto action = static_cast<size_t>(*item.action);
     const bool is_left_out = item.action == RestoreAction::kept || item.action == RestoreAction::unrelated;
     if (!item.copy.is_dir() || is_left_out) ++files_.at(action);
-    if (is_left_out && !item.folder.view().is_root() && options_.as_of) needs_trash_ = true;
+    if (is_left_out && !item.folder.view().is_root() && options_.trash_since) needs_trash_ = true;
     const std::string source = item.folder.view().is_root() ? "backup" : item.folder.text().substr(1);
     if (!console_.json()) {
       return console_.line(fmt::format("{:11}  {} ({})", kRestoreActionNames.at(action), console_.name(path), source));
@@ -284,6 +319,22 @@ class RestoreReport {
   bool is_mirroring_ = true;
   ExitCode code_ = ExitCode::ok;  // of the first error
 };
+
+// On a new machine, the directory of a mount is missing. A dry run uses an empty tree in its place.
+void prepare_missing_directories(Config& config, bool dry_run) {
+  for (MountConfig& mount : config.mounts) {
+    std::error_code error;  // opening the mount reports it
+    if (mount.backups.empty() || mount.local_dir.empty()) continue;
+    if (std::filesystem::exists(mount.local_dir, error) || error) continue;
+    if (dry_run) {
+      mount.type = "memfs";
+      mount.local_dir.clear();
+      mount.durability.clear();
+    } else {
+      std::filesystem::create_directories(mount.local_dir, error);
+    }
+  }
+}
 
 // Both return the number of days whose trash they have erased.
 Result<size_t> empty_trash_of(const Context& context, Mirror& mirror, bool force) {
@@ -314,12 +365,16 @@ ExitCode run_backup_verify(Session& session, const BackupVerifyOptions& options)
 }
 
 ExitCode run_backup_restore(Session& session, const BackupRestoreOptions& options) {
-  RestoreOptions restore{.overwrite = options.overwrite, .dry_run = options.dry_run};
-  if (options.as_of) {
-    const Result<std::string> time = parse_restore_time(*options.as_of);
+  RestoreOptions restore{.overwrite = options.overwrite, .dry_run = options.dry_run, .uses_trash = !options.no_trash};
+  if (options.trash_since) {
+    const Result<std::string> time = parse_restore_time(*options.trash_since);
     if (!time) return session.console().report(kBackupRestore, time.error());
-    restore.as_of = *time;
+    restore.trash_since = *time;
   }
+  const Result<Instance*> opened = session.instance([&](Config& config) {
+    if (!session.in_shell()) prepare_missing_directories(config, options.dry_run);
+  });
+  if (!opened) return session.console().report(kBackupRestore, opened.error());
   return with_path(session, kBackupRestore, options.path, [&](Instance& instance, const Context& ctx, PathView path) {
     const StopSignals signals;
     const Mirrors sources = mirrors_named(instance, options.name);
@@ -335,6 +390,28 @@ ExitCode run_backup_restore(Session& session, const BackupRestoreOptions& option
       }
     }
     return report.finish(path);
+  });
+}
+
+ExitCode run_backup_take_over(Session& session, const std::optional<std::string>& name) {
+  return with_instance(session, kTakeOver, [&](Instance& instance, const Context& context) {
+    const StopSignals signals;
+    Console& console = session.console();
+    const Mirrors mirrors = mirrors_named(instance, name);
+    if (mirrors.empty()) return report_no_backup(session, kTakeOver, name);
+    ExitCode code = ExitCode::ok;
+    Json taken = Json::array();
+    for (const auto& mirror : mirrors) {
+      const BackupStatus backup = mirror->status();
+      if (const Result<void> done = mirror->take_over(context); !done) {
+        code = first_failure(code, report_backup_error(console, kTakeOver, backup, done.error()));
+        continue;
+      }
+      taken.push_back({{"mount", backup.mount}, {"name", backup.name}});
+      if (!console.json()) console.line(console.name(subject_of(backup)) + ": belongs to this primary");
+    }
+    if (console.json()) console.line(Json{{"taken_over", taken}}.dump());
+    return code;
   });
 }
 

@@ -127,11 +127,15 @@ ExitCode run_backup_verify(Session& session, const BackupVerifyOptions& options)
 struct BackupRestoreOptions {
   std::string path;
   std::optional<std::string> name;  // unset = the first backup of each mount
-  std::optional<std::string> as_of;
+  std::optional<std::string> trash_since;
+  bool no_trash = false;
   bool overwrite = false;
   bool dry_run = false;
 };
 ExitCode run_backup_restore(Session& session, const BackupRestoreOptions& options);
+
+// Without a `name`, takes over all backups.
+ExitCode run_backup_take_over(Session& session, const std::optional<std::string>& name);
 
 struct EmptyTrashOptions {
   std::optional<std::string> name;  // unset = all backups and mounts

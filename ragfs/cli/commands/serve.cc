@@ -81,7 +81,7 @@ ExitCode run_serve(Session& session, const ServeOptions& options) {
   pthread_sigmask(SIG_BLOCK, &signals, nullptr);
   limit_retained_memory();
   Console& console = session.console();
-  session.set_long_running();
+  session.set_serving();
   auto instance = session.instance();
   if (!instance) return console.report("serve", instance.error());
   Log& log = *(*instance)->log();

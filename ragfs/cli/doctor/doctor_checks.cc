@@ -67,6 +67,9 @@ Finding check_mirror(Mirror& mirror) {
   const std::string subject = fmt::format("backup {}:{}", backup.mount, backup.name);
   const Result<void> checked = mirror.check({.deadline = Deadline::in_ms(kCheckTimeoutMs)});
   if (!checked) return {subject, checked.error().message, "", ExitCode::io};
+  if (const Result<void> is_private = mirror.check_privacy(); !is_private) {
+    return {subject, "warning: " + is_private.error().message};
+  }
   return {subject, fmt::format("{} {} accepts this primary", backup.type, backup.detail)};
 }
 
@@ -271,7 +274,7 @@ void check_instance(Instance& instance, std::vector<Finding>& findings) {
 
 void check_new_instance(Config config, std::vector<Finding>& findings) {
   config.cache.waits_for_engine = true;  // a slow engine is not a broken one
-  const auto instance = Instance::open(config);
+  const auto instance = Instance::open(config, MirrorStart::with_first_write);
   if (!instance) return findings.push_back(failure_finding("start", instance.error()));
   check_instance(**instance, findings);
 }

@@ -136,7 +136,7 @@ ExitCode serve_mount(Session& session, fuse::MountOptions options, std::optional
   pthread_sigmask(SIG_BLOCK, &signals, nullptr);
   limit_retained_memory();
   raise_descriptor_limit();
-  session.set_long_running();
+  session.set_serving();
   Result<Instance*> opened;
   if (!daemon) {
     opened = session.instance();

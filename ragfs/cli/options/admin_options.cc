@@ -121,17 +121,28 @@ void add_backup_restore(CLI::App& backup, Session& session, const AddSubcommand&
   const auto options = std::make_shared<BackupRestoreOptions>();
   auto* restore = add(backup, "restore", "bring back missing files from a backup or its trash",
                       "examples:\n  ragfs -c ragfs.yaml backup restore /docs --dry-run\n"
-                      "  ragfs -c ragfs.yaml backup restore / --as-of now\n"
-                      "Without --as-of, it also brings back files that were removed on purpose.",
+                      "  ragfs -c ragfs.yaml backup restore / --no-trash\n"
+                      "The trash also has the files that were removed on purpose.\n"
+                      "exit code 1: a copy was left out",
                       [&session, options] { return run_backup_restore(session, *options); });
   restore->add_option("PATH", options->path, "file or directory")->required();
   restore->add_option("--from", options->name, "backup to read (default: the first)")->type_name("NAME");
   restore
-      ->add_option("--as-of", options->as_of,
-                   "use only the trash since this UTC time (2026-01-31T23:59, or now), and prefer it")
+      ->add_option("--trash-since", options->trash_since,
+                   "prefer what went to the trash since this UTC time (2026-01-31T23:59); ignore older trash")
       ->type_name("TIME");
+  restore->add_flag("--no-trash", options->no_trash, "restore only the current copies")->excludes("--trash-since");
   restore->add_flag("--overwrite", options->overwrite, "also replace files that differ");
   restore->add_flag("--dry-run", options->dry_run, "only print what would be restored");
+}
+
+void add_backup_take_over(CLI::App& backup, Session& session, const AddSubcommand& add) {
+  const auto name = std::make_shared<std::optional<std::string>>();
+  auto* take = add(backup, "take-over", "make a restored mount the primary of its backups",
+                   "examples:\n  ragfs -c ragfs.yaml backup take-over\n"
+                   "The old primary can then no longer change them. exit code 1: the mount lacks a copy",
+                   [&session, name] { return run_backup_take_over(session, *name); });
+  take->add_option("NAME", *name, "backup to take over (default: all)");
 }
 
 void add_backup_empty_trash(CLI::App& backup, Session& session, const AddSubcommand& add) {
@@ -148,6 +159,7 @@ void add_backup_commands(CLI::App& app, Session& session, const AddSubcommand& a
   backup.require_subcommand(1);
   add_backup_verify(backup, session, add);
   add_backup_restore(backup, session, add);
+  add_backup_take_over(backup, session, add);
   add_backup_empty_trash(backup, session, add);
 }
 

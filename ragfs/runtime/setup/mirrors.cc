@@ -1,5 +1,9 @@
 #include "ragfs/runtime/setup/mirrors.h"
 
+#include <unistd.h>
+
+#include <cerrno>
+#include <filesystem>
 #include <utility>
 
 #include "ragfs/base/result_macros.h"
@@ -39,6 +43,18 @@ Result<std::shared_ptr<Backend>> open_backup(const PrimaryStore& primary, const 
               "prefix, or delete that file from the backup if it is a copy on another server");
 }
 
+std::string host_path_of(const MountConfig& mount) {
+  const bool is_sqlite_file = mount.type == "sqlfs" && mount.is_persistent() && !mount.sql.db_path.starts_with("file:");
+  std::error_code error;
+  return std::filesystem::absolute(is_sqlite_file ? mount.sql.db_path : mount.local_dir, error);
+}
+
+std::shared_ptr<Backend> placeholder_for_missing(const std::filesystem::path& database) {
+  if (database.empty() || ::access(database.c_str(), F_OK) == 0 || errno != ENOENT) return nullptr;
+  if (::access(database.parent_path().c_str(), W_OK) != 0) return nullptr;  // opening it gives the error
+  return open_backend({.type = "memfs"}, CacheConfig()).value_or(nullptr);
+}
+
 }  // namespace
 
 Result<std::vector<std::shared_ptr<Mirror>>> open_mirrors(const OpenedMount& mount, bool is_long_running,
@@ -51,16 +67,20 @@ Result<std::vector<std::shared_ptr<Mirror>>> open_mirrors(const OpenedMount& mou
   RAGFS_ASSIGN_OR_RETURN(const StoredTree tree, open_stored_tree(mount.backend, keys, mount.path));
   const auto primary = std::make_shared<PrimaryStore>(mount.backend, tree, mount.path);
   for (const MountConfig& backup : config.backups) {
+    const std::string database = backup.type == "sqlfs" ? host_path_of(backup) : "";
     BackupStore::Options options{
         .mount = mount.path,
         .name = backup.name,
         .type = backup.type,
         .detail = detail_of(backup),
         .open_backend = [primary, config, backup] { return open_backup(*primary, config, backup); },
+        .open_placeholder = [database] { return placeholder_for_missing(database); },
         .keys = backup.encrypted ? keys : nullptr,
         .has_empty_directories = backup.s3.directory_marker_mode != "none",
         .is_persistent = backup.is_persistent(),
-        .trash_days = config.backup_trash_days};
+        .trash_days = config.backup_trash_days,
+        .host_path = host_path_of(backup),
+        .primary_host_path = host_path_of(config)};
     mirrors.push_back(
         std::make_shared<Mirror>(primary, std::move(options), is_long_running ? config.backup_compare_ms : 0, log));
     if (!is_long_running) continue;  // a short command that only reads never opens its backups

@@ -1,0 +1,151 @@
+"""The recipe of docs/operations/backup.md brings the real openviking-server back from its mirror alone."""
+
+import contextlib
+import json
+import shutil
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from fake_models import FakeModels
+from harness.backup_guide import run_block
+from openviking_environment import Environment
+from openviking_server import Api, Server, poll, s3_storage
+from roots import ragfs
+from s3_servers import KEY, SECRET
+
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
+
+RECIPE = "OpenViking on a new machine"
+ROOT_KEY = "the-root-key"
+EDITED, REMOVED = "viking://resources/heron.md", "viking://resources/swift.md"
+MEMORY = "viking://user/bob/memories/preferences/tea.md"
+
+
+def client(server: Server, key: str) -> Api:
+    return Api(server.port, {"X-API-Key": key})
+
+
+class Tenants:
+    """Changes a server, and remembers everything that it has acknowledged."""
+
+    def __init__(self, server: Server):
+        self.server, self.keys, self.revoked, self.pages, self.messages = server, {}, [], {}, []
+        for account, admin in (("acme", "alice"), ("other", "olga")):
+            self.issue_key(admin, "admin/accounts", {"account_id": account, "admin_user_id": admin})
+        self.issue_key("bob", "admin/accounts/acme/users", {"user_id": "bob", "role": "user"})
+        self.api("alice").call("POST", "sessions", {"session_id": "chat"})
+
+    def api(self, user: str) -> Api:
+        return client(self.server, self.keys[user])
+
+    def issue_key(self, user: str, route: str, body: dict) -> None:
+        if user in self.keys:
+            self.revoked.append(self.keys[user])
+        self.keys[user] = client(self.server, ROOT_KEY).call("POST", route, body)["user_key"]
+
+    def write(self, user: str, uri: str, text: str) -> None:
+        mode = "replace" if (user, uri) in self.pages else "create"
+        self.api(user).call("POST", "content/write", {"uri": uri, "content": text, "mode": mode, "wait": True})
+        self.pages[user, uri] = text
+
+    def say(self) -> None:
+        text = f"message {len(self.messages)}"
+        self.api("alice").call("POST", "sessions/chat/messages", {"role": "user", "content": text})
+        self.messages.append(text)
+
+    @contextlib.contextmanager
+    def chatting(self):
+        def chat():
+            while not stop.wait(0.3):
+                self.say()
+            self.say()
+
+        stop = threading.Event()
+        with ThreadPoolExecutor() as pool:
+            chatter = pool.submit(chat)
+            try:
+                yield
+            finally:
+                stop.set()
+            chatter.result()
+
+    def search(self, user: str, text: str) -> set[str]:
+        found = self.api(user).call("POST", "search/find", {"query": text, "limit": 50})
+        return {result["uri"] for result in found["resources"] + found["memories"]}
+
+    def check(self) -> None:
+        accounts = client(self.server, ROOT_KEY).call("GET", "admin/accounts")
+        assert {account["account_id"] for account in accounts} >= {"acme", "other"}
+        assert [client(self.server, key).request("GET", "sessions")[0] for key in self.revoked] == [401]
+        assert [session["session_id"] for session in self.api("alice").call("GET", "sessions")] == ["chat"]
+        messages = self.api("alice").call("GET", "sessions/chat/context")["messages"]
+        assert [message["parts"][0]["text"] for message in messages] == self.messages
+        assert self.api("alice").request("GET", "content/read", uri=REMOVED)[0] == 404
+        for (user, uri), text in self.pages.items():
+            assert self.api(user).call("GET", "content/read", uri=uri).strip() == text
+            assert self.search(user, text) & {uri, REMOVED} == {uri}
+
+
+def try_restore_and_damage(trial: Server) -> None:
+    def has_account() -> bool:  # the mirror can lag, and a restore fails for a file that is removed meanwhile
+        ragfs("-c", config, "backup", "restore", "/", "--no-trash", code=None)
+        return (trial.folder / "workspace/viking/other").exists()
+
+    config = trial.folder / "ov.conf"
+    config.write_text(json.dumps(trial.settings))
+    poll(has_account, "the trial restore")
+    ragfs("-c", config, "rm", "-r", "/local/other")
+
+
+def live_and_stop(old: Server, trial: Server) -> Tenants:
+    old.start()
+    tenants = Tenants(old)
+    with tenants.chatting():
+        tenants.write("alice", EDITED, "The heron sleeps.")
+        tenants.write("alice", REMOVED, "The swift flies.")
+        tenants.write("olga", "viking://resources/carp.md", "The carp grows old.")
+        tenants.write("bob", MEMORY, "Bob drinks green tea.")
+        try_restore_and_damage(trial)
+        tenants.write("alice", EDITED, "The heron wades.")
+        tenants.api("alice").call("DELETE", "fs", uri=REMOVED)
+        del tenants.pages["alice", REMOVED]
+        tenants.api("alice").call("POST", "system/wait", {})
+        tenants.issue_key("bob", "admin/accounts/acme/users/bob/key", {})
+    old.stop()
+    return tenants
+
+
+@pytest.mark.parametrize("variant", ["disk", pytest.param("started_before", marks=pytest.mark.full),
+                                     pytest.param("encrypted_s3", marks=pytest.mark.full)])
+def test_recipe_restores_everything_acknowledged(tmp_path, request, variant):
+    (tmp_path / "backup").mkdir()
+    backup = {"name": "b", "backend": "local", "params": {"workspace": str(tmp_path / "backup")}}
+    settings = {"server": {"root_api_key": ROOT_KEY}, "storage": {"agfs": {"backups": {"items": [backup]}}}}
+    if variant == "encrypted_s3":
+        backup.update(backend="s3", params=s3_storage(request.getfixturevalue("minio"), KEY, SECRET)["agfs"]["s3"])
+        settings["encryption"] = {"enabled": True, "provider": "local", "local": {"key_file": str(tmp_path / "key")}}
+    environment = Environment(tmp_path / "venv")
+    environment.install()
+    with FakeModels() as models, contextlib.ExitStack() as servers:
+        old, trial, new = (servers.enter_context(Server(environment, tmp_path / name, settings | models.settings()))
+                           for name in ("old", "trial", "new"))
+        tenants = live_and_stop(old, trial)
+        shutil.rmtree(old.folder / "workspace")
+
+        config = new.folder / "ov.conf"
+        config.write_text(json.dumps(new.settings))
+        if variant == "started_before":
+            new.start()
+            new.stop()
+            assert "accounts.json" in ragfs("-c", config, "backup", "restore", "/", "--no-trash", code=1).stdout
+        run_block(RECIPE, 0, new.folder)
+        new.start()
+        tenants.server = new
+        assert EDITED not in tenants.search("alice", "The heron wades.")
+        run_block(RECIPE, 1, new.folder, URL=f"http://127.0.0.1:{new.port}", ROOT_API_KEY=ROOT_KEY)
+        tenants.say()
+        tenants.check()
+        new.stop()
+        ragfs("-c", config, "backup", "verify")
