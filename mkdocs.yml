@@ -14,6 +14,7 @@ nav:
       - getting-started/building.md
   - Guides:
       - guides/openviking.md
+      - guides/switching-modules.md
       - guides/openviking-containers.md
       - guides/provider-library.md
       - guides/network-volumes.md

@@ -7,6 +7,7 @@
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/random.h"
 #include "ragfs/mirror/mirror.h"
+#include "ragfs/runtime/caching/upstream_cache.h"
 
 namespace ragfs::python {
 namespace {
@@ -89,8 +90,11 @@ void prepare_clients_for_exit() {
   }
   without_gil([&] {
     for (const auto& [locks, client] : all) {
-      if (client != nullptr && !locks->is_inherited()) locks->stop();
-      if (client != nullptr) Mirror::close(client->client->instance().mirrors());
+      if (client == nullptr) continue;
+      if (!locks->is_inherited()) locks->stop();
+      const Instance& instance = client->client->instance();
+      if (UpstreamCache* const upstream = instance.upstream_cache()) upstream->finish();
+      Mirror::close(instance.mirrors());
     }
   });
 }

@@ -5,9 +5,9 @@
 
 #include "openviking/client/client_metrics.h"
 #include "openviking/client/module_log.h"
-#include "openviking/client/upstream_cache.h"
 #include "ragfs/base/features.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/runtime/caching/upstream_cache.h"
 #include "ragfs/runtime/setup/factories.h"
 
 namespace ragfs::openviking {
@@ -36,16 +36,6 @@ ClientResult<std::unique_ptr<Client>> Client::open(Options options) {
   }
   for (const std::string& warning : options.warnings) warn(warning);
   if (options.has_redis() && !feature::kRedis.built) return provider_init_error(feature::kRedis.missing_message());
-  // `runtime` is OpenViking's cache provider. Our writes do not invalidate the entries that upstream RAGFS left there,
-  // so upstream would serve stale data if the user switched back to it.
-  if (options.runtime && options.runtime->enabled) {
-    if (const auto invalidated = invalidate_upstream_entries(*options.runtime); !invalidated) {
-      const Error& error = invalidated.error();
-      if (error.code == ErrorCode::config) return provider_init_error("cache provider unavailable: " + error.message);
-      warn("cannot invalidate the entries of OpenViking's own module: " + error.text() +
-           ". Empty the cache before you return to that module.");
-    }
-  }
   // The mounts and locks in the RAGFS_CONFIG file apply only to the ragfs command.
   Config config = options.config;
   config.mounts.clear();
@@ -53,6 +43,13 @@ ClientResult<std::unique_ptr<Client>> Client::open(Options options) {
   auto instance = Instance::create(std::move(config), options.keys, options.has_redis() ? &*options.runtime : nullptr,
                                    module_log());
   if (!instance) return provider_init_error(instance.error().text());
+  if (options.runtime && options.runtime->enabled) {
+    Result<void> opened = (*instance)->open_upstream_cache(*options.runtime);
+    if (opened) opened = (*instance)->upstream_cache()->invalidate();  // the previous run may have failed to
+    if (!opened && opened.error().code == ErrorCode::config) {
+      return provider_init_error("cache provider unavailable: " + opened.error().message);
+    }
+  }
   std::unique_ptr<Client> client(new Client(std::move(options), *std::move(instance)));
   if (const std::optional<S3Section>& s3 = client->options_.git.s3) {
     MountConfig mount;

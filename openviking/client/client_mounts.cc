@@ -9,6 +9,7 @@
 
 #include "openviking/client/module_log.h"
 #include "openviking/client/mount_parameters.h"
+#include "openviking/client/upgrade_period.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/build_config.h"
 #include "ragfs/config/snapshot_directory.h"
@@ -147,6 +148,7 @@ ClientResult<std::string> ClientMounts::attach(OpenedMount& mount) {
   if (auto started = instance_.start_cache(mount, warnings); !started) {
     return provider_init_error(started.error().text());
   }
+  mount.upgrade_period_end = join_upgrade_period(options_, mount);
   Result<void> attached = instance_.add_cache(mount, warnings);
   for (const std::string& warning : warnings) warn(warning);
 

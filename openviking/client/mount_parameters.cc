@@ -118,7 +118,7 @@ void parse_cache_parameters(MountParameters& in, std::initializer_list<UpstreamT
   }
   if (!in.peek("exclusive").is_null() && !in.peek("exclusive").is_boolean()) in.reject("exclusive must be a boolean");
   in.read("exclusive", exclusive);
-  if (exclusive != mount.is_exclusive()) mount.exclusive = exclusive;
+  if (exclusive != mount.is_exclusive() || in.peek("exclusive").is_boolean()) mount.exclusive = exclusive;
 }
 
 void parse_queuefs(MountParameters& in, bool has_runtime, QueueSection& queue) {

@@ -150,6 +150,14 @@ ClientResult<void> load_keys(const EncryptionConfig& encryption, Options& option
   return {};
 }
 
+// OpenViking takes `.openviking.lock` only to protect an embedded vector store.
+bool holds_workspace_lock(const JsonDocument& conf) {
+  const Json& backend = conf.at("storage.vectordb.backend");
+  if (!backend.is_null() && backend != "local" && backend != "cuvs") return false;
+  const Json& skips = conf.at("storage.skip_process_lock");
+  return parse_ov_boolean(skips.is_string() ? skips.get<std::string>() : skips.dump()) != true;
+}
+
 // Applies ov.conf and the sections that replace parts of it. Sets `options.cache_enabled` to whether OpenViking keeps
 // files in its own provider; decide_caching() sets the final value.
 ClientResult<void> apply_ov_conf(const std::string& path, const Json& sections, Options& options) {
@@ -170,7 +178,9 @@ ClientResult<void> apply_ov_conf(const std::string& path, const Json& sections, 
   if (!conf.has("storage.agfs.pathlock.lock_timeout_secs")) options.pathlock.lock_timeout_secs = 0;
   // OpenViking always sends both keys, and its `enabled: false` means only that files are not kept in its provider.
   const Json cache = sections.value("cache", Json::object());
-  options.config.cache.enabled = cache.value("enabled", Json()) != false || cache.contains("runtime_enabled");
+  const bool is_openviking = cache.contains("runtime_enabled");
+  options.config.cache.enabled = cache.value("enabled", Json()) != false || is_openviking;
+  options.may_have_replicas = is_openviking && !holds_workspace_lock(conf);
   return load_keys(config.encryption, options);
 }
 

@@ -27,12 +27,14 @@ struct Options {
   PathLockConfig pathlock{.provider = "filesystem", .lock_timeout_secs = 0.0};
   std::optional<LogConfig> log;  // destination of warnings (module_log.h)
   // OvSettings::runtime. RAGFS_CONFIG changes only `config.cache`, the provider for files. If `runtime->enabled`,
-  // upstream RAGFS may have cached files there, and Client::open() invalidates those entries (upstream_cache.h).
+  // upstream RAGFS may cache files there, and each mutation invalidates those entries (upstream_cache.h).
   std::optional<CacheConfig> runtime;
   // Subtrees that OpenViking excludes from caching. Each applies as an absolute path and relative to every mount point.
   std::vector<std::string> bypass_prefixes;
   // OpenViking's `traversal_mode: cached_traversal`: grep reads through the cache (MountConfig::cached_grep).
   bool cached_traversal = false;
+  // The caller is OpenViking, and nothing keeps a second server from running beside it (upgrade_period.h).
+  bool may_have_replicas = false;
   std::shared_ptr<const KeyRing> keys;  // for all mounts except queues; nullptr = no encryption
   GitOptions git;
   std::vector<std::string> warnings;  // about options that have no effect

@@ -69,6 +69,7 @@ bool Coordinator::make_current(Deadline deadline) {
   if (is_current()) return true;
   if (parts_->abandoned || !parts_->options.caches) return false;
   if (parts_->needs_thread) parts_->renewer.start();
+  parts_->follower.expire_unwatched();
   const bool is_covered = parts_->renewer.renew_for_read(LeaseRenewer::kReadRingTimeoutMs, deadline);
   parts_->follower.report_change();
   return is_covered;
@@ -130,8 +131,10 @@ void Coordinator::suspect(std::span<const ObjectId> objects) {
   parts_->follower.report_change();
 }
 
-void Coordinator::set_unwatched(std::string reason) {
-  parts_->follower.set_unwatched(std::move(reason));
+bool Coordinator::is_in_upgrade_period() const noexcept { return !parts_->follower.unwatched_until().is_never(); }
+
+void Coordinator::set_unwatched(std::string reason, Deadline until) {
+  parts_->follower.set_unwatched(std::move(reason), until);
   // The floor is raised now, so that the values of later writes are stored above it.
   if (parts_->options.caches) parts_->renewer.renew_for_read(LeaseRenewer::kMarkRingTimeoutMs, Deadline::never());
   parts_->follower.report_change();

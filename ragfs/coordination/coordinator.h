@@ -121,7 +121,10 @@ class Coordinator {
   void suspect(std::span<const ObjectId> objects);
   // While `reason` is not empty, every hit is revalidated. Clearing it raises the floor.
   // It is set while outside changes may go unnoticed: with `cache.shared`, or while a DirectoryWatcher may miss some.
-  void set_unwatched(std::string reason);
+  // With `until`, it starts an upgrade period: a time in which a program without the log is expected to write. The
+  // first read after that time clears the reason.
+  void set_unwatched(std::string reason, Deadline until = Deadline::never());
+  bool is_in_upgrade_period() const noexcept;
   CoordinationStatus status() const;
   // True if a read of the epoch record has timed out or is taking unusually long, so that the backend may hang.
   bool is_record_overdue() const;

@@ -320,10 +320,21 @@ bool LogFollower::append_mark(const LogSession& session, std::vector<ObjectId> o
   return appended && session_.get() == &session;
 }
 
-void LogFollower::set_unwatched(std::string reason) {
+void LogFollower::set_unwatched(std::string reason, Deadline until) {
   const MutexLock lock(mutex_);
   if (reason.empty() && !problems_.unwatched.empty()) request_floor(FloorCause::watch_resumed);
   set_problem(problems_.unwatched, std::move(reason));
+  unwatched_until_ = until;
+  publish();
+}
+
+void LogFollower::expire_unwatched() {
+  if (!unwatched_until().expired()) return;
+  const MutexLock lock(mutex_);
+  if (!unwatched_until().expired()) return;
+  request_floor(FloorCause::watch_resumed);
+  set_problem(problems_.unwatched, "");
+  unwatched_until_ = Deadline::never();
   publish();
 }
 

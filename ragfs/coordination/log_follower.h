@@ -111,7 +111,10 @@ class LogFollower {
   // Appends a mark and raises the floor to it. Returns false if the log failed.
   bool raise_floor(const LogSession& session, int64_t ring_timeout_ms, Deadline deadline);
   void suspect(std::span<const ObjectId> objects, int64_t ring_timeout_ms);
-  void set_unwatched(std::string reason);
+  void set_unwatched(std::string reason, Deadline until);
+  Deadline unwatched_until() const noexcept { return unwatched_until_; }
+  // Clears the reason if that time has passed.
+  void expire_unwatched();
 
   // --- Status ---
 
@@ -167,6 +170,7 @@ class LogFollower {
   std::atomic<bool> status_changed_{false};
   std::atomic<bool> floor_has_risen_{false};
   std::atomic<bool> has_unannounced_writes_{false};
+  std::atomic<Deadline> unwatched_until_{Deadline::never()};  // written under mutex_
   UnknownOutcomes unknown_outcomes_{clock_};
 
   mutable Mutex mutex_;

@@ -22,6 +22,24 @@ constexpr Operation operation_of(ReadCall call) {
   return call == ReadCall::read_dir ? Operation::read_dir : Operation::tree;
 }
 
+constexpr bool is_mutation(Operation operation) {
+  switch (operation) {
+    case Operation::read:
+    case Operation::read_dir:
+    case Operation::read_internal_dir:
+    case Operation::read_dirs_below:
+    case Operation::stat:
+    case Operation::exists:
+    case Operation::version:
+    case Operation::resolve:
+    case Operation::tree:
+    case Operation::glob:
+    case Operation::grep:
+    case Operation::sync: return false;
+    default: return true;
+  }
+}
+
 template <typename Derived>
 class ForwardingFileSystem : public FileSystem {
  public:

@@ -37,24 +37,6 @@ Result<void> store_role(const Context& ctx, FileSystem& raw, BackupRole role) {
                      [&](const std::optional<Bytes>&) { return record.encode(); });
 }
 
-constexpr bool is_mutation(Operation operation) {
-  switch (operation) {
-    case Operation::read:
-    case Operation::read_dir:
-    case Operation::read_internal_dir:
-    case Operation::read_dirs_below:
-    case Operation::stat:
-    case Operation::exists:
-    case Operation::version:
-    case Operation::resolve:
-    case Operation::tree:
-    case Operation::glob:
-    case Operation::grep:
-    case Operation::sync: return false;
-    default: return true;
-  }
-}
-
 class PromotingFileSystem final : public ForwardingFileSystem<PromotingFileSystem> {
  public:
   PromotingFileSystem(std::shared_ptr<FileSystem> inner, std::shared_ptr<FileSystem> raw)

@@ -19,6 +19,7 @@
 #include "ragfs/mirror/mirrored_file_system.h"
 #include "ragfs/mirror/promotion.h"
 #include "ragfs/runtime/caching/cached_mount.h"
+#include "ragfs/runtime/caching/upstream_cache.h"
 #include "ragfs/runtime/setup/factories.h"
 #include "ragfs/runtime/setup/mirrors.h"
 #include "ragfs/runtime/setup/private_files.h"
@@ -48,6 +49,10 @@ Result<std::unique_ptr<Instance>> Instance::open(const Config& config, MirrorSta
   if (!instance) return instance;
   Instance& self = **instance;
   self.mirror_start_ = mirror_start;
+  // An ov.conf selects these providers only if it enables the cache of OpenViking's own module.
+  if (config.is_ov_conf && (config.cache.provider == "redis" || config.cache.provider == "dynamic")) {
+    RAGFS_RETURN_IF_ERROR(self.open_upstream_cache(config.cache));
+  }
 
   // 3. Open all backends, so that a wrong one is reported before the cache takes its memory and disks.
   const auto subject = [&](size_t i) { return config.place(fmt::format("storage.agfs.mounts[{}]", i)); };
@@ -91,6 +96,11 @@ Instance::Instance(Config config, std::shared_ptr<const KeyRing> keys, std::shar
   locks_ = std::make_shared<PathLocks>(std::move(locks));
   auto locked = std::make_shared<PathLockFileSystem>(mounts_.table(), locks_, config_.pathlock.timeout_ms());
   top_ = std::make_shared<AgfsView>(std::move(locked), mounts_.table());
+}
+
+Result<void> Instance::open_upstream_cache(const CacheConfig& provider) {
+  RAGFS_ASSIGN_OR_RETURN(upstream_cache_, UpstreamCache::create(provider, log_));
+  return {};
 }
 
 Result<std::shared_ptr<Backend>> Instance::open_backend(const MountConfig& mount) const {
@@ -164,6 +174,7 @@ Result<void> Instance::publish(const OpenedMount& mount) {
   RAGFS_ASSIGN_OR_RETURN(auto encrypted, with_encryption(mount.cache, uncached, keys, mount.path));
   RAGFS_ASSIGN_OR_RETURN(const auto mirrors, open_mirrors(mount, config_.is_long_running, keys, log_));
   std::shared_ptr<FileSystem> files = std::move(encrypted);
+  if (upstream_cache_ != nullptr) files = with_upstream_invalidation(std::move(files), upstream_cache_);
   const bool may_be_backup = mount.config.is_persistent() && mount.config.custom_backend == nullptr;
   if (may_be_backup || !mirrors.empty()) files = with_promotion(std::move(files), uncached);
   cache()->add(mount);
@@ -275,6 +286,7 @@ Result<void> Instance::close(Deadline deadline) {
   health_.stop();
   caching_ = false;
   Result<void> closed = cache() == nullptr ? Result<void>() : cache()->close(deadline);
+  if (upstream_cache_ != nullptr) upstream_cache_->finish();
   Mirror::close(mirrors());
   return closed;
 }

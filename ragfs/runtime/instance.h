@@ -29,6 +29,7 @@ namespace ragfs {
 
 class KeyRing;
 class PathLocks;
+class UpstreamCache;
 struct LockRequest;
 
 // When a long-running instance first changes, and thereby claims, its backups.
@@ -96,6 +97,9 @@ class Instance {
   // Errors: config, for the Redis settings.
   static Result<std::unique_ptr<Instance>> create(Config config, std::shared_ptr<const KeyRing> keys,
                                                   const CacheConfig* redis, std::shared_ptr<Log> log);
+  // Makes all mutations invalidate the cache of OpenViking's own module. Call it before the first mount.
+  // Errors: see UpstreamCache::create().
+  Result<void> open_upstream_cache(const CacheConfig& provider);
   // Errors: see ragfs::open_backend().
   Result<std::shared_ptr<Backend>> open_backend(const MountConfig& mount) const;
   // Opens the cache layer that all mounts share, with caching enabled if `first` asks for it.
@@ -115,6 +119,8 @@ class Instance {
   // False if the cache is disabled, not yet opened, or closed. CacheLayer::set_on() does not change it.
   bool is_caching() const { return caching_.load(std::memory_order_relaxed); }
   CacheReport cache_report() const;
+  // Returns nullptr unless ov.conf enables the cache of OpenViking's own module.
+  UpstreamCache* upstream_cache() const { return upstream_cache_.get(); }
 
   // Finishes the cache's pending work within the deadline and closes the cache. Final and idempotent.
   // Then waits for the backups, for as long as Mirror::close() does.
@@ -140,6 +146,7 @@ class Instance {
   std::atomic<bool> caching_{false};
   std::atomic<bool> closed_{false};
   MirrorStart mirror_start_ = MirrorStart::at_once;
+  std::shared_ptr<UpstreamCache> upstream_cache_;  // constant after the first mount
   MountManager mounts_;
   std::shared_ptr<PathLocks> locks_;
   std::shared_ptr<FileSystem> top_;

@@ -2,6 +2,8 @@
 
 import contextlib
 import multiprocessing
+import os
+import signal
 import sys
 from concurrent.futures import Future, ProcessPoolExecutor
 from pathlib import Path
@@ -12,7 +14,7 @@ TIMEOUT_S = 300
 _client = None  # in the child
 
 
-def _mount(module: Path, plugin: str, parameters: dict) -> None:
+def _mount(module: Path, plugin: str, parameters: dict, ov_conf: Path | None, sections: dict) -> None:
     global _client
     import oracle
 
@@ -20,7 +22,7 @@ def _mount(module: Path, plugin: str, parameters: dict) -> None:
     sys.path.insert(0, str(module))
     import ragfs_python
 
-    _client = ragfs_python.RAGFSBindingClient(config={"service_name": "test"})
+    _client = ragfs_python.RAGFSBindingClient(ov_conf and str(ov_conf), {"service_name": "test", **sections})
     _client.mount(plugin, "/local", parameters)
 
 
@@ -32,15 +34,17 @@ def _apply(function, arguments: tuple):
 
 
 class ModuleProcess(contextlib.AbstractContextManager):
-    """A client with default settings and one mount at /local. `module` is the directory of either module.
+    """A client with one mount at /local. `module` is the directory of either module.
 
+    It has default settings, unless `ov_conf` or `sections` are given for its constructor.
     A call takes the name of a method, or a function whose first parameter is the client. It raises RuntimeError.
     """
 
-    def __init__(self, plugin: str, parameters: dict, module: Path = BUILD / "python"):
+    def __init__(self, plugin: str, parameters: dict, module: Path = BUILD / "python", ov_conf: Path | None = None,
+                 sections: dict | None = None):
         others = set(multiprocessing.active_children())
         self._executor = ProcessPoolExecutor(1, multiprocessing.get_context("fork"))
-        self._executor.submit(_mount, module, plugin, parameters).result(TIMEOUT_S)
+        self._executor.submit(_mount, module, plugin, parameters, ov_conf, sections or {}).result(TIMEOUT_S)
         (self._process,) = set(multiprocessing.active_children()) - others
 
     def __exit__(self, *_error):
@@ -49,6 +53,14 @@ class ModuleProcess(contextlib.AbstractContextManager):
 
     def __call__(self, function, *arguments):
         return self.start(function, *arguments).result(TIMEOUT_S)
+
+    @contextlib.contextmanager
+    def suspended(self):
+        os.kill(self._process.pid, signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            os.kill(self._process.pid, signal.SIGCONT)
 
     def start(self, function, *arguments) -> Future:
         return self._executor.submit(_apply, function, arguments)

@@ -127,7 +127,7 @@ class Server(Api):
                 print(f"The end of {self._log}:\n{self.log()[-20000:]}")
         self._resources.close()
 
-    def start(self, *arguments: str) -> None:
+    def start(self, *arguments: str, **variables: str) -> None:
         """Returns when the server is ready. Fails unless it has loaded exactly the environment's module."""
         (self.folder / "ov.conf").write_text(json.dumps(self.settings, indent=2))
         command = [self.environment.python, *self.launcher, self.environment.server_program, "--config", "ov.conf",
@@ -135,8 +135,8 @@ class Server(Api):
         if self.has_own_pids:
             command = [*NEW_PID_NAMESPACE, *command]
         with self._log.open("w") as log:
-            self.process = subprocess.Popen(command, env=self._variables, cwd=self.folder, stdin=subprocess.DEVNULL,
-                                            stdout=log, stderr=log, start_new_session=True)
+            self.process = subprocess.Popen(command, env=self._variables | variables, cwd=self.folder,
+                                            stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
         poll(self._is_ready, "the server to start")
         assert loaded_modules(self._pid()) == {self.environment.module}
 

@@ -9,7 +9,8 @@ bool is_in_system_directory(PathView path) { return path.name() == "_system" || 
 }  // namespace
 
 bool AgePolicy::is_meant_exclusive() const {
-  return is_configured_exclusive_ && !tree_.coordinator->has_unannounced_writes();
+  return is_configured_exclusive_ && !tree_.coordinator->has_unannounced_writes() &&
+         !tree_.coordinator->is_in_upgrade_period();
 }
 
 bool AgePolicy::is_exclusive() const {

@@ -41,7 +41,7 @@ class AgePolicy {
   // True if a write with an unknown outcome may have changed `path` since `time_ns`.
   bool may_have_late_write(PathView path, int64_t time_ns, LateEffect effect = LateEffect::any) const;
 
-  // True if only processes that use the log are expected to write the backend.
+  // True if only processes that use the log are expected to write the backend. False during an upgrade period.
   bool is_meant_exclusive() const;
   // The same, but false during a suspension.
   bool is_exclusive() const;

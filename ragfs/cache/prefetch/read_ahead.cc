@@ -70,7 +70,7 @@ bool ReadAhead::can_fill() const {
   const BreakerState state = tiers_.provider().state();
   const BackendDomain& backend = *mount_.identity();
   const bool has_log = !backend.shared.load(std::memory_order_relaxed) && backend.coordinator->view().now().epoch != 0;
-  return has_log && state != BreakerState::open;
+  return has_log && !backend.coordinator->is_in_upgrade_period() && state != BreakerState::open;
 }
 
 bool ReadAhead::may_read(PathView path, ObjectKind kind) const {

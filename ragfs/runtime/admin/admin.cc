@@ -8,6 +8,7 @@
 
 #include "ragfs/base/result_macros.h"
 #include "ragfs/runtime/admin/admin_reports.h"
+#include "ragfs/runtime/caching/upstream_cache.h"
 #include "ragfs/runtime/health/health_monitor.h"
 #include "ragfs/runtime/instance.h"
 
@@ -82,8 +83,14 @@ Result<Json> admin_off(const AdminCall& call) {
   return Json{{"message", "cache is off"}};
 }
 
+Result<void> invalidate_upstream_cache(const AdminCall& call) {
+  UpstreamCache* const upstream = call.instance.upstream_cache();
+  return upstream == nullptr ? Result<void>() : upstream->invalidate();
+}
+
 Result<Json> admin_flush(const AdminCall& call) {
-  return reply_if_done(call.cache().flush(call.flush_deadline()), "cache is empty");
+  RAGFS_RETURN_IF_ERROR(call.cache().flush(call.flush_deadline()));
+  return reply_if_done(invalidate_upstream_cache(call), "cache is empty");
 }
 
 Result<Json> admin_invalidate(const AdminCall& call) {

@@ -184,6 +184,7 @@ struct CacheLayer::MountPlan {
   MountedTree tree;
   CachedMountConfig config;
   bool watches = false;
+  std::optional<Deadline> upgrade_period_end;
 };
 
 CacheLayer::CacheLayer(Config config, std::shared_ptr<Log> log, std::shared_ptr<ProcessCache> process)
@@ -287,6 +288,8 @@ MountCache CacheLayer::open_mount(const MountPlan& plan, std::unique_ptr<LogSour
   if (!config.enabled) return parts;
   if (config.use.shared) {
     cache.coordinator().set_unwatched("cache.shared is set");
+  } else if (plan.upgrade_period_end && !plan.upgrade_period_end->expired()) {
+    cache.coordinator().set_unwatched("the upgrade period has not ended", *plan.upgrade_period_end);
   } else if (plan.watches) {
     parts.watch = process->watch_of(plan.tree.backend);
   }
@@ -324,7 +327,8 @@ Result<void> CacheLayer::wrap(OpenedMount& mount, std::vector<std::string>& warn
   const MountPlan plan{.backend = backend,
                        .tree = with_canonical_paths({mount.config, mount.backend}),
                        .config = mount_config(mount),
-                       .watches = root != nullptr && config_.is_long_running};
+                       .watches = root != nullptr && config_.is_long_running,
+                       .upgrade_period_end = mount.upgrade_period_end};
   RAGFS_RETURN_IF_ERROR(plan.config.validate());
   RAGFS_ASSIGN_OR_RETURN(const auto claim, process()->claim_identity(mount.backend));
   RAGFS_ASSIGN_OR_RETURN(auto source, make_log_source({plan.tree.config, claim}, config_, log_));
@@ -336,7 +340,7 @@ Result<void> CacheLayer::wrap(OpenedMount& mount, std::vector<std::string>& warn
     warnings.push_back(fmt::format("{}: {}", mount.path.text(), kNonLocalReason));
   }
   if (const CoordinationStatus status = parts.file_system->coordinator().status();
-      mount.uses_cache && !plan.config.use.shared && needs_warning(status)) {
+      mount.uses_cache && !plan.config.use.shared && !plan.upgrade_period_end && needs_warning(status)) {
     warnings.push_back(fmt::format("{}: every cache hit is revalidated: {}", mount.path.text(), status.reason));
   }
   if (mount.uses_cache && mount.is_added_after_start) parts.file_system->suspect(PathView());
@@ -424,7 +428,8 @@ void CacheLayer::report_mounts(ProcessCache& process, CacheReport& report) const
       own.coordination = cache.coordinator().status();
       own.is_exclusive = cache.is_exclusive();
       own.scan_warning = cache.scan_warning();
-      own.is_degraded = own.coordination->mode == CoordinationMode::revalidate && !config_.cache.shared;
+      own.is_degraded = own.coordination->mode == CoordinationMode::revalidate && !config_.cache.shared &&
+                        !cache.coordinator().is_in_upgrade_period();
     }
     report.latencies.push_back({"backend_read", own.path, cache.backend_reads()});
     report.latencies.push_back({"backend_list", own.path, cache.backend_listings()});

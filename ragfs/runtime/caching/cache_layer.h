@@ -53,7 +53,7 @@ struct CacheMountReport {
   std::string path;
   std::vector<std::pair<std::string, uint64_t>> counters;
   std::optional<CoordinationStatus> coordination;  // empty unless the mount is cached
-  bool is_degraded = false;                        // every hit is revalidated, although `cache.shared` is not set
+  bool is_degraded = false;                        // every hit is revalidated, although that is not intended
   bool is_exclusive = false;                       // see AgePolicy::is_exclusive()
   bool is_non_local = false;                       // see LocalRoot::is_local()
   std::string scan_warning;                        // see Scanner::warning()
@@ -100,6 +100,8 @@ struct OpenedMount {
   // Its entries are then revalidated once: the cache may hold some from an earlier mount of the same storage, and other
   // programs may have changed the files since then.
   bool is_added_after_start = false;
+  // Until then, OpenViking's own module may write the storage too, so every hit is revalidated.
+  std::optional<Deadline> upgrade_period_end = {};
 
   // Set by CacheLayer::wrap(), which a control backend skips.
   std::shared_ptr<CachedMount> cache = {};

@@ -40,7 +40,7 @@ bool may_reach_parent(std::string_view key) {
 }  // namespace
 
 bool is_own_object(std::string_view name) {
-  if (name == kEpochRecordName || name == kPlaceholderName) return true;
+  if (name == kEpochRecordName || name == kTakeoverName || name == kPlaceholderName) return true;
   if (!name.starts_with(kReservedPrefix)) return false;
   name.remove_prefix(kReservedPrefix.size());
   const auto fits = [](char c, char wanted) {

@@ -26,6 +26,8 @@ inline constexpr std::string_view kReservedPrefix = ".ragfs-s3-";
 // The epoch record (coordination/epoch_store.h), in the root of a mount.
 inline constexpr std::string_view kEpochRecordName = ".ragfs-s3-epoch";
 static_assert(kEpochRecordName.starts_with(kReservedPrefix));
+// The record of EpochStore::record_takeover(), next to it.
+inline constexpr std::string_view kTakeoverName = ".ragfs-s3-takeover";
 // The file that keeps a directory in place of its marker, if the store cannot hold markers (key_probe.h).
 inline constexpr std::string_view kPlaceholderName = ".ragfs-s3-directory";
 
@@ -56,6 +58,7 @@ class KeyCodec {
   // Whether `path` can be a file: it has a key and is not the root.
   bool has_file_key(PathView path) const { return !path.is_root() && file_key(path); }
   std::string epoch_key() const { return base_ + std::string(kEpochRecordName); }
+  std::string takeover_key() const { return base_ + std::string(kTakeoverName); }
   // The prefix of the keys below a directory; base() for the root. It is empty or ends with '/'.
   Result<std::string> directory_key(PathView path) const;
   // Decodes one key component. Returns nullopt if no path maps to it, as for "", "." and "..".

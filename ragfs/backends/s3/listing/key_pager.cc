@@ -80,10 +80,11 @@ Result<KeyPage> KeyPager::list_keys(const Context& ctx, const std::string& after
     page.next_after = objects.back().key.substr(base.size());
   }
   const std::string epoch_record = codec_.epoch_key();
+  const std::string takeover = codec_.takeover_key();
   const ListedKey root{};
   page.keys.reserve(objects.size());
   for (const ListedObject& object : objects) {
-    if (object.key == epoch_record) continue;
+    if (object.key == epoch_record || object.key == takeover) continue;
     page.keys.push_back(describe_key(codec_, object, page.keys.empty() ? root : page.keys.back()));
   }
   return page;

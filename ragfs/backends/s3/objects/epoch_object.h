@@ -18,6 +18,7 @@ class EpochObject final : public EpochStore {
   Result<StoredEpoch> read_epoch(Deadline deadline) override;
   Result<bool> swap_epoch(const EpochVersion& version, std::string_view bytes, Deadline deadline) override;
   std::string find_enclosing_tree(Deadline deadline) override;
+  Result<Takeover> record_takeover(Deadline deadline) override;
 
  private:
   const Bucket& bucket_;

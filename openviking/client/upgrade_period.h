@@ -1,0 +1,20 @@
+// The upgrade period: the first 15 minutes after a replica of OpenViking has taken over an existing tree.
+//
+// Other replicas may then still run upstream's module, which announces no mutations. OpenViking reads before it locks,
+// so a stale read would become a lost update. The mount therefore revalidates every hit, and is not exclusive. To ask
+// whether a mount is exclusive now, use AgePolicy::is_exclusive().
+// Thread-safety: may be called from any thread.
+#pragma once
+
+#include <optional>
+
+#include "openviking/client/options.h"
+#include "ragfs/runtime/caching/cache_layer.h"
+
+namespace ragfs::openviking {
+
+// Returns the end of the period, or nothing if `mount` is not in one. The first call for a tree starts the period for
+// all hosts, so it must precede the mount's first write. If the backend fails, this process gets a whole period.
+std::optional<Deadline> join_upgrade_period(const Options& options, const OpenedMount& mount);
+
+}  // namespace ragfs::openviking
