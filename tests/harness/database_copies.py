@@ -7,7 +7,7 @@ import subprocess
 from pathlib import Path
 
 from database_servers import Database, database_server, psql, psql_command
-from support import reserved_port, run
+from support import reserved_port, run, wait_until
 
 
 class Postgresql:
@@ -51,9 +51,15 @@ class Mariadb:
         database.process.is_ready = lambda: subprocess.run(["mariadb", *self.address, "-e", "DO 1"], check=False,
                                                            capture_output=True).returncode == 0
         # A new data directory cannot be recovered before its first orderly shutdown.
-        database.process.process.terminate()
-        database.process.process.wait()
-        database.process.start()
+        self.restart()
+
+    def restart(self) -> None:
+        """Shuts the server down in order, and starts `command` again."""
+        server = self.database.process
+        assert wait_until(server.is_ready)  # SIGTERM can deadlock a server that is still starting
+        server.process.terminate()
+        server.process.wait(timeout=120)
+        server.start()
 
     @staticmethod
     def address_of(port: int) -> list[str]:
