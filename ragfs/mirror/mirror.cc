@@ -99,12 +99,7 @@ void Mirror::log(LogLevel level, std::string_view action, std::string_view messa
 
 Result<BackupStore::Opened> Mirror::open_stores(const Context& ctx) {
   primary_->follow_root();
-  RAGFS_ASSIGN_OR_RETURN(BackupStore::Opened opened, backup_.open(ctx));
-  const std::string& identity = opened.tree.raw->traits().identity;
-  if (!identity.empty() && identity == primary_->files().traits().identity) {
-    return fail(ErrorCode::config, "the backup is the storage of its primary; choose other storage");
-  }
-  return opened;
+  return backup_.open(ctx);
 }
 
 Result<StoredTree> Mirror::open_for_round(const Context& ctx, Authority authority) {

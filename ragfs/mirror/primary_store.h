@@ -25,6 +25,7 @@ class PrimaryStore {
   PrimaryStore(std::shared_ptr<Backend> backend, StoredTree tree, PathView mount)
       : backend_(std::move(backend)), tree_(std::move(tree)), has_accounts_(mount.text() == "/local") {}
 
+  Backend& backend() const { return *backend_; }
   const StoredTree& tree() const { return tree_; }
   FileSystem& files() const { return *tree_.plain; }
   // Makes files() show the local directory that is now at the configured path.

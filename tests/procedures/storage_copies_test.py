@@ -12,14 +12,14 @@ import time
 import pytest
 
 from database_servers import pgbouncer, psql, serve_mariadb, serve_postgresql
-from deployed import config_file, ragfs
+from deployed import config_file, ragfs, succeeds
 from harness.database_copies import Mariadb, Postgresql, running_copy
 from harness.module_process import ModuleProcess
 from harness.s3_stores import running_store
 from ragfs_server import Server
 from redis_server import RedisServer
 from s3_deployed import Request, objects_below
-from support import wait_until
+from support import reserved_port, wait_until
 
 pytestmark = pytest.mark.integration
 
@@ -151,6 +151,36 @@ def test_one_process_refuses_a_second_copy(production, tmp_path):
             module("unmount", "/local")
             module("mount", "sqlfs", "/local", copy)
             assert module("read", "/local/f") == b"old"
+
+
+def test_copy_can_be_the_backup_of_its_original(production, tmp_path):
+    def config_of(primary: dict, *backups: dict):
+        named = [{"name": "second", **sqlfs(backup)} for backup in backups]
+        return config_file(tmp_path, mounts=[{"path": "/", **sqlfs(primary), "backups": named}])
+
+    original = production.database
+    succeeds("-c", config_of(original), "write", "/f", "old")
+    result = ragfs("-c", config_of(original, {**original, "host": "127.1"}), "backup", "verify", "--repair")
+    assert result.returncode != 0 and "the backup is the storage of its primary" in result.stderr, result
+    with running_copy(production) as copy:
+        succeeds("-c", config_of(original, copy), "backup", "verify", "--repair")
+        succeeds("-c", config_of(original, copy), "write", "/f", "new")
+        assert succeeds("-c", config_of(copy), "cat", "/f") == "new"
+
+
+def test_servers_of_one_tidb_cluster_are_no_copies(tmp_path):
+    """MariaDB stands in for TiDB: two servers with its version string read one data directory."""
+    for cluster in map(Mariadb, serve_mariadb(tmp_path, "--version=8.0.11-TiDB-v8.5.0")):
+        mounts = [{"path": "/a", **sqlfs(cluster.database)}]
+        succeeds("-c", config_file(tmp_path, mounts=mounts), "write", "/a/f", "x")
+        cluster.command.append("--innodb-read-only")
+        cluster.restart()
+        (tmp_path / "aria").mkdir()
+        cluster.command.append(f"--aria-log-dir-path={tmp_path}/aria")
+        (tmp_path / "socket").unlink()
+        with reserved_port() as port, cluster.serve(cluster.data, port) as second:
+            mounts.append({"path": "/b", **sqlfs(second)})
+            assert succeeds("-c", config_file(tmp_path, mounts=mounts), "cat", "/a/f", "/b/f") == "xx"
 
 
 @pytest.mark.parametrize("event, log", [("failover", "redis"), ("restore", "host"),

@@ -37,12 +37,13 @@ constexpr std::string_view kTriggers[] = {
     "CREATE TRIGGER files_updated BEFORE UPDATE ON files FOR EACH ROW "
     "SET NEW.version = IF(NEW.version = OLD.version, UUID_SHORT() & 0x7fffffffffffffff, NEW.version)"};
 
-// The server's location, the creation time of the table, and the server's ID and start time. Those two are the upper
-// bits of UUID_SHORT(), which TiDB lacks; only MariaDB executes the comment.
-constexpr std::string_view kMariadbIncarnation = R"sql(CONCAT_WS(':', @@hostname, @@port, @@datadir,
+// The location of the data, the creation time of the table, and the server. The upper bits of UUID_SHORT() are the
+// server's ID and start time; only MariaDB executes that comment. TiDB's servers are left out, because they hold no
+// data and each connection may reach another one. Their @@datadir is the address of the cluster.
+constexpr std::string_view kMariadbIncarnation = R"sql(CONCAT_WS(':', @@datadir,
   (SELECT UNIX_TIMESTAMP(CREATE_TIME) FROM information_schema.TABLES
-    WHERE TABLE_SCHEMA = DATABASE() AND TABLE_NAME = 'files')
-  /*M! , UUID_SHORT() >> 24 */))sql";
+    WHERE TABLE_SCHEMA = DATABASE() AND TABLE_NAME = 'files'),
+  IF(VERSION() LIKE '%-TiDB-%', NULL, CONCAT_WS(':', @@hostname, @@port /*M! , UUID_SHORT() >> 24 */))))sql";
 
 }  // namespace
 

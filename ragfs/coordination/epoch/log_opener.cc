@@ -47,7 +47,7 @@ Result<LogGrant> LogOpener::open(const EpochRecord& record, LogNeed need, uint64
   if (record.tree_hash != options_.tree.tree_hash) {
     return unusable(record,
                     "another process uses this backend with other settings, such as another spelling of the endpoint. "
-                    "Give all processes the same settings");
+                    "Give all processes the same settings and the same version of RAGFS");
   }
   if (record.log == LogKind::host) {
     if (record.log_id == host_id_) return open_ring(record.epoch, need, failed, deadline);

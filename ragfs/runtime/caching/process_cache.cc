@@ -13,10 +13,10 @@
 #include "ragfs/cache/prefetch/state_dir.h"
 #include "ragfs/config/field_text.h"
 #include "ragfs/config/fields.h"
-#include "ragfs/coordination/epoch_store.h"
 #include "ragfs/providers/disabled/disabled_provider.h"
 #include "ragfs/runtime/caching/tree_watch.h"
 #include "ragfs/runtime/setup/factories.h"
+#include "ragfs/runtime/setup/same_storage.h"
 
 namespace ragfs {
 namespace {
@@ -117,20 +117,6 @@ Result<std::string> make_state_dir(const Config& config) {
   if (cache.state_dir.empty()) return "";
   return fail(ErrorCode::config,
               fmt::format("{}: {}", config.place("storage.agfs.cache.state_dir"), usable.error().message));
-}
-
-Result<void> check_same_incarnation(EpochStore& mounted, EpochStore& added) {
-  constexpr int64_t kTimeoutMs = 30'000;
-  constexpr int kRounds = 2;  // the server may restart between two reads
-  const Deadline deadline = Deadline::in_ms(kTimeoutMs);
-  for (int round = 0; round < kRounds; ++round) {
-    RAGFS_ASSIGN_OR_RETURN(const uint64_t expected, mounted.read_incarnation(deadline));
-    RAGFS_ASSIGN_OR_RETURN(const uint64_t found, added.read_incarnation(deadline));
-    if (found == expected) return {};
-  }
-  return fail(ErrorCode::config,
-              "this process has already mounted another copy of this database, and their cached files would be mixed "
-              "up; use a separate process for each copy, or give the copy another database name");
 }
 
 }  // namespace
@@ -251,11 +237,8 @@ std::shared_ptr<TreeWatch> ProcessCache::watch_of(const std::shared_ptr<Backend>
   return created;
 }
 
-// Old counts are at least halved, so that this run's reads soon outweigh them. They are also scaled to a total of about
-// kMaxReads at most, well below HotKeys::kDecayEvery, so that restoring them does not trigger a decay.
 Result<std::shared_ptr<Backend>> ProcessCache::claim_identity(const std::shared_ptr<Backend>& backend) {
-  EpochStore* const store = backend->services().epoch_store;
-  if (store == nullptr) return backend;
+  if (backend->services().epoch_store == nullptr) return backend;
   std::shared_ptr<Backend> claim;
   {
     const MutexLock lock(mutex_);
@@ -265,10 +248,15 @@ Result<std::shared_ptr<Backend>> ProcessCache::claim_identity(const std::shared_
     // The claim has its own reference count, so that other users of the backend do not prolong it.
     if (claim == nullptr) known = claim = {std::make_shared<std::shared_ptr<Backend>>(backend), backend.get()};
   }
-  if (claim != backend) RAGFS_RETURN_IF_ERROR(check_same_incarnation(*claim->services().epoch_store, *store));
-  return claim;
+  RAGFS_ASSIGN_OR_RETURN(const bool is_same, is_same_storage(*claim, *backend));
+  if (is_same) return claim;
+  return fail(ErrorCode::config,
+              "this process has already mounted another copy of this database, and their cached files would be mixed "
+              "up; use a separate process for each copy, or give the copy another database name");
 }
 
+// Old counts are at least halved, so that this run's reads soon outweigh them. They are also scaled to a total of about
+// kMaxReads at most, well below HotKeys::kDecayEvery, so that restoring them does not trigger a decay.
 bool ProcessCache::restore_hot_keys(BackendDomain& backend) {
   HotKeysOfBackend saved;
   {

@@ -12,6 +12,7 @@
 #include "ragfs/fs/backend_file_system.h"
 #include "ragfs/runtime/mount_manager.h"
 #include "ragfs/runtime/setup/factories.h"
+#include "ragfs/runtime/setup/same_storage.h"
 #include "ragfs/runtime/setup/storage_profile.h"
 
 namespace ragfs {
@@ -34,10 +35,17 @@ Result<bool> overlaps_through_alias(const PrimaryStore& primary, const MountConf
   return found && *found == id;
 }
 
+Result<std::shared_ptr<Backend>> open_other_storage(Backend& primary, const MountConfig& backup) {
+  RAGFS_ASSIGN_OR_RETURN(std::shared_ptr<Backend> backend, open_backend(backup, CacheConfig()));
+  RAGFS_ASSIGN_OR_RETURN(const bool is_same, is_same_storage(primary, *backend));
+  if (is_same) return fail(ErrorCode::config, "the backup is the storage of its primary; choose other storage");
+  return backend;
+}
+
 Result<std::shared_ptr<Backend>> open_backup(const PrimaryStore& primary, const MountConfig& mount,
                                              const MountConfig& backup) {
   RAGFS_ASSIGN_OR_RETURN(const bool overlaps, overlaps_through_alias(primary, mount, backup));
-  if (!overlaps) return open_backend(backup, CacheConfig());
+  if (!overlaps) return open_other_storage(primary.backend(), backup);
   return fail(ErrorCode::invalid_data,
               "the backup overlaps its primary, since both endpoints show the same ragfs-mirror.id; choose a separate "
               "prefix, or delete that file from the backup if it is a copy on another server");
