@@ -22,12 +22,12 @@ std::unexpected<Error> refuse_primary(std::string_view problem) {
                   problem));
 }
 
+}  // namespace
+
 Result<bool> has_any_data(const Context& ctx, FileSystem& files) {
   RAGFS_ASSIGN_OR_RETURN(const std::vector<FileInfo> entries, files.read_dir(ctx, PathView()));
   return std::ranges::any_of(entries, [](const FileInfo& entry) { return entry.name != "lost+found"; });
 }
-
-}  // namespace
 
 std::unexpected<Error> BackupLease::refuse(Standing standing) {
   switch (standing) {
@@ -37,10 +37,11 @@ std::unexpected<Error> BackupLease::refuse(Standing standing) {
                   "stop using the old primary, or remove the backup from its configuration");
     case Standing::unpaired:
     case Standing::other_storage:
-      return fail(ErrorCode::invalid_operation,
-                  "the backup is unmounted, emptied, replaced or not taken over, so nothing is written there; mount "
-                  "its disk, run `ragfs backup take-over` after a restore, or accept new storage with `ragfs backup "
-                  "verify NAME --repair --force`");
+      return fail(
+          ErrorCode::invalid_operation,
+          "the backup is unmounted, emptied, replaced or not taken over, so nothing is written there; mount "
+          "its disk, run `ragfs backup take-over` after a complete restore, or accept new storage with `ragfs backup "
+          "verify NAME --repair --force`");
     case Standing::rolled_back: return refuse_primary("is older than the backup, as after a restore or in a clone");
     default: return refuse_primary("is empty, unmounted, or not the one that this backup was copied from");
   }
@@ -114,10 +115,19 @@ Result<void> BackupLease::acquire(Authority authority) {
 
 Result<bool> BackupLease::may_pair(Standing standing, Authority authority) const {
   if (standing == Standing::promoted) return false;
-  if (standing == Standing::unpaired || authority == Authority::forcing) return true;
-  if (authority < Authority::taking_over) return false;
-  if (standing == Standing::other_storage) return has_any_data(trees_.ctx, *trees_.copies.raw);
-  return trees_.primary_has_all_copies(record_);
+  if (authority == Authority::forcing) return true;
+  if (authority < Authority::taking_over) return standing == Standing::unpaired;
+  if (record_.header.primary_id != 0) return trees_.primary_has_all_copies(record_);
+
+  // Without a record, all data counts as copies, as it does for a restore.
+  RAGFS_ASSIGN_OR_RETURN(const bool has_data, has_any_data(trees_.ctx, *trees_.copies.raw));
+  if (!has_data) return standing == Standing::unpaired;
+  RAGFS_ASSIGN_OR_RETURN(const std::vector<FileInfo> entries, trees_.copies.raw->read_dir(trees_.ctx, PathView()));
+  OwnershipRecord everything;
+  for (const FileInfo& entry : entries) {
+    if (const Result<Path> path = Path::join(PathView(), entry.name)) everything.set_owned(*path, true);
+  }
+  return trees_.primary_has_all_copies(everything);
 }
 
 // The backup gets a new ID, which no other clone or snapshot of the primary knows.

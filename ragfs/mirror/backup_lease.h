@@ -17,13 +17,16 @@
 
 namespace ragfs {
 
-// Who asks for a round. Each level accepts what the previous one does. None accepts a promoted backup.
+// Who asks for a round. No level accepts a promoted backup.
 enum class Authority : uint8_t {
   copying,      // accepts the current primary, and a backup that is used for the first time
   repairing,    // also ends a hold if no file is lost any more
-  taking_over,  // also accepts any other primary that has all copies
+  taking_over,  // like repairing, but accepts a new primary exactly if it has all copies
   forcing,      // also any primary and new storage; removes the copies of lost files, and overwrites unrelated files
 };
+
+// False for an empty directory or a newly formatted disk. Errors: those of the storage.
+Result<bool> has_any_data(const Context& ctx, FileSystem& files);
 
 class BackupLease {
  public:

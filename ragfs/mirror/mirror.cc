@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "ragfs/base/log_value.h"
+#include "ragfs/mirror/completeness.h"
 #include "ragfs/mirror/privacy.h"
 #include "ragfs/mirror/reconciler.h"
 #include "ragfs/mirror/verifier.h"
@@ -111,6 +112,8 @@ Result<StoredTree> Mirror::open_for_round(const Context& ctx, Authority authorit
   // Not even the guard file may be written to a bare mount point.
   const TreePair trees{ctx, *primary_, backup_, counters_, opened.tree};
   RAGFS_RETURN_IF_ERROR(BackupLease(trees).acquire(authority));
+  RAGFS_RETURN_IF_ERROR(mark_incomplete(ctx, *opened.tree.raw));
+  has_begun_backup_ = true;
   RAGFS_RETURN_IF_ERROR(backup_.create_guard(ctx, *opened.tree.raw));
   return open_backup(ctx);
 }
@@ -259,10 +262,13 @@ Deadline Mirror::copy_changes() {
     state_.copying.is_running = true;
   }
   if (retries) changes.merge(std::exchange(retry_.failed, {}));
-  if (!changes.empty() || (is_flush && backup_.has_unsaved_digests())) {
+  // A short command runs no comparison, but its own changes may be all that a new backup needs.
+  const auto may_have_filled = [&] { return is_flush && compare_ms_ == 0 && has_begun_backup_; };
+  if (!changes.empty() || (is_flush && backup_.has_unsaved_digests()) || may_have_filled()) {
     const Context ctx{.cancellation = &copier_.cancellation()};
     const RoundResult done = run_round(ctx, Authority::copying, [&](Round& round) -> Result<void> {
       RAGFS_RETURN_IF_ERROR(apply_changes(round, changes, ended));
+      if (may_have_filled()) RAGFS_RETURN_IF_ERROR(unmark_if_complete(round));
       if (is_flush && round.lease.renew()) backup_.save_digests(ctx, round.trees.target.fs());
       return {};
     });

@@ -140,8 +140,9 @@ class Mirror {
   // Belongs to the comparing task. Until then, it only polls a backup that waits for an operator.
   std::optional<Deadline> polls_until_;
   std::atomic<Restoring> restoring_{Restoring::no};
-  std::atomic<bool> is_exposed_{false};    // check_privacy() has failed, and the log says so
-  std::atomic<bool> is_inherited_{false};  // in a child of fork(), before its first change
+  std::atomic<bool> has_begun_backup_{false};  // this process was the first to write to the storage
+  std::atomic<bool> is_exposed_{false};        // check_privacy() has failed, and the log says so
+  std::atomic<bool> is_inherited_{false};      // in a child of fork(), before its first change
   mutable Mutex mutex_;
   CondVar round_ended_;
   State state_ RAGFS_GUARDED_BY(mutex_);

@@ -6,6 +6,7 @@
 #include "ragfs/base/result_macros.h"
 #include "ragfs/base/sleep.h"
 #include "ragfs/fs/names.h"
+#include "ragfs/mirror/completeness.h"
 #include "ragfs/mirror/ownership.h"
 #include "ragfs/mirror/parallel.h"
 #include "ragfs/mirror/privacy.h"
@@ -65,6 +66,11 @@ Result<void> Reconciler::apply_all(const ComparisonOptions& options) {
   if (compared && round_.failed.empty()) trees_.backup.digests().drop_unused();
   RAGFS_RETURN_IF_ERROR(round_.lease.renew());
   trees_.backup.save_digests(trees_.ctx, trees_.target.fs());
+
+  if (compared) {
+    const Result<void> marked = update_incomplete_mark(round_);
+    if (round_.first_failure) round_.first_failure = marked;
+  }
 
   // Trash expires only when no loss is suspected. A full backup needs the space to complete a comparison.
   const bool may_expire = compared || (compared.error().code == ErrorCode::full && !is_large_loss());

@@ -214,8 +214,7 @@ Result<std::vector<Path>> Trash::select_expired(std::vector<Path> days) const {
   const std::string today(folder_.view().parent().name());
   RAGFS_ASSIGN_OR_RETURN(const std::optional<Bytes> stored, read_if_present(ctx_, raw_, file));
   TrashCalendar calendar = TrashCalendar::decode(stored ? stored->view() : "");
-  // The first date and the last one are not whole days.
-  const auto is_kept = [&](const Path& day) { return calendar.dates_seen(day) < retention_days_ + 2; };
+  const auto is_kept = [&](const Path& day) { return calendar.age_days(day, today) <= retention_days_; };
   if (calendar.has_date(today) && std::ranges::all_of(days, is_kept)) return std::vector<Path>();
 
   // A host whose clock is behind adds new folders to an old day.

@@ -3,6 +3,10 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <ctime>
+#include <functional>
+#include <numeric>
+#include <optional>
 #include <set>
 
 #include "ragfs/mirror/record_file.h"
@@ -11,8 +15,15 @@ namespace ragfs {
 namespace {
 
 constexpr std::string_view kCalendarFormat = "ragfs-calendar 1";
+constexpr size_t kDistrustedGaps = 2;
 
 bool is_date_entry(const std::string& entry) { return !entry.starts_with('/'); }
+
+std::optional<int64_t> days_since_1970(const std::string& date) {
+  std::tm fields = {};
+  if (strptime(date.c_str(), "%F", &fields) == nullptr) return std::nullopt;
+  return timegm(&fields) / 86'400;
+}
 
 }  // namespace
 
@@ -36,11 +47,21 @@ void TrashCalendar::observe(std::span<const Day> days, std::string_view date) {
   if (!has_date(date)) entries_.emplace_back(date);
 }
 
-int64_t TrashCalendar::dates_seen(PathView day) const {
+int64_t TrashCalendar::age_days(PathView day, std::string_view today) const {
   const std::string prefix = fmt::format("{}/", day.text());
   const auto found =
       std::ranges::find_if(entries_, [&](const std::string& entry) { return entry.starts_with(prefix); });
-  return std::count_if(found, entries_.end(), is_date_entry);
+  std::vector<int64_t> dates;
+  for (const std::string& entry : std::span(found, entries_.end())) {
+    const std::optional<int64_t> date = days_since_1970(entry);
+    if (date && entry <= today) dates.push_back(*date);
+  }
+  std::ranges::sort(dates);
+  std::vector<int64_t> gaps;
+  for (size_t i = 1; i < dates.size(); ++i) gaps.push_back(dates[i] - dates[i - 1]);
+  std::ranges::sort(gaps, std::greater());
+  std::fill_n(gaps.begin(), std::min(gaps.size(), kDistrustedGaps), 1);
+  return std::reduce(gaps.begin(), gaps.end());
 }
 
 }  // namespace ragfs

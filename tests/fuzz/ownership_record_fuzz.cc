@@ -25,6 +25,7 @@ void decode(std::string_view bytes) {
   check_round_trip<ragfs::PairingTable>(bytes);
   check_round_trip<ragfs::Removal>(bytes);
   auto calendar = ragfs::TrashCalendar::decode(bytes);
+  if (calendar.age_days(ragfs::PathView::from_normal("/d"), "2026-01-31") < 0) std::abort();
   calendar.observe({}, "2026-01-31");
   if (!ragfs::TrashCalendar::decode(calendar.encode()).has_date("2026-01-31")) std::abort();
   auto record = ragfs::OwnershipRecord::decode(bytes);

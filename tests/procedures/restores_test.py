@@ -17,7 +17,7 @@ from harness.backup_guide import run_block
 from hosts import Link
 from mirrored import Directory, Prefix, Process, command, files_of, make_public
 from s3_servers import minio_process
-from support import reserved_port, run
+from support import BUILD, reserved_port, run
 
 pytestmark = pytest.mark.integration
 
@@ -176,6 +176,65 @@ def test_unreadable_copy_fails_the_restore(new, unreadable):
     command((new(), backup), *RESTORE, code=4, launcher=UNPRIVILEGED)
 
 
+def test_take_over_of_a_backup_without_a_record_needs_every_file(new):
+    _, backup = pair = new(), new()
+    for name in ("acme/file", "other/file"):
+        backup.put(name, b"by upstream")
+    before = backup.stored()
+    for account in ("acme", "other"):
+        command(pair, *TAKE_OVER, code=1)
+        assert backup.stored() == before
+        command(pair, "backup", "restore", f"/local/{account}")
+    command(pair, *TAKE_OVER)
+
+
+# --- Incomplete restores ---
+
+
+@pytest.mark.parametrize("encrypted", [False, True])
+@pytest.mark.parametrize("kind", ["local", "s3", "sqlite", pytest.param("postgresql", marks=pytest.mark.full)])
+def test_restore_fails_until_the_backup_is_filled(new, kind, encrypted):
+    primary, restored, backup = new(), new(), new(kind)
+    primary.encrypted = restored.encrypted = backup.encrypted = encrypted
+    command([primary], "mkdir", "/local/acme")
+    command([primary], "write", "/local/acme/old", "text")
+    command((primary, backup), "write", "/local/acme/new", "text")
+    for options in (["--dry-run"], []):
+        output = command((restored, backup), *RESTORE, *options, code=1)
+        assert "not received all files" in output and "1 file restored" in output
+    command((restored, backup), "backup", "restore", "/local/acme/new")
+    command((primary, backup), *REPAIR)
+    assert "1 file restored" in command((restored, backup), *RESTORE)
+
+
+@pytest.mark.parametrize("kind", ["local", "s3", "sqlite"])
+def test_backup_that_began_with_its_primary_is_complete(new, kind):
+    _, backup = pair = new(), new(kind)
+    for name in ("first", "second"):
+        command(pair, "write", f"/local/{name}", "text")
+    assert "2 files restored" in command((new(), backup), *RESTORE)
+
+
+def test_file_that_could_not_be_copied_fails_the_restore(new):
+    primary, backup = pair = filled(new(), new())
+    primary.put("unreadable", b"text")
+    (primary.path / "unreadable").chmod(0)
+    command(pair, *REPAIR, code=4, launcher=UNPRIVILEGED)
+    assert "not received all files" in command((new(), backup), *RESTORE, code=1)
+
+
+@pytest.mark.parametrize("plugin, path, code", [("localfs", "/", 1), ("localfs", "/local", 0), ("memfs", "/", 0)])
+def test_persistent_mount_without_a_backup_fails_the_restore(new, tmp_path, plugin, path, code):
+    restored, (_, backup) = new(), filled(new(), new())
+    mounts = [{"path": "/bare", "type": plugin, **(new().settings if plugin == "localfs" else {})},
+              {"path": "/local", "type": "localfs", **restored.settings,
+               "backups": [{"name": backup.name, "type": "localfs", **backup.settings}]}]
+    config = tmp_path / "ragfs.yaml"
+    config.write_text("storage: " + json.dumps({"agfs": {"mounts": mounts}}))
+    assert subprocess.run([BUILD / "ragfs", "-c", config, "backup", "restore", path], check=False).returncode == code
+    assert restored.get("kept") == b"secret kept"
+
+
 # --- Clocks ---
 
 
@@ -212,6 +271,17 @@ def test_trash_of_any_date_stays_for_a_week(new, kind):
         command(pair, *REPAIR, launcher=on_day(day))
         last_seen |= dict.fromkeys(removals.keys() & backup.stored().values(), day)
     assert last_seen == {b"right": 7, b"ahead": 7, b"behind": 14, b"into_an_old_day": 14}
+
+
+@pytest.mark.parametrize("days, is_kept", [((0, 7, 14, 21), False), ((0, 30, 60, 90), False),
+                                           ((0, -30, 30, 1), True), ((0, 30, 31, 32, 3000, 1), True)])
+def test_rare_runs_erase_the_trash_but_clock_jumps_do_not(new, days, is_kept):
+    _, backup = pair = new(), new()
+    command(pair, "write", "/local/file", "text")
+    command(pair, "rm", "/local/file", launcher=on_day(0))
+    for day in days:
+        command(pair, *REPAIR, launcher=on_day(day))
+    assert (b"text" in backup.stored().values()) == is_kept
 
 
 def test_hold_by_a_slow_clock_protects_the_lost_files(new):
@@ -262,6 +332,12 @@ def test_restored_tree_is_public_only_if_the_primary_was(new, kind, mode):
     shutil.rmtree(primary.path)
     command((primary, backup), *RESTORE)
     assert bool(readable(primary)) == (mode == 0o755)
+
+
+def test_restore_from_an_empty_backup_leaves_the_primary_open(new):
+    primary = new()
+    command((primary, new()), *RESTORE, code=1)
+    assert readable(primary)
 
 
 def test_private_file_in_a_public_tree_is_never_readable(new):

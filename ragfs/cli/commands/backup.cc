@@ -15,6 +15,7 @@
 #include "ragfs/cli/output/progress.h"
 #include "ragfs/cli/output/text.h"
 #include "ragfs/cli/stop_signals.h"
+#include "ragfs/mirror/completeness.h"
 #include "ragfs/mirror/mirror.h"
 #include "ragfs/mirror/privacy.h"
 #include "ragfs/mirror/restore.h"
@@ -225,7 +226,10 @@ class RestoreReport {
     // A restore of the root also visits mounts that have never had a backup.
     const bool has_no_backup = !done && done.error().code == ErrorCode::not_found && sources.empty();
     if (!has_no_backup) has_found_backup_ = true;
-    if (has_no_backup) console_.warn(kBackupRestore, fmt::format("mount {} has no backup to read", mount.path));
+    if (has_no_backup && is_persistent(mount)) {
+      report_incomplete(fmt::format(
+          "mount {} has no backup to read; restore it another way, or name only the other mounts", mount.path));
+    }
     if (!done && !has_no_backup) report_failure(path_in_tree(mount.path, root), done.error());
     for (const auto& mirror : paused) {
       const Result<void> resumed = mirror->end_restore(context_, needs_trash_ || code_ != ExitCode::ok);
@@ -242,7 +246,7 @@ class RestoreReport {
       report_failure(std::string(path.text()), {ErrorCode::not_found, "its mount has no backup, and no trash with it"});
     }
     const auto [restored, overwritten, kept, unrelated] = files_;
-    if (kept + unrelated > 0) code_ = first_failure(code_, ExitCode::negative);
+    if (kept + unrelated > 0 || is_incomplete_) code_ = first_failure(code_, ExitCode::negative);
     if (console_.json()) {
       paths_.finish({{"restored", restored},
                      {"overwritten", overwritten},
@@ -270,17 +274,43 @@ class RestoreReport {
     RAGFS_ASSIGN_OR_RETURN(trees.primary, instance_.stored_tree(mount));
     if (!sources.empty()) {
       RAGFS_ASSIGN_OR_RETURN(trees.backup, sources.front()->open_backup(context_));
-      RAGFS_ASSIGN_OR_RETURN(const bool was_public, had_public_primary(context_, *trees.backup));
-      if (is_new_tree && !was_public) restrict_tree(sources.front()->options().primary_host_path);
+      RAGFS_RETURN_IF_ERROR(check_complete(*sources.front(), *trees.backup->raw, root));
+      if (is_new_tree)
+        RAGFS_RETURN_IF_ERROR(restrict_tree(sources.front()->options().primary_host_path, *trees.backup));
     }
     const PrivateUmask private_umask;
     return restore_files(context_, trees, root, options_, [&](const RestoredPath& item) { print(mount, item); });
   }
 
-  void restrict_tree(const std::string& root) {
+  bool is_persistent(const MountStatus& mount) const {
+    const Result<StoredTree> tree = instance_.stored_tree(mount);
+    return !tree || !tree->raw->traits().process_local;
+  }
+
+  Result<void> check_complete(const Mirror& source, FileSystem& raw, PathView root) {
+    RAGFS_ASSIGN_OR_RETURN(const bool is_marked, is_marked_incomplete(context_, raw));
+    if (!is_marked) return {};
+    if (const Result<FileInfo> copy = raw.stat(context_, root); copy && !copy->is_dir()) return {};
+    report_incomplete(subject_of(source.status()) +
+                      " has not received all files of its primary; run `ragfs backup verify --repair` there if it "
+                      "still exists, or also restore --from another backup");
+    return {};
+  }
+
+  void report_incomplete(const std::string& reason) {
+    is_incomplete_ = true;
+    console_.warn(kBackupRestore, "incomplete: " + reason);
+  }
+
+  // Closes the directory or file `root` to other users, if `backup` may bring private files into it.
+  Result<void> restrict_tree(const std::string& root, const StoredTree& backup) {
+    RAGFS_ASSIGN_OR_RETURN(const bool was_public, had_public_primary(context_, backup));
+    RAGFS_ASSIGN_OR_RETURN(const bool has_data, has_any_data(context_, *backup.raw));
+    if (was_public || !has_data) return {};
     if (make_private(root, "")) console_.warn(kBackupRestore, "other users can no longer read " + root);
-    if (const Result<void> checked = check_privacy(root, ""); !checked)
-      console_.warn(kBackupRestore, checked.error().message);
+    const Result<void> checked = check_privacy(root, "");
+    if (!checked) console_.warn(kBackupRestore, checked.error().message);
+    return {};
   }
 
   void print(const MountStatus& mount, const RestoredPath& item) {
@@ -315,6 +345,7 @@ class RestoreReport {
   Progress progress_;
   std::array<uint64_t, 4> files_ = {};  // by RestoreAction
   bool has_found_backup_ = false;
+  bool is_incomplete_ = false;  // files may be missing that no backup has
   bool needs_trash_ = false;
   bool is_mirroring_ = true;
   ExitCode code_ = ExitCode::ok;  // of the first error

@@ -123,7 +123,7 @@ void add_backup_restore(CLI::App& backup, Session& session, const AddSubcommand&
                       "examples:\n  ragfs -c ragfs.yaml backup restore /docs --dry-run\n"
                       "  ragfs -c ragfs.yaml backup restore / --no-trash\n"
                       "The trash also has the files that were removed on purpose.\n"
-                      "exit code 1: a copy was left out",
+                      "exit code 1: the restore is incomplete",
                       [&session, options] { return run_backup_restore(session, *options); });
   restore->add_option("PATH", options->path, "file or directory")->required();
   restore->add_option("--from", options->name, "backup to read (default: the first)")->type_name("NAME");
