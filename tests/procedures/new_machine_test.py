@@ -20,6 +20,7 @@ pytestmark = [pytest.mark.integration, pytest.mark.slow]
 RECIPE = "OpenViking on a new machine"
 ROOT_KEY = "the-root-key"
 EDITED, REMOVED = "viking://resources/heron.md", "viking://resources/swift.md"
+RESTRICTED = "viking://resources/board/pay.md"
 MEMORY = "viking://user/bob/memories/preferences/tea.md"
 
 
@@ -35,6 +36,7 @@ class Tenants:
         for account, admin in (("acme", "alice"), ("other", "olga")):
             self.issue_key(admin, "admin/accounts", {"account_id": account, "admin_user_id": admin})
         self.issue_key("bob", "admin/accounts/acme/users", {"user_id": "bob", "role": "user"})
+        client(server, ROOT_KEY).call("PATCH", "admin/accounts/acme/settings", {"acl": {"enabled": True}})
         self.api("alice").call("POST", "sessions", {"session_id": "chat"})
 
     def api(self, user: str) -> Api:
@@ -83,6 +85,8 @@ class Tenants:
         messages = self.api("alice").call("GET", "sessions/chat/context")["messages"]
         assert [message["parts"][0]["text"] for message in messages] == self.messages
         assert self.api("alice").request("GET", "content/read", uri=REMOVED)[0] == 404
+        assert self.api("bob").request("GET", "content/read", uri=RESTRICTED)[0] == 403
+        assert RESTRICTED not in self.search("bob", self.pages["alice", RESTRICTED])
         for (user, uri), text in self.pages.items():
             assert self.api(user).call("GET", "content/read", uri=uri).strip() == text
             assert self.search(user, text) & {uri, REMOVED} == {uri}
@@ -107,6 +111,8 @@ def live_and_stop(old: Server, trial: Server) -> Tenants:
         tenants.write("alice", REMOVED, "The swift flies.")
         tenants.write("olga", "viking://resources/carp.md", "The carp grows old.")
         tenants.write("bob", MEMORY, "Bob drinks green tea.")
+        tenants.write("alice", RESTRICTED, "The pay rises.")
+        tenants.api("alice").call("PUT", "acl", {"uri": RESTRICTED, "acl_mode": "restricted", "entries": []})
         try_restore_and_damage(trial)
         tenants.write("alice", EDITED, "The heron wades.")
         tenants.api("alice").call("DELETE", "fs", uri=REMOVED)
@@ -117,12 +123,24 @@ def live_and_stop(old: Server, trial: Server) -> Tenants:
     return tenants
 
 
+def rebuild_index(server: Server) -> None:
+    run_block(RECIPE, 1, server.folder)
+    server.start("--config", "reindex.conf")
+    key = json.loads((server.folder / "reindex.conf").read_text())["server"]["root_api_key"]
+    bob = Api(server.port, {"X-API-Key": key, "X-OpenViking-Account": "acme", "X-OpenViking-User": "bob"})
+    bob.call("GET", "content/read", uri=RESTRICTED)  # the ACL was lost with the index
+    assert client(server, ROOT_KEY).request("GET", "admin/accounts")[0] == 401
+    run_block(RECIPE, 2, server.folder, URL=f"http://127.0.0.1:{server.port}")
+    server.stop()
+
+
 @pytest.mark.parametrize("variant", ["disk", pytest.param("started_before", marks=pytest.mark.full),
                                      pytest.param("encrypted_s3", marks=pytest.mark.full)])
 def test_recipe_restores_everything_acknowledged(tmp_path, request, variant):
     (tmp_path / "backup").mkdir()
     backup = {"name": "b", "backend": "local", "params": {"workspace": str(tmp_path / "backup")}}
-    settings = {"server": {"root_api_key": ROOT_KEY}, "storage": {"agfs": {"backups": {"items": [backup]}}}}
+    settings = {"server": {"root_api_key": ROOT_KEY}, "storage": {"agfs": {"backups": {"items": [backup]}}},
+                "encryption": {"api_key_hashing": {"enabled": True}}}
     if variant == "encrypted_s3":
         backup.update(backend="s3", params=s3_storage(request.getfixturevalue("minio"), KEY, SECRET)["agfs"]["s3"])
         settings["encryption"] = {"enabled": True, "provider": "local", "local": {"key_file": str(tmp_path / "key")}}
@@ -141,10 +159,9 @@ def test_recipe_restores_everything_acknowledged(tmp_path, request, variant):
             new.stop()
             assert "accounts.json" in ragfs("-c", config, "backup", "restore", "/", "--no-trash", code=1).stdout
         run_block(RECIPE, 0, new.folder)
+        rebuild_index(new)
         new.start()
         tenants.server = new
-        assert EDITED not in tenants.search("alice", "The heron wades.")
-        run_block(RECIPE, 1, new.folder, URL=f"http://127.0.0.1:{new.port}", ROOT_API_KEY=ROOT_KEY)
         tenants.say()
         tenants.check()
         new.stop()
