@@ -32,6 +32,13 @@ std::string workspace_path(const std::string& path) {
   return resolve_host_path(path, (std::filesystem::current_path(error) / "ov.conf").string());
 }
 
+std::string without_outer_spaces(std::string text) {
+  constexpr const char* kSpaces = " \t\n\v\f\r";
+  text.erase(text.find_last_not_of(kSpaces) + 1);
+  text.erase(0, text.find_first_not_of(kSpaces));
+  return text;
+}
+
 // The entries of a section are omitted, because no single field accepts one.
 Node node_of(const nlohmann::json& value, int line) {
   Node node;
@@ -161,7 +168,7 @@ class Translator {
                     "was replaced in OpenViking 0.5: use cache.provider, cache.params and "
                     "storage.agfs.cachefs.backend \"cache\"");
     }
-    cache_.name_space = values_.text("service_name");
+    cache_.name_space = without_outer_spaces(values_.text("service_name"));  // as OpenViking does
     if (cache_.name_space.empty()) cache_.name_space = kOvServiceName;
     values_.record_place("storage.agfs.cache", "storage.agfs.cache");  // every ov.conf selects a cache (overlay.h)
     values_.record_place("service_name", "storage.agfs.cache.namespace");

@@ -178,7 +178,7 @@ Result<void> Instance::publish(const OpenedMount& mount) {
   const bool may_be_backup = mount.config.is_persistent() && mount.config.custom_backend == nullptr;
   if (may_be_backup || !mirrors.empty()) files = with_promotion(std::move(files), uncached);
   cache()->add(mount);
-  Result<void> added = mounts_.add(mount, with_mirrors(std::move(files), mirrors), mirrors);
+  Result<void> added = mounts_.add(mount, with_mirrors(std::move(files), mirrors), mirrors, upstream_cache_);
   if (!added) cache()->remove(*mount.cache);
   if (added && mirror_start_ == MirrorStart::at_once) std::ranges::for_each(mirrors, &Mirror::start);
   return added;

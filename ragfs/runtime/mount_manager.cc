@@ -13,14 +13,22 @@
 #include "ragfs/fs/stats_file_system.h"
 #include "ragfs/locks/leases/local_lock_storage.h"
 #include "ragfs/mirror/mirror.h"
+#include "ragfs/runtime/caching/upstream_cache.h"
 
 namespace ragfs {
 namespace {
 
-std::shared_ptr<FileSystem> lock_storage_of(const std::shared_ptr<Backend>& backend) {
+std::shared_ptr<FileSystem> lock_storage_of(const std::shared_ptr<Backend>& backend,
+                                            std::shared_ptr<UpstreamCache> upstream) {
   const LocalRoot* const root = backend->services().local_root;
   if (root == nullptr) return std::make_shared<BackendFileSystem>(backend);
-  return std::make_shared<LocalLockStorage>(backend, root->fd(), [root] { return root->changes(); });
+  // Upstream searches its cached listings for the locks in a subtree. On S3, lock files pass through the mount's
+  // layers, which invalidate those listings. Local lock files do not.
+  auto on_created = [upstream = std::move(upstream)] {
+    if (upstream != nullptr) upstream->invalidate_after_mutation();
+  };
+  return std::make_shared<LocalLockStorage>(
+      backend, root->fd(), [root] { return root->changes(); }, std::move(on_created));
 }
 
 }  // namespace
@@ -53,7 +61,7 @@ void MountManager::unreserve(const std::string& location) {
 }
 
 Result<void> MountManager::add(const OpenedMount& mount, std::shared_ptr<FileSystem> top_layer,
-                               std::vector<std::shared_ptr<Mirror>> mirrors) {
+                               std::vector<std::shared_ptr<Mirror>> mirrors, std::shared_ptr<UpstreamCache> upstream) {
   const MountConfig& config = mount.config;
   const Path& path = mount.path;
   top_layer = std::make_shared<StatsFileSystem>(std::move(top_layer));
@@ -73,7 +81,7 @@ Result<void> MountManager::add(const OpenedMount& mount, std::shared_ptr<FileSys
   // The mount enters table_ last, so that every call finds its lock files and remove() finds its record.
   const bool is_shared = !mount.backend->traits().control && !mount.backend->traits().process_local;
   if (is_shared) {
-    RAGFS_RETURN_IF_ERROR(shared_backends_->mount(path, lock_storage_of(mount.backend)));
+    RAGFS_RETURN_IF_ERROR(shared_backends_->mount(path, lock_storage_of(mount.backend, std::move(upstream))));
   }
   {
     const ForkSafeLock lock(mutex_);

@@ -19,6 +19,7 @@
 namespace ragfs {
 
 class Mirror;
+class UpstreamCache;
 struct StoredTree;
 
 struct MountStatus {
@@ -48,9 +49,11 @@ struct MountedBackend {
 
 class MountManager {
  public:
-  // Serves `top_layer` at the path of `mount`, and counts its calls. Errors: mount_point_exists.
+  // Serves `top_layer` at the path of `mount`, and counts its calls. New lock files invalidate `upstream`.
+  // Errors: mount_point_exists.
   Result<void> add(const OpenedMount& mount, std::shared_ptr<FileSystem> top_layer,
-                   std::vector<std::shared_ptr<Mirror>> mirrors = {});
+                   std::vector<std::shared_ptr<Mirror>> mirrors = {},
+                   std::shared_ptr<UpstreamCache> upstream = nullptr);
   // Stops the mount's mirrors, and returns its OpenedMount::cache. Calls in progress finish on the old mount.
   // Errors: mount_point_not_found.
   Result<std::shared_ptr<CachedMount>> remove(PathView path);

@@ -1,11 +1,14 @@
 """When one of our mutations has returned, a running upstream module serves nothing older from its cache provider."""
 
+import asyncio
 import contextlib
+import inspect
 import json
 import os
 import subprocess
 import sys
 import threading
+import timeit
 import urllib.request
 
 import pytest
@@ -123,6 +126,17 @@ def test_commands(tree, tmp_path):
         run([*tree.cli, "backup", "restore", TOP])
 
 
+def test_password_database_and_padded_service_name(tree, redis):
+    redis.succeed("CONFIG", "SET", "requirepass", "secret")
+    tree.settings["cache"]["params"].update(password="secret", db=3)
+    tree.conf.write_text(json.dumps({**tree.settings, "service_name": " test\n"}))  # OpenViking strips it
+    old, new = tree.upstream(), tree.ours()
+    with seen_by(old, new):
+        run([*tree.cli, "write", FILE], stdin="command")
+    with seen_by(old, new):
+        new("write", FILE, b"module")
+
+
 def test_server_and_fuse_mount(tree, tmp_path):
     old, reference = tree.upstream(), tree.ours()
     url = tree.start("serve", "--address", "127.0.0.1:0").split()[-1]
@@ -143,6 +157,38 @@ def test_reads_keep_upstreams_entries(tree):
     new(observe)
     run([*tree.cli, "cat", FILE])
     assert old("read", FILE) == b"old"
+
+
+def call_lock(client, method: str, argument):
+    async def call():
+        result = getattr(client, method)({}, argument)
+        return await result if inspect.isawaitable(result) else result
+
+    return asyncio.run(call())
+
+
+def lock_tree(client, path: str):
+    return call_lock(client, "pathlock_acquire_tree", path)
+
+
+def unlock(client, lease) -> None:
+    call_lock(client, "pathlock_release", lease)
+
+
+@pytest.mark.parametrize("storage", ["local", "s3"])
+def test_upstream_sees_our_lock_below_a_cached_listing(tree, storage, request):
+    if storage == "s3":
+        tree.mount = "s3fs", s3_mount(request.getfixturevalue("minio"))
+    old, new = tree.upstream(), tree.ours()
+    old("mkdir", f"{TOP}/d")
+    old("write", f"{TOP}/d/x", b"")
+    for path in (f"{TOP}/d", f"{TOP}/d/x", f"{TOP}/d/missing", f"{TOP}/e/missing"):
+        old(observe)
+        lease = new(lock_tree, path)
+        with pytest.raises(RuntimeError, match="Lock"):
+            old(lock_tree, TOP)
+        new(unlock, lease)
+        old(unlock, old(lock_tree, TOP))
 
 
 def test_full_redis(tree, redis):
@@ -200,6 +246,12 @@ def test_exit_during_an_outage_names_the_remedy(tree, redis, program):
     assert old("read", FILE) == b"old"
     run([*tree.cli, "cache", "flush"])
     assert old("read", FILE) == b"new"
+
+
+def test_command_does_not_wait_for_a_dead_redis(tree, redis):
+    redis.kill()
+    durations_s = timeit.repeat(lambda: run([*tree.cli, "write", FILE], stdin="new"), number=1, repeat=3)
+    assert min(durations_s) < 4  # the time that a command allows for draining the cache
 
 
 def test_entry_from_an_overlapping_read_is_removed(tree, minio):

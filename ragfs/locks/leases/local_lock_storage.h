@@ -17,8 +17,20 @@ namespace ragfs {
 class LocalLockStorage final : public BackendFileSystem {
  public:
   // `root_fd` is the backend's root directory. `root_changes` counts how often another directory has taken its place.
-  LocalLockStorage(std::shared_ptr<Backend> backend, int root_fd, std::function<uint64_t()> root_changes)
-      : BackendFileSystem(std::move(backend)), root_fd_(root_fd), root_changes_(std::move(root_changes)) {}
+  // `on_created`, if set, is called after a lock file was created, and before its owner searches for conflicts.
+  LocalLockStorage(std::shared_ptr<Backend> backend, int root_fd, std::function<uint64_t()> root_changes,
+                   std::function<void()> on_created = {})
+      : BackendFileSystem(std::move(backend)),
+        root_fd_(root_fd),
+        root_changes_(std::move(root_changes)),
+        on_created_(std::move(on_created)) {}
+
+  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset, WriteFlag flag,
+                            const WriteOptions& options = {}) override {
+    Result<WriteResult> written = BackendFileSystem::write(ctx, path, data, offset, flag, options);
+    if (written && on_created_) on_created_();
+    return written;
+  }
 
   // Returns nullptr if the directory has none. Normally, only the first call for a directory makes system calls.
   std::shared_ptr<KernelLocks> kernel_locks() {
@@ -40,6 +52,7 @@ class LocalLockStorage final : public BackendFileSystem {
 
   const int root_fd_;
   const std::function<uint64_t()> root_changes_;
+  const std::function<void()> on_created_;
   Mutex mutex_;
   std::optional<uint64_t> opened_at_ RAGFS_GUARDED_BY(mutex_);  // a value of root_changes_()
   std::shared_ptr<KernelLocks> locks_ RAGFS_GUARDED_BY(mutex_);

@@ -289,10 +289,13 @@ void ProcessCache::save_hot_keys() const {
 
 Result<void> ProcessCache::close(Deadline deadline) {
   if (caches_) save_hot_keys();
-  // Draining gets 4/5 of the time, so that some remains for closing the provider. An entry whose delete is still
-  // pending afterwards only takes space.
+  // Draining gets 4/5 of the time, so that some remains for closing the provider.
   const Deadline drain = deadline.is_never() ? deadline : Deadline::in_ns(deadline.remaining_ns() / 5 * 4);
-  if (domain_->gate().wait_until_empty(drain)) (void)domain_->invalidation_worker().drain(drain);
+  if (domain_->gate().wait_until_empty(drain)) {
+    // These deletes have failed before, and their entries only take space. An outage must not delay every command.
+    constexpr int64_t kRetriedDeletesMs = 250;
+    (void)domain_->invalidation_worker().drain(Deadline::earlier(drain, Deadline::in_ms(kRetriedDeletesMs)));
+  }
   domain_->writer().stop();
   return provider_->close(deadline);
 }

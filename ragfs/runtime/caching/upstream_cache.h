@@ -3,6 +3,7 @@
 // Upstream may run beside this process, or after it. It does not read the invalidation log, and OpenViking writes back
 // what it has read, so a stale entry would undo our mutations. Upstream serves an entry only while one key, the
 // generation of the root directory, has the value that the entry was stored with. Each mutation sets a random value.
+// So does each new lock file, because upstream would otherwise lock a tree that contains one of our locks.
 // Thread-safety: all methods may be called from any thread, also in a child of fork().
 #pragma once
 
@@ -33,7 +34,7 @@ class UpstreamCache {
 
   // Invalidates all entries. Errors: those of the provider. They are logged, and retried in the background.
   Result<void> invalidate();
-  // Like invalidate(), but waits only briefly.
+  // Like invalidate(), but waits only briefly, and repeats it in the background a second after the last call.
   void invalidate_after_mutation();
   // Call before the process exits. Does the pending background work now, and logs an error if that fails.
   void finish();
