@@ -10,6 +10,7 @@
 #include "openviking/client/module_log.h"
 #include "openviking/client/mount_parameters.h"
 #include "openviking/client/upgrade_period.h"
+#include "ragfs/base/fork_guard.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/build_config.h"
 #include "ragfs/config/snapshot_directory.h"
@@ -164,6 +165,11 @@ ClientResult<std::string> ClientMounts::attach(OpenedMount& mount) {
   if (attached) attached = instance_.publish(mount);
   if (!attached) return std::unexpected(to_client_error(attached.error(), mount.config.type, failed_call));
   changed_();
+  if (mount.upgrade_period_end) {
+    std::unique_ptr<PeriodicTask> task = complete_upgrade_period_later(mount);
+    const ForkSafeLock lock(mutex_);
+    upgrade_task_.swap(task);  // the task of an earlier mount stops outside the lock
+  }
   // An idle client sends no requests to remote storage, unless its metrics are scraped.
   const bool is_scraped = !instance_.config().python.metrics_listen.empty();
   instance_.health().start(is_scraped ? HealthMonitor::Polling::periodic : HealthMonitor::Polling::after_failure);

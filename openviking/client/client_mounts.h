@@ -6,6 +6,7 @@
 
 #include <atomic>
 #include <functional>
+#include <memory>
 #include <nlohmann/json_fwd.hpp>
 #include <optional>
 #include <string>
@@ -15,6 +16,7 @@
 
 #include "openviking/client/options.h"
 #include "openviking/client/path_resolver.h"
+#include "ragfs/base/periodic_task.h"
 #include "ragfs/runtime/instance.h"
 
 namespace ragfs::openviking {
@@ -50,6 +52,8 @@ class ClientMounts {
   const PathResolver resolver_;
   const bool encrypts_;       // the client has keys, so all mounts except control backends are encrypted
   std::atomic<bool> caches_;  // new mounts request caching
+  Mutex mutex_;
+  std::unique_ptr<PeriodicTask> upgrade_task_ RAGFS_GUARDED_BY(mutex_);  // only /local has an upgrade period
 };
 
 }  // namespace ragfs::openviking

@@ -29,12 +29,6 @@ struct StoredEpoch {
   uint64_t incarnation = 0;
 };
 
-// The first start of a replica of OpenViking with our module on a tree.
-struct Takeover {
-  bool had_files = false;
-  int64_t age_ns = 0;  // by the backend's clock; rounded down
-};
-
 class EpochStore {
  public:
   virtual ~EpochStore() = default;
@@ -47,9 +41,13 @@ class EpochStore {
   virtual Result<uint64_t> read_incarnation(Deadline /*deadline*/) { return 0; }
   // Names another tree that contains this one and has its own record. Returns "" if none was found.
   virtual std::string find_enclosing_tree(Deadline /*deadline*/) { return ""; }
-  // Returns the recorded takeover, after recording it if this is the first call for the tree. The default is for
-  // storage that OpenViking cannot be configured to use. Errors: the backend's.
-  virtual Result<Takeover> record_takeover(Deadline /*deadline*/) { return Takeover(); }
+
+  // The upgrade period (docs/internals/formats.md). The defaults are for storage that OpenViking cannot use.
+  // Returns the nanoseconds that remain, or 0 if the period was completed or the tree is new. Otherwise starts a period
+  // of `period_ns`, unless one is running. Errors: the backend's.
+  virtual Result<int64_t> join_upgrade_period(int64_t /*period_ns*/, Deadline /*deadline*/) { return 0; }
+  // Records that the tree needs no further period. Errors: the backend's.
+  virtual Result<void> complete_upgrade_period(Deadline /*deadline*/) { return {}; }
 };
 
 }  // namespace ragfs

@@ -7,10 +7,23 @@ from s3_deployed import Request, send
 PERIOD_S = 900
 
 
+def takeover_path(prefix: str) -> str:
+    return f"/tree/{prefix}/.ragfs-s3-takeover"
+
+
 def set_takeover_age(minio: str, prefix: str, age_s: int) -> None:
-    """Applies to the processes that start afterwards."""
-    path = f"/tree/{prefix}/.ragfs-s3-takeover"
-    status, _, content = send(minio, Request("GET", path, {}, {}))
-    assert status == 200
+    """Records a period that began `age_s` ago and is not complete. Applies to the processes that start afterwards."""
+    path = takeover_path(prefix)
+    assert send(minio, Request("GET", path, {}, {}))[0] == 200
     modified = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() - age_s))
-    assert send(minio, Request("PUT", path, {}, {"x-minio-source-mtime": modified}, content))[0] == 200
+    assert send(minio, Request("PUT", path, {}, {"x-minio-source-mtime": modified}, b"started"))[0] == 200
+
+
+def complete_period(minio: str, prefix: str) -> None:
+    """Does what a replica does at the end of the period. Applies to the processes that start afterwards."""
+    assert send(minio, Request("PUT", takeover_path(prefix), {}, {}, b""))[0] == 200
+
+
+def is_period_complete(minio: str, prefix: str) -> bool:
+    status, _, content = send(minio, Request("GET", takeover_path(prefix), {}, {}))
+    return (status, content) == (200, b"")

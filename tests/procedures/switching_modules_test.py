@@ -11,7 +11,7 @@ import pytest
 
 from fake_models import FakeModels
 from harness.replica_traffic import ROOT_KEY, Ledger, Traffic
-from harness.upgrade_clock import PERIOD_S, set_takeover_age
+from harness.upgrade_clock import complete_period
 from hosts import Host
 from openviking_environment import Environment
 from openviking_server import Server, poll, s3_storage
@@ -137,7 +137,7 @@ def test_rolling_upgrade_and_rollback(replicas, minio):
         traffic.remove(old)
         old.stop()
         assert IN_PERIOD in new.log()
-        set_takeover_age(minio, "openviking", 2 * PERIOD_S)
+        complete_period(minio, "openviking")
 
         replicas.restart(traffic, new, "A long mixed period")
         replicas.roll_back(traffic, last)
@@ -160,7 +160,7 @@ def test_two_replicas_are_upgraded_and_rolled_back_in_place(replicas, minio):
         traffic.write_in_turn()
         assert (IN_PERIOD in first.log()) == (IN_PERIOD in second.log()) == replicas.is_on_s3
         if replicas.is_on_s3:
-            set_takeover_age(minio, "openviking", 2 * PERIOD_S)
+            complete_period(minio, "openviking")
 
         replicas.restart(traffic, second, "A long mixed period")
         replicas.roll_back(traffic, first)
@@ -202,7 +202,7 @@ def test_long_mixed_period(replicas, minio):
     with Traffic(old) as traffic:
         canary = replicas.start(replicas.ours)
         traffic.add(canary)
-        set_takeover_age(minio, "openviking", 2 * PERIOD_S)
+        complete_period(minio, "openviking")
         for server in (canary, old):
             replicas.restart(traffic, server, "A long mixed period")
             traffic.write_in_turn()

@@ -4,14 +4,16 @@ import contextlib
 import json
 import os
 import re
+import subprocess
 import time
+import urllib.request
 
 import pytest
 
 import upstream
 from harness.file_changes import CHANGES, TOP, observe, s3_mount
 from harness.module_process import ModuleProcess
-from harness.upgrade_clock import PERIOD_S, set_takeover_age
+from harness.upgrade_clock import PERIOD_S, complete_period, is_period_complete, set_takeover_age
 from hosts import Host
 from openviking_server import s3_storage
 from s3_deployed import endpoint, send
@@ -60,6 +62,10 @@ def is_child_in_period(client) -> bool:
     return os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 7
 
 
+def logged_remaining_s(capfd) -> int:
+    return int(re.findall(r"upgrade_period .* remaining_s=(\d+)", capfd.readouterr().err)[-1])
+
+
 def search(client) -> tuple:
     return (sorted(entry["path"] for entry in client.tree_directory(TOP, True)), client.grep(TOP, "two", True)["count"])
 
@@ -97,13 +103,24 @@ def test_restart_and_new_machine_continue_the_period(old, start, minio, capfd):
             capfd.readouterr()
             with launch() as new:
                 assert new(is_in_period)
-            assert 300 < int(re.search(r"upgrade_period .* remaining_s=(\d+)", capfd.readouterr().err)[1]) <= 601
-    set_takeover_age(minio, "p", PERIOD_S + 2)
+            assert 300 < logged_remaining_s(capfd) <= 601
+    complete_period(minio, "p")
     with start() as new:
         assert not new(is_in_period) and new(status)["exclusive"]
 
 
-def test_no_stale_entry_outlives_the_period(old, start, minio):
+def test_abandoned_attempt_does_not_use_up_the_period(old, start, minio, capfd):
+    with start() as new:
+        new("write", f"{TOP}/a", b"new")
+    set_takeover_age(minio, "p", 86_400)
+    with start() as new:
+        assert logged_remaining_s(capfd) == PERIOD_S
+        new(observe)
+        old("write", f"{TOP}/a", b"edited")
+        assert new(observe) == old(observe) and not is_period_complete(minio, "p")
+
+
+def test_no_stale_entry_outlives_the_period(old, start, minio, capfd):
     with start() as new:
         new("write", f"{TOP}/a", b"new")
     for remaining_s in (3, 15, 75):  # until the machine is fast enough to make the changes within the period
@@ -112,9 +129,10 @@ def test_no_stale_entry_outlives_the_period(old, start, minio):
             new(observe)
             old("write", f"{TOP}/a", b"%d" % remaining_s)
             old("write", f"{TOP}/b", b"%d" % remaining_s)
-            if not new(is_in_period):
+            if logged_remaining_s(capfd) == PERIOD_S or not new(is_in_period):
                 continue
             time.sleep(remaining_s + 1)
+            assert wait_until(lambda: is_period_complete(minio, "p"))  # although the replica is idle
             assert new(observe) == old(observe)
             assert wait_until(lambda: new(observe) and new(status)["mode"] == "host") and new(status)["exclusive"]
             return
@@ -134,6 +152,21 @@ def test_others_neither_have_nor_start_the_period(old, start, tmp_path, monkeypa
     with start(exclusive=False) as new:
         assert new(is_in_period) and "takeover" not in str(new("ls", "/local"))
     assert "takeover" in str(old("ls", "/local"))
+
+
+def test_ragfs_serve_takes_shared_from_the_modules_file(old, start, tmp_path, monkeypatch):
+    (tmp_path / "ragfs.yaml").write_text("storage: {agfs: {cache: {shared: true}}}")
+    monkeypatch.setenv("RAGFS_CONFIG", str(tmp_path / "ragfs.yaml"))
+    command = [BUILD / "ragfs", "--config", tmp_path / "ov.conf", "serve", "--address", "127.0.0.1:0"]
+    with start(), subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as server:
+        try:
+            url = f"{server.stdout.readline().split()[-1]}/api/v1/files?path={TOP}/a"
+            urllib.request.urlopen(urllib.request.Request(url, b"served", method="PUT"))
+            for data in (b"one", b"two", b"three"):
+                old("write", f"{TOP}/a", data)
+                assert urllib.request.urlopen(url).read() == data
+        finally:
+            server.terminate()
 
 
 def test_new_tree_has_no_period(start):

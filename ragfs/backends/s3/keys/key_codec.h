@@ -26,7 +26,7 @@ inline constexpr std::string_view kReservedPrefix = ".ragfs-s3-";
 // The epoch record (coordination/epoch_store.h), in the root of a mount.
 inline constexpr std::string_view kEpochRecordName = ".ragfs-s3-epoch";
 static_assert(kEpochRecordName.starts_with(kReservedPrefix));
-// The record of EpochStore::record_takeover(), next to it.
+// The record of the upgrade period, next to it.
 inline constexpr std::string_view kTakeoverName = ".ragfs-s3-takeover";
 // The file that keeps a directory in place of its marker, if the store cannot hold markers (key_probe.h).
 inline constexpr std::string_view kPlaceholderName = ".ragfs-s3-directory";

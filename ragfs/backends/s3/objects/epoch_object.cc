@@ -11,8 +11,13 @@
 namespace ragfs::s3 {
 namespace {
 
-// Any other content, even a damaged one, stands for a tree that had files. That is the safe assumption.
-constexpr std::string_view kNewTreeText = "new tree\n";
+// The takeover object is empty once the upgrade period is complete. This text is only for people.
+constexpr std::string_view kStartedText = "RAGFS has started an upgrade period.\n";
+
+struct Takeover {
+  bool is_complete = false;
+  int64_t age_ns = 0;  // by the store's clock; rounded down
+};
 
 Result<std::optional<Takeover>> read_takeover(const Bucket& bucket, const Context& ctx, const std::string& key) {
   RAGFS_ASSIGN_OR_RETURN(S3Response response, bucket.send(ctx, Bucket::get_request(key, 0, 0)));
@@ -22,7 +27,16 @@ Result<std::optional<Takeover>> read_takeover(const Bucket& bucket, const Contex
   if (!content) return std::nullopt;
   const int64_t now_ns = date_ns != 0 ? date_ns : Clock::system().wall_ns();
   const int64_t age_ns = modified_ns == 0 ? 0 : now_ns - modified_ns - kNsPerSec;  // the headers have whole seconds
-  return Takeover{.had_files = content->data.view() != kNewTreeText, .age_ns = std::max<int64_t>(age_ns, 0)};
+  return Takeover{.is_complete = content->data.view().empty(), .age_ns = std::max<int64_t>(age_ns, 0)};
+}
+
+Result<void> write_takeover(const Bucket& bucket, const Context& ctx, const std::string& key, std::string_view text,
+                            bool only_new) {
+  TrackedCall call{ctx};
+  RAGFS_RETURN_IF_ERROR(
+      bucket.put(call, key, text,
+                 {.only_new = only_new, .content_type = "text/plain", .may_drop_condition = true, .confirm = false}));
+  return {};
 }
 
 Result<bool> tree_has_files(const Bucket& bucket, const Context& ctx, const std::string& base) {
@@ -84,19 +98,21 @@ std::string EpochObject::find_enclosing_tree(Deadline deadline) {
   return found;
 }
 
-Result<Takeover> EpochObject::record_takeover(Deadline deadline) {
+Result<int64_t> EpochObject::join_upgrade_period(int64_t period_ns, Deadline deadline) {
   const Context ctx{.deadline = deadline};
   const std::string key = codec_.takeover_key();
   RAGFS_ASSIGN_OR_RETURN(const auto recorded, read_takeover(bucket_, ctx, key));
-  if (recorded) return *recorded;
+  if (recorded && recorded->is_complete) return 0;
+  if (recorded && recorded->age_ns < period_ns) return period_ns - recorded->age_ns;
   RAGFS_ASSIGN_OR_RETURN(const bool has_files, tree_has_files(bucket_, ctx, codec_.base()));
-  TrackedCall call{ctx};
-  const PutOptions options{
-      .only_new = true, .content_type = "text/plain", .may_drop_condition = true, .confirm = false};
-  RAGFS_RETURN_IF_ERROR(bucket_.put(call, key, has_files ? "existing tree\n" : kNewTreeText, options));
-  // Another replica may have been faster.
-  RAGFS_ASSIGN_OR_RETURN(const auto first, read_takeover(bucket_, ctx, key));
-  return first.value_or(Takeover{.had_files = has_files});
+  RAGFS_RETURN_IF_ERROR(write_takeover(bucket_, ctx, key, has_files ? kStartedText : "", /*only_new=*/!recorded));
+  // The files may be those of a faster replica, which found a new tree.
+  RAGFS_ASSIGN_OR_RETURN(const auto current, read_takeover(bucket_, ctx, key));
+  return current && current->is_complete ? 0 : period_ns;
+}
+
+Result<void> EpochObject::complete_upgrade_period(Deadline deadline) {
+  return write_takeover(bucket_, {.deadline = deadline}, codec_.takeover_key(), "", /*only_new=*/false);
 }
 
 }  // namespace ragfs::s3

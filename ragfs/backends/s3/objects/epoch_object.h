@@ -18,7 +18,8 @@ class EpochObject final : public EpochStore {
   Result<StoredEpoch> read_epoch(Deadline deadline) override;
   Result<bool> swap_epoch(const EpochVersion& version, std::string_view bytes, Deadline deadline) override;
   std::string find_enclosing_tree(Deadline deadline) override;
-  Result<Takeover> record_takeover(Deadline deadline) override;
+  Result<int64_t> join_upgrade_period(int64_t period_ns, Deadline deadline) override;
+  Result<void> complete_upgrade_period(Deadline deadline) override;
 
  private:
   const Bucket& bucket_;
