@@ -20,7 +20,7 @@ DIAGNOSES = {"ceph": "enforced: If-None-Match on PUT, If-Match on PUT (ETag with
 
 # The contract cases that need a feature which the store lacks; docs/reference/tested.md gives the consequences.
 NEED_EPOCH_RECORD = "*/BackendRestarts.*"  # they count the hits that send no request
-NEED_ATOMIC_PUT = "*.ReadersSeeWholeContentsDuringOverwrites/*"
+NEED_ATOMIC_PUT = "*.ReadersSeeWholeContentsDuringOverwrites/*:*.CompareAndWriteLosesNoIncrement/*"
 EXCLUDED = {"ceph": [], "garage": [NEED_EPOCH_RECORD], "rclone": [NEED_EPOCH_RECORD, NEED_ATOMIC_PUT]}
 
 LARGE_TREES = {

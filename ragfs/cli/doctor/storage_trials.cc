@@ -19,7 +19,9 @@ namespace ragfs::cli {
 namespace {
 
 constexpr int kRaceRounds = 20;
-constexpr size_t kOverwriteRounds = 100;
+constexpr size_t kMinOverwrites = 100;
+constexpr size_t kWantedRaceReads = 500;
+constexpr int64_t kRaceReadsTimeoutMs = 10'000;
 constexpr uint64_t kRaceFileBytes = 1 << 18;  // a store that writes in place does so too quickly for a small file
 constexpr int kMaxSwapAttempts = 200;
 constexpr int64_t kSwapPauseMs = 10;
@@ -85,14 +87,19 @@ Result<void> try_concurrent_read(const TrialSite& site) {
   const std::array<std::string, 2> contents = {std::string(bytes / 2, 'a'), std::string(bytes, 'b')};
   RAGFS_RETURN_IF_ERROR(write_and_read(site, file, contents[0]));
   std::atomic<bool> has_ended{false};
+  std::atomic<size_t> reads{0};
+  const Deadline deadline = Deadline::in_ms(kRaceReadsTimeoutMs);
   const auto write = [&]() -> Result<void> {
-    for (size_t round = 1; round <= kOverwriteRounds; ++round) {
+    for (size_t round = 1; !has_ended; ++round) {
+      // Only the reads are evidence, and a busy machine or a retry can delay them.
+      const bool needs_reads = reads < kWantedRaceReads && !deadline.expired();
+      if (round > kMinOverwrites && !needs_reads) break;
       RAGFS_RETURN_IF_ERROR(site.first.write(site.ctx, file, contents[round % 2], 0, WriteFlag::create));
     }
     return {};
   };
   const auto read = [&]() -> Result<void> {
-    while (!has_ended) {
+    for (; !has_ended; ++reads) {
       RAGFS_ASSIGN_OR_RETURN(const FileContent found, site.second.read_file(site.ctx, file));
       RAGFS_RETURN_IF_ERROR(
           expect(std::ranges::count(contents, found.data.view()) > 0, "a read returned a partial file"));
