@@ -148,7 +148,7 @@ def test_thread_safety_analysis():
     build_with_clang(*(f"ragfs_profile_{name}" for name in ("hot", "warm", "cold")))
     product = [unit for unit in configured_units() if not unit.name.startswith("tests.")
                and unit.sources[0].startswith(("ragfs/", "openviking/", "python/"))]
-    assert len(product) > 30
+    assert sum(len(unit.sources) for unit in product) > 300
     run_cached("thread-safety", product,
                lambda unit: ["clang++-19", *unit.flags, "-fsyntax-only", str(unified_source(unit))])
 
