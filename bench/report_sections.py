@@ -358,7 +358,8 @@ def durability(result: dict) -> list[str]:
 
 
 def volumes(result: dict) -> list[str]:
-    return ["NFS and SMB run in a User-mode Linux guest, where system calls are slow. Only our module syncs its writes.",
+    return ["NFS and SMB run in a User-mode Linux guest, where system calls are slow. "
+            "Only our module syncs its writes.",
             table(["volume and call", "ours, µs", "upstream, µs", "ours / upstream"],
                   ([f"`{name}`", row["ours_us"], row["upstream_us"], with_spread(row["over_upstream"], row["spread"])]
                    for name, row in result["results"].items()))]
