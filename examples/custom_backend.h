@@ -19,8 +19,12 @@ class MapBackend : public Backend {
     traits_.type = "mapfs";
     traits_.identity = "map:" + std::to_string(uint64_t{random()} << 32 | random());  // names the data in cache keys
     traits_.process_local = true;
-    traits_.listings_prove_absence = true;
-    traits_.conditional_file_changes = true;  // see satisfies(); the library refuses a condition on rename()
+    // Optional: each guarantee lets the library do more, or saves calls.
+    traits_.guarantees.no_aliases = true;
+    traits_.guarantees.atomic_mutations = true;
+    traits_.guarantees.late_apply_bound_ms = 0;
+    traits_.guarantees.listings_prove_absence = true;
+    traits_.guarantees.conditions = ConditionSupport::files;  // see satisfies()
     nodes_["/"].is_dir = true;
   }
 

@@ -97,7 +97,7 @@ class Backend {
                                                         const ReadDirOptions& options = {}) = 0;
   // As FileSystem::read_range(). It may ignore range.expected_version, which the library compares with the result.
   virtual Result<FileContent> read(const Context& ctx, PathView path, const ReadRange& range) = 0;
-  // The library has checked that a whole-file write has the offset 0, unless traits().control is set.
+  // The library has checked that a whole-file write has the offset 0, except in a control file.
   virtual Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                                     WriteFlag flag, const WriteOptions& options = {}) = 0;
   virtual FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints hints = {}) = 0;
@@ -120,9 +120,9 @@ class Backend {
                                                const VersionCondition& condition = {});
   // The default stores no modes or given times. It rewrites the file, so it can undo a write by another process.
   virtual FlaggedResult<void> set_attributes(const Context& ctx, PathView path, const AttributeChange& change);
-  // The default succeeds only if traits().durability is `sync`.
+  // The default succeeds only if traits().guarantees.durability is `sync`.
   virtual Result<void> sync(const Context& ctx, PathView path);
-  // Needed with traits().symlinks.
+  // Needed if the storage has symlinks.
   virtual Result<Path> resolve(const Context& ctx, PathView path);
 
   // Batches. The defaults process the items one by one.
@@ -130,7 +130,7 @@ class Backend {
   virtual std::vector<Result<Bytes>> read_many(const Context& ctx, std::span<const PathView> paths);
   virtual std::vector<Result<FileInfo>> stat_many(const Context& ctx, std::span<const PathView> paths);
   virtual std::vector<Result<std::vector<FileInfo>>> read_dir_many(const Context& ctx, std::span<const PathView> paths);
-  // Needed with traits().recursive_listing.
+  // Needed with traits().costs.lists_subtrees.
   virtual FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
                                                                        const ListingRange& range);
   // The library has checked that the paths are distinct.

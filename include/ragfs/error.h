@@ -65,7 +65,7 @@ struct ResultFlags {
   // mutation also affects those other paths.
   bool aliased = false;
   // An attempt at a mutation got no response and may still be applied, even if a retry succeeded. The codes timeout and
-  // network imply the same. See FileSystemTraits::late_apply_bound_ms.
+  // network imply the same. See StorageGuarantees::late_apply_bound_ms.
   bool outcome_unknown = false;
 
   ResultFlags& operator|=(ResultFlags other) {

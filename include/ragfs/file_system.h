@@ -29,6 +29,7 @@
 #include "ragfs/durability.h"
 #include "ragfs/error.h"
 #include "ragfs/path.h"
+#include "ragfs/traits.h"
 
 namespace ragfs {
 
@@ -313,63 +314,6 @@ using GrepSink = std::function<bool(GrepMatch&&)>;
 // The blocking call that try_not_found() replaces.
 enum class ReadCall : uint8_t { read, stat, read_dir, tree };
 
-// How an append, or a write at an offset, changes a file.
-enum class PartialWrite : uint8_t {
-  unspecified,
-  in_place,      // its cost does not depend on the size of the file
-  rewrites_file  // the whole file is stored again
-};
-
-// Behaviours that higher layers may rely on. Constant for the lifetime of the file system.
-struct FileSystemTraits {
-  std::string type;  // "localfs", "memfs", ...; for messages, not for decisions
-  // Identifies the stored data, not the mount: equal only for the same data. Empty disables caching.
-  std::string identity;
-  // Files are control endpoints (queuefs, serverinfofs): reads have side effects, or contents change without a write.
-  bool control = false;
-  bool destructive_reads = false;       // a read may consume data (queuefs), so grep() searches nothing
-  bool listings_prove_absence = false;  // a name that is not in a listing does not exist
-  bool directory_times = false;         // a directory's size or times change with its entries
-  bool symlinks = false;                // a path may contain symlinks
-  bool implicit_directories = false;    // a directory exists while there are entries below it
-  bool case_insensitive = false;        // names ignore case; disables caching
-  bool ripgrep_semantics = false;       // grep() without a filter skips hidden, ignored and binary files
-  bool stores_attributes = true;        // modes and given modification times are kept
-  bool access_policies = false;         // credentials may cover only some paths; others give EACCES even if absent
-  // A directory is a common prefix of keys. Its attributes are constant, it vanishes with its last key, and a file may
-  // have the same name. Requires `implicit_directories`.
-  bool prefix_directories = false;
-  // A directory, including the root, is a record that only a mutation of it or of an ancestor changes.
-  bool stable_directories = false;
-  bool flat_keys = false;  // mkdir() creates an empty file, and a rename does not replace its target
-  // The storage does not order conflicting mutations, because each takes several requests.
-  bool needs_intent_lock = false;
-  bool content_versions = false;  // a version is derived from the stored bytes, as an ETag is
-  bool unique_versions = false;   // every write gives a file a version that it never had before
-  bool costly_calls = false;      // every call costs much more than a system call
-  bool high_latency = false;      // a call mostly waits, so parallel and speculative calls save time
-  bool few_connections = false;   // calls share a small pool, which background work must not occupy
-  bool batched_reads = false;     // one request reads many files, or lists many sibling directories
-  bool rename_copies = false;     // a rename is a copy and a removal
-  PartialWrite partial_write = PartialWrite::unspecified;
-  std::optional<uint64_t> max_file_bytes = {};  // a configured limit on the size of a file
-  // Requests are slow round trips, but one request can list many directories; see read_dirs_below().
-  bool recursive_listing = false;
-  bool listings_include_versions = false;  // listings set FileInfo::version_hash
-  bool reads_whole = false;                // a range read costs as much as reading the whole file
-  bool streams_writes = false;             // write_from() does not hold the whole file in memory
-  bool process_local = false;              // the data is private to this process and is lost when it exits
-  // The calls that check a VersionCondition. The library refuses a condition on the others.
-  bool conditional_file_changes = false;  // write(), write_from(), truncate(), remove() and compare-and-swap
-  bool conditional_tree_changes = false;  // remove_all() and rename()
-  // How long a mutation with an unknown outcome may still take effect after the call returned; 0 if it cannot.
-  int64_t late_apply_bound_ms = 0;
-  Durability durability = Durability::none;  // guaranteed for every acknowledged mutation
-  std::string durability_limit = {};         // why the storage provides less than configured; empty if unknown
-  // The exceptions to `listings_prove_absence`: true for a path that the backend rejects or never lists. May be empty.
-  std::function<bool(PathView)> is_unlistable = {};
-};
-
 class FileSystem {
  public:
   virtual ~FileSystem() = default;
@@ -412,7 +356,7 @@ class FileSystem {
   virtual Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                                     WriteFlag flag, const WriteOptions& options = {}) = 0;
   // A whole-file write() of the contents of `source`. If `source` fails, the file is unchanged. Without
-  // traits().streams_writes, all of `source` is read into memory first.
+  // traits().costs.streams_writes, all of `source` is read into memory first.
   // Errors: those of write() and of `source`; invalid_operation (`flag` is none or append).
   virtual Result<WriteResult> write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag,
                                          const WriteOptions& options = {});
@@ -467,7 +411,7 @@ class FileSystem {
   virtual std::vector<Result<std::vector<FileInfo>>> read_dir_many(const Context& ctx, std::span<const PathView> paths);
   // Prefetches listings for a tree walk: returns as many complete directories at or below `path` as `range`
   // covers. The backend chooses them, and bounds their total size. Returns none unless
-  // traits().recursive_listing is set. Errors: as read_dir().
+  // traits().costs.lists_subtrees is set. Errors: as read_dir().
   virtual FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
                                                                        const ListingRange& range);
   // Batch form of exists(), built on stat_many().

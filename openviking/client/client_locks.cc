@@ -12,7 +12,7 @@
 namespace ragfs::openviking {
 
 ClientResult<void> ClientLocks::make_lock_dir(const std::string& path, const ResolvedPath& location, bool is_dir) {
-  if (location.mount.file_system == nullptr || location.mount.file_system->traits().control) return {};
+  if (location.mount.file_system == nullptr || location.mount.file_system->traits().is_control()) return {};
   if (location.path == location.mount.path) return {};
   // Only the parent of `lock_file` matters. A directory contains its lock file; any other path has it as a sibling.
   const auto lock_file = Path::parse(is_dir ? directory_lock_path(path) : path);
@@ -59,7 +59,7 @@ ClientResult<LockRequest> ClientLocks::request_for(std::string_view path, bool t
   bool is_dir = tree;
   if (FileSystem* const fs = location.mount.file_system.get()) {
     const FileSystemTraits& traits = fs->traits();
-    if (!tree && (traits.recursive_listing || (traits.costly_calls && !traits.process_local))) {
+    if (!tree && traits.costs.at_least(CallCost::local_query) && !traits.process_local) {
       // The name alone is not worth a request to an object store or a database, so an unknown path counts as a file.
       const std::optional<FileInfo> cached = fs->try_stat(Context(), location.in_mount());
       is_dir = cached && cached->is_dir();

@@ -133,7 +133,8 @@ Result<OpenedMount> ClientMounts::open(MountConfig& config, const nlohmann::json
   // the backend names a cause, such as PostgreSQL with fsync=off. Backends without one, such as memfs, get no warning.
   if (const auto supported = check_durability(traits, durability); !supported) {
     if (parameters.contains("durability")) return std::unexpected(supported.error());
-    if (!traits.durability_limit.empty()) warn(fmt::format("{}: {}", config.path, supported.error().message));
+    if (!traits.guarantees.durability_limit.empty())
+      warn(fmt::format("{}: {}", config.path, supported.error().message));
   }
   for (const std::string& warning : ignored) warn(fmt::format("{}: {}", config.path, warning));
   // As in upstream, the storage of two mounts may overlap. The presence locks detect that, and hits are revalidated
@@ -173,7 +174,7 @@ ClientResult<std::string> ClientMounts::attach(OpenedMount& mount) {
   // An idle client sends no requests to remote storage, unless its metrics are scraped.
   const bool is_scraped = !instance_.config().python.metrics_listen.empty();
   instance_.health().start(is_scraped ? HealthMonitor::Polling::periodic : HealthMonitor::Polling::after_failure);
-  if (mount.backend->traits().control) return "";
+  if (mount.backend->traits().is_control()) return "";
   if (const auto& backend_warnings = mount.backend->services().warnings) {
     for (const std::string& warning : backend_warnings()) warn(fmt::format("{}: {}", mount.config.path, warning));
   }
@@ -205,7 +206,7 @@ ClientResult<std::string> ClientMounts::mount(const std::string& type, const std
   if (options_.cached_traversal) config.cached_grep = true;
   Result<OpenedMount> opened = open(config, parameters);
   if (!opened) return std::unexpected(to_client_error(opened.error(), type, ClientOp::other));
-  if (!opened->backend->traits().control && !encrypts_) {
+  if (!opened->backend->traits().is_control() && !encrypts_) {
     for (const char* flag : {"server_encryption_enabled", "primary_encryption_enabled"}) {
       if (!parameters.value(flag, false)) continue;
       return fail_with("AGFSConfigError",

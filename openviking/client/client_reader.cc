@@ -131,7 +131,7 @@ std::optional<ClientError> ClientReader::try_not_found(const Context& ctx, std::
 
 bool ClientReader::resolve_cached(std::string_view path, ClientOp op, ResolvedPath& location) {
   if (!instance_.is_caching()) return false;
-  return resolver_.resolve(path, op, location).has_value() && !location.mount.file_system->traits().control;
+  return resolver_.resolve(path, op, location).has_value() && !location.mount.file_system->traits().is_control();
 }
 
 ClientResult<Bytes> ClientReader::read(const Context& ctx, std::string_view path, uint64_t offset, uint64_t size) {
@@ -149,7 +149,8 @@ ClientResult<FileContent> ClientReader::read_file(const Context& ctx, std::strin
 
 bool ClientReader::has_content_versions(std::string_view path) const {
   ResolvedPath location;
-  return resolver_.resolve(path, ClientOp::read, location) && location.mount.file_system->traits().content_versions;
+  return resolver_.resolve(path, ClientOp::read, location) &&
+         location.mount.file_system->traits().guarantees.has_content_versions();
 }
 
 ClientResult<FileInfo> ClientReader::stat(const Context& ctx, std::string_view path) {

@@ -75,7 +75,7 @@ ClientResult<uint64_t> ClientWriter::write(const Context& ctx, std::string_view 
   if (location.plugin() == "queuefs" && written.error().code == ErrorCode::invalid_argument) return data.size();
   // For a write to a directory, upstream raises AGFSIsADirectoryError if the mount is encrypted. Passing no plugin
   // skips the translation to localfs's AGFSPluginError.
-  const bool is_encrypted = location.mount.file_system->traits().reads_whole;  // only EncryptedFileSystem sets it
+  const bool is_encrypted = location.mount.file_system->traits().encrypted;
   const bool keeps_class = is_encrypted && written.error().code == ErrorCode::is_a_directory;
   return std::unexpected(to_client_error(written.error(), keeps_class ? "" : location.plugin(), ClientOp::write));
 }
@@ -141,7 +141,7 @@ ClientResult<void> ClientWriter::remove(const Context& ctx, std::string_view pat
     if (resolved.error().type != "AGFSNotFoundError") return resolved;
     return not_found_error(path);
   }
-  const bool is_control = location.mount.file_system->traits().control;
+  const bool is_control = location.mount.file_system->traits().is_control();
   // A missing file is reported at once, without waiting for its lock.
   if (!recursive && !is_control) {
     const auto existing = stat_confirming(Unusual::absence, *location.mount.file_system, ctx, location.in_mount());
@@ -167,7 +167,7 @@ ClientResult<void> ClientWriter::rename(const Context& ctx, std::string_view fro
   const bool crosses_mounts = source.mount.path != target.mount.path;
   // A rename across mounts always fails. Upstream locks first, so a lock error takes precedence and the main check
   // follows hold(). A source in a control backend is never locked, so that case fails without locking the target.
-  if (crosses_mounts && source.mount.file_system->traits().control) {
+  if (crosses_mounts && source.mount.file_system->traits().is_control()) {
     return fail_with("AGFSInvalidOperationError", "invalid operation: Cannot rename across different mount points");
   }
   // A directory is locked with its subtree. Missing parents are created only if the source exists.

@@ -94,7 +94,7 @@ class CachedFileSystem final : public FileSystem {
   FlaggedResult<void> create(const Context& ctx, PathView path) override { return writes_.create(ctx, path); }
   FlaggedResult<void> mkdir(const Context& ctx, PathView path, uint32_t mode, CreationHints hints = {}) override;
   FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override {
-    if (!traits().implicit_directories && reads_.is_known_directory(ctx, path.parent())) return {};
+    if (!traits().has_implicit_directories() && reads_.is_known_directory(ctx, path.parent())) return {};
     return writes_.ensure_parent_dirs(ctx, path, mode);
   }
   FlaggedResult<void> remove(const Context& ctx, PathView path, const VersionCondition& condition = {}) override {

@@ -51,14 +51,6 @@ struct CachedMountConfig {
   Result<void> validate() const;
 };
 
-// True for S3 and database servers, where each call is a network round trip.
-inline bool is_remote(const FileSystemTraits& traits) {
-  return traits.recursive_listing || traits.late_apply_bound_ms > 0;
-}
-
-// True if extra work in the cache is worthwhile to save a backend call.
-inline bool has_costly_calls(const FileSystemTraits& traits) { return traits.costly_calls || is_remote(traits); }
-
 class MountState {
  public:
   // `config` must be valid. The other arguments must outlive this object. Joins the log of the identity.

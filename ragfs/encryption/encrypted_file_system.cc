@@ -138,10 +138,11 @@ EncryptedFileSystem::EncryptedFileSystem(std::shared_ptr<FileSystem> inner, std:
       record_(*inner_, *keys_, guard_path()),
       rule_(rule),
       traits_(inner_->traits()) {
+  traits_.encrypted = true;
   traits_.ripgrep_semantics = false;  // as upstream: without a filter, grep() here searches every file
-  traits_.streams_writes = false;
-  traits_.partial_write = PartialWrite::rewrites_file;
-  traits_.reads_whole = true;  // a range read decrypts the whole file
+  traits_.costs.streams_writes = false;
+  traits_.costs.partial_write = PartialWrite::rewrites_file;
+  traits_.costs.reads_whole = true;  // a range read decrypts the whole file
 }
 
 Result<std::shared_ptr<EncryptedFileSystem>> EncryptedFileSystem::open(std::shared_ptr<FileSystem> inner,

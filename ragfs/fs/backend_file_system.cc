@@ -18,8 +18,9 @@ namespace {
 // Describes the exception that is being handled. It has lost the call's ResultFlags, so the error has every flag that
 // this backend can set.
 std::unexpected<Error> current_exception_error(const FileSystemTraits& traits, std::string_view subject) {
-  Error error{.code = ErrorCode::internal,
-              .flags = {.aliased = traits.symlinks, .outcome_unknown = traits.late_apply_bound_ms > 0}};
+  Error error{
+      .code = ErrorCode::internal,
+      .flags = {.aliased = traits.may_have_aliases(), .outcome_unknown = traits.guarantees.late_apply_bound_ms > 0}};
   try {
     std::rethrow_exception(std::current_exception());
   } catch (const std::exception& exception) {
@@ -131,7 +132,7 @@ Result<Path> BackendFileSystem::resolve(const Context& ctx, PathView path) {
 // Mutations.
 
 FlaggedResult<void> BackendFileSystem::create(const Context& ctx, PathView path) {
-  if (traits().control) return touch(ctx, path);  // even an empty write would be a command
+  if (traits().is_control()) return touch(ctx, path);  // even an empty write would be a command
   const Result<WriteResult> written =
       run(Operation::create, path, [&] { return backend_->write(ctx, path, "", 0, WriteFlag::create_new); });
   FlaggedResult<void> result = drop_value(written);
@@ -148,20 +149,20 @@ FlaggedResult<void> BackendFileSystem::ensure_parent_dirs(const Context& ctx, Pa
 }
 
 FlaggedResult<void> BackendFileSystem::remove(const Context& ctx, PathView path, const VersionCondition& condition) {
-  RAGFS_RETURN_IF_ERROR(check_declared(traits().conditional_file_changes, condition, path));
+  RAGFS_RETURN_IF_ERROR(check_declared(traits().guarantees.checks_file_conditions(), condition, path));
   return run(Operation::remove, path, [&] { return backend_->remove(ctx, path, condition); });
 }
 
 FlaggedResult<void> BackendFileSystem::remove_all(const Context& ctx, PathView path,
                                                   const VersionCondition& condition) {
-  RAGFS_RETURN_IF_ERROR(check_declared(traits().conditional_tree_changes, condition, path));
+  RAGFS_RETURN_IF_ERROR(check_declared(traits().guarantees.checks_tree_conditions(), condition, path));
   return run(Operation::remove_all, path, [&] { return backend_->remove_all(ctx, path, condition); });
 }
 
 Result<WriteResult> BackendFileSystem::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                                              WriteFlag flag, const WriteOptions& options) {
-  RAGFS_RETURN_IF_ERROR(check_declared(traits().conditional_file_changes, options.condition, path));
-  if (offset != 0 && flag != WriteFlag::none && flag != WriteFlag::append && !traits().control) {
+  RAGFS_RETURN_IF_ERROR(check_declared(traits().guarantees.checks_file_conditions(), options.condition, path));
+  if (offset != 0 && flag != WriteFlag::none && flag != WriteFlag::append && !traits().is_control()) {
     return fail(ErrorCode::invalid_operation,
                 fmt::format("{}: offset {} with a whole-file write", path.text(), offset));
   }
@@ -170,7 +171,7 @@ Result<WriteResult> BackendFileSystem::write(const Context& ctx, PathView path, 
 
 Result<WriteResult> BackendFileSystem::write_from(const Context& ctx, PathView path, const DataSource& source,
                                                   WriteFlag flag, const WriteOptions& options) {
-  RAGFS_RETURN_IF_ERROR(check_declared(traits().conditional_file_changes, options.condition, path));
+  RAGFS_RETURN_IF_ERROR(check_declared(traits().guarantees.checks_file_conditions(), options.condition, path));
   RAGFS_RETURN_IF_ERROR(check_whole_file(path, flag));
   return run(Operation::write, path, [&] { return backend_->write_from(ctx, path, source, flag, options); });
 }
@@ -178,21 +179,21 @@ Result<WriteResult> BackendFileSystem::write_from(const Context& ctx, PathView p
 FlaggedResult<bool> BackendFileSystem::compare_and_write(const Context& ctx, PathView path, std::string_view expected,
                                                          std::string_view replacement,
                                                          const VersionCondition& condition) {
-  RAGFS_RETURN_IF_ERROR(check_declared(traits().conditional_file_changes, condition, path));
+  RAGFS_RETURN_IF_ERROR(check_declared(traits().guarantees.checks_file_conditions(), condition, path));
   return run(Operation::compare_and_write, path,
              [&] { return backend_->compare_and_swap(ctx, path, expected, replacement, condition); });
 }
 
 FlaggedResult<bool> BackendFileSystem::compare_and_remove(const Context& ctx, PathView path, std::string_view expected,
                                                           const VersionCondition& condition) {
-  RAGFS_RETURN_IF_ERROR(check_declared(traits().conditional_file_changes, condition, path));
+  RAGFS_RETURN_IF_ERROR(check_declared(traits().guarantees.checks_file_conditions(), condition, path));
   return run(Operation::compare_and_remove, path,
              [&] { return backend_->compare_and_swap(ctx, path, expected, std::nullopt, condition); });
 }
 
 FlaggedResult<void> BackendFileSystem::truncate(const Context& ctx, PathView path, uint64_t size,
                                                 const VersionCondition& condition) {
-  RAGFS_RETURN_IF_ERROR(check_declared(traits().conditional_file_changes, condition, path));
+  RAGFS_RETURN_IF_ERROR(check_declared(traits().guarantees.checks_file_conditions(), condition, path));
   return run(Operation::truncate, path,
              [&] { return backend_->set_attributes(ctx, path, {.size = size, .condition = condition}); });
 }
@@ -215,7 +216,7 @@ Result<void> BackendFileSystem::sync(const Context& ctx, PathView path) {
 
 FlaggedResult<void> BackendFileSystem::rename(const Context& ctx, PathView from, PathView to,
                                               const VersionCondition& condition) {
-  RAGFS_RETURN_IF_ERROR(check_declared(traits().conditional_tree_changes, condition, from));
+  RAGFS_RETURN_IF_ERROR(check_declared(traits().guarantees.checks_tree_conditions(), condition, from));
   return run(Operation::rename, from, [&] { return backend_->rename(ctx, from, to, RenameSource::any, condition); });
 }
 
@@ -278,7 +279,8 @@ Result<GlobPage> BackendFileSystem::glob(const Context& ctx, PathView path, std:
 
 Result<void> BackendFileSystem::grep(const Context& ctx, PathView path, const GrepOptions& options,
                                      const GrepSink& sink) {
-  const bool names_only = !traits().recursive_listing && !traits().batched_reads;  // batches need the listed sizes
+  const bool names_only = !traits().costs.at_least(CallCost::high_latency) &&
+                          !traits().costs.batched_reads;  // batches need the listed sizes
   WalkSource source(*this, ctx, {.names_only = names_only});
   return run_uncounted(Operation::grep, path, [&] { return walk_grep(source, path, options, sink); });
 }

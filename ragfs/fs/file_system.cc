@@ -38,8 +38,8 @@ Result<void> ensure_dir(PathView dir, const DirectoryCalls& calls, ResultFlags& 
 
 std::string durability_limit_of(const FileSystemTraits& traits) {
   if (traits.process_local) return fmt::format("this {} keeps its data in memory", traits.type);
-  if (!traits.durability_limit.empty()) return traits.durability_limit;
-  return fmt::format("the durability of this {} is {}", traits.type, durability_name(traits.durability));
+  if (!traits.guarantees.durability_limit.empty()) return traits.guarantees.durability_limit;
+  return fmt::format("the durability of this {} is {}", traits.type, durability_name(traits.guarantees.durability));
 }
 
 }  // namespace
@@ -85,10 +85,11 @@ void add_flags(std::vector<Result<WriteResult>>& results, ResultFlags flags) {
 }
 
 Result<void> check_durability(const FileSystemTraits& traits, Durability wanted) {
-  if (traits.durability >= wanted) return {};
-  return fail(ErrorCode::config,
-              fmt::format("durability {} cannot be guaranteed: {}; change the storage or set durability to {}",
-                          durability_name(wanted), durability_limit_of(traits), durability_name(traits.durability)));
+  if (traits.guarantees.durability >= wanted) return {};
+  return fail(
+      ErrorCode::config,
+      fmt::format("durability {} cannot be guaranteed: {}; change the storage or set durability to {}",
+                  durability_name(wanted), durability_limit_of(traits), durability_name(traits.guarantees.durability)));
 }
 
 Result<void> check_fixed_mode(const FileSystemTraits& traits, PathView path, uint32_t mode, uint32_t fixed) {
@@ -98,7 +99,7 @@ Result<void> check_fixed_mode(const FileSystemTraits& traits, PathView path, uin
 }
 
 Result<void> check_always_synced(const FileSystemTraits& traits, PathView path) {
-  if (traits.durability == Durability::sync) return {};
+  if (traits.guarantees.durability == Durability::sync) return {};
   return fail(ErrorCode::not_supported,
               fmt::format("{} cannot be synced: {}", path.text(), durability_limit_of(traits)));
 }

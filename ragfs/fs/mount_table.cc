@@ -264,7 +264,7 @@ FlaggedResult<void> MountTable::dispatch_same_mount(PathView from, PathView to, 
 }
 
 const FileSystemTraits& MountTable::traits() const {
-  static const FileSystemTraits traits{.type = "mounts"};
+  static const FileSystemTraits traits{.type = "mounts", .guarantees = {.no_aliases = true}};
   return traits;
 }
 
@@ -450,7 +450,8 @@ Result<WriteResult> MountTable::copy(const Context& ctx, PathView from, PathView
     return source->file_system->copy(ctx, from.relative_to(source->path), to.relative_to(source->path));
   }
   const FileSystemTraits& traits = source->file_system->traits();
-  if (target->file_system->traits().streams_writes && !traits.control && !traits.reads_whole && !traits.process_local) {
+  if (target->file_system->traits().costs.streams_writes && !traits.is_control() && !traits.costs.reads_whole &&
+      !traits.process_local) {
     const Result<FileInfo> info = stat(ctx, from);
     if (info && !info->is_dir() && info->size > kMaxUnspooledCopyBytes) return copy_through_spool(*this, ctx, from, to);
   }
@@ -469,13 +470,13 @@ std::vector<Result<WriteResult>> MountTable::copy_many(const Context& ctx, std::
     relative.push_back({item.from.relative_to(mount->path), item.to.relative_to(mount->path)});
   }
   const bool single_batch =
-      mount != nullptr && relative.size() == items.size() && !mount->file_system->traits().control;
+      mount != nullptr && relative.size() == items.size() && !mount->file_system->traits().is_control();
   if (single_batch) return mount->file_system->copy_many(ctx, relative);
   // Across mounts, each file passes through this process anyway, so copy them one at a time. Reject control files:
   // reading one has side effects, and copying a tree must not dequeue a message from every queue in it.
   const auto is_control_file = [&](const CopyItem& item) {
     const Mount* const source = table->find(item.from);
-    return source != nullptr && source->file_system->traits().control;
+    return source != nullptr && source->file_system->traits().is_control();
   };
   if (std::ranges::none_of(items, is_control_file)) return FileSystem::copy_many(ctx, items);
   std::vector<Result<WriteResult>> copied;

@@ -163,15 +163,16 @@ class TreeComparison final : private WalkSource {
 
   Result<bool> are_equal(PathView path, const FileInfo& original, const FileInfo& copy) const {
     // An encrypted mount lists a wrong size for a file that another program has stored unencrypted.
-    if (original.size != copy.size && !fs().traits().reads_whole) return false;
+    if (original.size != copy.size && !fs().traits().encrypted) return false;
     if (options_.read_all) return have_same_bytes(source_.open(ctx(), path), target_.open(ctx(), path));
     const std::optional<uint64_t> source_digest = source_.known_digest(ctx(), path, original);
     const std::optional<uint64_t> target_digest = target_.known_digest(ctx(), path, copy);
     if (source_digest && target_digest) return source_digest == target_digest;
     // Read a side whose digest is unknown. A side with content versions comes last, because they may save the download.
-    const bool source_has_etags = fs().traits().content_versions;
-    const bool reads_target =
-        source_has_etags == target_.fs().traits().content_versions ? source_digest.has_value() : source_has_etags;
+    const bool source_has_etags = fs().traits().guarantees.has_content_versions();
+    const bool reads_target = source_has_etags == target_.fs().traits().guarantees.has_content_versions()
+                                  ? source_digest.has_value()
+                                  : source_has_etags;
     if (reads_target) {
       RAGFS_ASSIGN_OR_RETURN(const DataSource content, target_.open(ctx(), path));
       return source_.has_content(ctx(), path, original, content);
@@ -208,7 +209,7 @@ ComparedTree::ComparedTree(FileSystem& fs, DigestCache& digests, std::string_vie
     : fs_(fs), digests_(digests), seed_(hash64(name, fs.traits().process_local ? hash64(fs.traits().identity) : 0)) {}
 
 void ComparedTree::remember_digest(PathView path, const FileMeta& meta, uint64_t digest) const {
-  const bool is_time_based = !fs_.traits().listings_include_versions && !fs_.traits().process_local;
+  const bool is_time_based = !fs_.traits().guarantees.listings_include_versions && !fs_.traits().process_local;
   if (meta.version.empty() || (is_time_based && !is_settled(meta.mtime_ns))) return;
   digests_.add(hash64(path.text(), seed_), hash64(meta.version), digest);
 }
@@ -221,7 +222,8 @@ void ComparedTree::remember_listed(PathView path, const FileInfo& info, std::str
   // The content may be that of a later version. This is harmless unless the listed version returns. An object's does if
   // the same bytes are stored again within the second, which never happens to ciphertext.
   const FileSystemTraits& traits = fs_.traits();
-  const bool is_unique = traits.unique_versions || (traits.content_versions && traits.reads_whole);
+  const bool is_unique = traits.guarantees.versions == VersionKind::unique ||
+                         (traits.guarantees.has_content_versions() && traits.encrypted);
   if (info.version_hash == 0 || !(is_unique || is_settled(info.mtime_ns))) return;
   digests_.add(hash64(path.text(), seed_), info.version_hash, hash64(content));
 }
@@ -237,7 +239,7 @@ Result<WriteResult> ComparedTree::write(const Context& ctx, PathView path, const
 
 Result<DataSource> ComparedTree::open(const Context& ctx, PathView path) const {
   const Result<FileContent> head =
-      fs_.read_range(ctx, path, {.size = fs_.traits().reads_whole ? 0 : kCompareChunkBytes});
+      fs_.read_range(ctx, path, {.size = fs_.traits().costs.reads_whole ? 0 : kCompareChunkBytes});
   RAGFS_RETURN_IF_ERROR(head);
   const auto read = [&fs = fs_, &ctx, file = Path(path), head](uint64_t offset, uint64_t size) -> Result<Bytes> {
     if (offset + size <= head->data.size()) return head->data.slice(offset, size);
@@ -266,7 +268,7 @@ Result<bool> ComparedTree::has_content(const Context& ctx, PathView path, const 
     return digest == *known;
   }
   // Comparing the version saves the download.
-  if (fs_.traits().content_versions && !fs_.traits().reads_whole && content.size <= kCompareChunkBytes) {
+  if (fs_.traits().guarantees.has_content_versions() && !fs_.traits().encrypted && content.size <= kCompareChunkBytes) {
     RAGFS_ASSIGN_OR_RETURN(const Bytes data, content.read(0, content.size));
     RAGFS_ASSIGN_OR_RETURN(const std::string version, fs_.version(ctx, path));
     if (fs_.proves_content(version, data.view())) {

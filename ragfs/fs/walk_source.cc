@@ -15,7 +15,7 @@ Result<WalkSource::Listings> WalkSource::prefetch_page(PathView dir, std::string
 }
 
 bool WalkSource::has_pages(WalkReach reach) const {
-  return fs_.traits().recursive_listing && reach != WalkReach::unknown;
+  return fs_.traits().costs.lists_subtrees && reach != WalkReach::unknown;
 }
 
 Result<WalkSource::Listings> WalkSource::prefetch_siblings(std::span<const PathView> dirs) {
@@ -28,11 +28,11 @@ Result<WalkSource::Listings> WalkSource::prefetch_siblings(std::span<const PathV
   return listings;
 }
 
-size_t WalkSource::max_siblings() const { return fs_.traits().batched_reads ? 256 : 0; }
+size_t WalkSource::max_siblings() const { return fs_.traits().costs.batched_reads ? 256 : 0; }
 
 ReadBatching WalkSource::read_batching(const GrepOptions& options) const {
-  if (fs_.traits().batched_reads) return {.first_files = 64, .max_files = 64, .max_file_bytes = 64 << 10};
-  if (!fs_.traits().recursive_listing) return {};
+  if (fs_.traits().costs.batched_reads) return {.first_files = 64, .max_files = 64, .max_file_bytes = 64 << 10};
+  if (!fs_.traits().costs.at_least(CallCost::high_latency)) return {};
   // Each file after the last match is a wasted request.
   if (options.node_limit) return {.first_files = 16, .max_files = 16, .max_file_bytes = 4 << 20};
   return {.first_files = 32, .max_files = 256, .max_file_bytes = 4 << 20};

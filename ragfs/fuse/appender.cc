@@ -49,7 +49,7 @@ Result<void> Appender::send(PathView path, const Request& request) {
       tree_.fs().write(ctx, path, data, 0, creates ? WriteFlag::create_new : WriteFlag::append, options);
   if (written) {
     // The encryption layer asks for the version after an append, so it may belong to a later write.
-    if (!creates && tree_.traits(path).reads_whole) written->meta.version.clear();
+    if (!creates && tree_.traits(path).costs.reads_whole) written->meta.version.clear();
     on_applied(path, data.size(), written->meta);
     return {};
   }
@@ -120,8 +120,8 @@ Result<void> Appender::resolve(PathView path) {
 Result<bool> Appender::may_be_successor(PathView path, const FileInfo& before, const FileInfo& now) const {
   if (is_same_version(before, now)) return false;
   // Our own change of attributes makes a new version too, and so may an append that a full disk has rejected.
-  const bool is_explained =
-      stored_.expects_change() || is_same_version(stored_.info(), now) || !is_server(tree_.traits(path));
+  const bool is_explained = stored_.expects_change() || is_same_version(stored_.info(), now) ||
+                            !tree_.traits(path).costs.at_least(CallCost::round_trip);
   if (is_explained && now.size == before.size) return false;
 
   const Result<Bytes> old_start = contents_.read(path, 0, std::min(stored_.info().size, kMaxPinnedBytes));

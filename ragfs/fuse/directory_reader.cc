@@ -69,7 +69,7 @@ Result<DirectoryReader::Snapshot> DirectoryReader::take_snapshot(NodeId id) {
 
 Result<std::vector<FileInfo>> DirectoryReader::list(PathView path) {
   std::optional<std::vector<FileInfo>> hit = tree_.try_read_dir(path);
-  const bool may_prefetch = !hit && prefetches_ && !path.is_root() && tree_.traits(path.parent()).recursive_listing;
+  const bool may_prefetch = !hit && prefetches_ && !path.is_root() && tree_.traits(path.parent()).costs.lists_subtrees;
   if (may_prefetch && exchange_recent(path.parent(), Deadline::at_ns(0))) prefetch_below(path.parent());
   auto listing = hit ? Result<std::vector<FileInfo>>(*std::move(hit)) : tree_.read_dir(path);
   exchange_recent(path, Deadline::in_ms(kWalkIntervalMs));

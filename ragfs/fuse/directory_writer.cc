@@ -34,12 +34,12 @@ Result<NodeInfo> DirectoryWriter::mkdir(Name name, uint32_t mode) {
                       .kind = FileKind::directory};
   RAGFS_RETURN_IF_ERROR(store_directory(path, info.mode));
   Node node = nodes_.add(path, FileKind::directory, nullptr);
-  nodes_.set_unstored(node.id, tree_.traits(path).implicit_directories && is_missing(tree_.stat(path)));
+  nodes_.set_unstored(node.id, tree_.traits(path).has_implicit_directories() && is_missing(tree_.stat(path)));
   return NodeInfo{std::move(node), info};
 }
 
 Result<void> DirectoryWriter::store_directory(PathView path, uint32_t mode) {
-  if (tree_.traits(path).flat_keys) return {};
+  if (tree_.traits(path).directories == DirectoryModel::flat_keys) return {};
   return retry_unless_applied(tree_.retry_deadline(), tree_.traits(path),
                               [&] { return tree_.fs().mkdir(call_context(), path, mode); });
 }
@@ -66,7 +66,7 @@ bool DirectoryWriter::is_gone_despite(PathView path, const Error& error) {
 // In an object store, a directory without a marker disappears with its last entry. `rm -r` and `git checkout` expect it
 // to stay.
 void DirectoryWriter::keep_directory(NodeId id, PathView path) {
-  if (!tree_.traits(path).implicit_directories || !is_missing(tree_.stat(path))) return;
+  if (!tree_.traits(path).has_implicit_directories() || !is_missing(tree_.stat(path))) return;
   (void)store_directory(path, kDefaultDirMode);
   nodes_.set_unstored(id, is_missing(tree_.stat(path)));
 }
@@ -141,16 +141,16 @@ Result<void> DirectoryWriter::move_stored(PathView from, PathView to) {
   constexpr int64_t kDirectoryTimeoutMs = 3'600'000;  // an object store copies every file
   if (const std::optional<Node> source = nodes_.newest(from); source && source->file) {
     // No reader can notice the gap, because that data is private to this process and both paths are locked.
-    if (tree_.traits(to).flat_keys) (void)tree_.fs().remove(call_context(), to);
+    if (tree_.traits(to).directories == DirectoryModel::flat_keys) (void)tree_.fs().remove(call_context(), to);
     return tree_.fs().replace(call_context(source->file->status().shown.size), from, to);
   }
   Result<void> moved = tree_.fs().rename({.deadline = Deadline::in_ms(kDirectoryTimeoutMs)}, from, to);
   // The files are encrypted for another account. After EXDEV, mv copies them.
   if (failed_with(moved, ErrorCode::invalid_operation) && moved.error().sys_errno != ENOLCK &&
-      tree_.traits(from).reads_whole) {
+      tree_.traits(from).costs.reads_whole) {
     return refuse(EXDEV);
   }
-  if (!is_missing(moved) || !tree_.traits(from).implicit_directories || nodes_.unstored_within(from).empty()) {
+  if (!is_missing(moved) || !tree_.traits(from).has_implicit_directories() || nodes_.unstored_within(from).empty()) {
     return moved;
   }
   return is_missing(tree_.stat(to)) ? Result<void>() : refuse(ENOTEMPTY);

@@ -46,7 +46,7 @@ const FileSystemTraits& ExportedTree::traits(PathView path) const {
 }
 
 Result<FileInfo> ExportedTree::stat(PathView path) {
-  if (traits(path).control && !path.is_root()) return fail_at(ErrorCode::not_found, path);
+  if (traits(path).is_control() && !path.is_root()) return fail_at(ErrorCode::not_found, path);
   MountTable& table = instance_.table();
   if (std::optional<FileInfo> hit = table.try_stat(hit_context_, path)) return *std::move(hit);
   if (!has_mounts_below(path) && table.try_not_found(hit_context_, path, ReadCall::stat)) {
@@ -55,7 +55,7 @@ Result<FileInfo> ExportedTree::stat(PathView path) {
   Result<FileInfo> info = fs().stat(call_context(), path);
   // If a symlink appeared as its target, `rm -r` would remove the contents of that target.
   const bool may_be_symlink = flags_of(info).aliased || (!info && !is_missing(info));
-  if (!traits(path).symlinks || !may_be_symlink) return info;
+  if (!traits(path).may_have_aliases() || !may_be_symlink) return info;
   const Result<std::string> target = read_link(path);
   if (failed_with(target, ErrorCode::io)) return std::unexpected(target.error());
   if (!target) return info;
@@ -106,7 +106,7 @@ std::optional<std::vector<FileInfo>> ExportedTree::try_read_dir(PathView path) {
 
 Result<std::vector<FileInfo>> ExportedTree::read_dir(PathView path) {
   Result<std::vector<FileInfo>> entries = fs().read_dir(call_context(), path, {.prefetch_abstracts = false});
-  if (!entries || (!has_mounts_below(path) && !traits(path).control)) return entries;
+  if (!entries || (!has_mounts_below(path) && !traits(path).is_control())) return entries;
   std::erase_if(*entries, [&](const FileInfo& entry) {
     const Result<Path> child = Path::join(path, entry.name);
     return child && traits(*child).control;
@@ -115,7 +115,7 @@ Result<std::vector<FileInfo>> ExportedTree::read_dir(PathView path) {
 }
 
 WriteOptions ExportedTree::if_unchanged(PathView path, std::string_view version) const {
-  if (!traits(path).conditional_file_changes) return {};
+  if (!traits(path).guarantees.checks_file_conditions()) return {};
   return {.condition = VersionCondition::equals(std::string(version))};
 }
 
@@ -125,16 +125,16 @@ uint64_t ExportedTree::max_file_bytes(PathView path) const {
   constexpr uint64_t kMaxStreamedBytes = uint64_t{5} << 40;  // the limit of S3
   constexpr uint64_t kMaxBufferedBytes = uint64_t{1} << 30;  // the upload holds the whole file in memory
   const FileSystemTraits& storage = traits(path);
-  return storage.max_file_bytes.value_or(storage.streams_writes ? kMaxStreamedBytes : kMaxBufferedBytes);
+  return storage.max_file_bytes.value_or(storage.costs.streams_writes ? kMaxStreamedBytes : kMaxBufferedBytes);
 }
 
 Result<void> ExportedTree::check_changeable(PathView path) const {
   const Mount* const mount = mount_of(path);
-  if (mount == nullptr || traits(path).control) return refuse(EACCES);
+  if (mount == nullptr || traits(path).is_control()) return refuse(EACCES);
   const PathView within = path.relative_to(mount->path);
   if (within.is_root() || has_mounts_below(path)) return refuse(EBUSY);
   if (is_reserved_path(within)) return refuse(EPERM);
-  const auto& is_unlistable = traits(path).is_unlistable;
+  const auto& is_unlistable = traits(path).guarantees.is_unlistable;
   if (is_unlistable && is_unlistable(within)) return refuse(is_valid_utf8(path.text()) ? EINVAL : EILSEQ);
   return {};
 }

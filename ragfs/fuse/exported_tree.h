@@ -47,7 +47,9 @@ class ExportedTree {
 
   const FileSystemTraits& traits(PathView path) const;
   // Whether the backend stores modes and given times.
-  bool stores_attributes(PathView path) const { return mount_of(path) != nullptr && traits(path).stores_attributes; }
+  bool stores_attributes(PathView path) const {
+    return mount_of(path) != nullptr && traits(path).guarantees.stores_attributes;
+  }
   uint64_t max_file_bytes(PathView path) const;
   bool in_same_mount(PathView a, PathView b) const { return mount_of(a) == mount_of(b); }
   // Rejects a path that can never be created, removed or renamed. Does no I/O.

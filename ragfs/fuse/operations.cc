@@ -158,7 +158,7 @@ Result<void> Operations::flush(NodeId id, FlushCause cause, pid_t thread) {
   if (node.file) {
     RAGFS_RETURN_IF_ERROR(node.file->flush(node.path, cause, tree_.retry_deadline()));
   }
-  const bool is_durable = tree_.traits(node.path).durability == Durability::sync;
+  const bool is_durable = tree_.traits(node.path).guarantees.durability == Durability::sync;
   if (cause == FlushCause::close || node.is_unlinked || is_durable) return {};
   Result<void> synced = tree_.fs().sync(call_context(), node.path);
   if (failed_with(synced, ErrorCode::not_supported) || is_missing(synced)) return {};

@@ -78,7 +78,7 @@ Result<LockedNode> Resolver::lock_between_appends(NodeId id, pid_t thread) {
 
 Result<FileInfo> Resolver::stat(PathView path) {
   Result<FileInfo> found = services_.tree.stat(path);
-  if (!is_missing(found) || !services_.tree.traits(path).implicit_directories) return found;
+  if (!is_missing(found) || !services_.tree.traits(path).has_implicit_directories()) return found;
   const auto needs_directory = [&](const Node& node) { return !node.file || node.path.view() != path; };
   if (std::ranges::none_of(nodes_.unstored_within(path), needs_directory)) return found;
   return FileInfo{.mode = kDefaultDirMode, .kind = FileKind::directory};

@@ -9,9 +9,6 @@
 
 namespace ragfs::fuse {
 
-// Only a backend behind a connection can apply a request after the call has returned.
-inline bool is_server(const FileSystemTraits& traits) { return traits.late_apply_bound_ms > 0; }
-
 inline bool is_transient(const FileSystemTraits& traits, const Error& error) {
   switch (error.code) {
     case ErrorCode::network:
@@ -19,7 +16,8 @@ inline bool is_transient(const FileSystemTraits& traits, const Error& error) {
     case ErrorCode::unavailable:
     case ErrorCode::would_block:
     case ErrorCode::lock_conflict: return true;
-    case ErrorCode::io: return is_server(traits);  // such as the status 503; a disk does not recover that soon
+    case ErrorCode::io:
+      return traits.costs.at_least(CallCost::round_trip);  // such as the status 503; a disk does not recover that soon
     default: return false;
   }
 }
@@ -28,7 +26,7 @@ inline bool is_transient(const FileSystemTraits& traits, const Error& error) {
 inline bool may_be_applied(const FileSystemTraits& traits, const Error& error) {
   if (error.flags.outcome_unknown || error.code == ErrorCode::cache_not_updated) return true;
   // A disk may fail in the sync that follows the change.
-  return !is_server(traits) && (error.code == ErrorCode::io || error.code == ErrorCode::full);
+  return !traits.costs.at_least(CallCost::round_trip) && (error.code == ErrorCode::io || error.code == ErrorCode::full);
 }
 
 // Repeats `attempt`, which returns a Result, while `may_repeat` accepts its error. No repetition starts after

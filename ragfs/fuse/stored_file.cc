@@ -12,7 +12,7 @@ namespace ragfs::fuse {
 namespace {
 
 bool is_read_whole(const ExportedTree& tree, PathView path, uint64_t size) {
-  return size <= kMaxPinnedBytes || tree.traits(path).reads_whole;
+  return size <= kMaxPinnedBytes || tree.traits(path).costs.reads_whole;
 }
 
 bool was_replaced(const Result<FileContent>& read) {
@@ -104,7 +104,7 @@ Result<Bytes> StoredFile::read_version(PathView path, const FileInfo& wanted, co
 Result<uint64_t> StoredFile::hash_version(PathView path, const FileInfo& wanted) const {
   const auto read_part = [&](uint64_t offset, uint64_t size) { return read_version(path, wanted, {offset, size}); };
   const DataSource source{wanted.size, read_part};
-  return tree_.traits(path).reads_whole ? hash_of(source, wanted.size) : hash_of(source);
+  return tree_.traits(path).costs.reads_whole ? hash_of(source, wanted.size) : hash_of(source);
 }
 
 Result<void> StoredFile::learn_content_hash(PathView path) {
@@ -141,7 +141,7 @@ void StoredFile::adopt(const FileInfo& info, std::optional<uint64_t> content_has
 void StoredFile::on_written(PathView path, const FileMeta& meta, const Fingerprint& written) {
   expected_change_.reset();
   expected_uploads_.clear();
-  const bool lacks_versions = tree_.traits(path).process_local && !tree_.traits(path).reads_whole;
+  const bool lacks_versions = tree_.traits(path).process_local && !tree_.traits(path).costs.reads_whole;
   if (!meta.version.empty() || lacks_versions) {
     adopt(file_info_of(meta), written.content_hash);
     version_ = meta.version;

@@ -103,7 +103,7 @@ bool WriteBack::is_being_copied(const Node& node) const {
   constexpr uint64_t kMinGrowthBytes = 4 << 20;
   const File::Status status = node.file->status();
   const uint64_t size = status.shown.size;
-  const bool rewrites_file = tree_.traits(node.path).partial_write == PartialWrite::rewrites_file;
+  const bool rewrites_file = tree_.traits(node.path).costs.partial_write == PartialWrite::rewrites_file;
   if (status.state == FileState::appended && !rewrites_file) return false;
   if (size >= 2 * status.stored.size) return false;  // an upload at each doubling keeps the cost linear
   const MutexLock lock(mutex_);

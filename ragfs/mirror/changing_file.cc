@@ -65,13 +65,13 @@ class StablePrefix {
 
 Result<DataSource> open_changing_file(const Context& ctx, FileSystem& files, PathView path, uint64_t size_bytes) {
   // A single request also works for a file that is replaced all the time.
-  if (size_bytes <= kMaxSingleReadBytes || files.traits().reads_whole) {
+  if (size_bytes <= kMaxSingleReadBytes || files.traits().costs.reads_whole) {
     const Result<FileContent> whole = files.read_file(ctx, path);
     if (whole) {
       const Bytes& data = whole->data;
       return DataSource{data.size(), [data](uint64_t offset, uint64_t size) { return data.slice(offset, size); }};
     }
-    if (files.traits().reads_whole) return std::unexpected(whole.error());
+    if (files.traits().costs.reads_whole) return std::unexpected(whole.error());
   }
   const auto prefix = std::make_shared<StablePrefix>(ctx, files, path, size_bytes);
   RAGFS_RETURN_IF_ERROR(prefix->hash_chunks());

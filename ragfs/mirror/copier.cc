@@ -101,7 +101,7 @@ void Copier::copy_ancestors(std::span<const PathView> paths) {
   const std::vector<PathView> ancestors(owned.begin(), owned.end());
   const std::vector<Result<FileInfo>> copies = backup.stat_many(trees_.ctx, ancestors);
   for (size_t i = 0; i < ancestors.size(); ++i) {
-    const bool is_ready = copies[i] ? copies[i]->is_dir() : backup.traits().implicit_directories;
+    const bool is_ready = copies[i] ? copies[i]->is_dir() : backup.traits().has_implicit_directories();
     if (is_ready) continue;
     CopyTask task{Path(ancestors[i])};
     run(task);

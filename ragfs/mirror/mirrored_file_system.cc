@@ -120,7 +120,7 @@ class MirroredFileSystem final : public FileSystemWrapper {
 
   // The backup has a file only under the path that contains no symlink.
   Path real_path(const Context& ctx, const Path& path) const {
-    if (!traits().symlinks) return path;
+    if (!traits().may_have_aliases()) return path;
     const Result<Path> parent = inner_->resolve(ctx, path.view().parent());
     return parent ? Path::join(*parent, path.view().name()).value_or(path) : path;
   }

@@ -21,7 +21,7 @@ class NameChecker {
   NameChecker(const Context& ctx, FileSystem& files);
 
   // True for a directory of the host, which may be on any disk. Otherwise, find_alias() sends no request.
-  bool may_have_aliases() const { return files_.traits().symlinks || files_.traits().case_insensitive; }
+  bool may_have_aliases() const { return files_.traits().may_have_aliases(); }
   // Returns the shortest prefix of `path` that is an alias. Errors: those of the storage.
   Result<std::optional<PathView>> find_alias(PathView path);
   // Returns the stored path of an alias, if the two differ only in case.

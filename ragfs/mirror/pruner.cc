@@ -82,7 +82,7 @@ Result<void> Pruner::classify(PathView path, bool is_directory) {
   ++trees_.counters.steps;
   if (!round_.record().owns(path)) return {};
   // No call can remove an object whose key is not a path.
-  if (trees_.target.fs().traits().prefix_directories && path.name().starts_with(s3::kUnreadablePrefix)) return {};
+  if (trees_.target.fs().traits().has_prefix_directories() && path.name().starts_with(s3::kUnreadablePrefix)) return {};
   if (!is_directory) ++counts_.surplus_files;
   if (!accepts_loss() && !explained_.explains(path)) {
     add_lost({Path(path), is_directory});

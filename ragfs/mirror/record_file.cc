@@ -31,7 +31,7 @@ Result<bool> swap_contents(const Context& ctx, FileSystem& files, PathView path,
 }
 
 Result<void> make_durable(const Context& ctx, FileSystem& files, PathView path) {
-  if (files.traits().durability == Durability::sync) return {};
+  if (files.traits().guarantees.durability == Durability::sync) return {};
   Result<void> synced = files.sync(ctx, path);
   if (!synced && synced.error().code == ErrorCode::not_supported) return {};
   return synced;

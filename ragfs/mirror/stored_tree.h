@@ -30,6 +30,6 @@ inline bool is_plain_text(std::string_view content) {
   return !std::string_view("OVE1").starts_with(content) && !content.contains('\0') && is_valid_utf8(content);
 }
 
-inline bool stores_modes(const FileSystem& files) { return files.traits().stores_attributes; }
+inline bool stores_modes(const FileSystem& files) { return files.traits().guarantees.stores_attributes; }
 
 }  // namespace ragfs

@@ -64,7 +64,7 @@ Result<void> Trash::copy_directory(const Path& folder, PathView dir) const {
 
 bool Trash::is_too_long(PathView path) const {
   const Result<Path> kept = Path::concat(folder_, path);
-  return !kept || (raw_.traits().is_unlistable && raw_.traits().is_unlistable(*kept));
+  return !kept || (raw_.traits().guarantees.is_unlistable && raw_.traits().is_unlistable(*kept));
 }
 
 Path Trash::place_of(PathView path) const {
@@ -78,7 +78,7 @@ Result<Path> Trash::prepare(const Path& folder, PathView path) const {
   const Path place = place_of(path);
   RAGFS_ASSIGN_OR_RETURN(Path kept, Path::concat(folder, place));
   RAGFS_RETURN_IF_ERROR(may_change_());
-  if (!raw_.traits().implicit_directories) RAGFS_RETURN_IF_ERROR(copy_directory(folder, place.view().parent()));
+  if (!raw_.traits().has_implicit_directories()) RAGFS_RETURN_IF_ERROR(copy_directory(folder, place.view().parent()));
   for (PathView dir = place.view().parent(); !dir.is_root(); dir = dir.parent()) {
     attributes_.set(*Path::concat(folder, dir), attributes_.get(dir));
   }
@@ -112,7 +112,7 @@ Result<bool> Trash::is_reusable(const Path& folder, PathView path) const {
   if (old->is_dir() || current.is_dir()) return old->kind == current.kind;
   if (old->size != current.size) return false;
   // Only the store sets the times of objects. This saves two downloads at each retry.
-  if (!raw_.traits().stores_attributes && current.mtime_ns < old->mtime_ns) return true;
+  if (!raw_.traits().guarantees.stores_attributes && current.mtime_ns < old->mtime_ns) return true;
   DigestCache digests;
   const ComparedTree tree(raw_, digests, "backup");
   return have_same_bytes(tree.open(ctx_, kept), tree.open(ctx_, path));
@@ -137,7 +137,7 @@ Result<Path> Trash::keep_copy(const Path& folder, PathView path, uint32_t mode) 
 
 Result<void> Trash::keep_directory(const Path& folder, PathView path) const {
   RAGFS_ASSIGN_OR_RETURN(const Path kept, prepare(folder, path));
-  if (raw_.traits().implicit_directories) return ensure_directory(ctx_, raw_, kept, kDefaultDirMode);
+  if (raw_.traits().has_implicit_directories()) return ensure_directory(ctx_, raw_, kept, kDefaultDirMode);
   return copy_directory(folder, path);
 }
 
@@ -169,7 +169,7 @@ Result<void> Trash::overwrite_file(PathView path, const FileInfo& info,
 }
 
 Result<void> Trash::move_file(const Path& folder, PathView path) const {
-  if (raw_.traits().rename_copies) {
+  if (!raw_.traits().guarantees.atomic_mutations) {
     // An object store moves a file in these two steps anyway, and the first can outlast the permission.
     RAGFS_RETURN_IF_ERROR(keep_copy(folder, path, kDefaultFileMode));
     return erase(path);

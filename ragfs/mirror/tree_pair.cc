@@ -8,7 +8,7 @@ namespace {
 
 Result<std::optional<FileInfo>> stat_without_symlinks(const Context& ctx, FileSystem& files, PathView path) {
   // The nearest existing ancestor decides whether a missing path would be created through a symlink.
-  for (PathView at = path; files.traits().symlinks && !at.is_root(); at = at.parent()) {
+  for (PathView at = path; files.traits().may_have_aliases() && !at.is_root(); at = at.parent()) {
     const Result<Path> real = files.resolve(ctx, at);
     if (real && real->view() != at) return std::optional(FileInfo{.kind = FileKind::other});
     if (real || !is_absence(real.error().code)) break;
@@ -17,7 +17,7 @@ Result<std::optional<FileInfo>> stat_without_symlinks(const Context& ctx, FileSy
   if (info) return std::optional(*std::move(info));
   if (is_absence(info.error().code)) return std::optional<FileInfo>();
   // A link that leaves the root or loops cannot be followed.
-  for (PathView at = path; files.traits().symlinks && !at.is_root(); at = at.parent()) {
+  for (PathView at = path; files.traits().may_have_aliases() && !at.is_root(); at = at.parent()) {
     for (FileInfo& entry : files.read_dir(ctx, at.parent()).value_or(std::vector<FileInfo>())) {
       if (entry.name == at.name() && entry.kind == FileKind::other) return std::optional(std::move(entry));
     }

@@ -136,7 +136,7 @@ Result<void> Instance::open_cache(const Config& config, std::vector<std::string>
 
 Result<void> Instance::start_cache(const OpenedMount& first, std::vector<std::string>& warnings) {
   RAGFS_RETURN_IF_ERROR(check_cache_not_served(config_.cache, first.config));
-  if (cache() != nullptr || first.backend->traits().control) return {};
+  if (cache() != nullptr || first.backend->traits().is_control()) return {};
   Config config = config_;
   config.cache.enabled = first.config.cache;
   return open_cache(config, warnings);
@@ -159,7 +159,7 @@ Result<void> Instance::attach(OpenedMount& mount, const std::string& subject) {
 }
 
 Result<void> Instance::add_cache(OpenedMount& mount, std::vector<std::string>& warnings) {
-  if (mount.backend->traits().control) return {};
+  if (mount.backend->traits().is_control()) return {};
   const BackendServices& services = mount.backend->services();
   if (config_.pathlock.provider == "filesystem" && services.check_lock_files) {
     RAGFS_RETURN_IF_ERROR(services.check_lock_files());
@@ -170,7 +170,7 @@ Result<void> Instance::add_cache(OpenedMount& mount, std::vector<std::string>& w
 Result<void> Instance::publish(const OpenedMount& mount) {
   const std::shared_ptr<const KeyRing> keys = mount.config.encrypted ? keys_ : nullptr;
   const auto uncached = std::make_shared<BackendFileSystem>(mount.backend);
-  if (mount.backend->traits().control) return mounts_.add(mount, uncached);
+  if (mount.backend->traits().is_control()) return mounts_.add(mount, uncached);
   RAGFS_ASSIGN_OR_RETURN(auto encrypted, with_encryption(mount.cache, uncached, keys, mount.path));
   RAGFS_ASSIGN_OR_RETURN(const auto mirrors, open_mirrors(mount, config_.is_long_running, keys, log_));
   std::shared_ptr<FileSystem> files = std::move(encrypted);
@@ -224,12 +224,12 @@ Result<StoredTree> Instance::stored_tree(const MountStatus& mount) const {
 
 bool Instance::reads_whole(PathView path) const {
   const Result<Mount> mount = table().mount_of(path);
-  return mount && mount->file_system->traits().reads_whole;
+  return mount && mount->file_system->traits().costs.reads_whole;
 }
 
 bool Instance::is_remote(PathView path) const {
   const Result<Mount> mount = table().mount_of(path);
-  return mount && ragfs::is_remote(mount->file_system->traits());
+  return mount && mount->file_system->traits().costs.at_least(CallCost::round_trip);
 }
 
 bool Instance::is_mount_root(PathView path) const {
@@ -239,7 +239,7 @@ bool Instance::is_mount_root(PathView path) const {
 
 bool Instance::is_control(PathView path) const {
   const Result<Mount> mount = table().mount_of(path);
-  return mount && mount->file_system->traits().control;
+  return mount && mount->file_system->traits().is_control();
 }
 
 void Instance::add_warnings(const std::vector<std::string>& warnings) {

@@ -79,7 +79,7 @@ Result<void> MountManager::add(const OpenedMount& mount, std::shared_ptr<FileSys
                 .mirrors = std::move(mirrors),
                 .top_layer = top_layer.get()};
   // The mount enters table_ last, so that every call finds its lock files and remove() finds its record.
-  const bool is_shared = !mount.backend->traits().control && !mount.backend->traits().process_local;
+  const bool is_shared = !mount.backend->traits().is_control() && !mount.backend->traits().process_local;
   if (is_shared) {
     RAGFS_RETURN_IF_ERROR(shared_backends_->mount(path, lock_storage_of(mount.backend, std::move(upstream))));
   }

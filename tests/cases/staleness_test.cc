@@ -127,7 +127,7 @@ INSTANTIATE_TEST_SUITE_P(Stacks, CaseD08, all_stacks(), stack_name);
 class CaseD10 : public CachedStack {};
 // Some backends never update directory times, so cached listings must not depend on them.
 TEST_P(CaseD10, ListingsDoNotRelyOnDirectoryTimes) {
-  hooked->mutable_traits().directory_times = false;
+  hooked->mutable_traits().directories = DirectoryModel::records;
   ASSERT_TRUE(mkdir("/d"));
   EXPECT_EQ(list("/d"), "");
   ASSERT_TRUE(write("/d/a", "1"));

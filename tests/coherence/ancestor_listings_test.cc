@@ -18,7 +18,7 @@ class AncestorListingsTest : public HookedFixture {
   void SetUp() override { open_remote({}); }
   void open_remote(CachedMountConfig mount) {
     open_hooked({}, mount, clock);
-    hooked->mutable_traits().late_apply_bound_ms = 1'000;
+    hooked->mutable_traits().costs.call = CallCost::round_trip;
     open_in_memory(mount);
     put_in_backend("/a/file", "x");
   }

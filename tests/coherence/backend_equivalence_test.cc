@@ -128,7 +128,7 @@ class ImplicitDirectories : public HookedFixture {};
 // With implicit directories, one file can create or remove a whole chain of ancestors.
 TEST_F(ImplicitDirectories, AncestorListingsFollowCreationAndRemoval) {
   open_hooked({}, {});
-  hooked->mutable_traits().implicit_directories = true;
+  hooked->mutable_traits().directories = DirectoryModel::flat_keys;
   put_in_backend("/a/x", "1");
   EXPECT_EQ(list("/"), "a");
   EXPECT_EQ(list("/a"), "x");

@@ -140,7 +140,7 @@ TEST_F(Batches, ExistsManyUsesTheListing) {
   EXPECT_TRUE(*exists[0]);
   EXPECT_FALSE(*exists[1]);
   EXPECT_FALSE(*exists[2]);
-  const bool proves = backend->traits().listings_prove_absence;
+  const bool proves = backend->traits().guarantees.listings_prove_absence;
   EXPECT_EQ(hooked->calls("stat"), proves ? 1U : 2U);
   EXPECT_EQ(provider_reads(), 1U);
 }

@@ -49,7 +49,9 @@ class Exclusive : public Scans {
   std::shared_ptr<HookedFileSystem> mount_with_hooks() {
     auto hooked = std::make_shared<HookedFileSystem>(store);
     FileSystemTraits& traits = hooked->mutable_traits();
-    traits.prefix_directories = traits.needs_intent_lock = traits.high_latency = true;
+    traits.directories = DirectoryModel::prefixes;
+    traits.guarantees.atomic_mutations = false;
+    traits.costs.call = CallCost::high_latency;
     cached.reset();
     cached = std::make_unique<CachedFileSystem>(hooked, domain, config);
     return hooked;
@@ -242,7 +244,8 @@ TEST_F(Exclusive, TheLateWriteOfAKilledProcessIsNoOutsideChange) {
 TEST_F(Exclusive, AKilledBatchDelaysNeitherOtherFilesNorTheListingsFurtherUp) {
   create_tree(50);
   FileSystemTraits traits = store->traits();
-  traits.prefix_directories = traits.needs_intent_lock = true;
+  traits.directories = DirectoryModel::prefixes;
+  traits.guarantees.atomic_mutations = false;
   std::vector<Path> batch;
   for (int n = 0; n < 400; ++n) batch.push_back(at(fmt::format("/r/g00/d0/new{}", n)));
   MutationPlan plan(cached->identity(), traits);

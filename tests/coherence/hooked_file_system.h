@@ -105,8 +105,8 @@ class HookedFileSystem final : public FileSystemWrapper {
   FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
                                                                const ListingRange& range) override {
     return run("read_dirs_below", path, [&] {
-      return inner_->traits().recursive_listing ? inner_->read_dirs_below(ctx, path, range)
-                                                : emulate_read_dirs_below(ctx, *inner_, path, range.max_requests);
+      return inner_->traits().costs.lists_subtrees ? inner_->read_dirs_below(ctx, path, range)
+                                                   : emulate_read_dirs_below(ctx, *inner_, path, range.max_requests);
     });
   }
   Result<std::vector<FileInfo>> read_internal_dir(const Context& ctx, PathView path,

@@ -129,7 +129,7 @@ class ImplicitAncestors : public HookedFixture, public ::testing::WithParamInter
     if (GetParam().start != Start::hierarchical) files = as_file_system(std::make_unique<KvBackend>());
     backend = hooked = std::make_shared<HookedFileSystem>(files);
     hooked->mutable_traits().identity = "cacheable";
-    hooked->mutable_traits().late_apply_bound_ms = 3'600'000;
+    hooked->mutable_traits().guarantees.late_apply_bound_ms = 3'600'000;
     put_in_backend("/source", "data");
     if (GetParam().start == Start::flat_with_leaf) put_in_backend(kLeaf, "data");
 

@@ -21,7 +21,7 @@ class NegativeTest : public HookedFixture {
   // Listings would otherwise answer in place of the negative cache.
   void open_without_listings(const CachedMountConfig& config) {
     open_hooked({}, config, clock);
-    hooked->mutable_traits().listings_prove_absence = false;
+    hooked->mutable_traits().guarantees.listings_prove_absence = false;
   }
   uint64_t negative_hits() const { return cached->count(CacheCounter::negative_hit); }
   ManualClock clock;

@@ -18,7 +18,7 @@ class VersionedListings final : public FileSystemWrapper {
  public:
   explicit VersionedListings(std::shared_ptr<FileSystem> inner)
       : FileSystemWrapper(std::move(inner)), traits_(inner_->traits()) {
-    traits_.listings_include_versions = true;
+    traits_.guarantees.listings_include_versions = true;
   }
   const FileSystemTraits& traits() const override { return traits_; }
   FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path,

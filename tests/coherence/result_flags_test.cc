@@ -20,7 +20,7 @@ class FlaggingFileSystem final : public FileSystemWrapper {
  public:
   FlaggingFileSystem(std::shared_ptr<FileSystem> inner, ResultFlags flags)
       : FileSystemWrapper(std::move(inner)), flags_(flags), traits_(inner_->traits()) {
-    traits_.late_apply_bound_ms = 600'000;
+    traits_.guarantees.late_apply_bound_ms = 600'000;
   }
 
   const FileSystemTraits& traits() const override { return traits_; }

@@ -23,8 +23,9 @@ namespace ragfs {
 class ScannedStore final : public FileSystemWrapper {
  public:
   ScannedStore() : FileSystemWrapper(as_file_system(MemBackend::open({})).value()), traits_(inner_->traits()) {
-    traits_.recursive_listing = traits_.listings_include_versions = traits_.implicit_directories = true;
-    traits_.directory_times = false;
+    traits_.guarantees.listings_include_versions = true;
+    traits_.costs = {.call = CallCost::round_trip, .background_requests = 8, .lists_subtrees = true};
+    traits_.directories = DirectoryModel::prefixes;
   }
   const FileSystemTraits& traits() const override { return traits_; }
   bool proves_content(std::string_view, std::string_view) const override { return has_content_hashes; }

@@ -183,7 +183,7 @@ TEST_F(CachedTraversal, MatchesMemfs) {
 // With recursive_listing, misses are fetched as multi-directory listings and batches of files.
 TEST_F(CachedTraversal, MatchesABackendWithRecursiveListing) {
   open_hooked({}, {});
-  hooked->mutable_traits().recursive_listing = true;
+  hooked->mutable_traits().costs = {.call = CallCost::round_trip, .lists_subtrees = true};
   open_over({}, cached_grep_config());
   run_random_rounds();
   EXPECT_GT(hooked->calls("read_dirs_below"), 0U);
@@ -192,7 +192,7 @@ TEST_F(CachedTraversal, MatchesABackendWithRecursiveListing) {
 // A mutation between the backend listing and its fill must keep that directory out of the cache.
 TEST_F(CachedTraversal, SeesAMutationDuringARecursiveListing) {
   open_hooked({}, {});
-  hooked->mutable_traits().recursive_listing = true;
+  hooked->mutable_traits().costs = {.call = CallCost::round_trip, .lists_subtrees = true};
   open_over({}, cached_grep_config());
   for (const char* path : {"/acct/a/f.md", "/acct/b/f.md", "/acct/c/f.md"}) put_in_backend(path, "x");
   hooked->set_after([&](std::string_view operation, PathView) -> std::optional<Error> {

@@ -32,7 +32,7 @@ TEST_P(CaseA07, ParentsExistWhileAChildDoes) {
   put("/a/b/d.md", "y");
   ASSERT_EQ(kind(fs().remove(ctx, P("/a/b/c.md"))), "ok");
   ASSERT_EQ(kind(fs().remove(ctx, P("/a/b/d.md"))), "ok");
-  EXPECT_EQ(kind(fs().stat(ctx, P("/a/b"))), fs().traits().implicit_directories ? "not_found" : "ok");
+  EXPECT_EQ(kind(fs().stat(ctx, P("/a/b"))), fs().traits().has_implicit_directories() ? "not_found" : "ok");
 }
 
 class CaseA08 : public BackendContract {

@@ -13,8 +13,8 @@ struct ConditionalCall {
 };
 
 std::vector<ConditionalCall> conditional_calls(FileSystem& fs) {
-  const bool files = fs.traits().conditional_file_changes;
-  const bool trees = fs.traits().conditional_tree_changes;
+  const bool files = fs.traits().guarantees.checks_file_conditions();
+  const bool trees = fs.traits().guarantees.checks_tree_conditions();
   const auto write = [&fs](WriteFlag flag) {
     return [&fs, flag](auto& c) { return kind(fs.write({}, P("/f"), "x", 0, flag, {.condition = c})); };
   };
@@ -59,7 +59,7 @@ TEST_P(VersionConditions, ARemovedFileIsNotCreatedAgain) {
   const WriteOptions options{.condition = VersionCondition::equals(fs().version(ctx, P("/f")).value())};
   ASSERT_EQ(kind(fs().remove(ctx, P("/f"))), "ok");
   EXPECT_EQ(kind(fs().write(ctx, P("/f"), "x", 0, WriteFlag::create, options)),
-            fs().traits().conditional_file_changes ? "stale_handle" : "not_supported");
+            fs().traits().guarantees.checks_file_conditions() ? "stale_handle" : "not_supported");
   EXPECT_EQ(get("/f"), "<not_found>");
 }
 

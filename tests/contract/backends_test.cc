@@ -13,8 +13,8 @@ RAGFS_BACKEND_SUITE(BackendTraits);
 TEST_P(BackendTraits, DescribeTheBackend) {
   const FileSystemTraits& traits = fs().traits();
   EXPECT_FALSE(traits.type.empty());
-  EXPECT_FALSE(traits.control);
-  EXPECT_EQ(traits.late_apply_bound_ms > 0, GetParam().late_writes);
+  EXPECT_FALSE(traits.is_control());
+  EXPECT_EQ(traits.guarantees.late_apply_bound_ms > 0, GetParam().late_writes);
   BackendHarness other = GetParam().make();
   EXPECT_NE(traits.identity, other.fs->traits().identity) << "two stores share an identity: their cache keys collide";
   EXPECT_FALSE(traits.identity.empty());
@@ -23,7 +23,7 @@ TEST_P(BackendTraits, DescribeTheBackend) {
 TEST_P(BackendTraits, DirectoryMtimeFollowsTheTrait) {
   make_dir("/d");
   const int64_t before = fs().stat(ctx, P("/d"))->mtime_ns;
-  if (!fs().traits().directory_times) {
+  if (fs().traits().directories != DirectoryModel::posix) {
     put("/d/f", "x");
     EXPECT_EQ(fs().stat(ctx, P("/d"))->mtime_ns, before);
     return;

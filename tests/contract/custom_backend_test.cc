@@ -50,8 +50,8 @@ TEST(CustomBackend, MustMatchTheTypeOfItsMount) {
 
 TEST(CustomBackend, AnExceptionFailsTheCallWithAllPossibleFlags) {
   const auto backend = std::make_shared<ObservedMapBackend>();
-  backend->mutable_traits().symlinks = true;
-  backend->mutable_traits().late_apply_bound_ms = 1;
+  backend->mutable_traits().guarantees.no_aliases = false;
+  backend->mutable_traits().guarantees.late_apply_bound_ms = 1;
   BackendFileSystem fs(backend);
   const Result<WriteResult> copied = fs.copy({}, P("/throws"), P("/g"));
   EXPECT_EQ(kind(copied), "internal");

@@ -40,8 +40,9 @@ class SimulatedBucket final : public Backend {
  public:
   explicit SimulatedBucket(BucketState& state) : state_(state), objects_(state.objects) {
     traits_.type = traits_.identity = "simulated";
-    traits_.implicit_directories = traits_.prefix_directories = true;
-    traits_.needs_intent_lock = traits_.high_latency = true;
+    traits_.directories = DirectoryModel::prefixes;
+    traits_.guarantees = {.no_aliases = true, .reports_effects = true};
+    traits_.costs.call = CallCost::high_latency;
   }
 
   Result<FileStatus> stat(const Context& ctx, PathView path) override {

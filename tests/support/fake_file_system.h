@@ -26,6 +26,8 @@ class FakeFileSystem : public FileSystem {
   explicit FakeFileSystem(std::string identity = "testing") {
     traits_.type = "fakefs";
     traits_.identity = std::move(identity);
+    traits_.guarantees = {
+        .no_aliases = true, .atomic_mutations = true, .stores_attributes = true, .late_apply_bound_ms = 0};
     nodes_["/"] = {true, {}, 0};
   }
 

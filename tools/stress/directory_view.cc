@@ -10,7 +10,7 @@ namespace ragfs::stress {
 DirectoryView::DirectoryView(std::shared_ptr<FileSystem> inner, const Path& directory)
     : inner_(std::move(inner)), directory_(directory), traits_(inner_->traits()) {
   if (!traits_.identity.empty()) traits_.identity += directory_.text();
-  traits_.recursive_listing = false;
+  traits_.costs.lists_subtrees = false;
 }
 
 Result<std::unique_ptr<DirectoryView>> DirectoryView::open(std::shared_ptr<FileSystem> inner, const Path& directory) {

@@ -216,7 +216,7 @@ Result<std::shared_ptr<TemporaryBackend>> open_temporary_backend(const Options& 
   }
   RAGFS_ASSIGN_OR_RETURN(auto opened, open_backend(mount, config.cache));
   const FileSystemTraits& traits = opened->traits();
-  if (traits.control || traits.identity.empty()) {
+  if (traits.is_control() || traits.identity.empty()) {
     return fail(ErrorCode::not_supported,
                 fmt::format("--mount: {} is of type {}, which is never cached", path, mount.type));
   }

@@ -24,11 +24,15 @@ WatchedFileSystem::WatchedFileSystem(std::shared_ptr<FileSystem> backend, Oracle
       oracle_(oracle),
       faults_(faults),
       traits_(inner_->traits()),
-      excludes_reads_(traits_.implicit_directories || (traits_.directory_times && !traits_.process_local)),
+      excludes_reads_(traits_.has_implicit_directories() ||
+                      (traits_.directories == DirectoryModel::posix && !traits_.process_local)),
       random_state_(seed) {
-  if (faults_.any_timeouts()) traits_.late_apply_bound_ms = faults_.late_apply_bound_ms;
-  traits_.recursive_listing = traits_.recursive_listing || faults_.recursive_listing;
-  traits_.listings_include_versions = traits_.listings_include_versions || faults_.recursive_listing;
+  if (faults_.any_timeouts()) traits_.guarantees.late_apply_bound_ms = faults_.late_apply_bound_ms;
+  if (faults_.any_timeouts() || faults_.recursive_listing)
+    traits_.costs.call = std::max(traits_.costs.call, CallCost::round_trip);
+  traits_.costs.lists_subtrees = traits_.costs.lists_subtrees || faults_.recursive_listing;
+  traits_.guarantees.listings_include_versions =
+      traits_.guarantees.listings_include_versions || faults_.recursive_listing;
   if (!faults_.manual_delay) delay_thread_ = Thread("delayed-calls", [this] { run_delayed_calls(); });
 }
 
@@ -363,7 +367,7 @@ FlaggedResult<std::vector<FileInfo>> WatchedFileSystem::read_dir(const Context& 
 // Adds file versions to a listing, as an object store does. A version may be newer than the listing. That is harmless,
 // because the mutation that changed the file also invalidates the listing.
 void WatchedFileSystem::add_versions(const Context& ctx, PathView dir, std::vector<FileInfo>& entries) {
-  if (!faults_.recursive_listing || inner_->traits().listings_include_versions) return;
+  if (!faults_.recursive_listing || inner_->traits().guarantees.listings_include_versions) return;
   for (FileInfo& entry : entries) {
     const Result<Path> path = Path::join(dir, entry.name);
     if (entry.kind != FileKind::file || !path) continue;
@@ -375,7 +379,7 @@ void WatchedFileSystem::add_versions(const Context& ctx, PathView dir, std::vect
 FlaggedResult<std::vector<DirectoryListing>> WatchedFileSystem::read_dirs_below(const Context& ctx, PathView path,
                                                                                 const ListingRange& range) {
   return run_read([&] {
-    if (inner_->traits().recursive_listing) return inner_->read_dirs_below(ctx, path, range);
+    if (inner_->traits().costs.lists_subtrees) return inner_->read_dirs_below(ctx, path, range);
     FlaggedResult<std::vector<DirectoryListing>> found =
         emulate_read_dirs_below(ctx, *inner_, path, range.max_requests);
     if (!found) return found;

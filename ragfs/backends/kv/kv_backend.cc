@@ -25,10 +25,12 @@ FileInfo directory_info(std::string_view name) {
 // The traits have no identity, which disables caching: the data is already in memory.
 KvBackend::KvBackend(uint64_t capacity_bytes)
     : Backend(FileSystemTraits{.type = "kvfs",
-                               .implicit_directories = true,
-                               .stores_attributes = false,
-                               .flat_keys = true,
-                               .process_local = true}),
+                               .directories = DirectoryModel::flat_keys,
+                               .process_local = true,
+                               .guarantees = {.no_aliases = true,
+                                              .atomic_mutations = true,
+                                              .reports_effects = true,
+                                              .late_apply_bound_ms = 0}}),
       capacity_bytes_(capacity_bytes) {}
 
 FileMeta KvBackend::Value::meta() const {

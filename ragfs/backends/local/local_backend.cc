@@ -57,15 +57,16 @@ LocalBackend::LocalBackend(const LocalConfig& config, const Clock& clock, LocalP
       non_local_reader_(paths_, config.snapshot_attempts) {
   traits_.type = "localfs";
   traits_.identity = std::move(identity);
-  traits_.listings_prove_absence = true;
-  traits_.directory_times = true;
-  traits_.partial_write = PartialWrite::in_place;
-  traits_.symlinks = true;
+  traits_.directories = DirectoryModel::posix;
   traits_.ripgrep_semantics = true;
-  traits_.streams_writes = true;
-  traits_.durability = config.durability;
-  traits_.conditional_file_changes = true;
-  traits_.conditional_tree_changes = true;
+  traits_.guarantees.durability = config.durability;
+  traits_.guarantees.atomic_mutations = true;
+  traits_.guarantees.stores_attributes = true;
+  traits_.guarantees.reports_effects = true;
+  traits_.guarantees.listings_prove_absence = true;
+  traits_.guarantees.conditions = ConditionSupport::files_and_trees;
+  traits_.guarantees.late_apply_bound_ms = 0;
+  traits_.costs = {.streams_writes = true, .partial_write = PartialWrite::in_place};
   services_.local_root = &paths_.root();
   services_.check_lock_files = [this] { return check_file_locks(); };
   services_.is_unfinished_move = std::bind_front(&DirectoryEditor::is_unfinished_move, &editor_);

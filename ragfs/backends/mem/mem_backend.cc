@@ -42,9 +42,14 @@ MemBackend::MemBackend(const MemConfig& config, const Clock& clock)
   traits_.type = "memfs";
   traits_.process_local = true;
   traits_.identity = fmt::format("mem:{:016x}{:016x}", random_u64(), random_u64());
-  traits_.listings_prove_absence = true;
-  traits_.directory_times = true;
-  traits_.partial_write = PartialWrite::in_place;
+  traits_.directories = DirectoryModel::posix;
+  traits_.guarantees = {.no_aliases = true,
+                        .atomic_mutations = true,
+                        .stores_attributes = true,
+                        .reports_effects = true,
+                        .listings_prove_absence = true,
+                        .late_apply_bound_ms = 0};
+  traits_.costs.partial_write = PartialWrite::in_place;
   root_->is_dir = true;
   root_->mode = kDefaultDirMode;
   root_->mtime_ns = clock_.wall_ns();

@@ -136,8 +136,13 @@ Result<std::unique_ptr<QueueBackend>> QueueBackend::open(const QueueConfig& conf
 }
 
 QueueBackend::QueueBackend(std::unique_ptr<QueueStore> store, Durability durability)
-    : Backend(
-          FileSystemTraits{.type = "queuefs", .control = true, .destructive_reads = true, .durability = durability}),
+    : Backend(FileSystemTraits{.type = "queuefs",
+                               .files = FileModel::consumed,
+                               .guarantees = {.no_aliases = true,
+                                              .atomic_mutations = true,
+                                              .reports_effects = true,
+                                              .late_apply_bound_ms = 0,
+                                              .durability = durability}}),
       store_(std::move(store)) {}
 
 FlaggedResult<void> QueueBackend::mkdir(const Context& /*ctx*/, PathView path, uint32_t mode, CreationHints /*hints*/) {

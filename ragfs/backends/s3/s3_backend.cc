@@ -114,26 +114,24 @@ S3Backend::S3Backend(std::unique_ptr<Endpoint> endpoint)
     : bucket_(std::move(endpoint)), codec_(bucket_.config().prefix, bucket_.config().normalize_encoding_chars) {
   traits_.type = "s3fs";
   traits_.identity = identity_of(bucket_.config(), codec_.base());
-  traits_.implicit_directories = true;
-  traits_.prefix_directories = true;
-  traits_.stores_attributes = false;
+  traits_.directories = DirectoryModel::prefixes;
   traits_.access_policies = true;
-  traits_.needs_intent_lock = true;
-  traits_.content_versions = true;
-  traits_.costly_calls = true;
-  traits_.high_latency = true;
-  traits_.rename_copies = true;
-  traits_.partial_write = PartialWrite::rewrites_file;
-  traits_.recursive_listing = true;
-  traits_.listings_prove_absence = true;
-  traits_.is_unlistable = [codec = codec_](PathView path) {
-    return !codec.file_key(path) || !is_valid_utf8(path.text());
+  traits_.guarantees = {
+      .no_aliases = true,
+      .reports_effects = true,
+      .listings_include_versions = true,
+      .listings_prove_absence = true,
+      .is_unlistable = [codec = codec_](PathView path) { return !codec.file_key(path) || !is_valid_utf8(path.text()); },
+      .versions = VersionKind::content,
+      .conditions = ConditionSupport::files,
+      .late_apply_bound_ms = kLateApplyMs,
+      .durability = Durability::sync,  // the store acknowledges an object once it is stored
   };
-  traits_.streams_writes = true;
-  traits_.durability = Durability::sync;  // the store acknowledges an object once it is stored
-  traits_.listings_include_versions = true;
-  traits_.late_apply_bound_ms = kLateApplyMs;
-  traits_.conditional_file_changes = true;
+  traits_.costs = {.call = CallCost::high_latency,
+                   .background_requests = 8,
+                   .lists_subtrees = true,
+                   .streams_writes = true,
+                   .partial_write = PartialWrite::rewrites_file};
 
   services_.epoch_store = &epoch_;
   services_.key_lister = &pager_;

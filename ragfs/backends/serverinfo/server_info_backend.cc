@@ -43,7 +43,9 @@ std::string uptime_text(int64_t secs) {
 }  // namespace
 
 ServerInfoBackend::ServerInfoBackend(std::string version)
-    : Backend(FileSystemTraits{.type = "serverinfofs", .control = true}),
+    : Backend(FileSystemTraits{.type = "serverinfofs",
+                               .files = FileModel::generated,
+                               .guarantees = {.no_aliases = true, .reports_effects = true}}),
       version_(std::move(version)),
       started_wall_ns_(Clock::system().wall_ns()),
       started_ns_(Clock::system().monotonic_ns()) {}

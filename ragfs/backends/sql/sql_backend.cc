@@ -128,16 +128,19 @@ Result<std::unique_ptr<SqlBackend>> SqlBackend::open(const SqlConfig& config, co
 SqlBackend::SqlBackend(std::unique_ptr<SqlDatabase> database, const Clock& clock, uint64_t max_file_bytes)
     : Backend(database->traits()), database_(std::move(database)), clock_(clock), max_file_bytes_(max_file_bytes) {
   traits_.type = "sqlfs";
-  traits_.conditional_file_changes = true;
-  traits_.stable_directories = true;
-  traits_.unique_versions = true;
-  traits_.costly_calls = true;
-  traits_.few_connections = true;
-  traits_.batched_reads = true;
-  traits_.partial_write = PartialWrite::rewrites_file;
+  traits_.directories = DirectoryModel::records;
   traits_.max_file_bytes = max_file_bytes;
-  traits_.listings_prove_absence = true;
-  traits_.listings_include_versions = true;
+  traits_.costs = {.call = database_->is_embedded() ? CallCost::local_query : CallCost::round_trip,
+                   .batched_reads = true,
+                   .partial_write = PartialWrite::rewrites_file};
+  traits_.guarantees.no_aliases = true;
+  traits_.guarantees.atomic_mutations = true;
+  traits_.guarantees.stores_attributes = true;
+  traits_.guarantees.reports_effects = true;
+  traits_.guarantees.versions = VersionKind::unique;
+  traits_.guarantees.conditions = ConditionSupport::files;
+  traits_.guarantees.listings_prove_absence = true;
+  traits_.guarantees.listings_include_versions = true;
   if (!database_->is_embedded()) services_.epoch_store = &epoch_row_;  // only one host can reach SQLite
   // Every write gets a new random version. Triggers do the same for writes by other programs.
   services_.proves_content = [](std::string_view version, std::string_view /*data*/) { return !version.empty(); };
@@ -388,7 +391,7 @@ std::vector<Result<WriteResult>> SqlBackend::copy_many(const Context& ctx, std::
 
 // SQLite with durability `atomic` syncs only at checkpoints, so this forces one.
 Result<void> SqlBackend::sync(const Context& ctx, PathView path) {
-  if (!database_->is_embedded() || traits_.durability != Durability::atomic) return Backend::sync(ctx, path);
+  if (!database_->is_embedded() || traits_.guarantees.durability != Durability::atomic) return Backend::sync(ctx, path);
   RAGFS_RETURN_IF_ERROR(stat(ctx, path));
   const Result<void> synced = database_->checkpoint(ctx.deadline);
   if (synced || synced.error().code != ErrorCode::would_block) return synced;

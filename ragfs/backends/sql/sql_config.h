@@ -21,8 +21,8 @@ struct SqlConfig {
   int64_t pool_size = 8;              // maximum number of connections
   uint64_t max_file_bytes = 5 << 20;  // maximum file size; if raised, files over 5 MiB are stored in parts
 
-  // The requested durability. A server that is configured for more keeps its settings. traits().durability reports
-  // what the database actually provides.
+  // The requested durability. A server that is configured for more keeps its settings. traits().guarantees.durability
+  // reports what the database actually provides.
   Durability durability = Durability::sync;
 
   // Errors: config, naming the field, its value and what is allowed.

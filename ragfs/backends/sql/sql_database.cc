@@ -77,7 +77,8 @@ Result<std::string> prepare(const SqlConfig& config, sql::Connection& connection
 Result<void> probe_durability(const SqlConfig& config, sql::Connection& connection, FileSystemTraits& traits) {
   if (config.database == Database::sqlite) {
     // The order is none < atomic < sync. A database file in WAL mode provides at least `atomic`.
-    traits.durability = traits.process_local ? Durability::none : std::max(config.durability, Durability::atomic);
+    traits.guarantees.durability =
+        traits.process_local ? Durability::none : std::max(config.durability, Durability::atomic);
     return {};
   }
   const bool postgres = config.database == Database::postgresql;
@@ -88,17 +89,18 @@ Result<void> probe_durability(const SqlConfig& config, sql::Connection& connecti
                               : "SELECT CONCAT(@@innodb_flush_log_at_trx_commit, '')",
                      {}, Deadline::never()));
   const sql::Row& row = result.rows.front();
-  traits.durability = Durability::sync;
+  traits.guarantees.durability = Durability::sync;
   if (postgres && row[0].text == "off") {
-    traits.durability = Durability::none;
-    traits.durability_limit = "the PostgreSQL server runs with fsync=off";
+    traits.guarantees.durability = Durability::none;
+    traits.guarantees.durability_limit = "the PostgreSQL server runs with fsync=off";
   } else if (postgres && row[1].text == "off" && config.durability != Durability::sync) {
     // With durability `sync`, PostgresConnection::begin() turns synchronous_commit on for each transaction.
-    traits.durability = Durability::atomic;
-    traits.durability_limit = "the PostgreSQL session runs with synchronous_commit=off";
+    traits.guarantees.durability = Durability::atomic;
+    traits.guarantees.durability_limit = "the PostgreSQL session runs with synchronous_commit=off";
   } else if (!postgres && (row[0].text == "0" || row[0].text == "2")) {
-    traits.durability = Durability::atomic;
-    traits.durability_limit = fmt::format("the server runs with innodb_flush_log_at_trx_commit={}", row[0].text);
+    traits.guarantees.durability = Durability::atomic;
+    traits.guarantees.durability_limit =
+        fmt::format("the server runs with innodb_flush_log_at_trx_commit={}", row[0].text);
   }
   return {};
 }
@@ -129,7 +131,7 @@ Result<std::unique_ptr<SqlDatabase>> SqlDatabase::open(const SqlConfig& config) 
   const Dialect& dialect = dialect_of(config.database);
   std::unique_ptr<SqlDatabase> db(new SqlDatabase(config, dialect, pool, std::move(connect)));
   db->traits_.process_local = in_memory;
-  db->traits_.late_apply_bound_ms = embedded ? 0 : kLateCommitMs;
+  db->traits_.guarantees.late_apply_bound_ms = embedded ? 0 : kLateCommitMs;
   auto prepared = sql::retry_while_busy(db->busy_deadline(Deadline::never()), [&] { return db->prepare_database(); });
   RAGFS_RETURN_IF_ERROR(prepared);
   return db;

@@ -9,12 +9,7 @@
 #include "ragfs/base/result_macros.h"
 
 namespace ragfs {
-namespace {
-
-constexpr size_t kBlockWorkers = 8;
-constexpr size_t kPooledBlockWorkers = 2;  // other calls need the few connections too
-
-}  // namespace
+namespace {}  // namespace
 
 struct BlockLoader::ExtentLoad {
   ExtentLoad(const FileBlocks& file_in, Extent extent_in, uint64_t stream_begin_in)
@@ -35,8 +30,7 @@ struct BlockLoader::ExtentLoad {
 BlockLoader::BlockLoader(MountState& mount)
     : mount_(mount),
       expiry_("ragfs-block-gc", [this] { return remove_unused(); }),
-      workers_({.name = "ragfs-block",
-                .max_threads = mount.backend().traits().few_connections ? kPooledBlockWorkers : kBlockWorkers},
+      workers_({.name = "ragfs-block", .max_threads = mount.backend().traits().costs.background_requests},
                [this] { work(); }) {}
 
 // --- The table of loads ---

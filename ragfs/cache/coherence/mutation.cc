@@ -47,7 +47,7 @@ Result<void> Mutation::begin(bool stores_values, Deadline deadline) {
                                          stores_values ? plan_.covering_objects() : std::vector<ObjectId>(), deadline));
   intent_.emplace(std::move(intent));
   RAGFS_PAUSE_POINT("mutation.marked");
-  if (!plan_.traits().needs_intent_lock) return {};  // the other backends order conflicting mutations themselves
+  if (plan_.traits().guarantees.atomic_mutations) return {};
   intent_lock_ = plan_.backend().coordinator->lock_of(*intent_, locked_objects_of(plan_));
   return intent_lock_->acquire(deadline);
 }
@@ -65,7 +65,7 @@ void Mutation::commit(Outcome outcome) {
   RAGFS_PAUSE_POINT("mutation.before_commit");
   if (intent_lock_ != nullptr) settled_ = intent_lock_->guard_late_requests();
   intent_lock_.reset();
-  const int64_t may_land_for_ms = outcome.may_land_late ? plan_.traits().late_apply_bound_ms : 0;
+  const int64_t may_land_for_ms = outcome.may_land_late ? plan_.traits().guarantees.late_apply_bound_ms : 0;
   const int64_t timeout_ms = outcome.succeeded ? kCommitTimeoutMs : kFailedCommitTimeoutMs;
   committed_ = plan_.backend().coordinator->commit(*std::move(intent_), discovered_, may_land_for_ms, timeout_ms);
   intent_.reset();

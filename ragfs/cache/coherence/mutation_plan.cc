@@ -26,10 +26,10 @@ void MutationPlan::add_listings_above(PathView path) {
   const PathView parent = path.parent();
   if (rule_enabled(Rule::kParentListing)) add(parent, ObjectKind::listing);
   // The grandparent's listing shows the parent's size and times, which change with the parent's entries.
-  if (traits_.directory_times && !parent.is_root() && rule_enabled(Rule::kGrandparentListing)) {
+  if (traits_.directories == DirectoryModel::posix && !parent.is_root() && rule_enabled(Rule::kGrandparentListing)) {
     add(parent.parent(), ObjectKind::listing);
   }
-  if (traits_.implicit_directories) affect_ancestors(path);
+  if (traits_.has_implicit_directories() || traits_.directories == DirectoryModel::unspecified) affect_ancestors(path);
 }
 
 void MutationPlan::affect_path(PathView path) {
@@ -75,7 +75,7 @@ bool MutationPlan::is_lock_file(PathView path) const {
 }
 
 size_t MutationPlan::kept_listing_levels() const {
-  if (!traits_.prefix_directories) return 0;
+  if (!traits_.has_prefix_directories()) return 0;
   const PathView top = common_ancestor();
   // The parent's listing may show the name of deleted data.
   const bool may_remove_top = effect_on_ancestors_ == ChainMarker::child_may_change && affects(top, ObjectKind::file);
@@ -108,7 +108,7 @@ std::vector<ObjectId> MutationPlan::chain() const {
 
 std::vector<ObjectId> MutationPlan::log_objects() const {
   std::vector<ObjectId> ids = unordered_log_objects();
-  if (!traits_.prefix_directories) return ids;
+  if (!traits_.has_prefix_directories()) return ids;
   const std::vector<ObjectId> tail = chain();
   if (ids.size() + tail.size() > kMaxLogObjects) return ids;  // the chain only saves requests
   std::erase_if(ids, [&](ObjectId id) { return std::ranges::find(tail, id) != tail.end(); });

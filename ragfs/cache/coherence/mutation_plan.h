@@ -28,8 +28,8 @@ class MutationPlan {
   MutationPlan(BackendDomain& backend, const FileSystemTraits& traits);
 
   void lock(PathView path, PathLockKind kind) { locks_.push_back({path, kind}); }
-  // These three also affect the parent's listing. With the trait `directory_times`, they affect the grandparent's
-  // listing, which shows the parent's times. With `implicit_directories`, they call affect_ancestors().
+  // These three also affect the parent's listing. With POSIX directories, they affect the grandparent's
+  // listing, which shows the parent's times. With implicit or unspecified ones, they call affect_ancestors().
   void affect_file(PathView path);     // the file entry of `path`, which is or becomes a file
   void affect_path(PathView path);     // the file entry and the listing of `path`, which may be a directory
   void affect_subtree(PathView path);  // like affect_path(), plus all entries below `path`

@@ -52,7 +52,7 @@ ReadAhead::ReadAhead(MountState& mount, const DomainClock& clock, CacheTiers& ti
       executor_(executor),
       predicts_(predicts(mount, executor.config())),
       predicts_all_(predicts_ && !executor.config().defaults_only),
-      predicts_siblings_(predicts_ && mount.backend().traits().high_latency),
+      predicts_siblings_(predicts_ && mount.backend().traits().costs.at_least(CallCost::high_latency)),
       cooldown_(executor.config().cooldown_ms) {}
 
 // All mounts share the executor. It identifies the tasks of a mount (their owner) by that mount's counters.
@@ -406,7 +406,8 @@ void ReadAhead::read_items(const std::vector<Item>& items, PrefetchPriority prio
 
   const auto reads = std::make_shared<Reads>();
   reads->items = select_missing(candidates, found, ctx.deadline);
-  const size_t threads = is_remote(mount_.backend().traits()) ? executor_.config().concurrency : 1;
+  const size_t threads =
+      mount_.backend().traits().costs.at_least(CallCost::round_trip) ? executor_.config().concurrency : 1;
   for (size_t i = 1; i < std::min(threads, reads->items.size()); ++i) {
     submit(priority, [this, reads] { read_remaining(*reads); });
   }

@@ -43,7 +43,7 @@ class ReadAhead {
 
   // True if the accesses to `mount` trigger prefetches.
   static bool predicts(const MountState& mount, const PrefetchConfig& config) {
-    return config.enabled && (!config.defaults_only || is_remote(mount.backend().traits()));
+    return config.enabled && (!config.defaults_only || mount.backend().traits().costs.at_least(CallCost::round_trip));
   }
 
   // on_hit() and on_miss() report the read of a file. Batches and tree walks pass `may_trigger` = false; the read then

@@ -48,7 +48,7 @@ AncestorListings::AncestorListings(MountState& mount, CacheReader& reader, FillC
       hints_(hints),
       directories_(directories),
       traits_(mount.backend().traits()),
-      lists_at_first_miss_(has_costly_calls(traits_)) {}
+      lists_at_first_miss_(traits_.costs.at_least(CallCost::local_query)) {}
 
 // --- Cached listings ---
 
@@ -58,7 +58,8 @@ CachedStat AncestorListings::judge(PathView path, PathView child, std::optional<
   if (entry && child == path) return CachedStat(std::in_place, *std::move(entry));
   if (entry && entry->is_dir()) return std::nullopt;
   // `child` is missing or is a file. A path below a file is not_found too.
-  if (!traits_.listings_prove_absence || (traits_.is_unlistable && traits_.is_unlistable(path))) return std::nullopt;
+  if (!traits_.guarantees.listings_prove_absence || (traits_.guarantees.is_unlistable && traits_.is_unlistable(path)))
+    return std::nullopt;
   return cached_not_found(path);
 }
 
@@ -139,7 +140,8 @@ CachedStat AncestorListings::fetch(const Context& ctx, const CachePath& target) 
     hints_.set(target.absence_id(), kMissed);
     return std::nullopt;
   }
-  if (!traits_.listings_prove_absence || (traits_.is_unlistable && traits_.is_unlistable(path))) return std::nullopt;
+  if (!traits_.guarantees.listings_prove_absence || (traits_.guarantees.is_unlistable && traits_.is_unlistable(path)))
+    return std::nullopt;
   // Start above the ancestors that were missing last time. The hint is restored if they still are.
   PathView dir = found.to_fetch;
   PathView above = dir;
@@ -206,7 +208,7 @@ std::optional<SharedListing> AncestorListings::recheck(const Context& ctx, const
 std::optional<SharedListing> AncestorListings::recheck_between_fetches(const Context& ctx, const CachePath& dir,
                                                                        PathView path) {
   // Even a recheck that fails reads the whole listing.
-  if (!traits_.prefix_directories || hints_.get(failed_recheck_key(dir)) != 0) return std::nullopt;
+  if (!traits_.has_prefix_directories() || hints_.get(failed_recheck_key(dir)) != 0) return std::nullopt;
   std::optional<SharedListing> listing = recheck(ctx, dir, path, kMaxStatsBetweenFetches);
   if (!listing) hints_.set(failed_recheck_key(dir), 1);
   return listing;
@@ -235,12 +237,13 @@ Result<SharedListing> AncestorListings::fetch_bounded(const Context& ctx, const 
   if (listing) {
     hints_.set(failed_recheck_key(dir), 0);
     const size_t entries = (*listing)->size();
-    const size_t cost = entries / (is_remote(traits_) ? kRemoteEntriesPerMiss : kLocalEntriesPerMiss);
+    const size_t cost =
+        entries / (traits_.costs.at_least(CallCost::round_trip) ? kRemoteEntriesPerMiss : kLocalEntriesPerMiss);
     uint64_t bytes = 0;
     for (const FileInfo& entry : **listing) bytes += kPackedEntryBytes + entry.name.size();
     // A backend may ignore the limit and return more.
     hints_.set(key, static_cast<uint32_t>(cost) + (entries > limit || bytes > max_bytes ? kMissesIfUncacheable : 0));
-  } else if (listing.error().code == ErrorCode::too_large && is_remote(traits_) &&
+  } else if (listing.error().code == ErrorCode::too_large && traits_.costs.at_least(CallCost::round_trip) &&
              limit < max_bytes / kTypicalEntryBytes) {
     hints_.set(mix64(key), limit * kFetchGrowth);
     hints_.set(key, limit / kFirstFetchEntries);

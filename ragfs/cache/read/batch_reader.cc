@@ -126,7 +126,7 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
 }
 
 void BatchReader::revalidate(const Context& ctx, std::span<const PathView> paths) {
-  if (!is_remote(mount_.backend().traits())) return;
+  if (!mount_.backend().traits().costs.at_least(CallCost::round_trip)) return;
   Lookups lookups(mount_, reads_);
   std::vector<size_t> slots;
   for (const PathView path : paths) {

@@ -31,7 +31,7 @@ bool has_aliased_entry(const std::vector<FileInfo>& entries) {
 // MinIO lists the name of a file as a directory while it creates or deletes that file. The intent of that mutation
 // keeps the listing out of the cache, but a read lease may hide it.
 void learn_running_mutations(const Context& ctx, MountState& mount, const std::vector<FileInfo>& entries) {
-  if (!mount.backend().traits().prefix_directories || std::ranges::none_of(entries, &FileInfo::is_dir)) return;
+  if (!mount.backend().traits().has_prefix_directories() || std::ranges::none_of(entries, &FileInfo::is_dir)) return;
   (void)mount.identity()->coordinator->learn_all_intents(Deadline::earlier(ctx.deadline, Deadline::in_ms(kLeaseMs)));
 }
 
@@ -104,7 +104,8 @@ FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, cons
   // A flight also shares errors, so both records of the path count. For example, an implicitly created directory
   // changes only the listing's record, yet changes a file read from not_found to is_a_directory.
   const auto is_valid = [&](Stamp stamp) {
-    if (!has_stamp(start)) return is_remote(mount.backend().traits()) || !rule_enabled(Rule::kNoJoinWithoutLog);
+    if (!has_stamp(start))
+      return mount.backend().traits().costs.at_least(CallCost::round_trip) || !rule_enabled(Rule::kNoJoinWithoutLog);
     return target.check_path(stamp) == Freshness::valid || !rule_enabled(Rule::kJoinChecksRecords);
   };
   if (!ctx.bypass.cache && is_valid(start.stamp)) {
@@ -333,7 +334,7 @@ void FillCoordinator::store_listing(const Context& ctx, const MountState& mount,
   const std::string packed = pack_listing(entries);
   if (!policy.may_fill || packed.size() > policy.max_bytes) return;
   FileMeta meta;
-  if (mount.backend().traits().recursive_listing && has_stamp(fill)) meta.version = ListingVersion(entries).text();
+  if (mount.backend().traits().costs.lists_subtrees && has_stamp(fill)) meta.version = ListingVersion(entries).text();
   store(target, ObjectKind::listing, fill, meta, packed,
         {.preferred = policy.preferred, .prefetched = fill_kind == FillKind::speculative}, ctx.deadline);
 }

@@ -4,20 +4,12 @@
 #include "ragfs/fs/names.h"
 
 namespace ragfs {
-namespace {
-
-// The directories of such a backend have constant attributes, but vanish with their last entry.
-bool needs_known_paths(const FileSystemTraits& traits) {
-  return traits.implicit_directories && traits.recursive_listing && !traits.directory_times && !traits.symlinks;
-}
-
-}  // namespace
 
 KnownDirectories::KnownDirectories(const MountState& mount, const DomainClock& clock, bool has_markers)
     : mount_(mount),
       clock_(clock),
-      needs_known_paths_(needs_known_paths(mount.backend().traits())),
-      has_stable_directories_(mount.backend().traits().stable_directories),
+      needs_known_paths_(mount.backend().traits().has_prefix_directories()),
+      has_stable_directories_(mount.backend().traits().directories == DirectoryModel::records),
       has_markers_(has_markers) {}
 
 KnownDirectories::Shard& KnownDirectories::shard_of(PathView path) { return shards_[hash64(path.text(), 0) % kShards]; }

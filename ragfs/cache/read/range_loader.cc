@@ -60,7 +60,7 @@ Result<FileContent> RangeLoader::load(const Context& ctx, const CachePath& targe
   const ErrorCode code = content.error().code;
   if (code == ErrorCode::not_found && !ctx.bypass.cache) ancestors_.on_not_found(ctx, target);
   // A local file that grows all the time, such as a log, has no snapshot of the extended length.
-  const bool may_be_growing = code == ErrorCode::io && !is_remote(mount_.backend().traits());
+  const bool may_be_growing = code == ErrorCode::io && !mount_.backend().traits().costs.at_least(CallCost::round_trip);
   if (is_whole || !may_be_growing) return content;
   if (!mount_.blocks().enabled()) hints_.set(unfillable_hint(target), 1);
   return read_exactly(ctx, target, range);

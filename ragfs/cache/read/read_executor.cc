@@ -6,10 +6,11 @@
 
 namespace ragfs {
 
-// Only an object store (the trait recursive_listing) gets more than width_ reads. A database has a fixed pool of
+// Only storage with high latency gets more than width_ reads. A database has a fixed pool of
 // connections, so more threads would only wait for it.
 void ReadExecutor::for_each_read(const MountState& mount, size_t count, const std::function<void(size_t)>& work) {
-  if (count <= width_ || !mount.backend().traits().recursive_listing) return loop_.for_each(count, width_, work);
+  if (count <= width_ || !mount.backend().traits().costs.at_least(CallCost::high_latency))
+    return loop_.for_each(count, width_, work);
   // Runs latency / kIntervalNs reads at once, so that one completes per interval. The latency is the 10th percentile,
   // which excludes the queueing that these reads cause.
   constexpr uint64_t kIntervalNs = 250'000;

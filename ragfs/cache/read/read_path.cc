@@ -143,7 +143,9 @@ Result<FileContent> ReadPath::load_range(const Context& ctx, const CachePath& ta
 }
 
 Result<void> ReadPath::check_responsive(const Context& ctx, const CachePath& target) {
-  if (!is_remote(mount_.backend().traits()) || ctx.bypass.cache || !mount_.serves(target.path)) return {};
+  if (!mount_.backend().traits().costs.at_least(CallCost::round_trip) || ctx.bypass.cache ||
+      !mount_.serves(target.path))
+    return {};
   if (target.make_current(ctx.deadline) || !mount_.identity()->coordinator->is_record_overdue()) return {};
   Context bounded = ctx;
   bounded.deadline = Deadline::earlier(ctx.deadline, Deadline::in_ms(kResponseTimeoutMs));
@@ -209,7 +211,7 @@ ReadPath::Found ReadPath::revalidate(const Context& ctx, const CachePath& target
 std::optional<ReadPath::ListedVersion> ReadPath::listed_version(const Context& ctx, const CachePath& target) {
   const PathView path = target.path;
   // Fetching a listing from a remote provider may cost more than asking the backend for one version.
-  const bool is_cheap = mount_.backend().traits().listings_include_versions && reader_.has_memory_tier();
+  const bool is_cheap = mount_.backend().traits().guarantees.listings_include_versions && reader_.has_memory_tier();
   if (!is_cheap || path.is_root() || !mount_.serves(path.parent())) return std::nullopt;
   if (!target.make_current(ctx.deadline)) return std::nullopt;
   const std::optional<CacheHit> listing =

@@ -58,7 +58,7 @@ bool are_new_directories(const std::vector<Path>& changed, const ListingView& ca
 ReadStart ReplyChecker::begin(const Context& ctx, const CachePath& target) const {
   // A miss in a local directory is too cheap for the comparison, and inotify reports the changes there.
   const FileSystemTraits& traits = mount_.backend().traits();
-  const bool is_worthwhile = ctx.bypass.cache || has_costly_calls(traits);
+  const bool is_worthwhile = ctx.bypass.cache || traits.costs.at_least(CallCost::local_query);
   if (!is_worthwhile || !mount_.serves(target.path)) return {};
   return domain_.fills().begin_fill(target, ctx.deadline);
 }
@@ -237,8 +237,8 @@ void ReplyChecker::compare_ancestors(const Context& ctx, const CachePath& target
   if (reply.finding == Finding::denied) return;
   const FileSystemTraits& traits = mount_.backend().traits();
   const bool exists = reply.finding != Finding::absent && reply.finding != Finding::no_directory;
-  const bool must_be_listed =
-      exists && traits.listings_prove_absence && !(traits.is_unlistable && traits.is_unlistable(target.path));
+  const bool must_be_listed = exists && traits.guarantees.listings_prove_absence &&
+                              !(traits.guarantees.is_unlistable && traits.is_unlistable(target.path));
   for (PathView child = target.path; !child.is_root(); child = child.parent()) {
     const bool is_parent = child == target.path;
     const CachePath dir = mount_.cache_path(child.parent());
@@ -270,7 +270,7 @@ void ReplyChecker::compare_listing(const Context& ctx, const CachePath& target, 
   if (changed.empty()) return;
   // An implicit directory also appears with a lock file or a snapshot.
   const bool may_be_own =
-      mount_.backend().traits().implicit_directories && are_new_directories(changed, *view, entries);
+      mount_.backend().traits().has_implicit_directories() && are_new_directories(changed, *view, entries);
   if (may_be_own && !has_foreign_content(ctx, changed)) return;
   if (changed.size() > kMaxChangedChildren) changed = {Path(target.path)};
   outside_.announce(cached, changed, ctx.deadline);

@@ -136,7 +136,7 @@ class TreeWalker::CachedSource : public WalkSource {
   Result<Listings> prefetch_root(PathView root, WalkReach reach, WalkExtent extent) override {
     constexpr size_t kGrepRequests = 2;  // in a larger tree, the walk fetches the other directories later
     const bool is_grep = reach == WalkReach::all_files;
-    if (!fs().traits().recursive_listing) return Listings();
+    if (!fs().traits().costs.lists_subtrees) return Listings();
     // Later walks find most listings below `root` in the cache.
     if (!is_grep && !(reach == WalkReach::all_listings && begins_first_walk(root))) return Listings();
     if (Listings cached = cached_listings({&root, 1}); !cached.empty()) {
@@ -153,8 +153,8 @@ class TreeWalker::CachedSource : public WalkSource {
     return fetch_below(dir, {.max_requests = 1, .first_child = first_child});
   }
 
-  bool has_pages(WalkReach /*reach*/) const override { return fs().traits().recursive_listing; }
-  size_t max_siblings() const override { return fs().traits().recursive_listing ? SIZE_MAX : 0; }
+  bool has_pages(WalkReach /*reach*/) const override { return fs().traits().costs.lists_subtrees; }
+  size_t max_siblings() const override { return fs().traits().costs.lists_subtrees ? SIZE_MAX : 0; }
 
  protected:
   TreeWalker& walker_;
@@ -257,7 +257,7 @@ class TreeWalker::SearchSource final : public CachedSource {
   }
 
   const Mode mode_;
-  const bool reads_batches_ = is_remote(fs().traits()) && !fs().traits().ripgrep_semantics;
+  const bool reads_batches_ = fs().traits().costs.at_least(CallCost::round_trip) && !fs().traits().ripgrep_semantics;
 };
 
 TreeWalker::TreeWalker(FileSystem& cached, MountState& mount, ReadPath& reads, BatchReader& batches,
@@ -276,7 +276,8 @@ TreeWalker::TreeWalker(FileSystem& cached, MountState& mount, ReadPath& reads, B
 
 Result<std::vector<TreeEntry>> TreeWalker::tree(const Context& ctx, PathView path, const TreeOptions& options) {
   // The database lists sibling directories in one statement.
-  if (!mount_.enabled() && mount_.backend().traits().batched_reads) return mount_.backend().tree(ctx, path, options);
+  if (!mount_.enabled() && mount_.backend().traits().costs.batched_reads)
+    return mount_.backend().tree(ctx, path, options);
   CachedSource source(*this, ctx);
   // ReadAhead prefetches the abstracts of the first `wanted` directories of the result.
   const size_t wanted = read_ahead_ != nullptr && !ctx.bypass.cache ? read_ahead_->begin_tree(path) : 0;
@@ -339,7 +340,7 @@ Result<GlobPage> TreeWalker::glob(const Context& ctx, PathView path, std::string
 Result<void> TreeWalker::grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) {
   const FileSystemTraits& traits = mount_.backend().traits();
   // A fill takes one statement per file, so a database's batches are faster if the cache cannot be used.
-  const bool prefers_backend = traits.batched_reads && (ctx.bypass.cache || !mount_.serves(path));
+  const bool prefers_backend = traits.costs.batched_reads && (ctx.bypass.cache || !mount_.serves(path));
   if ((options.decoder != nullptr ? cached_encrypted_grep_ : cached_grep_) && !prefers_backend) {
     SearchSource source(*this, ctx, SearchSource::Mode::fill);
     return walk_grep(source, path, options, sink);

@@ -18,7 +18,7 @@ constexpr int64_t kBurstPeriods = 50;  // an unused budget accumulates for this 
 constexpr int64_t kMaxCheckBackoffMs = 3'600'000;
 
 // A database has few connections, and readers need them.
-size_t max_running_file_checks(const FileSystemTraits& traits) { return traits.recursive_listing ? 8 : 2; }
+size_t max_running_file_checks(const FileSystemTraits& traits) { return traits.costs.background_requests; }
 
 int64_t pages_for_entries(size_t entries) { return static_cast<int64_t>(1 + entries / kKeysPerPage); }
 
@@ -120,7 +120,7 @@ void BackgroundChecker::run_check(Queue& queue, void (BackgroundChecker::*check)
 // --- Budgets ---
 
 void BackgroundChecker::charge(OldEntries& queue, int64_t requests) {
-  if (!mount_.backend().traits().recursive_listing) return;
+  if (!mount_.backend().traits().costs.lists_subtrees) return;
   const int64_t period_ns = budget_period_ms_ * kNsPerMs;
   const MutexLock lock(mutex_);
   queue.paid_at_ns = std::max(queue.paid_at_ns, Clock::system().monotonic_ns());

@@ -346,8 +346,7 @@ Result<void> WritePath::invalidate(const Context& ctx, PathView path) {
 
 FlaggedResult<void> WritePath::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {
   // An object store creates nothing, because a directory appears with its first file.
-  const FileSystemTraits& traits = backend_.traits();
-  if (traits.implicit_directories && traits.recursive_listing) return backend_.ensure_parent_dirs(ctx, path, mode);
+  if (backend_.traits().has_prefix_directories()) return backend_.ensure_parent_dirs(ctx, path, mode);
   // Usually the parent exists. That needs no mutation, which would invalidate the listings of all ancestors.
   const ReadStart start =
       directories_.is_enabled() ? domain_.fills().begin_fill(mount_.cache_path(path), ctx.deadline) : ReadStart();
@@ -385,7 +384,7 @@ FlaggedResult<void> WritePath::replace(const Context& ctx, PathView from, PathVi
   plan.lock(to, PathLockKind::exact);
   plan.affect_path(to);
   // If the source is a symlink to a directory, paths appear below the target.
-  if (backend_.traits().symlinks) plan.affect_subtree(to);
+  if (backend_.traits().may_have_aliases()) plan.affect_subtree(to);
   return Write(*this, ctx, std::move(plan)).run(from, to, [&](const Context& locked) {
     return backend_.replace(locked, from, to);
   });

@@ -60,7 +60,7 @@ class Importer final : public Copier {
     }
     if (dir.existing) return fs_.read_dir(context_, dir.to);
     const Result<Mount> mount = instance_.table().mount_of(dir.to);
-    if (children.empty() || !mount || !mount->file_system->traits().implicit_directories) {
+    if (children.empty() || !mount || !mount->file_system->traits().has_implicit_directories()) {
       const Result<void> created = fs_.mkdir(context_, dir.to, kDefaultDirMode);
       if (!created && created.error().code == ErrorCode::already_exists) return fs_.read_dir(context_, dir.to);
       RAGFS_RETURN_IF_ERROR(created);
@@ -118,7 +118,7 @@ class Importer final : public Copier {
     RAGFS_ASSIGN_OR_RETURN(const DataSource source, host_.open_source(file.from));
     if (is_finished(file, source)) return CopiedFile{.skipped = true};
     const Result<Mount> mount = instance_.table().mount_of(file.to);
-    if (mount && !mount->file_system->traits().streams_writes && source.size > kMaxWholeFileBytes) {
+    if (mount && !mount->file_system->traits().costs.streams_writes && source.size > kMaxWholeFileBytes) {
       return fail(ErrorCode::too_large,
                   fmt::format("{}: larger than {}; only an unencrypted localfs or s3fs mount takes such a file",
                               file.to.text(), format_bytes(kMaxWholeFileBytes)));

@@ -141,7 +141,8 @@ ExitCode run_write(Session& session, const WriteOptions& options) {
   }
   return with_path(session, "write", options.path, [&](Instance& instance, const Context&, PathView path) {
     const Result<Mount> mount = instance.table().mount_of(path);
-    const bool may_stream = mount && mount->file_system->traits().streams_writes && !options.append && !options.offset;
+    const bool may_stream =
+        mount && mount->file_system->traits().costs.streams_writes && !options.append && !options.offset;
     WriteInput input;
     if (const Result<void> loaded = input.load(options, session.in_shell(), may_stream); !loaded) {
       return console.report("write", loaded.error());

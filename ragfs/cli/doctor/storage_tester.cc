@@ -173,7 +173,7 @@ class StorageTester {
     if (storage_.role == StorageRole::backup) return "a backup needs this only after it is promoted";
     if (trial.needed_by == NeededBy::mounts) return std::nullopt;
     if (storage_.role == StorageRole::mount) return "this matters only if you set pathlock.provider to filesystem";
-    if (error.code == ErrorCode::not_supported && first_.traits().needs_intent_lock) {
+    if (error.code == ErrorCode::not_supported && !first_.traits().guarantees.atomic_mutations) {
       return "RAGFS orders the lock files itself; several hosts need the same cache.coordination.redis for that";
     }
     return std::nullopt;

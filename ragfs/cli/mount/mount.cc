@@ -84,7 +84,7 @@ void log_mount_warnings(const Instance& instance, const fuse::MountOptions& opti
   const bool has_modes = options.file_mode != kDefaultFileMode || options.dir_mode != kDefaultDirMode;
   for (const Mount& mount : instance.table().mounts()) {
     const FileSystemTraits& traits = mount.file_system->traits();
-    if (!has_modes || !traits.stores_attributes || traits.control) continue;
+    if (!has_modes || !traits.guarantees.stores_attributes || traits.is_control()) continue;
     log.write(
         LogLevel::warn,
         fmt::format("--file-mode and --dir-mode do not apply to {}, which stores modes; use chmod", mount.path.text()));
@@ -92,7 +92,7 @@ void log_mount_warnings(const Instance& instance, const fuse::MountOptions& opti
   const bool is_public = options.allow_other && (options.file_mode & S_IROTH) != 0 && (options.dir_mode & S_IXOTH) != 0;
   for (const Mount& mount : instance.table().mounts()) {
     const FileSystemTraits& traits = mount.file_system->traits();
-    if (!is_public || traits.stores_attributes || traits.process_local) continue;
+    if (!is_public || traits.guarantees.stores_attributes || traits.process_local) continue;
     log.write(LogLevel::warn,
               fmt::format("--allow-other: S3 stores no modes, so every user can read all files in {}; see --file-mode",
                           mount.path.text()));

@@ -213,7 +213,7 @@ class Grep {
     FileSelector selector(source_, root_, options_, style_, budget_);
     if (matches_left_ == 0 || selector.is_excluded(root_)) return {};
     const Result<FileInfo> info = source_.fs().stat(ctx_, root_);
-    if (!info || traits_.destructive_reads) return drop_value(info);
+    if (!info || traits_.files == FileModel::consumed) return drop_value(info);
     if (!info->is_dir()) return drop_value(search(root_));
     // The queued files come before the directory that the walk reports or fails at, and may end the search.
     const UnreadableSink in_order = [this](PathView dir) {
@@ -265,9 +265,10 @@ class Grep {
       outcome_ = file.matches ? emit(file) : search(file.path);
       return outcome_.value_or(false);
     }
-    const bool is_rejected = traits_.is_unlistable && traits_.is_unlistable(file.path);  // read alone, for its error
+    const bool is_rejected =
+        traits_.guarantees.is_unlistable && traits_.is_unlistable(file.path);  // read alone, for its error
     // An object store needs more requests to distinguish an empty file from a directory.
-    if (file.listed_bytes == 0 && traits_.recursive_listing && !is_rejected) return true;
+    if (file.listed_bytes == 0 && traits_.has_prefix_directories() && !is_rejected) return true;
     const bool is_batched = !file.matches && !is_rejected && file.listed_bytes <= batching_.max_file_bytes;
     if (is_batched) queued_bytes_ += file.listed_bytes;
     queue_.push_back({std::move(file), is_batched});

@@ -67,7 +67,7 @@ TEST_F(ParallelGrep, GivesTheResultsAndErrorsOfOneThread) {
     return path.name() == "2990" ? std::optional(Error{ErrorCode::io, ""}) : std::nullopt;
   });
   for (const bool batches : {false, true}) {
-    fs_.mutable_traits().batched_reads = batches;
+    fs_.mutable_traits().costs.batched_reads = batches;
     for (const GrepOptions& options : {GrepOptions{.node_limit = 1202}, {.before_context = 1, .after_context = 2}}) {
       const std::vector<std::string> expected = search(1, options);
       EXPECT_EQ(expected.back(), options.node_limit ? "ok" : "io");

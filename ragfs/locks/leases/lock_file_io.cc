@@ -65,7 +65,7 @@ Result<std::optional<int64_t>> last_renewal_ns(FileSystem& backend, PathView fil
 class LockSearchLister {
  public:
   LockSearchLister(FileSystem& backend, PathView top) : backend_(backend) {
-    if (!backend.traits().recursive_listing) return;
+    if (!backend.traits().costs.lists_subtrees) return;
     auto all = backend.read_dirs_below(ctx_, top, {.max_requests = kMaxListingPages});
     if (!all) return;  // it only saves round trips
     for (DirectoryListing& listing : *all) prefetched_.emplace(std::move(listing.path), std::move(listing.entries));
@@ -105,7 +105,7 @@ void pause_before_retry(int attempt) {
 
 // Where directories are implicit, a lock file makes its parents appear and disappear, so the cache must see it.
 FileSystem& LockFileIo::Location::writer() const {
-  if (!backend->traits().implicit_directories) return *backend;
+  if (!backend->traits().has_implicit_directories()) return *backend;
   return static_cast<StatsFileSystem&>(*mount.file_system).inner();
 }
 
@@ -140,7 +140,8 @@ Result<std::optional<FileKind>> LockFileIo::kind_of(std::string_view path, bool 
   // stat() follows links, and backends have no lstat(). The path may be a link if it is aliased, or if stat() failed,
   // as it does for a link that loops or leaves the mount. The last component is a link if the parent resolves, but the
   // path does not resolve to the same name in that parent. A dangling link counts as missing.
-  if (!follow_link && location->backend->traits().symlinks && (info ? info->aliased : !is_absence(info.error().code))) {
+  if (!follow_link && location->backend->traits().may_have_aliases() &&
+      (info ? info->aliased : !is_absence(info.error().code))) {
     const auto parent = location->backend->resolve(ctx, location->within().parent());
     const auto target = location->backend->resolve(ctx, location->within());
     if (parent && (!target || Path::join(*parent, location->within().name()).value_or(Path()) != *target)) {
@@ -164,17 +165,17 @@ Result<std::vector<std::string>> LockFileIo::list(std::string_view dir) const {
 
 bool LockFileIo::has_high_latency(std::string_view path) const {
   const auto location = locate(path);
-  return location && location->backend->traits().high_latency;
+  return location && location->backend->traits().costs.at_least(CallCost::high_latency);
 }
 
 bool LockFileIo::is_key_prefix(std::string_view path) const {
   const auto location = locate(path);
-  return location && location->backend->traits().prefix_directories && !location->within().is_root();
+  return location && location->backend->traits().has_prefix_directories() && !location->within().is_root();
 }
 
 bool LockFileIo::is_known_directory(std::string_view path) const {
   const auto location = locate(path);
-  if (!location || !location->backend->traits().prefix_directories) return false;
+  if (!location || !location->backend->traits().has_prefix_directories()) return false;
   if (location->within().is_root()) return true;
   const std::optional<FileInfo> info = location->writer().try_stat(Context(), location->within());
   return info && info->is_dir();
@@ -208,7 +209,7 @@ HolderState LockFileIo::holder_of(std::string_view file, const LockToken& token)
 
 bool LockFileIo::is_link(std::string_view path) const {
   const auto location = locate(path);
-  return location && location->backend->traits().symlinks &&
+  return location && location->backend->traits().may_have_aliases() &&
          kind_of(path, /*follow_link=*/false).value_or(std::nullopt) == FileKind::other;
 }
 
@@ -439,7 +440,7 @@ Result<std::optional<LockToken>> LockFileIo::read(const std::string& file) const
   if (!location) return std::nullopt;
   const PathView path = location->within();
   // On S3, read() would need a second request to tell a missing file from a directory.
-  const Result<Bytes> content = location->backend->traits().prefix_directories
+  const Result<Bytes> content = location->backend->traits().has_prefix_directories()
                                     ? location->backend->read_many(Context(), {&path, 1}).front()
                                     : location->backend->read(Context(), path, 0, 0);
   if (!content && !is_absence(content.error().code)) return lock_io_error(content.error());
@@ -535,7 +536,7 @@ Result<LockFileIo::Update> LockFileIo::remove_token(const std::string& file, Loc
   for (int attempt = 0; attempt < kMaxLockFileAttempts && !ctx.should_stop(); ++attempt) {
     pause_before_retry(attempt);
     // An object store may ignore the condition of a DELETE, so the token must be valid until the request has arrived.
-    if (location->backend->traits().implicit_directories) {
+    if (location->backend->traits().has_implicit_directories()) {
       RAGFS_ASSIGN_OR_RETURN(const Update renewal, renew_if_half_expired(file, stored));
       if (renewal != Update::done) return renewal;
       ctx.deadline = usable_until(stored.time_ns, expire_ms_);
@@ -554,7 +555,7 @@ Result<LockFileIo::Update> LockFileIo::remove(const std::string& file, LockToken
   if (removed && *removed == Update::done && has_high_latency(file)) remember_release(file, stored);
   // A DELETE that is still in transit could remove the next holder's file from an object store. The token must expire.
   const auto location = removed ? std::nullopt : locate(file);
-  if (location && !(removed.error().flags.outcome_unknown && location->backend->traits().implicit_directories)) {
+  if (location && !(removed.error().flags.outcome_unknown && location->backend->traits().has_implicit_directories())) {
     abandon_token(file, stored.owner);
   }
   return removed;

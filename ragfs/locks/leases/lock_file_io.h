@@ -63,7 +63,7 @@ class LockFileIo {
   // Whether other processes can reach `path`.
   bool is_shared(std::string_view path) const { return locate(path).has_value(); }
   bool has_high_latency(std::string_view path) const;
-  // True below the root of a mount with `prefix_directories`. Only such a directory is certain to vanish with all its
+  // True below the root of a mount with prefix directories. Only such a directory is certain to vanish with all its
   // lock files.
   bool is_key_prefix(std::string_view path) const;
   // The shared mounts strictly below `path`.

@@ -243,8 +243,8 @@ CachedMountConfig CacheLayer::mount_config(const OpenedMount& mount) const {
   config.scan_requests_per_minute = config_.cache.scan_requests_per_minute;
   // A database's own search needs fewer statements than a single command's first one, or than a version check per file.
   const bool repeats_hit = config_.is_long_running && !config.use.shared;
-  config.cached_grep =
-      mount.config.cached_grep.value_or(traits.recursive_listing || (traits.batched_reads && repeats_hit));
+  config.cached_grep = mount.config.cached_grep.value_or(traits.costs.at_least(CallCost::high_latency) ||
+                                                         (traits.costs.batched_reads && repeats_hit));
   config.cached_encrypted_grep =
       mount.config.cached_grep.value_or(config_.is_long_running || services.local_root == nullptr);
   config.is_long_running = config_.is_long_running;
@@ -254,7 +254,7 @@ CachedMountConfig CacheLayer::mount_config(const OpenedMount& mount) const {
   config.policy = policy_config(config_.cache);
   // The kernel caches local files. A limit below the default says that large files should stay out of the cache.
   const BlockConfig blocks{.block_bytes = BlockConfig::kDefaultBlockBytes, .is_short_lived = !config_.is_long_running};
-  if (has_costly_calls(traits) && config.policy.max_file_size_bytes >= blocks.small_file_bytes()) {
+  if (traits.costs.at_least(CallCost::local_query) && config.policy.max_file_size_bytes >= blocks.small_file_bytes()) {
     config.blocks = blocks;
     const int64_t count = config_.cache.effective_operation_timeout_ms() / BlockConfig::kTimeoutPerBlockMs;
     config.blocks.blocks_per_get = static_cast<uint64_t>(std::clamp<int64_t>(count, 1, BlockConfig::kMaxBlocksPerGet));

@@ -106,7 +106,7 @@ enum class ChangeOutcome : uint8_t { applied, conditions_failed, lost_swap };
 // Returns the version to which the backend must restrict a change. It is unset if no other process can change the file.
 Result<VersionCondition> version_to_expect(Services& services, const Context& ctx, PathView path) {
   const Result<Mount> mount = services.instance.table().mount_of(path);
-  if (!mount || mount->file_system->traits().process_local || mount->file_system->traits().control) {
+  if (!mount || mount->file_system->traits().process_local || mount->file_system->traits().is_control()) {
     return VersionCondition();
   }
   Result<std::string> found = services.fs().version(ctx, path);
@@ -231,7 +231,7 @@ void add_stored_etag(Services& services, Call& call, PathView path, HttpResponse
 FlaggedResult<void> remove_tree(Services& services, const Context& ctx, PathView path,
                                 const VersionCondition& condition) {
   const Result<Mount> mount = services.instance.table().mount_of(path);
-  const bool can_check = mount && mount->file_system->traits().conditional_tree_changes;
+  const bool can_check = mount && mount->file_system->traits().guarantees.checks_tree_conditions();
   return services.fs().remove_all(ctx, path, can_check ? condition : VersionCondition());
 }
 
@@ -317,7 +317,7 @@ bool streams_upload(Services& services, const Target& target) {
   const Result<Path> path = Path::parse(*text);
   if (!path) return false;
   const Result<Mount> mount = services.instance.table().mount_of(*path);
-  return mount && mount->file_system->traits().streams_writes;
+  return mount && mount->file_system->traits().costs.streams_writes;
 }
 
 Result<bool> remove_if(Services& services, Call& call, const Path& path, const Preconditions& conditions,

@@ -18,7 +18,7 @@ uint64_t rewrite_copies(Services& services, PathView path) { return services.ins
 
 bool rewrites_whole(Services& services, PathView path) {
   const Result<Mount> mount = services.instance.table().mount_of(path);
-  return mount && mount->file_system->traits().partial_write != PartialWrite::in_place;
+  return mount && mount->file_system->traits().costs.partial_write != PartialWrite::in_place;
 }
 
 Result<MemoryBudget::Reservation> reserve_copies(MemoryBudget& budget, const Context& ctx, uint64_t size,
