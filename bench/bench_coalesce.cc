@@ -31,7 +31,6 @@ class SlowBackend final : public Backend {
     FileContent content{.data = Bytes::copy(std::string(4096, 'v'))};
     content.meta.size = content.data.size();
     content.meta.version = "1";
-    content.meta.cacheable = true;
     return content;
   }
   Result<FileStatus> stat(const Context&, PathView) override { return unsupported(); }

@@ -49,15 +49,16 @@ struct FileInfo {
   uint32_t mode = 0;     // permission bits
   int64_t mtime_ns = 0;  // since 1970-01-01 UTC; may be negative
   FileKind kind = FileKind::file;
-  // True if the file has hard links or stat() followed a symlink: a mutation of another path may change it.
-  bool aliased = false;
+  ResultFlags flags = {};   // in a listing, `aliased` marks a file with hard links
+  bool hides_file = false;  // in a listing: this directory hides a file of the same name (DirectoryModel::prefixes)
   // hash64() of a file's FileMeta::version; 0 if unknown.
   uint64_t version_hash = 0;
   bool is_dir() const { return kind == FileKind::directory; }
+  bool is_cacheable() const { return !flags.aliased && !hides_file; }
   // Ignores version_hash, which users do not see.
   friend bool operator==(const FileInfo& a, const FileInfo& b) {
-    return std::tie(a.name, a.size, a.mode, a.mtime_ns, a.kind, a.aliased) ==
-           std::tie(b.name, b.size, b.mode, b.mtime_ns, b.kind, b.aliased);
+    return std::tie(a.name, a.size, a.mode, a.mtime_ns, a.kind, a.flags.aliased, a.hides_file) ==
+           std::tie(b.name, b.size, b.mode, b.mtime_ns, b.kind, b.flags.aliased, b.hides_file);
   }
 };
 
@@ -68,8 +69,8 @@ struct FileMeta {
   int64_t mtime_ns = 0;  // since 1970-01-01 UTC
   // Opaque; changes with the contents. Derived from inode and times, an ETag or a row version. Empty if unknown.
   std::string version;
-  // False if the file must not be cached, for example because it was reached through a symlink or has hard links.
-  bool cacheable = true;
+  // False if these fields may not describe the data of the call, as after a concurrent change. It is then not cached.
+  bool is_exact = true;
 };
 
 // The part of a file to read. The default is the whole file.
@@ -90,7 +91,9 @@ struct FileContent {
   FileMeta meta;
   std::vector<Bytes> more = {};  // the bytes that follow `data`; empty without ReadRange::may_split
   bool range_ignored = false;    // set by a backend whose storage has sent the whole file instead of the range
+  ResultFlags flags = {};
 
+  bool is_cacheable() const { return meta.is_exact && !flags.aliased; }
   // Of `data` and `more` together.
   uint64_t size_bytes() const {
     uint64_t bytes = data.size();
@@ -113,12 +116,15 @@ struct WriteResult {
   ResultFlags flags = {};
 };
 
+// Matches a value with a field for the ResultFlags of its call.
+template <typename T>
+concept HasResultFlags = std::same_as<decltype(T::flags), ResultFlags>;
+
 // A Result that also has ResultFlags on success, for values that have no field for them. It converts to and from
 // Result<T>, so code that does not need the flags can ignore this type.
 template <typename T>
 class FlaggedResult : public Result<T> {
-  static_assert(!std::same_as<T, WriteResult> && !std::same_as<T, FileContent> && !std::same_as<T, FileInfo>,
-                "these types store their own flags; use Result<T>");
+  static_assert(!HasResultFlags<T>, "this type stores its own flags; use Result<T>");
 
  public:
   FlaggedResult() = default;
@@ -149,15 +155,17 @@ class FlaggedResult : public Result<T> {
 
 // flags_of() returns the flags of a call, whether it succeeded or failed; add_flags() sets more of them. Converting a
 // FlaggedResult<T> to Result<T> drops the flags of a success, so there are deliberately no overloads for such a result.
+template <HasResultFlags T>
+ResultFlags flags_of(const Result<T>& result) {
+  return result ? result->flags : result.error().flags;
+}
+template <HasResultFlags T>
+void add_flags(Result<T>& result, ResultFlags flags) {
+  (result ? result->flags : result.error().flags) |= flags;
+}
 ResultFlags flags_of(const Result<Bytes>& result);  // none on success: the result of read() is never cached
-ResultFlags flags_of(const Result<FileContent>& result);
-ResultFlags flags_of(const Result<FileInfo>& result);
-ResultFlags flags_of(const Result<WriteResult>& result);
 ResultFlags flags_of(const std::vector<Result<WriteResult>>& results);  // the union
 void add_flags(Result<Bytes>& result, ResultFlags flags);
-void add_flags(Result<FileContent>& result, ResultFlags flags);
-void add_flags(Result<FileInfo>& result, ResultFlags flags);
-void add_flags(Result<WriteResult>& result, ResultFlags flags);
 void add_flags(std::vector<Result<WriteResult>>& results, ResultFlags flags);  // to each result
 
 // Matches a temporary Path or string, so that a constructor can reject an argument whose view would dangle.

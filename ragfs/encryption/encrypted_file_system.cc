@@ -328,7 +328,7 @@ Result<WriteResult> EncryptedFileSystem::write(const Context& ctx, PathView path
   };
   RAGFS_RETURN_IF_ERROR(read_modify_write(ctx, path, options.condition, patch));
   const Result<FileInfo> info = stat(ctx, path);
-  if (!info) return WriteResult{data.size(), {.cacheable = false}};  // an error would make the caller write again
+  if (!info) return WriteResult{data.size(), {.is_exact = false}};  // an error would make the caller write again
   return WriteResult{data.size(),
                      {.size = info->size,
                       .mode = info->mode,

@@ -51,13 +51,10 @@ Result<void> touch_by_writing(Backend& backend, TrackedCall& call, PathView path
 
 }  // namespace
 
-ResultFlags flags_of(const Result<FileStatus>& result) {
-  return result ? ResultFlags{.aliased = result->info.aliased} : result.error().flags;
-}
+ResultFlags flags_of(const Result<FileStatus>& result) { return result ? result->info.flags : result.error().flags; }
 
 void add_flags(Result<FileStatus>& result, ResultFlags flags) {
-  if (!result) result.error().flags |= flags;
-  if (result && flags.aliased) result->info.aliased = true;
+  (result ? result->info.flags : result.error().flags) |= flags;
 }
 
 FlaggedResult<void> Backend::ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) {

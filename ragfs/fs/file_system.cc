@@ -46,16 +46,6 @@ std::string durability_limit_of(const FileSystemTraits& traits) {
 
 ResultFlags flags_of(const Result<Bytes>& result) { return result ? ResultFlags() : result.error().flags; }
 
-ResultFlags flags_of(const Result<FileContent>& result) {
-  return result ? ResultFlags{.aliased = !result->meta.cacheable} : result.error().flags;
-}
-
-ResultFlags flags_of(const Result<FileInfo>& result) {
-  return result ? ResultFlags{.aliased = result->aliased} : result.error().flags;
-}
-
-ResultFlags flags_of(const Result<WriteResult>& result) { return result ? result->flags : result.error().flags; }
-
 ResultFlags flags_of(const std::vector<Result<WriteResult>>& results) {
   ResultFlags flags;
   for (const Result<WriteResult>& result : results) flags |= flags_of(result);
@@ -64,20 +54,6 @@ ResultFlags flags_of(const std::vector<Result<WriteResult>>& results) {
 
 void add_flags(Result<Bytes>& result, ResultFlags flags) {
   if (!result) result.error().flags |= flags;
-}
-
-void add_flags(Result<FileContent>& result, ResultFlags flags) {
-  if (!result) result.error().flags |= flags;
-  if (result && flags.aliased) result->meta.cacheable = false;
-}
-
-void add_flags(Result<FileInfo>& result, ResultFlags flags) {
-  if (!result) result.error().flags |= flags;
-  if (result && flags.aliased) result->aliased = true;
-}
-
-void add_flags(Result<WriteResult>& result, ResultFlags flags) {
-  (result ? result->flags : result.error().flags) |= flags;
 }
 
 void add_flags(std::vector<Result<WriteResult>>& results, ResultFlags flags) {

@@ -137,7 +137,7 @@ Result<void> Reconciler::add_difference(const ComparedPath& item) {
     return {};
   }
   if (item.target == nullptr) return add_task({.path = Path(item.path)});
-  const bool has_two_kinds = item.target->aliased && trees_.target.fs().traits().has_prefix_directories();
+  const bool has_two_kinds = item.target->hides_file;
   if (item.state == PathState::extra && !has_two_kinds) return pruner_.add(item.path, item.target->kind);
   if (item.state == PathState::equal && !has_two_kinds && trees_.has_same_mode(item, round_.attributes)) return {};
   return add_task({.path = Path(item.path), .has_two_kinds = has_two_kinds});

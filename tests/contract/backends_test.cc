@@ -177,8 +177,8 @@ TEST_P(BackendFiles, MetaOfReadFileWriteStatAndListingAgree) {
   EXPECT_EQ(content.meta.mtime_ns, written->meta.mtime_ns);
   EXPECT_EQ(info.mtime_ns, written->meta.mtime_ns);
   EXPECT_EQ(info.mode, written->meta.mode);
-  EXPECT_TRUE(content.meta.cacheable);
-  EXPECT_TRUE(written->meta.cacheable);
+  EXPECT_TRUE(content.meta.is_exact);
+  EXPECT_TRUE(written->meta.is_exact);
   EXPECT_EQ(listed, info);
 }
 

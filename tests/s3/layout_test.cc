@@ -183,7 +183,7 @@ TEST_F(S3Layout, LargeFilesAreUploadedAndCopiedInParts) {
   const auto written = fs->write(ctx, P("/large"), data, 0, WriteFlag::create);
   ASSERT_EQ(kind(written), "ok");
   EXPECT_EQ(written->meta.size, data.size());
-  EXPECT_TRUE(written->meta.cacheable);
+  EXPECT_TRUE(written->meta.is_exact);
   EXPECT_EQ(fs->version(ctx, P("/large")).value(), written->meta.version);
   const auto copied = fs->copy(ctx, P("/large"), P("/copy"));
   ASSERT_EQ(kind(copied), "ok");

@@ -34,7 +34,7 @@ KvBackend::KvBackend(uint64_t capacity_bytes)
       capacity_bytes_(capacity_bytes) {}
 
 FileMeta KvBackend::Value::meta() const {
-  return {.size = bytes.size(), .mode = kDefaultFileMode, .mtime_ns = mtime_ns, .version = "", .cacheable = false};
+  return {.size = bytes.size(), .mode = kDefaultFileMode, .mtime_ns = mtime_ns, .version = "", .is_exact = false};
 }
 
 FileInfo KvBackend::Value::info(std::string_view name) const {

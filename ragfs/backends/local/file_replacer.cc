@@ -172,7 +172,7 @@ Result<FileReplacer::Staged> FileReplacer::stage_copy(TrackedCall& call, PathVie
   RAGFS_ASSIGN_OR_RETURN(auto source, paths_.open_file(call, from, O_RDONLY));
   Staged staged{.path = to, .target = {}, .temp = nullptr, .result = {}};
   if (from == to) {
-    staged.result = {static_cast<uint64_t>(source.status.st_size), meta_of(source.status, source.via_symlink)};
+    staged.result = result_of_write(static_cast<uint64_t>(source.status.st_size), source.status, source.via_symlink);
     return staged;
   }
   if (call.ctx.deadline.expired()) return fail_copy_deadline(from);
@@ -329,7 +329,7 @@ Result<WriteResult> FileReplacer::close_published(Staged& staged) {
   if (result == 0) result = closed;
   if (result < 0) return fail_errno(result, staged.path);
   if (!entry.is_local() && stat_entry(files_, entry, status) < 0) {  // another host has already removed the file
-    return WriteResult{.bytes = staged.result.bytes, .meta = {.size = staged.result.bytes, .cacheable = false}};
+    return WriteResult{.bytes = staged.result.bytes, .meta = {.size = staged.result.bytes, .is_exact = false}};
   }
   return result_of_write(staged.result.bytes, status, entry.via_symlink);
 }

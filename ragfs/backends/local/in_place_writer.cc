@@ -121,7 +121,7 @@ Result<FileMeta> InPlaceWriter::finish_change(PathView path, const OpenFile& fil
     if (result == 0) result = stat_fd(files_, file.fd.get(), after);
   }
   if (result < 0) return fail_errno(result, path);
-  return meta_of(after, file.via_symlink);
+  return meta_of(after);
 }
 
 Result<WriteResult> InPlaceWriter::write(TrackedCall& call, PathView path, std::string_view data, uint64_t offset,

@@ -154,11 +154,11 @@ TEST_F(LocalLinks, FollowsLinksInsideRoot) {
     const auto content = fs->read_file(ctx, P(path));
     ASSERT_TRUE(content.has_value()) << content.error().text();
     EXPECT_EQ(content->data.view(), "content");
-    EXPECT_FALSE(content->meta.cacheable) << "the file can change through another path";
+    EXPECT_FALSE(content->is_cacheable()) << "the file can change through another path";
     EXPECT_EQ(fs->stat(ctx, P(path))->size, 7U);
     EXPECT_EQ(fs->stat(ctx, P(path))->kind, FileKind::file);
   }
-  EXPECT_TRUE(fs->read_file(ctx, P("/real/f"))->meta.cacheable);
+  EXPECT_TRUE(fs->read_file(ctx, P("/real/f"))->is_cacheable());
   EXPECT_TRUE(fs->stat(ctx, P("/dir"))->is_dir());
   EXPECT_EQ(names("/dir"), (std::set<std::string>{"f", "sub", "sub-link"}));
   EXPECT_EQ(names("/absolute"), (std::set<std::string>{"f", "sub", "sub-link"}));
@@ -171,7 +171,7 @@ TEST_F(LocalLinks, WritesFollowAndPreserveSymlinks) {
   host::create_symlink(root / "real", root / "dir");
   auto written = fs->write(ctx, P("/link"), "through the link", 0, WriteFlag::create);
   ASSERT_TRUE(written.has_value()) << written.error().text();
-  EXPECT_FALSE(written->meta.cacheable);
+  EXPECT_TRUE(written->flags.aliased);
   EXPECT_EQ(host_read(root / "real/f"), "through the link");
   EXPECT_TRUE(host::is_symlink(root / "link"));
   EXPECT_EQ(put("/link", "!", WriteFlag::append), "ok");
@@ -236,16 +236,16 @@ TEST_F(LocalLinks, ListingsAndTraversalsDoNotFollowLinks) {
 
 TEST_F(LocalLinks, HardLinksAreNotCacheable) {
   host_write(root / "a", "shared");
-  ASSERT_TRUE(fs->read_file(ctx, P("/a"))->meta.cacheable);
+  ASSERT_TRUE(fs->read_file(ctx, P("/a"))->is_cacheable());
   host::create_hard_link(root / "a", root / "b");
-  EXPECT_FALSE(fs->read_file(ctx, P("/a"))->meta.cacheable);
-  EXPECT_FALSE(fs->read_file(ctx, P("/b"))->meta.cacheable);
+  EXPECT_FALSE(fs->read_file(ctx, P("/a"))->is_cacheable());
+  EXPECT_FALSE(fs->read_file(ctx, P("/b"))->is_cacheable());
   EXPECT_EQ(put("/a", "!", WriteFlag::append), "ok");
   EXPECT_EQ(get("/b"), "shared!");
   EXPECT_EQ(put("/a", "replaced as a whole"), "ok");
   EXPECT_EQ(get("/b"), "replaced as a whole");
   host::remove(root / "a");
-  EXPECT_TRUE(fs->read_file(ctx, P("/b"))->meta.cacheable);
+  EXPECT_TRUE(fs->read_file(ctx, P("/b"))->is_cacheable());
 }
 
 // If both names are hard links to the same file, rename(2) succeeds without removing either.

@@ -142,8 +142,7 @@ std::optional<Result<FileContent>> LocalReader::try_read_small(PathView path, Op
   if (bytes_read < 0) return Result<FileContent>(fail_errno(static_cast<int>(bytes_read), path));
   const bool whole = bytes_read == file.status.st_size && bytes_read < static_cast<ssize_t>(buffer.size());
   if (!whole || is_being_rewritten || !read.unchanged(file.status)) return std::nullopt;
-  return Result<FileContent>(std::in_place, Bytes::copy({buffer.data(), static_cast<size_t>(bytes_read)}),
-                             meta_of(file.status, file.via_symlink));
+  return result_of_read(Bytes::copy({buffer.data(), static_cast<size_t>(bytes_read)}), file.status, file.via_symlink);
 }
 
 Result<FileContent> LocalReader::read_snapshot(TrackedCall& call, PathView path, const ReadRange& range) {
@@ -163,13 +162,13 @@ Result<FileContent> LocalReader::read_snapshot(TrackedCall& call, PathView path,
     if (attempt > 0) {
       RAGFS_ASSIGN_OR_RETURN(lock, block_rewrites(call.ctx, path, file));
     }
-    FileMeta meta = meta_of(file.status, file.via_symlink);
+    FileMeta meta = meta_of(file.status);
     // Without this check, a file that keeps changing would give `io` instead of stale_handle.
     RAGFS_RETURN_IF_ERROR(check_expected_version(path, range, meta.version));
     const uint64_t size = bytes_in_range(file, range);
     RAGFS_ASSIGN_OR_RETURN(auto data, read_at(files_, path, file.fd.get(), range.offset, size));
     RAGFS_ASSIGN_OR_RETURN(const bool changed, has_changed(path, file));
-    if (data.size() == size && !changed) return FileContent{std::move(data), std::move(meta)};
+    if (data.size() == size && !changed) return result_of_read(std::move(data), file.status, file.via_symlink);
   }
   return fail_keeps_changing(path, snapshot_attempts_);
 }
@@ -189,7 +188,7 @@ Result<FileContent> LocalReader::read_data(TrackedCall& call, PathView path, con
   const auto read_once = [&]() -> Result<FileContent> {
     RAGFS_ASSIGN_OR_RETURN(auto bytes,
                            read_at(files_, path, file->fd.get(), range.offset, bytes_in_range(*file, range)));
-    return FileContent{std::move(bytes), meta_of(file->status, file->via_symlink)};
+    return result_of_read(std::move(bytes), file->status, file->via_symlink);
   };
   Result<FileContent> data = read_once();
   if (!data) return data;

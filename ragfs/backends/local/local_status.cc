@@ -13,7 +13,7 @@ FileInfo info_of(std::string_view name, const struct stat& status) {
                 .mode = status.st_mode & kPermissionBits,
                 .mtime_ns = to_ns(status.st_mtim),
                 .kind = FileKind::other,
-                .aliased = !S_ISDIR(status.st_mode) && status.st_nlink > 1};
+                .flags = {.aliased = !S_ISDIR(status.st_mode) && status.st_nlink > 1}};
   if (S_ISREG(status.st_mode)) {
     info.kind = FileKind::file;
     info.version_hash = hash64(version_of(status));
@@ -35,18 +35,22 @@ std::string version_of(const struct stat& status) {
   return std::string(version.data(), version.size());
 }
 
-FileMeta meta_of(const struct stat& status, bool via_symlink) {
+FileMeta meta_of(const struct stat& status) {
   return {.size = static_cast<uint64_t>(status.st_size),
           .mode = status.st_mode & kPermissionBits,
           .mtime_ns = to_ns(status.st_mtim),
-          .version = version_of(status),
-          .cacheable = !via_symlink && status.st_nlink <= 1};
+          .version = version_of(status)};
+}
+
+FileContent result_of_read(Bytes data, const struct stat& status, bool via_symlink) {
+  return {.data = std::move(data), .meta = meta_of(status), .flags = {.aliased = via_symlink || status.st_nlink > 1}};
 }
 
 WriteResult result_of_write(uint64_t bytes, const struct stat& status, bool via_symlink) {
-  WriteResult written{.bytes = bytes, .meta = meta_of(status, via_symlink)};
+  WriteResult written{
+      .bytes = bytes, .meta = meta_of(status), .flags = {.aliased = via_symlink || status.st_nlink > 1}};
   // After a concurrent append, the metadata does not describe the caller's data.
-  if (written.meta.size != bytes) written.meta.cacheable = false;
+  if (written.meta.size != bytes) written.meta.is_exact = false;
   return written;
 }
 

@@ -17,9 +17,9 @@ inline int64_t to_ns(const struct timespec& time) { return time.tv_sec * 1'000'0
 
 // Returns the result of stat(), or an entry of a listing. A file with several hard links is marked as aliased.
 FileInfo info_of(std::string_view name, const struct stat& status);
-// Returns the metadata of a read or write. A file that is reached through a symlink, or has several hard links, is not
-// cacheable.
-FileMeta meta_of(const struct stat& status, bool via_symlink);
+FileMeta meta_of(const struct stat& status);
+// A file that is reached through a symlink, or has several hard links, is reported as aliased.
+FileContent result_of_read(Bytes data, const struct stat& status, bool via_symlink);
 // Returns the result of a whole-file write of `bytes` bytes.
 WriteResult result_of_write(uint64_t bytes, const struct stat& status, bool via_symlink);
 // Returns the file's version: 15 binary bytes derived from its ctime, inode number, size and mtime.

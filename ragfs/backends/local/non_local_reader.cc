@@ -84,7 +84,7 @@ Result<FileContent> NonLocalReader::read_plain(TrackedCall& call, PathView path,
   }
   RAGFS_RETURN_IF_ERROR(stat_open_file(files_, path, file));
   RAGFS_ASSIGN_OR_RETURN(Bytes data, read_at(files_, path, file.fd.get(), range.offset, bytes_in_range(file, range)));
-  return FileContent{std::move(data), meta_of(file.status, file.via_symlink)};
+  return result_of_read(std::move(data), file.status, file.via_symlink);
 }
 
 Result<NonLocalReader::Attempt> NonLocalReader::read_once(TrackedCall& call, PathView path,
@@ -114,7 +114,7 @@ Result<NonLocalReader::Attempt> NonLocalReader::read_once(TrackedCall& call, Pat
   const FileSystemKind kind = paths_.root().file_system_of(file.fd.get());
   RAGFS_ASSIGN_OR_RETURN(const struct stat after, status_after_read(call.ctx, path, kind, file.fd.get()));
   const bool is_consistent = data->size() == size && same_state(before, file.status) && same_state(before, after);
-  return Attempt{{*std::move(data), meta_of(after, file.via_symlink)}, is_consistent};
+  return Attempt{result_of_read(*std::move(data), after, file.via_symlink), is_consistent};
 }
 
 Result<struct stat> NonLocalReader::status_after_read(const Context& ctx, PathView path, FileSystemKind kind,

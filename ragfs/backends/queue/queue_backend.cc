@@ -208,7 +208,7 @@ Result<Bytes> QueueBackend::read_control_file(const Context& ctx, PathView path)
 
 Result<FileContent> QueueBackend::read(const Context& ctx, PathView path, const ReadRange& /*range*/) {
   RAGFS_ASSIGN_OR_RETURN(auto data, read_control_file(ctx, path));
-  FileMeta meta{.size = data.size(), .cacheable = false};
+  FileMeta meta{.size = data.size(), .is_exact = false};
   return FileContent{std::move(data), std::move(meta)};
 }
 
@@ -229,7 +229,7 @@ Result<WriteResult> QueueBackend::write(const Context& /*ctx*/, PathView path, s
     return fail(ErrorCode::invalid_operation, fmt::format("Cannot write to '{}'. Use enqueue, clear, or ack", name));
   }
   RAGFS_RETURN_IF_ERROR(status);
-  return WriteResult{.bytes = data.size(), .meta = {.cacheable = false}};
+  return WriteResult{.bytes = data.size(), .meta = {.is_exact = false}};
 }
 
 FlaggedResult<void> QueueBackend::set_attributes(const Context& /*ctx*/, PathView path, const AttributeChange& change) {

@@ -69,7 +69,7 @@ Result<std::string> ServerInfoBackend::content(PathView path) const {
 Result<FileContent> ServerInfoBackend::read(const Context& /*ctx*/, PathView path, const ReadRange& range) {
   if (path.is_root()) return fail(ErrorCode::is_a_directory, "/");
   RAGFS_ASSIGN_OR_RETURN(auto text, content(path));
-  FileMeta meta{.size = text.size(), .mode = kFileMode, .mtime_ns = Clock::system().wall_ns(), .cacheable = false};
+  FileMeta meta{.size = text.size(), .mode = kFileMode, .mtime_ns = Clock::system().wall_ns(), .is_exact = false};
   return FileContent{byte_range(Bytes::from_string(std::move(text)), range.offset, range.size), std::move(meta)};
 }
 

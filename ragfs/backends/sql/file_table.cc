@@ -94,7 +94,7 @@ void add_listing_row(const Row& row, const ListingIndexes& indexes, std::vector<
 }  // namespace
 
 FileMeta SqlEntry::meta() const {
-  return {.size = size, .mode = mode, .mtime_ns = mtime_ns, .version = fmt::format("{:x}", version), .cacheable = true};
+  return {.size = size, .mode = mode, .mtime_ns = mtime_ns, .version = fmt::format("{:x}", version)};
 }
 
 FileInfo SqlEntry::info(std::string_view name) const {

@@ -11,7 +11,7 @@ namespace ragfs {
 
 bool FileBlocks::applies_to(const MountState& mount, const FileMeta& meta) {
   const BlockConfig& config = mount.blocks();
-  return config.enabled() && meta.size > config.small_file_bytes() && meta.cacheable && !meta.version.empty();
+  return config.enabled() && meta.size > config.small_file_bytes() && !meta.version.empty();
 }
 
 FileBlocks::FileBlocks(const MountState& mount, CacheTiers& tiers, const DomainClock& clock, PathView path,

@@ -41,7 +41,7 @@ class CacheWarmer::FileBatcher {
   void add(PathView file, const FileInfo& info) {
     if (info.kind != FileKind::file) return;
     const MountState& mount = warmer_.mount_;
-    if (!mount.serves(file) || info.aliased || info.size > mount.policy().config().max_file_size_bytes) {
+    if (!mount.serves(file) || !info.is_cacheable() || info.size > mount.policy().config().max_file_size_bytes) {
       ++report_.skipped;
       return;
     }

@@ -24,8 +24,8 @@ std::optional<Path> child_path(PathView directory, std::string_view name) {
   return path ? std::optional(*std::move(path)) : std::nullopt;
 }
 
-bool is_plain_directory(const FileInfo& entry) { return entry.kind == FileKind::directory && !entry.aliased; }
-bool is_readable_file(const FileInfo& entry) { return entry.kind == FileKind::file && !entry.aliased; }
+bool is_plain_directory(const FileInfo& entry) { return entry.kind == FileKind::directory && entry.is_cacheable(); }
+bool is_readable_file(const FileInfo& entry) { return entry.kind == FileKind::file && entry.is_cacheable(); }
 
 // The position of `name` as a whole word in `text`, or npos.
 size_t find_name(std::string_view text, std::string_view name) {

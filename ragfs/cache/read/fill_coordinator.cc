@@ -24,8 +24,8 @@ constexpr int64_t kMaxWaitForNextFlightNs = 250 * kNsPerMs;
 // False if the fill began without a current view of the log.
 bool has_stamp(const ReadStart& fill) { return fill.stamp.epoch != 0; }
 
-bool has_aliased_entry(const std::vector<FileInfo>& entries) {
-  return std::ranges::any_of(entries, [](const FileInfo& entry) { return entry.aliased; });
+bool has_uncacheable_entry(const std::vector<FileInfo>& entries) {
+  return std::ranges::any_of(entries, [](const FileInfo& entry) { return !entry.is_cacheable(); });
 }
 
 // MinIO lists the name of a file as a directory while it creates or deletes that file. The intent of that mutation
@@ -213,7 +213,7 @@ Result<FileContent> FillCoordinator::load_file(const Context& ctx, MountState& m
   if (ticket.lead) publish_to_followers(*ticket.lead, content, aliased);
   if (!ticket.fill) return content;
   if (content) mount.counters().add(CacheCounter::bytes_from_backend, content->data.size());
-  if (aliased) return content;
+  if (aliased || (content && !content->meta.is_exact)) return content;
 
   if (content) {
     store_file(ctx, mount, target, ticket, range, *content);
@@ -237,7 +237,7 @@ Result<SharedListing> FillCoordinator::load_listing(const Context& ctx, MountSta
   Result<SharedListing> listing;
   if (entries) {
     normalize_listing(*entries);
-    aliased = aliased || has_aliased_entry(*entries);
+    aliased = aliased || has_uncacheable_entry(*entries);
     if (ticket.fill && has_stamp(*ticket.fill)) learn_running_mutations(ctx, mount, *entries);
     listing = std::make_shared<const std::vector<FileInfo>>(*std::move(entries));
   } else {
@@ -262,7 +262,7 @@ std::vector<DirectoryListing> FillCoordinator::read_dirs_below(const Context& ct
   if (flags_of(listings).aliased) fill.reset();
   for (DirectoryListing& listing : *listings) {
     normalize_listing(listing.entries);
-    if (fill && mount.serves(listing.path) && !has_aliased_entry(listing.entries)) {
+    if (fill && mount.serves(listing.path) && !has_uncacheable_entry(listing.entries)) {
       store_listing(ctx, mount, mount.cache_path(listing.path), *fill, listing.entries);
     }
   }

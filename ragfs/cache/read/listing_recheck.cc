@@ -54,7 +54,7 @@ std::optional<std::vector<Path>> subdirectories_in_doubt(const CachePath& dir, c
 
 bool are_still_directories(const Context& ctx, FileSystem& backend, const std::vector<Path>& paths) {
   if (paths.empty()) return true;
-  const auto is_directory = [](const Result<FileInfo>& info) { return info && info->is_dir() && !info->aliased; };
+  const auto is_directory = [](const Result<FileInfo>& info) { return info && info->is_dir() && info->is_cacheable(); };
   return std::ranges::all_of(backend.stat_many(ctx, std::vector<PathView>(paths.begin(), paths.end())), is_directory);
 }
 

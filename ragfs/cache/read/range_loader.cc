@@ -70,7 +70,7 @@ Result<FileContent> RangeLoader::fit_to_range(const Context& ctx, const CachePat
                                               uint64_t filled_offset, FileContent content) {
   const uint64_t filled_bytes = content.data.size();
   content.data = content.data.slice(range.offset - filled_offset, range.size == 0 ? SIZE_MAX : range.size);
-  if (FileBlocks::applies_to(mount_, content.meta)) {
+  if (content.is_cacheable() && FileBlocks::applies_to(mount_, content.meta)) {
     Result<BlockRead> rest = blocks_.read(ctx, target, range, std::move(content));
     if (rest) return std::move(rest->content);
     const bool was_replaced = rest.error().code == ErrorCode::stale_handle;
@@ -80,7 +80,7 @@ Result<FileContent> RangeLoader::fit_to_range(const Context& ctx, const CachePat
 
   // Without blocks, only a small file can be stored. Later ranges of any other file need not be extended.
   const uint64_t small_bytes = std::min(kMaxRangeFillBytes, mount_.policy().config().max_file_size_bytes);
-  if (content.meta.size > small_bytes || !content.meta.cacheable) hints_.set(unfillable_hint(target), 1);
+  if (content.meta.size > small_bytes || !content.is_cacheable()) hints_.set(unfillable_hint(target), 1);
 
   const bool is_at_end = filled_offset + filled_bytes >= content.meta.size;
   const bool has_requested_size = range.size != 0 && content.data.size() >= range.size;

@@ -118,7 +118,7 @@ ReplyChecker::PendingRead ReplyChecker::begin_read(const Context& ctx, const Cac
 void ReplyChecker::check_read(const Context& ctx, const CachePath& target, const PendingRead& read,
                               const Result<FileContent>& content) {
   if (!content) return compare(ctx, target, {read.start, finding_of(content.error())});
-  if (content->meta.version.empty() || flags_of(content).aliased) return;
+  if (content->meta.version.empty() || !content->is_cacheable()) return;
   const std::string_view previous = read.entry ? read.entry->envelope.info.version : std::string_view();
   if (!previous.empty() && previous != content->meta.version) {
     announce_file_if_unexplained(ctx, target, *read.entry, read.start);

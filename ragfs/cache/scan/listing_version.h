@@ -23,8 +23,9 @@ class ListingVersion {
   void add(const FileInfo& entry) {
     if (is_lock_file_name(entry.name)) return;  // as normalize_listing() does
     uint64_t hash = hash64(entry.name);
-    for (const uint64_t field : {entry.size, uint64_t{entry.mode}, static_cast<uint64_t>(entry.mtime_ns),
-                                 static_cast<uint64_t>(entry.kind), uint64_t{entry.aliased}, entry.version_hash}) {
+    for (const uint64_t field :
+         {entry.size, uint64_t{entry.mode}, static_cast<uint64_t>(entry.mtime_ns), static_cast<uint64_t>(entry.kind),
+          uint64_t{!entry.is_cacheable()}, entry.version_hash}) {
       hash = mix64(hash ^ field);
     }
     sum_ += hash;

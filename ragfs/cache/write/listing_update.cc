@@ -174,7 +174,7 @@ bool ListingUpdate::store_ancestors(const Context& ctx, const FileInfo& entry, S
 }
 
 void ListingUpdate::on_written(const Context& ctx, const FileMeta& meta, Stamp commit) {
-  if (!meta.cacheable || meta.version.empty()) return;
+  if (!meta.is_exact || meta.version.empty()) return;
   const FileInfo entry{.name = std::string(path_.name()),
                        .size = meta.size,
                        .mode = meta.mode,

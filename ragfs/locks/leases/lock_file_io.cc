@@ -141,7 +141,7 @@ Result<std::optional<FileKind>> LockFileIo::kind_of(std::string_view path, bool 
   // as it does for a link that loops or leaves the mount. The last component is a link if the parent resolves, but the
   // path does not resolve to the same name in that parent. A dangling link counts as missing.
   if (!follow_link && location->backend->traits().may_have_aliases() &&
-      (info ? info->aliased : !is_absence(info.error().code))) {
+      (info ? info->flags.aliased : !is_absence(info.error().code))) {
     const auto parent = location->backend->resolve(ctx, location->within().parent());
     const auto target = location->backend->resolve(ctx, location->within());
     if (parent && (!target || Path::join(*parent, location->within().name()).value_or(Path()) != *target)) {

@@ -57,7 +57,7 @@ class ListingBuilder {
       std::swap(it->second.key, key);
     }
     if (kept.is_dir() && info.size == 0) return;  // some programs mark a directory in this way
-    kept.aliased = kept.is_dir();
+    kept.hides_file = kept.is_dir();
     info.name = unreadable_name(key);
     entries_.push_back(std::move(info));
   }

@@ -23,7 +23,7 @@ ObjectMeta meta_from(const HttpResponse& response, uint64_t size, const S3Config
 }  // namespace
 
 FileMeta ObjectMeta::file_meta() const {
-  FileMeta meta{.size = size, .mtime_ns = mtime_ns, .cacheable = exact};
+  FileMeta meta{.size = size, .mtime_ns = mtime_ns, .is_exact = exact};
   // The ETag is required: size and a time in seconds do not identify the content. The time is included so that a
   // rewrite with the same content gets a new version. It is truncated to seconds, the resolution of Last-Modified, so
   // that every kind of response gives the same version.
