@@ -66,25 +66,40 @@ struct ResultFlags {
   bool aliased = false;
   // An attempt at a mutation got no response and may still be applied, even if a retry succeeded. The codes timeout and
   // network imply the same. See StorageGuarantees::late_apply_bound_ms.
-  bool outcome_unknown = false;
+  bool may_apply_late = false;
 
   ResultFlags& operator|=(ResultFlags other) {
     aliased = aliased || other.aliased;
-    outcome_unknown = outcome_unknown || other.outcome_unknown;
+    may_apply_late = may_apply_late || other.may_apply_late;
     return *this;
   }
 };
 
+// What a failed mutation has changed in the storage. Parent directories that it has created do not count. The layer
+// that makes the change sets it, and a layer that rewords the error must keep it.
+enum class Effect : uint8_t {
+  none,
+  partial,   // a move or a recursive removal has completed some of its steps; repeating the call finishes it
+  unknown,   // nothing, a part or all; read the path before repeating a call that is not idempotent
+  complete,  // the whole change was made, and a later step failed; do not repeat the call
+};
+
+// Returns the name of the enumerator, for JSON.
+std::string_view effect_name(Effect effect);
+
 struct Error {
   ErrorCode code = ErrorCode::internal;
-  std::string message;  // the path, or a sentence that says what failed and what to do
+  std::string message;  // the path, or a sentence that says what failed and what to do; never decide by it
   int sys_errno = 0;    // errno of the failed system call; 0 if there was none
   // The message reveals nothing about the host or other tenants, so the HTTP server may send it to any client.
   bool client_safe = false;
   ResultFlags flags = {};  // of the failed FileSystem call
+  Effect effect = Effect::none;
 
-  // Returns "<label>: <message>", for display.
-  std::string text() const;
+  // Returns the message, followed by the effect in words. `operation` is the user's word for what failed.
+  std::string detail(std::string_view operation = "operation") const;
+  // Returns "<label>: <detail>", for display.
+  std::string text(std::string_view operation = "operation") const;
 };
 
 template <typename T>
@@ -98,6 +113,18 @@ inline std::unexpected<Error> fail(ErrorCode code, std::string message, int sys_
 // Like fail(), and sets Error::client_safe.
 inline std::unexpected<Error> fail_client_safe(ErrorCode code, std::string message, int sys_errno = 0) {
   return std::unexpected<Error>(Error{code, std::move(message), sys_errno, true});
+}
+
+// Sets the effect of `result` if it is a failure.
+template <typename R>
+R with_effect(Effect effect, R result) {
+  if (!result.has_value()) result.error().effect = effect;
+  return result;
+}
+
+inline std::unexpected<Error> with_effect(Effect effect, std::unexpected<Error> failure) {
+  failure.error().effect = effect;
+  return failure;
 }
 
 // Maps a positive errno to an Error (ENOENT to not_found, EIO to io, ...). `what` names the path or the operation. An

@@ -6,7 +6,7 @@
 // - Arguments are borrowed for the duration of the call. Results belong to the caller unless stated otherwise.
 // - Besides the errors that it lists, every method may return invalid_path, permission_denied, read_only, full, io,
 //   network, timeout (ctx.deadline) and internal. A storage failure never appears as not_found or an empty result.
-// - A mutation that fails may have been applied in whole or in part. After timeout or network, it may be applied later.
+// - Error::effect says what a failed mutation has changed. After timeout or network, it may be applied later.
 // - A backend, and any wrapper between a backend and the cache, must return ResultFlags (error.h). They tell the cache
 //   that a path was aliased or that a mutation may still take effect. flags_of() and add_flags() access them.
 // Thread safety: all methods may be called concurrently. A call blocks the caller's thread until it is complete.

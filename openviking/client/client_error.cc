@@ -58,7 +58,7 @@ std::optional<ClientError> translate_rename_error(const Error& error) {
   }
   if (error.code == ErrorCode::is_a_directory) return os_error("rename", EISDIR);
   if (error.code == ErrorCode::not_a_directory) return os_error("rename", ENOTDIR);
-  if (error.code == ErrorCode::invalid_operation && error.message.contains("into itself")) {
+  if (error.code == ErrorCode::invalid_operation && error.sys_errno == EINVAL) {  // a move into the source
     return os_error("rename", EINVAL);
   }
   return std::nullopt;
@@ -100,8 +100,8 @@ std::optional<ClientError> translate_localfs_error(const Error& error, ClientOp 
 // Upstream reports a failure of the server or database behind s3fs, sqlfs and queuefs as an internal error.
 // Returns nothing for other failures.
 std::optional<ClientError> translate_server_error(const Error& error, std::string_view plugin, ClientOp op) {
-  // RedisQueueStore puts this prefix on its Redis errors. Upstream raises a timeout for those instead.
-  if (plugin == "queuefs" && error.message.starts_with("queues in Redis")) {
+  // RedisQueueStore gives its Redis errors this errno. Upstream raises a timeout for those instead.
+  if (plugin == "queuefs" && error.sys_errno == EREMOTEIO) {
     return ClientError{"AGFSTimeoutError", error.text()};
   }
   // s3fs reports a missing bucket as `config`. mount() passes `other`, so that invalid parameters stay config errors.
@@ -114,9 +114,7 @@ std::optional<ClientError> translate_server_error(const Error& error, std::strin
   return ClientError{"AGFSInternalError", "internal error: " + error.text()};
 }
 
-}  // namespace
-
-ClientError to_client_error(const Error& error, std::string_view plugin, ClientOp op) {
+ClientError translate_error(const Error& error, std::string_view plugin, ClientOp op) {
   if (plugin == "localfs") {
     if (const auto translated = translate_localfs_error(error, op)) return *translated;
   }
@@ -129,6 +127,18 @@ ClientError to_client_error(const Error& error, std::string_view plugin, ClientO
   }
   // Upstream's lock errors have no prefix.
   return {exception_type_of(error.code), error.code == ErrorCode::lock_conflict ? error.message : error.text()};
+}
+
+}  // namespace
+
+ClientError to_client_error(const Error& error, std::string_view plugin, ClientOp op) {
+  // Upstream's wording may replace our message, so the effect is appended afterwards.
+  Error reworded = error;
+  reworded.effect = Effect::none;
+  ClientError translated = translate_error(reworded, plugin, op);
+  reworded.effect = error.effect;
+  reworded.message = std::move(translated.message);
+  return {std::move(translated.type), reworded.detail(op == ClientOp::rename ? "move" : "call")};
 }
 
 ClientError to_lock_error(const Error& error) {

@@ -82,7 +82,32 @@ ErrorCode code_from_errno(int sys_errno) {
 std::string_view kind_name(ErrorCode code) { return kNames[static_cast<size_t>(code)].name; }
 std::string_view kind_label(ErrorCode code) { return kNames[static_cast<size_t>(code)].label; }
 
-std::string Error::text() const { return fmt::format("{}: {}", kind_label(code), message); }
+std::string_view effect_name(Effect effect) {
+  switch (effect) {
+    case Effect::none: return "none";
+    case Effect::partial: return "partial";
+    case Effect::unknown: break;
+    case Effect::complete: return "complete";
+  }
+  return "unknown";
+}
+
+std::string Error::detail(std::string_view operation) const {
+  switch (effect) {
+    case Effect::none: break;
+    case Effect::partial: {
+      const std::string_view last_step = flags.may_apply_late ? " (last step: outcome unknown)" : "";
+      return fmt::format("{}; partly done{}; repeat the {} to finish it", message, last_step, operation);
+    }
+    case Effect::unknown: return message + "; outcome unknown";
+    case Effect::complete: return fmt::format("{}; the change was made, so do not repeat the {}", message, operation);
+  }
+  return message;
+}
+
+std::string Error::text(std::string_view operation) const {
+  return fmt::format("{}: {}", kind_label(code), detail(operation));
+}
 
 Error error_from_errno(int sys_errno, std::string_view what) {
   const ErrorCode code = code_from_errno(sys_errno);

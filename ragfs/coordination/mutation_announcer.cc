@@ -135,8 +135,9 @@ Result<Coordinator::Committed> MutationAnnouncer::commit(IntentState& intent, st
   const Result<Appended> appended = commit_in_current_epoch(intent, session, may_land_for_ms, deadline);
   if (!appended) {
     follower_.require_new_floor(FloorCause::append_failed);  // at least this node serves no older entry
-    return fail(ErrorCode::cache_not_updated,
-                "the change was made, but other processes may not see it for a while: " + appended.error().message);
+    return with_effect(Effect::complete,
+                       fail(ErrorCode::cache_not_updated,
+                            "other processes may not see the change for a while: " + appended.error().message));
   }
   if (rule_enabled(Rule::kCommitWait)) sleep_before_deadline(appended->seen_by_all, Deadline::never());
   return appended->committed;

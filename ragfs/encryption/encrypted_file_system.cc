@@ -15,6 +15,7 @@
 #include "ragfs/fs/byte_range.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/search/grep.h"
+#include "ragfs/fs/tracked_call.h"
 
 namespace ragfs {
 namespace {
@@ -278,10 +279,12 @@ FlaggedResult<void> EncryptedFileSystem::remove_all(const Context& ctx, PathView
   if (!path.is_root()) return inner_->remove_all(ctx, path, condition);
   // Remove everything except the guard file, which read_internal_dir() omits.
   RAGFS_ASSIGN_OR_RETURN(const auto entries, read_internal_dir(ctx, path));
+  TrackedCall call{ctx};
   for (const FileInfo& entry : entries) {
     RAGFS_ASSIGN_OR_RETURN(const Path child, Path::parse("/" + entry.name));
     Result<void> removed = inner_->remove_all(ctx, child);
-    if (!removed && removed.error().code != ErrorCode::not_found) return removed;
+    if (!removed && removed.error().code != ErrorCode::not_found) return call.finish(std::move(removed));
+    if (removed) call.effect = Effect::partial;
   }
   return {};
 }

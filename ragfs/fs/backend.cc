@@ -25,6 +25,7 @@ Result<void> remove_leaves(Backend& backend, TrackedCall& call, PathView dir, st
     if (call.ctx.should_stop()) return fail_at(ErrorCode::timeout, dir);
     RAGFS_ASSIGN_OR_RETURN(Path child, Path::join(dir, entry.name));
     Result<void> removed = call.merge(backend.remove(call.ctx, child));
+    if (removed) call.effect = Effect::partial;
     if (removed || removed.error().code == ErrorCode::not_found) continue;
     if (removed.error().code != ErrorCode::directory_not_empty) return removed;
     remaining.push_back(std::move(child));

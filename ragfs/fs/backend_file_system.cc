@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include <cerrno>
 #include <exception>
 
 #include "ragfs/base/drop_value.h"
@@ -20,7 +21,7 @@ namespace {
 std::unexpected<Error> current_exception_error(const FileSystemTraits& traits, std::string_view subject) {
   Error error{
       .code = ErrorCode::internal,
-      .flags = {.aliased = traits.may_have_aliases(), .outcome_unknown = traits.guarantees.late_apply_bound_ms > 0}};
+      .flags = {.aliased = traits.may_have_aliases(), .may_apply_late = traits.guarantees.late_apply_bound_ms > 0}};
   try {
     std::rethrow_exception(std::current_exception());
   } catch (const std::exception& exception) {
@@ -38,6 +39,59 @@ auto catch_exceptions(const Backend& backend, PathView path, const Call& call) -
   } catch (...) {
     return current_exception_error(backend.traits(), path.text());
   }
+}
+
+constexpr bool changes_storage(Operation operation) {
+  using enum Operation;
+  switch (operation) {
+    case create:
+    case mkdir:
+    case remove:
+    case remove_all:
+    case write:
+    case compare_and_write:
+    case compare_and_remove:
+    case truncate:
+    case touch:
+    case chmod:
+    case rename:
+    case replace:
+    case copy: return true;
+    default: return false;
+  }
+}
+
+// After these, a disk or a file server may have executed the system call.
+bool is_device_failure(int sys_errno) {
+  return sys_errno == EIO || sys_errno == ETIMEDOUT || sys_errno == ENOTCONN || sys_errno == ECONNABORTED ||
+         sys_errno == ECONNRESET || sys_errno == EHOSTDOWN;
+}
+
+// Whether a failed mutation may have changed something although the backend has reported no effect.
+bool may_hide_effect(const FileSystemTraits& traits, Operation operation, const Error& error) {
+  using enum ErrorCode;
+  if (error.code == internal || is_device_failure(error.sys_errno)) return true;
+  if (traits.guarantees.reports_effects) return false;
+  switch (error.code) {
+    case io:
+    case plugin:
+    case network:
+    case timeout:
+    case unavailable:
+    case full:
+    case cancelled: return true;
+    case permission_denied:
+    case would_block:
+    case lock_conflict: return operation == Operation::remove_all || operation == Operation::rename;
+    case directory_not_empty: return operation == Operation::remove_all;
+    default: return false;
+  }
+}
+
+template <typename R>
+void complete_effect(const FileSystemTraits& traits, Operation operation, R& result) {
+  if (result.has_value() || result.error().effect != Effect::none || !changes_storage(operation)) return;
+  if (may_hide_effect(traits, operation, result.error())) result.error().effect = Effect::unknown;
 }
 
 // A backend that ignored a condition would overwrite another writer's change.
@@ -68,18 +122,24 @@ auto BackendFileSystem::run_uncounted(Operation operation, PathView path, const 
 template <typename Call>
 auto BackendFileSystem::run(Operation operation, PathView path, const Call& call) {
   if (is_counted(operation)) stats_.record_batch(operation, 1);
-  return run_uncounted(operation, path, call);
+  auto result = run_uncounted(operation, path, call);
+  complete_effect(traits(), operation, result);
+  return result;
 }
 
 template <typename Call>
 auto BackendFileSystem::run_batch(Operation operation, size_t count, const Call& call) {
   using Results = decltype(call());
   stats_.record_batch(operation, count);
+  Results results;
   try {
-    return call();
+    results = call();
   } catch (...) {
-    return Results(count, typename Results::value_type(current_exception_error(traits(), operation_name(operation))));
+    results =
+        Results(count, typename Results::value_type(current_exception_error(traits(), operation_name(operation))));
   }
+  for (auto& result : results) complete_effect(traits(), operation, result);
+  return results;
 }
 
 // Reads.

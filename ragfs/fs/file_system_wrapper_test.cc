@@ -251,7 +251,7 @@ TEST(FlaggedResult, AnErrorKeepsItsFlagsWhenItIsPassedOn) {
   add_flags(failed, {.aliased = true});
   const Result<WriteResult> passed_on = std::unexpected(failed.error());
   EXPECT_TRUE(flags_of(passed_on).aliased);
-  EXPECT_FALSE(flags_of(passed_on).outcome_unknown);
+  EXPECT_FALSE(flags_of(passed_on).may_apply_late);
 }
 
 }  // namespace

@@ -23,7 +23,7 @@ bool is_failure_of_storage(const Error& error, const FileSystemTraits& traits) {
     case ErrorCode::would_block:
     case ErrorCode::read_only: return true;
     case ErrorCode::full: return error.sys_errno != EFBIG;
-    case ErrorCode::io: return error.sys_errno == 0 || error.sys_errno == EIO;
+    case ErrorCode::io: return error.sys_errno == 0 || error.sys_errno == EIO || error.sys_errno == EREMOTEIO;
     // Only for a server. In a directory, any client can cause this error with chmod.
     case ErrorCode::permission_denied: return traits.costs.at_least(CallCost::round_trip);
     default: return false;

@@ -24,7 +24,7 @@ inline bool is_transient(const FileSystemTraits& traits, const Error& error) {
 
 // Whether a mutation may have taken effect despite `error`.
 inline bool may_be_applied(const FileSystemTraits& traits, const Error& error) {
-  if (error.flags.outcome_unknown || error.code == ErrorCode::cache_not_updated) return true;
+  if (error.flags.may_apply_late || error.effect == Effect::unknown || error.effect == Effect::complete) return true;
   // A disk may fail in the sync that follows the change.
   return !traits.costs.at_least(CallCost::round_trip) && (error.code == ErrorCode::io || error.code == ErrorCode::full);
 }

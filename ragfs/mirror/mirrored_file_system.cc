@@ -9,23 +9,6 @@
 namespace ragfs {
 namespace {
 
-// A rejected call is not reported: its path may be one that the mirror could never read either.
-// In S3, a move or a recursive removal can end with lock_conflict or would_block after its first steps.
-bool may_have_applied(ErrorCode code) {
-  constexpr ErrorCode kCodes[] = {
-      ErrorCode::io,         ErrorCode::network,   ErrorCode::timeout,           ErrorCode::internal,
-      ErrorCode::full,       ErrorCode::cancelled, ErrorCode::cache_not_updated, ErrorCode::lock_conflict,
-      ErrorCode::would_block};
-  return std::ranges::count(kCodes, code) > 0;
-}
-
-// A removal of a subtree can also meet a protected file or a new one, after it has removed others.
-bool may_have_applied(ErrorCode code, const Removal& removal) {
-  if (may_have_applied(code)) return true;
-  if (removal.scope != ChangeScope::subtree) return false;
-  return code == ErrorCode::permission_denied || (code == ErrorCode::directory_not_empty && !removal.moved_to);
-}
-
 class MirroredFileSystem final : public FileSystemWrapper {
  public:
   MirroredFileSystem(std::shared_ptr<FileSystem> inner, std::vector<std::shared_ptr<Mirror>> mirrors)
@@ -112,7 +95,7 @@ class MirroredFileSystem final : public FileSystemWrapper {
   R report(R result, PathView path, ChangeCause cause = ChangeCause::unknown) const {
     if (result.has_value()) {
       enqueue(path, {.cause = cause});
-    } else if (may_have_applied(result.error().code)) {
+    } else if (result.error().effect != Effect::none) {  // the path of a rejected call may be unreadable
       enqueue(path, {});
     }
     return result;
@@ -143,7 +126,7 @@ class MirroredFileSystem final : public FileSystemWrapper {
     }
 
     auto result = mutate();
-    if (!result.has_value() && !may_have_applied(result.error().code, removal)) {
+    if (!result.has_value() && result.error().effect == Effect::none) {
       cancel_records();
       return result;
     }

@@ -10,6 +10,7 @@
 #include "ragfs/fs/file_system_wrapper.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/reserved_paths.h"
+#include "ragfs/fs/tracked_call.h"
 #include "ragfs/mirror/backup_lease.h"
 #include "ragfs/mirror/record_file.h"
 
@@ -54,11 +55,13 @@ class PromotingFileSystem final : public ForwardingFileSystem<PromotingFileSyste
     if (std::ranges::none_of(entries, is_mirror_file_name, &FileInfo::name)) {
       return inner_->remove_all(ctx, path, condition);
     }
+    TrackedCall call{ctx};
     for (const FileInfo& entry : entries) {
       RAGFS_ASSIGN_OR_RETURN(const Path child, Path::join(path, entry.name));
       if (is_reserved_path(child)) continue;
       FlaggedResult<void> removed = inner_->remove_all(ctx, child);
-      if (!removed && removed.error().code != ErrorCode::not_found) return removed;
+      if (!removed && removed.error().code != ErrorCode::not_found) return call.finish(std::move(removed));
+      if (removed) call.effect = Effect::partial;
     }
     return {};
   }

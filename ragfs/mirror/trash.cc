@@ -148,7 +148,7 @@ Result<void> Trash::erase(PathView path) const {
 
 bool Trash::is_intact(PathView path, const FileInfo& before, const Error& error) const {
   const bool may_be_applied_later =
-      error.flags.outcome_unknown || error.code == ErrorCode::timeout || error.code == ErrorCode::network;
+      error.flags.may_apply_late || error.code == ErrorCode::timeout || error.code == ErrorCode::network;
   if (may_be_applied_later) return false;
   const Result<FileInfo> after = raw_.stat(ctx_, path);
   return after && after->mtime_ns == before.mtime_ns && after->version_hash == before.version_hash;

@@ -1217,7 +1217,12 @@ components:
       properties:
         error: {type: string}
         kind: {type: string}
+        effect: {$ref: '#/components/schemas/Effect'}
         files: {type: array, items: {$ref: '#/components/schemas/WrittenFile'}}
+    Effect:
+      description: What the failed request has changed. Absent if it has changed nothing.
+      type: string
+      enum: [partial, unknown, complete]
     WrittenFile:
       type: object
       additionalProperties: false
@@ -1228,6 +1233,7 @@ components:
         bytes: {type: integer, minimum: 0}
         error: {type: string}
         kind: {type: string}
+        effect: {$ref: '#/components/schemas/Effect'}
     WrittenFiles:
       type: object
       additionalProperties: false

@@ -151,7 +151,7 @@ TEST_F(MutationFlags, AliasedInvalidatesOtherPaths) {
 }
 
 TEST_F(MutationFlags, OutcomeUnknownKeepsAffectedEntriesOutOfTheCache) {
-  after_each_mutation({.outcome_unknown = true}, [&] { EXPECT_FALSE(caches_the_listing()); });
+  after_each_mutation({.may_apply_late = true}, [&] { EXPECT_FALSE(caches_the_listing()); });
 }
 
 }  // namespace

@@ -55,7 +55,7 @@ TEST(CustomBackend, AnExceptionFailsTheCallWithAllPossibleFlags) {
   BackendFileSystem fs(backend);
   const Result<WriteResult> copied = fs.copy({}, P("/throws"), P("/g"));
   EXPECT_EQ(kind(copied), "internal");
-  EXPECT_TRUE(flags_of(copied).aliased && flags_of(copied).outcome_unknown);
+  EXPECT_TRUE(flags_of(copied).aliased && flags_of(copied).may_apply_late);
   const std::vector<PathView> paths = {P("/f"), P("/throws")};
   const auto batch = fs.read_many({}, paths);
   ASSERT_EQ(batch.size(), 2U);

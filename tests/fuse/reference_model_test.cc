@@ -45,7 +45,7 @@ class FailingStorage final : public ForwardingFileSystem<FailingStorage> {
     outage.start = Outage::Start::now;
     --outage.calls;
     ++failures;
-    return std::unexpected(Error{.code = outage.code, .message = "injected", .flags = {.outcome_unknown = mutates}});
+    return std::unexpected(Error{.code = outage.code, .message = "injected", .flags = {.may_apply_late = mutates}});
   }
   auto forward_batch(Operation, const Context&, size_t, const auto& call) { return call(*inner_); }
   auto try_forward(Operation, const auto& call) {

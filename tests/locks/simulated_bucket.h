@@ -157,7 +157,7 @@ class SimulatedBucket final : public Backend {
     simulated_pause();
     if (!is_lost) return {};
     ++state_.lost;
-    return std::unexpected(Error{.code = ErrorCode::network, .message = "lost", .flags = {.outcome_unknown = true}});
+    return std::unexpected(Error{.code = ErrorCode::network, .message = "lost", .flags = {.may_apply_late = true}});
   }
 
   Result<void> erase(const Context& ctx, const std::string& key) {

@@ -119,7 +119,7 @@ TEST_F(S3Faults, LostResponseMakesTheOutcomeUnknown) {
     });
     const auto expect_unknown = [](const auto& result) {
       EXPECT_EQ(kind(result), "network");
-      EXPECT_TRUE(flags_of(result).outcome_unknown);
+      EXPECT_TRUE(flags_of(result).may_apply_late);
     };
     if (std::string(method) == "PUT") {
       expect_unknown(fs->write(ctx, P("/f"), "new", 0, WriteFlag::create));
@@ -135,7 +135,7 @@ TEST_F(S3Faults, RetriedConditionalWriteIsAppliedOnce) {
   fail_first(1, {.kind = ProxyAction::Kind::drop_response}, is_put);
   const Result<WriteResult> retried = fs->write(ctx, P("/lock"), "mine", 0, WriteFlag::create_new);
   EXPECT_EQ(kind(retried), "ok");
-  EXPECT_TRUE(flags_of(retried).outcome_unknown);
+  EXPECT_TRUE(flags_of(retried).may_apply_late);
   EXPECT_EQ(kind(fs->write(ctx, P("/lock"), "mine", 0, WriteFlag::create_new)), "already_exists");
   fail_first(1, {.kind = ProxyAction::Kind::drop_response}, is_put);
   EXPECT_EQ(kind(fs->write(ctx, P("/lock"), "mine", 0, WriteFlag::create_new)), "already_exists");

@@ -193,6 +193,9 @@ FlaggedResult<void> DirectoryEditor::mkdir(TrackedCall& call, PathView path, uin
   RAGFS_RETURN_IF_ERROR(check_directory_mode(call.ctx, path, mode, /*is_root=*/false));
   const int created = make_directory(entry, mode);
   if (created == -ENOENT) return std::unexpected(paths_.lookup_error(created, path));
+  struct stat status = {};
+  const bool lacks_mode = created < 0 && created != -EEXIST && stat_entry(files_, entry, status) == 0;
+  if (lacks_mode) call.effect = Effect::unknown;
   if (created < 0) return fail_errno(created, path);
   return syncer_.sync_parent(path, entry.dir_fd);
 }
@@ -316,6 +319,7 @@ Result<bool> DirectoryEditor::remove_if_empty(TrackedCall& call, PathView dir_pa
   RAGFS_RETURN_IF_ERROR(entry);
   if (entry->via_symlink) return true;  // see remove_children()
   const int result = rmdir_entry(files_, *entry);
+  if (result == 0) call.effect = Effect::partial;
   // After ENOTDIR, the next pass over the parent unlinks the file that has replaced the directory.
   if (result == 0 || result == -ENOENT || result == -ENOTDIR) return true;
   if (!means_not_empty(result)) return fail_errno(result, dir_path);
@@ -332,7 +336,7 @@ Result<std::vector<Path>> DirectoryEditor::unlink_files(TrackedCall& call, PathV
     RAGFS_ASSIGN_OR_RETURN(auto opened, paths_.open(call, dir_path, O_RDONLY | O_DIRECTORY));
     if (opened.via_symlink) return fail(ErrorCode::not_found, std::string(dir_path.text()), ENOENT);
     const int dir_fd = opened.fd.get();
-    RAGFS_ASSIGN_OR_RETURN(UnlinkPass pass, run_unlink_pass(call.ctx, dir_path, dir_fd, keeps_lock_file));
+    RAGFS_ASSIGN_OR_RETURN(UnlinkPass pass, run_unlink_pass(call, dir_path, dir_fd, keeps_lock_file));
     if (!pass.removed_any) {
       const bool only_lock_file_remains = pass.kept_lock_file && pass.subdirs.empty();
       if (!only_lock_file_remains) return std::move(pass.subdirs);
@@ -341,30 +345,31 @@ Result<std::vector<Path>> DirectoryEditor::unlink_files(TrackedCall& call, PathV
   }
 }
 
-Result<DirectoryEditor::UnlinkPass> DirectoryEditor::run_unlink_pass(const Context& ctx, PathView dir_path, int dir_fd,
+Result<DirectoryEditor::UnlinkPass> DirectoryEditor::run_unlink_pass(TrackedCall& call, PathView dir_path, int dir_fd,
                                                                      bool keeps_lock_file) {
   const FileSystemKind kind = paths_.root().file_system_of(dir_fd);
   UnlinkPass pass;
   DirReader reader(files_, dir_fd);
   while (const char* const name = reader.next()) {
-    if (ctx.deadline.expired()) return fail_removal_deadline(dir_path);
-    RAGFS_RETURN_IF_ERROR(check_lock(ctx));
+    if (call.ctx.deadline.expired()) return fail_removal_deadline(dir_path);
+    RAGFS_RETURN_IF_ERROR(check_lock(call.ctx));
     if (kind != FileSystemKind::local && is_silly_rename(name)) continue;  // left to rmdir_entry()
     if (keeps_lock_file && std::string_view(name) == kDirectoryLock) {
       pass.kept_lock_file = true;
       continue;
     }
-    RAGFS_RETURN_IF_ERROR(unlink_child(ctx, dir_path, dir_fd, name, pass));
+    RAGFS_RETURN_IF_ERROR(unlink_child(call, dir_path, dir_fd, name, pass));
   }
   if (reader.error() < 0) return fail_errno(reader.error(), dir_path);
   return pass;
 }
 
-Result<void> DirectoryEditor::unlink_child(const Context& ctx, PathView dir_path, int dir_fd, const char* name,
+Result<void> DirectoryEditor::unlink_child(TrackedCall& call, PathView dir_path, int dir_fd, const char* name,
                                            UnlinkPass& pass) {
   const int result = unlink_file(files_, paths_.root().file_system_of(dir_fd), dir_fd, name);
   if (result == 0) {
     pass.removed_any = true;
+    call.effect = Effect::partial;
     return {};
   }
   if (result == -ENOENT) return {};  // removed concurrently
@@ -375,7 +380,8 @@ Result<void> DirectoryEditor::unlink_child(const Context& ctx, PathView dir_path
     return {};
   }
   // This subdirectory cannot be reached by its path, which is too long or has a reserved name.
-  const int removed = remove_by_flattening(files_, temp_names_, ctx.deadline, dir_fd, name);
+  call.effect = Effect::partial;
+  const int removed = remove_by_flattening(files_, temp_names_, call.ctx.deadline, dir_fd, name);
   if (removed < 0 && removed != -ENOENT) return fail_errno(removed, dir_path);
   pass.removed_any = true;
   return {};
@@ -393,7 +399,7 @@ FlaggedResult<void> DirectoryEditor::rename(TrackedCall& call, PathView from, Pa
   if (from == to) return {};
   if (from.is_root() || (S_ISDIR(source.st_mode) && to.is_within(from))) {
     return fail(ErrorCode::invalid_operation,
-                fmt::format("{} cannot be moved into itself ({})", from.text(), to.text()));
+                fmt::format("{} cannot be moved into itself ({})", from.text(), to.text()), EINVAL);
   }
   // An ancestor of the source cannot be replaced, because it still contains the source.
   if (from.is_within(to)) return fail(ErrorCode::directory_not_empty, std::string(to.text()), ENOTEMPTY);
@@ -417,7 +423,7 @@ Result<void> DirectoryEditor::rename_entry(const TrackedCall& call, const Move& 
     if (result < 0) return fail_errno(result, move.from);
     return syncer_.sync_parent(move.from, move.old_entry.dir_fd);
   }
-  RAGFS_RETURN_IF_ERROR(sync_before_replacing(move));
+  RAGFS_RETURN_IF_ERROR(with_effect(Effect::none, sync_before_replacing(move)));
   RAGFS_RETURN_IF_ERROR(rename_or_move_stepwise(call.ctx, move));
   lock.reset();
 

@@ -67,8 +67,8 @@ class DirectoryEditor {
   Result<bool> remove_if_empty(TrackedCall& call, PathView dir_path);
   // Unlinks the files in one directory and returns its subdirectories.
   Result<std::vector<Path>> unlink_files(TrackedCall& call, PathView dir_path);
-  Result<UnlinkPass> run_unlink_pass(const Context& ctx, PathView dir_path, int dir_fd, bool keeps_lock_file);
-  Result<void> unlink_child(const Context& ctx, PathView dir_path, int dir_fd, const char* name, UnlinkPass& pass);
+  Result<UnlinkPass> run_unlink_pass(TrackedCall& call, PathView dir_path, int dir_fd, bool keeps_lock_file);
+  Result<void> unlink_child(TrackedCall& call, PathView dir_path, int dir_fd, const char* name, UnlinkPass& pass);
 
   // Locks both entries, renames, and syncs as far as the durability requires.
   Result<void> rename_entry(const TrackedCall& call, const Move& move);

@@ -311,7 +311,7 @@ Result<WriteResult> FileReplacer::publish(TrackedCall& call, Staged& staged, Dir
     return in_place_.rewrite(call, path, staged.target, {staged.result.bytes, read});
   }
   if (lock != nullptr) lock->note_unlinked();
-  Result<WriteResult> written = close_published(staged);
+  Result<WriteResult> written = with_effect(Effect::unknown, close_published(staged));
   lock.reset();
   // A listing may have found temporary files of a crashed process here. Removing them changes the directory's times,
   // so it is left to the next write, which invalidates the cached times anyway.
@@ -347,11 +347,13 @@ std::vector<Result<WriteResult>> FileReplacer::commit(TrackedCall& call, std::sp
   const std::vector<int> synced = syncer_.sync_files(fds);
   for (size_t i = 0; i < unsynced.size(); ++i) {
     Result<Staged>& staged = *unsynced[i];
-    if (auto checked = check_synced(synced[i], staged->path); !checked) staged = std::unexpected(checked.error());
+    if (auto checked = with_effect(Effect::none, check_synced(synced[i], staged->path)); !checked) {
+      staged = std::unexpected(checked.error());
+    }
   }
   std::vector<Result<WriteResult>> results;
   for (Result<Staged>& staged : batch) {
-    results.push_back(staged ? publish(call, *staged, directories) : std::unexpected(staged.error()));
+    results.push_back(staged ? call.finish(publish(call, *staged, directories)) : std::unexpected(staged.error()));
   }
   const int flushed = directories.flush();
   for (size_t i = 0; flushed < 0 && i < batch.size(); ++i) {

@@ -141,12 +141,14 @@ Result<WriteResult> InPlaceWriter::write(TrackedCall& call, PathView path, std::
     const int flushed = flush_to_server(files_, fd);
     if (progress.error == 0) progress.error = flushed;
   }
+  if (progress.written > 0) call.effect = Effect::unknown;
   if (progress.error != 0) {
     // Roll back a partial append, so that a retry does not follow half a record. Skip this after a concurrent append.
     struct stat current = {};
     if (append && progress.written > 0 && files_.fstat(fd, &current) == 0) {
       const off_t growth = current.st_size - file.status.st_size;
-      if (growth > 0 && growth <= static_cast<off_t>(progress.written)) (void)files_.ftruncate(fd, file.status.st_size);
+      const bool is_own = growth > 0 && growth <= static_cast<off_t>(progress.written);
+      if (is_own && files_.ftruncate(fd, file.status.st_size) == 0) call.effect = Effect::none;
     }
     return fail_errno(progress.error, path);
   }
@@ -176,6 +178,7 @@ Result<WriteResult> InPlaceWriter::rewrite(TrackedCall& call, PathView path, con
     RAGFS_RETURN_IF_ERROR(stat_open_file(files_, path, file));
     // Clear the set-ID bits, and report the path as aliased if the file has hard links.
     RAGFS_RETURN_IF_ERROR(begin_change(call, path, file));
+    call.effect = Effect::unknown;
     const Result<void> written = entry.is_local() ? overwrite(files_, path, fd, file.status.st_size, data)
                                                   : overwrite_or_restore(files_, path, fd, file.status.st_size, data);
     // Readers detect the rewrite by the file's version, but the mtime that the kernel sets is too coarse to always
@@ -203,6 +206,7 @@ FlaggedResult<void> InPlaceWriter::truncate(TrackedCall& call, PathView path, ui
   RAGFS_RETURN_IF_ERROR(begin_change(call, path, file));
   const int result = retry_interrupted([&] { return files_.ftruncate(file.fd.get(), static_cast<off_t>(size)); });
   if (result < 0) return fail_errno(result, path);
+  call.effect = Effect::unknown;
   RAGFS_RETURN_IF_ERROR(finish_change(path, file));
   locked.lock.reset();
   return syncer_.sync_change(path, file.fd.get());

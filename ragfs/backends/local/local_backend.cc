@@ -19,11 +19,13 @@ constexpr int kMaxStaleAttempts = 64;
 // two system calls. Whatever `body` did to that object is gone with it.
 template <typename Body>
 auto retry_stale(const Context& ctx, const VersionCondition& condition, const Body& body) {
-  for (int attempt = 1;; ++attempt) {
-    auto result = track_flags(ctx, condition, body);
-    if (result.has_value() || result.error().sys_errno != ESTALE) return result;
-    if (attempt == kMaxStaleAttempts || ctx.should_stop()) return result;
-  }
+  return track_flags(ctx, condition, [&](TrackedCall& call) {
+    for (int attempt = 1;; ++attempt) {
+      auto result = body(call);
+      if (result.has_value() || result.error().sys_errno != ESTALE) return result;
+      if (attempt == kMaxStaleAttempts || ctx.should_stop()) return result;
+    }
+  });
 }
 
 }  // namespace

@@ -78,7 +78,7 @@ Result<void> StepwiseMove::run(const NamedEntry& source, const struct stat& stat
   if (!S_ISDIR(status.st_mode)) {
     const int result = copy_and_unlink(source, status, target);
     if (result == -EISDIR) return fail_at(ErrorCode::is_a_directory, to_);
-    return result < 0 ? fail_errno(result, from_) : Result<void>();
+    return result < 0 ? with_effect(effect_, fail_errno(result, from_)) : Result<void>();
   }
   struct stat source_dir = {};
   struct stat target_dir = {};
@@ -93,8 +93,8 @@ Result<void> StepwiseMove::run(const NamedEntry& source, const struct stat& stat
   Error error = error_from_errno(-result, current_name_);
   if (error.code != ErrorCode::full) error.code = ErrorCode::io;  // other codes would imply that nothing changed
   if (result == -ECANCELED) error.code = ErrorCode::timeout;
-  error.message = fmt::format("{} was only partly moved to {} ({}); repeat the move to finish it", from_.text(),
-                              to_.text(), error.message);
+  error.message = fmt::format("cannot move all of {} to {} ({})", from_.text(), to_.text(), error.message);
+  error.effect = effect_;
   return std::unexpected(std::move(error));
 }
 
@@ -168,6 +168,7 @@ int StepwiseMove::move_directory(const NamedEntry& source, const struct stat& st
   // The directory is private and writable while it is filled. It gets the source's owner and mode afterwards.
   int result = retry_interrupted([&] { return files_.mkdirat(target.dir_fd, target.name.c_str(), S_IRWXU); });
   if (result < 0 && result != -EEXIST) return result;
+  effect_ = Effect::partial;
   const OwnedFd from = open_subdirectory(files_, source.dir_fd, source.name.c_str());
   const OwnedFd to = open_subdirectory(files_, target.dir_fd, target.name.c_str());
   if (!from || !to) return from ? to.get() : from.get();
@@ -224,7 +225,9 @@ int StepwiseMove::move_child(const NamedEntry& source, const NamedEntry& target)
 int StepwiseMove::copy_and_unlink(const NamedEntry& source, const struct stat& status, const NamedEntry& target) {
   if (!S_ISREG(status.st_mode) && !S_ISLNK(status.st_mode)) return -EXDEV;
   int result = S_ISLNK(status.st_mode) ? copy_symlink(source, status, target) : copy_file(source, status, target);
-  if (result == 0) result = sync_directory(target.dir_fd);
+  if (result < 0) return result;
+  effect_ = Effect::partial;
+  result = sync_directory(target.dir_fd);
   struct stat now = {};
   if (result == 0) result = stat_entry(files_, source, now);
   if (result < 0) return result;

@@ -61,8 +61,9 @@ class StepwiseMove {
   const PathView from_;
   const PathView to_;
   const std::string marker_name_;
-  bool crosses_mounts_ = false;  // files must be copied
-  std::string current_name_;     // of the entry that is being moved, for error messages
+  bool crosses_mounts_ = false;   // files must be copied
+  Effect effect_ = Effect::none;  // of a failure from now on
+  std::string current_name_;      // of the entry that is being moved, for error messages
 };
 
 }  // namespace ragfs

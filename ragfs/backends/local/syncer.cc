@@ -31,6 +31,7 @@ Result<void> check_synced(int result, PathView path) {
   if (error.code != ErrorCode::full) error.code = ErrorCode::io;  // other codes would imply that nothing changed
   if (error.sys_errno == ESTALE) error.sys_errno = EIO;           // ESTALE would make LocalBackend repeat the change
   error.client_safe = true;
+  error.effect = Effect::unknown;
   return std::unexpected(std::move(error));
 }
 

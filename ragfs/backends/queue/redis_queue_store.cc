@@ -2,6 +2,8 @@
 
 #include <fmt/format.h>
 
+#include <cerrno>
+
 #include <algorithm>
 #include <charconv>
 #include <set>
@@ -164,7 +166,7 @@ return 1
 
 std::unexpected<Error> io_error(const Error& error) {
   if (error.code == ErrorCode::too_large) return std::unexpected(error);  // concerns one message, not the server
-  return fail(ErrorCode::io, "queues in Redis: " + error.text());
+  return fail(ErrorCode::io, "queues in Redis: " + error.text(), EREMOTEIO);
 }
 
 int64_t now_secs() { return Clock::system().wall_ns() / kNsPerSec; }
@@ -244,8 +246,7 @@ Result<int64_t> RedisQueueStore::run_once(const OnceScript& once, std::string_vi
   auto reply = run(once.script, queue, keys, arguments);
   if (reply) return reply->integer;
   // Even an error reply may belong to the second attempt, after the first was applied.
-  reply.error().flags.outcome_unknown = reply.error().code == ErrorCode::io;
-  if (reply.error().flags.outcome_unknown) reply.error().message += "; outcome unknown";
+  if (reply.error().code == ErrorCode::io) reply.error().effect = Effect::unknown;
   return std::unexpected(std::move(reply.error()));
 }
 

@@ -67,7 +67,7 @@ class RedisQueueStore final : public QueueStore {
   Result<RespValue> call(std::initializer_list<std::string_view> words);
   Result<RespValue> run(const RedisScript& script, std::string_view queue, const std::vector<std::string>& keys,
                         const std::vector<std::string>& arguments);
-  // Like run(), for a mutation. An io error has the flag outcome_unknown.
+  // Like run(), for a mutation. An io error has Effect::unknown.
   Result<int64_t> run_once(const OnceScript& once, std::string_view queue, std::vector<std::string> keys,
                            const std::vector<std::string>& arguments);
   // The keys of a queue's messages, without duplicates. Those of unacknowledged messages come first.

@@ -126,7 +126,8 @@ Result<QueryResult> FileTable::checked(PathView path, Result<QueryResult> result
   // A duplicate key means that a concurrent transaction has created the path. A retry will find its row.
   had_conflict_ = error.code == ErrorCode::would_block || error.code == ErrorCode::already_exists ||
                   error.code == ErrorCode::network;
-  return fail(error.code, fmt::format("{}: {}", path.text(), error.message), error.sys_errno);
+  error.message = fmt::format("{}: {}", path.text(), error.message);
+  return std::unexpected(std::move(error));
 }
 
 Result<QueryResult> FileTable::run(PathView path, std::string_view statement, std::initializer_list<Param> params) {

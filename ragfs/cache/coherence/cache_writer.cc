@@ -48,8 +48,7 @@ Result<void> CacheWriter::publish(const MutationPlan& plan, Stamp commit, std::s
   }
   if (!update.failed || failure_mode_ == FailureMode::bypass) return {};
   counters_.add(CacheCounter::cache_not_updated);
-  return fail(ErrorCode::cache_not_updated,
-              "the backend was changed, but cache invalidation failed; do not repeat the operation");
+  return with_effect(Effect::complete, fail(ErrorCode::cache_not_updated, "cache invalidation failed"));
 }
 
 PutItem CacheWriter::encode(const Update& update, const NewValue& value, std::string& header) const {

@@ -65,7 +65,7 @@ void Mutation::commit(Outcome outcome) {
   RAGFS_PAUSE_POINT("mutation.before_commit");
   if (intent_lock_ != nullptr) settled_ = intent_lock_->guard_late_requests();
   intent_lock_.reset();
-  const int64_t may_land_for_ms = outcome.may_land_late ? plan_.traits().guarantees.late_apply_bound_ms : 0;
+  const int64_t may_land_for_ms = outcome.may_apply_late ? plan_.traits().guarantees.late_apply_bound_ms : 0;
   const int64_t timeout_ms = outcome.succeeded ? kCommitTimeoutMs : kFailedCommitTimeoutMs;
   committed_ = plan_.backend().coordinator->commit(*std::move(intent_), discovered_, may_land_for_ms, timeout_ms);
   intent_.reset();
@@ -88,10 +88,11 @@ Result<void> Mutation::wait_for_late_requests(Deadline deadline) const {
   while (!settled_.expired()) {
     if (deadline.expired() || is_interrupted()) {
       return std::unexpected(Error{.code = ErrorCode::timeout,
-                                   .message = "outcome unknown: the change was made, but an earlier attempt may still "
+                                   .message = "the change was made, but an earlier attempt may still "
                                               "arrive and repeat it; wait 12 s before you change this path again",
                                    .client_safe = true,
-                                   .flags = {.outcome_unknown = true}});
+                                   .flags = {.may_apply_late = true},
+                                   .effect = Effect::unknown});
     }
     sleep_interruptibly(Deadline::earlier(settled_, deadline));
   }

@@ -30,7 +30,7 @@ class Mutation {
     bool succeeded = false;  // for at least one item; the caller will acknowledge it
     // The call timed out, and the backend may still apply it. The objects then keep an open intent for the backend's
     // FileSystemTraits::late_apply_bound_ms.
-    bool may_land_late = false;
+    bool may_apply_late = false;
   };
 
   Mutation(MutationGate& gate, CacheWriter& writer, MutationPlan plan)

@@ -47,8 +47,8 @@ void fail_successes(R& result, const Error& error) {
 
 // True if the backend may still apply the operation after the call has returned.
 template <typename R>
-bool may_land_late(const R& result) {
-  if (flags_of(result).outcome_unknown) return true;
+bool may_apply_late(const R& result) {
+  if (flags_of(result).may_apply_late) return true;
   return !result.has_value() &&
          (result.error().code == ErrorCode::timeout || result.error().code == ErrorCode::network);
 }
@@ -57,10 +57,10 @@ bool may_land_late(const R& result) {
 struct BackendOutcome {
   bool succeeded = false;  // for at least one path
   bool aliased = false;
-  bool may_land_late = false;
+  bool may_apply_late = false;
 
   // Aliased files are never cached. After an unknown outcome, the state of the path is uncertain.
-  bool is_cacheable() const { return !aliased && !may_land_late; }
+  bool is_cacheable() const { return !aliased && !may_apply_late; }
 };
 
 template <typename R>
@@ -68,7 +68,7 @@ BackendOutcome summarize_results(R& result) {
   const auto results = as_batch(result);
   return {.succeeded = std::ranges::any_of(results, [](const auto& one) { return one.has_value(); }),
           .aliased = flags_of(result).aliased,
-          .may_land_late = std::ranges::any_of(results, [](const auto& one) { return may_land_late(one); })};
+          .may_apply_late = std::ranges::any_of(results, [](const auto& one) { return may_apply_late(one); })};
 }
 
 }  // namespace
@@ -152,9 +152,10 @@ class WritePath::Write {
     if (check_lock(ctx_)) return result;
     // The change may have come before or after those of the lock's next holder.
     Error error{.code = ErrorCode::timeout,
-                .message = "outcome unknown: the path lock expired before the storage confirmed the change",
+                .message = "the path lock expired before the storage confirmed the change",
                 .client_safe = true,
-                .flags = {.aliased = flags_of(result).aliased, .outcome_unknown = true}};
+                .flags = {.aliased = flags_of(result).aliased, .may_apply_late = true},
+                .effect = Effect::unknown};
     fail_successes(result, error);
     return result;
   }
@@ -192,11 +193,11 @@ class WritePath::Write {
       if (outcome.aliased) mutation_.discover(writes_.real_directory(ctx_, change.path));
       if (writes_.read_ahead_ != nullptr) writes_.read_ahead_->on_change(change.path);
     }
-    mutation_.commit({.succeeded = outcome.succeeded, .may_land_late = outcome.may_land_late});
+    mutation_.commit({.succeeded = outcome.succeeded, .may_apply_late = outcome.may_apply_late});
   }
 
   Result<void> wait_for_late_requests(const BackendOutcome& outcome) {
-    if (!outcome.succeeded || !outcome.may_land_late) return {};
+    if (!outcome.succeeded || !outcome.may_apply_late) return {};
     if (is_lock_file_) return {};  // its token could expire during the wait
     return mutation_.wait_for_late_requests(ctx_.deadline);
   }

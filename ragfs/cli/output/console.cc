@@ -124,16 +124,23 @@ std::string Console::styled(Style style, std::string_view text) const {
 }
 
 ExitCode Console::report(std::string_view command, const Error& error) {
+  // The usual hint may advise to try again.
+  if (error.effect == Effect::unknown)
+    return report(command, error, "check the path before you repeat the command; `doctor` tests every mount");
   return report(command, error, hint_for(error.code));
 }
 
 ExitCode Console::report(std::string_view command, const Error& error, std::string_view hint) {
   const ExitCode code = exit_code_of(error.code);
   // To the interrupted code, a signal looks like a timeout.
-  if (stop_requested() && (error.code == ErrorCode::timeout || error.code == ErrorCode::would_block)) return code;
+  const bool is_interruption =
+      stop_requested() && (error.code == ErrorCode::timeout || error.code == ErrorCode::would_block);
+  if (is_interruption && error.effect == Effect::none) return code;
+  const std::string_view operation = command == "mv" ? "move" : "command";
   if (json_) {
     Json json = {{"command", command}, {"kind", kind_name(error.code)}};
-    add_name(json, "message", error.message);
+    add_name(json, "message", error.detail(operation));
+    if (error.effect != Effect::none) json["effect"] = effect_name(error.effect);
     if (!hint.empty()) json["hint"] = hint;
     json["exit_code"] = static_cast<int>(code);
     err(json_text({{"error", std::move(json)}}) + "\n");
@@ -142,7 +149,7 @@ ExitCode Console::report(std::string_view command, const Error& error, std::stri
   const bool color = use_color(err_terminal_);
   const bool omit_kind = error.code == ErrorCode::config || error.code == ErrorCode::invalid_argument ||
                          error.sys_errno == ESRCH;  // no process is running, which is no failure of a provider
-  const std::string message = omit_kind ? error.message : error.text();
+  const std::string message = omit_kind ? error.detail(operation) : error.text(operation);
   // A configuration error has one line per problem. Each line gets the prefix.
   std::string text;
   for (const std::string_view message_line : split_text(message, '\n')) {

@@ -57,8 +57,8 @@ Result<void> Transaction::commit(Deadline deadline) {
   Error& error = done.error();
   if (connection_->locks_file() && error.code != ErrorCode::io) return done;
   if (!connection_->locks_file()) error.code = ErrorCode::timeout;
-  error.flags.outcome_unknown = true;
-  error.message.insert(0, "outcome unknown: ");
+  error.flags.may_apply_late = true;
+  error.effect = Effect::unknown;
   return done;
 }
 

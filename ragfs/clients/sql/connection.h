@@ -92,7 +92,7 @@ class Transaction {
   Transaction& operator=(const Transaction&) = delete;
   Transaction& operator=(Transaction&&) = delete;
   ~Transaction();
-  // Sends nothing after the deadline. Errors: as for Connection::run(). An error has the flag outcome_unknown unless it
+  // Sends nothing after the deadline. Errors: as for Connection::run(). An error has Effect::unknown unless it
   // proves that nothing was committed; from a server, its code is then timeout.
   Result<void> commit(Deadline deadline);
 

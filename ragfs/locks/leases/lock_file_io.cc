@@ -555,7 +555,7 @@ Result<LockFileIo::Update> LockFileIo::remove(const std::string& file, LockToken
   if (removed && *removed == Update::done && has_high_latency(file)) remember_release(file, stored);
   // A DELETE that is still in transit could remove the next holder's file from an object store. The token must expire.
   const auto location = removed ? std::nullopt : locate(file);
-  if (location && !(removed.error().flags.outcome_unknown && location->backend->traits().has_implicit_directories())) {
+  if (location && !(removed.error().flags.may_apply_late && location->backend->traits().has_implicit_directories())) {
     abandon_token(file, stored.owner);
   }
   return removed;

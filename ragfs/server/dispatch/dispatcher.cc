@@ -234,7 +234,8 @@ HttpResponse Dispatcher::redact_reply(const Admission& admission, const HttpRequ
   if (!response.error) return response;
   Log* const log = response.status < 500 ? services_.error_log.get() : nullptr;  // Connection logs every 5xx
   const Error redacted = redact(admission.caller, *response.error, subject_of(admission.target, request), log);
-  if (redacted.message != response.error->message) response.body = error_reply(redacted).body;
+  const bool is_move = admission.route != nullptr && admission.route->path == "/api/v1/rename";
+  response.body = error_reply(redacted, is_move ? "move" : "request").body;
   return response;
 }
 

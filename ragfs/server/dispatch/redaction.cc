@@ -34,7 +34,7 @@ std::string_view advice_for(ErrorCode code) {
     case ErrorCode::already_exists: return "";
     case ErrorCode::would_block:
     case ErrorCode::lock_conflict: return ": busy; try again";
-    case ErrorCode::cache_not_updated: return ": the change was made, but cache invalidation failed; do not repeat it";
+    case ErrorCode::cache_not_updated: return ": cache invalidation failed";
     default: return ": see the server's log for details";
   }
 }
@@ -47,11 +47,8 @@ Error redact(const Caller& caller, Error error, std::string_view subject, Log* l
     log->write_rate_limited(LogLevel::warn, fmt::format("action=request_failed token={} path={} error={}",
                                                         caller.number, log_value(subject), log_value(error.text())));
   }
-  // The rest of such a message may name a bucket or a host path, but the client must learn that the move is half done.
-  const bool is_partial_move = error.message.contains("; repeat the move");
-  const std::string_view next_step = is_partial_move ? "; repeat the move to finish it" : "";
-  const std::string_view outcome = error.message.contains("outcome unknown") ? ": outcome unknown" : "";
-  return {error.code, fmt::format("{}{}{}{}", subject, outcome, advice_for(error.code), next_step)};
+  error.message = fmt::format("{}{}", subject, advice_for(error.code));
+  return error;
 }
 
 CacheReport redact(const Caller& caller, CacheReport report) {

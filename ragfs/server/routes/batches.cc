@@ -39,8 +39,7 @@ Result<std::vector<Path>> parse_paths(const Call& call) {
 }
 
 void add_error(Services& services, const Call& call, Json& entry, const Error& error) {
-  entry["error"] = redact(call.caller, error, entry.value("path", "a file"), services.error_log.get()).text();
-  entry["kind"] = kind_name(error.code);
+  add_error_members(entry, redact(call.caller, error, entry.value("path", "a file"), services.error_log.get()));
 }
 
 HttpResponse stat_many(Services& services, Call& call) {

@@ -5,6 +5,16 @@
 #include "ragfs/base/time_text.h"
 
 namespace ragfs::server {
+namespace {
+
+HttpResponse failure_reply(const Json& body, unsigned status) {
+  HttpResponse response = json_reply(body, status);
+  if (status == 401) response.headers.emplace_back("WWW-Authenticate", "Bearer realm=\"ragfs\"");
+  if (status == 503) response.headers.emplace_back("Retry-After", "1");
+  return response;
+}
+
+}  // namespace
 
 HttpResponse json_reply(const Json& json, unsigned status) {
   HttpResponse response;
@@ -25,14 +35,19 @@ HttpResponse message_reply(std::string_view message, unsigned status) {
 }
 
 HttpResponse error_reply(unsigned status, std::string_view kind, std::string_view text) {
-  HttpResponse response = json_reply(Json{{"error", text}, {"kind", kind}}, status);
-  if (status == 401) response.headers.emplace_back("WWW-Authenticate", "Bearer realm=\"ragfs\"");
-  if (status == 503) response.headers.emplace_back("Retry-After", "1");
-  return response;
+  return failure_reply(Json{{"error", text}, {"kind", kind}}, status);
 }
 
-HttpResponse error_reply(const Error& error) {
-  HttpResponse response = error_reply(status_of(error.code), kind_name(error.code), error.text());
+void add_error_members(Json& object, const Error& error, std::string_view operation) {
+  object["error"] = error.text(operation);
+  object["kind"] = kind_name(error.code);
+  if (error.effect != Effect::none) object["effect"] = effect_name(error.effect);
+}
+
+HttpResponse error_reply(const Error& error, std::string_view operation) {
+  Json body;
+  add_error_members(body, error, operation);
+  HttpResponse response = failure_reply(body, status_of(error.code));
   response.error = error;  // lets Dispatcher redact the body
   return response;
 }

@@ -19,7 +19,9 @@ HttpResponse bytes_reply();
 // Returns {"message": message}.
 HttpResponse message_reply(std::string_view message, unsigned status = 200);
 // Returns {"error": text, "kind": "not_found"} with the status that status_of() gives the error's code.
-HttpResponse error_reply(const Error& error);
+HttpResponse error_reply(const Error& error, std::string_view operation = "request");
+// Adds the members "error", "kind" and, if something may have changed, "effect". See Error::text() for `operation`.
+void add_error_members(Json& object, const Error& error, std::string_view operation = "request");
 HttpResponse error_reply(unsigned status, std::string_view kind, std::string_view text);
 unsigned status_of(ErrorCode code);
 

@@ -30,11 +30,6 @@ bool is_bookkeeping(const ListedObject& object) {
   return is_lock_file_name(name) || (is_own_object(name) && name != kPlaceholderName);
 }
 
-// A request that got no response may have been applied, or may still be.
-bool may_have_applied(const Error& error) {
-  return error.code == ErrorCode::timeout || error.code == ErrorCode::network;
-}
-
 }  // namespace
 
 DirectoryMove::DirectoryMove(const Bucket& bucket, TrackedCall& call, std::string from, std::string to,
@@ -116,7 +111,8 @@ Result<void> DirectoryMove::copy_files() {
       created_.emplace(copies_[i].to, copied[i]->etag);
       continue;
     }
-    if (may_have_applied(copied[i].error())) created_.emplace(copies_[i].to, copies_[i].etag);  // usually the same ETag
+    if (copied[i].error().effect != Effect::none)
+      created_.emplace(copies_[i].to, copies_[i].etag);  // usually the same ETag
     // `cancelled` only means that the copy was skipped after another one failed. Report that other error.
     if (status || status.error().code == ErrorCode::cancelled) status = std::unexpected(copied[i].error());
   }
@@ -140,7 +136,7 @@ Result<void> DirectoryMove::put_directory_markers(const std::vector<Bucket::Put>
   Result<void> status;
   const std::vector<Bucket::PutResult> written = bucket_.put_many(call_, markers);
   for (size_t i = 0; i < written.size(); ++i) {
-    if (written[i] || may_have_applied(written[i].error())) created_.emplace(markers[i].key, "");
+    if (written[i] || written[i].error().effect != Effect::none) created_.emplace(markers[i].key, "");
     if (status && !written[i]) status = std::unexpected(written[i].error());
   }
   return status;
@@ -167,7 +163,8 @@ Result<void> DirectoryMove::verify_targets() const {
 Result<void> DirectoryMove::copy(bool target_exists) {
   RAGFS_RETURN_IF_ERROR(plan());
   Result<void> status = put_move_marker(from_, kStartedMarker);
-  if (!status && !may_have_applied(status.error())) return status;
+  if (!status && status.error().effect == Effect::none) return status;
+  call_.effect = Effect::partial;
   if (status) status = put_move_marker(to_, kStartedMarker);
   if (status) status = create_targets();
   // If a source file is missing, another process may be performing the same move, so the copies must stay.
@@ -191,7 +188,11 @@ void DirectoryMove::roll_back(bool target_exists) {
     created_.erase(to_ + std::string(kPlaceholderName));
   }
   // If copies remain, restore the source's marker so that the move can be resumed.
-  if (!may_remove || !remove_known(to_, created_)) (void)put_move_marker(from_, kStartedMarker);
+  if (!may_remove || !remove_known(to_, created_)) {
+    (void)put_move_marker(from_, kStartedMarker);
+    return;
+  }
+  call_.effect = call_.flags.may_apply_late ? Effect::unknown : Effect::none;
 }
 
 // The ETag of a copy differs from its source's after a multipart upload and with some kinds of encryption.
@@ -230,8 +231,7 @@ Result<void> DirectoryMove::copy_remaining() {
     RAGFS_ASSIGN_OR_RETURN(const bool same, has_same_content(copy, *target->second));
     if (same) continue;
     return fail(ErrorCode::directory_not_empty,
-                fmt::format("cannot finish the interrupted move, because {} differs from {}; remove the outdated one "
-                            "and repeat the move",
+                fmt::format("cannot finish the interrupted move, because {} differs from {}; remove the outdated one",
                             copy.from, copy.to));
   }
   std::erase_if(copies_, [&](const Bucket::Copy& copy) { return existing.contains(copy.to); });

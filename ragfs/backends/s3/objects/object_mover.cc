@@ -119,11 +119,12 @@ Result<void> ObjectMover::rename_directory(TrackedCall& call, PathView from, Pat
 
 Result<void> ObjectMover::move_file(TrackedCall& call, PathView from, PathView to, const ObjectMeta& source) const {
   RAGFS_RETURN_IF_ERROR(copy_object(call, to, source, KeyLookup::NewEntry::probed_file));
+  call.effect = Effect::partial;
   const auto not_deleted = [&](ErrorCode code, std::string_view reason) {
     return fail(code, fmt::format("{} was copied to {} but not deleted: {}", from.text(), to.text(), reason));
   };
   const Result<bool> removed = remove_copied_source(bucket_, call, source);
-  if (!removed) return not_deleted(removed.error().code, removed.error().message + "; repeat the move");
+  if (!removed) return not_deleted(removed.error().code, removed.error().message);
   if (!*removed) return not_deleted(ErrorCode::io, "it was modified concurrently");
   return {};
 }
@@ -142,14 +143,15 @@ Result<void> ObjectMover::move_directory(TrackedCall& call, PathView from, PathV
                                          const PathState& target, bool resume) const {
   RAGFS_RETURN_IF_ERROR(keys_.check_new(call.ctx, to, KeyLookup::NewEntry::directory));
   DirectoryMove move(bucket_, call, *codec_.directory_key(from), *codec_.directory_key(to), source.literal_prefixes);
+  if (resume) call.effect = Effect::partial;
   RAGFS_RETURN_IF_ERROR(resume ? move.copy_remaining() : move.copy(target.is_dir()));
   // Also delete an empty object with the directory's name. It would appear as a file once the directory is gone.
   std::vector<ListedObject> same_name;
   if (source.object) same_name.push_back({.key = source.object->key, .etag = source.object->etag});
   const Result<void> removed = move.remove_source(same_name);
   if (removed) return {};
-  return fail(removed.error().code, fmt::format("{} is complete, but {} was not fully deleted: {}; repeat the move",
-                                                to.text(), from.text(), removed.error().message));
+  return fail(removed.error().code, fmt::format("{} is complete, but {} was not fully deleted: {}", to.text(),
+                                                from.text(), removed.error().message));
 }
 
 }  // namespace ragfs::s3

@@ -414,16 +414,19 @@ Result<void> Bucket::remove_many(TrackedCall& call, std::span<const ListedObject
   std::vector<FailedKey> failed_keys;
   const bool needs_single_conditions =
       only_unchanged && !group.excludes_writers() && endpoint_->features.lacks(StoreFeature::batch_delete_condition);
-  const bool in_batches = !config().disable_batch_delete && !needs_single_conditions &&
-                          !endpoint_->features.lacks(StoreFeature::batch_delete);
+  bool in_batches = !config().disable_batch_delete && !needs_single_conditions &&
+                    !endpoint_->features.lacks(StoreFeature::batch_delete);
   Result<void> done = in_batches ? remove_in_batches(group, objects, only_unchanged, failed_keys) : Result<void>();
   if (!in_batches || (!done && done.error().code == ErrorCode::not_supported)) {
     // If the batch had ETag conditions, the store may still support batches without them.
     if (in_batches && !only_unchanged) endpoint_->features.set_missing(StoreFeature::batch_delete);
     failed_keys.clear();
+    in_batches = false;
     done = remove_individually(group, objects, only_unchanged, failed_keys);
   }
-  if (!done) return done;
+  const bool is_one_request = objects.size() <= (in_batches ? kMaxDeleteBatchKeys : 1);
+  if (!done) return is_one_request ? done : with_effect(Effect::unknown, done);
+  if (failed_keys.size() < objects.size()) call.effect = Effect::partial;
   if (failed_keys.empty()) return {};
   const FailedKey& first = failed_keys.front();
   return fail(first.code == "AccessDenied" ? ErrorCode::permission_denied : ErrorCode::io,

@@ -473,7 +473,7 @@ void RequestGroup::report_unknown_outcome(const PendingRequest& pending, Result<
   const bool is_unchecked = pending.is_undecided || (pending.needs_check && !pending.attempts.were_rejected);
   const bool is_known = !is_unanswered && !is_unchecked && pending.attempts.were_throttled;
   if (is_known) return;
-  if (flags_ != nullptr) flags_->outcome_unknown = true;
+  if (flags_ != nullptr) flags_->may_apply_late = true;
   if (is_unanswered && locks_.intent != nullptr) {
     using enum IntentLock::Kept;
     locks_.intent->keep_until_expiry(overwrites_any_version(pending.request) ? exclusive : as_held);
@@ -486,7 +486,8 @@ void RequestGroup::report_unknown_outcome(const PendingRequest& pending, Result<
   }
   // Any other error code would tell the caller that nothing changed.
   const bool timed_out = result.error().code == ErrorCode::timeout || result.error().code == ErrorCode::lock_conflict;
-  result = fail(timed_out ? ErrorCode::timeout : ErrorCode::network, "outcome unknown: " + result.error().message);
+  result =
+      with_effect(Effect::unknown, fail(timed_out ? ErrorCode::timeout : ErrorCode::network, result.error().message));
 }
 
 Result<S3Response> RequestGroup::wait(size_t id) {

@@ -120,7 +120,7 @@ class RequestGroup {
  public:
   // For requests that only read. Errors: would_block if too many calls are in progress until the deadline.
   static Result<RequestGroup> begin(Endpoint& endpoint, const Context& ctx);
-  // For mutations. Sets `call.flags.outcome_unknown` if an attempt gets no response. `call` must outlive the result.
+  // For mutations. Sets `call.flags.may_apply_late` if an attempt gets no response. `call` must outlive the result.
   static Result<RequestGroup> begin(Endpoint& endpoint, TrackedCall& call);
   RequestGroup(RequestGroup&&) noexcept;
   ~RequestGroup();
