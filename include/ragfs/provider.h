@@ -108,6 +108,7 @@ struct ProviderDisk {
   uint64_t objects = 0;
   uint64_t used_bytes = 0;
   uint64_t capacity_bytes = 0;
+  bool is_used_elsewhere = false;  // it is absent only because another process has locked it, which is no failure
 
   // Returns the name of the state's enumerator.
   std::string_view state_name() const;

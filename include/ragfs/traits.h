@@ -60,7 +60,7 @@ struct StorageGuarantees {
   bool listings_include_versions = false;  // listings set FileInfo::version_hash
   bool listings_prove_absence = false;     // a name that is not in a listing does not exist
   // The exceptions to `listings_prove_absence`: true for a path that the backend rejects or never lists. May be empty.
-  std::function<bool(PathView)> is_unlistable = {};
+  std::function<bool(PathView)> unlistable_paths = {};
   VersionKind versions = VersionKind::opaque;
   ConditionSupport conditions = ConditionSupport::none;
   // How long a mutation that got no response may still be applied after the call returned; 0 if it cannot. The path
@@ -119,6 +119,7 @@ struct FileSystemTraits {
 
   bool is_control() const { return files != FileModel::stored; }
   bool may_have_aliases() const { return !guarantees.no_aliases; }
+  bool is_unlistable(PathView path) const { return guarantees.unlistable_paths && guarantees.unlistable_paths(path); }
   bool has_prefix_directories() const { return directories == DirectoryModel::prefixes; }
   // True if a directory needs no mkdir(), and exists while there are entries below it.
   bool has_implicit_directories() const { return has_prefix_directories() || directories == DirectoryModel::flat_keys; }

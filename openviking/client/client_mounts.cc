@@ -24,7 +24,8 @@
 namespace ragfs::openviking {
 namespace {
 
-constexpr std::string_view kShapeMismatch = "backend storage shape mismatch";
+// Tells encrypted storage apart from the config errors of a backend.
+constexpr int kNoKeyErrno = ENOKEY;
 
 // Like sample_storage(), but a file counts as plaintext unless a valid header follows its magic number.
 Result<StorageSample> sample_headers(FileSystem& backend, size_t max_files) {
@@ -59,7 +60,9 @@ Result<bool> may_mark_unencrypted(FileSystem& backend) {
       "{} is encrypted, and no root key was given; if the storage is not encrypted, create an empty {} in its root",
       sample->sealed[0].text(), kStorageGuardName);
   if (sample->plaintext.empty()) {
-    return fail(ErrorCode::config, fmt::format("{} for '{}': {}", kShapeMismatch, backend.traits().type, problem));
+    return fail(ErrorCode::config,
+                fmt::format("backend storage shape mismatch for '{}': {}", backend.traits().type, problem),
+                kNoKeyErrno);
   }
   warn(problem);
   return false;
@@ -161,7 +164,7 @@ ClientResult<std::string> ClientMounts::attach(OpenedMount& mount) {
   if (attached && mount.cache != nullptr && !encrypts_) {
     BackendFileSystem uncached(mount.backend);
     attached = make_guard_file(*mount.cache, uncached);
-    if (!attached && !attached.error().message.starts_with(kShapeMismatch)) failed_call = ClientOp::write;
+    if (!attached && attached.error().sys_errno != kNoKeyErrno) failed_call = ClientOp::write;
   }
   if (attached) attached = instance_.publish(mount);
   if (!attached) return std::unexpected(to_client_error(attached.error(), mount.config.type, failed_call));

@@ -10,6 +10,7 @@
 #include "ragfs/backends/local/local_root.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/fs/names.h"
+#include "ragfs/fs/search/glob_pattern.h"
 #include "ragfs/fs/search/line_search.h"
 
 namespace ragfs::openviking {
@@ -200,8 +201,9 @@ ClientResult<GlobPage> ClientReader::glob(const Context& ctx, std::string_view p
     if (!info) return list_error(info.error(), location);
     return fail_with("AGFSInvalidOperationError", "invalid operation: empty continuation token");
   }
-  // The walk parses the token before it lists the path. Token errors have no code of their own, only a message.
-  const bool bad_token = !page && page.error().message.find("token") != std::string::npos;
+  // The walk parses the token before it lists the path. Its other arguments have the same error code.
+  const bool bad_token = !page && page.error().code == ErrorCode::invalid_operation && has_token &&
+                         options.page_size != 0 && GlobPattern::parse(pattern).has_value();
   const bool is_local = location.plugin() == "localfs";
   // On localfs, the path must be a directory even for an empty page. With level_limit 0 the walk has not checked that.
   if (bad_token || (page && page->entries.empty() && is_local)) {

@@ -44,7 +44,7 @@ std::unexpected<ClientError> upstream_error(const OvConfError& error, const Json
     return bad_value(conf.has("cache") ? "cache-backed PathLock requires cache.provider=redis"
                                        : "top-level cache config is required for cache-backed PathLock");
   }
-  if (error.message.contains(key + ": unknown key")) return bad_cache("unsupported cache.redis field: " + name);
+  if (error.is_unknown_key) return bad_cache("unsupported cache.redis field: " + name);
   if (key == "cache" || name == "cachefs") return bad_cache("cache and cachefs must be objects");
   if (name == "provider") return bad_cache("unsupported cache.provider: " + value + "; expected redis or dynamic");
   if (name == "library" && value.empty()) return bad_cache("cache dynamic provider library must not be empty");

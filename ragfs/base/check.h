@@ -11,6 +11,8 @@
 
 #else
 
+#include <fmt/format.h>
+
 #include <cstdio>
 #include <cstdlib>
 
@@ -18,7 +20,7 @@ namespace ragfs {
 
 // Bypasses the log, whose state may be what is broken.
 [[noreturn]] inline void check_failed(const char* file, int line, const char* condition) {
-  std::fprintf(stderr, "%s:%d: RAGFS_DCHECK failed: %s\n", file, line, condition);
+  fmt::print(stderr, "{}:{}: RAGFS_DCHECK failed: {}\n", file, line, condition);
   std::abort();
 }
 

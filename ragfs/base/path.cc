@@ -4,10 +4,10 @@
 
 #include <algorithm>
 #include <bit>
-#include <cassert>
 #include <cstdint>
 #include <cstring>
 
+#include "ragfs/base/check.h"
 #include "ragfs/base/result_macros.h"
 
 namespace ragfs {
@@ -62,7 +62,7 @@ bool PathView::is_normal(std::string_view text) noexcept {
 }
 
 PathView PathView::from_normal(std::string_view text) noexcept {
-  assert(is_normal(text));
+  RAGFS_DCHECK(is_normal(text));
   return PathView(text);
 }
 
@@ -110,7 +110,7 @@ bool PathView::is_within(PathView ancestor) const noexcept {
 }
 
 PathView PathView::relative_to(PathView ancestor) const noexcept {
-  assert(is_within(ancestor));
+  RAGFS_DCHECK(is_within(ancestor));
   if (ancestor.is_root()) return *this;
   if (text_.size() == ancestor.text_.size()) return {};
   return PathView(text_.substr(ancestor.text_.size()));

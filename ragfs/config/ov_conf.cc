@@ -82,6 +82,10 @@ class OvValues {
   }
 
   void error(const std::string& key, std::string_view message) { report_.add_error(conf_.line(key), key, message); }
+  void unknown_key(const std::string& key, std::string_view valid_keys) {
+    if (report_.errors.empty()) report_.is_first_key_unknown = true;
+    error(key, fmt::format("unknown key; valid keys: {}", valid_keys));
+  }
   void reject(const std::string& key, std::string_view expected) {
     error(key, fmt::format("{} is not allowed; {} is expected", node(key).describe(), expected));
   }
@@ -242,7 +246,7 @@ class Translator {
     // OpenViking passes no other key to the module, even if RAGFS has one with that name.
     names.insert(names.end(), {"password", "sentinel_password", "default_ttl_seconds", "command_timeout_ms"});
     for (const std::string& key : other_keys(conf_, "cache.params", names)) {
-      values_.error(key, fmt::format("unknown key; valid keys: {}", fmt::join(names, ", ")));
+      values_.unknown_key(key, fmt::to_string(fmt::join(names, ", ")));
     }
   }
 
@@ -375,7 +379,7 @@ class Translator {
     if (!s3.access_key_id.empty()) s3.secret_access_key_env = "AWS_SECRET_ACCESS_KEY";
     names.insert(names.end(), {"use_ssl", "access_key", "secret_key"});
     for (const std::string& key : other_keys(conf_, section, names)) {
-      values_.error(key, fmt::format("unknown key; valid keys: {}", fmt::join(names, ", ")));
+      values_.unknown_key(key, fmt::to_string(fmt::join(names, ", ")));
     }
   }
 
@@ -429,7 +433,8 @@ std::expected<OvSettings, OvConfError> translate_ov_conf(const JsonDocument& con
   config.source = report.file = conf.file();
   Translator(conf, settings, report).run(scope);
   if (!report.errors.empty()) {
-    return std::unexpected(OvConfError{report.first_error_key, fmt::format("{}", fmt::join(report.errors, "\n"))});
+    return std::unexpected(OvConfError{report.first_error_key, fmt::format("{}", fmt::join(report.errors, "\n")),
+                                       report.is_first_key_unknown});
   }
   config.places = std::move(report.places);
   config.warnings = std::move(report.warnings);

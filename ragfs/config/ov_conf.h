@@ -34,8 +34,9 @@ struct OvSettings {
 };
 
 struct OvConfError {
-  std::string key;      // the first invalid key; empty if the keys are valid but Config::validate() has failed
-  std::string message;  // one line per problem
+  std::string key;              // the first invalid key; empty if the keys are valid but Config::validate() has failed
+  std::string message;          // one line per problem
+  bool is_unknown_key = false;  // otherwise, the value of `key` is invalid
 };
 
 std::expected<OvSettings, OvConfError> translate_ov_conf(const JsonDocument& conf, OvScope scope);

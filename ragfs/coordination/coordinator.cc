@@ -133,8 +133,8 @@ void Coordinator::suspect(std::span<const ObjectId> objects) {
 
 bool Coordinator::is_in_upgrade_period() const noexcept { return !parts_->follower.unwatched_until().is_never(); }
 
-void Coordinator::set_unwatched(std::string reason, Deadline until) {
-  parts_->follower.set_unwatched(std::move(reason), until);
+void Coordinator::set_unwatched(std::string reason, Deadline until, StartupPhase startup) {
+  parts_->follower.set_unwatched(std::move(reason), until, startup);
   // The floor is raised now, so that the values of later writes are stored above it.
   if (parts_->options.caches) parts_->renewer.renew_for_read(LeaseRenewer::kMarkRingTimeoutMs, Deadline::never());
   parts_->follower.report_change();

@@ -16,6 +16,7 @@
 
 #include "ragfs/coordination/log_source.h"
 #include "ragfs/coordination/log_view.h"
+#include "ragfs/coordination/startup_phase.h"
 #include "ragfs/coordination/unknown_outcomes.h"
 
 namespace ragfs {
@@ -34,7 +35,8 @@ using FloorRises = std::array<uint64_t, kFloorCauseNames.size()>;  // by FloorCa
 
 struct CoordinationStatus {
   CoordinationMode mode = CoordinationMode::revalidate;
-  std::string reason;  // for the mode `revalidate`: the cause and the remedy
+  std::string reason;                         // for the mode `revalidate`: the cause and the remedy
+  StartupPhase startup = StartupPhase::none;  // if it is the cause
   uint64_t epoch_changes = 0;
   uint64_t gaps = 0;
   uint64_t polls = 0;
@@ -123,7 +125,7 @@ class Coordinator {
   // It is set while outside changes may go unnoticed: with `cache.shared`, or while a DirectoryWatcher may miss some.
   // With `until`, it starts an upgrade period: a time in which a program without the log is expected to write. The
   // first read after that time clears the reason.
-  void set_unwatched(std::string reason, Deadline until = Deadline::never());
+  void set_unwatched(std::string reason, Deadline until = Deadline::never(), StartupPhase startup = StartupPhase::none);
   bool is_in_upgrade_period() const noexcept;
   CoordinationStatus status() const;
   // True if a read of the epoch record has timed out or is taking unusually long, so that the backend may hang.

@@ -34,6 +34,11 @@ const std::string& LogFollower::Problems::first() const {
   return presence;
 }
 
+StartupPhase LogFollower::Problems::startup_of_first() const {
+  if (&first() == &unwatched) return unwatched_startup;
+  return &first() == &grant ? grant_startup : StartupPhase::none;
+}
+
 LogFollower::LogFollower(const CoordinatorOptions& options)
     : options_(options), clock_(*options.clock), id_sequence_(random_u64()) {
   problems_.grant = "this process has not joined the invalidation log yet";
@@ -94,6 +99,7 @@ std::shared_ptr<LogSession> LogFollower::adopt(LogGrant grant) {
     set_problem(problems_.grant, "");
   } else {
     set_problem(problems_.grant, grant.reason.empty() ? "the tree has no invalidation log" : grant.reason);
+    problems_.grant_startup = grant.startup;
   }
   previous = session_;
   // A log that was reported lost can be granted again, if that reply came from another server.
@@ -320,10 +326,11 @@ bool LogFollower::append_mark(const LogSession& session, std::vector<ObjectId> o
   return appended && session_.get() == &session;
 }
 
-void LogFollower::set_unwatched(std::string reason, Deadline until) {
+void LogFollower::set_unwatched(std::string reason, Deadline until, StartupPhase startup) {
   const MutexLock lock(mutex_);
   if (reason.empty() && !problems_.unwatched.empty()) request_floor(FloorCause::watch_resumed);
   set_problem(problems_.unwatched, std::move(reason));
+  problems_.unwatched_startup = startup;
   unwatched_until_ = until;
   publish();
 }
@@ -349,6 +356,7 @@ void LogFollower::set_problem(std::string& problem, std::string text) {
 CoordinationStatus LogFollower::current_status() const {
   CoordinationStatus status = reported_;
   status.reason = problems_.first();
+  status.startup = problems_.startup_of_first();
   status.mode = status.reason.empty() ? session_->grant.mode : CoordinationMode::revalidate;
   return status;
 }

@@ -111,7 +111,7 @@ class LogFollower {
   // Appends a mark and raises the floor to it. Returns false if the log failed.
   bool raise_floor(const LogSession& session, int64_t ring_timeout_ms, Deadline deadline);
   void suspect(std::span<const ObjectId> objects, int64_t ring_timeout_ms);
-  void set_unwatched(std::string reason, Deadline until);
+  void set_unwatched(std::string reason, Deadline until, StartupPhase startup);
   Deadline unwatched_until() const noexcept { return unwatched_until_; }
   // Clears the reason if that time has passed.
   void expire_unwatched();
@@ -132,7 +132,10 @@ class LogFollower {
     std::string grant;   // the epoch has no log that this node can use
     std::string log;
     std::string presence;
+    StartupPhase unwatched_startup = StartupPhase::none;
+    StartupPhase grant_startup = StartupPhase::none;
     const std::string& first() const;
+    StartupPhase startup_of_first() const;
   };
 
   bool is_at_head() const noexcept {

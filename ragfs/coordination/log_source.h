@@ -9,6 +9,7 @@
 #include <string>
 
 #include "ragfs/coordination/invalidation_log.h"
+#include "ragfs/coordination/startup_phase.h"
 
 namespace ragfs {
 
@@ -38,7 +39,8 @@ struct LogGrant {
   // The end of the epoch lease on boot_clock(), already shortened for clock drift. If the record is missing, the time
   // just before the request. INT64_MAX if the backend has no record.
   int64_t valid_until_ns = INT64_MAX;
-  std::string reason;  // for the mode `revalidate`: the cause and the remedy
+  std::string reason;                         // for the mode `revalidate`: the cause and the remedy
+  StartupPhase startup = StartupPhase::none;  // if it is the cause
   // Without `log`: a log that readers must not rely on, but in which writers take their IntentLocks. May be nullptr.
   std::shared_ptr<InvalidationLog> lock_log = {};
   bool renews_soon = false;  // the nodes are choosing a log, so even an idle one reads the record twice a second

@@ -481,6 +481,7 @@ class BatchedGrep : public ::testing::Test, public FakeFileSystem {
  protected:
   BatchedGrep() {
     mutable_traits().costs = {.call = CallCost::high_latency, .lists_subtrees = true};
+    mutable_traits().directories = DirectoryModel::prefixes;
     // By whole paths, "a-b" would come before "a/a".
     for (const char* dir : {"a", "a/a", "a-b", "b", "c", "d", "e", "f", "g", "\xc3\xa9"}) {
       for (int i = 100; i < 200; ++i) put("/" + files_.emplace_back(dir + ("/" + std::to_string(i))), "x");

@@ -109,7 +109,7 @@ Result<std::vector<FileInfo>> ExportedTree::read_dir(PathView path) {
   if (!entries || (!has_mounts_below(path) && !traits(path).is_control())) return entries;
   std::erase_if(*entries, [&](const FileInfo& entry) {
     const Result<Path> child = Path::join(path, entry.name);
-    return child && traits(*child).control;
+    return child && traits(*child).is_control();
   });
   return entries;
 }
@@ -134,8 +134,7 @@ Result<void> ExportedTree::check_changeable(PathView path) const {
   const PathView within = path.relative_to(mount->path);
   if (within.is_root() || has_mounts_below(path)) return refuse(EBUSY);
   if (is_reserved_path(within)) return refuse(EPERM);
-  const auto& is_unlistable = traits(path).guarantees.is_unlistable;
-  if (is_unlistable && is_unlistable(within)) return refuse(is_valid_utf8(path.text()) ? EINVAL : EILSEQ);
+  if (traits(path).is_unlistable(within)) return refuse(is_valid_utf8(path.text()) ? EINVAL : EILSEQ);
   return {};
 }
 

@@ -19,10 +19,10 @@
 // acquire() and release() cost O(depth). Nodes and batches are recycled, so the steady state does not allocate.
 #include "ragfs/locks/path_lock_table.h"
 
-#include <cassert>
 #include <string>
 #include <utility>
 
+#include "ragfs/base/check.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/sync.h"
@@ -336,7 +336,7 @@ PathLockTable::PathLockTable(PathLockLimits limits) : state_(std::make_unique<St
 
 PathLockTable::~PathLockTable() {
   const MutexLock lock(state_->mutex);
-  assert(state_->counts.held == 0 && state_->counts.waiting == 0 && "a path lock outlives its table");
+  RAGFS_DCHECK(state_->counts.held == 0 && state_->counts.waiting == 0 && "a path lock outlives its table");
 }
 
 Result<PathLockTable::Held> PathLockTable::acquire(std::span<const PathLockRequest> requests, Deadline deadline) {

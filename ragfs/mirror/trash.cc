@@ -64,7 +64,7 @@ Result<void> Trash::copy_directory(const Path& folder, PathView dir) const {
 
 bool Trash::is_too_long(PathView path) const {
   const Result<Path> kept = Path::concat(folder_, path);
-  return !kept || (raw_.traits().guarantees.is_unlistable && raw_.traits().is_unlistable(*kept));
+  return !kept || raw_.traits().is_unlistable(*kept);
 }
 
 Path Trash::place_of(PathView path) const {

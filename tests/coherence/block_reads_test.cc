@@ -91,6 +91,9 @@ TEST_F(BlockReads, SplitReadSharesTheCachedBlocks) {
 }
 
 TEST_F(BlockReads, SegmentsAreFetchedInParallel) {
+  cached.reset();
+  hooked->mutable_traits().costs.background_requests = 8;
+  cached = std::make_unique<CachedFileSystem>(hooked, domain, mount);
   part(0, 1);
   std::atomic<int> running{0};
   hooked->set_before([&](std::string_view, PathView) {

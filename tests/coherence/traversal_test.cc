@@ -235,8 +235,9 @@ TEST_F(CachedTraversal, WarmGrepMakesNoBackendCalls) {
   EXPECT_EQ(std::ranges::count(cold, '\n'), 20);
   hooked->forget_calls();
   EXPECT_EQ(grep_text(*cached, path_of("/acct/r"), grep), cold);
-  for (const char* operation : {"read", "read_file", "read_dir", "stat", "grep"})
+  for (const char* operation : {"read", "read_file", "read_dir", "stat", "grep"}) {
     EXPECT_EQ(hooked->calls(operation), 0U);
+  }
 }
 
 TEST_F(CachedTraversal, CachedGrepDecidesWhetherGrepFills) {

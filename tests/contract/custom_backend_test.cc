@@ -17,6 +17,11 @@ class ObservedMapBackend final : public example::MapBackend {
     if (path.text() == "/throws") return std::optional<FileContent>().value();
     return MapBackend::read(ctx, path, range);
   }
+  Result<WriteResult> write(const Context& ctx, PathView path, std::string_view data, uint64_t offset, WriteFlag flag,
+                            const WriteOptions& options) override {
+    if (data == "no response") return fail_at(ErrorCode::timeout, path);
+    return MapBackend::write(ctx, path, data, offset, flag, options);
+  }
   std::atomic<int> reads{0};
 };
 
@@ -38,6 +43,27 @@ TEST(CustomBackend, IsMountedBehindTheCache) {
     EXPECT_EQ(fs.read({}, P("/m/f"), 0, 0)->view(), "old+new");
     EXPECT_EQ(kind(fs.read({.bypass = {.cache = true}}, P("/m/throws"), 0, 0)), "internal");
   }
+}
+
+TEST(CustomBackend, DefaultTraitsAreSafe) {
+  const TempDir state;
+  const auto backend = std::make_shared<ObservedMapBackend>();
+  backend->mutable_traits() = {.type = "mapfs", .identity = backend->traits().identity};
+  Config config;
+  config.cache.state_dir = state.path();
+  config.mounts.push_back({.path = "/", .type = "custom", .custom_backend = backend});
+  const auto instance = Instance::open(config);
+  ASSERT_TRUE(instance) << instance.error().text();
+  FileSystem& fs = (*instance)->fs();
+  ASSERT_EQ(kind(fs.write({}, P("/f"), "old", 0, WriteFlag::create)), "ok");
+  for (int i = 0; i < 100; ++i) EXPECT_EQ(fs.read({}, P("/f"), 0, 0)->view(), "old");
+  EXPECT_LT(backend->reads, 10);
+
+  EXPECT_EQ(fs.write({}, P("/f"), "x", 0, WriteFlag::create_new).error().effect, Effect::none);
+  EXPECT_EQ(fs.write({}, P("/f"), "no response", 0, WriteFlag::create).error().effect, Effect::unknown);
+  EXPECT_EQ(fs.read({}, P("/f"), 0, 0)->view(), "old");
+  ASSERT_EQ(kind(backend->write({}, P("/f"), "applied late", 0, WriteFlag::create, {})), "ok");
+  EXPECT_EQ(fs.read({}, P("/f"), 0, 0)->view(), "applied late");
 }
 
 TEST(CustomBackend, MustMatchTheTypeOfItsMount) {

@@ -231,9 +231,10 @@ TEST_F(Mirroring, RejectsOverlappingStorage) {
 
 TEST_F(Mirroring, InterruptedMoveIsReportedButRejectedMoveIsNot) {
   ASSERT_EQ(repair(), "ok");
-  const auto paths_reported_after = [&](ErrorCode code) {
+  const auto paths_reported_after = [&](Effect effect) {
     const auto primary = std::make_shared<FakeFileSystem>();
-    primary->set_hook([code](std::string_view, PathView) { return std::optional(fail(code, "stopped").error()); });
+    primary->set_hook(
+        [effect](std::string_view, PathView) { return Error{.code = ErrorCode::lock_conflict, .effect = effect}; });
     const auto instance = command();
     mirror_of(*instance).begin_restore(ctx);  // keeps the paths in the queue
     EXPECT_FALSE(with_mirrors(primary, instance->mirrors())->rename(ctx, P("/from"), P("/to")).has_value());
@@ -242,9 +243,9 @@ TEST_F(Mirroring, InterruptedMoveIsReportedButRejectedMoveIsNot) {
     EXPECT_EQ(kind(mirror_of(*instance).end_restore(ctx)), "ok");
     return paths;
   };
-  EXPECT_EQ(paths_reported_after(ErrorCode::lock_conflict), 2);
-  EXPECT_EQ(paths_reported_after(ErrorCode::would_block), 2);
-  EXPECT_EQ(paths_reported_after(ErrorCode::invalid_path), 0);
+  EXPECT_EQ(paths_reported_after(Effect::partial), 2);
+  EXPECT_EQ(paths_reported_after(Effect::unknown), 2);
+  EXPECT_EQ(paths_reported_after(Effect::none), 0);
 }
 
 TEST_F(Mirroring, ReadsTheKeysOfOvConf) {

@@ -7,6 +7,21 @@ RAW_NEW = {
     "ragfs/backends/mem/mem_content.cc": "placement new, so that the header and the content share one allocation",
 }
 
+# Searches in the text of a message.
+MESSAGE_TEXT = {
+    "ragfs/backends/s3/requests/request_group.cc": "removes a secret that the store has echoed",
+    "ragfs/base/log.cc": "converts a log line to JSON",
+    "ragfs/cli/admin/admin_target.cc": "avoids printing the endpoint twice",
+    "ragfs/cli/commands/command_support.cc": "avoids printing the path twice",
+    "ragfs/cli/session.cc": "rewords a configuration key as the option that set it",
+    "ragfs/clients/redis/redis_client.cc": "the text is Redis's",
+    "ragfs/clients/redis/value_limit.cc": "the text is Redis's",
+    "ragfs/clients/sql/postgres_connection.cc": "libpq has no code for a failed connection",
+    "ragfs/config/json_document.cc": "shortens the JSON parser's message",
+    "ragfs/fs/mount_table.cc": "rewords a path within a mount as the full path",
+    "ragfs/providers/plugin/host_channel.cc": "avoids logging a line twice",
+}
+
 # `throw`.
 THROWS = {
     "ragfs/base/thread_pool_test.cc": "simulates a task that fails",

@@ -46,6 +46,10 @@ BANNED = [
      "use a deadline, or in tests a pause point (tests/support/hooks/pause_points.h)", allowed.SLEEPS, EVERY),
     ("OneShotEvent|CondVar|poll|select", DISGUISED_SLEEP, "this wait is a sleep; use ragfs/base/sleep.h",
      {"ragfs/base/sleep.h", "tests/support/hooks/deterministic_scheduler_test.cc"}, EVERY),
+    ("assert", r"\bassert\s*\(", "use RAGFS_DCHECK", set(), EVERY),
+    ("message|reason|detail", r"\b(message|reason|detail)\.(contains|find|starts_with)\(|\bmessage [=!]= ",
+     "decide by a code or a state, not by the text of a message", allowed.MESSAGE_TEXT,
+     r"(ragfs|openviking|python)/(?!.*_test\.cc).*"),
     ("DISABLED_", r"\bDISABLED_", "fix or delete the test", set(), EVERY),
     ("GTEST_SKIP", r"\bGTEST_SKIP\s*\(\s*\)\s*;", "give a reason: GTEST_SKIP() << reason", set(), EVERY),
 ]

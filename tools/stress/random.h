@@ -4,10 +4,11 @@
 // Thread safety: not thread-safe.
 #pragma once
 
-#include <cassert>
 #include <cstdint>
 
 #include "ragfs/base/hash.h"
+
+#include "ragfs/base/check.h"
 
 namespace ragfs::stress {
 
@@ -21,7 +22,7 @@ class Random {
   }
   // Returns a number in [0, bound). `bound` must be positive.
   uint64_t below(uint64_t bound) {
-    assert(bound > 0);
+    RAGFS_DCHECK(bound > 0);
     return next() % bound;
   }
 

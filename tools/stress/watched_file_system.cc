@@ -28,8 +28,9 @@ WatchedFileSystem::WatchedFileSystem(std::shared_ptr<FileSystem> backend, Oracle
                       (traits_.directories == DirectoryModel::posix && !traits_.process_local)),
       random_state_(seed) {
   if (faults_.any_timeouts()) traits_.guarantees.late_apply_bound_ms = faults_.late_apply_bound_ms;
-  if (faults_.any_timeouts() || faults_.recursive_listing)
+  if (faults_.any_timeouts() || faults_.recursive_listing) {
     traits_.costs.call = std::max(traits_.costs.call, CallCost::round_trip);
+  }
   traits_.costs.lists_subtrees = traits_.costs.lists_subtrees || faults_.recursive_listing;
   traits_.guarantees.listings_include_versions =
       traits_.guarantees.listings_include_versions || faults_.recursive_listing;

@@ -463,8 +463,9 @@ FlaggedResult<bool> FileReplacer::compare_and_swap(TrackedCall& call, PathView p
   // Renews a path lock in place. A rename would make ext4 write the file to disk each time.
   if (is_token && entry.is_local() && replacement->size() == expected.size()) return overwrite_token();
   RAGFS_PAUSE_POINT("localfs.compared");
-  if (!entry.is_local() && !found->lock->excludes_hosts_by_name())
+  if (!entry.is_local() && !found->lock->excludes_hosts_by_name()) {
     return swap_while_open(call, path, *found, *replacement);
+  }
   // `found` keeps the directory open, because the lock uses it.
   Target target{.entry = {.dir_fd = entry.dir_fd,
                           .name = entry.name,

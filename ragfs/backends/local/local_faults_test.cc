@@ -5,6 +5,7 @@
 #include <unistd.h>
 
 #include <functional>
+#include <map>
 
 #include "tests/support/hooks/pause_points.h"
 #include "tests/support/local_tree.h"
@@ -96,6 +97,47 @@ void make_tree(const host::path& root) {
     std::ofstream(root / path) << content;
   }
   host::create_symlink("d/f", root / "link");
+}
+
+// Omits temporary files, and the parents that a copy or ensure_parent_dirs() creates.
+std::map<std::string, std::string> contents_of(const host::path& root) {
+  std::map<std::string, std::string> contents;
+  for (const auto& entry : host::recursive_directory_iterator(root)) {
+    const std::string name = entry.path().lexically_relative(root);
+    if (TempNames::is_temp(entry.path().filename().native())) continue;
+    if (entry.is_directory() && (name.starts_with("new") || name.starts_with("d/x"))) continue;
+    std::string& content = contents[name];
+    if (entry.is_regular_file()) std::getline(std::ifstream(entry.path()), content);
+  }
+  return contents;
+}
+
+// Unlike EIO, the injected errno does not by itself make the effect unknown.
+TEST_F(LocalFaults, EveryErrorSaysWhatItHasChanged) {
+  make_tree(root);
+  const auto before = contents_of(root);
+  std::map<Effect, int> seen;
+  for (const TestedCall& operation : operations()) {
+    for (const char* call : kCalls) {
+      bool reached = true;
+      for (int nth = 0; reached; ++nth) {
+        SCOPED_TRACE(std::string(operation.name) + ": " + call + " #" + std::to_string(nth));
+        make_tree(root);
+        files.reset_calls();
+        files.add(Fault(call, ENOSPC).after(nth));
+        const Error error = operation.run(*fs, ctx);
+        reached = files.calls(call) > nth;
+        files.clear();
+        if (error.code == ErrorCode::cancelled) continue;
+        ++seen[error.effect];
+        if (error.effect == Effect::unknown) continue;
+        EXPECT_EQ(contents_of(root) == before, error.effect == Effect::none) << error.text();
+      }
+    }
+  }
+  EXPECT_GT(seen[Effect::none], 50);
+  EXPECT_GT(seen[Effect::partial], 10);
+  EXPECT_GT(seen[Effect::unknown], 5);
 }
 
 TEST_F(LocalFaults, FallsBackWhenNoatimeIsDenied) {

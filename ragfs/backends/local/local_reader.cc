@@ -162,13 +162,13 @@ Result<FileContent> LocalReader::read_snapshot(TrackedCall& call, PathView path,
     if (attempt > 0) {
       RAGFS_ASSIGN_OR_RETURN(lock, block_rewrites(call.ctx, path, file));
     }
-    FileMeta meta = meta_of(file.status);
+    FileContent content = result_of_read(Bytes(), file.status, file.via_symlink);
     // Without this check, a file that keeps changing would give `io` instead of stale_handle.
-    RAGFS_RETURN_IF_ERROR(check_expected_version(path, range, meta.version));
+    RAGFS_RETURN_IF_ERROR(check_expected_version(path, range, content.meta.version));
     const uint64_t size = bytes_in_range(file, range);
-    RAGFS_ASSIGN_OR_RETURN(auto data, read_at(files_, path, file.fd.get(), range.offset, size));
+    RAGFS_ASSIGN_OR_RETURN(content.data, read_at(files_, path, file.fd.get(), range.offset, size));
     RAGFS_ASSIGN_OR_RETURN(const bool changed, has_changed(path, file));
-    if (data.size() == size && !changed) return result_of_read(std::move(data), file.status, file.via_symlink);
+    if (content.data.size() == size && !changed) return content;
   }
   return fail_keeps_changing(path, snapshot_attempts_);
 }

@@ -116,12 +116,15 @@ S3Backend::S3Backend(std::unique_ptr<Endpoint> endpoint)
   traits_.identity = identity_of(bucket_.config(), codec_.base());
   traits_.directories = DirectoryModel::prefixes;
   traits_.access_policies = true;
+  const auto has_no_key = [codec = codec_](PathView path) {
+    return !codec.file_key(path) || !is_valid_utf8(path.text());
+  };
   traits_.guarantees = {
       .no_aliases = true,
       .reports_effects = true,
       .listings_include_versions = true,
       .listings_prove_absence = true,
-      .is_unlistable = [codec = codec_](PathView path) { return !codec.file_key(path) || !is_valid_utf8(path.text()); },
+      .unlistable_paths = has_no_key,
       .versions = VersionKind::content,
       .conditions = ConditionSupport::files,
       .late_apply_bound_ms = kLateApplyMs,

@@ -1,10 +1,10 @@
 #include "ragfs/cache/format/envelope.h"
 
 #include <bit>
-#include <cassert>
 #include <cstring>
 #include <utility>
 
+#include "ragfs/base/check.h"
 #include "ragfs/base/hash.h"
 
 namespace ragfs {
@@ -65,7 +65,7 @@ size_t envelope_overhead_bytes(const EnvelopeInfo& info) {
 }
 
 std::string encode_envelope(const EnvelopeInfo& info, std::string_view payload) {
-  assert(info.path.size() <= UINT16_MAX && info.version.size() <= UINT16_MAX && payload.size() <= UINT32_MAX);
+  RAGFS_DCHECK(info.path.size() <= UINT16_MAX && info.version.size() <= UINT16_MAX && payload.size() <= UINT32_MAX);
   Header header{};
   header.magic = kMagic;
   header.format_version = kFormatVersion;

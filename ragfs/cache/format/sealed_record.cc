@@ -1,9 +1,9 @@
 #include "ragfs/cache/format/sealed_record.h"
 
 #include <bit>
-#include <cassert>
 #include <cstddef>
 
+#include "ragfs/base/check.h"
 #include "ragfs/base/hash.h"
 
 namespace ragfs {
@@ -30,7 +30,7 @@ uint64_t checksum_of(std::string_view text) {
 }  // namespace
 
 std::string seal_record(uint32_t magic, uint8_t version, std::string_view body) {
-  assert(body.size() <= UINT32_MAX);
+  RAGFS_DCHECK(body.size() <= UINT32_MAX);
   Frame frame{};
   frame.magic = magic;
   frame.version = version;

@@ -58,8 +58,7 @@ CachedStat AncestorListings::judge(PathView path, PathView child, std::optional<
   if (entry && child == path) return CachedStat(std::in_place, *std::move(entry));
   if (entry && entry->is_dir()) return std::nullopt;
   // `child` is missing or is a file. A path below a file is not_found too.
-  if (!traits_.guarantees.listings_prove_absence || (traits_.guarantees.is_unlistable && traits_.is_unlistable(path)))
-    return std::nullopt;
+  if (!traits_.guarantees.listings_prove_absence || traits_.is_unlistable(path)) return std::nullopt;
   return cached_not_found(path);
 }
 
@@ -140,8 +139,7 @@ CachedStat AncestorListings::fetch(const Context& ctx, const CachePath& target) 
     hints_.set(target.absence_id(), kMissed);
     return std::nullopt;
   }
-  if (!traits_.guarantees.listings_prove_absence || (traits_.guarantees.is_unlistable && traits_.is_unlistable(path)))
-    return std::nullopt;
+  if (!traits_.guarantees.listings_prove_absence || traits_.is_unlistable(path)) return std::nullopt;
   // Start above the ancestors that were missing last time. The hint is restored if they still are.
   PathView dir = found.to_fetch;
   PathView above = dir;

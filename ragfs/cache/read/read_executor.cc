@@ -9,8 +9,9 @@ namespace ragfs {
 // Only storage with high latency gets more than width_ reads. A database has a fixed pool of
 // connections, so more threads would only wait for it.
 void ReadExecutor::for_each_read(const MountState& mount, size_t count, const std::function<void(size_t)>& work) {
-  if (count <= width_ || !mount.backend().traits().costs.at_least(CallCost::high_latency))
+  if (count <= width_ || !mount.backend().traits().costs.at_least(CallCost::high_latency)) {
     return loop_.for_each(count, width_, work);
+  }
   // Runs latency / kIntervalNs reads at once, so that one completes per interval. The latency is the 10th percentile,
   // which excludes the queueing that these reads cause.
   constexpr uint64_t kIntervalNs = 250'000;

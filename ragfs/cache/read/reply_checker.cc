@@ -237,8 +237,7 @@ void ReplyChecker::compare_ancestors(const Context& ctx, const CachePath& target
   if (reply.finding == Finding::denied) return;
   const FileSystemTraits& traits = mount_.backend().traits();
   const bool exists = reply.finding != Finding::absent && reply.finding != Finding::no_directory;
-  const bool must_be_listed = exists && traits.guarantees.listings_prove_absence &&
-                              !(traits.guarantees.is_unlistable && traits.is_unlistable(target.path));
+  const bool must_be_listed = exists && traits.guarantees.listings_prove_absence && !traits.is_unlistable(target.path);
   for (PathView child = target.path; !child.is_root(); child = child.parent()) {
     const bool is_parent = child == target.path;
     const CachePath dir = mount_.cache_path(child.parent());

@@ -276,8 +276,9 @@ TreeWalker::TreeWalker(FileSystem& cached, MountState& mount, ReadPath& reads, B
 
 Result<std::vector<TreeEntry>> TreeWalker::tree(const Context& ctx, PathView path, const TreeOptions& options) {
   // The database lists sibling directories in one statement.
-  if (!mount_.enabled() && mount_.backend().traits().costs.batched_reads)
+  if (!mount_.enabled() && mount_.backend().traits().costs.batched_reads) {
     return mount_.backend().tree(ctx, path, options);
+  }
   CachedSource source(*this, ctx);
   // ReadAhead prefetches the abstracts of the first `wanted` directories of the result.
   const size_t wanted = read_ahead_ != nullptr && !ctx.bypass.cache ? read_ahead_->begin_tree(path) : 0;

@@ -1,9 +1,10 @@
 #include "ragfs/cache/tiers/near_tier.h"
 
 #include <array>
-#include <cassert>
 #include <string>
 #include <utility>
+
+#include "ragfs/base/check.h"
 
 namespace ragfs {
 namespace {
@@ -14,7 +15,7 @@ constexpr std::array<std::string_view, kNearCounterCount> kNames = {"near_hits_t
 }  // namespace
 
 NearTier::NearTier(std::shared_ptr<CacheProvider> memory) : memory_(std::move(memory)) {
-  assert(memory_->capabilities().zero_copy && memory_->capabilities().by_hash);
+  RAGFS_DCHECK(memory_->capabilities().zero_copy && memory_->capabilities().by_hash);
 }
 
 std::optional<Bytes> NearTier::get(const CacheKey& key, bool prefetch) {

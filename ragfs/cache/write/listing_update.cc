@@ -70,7 +70,7 @@ ListingUpdate::ListingUpdate(MountState& mount, CoherenceDomain& domain, PathVie
   const FileSystemTraits& traits = mount.backend().traits();
   if (!traits.has_prefix_directories() || !domain.tiers().has_memory_tier() || path.is_root()) return;
   if (!mount.serves(is_lock_file_name(path.name()) ? path.parent() : path)) return;
-  if (traits.guarantees.is_unlistable && traits.is_unlistable(path)) return;
+  if (traits.is_unlistable(path)) return;
   // The read lease of a Redis log ends soon after the last read, and the lookups below would then miss.
   if (!mount.identity()->coordinator->needs_epoch_lease() && may_hold_listing_above(mount, domain, path)) {
     (void)mount.cache_path(path).make_current(Deadline::in_ms(kListingPollTimeoutMs));

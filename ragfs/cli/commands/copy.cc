@@ -93,8 +93,8 @@ class InTreeCopier final : public Copier {
     return found == listings_.end() ? std::vector<FileInfo>() : found->second;
   }
 
-  std::string_view reason_to_ignore(PathView /*path*/, const FileInfo& info) override {
-    return is_internal_name(info.name) ? "RAGFS reserves this name" : "";
+  IgnoreReason reason_to_ignore(PathView /*path*/, const FileInfo& info) override {
+    return {is_internal_name(info.name) ? "RAGFS reserves this name" : ""};
   }
 
   // A copied child creates its parent, so most directories need no request.

@@ -57,7 +57,7 @@ Inventory take_inventory(const std::vector<TreeEntry>& entries, const TourOption
 // A large local tree has no hits until all of its directories are watched.
 void wait_for_watchers(const Instance& instance, const Context& context) {
   const auto is_starting = [](const CacheMountReport& mount) {
-    return mount.is_degraded && mount.coordination->reason.contains("being scanned");
+    return mount.is_degraded && mount.coordination->startup == StartupPhase::adding_watches;
   };
   const Deadline deadline = Deadline::in_ms(10'000);
   while (std::ranges::any_of(instance.cache_report().mounts, is_starting)) {

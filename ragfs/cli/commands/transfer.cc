@@ -46,12 +46,12 @@ class Importer final : public Copier {
 
   Result<std::vector<FileInfo>> list_source(PathView dir) override { return host_.list(dir); }
 
-  std::string_view reason_to_ignore(PathView path, const FileInfo& info) override {
+  IgnoreReason reason_to_ignore(PathView path, const FileInfo& info) override {
     if (info.kind == FileKind::other) {
-      return host_.is_reserved(path) ? "it is the tree's own database" : kSpecialFileReason;
+      return host_.is_reserved(path) ? IgnoreReason{"it is the tree's own database"} : kSpecialFileReason;
     }
-    if (is_obsolete_guard_file(path, info)) return "it only marks the source as unencrypted";
-    return is_internal_name(info.name) ? "RAGFS reserves this name" : "";
+    if (is_obsolete_guard_file(path, info)) return {"it only marks the source as unencrypted"};
+    return {is_internal_name(info.name) ? "RAGFS reserves this name" : ""};
   }
 
   Result<std::vector<FileInfo>> open_target(const CopyEntry& dir, std::span<const FileInfo> children) override {
@@ -154,9 +154,9 @@ class Exporter final : public Copier {
     return entries;
   }
 
-  std::string_view reason_to_ignore(PathView path, const FileInfo& info) override {
+  IgnoreReason reason_to_ignore(PathView path, const FileInfo& info) override {
     if (info.kind == FileKind::other) return kSpecialFileReason;
-    return info.is_dir() && instance_.is_control(path) ? kControlMountReason : "";
+    return {info.is_dir() && instance_.is_control(path) ? kControlMountReason : ""};
   }
 
   Result<std::vector<FileInfo>> open_target(const CopyEntry& dir, std::span<const FileInfo> /*children*/) override {

@@ -34,7 +34,7 @@ void check_running(const AdminTarget& target, Deadline deadline, std::vector<Fin
   // A server also reports problems of its own, such as busy workers.
   for (const Json& problem : (*health)["problems"]) {
     if (report.is_healthy() && problem.is_string()) {
-      findings.push_back({subject, "warning: " + problem.get<std::string>()});
+      findings.push_back(Finding::warning(subject, problem.get<std::string>()));
     }
   }
 }
@@ -52,11 +52,9 @@ std::vector<Finding> collect_findings(Session& session) {
   return findings;
 }
 
-bool is_warning(const Finding& finding) { return finding.detail.starts_with("warning: "); }
-
 void print_finding(Console& console, const Finding& finding) {
   std::string mark = console.styled(Style::good, "ok  ");
-  if (is_warning(finding)) mark = "warn";
+  if (finding.is_warning) mark = "warn";
   if (!finding.passed()) mark = console.styled(Style::bad, "FAIL");
   // The detail has one line per problem.
   std::string prefix = fmt::format("{}  {}: ", mark, finding.subject);
@@ -81,7 +79,7 @@ ExitCode run_doctor(Session& session, const DoctorOptions& options) {
   Json list = Json::array();
   const auto report = [&](const Finding& finding) {
     code = first_failure(code, finding.code);
-    has_warnings = has_warnings || is_warning(finding);
+    has_warnings = has_warnings || finding.is_warning;
     if (!console.json()) return print_finding(console, finding);
     list.push_back(
         {{"subject", finding.subject}, {"ok", finding.passed()}, {"detail", finding.detail}, {"hint", finding.hint}});

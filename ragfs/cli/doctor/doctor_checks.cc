@@ -68,7 +68,7 @@ Finding check_mirror(Mirror& mirror) {
   const Result<void> checked = mirror.check({.deadline = Deadline::in_ms(kCheckTimeoutMs)});
   if (!checked) return {subject, checked.error().message, "", ExitCode::io};
   if (const Result<void> is_private = mirror.check_privacy(); !is_private) {
-    return {subject, "warning: " + is_private.error().message};
+    return Finding::warning(subject, is_private.error().message);
   }
   return {subject, fmt::format("{} {} accepts this primary", backup.type, backup.detail)};
 }
@@ -221,7 +221,7 @@ void check_redis_eviction([[maybe_unused]] Instance& instance, [[maybe_unused]] 
     const auto client = open_shared_redis_client(settings);
     if (!client) return;  // the other checks report it
     for (const std::string& warning : (*client)->eviction_warnings(Deadline::in_ms(kCheckTimeoutMs))) {
-      findings.push_back({"queues and locks", "warning: " + warning});
+      findings.push_back(Finding::warning("queues and locks", warning));
     }
   }
 }
@@ -253,9 +253,9 @@ void check_instance(Instance& instance, std::vector<Finding>& findings) {
   for (const auto& mirror : instance.mirrors()) findings.push_back(check_mirror(*mirror));
   for (const std::string& warning : instance.warnings()) {
     if (std::ranges::count(instance.config().warnings, warning) > 0) continue;
-    findings.push_back({"start", "warning: " + warning});
+    findings.push_back(Finding::warning("start", warning));
   }
-  for (const std::string& warning : instance.backend_warnings()) findings.push_back({"mount", "warning: " + warning});
+  for (const std::string& warning : instance.backend_warnings()) findings.push_back(Finding::warning("mount", warning));
   check_storage_conditions(instance, findings);
   recommend_lock_provider(instance, findings);
   if (instance.lock_server() != nullptr) {
@@ -267,7 +267,7 @@ void check_instance(Instance& instance, std::vector<Finding>& findings) {
   findings.push_back(check_provider(instance));
   if (!findings.back().passed() || !instance.is_caching()) return;
   for (const std::string& warning : instance.cache()->provider().warnings(Deadline::in_ms(kCheckTimeoutMs))) {
-    findings.push_back({"cache provider", "warning: " + warning});
+    findings.push_back(Finding::warning("cache provider", warning));
   }
   check_disks(instance, findings);
 }
@@ -282,18 +282,19 @@ void check_new_instance(Config config, std::vector<Finding>& findings) {
 Finding check_module() {
   const Result<LoadedModule> module = probe_openviking();
   if (!module && module.error().code == ErrorCode::not_found) {
-    return {"module", fmt::format("warning: unknown, because {}", module.error().message)};
+    return Finding::warning("module", fmt::format("unknown, because {}", module.error().message));
   }
   if (!module) return {"module", module.error().message, "", ExitCode::config};
   if (module->stops) return {"module", module->version_problem, "", ExitCode::config};
-  if (!module->version_problem.empty()) return {"module", "warning: " + module->version_problem};
+  if (!module->version_problem.empty()) return Finding::warning("module", module->version_problem);
   const std::string openviking = fmt::format("OpenViking {} ({})", module->openviking_version, module->python);
   if (!module->ragfs_version.empty()) {
     return {"module", fmt::format("{} will load RAGFS {} from {}", openviking, module->ragfs_version, module->file)};
   }
   const std::string install = fmt::format("run `{}` in the source directory of RAGFS", install_command(*module));
   if (module->import_error.empty()) {
-    return {"module", fmt::format("warning: {} will load its own module; to replace it, {}", openviking, install)};
+    return Finding::warning("module",
+                            fmt::format("{} will load its own module; to replace it, {}", openviking, install));
   }
   return {"module",
           fmt::format("{} will load its own module, because the installed one cannot be imported: {}", openviking,
@@ -311,7 +312,7 @@ bool apply_overlay(Config& config, std::vector<Finding>& findings) {
     return false;
   }
   findings.push_back({"RAGFS_CONFIG", fmt::format("{} is valid and takes precedence", file)});
-  for (const std::string& warning : overlay->warnings) findings.push_back({"RAGFS_CONFIG", "warning: " + warning});
+  for (const std::string& warning : overlay->warnings) findings.push_back(Finding::warning("RAGFS_CONFIG", warning));
   config.cache = overlay->cache;
   return true;
 }
@@ -366,7 +367,7 @@ std::vector<Finding> run_checks(Session& session, bool is_served) {
   }
   findings.push_back({"configuration", session.source() + " is valid"});
   for (const std::string& warning : config->warnings) {
-    findings.push_back({"configuration", "warning: " + warning});
+    findings.push_back(Finding::warning("configuration", warning));
   }
   if (for_openviking) {
     check_openviking_storage(*config, findings);
@@ -385,14 +386,14 @@ std::vector<Finding> run_checks(Session& session, bool is_served) {
 
 Finding finding_of(const ComponentHealth& component) {
   if (component.state == HealthState::ok && !component.hint.empty()) {
-    return {component.subject(), "warning: some cached reads wait for the backend", component.hint};
+    return Finding::warning(component.subject(), "some cached reads wait for the backend", component.hint);
   }
   if (component.state == HealthState::ok) {
     return {component.subject(),
             component.coordination.empty() ? "works" : "works; coordination mode " + component.coordination};
   }
-  if (component.state == HealthState::degraded && !component.reason.starts_with(kFailingWritesReason)) {
-    return {component.subject(), "warning: " + component.cause(), component.hint};
+  if (component.state == HealthState::degraded && component.degradation != Degradation::failing_writes) {
+    return Finding::warning(component.subject(), component.cause(), component.hint);
   }
   const bool is_storage = component.kind == ComponentKind::mount || component.kind == ComponentKind::backup;
   const ExitCode code = is_storage ? ExitCode::io : ExitCode::cache;

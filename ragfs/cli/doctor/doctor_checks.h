@@ -17,7 +17,11 @@ struct Finding {
   std::string detail;   // one sentence
   std::string hint;     // what the operator should do; may be empty
   ExitCode code = ExitCode::ok;
+  bool is_warning = false;  // the check has passed, but the operator should read the detail
 
+  static Finding warning(std::string subject, const std::string& detail, std::string hint = {}) {
+    return {.subject = std::move(subject), .detail = "warning: " + detail, .hint = std::move(hint), .is_warning = true};
+  }
   bool passed() const { return code == ExitCode::ok; }
 };
 

@@ -119,8 +119,9 @@ class StorageTester {
   Finding finding_of_unwritable(const Error& error) {
     const bool is_refused = error.code == ErrorCode::read_only || error.code == ErrorCode::permission_denied;
     if (is_refused && storage_.role != StorageRole::backup && first_.read_dir(context(), PathView())) {
-      return {storage_.subject, "warning: not tested, because it is read-only for this user: " + error.text(),
-              "reads work; if RAGFS should write there, run the test with the server's user and credentials"};
+      return Finding::warning(
+          storage_.subject, "not tested, because it is read-only for this user: " + error.text(),
+          "reads work; if RAGFS should write there, run the test with the server's user and credentials");
     }
     return {storage_.subject, "cannot be written: " + error.text(), storage_profile(storage_.config).hint(error.code),
             exit_code_of(error.code)};
@@ -129,11 +130,13 @@ class StorageTester {
   void report_probes() const {
     if (services_.describe_conditions) {
       const Result<std::string> text = services_.describe_conditions(context());
-      report_({storage_.subject + ": store", text ? *text : "warning: not probed: " + text.error().text()});
+      const std::string subject = storage_.subject + ": store";
+      report_(text ? Finding{subject, *text} : Finding::warning(subject, "not probed: " + text.error().text()));
     }
     if (!services_.warnings) return;
-    for (const std::string& warning : services_.warnings())
-      report_({storage_.subject + ": store", "warning: " + warning});
+    for (const std::string& warning : services_.warnings()) {
+      report_(Finding::warning(storage_.subject + ": store", warning));
+    }
   }
 
   Result<void> execute(const StorageTrial& trial, const std::string& subject) {
@@ -159,7 +162,7 @@ class StorageTester {
     const Error& error = result.error();
     const std::string problem = error.code == ErrorCode::invalid_data ? error.message : error.text();
     if (const std::optional<std::string_view> reason = reason_to_tolerate(trial, error)) {
-      report_({subject, "warning: " + problem, std::string(*reason)});
+      report_(Finding::warning(subject, problem, std::string(*reason)));
     } else {
       report_({subject, problem, std::string(trial.if_failed), ExitCode::io});
     }

@@ -125,8 +125,9 @@ std::string Console::styled(Style style, std::string_view text) const {
 
 ExitCode Console::report(std::string_view command, const Error& error) {
   // The usual hint may advise to try again.
-  if (error.effect == Effect::unknown)
+  if (error.effect == Effect::unknown) {
     return report(command, error, "check the path before you repeat the command; `doctor` tests every mount");
+  }
   return report(command, error, hint_for(error.code));
 }
 

@@ -117,7 +117,7 @@ class TreeCopy {
       uint64_t files = 0;
       for (const FileInfo& info : copier_.list_source(dir).value_or(std::vector<FileInfo>())) {
         Result<Path> path = Path::join(dir, info.name);
-        if (!path || !copier_.reason_to_ignore(*path, info).empty()) continue;
+        if (!path || !copier_.reason_to_ignore(*path, info).text.empty()) continue;
         files += info.is_dir() ? 0 : 1;
         if (info.is_dir()) dirs.push_back(*std::move(path));
       }
@@ -234,11 +234,11 @@ class TreeCopy {
       result.notices.push_back({from.value_or(dir.from), to.error()});
       return true;
     }
-    const std::string_view reason = copier_.reason_to_ignore(*from, child);
-    if (reason.empty()) return false;
-    const Error warning{ErrorCode::not_supported, fmt::format("{}: ignored: {}", from->text(), reason)};
+    const IgnoreReason reason = copier_.reason_to_ignore(*from, child);
+    if (reason.text.empty()) return false;
+    const Error warning{ErrorCode::not_supported, fmt::format("{}: ignored: {}", from->text(), reason.text)};
     const bool is_foreign = is_internal_name(child.name) && !is_own_file(child);
-    result.notices.push_back({*from, warning, /*is_warning=*/true, is_foreign || reason == kSpecialFileReason});
+    result.notices.push_back({*from, warning, /*is_warning=*/true, is_foreign || reason.is_user_data});
     return true;
   }
 

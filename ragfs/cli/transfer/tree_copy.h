@@ -32,8 +32,13 @@ struct CopiedFile {
   bool skipped = false;  // the target already had the content
 };
 
-// Such an entry is the user's data, so ignoring it makes the exit code nonzero.
-inline constexpr std::string_view kSpecialFileReason = "it is a symlink or a special file";
+// Why an entry is not copied.
+struct IgnoreReason {
+  std::string_view text = {};  // empty if the entry is copied
+  bool is_user_data = false;   // ignoring it makes the exit code nonzero
+};
+
+inline constexpr IgnoreReason kSpecialFileReason{"it is a symlink or a special file", /*is_user_data=*/true};
 
 // Whether RAGFS has created this internal file. Other entries with an internal name are another program's data.
 bool is_own_file(const FileInfo& info);
@@ -48,8 +53,8 @@ class Copier {
   virtual Result<std::vector<FileInfo>> open_target(const CopyEntry& dir, std::span<const FileInfo> children) = 0;
   // Copies each file atomically. Returns one result per file.
   virtual std::vector<Result<CopiedFile>> copy(std::span<const CopyEntry> files) = 0;
-  // Returns why an entry of the source is left out, or "" if it is to be copied.
-  virtual std::string_view reason_to_ignore(PathView path, const FileInfo& info) = 0;
+  // Returns why an entry of the source is left out, if it is.
+  virtual IgnoreReason reason_to_ignore(PathView path, const FileInfo& info) = 0;
 };
 
 struct CopyCounts {

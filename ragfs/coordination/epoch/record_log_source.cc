@@ -203,6 +203,7 @@ class RecordLogSource final : public LogSource {
       grant = logs_.open_ring(/*record_epoch=*/0, need, failed, deadline);
     } else if (!seen_.version.exists) {
       grant = logs_.without_log(/*record_epoch=*/0, /*may_write=*/true, describe_missing_record());
+      if (awaits_first_write()) grant->startup = StartupPhase::awaiting_first_write;
       has_lease = !rule_enabled(Rule::kNoLeaseWithoutRecord);
     } else if (!record) {
       grant = logs_.without_log(/*record_epoch=*/0, /*may_write=*/false,
@@ -234,8 +235,11 @@ class RecordLogSource final : public LogSource {
     return grant;
   }
 
+  // For a missing record.
+  bool awaits_first_write() const { return !seen_.denial && swap_error_.empty(); }
+
   std::string describe_missing_record() const {
-    if (!seen_.denial && swap_error_.empty()) return "the backend has no epoch record yet. The first write creates it";
+    if (awaits_first_write()) return "the backend has no epoch record yet. The first write creates it";
     const std::string cause =
         seen_.denial ? "cannot be read: " + seen_.denial->message : "is missing and cannot be created: " + swap_error_;
     return fmt::format(

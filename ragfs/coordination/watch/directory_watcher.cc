@@ -92,19 +92,20 @@ class DirectoryWatcher::Impl {
     changes_.clear();
   }
 
-  void set_state(std::string reason) {
+  void set_state(std::string reason, StartupPhase startup = StartupPhase::none) {
     if (state_ == reason) return;
     state_ = reason;
     // Callers of catch_up() must wait whenever the handler's owner may rely on events.
     if (state_->empty()) is_watching_ = true;
-    handlers_.on_state(std::move(reason));
+    handlers_.on_state(std::move(reason), startup);
     is_watching_ = state_->empty();
   }
 
   // A retry keeps the reason of the failure until it has succeeded.
   void report_incomplete() {
     if (state_.value_or("").empty()) {
-      set_state(fmt::format("the directories of {} are being scanned for watching", root_));
+      set_state(fmt::format("the directories of {} are being scanned for watching", root_),
+                StartupPhase::adding_watches);
     }
   }
 

@@ -21,6 +21,7 @@
 #include <string>
 
 #include "ragfs/context.h"
+#include "ragfs/coordination/startup_phase.h"
 #include "ragfs/coordination/watch/watch_budget.h"
 #include "ragfs/path.h"
 
@@ -37,7 +38,7 @@ struct WatchHandlers {
   // The cache does so while the path has an open intent.
   std::function<bool(PathView path, Change change)> on_change;
   // `reason` says why changes may be missed; "" = every directory is watched. Called only if the state differs.
-  std::function<void(std::string reason)> on_state;
+  std::function<void(std::string reason, StartupPhase startup)> on_state;
   // Optional. Returns a directory above `path` below which on_change defers everything, as during a recursive removal.
   // If many changes are deferred, those below it are replaced by one `directory_attributes`.
   std::function<std::optional<Path>(PathView path)> busy_directory = {};

@@ -20,7 +20,7 @@ class RecordingWatcher {
       : accept_(std::move(accept)),
         watcher_(root,
                  {[this](PathView path, WatchHandlers::Change change) { return record(path, change); },
-                  [this](std::string reason) {
+                  [this](std::string reason, StartupPhase) {
                     const MutexLock lock(mutex_);
                     states_.push_back(std::move(reason));
                     changed_.notify_all();

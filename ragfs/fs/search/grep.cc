@@ -265,8 +265,7 @@ class Grep {
       outcome_ = file.matches ? emit(file) : search(file.path);
       return outcome_.value_or(false);
     }
-    const bool is_rejected =
-        traits_.guarantees.is_unlistable && traits_.is_unlistable(file.path);  // read alone, for its error
+    const bool is_rejected = traits_.is_unlistable(file.path);  // read alone, for its error
     // An object store needs more requests to distinguish an empty file from a directory.
     if (file.listed_bytes == 0 && traits_.has_prefix_directories() && !is_rejected) return true;
     const bool is_batched = !file.matches && !is_rejected && file.listed_bytes <= batching_.max_file_bytes;

@@ -126,8 +126,7 @@ class FailedLogSource final : public LogSource {
 
 // The first scan of a large local tree is no reason for a warning. Nor is a tree that was never written.
 bool needs_warning(const CoordinationStatus& status) {
-  return status.mode == CoordinationMode::revalidate && !status.reason.contains("being scanned") &&
-         !status.reason.contains("no epoch record yet");
+  return status.mode == CoordinationMode::revalidate && status.startup == StartupPhase::none;
 }
 
 // Adds the statistics of single-flight reads and of provider calls.

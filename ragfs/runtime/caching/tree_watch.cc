@@ -50,7 +50,10 @@ WatchHandlers TreeWatch::handlers() {
                 if (change == closed) root_->discard(path);
                 return true;
               },
-          .on_state = [this](std::string reason) { root_->coordinator().set_unwatched(std::move(reason)); },
+          .on_state =
+              [this](std::string reason, StartupPhase startup) {
+                root_->coordinator().set_unwatched(std::move(reason), Deadline::never(), startup);
+              },
           .busy_directory = [this](PathView path) { return enclosing_subtree_with_intent(root_->identity(), path); },
           .log_position = [this]() -> uint64_t {
             const Coordinator& log = root_->coordinator();

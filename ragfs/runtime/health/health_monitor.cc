@@ -334,7 +334,7 @@ std::vector<ComponentHealth> HealthMonitor::record_changes(const HealthReport& r
     KnownState& known = known_[*present.insert(component.subject()).first];
     // CacheLayer logs each change of the coordination mode when it happens. Revalidation therefore keeps the previous
     // reason, so that it is logged here only between an outage and its recovery.
-    std::string reason = component.reason == kRevalidatingReason ? known.reason : component.reason;
+    std::string reason = component.degradation == Degradation::revalidating ? known.reason : component.reason;
     const bool has_changed = known.state != component.state || known.reason != reason;
     if (has_changed && !(known.reason.empty() && reason.empty())) changes.push_back(component);
     known = {component.state, std::move(reason), component.since_ms};

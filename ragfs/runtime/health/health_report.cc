@@ -61,6 +61,7 @@ Json components_json(const HealthReport& report) {
                     {"hint", component.hint},
                     {"since", format_rfc3339(component.since_ms * 1'000'000, TimeFraction::never)}});
     if (!component.coordination.empty()) list.back()["coordination"] = component.coordination;
+    if (component.degradation == Degradation::failing_writes) list.back()["writes_failing"] = true;
     if (component.kind != ComponentKind::backup) continue;
     list.back()["pending"] = component.pending;
     list.back()["lag_seconds"] = component.lag_seconds;
@@ -86,6 +87,7 @@ HealthReport parse_components(const Json& components) {
                                  .reason = text("reason"),
                                  .hint = text("hint"),
                                  .coordination = text("coordination")});
+    if (element.contains("writes_failing")) report.components.back().degradation = Degradation::failing_writes;
   }
   return report;
 }

@@ -21,6 +21,9 @@ enum class HealthState : uint8_t { ok, degraded, down };
 std::string_view name_of(ComponentKind kind);
 std::string_view name_of(HealthState state);
 
+// The causes of the state `degraded` that callers tell apart.
+enum class Degradation : uint8_t { other, failing_writes, revalidating };
+
 struct ComponentHealth {
   ComponentKind kind = ComponentKind::mount;
   std::string name;  // the mount path, the provider's name, the disk's directory, or MOUNT:NAME of a backup
@@ -32,6 +35,7 @@ struct ComponentHealth {
   std::string hint;          // what the operator should do
   int64_t since_ms = 0;      // Unix time at which the state began
   std::string coordination;  // the mode of a cached mount: host, redis or revalidate; otherwise ""
+  Degradation degradation = Degradation::other;
   // Of a backup; see BackupStatus.
   uint64_t pending = 0;
   double lag_seconds = 0;

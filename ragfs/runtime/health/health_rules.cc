@@ -38,7 +38,8 @@ ComponentHealth mount_health(const MountStatus& mount, const CacheReport& cache,
   if (is_cached) health.coordination = mode_name(cached->coordination->mode);
   if (is_cached) health.hint = cached->scan_warning;  // a large tree is no fault, so the state stays `ok`
   if (failure && failure->code == ErrorCode::read_only && !(is_blocked && mount.cached)) {
-    return as(degraded, std::string(kFailingWritesReason), failure->message,
+    health.degradation = Degradation::failing_writes;
+    return as(degraded, "writes are failing", failure->message,
               "check the storage's free space and permissions, and look for a stopped process that holds a lock");
   }
   // The store has accepted the credentials. Their policy may still allow the paths that the clients use.
@@ -54,7 +55,8 @@ ComponentHealth mount_health(const MountStatus& mount, const CacheReport& cache,
               "allow s3:GetObject and s3:ListBucket on the mount's prefix");
   }
   if (is_cached && cached->is_degraded && cache.on) {
-    return as(degraded, std::string(kRevalidatingReason), cached->coordination->reason,
+    health.degradation = Degradation::revalidating;
+    return as(degraded, "every cache hit is revalidated", cached->coordination->reason,
               "reads are correct but slower; the log gives the cause, and full caching resumes when it is removed");
   }
   return health;
@@ -99,7 +101,7 @@ ComponentHealth disk_health(const ProviderDisk& disk) {
   using enum ProviderDisk::State;
   ComponentHealth health{.kind = ComponentKind::disk, .name = disk.directory, .type = "disk"};
   if (disk.state == serving) return health;
-  if (disk.state == absent && disk.reason.contains("in use by another process")) {
+  if (disk.is_used_elsewhere) {
     return state_setter(health)(HealthState::degraded, "another process uses the disk", "",
                                 "this process caches in memory, and takes the disk over when it is released");
   }

@@ -18,11 +18,6 @@
 
 namespace ragfs {
 
-// The reason of a mount in the coordination mode `revalidate`. The detail gives the cause.
-inline constexpr std::string_view kRevalidatingReason = "every cache hit is revalidated";
-// The reason of a mount whose `failure` is read_only.
-inline constexpr std::string_view kFailingWritesReason = "writes are failing";
-
 // In these functions, `failure` is the error of the component's latest probe.
 
 // `is_blocked`: the provider is down in strict mode, so the reads of a cached mount fail.

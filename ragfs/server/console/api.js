@@ -12,7 +12,7 @@ export function urlOf(route, {path, ...parameters} = {}) {
   return `api/v1/${route}${query && `?${query}`}`;
 }
 
-// Returns a successful Response. Otherwise throws an Error, with `status` if the server answered.
+// Returns a successful Response. Otherwise throws an Error, with `status` and `kind` if the server answered.
 // A 401 also fires "unauthorized" on the window. With a `body`, the request is a POST.
 export async function request(route, parameters, {body, signal} = {}) {
   const token = sessionStorage.getItem(TOKEN_KEY);
@@ -25,7 +25,8 @@ export async function request(route, parameters, {body, signal} = {}) {
   const reply = await response.json().catch(() => ({}));
   const isCurrentToken = token === sessionStorage.getItem(TOKEN_KEY);
   if (response.status === 401 && isCurrentToken) dispatchEvent(new Event("unauthorized"));
-  throw Object.assign(new Error(reply.error ?? `HTTP status ${response.status}`), {status: response.status});
+  const error = new Error(reply.error ?? `HTTP status ${response.status}`);
+  throw Object.assign(error, {status: response.status, kind: reply.kind});
 }
 
 export const json = async (...args) => (await request(...args)).json();

@@ -15,7 +15,7 @@ const IMAGE_TYPES = new Map(Object.entries({png: "png", jpg: "jpeg", jpeg: "jpeg
 // Reading a control file can dequeue a message. The server refuses to do so if the request has a `size`, so following
 // a link never has that effect.
 const readStart = async (path, size, signal) => (await api.request("files", {path, size}, {signal})).arrayBuffer();
-const isControlFileError = (error) => error.status === 400 && error.message.endsWith("no conditions or ranges");
+const isControlFileError = (error) => error.kind === "invalid_argument";
 
 // Returns null for binary content. With `stream`, a character that the size limit has cut is dropped.
 function decodeText(buffer) {

@@ -52,8 +52,7 @@ void append_shard_gauges(std::span<const std::shared_ptr<DiskShard>> shards, std
   const auto gauge = [&](const char* name, State state) {
     for (const ProviderDisk& disk : disks) {
       // Waiting for another process to release the disk is no failure, and must not raise an alert.
-      const bool waits = disk.state == State::absent && disk.reason.contains("in use by another process");
-      out.push_back({name, disk.state == state && !waits ? 1.0 : 0.0, {{"dir", disk.directory}}});
+      out.push_back({name, disk.state == state && !disk.is_used_elsewhere ? 1.0 : 0.0, {{"dir", disk.directory}}});
     }
   };
   gauge("disk_fenced", State::fenced);

@@ -111,8 +111,9 @@ Result<void> DirectoryMove::copy_files() {
       created_.emplace(copies_[i].to, copied[i]->etag);
       continue;
     }
-    if (copied[i].error().effect != Effect::none)
+    if (copied[i].error().effect != Effect::none) {
       created_.emplace(copies_[i].to, copies_[i].etag);  // usually the same ETag
+    }
     // `cancelled` only means that the copy was skipped after another one failed. Report that other error.
     if (status || status.error().code == ErrorCode::cancelled) status = std::unexpected(copied[i].error());
   }
