@@ -4,6 +4,8 @@ Thread safety: each thread has its own state.
 """
 
 import asyncio
+import heapq
+import itertools
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
@@ -27,20 +29,44 @@ class _Pacer:
     to take the GIL starts its wait again, and so never forces a switch.
 
     The pause is therefore a round trip to another thread. It does not use the default executor, where slow calls could
-    delay it.
+    delay it. All tasks share one budget, and the task that has waited longest is the first to get the next one.
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop):
         self.loop = loop
         self.budget = _BUDGET
         self._executor = ThreadPoolExecutor(1, "ragfs-pause")  # its thread ends when this object is deleted
-        self._pause: asyncio.Future[None] | None = None
+        self._waiters: list[tuple[int, asyncio.Future[None]]] = []  # a heap, by ticket
+        self._tickets = itertools.count()
+        self._resumed = _BUDGET  # waiters that got a part of the last budget
+        self._is_pausing = False
 
     async def pause(self) -> None:
-        if self._pause is None or self._pause.done():
-            self._pause = self.loop.run_in_executor(self._executor, lambda: None)
-        await asyncio.wait([self._pause])  # cancelling this task does not cancel the shared future
-        self.budget = _BUDGET
+        """Returns when there is a budget."""
+        ticket = next(self._tickets)
+        while self.budget <= 0:
+            woken = self.loop.create_future()
+            heapq.heappush(self._waiters, (ticket, woken))
+            self._start_pause()
+            await woken
+        self._resumed += 1
+
+    def _start_pause(self) -> None:
+        if self._waiters and not self._is_pausing:
+            self.loop.run_in_executor(self._executor, lambda: None).add_done_callback(self._end_pause)
+            self._is_pausing = True
+
+    def _end_pause(self, _: object) -> None:
+        # One task may use the whole budget, or each only one hit. Waking all of them would cost more than the hits.
+        count = 2 * self._resumed or 1
+        self._resumed, self._is_pausing = 0, False
+        self.loop.call_soon(setattr, self, "budget", _BUDGET)  # directly before the woken tasks, so no other takes it
+        while self._waiters and count > 0:
+            woken = heapq.heappop(self._waiters)[1]
+            if not woken.cancelled():
+                woken.set_result(None)
+                count -= 1
+        self.loop.call_soon(self._start_pause)
 
 
 _thread_state = threading.local()

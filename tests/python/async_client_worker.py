@@ -15,7 +15,7 @@ from support import overwrite_unnoticed, wait_for_file_events
 
 oracle.stand_in_for_openviking()
 import ragfs_python  # noqa: E402
-from ragfs_asyncio import AsyncClient  # noqa: E402
+from ragfs_asyncio import AsyncClient, _inline  # noqa: E402
 
 ROOT, SCENARIO = sys.argv[1:]
 ENCRYPTED = SCENARIO == "encrypted"
@@ -154,7 +154,7 @@ async def fairness(client: AsyncClient) -> None:
         for _ in range(rounds * 10):
             before = reads
             await asyncio.sleep(0)
-            assert reads - before <= readers * 64
+            assert reads - before <= 64 + readers  # each may also have finished a read on a thread
         while reads < 1000:
             await asyncio.sleep(0)
 
@@ -171,6 +171,25 @@ async def fairness(client: AsyncClient) -> None:
     # A read needs a thread if the log has an entry that this process has not applied yet. A write adds up to three.
     assert executor.calls <= min(readers * rounds * 3, reads // 2), "the reads were not inline"
     assert await client.read("/local/a/other") == b"%d" % (rounds - 1)
+
+    # Many tasks share one budget, and each gets its turn.
+    served = set()
+
+    async def read_until_all_are_served(number: int) -> None:
+        nonlocal reads
+        while len(served) < 200:
+            if await _inline.try_inline(client.sync, "read", (FILE,), {}) is None:
+                client.sync.read(FILE)  # renews the cache's leases
+            else:
+                reads += 1
+                served.add(number)
+
+    crowd = asyncio.gather(*map(read_until_all_are_served, range(200)))
+    while not crowd.done():
+        before = reads
+        await asyncio.sleep(0)
+        assert reads - before <= 64
+    await crowd
 
     # Hits do not wait for a busy executor, and cancelling a paused reader does not affect the others.
     release = threading.Event()
