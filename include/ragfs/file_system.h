@@ -82,6 +82,9 @@ struct ReadRange {
   bool data_only = false;
   // The caller also reads FileContent::more, so cached blocks need not be copied into one buffer.
   bool may_split = false;
+  // The caller may go on to read this many bytes of the same version. Unless a cache has them, it first ensures that
+  // the backend still has that version.
+  uint64_t following_bytes = 0;
   bool is_whole() const { return offset == 0 && size == 0; }
 };
 

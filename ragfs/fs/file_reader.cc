@@ -18,7 +18,11 @@ Result<FileContent> FileReader::read(const Context& ctx, uint64_t max_bytes, boo
   if (ctx.should_stop()) return fail_at(ErrorCode::timeout, path_);
   const uint64_t wanted = std::min(max_bytes, remaining_bytes_);
   ReadRange range{.offset = offset_, .size = wanted == kToEnd ? 0 : wanted, .may_split = may_split};
-  if (meta_) range.expected_version = meta_->version;
+  if (meta_) {
+    range.expected_version = meta_->version;
+  } else {
+    range.following_bytes = remaining_bytes_ - wanted;
+  }
   Result<FileContent> chunk = fs_.read_range(ctx, path_, range);
   if (!chunk && chunk.error().code != ErrorCode::stale_handle) return std::unexpected(std::move(chunk.error()));
   const bool is_unversioned = meta_ && meta_->version.empty();

@@ -159,6 +159,7 @@ Result<LoadedBlocks> BlockLoader::read_blocks(const Context& ctx, const ExtentLo
   }
   if (!loaded.used_backend) return loaded;
 
+  loaded.requested_at_ns = Clock::system().monotonic_ns();
   RAGFS_ASSIGN_OR_RETURN(
       const FileContent content,
       mount_.backend().read_range(

@@ -23,6 +23,7 @@ namespace ragfs {
 struct LoadedBlocks {
   std::vector<Bytes> blocks;
   bool used_backend = false;
+  int64_t requested_at_ns = 0;  // the monotonic time of that backend request
 };
 
 class BlockLoader {

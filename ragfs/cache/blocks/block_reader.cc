@@ -68,6 +68,8 @@ Result<BlockRead> BlockReader::read(const Context& ctx, const CachePath& target,
     builder.append(piece.slice(0, rest.size()));
     rest.begin += std::min<uint64_t>(piece.size(), rest.size());
   };
+  const int64_t start_ns = Clock::system().monotonic_ns();
+  bool is_confirmed = !known.data.empty();
   append(std::exchange(known.data, Bytes()));
   bool waited = false;
   for (uint64_t loaded_end = 0; rest.size() != 0;) {
@@ -79,11 +81,14 @@ Result<BlockRead> BlockReader::read(const Context& ctx, const CachePath& target,
     for (const Bytes& block : loaded->blocks) append(block.slice(rest.begin % file.block_bytes()));
     if (loaded->used_backend) {
       waited = true;
+      if (loaded->requested_at_ns >= start_ns) is_confirmed = true;  // otherwise it was loaded ahead
     } else {
       mount_.counters().add(CacheCounter::bytes_from_cache, rest.begin - before);
     }
   }
-  return BlockRead{std::move(builder).finish(file.meta()), waited};
+  const Extent following{rest.end, rest.end + std::min(range.following_bytes, file.meta().size - rest.end)};
+  const bool needs_version_check = !is_confirmed && !file.has_all(following, ctx.deadline);
+  return BlockRead{std::move(builder).finish(file.meta()), waited, needs_version_check};
 } catch (const std::bad_alloc&) {
   return fail(ErrorCode::too_large, fmt::format("{}: does not fit in memory; read it in parts", target.path.text()));
 }

@@ -16,6 +16,8 @@ namespace ragfs {
 struct BlockRead {
   FileContent content;
   bool waited = false;  // some blocks came from the backend
+  // ReadRange::following_bytes need the backend, and no request of this read has shown that it still has the version.
+  bool needs_version_check = false;
 };
 
 class BlockReader {

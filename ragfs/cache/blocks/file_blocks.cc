@@ -122,6 +122,22 @@ std::vector<Bytes> FileBlocks::get_all(Extent extent, Deadline deadline) const {
   return blocks;
 }
 
+bool FileBlocks::has_all(Extent extent, Deadline deadline) const {
+  if (extent.size() == 0) return true;
+  extent = extent.aligned(block_bytes_);
+  uint64_t distant_bytes = 0;
+  for (uint64_t offset = extent.begin; offset < extent.end; offset += block_bytes_) {
+    if (!is_in_memory(offset)) distant_bytes += block_bytes_;
+    if (distant_bytes > mount_.blocks().max_ahead_bytes()) return false;
+  }
+  // Backwards, because a partly cached file usually lacks its end.
+  for (uint64_t end = extent.end; end > extent.begin; end -= block_bytes_) {
+    const GetResult block = get(end - block_bytes_, /*is_use=*/false, deadline);
+    if (!block || !*block) return false;
+  }
+  return true;
+}
+
 void FileBlocks::put(uint64_t offset, std::string_view data, uint64_t streamed_bytes, Deadline deadline) const {
   GuardedProvider& provider = tiers_.provider();
   const BlockConfig& config = mount_.blocks();

@@ -50,6 +50,9 @@ class FileBlocks {
   GetResult get(uint64_t offset, bool is_use, Deadline deadline) const;
   // Returns each block of `extent`, or empty Bytes in its place. After an error, the provider is not asked again.
   std::vector<Bytes> get_all(Extent extent, Deadline deadline) const;
+  // Whether all of `extent`, which need not be aligned, is known to be cached. Only a block itself names its version,
+  // so this gets each one. It gives up if more than BlockConfig::max_ahead_bytes() are outside this process's memory.
+  bool has_all(Extent extent, Deadline deadline) const;
   // Stores the complete blocks in `data`, unless a mutation or a purge has intervened. `streamed_bytes` is how much the
   // reader has read sequentially before `offset`. Best effort.
   void put(uint64_t offset, std::string_view data, uint64_t streamed_bytes, Deadline deadline) const;

@@ -119,7 +119,14 @@ Result<FileContent> ReadPath::read_blocks(const Context& ctx, const CachePath& t
   FileMeta meta = found.entry->meta();
   if (!FileBlocks::applies_to(mount_, meta)) return load();  // the entry comes from a process with other settings
 
-  Result<BlockRead> read = blocks_.read(ctx, target, range, {.meta = std::move(meta)});
+  ReadRange wanted = range;
+  const bool was_revalidated = found.waited && !target.waited_for_lease();
+  if (was_revalidated) wanted.following_bytes = 0;
+  Result<BlockRead> read = blocks_.read(ctx, target, wanted, {.meta = std::move(meta)});
+  if (read && read->needs_version_check) {
+    if (is_version_gone(ctx, target, read->content.meta.version)) return load();
+    read->waited = true;
+  }
   if (read) {
     mount_.counters().add(found.waited || read->waited ? CacheCounter::file_miss : CacheCounter::file_hit);
     return std::move(read->content);
@@ -128,6 +135,17 @@ Result<FileContent> ReadPath::read_blocks(const Context& ctx, const CachePath& t
   if (was_replaced && range.expected_version.empty()) return load();
   mount_.counters().add(CacheCounter::file_miss);
   return std::unexpected(std::move(read.error()));
+}
+
+// False in an outage, because the cached part of the file may be all that the caller needs.
+bool ReadPath::is_version_gone(const Context& ctx, const CachePath& target, std::string_view version) {
+  Context bounded = ctx;
+  bounded.deadline = Deadline::earlier(ctx.deadline, Deadline::in_ms(kResponseTimeoutMs));
+  bounded.bypass.cache = true;  // so that the reply is also compared with the entry in a remote provider
+  const FlaggedResult<std::string> current = replies_.version(bounded, target);
+  if (current) return *current != version;
+  const ErrorCode code = current.error().code;
+  return is_absence(code) || code == ErrorCode::is_a_directory || code == ErrorCode::permission_denied;
 }
 
 Result<Bytes> ReadPath::load_file(const Context& ctx, const CachePath& target) {

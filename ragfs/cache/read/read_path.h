@@ -125,6 +125,7 @@ class ReadPath {
   FileContent serve(PathView path, Found found, const ReadRange& range);
   Result<FileContent> read_blocks(const Context& ctx, const CachePath& target, const Found& found,
                                   const ReadRange& range);
+  bool is_version_gone(const Context& ctx, const CachePath& target, std::string_view version);
   // Reads a range from the backend after a miss, and fills the cache.
   Result<FileContent> load_range(const Context& ctx, const CachePath& target, const ReadRange& range);
   Result<SharedListing> list(const Context& ctx, PathView path);

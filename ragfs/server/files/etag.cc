@@ -47,10 +47,8 @@ std::string content_etag(std::string_view content) {
   return fmt::format("\"{:016x}{:016x}\"", hash.high, hash.low);
 }
 
-Result<TaggedFile> read_tagged(FileSystem& fs, const Context& ctx, PathView path, SizeSource size_source) {
-  Context stat_ctx = ctx;
-  if (size_source == SizeSource::backend) stat_ctx.bypass.cache = true;
-  auto info = fs.stat(stat_ctx, path);
+Result<TaggedFile> read_tagged(FileSystem& fs, const Context& ctx, PathView path) {
+  auto info = fs.stat(ctx, path);
   RAGFS_RETURN_IF_ERROR(info);
   if (!info->is_dir() && info->size <= kMaxHashedBytes) {
     RAGFS_ASSIGN_OR_RETURN(auto content, fs.read(ctx, path, 0, 0));
@@ -59,6 +57,7 @@ Result<TaggedFile> read_tagged(FileSystem& fs, const Context& ctx, PathView path
   }
   if (info->is_dir()) return TaggedFile{*std::move(info), "", std::nullopt};
   const std::string version = fs.version(ctx, path).value_or(std::string());
+  Context stat_ctx = ctx;
   if (version.empty()) stat_ctx.bypass.cache = true;  // cached attributes could predate an external edit
   // Read the size again, after the version. If the file grew after the first stat(), the old size would truncate the
   // response, and the client would cache that truncated content under the current tag.

@@ -27,18 +27,14 @@ std::string version_etag(const FileMeta& meta);
 struct TaggedFile {
   FileInfo info;
   std::string etag;              // quoted; empty for a directory
-  std::optional<Bytes> content;  // the bytes that `etag` describes; absent for directories and large files
+  std::optional<Bytes> content;  // the bytes that `etag` describes; absent for directories and most large files
   FileMeta meta = {};            // the version that `etag` describes, for a large file
 };
-
-// Where read_tagged() learns whether a file is small. With `backend`, the read is the only hit or miss of the call.
-enum class SizeSource : uint8_t { cache, backend };
 
 // Reads a small file, or the version of a large one. If a large file was just modified, sleeps up to 20 ms until the
 // file system's timestamp has advanced. Otherwise a second write could leave the version, and so the tag, unchanged.
 // Errors: those of stat() and read().
-Result<TaggedFile> read_tagged(FileSystem& fs, const Context& ctx, PathView path,
-                               SizeSource size_source = SizeSource::cache);
+Result<TaggedFile> read_tagged(FileSystem& fs, const Context& ctx, PathView path);
 
 class Preconditions {
  public:

@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "ragfs/base/check.h"
 #include "ragfs/base/result_macros.h"
 
 namespace ragfs::server {
@@ -10,6 +11,11 @@ LargeChunkPermit try_acquire_large_chunk(Services& services) {
   LargeChunkPermit permit(&services.large_chunks);
   if (++services.large_chunks > FileSource::kMaxLargeChunks) permit.reset();
   return permit;
+}
+
+bool has_costly_reads(Services& services, PathView path) {
+  const Result<Mount> mount = services.instance.table().mount_of(path);
+  return mount && (mount->file_system->traits().costly_calls || services.instance.is_remote(path));
 }
 
 FileSource::FileSource(Services& services, Context context, Path path, uint64_t offset, std::optional<uint64_t> length)
@@ -32,6 +38,7 @@ void FileSource::pin(TaggedFile file) {
 }
 
 void FileSource::start_with(FileContent chunk, LargeChunkPermit permit) {
+  RAGFS_DCHECK(remaining_bytes_ >= chunk.size_bytes());
   permit_ = std::move(permit);
   reader_.skip(chunk.size_bytes());
   add_chunk(std::move(chunk));
@@ -46,6 +53,7 @@ uint64_t FileSource::chunk_bytes() {
 }
 
 void FileSource::add_chunk(FileContent chunk) {
+  RAGFS_DCHECK(unsent_.empty());
   if (remaining_bytes_) *remaining_bytes_ -= chunk.size_bytes();
   unsent_.assign(chunk.more.begin(), chunk.more.end());
   unsent_.push_front(std::move(chunk.data));

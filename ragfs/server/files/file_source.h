@@ -25,6 +25,9 @@ struct ReleaseLargeChunk {
 using LargeChunkPermit = std::unique_ptr<std::atomic<int>, ReleaseLargeChunk>;
 LargeChunkPermit try_acquire_large_chunk(Services& services);
 
+// Whether `path` is in S3 or SQL, where one read should yield a file's size, its version and its first bytes.
+bool has_costly_reads(Services& services, PathView path);
+
 class FileSource final : public BodySource {
  public:
   static constexpr uint64_t kPartBytes = 256 << 10;

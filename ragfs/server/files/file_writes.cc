@@ -5,6 +5,7 @@
 #include <functional>
 
 #include "ragfs/base/backoff.h"
+#include "ragfs/base/check.h"
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/base/sleep.h"
@@ -88,6 +89,7 @@ Result<WriteResult> write_body(Services& services, const Call& call, const Write
 // Ignores the request's conditions. An append may create the file, so it must have no `version`.
 Result<void> write_without_swap(Services& services, const Call& call, const WriteRequest& request,
                                 const VersionCondition& version) {
+  RAGFS_DCHECK(!request.append || !version.is_set());
   if (request.offset) {
     RAGFS_RETURN_IF_ERROR(check_write_offset(services, call.context, request.path, *request.offset));
   }
@@ -127,11 +129,11 @@ Result<void> back_off_or_give_up(const Context& ctx, PathView path, int failures
   return {};
 }
 
-// Repeats `attempt` while other processes interfere. Returns false if the request's conditions do not hold.
+// Repeats `attempt` while other processes interfere.
 // The backend applies the change only to the version that the file had before the conditions were checked. This covers
 // the changes that cannot be a compare-and-swap, such as appends and large uploads.
-Result<bool> change_conditionally(Services& services, const Call& call, PathView path,
-                                  const std::function<Result<ChangeOutcome>(const VersionCondition&)>& attempt) {
+Result<Conditional> change_conditionally(Services& services, const Call& call, PathView path,
+                                         const std::function<Result<ChangeOutcome>(const VersionCondition&)>& attempt) {
   // The outcome of a condition would let a write-only caller test guesses at the content.
   if (!call.caller.scopes.read) {
     return fail_client_safe(ErrorCode::permission_denied, "If-Match and If-None-Match need the read scope");
@@ -141,8 +143,8 @@ Result<bool> change_conditionally(Services& services, const Call& call, PathView
   int lost_swaps = 0;  // counted per version, because each writer may keep the file locked for a while
   while (true) {
     const Result<ChangeOutcome> outcome = attempt(version);
-    if (outcome == ChangeOutcome::applied) return true;
-    if (outcome == ChangeOutcome::conditions_failed) return false;
+    if (outcome == ChangeOutcome::applied) return Conditional::applied;
+    if (outcome == ChangeOutcome::conditions_failed) return Conditional::refused;
     if (outcome == ChangeOutcome::lost_swap) {
       RAGFS_RETURN_IF_ERROR(back_off_or_give_up(call.context, path, ++lost_swaps));
       continue;
@@ -207,11 +209,10 @@ Result<ChangeOutcome> check_and_write(Services& services, const Call& call, cons
   return ChangeOutcome::applied;
 }
 
-// Returns false if the conditions do not hold.
-Result<bool> write_if(Services& services, const Call& call, const WriteRequest& request) {
+Result<Conditional> write_if(Services& services, const Call& call, const WriteRequest& request) {
   if (request.conditions.empty()) {
     RAGFS_RETURN_IF_ERROR(write_without_swap(services, call, request, VersionCondition()));
-    return true;
+    return Conditional::applied;
   }
   const auto attempt = [&](const VersionCondition& version) {
     return check_and_write(services, call, request, version);
@@ -261,6 +262,8 @@ Result<ChangeOutcome> check_and_remove(Services& services, const Call& call, con
 }  // namespace
 
 Path real_path(Services& services, const Context& ctx, PathView path) {
+  const Result<Mount> mount = services.instance.table().mount_of(path);
+  if (mount && !mount->file_system->traits().symlinks) return Path(path);
   PathView existing = path;
   Result<Path> real = services.fs().resolve(ctx, existing);
   while (!real && real.error().code == ErrorCode::not_found && !existing.is_root()) {
@@ -295,9 +298,9 @@ HttpResponse write_file(Services& services, Call& call) {
   const auto lock = is_exclusive ? services.handles.lock_trees(real, real, call.context.deadline)
                                  : services.handles.lock_file(real, call.context.deadline);
   if (!lock) return error_reply(lock.error());
-  const Result<bool> written = write_if(services, call, *request);
+  const Result<Conditional> written = write_if(services, call, *request);
   if (!written) return error_reply(written.error());
-  if (!*written) return precondition_failed(path);
+  if (*written == Conditional::refused) return precondition_failed(path);
 
   HttpResponse response = message_reply(fmt::format("Written {} bytes", call.request.body_bytes()));
   if (!call.caller.scopes.read) return response;  // a tag would let the caller test guesses at the content
@@ -320,12 +323,12 @@ bool streams_upload(Services& services, const Target& target) {
   return mount && mount->file_system->traits().costs.streams_writes;
 }
 
-Result<bool> remove_if(Services& services, Call& call, const Path& path, const Preconditions& conditions,
-                       bool recursive) {
+Result<Conditional> remove_if(Services& services, Call& call, const Path& path, const Preconditions& conditions,
+                              bool recursive) {
   if (conditions.empty()) {
     FileSystem& fs = services.fs();
     RAGFS_RETURN_IF_ERROR(recursive ? fs.remove_all(call.context, path) : fs.remove(call.context, path));
-    return true;
+    return Conditional::applied;
   }
   if (services.instance.is_control(path)) return unsupported_on_control_file(path);
   const auto attempt = [&](const VersionCondition& version) {

@@ -23,11 +23,14 @@ HttpResponse write_file(Services& services, Call& call);
 // The Route::accepts_spool of write_file(): true for a whole file on a mount that can stream it.
 bool streams_upload(Services& services, const Target& target);
 
-// Removes `path` if `conditions` hold; returns false if they do not. The caller holds HandleTable::lock_trees().
+// The result of a change with If-Match or If-None-Match.
+enum class Conditional : uint8_t { applied, refused };
+
+// Removes `path` if `conditions` hold. The caller holds HandleTable::lock_trees().
 // Errors: those of FileSystem::remove(). With conditions also: invalid_argument for a path in a control backend;
 // permission_denied without the read scope; would_block if every compare-and-swap attempt lost to another process.
-Result<bool> remove_if(Services& services, Call& call, const Path& path, const Preconditions& conditions,
-                       bool recursive);
+Result<Conditional> remove_if(Services& services, Call& call, const Path& path, const Preconditions& conditions,
+                              bool recursive);
 
 // A write past the end of a file fills the gap with zeros. The gap is limited to the size of a request body.
 // Errors: invalid_argument; those of FileSystem::stat().

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <array>
 
+#include "ragfs/base/check.h"
 #include "ragfs/base/result_macros.h"
 
 namespace ragfs::server {
@@ -93,6 +94,7 @@ void HandleTable::finish_use(const HandleInfo& info) {
   const MutexLock lock(mutex_);
   const auto found = entries_.find(info.id);
   if (found == entries_.end()) return;
+  RAGFS_DCHECK(found->second.expires_monotonic_ns == INT64_MAX);  // see use()
   found->second.info.position = info.position;
   renew(found->second);
 }

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <map>
 
+#include "ragfs/base/check.h"
+
 namespace ragfs::server {
 namespace {
 
@@ -65,6 +67,7 @@ void ConnectionTable::remove(const EntryPtr& entry) {
   const MutexLock lock(mutex_);
   entries_.erase(entry);
   if (entry->evicted) --evicted_;
+  RAGFS_DCHECK(evicted_ <= entries_.size());
   if (entries_.empty()) emptied_.notify_all();
 }
 

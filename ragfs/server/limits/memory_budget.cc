@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "ragfs/base/check.h"
+
 namespace ragfs::server {
 
 Result<MemoryBudget::Reservation> MemoryBudget::reserve(uint64_t bytes, Deadline deadline) {
@@ -26,6 +28,7 @@ Result<MemoryBudget::Reservation> MemoryBudget::reserve(uint64_t bytes, Deadline
 void MemoryBudget::release(uint64_t bytes) {
   const MutexLock lock(mutex_);
   free_bytes_ += bytes;
+  RAGFS_DCHECK(free_bytes_ <= max_bytes_);
   changed_.notify_all();
 }
 

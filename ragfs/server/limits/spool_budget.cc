@@ -4,6 +4,8 @@
 
 #include <memory>
 
+#include "ragfs/base/check.h"
+
 namespace ragfs::server {
 
 class SpoolBudget::Reservation {
@@ -41,6 +43,7 @@ std::function<Result<void>(uint64_t)> SpoolBudget::reservation(size_t caller) {
 
 bool SpoolBudget::resize(size_t caller, uint64_t old_bytes, uint64_t new_bytes) {
   const auto resized = [&](Usage usage) {
+    RAGFS_DCHECK(usage.bytes >= old_bytes);
     return Usage{usage.bytes - old_bytes + new_bytes, usage.files - (old_bytes > 0 ? 1 : 0) + (new_bytes > 0 ? 1 : 0)};
   };
   const MutexLock lock(mutex_);
@@ -51,6 +54,7 @@ bool SpoolBudget::resize(size_t caller, uint64_t old_bytes, uint64_t new_bytes) 
   if (caller != 0 && (own.bytes > token_share(max_bytes_) || own.files > token_share(kMaxFiles))) return false;
   total_ = total;
   if (own.files == 0) {
+    RAGFS_DCHECK(own.bytes == 0);
     by_caller_.erase(caller);
   } else {
     by_caller_[caller] = own;

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "ragfs/base/check.h"
 #include "ragfs/locks/leases/lock_wait.h"
 
 namespace ragfs::server {
@@ -86,6 +87,7 @@ void WorkerPool::stop() {
 }
 
 void WorkerPool::set_running(Queues::iterator queue, bool is_running) {
+  RAGFS_DCHECK(is_running || (queue->second.running > 0 && busy_ > 0));
   const auto update = [&](size_t& count) { count = is_running ? count + 1 : count - 1; };
   update(queue->second.running);
   update(busy_);
@@ -121,6 +123,7 @@ void WorkerPool::run() {
       const size_t limited = queue.jobs.front().limited ? 1 : 0;
       job = std::move(queue.jobs.front().job);
       queue.jobs.pop_front();
+      RAGFS_DCHECK(queued_ > 0 && queue.limited >= limited && limited_ >= queue.limited);
       queue.limited -= limited;
       limited_ -= limited;
       --queued_;
@@ -134,6 +137,7 @@ void WorkerPool::run() {
       if (is_waiting != is_lock_waiter) is_lock_waiter = set_lock_waiter(it, is_waiting);
     });
     job();
+    RAGFS_DCHECK(!is_lock_waiter);
     job = nullptr;  // destroys the captures without the lock, and while the job still counts as running
     const MutexLock lock(mutex_);
     set_running(it, false);

@@ -8,6 +8,7 @@
 #include <algorithm>
 #include <nlohmann/json.hpp>
 
+#include "ragfs/base/check.h"
 #include "ragfs/base/encoding.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/fs/file_reader.h"
@@ -30,6 +31,7 @@ constexpr int64_t kMaxOffset = INT64_MAX;
 struct Span {
   uint64_t offset = 0;
   std::optional<uint64_t> size;  // absent = to the end
+  bool is_whole() const { return offset == 0 && !size; }
 };
 
 // Parses "bytes=A-B", "bytes=A-" or "bytes=-N". Returns nothing if the range is malformed or outside the file. Multiple
@@ -183,33 +185,73 @@ Span expected_span(const ReadRequest& request) {
                                                : parse_range(*request.range, kMaxOffset).value_or(kFirstByte);
 }
 
-// Like read_tagged(). Where a request is a round trip, one read yields the size, the version and the first chunk.
+TaggedFile tag_whole(FileContent file) {
+  std::string etag = file.meta.size <= kMaxHashedBytes ? content_etag(file.data.view()) : version_etag(file.meta);
+  return {{.size = file.meta.size}, std::move(etag), std::move(file.data)};
+}
+
+// Reads the start of `span` into `first`, from a version whose other bytes of `span` can be read too.
+Result<TaggedFile> read_first_chunk(Services& services, const Context& ctx, PathView path, const Span& span,
+                                    FirstChunk& first) {
+  FileSystem& fs = services.fs();
+  first = {};
+  const uint64_t wanted = span.size.value_or(UINT64_MAX);
+  if (wanted > kMaxHashedBytes) first.permit = try_acquire_large_chunk(services);
+  const uint64_t size = std::min(wanted, first.permit ? FileSource::kLargeChunkBytes : kMaxHashedBytes);
+  const ReadRange range{
+      .offset = span.offset, .size = size, .may_split = first.permit != nullptr, .following_bytes = wanted - size};
+  Result<FileContent> chunk = fs.read_range(ctx, path, range);
+  RAGFS_RETURN_IF_ERROR(chunk);
+  if (chunk->meta.size <= kMaxHashedBytes && chunk->data.size() != chunk->meta.size) {
+    // The tag needs the whole content, with which the range has filled the cache.
+    chunk = fs.read_range(ctx, path, {.size = kMaxHashedBytes});
+    if (!chunk || chunk->data.size() != chunk->meta.size) return read_tagged(fs, ctx, path);
+  }
+  const FileMeta meta = chunk->meta;
+  if (meta.size <= kMaxHashedBytes) return tag_whole(*std::move(chunk));
+  first.offset = span.offset;
+  first.content = *std::move(chunk);
+  return TaggedFile{{.size = meta.size}, version_etag(meta), std::nullopt, meta};
+}
+
+// If the tag or the size selects other bytes than expected, they are read before the status is sent. That read may find
+// a newer version than the cached one, which selects other bytes again.
+Result<TaggedFile> read_selected(Services& services, const Call& call, const ReadRequest& request, FirstChunk& first) {
+  constexpr int kMaxReads = 3;
+  const bool has_body = call.request.method == "GET";
+  Span span = has_body ? expected_span(request) : Span{0, 1};
+  for (int reads = 1;; ++reads) {
+    Result<TaggedFile> file = read_first_chunk(services, call.context, request.path, span, first);
+    if (!file || file->content || !has_body || reads == kMaxReads) return file;
+    ReadRequest selected = request;
+    if (!has_content(begin_read(selected, file->etag, file->info.size)) || selected.span.size == 0) return file;
+    if (selected.span.offset == span.offset && *selected.span.size <= span.size.value_or(UINT64_MAX)) return file;
+    span = selected.span;
+  }
+}
+
+// Like read_tagged(), but a download takes the size and the version from its read, which may be a hit.
 Result<TaggedFile> read_for_request(Services& services, const Call& call, const ReadRequest& request,
                                     FirstChunk& first) {
   FileSystem& fs = services.fs();
   const Path& path = request.path;
-  if (!services.instance.is_remote(path)) return read_tagged(fs, call.context, path, SizeSource::backend);
-  if (call.request.method != "GET" || services.instance.reads_whole(path)) return read_tagged(fs, call.context, path);
+  const bool is_costly = has_costly_reads(services, path);
+  const bool is_encrypted = services.instance.reads_whole(path);
+  if (is_costly && !is_encrypted) return read_selected(services, call, request, first);
 
-  const Span span = expected_span(request);
-  const uint64_t wanted = span.size.value_or(UINT64_MAX);
-  if (wanted > kMaxHashedBytes) first.permit = try_acquire_large_chunk(services);
-  const uint64_t size = std::min(wanted, first.permit ? FileSource::kLargeChunkBytes : kMaxHashedBytes);
-  Result<FileContent> chunk =
-      fs.read_range(call.context, path, {.offset = span.offset, .size = size, .may_split = first.permit != nullptr});
-  RAGFS_RETURN_IF_ERROR(chunk);
-  if (chunk->meta.size <= kMaxHashedBytes && chunk->data.size() != chunk->meta.size) {
-    // The tag needs the whole content, with which the range has filled the cache.
-    chunk = fs.read_range(call.context, path, {.size = kMaxHashedBytes});
-    if (!chunk || chunk->data.size() != chunk->meta.size) return read_tagged(fs, call.context, path);
+  const bool wants_all = call.request.method == "GET" && expected_span(request).is_whole() && !request.stream;
+  if (wants_all && is_costly) {
+    RAGFS_ASSIGN_OR_RETURN(const auto memory, reserve_for_read(services, call.context, path));
+    RAGFS_ASSIGN_OR_RETURN(FileContent file, fs.read_file(call.context, path));
+    return tag_whole(std::move(file));
   }
-  const FileMeta meta = chunk->meta;
-  if (meta.size <= kMaxHashedBytes) {
-    return TaggedFile{{.size = meta.size}, content_etag(chunk->data.view()), chunk->data};
+  if (wants_all && !is_encrypted) {
+    // A large or growing local file needs the precautions of read_tagged().
+    Result<FileContent> start = fs.read_range(call.context, path, {.size = kMaxHashedBytes});
+    if (start && start->data.size() == start->meta.size) return tag_whole(*std::move(start));
+    if (!start && start.error().code != ErrorCode::io) return std::unexpected(std::move(start.error()));
   }
-  first.offset = span.offset;
-  first.content = *std::move(chunk);
-  return TaggedFile{{.size = meta.size}, version_etag(meta), std::nullopt, meta};
+  return read_tagged(fs, call.context, path);
 }
 
 // A file of up to kMaxHashedBytes is read whole and its ETag is a content hash. A larger one is tagged by its version.
@@ -226,6 +268,7 @@ HttpResponse read_file(Services& services, Call& call) {
 
   // Most responses need no further read.
   const Span& span = request->span;
+  RAGFS_DCHECK(span.size && *span.size <= file->info.size);
   if (file->content && !request->stream) {
     response.body = std::move(*file->content).slice(span.offset, *span.size);
     return response;
@@ -319,7 +362,7 @@ HttpResponse remove(Services& services, Call& call) {
   const auto lock = services.handles.lock_trees(real, real, call.context.deadline);
   if (!lock) return error_reply(lock.error());
   const auto done = remove_if(services, call, *path, *conditions, *recursive);
-  if (done && !*done) return precondition_failed(*path);
+  if (done == Conditional::refused) return precondition_failed(*path);
   // A failed recursive removal may have deleted part of the tree.
   if (done || *recursive) services.handles.invalidate_below(real);
   if (!done) return error_reply(done.error());

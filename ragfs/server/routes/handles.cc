@@ -147,6 +147,18 @@ bool can_stream(Services& services, PathView path) {
   return !services.instance.reads_whole(path) && !services.instance.is_control(path);
 }
 
+// The version from which `length` bytes at `offset` will be streamed. A stat could describe a cached one that is gone.
+Result<FileMeta> version_to_stream(Services& services, const Context& ctx, PathView path, uint64_t offset,
+                                   uint64_t length) {
+  if (!has_costly_reads(services, path)) {
+    RAGFS_ASSIGN_OR_RETURN(const FileInfo info, services.fs().stat(ctx, path));
+    return FileMeta{.size = info.size};
+  }
+  const ReadRange first_byte{.offset = offset, .size = 1, .following_bytes = length - 1};
+  RAGFS_ASSIGN_OR_RETURN(FileContent start, services.fs().read_range(ctx, path, first_byte));
+  return std::move(start.meta);
+}
+
 HttpResponse read_handle(Services& services, Call& call) {
   const auto size = integer_parameter(call, "size", -1, INT64_MAX);
   if (!size) return error_reply(size.error());
@@ -158,18 +170,21 @@ HttpResponse read_handle(Services& services, Call& call) {
   auto length = static_cast<uint64_t>(size->value_or(kDefaultReadBytes));  // -1 becomes the maximum
   const uint64_t from = *offset ? static_cast<uint64_t>(**offset) : use->info.position;
   HttpResponse response = bytes_reply();
-  if (length > kMaxReadBytes) {
-    const auto info = services.fs().stat(call.context, use->info.path);
-    if (!info) return error_reply(info.error());
+  Result<FileMeta> meta;
+  if (length > kMaxReadBytes && can_stream(services, use->info.path)) {
+    meta = version_to_stream(services, call.context, use->info.path, from, length);
+    if (!meta) return error_reply(meta.error());
     // A streamed response announces its length, so limit it to the rest of the file. If the rest is small, the length
     // becomes kMaxReadBytes, and the plain read below returns as many bytes as the file has.
-    length = std::clamp(info->size - std::min(from, info->size), kMaxReadBytes, length);
+    length = std::clamp(meta->size - std::min(from, meta->size), kMaxReadBytes, length);
   }
   if (length > kMaxReadBytes && can_stream(services, use->info.path)) {
-    response.source = std::make_unique<FileSource>(services, call.context, use->info.path, from, length);
+    auto source = std::make_unique<FileSource>(services, call.context, use->info.path, from, length);
+    if (!meta->version.empty()) source->pin({.info = {}, .etag = {}, .content = {}, .meta = *std::move(meta)});
+    response.source = std::move(source);
     response.source_size = length;
   } else if (length > 0) {
-    auto data = read_reserved(services, call.context, use->info.path, from, length);
+    auto data = read_reserved(services, call.context, use->info.path, from, length == UINT64_MAX ? 0 : length);
     if (!data) return error_reply(data.error());
     response.body = std::move(*data);
   }
