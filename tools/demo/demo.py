@@ -1,6 +1,7 @@
 """Usage: demo.py PROGRAM redis|mooncake|yuanrong|fence. `./run --demo` installs what it needs, and starts it."""
 
 import contextlib
+import os
 import random
 import signal
 import subprocess
@@ -20,29 +21,50 @@ from loop_disk import LoopDisk
 
 LIMIT_S = 105  # leaves time to clean up within two minutes
 FILES = 50
+MASTER_CLIENT_TTL_S = 10  # the default of mooncake_master
 MAX_FROM_BACKEND = 0.1  # on a busy machine, a few reads do not wait for the provider
 
 
-def show_reads(node: Node, files: Files) -> float:
-    errors_before = node.get("cache/stats")["counters"]["error"]
-    before = node.get("status")["backend"]["requests"]
-    share = node.read(files)
-    requests = node.get("status")["backend"]["requests"] - before
+def show_reads(node: Node, files: Files, uncached: Node) -> tuple[int, int]:
+    """Returns how many files came from the backend, and the number of backend requests."""
+    before = uncached.backend_requests()
+    for path, content in files.items():
+        uncached.check(path, content)
+    without_cache = uncached.backend_requests() - before
+
+    errors_before, before = node.get("cache/stats")["counters"]["error"], node.backend_requests()
+    misses = round(node.read(files) * len(files))
+    requests = node.backend_requests() - before
     errors = node.get("cache/stats")["counters"]["error"] - errors_before
-    print(f"   {node.name} reads {len(files)} files correctly: {round(share * len(files))} from the backend "
-          f"({requests} requests, including version checks)"
-          + (f", {errors} failed or slow provider calls" if errors else ""))
-    return share
+    print(f"   {node.name} reads {len(files)} files correctly, {misses} of them from the backend. "
+          f"Backend requests: {requests}; without a cache: {without_cache}"
+          + (f". Failed or slow provider calls: {errors}" if errors else ""))
+    return misses, requests
 
 
-def show_sharing(a: Node, b: Node, attempts: int) -> Files:
+def show_sharing(a: Node, b: Node, uncached: Node, attempts: int) -> Files:
     """Prints every attempt, each with new files. Returns the files that B got from A."""
     for _ in range(attempts):
         files = a.site.add_files(FILES)
-        show_reads(a.healthy(), files)
-        if show_reads(b.healthy(), files) <= MAX_FROM_BACKEND:
+        show_reads(a.healthy(), files, uncached)
+        misses, requests = show_reads(b.healthy(), files, uncached)
+        if misses <= MAX_FROM_BACKEND * FILES and requests <= misses:
             return files
+        if misses == 0:
+            raise Failure(f"B needed {requests} backend requests for files that A had cached")
     raise Failure("B is not served from the fills of A")
+
+
+def show_lost_storage_node(a: Node, b: Node, uncached: Node, storage: Node) -> None:
+    files = a.site.add_files(FILES)
+    show_reads(a, files, uncached)
+    os.killpg(storage.process.pid, signal.SIGKILL)
+    storage.process.wait()
+    print(f"   {storage.name} is killed. The master removes it after {MASTER_CLIENT_TTL_S} s.")
+    time.sleep(MASTER_CLIENT_TTL_S + 2)
+    misses, _ = show_reads(b.healthy(), files, uncached)
+    if not 0 < misses < FILES:
+        raise Failure("B should miss the files of the killed storage node, and only those")
 
 
 def show_write(a: Node, b: Node, path: str, text: str) -> None:
@@ -56,9 +78,11 @@ def show_provider(site: Site, name: str) -> None:
     engine = ENGINES[name](site)
     print("Starting the nodes A and B: two `ragfs serve`, whose backend is one SQLite database.")
     a, b = (Node(site, node, cache).ready() for node, cache in zip("AB", engine.caches))
+    print("For comparison, a third node reads the same files without a cache.")
+    uncached = Node(site, "uncached", {"enabled": False}).ready()
 
     print("\n1. B is served from the fills of A.")
-    path = next(iter(show_sharing(a, b, attempts=3)))  # the first calls open connections
+    path = next(iter(show_sharing(a, b, uncached, attempts=3)))  # the first calls open connections
     print("\n2. A write is seen at once, although B has cached the file.")
     show_write(a, b, path, "second version")
 
@@ -66,15 +90,19 @@ def show_provider(site: Site, name: str) -> None:
     files = site.add_files(10)  # each read may wait for a timeout
     engine.server.kill()
     for node in (a, b):
-        show_reads(node, files)
+        show_reads(node, files, uncached)
     show_write(a, b, path, "third version")
     wait_for("A to report the failure", a.provider_problem)
     print(f"   The health check of A says: {textwrap.shorten(a.provider_problem(), 160)}")
 
     print(f"\n4. {engine.server.name} starts again. The nodes recover by themselves.")
     engine.server.restart()
-    show_sharing(a, b, attempts=10)  # the engine's nodes find each other one by one
+    show_sharing(a, b, uncached, attempts=10)  # the engine's nodes find each other one by one
     b.check(path, b"third version")
+
+    if name == "mooncake":
+        print("\n5. A second storage node joins, and is lost. The first one keeps serving its share of the files.")
+        show_lost_storage_node(a, b, uncached, engine.server.storage_node("storage-2").healthy())
 
 
 @contextlib.contextmanager
@@ -94,14 +122,14 @@ def load(node: Node, files: Files):
 
     def report() -> None:
         first, before = reads, node.get("cache/stats")
-        requests = node.get("status")["backend"]["requests"]
+        requests = node.backend_requests()
         wait_for("reads", lambda: client.done() or reads >= first + len(files))
         if client.done():
             client.result()
         after = node.get("cache/stats")
         disk_hits = after["provider_metrics"]["disk_hits_total"] - before["provider_metrics"]["disk_hits_total"]
         print(f"   {reads - first} correct reads, with {disk_hits} hits on the cache disks and "
-              f"{node.get('status')['backend']['requests'] - requests} backend requests")
+              f"{node.backend_requests() - requests} backend requests; without a cache, each read needs one")
         if disk_hits == 0:
             raise Failure("the cache disks serve no reads")
 

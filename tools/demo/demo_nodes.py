@@ -159,6 +159,9 @@ class Node(Service):
             time.sleep(pause_s)
         return (self.get("cache/stats")["counters"]["bytes_from_backend"] - before) / sum(map(len, files.values()))
 
+    def backend_requests(self) -> int:
+        return self.get("status")["backend"]["requests"]
+
     def provider_problem(self) -> str:
         """What the health check says about the provider, or "" if it is healthy."""
         [health] = (part for part in self.get("health")["components"] if part["kind"] == "provider")
