@@ -1,9 +1,8 @@
 #include "ragfs/fuse/appender.h"
 
-#include <fmt/format.h>
+#include <utility>
 
-#include <algorithm>
-
+#include "ragfs/base/check.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/fuse/errors.h"
 #include "ragfs/fuse/retry.h"
@@ -16,6 +15,7 @@ void Appender::reset() {
 }
 
 Result<void> Appender::upload_part(PathView path) {
+  RAGFS_DCHECK(!is_done());
   RAGFS_ASSIGN_OR_RETURN(const Request request, next_request(path));
   return send(path, request);
 }
@@ -36,11 +36,6 @@ Result<Appender::Request> Appender::next_request(PathView path) {
 }
 
 Result<void> Appender::send(PathView path, const Request& request) {
-  if (request.method == Method::give_up) {
-    return fail(ErrorCode::stale_handle,
-                fmt::format("{}: a failed append may have been applied, and another writer has changed the file since",
-                            path.text()));
-  }
   const bool creates = request.method == Method::create;
   const Context ctx = call_context(request.stored.size + request.data.size());
   const WriteOptions options = tree_.if_unchanged(path, request.expected_version);
@@ -53,7 +48,13 @@ Result<void> Appender::send(PathView path, const Request& request) {
     on_applied(path, data.size(), written->meta);
     return {};
   }
-  if (may_be_applied(tree_.traits(path), written.error())) in_doubt_ = request;
+  if (failed_with(written, ErrorCode::cache_not_updated) && !written.error().flags.may_apply_late) {
+    on_applied(path, data.size(), {});
+  } else if (may_be_applied(tree_.traits(path), written.error())) {
+    in_doubt_ = request;
+    in_doubt_->may_be_undone =
+        failed_with(written, ErrorCode::full) && !tree_.traits(path).costs.at_least(CallCost::round_trip);
+  }
   const bool lacks_parent = creates && is_missing(written);
   if (stored_.state() == StoredFile::State::superseded && has_lost_race(written) && !lacks_parent) {
     return fail_at(ErrorCode::would_block, path);
@@ -64,6 +65,7 @@ Result<void> Appender::send(PathView path, const Request& request) {
 void Appender::on_applied(PathView path, uint64_t bytes, const FileMeta& meta) {
   in_doubt_.reset();
   saved_bytes_ += bytes;
+  RAGFS_DCHECK(saved_bytes_ <= contents_.size());
   if (stored_.state() == StoredFile::State::superseded) return;
   if (!meta.version.empty() && meta.size != saved_bytes_) return stored_.on_superseded();
   Fingerprint written{.size = saved_bytes_};
@@ -76,62 +78,54 @@ void Appender::on_applied(PathView path, uint64_t bytes, const FileMeta& meta) {
   stored_.on_written(path, meta, written);
 }
 
-Result<void> Appender::resolve(PathView path) {
-  constexpr uint64_t kMaxTailBytes = 2 * kMaxAppendBytes;
-  if (!in_doubt_ || in_doubt_->method == Method::give_up) return {};
+Result<void> Appender::check_outcome(PathView path) {
+  if (!in_doubt_) return {};
   Request& request = *in_doubt_;
   Context ctx = call_context(request.stored.size + request.data.size());
   ctx.bypass.cache = true;
-  const Result<FileContent> tail = tree_.fs().read_range(ctx, path, {request.stored.size, kMaxTailBytes});
-  if (is_missing(tail) || failed_with(tail, ErrorCode::is_a_directory)) {
-    if (request.method == Method::append) request.method = Method::give_up;  // the data may have moved with the file
-    return {};
-  }
-  RAGFS_RETURN_IF_ERROR(tail);
+  const Result<FileContent> tail = tree_.fs().read_range(ctx, path, {request.stored.size, request.data.size() + 1});
+  if (!tail && !is_missing(tail) && !failed_with(tail, ErrorCode::is_a_directory)) return std::unexpected(tail.error());
 
-  const FileMeta& meta = tail->meta;
-  if (tail->data.view().starts_with(request.data.view())) {
-    saved_bytes_ += request.data.size();
-    in_doubt_.reset();
-    // Not on_applied(), because the contents may have been edited since.
-    const bool is_only_change = stored_.state() != StoredFile::State::superseded && meta.size == saved_bytes_;
-    if (is_only_change) stored_.on_written(path, meta, {.size = meta.size});
+  if (tail && is_unchanged(request, file_info_of(tail->meta))) {
+    request.stored = file_info_of(tail->meta);
+    request.expected_version = tail->meta.version;
     return {};
   }
-  // Equal data at a later offset may be ours or another writer's.
-  const bool has_whole_tail = meta.size == request.stored.size + tail->data.size();
-  if (!has_whole_tail || tail->data.view().contains(request.data.view())) {
-    request.method = Method::give_up;
+  // The program's file must exist, so a creation is repeated. The path cannot get its data twice.
+  if (!tail && request.method == Method::create) {
+    report_unknown(
+        path, "the file is created again; if it was moved meanwhile, both have the kept data; remove the kept file");
     return {};
   }
-  const FileInfo now = file_info_of(meta);
-  if (request.method == Method::append) {
-    RAGFS_ASSIGN_OR_RETURN(const bool may_have_moved, may_be_successor(path, request.stored, now));
-    if (may_have_moved) {
-      request.method = Method::give_up;
-      return {};
-    }
+
+  const bool has_equal_data = tail && tail->data.view().starts_with(request.data.view());
+  if (!has_equal_data) request.is_reported = false;  // an earlier report has promised a repetition
+  report_unknown(path,
+                 has_equal_data
+                     ? "the path has the kept data, unless another host has appended the same; remove the kept file"
+                     : "append the kept file, except what the path or a moved file already has, then remove it");
+  saved_bytes_ += request.data.size();
+  in_doubt_.reset();
+  // Not on_applied(), because the contents may have been edited since.
+  if (has_equal_data && tail->meta.size == saved_bytes_ && stored_.state() != StoredFile::State::superseded) {
+    stored_.on_written(path, tail->meta, {.size = saved_bytes_});
+  } else {
+    stored_.on_superseded();
   }
-  request = {request.data, Method::append, now, meta.version};
   return {};
 }
 
-// After a rotation, the absence of our data proves nothing. A file to which others have only appended keeps its start.
-Result<bool> Appender::may_be_successor(PathView path, const FileInfo& before, const FileInfo& now) const {
-  if (is_same_version(before, now)) return false;
-  // Our own change of attributes makes a new version too, and so may an append that a full disk has rejected.
-  const bool is_explained = stored_.expects_change() || is_same_version(stored_.info(), now) ||
-                            !tree_.traits(path).costs.at_least(CallCost::round_trip);
-  if (is_explained && now.size == before.size) return false;
+bool Appender::is_unchanged(const Request& request, const FileInfo& now) const {
+  if (request.method == Method::create || now.size != request.stored.size) return false;
+  // Our own change of attributes makes a new version too.
+  const bool is_own_version = stored_.expects_change() || is_same_version(stored_.info(), now);
+  return is_same_version(request.stored, now) || is_own_version || request.may_be_undone;
+}
 
-  const Result<Bytes> old_start = contents_.read(path, 0, std::min(stored_.info().size, kMaxPinnedBytes));
-  if (failed_with(old_start, ErrorCode::stale_handle)) return true;
-  RAGFS_RETURN_IF_ERROR(old_start);
-  if (old_start->empty()) return true;
-  Context ctx = call_context(now.size);
-  ctx.bypass.cache = true;
-  RAGFS_ASSIGN_OR_RETURN(const FileContent start, tree_.fs().read_range(ctx, path, {.size = old_start->size()}));
-  return start.data.view() != old_start->view();
+void Appender::report_unknown(PathView path, std::string_view hint) {
+  if (in_doubt_->data.empty() || std::exchange(in_doubt_->is_reported, true)) return;
+  ++unknown_outcomes_;
+  monitor_.on_unknown_append(path, contents_.keep_copy(path, in_doubt_->data.view(), hint), hint);
 }
 
 }  // namespace ragfs::fuse

@@ -1,8 +1,9 @@
-// Appender: uploads the data at the end of a file, and applies it at most once.
+// Appender: uploads the data at the end of a file. Each part is stored exactly once, or is reported as unknown.
 //
-// If an append fails with an unknown outcome, resolve() looks for its data in the stored file. Only if it is not there
-// is it sent again, on the condition that the file is still as resolve() found it. So if the first request arrives
-// late, only one of the two succeeds. That needs a record of each request, so append_or_create() does not fit here.
+// After a request without a clear answer, only an unchanged version proves anything: the request has not been applied.
+// It is then sent again on the condition of that version, so that only one of the two succeeds if the first is late.
+// The stored bytes prove nothing, because another host may have appended equal ones, or moved ours away with the file.
+// In all other cases, the part is therefore kept in the staging directory, logged and counted. Later parts go on.
 // Thread safety: not synchronized.
 #pragma once
 
@@ -11,6 +12,7 @@
 #include <string>
 
 #include "ragfs/fuse/file_contents.h"
+#include "ragfs/fuse/mount_monitor.h"
 
 namespace ragfs::fuse {
 
@@ -19,8 +21,8 @@ inline constexpr uint64_t kMaxAppendBytes = 64 << 20;  // of one call, which nee
 class Appender {
  public:
   // The arguments must outlive the object.
-  Appender(ExportedTree& tree, StoredFile& stored, const FileContents& contents)
-      : tree_(tree), stored_(stored), contents_(contents) {}
+  Appender(ExportedTree& tree, StoredFile& stored, const FileContents& contents, MountMonitor& monitor)
+      : tree_(tree), stored_(stored), contents_(contents), monitor_(monitor) {}
 
   // Declares that the storage has all of the present contents.
   void reset();
@@ -28,31 +30,37 @@ class Appender {
   uint64_t saved_bytes() const { return saved_bytes_; }
   bool is_done() const { return saved_bytes_ >= contents_.size() && stored_.state() != StoredFile::State::absent; }
   bool is_in_doubt() const { return in_doubt_.has_value(); }
+  uint64_t unknown_outcomes() const { return unknown_outcomes_; }
 
   // Must precede upload_part() while is_in_doubt(). Errors: those of the storage.
-  Result<void> resolve(PathView path);
+  Result<void> check_outcome(PathView path);
   // Until the stored file is superseded, it appends only to that version, so that the kernel's pages stay right.
-  // Errors: stale_handle, not_found or already_exists if that condition fails; afterwards, would_block for a lost race,
-  // and stale_handle if an outcome can never be known; those of the storage.
+  // Errors: stale_handle, not_found or already_exists if that condition fails; afterwards, would_block for a lost race;
+  // those of the storage.
   Result<void> upload_part(PathView path);
 
  private:
-  enum class Method : uint8_t { create, append, give_up };
+  enum class Method : uint8_t { create, append };
   struct Request {
     Bytes data;
     Method method = Method::create;
     FileInfo stored = {};  // before the request
     std::string expected_version = {};
+    bool may_be_undone = false;  // a full disk has rejected it, which changes the version but not the data
+    bool is_reported = false;
   };
 
   Result<Request> next_request(PathView path);
   Result<void> send(PathView path, const Request& request);
-  Result<bool> may_be_successor(PathView path, const FileInfo& before, const FileInfo& now) const;
+  bool is_unchanged(const Request& request, const FileInfo& now) const;
+  void report_unknown(PathView path, std::string_view hint);
   void on_applied(PathView path, uint64_t bytes, const FileMeta& meta);
 
   ExportedTree& tree_;
   StoredFile& stored_;
   const FileContents& contents_;
+  MountMonitor& monitor_;
+  uint64_t unknown_outcomes_ = 0;
   uint64_t saved_bytes_ = 0;
   std::optional<Request> in_doubt_;  // the repetition of a request whose outcome is unknown
 };

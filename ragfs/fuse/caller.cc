@@ -1,12 +1,20 @@
 #include "ragfs/fuse/caller.h"
 
+#include <fcntl.h>
 #include <fmt/format.h>
+#include <sys/sysmacros.h>
+#include <sys/wait.h>
+#include <unistd.h>
 
+#include <array>
 #include <csignal>
 #include <cstdint>
 #include <cstdlib>
+#include <filesystem>
 #include <fstream>
 #include <string>
+
+#include "ragfs/base/file_io.h"
 
 namespace ragfs::fuse {
 namespace {
@@ -18,22 +26,77 @@ constexpr uint64_t kHarmlessSignals = signal_bit(SIGCHLD) | signal_bit(SIGCONT) 
                                       signal_bit(SIGWINCH) | signal_bit(SIGSTOP) | signal_bit(SIGTSTP) |
                                       signal_bit(SIGTTIN) | signal_bit(SIGTTOU);
 
+// Returns the start of the file, or "" if it cannot be read.
+std::string read_proc(const std::string& path) {
+  std::array<char, 16 << 10> buffer = {};
+  const OwnedFd file(PosixFiles::system(), ::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+  const ssize_t size = file ? ::read(file.get(), buffer.data(), buffer.size()) : 0;
+  return {buffer.data(), size > 0 ? static_cast<size_t>(size) : 0};
+}
+
+// Returns the number in the line "NAME:", or 0. It must not be the first line.
+uint64_t proc_field(const std::string& text, std::string_view name, int base = 10) {
+  const std::string label = fmt::format("\n{}:", name);
+  const size_t at = text.find(label);
+  return at == std::string::npos ? 0 : std::strtoull(text.c_str() + at + label.size(), nullptr, base);
+}
+
+// Only for a thread that is exiting, because the file `stat` blocks during execve().
+int exit_status_of(pid_t thread) {
+  constexpr int kExitCodeField = 52;  // see proc_pid_stat(5)
+  const std::string stat = read_proc(fmt::format("/proc/{}/stat", thread));
+  size_t at = stat.rfind(')');  // ends the second field
+  for (int field = 2; field < kExitCodeField && at != std::string::npos; ++field) at = stat.find(' ', at + 1);
+  return at == std::string::npos ? 0 : static_cast<int>(std::strtol(stat.c_str() + at, nullptr, 10));
+}
+
+// Two mounts of one tree have the same inode numbers. A line starts with "ID PARENT MAJOR:MINOR".
+bool is_mount_of(pid_t thread, uint64_t mount_id, dev_t device) {
+  std::ifstream mounts(fmt::format("/proc/{}/mountinfo", thread));
+  uint64_t id = 0;
+  uint64_t parent = 0;
+  for (std::string found, rest; mounts >> id >> parent >> found; std::getline(mounts, rest)) {
+    if (id == mount_id) return found == fmt::format("{}:{}", major(device), minor(device));
+  }
+  return false;
+}
+
 }  // namespace
 
+bool proc_shows_callers() { return read_proc("/proc/self/status").contains(fmt::format("\nNSpid:\t{}\n", ::getpid())); }
+
 // The signal that has killed a process stays pending while that process closes its files.
-// Unlike `status`, the file `stat` would block while the thread closes files in execve().
-std::optional<bool> is_killed(pid_t thread) {
-  std::ifstream status(fmt::format("/proc/{}/status", thread));
-  if (!status) return std::nullopt;
-  uint64_t pending = 0;
-  uint64_t survived = kHarmlessSignals;
-  for (std::string line; std::getline(status, line);) {
-    const std::string name = line.substr(0, line.find(':') + 1);
-    const uint64_t signals = std::strtoull(line.c_str() + name.size(), nullptr, 16);
-    if (name == "SigPnd:" || name == "ShdPnd:") pending |= signals;
-    if (name == "SigBlk:" || name == "SigIgn:" || name == "SigCgt:") survived |= signals;
+FatalSignal fatal_signal_of(pid_t thread) {
+  const std::string status = read_proc(fmt::format("/proc/{}/status", thread));
+  if (!status.contains("\nSigCgt:")) return FatalSignal::unknown;
+  const auto signals = [&](std::string_view name) { return proc_field(status, name, /*base=*/16); };
+  const uint64_t pending = signals("SigPnd") | signals("ShdPnd");
+  const uint64_t survived = kHarmlessSignals | signals("SigBlk") | signals("SigIgn") | signals("SigCgt");
+  return (pending & ~survived) != 0 ? FatalSignal::pending : FatalSignal::none;
+}
+
+Process process_of(pid_t thread) {
+  const std::string status = read_proc(fmt::format("/proc/{}/status", thread));
+  const bool is_exiting = status.contains("\nFDSize:\t0\n");
+  const int exit_status = is_exiting ? exit_status_of(thread) : 0;
+  // SIGPIPE is the normal end of a program in a pipeline, as in `tee f | head`.
+  return {.id = static_cast<pid_t>(proc_field(status, "Tgid")),
+          .parent = static_cast<pid_t>(proc_field(status, "PPid")),
+          .was_killed = WIFSIGNALED(exit_status) && WTERMSIG(exit_status) != SIGPIPE};
+}
+
+// Unlike the links in `fd`, the files in `fdinfo` reach no file system. They have `ino` since Linux 5.14.
+bool has_file_open(pid_t thread, dev_t device, uint64_t inode_number) {
+  constexpr int kMaxDescriptors = 256;
+  std::error_code error;
+  std::filesystem::directory_iterator it(fmt::format("/proc/{}/fdinfo", thread), error);
+  for (int i = 0; i < kMaxDescriptors && !error && it != std::filesystem::end(it); ++i, it.increment(error)) {
+    const std::string info = read_proc(it->path());
+    if (proc_field(info, "ino") != inode_number) continue;
+    const bool can_write = (proc_field(info, "flags", /*base=*/8) & O_ACCMODE) != O_RDONLY;
+    if (can_write && is_mount_of(thread, proc_field(info, "mnt_id"), device)) return true;
   }
-  return (pending & ~survived) != 0;
+  return false;
 }
 
 }  // namespace ragfs::fuse

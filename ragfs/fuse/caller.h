@@ -1,17 +1,33 @@
-// Tells whether the thread that waits for a request has been killed.
+// What /proc tells about the thread that has made a request. It does not show the threads of an outer PID namespace.
 //
-// The kernel cannot end such a thread before it has our reply. It sends INTERRUPT, but for every signal, and a timer
-// must not make close() fail. It sends nothing for the files that a killed process closes.
-// Thread safety: the function has no state.
+// That thread may be closing files in execve(), with locks that some files of /proc need. These functions avoid them.
+// Thread safety: the functions have no state.
 #pragma once
 
 #include <sys/types.h>
 
-#include <optional>
+#include <cstdint>
 
 namespace ragfs::fuse {
 
-// Returns nothing if /proc does not show `thread`, as for a thread of an outer PID namespace.
-std::optional<bool> is_killed(pid_t thread);
+inline constexpr pid_t kUnknownProcess = 0;
+
+// False if /proc belongs to another PID namespace than the IDs in the requests.
+bool proc_shows_callers();
+
+// The kernel cannot end a killed thread before it has our reply. It sends INTERRUPT, but for every signal, and a timer
+// must not make close() fail. It sends nothing for the files that a killed process closes.
+enum class FatalSignal : uint8_t { none, pending, unknown };
+FatalSignal fatal_signal_of(pid_t thread);
+
+struct Process {
+  pid_t id = kUnknownProcess;
+  pid_t parent = kUnknownProcess;
+  bool was_killed = false;  // a signal has ended it, and the kernel is closing its files
+};
+Process process_of(pid_t thread);
+
+// Whether `thread` is known to have a descriptor that can write the file. Only its first 256 descriptors are examined.
+bool has_file_open(pid_t thread, dev_t device, uint64_t inode_number);
 
 }  // namespace ragfs::fuse

@@ -9,6 +9,8 @@
 #include <cstdint>
 #include <vector>
 
+#include "ragfs/base/check.h"
+
 namespace ragfs::fuse {
 
 enum class Access : uint8_t { read, write, read_write };
@@ -19,9 +21,13 @@ inline Access access_of(int flags) {
   return (flags & (O_ACCMODE | O_TRUNC | O_CREAT)) == O_RDONLY ? Access::read : Access::write;
 }
 
+using WriterId = uint64_t;  // see writers.h
+inline constexpr WriterId kNoWriter = 0;
+
 struct Descriptor {
   Access access = Access::read;
   bool keeps_pages = true;  // otherwise the kernel must drop them
+  WriterId writer = kNoWriter;
 };
 
 class Descriptors {
@@ -39,6 +45,7 @@ class Descriptors {
   }
 
   void remove(Access access) {
+    RAGFS_DCHECK(count_of(access) > 0);
     --count_of(access);
     // The kernel drops the pages some time after our reply, and only a close proves that it has.
     if (!any() && pages_ == Pages::dropping) pages_ = Pages::valid;

@@ -104,20 +104,20 @@ Result<void> DirectoryWriter::rename(Name from_name, Name to_name) {
     if (!moved && is_gone_despite(from, moved.error())) moved = {};
   }
   if (!moved) {
-    settle_open_files(from);
+    check_open_files(from);
     return moved;
   }
   nodes_.rename(from, to);
-  settle_open_files(to);
+  check_open_files(to);
   if (from_name.parent != to_name.parent) keep_directory(from_name.parent, from.view().parent());
   return {};
 }
 
 // The sooner, the less can another host's write be mistaken for the result of a move. A failure only postpones it.
-void DirectoryWriter::settle_open_files(PathView path) {
+void DirectoryWriter::check_open_files(PathView path) {
   for (const Node& node : nodes_.within(path)) {
     if (!node.file || !node.file->is_in_use()) continue;
-    if (!node.file->settle(node.path)) return;  // in an outage, each file would wait for its own timeout
+    if (!node.file->check_outcome(node.path)) return;  // in an outage, each file would wait for its own timeout
   }
 }
 
@@ -127,7 +127,7 @@ Result<void> DirectoryWriter::prepare_move(PathView from) {
     if (!node.file) continue;
     Result<void> prepared;
     if (node.file->has_pending_changes()) {
-      prepared = node.file->flush(node.path, FlushCause::sync, tree_.retry_deadline());
+      prepared = node.file->flush(node.path, FlushCause::implicit, tree_.retry_deadline());
     }
     // After ESTALE, the kernel would repeat the rename, and move the other writer's file.
     if (failed_with(prepared, ErrorCode::stale_handle)) return fail(ErrorCode::io, prepared.error().message);

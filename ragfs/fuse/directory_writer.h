@@ -30,7 +30,7 @@ class DirectoryWriter {
   Result<void> store_directory(PathView path, uint32_t mode);
   bool has_unstored_children(PathView path);
   Result<void> preserve_open_files(PathView path);
-  void settle_open_files(PathView path);
+  void check_open_files(PathView path);
   Result<void> prepare_move(PathView from);
   bool is_gone_despite(PathView path, const Error& error);
   Result<void> move_stored(PathView from, PathView to);

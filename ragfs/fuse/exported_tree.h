@@ -33,6 +33,7 @@ class ExportedTree {
 
   // For calls that may block.
   FileSystem& fs();
+  void before_blocking() { loop_.before_blocking(); }
   // The options of a write that must find `version`. They have no condition if the storage cannot check one.
   WriteOptions if_unchanged(PathView path, std::string_view version) const;
 

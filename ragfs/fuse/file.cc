@@ -6,6 +6,7 @@
 
 #include <algorithm>
 
+#include "ragfs/base/check.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/fuse/errors.h"
@@ -44,7 +45,7 @@ File::File(const FileServices& services, const std::optional<FileInfo>& info)
       monitor_(services.monitor),
       stored_(tree_, info),
       contents_(stored_, services.staging),
-      appender_(tree_, stored_, contents_),
+      appender_(tree_, stored_, contents_, monitor_),
       changed_at_ns_(stored_.info().mtime_ns) {
   update_status();
 }
@@ -72,6 +73,7 @@ bool File::awaits_replacement() const {
 
 void File::apply(FileEvent event) {
   state_ = next_state(state_, event);
+  RAGFS_DCHECK(!gap_ || (state_ != FileState::clean && state_ != FileState::appended));
   if (event == FileEvent::truncate) ++replacers_;
   if (!claims_path(state_)) replacers_ = 0;
   if (!needs_upload(state_) && state_ != FileState::conflicted) contents_.mark_saved();
@@ -81,6 +83,8 @@ void File::apply(FileEvent event) {
 // Ends every change of the members: frees the data that is no longer needed, and updates status().
 void File::update_status() {
   if (!is_in_use()) contents_.discard();
+  RAGFS_DCHECK(!needs_upload(state_) || contents_.staged() != nullptr);
+  RAGFS_DCHECK((state_ != FileState::edited && state_ != FileState::replaced) || contents_.is_all_staged());
   const FileInfo& stored = stored_.info();
   const bool equals_stored =
       !needs_upload(state_) && !is_final(state_) && stored_.state() == StoredFile::State::current;
@@ -93,7 +97,8 @@ void File::update_status() {
              .stored = stored,
              .stored_state = stored_.state(),
              .expects_change = stored_.expects_change(),
-             .may_be_mapped = descriptors_.may_be_mapped()};
+             .may_be_mapped = descriptors_.may_be_mapped(),
+             .unknown_appends = appender_.unknown_outcomes()};
 }
 
 // --- Descriptors ---
@@ -111,7 +116,7 @@ Result<void> File::check_open(PathView path, int flags) {
   // A reservation proves a lookup, which the kernel would not repeat again.
   const bool may_reopen_descriptor = descriptors_.any() && !descriptors_.has_reservations();
   if ((flags & O_TRUNC) == 0 || !may_reopen_descriptor || state_ == FileState::unlinked) return {};
-  RAGFS_RETURN_IF_ERROR(refresh(path));
+  RAGFS_RETURN_IF_ERROR(match_path(path));
   if (has_lost_path()) return fail_at(ErrorCode::stale_handle, path);
   return {};
 }
@@ -128,11 +133,14 @@ Result<void> File::open_stored(PathView path, int flags) {
   // This writer has not asked to replace the file.
   if (state_ == FileState::emptied && access_of(flags) != Access::read) apply(FileEvent::saved);
   if (contents_.is_all_staged()) return {};
-  RAGFS_RETURN_IF_ERROR(settle(path));
+  RAGFS_RETURN_IF_ERROR(check_outcome(path));
   // A reader learns of an outage at once. A writer waits, because a shell would drop its output.
   const Deadline deadline = access_of(flags) == Access::read ? Deadline::at_ns(0) : tree_.retry_deadline();
-  Result<void> opened = retry_until(deadline, tree_.traits(path), [&] { return stored_.open(path); });
   const bool only_appends = (flags & (O_ACCMODE | O_APPEND)) == (O_WRONLY | O_APPEND);
+  // A reservation has just made the check, and the kernel would not repeat the open again.
+  const bool skips_check = only_appends || descriptors_.has_reservations();
+  const OpenCheck check = skips_check ? OpenCheck::version_known : OpenCheck::readable_to_end;
+  Result<void> opened = retry_until(deadline, tree_.traits(path), [&] { return stored_.open(path, check); });
   if (only_appends && failed_with(opened, ErrorCode::stale_handle)) return {};  // it can append to any version
   return opened;
 }
@@ -145,7 +153,7 @@ Result<Descriptor> File::create(PathView path, int flags, uint32_t mode) {
   const Descriptor descriptor = add_descriptor(flags | O_CREAT);
 
   const FileEvent event = (flags & (O_EXCL | O_TRUNC)) != 0 ? FileEvent::truncate : FileEvent::append;
-  Result<void> created = change(path, event, [&] { return contents_.resize(path, 0); });
+  Result<void> created = change(path, event, {}, [&] { return contents_.resize(path, 0); });
   // O_EXCL gives no right to overwrite a lock file that another host has taken over since.
   const FileEvent on_stored = is_exclusive ? FileEvent::saved : FileEvent::saved_empty;
   if (created && (is_exclusive || is_private)) created = create_stored(path, on_stored);
@@ -189,52 +197,79 @@ Result<void> File::describe_changes(PathView path, FileState state) {
   return {};
 }
 
-// `stage` changes the contents, for which it may have to copy the stored file.
-Result<void> File::change(PathView path, FileEvent event, const std::function<Result<void>()>& stage) {
-  if (!needs_upload(state_)) appender_.reset();
-  Result<void> staged = retry_until(tree_.retry_deadline(), tree_.traits(path), [&] {
+// `stage` changes `range` of the contents, for which it may have to copy the stored file.
+Result<void> File::change(PathView path, FileEvent event, Range range, const std::function<Result<void>()>& stage) {
+  if (!needs_upload(state_)) {
+    appender_.reset();
+    unchanged_bytes_ = contents_.size();
+  }
+  Result<void> staged = retry_until(tree_.retry_deadline(), tree_.traits(path), [&]() -> Result<void> {
+    if (range.end > tree_.max_file_bytes(path)) return refuse(EFBIG);
     Result<void> done = describe_changes(path, next_state(state_, event));
     if (done) done = stage();
     if (!failed_with(done, ErrorCode::stale_handle)) return done;
     // The new version may be the result of our own request, whose reply was lost.
-    done = settle(path);
+    done = check_outcome(path);
     return done ? stage() : done;
   });
   if (!staged) {
     (void)describe_changes(path, state_);
     descriptors_.suspect_pages();  // they may have the rejected data
+    open_gap(range, staged.error());
     return staged;
   }
+  unchanged_bytes_ = std::min(unchanged_bytes_, range.begin);
+  fill_gap(range);
   changed_at_ns_ = Clock::system().wall_ns();
   pending_.mtime_ns.reset();
   apply(event);
   return {};
 }
 
+// A log loses nothing by an upload of the lines that it has accepted, so it gets no gap.
+void File::open_gap(Range range, const Error& error) {
+  const bool only_extends = unchanged_bytes_ > 0 && unchanged_bytes_ >= stored_.info().size;
+  const bool rewrites = state_ == FileState::replaced || (state_ == FileState::edited && !only_extends);
+  if (!rewrites || range.begin == range.end) return;
+  if (gap_) range = {std::min(range.begin, gap_->range.begin), std::max(range.end, gap_->range.end)};
+  gap_ = {range, error};
+}
+
+// A program recovers by repeating the write, or by cutting the file before it. A shorter write, such as the trailer of
+// an archive, is not enough. A database rolls back in its own way, so any further change to a stored file counts.
+void File::fill_gap(Range range) {
+  if (!gap_ || is_final(state_)) return;
+  Range& missing = gap_->range;
+  const bool is_cut_off = range.begin == range.end && range.end <= missing.begin;
+  const bool edits_stored = state_ == FileState::edited && stored_.info().size > 0;
+  if (range.begin <= missing.begin) missing.begin = std::max(missing.begin, range.end);
+  if (is_cut_off || edits_stored || missing.begin >= missing.end) gap_.reset();
+}
+
 Result<void> File::write(PathView path, uint64_t offset, std::string_view data) {
   partial_appender_.reset();
-  if (offset + data.size() > tree_.max_file_bytes(path)) return refuse(EFBIG);
-  return change(path, FileEvent::edit, [&] { return contents_.write(path, offset, data); });
+  return change(path, FileEvent::edit, {offset, offset + data.size()},
+                [&] { return contents_.write(path, offset, data); });
 }
 
 Result<void> File::append(PathView path, uint64_t offset, std::string_view data, pid_t thread) {
   partial_appender_ = may_be_split(offset, data.size()) ? std::optional(thread) : std::nullopt;
-  if (contents_.size() + data.size() > tree_.max_file_bytes(path)) return refuse(EFBIG);
-  return change(path, FileEvent::append, [&] { return contents_.append(path, data); });
+  const Range range{contents_.size(), contents_.size() + data.size()};
+  return change(path, FileEvent::append, range, [&] { return contents_.append(path, data); });
 }
 
 Result<void> File::resize(PathView path, uint64_t size) {
-  if (size > tree_.max_file_bytes(path)) return refuse(EFBIG);
-  return change(path, FileEvent::edit, [&] { return contents_.resize(path, size); });
+  const Range range{std::min(size, contents_.size()), size};
+  return change(path, FileEvent::edit, range, [&] { return contents_.resize(path, size); });
 }
 
 Result<void> File::truncate(PathView path) {
-  return change(path, FileEvent::truncate, [&] { return contents_.resize(path, 0); });
+  return change(path, FileEvent::truncate, {}, [&] { return contents_.resize(path, 0); });
 }
 
 Result<void> File::preserve(PathView path) {
   if (!descriptors_.any() || stored_.is_pinned() || contents_.is_all_staged()) return {};
-  Result<void> copied = settle(path);
+  Result<void> copied = check_outcome(path);
   if (copied) copied = contents_.resize(path, contents_.size());
   if (copied || errno_of(copied.error()) == EIO) return copied;
   // Without the copy, reads fail with ESTALE. That is no reason to refuse a removal that may be meant to free space.
@@ -251,7 +286,7 @@ Result<void> File::set_mode(PathView path, uint32_t mode) {
   if (is_final(state_) || stored_.state() == StoredFile::State::absent) {
     pending_.mode = mode & kFileModeBits;
   } else {
-    RAGFS_RETURN_IF_ERROR(refresh(path));
+    RAGFS_RETURN_IF_ERROR(match_path(path));
     if (has_lost_path()) return fail_at(ErrorCode::stale_handle, path);
     RAGFS_RETURN_IF_ERROR(store_mode(path, mode & kFileModeBits));
     pending_.mode.reset();
@@ -266,7 +301,7 @@ Result<void> File::set_mtime(PathView path, std::optional<int64_t> mtime_ns) {
   if (needs_upload(state_) || is_final(state_)) {
     pending_.mtime_ns = mtime_ns;  // the upload would overwrite it
   } else {
-    Result<void> stored = refresh(path);
+    Result<void> stored = match_path(path);
     if (stored && !has_lost_path()) stored = store_mtime(path, time_ns);
     if (!stored) return stored;
     pending_.mtime_ns.reset();
@@ -276,11 +311,11 @@ Result<void> File::set_mtime(PathView path, std::optional<int64_t> mtime_ns) {
   return {};
 }
 
-// Here and below: if settle() fails, the next lookup or upload repeats it.
+// Here and below: if check_outcome() fails, the next lookup or upload repeats it.
 Result<void> File::store_mode(PathView path, uint32_t mode) {
   RAGFS_RETURN_IF_ERROR(expect_change(path));
   Result<void> stored = tree_.fs().chmod(call_context(), path, mode);
-  if (stored) (void)settle(path);
+  if (stored) (void)check_outcome(path);
   return stored;
 }
 
@@ -288,7 +323,7 @@ Result<void> File::store_mtime(PathView path, int64_t mtime_ns) {
   RAGFS_RETURN_IF_ERROR(expect_change(path, mtime_ns));
   Result<void> stored = tree_.stores_attributes(path) ? tree_.fs().set_mtime(call_context(), path, mtime_ns)
                                                       : tree_.fs().touch(call_context(contents_.size()), path);
-  if (stored) (void)settle(path);
+  if (stored) (void)check_outcome(path);
   return stored;
 }
 
@@ -318,8 +353,8 @@ Result<void> File::expect_change(PathView path, std::optional<int64_t> new_mtime
     return {};
   }
   // An earlier write by another host must not pass for the result of our change.
-  Result<void> checked = settle(path);
-  if (checked && !stored_.content_hash()) checked = identify(path, tree_.stat(path));
+  Result<void> checked = check_outcome(path);
+  if (checked && !stored_.content_hash()) checked = match_version(path, tree_.stat(path));
   if (!checked || stored_.state() != StoredFile::State::current) return checked;
 
   Fingerprint result{.size = stored_.info().size};
@@ -335,50 +370,50 @@ Result<void> File::expect_change(PathView path, std::optional<int64_t> new_mtime
   return {};
 }
 
-Result<void> File::settle(PathView path) {
+Result<void> File::check_outcome(PathView path) {
   if (is_final(state_) || !is_in_doubt()) return {};
   const bool follows_failure = stored_.expects_upload() || appender_.is_in_doubt();
-  RAGFS_RETURN_IF_ERROR(appender_.resolve(path));
-  if (follows_failure) return identify(path, tree_.stat_uncached(path));
+  RAGFS_RETURN_IF_ERROR(appender_.check_outcome(path));
+  if (follows_failure) return match_version(path, tree_.stat_uncached(path));
   const Result<FileInfo> found = tree_.stat(path);
   // A cached listing may lack the version, which is all that a chmod to the same mode changes.
-  return identify(path, found && found->version_hash == 0 ? tree_.stat_uncached(path) : found);
+  return match_version(path, found && found->version_hash == 0 ? tree_.stat_uncached(path) : found);
 }
 
 // Updates has_lost_path() for a request that may have come through a descriptor, and so without a lookup.
-Result<void> File::refresh(PathView path) {
+Result<void> File::match_path(PathView path) {
   if (!descriptors_.any() || claims_path(state_)) return {};
   const Result<FileInfo> found = tree_.stat(path);
   if (status().matches(found)) return {};
-  RAGFS_RETURN_IF_ERROR(reconcile(path, found));
+  RAGFS_RETURN_IF_ERROR(match_lookup(path, found));
   return {};
 }
 
-Result<bool> File::reconcile(PathView path, const Result<FileInfo>& found) {
-  if (is_final(state_)) return false;
+Result<PathLeadsTo> File::match_lookup(PathView path, const Result<FileInfo>& found) {
+  if (is_final(state_)) return PathLeadsTo::another_or_none;
   const FileInfo& known = stored_.info();
   Result<void> checked;
   if (is_in_doubt()) {
-    checked = settle(path);
+    checked = check_outcome(path);
   } else if (found && found->mode != known.mode && stored_.state() == StoredFile::State::current) {
     // A chmod elsewhere is no reason to detach the bind mounts and watches of the file.
     Fingerprint unchanged{.size = known.size, .mtime_ns = known.mtime_ns};
     if (is_in_use()) unchanged.content_hash = stored_.content_hash();
     stored_.expect_change(unchanged);
-    checked = identify(path, found);
+    checked = match_version(path, found);
   } else if (is_in_use()) {
-    checked = identify(path, found);
+    checked = match_version(path, found);
   } else {
-    return false;
+    return PathLeadsTo::another_or_none;
   }
   RAGFS_RETURN_IF_ERROR(checked);
-  return stored_.state() != StoredFile::State::superseded;
+  return stored_.state() == StoredFile::State::superseded ? PathLeadsTo::another_or_none : PathLeadsTo::this_file;
 }
 
-Result<void> File::identify(PathView path, const Result<FileInfo>& found) {
+Result<void> File::match_version(PathView path, const Result<FileInfo>& found) {
   if (!found && !is_missing(found)) return std::unexpected(found.error());
   RAGFS_ASSIGN_OR_RETURN(const StoredFile::Match match,
-                         stored_.identify(path, found ? std::optional(*found) : std::nullopt));
+                         stored_.match_version(path, found ? std::optional(*found) : std::nullopt));
   if (match == StoredFile::Match::probable) descriptors_.suspect_pages();
   update_status();
   return {};
@@ -389,6 +424,8 @@ Result<void> File::identify(PathView path, const Result<FileInfo>& found) {
 Result<void> File::flush(PathView path, FlushCause cause, Deadline deadline) {
   partial_appender_.reset();
   if (state_ == FileState::unlinked) return {};
+  if (cause == FlushCause::sync && state_ == FileState::edited) gap_.reset();  // a database decides what is complete
+  if (gap_) return std::unexpected(refuse_incomplete(path, cause));
   if (state_ == FileState::conflicted) return fail_at(ErrorCode::stale_handle, path);
   const FileSystemTraits& traits = tree_.traits(path);
   if (needs_upload(state_)) {
@@ -405,6 +442,24 @@ Result<void> File::flush(PathView path, FlushCause cause, Deadline deadline) {
   if (!completed && !is_transient(traits, completed.error())) pending_ = {};
   update_status();
   return completed;
+}
+
+// The data is not kept, because the program has been told twice, and the staging disk is probably full. The exception
+// is data that an earlier failure has kept already.
+Error File::refuse_incomplete(PathView path, FlushCause cause) {
+  const uint32_t closing_writers = cause == FlushCause::close ? 1 : 0;
+  if (!is_final(state_) && descriptors_.writer_count() <= closing_writers) {
+    monitor_.on_incomplete(path, gap_->error);
+    if (!has_failed()) contents_.mark_saved();
+    apply(FileEvent::conflict);
+  }
+  return gap_->error;
+}
+
+// Appends and edits in place are uploaded, because logs and databases rely on them after a crash.
+void File::on_killed_writer(PathView path) {
+  if (state_ != FileState::replaced || stored_.info().size == 0 || descriptors_.writer_count() > 1 || gap_) return;
+  on_failed_upload(path, {ErrorCode::stale_handle, "its writer was killed, so the new content may be incomplete"});
 }
 
 void File::on_failed_upload(PathView path, const Error& error) {
@@ -431,7 +486,8 @@ void File::drop_if_abandoned(PathView path) {
 
 // One attempt.
 Result<void> File::upload(PathView path) {
-  RAGFS_RETURN_IF_ERROR(settle(path));
+  RAGFS_DCHECK(needs_upload(state_) && !gap_);
+  RAGFS_RETURN_IF_ERROR(check_outcome(path));
   Result<void> sent = send_changes(path);
 
   // A descriptor may write to a file whose mode forbids it, but a local backend opens the file again.
@@ -443,8 +499,8 @@ Result<void> File::upload(PathView path) {
   if (!has_lost_race(sent) || stored_.state() == StoredFile::State::superseded) return sent;
 
   // The other version may still have our data: after a touch elsewhere, or if a failed upload has arrived late.
-  RAGFS_RETURN_IF_ERROR(appender_.resolve(path));
-  RAGFS_RETURN_IF_ERROR(identify(path, tree_.stat_uncached(path)));
+  RAGFS_RETURN_IF_ERROR(appender_.check_outcome(path));
+  RAGFS_RETURN_IF_ERROR(match_version(path, tree_.stat_uncached(path)));
   sent = send_changes(path);
   // It has changed again since it was identified, so that step must be repeated.
   if (has_lost_race(sent) && stored_.state() == StoredFile::State::current && state_ == FileState::appended) {
@@ -469,7 +525,7 @@ Result<void> File::send_appends(PathView path) {
   while (!appender_.is_done()) {
     // The condition of this part is the version that the previous one has produced.
     if (stored_.state() == StoredFile::State::unnamed) {
-      RAGFS_RETURN_IF_ERROR(settle(path));
+      RAGFS_RETURN_IF_ERROR(check_outcome(path));
     }
     RAGFS_RETURN_IF_ERROR(appender_.upload_part(path));
   }
@@ -491,7 +547,7 @@ Result<void> File::send_whole(PathView path, WriteFlag flag, std::string_view ex
   }
   if (!written && !may_be_applied(tree_.traits(path), written.error())) return std::unexpected(written.error());
 
-  // Without a version, only the hash lets settle() tell this upload from another writer's file.
+  // Without a version, only the hash lets check_outcome() tell this upload from another writer's file.
   const bool has_version = written && !written->meta.version.empty();
   if (!has_version && !sent.content_hash) {
     RAGFS_ASSIGN_OR_RETURN(const uint64_t hash, hash_of(source));

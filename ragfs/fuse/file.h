@@ -1,5 +1,8 @@
 // File: a regular file's node, which all of its descriptors share. It is the state machine of file_state.h.
 //
+// Two verbs relate it to the storage. To *check an outcome* is to ask what has become of our own request. To *match* is
+// to decide whether a stored version is this file or another writer's.
+//
 // Thread safety: status() may be called from any thread. The other methods need the lock of the node's path
 // (resolver.h), which may be shared for read(). They receive that path, because a rename changes it.
 #pragma once
@@ -26,8 +29,13 @@ struct FileServices {
   MountMonitor& monitor;
 };
 
-// A close may be that of a duplicate, after which the program goes on writing.
-enum class FlushCause : uint8_t { close, sync };
+enum class FlushCause : uint8_t {
+  close,     // if Writers cannot tell, that of a copy, after which the program goes on writing
+  sync,      // a program asks for the contents as they are
+  implicit,  // no writer asks: a timer, a rename, RELEASE or the end of the mount
+};
+
+enum class PathLeadsTo : uint8_t { this_file, another_or_none };
 
 class File {
  public:
@@ -36,11 +44,12 @@ class File {
     FileState state = FileState::clean;
     FileInfo stored;
     StoredFile::State stored_state = StoredFile::State::absent;
-    bool expects_change = false;  // see StoredFile
-    bool may_be_mapped = false;   // see Descriptors
+    bool expects_change = false;   // see StoredFile
+    bool may_be_mapped = false;    // see Descriptors
+    uint64_t unknown_appends = 0;  // see Appender
 
     // Whether a lookup may return this file if a stat of its path has `found` that result. If not, it may still do so
-    // after reconcile().
+    // after match_lookup().
     bool matches(const Result<FileInfo>& found) const;
   };
 
@@ -67,7 +76,7 @@ class File {
   // Does not upload. Pending changes stay.
   void close(Access access);
 
-  // Errors: stale_handle if the stored version is gone; settle() may cure that.
+  // Errors: stale_handle if the stored version is gone; check_outcome() may cure that.
   Result<Bytes> read(PathView path, uint64_t offset, uint64_t size) const { return contents_.read(path, offset, size); }
   Result<void> write(PathView path, uint64_t offset, std::string_view data);
   // `offset` is where the kernel expects the end. `thread` has called write(2).
@@ -82,9 +91,13 @@ class File {
 
   // Uploads the changes, and retries transient errors until `deadline`. After an error, the changes are kept on disk.
   // They also stay pending, unless the state is `conflicted`.
+  // Contents that lack a failed write are not uploaded: this returns the error of that write, and gives up the changes
+  // when the last writer closes the file.
   Result<void> flush(PathView path, FlushCause cause, Deadline deadline);
   // Keeps and reports the changes, as after an upload that has failed with `error`.
   void on_failed_upload(PathView path, const Error& error);
+  // Precedes the flush() of a killed process. Half a replacement of stored data is kept instead of uploaded.
+  void on_killed_writer(PathView path);
   // Gives up the changes of a closed file whose kept data the user has removed.
   void drop_if_abandoned(PathView path);
 
@@ -94,15 +107,25 @@ class File {
   // Call this before a rename or a change of attributes, which may give the stored file a new version.
   Result<void> expect_change(PathView path, std::optional<int64_t> new_mtime_ns = {});
   // Asks the storage what has become of expected changes and failed uploads, if there are any.
-  Result<void> settle(PathView path);
-  // For a lookup that has `found` a result that does not match. Returns whether the path still leads to this file.
-  Result<bool> reconcile(PathView path, const Result<FileInfo>& found);
+  Result<void> check_outcome(PathView path);
+  // For a lookup that has `found` a result that does not match.
+  Result<PathLeadsTo> match_lookup(PathView path, const Result<FileInfo>& found);
 
  private:
   // Attributes that the storage does not have yet.
   struct PendingAttributes {
     std::optional<uint32_t> mode;
     std::optional<int64_t> mtime_ns;
+  };
+
+  struct Range {
+    uint64_t begin = 0;
+    uint64_t end = 0;
+  };
+  // Bytes that the contents lack, because a write has failed.
+  struct Gap {
+    Range range;
+    Error error;
   };
 
   void apply(FileEvent event);
@@ -114,10 +137,13 @@ class File {
   Result<void> open_stored(PathView path, int flags);
   Result<void> create_stored(PathView path, FileEvent on_success);
   Result<void> truncate(PathView path);
-  Result<void> change(PathView path, FileEvent event, const std::function<Result<void>()>& stage);
+  Result<void> change(PathView path, FileEvent event, Range range, const std::function<Result<void>()>& stage);
+  void open_gap(Range range, const Error& error);
+  void fill_gap(Range range);
+  Error refuse_incomplete(PathView path, FlushCause cause);
   Result<void> describe_changes(PathView path, FileState state);
-  Result<void> refresh(PathView path);
-  Result<void> identify(PathView path, const Result<FileInfo>& found);
+  Result<void> match_path(PathView path);
+  Result<void> match_version(PathView path, const Result<FileInfo>& found);
   Result<void> upload(PathView path);
   Result<void> send_changes(PathView path);
   Result<void> send_appends(PathView path);
@@ -129,7 +155,9 @@ class File {
   ExportedTree& tree_;
   MountMonitor& monitor_;
   FileState state_ = FileState::clean;
-  uint32_t replacers_ = 0;  // open descriptors that have truncated the file since it began to claim its path
+  uint32_t replacers_ = 0;        // open descriptors that have truncated the file since it began to claim its path
+  uint64_t unchanged_bytes_ = 0;  // at the start of the contents, since the last upload
+  std::optional<Gap> gap_;
   StoredFile stored_;
   FileContents contents_;
   Appender appender_;

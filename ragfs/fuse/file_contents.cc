@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "ragfs/base/check.h"
 #include "ragfs/base/log_value.h"
 #include "ragfs/base/result_macros.h"
 
@@ -47,6 +48,7 @@ Result<void> FileContents::write(PathView path, uint64_t offset, std::string_vie
 }
 
 Result<void> FileContents::write_staged(uint64_t offset, std::string_view data) {
+  RAGFS_DCHECK(staged_ && offset >= staged_from_);
   Result<void> written = staged_->write(offset - staged_from_, data);
   if (written) {
     size_ = std::max(size_, offset + data.size());
@@ -79,7 +81,7 @@ Result<void> FileContents::resize(PathView path, uint64_t new_size) {
 // The old file stays until the new one has its note, so a kill at any moment leaves the changes in one of them.
 Result<void> FileContents::switch_to(std::unique_ptr<StagedFile> file, uint64_t staged_from, uint64_t size) {
   if (destination_) {
-    RAGFS_RETURN_IF_ERROR(write_note(*file, staged_from, *destination_));
+    RAGFS_RETURN_IF_ERROR(write_note(*file, destination_->path, remedy_for(*destination_, staged_from)));
   }
   if (is_kept()) (void)file->keep();  // the next failed upload repeats it
   if (staged_) staged_->mark_saved();
@@ -89,9 +91,9 @@ Result<void> FileContents::switch_to(std::unique_ptr<StagedFile> file, uint64_t 
   return {};
 }
 
-Result<void> FileContents::write_note(StagedFile& file, uint64_t staged_from, const Destination& destination) const {
-  std::string note = fmt::format("path={} mount={} hint={}", log_value(destination.path.text()),
-                                 log_value(staging_.mount_point()), log_value(remedy_for(destination, staged_from)));
+Result<void> FileContents::write_note(StagedFile& file, PathView path, std::string_view hint) const {
+  std::string note = fmt::format("path={} mount={} hint={}", log_value(path.text()), log_value(staging_.mount_point()),
+                                 log_value(hint));
   for (size_t at = note.find('\n'); at != std::string::npos; at = note.find('\n', at)) note.replace(at, 1, "\\n");
   return file.mark_changed(note);
 }
@@ -99,7 +101,7 @@ Result<void> FileContents::write_note(StagedFile& file, uint64_t staged_from, co
 Result<void> FileContents::mark_unsaved(Destination destination) {
   if (destination == destination_) return {};
   if (staged_) {
-    RAGFS_RETURN_IF_ERROR(write_note(*staged_, staged_from_, destination));
+    RAGFS_RETURN_IF_ERROR(write_note(*staged_, destination.path, remedy_for(destination, staged_from_)));
   }
   destination_ = std::move(destination);
   return {};
@@ -110,7 +112,17 @@ void FileContents::mark_saved() {
   if (staged_) staged_->mark_saved();
 }
 
-std::string FileContents::remedy() const { return remedy_for(*destination_, staged_from_); }
+std::string FileContents::remedy() const {
+  RAGFS_DCHECK(destination_.has_value());
+  return remedy_for(*destination_, staged_from_);
+}
+
+Result<std::string> FileContents::keep_copy(PathView path, std::string_view data, std::string_view hint) const {
+  RAGFS_ASSIGN_OR_RETURN(const auto copy, staging_.create(path.name()));
+  RAGFS_RETURN_IF_ERROR(copy->write(0, data));
+  RAGFS_RETURN_IF_ERROR(write_note(*copy, path, hint));
+  return copy->keep();
+}
 
 void FileContents::discard() {
   staged_.reset();

@@ -50,9 +50,11 @@ class FileContents {
   bool is_kept() const { return staged_ && staged_->is_kept(); }
   // Tells the user how to restore the staged data. Requires mark_unsaved().
   std::string remedy() const;
+  // Keeps `data` in a staged file of its own, whose note has `hint`. Returns the host path of that file.
+  Result<std::string> keep_copy(PathView path, std::string_view data, std::string_view hint) const;
 
  private:
-  Result<void> write_note(StagedFile& file, uint64_t staged_from, const Destination& destination) const;
+  Result<void> write_note(StagedFile& file, PathView path, std::string_view hint) const;
   Result<void> switch_to(std::unique_ptr<StagedFile> file, uint64_t staged_from, uint64_t size);
   Result<void> write_staged(uint64_t offset, std::string_view data);
 

@@ -13,7 +13,7 @@ enum class FileState : uint8_t {
   appended,    // the upload adds to whatever is stored, or creates the file
   edited,      // the upload replaces the version that the file is based on, but no other
   replaced,    // the upload replaces whatever is stored
-  conflicted,  // no upload can succeed, so the changes are kept in the staging directory
+  conflicted,  // the changes will never be uploaded; they are kept in the staging directory, or were given up
   unlinked,    // this mount has removed the file, so its changes end with its last descriptor
 };
 
@@ -24,7 +24,7 @@ enum class FileEvent : uint8_t {
   saved,        // the storage has all changes; also ends `emptied` when a second writer opens the file
   saved_empty,  // the same, but a program that has emptied the file may not have written yet
   failed,       // an upload has failed, and may succeed later
-  conflict,     // an upload has failed because of another writer, or the user has removed the kept file
+  conflict,     // another writer prevents the upload, the file was left incomplete, or its kept data was removed
   unlink,
 };
 

@@ -140,6 +140,7 @@ Result<std::unique_ptr<FuseMount>> FuseMount::start(Instance& instance, MountOpt
                 fmt::format("cannot mount {}; see the message of libfuse above", parts.options.directory));
   }
   parts.device = device_at(parts.options.directory);
+  parts.writers.start(parts.device);
   parts.monitor.on_start();
   std::unique_ptr<FuseMount> mount(new FuseMount(std::move(impl)));
   RAGFS_RETURN_IF_ERROR(parts.loop.start(parts.session.get(), parts.options.on_unmount));

@@ -25,14 +25,25 @@ Operations& operations_of(fuse_req_t request) { return parts_of(request).operati
 
 pid_t thread_of(fuse_req_t request) { return fuse_req_ctx(request)->pid; }
 
-Access access_of_handle(const fuse_file_info* file) { return static_cast<Access>(file->fh); }
+// The kernel's handle of an open file holds its WriterId and its Access.
+constexpr int kAccessBits = 2;
+
+Descriptor descriptor_of(const fuse_file_info* file) {
+  return {.access = static_cast<Access>(file->fh % (1U << kAccessBits)), .writer = file->fh >> kAccessBits};
+}
+
+Caller caller_of(fuse_req_t request, const fuse_file_info* file) {
+  return {thread_of(request), descriptor_of(file).writer};
+}
 
 // Runs `operation`, whose waits end if the caller is killed. It must not reply, because that frees the request.
 auto killable(fuse_req_t request, const auto& operation) {
   constexpr int64_t kGraceMs = 1'000;  // with working storage, the files of a killed program are stored when it is gone
   const Deadline grace = Deadline::in_ms(kGraceMs);
   const InterruptScope scope([request, grace] {
-    return grace.expired() && is_killed(thread_of(request)).value_or(fuse_req_interrupted(request) != 0);
+    if (!grace.expired()) return false;
+    const FatalSignal signal = fatal_signal_of(thread_of(request));
+    return signal == FatalSignal::unknown ? fuse_req_interrupted(request) != 0 : signal == FatalSignal::pending;
   });
   return operation();
 }
@@ -106,7 +117,8 @@ std::optional<int64_t> wanted_mtime_ns(const struct stat& wanted, int fields) {
   return std::clamp<int64_t>(wanted.st_mtim.tv_sec, -kMaxSeconds, kMaxSeconds) * kNsPerSec + wanted.st_mtim.tv_nsec;
 }
 
-Result<void> set_attributes(fuse_req_t request, NodeId id, const struct stat& wanted, int fields, bool is_open) {
+Result<void> set_attributes(fuse_req_t request, NodeId id, const struct stat& wanted, int fields,
+                            const fuse_file_info* file) {
   MountParts& parts = parts_of(request);
   // No backend stores owners. Root's chown succeeds, because tar and rsync fail otherwise.
   const bool changes_user = (fields & FUSE_SET_ATTR_UID) != 0 && wanted.st_uid != parts.uid;
@@ -114,7 +126,8 @@ Result<void> set_attributes(fuse_req_t request, NodeId id, const struct stat& wa
   const auto size = static_cast<uint64_t>(wanted.st_size);
   Result<void> done;
   if ((fields & FUSE_SET_ATTR_SIZE) != 0) {
-    done = is_open ? parts.operations.resize(id, size) : parts.operations.truncate(id, size, thread_of(request));
+    done = file != nullptr ? parts.operations.resize(id, size, caller_of(request, file))
+                           : parts.operations.truncate(id, size, thread_of(request));
   } else if ((fields & FUSE_SET_ATTR_MTIME) != 0) {
     done = parts.operations.set_mtime(id, wanted_mtime_ns(wanted, fields));
   }
@@ -126,7 +139,7 @@ void on_setattr(fuse_req_t request, fuse_ino_t id, struct stat* wanted, int fiel
   const bool is_open = file != nullptr;
   const Result<void> looked_up = parts_of(request).resolver.take_lookup_error(id, thread_of(request));
   if (!looked_up && !is_open) return reply_error(request, looked_up.error());
-  const Result<void> done = killable(request, [&] { return set_attributes(request, id, *wanted, fields, is_open); });
+  const Result<void> done = killable(request, [&] { return set_attributes(request, id, *wanted, fields, file); });
   if (!done) return reply_error(request, done.error());
   reply_attributes(request, id);
 }
@@ -142,7 +155,7 @@ void on_statfs(fuse_req_t request, fuse_ino_t /*id*/) {
 // --- Files ---
 
 void set_handle(fuse_file_info* file, Descriptor descriptor) {
-  file->fh = static_cast<uint64_t>(descriptor.access);
+  file->fh = (descriptor.writer << kAccessBits) | static_cast<uint64_t>(descriptor.access);
   file->keep_cache = descriptor.keeps_pages ? 1 : 0;
   file->noflush = descriptor.access == Access::read ? 1 : 0;
 }
@@ -152,7 +165,7 @@ void on_open(fuse_req_t request, fuse_ino_t id, fuse_file_info* file) {
   const auto descriptor = killable(request, [&] { return operations.open(id, file->flags, thread_of(request)); });
   if (!descriptor) return reply_error(request, descriptor.error());
   set_handle(file, *descriptor);
-  if (fuse_reply_open(request, file) != 0) operations.release(id, descriptor->access);
+  if (fuse_reply_open(request, file) != 0) operations.release(id, *descriptor);
 }
 
 Result<CreatedFile> create_file(fuse_req_t request, Name name, int flags, mode_t mode) {
@@ -166,7 +179,7 @@ void on_create(fuse_req_t request, fuse_ino_t parent, const char* name, mode_t m
   const fuse_entry_param entry = entry_of(parts, *created);
   set_handle(file, created->descriptor);
   if (fuse_reply_create(request, &entry, file) == 0) return;
-  parts.operations.release(entry.ino, created->descriptor.access);
+  parts.operations.release(entry.ino, created->descriptor);
   parts.nodes.forget(entry.ino, 1);
 }
 
@@ -174,7 +187,7 @@ void on_mknod(fuse_req_t request, fuse_ino_t parent, const char* name, mode_t mo
   if (!S_ISREG(mode)) return reply_status(request, refuse(EPERM));
   const Result<CreatedFile> created = create_file(request, {parent, name}, O_EXCL, mode);
   if (!created) return reply_error(request, created.error());
-  operations_of(request).release(created->node.id, created->descriptor.access);
+  operations_of(request).release(created->node.id, created->descriptor);
   reply_entry(request, NodeInfo(*created));
 }
 
@@ -195,7 +208,8 @@ void on_write(fuse_req_t request, fuse_ino_t id, const char* data, size_t size, 
   if (size >= kSlowWriteBytes) parts_of(request).loop.before_blocking();
   const WriteKind kind = write_kind_of(file);
   const auto write = [&] {
-    return operations_of(request).write(id, static_cast<uint64_t>(offset), {data, size}, kind, thread_of(request));
+    return operations_of(request).write(id, static_cast<uint64_t>(offset), {data, size}, kind,
+                                        caller_of(request, file));
   };
   // The kernel does not send a mapped page again.
   const Result<void> written = kind == WriteKind::mapped_page ? write() : killable(request, write);
@@ -203,23 +217,23 @@ void on_write(fuse_req_t request, fuse_ino_t id, const char* data, size_t size, 
   fuse_reply_write(request, size);
 }
 
-void flush_node(fuse_req_t request, NodeId id, FlushCause cause) {
-  reply_status(request, killable(request, [&] { return operations_of(request).flush(id, cause, thread_of(request)); }));
-}
-
 void on_flush(fuse_req_t request, fuse_ino_t id, fuse_file_info* file) {
-  if (access_of_handle(file) == Access::read) return reply_status(request, {});  // Linux before 5.16 ignores noflush
-  flush_node(request, id, FlushCause::close);
+  const Caller caller = caller_of(request, file);
+  if (caller.writer == kNoWriter) return reply_status(request, {});  // Linux before 5.16 ignores noflush
+  parts_of(request).loop.before_blocking();                          // reading the descriptors of a process takes time
+  reply_status(request, killable(request, [&] { return operations_of(request).close(id, caller); }));
 }
 
-void on_fsync(fuse_req_t request, fuse_ino_t id, int /*data_only*/, fuse_file_info* /*file*/) {
-  flush_node(request, id, FlushCause::sync);
+void on_fsync(fuse_req_t request, fuse_ino_t id, int /*data_only*/, fuse_file_info* file) {
+  reply_status(request, killable(request, [&] { return operations_of(request).sync(id, caller_of(request, file)); }));
+}
+
+void on_fsyncdir(fuse_req_t request, fuse_ino_t id, int /*data_only*/, fuse_file_info* /*directory*/) {
+  reply_status(request, killable(request, [&] { return operations_of(request).sync(id, {thread_of(request)}); }));
 }
 
 void on_release(fuse_req_t request, fuse_ino_t id, fuse_file_info* file) {
-  const Access access = access_of_handle(file);
-  if (access != Access::read) parts_of(request).loop.before_blocking();  // removing a large staged file takes time
-  operations_of(request).release(id, access);
+  operations_of(request).release(id, descriptor_of(file));
   reply_status(request, {});
 }
 
@@ -344,7 +358,7 @@ fuse_lowlevel_ops request_handlers() {
           .opendir = on_opendir,
           .readdir = on_readdir,
           .releasedir = on_releasedir,
-          .fsyncdir = on_fsync,
+          .fsyncdir = on_fsyncdir,
           .statfs = on_statfs,
           .access = on_access,
           .create = on_create};

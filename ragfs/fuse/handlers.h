@@ -29,7 +29,8 @@ struct MountParts {
   DirectoryWriter writer{services, nodes, resolver};
   DirectoryReader reader;
   WriteBack write_back{tree, nodes, resolver};
-  Operations operations{options, services, nodes, resolver, writer, write_back};
+  Writers writers;
+  Operations operations{options, services, nodes, resolver, writer, write_back, writers};
 };
 
 fuse_lowlevel_ops request_handlers();

@@ -2,6 +2,8 @@
 
 #include <fmt/format.h>
 
+#include <cstring>
+
 #include "ragfs/base/log_value.h"
 #include "ragfs/fuse/errors.h"
 #include "ragfs/runtime/health/health_report.h"
@@ -38,6 +40,23 @@ void MountMonitor::on_failed_upload(PathView path, const Error& error, const Res
   if (!kept) on_lost_write(path, kept.error());
 }
 
+void MountMonitor::on_incomplete(PathView path, const Error& error) {
+  ++failed_uploads_;
+  log_.write(
+      LogLevel::error,
+      fmt::format("action=upload_refused path={} error={} hint={}", log_value(path.text()),
+                  log_value(std::strerror(errno_of(error))),
+                  log_value("a write has failed, so the storage keeps the previous content; write the file again")));
+}
+
+void MountMonitor::on_unknown_append(PathView path, const Result<std::string>& kept, std::string_view hint) {
+  ++failed_uploads_;
+  std::string line = "action=append_unknown path=" + log_value(path.text());
+  if (kept) line += fmt::format(" kept={} hint={}", log_value(*kept), log_value(hint));
+  log_.write(LogLevel::error, line);
+  if (!kept) on_lost_write(path, kept.error());
+}
+
 void MountMonitor::on_abandoned(PathView path) {
   log_.write(LogLevel::warn, "action=upload_abandoned path=" + log_value(path.text()));
 }
@@ -71,7 +90,8 @@ ComponentHealth MountMonitor::health(const std::string& mount_point) const {
     health.reason = "uploads have failed";
     health.detail = fmt::format("unsaved files in {}: {}", staging_.directory(), unsaved);
     health.hint =
-        "search the log for upload_failed and unsaved_file; restore the files that are not retried, and remove them";
+        "search the log for upload_failed, append_unknown and unsaved_file; "
+        "restore the files that are not retried, and remove them";
   } else if (lost_writes_ > 0) {
     health.reason = "writes were lost";
     health.hint = "search the log for write_lost, write those files again, and restart the mount";

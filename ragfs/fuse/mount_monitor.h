@@ -31,6 +31,10 @@ class MountMonitor {
   void on_failed_upload(PathView path, const Error& error, const Result<std::string>& kept, std::string_view remedy,
                         bool will_retry);
   void on_failed_retry(PathView path, const Error& error);
+  // The changes were given up, because a write had failed with `error`.
+  void on_incomplete(PathView path, const Error& error);
+  // `kept` has the data of that append.
+  void on_unknown_append(PathView path, const Result<std::string>& kept, std::string_view hint);
   // The user has removed the kept file.
   void on_abandoned(PathView path);
   // Data that the application had already handed over could not be staged or kept.

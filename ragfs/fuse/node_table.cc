@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "ragfs/base/check.h"
+
 namespace ragfs::fuse {
 
 NodeTable::NodeTable() { add(PathView(), FileKind::directory, nullptr); }
@@ -71,6 +73,7 @@ void NodeTable::forget(NodeId id, uint64_t references) {
   const auto found = slots_.find(id);
   if (found == slots_.end() || id == kRootId) return;
   Slot& slot = found->second;
+  RAGFS_DCHECK(references <= slot.references);
   slot.references -= std::min(references, slot.references);
   if (slot.references > 0) return;
   file = std::move(slot.node.file);

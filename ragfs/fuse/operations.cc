@@ -1,7 +1,9 @@
 #include "ragfs/fuse/operations.h"
 
+#include <fmt/format.h>
 #include <unistd.h>
 
+#include "ragfs/base/check.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/fuse/errors.h"
 #include "ragfs/fuse/retry.h"
@@ -9,7 +11,7 @@
 namespace ragfs::fuse {
 
 Operations::Operations(const MountOptions& options, const FileServices& services, NodeTable& nodes, Resolver& resolver,
-                       DirectoryWriter& writer, WriteBack& write_back)
+                       DirectoryWriter& writer, WriteBack& write_back, Writers& writers)
     : options_(options),
       is_root_(::getuid() == 0),
       tree_(services.tree),
@@ -17,7 +19,8 @@ Operations::Operations(const MountOptions& options, const FileServices& services
       nodes_(nodes),
       resolver_(resolver),
       writer_(writer),
-      write_back_(write_back) {}
+      write_back_(write_back),
+      writers_(writers) {}
 
 // --- Attributes ---
 
@@ -93,7 +96,9 @@ Result<Descriptor> Operations::open(NodeId id, int flags, pid_t thread) {
   Result<Descriptor> descriptor = open_locked(node, flags, thread);
   if (!descriptor) return descriptor;
   nodes_.add_reference(id);
-  if (descriptor->access != Access::read) write_back_.update(node);
+  if (descriptor->access == Access::read) return descriptor;
+  descriptor->writer = writers_.add(node.inode_number, flags, thread, node.file->status().unknown_appends);
+  write_back_.update(node);
   return descriptor;
 }
 
@@ -105,18 +110,24 @@ Result<CreatedFile> Operations::create(Name name, int flags, uint32_t mode, pid_
   Result<CreatedFile> created = writer_.create(name, flags, mode);
   if (!created) return created;
   nodes_.add_reference(created->node.id);
+  created->descriptor.writer = writers_.add(created->node.inode_number, flags | O_CREAT, thread, /*unknown_appends=*/0);
   if (const Result<LockedNode> node = resolver_.lock(created->node.id)) write_back_.update(*node);
   return created;
 }
 
-void Operations::release(NodeId id, Access access) {
+void Operations::release(NodeId id, Descriptor descriptor) {
   if (const Result<LockedNode> node = resolver_.lock(id)) {
+    // Removing a large staged file takes time. The lock comes first, so that the next open does not find this writer.
+    if (descriptor.access != Access::read) tree_.before_blocking();
     File& file = *node->file;
-    file.close(access);
-    if (access != Access::read) {
+    file.close(descriptor.access);
+    RAGFS_DCHECK((descriptor.access == Access::read) == (descriptor.writer == kNoWriter));
+    if (descriptor.access != Access::read) {
       // Changes through mmap() arrive after the last close(2). No program waits here, so WriteBack does the retries.
-      const bool uploads = !file.descriptors().has_writers() && !file.has_failed();
-      if (uploads) (void)file.flush(node->path, FlushCause::sync, Deadline::at_ns(0));
+      const bool uploads =
+          !file.descriptors().has_writers() || writers_.awaits_close(node->inode_number, descriptor.writer);
+      writers_.remove(node->inode_number, descriptor.writer);
+      if (uploads && !file.has_failed()) (void)file.flush(node->path, FlushCause::implicit, Deadline::at_ns(0));
       write_back_.update(*node);
     }
   }
@@ -135,31 +146,54 @@ Result<Bytes> Operations::read(NodeId id, uint64_t offset, uint64_t size) {
   node->held.release();
   node = resolver_.lock(id);
   RAGFS_RETURN_IF_ERROR(node);
-  RAGFS_RETURN_IF_ERROR(node->file->settle(node->path));
+  RAGFS_RETURN_IF_ERROR(node->file->check_outcome(node->path));
   return node->file->read(node->path, offset, size);
 }
 
-Result<void> Operations::write(NodeId id, uint64_t offset, std::string_view data, WriteKind kind, pid_t thread) {
+Result<void> Operations::write(NodeId id, uint64_t offset, std::string_view data, WriteKind kind, Caller caller) {
   RAGFS_ASSIGN_OR_RETURN(const LockedNode node, resolver_.lock(id));
-  if (kind == WriteKind::append) return node.file->append(node.path, offset, data, thread);
+  if (kind == WriteKind::mapped_page) {
+    writers_.on_mapped_change(node.inode_number);
+  } else {
+    writers_.on_change(node.inode_number, caller);
+  }
+  if (kind == WriteKind::append) return node.file->append(node.path, offset, data, caller.thread);
   Result<void> written = node.file->write(node.path, offset, data);
   // There may be no msync() that would receive the error.
   if (!written && kind == WriteKind::mapped_page) monitor_.on_lost_write(node.path, written.error());
   return written;
 }
 
-Result<void> Operations::resize(NodeId id, uint64_t size) {
+Result<void> Operations::resize(NodeId id, uint64_t size, Caller caller) {
   RAGFS_ASSIGN_OR_RETURN(const LockedNode node, resolver_.lock(id));
+  writers_.on_change(node.inode_number, caller);
   return node.file->resize(node.path, size);
 }
 
-Result<void> Operations::flush(NodeId id, FlushCause cause, pid_t thread) {
-  RAGFS_ASSIGN_OR_RETURN(const LockedNode node, resolver_.lock_between_appends(id, thread));
+Result<void> Operations::flush(const LockedNode& node, FlushCause cause, Caller caller) {
+  RAGFS_RETURN_IF_ERROR(node.file->flush(node.path, cause, tree_.retry_deadline()));
+  // As on a local disk, each writer learns of the failure, whichever upload has met it.
+  if (writers_.acknowledge(node.inode_number, caller.writer, node.file->status().unknown_appends) == 0) return {};
+  return fail(ErrorCode::io, fmt::format("{}: the outcome of an append is unknown; search the log for append_unknown",
+                                         node.path.text()));
+}
+
+Result<void> Operations::close(NodeId id, Caller caller) {
+  RAGFS_ASSIGN_OR_RETURN(const Node unlocked, nodes_.get(id));
+  const CloseKind kind = writers_.on_close(unlocked.inode_number, caller);
+  if (kind == CloseKind::copy) return {};
+  RAGFS_ASSIGN_OR_RETURN(const LockedNode node, resolver_.lock_between_appends(id, caller.thread));
+  if (kind == CloseKind::killed) node.file->on_killed_writer(node.path);
+  return flush(node, FlushCause::close, caller);
+}
+
+Result<void> Operations::sync(NodeId id, Caller caller) {
+  RAGFS_ASSIGN_OR_RETURN(const LockedNode node, resolver_.lock_between_appends(id, caller.thread));
   if (node.file) {
-    RAGFS_RETURN_IF_ERROR(node.file->flush(node.path, cause, tree_.retry_deadline()));
+    RAGFS_RETURN_IF_ERROR(flush(node, FlushCause::sync, caller));
   }
   const bool is_durable = tree_.traits(node.path).guarantees.durability == Durability::sync;
-  if (cause == FlushCause::close || node.is_unlinked || is_durable) return {};
+  if (node.is_unlinked || is_durable) return {};
   Result<void> synced = tree_.fs().sync(call_context(), node.path);
   if (failed_with(synced, ErrorCode::not_supported) || is_missing(synced)) return {};
   return synced;

@@ -13,6 +13,7 @@
 #include "ragfs/fuse/directory_writer.h"
 #include "ragfs/fuse/fuse_mount.h"
 #include "ragfs/fuse/write_back.h"
+#include "ragfs/fuse/writers.h"
 
 namespace ragfs::fuse {
 
@@ -22,7 +23,7 @@ class Operations {
  public:
   // The arguments must outlive the object.
   Operations(const MountOptions& options, const FileServices& services, NodeTable& nodes, Resolver& resolver,
-             DirectoryWriter& writer, WriteBack& write_back);
+             DirectoryWriter& writer, WriteBack& write_back, Writers& writers);
 
   // The permission bits that programs see.
   uint32_t mode_of(const NodeInfo& found) const;
@@ -37,15 +38,18 @@ class Operations {
   // Each descriptor needs one release(). create() also returns a reference to the node.
   Result<Descriptor> open(NodeId id, int flags, pid_t thread);
   Result<CreatedFile> create(Name name, int flags, uint32_t mode, pid_t thread);
-  void release(NodeId id, Access access);
+  void release(NodeId id, Descriptor descriptor);
 
   Result<Bytes> read(NodeId id, uint64_t offset, uint64_t size);
-  Result<void> write(NodeId id, uint64_t offset, std::string_view data, WriteKind kind, pid_t thread);
-  Result<void> resize(NodeId id, uint64_t size);
-  // For close(2) and fsync(2). The node may be a directory.
-  Result<void> flush(NodeId id, FlushCause cause, pid_t thread);
+  Result<void> write(NodeId id, uint64_t offset, std::string_view data, WriteKind kind, Caller caller);
+  Result<void> resize(NodeId id, uint64_t size, Caller caller);
+  // For close(2) of a writer, and for fsync(2), whose node may be a directory.
+  // Errors: those of File::flush(); io, once for each open writer, if the outcome of an append is unknown.
+  Result<void> close(NodeId id, Caller caller);
+  Result<void> sync(NodeId id, Caller caller);
 
  private:
+  Result<void> flush(const LockedNode& node, FlushCause cause, Caller caller);
   Result<Descriptor> open_locked(const Node& node, int flags, pid_t thread);
   bool stores_directory_attributes(const Node& node) const;
 
@@ -57,6 +61,7 @@ class Operations {
   Resolver& resolver_;
   DirectoryWriter& writer_;
   WriteBack& write_back_;
+  Writers& writers_;
 };
 
 }  // namespace ragfs::fuse

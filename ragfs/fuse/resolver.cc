@@ -143,7 +143,7 @@ Result<NodeInfo> Resolver::look_up_locked(PathView path, pid_t thread) {
   std::optional<FileContent> content;
   if (found && found->kind == FileKind::file && is_retrying(path, thread)) {
     // The kernel repeats a stale open only once, so this lookup reserves the data for it.
-    Result<FileContent> read = read_for_open(services_.tree, path, found->size);
+    Result<FileContent> read = read_for_open(services_.tree, path, found->size, OpenCheck::readable_to_end);
     found = read ? Result<FileInfo>(file_info_of(read->meta)) : std::unexpected(read.error());
     if (read) content = *std::move(read);
   }
@@ -159,8 +159,9 @@ Result<NodeInfo> Resolver::reuse_or_add(PathView path, const Result<FileInfo>& f
   // This mount may have caused the difference itself, for example with a failed upload that was applied.
   const bool storage_has_answered = found || is_missing(found);
   if (known && known->file && storage_has_answered) {
-    RAGFS_ASSIGN_OR_RETURN(const bool is_same_file, known->file->reconcile(path, found));
-    if (is_same_file && nodes_.add_reference(known->id)) return NodeInfo{*known, known->file->status().shown};
+    RAGFS_ASSIGN_OR_RETURN(const PathLeadsTo target, known->file->match_lookup(path, found));
+    if (target == PathLeadsTo::this_file && nodes_.add_reference(known->id))
+      return NodeInfo{*known, known->file->status().shown};
   }
 
   if (!found) {

@@ -34,9 +34,10 @@ bool is_same_version(const FileInfo& a, const FileInfo& b) {
   return a.size == b.size && a.mtime_ns == b.mtime_ns && a.mode == b.mode;
 }
 
-Result<FileContent> read_for_open(ExportedTree& tree, PathView path, uint64_t size) {
+Result<FileContent> read_for_open(ExportedTree& tree, PathView path, uint64_t size, OpenCheck check) {
   if (!is_read_whole(tree, path, size)) {
-    Result<FileContent> start = tree.fs().read_range(call_context(), path, {.size = 1});
+    const ReadRange range{.size = 1, .following_bytes = check == OpenCheck::readable_to_end ? UINT64_MAX : 0};
+    Result<FileContent> start = tree.fs().read_range(call_context(), path, range);
     if (!start || start->meta.size > kMaxPinnedBytes) return start;
   }
   return tree.fs().read_file(call_context(size), path);
@@ -69,17 +70,22 @@ bool StoredFile::accept(const FileContent& content) {
   return true;
 }
 
-Result<void> StoredFile::open(PathView path) {
+Result<void> StoredFile::open(PathView path, OpenCheck check) {
   if (pinned_) return {};
-  if (!is_read_whole(tree_, path, info_.size) && !version_.empty() && !is_gone_) return {};
+  const bool knows_version = !is_read_whole(tree_, path, info_.size) && !version_.empty() && !is_gone_;
+  // The cache may have only a part of a version that another program has replaced.
+  const bool checks_again =
+      check == OpenCheck::readable_to_end && state_ == State::current && tree_.traits(path).costly_calls;
+  if (knows_version && !checks_again) return {};
   if (content_hash_) {
     pinned_ = tree_.try_read(path);
     if (pinned_ && hash64(pinned_->view()) == *content_hash_) return {};
     pinned_.reset();
   }
-  const Result<FileContent> content = read_for_open(tree_, path, info_.size);
+  const Result<FileContent> content = read_for_open(tree_, path, info_.size, check);
   if (content && accept(*content)) return {};
   if (content || was_replaced(content)) return fail_at(ErrorCode::stale_handle, path);
+  if (knows_version) return {};  // in an outage, the kernel's pages may be enough
   return std::unexpected(content.error());
 }
 
@@ -153,13 +159,13 @@ void StoredFile::on_written(PathView path, const FileMeta& meta, const Fingerpri
 }
 
 void StoredFile::expect_upload(const Fingerprint& result) {
-  constexpr size_t kMaxExpectedUploads = 16;  // each upload follows an identify(), so an old one would be very late
+  constexpr size_t kMaxExpectedUploads = 16;  // each upload follows a match_version(), so an old one would be very late
   std::erase(expected_uploads_, result);
   if (expected_uploads_.size() == kMaxExpectedUploads) expected_uploads_.erase(expected_uploads_.begin());
   expected_uploads_.push_back(result);
 }
 
-Result<StoredFile::Match> StoredFile::identify(PathView path, const std::optional<FileInfo>& found) {
+Result<StoredFile::Match> StoredFile::match_version(PathView path, const std::optional<FileInfo>& found) {
   const Result<Match> match = compare(path, found);
   if (!match) return match;
   expected_change_.reset();

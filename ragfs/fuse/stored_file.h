@@ -3,7 +3,7 @@
 // A small file is pinned in memory while it is open, so it stays readable after it is replaced. A large one is read in
 // ranges that name its version.
 // A rename, a change of attributes or a failed upload may produce a version without naming it. The caller describes
-// what it expects, and identify() then tells that version from another writer's.
+// what it expects, and match_version() then tells that version from another writer's.
 // Thread safety: not synchronized, except that read() may run concurrently with itself.
 #pragma once
 
@@ -22,8 +22,10 @@ inline constexpr uint64_t kMaxPinnedBytes = 1 << 20;
 FileInfo file_info_of(const FileMeta& meta);
 // Compares the attributes if a version is unknown.
 bool is_same_version(const FileInfo& a, const FileInfo& b);
+// What an open ensures for a large file.
+enum class OpenCheck : uint8_t { version_known, readable_to_end };
 // Reads what StoredFile::open() needs from a file of about `size` bytes: all of a small one, else only its start.
-Result<FileContent> read_for_open(ExportedTree& tree, PathView path, uint64_t size);
+Result<FileContent> read_for_open(ExportedTree& tree, PathView path, uint64_t size, OpenCheck check);
 // Returns hash64() of all data.
 Result<uint64_t> hash_of(const DataSource& source, uint64_t part_bytes = 16 << 20);
 
@@ -57,7 +59,7 @@ class StoredFile {
   // Errors of the next four: stale_handle if the version is gone; those of the storage.
 
   // Prepares read().
-  Result<void> open(PathView path);
+  Result<void> open(PathView path, OpenCheck check);
   Result<Bytes> read(PathView path, uint64_t offset, uint64_t size) const;
   // For a VersionCondition.
   Result<std::string> version(PathView path);
@@ -71,7 +73,7 @@ class StoredFile {
   void on_written(PathView path, const FileMeta& meta, const Fingerprint& written);
   void on_superseded() { state_ = State::superseded; }
 
-  // Announces a change that keeps the data. It is expected until the next identify().
+  // Announces a change that keeps the data. It is expected until the next match_version().
   void expect_change(const Fingerprint& result) { expected_change_ = result; }
   bool expects_change() const { return expected_change_.has_value(); }
   // Announces that a failed upload may have been applied, or may still be. It is expected until on_written().
@@ -79,7 +81,7 @@ class StoredFile {
   bool expects_upload() const { return !expected_uploads_.empty(); }
   // `found` is a stat of the path, or empty if it is missing. Moves to that version if it is an expected one, and
   // otherwise to the state `superseded`. Errors: those of the storage; nothing has changed then.
-  Result<Match> identify(PathView path, const std::optional<FileInfo>& found);
+  Result<Match> match_version(PathView path, const std::optional<FileInfo>& found);
 
  private:
   // These three adopt `found` if it matches.

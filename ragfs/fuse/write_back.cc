@@ -5,6 +5,7 @@
 #include <utility>
 #include <vector>
 
+#include "ragfs/base/check.h"
 #include "ragfs/base/sleep.h"
 #include "ragfs/fuse/errors.h"
 #include "ragfs/fuse/retry.h"
@@ -33,6 +34,7 @@ void WriteBack::update(const Node& node) {
   if (entry.is_closed) --closed_entries_;
   if (is_closed) ++closed_entries_;
   entry.is_closed = is_closed;
+  RAGFS_DCHECK(closed_entries_ <= entries_.size());
   if (entry.due.is_never()) entry.size = node.file->status().shown.size;
   const Deadline due = is_closed ? Deadline::in_ns(entry.retries.next_ns()) : Deadline::in_ms(kIntervalMs);
   entry.due = Deadline::earlier(entry.due, due);
@@ -93,7 +95,7 @@ void WriteBack::upload(NodeId id) {
   if (!node) return;  // it was closed and forgotten, or the mount is stopping
   node->file->drop_if_abandoned(node->path);
   // The file reports a failure, and keeps its changes for the next flush.
-  if (!is_being_copied(*node)) (void)node->file->flush(node->path, FlushCause::sync, Deadline::in_ms(kRetryMs));
+  if (!is_being_copied(*node)) (void)node->file->flush(node->path, FlushCause::implicit, Deadline::in_ms(kRetryMs));
   update(*node);
 }
 
@@ -131,7 +133,7 @@ size_t WriteBack::drain() {
         ++failures;
         continue;
       }
-      const Result<void> flushed = node.file->flush(node.path, FlushCause::sync, Deadline::at_ns(0));
+      const Result<void> flushed = node.file->flush(node.path, FlushCause::implicit, Deadline::at_ns(0));
       if (flushed) continue;
       const bool may_recover = is_transient(traits, flushed.error());
       if (may_recover && !deadline.expired()) {

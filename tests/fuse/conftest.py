@@ -9,6 +9,7 @@ import pytest
 from faulty_s3 import FaultyS3
 from fuse_mount import Mount
 from s3_servers import KEY, SECRET
+from support import run
 
 
 @pytest.fixture
@@ -31,6 +32,13 @@ def s3(minio, s3_root):
 def staging(tmp_path):
     (tmp_path / "staging").mkdir(0o700)
     return tmp_path / "staging"
+
+
+@pytest.fixture
+def small_staging(staging):
+    run(["mount", "-t", "tmpfs", "-o", "size=256k,mode=700", "none", staging])
+    yield
+    run(["umount", "--lazy", staging])
 
 
 @pytest.fixture

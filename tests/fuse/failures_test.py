@@ -1,7 +1,4 @@
-"""A mount loses nothing silently.
-
-A child process closes the descriptors that it inherits, which uploads their files. So no test starts one meanwhile.
-"""
+"""A mount loses nothing silently."""
 
 import contextlib
 import errno
@@ -21,13 +18,6 @@ from s3_servers import minio_process
 from support import reserved_port, run, wait_until
 
 pytestmark = [pytest.mark.integration, pytest.mark.smoke]
-
-
-@pytest.fixture
-def small_staging(staging):
-    run(["mount", "-t", "tmpfs", "-o", "size=256k,mode=700", "none", staging])
-    yield
-    run(["umount", "--lazy", staging])
 
 
 @pytest.fixture
@@ -107,7 +97,7 @@ def test_append_without_a_response_is_not_repeated(s3, s3_root, mount, old, othe
     a, b = (mount(s3_root, env=s3.env) for _ in range(2))
     if old:
         (a / "f").write_bytes(old)
-    with open(a / "f", "ab", 0) as file:
+    with pytest.raises(OSError) as raised, open(a / "f", "ab", 0) as file:
         if other:
             (b / "f").write_bytes(old + other)
         file.write(b"1")
@@ -116,6 +106,7 @@ def test_append_without_a_response_is_not_repeated(s3, s3_root, mount, old, othe
         file.write(b"2")
     assert (b / "f").read_bytes() == old + other + b"12"
     assert a.stop() == b.stop() == 0
+    assert raised.value.errno == errno.EIO and "action=append_unknown path=/f " in a.log()
 
 
 @pytest.mark.parametrize("fails", [False, True])
@@ -142,17 +133,17 @@ def test_failed_upload_at_shutdown_sets_the_exit_code(m, failing_writes):
 
 
 def test_full_staging_disk(small_staging, m):
-    with open(m / "f", "wb", 0) as file, pytest.raises(OSError) as raised:
+    with open(m / "f", "ab", 0) as file, pytest.raises(OSError) as raised:
         written = 0
         for _ in range(100):
             written += file.write(b"x" * 10_000)
-    assert raised.value.errno == errno.ENOSPC and (m / "f").read_bytes() == b"x" * written
+    assert raised.value.errno == errno.ENOSPC and (m / "f").read_bytes() == b"old" + b"x" * written
     with pytest.raises(OSError), open(m / "mapped", "w+b", 0) as file:
         file.truncate(1 << 20)
         with mmap.mmap(file.fileno(), 0) as mapped:
             mapped.write(b"x" * (1 << 20))
             mapped.flush()
-    assert (m / "mapped").read_text() == m.ragfs("cat", "/mapped")
+    assert not (m / "mapped").exists()
     assert "writes were lost" in m.ragfs("doctor", code=None)
 
 
@@ -260,7 +251,7 @@ def test_append_without_a_response_is_not_repeated_after_a_rotation(s3, s3_root,
         with s3.failing("deny", after_lost_reply=True), pytest.raises(OSError):
             os.fsync(file)
         rotate(b)
-    assert raised.value.errno == errno.ESTALE
+    assert raised.value.errno == errno.EIO
     assert [(b / name).read_bytes() for name in ("f.1", "f")] == [old + b"1", b"successor"]
 
 

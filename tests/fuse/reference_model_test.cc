@@ -90,6 +90,7 @@ class MountTest : public ::testing::TestWithParam<std::string> {
   }
 
   Operations& operations() { return parts_->operations; }
+  uint64_t unknown_appends(NodeId id) { return parts_->nodes.get(id)->file->status().unknown_appends; }
   static Name name_of(const std::string& name) { return {NodeTable::kRootId, name}; }
   static Path path_of(const std::string& name) { return Path::parse("/" + name).value(); }
   std::optional<std::string> stored(const std::string& name) {
@@ -107,9 +108,10 @@ class ReferenceModel : public MountTest {
  protected:
   struct OpenFile {
     NodeId id;
-    Access access;
+    Descriptor descriptor;
     bool appends;
     OwnedFd model;
+    Caller caller() const { return {kThread, descriptor.writer}; }
   };
 
   uint64_t below(uint64_t limit) { return random_() % limit; }
@@ -150,7 +152,7 @@ class ReferenceModel : public MountTest {
     if (!nodes_.contains(name)) return create(name, flags | O_CREAT | (below(4) == 0 ? O_EXCL : 0));
     const Result<Descriptor> descriptor = operations().open(nodes_[name], flags, kThread);
     if (!succeeded(descriptor, fmt::format("open {:o}", flags))) return;
-    files_.push_back({nodes_[name], descriptor->access, (flags & O_APPEND) != 0, open_model(name, flags)});
+    files_.push_back({nodes_[name], *descriptor, (flags & O_APPEND) != 0, open_model(name, flags)});
   }
 
   void create(const std::string& name, int flags) {
@@ -160,20 +162,22 @@ class ReferenceModel : public MountTest {
       return;
     }
     nodes_[name] = created->node.id;
-    files_.push_back({nodes_[name], created->descriptor.access, (flags & O_APPEND) != 0, open_model(name, flags)});
+    created_.push_back(created->node.id);
+    files_.push_back({nodes_[name], created->descriptor, (flags & O_APPEND) != 0, open_model(name, flags)});
   }
 
   void write(const OpenFile& file) {
     const std::string data = fmt::format("<{}>", random_()) + std::string(random_size(), '.');
     const uint64_t offset = random_size();
     const WriteKind kind = file.appends ? WriteKind::append : WriteKind::in_place;
-    if (!succeeded(operations().write(file.id, offset, data, kind, kThread), file.appends ? "append" : "write")) return;
+    if (!succeeded(operations().write(file.id, offset, data, kind, file.caller()), file.appends ? "append" : "write"))
+      return;
     EXPECT_EQ(::pwrite(file.model.get(), data.data(), data.size(), static_cast<off_t>(offset)), std::ssize(data));
   }
 
   void resize(const OpenFile& file) {
     const uint64_t size = random_size();
-    if (!succeeded(operations().resize(file.id, size), "resize")) return;
+    if (!succeeded(operations().resize(file.id, size, file.caller()), "resize")) return;
     EXPECT_EQ(::ftruncate(file.model.get(), static_cast<off_t>(size)), 0);
   }
 
@@ -183,7 +187,12 @@ class ReferenceModel : public MountTest {
   }
 
   void flush(const OpenFile& file, FlushCause cause) {
-    const Result<void> flushed = operations().flush(file.id, cause, kThread);
+    const auto call = cause == FlushCause::close ? &Operations::close : &Operations::sync;
+    Result<void> flushed = (operations().*call)(file.id, file.caller());
+    // Without another writer, the data is stored once even if the mount cannot know that.
+    if (failed_with(flushed, ErrorCode::io) && unknown_appends(file.id) > 0) {
+      flushed = (operations().*call)(file.id, file.caller());
+    }
     EXPECT_TRUE(flushed || flushed.error().code != ErrorCode::network || cause == FlushCause::sync) << "no retry";
     if (!succeeded(flushed, "flush")) return;
     for (const auto& [name, id] : nodes_) {
@@ -192,8 +201,8 @@ class ReferenceModel : public MountTest {
   }
 
   void close_last() {
-    if (files_.back().access != Access::read) flush(files_.back(), FlushCause::close);
-    operations().release(files_.back().id, files_.back().access);
+    if (files_.back().descriptor.access != Access::read) flush(files_.back(), FlushCause::close);
+    operations().release(files_.back().id, files_.back().descriptor);
     history_ += " release;";
     files_.pop_back();
   }
@@ -240,7 +249,7 @@ class ReferenceModel : public MountTest {
     std::swap(files_[below(files_.size())], files_.back());
     const OpenFile& file = files_.back();
     history_ += fmt::format(" node {}", file.id);
-    switch (below(file.access == Access::read ? 4 : 11)) {
+    switch (below(file.descriptor.access == Access::read ? 4 : 11)) {
       case 0:
       case 1: return close_last();
       case 2: return read(file);
@@ -270,6 +279,7 @@ class ReferenceModel : public MountTest {
   static constexpr std::array kNames = {"a", "b", "c"};
   std::mt19937_64 random_{seed_of_run()};
   std::map<std::string, NodeId> nodes_;
+  std::vector<NodeId> created_;
   std::vector<OpenFile> files_;
   int earlier_failures_ = 0;
   std::string history_;
@@ -284,7 +294,11 @@ TEST_P(ReferenceModel, MatchesALocalDirectory) {
   while (!files_.empty()) close_last();
   EXPECT_EQ(parts_->write_back.drain(), 0U);
   for (const char* name : kNames) expect_stored(name);
-  EXPECT_TRUE(std::filesystem::is_empty(home_ + "/staging"));
+  // Only the copies of unknown appends remain, each with its note.
+  uint64_t copies = 0;
+  for (const NodeId id : created_) copies += unknown_appends(id);
+  EXPECT_EQ(parts_->staging.unsaved().size(), copies);
+  EXPECT_EQ(std::distance(std::filesystem::directory_iterator(home_ + "/staging"), {}), 2 * copies);
 }
 
 // The file "f" is open, and another writer changes it too.
@@ -293,14 +307,16 @@ class OtherWriter : public MountTest {
   void open(int flags) {
     write_elsewhere("old", WriteFlag::create);
     id_ = parts_->resolver.look_up(name_of("f"), kThread).value().node.id;
-    ASSERT_TRUE(operations().open(id_, O_WRONLY | flags, kThread));
+    descriptor_ = operations().open(id_, O_WRONLY | flags, kThread).value();
     kind_ = (flags & O_APPEND) != 0 ? WriteKind::append : WriteKind::in_place;
   }
-  void write(std::string_view data) { ASSERT_TRUE(operations().write(id_, 0, data, kind_, kThread)); }
+  void write(std::string_view data) {
+    ASSERT_TRUE(operations().write(id_, 0, data, kind_, {kThread, descriptor_.writer}));
+  }
   void write_elsewhere(std::string_view data, WriteFlag flag) {
     ASSERT_TRUE(storage_->inner().write({}, path_of("f"), data, 0, flag));
   }
-  Result<void> flush() { return operations().flush(id_, FlushCause::close, kThread); }
+  Result<void> flush() { return operations().close(id_, {kThread, descriptor_.writer}); }
   void fail_flush(Outage::Start start) {
     storage_->outage = {start, INT_MAX, ErrorCode::internal};
     ASSERT_FALSE(flush());
@@ -308,12 +324,13 @@ class OtherWriter : public MountTest {
   }
   void expect_conflict(const std::string& contents) {
     EXPECT_TRUE(failed_with(flush(), ErrorCode::stale_handle));
-    operations().release(id_, Access::write);
+    operations().release(id_, descriptor_);
     EXPECT_EQ(stored("f"), contents);
     EXPECT_EQ(parts_->staging.unsaved().size(), 1U);
   }
 
   NodeId id_ = 0;
+  Descriptor descriptor_;
   WriteKind kind_ = WriteKind::in_place;
 };
 
@@ -337,23 +354,47 @@ TEST_P(OtherWriter, IsNotOverwrittenByALateRetry) {
   expect_conflict("next");
 }
 
-TEST_P(OtherWriter, MayAppendAroundFailedAppends) {
-  open(O_APPEND);
-  for (const char* data : {"1", "2", "3", "4"}) {
-    write(data);
-    fail_flush(*data % 2 == 1 ? Outage::Start::after_mutation : Outage::Start::before_mutation);
-    write_elsewhere("+", WriteFlag::append);
-    ASSERT_TRUE(flush());
+TEST_P(OtherWriter, NeverMakesAnAppendVanishOrRepeatSilently) {
+  const std::vector<std::pair<std::string, WriteFlag>> changes = {{"1", WriteFlag::append},
+                                                                  {"+", WriteFlag::append},
+                                                                  {"", WriteFlag::create},
+                                                                  {"old", WriteFlag::create},
+                                                                  {"old+", WriteFlag::create}};
+  size_t kept = 0;
+  for (const Outage::Start start : {Outage::Start::before_mutation, Outage::Start::after_mutation}) {
+    for (const auto& [data, flag] : changes) {
+      SCOPED_TRACE(kept);
+      open(O_APPEND);
+      const Descriptor second = operations().open(id_, O_WRONLY | O_APPEND, kThread).value();
+      write("1");
+      fail_flush(start);
+      if (flag == WriteFlag::create) {
+        ASSERT_TRUE(storage_->inner().rename({}, path_of("f"), path_of(fmt::format("rotated{}", kept))));
+      }
+      write_elsewhere(data, flag);
+      const std::string before = stored("f").value();
+      write("2");
+      EXPECT_TRUE(failed_with(operations().close(id_, {kThread, second.writer}), ErrorCode::io));
+      EXPECT_TRUE(failed_with(flush(), ErrorCode::io));
+      write("3");
+      EXPECT_TRUE(flush());
+      EXPECT_EQ(stored("f"), before + "23");
+      EXPECT_EQ(parts_->staging.unsaved().size(), ++kept);
+      for (const Descriptor& descriptor : {second, descriptor_}) operations().release(id_, descriptor);
+    }
   }
-  EXPECT_EQ(stored("f"), "old1++23++4");
 }
 
-TEST_P(OtherWriter, MayHideTheOutcomeOfAnAppend) {
+TEST_P(OtherWriter, DoesNotPreventTheRetryOfALaterAppend) {
   open(O_APPEND);
+  write_elsewhere("+", WriteFlag::append);
   write("1");
-  fail_flush(Outage::Start::after_mutation);
-  write_elsewhere("", WriteFlag::create);
-  expect_conflict("");
+  ASSERT_TRUE(flush());
+  write("2");
+  fail_flush(Outage::Start::before_mutation);
+  EXPECT_TRUE(flush());
+  EXPECT_EQ(stored("f"), "old+12");
+  EXPECT_TRUE(parts_->staging.unsaved().empty());
 }
 
 const auto kStorageName = [](const auto& storage) { return storage.param; };

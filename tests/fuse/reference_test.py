@@ -27,10 +27,10 @@ FAULTS = [*REFUSALS, dict(kind="deny", after_lost_reply=True), dict(kind="busy",
 class Comparison:
     """Makes each call in the mount, and if it succeeds there, in the model."""
 
-    def __init__(self, mounted: Path, model: Path, s3):
+    def __init__(self, mounted: Path, model: Path, s3, staging: Path):
         self.tops, self.s3, self.random = (mounted, model), s3, random.Random(stress_seed(1))
         self.files = []  # pairs of descriptors
-        self.errors = 0
+        self.staging, self.errors = staging, 0
 
     def call(self, name: str, function, targets, faults=FAULTS):
         """Returns both results, or None after an error."""
@@ -42,7 +42,9 @@ class Comparison:
                 with self.s3.failing(**fault) if fault and not outcomes else contextlib.nullcontext():
                     outcomes.append((0, function(target)))
             except OSError as error:
-                if not outcomes and self.s3.hits > hits and error.errno in (errno.EIO, errno.EACCES):
+                # An append with an unknown outcome is reported after the fault.
+                is_excused = self.s3.hits > hits or (name in ("fsync", "close") and any(self.staging.glob("unsaved-*")))
+                if not outcomes and is_excused and error.errno in (errno.EIO, errno.EACCES):
                     self.errors += 1
                     return None
                 outcomes.append((error.errno, None))
@@ -110,14 +112,14 @@ def test_mount_matches_a_local_directory(tmp_path, s3, mount, staging, encrypted
             **({"encryption": {"root_key_env": "ROOT_KEY"}} if encrypted else {})}
     (tmp_path / "ragfs.yaml").write_text(f"storage: {json.dumps({'agfs': agfs})}")
     m = mount(["-c", tmp_path / "ragfs.yaml"], "--staging-dir", staging, env={**s3.env, "ROOT_KEY": "ab" * 32})
-    comparison = Comparison(m.path, tmp_path / "model", s3)
+    comparison = Comparison(m.path, tmp_path / "model", s3, staging)
     for top in comparison.tops:
         (top / "d").mkdir(parents=True)
     for _ in rounds_until(lambda: comparison.errors >= 3, at_least=3000 if FULL else 150, seconds=3000):
         comparison.step()
     while comparison.files:
         comparison.close(comparison.files[0])
-    assert m.stop() == 0 and os.listdir(staging) == []
+    assert m.stop() == 0 and len(os.listdir(staging)) == 2 * m.log().count("action=append_unknown")  # with notes
     m.start()
     for name in NAMES:
         comparison.compare("read", Path.read_bytes, [top / name for top in comparison.tops], [])

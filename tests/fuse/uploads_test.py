@@ -32,8 +32,7 @@ def m(s3, s3_root, mount, staging):
 def test_second_sqlite_connection_shares_the_files(m, s3, journal):
     def insert_elsewhere(row: int) -> None:
         script = f"import sqlite3; sqlite3.connect('db').executescript('INSERT INTO t VALUES ({row})')"
-        # The child closes our descriptors, which uploads. Without preexec_fn, vfork() would stop the proxy meanwhile.
-        subprocess.run([sys.executable, "-c", script], cwd=m.path, preexec_fn=os.getpid, timeout=TIMEOUT_S, check=True)
+        subprocess.run([sys.executable, "-c", script], cwd=m.path, timeout=TIMEOUT_S, check=True)
 
     with contextlib.closing(sqlite3.connect(m / "db", isolation_level=None)) as database:
         database.executescript("CREATE TABLE t (x); CREATE TABLE large AS SELECT zeroblob(2000000);"
@@ -56,7 +55,7 @@ def test_rename_uploads_first_or_fails(m, s3):
     (m / "f").write_text("old")
     script = "{ echo >&2; read go; echo new; } > f.tmp && mv f.tmp f"
     with subprocess.Popen(["sh", "-c", script], cwd=m.path, stdin=subprocess.PIPE, stderr=subprocess.PIPE) as shell:
-        shell.stderr.readline()  # the empty file is stored
+        shell.stderr.readline()
         with s3.failing("deny", only_puts=True):
             shell.communicate(b"\n", TIMEOUT_S)
             run(["mount", "-i", "-o", "remount", m.path])  # the kernel forgets the unused nodes
@@ -108,7 +107,7 @@ def test_other_changes_outlast_an_outage(m, s3, command, expected):
 
 @pytest.mark.smoke
 def test_waiting_programs_can_be_killed(m, s3, staging):
-    script = "exec 3> $0; echo; read go; exec cat >&3"
+    script = "exec 3> $0; echo; read go; exec cat >&3 3>&-"
     options = dict(cwd=m.path, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
     writer = subprocess.Popen(["sh", "-c", script, "f"], **options)
     writer.stdout.readline()

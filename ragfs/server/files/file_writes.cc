@@ -263,7 +263,7 @@ Result<ChangeOutcome> check_and_remove(Services& services, const Call& call, con
 
 Path real_path(Services& services, const Context& ctx, PathView path) {
   const Result<Mount> mount = services.instance.table().mount_of(path);
-  if (mount && !mount->file_system->traits().symlinks) return Path(path);
+  if (mount && !mount->file_system->traits().may_have_aliases()) return Path(path);
   PathView existing = path;
   Result<Path> real = services.fs().resolve(ctx, existing);
   while (!real && real.error().code == ErrorCode::not_found && !existing.is_root()) {

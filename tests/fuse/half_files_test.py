@@ -1,0 +1,159 @@
+"""The storage never gets half a file through a copy of a descriptor, a failed write or a kill.
+
+The tree is a local directory, so that a test sees the storage without starting a process.
+"""
+
+import contextlib
+import errno
+import os
+import random
+import signal
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+
+from support import run, stress_seed, wait_until
+
+pytestmark = pytest.mark.integration
+
+
+@pytest.fixture
+def stored(local_root):
+    Path(local_root, "f").write_bytes(b"old")
+    return Path(local_root, "f")
+
+
+@pytest.fixture
+def m(stored, local_root, mount, staging):
+    return mount(local_root, "--staging-dir", staging)
+
+
+def on_thread(function, *arguments):
+    with ThreadPoolExecutor(1) as pool:
+        return pool.submit(function, *arguments).result()
+
+
+def test_only_fsync_and_the_last_close_upload(m, stored):
+    generator = random.Random(stress_seed(1))
+
+    def call(function, *arguments):
+        return on_thread(function, *arguments) if generator.random() < 0.5 else function(*arguments)
+
+    for _ in range(30):
+        flags = generator.choice([os.O_WRONLY | os.O_TRUNC, os.O_RDWR | os.O_TRUNC, os.O_WRONLY | os.O_APPEND])
+        expected = stored.read_bytes()
+        written = b"" if flags & os.O_TRUNC else expected
+        copies = [call(os.open, m / "f", flags)]
+        steps = generator.choices(["write", "dup", "close", "child", "writing child", "fsync", "read"], k=8)
+        print(flags, steps)
+        while copies:
+            copy, data = generator.choice(copies), b"%d," % generator.randrange(1000)
+            match steps.pop(0) if steps else "close":
+                case "write":
+                    written += data[:call(os.write, copy, data)]
+                case "dup":
+                    copies.append(os.dup(copy))
+                case "close":
+                    copies.remove(copy)
+                    call(os.close, copy)
+                case "child":
+                    subprocess.run(["true"], close_fds=generator.random() < 0.5, check=True)
+                case "writing child":
+                    subprocess.run(["sh", "-c", "env printf $0; true", data], stdout=copy, check=True)
+                    written += data
+                case "fsync":
+                    call(os.fsync, copy)
+                    expected = written
+                case "read":
+                    assert (m / "f").read_bytes() == written
+            assert stored.read_bytes() == (expected if copies else written)
+
+
+@pytest.mark.parametrize("shell, script", [("sh", "{ %s; } > f"), ("bash", "exec > f 2>&1; %s"),
+                                           ("bash", "sh -c '%s' > f"), ("sh", "rm f; (%s) >> f")])
+def test_commands_that_share_a_log_upload_it_once(m, stored, shell, script):
+    run([shell, "-c", script % "for i in $(seq 100); do head -c 9999 /dev/zero; echo; : > /dev/null; done"], cwd=m.path)
+    assert stored.stat().st_size == 1_000_000
+    assert m.json("stats")["fuse"]["ragfs_fuse_uploads_total"] <= 3  # a slow machine adds one every 15 s
+
+
+def test_last_process_gets_the_result_of_the_upload(m, stored):
+    for conflicts in False, True:
+        with open(m / "f", "r+b") as file:
+            child = subprocess.Popen(["cat"], stdin=subprocess.PIPE, stdout=file)
+        if conflicts:
+            stored.write_bytes(b"other")
+        child.communicate(b"new")
+        assert (child.returncode, stored.read_bytes()) == ((1, b"other") if conflicts else (0, b"new"))
+
+
+def test_other_opens_neither_delay_nor_cause_the_upload(m, stored, local_root, mount):
+    for number, (held, mode) in enumerate([(m, "rb"), (mount(local_root), "ab"), (m, "ab")]):
+        with open(held / "f", mode):
+            (m / "f").write_text(f"own {number}")
+            assert stored.read_text() == f"own {number}"
+            run(["sh", "-c", "env printf child > f"], cwd=m.path)
+            assert stored.read_text() == "child"
+    with open(m / "f", "wb", 0) as file:
+        file.write(b"half")
+        run(["touch", m / "f"])
+        assert stored.read_text() == "child"
+
+
+def test_exec_of_the_writer_closes_and_uploads(m, stored):
+    script = "import os; f = open('f', 'wb', 0); f.write(b'new'); os.dup(f.fileno()); os.execlp('cat', 'cat', %r)"
+    assert run([sys.executable, "-c", script % str(stored)], cwd=m.path) == "new"
+
+
+@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGABRT])
+def test_killed_writer_replaces_nothing(m, stored, staging, number):
+    for name, redirection, expected in ("f", ">", "old"), ("f", ">>", "oldhalf"), ("new", ">", "half"):
+        script = f"ulimit -c 0; exec {redirection} {name}; printf half; kill -{number:d} $$"
+        assert subprocess.run(["sh", "-c", script], cwd=m.path, check=False).returncode == -number
+        assert stored.with_name(name).read_text() == (m / name).read_text() == expected
+    assert [kept.read_text() for kept in staging.glob("unsaved-*")] == ["half"]
+
+
+def test_failed_write_replaces_nothing(small_staging, m, stored, staging):
+    def fill(file) -> None:
+        for _ in range(100):
+            file.write(bytes(10_000))
+
+    def fill_and_add_trailer(file) -> None:
+        with contextlib.suppress(OSError):
+            file.write(bytes(1 << 20))
+        file.write(b"end")
+        os.fsync(file)
+
+    for mode, fail, number in [("wb", fill, errno.ENOSPC), ("r+b", fill, errno.ENOSPC),
+                               ("wb", fill_and_add_trailer, errno.ENOSPC),
+                               ("wb", lambda file: file.truncate(1 << 50), errno.EFBIG)]:
+        with pytest.raises(OSError) as raised, open(m / "f", mode, 0) as file:
+            with pytest.raises(OSError):
+                fail(file)
+            with pytest.raises(OSError):
+                (m / "f").rename(m / "g")
+        assert raised.value.errno == number and stored.read_bytes() == (m / "f").read_bytes() == b"old"
+        assert wait_until(lambda: not os.listdir(staging))
+    run(["sh", "-c", "! head -c 1M /dev/zero > f"], cwd=m.path)
+    assert m.stop() == 0 and stored.read_bytes() == b"old" and m.log().count("action=upload_refused path=/f ") == 5
+
+
+def test_writer_can_recover_from_a_failed_write(small_staging, m, stored, staging):
+    page = b"a" * 4096  # after a part of a page, the kernel would make a short write first
+    for mode, repeats, expected in ("wb", True, page + bytes(100_000)), ("wb", False, page), ("ab", False, 2 * page):
+        assert wait_until(lambda: not os.listdir(staging))
+        (staging / "ballast").write_bytes(bytes(200_000))
+        with open(m / "f", mode, 0) as file:
+            file.write(page)
+            with pytest.raises(OSError):
+                file.write(bytes(100_000))
+            (staging / "ballast").unlink()
+            if repeats:
+                file.write(bytes(100_000))
+            elif mode == "wb":
+                file.truncate(len(page))
+        assert stored.read_bytes() == expected
