@@ -15,8 +15,8 @@ namespace {
 // Releases in other processes send no notification, and neither do failed attempts in this one.
 constexpr int64_t kStorePollMs = 50;
 
-std::string queue_key(const std::vector<LockRequest>& requests, const std::string& owner_lease) {
-  std::string key = owner_lease;
+std::string queue_key(const std::vector<LockRequest>& requests, const std::string& owner_lock_set) {
+  std::string key = owner_lock_set;
   for (const LockRequest& request : requests) key.append({'\0', request.tree ? 'T' : 'E'}).append(request.path);
   return key;
 }
@@ -52,12 +52,12 @@ Registry& registry() {
 }
 
 // Completes `future` with an owned lease dict or an exception. Runs on the event loop. If the waiter was cancelled in
-// the meantime, releases the lease, because no caller will.
-void deliver(const std::weak_ptr<BoundClient>& weak, const py::object& future, const Result<LeaseRef>& result) {
+// the meantime, releases the lock set, because no caller will.
+void deliver(const std::weak_ptr<BoundClient>& weak, const py::object& future, const Result<LockSetRef>& result) {
   const bool done = future.attr("done")().cast<bool>();
   if (result && done) {
     if (const auto client = weak.lock()) {
-      (void)without_gil([&] { return client->leases().release(result->lease_ref, result->ownership_ref); });
+      (void)without_gil([&] { return client->lock_manager().release(result->lease_ref, result->ownership_ref); });
     }
     return;
   }
@@ -73,9 +73,10 @@ void deliver(const std::weak_ptr<BoundClient>& weak, const py::object& future, c
 
 std::shared_ptr<AsyncLocks> make_async_locks(const std::shared_ptr<BoundClient>& client) {
   // A child of fork() leaks the parent's object: its mutex may be locked, and its waiters are not the child's.
-  std::shared_ptr<AsyncLocks> locks(std::make_unique<AsyncLocks>(client->leases()).release(), [](AsyncLocks* unused) {
-    if (!unused->is_inherited()) std::default_delete<AsyncLocks>()(unused);
-  });
+  std::shared_ptr<AsyncLocks> locks(std::make_unique<AsyncLocks>(client->lock_manager()).release(),
+                                    [](AsyncLocks* unused) {
+                                      if (!unused->is_inherited()) std::default_delete<AsyncLocks>()(unused);
+                                    });
   const ForkSafeLock lock(registry().mutex);
   registry().all.emplace(locks.get(), client);
   return locks;
@@ -127,8 +128,8 @@ void AsyncLocks::stop() {
     const MutexLock lock(mutex_);
     stopping_ = true;
   }
-  leases_.stop_renewal();
-  leases_.wake();
+  manager_.stop_renewal();
+  manager_.wake();
   scheduler_.stop();
   attempts_.stop();
 }
@@ -139,13 +140,13 @@ bool AsyncLocks::is_stopping() {
 }
 
 py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::vector<LockRequest> requests,
-                               int64_t timeout_ms, const std::string& owner_lease) {
+                               int64_t timeout_ms, const std::string& owner_lock_set) {
   const py::object loop = import_module("asyncio").attr("get_running_loop")();
   const py::object future = call_python(loop.attr("create_future"));
-  // With a LeaseStore, an attempt does I/O and would block the event loop, so another thread makes the first one too.
-  if (!leases_.has_store() || is_stopping()) {
-    const auto try_now = [&] { return leases_.try_acquire(requests, owner_lease); };
-    auto granted = leases_.has_store() ? without_gil_or_signals(try_now) : try_now();
+  // With a LockStore, an attempt does I/O and would block the event loop, so another thread makes the first one too.
+  if (!manager_.has_store() || is_stopping()) {
+    const auto try_now = [&] { return manager_.try_acquire(requests, owner_lock_set); };
+    auto granted = manager_.has_store() ? without_gil_or_signals(try_now) : try_now();
     if (!granted) {
       deliver(client, future, std::unexpected(granted.error()));
       return future;
@@ -155,12 +156,12 @@ py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::
       return future;
     }
     if (timeout_ms == 0) {
-      deliver(client, future, std::unexpected(leases_.report_timeout(requests, 0)));
+      deliver(client, future, std::unexpected(manager_.report_timeout(requests, 0)));
       return future;
     }
   }
-  const bool may_be_free = leases_.has_store() && !leases_.has_local_conflict(requests, owner_lease);
-  Queue arrival{.requests = std::move(requests), .owner_lease = owner_lease};
+  const bool may_be_free = manager_.has_store() && !manager_.has_local_conflict(requests, owner_lock_set);
+  Queue arrival{.requests = std::move(requests), .owner_lock_set = owner_lock_set};
   arrival.waiters.push_back(
       {timeout_ms, Clock::system().monotonic_ns(), Deadline::in_ms(timeout_ms), loop.ptr(), future.ptr()});
   const char* refusal = nullptr;
@@ -180,7 +181,7 @@ py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::
     }
   }
   if (refusal != nullptr) deliver(client, future, fail(ErrorCode::would_block, refusal));
-  leases_.wake();
+  manager_.wake();
   return future;
 }
 
@@ -188,7 +189,7 @@ bool AsyncLocks::enqueue(Queue arrival, bool may_be_free) {
   const bool is_alone = !is_scheduling_ && queues_.empty();
   // report() relies on the scheduler's thread, which the first request starts.
   if (is_alone && may_be_free && scheduler_.threads() > 0 && attempts_.wake()) {
-    const std::string key = queue_key(arrival.requests, arrival.owner_lease);
+    const std::string key = queue_key(arrival.requests, arrival.owner_lock_set);
     arrival.is_attempting = true;
     ready_.push_back({.queue = queues_.emplace(key, std::move(arrival)).first});
     return true;
@@ -199,7 +200,7 @@ bool AsyncLocks::enqueue(Queue arrival, bool may_be_free) {
   return true;
 }
 
-void AsyncLocks::complete(Waiter& waiter, const Result<LeaseRef>& result) {
+void AsyncLocks::complete(Waiter& waiter, const Result<LockSetRef>& result) {
   --waiter_count_;
   const py::gil_scoped_acquire gil;
   // The garbage collector must not destroy the client on this thread, which would then join itself.
@@ -211,13 +212,13 @@ void AsyncLocks::complete(Waiter& waiter, const Result<LeaseRef>& result) {
         py::cpp_function([weak = client_, future, result] { deliver(weak, future, result); }));
   } catch (py::error_already_set&) {
     // The loop is closed, so the future is no longer awaited.
-    if (result) (void)leases_.release(result->lease_ref, result->ownership_ref);
+    if (result) (void)manager_.release(result->lease_ref, result->ownership_ref);
   }
   if (--completions_ == 0 && gc_was_enabled_) PyGC_Enable();
 }
 
 void AsyncLocks::run_attempts() {
-  // Lets stop() interrupt an attempt that is waiting for the server of the LeaseStore.
+  // Lets stop() interrupt an attempt that is waiting for the server of the LockStore.
   const InterruptScope until_stopped([this] { return is_stopping(); });
   while (true) {
     Attempt attempt;
@@ -229,7 +230,7 @@ void AsyncLocks::run_attempts() {
     }
     const Queue& queue = attempt.queue->second;
     attempt.start_ns = Clock::system().monotonic_ns();
-    attempt.granted = leases_.try_acquire(queue.requests, queue.owner_lease);
+    attempt.granted = manager_.try_acquire(queue.requests, queue.owner_lock_set);
     report(attempt);
   }
 }
@@ -247,7 +248,7 @@ void AsyncLocks::report(const Attempt& attempt) {
     }
   }
   if (!served.empty()) return complete(served.front(), **attempt.granted);
-  leases_.wake();
+  manager_.wake();
 }
 
 void AsyncLocks::finish(const Attempt& attempt) {
@@ -262,13 +263,13 @@ void AsyncLocks::finish(const Attempt& attempt) {
     // The conflict or error applies to all waiters that arrived before the attempt.
     queue.waiters.remove_if([&](Waiter& waiter) {
       if (waiter.arrival_ns > attempt.start_ns || (granted && !waiter.deadline.expired())) return false;
-      const Error error = granted ? leases_.report_timeout(queue.requests, waiter.timeout_ms) : granted.error();
+      const Error error = granted ? manager_.report_timeout(queue.requests, waiter.timeout_ms) : granted.error();
       complete(waiter, std::unexpected(error));
       return true;
     });
     // The jitter keeps competing processes from retrying at the same moment.
     const int64_t delay_ms = kStorePollMs + static_cast<int64_t>(random_u64() % kStorePollMs);
-    if (leases_.has_store()) queue.poll_ns = Deadline::in_ms(delay_ms).at_monotonic_ns();
+    if (manager_.has_store()) queue.poll_ns = Deadline::in_ms(delay_ms).at_monotonic_ns();
   }
   if (queue.waiters.empty()) queues_.erase(attempt.queue);
 }
@@ -276,7 +277,7 @@ void AsyncLocks::finish(const Attempt& attempt) {
 int64_t AsyncLocks::due_ns(Queue& queue) {
   Deadline deadline;
   for (const Waiter& waiter : queue.waiters) deadline = Deadline::earlier(deadline, waiter.deadline);
-  if (leases_.has_local_conflict(queue.requests, queue.owner_lease)) {
+  if (manager_.has_local_conflict(queue.requests, queue.owner_lock_set)) {
     queue.poll_ns = 0;  // the release makes the queue due at once
     return deadline.at_monotonic_ns();
   }
@@ -299,7 +300,7 @@ Deadline AsyncLocks::start_attempts() {
     if (!Deadline::at_ns(time_ns).expired()) return Deadline::at_ns(time_ns);
     Queue& queue = at->second;
     if (queue.poll_ns != 0 && polls >= kMaxAttempts / 2) continue;
-    if (leases_.has_store()) {  // otherwise the attempts do no I/O, and run in order on this thread
+    if (manager_.has_store()) {  // otherwise the attempts do no I/O, and run in order on this thread
       const bool must_wait =
           std::ranges::any_of(queue.requests, [&](const auto& one) { return earlier.overlaps(one); });
       earlier.add(queue.requests);
@@ -311,7 +312,7 @@ Deadline AsyncLocks::start_attempts() {
       const MutexLock lock(mutex_);
       ready_.push_back({.queue = at});
     }
-    if (!leases_.has_store() || !attempts_.wake()) run_attempts();
+    if (!manager_.has_store() || !attempts_.wake()) run_attempts();
   }
   return Deadline::never();  // the end of an attempt wakes the scheduler
 }
@@ -319,7 +320,7 @@ Deadline AsyncLocks::start_attempts() {
 void AsyncLocks::schedule() {
   while (true) {
     // Read first, so that a release or wake() from now on makes wait_for_change() return immediately.
-    const uint64_t seen = leases_.changes();
+    const uint64_t seen = manager_.changes();
     std::list<Queue> arrivals;
     std::list<Attempt> finished;
     {
@@ -332,14 +333,15 @@ void AsyncLocks::schedule() {
     }
     for (Queue& arrival : arrivals) {
       std::list<Waiter> waiter = std::exchange(arrival.waiters, {});
-      const std::string key = queue_key(arrival.requests, arrival.owner_lease);
+      const std::string key = queue_key(arrival.requests, arrival.owner_lock_set);
       Queue& queue = queues_.try_emplace(key, std::move(arrival)).first->second;
       queue.waiters.splice(queue.waiters.end(), waiter);
     }
     for (const Attempt& attempt : finished) finish(attempt);
     if (queues_.empty()) continue;
     const Deadline next = start_attempts();
-    leases_.wait_for_change(seen, leases_.has_store() ? Deadline::earlier(next, Deadline::in_ms(kStorePollMs)) : next);
+    manager_.wait_for_change(seen,
+                             manager_.has_store() ? Deadline::earlier(next, Deadline::in_ms(kStorePollMs)) : next);
   }
 }
 

@@ -1,21 +1,20 @@
-// AsyncLocks: lets asyncio code await path locks of a LeaseManager.
+// AsyncLocks: lets asyncio code await path locks of a LockManager.
 //
-// LeaseManager::acquire() blocks its thread. If waiters called it in an asyncio thread pool, they could occupy every
+// LockManager::acquire() blocks its thread. If waiters called it in an asyncio thread pool, they could occupy every
 // thread and leave none to run the release. This class queues the waiters instead, and each gets a future.
 //
 // Waiters that request the same locks share a queue, and only the first one makes attempts. A lock of another process
 // is thus polled once, however many tasks wait for it. One scheduler thread owns the queues, decides which are due, and
 // passes each result to the waiter's event loop. Helper threads make the attempts, in parallel unless their locks
 // overlap. Polls use at most half of the helpers, so they do not delay requests for free locks.
-// A request that is alone goes straight to a helper, which also passes on the lease. The scheduler starts only if that
-// attempt fails or another request arrives.
-// A lock that is granted after its waiter was cancelled is released.
+// A request that is alone goes straight to a helper, which also passes on the lock set. The scheduler starts only if
+// that attempt fails or another request arrives. A lock that is granted after its waiter was cancelled is released.
 //
-// The first attempt depends on whether the manager has a LeaseStore (lock files or Redis, to exclude other processes):
+// The first attempt depends on whether the manager has a LockStore (lock files or Redis, to exclude other processes):
 // - Without a store, acquire() makes the first attempt itself. It queues the request only if it has to wait.
 // - With a store, an attempt does I/O, which would block the event loop. acquire() therefore queues every request.
 //
-// ragfs/locks/leases/lease_manager.h defines leases and their owners.
+// ragfs/locks/manager/lock_manager.h defines lock sets and their owners.
 // Thread-safety: acquire() needs the GIL; stop() must be called without it.
 #pragma once
 
@@ -31,7 +30,7 @@
 
 #include "python/bind.h"
 #include "ragfs/base/thread_pool.h"
-#include "ragfs/locks/leases/lease_manager.h"
+#include "ragfs/locks/manager/lock_manager.h"
 
 namespace ragfs::python {
 
@@ -40,21 +39,21 @@ class AsyncLocks {
   static constexpr size_t kMaxWaiters = 16'384;
   static constexpr size_t kMaxAttempts = 32;  // in parallel
 
-  // `leases` must outlive the object.
-  explicit AsyncLocks(LeaseManager& leases) : leases_(leases) {}
+  // `manager` must outlive the object.
+  explicit AsyncLocks(LockManager& manager) : manager_(manager) {}
   ~AsyncLocks();
 
   // True in a child of fork(). No other method, not even the destructor, may be called then.
   bool is_inherited() const { return owner_pid_ != ::getpid(); }
 
-  // Returns an asyncio future of the running event loop. Its result is the new lease as a dict, including the
+  // Returns an asyncio future of the running event loop. Its result is the new lock set as a dict, including the
   // ownership_ref that is needed to release it (lease_dict() in convert.h).
-  // `timeout_ms`, `owner_lease` and the future's errors are those of LeaseManager::acquire(). The future also fails,
+  // `timeout_ms`, `owner_lock_set` and the future's errors are those of LockManager::acquire(). The future also fails,
   // with would_block, if kMaxWaiters requests are queued, or if it would have to wait after stop().
   // Errors: RuntimeError `no running event loop`.
   py::object acquire(const std::shared_ptr<BoundClient>& client, std::vector<LockRequest> requests, int64_t timeout_ms,
-                     const std::string& owner_lease);
-  // Stops this object's threads and the renewal thread of the leases. Pending futures are not completed.
+                     const std::string& owner_lock_set);
+  // Stops this object's threads and the renewal thread of the lock sets. Pending futures are not completed.
   void stop();
 
  private:
@@ -67,16 +66,16 @@ class AsyncLocks {
   };
   struct Queue {
     std::vector<LockRequest> requests;
-    std::string owner_lease;     // an existing lease whose owner also owns the new one; "" = a new owner
+    std::string owner_lock_set;  // an existing lock set whose owner also owns the new one; "" = a new owner
     std::list<Waiter> waiters;   // in arrival order; never empty
     int64_t poll_ns = 0;         // after a conflict with another process, the time of the next attempt; otherwise 0
-    bool is_attempting = false;  // a helper reads `requests`, `owner_lease` and `poll_ns`
+    bool is_attempting = false;  // a helper reads `requests`, `owner_lock_set` and `poll_ns`
   };
   using Queues = std::map<std::string, Queue>;  // by requests and owner
   struct Attempt {
     Queues::iterator queue;
     int64_t start_ns = 0;  // monotonic
-    Result<std::optional<LeaseRef>> granted;
+    Result<std::optional<LockSetRef>> granted;
   };
 
   bool is_stopping();
@@ -84,10 +83,10 @@ class AsyncLocks {
   bool enqueue(Queue arrival, bool may_be_free) RAGFS_REQUIRES(mutex_);
   // Makes the attempts in ready_.
   void run_attempts();
-  // Completes the waiter if it is alone and has its lease. Otherwise passes the attempt to the scheduler.
+  // Completes the waiter if it is alone and has its lock set. Otherwise passes the attempt to the scheduler.
   void report(const Attempt& attempt);
   // Passes the result to the waiter's event loop and drops the waiter's references.
-  void complete(Waiter& waiter, const Result<LeaseRef>& result);
+  void complete(Waiter& waiter, const Result<LockSetRef>& result);
 
   // The remaining methods run on the scheduler thread. schedule() returns when no waiter is left.
   void schedule();
@@ -111,7 +110,7 @@ class AsyncLocks {
   // The calls of complete() that are running, and the state before the first of them. Both need the GIL.
   size_t completions_ = 0;
   bool gc_was_enabled_ = false;
-  LeaseManager& leases_;
+  LockManager& manager_;
   const pid_t owner_pid_ = ::getpid();
   ThreadPool attempts_{{.name = "ragfs-lock-try", .max_threads = kMaxAttempts}, [this] { run_attempts(); }};
   ThreadPool scheduler_{{.name = "ragfs-lock-wait", .kept_threads = 1}, [this] { schedule(); }};

@@ -25,7 +25,7 @@ struct BoundClient {
   BoundClient(const BoundClient&) = delete;
   BoundClient& operator=(const BoundClient&) = delete;
 
-  LeaseManager& leases() const { return client->locks().leases(); }
+  LockManager& lock_manager() const { return client->locks().manager(); }
 
   std::unique_ptr<openviking::Client> client;
   std::shared_ptr<AsyncLocks> async_locks;

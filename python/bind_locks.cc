@@ -1,4 +1,5 @@
 // Path-lock methods of RAGFSBindingClient.
+// OpenViking's API calls a lock set (lock_manager.h) a "lease", and so do these bindings.
 //
 // An "exact" lock covers one path, a "tree" lock also its subtree. An owned lease dict has the ownership_ref that
 // release, refresh and handoff require; a borrowed one lacks it. A handoff parks a lease, with its locks, until another
@@ -56,7 +57,7 @@ std::vector<LockRequest> requests_of(BoundClient& self, const LockTargets& targe
 std::vector<LockRequest> prepare_requests(BoundClient& self, LockTargets targets, int64_t timeout_ms,
                                           const std::string& owner_lease) {
   std::vector<LockRequest> requests = requests_of(self, targets);  // validates all paths before creating a directory
-  if (timeout_ms == 0 && self.leases().has_local_conflict(requests, owner_lease)) return requests;
+  if (timeout_ms == 0 && self.lock_manager().has_local_conflict(requests, owner_lease)) return requests;
   // Upstream creates the directories in name order. The same order gives the same error if several paths fail.
   std::ranges::sort(targets);
   for (const auto& [path, tree] : targets) {
@@ -96,8 +97,8 @@ py::object acquire(BoundClient& self, py::handle ctx, const LockTargets& targets
   const int64_t timeout_ms = timeout_ms_of(timeout_secs);
   const std::string owner_lease = owner_lease_of(owner);
   std::vector<LockRequest> requests = prepare_requests(self, targets, timeout_ms, owner_lease);
-  Result<LeaseRef> lease =
-      without_gil([&] { return self.leases().acquire(std::move(requests), timeout_ms, owner_lease); });
+  Result<LockSetRef> lease =
+      without_gil([&] { return self.lock_manager().acquire(std::move(requests), timeout_ms, owner_lease); });
   return lease_dict(lock_value_or_throw(std::move(lease)), true);
 }
 
@@ -155,12 +156,13 @@ void bind_acquire(ClientClass& type) {
 
 py::object as_borrowed(BoundClient& self, py::handle, py::handle owned) {
   const LeaseArgument lease = owned_lease_of(owned);
-  return lease_dict(lock_value_or_throw(self.leases().describe(lease.lease_ref, lease.ownership_ref)), false);
+  return lease_dict(lock_value_or_throw(self.lock_manager().describe(lease.lease_ref, lease.ownership_ref)), false);
 }
 
 py::object to_handoff(BoundClient& self, py::handle, py::handle owned) {
   const LeaseArgument argument = owned_lease_of(owned);
-  const LeaseRef lease = lock_value_or_throw(self.leases().describe(argument.lease_ref, argument.ownership_ref));
+  const LockSetRef lease =
+      lock_value_or_throw(self.lock_manager().describe(argument.lease_ref, argument.ownership_ref));
   py::dict out;
   out["lease_ref"] = lease.lease_ref;
   out["owner_id"] = lease.owner_id;
@@ -195,12 +197,12 @@ py::object adopt(BoundClient& self, py::handle, py::handle handoff) {
   if (dict.contains("covered_paths") && !dict["covered_paths"].is_none()) {
     for (auto& [path, tree] : batch_of(dict["covered_paths"])) request.covered.push_back({std::move(path), tree, {}});
   }
-  return lease_dict(lock_value_or_throw(without_gil([&] { return self.leases().adopt(request); })), true);
+  return lease_dict(lock_value_or_throw(without_gil([&] { return self.lock_manager().adopt(request); })), true);
 }
 
 py::object observe(BoundClient& self, py::handle ctx) {
   (void)context_of(ctx);
-  const LockReport report = self.leases().report();
+  const LockReport report = self.lock_manager().report();
   py::list conflicts;
   for (const LockConflict& conflict : report.conflicts) {
     py::dict item;
@@ -227,7 +229,7 @@ void bind_locks(ClientClass& type) {
       [](BoundClient& self, py::handle, py::handle owned) {
         const LeaseArgument lease = owned_lease_of(owned);
         const bool held = lock_value_or_throw(
-            without_gil([&] { return self.leases().refresh(lease.lease_ref, lease.ownership_ref); }));
+            without_gil([&] { return self.lock_manager().refresh(lease.lease_ref, lease.ownership_ref); }));
         return held ? "refreshed" : "failed";
       },
       arg("ctx"), arg("owned_lease_ref"));
@@ -235,7 +237,8 @@ void bind_locks(ClientClass& type) {
       "pathlock_release",
       [](BoundClient& self, py::handle, py::handle owned) {
         const LeaseArgument lease = owned_lease_of(owned);
-        lock_value_or_throw(without_gil([&] { return self.leases().release(lease.lease_ref, lease.ownership_ref); }));
+        lock_value_or_throw(
+            without_gil([&] { return self.lock_manager().release(lease.lease_ref, lease.ownership_ref); }));
       },
       arg("ctx"), arg("owned_lease_ref"));
   type.def(
@@ -243,8 +246,8 @@ void bind_locks(ClientClass& type) {
       [](BoundClient& self, py::handle, py::handle owned, py::handle lock_paths) {
         const LeaseArgument lease = owned_lease_of(owned);
         const auto paths = texts_of(lock_paths, "lock_paths");
-        lock_value_or_throw(
-            without_gil([&] { return self.leases().release_selected(lease.lease_ref, lease.ownership_ref, paths); }));
+        lock_value_or_throw(without_gil(
+            [&] { return self.lock_manager().release_selected(lease.lease_ref, lease.ownership_ref, paths); }));
       },
       arg("ctx"), arg("owned_lease_ref"), arg("lock_paths"));
   type.def("pathlock_to_handoff", to_handoff, arg("ctx"), arg("owned_lease_ref"));
@@ -252,7 +255,8 @@ void bind_locks(ClientClass& type) {
       "pathlock_handoff",
       [](BoundClient& self, py::handle, py::handle owned) {
         const LeaseArgument lease = owned_lease_of(owned);
-        lock_value_or_throw(without_gil([&] { return self.leases().hand_off(lease.lease_ref, lease.ownership_ref); }));
+        lock_value_or_throw(
+            without_gil([&] { return self.lock_manager().hand_off(lease.lease_ref, lease.ownership_ref); }));
       },
       arg("ctx"), arg("owned_lease_ref"));
   type.def("pathlock_adopt", adopt, arg("ctx"), arg("handoff_ref"));
@@ -261,7 +265,7 @@ void bind_locks(ClientClass& type) {
       [](BoundClient& self, py::handle, py::handle path, py::handle ignore_stale) {
         const bool live_only = flag_of(ignore_stale, "ignore_stale");
         const LockRequest request = requests_of(self, {{std::string(text_of(path, "path")), false}}).front();
-        const Result<bool> locked = without_gil([&] { return self.leases().is_locked(request.path, live_only); });
+        const Result<bool> locked = without_gil([&] { return self.lock_manager().is_locked(request.path, live_only); });
         if (!locked) throw_error({"RuntimeError", locked.error().message});  // upstream's class, for this method only
         return *locked;
       },

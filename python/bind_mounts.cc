@@ -196,7 +196,7 @@ void backup_metrics(const BackupStatus& status, MetricList& out) {
 
 py::object metrics(BoundClient& self) {
   MetricList out;
-  const LockReport locks = self.client->locks().leases().report();
+  const LockReport locks = self.client->locks().manager().report();
   out.gauge("lock_active", static_cast<double>(locks.active));
   out.counter("lock_conflicts_total", py::dict(), locks.conflicts_total);
   out.counter("lock_descendant_scan_duration_seconds_total", py::dict(), locks.descendant_scan_ns, 1e-9);

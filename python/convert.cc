@@ -326,7 +326,7 @@ py::object FileDicts::of(const FileInfo& info) {
                      .kind = info.kind});
 }
 
-py::object lease_dict(const LeaseRef& lease, bool owned) {
+py::object lease_dict(const LockSetRef& lease, bool owned) {
   py::dict out;
   out["lease_ref"] = lease.lease_ref;
   out["owner_id"] = lease.owner_id;

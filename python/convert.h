@@ -18,7 +18,7 @@
 #include "ragfs/bytes.h"
 #include "ragfs/context.h"
 #include "ragfs/file_system.h"
-#include "ragfs/locks/leases/lease_manager.h"
+#include "ragfs/locks/manager/lock_manager.h"
 
 namespace ragfs::python {
 
@@ -123,7 +123,7 @@ class FileDicts {
 // dict[key] = item. Steals the reference to `item`. If `item` is nullptr, throws the pending Python exception.
 void set_item(PyObject* dict, PyObject* key, PyObject* item);
 // Only an `owned` dict includes ownership_ref, which is needed to release, refresh or hand off the lease.
-py::object lease_dict(const LeaseRef& lease, bool owned);
+py::object lease_dict(const LockSetRef& lease, bool owned);
 // The fields of a lease dict that identify an owned lease.
 struct LeaseArgument {
   std::string lease_ref;

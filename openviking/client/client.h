@@ -26,7 +26,7 @@ class Client {
   // Starts the cache, the control socket and, if configured, the metrics endpoint. The client has no mounts yet; add
   // them through mounts().
   static ClientResult<std::unique_ptr<Client>> open(Options options);
-  // Releases all leases and calls close().
+  // Releases all lock sets and calls close().
   ~Client();
   Client(const Client&) = delete;
   Client& operator=(const Client&) = delete;

@@ -50,7 +50,7 @@ enum class ClientOp : uint8_t {
 
 // Translates `error` into upstream's exception. `plugin` is the type of the mount, or "" if there is none.
 ClientError to_client_error(const Error& error, std::string_view plugin, ClientOp op);
-// Translates an error of the LeaseManager for the pathlock_* methods.
+// Translates an error of the LockManager for the pathlock_* methods.
 ClientError to_lock_error(const Error& error);
 
 }  // namespace ragfs::openviking

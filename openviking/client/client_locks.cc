@@ -6,8 +6,8 @@
 
 #include "ragfs/base/result_macros.h"
 #include "ragfs/locks/automatic_locks.h"
-#include "ragfs/locks/leases/lock_directories.h"
-#include "ragfs/locks/leases/lock_names.h"
+#include "ragfs/locks/manager/lock_directories.h"
+#include "ragfs/locks/manager/lock_names.h"
 
 namespace ragfs::openviking {
 
@@ -49,11 +49,11 @@ ClientResult<LockRequest> ClientLocks::request_for(std::string_view path, bool t
   std::string normalized(location.path.text());
   if (in_redis_) return LockRequest{normalized, tree, normalized};  // path, tree, lock path
   // The name of a lock file depends on whether the path is a directory; a missing path counts as one for a tree lock.
-  // If the lock gets a real file, the name returned here is provisional. FileLeaseStore::probe() corrects it before
-  // each attempt, and FileLeaseStore::acquire() creates the directory.
-  const FileLeaseStore* const files = locks_.file_store();
+  // If the lock gets a real file, the name returned here is provisional. FileLockStore::probe() corrects it before
+  // each attempt, and FileLockStore::acquire() creates the directory.
+  const FileLockStore* const files = locks_.file_store();
   if (files != nullptr && files->is_shared(normalized)) {
-    return LockRequest{normalized, tree, lease_lock_path(normalized, tree)};
+    return LockRequest{normalized, tree, lock_set_file_path(normalized, tree)};
   }
   // The lock is only in memory. Its holder still gets the name of the lock file that upstream would create.
   bool is_dir = tree;
@@ -70,23 +70,23 @@ ClientResult<LockRequest> ClientLocks::request_for(std::string_view path, bool t
   if (to_acquire) {
     RAGFS_RETURN_IF_ERROR(make_lock_dir(normalized, location, is_dir));
   }
-  return LockRequest{normalized, tree, lease_lock_path(normalized, is_dir)};
+  return LockRequest{normalized, tree, lock_set_file_path(normalized, is_dir)};
 }
 
-ClientResult<LeaseManager::Hold> ClientLocks::hold(const Context& ctx, const std::vector<Target>& targets, ClientOp op,
-                                                   bool make_parents) {
+ClientResult<LockManager::Hold> ClientLocks::hold(const Context& ctx, const std::vector<Target>& targets, ClientOp op,
+                                                  bool make_parents) {
   std::vector<LockRequest> requests;
   for (const auto& [location, tree] : targets) {
     if (!needs_automatic_lock(ctx, location->mount.file_system->traits(), location->path)) continue;
     requests.push_back({std::string(location->path.text()), tree, {}, make_parents});
   }
-  if (requests.empty()) return LeaseManager::Hold();
+  if (requests.empty()) return LockManager::Hold();
   if (!ctx.lease_ref.empty()) {
-    auto covered = leases().check_covers(ctx.lease_ref, requests);
+    auto covered = manager().check_covers(ctx.lease_ref, requests);
     if (!covered) return std::unexpected(to_client_error(covered.error(), "", ClientOp::other));
     return *std::move(covered);
   }
-  auto guard = leases().hold(std::move(requests), timeout_ms_);
+  auto guard = manager().hold(std::move(requests), timeout_ms_);
   // With the `memory` provider, create the directory markers of an object store here. With `filesystem`, they were
   // created together with the lock files. Other backends get their directories later, from the mutation itself.
   if (guard && make_parents && !in_redis_ && locks_.file_store() == nullptr) {

@@ -1,4 +1,4 @@
-// ClientLocks: translates the lock requests and the automatic locks of the Python module into LeaseManager calls.
+// ClientLocks: translates the lock requests and the automatic locks of the Python module into LockManager calls.
 //
 // It names lock files, creates their directories and reports errors as upstream RAGFS does. Where a lock is stored
 // depends on `pathlock.provider`:
@@ -30,9 +30,9 @@ class ClientLocks {
         in_redis_(config.provider == "cache"),
         timeout_ms_(config.timeout_ms()) {}
 
-  // The leases of this process. A child of fork() starts without any.
-  LeaseManager& leases() const { return locks_.leases(); }
-  // Returns the request for a lease on `path`, and with `tree` on its subtree. With `to_acquire`, also creates the
+  // The lock sets of this process. A child of fork() starts without any.
+  LockManager& manager() const { return locks_.manager(); }
+  // Returns the request for a lock set on `path`, and with `tree` on its subtree. With `to_acquire`, also creates the
   // directory of its lock file.
   ClientResult<LockRequest> request_for(std::string_view path, bool tree, bool to_acquire);
 
@@ -40,14 +40,14 @@ class ClientLocks {
     const ResolvedPath* location;
     bool tree;  // also lock everything below the path
   };
-  // Locks `targets` for one mutation (the automatic lock). If `ctx` has a lease, only checks that it covers them.
+  // Locks `targets` for one mutation (the automatic lock). If `ctx` has a lock set, only checks that it covers them.
   // `make_parents` allows creating the missing parent directories of the targets. Without it, a missing parent is
   // reported as "not found" for the first target. `op` affects only how errors are reported.
-  ClientResult<LeaseManager::Hold> hold(const Context& ctx, const std::vector<Target>& targets,
-                                        ClientOp op = ClientOp::write, bool make_parents = true);
+  ClientResult<LockManager::Hold> hold(const Context& ctx, const std::vector<Target>& targets,
+                                       ClientOp op = ClientOp::write, bool make_parents = true);
 
  private:
-  // Creates the directory that would contain the lock file of a lease that is only in memory.
+  // Creates the directory that would contain the lock file of a lock set that is only in memory.
   // Errors: an ancestor is a file; a timeout or network error while creating directory markers.
   ClientResult<void> make_lock_dir(const std::string& path, const ResolvedPath& location, bool is_dir);
 

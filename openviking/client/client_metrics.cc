@@ -18,7 +18,7 @@ MetricsPage collect_metrics(const Instance& instance) {
   MetricsPage page;
   add_instance_metrics(page, instance, instance.cache_report());
   add_health_metrics(page, instance.health().report());
-  const LockReport locks = instance.locks().leases().report();
+  const LockReport locks = instance.locks().manager().report();
   page.add("ragfs_lock_active", static_cast<double>(locks.active));
   page.add("ragfs_lock_waiting", static_cast<double>(locks.waiting));
   page.add("ragfs_lock_conflicts_total", static_cast<double>(locks.conflicts_total));

@@ -11,7 +11,7 @@
 #include <vector>
 
 #include "openviking/client/client_metrics.h"
-#include "ragfs/locks/leases/lock_names.h"
+#include "ragfs/locks/manager/lock_names.h"
 #include "ragfs/runtime/metrics/metrics_page.h"
 #include "tests/redis/redis_server.h"
 #include "tests/support/hooks/pause_points.h"
@@ -99,8 +99,8 @@ TEST(ClientLocks, RemoveKeepsConcurrentlyCreatedFile) {
   ASSERT_TRUE(client->mounts().mount("localfs", "/local", {{"local_dir", dir.path()}}).has_value());
   ASSERT_TRUE(client->writer().mkdir(Context(), "/local/d", kDefaultDirMode).has_value());
   const std::string lock_file = sidecar_lock_path("/local/d/new");
-  std::optional<LeaseManager::Hold> writer =
-      std::move(*client->locks().leases().hold({{"/local/d/new", false, {}}}, 0));
+  std::optional<LockManager::Hold> writer =
+      std::move(*client->locks().manager().hold({{"/local/d/new", false, {}}}, 0));
   Context within_lock;
   within_lock.bypass.auto_pathlock = true;
   PausePoints::set_handler("lock_files.listed",
@@ -136,9 +136,9 @@ TEST(ClientLocks, VeryLongTimeoutsDoNotOverflow) {
   ASSERT_TRUE(options.has_value()) << options.error().message;
   const std::unique_ptr<Client> client = std::move(*Client::open(std::move(*options)));
   ASSERT_TRUE(client->mounts().mount("memfs", "/local", nlohmann::json::object()).has_value());
-  const auto lease = client->locks().leases().acquire({{"/local/f", false, {}}}, 0, "");
-  ASSERT_TRUE(lease.has_value());
-  EXPECT_TRUE(client->locks().leases().refresh(lease->lease_ref, lease->ownership_ref).has_value())
+  const auto lock_set = client->locks().manager().acquire({{"/local/f", false, {}}}, 0, "");
+  ASSERT_TRUE(lock_set.has_value());
+  EXPECT_TRUE(client->locks().manager().refresh(lock_set->lease_ref, lock_set->ownership_ref).has_value())
       << "the lease expired immediately";
 
   std::atomic<bool> ended{false};
@@ -147,9 +147,9 @@ TEST(ClientLocks, VeryLongTimeoutsDoNotOverflow) {
     written = client->writer().write(Context(), "/local/f", "x").has_value();
     ended = true;
   });
-  while (!ended && client->locks().leases().report().waiting == 0) std::this_thread::yield();
+  while (!ended && client->locks().manager().report().waiting == 0) std::this_thread::yield();
   EXPECT_FALSE(ended) << "the write did not wait for the lock";
-  (void)client->locks().leases().release(lease->lease_ref, lease->ownership_ref);
+  (void)client->locks().manager().release(lock_set->lease_ref, lock_set->ownership_ref);
   writer.join();
   EXPECT_TRUE(written);
 }

@@ -2,7 +2,7 @@
 //
 // Upstream creates missing parent directories as a side effect of writing a lock file. Two steps reproduce that:
 // - ClientLocks::hold() creates them if it writes a lock file. With the `memory` lock provider it creates only the
-//   directory markers of an object store. With a lock in Redis or a caller's lease it creates nothing.
+//   directory markers of an object store. With a lock in Redis or a caller's lock set it creates nothing.
 // - If the mutation then fails with not_found, with_parents() or rename() creates the parents and retries it.
 // A removal, and a rename or copy without a valid source, must leave no new directories behind, so they call hold()
 // with `make_parents` false.

@@ -1,6 +1,6 @@
 // ClientWriter: the mutations of the Python module, with the automatic locks and the errors of upstream RAGFS.
 //
-// An automatic lock is a path lock that a mutation takes for its own duration, unless the caller passes a lease.
+// An automatic lock is a path lock that a mutation takes for its own duration, unless the caller passes a lock set.
 // write, create, touch and rename create missing parent directories unless automatic locks are disabled. Upstream does
 // this as a side effect of locking.
 // Thread-safety: all methods may be called from any thread.

@@ -375,7 +375,7 @@ ClientResult<void> GitSnapshots::check_unlocked(const GitChanges& changes) {
   for (const auto& [file, oid] : changes) {
     const Result<Path> path = Path::parse(client_path(file));
     // If the check fails, the write reports the error.
-    if (!path || !client_.locks().leases().is_locked(path->text()).value_or(false)) continue;
+    if (!path || !client_.locks().manager().is_locked(path->text()).value_or(false)) continue;
     return fail_with("LockAcquisitionError",
                      fmt::format("{} is locked; nothing was restored. Try again later", path->text()));
   }

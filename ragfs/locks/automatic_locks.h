@@ -7,8 +7,8 @@
 
 namespace ragfs {
 
-// Returns whether a mutation of `path` must hold its lock, or a lease that covers it. `traits` are those of the path's
-// mount. The files of a control backend are commands, which the backend orders itself.
+// Returns whether a mutation of `path` must hold its lock, or a lock set that covers it. `traits` are those of the
+// path's mount. The files of a control backend are commands, which the backend orders itself.
 inline bool needs_automatic_lock(const Context& ctx, const FileSystemTraits& traits, PathView path) {
   return !ctx.bypass.auto_pathlock && !traits.is_control() && !is_lock_file_name(path.name());
 }

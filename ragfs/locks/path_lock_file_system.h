@@ -2,11 +2,11 @@
 //
 // remove_all and the rename of a directory lock the subtree. Other mutations lock their exact paths; a copy locks only
 // its target. mkdir, chmod, ensure_parent_dirs and reads take no lock, nor do calls with ctx.bypass.auto_pathlock. A
-// call with ctx.lease_ref takes no lock either, but fails unless that lease covers its paths. automatic_locks.h
+// call with ctx.lease_ref takes no lock either, but fails unless that lock set covers its paths. automatic_locks.h
 // has the paths that are never locked.
 //
 // With pathlock.provider `filesystem`, each lock is also a lock file in the backend, so that other processes see it
-// (leases/lock_names.h). Locking can then fail because of the path, for example if its parent directory is missing.
+// (lock sets/lock_names.h). Locking can then fail because of the path, for example if its parent directory is missing.
 // A batch takes all its locks together. After such a failure it locks and runs its items one at a time, so that one
 // invalid path does not fail the other items.
 // Thread-safety: all methods may be called from any thread.

@@ -18,8 +18,8 @@ class PathLockFileSystemTest : public ::testing::Test {
  protected:
   void SetUp() override { ASSERT_TRUE(table->mount(at("/"), inner)); }
   static PathView at(std::string_view path) { return PathView::from_normal(path); }
-  LeaseRef lease_on(std::string path, PathLockKind kind) {
-    return locks->leases().acquire({{std::move(path), kind == PathLockKind::subtree, {}}}, 0, "").value();
+  LockSetRef lock_set_on(std::string path, PathLockKind kind) {
+    return locks->manager().acquire({{std::move(path), kind == PathLockKind::subtree, {}}}, 0, "").value();
   }
   static std::string outcome(const Result<void>& result) { return result ? "ok" : result.error().text(); }
 
@@ -30,9 +30,9 @@ class PathLockFileSystemTest : public ::testing::Test {
   PathLockFileSystem fs{table, locks};
 };
 
-TEST_F(PathLockFileSystemTest, LeaseBlocksMutationsButNotReads) {
+TEST_F(PathLockFileSystemTest, LockSetBlocksMutationsButNotReads) {
   inner->put("/d/f", "x");
-  const LeaseRef lease = lease_on("/d", PathLockKind::subtree);
+  const LockSetRef lock_set = lock_set_on("/d", PathLockKind::subtree);
   const std::string conflict = "lock conflict: lock acquire timed out after 0ms";
   EXPECT_EQ(outcome(fs.create(ctx, at("/d/new"))), conflict);
   EXPECT_EQ(outcome(fs.remove(ctx, at("/d/f"))), conflict);
@@ -43,14 +43,14 @@ TEST_F(PathLockFileSystemTest, LeaseBlocksMutationsButNotReads) {
   EXPECT_TRUE(fs.read(ctx, at("/d/f"), 0, 0));
   EXPECT_TRUE(fs.read_dir(ctx, at("/d")));
   EXPECT_TRUE(fs.mkdir(ctx, at("/d/sub"), kDefaultDirMode));
-  ASSERT_TRUE(locks->leases().release(lease.lease_ref, lease.ownership_ref));
+  ASSERT_TRUE(locks->manager().release(lock_set.lease_ref, lock_set.ownership_ref));
   EXPECT_EQ(outcome(fs.create(ctx, at("/d/new"))), "ok");
   EXPECT_EQ(outcome(fs.remove_all(ctx, at("/d"))), "ok") << "no lock is left";
 }
 
-TEST_F(PathLockFileSystemTest, LeaseHolderMayWriteOnlyCoveredPaths) {
+TEST_F(PathLockFileSystemTest, LockSetHolderMayWriteOnlyCoveredPaths) {
   inner->put("/d/f", "x");
-  ctx.lease_ref = lease_on("/d", PathLockKind::subtree).lease_ref;
+  ctx.lease_ref = lock_set_on("/d", PathLockKind::subtree).lease_ref;
   const std::string prefix = "internal error: lock lease error: invalid lock request: ";
   EXPECT_TRUE(fs.write(ctx, at("/d/f"), "y", 0, WriteFlag::create));
   EXPECT_EQ(outcome(fs.create(ctx, at("/other"))),
@@ -63,7 +63,7 @@ TEST_F(PathLockFileSystemTest, SkipsInternalFilesControlMountsAndDisabledCalls) 
   ASSERT_TRUE(table->mount(at("/jobs"), as_file_system(QueueBackend::open({})).value()));
   ASSERT_TRUE(fs.mkdir(ctx, at("/jobs/q"), kDefaultDirMode));
   inner->put("/d/f", "x");
-  const LeaseRef root = lease_on("/", PathLockKind::subtree);
+  const LockSetRef root = lock_set_on("/", PathLockKind::subtree);
   EXPECT_TRUE(fs.write(ctx, at("/jobs/q/enqueue"), "m", 0, WriteFlag::create));
   EXPECT_FALSE(needs_automatic_lock(ctx, inner->traits(), at("/d/.path.ovlock")));
   ctx.bypass.auto_pathlock = true;
@@ -71,7 +71,7 @@ TEST_F(PathLockFileSystemTest, SkipsInternalFilesControlMountsAndDisabledCalls) 
 }
 
 TEST_F(PathLockFileSystemTest, LocksDirectoriesThatAreNamedLikeControlMounts) {
-  const LeaseRef root = lease_on("/", PathLockKind::subtree);
+  const LockSetRef root = lock_set_on("/", PathLockKind::subtree);
   for (const char* path : {"/queue/f", "/serverinfo/f"}) {
     inner->put(path, "x");
     EXPECT_EQ(outcome(fs.truncate(ctx, at(path), 0)), "lock conflict: lock acquire timed out after 0ms");
@@ -81,7 +81,7 @@ TEST_F(PathLockFileSystemTest, LocksDirectoriesThatAreNamedLikeControlMounts) {
 TEST_F(PathLockFileSystemTest, RenameLocksSubtreeOfDirectoryAndExactPathOfFile) {
   inner->put("/d/f", "x");
   inner->put("/e/g", "x");
-  const LeaseRef inside = lease_on("/d/f", PathLockKind::exact);
+  const LockSetRef inside = lock_set_on("/d/f", PathLockKind::exact);
   EXPECT_EQ(outcome(fs.rename(ctx, at("/d"), at("/moved"))), "lock conflict: lock acquire timed out after 0ms");
   EXPECT_EQ(outcome(fs.rename(ctx, at("/e/g"), at("/e/h"))), "ok");
 }
@@ -114,7 +114,7 @@ class AutomaticLockFilesTest : public ::testing::Test {
   std::shared_ptr<PathLocks> make_locks() const {
     PathLocksConfig config;
     config.make_store = [mounts = table, expire_ms = config.expire_ms] {
-      return std::make_unique<FileLeaseStore>(mounts, mounts, expire_ms);
+      return std::make_unique<FileLockStore>(mounts, mounts, expire_ms);
     };
     return std::make_shared<PathLocks>(std::move(config));
   }
@@ -126,13 +126,13 @@ class AutomaticLockFilesTest : public ::testing::Test {
   PathLockFileSystem fs{table, make_locks()};
 };
 
-TEST_F(AutomaticLockFilesTest, RemovalExcludesLeasesOfOtherProcessesUntilItReturns) {
+TEST_F(AutomaticLockFilesTest, RemovalExcludesLockSetsOfOtherProcessesUntilItReturns) {
   const auto other = make_locks();
-  const auto acquire = [&] { return other->leases().acquire({{"/m/d/f", false, {}}}, 0, ""); };
+  const auto acquire = [&] { return other->manager().acquire({{"/m/d/f", false, {}}}, 0, ""); };
   int conflicts = 0;
   inner->observe = [&] {
-    const auto lease = acquire();
-    if (!lease && lease.error().code == ErrorCode::lock_conflict) ++conflicts;
+    const auto lock_set = acquire();
+    if (!lock_set && lock_set.error().code == ErrorCode::lock_conflict) ++conflicts;
   };
   ASSERT_TRUE(fs.remove_all(ctx, at("/m/d")));
   EXPECT_EQ(conflicts, 2);

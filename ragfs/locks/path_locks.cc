@@ -6,12 +6,12 @@
 
 #include "ragfs/base/result_macros.h"
 #include "ragfs/clock.h"
-#include "ragfs/locks/leases/lock_wait.h"
+#include "ragfs/locks/manager/lock_wait.h"
 
 namespace ragfs {
 namespace {
 
-std::vector<LockRequest> to_lease_requests(std::span<const PathLockRequest> requests, bool make_parents) {
+std::vector<LockRequest> to_lock_requests(std::span<const PathLockRequest> requests, bool make_parents) {
   std::vector<LockRequest> converted;
   converted.reserve(requests.size());
   for (const PathLockRequest& request : requests) {
@@ -24,12 +24,12 @@ std::vector<LockRequest> to_lease_requests(std::span<const PathLockRequest> requ
 
 PathLocks::State::State(const PathLocksConfig& config)
     : store(config.make_store ? config.make_store() : nullptr),
-      files(dynamic_cast<FileLeaseStore*>(store.get())),
-      leases(config.expire_ms, store.get(), config.on_lease) {}
+      files(dynamic_cast<FileLockStore*>(store.get())),
+      manager(config.expire_ms, store.get(), config.on_lock_set) {}
 
 PathLocks::PathLocks(PathLocksConfig config)
     : config_(std::move(config)), fork_guard_([this] {
-        // The parent's state is leaked: its mutexes may be locked, its thread is gone, and its leases are not ours.
+        // The parent's state is leaked: its mutexes may be locked, its thread is gone, and its lock sets are not ours.
         state_.store(nullptr);
         std::construct_at(&queue_, PathLockLimits());
       }) {}
@@ -41,7 +41,7 @@ PathLocks::State& PathLocks::state() {
   if (current != nullptr) return *current;
   Result<PathLockTable::Held> drained;
   if (!config_.make_store) {
-    // Until the state is published, hold() locks only the queue. Such mutations must end before the first lease.
+    // Until the state is published, hold() locks only the queue. Such mutations must end before the first lock set.
     // Locking the whole tree waits for them, and `drained` blocks new ones until this function returns. This function
     // cannot report an error, so if acquire() fails, the state is published without waiting.
     const PathLockRequest everything{PathView(), PathLockKind::subtree};
@@ -62,20 +62,20 @@ Result<PathLocks::Guard> PathLocks::hold(std::span<const PathLockRequest> reques
   }
   if (!queued) return std::unexpected(deadline.expired() ? lock_timeout_error(timeout_ms) : std::move(queued.error()));
   if (!config_.make_store && state_.load() == nullptr) return Guard{*std::move(queued), {}};
-  auto granted = leases().hold(to_lease_requests(requests, make_parents), deadline.remaining_ns() / kNsPerMs);
+  auto granted = manager().hold(to_lock_requests(requests, make_parents), deadline.remaining_ns() / kNsPerMs);
   if (granted) return Guard{*std::move(queued), *std::move(granted)};
   if (granted.error().code == ErrorCode::lock_conflict) return std::unexpected(lock_timeout_error(timeout_ms));
   return std::unexpected(std::move(granted.error()));
 }
 
-Result<LeaseManager::Hold> PathLocks::check_covers(std::string_view lease_ref,
-                                                   std::span<const PathLockRequest> requests) {
-  return leases().check_covers(lease_ref, to_lease_requests(requests, /*make_parents=*/false));
+Result<LockManager::Hold> PathLocks::check_covers(std::string_view lease_ref,
+                                                  std::span<const PathLockRequest> requests) {
+  return manager().check_covers(lease_ref, to_lock_requests(requests, /*make_parents=*/false));
 }
 
-Result<FileLeaseStore::Removal> PathLocks::begin_removal(PathView path) {
-  FileLeaseStore* const files = file_store();
-  if (files == nullptr) return FileLeaseStore::Removal();
+Result<FileLockStore::Removal> PathLocks::begin_removal(PathView path) {
+  FileLockStore* const files = file_store();
+  if (files == nullptr) return FileLockStore::Removal();
   return files->begin_removal(path);
 }
 
@@ -97,7 +97,7 @@ FlaggedResult<void> PathLocks::remove(FileSystem& tree, const Context& ctx, Path
 }
 
 void PathLocks::stop_renewal() {
-  if (State* const current = state_.load()) current->leases.stop_renewal();
+  if (State* const current = state_.load()) current->manager.stop_renewal();
 }
 
 void PathLocks::shut_down() { std::unique_ptr<State>(state_.exchange(nullptr)).reset(); }

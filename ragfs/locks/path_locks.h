@@ -1,11 +1,11 @@
 // PathLocks: the user-visible path locks of one Instance in this process.
 //
-// Owns the LeaseManager and the LeaseStore of the configured provider. A child of fork() gets new ones, without the
-// parent's leases. The cache's per-path mutation lock is separate and is always taken as well.
+// Owns the LockManager and the LockStore of the configured provider. A child of fork() gets new ones, without the
+// parent's lock sets. The cache's per-path mutation lock is separate and is always taken as well.
 //
 // hold() first queues in a PathLockTable, which serves conflicting mutations in arrival order and does not allocate.
-// It then locks in the LeaseManager. It skips this step if there is no store and leases() was never called, because no
-// lease can exist then.
+// It then locks in the LockManager. It skips this step if there is no store and manager() was never called, because no
+// lock set can exist then.
 // "Provider" here is the setting pathlock.provider (`memory`, `filesystem` or `cache`), not a cache provider.
 // Thread-safety: all methods except shut_down() may be called from any thread.
 #pragma once
@@ -19,19 +19,19 @@
 
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/file_system.h"
-#include "ragfs/locks/leases/file_lease_store.h"
-#include "ragfs/locks/leases/lease_manager.h"
+#include "ragfs/locks/manager/file_lock_store.h"
+#include "ragfs/locks/manager/lock_manager.h"
 #include "ragfs/locks/path_lock_table.h"
 
 namespace ragfs {
 
 struct PathLocksConfig {
-  // Lifetime of a token without renewal. A token represents a lock in the LeaseStore, where other processes see it.
+  // Lifetime of a token without renewal. A token represents a lock in the LockStore, where other processes see it.
   int64_t expire_ms = 30'000;
   // Called once per process. Empty for the provider `memory`.
-  std::function<std::unique_ptr<LeaseStore>()> make_store;
-  // Called for each new lease.
-  LeaseManager::LeaseObserver on_lease;
+  std::function<std::unique_ptr<LockStore>()> make_store;
+  // Called for each new lock set.
+  LockManager::LockSetObserver on_lock_set;
 };
 
 class PathLocks {
@@ -39,43 +39,43 @@ class PathLocks {
   explicit PathLocks(PathLocksConfig config = {});
   ~PathLocks();
 
-  // The first call in a process waits for the Guards that bypassed the LeaseManager; the caller must not own one.
-  LeaseManager& leases() { return state().leases; }
+  // The first call in a process waits for the Guards that bypassed the LockManager; the caller must not own one.
+  LockManager& manager() { return state().manager; }
   // Returns nullptr unless the provider is `filesystem`.
-  FileLeaseStore* file_store() { return config_.make_store ? state().files : nullptr; }
+  FileLockStore* file_store() { return config_.make_store ? state().files : nullptr; }
 
   // The automatic lock of one mutation. The destructor releases it.
   struct Guard {
     PathLockTable::Held queued;
-    LeaseManager::Hold granted;  // empty if hold() skipped the LeaseManager
+    LockManager::Hold granted;  // empty if hold() skipped the LockManager
   };
   // Waits up to `timeout_ms` (0 = one attempt). `make_parents` allows creating the directories of lock files.
   // Errors: lock_conflict `lock acquire timed out after Nms`; would_block if there are too many waiters; those of the
-  // LeaseStore.
+  // LockStore.
   Result<Guard> hold(std::span<const PathLockRequest> requests, int64_t timeout_ms, bool make_parents = false);
-  // Used instead of hold() for a mutation under a lease: checks that the lease is valid and covers `requests`.
-  // Errors: as LeaseManager::check_covers().
-  Result<LeaseManager::Hold> check_covers(std::string_view lease_ref, std::span<const PathLockRequest> requests);
+  // Used instead of hold() for a mutation under a lock set: checks that the lock set is valid and covers `requests`.
+  // Errors: as LockManager::check_covers().
+  Result<LockManager::Hold> check_covers(std::string_view lease_ref, std::span<const PathLockRequest> requests);
 
   // Removes a locked path from `tree`. Lock files do not count as contents of a directory.
   FlaggedResult<void> remove(FileSystem& tree, const Context& ctx, PathView path, bool recursive,
                              const VersionCondition& condition = {});
   // Call this before removing or renaming a locked path, and keep the result until that operation ends. A directory may
   // contain lock files of this process. The result keeps their locks valid, and suspends their renewal, which could
-  // recreate them. It does nothing unless the provider is `filesystem`. Errors: as FileLeaseStore::begin_removal().
-  Result<FileLeaseStore::Removal> begin_removal(PathView path);
+  // recreate them. It does nothing unless the provider is `filesystem`. Errors: as FileLockStore::begin_removal().
+  Result<FileLockStore::Removal> begin_removal(PathView path);
 
-  // Permanently stops the thread that renews the tokens in the store. Leases stay held.
+  // Permanently stops the thread that renews the tokens in the store. Lock sets stay held.
   void stop_renewal();
-  // Releases all leases. No Guard may exist, and no other thread may use this object.
+  // Releases all lock sets. No Guard may exist, and no other thread may use this object.
   void shut_down();
 
  private:
   struct State {
     explicit State(const PathLocksConfig& config);
-    const std::unique_ptr<LeaseStore> store;
-    FileLeaseStore* const files;  // `store`, if it has that type
-    LeaseManager leases;
+    const std::unique_ptr<LockStore> store;
+    FileLockStore* const files;  // `store`, if it has that type
+    LockManager manager;
   };
   State& state();
 

@@ -13,7 +13,7 @@ namespace {
 PathLockRequest exact_lock(std::string_view path) { return {PathView::from_normal(path), PathLockKind::exact}; }
 PathLockRequest subtree_lock(std::string_view path) { return {PathView::from_normal(path), PathLockKind::subtree}; }
 
-std::vector<LockRequest> lease_requests(std::span<const PathLockRequest> requests) {
+std::vector<LockRequest> lock_set_requests(std::span<const PathLockRequest> requests) {
   std::vector<LockRequest> all;
   for (const PathLockRequest& request : requests) {
     all.push_back({std::string(request.path.text()), request.kind == PathLockKind::subtree, {}});
@@ -23,50 +23,52 @@ std::vector<LockRequest> lease_requests(std::span<const PathLockRequest> request
 
 class PathLocksTest : public ::testing::Test {
  protected:
-  // Returns the lease's reference, or "ERROR ...".
+  // Returns the lock set's reference, or "ERROR ...".
   std::string take(PathLockRequest request, std::string_view owner = {}) {
-    const auto lease = locks.leases().acquire(lease_requests({&request, 1}), 0, owner);
-    if (!lease) return "ERROR " + lease.error().text();
-    ownership[lease->lease_ref] = lease->ownership_ref;
-    return lease->lease_ref;
+    const auto lock_set = locks.manager().acquire(lock_set_requests({&request, 1}), 0, owner);
+    if (!lock_set) return "ERROR " + lock_set.error().text();
+    ownership[lock_set->lease_ref] = lock_set->ownership_ref;
+    return lock_set->lease_ref;
   }
-  Result<void> release(const std::string& lease) { return locks.leases().release(lease, ownership.at(lease)); }
-  bool is_locked(const std::string& path) { return locks.leases().is_locked(path).value(); }
+  Result<void> release(const std::string& lock_set) {
+    return locks.manager().release(lock_set, ownership.at(lock_set));
+  }
+  bool is_locked(const std::string& path) { return locks.manager().is_locked(path).value(); }
 
   PathLocks locks;
   std::map<std::string, std::string> ownership;
 };
 using CaseA19 = PathLocksTest;
 
-TEST_F(PathLocksTest, LeaseExcludesOthersUntilReleased) {
-  const std::string lease = take(exact_lock("/a/f"));
+TEST_F(PathLocksTest, LockSetExcludesOthersUntilReleased) {
+  const std::string lock_set = take(exact_lock("/a/f"));
   EXPECT_EQ(take(exact_lock("/a/f")), "ERROR lock conflict: lock acquire timed out after 0ms");
   EXPECT_EQ(take(subtree_lock("/a")), "ERROR lock conflict: lock acquire timed out after 0ms");
   EXPECT_TRUE(is_locked("/a/f"));
   EXPECT_FALSE(is_locked("/a/g"));
-  ASSERT_TRUE(release(lease));
+  ASSERT_TRUE(release(lock_set));
   EXPECT_FALSE(is_locked("/a/f"));
-  EXPECT_FALSE(release(lease));
-  EXPECT_EQ(locks.leases().report().conflicts_total, 2U);
+  EXPECT_FALSE(release(lock_set));
+  EXPECT_EQ(locks.manager().report().conflicts_total, 2U);
 }
 
 TEST_F(PathLocksTest, WaiterAcquiresLockAfterRelease) {
-  const std::string lease = take(subtree_lock("/a"));
+  const std::string lock_set = take(subtree_lock("/a"));
   std::jthread releaser([&] {
-    while (locks.leases().report().waiting == 0) std::this_thread::yield();
-    ASSERT_TRUE(release(lease));
+    while (locks.manager().report().waiting == 0) std::this_thread::yield();
+    ASSERT_TRUE(release(lock_set));
   });
   const PathLockRequest request = exact_lock("/a/b/c");
   EXPECT_TRUE(locks.hold({&request, 1}, 20'000));
 }
 
 TEST_F(PathLocksTest, ChecksCoverageOfEachRequest) {
-  const std::string lease = take(subtree_lock("/a"));
+  const std::string lock_set = take(subtree_lock("/a"));
   const std::array inside{exact_lock("/a/x"), subtree_lock("/a/y")};
-  EXPECT_TRUE(locks.check_covers(lease, inside));
+  EXPECT_TRUE(locks.check_covers(lock_set, inside));
   const std::array outside{exact_lock("/ab")};
-  EXPECT_EQ(locks.check_covers(lease, outside).error().text(),
-            "internal error: lock lease error: invalid lock request: pathlock lease ref '" + lease +
+  EXPECT_EQ(locks.check_covers(lock_set, outside).error().text(),
+            "internal error: lock lease error: invalid lock request: pathlock lease ref '" + lock_set +
                 "' does not cover the requested operation");
   EXPECT_FALSE(locks.check_covers("nobody", inside));
 }
@@ -99,7 +101,7 @@ TEST_F(PathLocksTest, ForeignLockBelowPreventsWidening) {
   EXPECT_FALSE(take(subtree_lock("/a"), mine).starts_with("ERROR"));
 }
 
-TEST_F(PathLocksTest, NestedLeaseOutlivesOuterLease) {
+TEST_F(PathLocksTest, NestedLockSetOutlivesOuterLockSet) {
   const std::string outer = take(subtree_lock("/a"));
   const std::string inner = take(exact_lock("/a/f"), outer);
   ASSERT_TRUE(release(outer));
@@ -115,33 +117,33 @@ TEST_F(CaseA19, FailedNestedLockKeepsOuterLock) {
   const std::string outer = take(subtree_lock("/a"));
   take(exact_lock("/b/f"));
   const std::array both{exact_lock("/a/f"), exact_lock("/b/f")};
-  EXPECT_FALSE(locks.leases().acquire(lease_requests(both), 0, outer));
+  EXPECT_FALSE(locks.manager().acquire(lock_set_requests(both), 0, outer));
   EXPECT_TRUE(is_locked("/a/x"));
   EXPECT_TRUE(locks.check_covers(outer, {both.data(), 1}));
 }
 
-TEST_F(PathLocksTest, FirstLeaseWaitsForEarlierMutations) {
+TEST_F(PathLocksTest, FirstLockSetWaitsForEarlierMutations) {
   const PathLockRequest written = exact_lock("/a/f");
   const PathLockRequest unrelated = exact_lock("/b");
   std::atomic<bool> ended{false};
-  std::jthread first_lease;
+  std::jthread first_lock_set;
   {
     const auto mutation = locks.hold({&written, 1}, 0);
     ASSERT_TRUE(mutation);
-    first_lease = std::jthread([&] {
+    first_lock_set = std::jthread([&] {
       EXPECT_FALSE(take(subtree_lock("/a")).starts_with("ERROR"));
       EXPECT_TRUE(ended);
     });
-    while (locks.hold({&unrelated, 1}, 0)) std::this_thread::yield();  // until leases() waits in the queue
+    while (locks.hold({&unrelated, 1}, 0)) std::this_thread::yield();  // until manager() waits in the queue
     ended = true;
   }
-  first_lease.join();
+  first_lock_set.join();
   EXPECT_FALSE(locks.hold({&written, 1}, 0));
 }
 
-TEST_F(PathLocksTest, LeasesAreBounded) {
-  for (size_t i = 0; i < LeaseManager::kMaxLeases; ++i) {
-    ASSERT_TRUE(locks.leases().acquire({{"/f" + std::to_string(i), false, {}}}, 0, ""));
+TEST_F(PathLocksTest, LockSetsAreBounded) {
+  for (size_t i = 0; i < LockManager::kMaxLockSets; ++i) {
+    ASSERT_TRUE(locks.manager().acquire({{"/f" + std::to_string(i), false, {}}}, 0, ""));
   }
   EXPECT_EQ(take(exact_lock("/3")), "ERROR operation would block: too many path-lock leases");
 }

@@ -91,7 +91,7 @@ Instance::Instance(Config config, std::shared_ptr<const KeyRing> keys, std::shar
   // `make_store` is set if the locks are shared with other processes. The previous holder of a lock may have run
   // upstream's module, which announces no mutations. With `cache.shared`, every hit is revalidated anyway.
   if (locks.make_store && !config_.cache.shared) {
-    locks.on_lease = [this](const std::vector<LockRequest>& requests) { suspect_leased(requests); };
+    locks.on_lock_set = [this](const std::vector<LockRequest>& requests) { suspect_locked(requests); };
   }
   locks_ = std::make_shared<PathLocks>(std::move(locks));
   auto locked = std::make_shared<PathLockFileSystem>(mounts_.table(), locks_, config_.pathlock.timeout_ms());
@@ -205,7 +205,7 @@ Result<void> Instance::unmount(PathView path) {
   return {};
 }
 
-void Instance::suspect_leased(const std::vector<LockRequest>& requests) {
+void Instance::suspect_locked(const std::vector<LockRequest>& requests) {
   if (!caching_) return;
   std::vector<Path> paths;
   for (const LockRequest& request : requests) {

@@ -40,7 +40,7 @@ class Instance {
   // Validates `config`, then opens its mounts and its cache. Errors: config (such as a missing directory or a provider
   // that is not in this build); in strict mode, those of a provider that cannot be started.
   static Result<std::unique_ptr<Instance>> open(const Config& config, MirrorStart mirror_start = MirrorStart::at_once);
-  // Releases all leases and calls close().
+  // Releases all lock sets and calls close().
   ~Instance();
   Instance(const Instance&) = delete;
   Instance& operator=(const Instance&) = delete;
@@ -134,7 +134,7 @@ class Instance {
   // The steps after open_mount(). Errors and warnings start with `subject`.
   Result<void> attach(OpenedMount& mount, const std::string& subject);
   // Revalidates the cached objects that the previous holder of a lock may have changed.
-  void suspect_leased(const std::vector<LockRequest>& requests);
+  void suspect_locked(const std::vector<LockRequest>& requests);
   void add_warnings(const std::vector<std::string>& warnings);
 
   const Config config_;

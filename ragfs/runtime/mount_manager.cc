@@ -11,7 +11,7 @@
 #include "ragfs/config/storage_location.h"
 #include "ragfs/fs/backend_file_system.h"
 #include "ragfs/fs/stats_file_system.h"
-#include "ragfs/locks/leases/local_lock_storage.h"
+#include "ragfs/locks/manager/local_lock_storage.h"
 #include "ragfs/mirror/mirror.h"
 #include "ragfs/runtime/caching/upstream_cache.h"
 

@@ -125,7 +125,7 @@ def test_the_documented_permissions_suffice_for_queues_and_locks(redis):
 
 
 @pytest.mark.parametrize("use, file", [("queues", "backends/queue/redis_queue_store.cc"),
-                                       ("path locks", "locks/redis/redis_lease_store.cc"),
+                                       ("path locks", "locks/redis/redis_lock_store.cc"),
                                        ("the invalidation log", "coordination/redis/redis_log.cc")])
 def test_the_permissions_of_each_use_cover_its_scripts(use, file):
     commands = re.findall(r"redis\.call\('(\w+)'", (ROOT / "ragfs" / file).read_text())

@@ -13,7 +13,7 @@
 #include "ragfs/cache/cached_file_system.h"
 #include "ragfs/fs/backend_file_system.h"
 #include "ragfs/fs/stats_file_system.h"
-#include "ragfs/locks/leases/lock_names.h"
+#include "ragfs/locks/manager/lock_names.h"
 #include "ragfs/locks/path_locks.h"
 #include "tests/locks/simulated_bucket.h"
 #include "tests/support/run_length.h"
@@ -41,7 +41,7 @@ struct SimulatedProcess {
 
   const std::shared_ptr<MountTable> table = std::make_shared<MountTable>();
   const std::shared_ptr<MountTable> backends = std::make_shared<MountTable>();
-  PathLocks locks{{.make_store = [this] { return std::make_unique<FileLeaseStore>(table, backends, 30'000); }}};
+  PathLocks locks{{.make_store = [this] { return std::make_unique<FileLockStore>(table, backends, 30'000); }}};
 };
 
 // The parameter says whether the store enforces the conditions of a PUT.
@@ -74,7 +74,7 @@ class LockSimulation : public testing::TestWithParam<bool> {
 
   // Tries to take the automatic lock, and checks that no overlapping one is held while `work` runs.
   void with_lock(SimulatedProcess& process, const LockRequest& lock, const std::function<void(const Context&)>& work) {
-    auto hold = process.locks.leases().hold({lock}, /*timeout_ms=*/0);
+    auto hold = process.locks.manager().hold({lock}, /*timeout_ms=*/0);
     if (!hold) return;
     for (const LockRequest& other : held_) {
       const bool overlaps = lock.path == other.path || (lock.tree && is_descendant(other.path, lock.path)) ||

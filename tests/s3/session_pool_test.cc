@@ -23,11 +23,11 @@ class S3SessionPool : public ::testing::Test {
     request.url = server.endpoint();
     request.stall_timeout_ms = 30'000;
     request.bypass_proxy = true;
-    std::vector<HttpSessionPool::Lease> leases;
-    while (leases.size() < count) {
-      leases.push_back(pool.acquire(Deadline::in_ms(30'000)).value());
-      ASSERT_TRUE(leases.back()->start(1, request));
-      ASSERT_EQ(leases.back()->wait(Deadline::in_ms(30'000)).at(0).response.status, 200);
+    std::vector<HttpSessionPool::Loan> loans;
+    while (loans.size() < count) {
+      loans.push_back(pool.acquire(Deadline::in_ms(30'000)).value());
+      ASSERT_TRUE(loans.back()->start(1, request));
+      ASSERT_EQ(loans.back()->wait(Deadline::in_ms(30'000)).at(0).response.status, 200);
     }
   }
 

@@ -75,9 +75,9 @@ class WarmStatements : public ::testing::TestWithParam<std::string> {
     return ours_->reader().grep(ctx_, path, options).value().size();
   }
   void lock(const char* path, bool tree) {
-    LeaseManager& leases = ours_->locks().leases();
-    const LeaseRef lease = leases.acquire({ours_->locks().request_for(path, tree, true).value()}, 0, "").value();
-    EXPECT_EQ(kind(leases.release(lease.lease_ref, lease.ownership_ref)), "ok");
+    LockManager& manager = ours_->locks().manager();
+    const LockSetRef lock_set = manager.acquire({ours_->locks().request_for(path, tree, true).value()}, 0, "").value();
+    EXPECT_EQ(kind(manager.release(lock_set.lease_ref, lock_set.ownership_ref)), "ok");
   }
 
   contract::TempDir dir_;

@@ -97,7 +97,7 @@ void KnownDirectories::on_written(PathView path, Stamp commit, int64_t began_ns)
     if (found == shard.entries.end()) continue;
     found->second.known_path = Path(path);
     found->second.known_path_stamp = commit;
-    // After a mark, such as that of a path lock's lease, the write shows that its parent is still a directory.
+    // After a mark, such as that of a new lock set, the write shows that its parent is still a directory.
     if (dir == path.parent() && found->second.stamp.epoch == commit.epoch &&
         mount_.cache_path(dir).check_entry(ObjectKind::file, found->second.stamp) == Freshness::revalidate) {
       found->second.stamp = commit;

@@ -83,7 +83,7 @@ HttpSessionPool::~HttpSessionPool() {
   all.take_idle(closed, [this](const PooledSession& session) { return session.pool == this; });
 }
 
-Result<HttpSessionPool::Lease> HttpSessionPool::acquire(Deadline deadline) {
+Result<HttpSessionPool::Loan> HttpSessionPool::acquire(Deadline deadline) {
   ProcessSessions& all = process_sessions();
   PooledSession* session = nullptr;
   {
@@ -110,12 +110,12 @@ Result<HttpSessionPool::Lease> HttpSessionPool::acquire(Deadline deadline) {
     session->holder = std::this_thread::get_id();
   }
   if (!session->http) session->http.emplace(limits_);
-  return Lease(*session);
+  return Loan(*session);
 }
 
-HttpSession* HttpSessionPool::Lease::operator->() const { return &*session_->http; }
+HttpSession* HttpSessionPool::Loan::operator->() const { return &*session_->http; }
 
-bool HttpSessionPool::Lease::try_reserve_connection(size_t in_flight) {
+bool HttpSessionPool::Loan::try_reserve_connection(size_t in_flight) {
   if (in_flight <= session_->extra_connections) return true;
   const size_t budget = descriptor_budget();
   ProcessSessions& all = process_sessions();
@@ -130,7 +130,7 @@ bool HttpSessionPool::Lease::try_reserve_connection(size_t in_flight) {
   return true;
 }
 
-HttpSessionPool::Lease::~Lease() {
+HttpSessionPool::Loan::~Loan() {
   if (session_ == nullptr) return;
   session_->http->cancel_all();
   ProcessSessions& all = process_sessions();

@@ -40,11 +40,11 @@ bool Pool::is_free(bool for_writing) const {
   return in_use_ < config_.connections && (!for_writing || writing_ < config_.writers);
 }
 
-Result<Pool::Lease> Pool::take(Deadline deadline, bool for_writing) {
+Result<Pool::Loan> Pool::take(Deadline deadline, bool for_writing) {
   deadline = Deadline::earlier(deadline, Deadline::in_ms(kMaxWaitMs));
   while (true) {
-    auto lease = take_until(next_interrupt_check(deadline), deadline, for_writing);
-    if (lease) return *std::move(lease);
+    auto loan = take_until(next_interrupt_check(deadline), deadline, for_writing);
+    if (loan) return *std::move(loan);
     // An interrupt check may take Python's GIL, which is forbidden inside a DeferFork. take_until() holds one for an
     // embedded pool, so it waits in short periods and the check runs here between them.
     if (deadline.expired() || should_abandon_wait()) {
@@ -53,7 +53,7 @@ Result<Pool::Lease> Pool::take(Deadline deadline, bool for_writing) {
   }
 }
 
-std::optional<Result<Pool::Lease>> Pool::take_until(Deadline wait_end, Deadline deadline, bool for_writing) {
+std::optional<Result<Pool::Loan>> Pool::take_until(Deadline wait_end, Deadline deadline, bool for_writing) {
   const std::optional<DeferFork> deferred = defer_fork();
   std::unique_ptr<Connection> connection;
   {
@@ -72,11 +72,11 @@ std::optional<Result<Pool::Lease>> Pool::take_until(Deadline wait_end, Deadline 
     auto opened = open_(deadline);
     if (!opened) {
       release(nullptr, for_writing);
-      return Result<Lease>(std::unexpected(std::move(opened.error())));
+      return Result<Loan>(std::unexpected(std::move(opened.error())));
     }
     connection = std::move(*opened);
   }
-  return Result<Lease>(Lease(*this, std::move(connection), for_writing));
+  return Result<Loan>(Loan(*this, std::move(connection), for_writing));
 }
 
 void Pool::release(std::unique_ptr<Connection> connection, bool writes) {
@@ -94,7 +94,7 @@ void Pool::release(std::unique_ptr<Connection> connection, bool writes) {
   freed_.notify_all();
 }
 
-Pool::Lease::~Lease() {
+Pool::Loan::~Loan() {
   if (connection_ != nullptr) pool_->release(std::move(connection_), writes_);
 }
 

@@ -3,7 +3,7 @@
 // A child of fork() opens its own connections. SQLite tracks its file locks in global memory, which would be wrong in a
 // child. For SQLite (PoolConfig::embedded), fork() therefore waits until all lent connections have been returned, and
 // then closes those that use a database file.
-// Thread-safety: all methods may be called from any thread. A Lease belongs to one thread and must not outlive the
+// Thread-safety: all methods may be called from any thread. A Loan belongs to one thread and must not outlive the
 // pool.
 #pragma once
 
@@ -38,17 +38,17 @@ class Pool {
   Pool& operator=(const Pool&) = delete;
 
   // A lent connection. The destructor returns it to the pool.
-  class Lease {
+  class Loan {
    public:
-    Lease(Lease&&) noexcept = default;
-    Lease& operator=(Lease&&) = delete;
-    ~Lease();
+    Loan(Loan&&) noexcept = default;
+    Loan& operator=(Loan&&) = delete;
+    ~Loan();
     Connection& operator*() const { return *connection_; }
     Connection* operator->() const { return connection_.get(); }
 
    private:
     friend class Pool;
-    Lease(Pool& pool, std::unique_ptr<Connection> connection, bool writes)
+    Loan(Pool& pool, std::unique_ptr<Connection> connection, bool writes)
         : defer_fork_(pool.defer_fork()), pool_(&pool), connection_(std::move(connection)), writes_(writes) {}
     std::optional<DeferFork> defer_fork_;
     Pool* pool_;
@@ -57,13 +57,13 @@ class Pool {
   };
 
   // Waits for a free connection, or opens one. Errors: timeout, and those of the Open function.
-  Result<Lease> take(Deadline deadline, bool for_writing);
+  Result<Loan> take(Deadline deadline, bool for_writing);
 
  private:
   static constexpr int64_t kMaxWaitMs = 600'000;  // for a caller without a deadline; longer than a bulk statement
 
   // Returns nothing if no connection is free by `wait_end`. `deadline` limits the opening of a new connection.
-  std::optional<Result<Lease>> take_until(Deadline wait_end, Deadline deadline, bool for_writing);
+  std::optional<Result<Loan>> take_until(Deadline wait_end, Deadline deadline, bool for_writing);
   bool is_free(bool for_writing) const RAGFS_REQUIRES(mutex_);
   void release(std::unique_ptr<Connection> connection, bool writes);
   std::optional<DeferFork> defer_fork() const;  // if embedded: fork() waits while the result exists

@@ -27,7 +27,7 @@
 #include "ragfs/clients/redis/redis_client.h"
 #include "ragfs/config/loader.h"
 #include "ragfs/locks/path_locks.h"
-#include "ragfs/locks/redis/redis_lease_store.h"
+#include "ragfs/locks/redis/redis_lock_store.h"
 #include "ragfs/providers/disabled/disabled_provider.h"
 #include "ragfs/providers/dynamic/dynamic_provider.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
@@ -366,12 +366,12 @@ PathLocksConfig path_locks_config(const Config& config, const std::shared_ptr<Mo
   PathLocksConfig locks;
   locks.expire_ms = expire_ms;
   if (pathlock.provider == "filesystem") {
-    locks.make_store = [=] { return std::make_unique<FileLeaseStore>(table, shared_backends, expire_ms); };
+    locks.make_store = [=] { return std::make_unique<FileLockStore>(table, shared_backends, expire_ms); };
   }
   if constexpr (feature::kRedis.built) {  // otherwise validation has rejected the provider
     if (pathlock.provider == "cache") {
       const std::string service = pathlock.service_name.empty() ? config.cache.name_space : pathlock.service_name;
-      locks.make_store = [=] { return std::make_unique<RedisLeaseStore>(redis, service, expire_ms); };
+      locks.make_store = [=] { return std::make_unique<RedisLockStore>(redis, service, expire_ms); };
     }
   }
   return locks;

@@ -50,7 +50,7 @@ bool has_queues_or_locks_in_redis(const Config& config);
 // Unlike a unique_ptr, the result can be destroyed in a build without Redis.
 Result<std::shared_ptr<redis::RedisClient>> open_shared_redis_client(const CacheConfig& cache);
 
-// Selects the LeaseStore of config.pathlock.provider. The provider `cache` requires `redis`. The provider `filesystem`
+// Selects the LockStore of config.pathlock.provider. The provider `cache` requires `redis`. The provider `filesystem`
 // uses the mount table `table` and `shared_backends`, which has, at the same paths, the backends of the mounts that
 // other processes can reach.
 PathLocksConfig path_locks_config(const Config& config, const std::shared_ptr<MountTable>& table,

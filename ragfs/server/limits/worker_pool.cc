@@ -2,8 +2,7 @@
 
 #include <algorithm>
 
-#include "ragfs/base/check.h"
-#include "ragfs/locks/leases/lock_wait.h"
+#include "ragfs/locks/manager/lock_wait.h"
 
 namespace ragfs::server {
 namespace {

@@ -140,7 +140,7 @@ struct RequestGroup::PendingRequest {
 };
 
 Result<RequestGroup> RequestGroup::begin(Endpoint& endpoint, const Context& ctx) {
-  RAGFS_ASSIGN_OR_RETURN(HttpSessionPool::Lease session, endpoint.sessions.acquire(ctx.deadline));
+  RAGFS_ASSIGN_OR_RETURN(HttpSessionPool::Loan session, endpoint.sessions.acquire(ctx.deadline));
   return RequestGroup(endpoint, ctx, std::move(session));
 }
 
@@ -150,7 +150,7 @@ Result<RequestGroup> RequestGroup::begin(Endpoint& endpoint, TrackedCall& call) 
   return group;
 }
 
-RequestGroup::RequestGroup(Endpoint& endpoint, const Context& ctx, HttpSessionPool::Lease session)
+RequestGroup::RequestGroup(Endpoint& endpoint, const Context& ctx, HttpSessionPool::Loan session)
     : endpoint_(&endpoint),
       deadline_(ctx.deadline),
       cancellation_(ctx.cancellation),

@@ -147,7 +147,7 @@ class RequestGroup {
 
  private:
   struct PendingRequest;
-  RequestGroup(Endpoint& endpoint, const Context& ctx, HttpSessionPool::Lease session);
+  RequestGroup(Endpoint& endpoint, const Context& ctx, HttpSessionPool::Loan session);
   void send_due();
   // Whether the Pacer lets this group send a request now. Otherwise turn_ns_ is the time to ask again.
   bool take_turn(int64_t now_ns);
@@ -189,7 +189,7 @@ class RequestGroup {
   const Cancellation* cancellation_;  // Context::cancellation
   HeldLocks locks_;
   int prior_stalls_ = 0;  // of the request whose outcome is being checked
-  HttpSessionPool::Lease session_;
+  HttpSessionPool::Loan session_;
   size_t last_id_ = 0;
   size_t in_flight_ = 0;
   int64_t turn_ns_ = 0;            // see take_turn()

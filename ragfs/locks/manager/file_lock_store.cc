@@ -1,0 +1,546 @@
+#include "ragfs/locks/manager/file_lock_store.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "ragfs/base/interrupt.h"
+#include "ragfs/base/pause_point.h"
+#include "ragfs/base/result_macros.h"
+#include "ragfs/clock.h"
+#include "ragfs/locks/manager/held_lock_file.h"
+#include "ragfs/locks/manager/lock_names.h"
+#include "ragfs/locks/manager/lock_steps.h"
+
+namespace ragfs {
+
+using StaleTokens = LockFileIo::StaleTokens;
+using Update = LockFileIo::Update;
+
+namespace {
+
+constexpr int kBatchRaceAttempts = 3;  // these take longer than the rollback of another process
+
+}  // namespace
+
+FileLockStore::GrantKey FileLockStore::key_of(const LockRequest& request, const std::string& owner) {
+  return {owner, request.path, request.tree, request.lock_path};
+}
+
+void FileLockStore::reset_hints(Requests& requests) const {
+  const MutexLock lock(mutex_);
+  for (LockRequest& request : requests) {
+    const std::string prefix = std::string(parent_of_locked(request.path)) + "/";
+    const auto at = files_.lower_bound({prefix, ""});
+    const File* const file = at != files_.end() && at->first.first.starts_with(prefix) ? at->second.get() : nullptr;
+    request.hints = {.has_parent = file != nullptr && !file->busy && !file->displaced && file->parked_references == 0};
+  }
+}
+
+LockOutcome FileLockStore::probe(Requests& requests, const std::string& owner) {
+  reset_hints(requests);
+  return planner_.probe(requests, owner);
+}
+
+LockOutcome FileLockStore::create_and_confirm(std::vector<LockTarget>& targets, const std::string& owner,
+                                              size_t threads, References& references) {
+  RAGFS_RETURN_IF_ERROR(planner_.make_directories(targets, threads));
+  const auto create_one = [&](size_t i) -> LockOutcome {
+    if (references[i].file != nullptr) return std::nullopt;
+    const auto file = attach(targets[i], owner);
+    if (!file) return std::unexpected(LockPlanner::creation_error(file.error(), targets[i]));
+    if (*file == nullptr) return LockConflict{targets[i].file, "", targets[i].tree};
+    references[i] = {*file, targets[i].tree};
+    targets[i].is_created = !(*file)->displaced;
+    return std::nullopt;
+  };
+  LockOutcome outcome = run_until_conflict(targets.size(), threads, create_one);
+  // Two processes that create one batch in parallel may each get a part of it. So that not both fail, the one with the
+  // first file keeps trying while the other rolls back.
+  const bool has_priority = threads > 1 && !targets.empty() && references.front().file != nullptr;
+  for (int left = has_priority ? kBatchRaceAttempts : 1; left > 0 && outcome && *outcome; --left) {
+    outcome = io_.find_at_or_above(targets, owner, StaleTokens::remove);  // a file may be stale, or already released
+    if (is_free(outcome) || (outcome && left > 1)) outcome = run_until_conflict(targets.size(), threads, create_one);
+  }
+  return is_free(outcome) ? planner_.confirm(targets, owner, threads) : outcome;
+}
+
+LockOutcome FileLockStore::acquire(const Requests& requests, const std::string& owner) {
+  std::vector<LockTarget> targets;
+  std::vector<size_t> request_of;  // for each target
+  for (size_t i = 0; i < requests.size(); ++i) {
+    RAGFS_ASSIGN_OR_RETURN(const auto needed, planner_.targets_of(requests[i]));
+    targets.insert(targets.end(), needed.begin(), needed.end());
+    request_of.resize(targets.size(), i);
+  }
+  const size_t threads = planner_.threads_for(requests);
+  References references(targets.size());
+  const LockOutcome outcome = create_and_confirm(targets, owner, threads, references);
+  if (!is_free(outcome)) {
+    std::erase_if(references, [](const Reference& reference) { return reference.file == nullptr; });
+    run_lock_steps(references.size(), threads, [&](size_t i) { detach(references[i], /*parked=*/false); });
+    return outcome;
+  }
+  std::vector<References> granted(requests.size());
+  for (size_t i = 0; i < references.size(); ++i) granted[request_of[i]].push_back(std::move(references[i]));
+  const MutexLock lock(mutex_);
+  for (size_t i = 0; i < requests.size(); ++i) grants_.emplace(key_of(requests[i], owner), std::move(granted[i]));
+  return outcome;
+}
+
+template <typename WriteToken>
+Result<FileLockStore::FilePtr> FileLockStore::add_reference(const LockTarget& target, const std::string& owner,
+                                                            const WriteToken& write_token) {
+  const std::shared_ptr<KernelLocks> kernel_locks = io_.kernel_locks(target.file);
+  FilePtr file;
+  bool is_new = false;
+  {
+    const MutexLock lock(mutex_);
+    FilePtr& entry = files_[{target.file, owner}];
+    is_new = entry == nullptr;
+    if (is_new) entry = std::make_shared<File>(target, owner, kernel_locks);
+    file = entry;
+  }
+  const Exclusive exclusive(*this, *file, is_new);
+  if (file->invalid) return add_reference(target, owner, write_token);  // another thread has just erased it from files_
+  // Counted before the I/O, because rewrite() derives the token's kind from it. A failure undoes this below.
+  file->tree_references += target.tree ? 1 : 0;
+  const Result<bool> held = write_token(*file, is_new);
+  if (held && *held) {
+    ++file->references;
+    return file;
+  }
+  file->tree_references -= target.tree ? 1 : 0;
+  if (is_new) forget(*file);
+  RAGFS_RETURN_IF_ERROR(held);
+  return FilePtr();
+}
+
+Result<FileLockStore::FilePtr> FileLockStore::attach(const LockTarget& target, const std::string& owner) {
+  return add_reference(target, owner, [&](File& file, bool is_new) {
+    if (is_new) return create(file, target);
+    // The owner already has this file. The write confirms that the lock is still held, and upgrades an exact token to a
+    // tree token if `target` needs one.
+    return rewrite(file, file.stored.owner);
+  });
+}
+
+Result<FileLockStore::FilePtr> FileLockStore::attach_adopted(const LockTarget& target, const std::string& owner,
+                                                             const LockToken& adopted) {
+  return add_reference(target, owner, [&](File& file, bool is_new) {
+    if (is_new) return take_over(file, adopted);
+    return rewrite(file, owner + adopter_suffix_in(file.name));
+  });
+}
+
+Result<bool> FileLockStore::create(File& file, const LockTarget& target) {
+  file.stored = {file.holder, Clock::system().wall_ns(), target.tree};
+  file.confirmed_ns = file.stored.time_ns;
+  const Result<void> created = io_.create(file.name, file.stored, target.make_parents);
+  if (created) return true;
+  // On a full disk, the removal that makes room needs a lock too. A later renewal creates the file.
+  if (created.error().code == ErrorCode::full && take_substitute(file)) {
+    file.displaced = true;
+    return true;
+  }
+  if (created.error().code != ErrorCode::already_exists) return std::unexpected(created.error());
+  if (!target.of_lock_set) return false;
+
+  // A job that was resumed after a restart finds the nested locks of its earlier run. No search removes them, because
+  // they have its own owner.
+  RAGFS_ASSIGN_OR_RETURN(const auto found, io_.read(file.name));
+  if (!found || !is_adoptable(file.name, *found, file.owner)) return false;
+  if (!is_left_over(file, *found)) return false;
+  file.stored = *found;
+  return rewrite(file, file.holder);
+}
+
+bool FileLockStore::is_left_over(const File& file, const LockToken& token) const {
+  if (is_expired(token)) return true;
+  if (io_.holder_of(file.name, token) == HolderState::running) return false;
+  if (token.time_ns < opened_ns_) return true;
+  const MutexLock lock(mutex_);
+  return std::ranges::any_of(files_, [&](const auto& entry) {
+    return entry.second->owner == file.owner && token.time_ns < entry.second->inherited_ns;
+  });
+}
+
+Result<bool> FileLockStore::take_over(File& file, const LockToken& found) {
+  if (has_dead_holder(file.name, found)) file.inherited_ns = Clock::system().wall_ns();
+  file.stored = found;
+  file.confirmed_ns = found.time_ns;
+  return rewrite(file, file.owner + adopter_suffix_in(file.name));
+}
+
+bool FileLockStore::take_substitute(File& file) {
+  if (file.kernel_locks == nullptr) return false;
+  const Path mount = io_.mount_of(file.name);
+  const PathView path = PathView::from_normal(file.path).relative_to(mount);
+  const int64_t start_ns = Clock::system().wall_ns();
+  file.substitute = KernelLocks::Substitute::take(*file.kernel_locks, path, file.tree_references > 0);
+  if (file.substitute == nullptr) return false;
+  file.displaced_renewal_ns = start_ns;
+  return true;
+}
+
+void FileLockStore::forget(File& file) {
+  file.substitute.reset();
+  if (file.invalid.exchange(true)) return;
+  const MutexLock lock(mutex_);
+  files_.erase({file.name, file.owner});
+}
+
+void FileLockStore::drop_guard(File& file) {
+  if (const FilePtr guard = std::exchange(file.guard, nullptr)) detach({guard, true}, /*parked=*/false);
+}
+
+void FileLockStore::detach(const Reference& reference, bool parked) {
+  File& file = *reference.file;
+  const Exclusive exclusive(*this, file);
+  file.tree_references -= reference.tree ? 1 : 0;
+  if (parked && file.parked_references > 0) --file.parked_references;
+  if (--file.references > 0) {
+    // Downgrade the token to an exact lock. After an error it excludes more than necessary until the next renewal.
+    if (file.stored.tree && file.tree_references == 0) (void)rewrite(file, file.stored.owner);
+    finish_parking(file);
+    return;
+  }
+  if (!file.invalid && !file.deleted && !parked) (void)io_.remove(file.name, file.stored);
+  forget(file);
+  drop_guard(file);
+}
+
+void FileLockStore::end_grants(const Requests& requests, const std::string& owner, bool parked) {
+  run_lock_steps(requests.size(), planner_.threads_for(requests), [&](size_t i) {
+    References references;
+    {
+      const MutexLock lock(mutex_);
+      if (auto grant = grants_.extract(key_of(requests[i], owner))) references = std::move(grant.mapped());
+    }
+    for (const Reference& reference : references) detach(reference, parked);
+  });
+}
+
+void FileLockStore::release(const Requests& requests, const std::string& owner) {
+  end_grants(requests, owner, /*parked=*/false);
+}
+
+void FileLockStore::stop_renewing(const Requests& requests, const std::string& owner) {
+  end_grants(requests, owner, /*parked=*/true);
+}
+
+Result<bool> FileLockStore::is_locked(const std::string& path, bool ignore_stale) {
+  const LockTarget target{.path = path};
+  const auto found = io_.find_at_or_above({&target, 1}, {}, ignore_stale ? StaleTokens::ignore : StaleTokens::count);
+  return found ? Result<bool>(found->has_value()) : std::unexpected(found.error());
+}
+
+LockOutcome FileLockStore::find_holder(const Requests& requests) {
+  return run_until_conflict(requests.size(), planner_.threads_for(requests), [&](size_t i) {
+    const LockTarget target{.path = requests[i].path};
+    const LockOutcome above = io_.find_at_or_above({&target, 1}, {}, StaleTokens::ignore);
+    return is_free(above) && requests[i].tree ? io_.find_below(target.path, {}, StaleTokens::ignore) : above;
+  });
+}
+
+// --- renewal ---
+
+Result<bool> FileLockStore::restore(File& file, const LockToken& token) {
+  RAGFS_ASSIGN_OR_RETURN(const auto dir,
+                         io_.kind_of(PathView::from_normal(file.name).parent().text(), /*follow_link=*/true));
+  if (dir != FileKind::directory) return true;
+  const auto created = io_.create(file.name, token, /*make_parents=*/false);
+  if (created) {
+    file.stored = token;
+    file.displaced = false;
+    return true;
+  }
+  if (created.error().code == ErrorCode::already_exists) return false;
+  if (created.error().code == ErrorCode::not_found) return true;
+  if (created.error().code == ErrorCode::full && (file.substitute != nullptr || file.guard != nullptr)) return true;
+  return fail(ErrorCode::internal, "lock I/O error: " + created.error().text());
+}
+
+Result<bool> FileLockStore::renew_stand_ins(File& file, const Cancellation* stop) {
+  if (file.substitute != nullptr) {
+    // Other processes ignore an expired substitute, and leave no sign of that.
+    const bool has_expired = usable_until(file.displaced_renewal_ns, io_.expire_ms()).expired();
+    if (has_expired || !take_substitute(file)) return false;
+  }
+  if (file.guard == nullptr) return true;
+  const Exclusive exclusive(*this, *file.guard);
+  return rewrite(*file.guard, file.guard->stored.owner, stop);
+}
+
+Result<bool> FileLockStore::rewrite(File& file, const std::string& token_owner, const Cancellation* stop) {
+  const int64_t start_ns = Clock::system().wall_ns();
+  if (file.invalid) return false;
+  // While the file is displaced, its guard or substitute holds the lock. If that is lost, so is the lock.
+  RAGFS_ASSIGN_OR_RETURN(const bool is_covered, renew_stand_ins(file, stop));
+  if (!is_covered) {
+    forget(file);
+    return false;
+  }
+  if (file.removals > 0) {  // a write could recreate the file; ~Removal() rewrites it
+    file.displaced_renewal_ns = start_ns;
+    return true;
+  }
+  file.deleted = false;  // restore() may create it
+  const LockToken next{token_owner, Clock::system().wall_ns(), file.tree_references > 0};
+  // replace() updates `file.stored` on success. It normally also overwrites an unexpected token of the same owner,
+  // which a write that reported an error may have left. `is_parked` disables that: upstream adopts a token without
+  // changing its owner, so any change to a parked token counts as an adoption, and the lock is lost.
+  // This includes a token that is being taken over, which has no reference yet. Its holder may just have renewed it.
+  const bool is_parked = file.parked_references == file.references;
+  RAGFS_ASSIGN_OR_RETURN(const auto updated, io_.replace(file.name, file.stored, next, is_parked, stop));
+  Result<bool> held = updated == Update::done;
+  if (updated == Update::missing && file.displaced) {
+    file.displaced_renewal_ns = start_ns;
+    file.confirmed_ns = 0;
+    held = restore(file, next);
+    if (!held || (*held && file.displaced)) return held;  // an error, or the directory is still missing
+  }
+  RAGFS_PAUSE_POINT("lock_files.renewed");
+  // A gap is a time in which the token was stale or missing, so that it did not exclude other processes.
+  const bool had_gap = Clock::system().wall_ns() - file.confirmed_ns > io_.expire_ms() * kNsPerMs;
+  // Another process may have taken a conflicting lock during the gap, so search again. Neither of these rules it out:
+  // - Our token was unchanged. Upstream can take a conflicting lock without removing a stale token.
+  // - A guard held the lock. Upstream does not read the sidecars of ancestors, so it can lock a path below ours.
+  if (*held && had_gap) {
+    const LockTarget target{.path = file.path, .file = file.name, .tree = next.tree, .is_created = true};
+    held = is_free(planner_.confirm({&target, 1}, file.owner, /*threads=*/1));  // an error also loses the lock
+    if (!*held) (void)io_.remove(file.name, file.stored);
+  }
+  if (*held) {
+    file.confirmed_ns = next.time_ns;
+  } else {
+    forget(file);
+  }
+  file.displaced = false;
+  file.substitute.reset();
+  // A lost lock keeps its guard until the release, because a write of its holder may be in transit.
+  if (*held) drop_guard(file);
+  return held;
+}
+
+void FileLockStore::renew_all(const Cancellation& stop) {
+  std::vector<FilePtr> all;
+  {
+    const MutexLock lock(mutex_);
+    for (const auto& entry : files_) all.push_back(entry.second);
+  }
+  for (const FilePtr& file : all) {
+    if (stop.is_requested()) return;
+    const auto renew_file = [this, file] {
+      const Exclusive exclusive(*this, *file);
+      // The scope ends a wait for the backend's server. The flag also ends the retries of LockFileIo::replace().
+      const InterruptScope scope([&] { return renewals_.stopping() || file->interrupt_renewal; });
+      const Result<bool> held = rewrite(*file, file->stored.owner, &renewals_.cancellation());
+      if (held.value_or(false)) finish_parking(*file);  // after an error, the next round tries again
+    };
+    renewals_.add({io_.mount_of(file->name).text(), file.get(), renew_file});
+  }
+  renewals_.wait(Deadline::in_ms(io_.expire_ms() / 6));  // half of the time until the next round
+}
+
+FileLockStore::References FileLockStore::references_of(const Requests& requests, const std::string& owner) const {
+  References all;
+  const MutexLock lock(mutex_);
+  for (const LockRequest& request : requests) {
+    // Equal grants of one owner share their files, so the oldest represents all of them. If it has lost its files, a
+    // later grant has new ones, but the lock counts as lost until the oldest grant is released.
+    const GrantKey key = key_of(request, owner);
+    const auto grant = grants_.lower_bound(key);
+    if (grant == grants_.end() || grant->first != key) continue;
+    all.insert(all.end(), grant->second.begin(), grant->second.end());
+  }
+  return all;
+}
+
+Result<bool> FileLockStore::all_files(const Requests& requests, const std::string& owner,
+                                      const std::function<Result<bool>(File&)>& test) {
+  const References references = references_of(requests, owner);
+  const auto lost = run_until_conflict(references.size(), planner_.threads_for(requests), [&](size_t i) -> LockOutcome {
+    RAGFS_ASSIGN_OR_RETURN(const bool held, test(*references[i].file));
+    return held ? std::nullopt : std::optional(LockConflict());
+  });
+  return lost ? Result<bool>(!*lost) : std::unexpected(lost.error());
+}
+
+bool FileLockStore::renew(const Requests& requests, const std::string& owner) {
+  const auto renew_file = [&](File& file) {
+    const Exclusive exclusive(*this, file);
+    return rewrite(file, file.stored.owner);
+  };
+  return all_files(requests, owner, renew_file).value_or(false);
+}
+
+Result<bool> FileLockStore::verify(const Requests& requests, const std::string& owner) {
+  return all_files(requests, owner, [&](File& file) -> Result<bool> {
+    if (file.invalid) return false;
+    RAGFS_ASSIGN_OR_RETURN(const auto token, io_.read(file.name));
+    const bool is_ours = token && (token->owner == file.holder || token->owner == owner + adopter_suffix_in(file.name));
+    // Renews the token if less than half of its expiry time remains for the mutation.
+    if (is_ours && Clock::system().wall_ns() - file.confirmed_ns < io_.expire_ms() * kNsPerMs / 2) return true;
+    const Exclusive exclusive(*this, file);
+    return rewrite(file, file.stored.owner);
+  });
+}
+
+int64_t FileLockStore::renewed_at_ns(const Requests& requests, const std::string& owner) const {
+  int64_t oldest_ns = INT64_MAX;
+  const MutexLock lock(mutex_);
+  for (const LockRequest& request : requests) {
+    const GrantKey key = key_of(request, owner);
+    const auto grant = grants_.lower_bound(key);  // the oldest, as in references_of()
+    if (grant == grants_.end() || grant->first != key) return 0;
+    for (const Reference& reference : grant->second) {
+      if (reference.file->invalid) return 0;
+      const int64_t confirmed_ns = reference.file->confirmed_ns;  // first, because rewrite() clears it last
+      oldest_ns = std::min(oldest_ns, std::max(confirmed_ns, reference.file->displaced_renewal_ns.load()));
+    }
+  }
+  return oldest_ns;
+}
+
+// --- handoff ---
+
+bool FileLockStore::park_reference(File& file) {
+  // An offer would let another process take the token from a job that is still running here.
+  const bool is_adopted = file.stored.suffix() == adopter_suffix_in(file.name);
+  const bool stays_in_use = is_adopted && file.references > file.parked_references + 1;
+  const Result<bool> held = rewrite(file, stays_in_use ? file.stored.owner : file.owner);
+  ++file.parked_references;  // also after a failure, because the handoff proceeds and the lock set is parked
+  return held.value_or(false);
+}
+
+void FileLockStore::finish_parking(File& file) {
+  if (file.parked_references == file.references && !file.stored.suffix().empty()) (void)rewrite(file, file.owner);
+}
+
+bool FileLockStore::park(const Requests& requests, const std::string& owner) {
+  // `complete`: every lock has a renewed lock file, so the files alone exclude other owners (LockStore::park()).
+  std::atomic<bool> complete = std::ranges::all_of(requests, [&](const auto& lock) { return is_shared(lock.path); });
+  (void)all_files(requests, owner, [&](File& file) {
+    const Exclusive exclusive(*this, file);
+    if (!park_reference(file) || file.displaced) complete = false;
+    return true;
+  });
+  return complete;
+}
+
+Result<bool> FileLockStore::resume(const Requests& requests, const std::string& owner) {
+  References references = references_of(requests, owner);
+  // Use the same order as adopt(), so that the first file determines the winner of a race with another adopter.
+  std::ranges::sort(references, {}, [](const Reference& reference) { return reference.file->name; });
+  Result<bool> held = true;
+  std::vector<FilePtr> resumed;
+  for (const Reference& reference : references) {
+    File& file = *reference.file;
+    const Exclusive exclusive(*this, file);
+    held = rewrite(file, owner + adopter_suffix_in(file.name));
+    if (!held.value_or(false)) break;
+    if (file.parked_references == 0) continue;
+    --file.parked_references;  // at once, or a renewal would offer the token again
+    resumed.push_back(reference.file);
+  }
+  if (held.value_or(false)) return true;
+  for (const FilePtr& file : resumed) {
+    const Exclusive exclusive(*this, *file);
+    ++file->parked_references;
+  }
+  return held;
+}
+
+std::string FileLockStore::adopter_suffix_in(std::string_view file) const {
+  const std::shared_ptr<KernelLocks> locks = io_.kernel_locks(file);
+  return locks != nullptr ? std::string(kAdopterMark) + locks->name() : adopter_suffix_;
+}
+
+bool FileLockStore::is_expired(const LockToken& token) const {
+  return token.time_ns < Clock::system().wall_ns() - io_.expire_ms() * kNsPerMs;
+}
+
+bool FileLockStore::is_adoptable(const std::string& file, const LockToken& token, const std::string& owner) const {
+  if (token.owner_id() != owner) return false;
+  // A holder's token counts as offered, because a job can be delivered before its sender has parked the lock set.
+  if (token.suffix().empty() || token.suffix().starts_with(kHolderMark)) return true;
+  if (token.suffix() == adopter_suffix_in(file)) return true;  // see LockManager::find_handoff()
+  return has_dead_holder(file, token);
+}
+
+bool FileLockStore::has_dead_holder(const std::string& file, const LockToken& token) const {
+  return is_expired(token) || io_.holder_of(file, token) == HolderState::exited;
+}
+
+Result<std::optional<FileLockStore::Offer>> FileLockStore::read_offer(const LockHandoff& handoff,
+                                                                      const std::string& lock_path) const {
+  const std::string name = normalized_lock_path(lock_path);
+  auto request = locked_by(name, handoff.covered);
+  if (!request) return std::nullopt;
+  const auto primary = io_.read(name);
+  RAGFS_RETURN_IF_ERROR(primary);
+  if (!*primary || (*primary)->owner_id() != handoff.owner_id) return std::nullopt;
+  // A handoff must not claim more than the token provides. Without `covered`, it claims no kind (see locked_by()).
+  if (request->tree && !(*primary)->tree && !handoff.covered.empty()) {
+    return fail(ErrorCode::invalid_argument, fmt::format("'{}' is not a tree lock", lock_path));
+  }
+  request->tree = request->tree && (*primary)->tree;
+  request->lock_path = lock_path;
+  RAGFS_ASSIGN_OR_RETURN(const auto targets, planner_.targets_of(*request));
+  Offer offer{.request = *std::move(request)};
+  for (const LockTarget& target : targets) {
+    RAGFS_ASSIGN_OR_RETURN(const auto token, target.file == name ? primary : io_.read(target.file));
+    if (!token || !is_adoptable(target.file, *token, handoff.owner_id)) return std::nullopt;
+    offer.files.emplace_back(target, *token);
+  }
+  return offer;
+}
+
+Result<bool> FileLockStore::accept(Offer& offer, const std::string& owner) {
+  for (const auto& [target, token] : offer.files) {
+    RAGFS_ASSIGN_OR_RETURN(const auto file, attach_adopted(target, owner, token));
+    if (file == nullptr) return false;
+    offer.adopted.push_back({file, target.tree});
+  }
+  return true;
+}
+
+void FileLockStore::offer_again(const Offer& offer) {
+  for (const Reference& reference : offer.adopted) {
+    {
+      const Exclusive exclusive(*this, *reference.file);
+      (void)park_reference(*reference.file);
+    }
+    detach(reference, /*parked=*/true);
+  }
+}
+
+Result<std::optional<FileLockStore::Requests>> FileLockStore::adopt(const LockHandoff& handoff) {
+  // Reads all tokens first. Otherwise each attempt at an incomplete handoff would renew its remaining tokens.
+  std::map<std::string, Offer> offers;
+  for (const std::string& lock_path : handoff.lock_paths) {
+    RAGFS_ASSIGN_OR_RETURN(auto offer, read_offer(handoff, lock_path));
+    if (!offer) return std::nullopt;
+    offers.emplace(lock_path, std::move(*offer));
+  }
+  // Competing adopters process the files in the same order, so the first file determines the winner.
+  for (auto& [lock_path, offer] : offers) {
+    const Result<bool> accepted = accept(offer, handoff.owner_id);
+    if (accepted && *accepted) continue;
+    for (const auto& entry : offers) offer_again(entry.second);
+    RAGFS_RETURN_IF_ERROR(accepted);
+    return std::nullopt;
+  }
+  Requests requests;
+  const MutexLock lock(mutex_);
+  for (const std::string& lock_path : handoff.lock_paths) {
+    auto offer = offers.extract(lock_path);
+    if (!offer) continue;  // named twice
+    grants_.emplace(key_of(offer.mapped().request, handoff.owner_id), std::move(offer.mapped().adopted));
+    requests.push_back(std::move(offer.mapped().request));
+  }
+  return requests;
+}
+
+}  // namespace ragfs

@@ -1,0 +1,202 @@
+// FileLockStore: the `filesystem` lock provider. It tracks, renews and releases the lock files that this process
+// holds.
+//
+// A lock file holds a token: owner, time of the last renewal and kind. It is stale if it is not renewed in time. Names
+// and contents are upstream's (docs/internals/formats.md), so the two modules exclude each other.
+//
+// To take a lock: search for conflicts (probe()), then create the lock file exclusively and search again (acquire()).
+// lock_planner.h explains why that excludes other processes.
+// A "grant" is a request that acquire() or adopt() has satisfied. An owner that locks the same path twice has two
+// grants. The grants of one owner share their lock files, which are therefore reference-counted.
+//
+// Location of lock files:
+// - Only "shared" mounts, which other processes can reach, get lock files.
+// - A directory's lock file is inside the directory. Other paths have a "sidecar", a lock file in their parent
+//   directory (lock_names.h).
+// - A tree lock also needs a lock file in the root of each shared mount below its path. Another process may have
+//   mounted only that inner backend, and could not see a lock file outside it.
+// - A lock set reports the names of its lock files to its holder, who needs them for a handoff. Its requests therefore
+//   carry the name in LockRequest::lock_path, and probe() updates it. An "automatic lock", which protects a single
+//   mutation, leaves that field empty, and LockPlanner chooses the file.
+//
+// A handoff passes a lock set to another process without releasing it:
+// 1. The holder calls park(), which writes the plain owner ID to the token. It continues to renew the "parked" token.
+// 2. Another process calls adopt(), which appends its suffix (lock_token.h) to that ID with a compare-and-swap.
+//    Only one adopter can succeed. resume() does the same in the process that parked the token.
+// 3. The previous holder's next renewal finds the token changed. That process then treats the lock as lost.
+// An adopter can hand the lock set off again, because step 1 removes its suffix.
+//
+// Thread-safety: all methods may be called from any thread; no mutex is held across I/O.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <memory>
+#include <optional>
+#include <string>
+#include <tuple>
+#include <utility>
+#include <vector>
+
+#include "ragfs/base/sync.h"
+#include "ragfs/locks/manager/lock_file_io.h"
+#include "ragfs/locks/manager/lock_planner.h"
+#include "ragfs/locks/manager/lock_store.h"
+#include "ragfs/locks/manager/renewal_queue.h"
+
+namespace ragfs {
+
+class FileLockStore final : public LockStore {
+  struct File;  // the in-memory state of one lock file: token and reference counts
+  using FilePtr = std::shared_ptr<File>;
+
+ public:
+  // See LockFileIo for the arguments.
+  FileLockStore(std::shared_ptr<MountTable> table, std::shared_ptr<MountTable> backends, int64_t expire_ms)
+      : io_(std::move(table), std::move(backends), expire_ms) {}
+
+  // Whether a lock of `path` gets a lock file.
+  bool is_shared(std::string_view path) const { return io_.is_shared(path); }
+
+  LockOutcome probe(Requests& requests, const std::string& owner) override;
+  // Also returns the backend's error if the lock file cannot be created.
+  LockOutcome acquire(const Requests& requests, const std::string& owner) override;
+  void release(const Requests& requests, const std::string& owner) override;
+  Result<bool> is_locked(const std::string& path, bool ignore_stale) override;
+  LockOutcome find_holder(const Requests& requests) override;
+  uint64_t stale_removed() const override { return io_.stale_removed(); }
+  void renew_all(const Cancellation& stop) override;
+  void cancel_renewals() override { renewals_.stop(); }
+  bool renew(const Requests& requests, const std::string& owner) override;
+  Result<bool> verify(const Requests& requests, const std::string& owner) override;
+  int64_t renewed_at_ns(const Requests& requests, const std::string& owner) const override;
+  bool park(const Requests& requests, const std::string& owner) override;
+  Result<bool> resume(const Requests& requests, const std::string& owner) override;
+  void stop_renewing(const Requests& requests, const std::string& owner) override;
+  Result<std::optional<Requests>> adopt(const LockHandoff& handoff) override;
+
+  // Keeps this store's locks valid while the directory that contains their files is removed or renamed.
+  //
+  // The lock files inside the directory disappear with it; they are then "displaced". They are not renewed while this
+  // object exists, because a renewal could recreate one. A later renewal restores each one if its directory exists.
+  // Until then, the lock of the directory itself is held by a "guard": a sidecar, which is outside the directory.
+  class Removal {
+   public:
+    Removal() = default;
+    Removal(Removal&&) noexcept = default;
+    Removal& operator=(Removal&&) = delete;
+    ~Removal();
+
+    // Empties the directory if it contains only stale lock files and those of this store. Returns whether it did.
+    bool remove_lock_files();
+    // Call this after the directory has been removed. It saves the search for the lock file that was inside.
+    void removed();
+    // Removes the lock files that a rename has carried to `target`.
+    void renamed_to(PathView target);
+
+   private:
+    friend class FileLockStore;
+    // Creates the guard of `file`, the lock of the directory itself. Requires an Exclusive for it.
+    Result<void> guard(File& file);
+
+    FileLockStore* store_ = nullptr;
+    std::string dir_;
+    std::vector<FilePtr> files_;
+  };
+  // Errors: as acquire(); lock_conflict if a competing process does not withdraw its lock file.
+  Result<Removal> begin_removal(PathView dir);
+
+ private:
+  class Exclusive;  // scoped lock of one File; unlike mutex_, it is held across I/O
+  // One use of a lock file. Its token is a tree lock while any reference has `tree` set.
+  struct Reference {
+    FilePtr file;
+    bool tree = false;
+  };
+  using References = std::vector<Reference>;
+  // One lock of a handoff, with the tokens that were read from its files.
+  struct Offer {
+    LockRequest request;
+    std::vector<std::pair<LockTarget, LockToken>> files;
+    References adopted;
+  };
+  using GrantKey = std::tuple<std::string, std::string, bool, std::string>;  // owner and the fields of the request
+
+  static GrantKey key_of(const LockRequest& request, const std::string& owner);
+  // Resets the hints of `requests` to what this store knows: a directory exists if it contains a held lock file.
+  void reset_hints(Requests& requests) const;
+  // Creates the files of `targets` and searches for conflicts. Sets an element of `references` for each file that it
+  // has attached, even if it fails.
+  LockOutcome create_and_confirm(std::vector<LockTarget>& targets, const std::string& owner, size_t threads,
+                                 References& references);
+  // Adds a reference to the owner's file, and creates the file if necessary. Returns nullptr if it belongs to another
+  // owner.
+  Result<FilePtr> attach(const LockTarget& target, const std::string& owner);
+  // The same for an adoption, which takes over the file from the token `adopted`.
+  Result<FilePtr> attach_adopted(const LockTarget& target, const std::string& owner, const LockToken& adopted);
+  // The common part of these two. `write_token(file, is_new)` returns whether the lock is held.
+  template <typename WriteToken>
+  Result<FilePtr> add_reference(const LockTarget& target, const std::string& owner, const WriteToken& write_token);
+  // Drops a reference. The last one removes the lock file, unless `parked` leaves it for another process to adopt.
+  void detach(const Reference& reference, bool parked);
+  // Erases one grant per request and detaches its references.
+  void end_grants(const Requests& requests, const std::string& owner, bool parked);
+  // Returns the lock files of `requests`. If `owner` has several grants of one request, they normally share their
+  // files, so only the oldest grant is used.
+  References references_of(const Requests& requests, const std::string& owner) const;
+  // Returns whether `test` is true for all those files. In an object store, the calls run in parallel.
+  Result<bool> all_files(const Requests& requests, const std::string& owner,
+                         const std::function<Result<bool>(File&)>& test);
+  // The suffix of the tokens that this store adopts in the mount of `file`.
+  std::string adopter_suffix_in(std::string_view file) const;
+  bool is_expired(const LockToken& token) const;
+  // Whether the token has expired, or its process has provably exited.
+  bool has_dead_holder(const std::string& file, const LockToken& token) const;
+  // Whether `token`, which has the owner of the new `file`, remains from an earlier run of a resumed job.
+  bool is_left_over(const File& file, const LockToken& token) const;
+  bool is_adoptable(const std::string& file, const LockToken& token, const std::string& owner) const;
+  // Returns nothing if the lock cannot be adopted.
+  Result<std::optional<Offer>> read_offer(const LockHandoff& handoff, const std::string& lock_path) const;
+  // Adopts the files and adds them to Offer::adopted. Returns false if one has changed.
+  Result<bool> accept(Offer& offer, const std::string& owner);
+  // Undoes accept().
+  void offer_again(const Offer& offer);
+
+  // The following require an Exclusive for `file`.
+  // Creates the lock file of a new File. Returns false if it belongs to another process.
+  Result<bool> create(File& file, const LockTarget& target);
+  // Replaces the token `found` of the same owner by one with this store's suffix. Returns false if it has changed.
+  Result<bool> take_over(File& file, const LockToken& found);
+  // Counts one reference as parked, and offers the token if it can. Returns whether the token was renewed.
+  bool park_reference(File& file);
+  // Makes the offer that park_reference() could not, because the token was in use or the disk was full.
+  void finish_parking(File& file);
+  // Takes or renews the kernel lock that stands for `file` on a full disk. Returns whether it did.
+  bool take_substitute(File& file);
+  // Renews the guard and the substitute, if any. Returns false if the lock is lost.
+  Result<bool> renew_stand_ins(File& file, const Cancellation* stop);
+  // Writes a token with the current time. Returns false if the lock is lost.
+  Result<bool> rewrite(File& file, const std::string& token_owner, const Cancellation* stop = nullptr);
+  // Recreates a displaced file, whose directory this store removed or renamed, if that directory exists again.
+  // Returns false if another owner has created the file. Also returns true if the directory is still missing or the
+  // disk is full. The file then stays `displaced`, and its guard or substitute, if any, continues to hold the lock.
+  Result<bool> restore(File& file, const LockToken& token);
+  // Releases the guard of `file`, if any: the second lock file that a Removal creates beside the directory.
+  void drop_guard(File& file);
+  // Marks the file as invalid and erases it from files_.
+  void forget(File& file);
+
+  LockFileIo io_;
+  const LockPlanner planner_{io_};
+  const std::string adopter_suffix_ = adopter_suffix();  // for mounts without KernelLocks
+  const int64_t opened_ns_ = Clock::system().wall_ns();
+  mutable Mutex mutex_;
+  CondVar idle_;  // a File is no longer busy
+  // Both are bounded by the locks that LockManager has granted.
+  std::map<std::pair<std::string, std::string>, FilePtr> files_ RAGFS_GUARDED_BY(mutex_);  // by name and owner
+  std::multimap<GrantKey, References> grants_ RAGFS_GUARDED_BY(mutex_);  // the files of each granted request
+  RenewalQueue renewals_;
+};
+
+}  // namespace ragfs

@@ -1,0 +1,556 @@
+#include "ragfs/locks/manager/lock_manager.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "ragfs/base/backoff.h"
+#include "ragfs/base/interrupt.h"
+#include "ragfs/base/random.h"
+#include "ragfs/base/result_macros.h"
+#include "ragfs/locks/manager/adoption.h"
+#include "ragfs/locks/manager/lock_store.h"
+#include "ragfs/locks/manager/lock_wait.h"
+
+namespace ragfs {
+namespace {
+
+// Bounds of the mean polling interval for locks that other processes hold.
+constexpr int64_t kMinPollIntervalMs = 40;
+constexpr int64_t kMaxPollIntervalMs = 400;
+// While another thread polls the lock. It may have changed so that it only conflicts with that thread's request.
+constexpr int64_t kSharedPollIntervalMs = 2'000;
+constexpr size_t kMaxAdoptionsPerLockSet = 16;
+
+LockSetRef borrowed_ref(std::string_view lease_ref, const std::string& owner,
+                        const std::vector<LockRequest>& requests) {
+  LockSetRef ref{.lease_ref = std::string(lease_ref), .owner_id = owner, .covered = requests};
+  for (const LockRequest& request : requests) ref.lock_paths.push_back(request.lock_path);
+  return ref;
+}
+
+std::unexpected<Error> lock_set_error(std::string text) {
+  return fail(ErrorCode::internal, "lock lease error: invalid lock request: " + std::move(text));
+}
+
+std::unexpected<Error> handoff_error(const LockHandoff& handoff, std::string_view problem) {
+  return fail(ErrorCode::lock_conflict,
+              fmt::format("handoff/adopt failed: pathlock handoff for owner '{}' {}", handoff.owner_id, problem));
+}
+
+// OpenViking looks for "is no longer owned by", and then acquires the locks again.
+std::unexpected<Error> no_longer_owned(const LockHandoff& handoff) {
+  return fail(ErrorCode::lock_conflict, fmt::format("handoff/adopt failed: lock path '{}' is no longer owned by '{}'",
+                                                    handoff.lock_paths.front(), handoff.owner_id));
+}
+
+}  // namespace
+
+LockManager::~LockManager() {
+  if (store_ == nullptr) return;
+  stop_renewal();
+  for (const auto& [ref, lock_set] : lock_sets_) {
+    if (lock_set.parked) {
+      store_->stop_renewing(lock_set.requests, lock_set.owner_id);
+    } else {
+      store_->release(lock_set.requests, lock_set.owner_id);
+    }
+  }
+}
+
+Result<void> LockManager::start_renewal() {
+  const Result<void> started = renewal_.wake_at(next_renewal());
+  if (started || renewal_.stopping()) return {};
+  return fail(ErrorCode::would_block, "cannot renew path locks: " + started.error().message);
+}
+
+void LockManager::stop_renewal() {
+  renewal_.stop();
+  if (store_ != nullptr) store_->cancel_renewals();
+  cleanup_.stop();
+}
+
+Deadline LockManager::next_renewal() const { return Deadline::in_ms(std::max<int64_t>(expire_ms_ / 3, 1)); }
+
+Deadline LockManager::renew_all() {
+  const Deadline next = next_renewal();  // includes the duration of this round
+  store_->renew_all(renewal_.cancellation());
+  const MutexLock lock(mutex_);
+  if (std::ranges::any_of(lock_sets_, [](const auto& entry) { return entry.second.parked; })) (void)cleanup_.wake();
+  return next;
+}
+
+Deadline LockManager::erase_lost_handoffs() {
+  std::vector<std::pair<std::string, LockSet>> parked;
+  {
+    const MutexLock lock(mutex_);
+    for (const auto& entry : lock_sets_) {
+      if (entry.second.parked) parked.emplace_back(entry);
+    }
+  }
+  for (const auto& [ref, lock_set] : parked) {
+    if (store_->holds(lock_set.requests, lock_set.owner_id)) continue;
+    {
+      const MutexLock lock(mutex_);
+      const auto at = lock_sets_.find(ref);
+      if (at == lock_sets_.end() || at->second.busy) continue;
+      drop_lock_set(ref);
+    }
+    store_->stop_renewing(lock_set.requests, lock_set.owner_id);
+  }
+  return Deadline::never();
+}
+
+void LockManager::remove(const std::vector<LockRequest>& requests, std::string_view owner) {
+  held_.remove(requests, owner);
+  ++changes_;
+  changed_.notify_all();
+}
+
+Error LockManager::record_conflict(const LockConflict& conflict, int64_t timeout_ms) {
+  ++counts_.conflicts_total;
+  conflicts_.push_back(conflict);
+  if (conflicts_.size() > kMaxConflicts) conflicts_.pop_front();
+  return lock_timeout_error(timeout_ms);
+}
+
+Result<std::string> LockManager::owner_of(std::string_view owner_lock_set) {
+  if (lock_sets_.size() >= kMaxLockSets) return fail(ErrorCode::would_block, "too many path-lock leases");
+  if (owner_lock_set.empty()) return random_uuid();
+  if (const LockSet* const lock_set = find_usable(owner_lock_set)) return lock_set->owner_id;
+  return fail(ErrorCode::invalid_argument, fmt::format("unknown pathlock lease ref '{}'", owner_lock_set));
+}
+
+LockSetRef LockManager::open_lock_set(const std::vector<LockRequest>& requests, const std::string& owner,
+                                      std::vector<std::string> adoptions) {
+  if (on_lock_set_) on_lock_set_(requests);
+  LockSetRef ref = borrowed_ref(random_uuid(), owner, requests);
+  ref.ownership_ref = random_uuid();
+  const MutexLock lock(mutex_);
+  lock_sets_[ref.lease_ref] = {
+      .owner_id = owner, .ownership_ref = ref.ownership_ref, .requests = requests, .adoptions = std::move(adoptions)};
+  return ref;
+}
+
+LockOutcome LockManager::attempt(std::vector<LockRequest>& requests, const std::string& owner) {
+  {
+    const MutexLock lock(mutex_);
+    if (auto blocked = held_.conflict(requests, owner)) return blocked;
+    if (store_ == nullptr) {
+      held_.add(requests, owner);
+      return std::nullopt;
+    }
+  }
+  // Probe before held_.add(). While another process holds the lock, each poll would otherwise put the locks into held_
+  // for the duration of its I/O, and other threads would conflict with locks that are never granted.
+  const LockOutcome found = store_->probe(requests, owner);
+  return is_free(found) ? take_tokens(requests, owner) : found;
+}
+
+LockOutcome LockManager::take_tokens(const std::vector<LockRequest>& requests, const std::string& owner) {
+  RAGFS_RETURN_IF_ERROR(start_renewal());
+  {
+    const MutexLock lock(mutex_);
+    if (auto blocked = held_.conflict(requests, owner)) return blocked;
+    held_.add(requests, owner);
+  }
+  auto found = store_->acquire(requests, owner);
+  if (found && !*found) return std::nullopt;
+  // Not counted in changes_: that would make polling waiters wake each other continuously.
+  const MutexLock lock(mutex_);
+  held_.remove(requests, owner);
+  changed_.notify_all();
+  return found;
+}
+
+// Of the threads that wait for one lock of another process, only the one that has put it into polled_ polls often. The
+// others follow when it stops. They would otherwise use up the connections that the rest of this process needs.
+LockOutcome LockManager::retry_until(Deadline deadline, std::vector<LockRequest>& requests, const std::string& owner,
+                                     LockOutcome outcome, uint64_t seen) {
+  const LockWait waiting;
+  Backoff backoff(kMinPollIntervalMs, kMaxPollIntervalMs);  // its jitter separates processes that block each other
+  std::optional<std::string> polled;
+  for (;; outcome = attempt(requests, owner)) {
+    const bool is_done = !outcome || is_free(outcome) || deadline.expired() || is_interrupted();
+    const MutexLock lock(mutex_);
+    if (is_done) {
+      stop_polling(polled);
+      return outcome;
+    }
+    const std::string& lock_path = (*outcome)->lock_path;
+    const bool is_local = store_ == nullptr || held_.conflict(requests, owner).has_value();
+    if (is_local || polled != lock_path) stop_polling(polled);
+    if (!is_local && polled_.insert(lock_path).second) polled = lock_path;
+
+    ++counts_.waiting;
+    if (is_local) {
+      wait_for_local_holders(requests, owner, deadline);
+    } else if (polled) {
+      // The holder may also have been a thread of this process that has released the lock since the attempt.
+      wait_for_any_release(seen, Deadline::earlier(deadline, Deadline::in_ns(backoff.next_ns())));
+    } else {
+      wait_for_poller(lock_path, Deadline::earlier(deadline, Deadline::in_ms(kSharedPollIntervalMs)));
+    }
+    --counts_.waiting;
+    seen = changes_;
+  }
+}
+
+void LockManager::stop_polling(std::optional<std::string>& polled) {
+  if (!polled) return;
+  polled_.erase(*polled);
+  polled.reset();
+  changed_.notify_all();
+}
+
+void LockManager::wait_for_local_holders(const std::vector<LockRequest>& requests, std::string_view owner,
+                                         Deadline deadline) {
+  while (held_.conflict(requests, owner)) {
+    if (!wait_once(deadline)) return;
+  }
+}
+
+void LockManager::wait_for_any_release(uint64_t seen, Deadline deadline) {
+  while (changes_ == seen) {
+    if (!wait_once(deadline)) return;
+  }
+}
+
+void LockManager::wait_for_poller(const std::string& lock_path, Deadline deadline) {
+  while (polled_.contains(lock_path)) {
+    if (!wait_once(deadline)) return;
+  }
+}
+
+bool LockManager::wait_once(Deadline deadline) {
+  return wait_interruptibly(changed_, mutex_, deadline) && !deadline.expired();
+}
+
+Result<void> LockManager::obtain(std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms) {
+  const Deadline deadline = Deadline::in_ms(timeout_ms);
+  const uint64_t seen = store_ == nullptr ? 0 : changes();
+  LockOutcome outcome = attempt(requests, owner);
+  if (outcome && *outcome && timeout_ms > 0) outcome = retry_until(deadline, requests, owner, outcome, seen);
+  RAGFS_RETURN_IF_ERROR(outcome);
+  if (!*outcome) return {};
+  const MutexLock lock(mutex_);
+  return std::unexpected(record_conflict(**outcome, timeout_ms));
+}
+
+Result<LockSetRef> LockManager::acquire(std::vector<LockRequest> requests, int64_t timeout_ms,
+                                        std::string_view owner_lock_set) {
+  requests = deduplicated(std::move(requests));
+  Result<std::string> owner;
+  {
+    const MutexLock lock(mutex_);
+    owner = owner_of(owner_lock_set);
+  }
+  RAGFS_RETURN_IF_ERROR(owner);
+  RAGFS_RETURN_IF_ERROR(obtain(requests, *owner, timeout_ms));
+  LockSetRef lock_set = open_lock_set(requests, *owner);
+  if (!is_interrupted()) return lock_set;
+  // An interrupted caller discards the result, and nobody could release the lock set.
+  (void)release(lock_set.lease_ref, lock_set.ownership_ref);
+  return std::unexpected(lock_timeout_error(timeout_ms));
+}
+
+Result<std::optional<LockSetRef>> LockManager::try_acquire(const std::vector<LockRequest>& requests,
+                                                           std::string_view owner_lock_set) {
+  std::vector<LockRequest> unique_requests = deduplicated(requests);
+  Result<std::string> owner;
+  {
+    const MutexLock lock(mutex_);
+    owner = owner_of(owner_lock_set);
+    RAGFS_RETURN_IF_ERROR(owner);
+  }
+  const LockOutcome blocked = attempt(unique_requests, *owner);
+  RAGFS_RETURN_IF_ERROR(blocked);
+  if (*blocked) return std::optional<LockSetRef>();
+  return std::optional<LockSetRef>(open_lock_set(unique_requests, *owner));
+}
+
+bool LockManager::has_local_conflict(const std::vector<LockRequest>& requests, std::string_view owner_lock_set) {
+  const MutexLock lock(mutex_);
+  const Result<std::string> owner = owner_of(owner_lock_set);
+  return owner && held_.conflict(requests, *owner).has_value();
+}
+
+Error LockManager::report_timeout(const std::vector<LockRequest>& requests, int64_t waited_ms) {
+  const MutexLock lock(mutex_);
+  const auto blocked = held_.conflict(requests, "");
+  return record_conflict(blocked.value_or(LockConflict()), waited_ms);
+}
+
+Result<LockManager::Hold> LockManager::hold(std::vector<LockRequest> requests, int64_t timeout_ms) {
+  // The owner ID must be globally unique only if other processes see it.
+  std::string owner = store_ == nullptr ? fmt::format("operation-{}", next_operation_.fetch_add(1)) : random_uuid();
+  RAGFS_RETURN_IF_ERROR(obtain(requests, owner, timeout_ms));
+  return Hold(this, std::move(owner), std::move(requests));
+}
+
+LockManager::LockSet* LockManager::find_usable(std::string_view lease_ref) {
+  const auto at = lock_sets_.find(lease_ref);
+  return at == lock_sets_.end() || at->second.parked || at->second.busy ? nullptr : &at->second;
+}
+
+Result<LockManager::LockSet*> LockManager::find_owned(std::string_view lease_ref, std::string_view ownership_ref) {
+  LockSet* const lock_set = find_usable(lease_ref);
+  if (lock_set != nullptr && lock_set->ownership_ref == ownership_ref) return lock_set;
+  return fail(ErrorCode::invalid_argument, fmt::format("owned lease capability does not match ref '{}'", lease_ref));
+}
+
+void LockManager::drop_lock_set(std::string_view lease_ref) {
+  const auto at = lock_sets_.find(lease_ref);
+  if (at == lock_sets_.end()) return;
+  if (at->second.in_table) remove(at->second.requests, at->second.owner_id);
+  lock_sets_.erase(at);
+}
+
+Result<void> LockManager::release(std::string_view lease_ref, std::string_view ownership_ref) {
+  LockSet ended;
+  {
+    const MutexLock lock(mutex_);
+    RAGFS_ASSIGN_OR_RETURN(auto lock_set, find_owned(lease_ref, ownership_ref));
+    lock_set->busy = true;
+    if (store_ != nullptr) ended = *lock_set;
+  }
+  // Remove the tokens first, so that the next owner does not conflict with them.
+  if (store_ != nullptr) store_->release(ended.requests, ended.owner_id);
+  const MutexLock lock(mutex_);
+  drop_lock_set(lease_ref);
+  return {};
+}
+
+Result<void> LockManager::release_selected(std::string_view lease_ref, std::string_view ownership_ref,
+                                           const std::vector<std::string>& lock_paths) {
+  std::string owner;
+  std::vector<LockRequest> selected;
+  {
+    const MutexLock lock(mutex_);
+    RAGFS_ASSIGN_OR_RETURN(auto lock_set, find_owned(lease_ref, ownership_ref));
+    owner = lock_set->owner_id;
+    std::erase_if(lock_set->requests, [&](const LockRequest& request) {
+      const bool named = std::ranges::find(lock_paths, request.lock_path) != lock_paths.end();
+      if (named) selected.push_back(request);
+      return named;
+    });
+  }
+  if (store_ != nullptr) store_->release(selected, owner);
+  const MutexLock lock(mutex_);
+  remove(selected, owner);
+  return {};
+}
+
+Result<bool> LockManager::refresh(std::string_view lease_ref, std::string_view ownership_ref) {
+  std::vector<LockRequest> requests;
+  std::string owner;
+  {
+    const MutexLock lock(mutex_);
+    RAGFS_ASSIGN_OR_RETURN(auto lock_set, find_owned(lease_ref, ownership_ref));
+    if (store_ == nullptr) return true;
+    requests = lock_set->requests;
+    owner = lock_set->owner_id;
+  }
+  return store_->renew(requests, owner);
+}
+
+Result<LockSetRef> LockManager::describe(std::string_view lease_ref, std::string_view ownership_ref) {
+  const MutexLock lock(mutex_);
+  RAGFS_ASSIGN_OR_RETURN(auto lock_set, find_owned(lease_ref, ownership_ref));
+  return borrowed_ref(lease_ref, lock_set->owner_id, lock_set->requests);
+}
+
+Result<void> LockManager::hand_off(std::string_view lease_ref, std::string_view ownership_ref) {
+  LockSet parked;
+  {
+    const MutexLock lock(mutex_);
+    RAGFS_ASSIGN_OR_RETURN(auto lock_set, find_owned(lease_ref, ownership_ref));
+    lock_set->busy = true;
+    parked = *lock_set;
+  }
+  // Another process may adopt and release the lock set, which would leave outdated locks in held_. They are therefore
+  // removed if the tokens alone exclude other owners. They stay if a lock has no token or its renewal failed.
+  const bool tokens_suffice = store_ != nullptr && store_->park(parked.requests, parked.owner_id);
+  const MutexLock lock(mutex_);
+  LockSet& lock_set = lock_sets_.find(lease_ref)->second;
+  lock_set.busy = false;
+  lock_set.parked = true;
+  lock_set.in_table = !tokens_suffice;
+  if (tokens_suffice) remove(lock_set.requests, lock_set.owner_id);
+  return {};
+}
+
+Result<std::string> LockManager::find_handoff(const LockHandoff& handoff) {
+  const auto matches = [&](const LockSet& lock_set) {
+    return lock_set.owner_id == handoff.owner_id &&
+           std::ranges::is_permutation(lock_set.requests, handoff.lock_paths, {}, &LockRequest::lock_path);
+  };
+  auto at = lock_sets_.find(handoff.lease_ref);
+  if (at != lock_sets_.end() && !matches(at->second)) return handoff_error(handoff, "does not match");
+  // The lease_ref is unknown if the lock set has been adopted since, because each adoption assigns a new one. Handoffs
+  // of old OpenViking versions have no lease_ref. Search by owner and lock paths, and prefer a parked lock set. A match
+  // that is not parked is either rejected below or adopted while it is still held.
+  if (at == lock_sets_.end()) {
+    at = std::ranges::find_if(lock_sets_,
+                              [&](const auto& entry) { return entry.second.parked && matches(entry.second); });
+  }
+  if (at == lock_sets_.end())
+    at = std::ranges::find_if(lock_sets_, [&](const auto& entry) { return matches(entry.second); });
+  if (at == lock_sets_.end()) return std::string();
+  const LockSet& lock_set = at->second;
+  RAGFS_RETURN_IF_ERROR(check_claims(handoff, lock_set.requests));
+  if (lock_set.busy || (!lock_set.adoptions.empty() && !lock_set.parked)) {
+    const bool is_repeated = std::ranges::any_of(lock_sets_, [&](const auto& entry) {
+      return matches(entry.second) && std::ranges::count(entry.second.adoptions, handoff.lease_ref) > 0;
+    });
+    if (is_repeated || handoff.lease_ref.empty() || handoff.lease_ref == at->first) {
+      return handoff_error(handoff, "was already adopted");
+    }
+    // After a restart, a job is delivered again together with the job to which it had passed its lock set. Each has its
+    // own handoff. As in upstream, both get a lock set, and these share the tokens.
+    return std::string();
+  }
+  // Only a handoff without a lease_ref may adopt a lock set that was not handed off; see adopt().
+  if (!lock_set.parked && !handoff.lease_ref.empty()) return handoff_error(handoff, "is not pending");
+  return at->first;
+}
+
+Result<LockSetRef> LockManager::adopt(const LockHandoff& handoff) {
+  if (handoff.lock_paths.empty()) return fail(ErrorCode::invalid_argument, "handoff_ref.lock_paths must not be empty");
+  const std::string key = handoff.owner_id + handoff.lease_ref + std::ranges::min(handoff.lock_paths);
+  {
+    const MutexLock lock(mutex_);
+    if (!adopting_.insert(key).second) return handoff_error(handoff, "was already adopted");
+  }
+  Result<LockSetRef> lock_set = adopt_once(handoff);
+  const MutexLock lock(mutex_);
+  adopting_.erase(key);
+  return lock_set;
+}
+
+// There are three cases:
+// - No lock set of this process matches: adopt_remote() takes over the tokens of another process.
+// - A parked lock set matches: adopt_local() replaces it with a new lock set.
+// - A lock set that is still held matches: a second lock set joins its owner. Old OpenViking versions adopt without
+// calling
+//   hand_off(), and later release both the first and the second lock set.
+Result<LockSetRef> LockManager::adopt_once(const LockHandoff& handoff) {
+  std::string lease_ref;
+  LockSet source;
+  {
+    const MutexLock lock(mutex_);
+    RAGFS_ASSIGN_OR_RETURN(auto found, find_handoff(handoff));
+    lease_ref = std::move(found);
+    if (!lease_ref.empty()) {
+      LockSet& lock_set = lock_sets_[lease_ref];
+      lock_set.busy = lock_set.parked;  // excludes other adopters; a lock set that is still held must stay usable
+      if (lock_set.adoptions.size() == kMaxAdoptionsPerLockSet) lock_set.adoptions.erase(lock_set.adoptions.begin());
+      lock_set.adoptions.push_back(handoff.lease_ref);
+      source = lock_set;
+    }
+  }
+  if (lease_ref.empty()) return adopt_remote(handoff);
+  if (source.parked) return adopt_local(lease_ref, source, handoff);
+  RAGFS_RETURN_IF_ERROR(obtain(source.requests, source.owner_id, 0));
+  return open_lock_set(source.requests, source.owner_id, source.adoptions);
+}
+
+Result<LockSetRef> LockManager::adopt_local(const std::string& lease_ref, const LockSet& source,
+                                            const LockHandoff& handoff) {
+  // An error leaves the lock set parked for a retry. False means that a token expired or another process adopted it.
+  const Result<bool> resumed = store_ == nullptr ? true : store_->resume(source.requests, source.owner_id);
+  {
+    const MutexLock lock(mutex_);
+    if (!resumed) {
+      lock_sets_[lease_ref].busy = false;
+      return std::unexpected(resumed.error());
+    }
+    if (*resumed) held_.add(source.requests, source.owner_id);
+    drop_lock_set(lease_ref);
+  }
+  if (*resumed) return open_lock_set(source.requests, source.owner_id, source.adoptions);
+  store_->stop_renewing(source.requests, source.owner_id);
+  return adopt_remote(handoff);  // the process that adopted it may have parked it again
+}
+
+Result<LockSetRef> LockManager::adopt_remote(const LockHandoff& handoff) {
+  if (store_ == nullptr) return no_longer_owned(handoff);
+  RAGFS_RETURN_IF_ERROR(start_renewal());
+  const auto adopted = adopt_or_wait(*store_, handoff, expire_ms_, [&](const std::vector<LockRequest>& locks) {
+    if (renewal_.stopping()) return true;
+    const MutexLock lock(mutex_);
+    return held_.conflict(locks, handoff.owner_id).has_value();  // another job of this owner shares the tokens
+  });
+  RAGFS_RETURN_IF_ERROR(adopted);
+  if (!*adopted) return no_longer_owned(handoff);
+  {
+    const MutexLock lock(mutex_);
+    held_.add(**adopted, handoff.owner_id);
+  }
+  return open_lock_set(**adopted, handoff.owner_id, {handoff.lease_ref});
+}
+
+Result<LockManager::Hold> LockManager::check_covers(std::string_view lease_ref,
+                                                    const std::vector<LockRequest>& requests) {
+  std::vector<LockRequest> covering;
+  std::string owner;
+  {
+    const MutexLock lock(mutex_);
+    const LockSet* const lock_set = find_usable(lease_ref);
+    if (lock_set == nullptr) return lock_set_error(fmt::format("unknown pathlock lease ref '{}'", lease_ref));
+    for (const LockRequest& request : requests) {
+      const LockRequest* const cover = find_cover(lock_set->requests, request);
+      if (cover == nullptr) {
+        return lock_set_error(fmt::format("pathlock lease ref '{}' does not cover the requested operation", lease_ref));
+      }
+      if (covering.empty() || covering.back().path != cover->path) covering.push_back(*cover);
+    }
+    if (store_ == nullptr) return Hold();
+    owner = lock_set->owner_id;
+  }
+  RAGFS_ASSIGN_OR_RETURN(const bool held, store_->verify(covering, owner));
+  if (held) return Hold(this, std::move(owner), std::move(covering), /*of_lock_set=*/true);
+  return lock_set_error(
+      fmt::format("pathlock lease ref '{}' was lost: another process may have held its locks", lease_ref));
+}
+
+Result<bool> LockManager::is_locked(const std::string& path, bool ignore_stale) {
+  {
+    const MutexLock lock(mutex_);
+    if (held_.conflict(LockRequest{path, false, ""}, "")) return true;
+  }
+  if (store_ == nullptr) return false;
+  return store_->is_locked(path, ignore_stale);
+}
+
+LockReport LockManager::report() {
+  const MutexLock lock(mutex_);
+  LockReport report = counts_;
+  report.descendant_scans = held_.descendant_scans();
+  report.descendant_scan_ns = held_.descendant_scan_ns();
+  report.active = lock_sets_.size();
+  if (store_ != nullptr) report.stale_removed = store_->stale_removed();
+  report.conflicts.assign(conflicts_.begin(), conflicts_.end());
+  return report;
+}
+
+uint64_t LockManager::changes() {
+  const MutexLock lock(mutex_);
+  return changes_;
+}
+
+void LockManager::wait_for_change(uint64_t seen, Deadline deadline) {
+  const MutexLock lock(mutex_);
+  while (changes_ == seen) {
+    if (!changed_.wait_until(mutex_, deadline)) return;
+  }
+}
+
+void LockManager::wake() {
+  const MutexLock lock(mutex_);
+  ++changes_;
+  changed_.notify_all();
+}
+
+}  // namespace ragfs

@@ -1,0 +1,245 @@
+// LockManager: the path locks of one Instance: lock sets, handoffs, and the automatic lock of each mutation.
+//
+// An exact lock covers one path. A tree lock covers a path and everything below it. Each lock has an owner: an ID that
+// is generated for an acquisition and is not tied to a thread. Two locks conflict if their owners differ and some path
+// is covered by both. The requests of one call are granted together or not at all.
+//
+// A lock set is a set of locks that is held across calls, until release(). A new lock set may join the owner of an
+// existing one, so that the two do not conflict. A lock set is "lost" if its tokens (see below) expire and another
+// process takes the locks. An "owned" LockSetRef gives full control of a lock set; a "borrowed" one only allows
+// operations under it. OpenViking calls a lock set a "lease". That word remains in its key `lease_ref` and in its error
+// messages.
+//
+// A handoff transfers a lock set to another thread or process without releasing its locks. The holder sends the
+// receiver a LockHandoff, built from describe(), and calls hand_off(). The lock set is then "parked": locked, but not
+// usable. The receiver calls adopt() and gets a new lock set with the same owner and locks. Only one adoption per
+// handoff succeeds. Old OpenViking versions skip hand_off(), and their LockHandoff has no lease_ref. Such a handoff may
+// adopt a lock set of this process that is not parked. The original lock set then stays usable beside the new one, and
+// both must be released.
+//
+// An in-memory table excludes the other owners in this process. With a LockStore, a lock also needs a token: a value
+// in a lock file or in Redis that names the owner and excludes other processes. A background thread renews the tokens,
+// and waiters poll them. A "lock path" is the name of a lock's file (lock_names.h); with Redis it is the locked path.
+// Bounds: kMaxLockSets, kMaxConflicts.
+// Thread-safety: all methods may be called from any thread; no mutex is held across I/O. A child of fork() must not use
+// or destroy the object.
+#pragma once
+
+#include <atomic>
+#include <cstdint>
+#include <deque>
+#include <functional>
+#include <memory>
+#include <optional>
+#include <set>
+#include <string>
+#include <string_view>
+#include <unordered_map>
+#include <vector>
+
+#include "ragfs/base/periodic_task.h"
+#include "ragfs/base/sync.h"
+#include "ragfs/context.h"
+#include "ragfs/error.h"
+#include "ragfs/fs/lock_expiry.h"
+#include "ragfs/locks/manager/lock_request.h"
+#include "ragfs/locks/manager/owner_lock_table.h"
+
+namespace ragfs {
+
+class LockStore;
+
+// Identifies a lock set to its holder.
+struct LockSetRef {
+  std::string lease_ref;  // ID of the lock set; enough to run operations under it
+  std::string owner_id;
+  std::string ownership_ref;            // secret needed to release, refresh or hand off; "" in a borrowed reference
+  std::vector<std::string> lock_paths;  // the lock_path of each element of `covered`
+  std::vector<LockRequest> covered;     // the locks of the lock set
+};
+
+struct LockReport {
+  uint64_t active = 0;                  // current lock sets, including parked ones; automatic locks are not counted
+  uint64_t waiting = 0;                 // threads now waiting in acquire() or hold()
+  uint64_t stale_removed = 0;           // expired tokens that this process has removed
+  uint64_t conflicts_total = 0;         // acquisitions that failed because of a conflict
+  uint64_t descendant_scans = 0;        // searches of the in-memory table for locks below a requested tree
+  uint64_t descendant_scan_ns = 0;      // their total duration
+  std::vector<LockConflict> conflicts;  // the most recent kMaxConflicts
+};
+
+class LockManager {
+ public:
+  static constexpr size_t kMaxLockSets = 65'536;
+  static constexpr size_t kMaxConflicts = 256;
+
+  // Called with the locks of a new lock set before it is returned. No mutex is held.
+  using LockSetObserver = std::function<void(const std::vector<LockRequest>&)>;
+
+  // `store` must outlive the object; with nullptr, other processes are not excluded. Tokens expire after `expire_ms`.
+  explicit LockManager(int64_t expire_ms, LockStore* store = nullptr, LockSetObserver on_lock_set = {})
+      : expire_ms_(expire_ms), store_(store), on_lock_set_(std::move(on_lock_set)) {}
+  // Releases all lock sets. The tokens of parked lock sets remain, so that another process can adopt them.
+  ~LockManager();
+  LockManager(const LockManager&) = delete;
+  LockManager& operator=(const LockManager&) = delete;
+
+  // Waits up to `timeout_ms` (0 = one attempt). `owner_lock_set` is the lease_ref of a lock set to join, "" for a new
+  // owner. Errors: lock_conflict `lock acquire timed out after Nms`; invalid_argument; would_block past kMaxLockSets.
+  Result<LockSetRef> acquire(std::vector<LockRequest> requests, int64_t timeout_ms, std::string_view owner_lock_set);
+  // Like acquire(), but returns nothing on a conflict. The conflict is not counted, because the caller will retry.
+  Result<std::optional<LockSetRef>> try_acquire(const std::vector<LockRequest>& requests,
+                                                std::string_view owner_lock_set);
+  // Whether another owner in this process holds a conflicting lock.
+  bool has_local_conflict(const std::vector<LockRequest>& requests, std::string_view owner_lock_set);
+  // Counts a conflict and returns the error for a caller that stops retrying try_acquire().
+  Error report_timeout(const std::vector<LockRequest>& requests, int64_t waited_ms);
+
+  // The locks of one operation. The destructor releases them, unless they belong to a lock set.
+  class Hold {
+   public:
+    Hold() = default;
+    Hold(LockManager* manager, std::string owner, std::vector<LockRequest> requests, bool of_lock_set = false)
+        : manager_(manager), owner_(std::move(owner)), requests_(std::move(requests)), of_lock_set_(of_lock_set) {}
+    Hold(Hold&& other) noexcept;
+    Hold& operator=(Hold&&) = delete;
+    ~Hold();
+
+    // Returns `ctx` with the expiry of these locks. The mutation must use the result, which is valid until this object
+    // is moved or destroyed. Every call must pass the same `ctx`.
+    const Context& bound(const Context& ctx);
+
+   private:
+    LockManager* manager_ = nullptr;
+    std::string owner_;
+    std::vector<LockRequest> requests_;
+    bool of_lock_set_ = false;
+    std::unique_ptr<LockExpiry> expiry_;
+    std::unique_ptr<Context> bound_;
+  };
+  // Takes the locks for a new owner without creating a lock set. Waits like acquire().
+  // Errors: lock_conflict; those of LockStore::acquire().
+  Result<Hold> hold(std::vector<LockRequest> requests, int64_t timeout_ms);
+
+  // The methods that take an `ownership_ref` fail if it is wrong, or if the lock set is unknown, parked or being
+  // released. Errors: invalid_argument `owned lease capability does not match ref 'R'`.
+  Result<void> release(std::string_view lease_ref, std::string_view ownership_ref);
+  // Releases the locks whose lock paths are listed. The lock set keeps its other locks.
+  Result<void> release_selected(std::string_view lease_ref, std::string_view ownership_ref,
+                                const std::vector<std::string>& lock_paths);
+  // Renews the lock set. Returns false if it was lost; another process may have held its locks since.
+  Result<bool> refresh(std::string_view lease_ref, std::string_view ownership_ref);
+  // Returns a borrowed reference to the lock set: a LockSetRef without its ownership_ref.
+  Result<LockSetRef> describe(std::string_view lease_ref, std::string_view ownership_ref);
+  // Parks the lock set. It keeps its locks, but cannot be used until it is adopted.
+  Result<void> hand_off(std::string_view lease_ref, std::string_view ownership_ref);
+  // Takes over a lock set that this or another process has handed off. The result has a new lease_ref and
+  // ownership_ref. May wait until the token of another process is renewed or expires (adoption.h). Errors:
+  // lock_conflict `handoff/adopt failed: ...`; invalid_argument if the handoff claims more than was locked.
+  Result<LockSetRef> adopt(const LockHandoff& handoff);
+
+  // Checks that the lock set covers `requests` and that no other process has taken its locks.
+  // Errors: internal `lock lease error: invalid lock request: ...` or `lock I/O error: ...`.
+  Result<Hold> check_covers(std::string_view lease_ref, const std::vector<LockRequest>& requests);
+  // Whether an exact lock of `path` would conflict. With `ignore_stale`, expired tokens do not count.
+  Result<bool> is_locked(const std::string& path, bool ignore_stale = true);
+  // Ends background renewal permanently. Afterwards a token is renewed only when its lock set is used. Idempotent.
+  // Called at shutdown, for example by the Python client's close().
+  void stop_renewal();
+  LockReport report();
+  // If true, acquiring a lock does I/O and must not run on an event loop.
+  bool has_store() const { return store_ != nullptr; }
+
+  // A counter that every release increments, for callers that retry try_acquire() (python/async_locks.cc).
+  uint64_t changes();
+  // Waits for a release after `seen`, or the deadline, or wake().
+  void wait_for_change(uint64_t seen, Deadline deadline);
+  void wake();
+
+ private:
+  struct LockSet {
+    std::string owner_id;
+    std::string ownership_ref;
+    std::vector<LockRequest> requests;
+    bool parked = false;  // handed off and not yet adopted
+    // The LockHandoff::lease_ref of the last adoptions that led to this lock set. None of them can be repeated while
+    // the lock set is held. A handoff without a lease_ref marks both the old and the new lock set.
+    std::vector<std::string> adoptions;
+    // Whether its locks are in held_. False while the lock set is parked and its tokens alone exclude other owners.
+    // Another process may adopt and release a parked lock set, and entries in held_ would then cause false conflicts.
+    bool in_table = true;
+    bool busy = false;  // a release, handoff or adoption is updating its tokens
+  };
+
+  // Removes the locks from held_ and wakes the waiters.
+  void remove(const std::vector<LockRequest>& requests, std::string_view owner) RAGFS_REQUIRES(mutex_);
+  // Adds the locks and takes their tokens, waiting up to the timeout.
+  Result<void> obtain(std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms);
+  // One attempt of obtain().
+  LockOutcome attempt(std::vector<LockRequest>& requests, const std::string& owner);
+  // The part of an attempt that follows the probe. Requires store_.
+  LockOutcome take_tokens(const std::vector<LockRequest>& requests, const std::string& owner);
+  // Repeats an attempt whose result was the conflict `outcome`. `seen` is the value of changes_ before that attempt.
+  LockOutcome retry_until(Deadline deadline, std::vector<LockRequest>& requests, const std::string& owner,
+                          LockOutcome outcome, uint64_t seen);
+  // Removes this thread's entry `polled`, if any, from polled_, so that another waiter takes over.
+  void stop_polling(std::optional<std::string>& polled) RAGFS_REQUIRES(mutex_);
+  // Each waits until the deadline, an interrupt, or its event: no lock in held_ conflicts any more; a thread of this
+  // process has released a lock since `seen`; no thread polls `lock_path` any more.
+  void wait_for_local_holders(const std::vector<LockRequest>& requests, std::string_view owner, Deadline deadline)
+      RAGFS_REQUIRES(mutex_);
+  void wait_for_any_release(uint64_t seen, Deadline deadline) RAGFS_REQUIRES(mutex_);
+  void wait_for_poller(const std::string& lock_path, Deadline deadline) RAGFS_REQUIRES(mutex_);
+  // Waits for one notification. Returns false after the deadline or an interrupt.
+  bool wait_once(Deadline deadline) RAGFS_REQUIRES(mutex_);
+  // Starts the renewal thread unless it is running or stopped. Errors: would_block.
+  Result<void> start_renewal();
+  Deadline next_renewal() const;
+  Deadline renew_all();
+  // Erases the parked lock sets that another process has adopted.
+  Deadline erase_lost_handoffs();
+  // The local lock set that a handoff refers to; "" if there is none. Errors: as adopt().
+  Result<std::string> find_handoff(const LockHandoff& handoff) RAGFS_REQUIRES(mutex_);
+  // adopt(), while no other thread adopts the same handoff.
+  Result<LockSetRef> adopt_once(const LockHandoff& handoff);
+  // Replaces the parked lock set `lease_ref` with a new lock set. `source` is a copy of it; the caller has marked it
+  // busy.
+  Result<LockSetRef> adopt_local(const std::string& lease_ref, const LockSet& source, const LockHandoff& handoff);
+  // Takes over the tokens that another process has parked, and opens a lock set for them.
+  Result<LockSetRef> adopt_remote(const LockHandoff& handoff);
+  // Returns the owner ID of `owner_lock_set`, or a new ID if it is "". Errors: invalid_argument; would_block.
+  Result<std::string> owner_of(std::string_view owner_lock_set) RAGFS_REQUIRES(mutex_);
+  // Registers a new lock set for locks that are already in held_.
+  LockSetRef open_lock_set(const std::vector<LockRequest>& requests, const std::string& owner,
+                           std::vector<std::string> adoptions = {}) RAGFS_EXCLUDES(mutex_);
+  // Returns nullptr if the lock set is unknown, parked or busy.
+  LockSet* find_usable(std::string_view lease_ref) RAGFS_REQUIRES(mutex_);
+  Result<LockSet*> find_owned(std::string_view lease_ref, std::string_view ownership_ref) RAGFS_REQUIRES(mutex_);
+  // Counts the conflict and returns the timeout error for the caller.
+  Error record_conflict(const LockConflict& conflict, int64_t timeout_ms) RAGFS_REQUIRES(mutex_);
+  void drop_lock_set(std::string_view lease_ref) RAGFS_REQUIRES(mutex_);
+
+  struct TextHash {
+    using is_transparent = void;
+    size_t operator()(std::string_view text) const noexcept { return std::hash<std::string_view>()(text); }
+  };
+
+  const int64_t expire_ms_;
+  LockStore* const store_;
+  const LockSetObserver on_lock_set_;
+  std::atomic<uint64_t> next_operation_{1};
+  Mutex mutex_;
+  CondVar changed_;
+  uint64_t changes_ RAGFS_GUARDED_BY(mutex_) = 0;
+  OwnerLockTable held_ RAGFS_GUARDED_BY(mutex_);
+  std::unordered_map<std::string, LockSet, TextHash, std::equal_to<>> lock_sets_ RAGFS_GUARDED_BY(mutex_);
+  std::set<std::string> polled_ RAGFS_GUARDED_BY(mutex_);    // see retry_until(); at most one lock path per waiter
+  std::set<std::string> adopting_ RAGFS_GUARDED_BY(mutex_);  // the handoffs of the running adopt() calls
+  std::deque<LockConflict> conflicts_ RAGFS_GUARDED_BY(mutex_);
+  LockReport counts_ RAGFS_GUARDED_BY(mutex_);
+  // Separate from the renewal, because it may wait for a lock file whose storage hangs.
+  PeriodicTask cleanup_{"ragfs-locks", [this] { return erase_lost_handoffs(); }};
+  PeriodicTask renewal_{"ragfs-locks", [this] { return renew_all(); }};
+};
+
+}  // namespace ragfs

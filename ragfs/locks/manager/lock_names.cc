@@ -1,0 +1,90 @@
+#include "ragfs/locks/manager/lock_names.h"
+
+#include <fmt/format.h>
+#include <openssl/evp.h>
+
+#include <array>
+
+#include "ragfs/base/encoding.h"
+#include "ragfs/base/fork_guard.h"
+#include "ragfs/fs/names.h"
+#include "ragfs/path.h"
+
+namespace ragfs {
+namespace {
+
+constexpr std::string_view kSidecarPrefix = ".exact.ovlock.";
+constexpr size_t kMaxSafeName = 80;
+constexpr size_t kHashBytes = 8;  // 16 hex digits
+
+std::string sha1_prefix(std::string_view text) {
+  std::array<unsigned char, EVP_MAX_MD_SIZE> digest{};
+  unsigned size = 0;
+  const DeferFork defer_fork;  // OpenSSL takes global locks
+  EVP_Digest(text.data(), text.size(), digest.data(), &size, EVP_sha1(), nullptr);
+  return to_hex(std::span(digest).first(kHashBytes));
+}
+
+bool is_safe(char c) {
+  return (c >= 'A' && c <= 'Z') || (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '.' || c == '_' || c == '-';
+}
+
+std::string safe_name(std::string_view name) {
+  std::string safe;
+  bool replaced = false;
+  for (const char c : name) {
+    if (is_safe(c)) {
+      safe += c;
+      replaced = false;
+    } else if (!replaced) {
+      safe += '_';
+      replaced = true;
+    }
+  }
+  const size_t first = safe.find_first_not_of("._");
+  if (first == std::string::npos) return "path";
+  safe = safe.substr(first, safe.find_last_not_of("._") - first + 1);
+  return safe.substr(0, kMaxSafeName);
+}
+
+}  // namespace
+
+std::string directory_lock_path(std::string_view dir) {
+  return dir == "/" ? fmt::format("/{}", kDirectoryLock) : fmt::format("{}/{}", dir, kDirectoryLock);
+}
+
+std::string sidecar_lock_path(std::string_view path) {
+  const size_t slash = path.rfind('/');
+  return fmt::format("{}/{}{}.{}", path.substr(0, slash), kSidecarPrefix, safe_name(path.substr(slash + 1)),
+                     sha1_prefix(path));
+}
+
+std::string lock_set_file_path(std::string_view path, bool is_dir) {
+  if (is_dir) return directory_lock_path(path);
+  return (path.rfind('/') == 0 ? "/" : "") + sidecar_lock_path(path);
+}
+
+std::string guess_locked_path(std::string_view file) {
+  const size_t slash = file.rfind('/');
+  if (slash == std::string_view::npos) return {};
+  std::string_view name = file.substr(slash + 1);
+  if (!name.starts_with(kSidecarPrefix)) return std::string(file.substr(0, slash == 0 ? 1 : slash));
+  name.remove_prefix(kSidecarPrefix.size());
+  return fmt::format("{}/{}", file.substr(0, slash), name.substr(0, name.rfind('.')));
+}
+
+std::optional<LockRequest> locked_by(const std::string& file, const std::vector<LockRequest>& covered) {
+  std::vector<LockRequest> candidates = covered;
+  if (covered.empty()) candidates.push_back({guess_locked_path(file), true, {}});
+  for (const LockRequest& candidate : candidates) {
+    if (!PathView::is_normal(candidate.path)) continue;
+    if (file == directory_lock_path(candidate.path) || file == sidecar_lock_path(candidate.path)) return candidate;
+  }
+  return std::nullopt;
+}
+
+std::string normalized_lock_path(const std::string& lock_path) {
+  return lock_path.starts_with("//") ? lock_path.substr(1) : lock_path;
+}
+
+}  // namespace ragfs

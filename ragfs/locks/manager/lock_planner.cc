@@ -1,0 +1,159 @@
+#include "ragfs/locks/manager/lock_planner.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <map>
+#include <set>
+
+#include "ragfs/base/result_macros.h"
+#include "ragfs/locks/manager/lock_names.h"
+#include "ragfs/locks/manager/lock_steps.h"
+
+namespace ragfs {
+
+size_t LockPlanner::threads_for(std::span<const LockRequest> requests) const {
+  const auto is_slow = [&](const LockRequest& request) { return io_.has_high_latency(request.path); };
+  return std::ranges::any_of(requests, is_slow) ? kMaxLockThreads : 1;
+}
+
+LockOutcome LockPlanner::choose_file(LockRequest& request) const {
+  if ((!request.is_lock_set() && !request.tree) || !io_.is_shared(request.path)) return std::nullopt;
+  RAGFS_ASSIGN_OR_RETURN(const auto kind, io_.kind_of(request.path, /*follow_link=*/request.is_lock_set()));
+  const bool is_directory = kind == FileKind::directory;
+  request.hints.is_directory = is_directory;
+  request.hints.has_parent = request.hints.has_parent || kind.has_value();
+  // A tree lock set treats a missing path as a directory.
+  if (request.is_lock_set()) request.lock_path = lock_set_file_path(request.path, kind ? is_directory : request.tree);
+  return std::nullopt;
+}
+
+LockOutcome LockPlanner::probe(std::span<LockRequest> requests, std::string_view owner) const {
+  std::vector<LockTarget> locked;            // without files, which are not chosen yet
+  std::vector<std::string> trees;            // those that are known to be directories
+  std::map<std::string_view, bool> parents;  // whether each exists
+  std::vector<std::function<LockOutcome()>> steps;
+  for (LockRequest& request : requests) {
+    steps.emplace_back([this, &request] { return choose_file(request); });
+    if (io_.is_shared(request.path)) locked.push_back({.path = request.path});
+    add_mounts_below(request, locked);
+    if (request.tree && io_.is_known_directory(request.path)) trees.push_back(request.path);
+    if (!request.tree && request.make_parents && !request.hints.has_parent && io_.has_high_latency(request.path)) {
+      parents.emplace(parent_of_locked(request.path), false);
+    }
+  }
+  for (const LockTarget& mount : locked) {
+    if (mount.tree) trees.push_back(mount.path);
+  }
+  const size_t threads = threads_for(requests);
+  const auto find_below = [&](const std::vector<std::string>& dirs) {
+    return run_until_conflict(dirs.size(), threads, [&](size_t i) { return io_.find_below(dirs[i], owner); });
+  };
+  // In this order, a waiter does not list a tree that is locked as a whole.
+  steps.emplace_back([&] {
+    const LockOutcome above = io_.find_at_or_above(locked, owner, LockFileIo::StaleTokens::remove);
+    return is_free(above) ? find_below(trees) : above;
+  });
+  for (auto& parent : parents) {
+    steps.emplace_back([this, &parent] {
+      parent.second = io_.is_directory(parent.first);
+      return LockOutcome();
+    });
+  }
+  LockOutcome found = run_until_conflict(steps.size(), threads, [&](size_t i) { return steps[i](); });
+  if (!is_free(found)) return found;
+
+  std::vector<std::string> other_trees;
+  for (LockRequest& request : requests) {
+    if (parents[parent_of_locked(request.path)]) request.hints.has_parent = true;
+    if (request.tree && request.hints.is_directory == true && std::ranges::count(trees, request.path) == 0) {
+      other_trees.push_back(request.path);
+    }
+  }
+  return find_below(other_trees);
+}
+
+// Another process may have mounted only the inner backend.
+void LockPlanner::add_mounts_below(const LockRequest& request, std::vector<LockTarget>& targets) const {
+  if (!request.tree) return;
+  for (const Mount& mount : io_.mounts_below(PathView::from_normal(request.path))) {
+    targets.push_back({.path = mount.path.text(),
+                       .file = directory_lock_path(mount.path.text()),
+                       .tree = true,
+                       .has_directory = true,
+                       .of_lock_set = request.is_lock_set()});
+  }
+}
+
+Result<std::vector<LockTarget>> LockPlanner::targets_of(const LockRequest& request) const {
+  std::vector<LockTarget> targets;
+  if (io_.is_shared(request.path)) {
+    LockRequest chosen = request;
+    if (!request.is_lock_set() && !request.hints.is_directory) {
+      if (const LockOutcome looked_up = choose_file(chosen); !looked_up) return std::unexpected(looked_up.error());
+    }
+    const bool is_directory = chosen.hints.is_directory == true;
+    const std::string inner = directory_lock_path(request.path);
+    std::string file = normalized_lock_path(request.lock_path);
+    // Among automatic locks, only a tree lock of an existing directory uses the file inside the directory. In the other
+    // cases that file would create a missing path, keep an empty directory from being removed, or be written through a
+    // symbolic link, so they use the sidecar.
+    if (file.empty()) file = request.tree && is_directory ? inner : sidecar_lock_path(request.path);
+    if (!Path::parse(file)) return fail(ErrorCode::invalid_path, fmt::format("{}: too long to lock", request.path));
+    // The sidecar of a mount point is in the enclosing mount. If that mount is not shared, the path gets no lock file,
+    // and only LockManager's in-memory table holds the lock.
+    if (io_.is_shared(file)) {
+      targets.push_back({.path = request.path,
+                         .file = file,
+                         .tree = request.tree,
+                         .make_parents = request.make_parents,
+                         .has_directory = file == inner ? is_directory : chosen.hints.has_parent,
+                         .of_lock_set = request.is_lock_set()});
+    }
+  }
+  add_mounts_below(request, targets);
+  return targets;
+}
+
+Result<void> LockPlanner::make_directories(std::span<const LockTarget> targets, size_t threads) const {
+  std::set<std::string_view> directories;
+  std::vector<const LockTarget*> distinct;
+  for (const LockTarget& target : targets) {
+    if (!target.make_parents || target.has_directory) continue;
+    if (directories.insert(parent_of_locked(target.file)).second) distinct.push_back(&target);
+  }
+  const LockOutcome outcome = run_until_conflict(distinct.size(), threads, [&](size_t i) -> LockOutcome {
+    const Result<void> made = io_.make_markers(distinct[i]->file);
+    if (!made) return std::unexpected(creation_error(made.error(), *distinct[i]));
+    return std::nullopt;
+  });
+  RAGFS_RETURN_IF_ERROR(outcome);
+  return {};
+}
+
+LockOutcome LockPlanner::confirm(std::span<const LockTarget> targets, std::string_view owner, size_t threads) const {
+  std::vector<const LockTarget*> trees;
+  for (const LockTarget& target : targets) {
+    if (target.tree) trees.push_back(&target);
+  }
+  const LockOutcome found = run_until_conflict(trees.size() + 1, threads, [&](size_t i) {
+    return i == 0 ? io_.find_at_or_above(targets, owner, LockFileIo::StaleTokens::remove)
+                  : io_.find_below(trees[i - 1]->path, owner);
+  });
+  // The search misses a tree lock whose file was just removed with its tree. Our files were then removed too.
+  return is_free(found) ? io_.check_created(targets, owner) : found;
+}
+
+// For a lock set, the error has upstream's message. For an automatic lock, it is the backend's error, because the
+// mutation would have failed with it too. Two errors are unchanged for a lock set as well: `internal`, which already
+// has upstream's message, and `read_only`, so that the caller can recognize a read-only backend.
+Error LockPlanner::creation_error(const Error& error, const LockTarget& target) {
+  // An ancestor is a file, so the lock file's directory does not exist. LockRequest::make_parents requires not_found.
+  if (!target.make_parents && error.code == ErrorCode::not_a_directory) return {ErrorCode::not_found, error.message};
+  if (!target.of_lock_set || error.code == ErrorCode::internal || error.code == ErrorCode::read_only) return error;
+  if (error.code != ErrorCode::not_a_directory) return {ErrorCode::internal, "lock I/O error: " + error.text()};
+  return {ErrorCode::internal, fmt::format("lock I/O error: failed to create lock dir: {}: {}",
+                                           target.file.substr(0, target.file.rfind('/')), error.text())};
+}
+
+}  // namespace ragfs

@@ -1,0 +1,105 @@
+// FileLockStore::Removal. docs/internals/locks.md explains why no other process can lock a tree during its removal.
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "ragfs/base/pause_point.h"
+#include "ragfs/base/result_macros.h"
+#include "ragfs/fs/names.h"
+#include "ragfs/locks/manager/held_lock_file.h"
+#include "ragfs/locks/manager/lock_names.h"
+
+namespace ragfs {
+
+Result<FileLockStore::Removal> FileLockStore::begin_removal(PathView dir) {
+  Removal removal;
+  removal.store_ = this;
+  removal.dir_ = dir.text();
+  const std::string prefix = dir.is_root() ? "/" : removal.dir_ + "/";
+  std::vector<FilePtr> inside;
+  {
+    const MutexLock lock(mutex_);
+    for (auto at = files_.lower_bound({prefix, ""}); at != files_.end() && at->first.first.starts_with(prefix); ++at) {
+      inside.push_back(at->second);
+    }
+  }
+  for (const FilePtr& file : inside) {
+    const Exclusive exclusive(*this, *file);
+    if (file->invalid) continue;
+    ++file->removals;
+    file->displaced = true;
+    removal.files_.push_back(file);
+    if (file->path != removal.dir_ || dir.is_root() || file->guard != nullptr) continue;
+    RAGFS_RETURN_IF_ERROR(removal.guard(*file));
+  }
+  return removal;
+}
+
+// Like any new lock file, the guard needs a search. A process that is listing a tree above could otherwise look for the
+// guard too early, and for the inner file too late. While we wait, it finds the inner file and withdraws its own.
+Result<void> FileLockStore::Removal::guard(File& file) {
+  // A tree lock covers both kinds. `of_lock_set` lets a resumed job take over the guard of its earlier run.
+  LockTarget target{.path = file.path, .file = sidecar_lock_path(file.path), .tree = true, .of_lock_set = true};
+  if (!store_->is_shared(target.file)) return {};
+  const Deadline deadline = Deadline::in_ms(store_->io_.expire_ms() / 3);  // `file` is not renewed meanwhile
+  for (int attempt = 0; !deadline.expired() && !is_interrupted(); ++attempt) {
+    pause_before_retry(attempt);
+    if (file.guard == nullptr) {
+      RAGFS_ASSIGN_OR_RETURN(auto attached, store_->attach(target, file.owner));
+      file.guard = std::move(attached);
+    }
+    target.is_created = file.guard != nullptr;
+    const LockOutcome found = store_->io_.find_at_or_above({&target, 1}, file.owner, LockFileIo::StaleTokens::remove);
+    RAGFS_RETURN_IF_ERROR(found);
+    if (target.is_created && !*found) return {};
+  }
+  return fail(ErrorCode::lock_conflict, fmt::format("another process is trying to lock '{}'; try again", file.path));
+}
+
+FileLockStore::Removal::~Removal() {
+  for (const FilePtr& file : files_) {
+    const Exclusive exclusive(*store_, *file);
+    if (--file->removals == 0 && !file->deleted) (void)store_->rewrite(*file, file->stored.owner);
+  }
+}
+
+void FileLockStore::Removal::removed() {
+  for (const FilePtr& file : files_) {
+    const Exclusive exclusive(*store_, *file);
+    if (file->guard == nullptr || file->path != dir_ || !store_->io_.is_key_prefix(dir_)) continue;
+    file->deleted = true;
+    file->displaced_renewal_ns = file->guard->confirmed_ns.load();
+    file->confirmed_ns = 0;
+  }
+}
+
+bool FileLockStore::Removal::remove_lock_files() {
+  if (store_ == nullptr) return false;
+  const auto names = store_->io_.list(dir_);
+  if (!names || !std::ranges::all_of(*names, is_lock_file_name)) return false;
+  RAGFS_PAUSE_POINT("lock_files.listed");
+  std::vector<FilePtr> own;
+  for (const std::string& name : *names) {
+    const std::string file = fmt::format("{}/{}", dir_, name);
+    const auto at = std::ranges::find(files_, file, [](const FilePtr& held) { return held->name; });
+    if (at != files_.end()) {
+      own.push_back(*at);
+    } else if (!store_->io_.remove_if_stale(file)) {
+      return false;
+    }
+  }
+  return std::ranges::all_of(own, [&](const FilePtr& file) {
+    const Exclusive exclusive(*store_, *file);
+    return store_->io_.remove(file->name, file->stored).has_value();
+  });
+}
+
+void FileLockStore::Removal::renamed_to(PathView target) {
+  if (target.text() == dir_) return;
+  for (const FilePtr& file : files_) {
+    const Exclusive exclusive(*store_, *file);
+    (void)store_->io_.remove(std::string(target.text()) + file->name.substr(dir_.size()), file->stored);
+  }
+}
+
+}  // namespace ragfs

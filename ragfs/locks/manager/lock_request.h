@@ -1,0 +1,71 @@
+// LockRequest, LockConflict and LockHandoff: the arguments and results of path-lock calls.
+// Thread-safety: values.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "ragfs/error.h"
+
+namespace ragfs {
+
+// What the first step of an attempt has learned about a path, so that the later steps need not ask the backend again.
+struct LockHints {
+  std::optional<bool> is_directory;
+  bool has_parent = false;  // the parent directory is known to exist
+};
+
+struct LockRequest {
+  std::string path;
+  bool tree = false;         // true: locks `path` and everything below it; false: an exact lock of `path` alone
+  std::string lock_path;     // name of a lock set's lock file; "" for an automatic lock (file_lock_store.h)
+  bool make_parents = true;  // false: fail with not_found instead of creating the directory of the lock file
+  LockHints hints = {};      // set by the LockStore
+
+  bool is_lock_set() const { return !lock_path.empty(); }
+};
+
+// Describes the existing lock that prevents a request from being granted.
+struct LockConflict {
+  std::string lock_path;
+  std::string owner;  // "" if unknown
+  bool tree = false;
+  int64_t renewed_ns = 0;   // the time in its token; 0 if unknown
+  bool is_running = false;  // its holder is known to be running
+};
+
+// The result of an attempt or of a search: no conflict, a conflict, or an error.
+using LockOutcome = Result<std::optional<LockConflict>>;
+inline bool is_free(const LockOutcome& outcome) { return outcome && !*outcome; }
+
+// Identifies a lock set that its holder has handed off, so that another thread or process can take it over ("adopt"
+// it). Comes from the caller, so every field must be verified.
+struct LockHandoff {
+  // The ID of the lock set in the holder's process. "" in handoffs of old OpenViking versions, which skip
+  // LockManager::hand_off().
+  std::string lease_ref;
+  std::string owner_id;                 // the owner that is recorded in the lock set's lock files
+  std::vector<std::string> lock_paths;  // the LockRequest::lock_path of each lock of the lock set
+  // The locks that the lock set claims to hold. Their `lock_path` is not set. Empty for old OpenViking versions.
+  std::vector<LockRequest> covered;
+};
+
+// Returns a lock_conflict error with the message `lock acquire timed out after Nms`.
+Error lock_timeout_error(int64_t timeout_ms);
+// Whether `path` is strictly below `dir`.
+bool is_descendant(std::string_view path, std::string_view dir);
+// Returns the parent of the normalized `path`, or "/" for "/".
+std::string_view parent_of_locked(std::string_view path);
+// Keeps one request per path, preferring a tree lock, and sorts by path length and then by path. Every caller thus
+// gets the same order, with ancestors before their descendants.
+std::vector<LockRequest> deduplicated(std::vector<LockRequest> requests);
+// Returns the element of `held` that covers `request`, or nullptr. A tree lock covers every request at or below its
+// path. An exact lock covers only an exact request for the same path.
+const LockRequest* find_cover(const std::vector<LockRequest>& held, const LockRequest& request);
+// Errors: invalid_argument if `handoff.covered` claims more than the locks `held` cover.
+Result<void> check_claims(const LockHandoff& handoff, const std::vector<LockRequest>& held);
+
+}  // namespace ragfs

@@ -1,0 +1,78 @@
+// LockStore: path locks that exclude other processes. LockManager calls it after excluding the threads of this
+// process.
+//
+// Each lock is a token (lock_token.h) in a lock file (FileLockStore) or in Redis (RedisLockStore). A token that is
+// not renewed within the expiry is stale, and any process may remove it. No method waits for a lock.
+// Exception: FileLockStore creates tokens only in shared mounts, whose backends other processes can reach.
+// Thread-safety: all methods may be called from any thread. A child of fork() must not use or destroy the object.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "ragfs/context.h"
+#include "ragfs/error.h"
+#include "ragfs/locks/manager/lock_request.h"
+
+namespace ragfs {
+
+class LockStore {
+ public:
+  using Requests = std::vector<LockRequest>;
+
+  virtual ~LockStore() = default;
+
+  // Called before acquire(): returns a conflict that is visible without creating a token. LockManager polls a busy
+  // lock with it, because for acquire() it must first add the locks to its table, where they block other threads.
+  // May also update a non-empty LockRequest::lock_path, the name of the lock file. That name depends on whether the
+  // locked path is currently a directory (lock_names.h). Errors: as acquire().
+  virtual LockOutcome probe(Requests& /*requests*/, const std::string& /*owner*/) { return std::nullopt; }
+  // Takes all locks, or takes none and returns a conflict. Tokens of the same owner are reference-counted.
+  // Errors: internal `lock I/O error: ...`.
+  virtual LockOutcome acquire(const Requests& requests, const std::string& owner) = 0;
+  // Releases the locks of one acquire() or adopt(). A token that cannot be removed expires.
+  virtual void release(const Requests& requests, const std::string& owner) = 0;
+  // Whether a lock of `path` alone, without its subtree, would conflict with a token. With `ignore_stale`, stale tokens
+  // do not count.
+  virtual Result<bool> is_locked(const std::string& path, bool ignore_stale) = 0;
+  // Returns a valid token of any owner that conflicts with `requests`. Changes nothing. Errors: as acquire().
+  virtual LockOutcome find_holder(const Requests& requests) = 0;
+  // The number of stale tokens that this object has removed.
+  virtual uint64_t stale_removed() const = 0;
+
+  // Renews all tokens. Must be called more often than the expiry. Returns early when `stop` becomes true.
+  // Slow renewals may continue in the background.
+  virtual void renew_all(const Cancellation& stop) = 0;
+  // Ends those background renewals permanently, and waits for them.
+  virtual void cancel_renewals() {}
+  // Renews these tokens. Returns false if one is lost or cannot be confirmed.
+  virtual bool renew(const Requests& requests, const std::string& owner) = 0;
+  // Asks the storage whether the tokens are still valid; called before each mutation under a lock set. Errors: as
+  // acquire().
+  virtual Result<bool> verify(const Requests& requests, const std::string& owner) = 0;
+  // The wall clock before the last successful renewal of the oldest token, or 0 if a token is known to be lost or
+  // released. INT64_MAX if the locks need no token. Does no I/O.
+  virtual int64_t renewed_at_ns(const Requests& requests, const std::string& owner) const = 0;
+  bool holds(const Requests& requests, const std::string& owner) const { return renewed_at_ns(requests, owner) != 0; }
+
+  // Starts a handoff: offers the tokens to any process that wants to take over ("adopt") the lock set. They are renewed
+  // until another process adopts them; holds() is false afterwards.
+  // Returns true if every lock has a token and all tokens were renewed. The tokens alone then exclude all other owners,
+  // so LockManager removes the locks from its in-memory table. After false, the tokens are parked too, but
+  // LockManager keeps the locks in its table.
+  virtual bool park(const Requests& requests, const std::string& owner) = 0;
+  // Adopts tokens that this object parked. Returns false, and leaves them parked, if one is lost. Errors: as acquire().
+  virtual Result<bool> resume(const Requests& requests, const std::string& owner) = 0;
+  // Stops renewing parked tokens without removing them. Called when they are lost or another process has adopted them,
+  // and at shutdown, after which another process can still adopt them until they expire.
+  virtual void stop_renewing(const Requests& requests, const std::string& owner) = 0;
+  // Adopts the tokens of another process and returns the locks that they represent. Returns nothing if a token is
+  // missing, or if another process has adopted it and may still be running.
+  // Errors: as acquire(); invalid_argument if `handoff.covered` lists a lock that the
+  // tokens do not provide, such as a tree lock where the token is for an exact lock.
+  virtual Result<std::optional<Requests>> adopt(const LockHandoff& handoff) = 0;
+};
+
+}  // namespace ragfs

@@ -1,0 +1,45 @@
+// LockToken: the value that marks a path lock for other processes, in a lock file or in Redis
+// (docs/internals/formats.md). Thread-safety: values and pure functions.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <string_view>
+
+#include "ragfs/context.h"
+#include "ragfs/error.h"
+
+namespace ragfs {
+
+// On a local disk, the suffix of a token is one of these, followed by KernelLocks::name().
+inline constexpr std::string_view kHolderMark = "~holder-";    // the process that acquired the lock
+inline constexpr std::string_view kAdopterMark = "~adopter-";  // a process that adopted it
+
+// What is proven about the process that a token names. A stopped process counts as running.
+enum class HolderState : uint8_t { unknown, running, exited };
+
+struct LockToken {
+  std::string owner;    // the owner ID; a suffix that starts with "~" may name the process
+  int64_t time_ns = 0;  // wall clock of the last renewal
+  bool tree = false;    // true: locks the path and its subtree; false: an exact lock of the path alone
+
+  // The owner ID without the suffix.
+  std::string_view owner_id() const { return std::string_view(owner).substr(0, owner.find('~')); }
+  std::string_view suffix() const { return std::string_view(owner).substr(owner_id().size()); }
+};
+
+std::string lock_token_text(const LockToken& token);  // "OWNER:TIME_NS:T" for a tree lock, else "OWNER:TIME_NS:E"
+// Errors: internal `invalid lock token: ...`.
+Result<LockToken> parse_lock_token(std::string_view text);
+
+// The time until which the holder of a token that was renewed at the wall clock time `renewed_ns` may send requests.
+// The last tenth of the token's lifetime is left for requests in transit, and for differences between clocks.
+Deadline usable_until(int64_t renewed_ns, int64_t expire_ms);
+
+// Returns a new "~SCOPE-PID-START-RANDOM", for storage without KernelLocks. A process that takes over ("adopts") a
+// handed-off lock set appends it to the owner of each token, so that no other process can adopt, renew or release that.
+std::string adopter_suffix();
+// The state of the process with that adopter_suffix(). It is unknown outside its PID namespace.
+HolderState state_of_adopter(std::string_view suffix);
+
+}  // namespace ragfs

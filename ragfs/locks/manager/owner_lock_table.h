@@ -1,0 +1,50 @@
+// OwnerLockTable: the path locks that the owners in one process hold, and the search for conflicts among them.
+//
+// Thread-safety: not thread-safe. LockManager guards it with its mutex.
+#pragma once
+
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "ragfs/locks/manager/lock_request.h"
+
+namespace ragfs {
+
+class OwnerLockTable {
+ public:
+  // Returns a lock of another owner that conflicts with a request.
+  std::optional<LockConflict> conflict(const LockRequest& request, std::string_view owner);
+  std::optional<LockConflict> conflict(const std::vector<LockRequest>& requests, std::string_view owner);
+  // Does not check for conflicts. An owner may add a lock several times, and must remove it as often.
+  void add(const std::vector<LockRequest>& requests, const std::string& owner);
+  void remove(const std::vector<LockRequest>& requests, std::string_view owner);
+
+  // The number and total duration of the searches below requested tree locks.
+  uint64_t descendant_scans() const { return descendant_scans_; }
+  uint64_t descendant_scan_ns() const { return descendant_scan_ns_; }
+
+ private:
+  struct Entry {
+    std::string owner;
+    bool tree = false;
+    uint32_t count = 1;  // lock sets and operations of the owner that hold it
+    std::string lock_path;
+  };
+
+  static LockConflict conflict_with(std::string_view path, const Entry& entry);
+  // These return a lock of another owner than `owner`.
+  std::optional<LockConflict> lock_at(std::string_view path, std::string_view owner) const;
+  std::optional<LockConflict> tree_lock_above(std::string_view path, std::string_view owner) const;
+  std::optional<LockConflict> lock_below(const std::string& dir, std::string_view owner) const;
+  void remove_one(const LockRequest& request, std::string_view owner);
+
+  std::map<std::string, std::vector<Entry>, std::less<>> entries_;  // by path
+  uint64_t descendant_scans_ = 0;
+  uint64_t descendant_scan_ns_ = 0;
+};
+
+}  // namespace ragfs

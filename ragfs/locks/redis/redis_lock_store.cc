@@ -1,0 +1,538 @@
+#include "ragfs/locks/redis/redis_lock_store.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <utility>
+
+#include "ragfs/base/result_macros.h"
+#include "ragfs/clock.h"
+
+namespace ragfs {
+namespace {
+
+using redis::RespValue;
+
+// Longer than the timeout of a cache lookup, because a lock has no fallback.
+constexpr int64_t kTimeoutMs = 2'000;
+constexpr size_t kMaxRenewalBatch = 512;
+
+// In the scripts, `holder` is the owner field of a token, including any adopter suffix. A token from before `oldest` is
+// stale. Every write extends the lifetime of the hash to twice the expiry, so Redis deletes only abandoned hashes.
+
+// KEYS: the global hash, then one per request. ARGV: owner, expiry in ms, mode, then path and kind of each request.
+// Returns the number of stale tokens removed, followed by the path and token of a conflict if there is one, or by the
+// time of the new tokens in microseconds.
+// The first loop looks for a conflict at each path, above it and, for a tree lock, below it. A malformed token is a
+// conflict and is never removed. The second loop writes the tokens; an existing token keeps its suffix and kind T.
+// Every mode reports conflicts:
+// - "acquire" removes the stale tokens that would conflict, and takes the locks if no conflict remains;
+// - "check" removes these stale tokens too, but takes no lock;
+// - "query" changes nothing and ignores stale tokens;
+// - "query_all" changes nothing and reports stale tokens as conflicts.
+constexpr std::string_view kAcquireScript = R"lua(
+local owner, expire_ms = ARGV[1], tonumber(ARGV[2])
+local time = redis.call('TIME')
+local oldest = time[1] + time[2] / 1e6 - expire_ms / 1000
+local removed = 0
+local function held_by_another(key, path, token, trees_only)
+  if not token then return false end
+  local holder, ns, kind = string.match(token, '^(.*):(%d+):([ET])$')
+  if (holder and string.match(holder, '^[^~]*') == owner) or (trees_only and kind == 'E') then return false end
+  if holder and ns / 1e9 < oldest and ARGV[3] ~= 'query_all' then
+    if ARGV[3] == 'query' then return false end
+    redis.call('HDEL', key, path)
+    removed = removed + 1
+    return false
+  end
+  return true
+end
+for i = 2, #KEYS do
+  local key, path, kind = KEYS[i], ARGV[2 * i], ARGV[2 * i + 1]
+  local token = redis.call('HGET', key, path)
+  if held_by_another(key, path, token, false) then return {removed, path, token} end
+  local above = path
+  while above ~= '/' do
+    above = string.match(above, '^(.+)/[^/]*$') or '/'
+    for _, at in ipairs({key, KEYS[1]}) do
+      token = redis.call('HGET', at, above)
+      if held_by_another(at, above, token, true) then return {removed, above, token} end
+    end
+  end
+  if kind == 'T' then
+    local all = redis.call('HGETALL', key)
+    for j = 1, #all, 2 do
+      local below = string.sub(all[j], 1, #path + 1) == path .. '/'
+      if below and held_by_another(key, all[j], all[j + 1], false) then return {removed, all[j], all[j + 1]} end
+    end
+  end
+end
+if ARGV[3] ~= 'acquire' then return {removed} end
+for i = 2, #KEYS do
+  local key, path, kind = KEYS[i], ARGV[2 * i], ARGV[2 * i + 1]
+  local own = redis.call('HGET', key, path)
+  if own and string.sub(own, -1) == 'T' then kind = 'T' end
+  local holder = string.match(own or '', '^(.*):%d+:[ET]$') or owner
+  redis.call('HSET', key, path, string.format('%s:%s%06d000:%s', holder, time[1], time[2], kind))
+  if redis.call('PTTL', key) < 2 * expire_ms then redis.call('PEXPIRE', key, 2 * expire_ms) end
+end
+return {removed, time[1] * 1e6 + time[2]}
+)lua";
+
+// Removes the owner's tokens, except those that another store has adopted.
+// KEYS: one per path. ARGV: owner, adopter suffix, minimum age in ms, the paths, then a time in microseconds.
+// Tokens written after that time are kept, because this may be a delayed copy of a request, and the owner may have
+// acquired them again. Returns the time of the newest such token, or 0.
+constexpr std::string_view kDropScript = R"lua(
+local time = redis.call('TIME')
+local youngest = time[1] + time[2] / 1e6 - ARGV[3] / 1000
+local newest = 0
+for i = 1, #KEYS do
+  local token = redis.call('HGET', KEYS[i], ARGV[i + 3])
+  local holder, ns = string.match(token or '', '^(.*):(%d+):[ET]$')
+  local ours = holder == ARGV[1] or holder == ARGV[1] .. ARGV[2]
+  if ours and (ARGV[3] == '0' or ns / 1e9 <= youngest) then
+    local us = tonumber(string.sub(ns, 1, -4)) or 0
+    if us <= tonumber(ARGV[#ARGV]) then redis.call('HDEL', KEYS[i], ARGV[i + 3]) else newest = math.max(newest, us) end
+  end
+end
+return newest
+)lua";
+
+// KEYS: one per path. ARGV: owner, owner with adopter suffix, expiry in ms, the paths, a holder that has exited or "",
+// then the mode: "adopt", or "query" to change nothing. Returns the kinds, or nothing if a token is missing.
+// If another store has adopted a token that is not stale, returns its holder as a string.
+constexpr std::string_view kAdoptScript = R"lua(
+local time = redis.call('TIME')
+local oldest = time[1] + time[2] / 1e6 - ARGV[3] / 1000
+local kinds = {}
+for i = 1, #KEYS do
+  local holder, ns, kind = string.match(redis.call('HGET', KEYS[i], ARGV[i + 3]) or '', '^(.*):(%d+):([ET])$')
+  if not holder or holder == '' then return {} end
+  local is_offered = holder == ARGV[1] or holder == ARGV[2] or holder == ARGV[#ARGV - 1]
+  local has_expired = ns / 1e9 < oldest and string.match(holder, '^[^~]*') == ARGV[1]
+  if not is_offered and not has_expired then return holder end
+  kinds[i] = kind
+end
+if ARGV[#ARGV] == 'query' then return kinds end
+for i = 1, #KEYS do
+  redis.call('HSET', KEYS[i], ARGV[i + 3], string.format('%s:%s%06d000:%s', ARGV[2], time[1], time[2], kinds[i]))
+  if redis.call('PTTL', KEYS[i]) < 2 * ARGV[3] then redis.call('PEXPIRE', KEYS[i], 2 * ARGV[3]) end
+end
+return kinds
+)lua";
+
+// KEYS: one per token. ARGV: expiry in ms, adopter suffix, mode, then path, owner and expected token ("" = any of the
+// owner) of each. Mode "park" removes the suffix from the owner, "resume" adds it, and "renew" leaves it as it is.
+// A token with this store's suffix is always ours. A token without a suffix may have been adopted by upstream, or
+// adopted and parked again by another store, so it must also equal the expected token if one is given.
+// Returns two values per token: the new token ("" = lost), and 1 if the old one was stale.
+constexpr std::string_view kRenewScript = R"lua(
+local time = redis.call('TIME')
+local oldest = time[1] + time[2] / 1e6 - ARGV[1] / 1000
+local results = {}
+for i = 1, #KEYS do
+  local path, owner, expected = ARGV[3 * i + 1], ARGV[3 * i + 2], ARGV[3 * i + 3]
+  local token = redis.call('HGET', KEYS[i], path) or ''
+  local holder, ns, kind = string.match(token, '^(.*):(%d+):([ET])$')
+  results[2 * i - 1], results[2 * i] = '', 0
+  if holder == owner .. ARGV[2] or (holder == owner and (expected == '' or expected == token)) then
+    if ARGV[3] == 'park' then holder = owner elseif ARGV[3] == 'resume' then holder = owner .. ARGV[2] end
+    results[2 * i - 1] = string.format('%s:%s%06d000:%s', holder, time[1], time[2], kind)
+    results[2 * i] = ns / 1e9 < oldest and 1 or 0
+    redis.call('HSET', KEYS[i], path, results[2 * i - 1])
+    if redis.call('PTTL', KEYS[i]) < 2 * ARGV[1] then redis.call('PEXPIRE', KEYS[i], 2 * ARGV[1]) end
+  end
+end
+return results
+)lua";
+
+constexpr std::string_view kAccountsPrefix = "/local/";
+
+bool spans_hashes(const LockRequest& request) {
+  return request.tree && (request.path == "/" || request.path == "/local");
+}
+
+std::vector<std::string> paths_of(const std::vector<LockRequest>& requests) {
+  std::vector<std::string> paths;
+  for (const LockRequest& request : requests) paths.push_back(request.path);
+  return paths;
+}
+
+std::unexpected<Error> unexpected_lock_reply() {
+  return fail(ErrorCode::internal, "lock I/O error: unexpected reply from Redis");
+}
+
+LockConflict conflict_in(const RespValue& reply) {
+  const auto token = parse_lock_token(reply.items[2].text.view());
+  if (!token) return {.lock_path = reply.items[1].text.str()};
+  return {.lock_path = reply.items[1].text.str(),
+          .owner = std::string(token->owner_id()),
+          .tree = token->tree,
+          .renewed_ns = token->time_ns,
+          .is_running = state_of_adopter(token->suffix()) == HolderState::running};
+}
+
+bool has_exited_adopter(std::string_view holder, std::string_view owner) {
+  return holder.starts_with(owner) && state_of_adopter(holder.substr(owner.size())) == HolderState::exited;
+}
+
+}  // namespace
+
+RedisLockStore::RedisLockStore(std::shared_ptr<redis::RedisClient> redis, std::string service_name, int64_t expire_ms)
+    : redis_(std::move(redis)),
+      service_name_(std::move(service_name)),
+      expire_ms_(expire_ms),
+      acquire_(kAcquireScript),
+      drop_(kDropScript),
+      adopt_(kAdoptScript),
+      renew_(kRenewScript) {}
+
+std::string RedisLockStore::key_of(std::string_view path) const {
+  std::string scope = "global";
+  if (path.starts_with(kAccountsPrefix) && path.size() > kAccountsPrefix.size()) {
+    const std::string_view account =
+        path.substr(kAccountsPrefix.size(), path.find('/', kAccountsPrefix.size()) - kAccountsPrefix.size());
+    scope = account == "_system" ? "scope:_system" : fmt::format("scope:account:{}", account);
+  }
+  return fmt::format("{{{}}}:ov:pathlock:{}:tokens", service_name_, scope);
+}
+
+Result<RespValue> RedisLockStore::run(const redis::RedisScript& script, const std::vector<std::string>& paths,
+                                      std::vector<std::string> arguments) {
+  std::vector<std::string> keys;
+  for (const std::string& path : paths) keys.push_back(key_of(path));
+  auto reply = redis_->run(script, keys, arguments, redis::Repeat::yes, Deadline::in_ms(kTimeoutMs));
+  if (reply) return reply;
+  return fail(ErrorCode::internal, "lock I/O error: Redis PathLock operation failed: " + reply.error().text());
+}
+
+LockOutcome RedisLockStore::run_acquire(const Requests& requests, const std::string& owner, std::string_view mode) {
+  std::vector<std::string> paths = {"/"};
+  std::vector<std::string> arguments = {owner, std::to_string(expire_ms_), std::string(mode)};
+  for (const LockRequest& request : requests) {
+    paths.push_back(request.path);
+    arguments.insert(arguments.end(), {request.path, request.tree ? "T" : "E"});
+  }
+  RAGFS_ASSIGN_OR_RETURN(const auto reply, run(acquire_, paths, std::move(arguments)));
+  if (!reply.is_array() || reply.items.empty()) return unexpected_lock_reply();
+  stale_removed_ += static_cast<uint64_t>(reply.items[0].integer);
+  if (reply.items.size() == 2) server_time_us_ = reply.items[1].integer;
+  if (reply.items.size() < 3) return std::optional<LockConflict>();
+  return std::optional(conflict_in(reply));
+}
+
+LockOutcome RedisLockStore::acquire(const Requests& requests, const std::string& owner) {
+  if (std::ranges::any_of(requests, spans_hashes)) {
+    return fail(ErrorCode::invalid_argument,
+                "a tree lock in Redis must be below '/local': lock '/local/<account>' or a path below it");
+  }
+  const int64_t start_ns = Clock::system().wall_ns();
+  auto found = run_acquire(requests, owner, "acquire");
+  while (found && *found && finish_release(**found)) found = run_acquire(requests, owner, "acquire");
+  if (!found) {
+    release_later(paths_of(requests), owner);  // the script may have run
+    return found;
+  }
+  if (*found) return found;
+  const MutexLock lock(mutex_);
+  for (const LockRequest& request : requests) {
+    Held& held = attach(request.path, owner, start_ns);
+    held.tree = held.tree || request.tree;
+    held.token.clear();  // the script rewrote the token and does not return it
+  }
+  return found;
+}
+
+RedisLockStore::Held* RedisLockStore::find(const std::string& path, const std::string& owner) {
+  const auto at = held_.find(path);
+  return at != held_.end() && at->second.owner == owner ? &at->second : nullptr;
+}
+
+RedisLockStore::Held& RedisLockStore::attach(const std::string& path, const std::string& owner, int64_t start_ns) {
+  Held& held = held_[path];
+  if (held.owner != owner) held = Held{.owner = owner};
+  ++held.count;
+  held.renewed_ns = start_ns;
+  (void)forget_release(path, owner);
+  return held;
+}
+
+std::vector<std::string> RedisLockStore::detach(const Requests& requests, const std::string& owner, bool parked) {
+  std::vector<std::string> unused;
+  const MutexLock lock(mutex_);
+  for (const LockRequest& request : requests) {
+    Held* const held = find(request.path, owner);
+    if (held == nullptr || (parked && held->parked == 0)) continue;
+    if (parked) --held->parked;
+    if (--held->count > 0) continue;
+    held_.erase(request.path);
+    unused.push_back(request.path);
+  }
+  return unused;
+}
+
+void RedisLockStore::release(const Requests& requests, const std::string& owner) {
+  const std::vector<std::string> unused = detach(requests, owner, /*parked=*/false);
+  if (!unused.empty() && !drop(unused, owner, 0)) release_later(unused, owner);
+  finish_parking(requests, owner);
+}
+
+void RedisLockStore::stop_renewing(const Requests& requests, const std::string& owner) {
+  (void)detach(requests, owner, /*parked=*/true);
+}
+
+bool RedisLockStore::drop(const std::vector<std::string>& paths, const std::string& owner, int64_t min_age_ms) {
+  std::vector<std::string> arguments = {owner, adopter_suffix_, std::to_string(min_age_ms)};
+  arguments.insert(arguments.end(), paths.begin(), paths.end());
+  arguments.push_back(std::to_string(server_time_us_.load()));
+  constexpr int kMaxAttempts = 3;
+  for (int attempt = 0; attempt < kMaxAttempts; ++attempt) {
+    const auto newest_us = run(drop_, paths, arguments);
+    if (!newest_us || newest_us->integer == 0) return newest_us.has_value();
+    arguments.back() = std::to_string(newest_us->integer);  // the token was renewed
+  }
+  return false;
+}
+
+void RedisLockStore::release_later(const std::vector<std::string>& paths, const std::string& owner) {
+  const int64_t now_ns = Clock::system().monotonic_ns();
+  const MutexLock lock(mutex_);
+  for (const std::string& path : paths) {
+    if (find(path, owner) != nullptr) continue;  // another lock set of this owner still needs the token
+    if (pending_releases_.size() < kMaxPendingReleases) pending_releases_.push_back({path, owner, now_ns});
+  }
+}
+
+bool RedisLockStore::forget_release(const std::string& path, const std::string& owner) {
+  const auto matches = [&](const PendingRelease& pending) { return pending.path == path && pending.owner == owner; };
+  return std::erase_if(pending_releases_, matches) > 0;
+}
+
+// A token whose release failed would block this process until the next retry_releases(), so acquire() removes it at
+// once. drop() needs no minimum age here: the caller's conflicting lock is already in LockManager's table, so the
+// token's owner cannot acquire the path again meanwhile.
+bool RedisLockStore::finish_release(const LockConflict& conflict) {
+  {
+    const MutexLock lock(mutex_);
+    if (find(conflict.lock_path, conflict.owner) != nullptr) return false;
+    if (!forget_release(conflict.lock_path, conflict.owner)) return false;
+  }
+  if (drop({conflict.lock_path}, conflict.owner, 0)) return true;
+  release_later({conflict.lock_path}, conflict.owner);
+  return false;
+}
+
+void RedisLockStore::retry_releases(const Cancellation& stop) {
+  while (!stop.is_requested()) {
+    PendingRelease pending;
+    {
+      const MutexLock lock(mutex_);
+      if (pending_releases_.empty()) return;
+      pending = pending_releases_.front();
+    }
+    // The minimum age protects a token that the same owner has acquired since.
+    const int64_t age_ms = (Clock::system().monotonic_ns() - pending.since_ns) / kNsPerMs;
+    if (!drop({pending.path}, pending.owner, std::max<int64_t>(age_ms, 1))) return;
+    const MutexLock lock(mutex_);
+    // A later entry stays, because its token may have been younger than the minimum age.
+    std::erase_if(pending_releases_, [&](const PendingRelease& other) {
+      return other.path == pending.path && other.owner == pending.owner && other.since_ns <= pending.since_ns;
+    });
+  }
+}
+
+Result<bool> RedisLockStore::is_locked(const std::string& path, bool ignore_stale) {
+  RAGFS_ASSIGN_OR_RETURN(const auto found, run_acquire({{path, false, {}}}, "", ignore_stale ? "query" : "query_all"));
+  return found.has_value();
+}
+
+Result<void> RedisLockStore::renew_batch(std::span<const Renewal> batch, std::string_view mode) {
+  const std::vector<BeforeRenewal> before = states_before(batch);
+  std::vector<std::string> paths;
+  std::vector<std::string> arguments = {std::to_string(expire_ms_), adopter_suffix_, std::string(mode)};
+  for (size_t i = 0; i < batch.size(); ++i) {
+    paths.push_back(batch[i].path);
+    arguments.insert(arguments.end(), {batch[i].path, batch[i].owner, before[i].expected});
+  }
+  const int64_t start_ns = Clock::system().wall_ns();
+  RAGFS_ASSIGN_OR_RETURN(const auto results, run(renew_, paths, std::move(arguments)));
+  if (results.items.size() != 2 * batch.size()) return unexpected_lock_reply();
+
+  for (size_t i = 0; i < batch.size(); ++i) {
+    std::string token = results.items[2 * i].text.str();
+    // An earlier reply that reported a stale token may have been lost, so the local time counts too.
+    const bool is_overdue = !token.empty() && before[i].renewed_ns < Clock::system().wall_ns() - expire_ms_ * kNsPerMs;
+    const bool was_stale = results.items[2 * i + 1].integer == 1 || is_overdue;
+    // Upstream may have taken a conflicting lock without removing the stale token.
+    if (was_stale && drop_if_contested(batch[i], before[i].tree)) token.clear();
+    record_renewal(batch[i], before[i], std::move(token), start_ns);
+  }
+  return {};
+}
+
+std::vector<RedisLockStore::BeforeRenewal> RedisLockStore::states_before(std::span<const Renewal> batch) {
+  std::vector<BeforeRenewal> states(batch.size());
+  const MutexLock lock(mutex_);
+  for (size_t i = 0; i < batch.size(); ++i) {
+    const Held* const held = find(batch[i].path, batch[i].owner);
+    if (held == nullptr) continue;
+    // Upstream adopts a token without changing its owner, so any change to a parked token is an adoption.
+    if (held->parked == held->count) states[i].expected = held->token;
+    states[i].tree = held->tree;
+    states[i].renewed_ns = held->renewed_ns;
+  }
+  return states;
+}
+
+bool RedisLockStore::drop_if_contested(const Renewal& renewal, bool tree) {
+  if (is_free(run_acquire({{renewal.path, tree, {}}}, renewal.owner, "check"))) return false;
+  (void)drop({renewal.path}, renewal.owner, 0);
+  return true;
+}
+
+void RedisLockStore::record_renewal(const Renewal& renewal, const BeforeRenewal& before, std::string token,
+                                    int64_t start_ns) {
+  const MutexLock lock(mutex_);
+  Held* const held = find(renewal.path, renewal.owner);
+  if (held == nullptr) return;
+  if (!token.empty()) {
+    held->renewed_ns = std::max(held->renewed_ns, start_ns);
+    // Replies of concurrent renewals arrive in any order. The times in the tokens have equal lengths.
+    const auto time_of = [](std::string_view text) { return text.substr(std::min(text.find(':'), text.size())); };
+    if (time_of(token) > time_of(held->token)) held->token = std::move(token);
+    return;
+  }
+  // The token is lost, unless another thread has changed it meanwhile.
+  if (held->renewed_ns > start_ns) return;
+  if (!before.expected.empty() && before.expected != held->token) return;
+  held_.erase(renewal.path);
+}
+
+Result<bool> RedisLockStore::renew_owned(const Requests& requests, const std::string& owner, std::string_view mode) {
+  if (!holds(requests, owner)) return false;
+  std::vector<Renewal> batch;
+  for (const LockRequest& request : requests) batch.push_back({request.path, owner});
+  RAGFS_RETURN_IF_ERROR(renew_batch(batch, mode));
+  return holds(requests, owner);
+}
+
+Result<bool> RedisLockStore::verify(const Requests& requests, const std::string& owner) {
+  const Result<bool> held = renew_owned(requests, owner, "renew");
+  if (held) return held;
+  // The renewal failed. Other processes may still reach Redis and remove expired tokens, so accept only tokens that
+  // were renewed within half the expiry. The other half remains for the caller's operation.
+  const int64_t oldest_ns = Clock::system().wall_ns() - expire_ms_ * kNsPerMs / 2;
+  return renewed_at_ns(requests, owner) < oldest_ns ? held : true;
+}
+
+bool RedisLockStore::renew(const Requests& requests, const std::string& owner) {
+  return verify(requests, owner).value_or(false);
+}
+
+std::vector<RedisLockStore::Renewal> RedisLockStore::tokens_with_users(const Requests& requests,
+                                                                       const std::string& owner, uint32_t users) {
+  std::vector<Renewal> tokens;
+  const MutexLock lock(mutex_);
+  for (const LockRequest& request : requests) {
+    const Held* const held = find(request.path, owner);
+    if (held != nullptr && held->count == held->parked + users) tokens.push_back({request.path, owner});
+  }
+  return tokens;
+}
+
+void RedisLockStore::finish_parking(const Requests& requests, const std::string& owner) {
+  const std::vector<Renewal> parked = tokens_with_users(requests, owner, 0);
+  if (!parked.empty()) (void)renew_batch(parked, "park");
+}
+
+bool RedisLockStore::park(const Requests& requests, const std::string& owner) {
+  // An offer would let another process take a token from a job that is still running here.
+  const bool is_shared = tokens_with_users(requests, owner, 1).size() < requests.size();
+  const bool renewed = renew_owned(requests, owner, is_shared ? "renew" : "park").value_or(false);
+  {
+    // LockManager parks the lock set even if the renewal failed, and later calls resume() or stop_renewing().
+    const MutexLock lock(mutex_);
+    for (const LockRequest& request : requests) {
+      if (Held* const held = find(request.path, owner)) ++held->parked;
+    }
+  }
+  if (is_shared) finish_parking(requests, owner);
+  return renewed;
+}
+
+Result<bool> RedisLockStore::resume(const Requests& requests, const std::string& owner) {
+  const Result<bool> held = renew_owned(requests, owner, "resume");
+  if (!held || !*held) return held;
+  const MutexLock lock(mutex_);
+  for (const LockRequest& request : requests) {
+    if (Held* const token = find(request.path, owner); token != nullptr && token->parked > 0) --token->parked;
+  }
+  return true;
+}
+
+int64_t RedisLockStore::renewed_at_ns(const Requests& requests, const std::string& owner) const {
+  int64_t oldest_ns = INT64_MAX;
+  const MutexLock lock(mutex_);
+  for (const LockRequest& request : requests) {
+    const auto at = held_.find(request.path);
+    if (at == held_.end() || at->second.owner != owner) return 0;
+    oldest_ns = std::min(oldest_ns, at->second.renewed_ns);
+  }
+  return oldest_ns;
+}
+
+void RedisLockStore::renew_all(const Cancellation& stop) {
+  std::vector<Renewal> all;
+  {
+    const MutexLock lock(mutex_);
+    for (const auto& [path, held] : held_) all.push_back({path, held.owner});
+  }
+  for (size_t at = 0; at < all.size(); at += kMaxRenewalBatch) {
+    const auto batch = std::span(all).subspan(at, std::min(all.size() - at, kMaxRenewalBatch));
+    if (stop.is_requested() || !renew_batch(batch, "renew")) return;
+  }
+  retry_releases(stop);
+}
+
+Result<std::optional<RedisLockStore::Requests>> RedisLockStore::run_adopt(const LockHandoff& handoff,
+                                                                          std::string_view mode) {
+  const std::vector<std::string>& paths = handoff.lock_paths;
+  const std::string& owner = handoff.owner_id;
+  std::vector<std::string> arguments = {owner, owner + adopter_suffix_, std::to_string(expire_ms_)};
+  arguments.insert(arguments.end(), paths.begin(), paths.end());
+  arguments.insert(arguments.end(), {"", std::string(mode)});
+  auto kinds = run(adopt_, paths, arguments);
+  if (kinds && kinds->items.empty() && has_exited_adopter(kinds->text.view(), owner)) {
+    arguments[arguments.size() - 2] = kinds->text.view();
+    kinds = run(adopt_, paths, std::move(arguments));
+  }
+  RAGFS_RETURN_IF_ERROR(kinds);
+  if (kinds->items.size() != paths.size()) return std::nullopt;
+  Requests locks;
+  for (size_t i = 0; i < paths.size(); ++i) locks.push_back({paths[i], kinds->items[i].text.view() == "T", paths[i]});
+  return locks;
+}
+
+Result<std::optional<RedisLockStore::Requests>> RedisLockStore::adopt(const LockHandoff& handoff) {
+  // First check, without changing the tokens, that they lock everything in `handoff.covered`. A rejected handoff then
+  // leaves the tokens for another adopter.
+  const auto offered = run_adopt(handoff, "query");
+  if (!offered || !*offered) return offered;
+  RAGFS_RETURN_IF_ERROR(check_claims(handoff, **offered));
+  const int64_t start_ns = Clock::system().wall_ns();
+  auto adopted = run_adopt(handoff, "adopt");
+  if (!adopted || !*adopted) return adopted;
+  // A token may have been stale. Upstream can then have taken a conflicting lock without removing it.
+  const LockOutcome conflict = run_acquire(**adopted, handoff.owner_id, "check");
+  RAGFS_RETURN_IF_ERROR(conflict);
+  if (conflict->has_value()) {
+    (void)drop(handoff.lock_paths, handoff.owner_id, 0);  // after a failure, they expire again
+    return std::nullopt;
+  }
+  const MutexLock lock(mutex_);
+  for (const LockRequest& request : **adopted) attach(request.path, handoff.owner_id, start_ns).tree = request.tree;
+  return adopted;
+}
+
+}  // namespace ragfs

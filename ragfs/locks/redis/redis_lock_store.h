@@ -1,0 +1,133 @@
+// RedisLockStore: keeps path locks as tokens in Redis. The setting `pathlock.provider: cache` selects it.
+//
+// The layout is that of upstream RAGFS (docs/internals/formats.md), so the two exclude each other. Each account below
+// /local has one hash, and all other paths share one. A field is a path; its value is `owner:time in ns:E|T`. One
+// script acquires a batch atomically. Times come from the server, so client clocks need not agree. A tree lock of `/`
+// or `/local` would span hashes and is rejected. A failed release is retried, up to kMaxPendingReleases; otherwise the
+// token expires.
+//
+// A handoff passes a lock set to another thread or process. The owner ID stays the same, so an adopter appends its
+// suffix
+// `~ID`, which is random per RedisLockStore. The owner field of a token changes as follows:
+//   acquire()  OWNER     a new token
+//   park()     OWNER     offered for adoption; this store's suffix is removed, and the token is still renewed
+//   adopt()    OWNER~ID  taken over; no other store can adopt, renew or release it until it is parked or stale
+//   resume()   OWNER~ID  the same, when the adopter is the store that parked the token
+// Thread-safety: all methods may be called from any thread; no mutex is held across I/O.
+#pragma once
+
+#include <atomic>
+#include <deque>
+#include <map>
+#include <memory>
+#include <span>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "ragfs/base/sync.h"
+#include "ragfs/clients/redis/redis_client.h"
+#include "ragfs/locks/manager/lock_store.h"
+#include "ragfs/locks/manager/lock_token.h"
+
+namespace ragfs {
+
+class RedisLockStore final : public LockStore {
+ public:
+  static constexpr size_t kMaxPendingReleases = 65'536;
+
+  RedisLockStore(std::shared_ptr<redis::RedisClient> redis, std::string service_name, int64_t expire_ms);
+
+  // Errors also: invalid_argument for a tree that spans hashes.
+  LockOutcome acquire(const Requests& requests, const std::string& owner) override;
+  void release(const Requests& requests, const std::string& owner) override;
+  Result<bool> is_locked(const std::string& path, bool ignore_stale) override;
+  LockOutcome find_holder(const Requests& requests) override { return run_acquire(requests, "", "query"); }
+  uint64_t stale_removed() const override { return stale_removed_; }
+  void renew_all(const Cancellation& stop) override;
+  bool renew(const Requests& requests, const std::string& owner) override;
+  Result<bool> verify(const Requests& requests, const std::string& owner) override;
+  int64_t renewed_at_ns(const Requests& requests, const std::string& owner) const override;
+  bool park(const Requests& requests, const std::string& owner) override;
+  Result<bool> resume(const Requests& requests, const std::string& owner) override;
+  void stop_renewing(const Requests& requests, const std::string& owner) override;
+  Result<std::optional<Requests>> adopt(const LockHandoff& handoff) override;
+
+ private:
+  struct Held {
+    std::string owner;
+    uint32_t count = 0;      // references: acquisitions by `owner` that are not yet released
+    bool tree = false;       // kind T, which locks the subtree; otherwise kind E (exact)
+    int64_t renewed_ns = 0;  // wall clock before the last successful renewal
+    uint32_t parked = 0;     // the part of `count` that waits for adoption
+    std::string token;       // as last written; "" = unknown
+  };
+  struct Renewal {
+    std::string path;
+    std::string owner;
+  };
+  // A token's state before its renewal was sent. The defaults are for a token that is no longer held.
+  struct BeforeRenewal {
+    std::string expected;  // the token that Redis must have; "" = any of the owner
+    bool tree = false;
+    int64_t renewed_ns = INT64_MAX;
+  };
+  struct PendingRelease {
+    std::string path;
+    std::string owner;
+    int64_t since_ns = 0;
+  };
+  std::string key_of(std::string_view path) const;  // "{SERVICE}:ov:pathlock:SCOPE:tokens"
+  // Runs a script on the hashes that contain `paths`. All scripts are idempotent and may be retried. Errors: internal.
+  Result<redis::RespValue> run(const redis::RedisScript& script, const std::vector<std::string>& paths,
+                               std::vector<std::string> arguments);
+  // `mode` is "acquire", "query", "query_all" or "check"; see kAcquireScript.
+  LockOutcome run_acquire(const Requests& requests, const std::string& owner, std::string_view mode);
+  // Returns the locks of the handoff's tokens. `mode` is "adopt" or "query"; see kAdoptScript.
+  Result<std::optional<Requests>> run_adopt(const LockHandoff& handoff, std::string_view mode);
+  // Renews tokens in one script and forgets those that are lost. `mode` is "renew", "park" or "resume".
+  Result<void> renew_batch(std::span<const Renewal> batch, std::string_view mode);
+  std::vector<BeforeRenewal> states_before(std::span<const Renewal> batch);
+  // Removes a renewed token from Redis unless it is certain to have no conflict. Returns whether the lock is given up.
+  bool drop_if_contested(const Renewal& renewal, bool tree);
+  // Updates held_ after a renewal that began at `start_ns`. `token` is the new token, or "" if it is lost.
+  void record_renewal(const Renewal& renewal, const BeforeRenewal& before, std::string token, int64_t start_ns);
+  // Renews the tokens of one owner. Returns whether all of them are still held.
+  Result<bool> renew_owned(const Requests& requests, const std::string& owner, std::string_view mode);
+  // The held tokens of `requests` that have exactly `users` references that are not parked.
+  std::vector<Renewal> tokens_with_users(const Requests& requests, const std::string& owner, uint32_t users);
+  // Offers the tokens that have only parked references left.
+  void finish_parking(const Requests& requests, const std::string& owner);
+  // Adds a reference to a token that Redis confirmed after `start_ns`.
+  Held& attach(const std::string& path, const std::string& owner, int64_t start_ns) RAGFS_REQUIRES(mutex_);
+  // Drops one reference to each token, and returns the paths of the tokens that have none left. With `parked`, drops
+  // only parked references.
+  std::vector<std::string> detach(const Requests& requests, const std::string& owner, bool parked);
+  Held* find(const std::string& path, const std::string& owner) RAGFS_REQUIRES(mutex_);
+  // Removes the tokens of `owner` that are at least `min_age_ms` old, so that a retried release keeps a token that the
+  // owner has acquired since. Returns false if Redis is unreachable.
+  bool drop(const std::vector<std::string>& paths, const std::string& owner, int64_t min_age_ms);
+  // Queues the tokens for retry_releases(). A token that does not fit in the queue is left to expire.
+  void release_later(const std::vector<std::string>& paths, const std::string& owner);
+  // Removes an entry of release_later(). Returns whether there was one.
+  bool forget_release(const std::string& path, const std::string& owner) RAGFS_REQUIRES(mutex_);
+  // Removes the conflicting token if it was passed to release_later(). Returns whether it did.
+  bool finish_release(const LockConflict& conflict);
+  void retry_releases(const Cancellation& stop);
+
+  const std::shared_ptr<redis::RedisClient> redis_;
+  const std::string service_name_;
+  const int64_t expire_ms_;
+  const redis::RedisScript acquire_;
+  const redis::RedisScript drop_;
+  const redis::RedisScript adopt_;
+  const redis::RedisScript renew_;
+  const std::string adopter_suffix_ = adopter_suffix();
+  mutable Mutex mutex_;
+  std::map<std::string, Held, std::less<>> held_ RAGFS_GUARDED_BY(mutex_);  // by path; bounded by the locks held
+  std::deque<PendingRelease> pending_releases_ RAGFS_GUARDED_BY(mutex_);    // retried by renew_all()
+  std::atomic<uint64_t> stale_removed_{0};
+  std::atomic<int64_t> server_time_us_{0};  // of a recent token, so it is never ahead of the server's clock
+};
+
+}  // namespace ragfs
