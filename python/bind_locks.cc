@@ -228,9 +228,9 @@ void bind_locks(ClientClass& type) {
       "pathlock_refresh",
       [](BoundClient& self, py::handle, py::handle owned) {
         const LeaseArgument lease = owned_lease_of(owned);
-        const bool held = lock_value_or_throw(
+        const LockStatus status = lock_value_or_throw(
             without_gil([&] { return self.lock_manager().refresh(lease.lease_ref, lease.ownership_ref); }));
-        return held ? "refreshed" : "failed";
+        return status == LockStatus::held ? "refreshed" : "failed";
       },
       arg("ctx"), arg("owned_lease_ref"));
   type.def(

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "ragfs/base/check.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/result_macros.h"
@@ -33,7 +34,9 @@ void FileLockStore::reset_hints(Requests& requests) const {
     const std::string prefix = std::string(parent_of_locked(request.path)) + "/";
     const auto at = files_.lower_bound({prefix, ""});
     const File* const file = at != files_.end() && at->first.first.starts_with(prefix) ? at->second.get() : nullptr;
-    request.hints = {.has_parent = file != nullptr && !file->busy && !file->displaced && file->parked_references == 0};
+    const bool is_idle = file != nullptr && file->access == File::Access::idle;
+    request.hints = {.has_parent =
+                         is_idle && file->state() == LockFileState::in_place && file->parked_references() == 0};
   }
 }
 
@@ -51,7 +54,7 @@ LockOutcome FileLockStore::create_and_confirm(std::vector<LockTarget>& targets, 
     if (!file) return std::unexpected(LockPlanner::creation_error(file.error(), targets[i]));
     if (*file == nullptr) return LockConflict{targets[i].file, "", targets[i].tree};
     references[i] = {*file, targets[i].tree};
-    targets[i].is_created = !(*file)->displaced;
+    targets[i].is_created = !(*file)->may_be_missing();
     return std::nullopt;
   };
   LockOutcome outcome = run_until_conflict(targets.size(), threads, create_one);
@@ -102,15 +105,11 @@ Result<FileLockStore::FilePtr> FileLockStore::add_reference(const LockTarget& ta
     file = entry;
   }
   const Exclusive exclusive(*this, *file, is_new);
-  if (file->invalid) return add_reference(target, owner, write_token);  // another thread has just erased it from files_
-  // Counted before the I/O, because rewrite() derives the token's kind from it. A failure undoes this below.
-  file->tree_references += target.tree ? 1 : 0;
-  const Result<bool> held = write_token(*file, is_new);
-  if (held && *held) {
-    ++file->references;
-    return file;
-  }
-  file->tree_references -= target.tree ? 1 : 0;
+  if (file->has_ended()) return add_reference(target, owner, write_token);  // another thread has just erased it
+  file->begin_reference(target.tree);
+  const Result<LockStatus> held = write_token(*file, is_new);
+  file->end_reference(target.tree, held.value_or(LockStatus::lost));
+  if (held == LockStatus::held) return file;
   if (is_new) forget(*file);
   RAGFS_RETURN_IF_ERROR(held);
   return FilePtr();
@@ -133,24 +132,23 @@ Result<FileLockStore::FilePtr> FileLockStore::attach_adopted(const LockTarget& t
   });
 }
 
-Result<bool> FileLockStore::create(File& file, const LockTarget& target) {
-  file.stored = {file.holder, Clock::system().wall_ns(), target.tree};
-  file.confirmed_ns = file.stored.time_ns;
+Result<LockStatus> FileLockStore::create(File& file, const LockTarget& target) {
+  file.on_first_token({file.holder, Clock::system().wall_ns(), target.tree});
   const Result<void> created = io_.create(file.name, file.stored, target.make_parents);
-  if (created) return true;
-  // On a full disk, the removal that makes room needs a lock too. A later renewal creates the file.
-  if (created.error().code == ErrorCode::full && take_substitute(file)) {
-    file.displaced = true;
-    return true;
+  if (created) {
+    file.on_confirmed();
+    return LockStatus::held;
   }
+  // On a full disk, the removal that makes room needs a lock too. A later renewal creates the file.
+  if (created.error().code == ErrorCode::full && take_substitute(file)) return LockStatus::held;
   if (created.error().code != ErrorCode::already_exists) return std::unexpected(created.error());
-  if (!target.of_lock_set) return false;
+  if (!target.of_lock_set) return LockStatus::lost;
 
   // A job that was resumed after a restart finds the nested locks of its earlier run. No search removes them, because
   // they have its own owner.
   RAGFS_ASSIGN_OR_RETURN(const auto found, io_.read(file.name));
-  if (!found || !is_adoptable(file.name, *found, file.owner)) return false;
-  if (!is_left_over(file, *found)) return false;
+  if (!found || !is_adoptable(file.name, *found, file.owner)) return LockStatus::lost;
+  if (!is_left_over(file, *found)) return LockStatus::lost;
   file.stored = *found;
   return rewrite(file, file.holder);
 }
@@ -161,14 +159,13 @@ bool FileLockStore::is_left_over(const File& file, const LockToken& token) const
   if (token.time_ns < opened_ns_) return true;
   const MutexLock lock(mutex_);
   return std::ranges::any_of(files_, [&](const auto& entry) {
-    return entry.second->owner == file.owner && token.time_ns < entry.second->inherited_ns;
+    return entry.second->owner == file.owner && token.time_ns < entry.second->inherited_ns();
   });
 }
 
-Result<bool> FileLockStore::take_over(File& file, const LockToken& found) {
-  if (has_dead_holder(file.name, found)) file.inherited_ns = Clock::system().wall_ns();
-  file.stored = found;
-  file.confirmed_ns = found.time_ns;
+Result<LockStatus> FileLockStore::take_over(File& file, const LockToken& found) {
+  if (has_dead_holder(file.name, found)) file.on_inherited(Clock::system().wall_ns());
+  file.on_first_token(found);
   return rewrite(file, file.owner + adopter_suffix_in(file.name));
 }
 
@@ -177,17 +174,23 @@ bool FileLockStore::take_substitute(File& file) {
   const Path mount = io_.mount_of(file.name);
   const PathView path = PathView::from_normal(file.path).relative_to(mount);
   const int64_t start_ns = Clock::system().wall_ns();
-  file.substitute = KernelLocks::Substitute::take(*file.kernel_locks, path, file.tree_references > 0);
-  if (file.substitute == nullptr) return false;
-  file.displaced_renewal_ns = start_ns;
+  auto substitute = KernelLocks::Substitute::take(*file.kernel_locks, path, file.needs_tree_token());
+  if (substitute == nullptr) return false;
+  file.on_substituted(std::move(substitute), start_ns);
   return true;
 }
 
 void FileLockStore::forget(File& file) {
-  file.substitute.reset();
-  if (file.invalid.exchange(true)) return;
+  if (file.has_ended()) return;
+  file.on_ended();
   const MutexLock lock(mutex_);
+  RAGFS_DCHECK(files_.at({file.name, file.owner}).get() == &file);
   files_.erase({file.name, file.owner});
+}
+
+LockStatus FileLockStore::lose(File& file) {
+  forget(file);
+  return LockStatus::lost;
 }
 
 void FileLockStore::drop_guard(File& file) {
@@ -197,15 +200,16 @@ void FileLockStore::drop_guard(File& file) {
 void FileLockStore::detach(const Reference& reference, bool parked) {
   File& file = *reference.file;
   const Exclusive exclusive(*this, file);
-  file.tree_references -= reference.tree ? 1 : 0;
-  if (parked && file.parked_references > 0) --file.parked_references;
-  if (--file.references > 0) {
+  if (parked && file.parked_references() > 0) file.unpark_reference();
+  file.drop_reference(reference.tree);
+  if (file.references() > 0) {
     // Downgrade the token to an exact lock. After an error it excludes more than necessary until the next renewal.
-    if (file.stored.tree && file.tree_references == 0) (void)rewrite(file, file.stored.owner);
+    if (file.stored.tree && !file.needs_tree_token()) (void)rewrite(file, file.stored.owner);
     finish_parking(file);
     return;
   }
-  if (!file.invalid && !file.deleted && !parked) (void)io_.remove(file.name, file.stored);
+  const bool may_exist = file.state() == LockFileState::in_place || file.state() == LockFileState::displaced;
+  if (may_exist && !parked) (void)io_.remove(file.name, file.stored);
   forget(file);
   drop_guard(file);
 }
@@ -215,7 +219,9 @@ void FileLockStore::end_grants(const Requests& requests, const std::string& owne
     References references;
     {
       const MutexLock lock(mutex_);
-      if (auto grant = grants_.extract(key_of(requests[i], owner))) references = std::move(grant.mapped());
+      auto grant = grants_.extract(key_of(requests[i], owner));
+      RAGFS_DCHECK(!grant.empty());
+      if (grant) references = std::move(grant.mapped());
     }
     for (const Reference& reference : references) detach(reference, parked);
   });
@@ -245,82 +251,76 @@ LockOutcome FileLockStore::find_holder(const Requests& requests) {
 
 // --- renewal ---
 
-Result<bool> FileLockStore::restore(File& file, const LockToken& token) {
+Result<FileLockStore::Restored> FileLockStore::restore(File& file, const LockToken& token) {
   RAGFS_ASSIGN_OR_RETURN(const auto dir,
                          io_.kind_of(PathView::from_normal(file.name).parent().text(), /*follow_link=*/true));
-  if (dir != FileKind::directory) return true;
+  if (dir != FileKind::directory) return Restored::no_place_yet;
   const auto created = io_.create(file.name, token, /*make_parents=*/false);
   if (created) {
     file.stored = token;
-    file.displaced = false;
-    return true;
+    return Restored::written;
   }
-  if (created.error().code == ErrorCode::already_exists) return false;
-  if (created.error().code == ErrorCode::not_found) return true;
-  if (created.error().code == ErrorCode::full && (file.substitute != nullptr || file.guard != nullptr)) return true;
+  if (created.error().code == ErrorCode::already_exists) return Restored::taken_by_other;
+  if (created.error().code == ErrorCode::not_found) return Restored::no_place_yet;
+  const bool has_stand_in = file.has_substitute() || file.guard != nullptr;
+  if (created.error().code == ErrorCode::full && has_stand_in) return Restored::no_place_yet;
   return fail(ErrorCode::internal, "lock I/O error: " + created.error().text());
 }
 
-Result<bool> FileLockStore::renew_stand_ins(File& file, const Cancellation* stop) {
-  if (file.substitute != nullptr) {
+Result<LockStatus> FileLockStore::renew_stand_ins(File& file, const Cancellation* stop) {
+  if (file.has_substitute()) {
     // Other processes ignore an expired substitute, and leave no sign of that.
-    const bool has_expired = usable_until(file.displaced_renewal_ns, io_.expire_ms()).expired();
-    if (has_expired || !take_substitute(file)) return false;
+    const bool has_expired = usable_until(file.displaced_renewal_ns(), io_.expire_ms()).expired();
+    if (has_expired || !take_substitute(file)) return LockStatus::lost;
   }
-  if (file.guard == nullptr) return true;
+  if (file.guard == nullptr) return LockStatus::held;
   const Exclusive exclusive(*this, *file.guard);
   return rewrite(*file.guard, file.guard->stored.owner, stop);
 }
 
-Result<bool> FileLockStore::rewrite(File& file, const std::string& token_owner, const Cancellation* stop) {
+Result<LockStatus> FileLockStore::rewrite(File& file, const std::string& token_owner, const Cancellation* stop) {
   const int64_t start_ns = Clock::system().wall_ns();
-  if (file.invalid) return false;
-  // While the file is displaced, its guard or substitute holds the lock. If that is lost, so is the lock.
-  RAGFS_ASSIGN_OR_RETURN(const bool is_covered, renew_stand_ins(file, stop));
-  if (!is_covered) {
-    forget(file);
-    return false;
+  if (file.has_ended()) return LockStatus::lost;
+  RAGFS_ASSIGN_OR_RETURN(const LockStatus stand_ins, renew_stand_ins(file, stop));
+  if (stand_ins == LockStatus::lost) return lose(file);
+  if (file.is_being_removed()) {  // ~Removal() rewrites it
+    file.on_rewrite_skipped(start_ns);
+    return LockStatus::held;
   }
-  if (file.removals > 0) {  // a write could recreate the file; ~Removal() rewrites it
-    file.displaced_renewal_ns = start_ns;
-    return true;
+
+  file.on_rewrite_begun();
+  const LockToken next{token_owner, Clock::system().wall_ns(), file.needs_tree_token()};
+  // Upstream adopts a token without changing its owner, so any change to an offered token counts as an adoption.
+  RAGFS_ASSIGN_OR_RETURN(const Update updated,
+                         io_.replace(file.name, file.stored, next, /*exact=*/file.is_offered(), stop));
+  if (updated == Update::done) return confirm(file);
+  if (updated == Update::foreign || !file.may_be_missing()) return lose(file);
+
+  file.on_found_missing(start_ns);
+  RAGFS_ASSIGN_OR_RETURN(const Restored restored, restore(file, next));
+  switch (restored) {
+    case Restored::written: return confirm(file);
+    case Restored::no_place_yet: return LockStatus::held;
+    case Restored::taken_by_other: return lose(file);
   }
-  file.deleted = false;  // restore() may create it
-  const LockToken next{token_owner, Clock::system().wall_ns(), file.tree_references > 0};
-  // replace() updates `file.stored` on success. It normally also overwrites an unexpected token of the same owner,
-  // which a write that reported an error may have left. `is_parked` disables that: upstream adopts a token without
-  // changing its owner, so any change to a parked token counts as an adoption, and the lock is lost.
-  // This includes a token that is being taken over, which has no reference yet. Its holder may just have renewed it.
-  const bool is_parked = file.parked_references == file.references;
-  RAGFS_ASSIGN_OR_RETURN(const auto updated, io_.replace(file.name, file.stored, next, is_parked, stop));
-  Result<bool> held = updated == Update::done;
-  if (updated == Update::missing && file.displaced) {
-    file.displaced_renewal_ns = start_ns;
-    file.confirmed_ns = 0;
-    held = restore(file, next);
-    if (!held || (*held && file.displaced)) return held;  // an error, or the directory is still missing
-  }
+  std::unreachable();
+}
+
+LockStatus FileLockStore::confirm(File& file) {
   RAGFS_PAUSE_POINT("lock_files.renewed");
-  // A gap is a time in which the token was stale or missing, so that it did not exclude other processes.
-  const bool had_gap = Clock::system().wall_ns() - file.confirmed_ns > io_.expire_ms() * kNsPerMs;
-  // Another process may have taken a conflicting lock during the gap, so search again. Neither of these rules it out:
+  // Another process may have taken a conflicting lock during a gap, so search again. Neither of these rules it out:
   // - Our token was unchanged. Upstream can take a conflicting lock without removing a stale token.
   // - A guard held the lock. Upstream does not read the sidecars of ancestors, so it can lock a path below ours.
-  if (*held && had_gap) {
-    const LockTarget target{.path = file.path, .file = file.name, .tree = next.tree, .is_created = true};
-    held = is_free(planner_.confirm({&target, 1}, file.owner, /*threads=*/1));  // an error also loses the lock
-    if (!*held) (void)io_.remove(file.name, file.stored);
+  if (file.has_gap(Clock::system().wall_ns(), io_.expire_ms())) {
+    const LockTarget target{.path = file.path, .file = file.name, .tree = file.stored.tree, .is_created = true};
+    if (!is_free(planner_.confirm({&target, 1}, file.owner, /*threads=*/1))) {  // an error also loses the lock
+      (void)io_.remove(file.name, file.stored);
+      return lose(file);
+    }
   }
-  if (*held) {
-    file.confirmed_ns = next.time_ns;
-  } else {
-    forget(file);
-  }
-  file.displaced = false;
-  file.substitute.reset();
-  // A lost lock keeps its guard until the release, because a write of its holder may be in transit.
-  if (*held) drop_guard(file);
-  return held;
+  file.on_confirmed();
+  drop_guard(file);
+  return LockStatus::held;
 }
 
 void FileLockStore::renew_all(const Cancellation& stop) {
@@ -334,9 +334,9 @@ void FileLockStore::renew_all(const Cancellation& stop) {
     const auto renew_file = [this, file] {
       const Exclusive exclusive(*this, *file);
       // The scope ends a wait for the backend's server. The flag also ends the retries of LockFileIo::replace().
-      const InterruptScope scope([&] { return renewals_.stopping() || file->interrupt_renewal; });
-      const Result<bool> held = rewrite(*file, file->stored.owner, &renewals_.cancellation());
-      if (held.value_or(false)) finish_parking(*file);  // after an error, the next round tries again
+      const InterruptScope scope([&] { return renewals_.stopping() || file->access == File::Access::urgently_wanted; });
+      const Result<LockStatus> held = rewrite(*file, file->stored.owner, &renewals_.cancellation());
+      if (held == LockStatus::held) finish_parking(*file);  // after an error, the next round tries again
     };
     renewals_.add({io_.mount_of(file->name).text(), file.get(), renew_file});
   }
@@ -357,31 +357,33 @@ FileLockStore::References FileLockStore::references_of(const Requests& requests,
   return all;
 }
 
-Result<bool> FileLockStore::all_files(const Requests& requests, const std::string& owner,
-                                      const std::function<Result<bool>(File&)>& test) {
+Result<LockStatus> FileLockStore::all_files(const Requests& requests, const std::string& owner,
+                                            const std::function<Result<LockStatus>(File&)>& test) {
   const References references = references_of(requests, owner);
   const auto lost = run_until_conflict(references.size(), planner_.threads_for(requests), [&](size_t i) -> LockOutcome {
-    RAGFS_ASSIGN_OR_RETURN(const bool held, test(*references[i].file));
-    return held ? std::nullopt : std::optional(LockConflict());
+    RAGFS_ASSIGN_OR_RETURN(const LockStatus status, test(*references[i].file));
+    return status == LockStatus::held ? std::nullopt : std::optional(LockConflict());
   });
-  return lost ? Result<bool>(!*lost) : std::unexpected(lost.error());
+  RAGFS_RETURN_IF_ERROR(lost);
+  return is_free(lost) ? LockStatus::held : LockStatus::lost;
 }
 
-bool FileLockStore::renew(const Requests& requests, const std::string& owner) {
+LockStatus FileLockStore::renew(const Requests& requests, const std::string& owner) {
   const auto renew_file = [&](File& file) {
     const Exclusive exclusive(*this, file);
     return rewrite(file, file.stored.owner);
   };
-  return all_files(requests, owner, renew_file).value_or(false);
+  return all_files(requests, owner, renew_file).value_or(LockStatus::lost);
 }
 
-Result<bool> FileLockStore::verify(const Requests& requests, const std::string& owner) {
-  return all_files(requests, owner, [&](File& file) -> Result<bool> {
-    if (file.invalid) return false;
+Result<LockStatus> FileLockStore::verify(const Requests& requests, const std::string& owner) {
+  return all_files(requests, owner, [&](File& file) -> Result<LockStatus> {
+    if (file.has_ended()) return LockStatus::lost;
     RAGFS_ASSIGN_OR_RETURN(const auto token, io_.read(file.name));
     const bool is_ours = token && (token->owner == file.holder || token->owner == owner + adopter_suffix_in(file.name));
     // Renews the token if less than half of its expiry time remains for the mutation.
-    if (is_ours && Clock::system().wall_ns() - file.confirmed_ns < io_.expire_ms() * kNsPerMs / 2) return true;
+    const int64_t age_ns = Clock::system().wall_ns() - file.confirmed_ns();
+    if (is_ours && age_ns < io_.expire_ms() * kNsPerMs / 2) return LockStatus::held;
     const Exclusive exclusive(*this, file);
     return rewrite(file, file.stored.owner);
   });
@@ -394,60 +396,55 @@ int64_t FileLockStore::renewed_at_ns(const Requests& requests, const std::string
     const GrantKey key = key_of(request, owner);
     const auto grant = grants_.lower_bound(key);  // the oldest, as in references_of()
     if (grant == grants_.end() || grant->first != key) return 0;
-    for (const Reference& reference : grant->second) {
-      if (reference.file->invalid) return 0;
-      const int64_t confirmed_ns = reference.file->confirmed_ns;  // first, because rewrite() clears it last
-      oldest_ns = std::min(oldest_ns, std::max(confirmed_ns, reference.file->displaced_renewal_ns.load()));
-    }
+    for (const Reference& reference : grant->second) oldest_ns = std::min(oldest_ns, reference.file->renewed_ns());
   }
   return oldest_ns;
 }
 
 // --- handoff ---
 
-bool FileLockStore::park_reference(File& file) {
+LockStore::Parked FileLockStore::park_reference(File& file) {
   // An offer would let another process take the token from a job that is still running here.
   const bool is_adopted = file.stored.suffix() == adopter_suffix_in(file.name);
-  const bool stays_in_use = is_adopted && file.references > file.parked_references + 1;
-  const Result<bool> held = rewrite(file, stays_in_use ? file.stored.owner : file.owner);
-  ++file.parked_references;  // also after a failure, because the handoff proceeds and the lock set is parked
-  return held.value_or(false);
+  const bool stays_in_use = is_adopted && file.references() > file.parked_references() + 1;
+  const Result<LockStatus> held = rewrite(file, stays_in_use ? file.stored.owner : file.owner);
+  file.park_reference();  // also after a failure, because the handoff proceeds and the lock set is parked
+  return held == LockStatus::held && !file.may_be_missing() ? Parked::tokens_suffice : Parked::needs_table;
 }
 
 void FileLockStore::finish_parking(File& file) {
-  if (file.parked_references == file.references && !file.stored.suffix().empty()) (void)rewrite(file, file.owner);
+  if (file.is_offered() && !file.stored.suffix().empty()) (void)rewrite(file, file.owner);
 }
 
-bool FileLockStore::park(const Requests& requests, const std::string& owner) {
-  // `complete`: every lock has a renewed lock file, so the files alone exclude other owners (LockStore::park()).
+LockStore::Parked FileLockStore::park(const Requests& requests, const std::string& owner) {
   std::atomic<bool> complete = std::ranges::all_of(requests, [&](const auto& lock) { return is_shared(lock.path); });
   (void)all_files(requests, owner, [&](File& file) {
     const Exclusive exclusive(*this, file);
-    if (!park_reference(file) || file.displaced) complete = false;
-    return true;
+    if (park_reference(file) == Parked::needs_table) complete = false;
+    return LockStatus::held;  // the other files are parked in any case
   });
-  return complete;
+  return complete ? Parked::tokens_suffice : Parked::needs_table;
 }
 
-Result<bool> FileLockStore::resume(const Requests& requests, const std::string& owner) {
+Result<LockStatus> FileLockStore::resume(const Requests& requests, const std::string& owner) {
   References references = references_of(requests, owner);
   // Use the same order as adopt(), so that the first file determines the winner of a race with another adopter.
   std::ranges::sort(references, {}, [](const Reference& reference) { return reference.file->name; });
-  Result<bool> held = true;
+  Result<LockStatus> held = LockStatus::held;
   std::vector<FilePtr> resumed;
   for (const Reference& reference : references) {
     File& file = *reference.file;
     const Exclusive exclusive(*this, file);
     held = rewrite(file, owner + adopter_suffix_in(file.name));
-    if (!held.value_or(false)) break;
-    if (file.parked_references == 0) continue;
-    --file.parked_references;  // at once, or a renewal would offer the token again
+    if (held != LockStatus::held) break;
+    if (file.parked_references() == 0) continue;
+    file.unpark_reference();  // at once, or a renewal would offer the token again
     resumed.push_back(reference.file);
   }
-  if (held.value_or(false)) return true;
+  if (held == LockStatus::held) return LockStatus::held;
   for (const FilePtr& file : resumed) {
     const Exclusive exclusive(*this, *file);
-    ++file->parked_references;
+    file->park_reference();
   }
   return held;
 }
@@ -497,13 +494,13 @@ Result<std::optional<FileLockStore::Offer>> FileLockStore::read_offer(const Lock
   return offer;
 }
 
-Result<bool> FileLockStore::accept(Offer& offer, const std::string& owner) {
+Result<LockStatus> FileLockStore::accept(Offer& offer, const std::string& owner) {
   for (const auto& [target, token] : offer.files) {
     RAGFS_ASSIGN_OR_RETURN(const auto file, attach_adopted(target, owner, token));
-    if (file == nullptr) return false;
+    if (file == nullptr) return LockStatus::lost;
     offer.adopted.push_back({file, target.tree});
   }
-  return true;
+  return LockStatus::held;
 }
 
 void FileLockStore::offer_again(const Offer& offer) {
@@ -526,8 +523,8 @@ Result<std::optional<FileLockStore::Requests>> FileLockStore::adopt(const LockHa
   }
   // Competing adopters process the files in the same order, so the first file determines the winner.
   for (auto& [lock_path, offer] : offers) {
-    const Result<bool> accepted = accept(offer, handoff.owner_id);
-    if (accepted && *accepted) continue;
+    const Result<LockStatus> accepted = accept(offer, handoff.owner_id);
+    if (accepted == LockStatus::held) continue;
     for (const auto& entry : offers) offer_again(entry.second);
     RAGFS_RETURN_IF_ERROR(accepted);
     return std::nullopt;

@@ -47,8 +47,10 @@
 
 namespace ragfs {
 
+class HeldLockFile;  // held_lock_file.h has the states of a lock file
+
 class FileLockStore final : public LockStore {
-  struct File;  // the in-memory state of one lock file: token and reference counts
+  using File = HeldLockFile;
   using FilePtr = std::shared_ptr<File>;
 
  public:
@@ -68,11 +70,11 @@ class FileLockStore final : public LockStore {
   uint64_t stale_removed() const override { return io_.stale_removed(); }
   void renew_all(const Cancellation& stop) override;
   void cancel_renewals() override { renewals_.stop(); }
-  bool renew(const Requests& requests, const std::string& owner) override;
-  Result<bool> verify(const Requests& requests, const std::string& owner) override;
+  LockStatus renew(const Requests& requests, const std::string& owner) override;
+  Result<LockStatus> verify(const Requests& requests, const std::string& owner) override;
   int64_t renewed_at_ns(const Requests& requests, const std::string& owner) const override;
-  bool park(const Requests& requests, const std::string& owner) override;
-  Result<bool> resume(const Requests& requests, const std::string& owner) override;
+  Parked park(const Requests& requests, const std::string& owner) override;
+  Result<LockStatus> resume(const Requests& requests, const std::string& owner) override;
   void stop_renewing(const Requests& requests, const std::string& owner) override;
   Result<std::optional<Requests>> adopt(const LockHandoff& handoff) override;
 
@@ -121,6 +123,11 @@ class FileLockStore final : public LockStore {
     std::vector<std::pair<LockTarget, LockToken>> files;
     References adopted;
   };
+  enum class Restored : uint8_t {
+    written,
+    no_place_yet,  // no directory or no room; the file stays displaced, and the next renewal tries again
+    taken_by_other,
+  };
   using GrantKey = std::tuple<std::string, std::string, bool, std::string>;  // owner and the fields of the request
 
   static GrantKey key_of(const LockRequest& request, const std::string& owner);
@@ -135,7 +142,7 @@ class FileLockStore final : public LockStore {
   Result<FilePtr> attach(const LockTarget& target, const std::string& owner);
   // The same for an adoption, which takes over the file from the token `adopted`.
   Result<FilePtr> attach_adopted(const LockTarget& target, const std::string& owner, const LockToken& adopted);
-  // The common part of these two. `write_token(file, is_new)` returns whether the lock is held.
+  // The common part of these two. `write_token(file, is_new)` returns a Result<LockStatus>.
   template <typename WriteToken>
   Result<FilePtr> add_reference(const LockTarget& target, const std::string& owner, const WriteToken& write_token);
   // Drops a reference. The last one removes the lock file, unless `parked` leaves it for another process to adopt.
@@ -145,9 +152,9 @@ class FileLockStore final : public LockStore {
   // Returns the lock files of `requests`. If `owner` has several grants of one request, they normally share their
   // files, so only the oldest grant is used.
   References references_of(const Requests& requests, const std::string& owner) const;
-  // Returns whether `test` is true for all those files. In an object store, the calls run in parallel.
-  Result<bool> all_files(const Requests& requests, const std::string& owner,
-                         const std::function<Result<bool>(File&)>& test);
+  // Returns `held` if `test` does for all those files. In an object store, the calls run in parallel.
+  Result<LockStatus> all_files(const Requests& requests, const std::string& owner,
+                               const std::function<Result<LockStatus>(File&)>& test);
   // The suffix of the tokens that this store adopts in the mount of `file`.
   std::string adopter_suffix_in(std::string_view file) const;
   bool is_expired(const LockToken& token) const;
@@ -158,33 +165,35 @@ class FileLockStore final : public LockStore {
   bool is_adoptable(const std::string& file, const LockToken& token, const std::string& owner) const;
   // Returns nothing if the lock cannot be adopted.
   Result<std::optional<Offer>> read_offer(const LockHandoff& handoff, const std::string& lock_path) const;
-  // Adopts the files and adds them to Offer::adopted. Returns false if one has changed.
-  Result<bool> accept(Offer& offer, const std::string& owner);
+  // Adopts the files and adds them to Offer::adopted. One that has changed is lost.
+  Result<LockStatus> accept(Offer& offer, const std::string& owner);
   // Undoes accept().
   void offer_again(const Offer& offer);
 
   // The following require an Exclusive for `file`.
-  // Creates the lock file of a new File. Returns false if it belongs to another process.
-  Result<bool> create(File& file, const LockTarget& target);
-  // Replaces the token `found` of the same owner by one with this store's suffix. Returns false if it has changed.
-  Result<bool> take_over(File& file, const LockToken& found);
-  // Counts one reference as parked, and offers the token if it can. Returns whether the token was renewed.
-  bool park_reference(File& file);
+  // Creates the lock file of a new File. It is lost if it belongs to another process.
+  Result<LockStatus> create(File& file, const LockTarget& target);
+  // Replaces the token `found` of the same owner by one with this store's suffix, unless it has changed.
+  Result<LockStatus> take_over(File& file, const LockToken& found);
+  // Counts one reference as parked, and offers the token if it can.
+  Parked park_reference(File& file);
   // Makes the offer that park_reference() could not, because the token was in use or the disk was full.
   void finish_parking(File& file);
   // Takes or renews the kernel lock that stands for `file` on a full disk. Returns whether it did.
   bool take_substitute(File& file);
-  // Renews the guard and the substitute, if any. Returns false if the lock is lost.
-  Result<bool> renew_stand_ins(File& file, const Cancellation* stop);
-  // Writes a token with the current time. Returns false if the lock is lost.
-  Result<bool> rewrite(File& file, const std::string& token_owner, const Cancellation* stop = nullptr);
-  // Recreates a displaced file, whose directory this store removed or renamed, if that directory exists again.
-  // Returns false if another owner has created the file. Also returns true if the directory is still missing or the
-  // disk is full. The file then stays `displaced`, and its guard or substitute, if any, continues to hold the lock.
-  Result<bool> restore(File& file, const LockToken& token);
+  // Renews the guard and the substitute, if any.
+  Result<LockStatus> renew_stand_ins(File& file, const Cancellation* stop);
+  // Writes a token with the current time.
+  Result<LockStatus> rewrite(File& file, const std::string& token_owner, const Cancellation* stop = nullptr);
+  // Creates a displaced file again, which rewrite() has found missing.
+  Result<Restored> restore(File& file, const LockToken& token);
+  // The last step of rewrite(), after the token was written.
+  LockStatus confirm(File& file);
+  // Calls forget(), and returns `lost`.
+  LockStatus lose(File& file);
   // Releases the guard of `file`, if any: the second lock file that a Removal creates beside the directory.
   void drop_guard(File& file);
-  // Marks the file as invalid and erases it from files_.
+  // Ends the file, unless it has ended, and erases it from files_.
   void forget(File& file);
 
   LockFileIo io_;

@@ -209,12 +209,12 @@ TEST_F(FileLockStoreTest, LockSetIsLostAfterTakeover) {
   const std::vector<LockRequest> requested = {{"/local/f", false, sidecar_lock_path("/local/f")}};
   const auto lock_set = manager.acquire(requested, 0, "");
   ASSERT_TRUE(lock_set.has_value());
-  EXPECT_TRUE(*manager.refresh(lock_set->lease_ref, lock_set->ownership_ref));
+  EXPECT_EQ(*manager.refresh(lock_set->lease_ref, lock_set->ownership_ref), LockStatus::held);
   EXPECT_TRUE(manager.check_covers(lock_set->lease_ref, requested).has_value());
 
   const std::string theirs = lock_token_text({"them", Clock::system().wall_ns(), false});
   write(requested[0].lock_path, theirs);
-  EXPECT_FALSE(*manager.refresh(lock_set->lease_ref, lock_set->ownership_ref));
+  EXPECT_EQ(*manager.refresh(lock_set->lease_ref, lock_set->ownership_ref), LockStatus::lost);
   const auto covered = manager.check_covers(lock_set->lease_ref, requested);
   ASSERT_FALSE(covered.has_value());
   EXPECT_NE(covered.error().message.find("was lost"), std::string::npos) << covered.error().message;
@@ -229,14 +229,14 @@ TEST_F(FileLockStoreTest, MissingLockFileIsLostUnlessHolderRemovedIt) {
     const auto removal = ours_.begin_removal(path("/local/d"));
     ASSERT_TRUE(our_table_->remove_all(Context(), path("/local/d")).has_value());
   }
-  EXPECT_TRUE(ours_.renew(tree, "us")) << "the holder removed the directory";
+  EXPECT_EQ(ours_.renew(tree, "us"), LockStatus::held) << "the holder removed the directory";
 
   FileLockStore suspended(our_table_, our_table_, 0);  // every token is stale immediately
   const std::vector<LockRequest> exact = {request("/local/f")};
   ASSERT_FALSE((*suspended.acquire(exact, "us")).has_value());
-  EXPECT_TRUE(suspended.renew(exact, "us")) << "no other process took the lock";
+  EXPECT_EQ(suspended.renew(exact, "us"), LockStatus::held) << "no other process took the lock";
   ASSERT_TRUE(mem_->remove(Context(), in_mount(sidecar_lock_path("/local/f"))).has_value());
-  EXPECT_FALSE(suspended.renew(exact, "us")) << "another process acquired and released the lock";
+  EXPECT_EQ(suspended.renew(exact, "us"), LockStatus::lost) << "another process acquired and released the lock";
 }
 
 TEST_F(FileLockStoreTest, ManagerWaitsForAnotherProcess) {
@@ -282,7 +282,7 @@ TEST_F(FileLockStoreTest, OnlyOneProcessTakesOverAStaleLock) {
   PausePoints::clear();
   EXPECT_TRUE(raced);
   EXPECT_TRUE(blocked->has_value());
-  EXPECT_TRUE(*theirs_.verify({request("/local/f")}, "them"));
+  EXPECT_EQ(*theirs_.verify({request("/local/f")}, "them"), LockStatus::held);
 }
 
 // Upstream can lock a path below an expired tree lock and leave that token in place.
@@ -307,8 +307,8 @@ TEST(FileLockRenewal, RenewedTokenIsNotTrustedBeforeTheConflictSearch) {
   auto verified = std::async(std::launch::async, [&] { return files.verify(held, "us").value(); });
   EXPECT_EQ(verified.wait_for(std::chrono::milliseconds(100)), std::future_status::timeout);
   renewed->release();
-  EXPECT_FALSE(renewal.get());
-  EXPECT_FALSE(verified.get());
+  EXPECT_EQ(renewal.get(), LockStatus::lost);
+  EXPECT_EQ(verified.get(), LockStatus::lost);
 }
 
 TEST_F(FileLockStoreTest, LockSetsOfOneOwnerShareLockFile) {

@@ -1,78 +1,147 @@
-// The state of one lock file that a FileLockStore holds. Private to that class and its Removal.
-// Thread-safety: the constant and atomic fields may be used from any thread; the others need an Exclusive.
+// HeldLockFile: the state of one lock file that a FileLockStore holds. All locks of one owner on that file share it.
+//
+// The store does the I/O and reports each result. Only the on_...() methods change the state:
+//
+//   from                   event                 to         cause
+//   acquiring              on_confirmed()        in_place   the file was created, or its token was taken over
+//   acquiring              on_substituted()      displaced  the disk is full
+//   in_place               on_confirmed()        in_place   a renewal
+//   in_place, displaced    on_removal_begun()    displaced  this store is about to remove or rename its directory
+//   displaced              on_deleted()          deleted    that removal has succeeded in an object store
+//   deleted                on_rewrite_begun()    displaced  a renewal, which may create the file again
+//   displaced              on_confirmed()        in_place   a renewal has found the file, or has created it again
+//   any                    on_ended()            ended      the acquisition has failed, or the lock is lost or released
+//
+// No other event changes the state. A renewal whose write fails keeps the lock, and the next one tries again. A renewal
+// loses the lock if it finds another owner's token, a missing file that was in_place, or a lost stand-in. After a gap
+// (see has_gap()), it also loses the lock unless a new search finds no conflict.
+//
+// A "stand-in" holds the lock of a displaced or deleted file. It is either a guard, which is a second lock file beside
+// the removed directory, or a substitute, which is a kernel lock. A file deeper in the removed tree has none.
+// A handoff is not a state: it parks references, and the file is renewed as before until an adopter changes its token.
+//
+// Thread-safety: the constants, state() and the times may be read from any thread. The rest needs an Exclusive.
 #pragma once
 
-#include "ragfs/base/interrupt.h"
+#include <atomic>
+#include <cstdint>
+#include <memory>
+#include <string>
+
 #include "ragfs/locks/manager/file_lock_store.h"
 
 namespace ragfs {
 
-// A lock file of this store. The lock sets and operations of one owner share it.
-struct FileLockStore::File {
-  File(const LockTarget& target, std::string id, std::shared_ptr<KernelLocks> locks)
-      : path(target.path),
-        name(target.file),
-        owner(std::move(id)),
-        kernel_locks(std::move(locks)),
-        holder(kernel_locks != nullptr ? owner + std::string(kHolderMark) + kernel_locks->name() : owner) {}
+enum class LockFileState : uint8_t {
+  acquiring,  // its first token is being written
+  in_place,   // the file has our token
+  displaced,  // the lock is held, but the file may be missing
+  deleted,    // the lock is held, and the file is known to be missing, so a release need not remove it
+  ended,      // final; a later lock of the same file gets a new object
+};
+
+class HeldLockFile {
+ public:
+  HeldLockFile(const LockTarget& target, std::string owner_id, std::shared_ptr<KernelLocks> locks);
+
+  LockFileState state() const { return state_; }
+  bool has_ended() const { return state_ == LockFileState::ended; }
+  bool may_be_missing() const;
+
+  // --- Events ---
+
+  // `token` is about to be written to a new file, or was read from the file that is being taken over.
+  void on_first_token(LockToken token);
+  // That token belongs to a dead process.
+  void on_inherited(int64_t now_ns);
+  // `stored` is in the file, and no conflicting lock was taken during a gap. Releases the substitute.
+  void on_confirmed();
+  // A substitute was taken or renewed. The times here and below are the wall clock before the I/O.
+  void on_substituted(std::unique_ptr<KernelLocks::Substitute> substitute, int64_t start_ns);
+  // Between these two, the file must not be written, because that could create it again. Removals may overlap.
+  void on_removal_begun();
+  void on_removal_ended();
+  // Requires a guard.
+  void on_deleted();
+  // A renewal has skipped the file, because of a removal.
+  void on_rewrite_skipped(int64_t start_ns);
+  void on_rewrite_begun();
+  // A renewal has found a displaced file missing. That begins a gap.
+  void on_found_missing(int64_t start_ns);
+  // Releases the substitute. The guard stays until the last reference goes, because a write may be in transit.
+  void on_ended();
+
+  bool is_being_removed() const { return removals_ > 0; }
+  bool has_substitute() const { return substitute_ != nullptr; }
+
+  // --- Times ---
+
+  // The time of the last token that is known to hold the lock; 0 if the file has been missing since.
+  int64_t confirmed_ns() const { return confirmed_ns_; }
+  // Whether the token has been stale or missing since then, so that it did not exclude other processes.
+  bool has_gap(int64_t now_ns, int64_t expire_ms) const { return now_ns - confirmed_ns_ > expire_ms * kNsPerMs; }
+  // The last renewal that wrote no token to this file.
+  int64_t displaced_renewal_ns() const { return displaced_renewal_ns_; }
+  // The last renewal of either kind; 0 once the lock has ended.
+  int64_t renewed_ns() const;
+  // When it was taken over from a dead process, or 0.
+  int64_t inherited_ns() const { return inherited_ns_; }
+
+  // --- References: one for each grant that uses the file ---
+
+  // Call these around the write for a new reference. The token must have its kind already, but it counts only if held.
+  void begin_reference(bool tree);
+  void end_reference(bool tree, LockStatus status);
+  void drop_reference(bool tree);
+  // A parked reference waits for adoption.
+  void park_reference();
+  void unpark_reference();
+  uint32_t references() const { return references_; }
+  uint32_t parked_references() const { return parked_references_; }
+  bool needs_tree_token() const { return tree_references_ > 0; }
+  // Whether no running job of this process uses the token. That includes a token that is still being taken over.
+  bool is_offered() const { return parked_references_ == references_; }
 
   const std::string path;  // the locked path
   const std::string name;
   const std::string owner;
   const std::shared_ptr<KernelLocks> kernel_locks;  // of the mount, if it has any
   const std::string holder;                         // LockToken::owner until a handoff
-  // The file may be missing, because this store removed or renamed its directory, or because the disk was full.
-  std::atomic<bool> displaced{false};
-  std::atomic<bool> invalid{false};            // lost or released; never reset
-  std::atomic<bool> interrupt_renewal{false};  // asks renew_all() to abort its I/O on this file; see Exclusive
-  // Time of the last token that is known to hold the lock. After a gap it lags behind the token in the file, until
-  // rewrite() has searched for conflicts.
-  std::atomic<int64_t> confirmed_ns{0};
-  std::atomic<int64_t> displaced_renewal_ns{0};  // the last renewal that had no file to write, or only the guard
-  std::atomic<int64_t> inherited_ns{0};          // when it was adopted from a dead process, or 0
-  bool busy = true;                              // guarded by FileLockStore::mutex_; its setter owns the fields below
+  LockToken stored;                                 // as last written
+  std::shared_ptr<HeldLockFile> guard;
 
-  LockToken stored;  // as last written
-  uint32_t references = 0;
-  uint32_t tree_references = 0;    // the part of `references` that locks the subtree
-  uint32_t parked_references = 0;  // the part of `references` that waits for adoption
-  uint32_t removals = 0;           // Removal objects that include it
-  bool deleted = false;            // displaced, and known to be missing
-  FilePtr guard;                   // a sidecar that holds the lock while this file is displaced
-  // Holds the lock while the disk has no room for this file.
-  std::unique_ptr<KernelLocks::Substitute> substitute;
+  // The lock word of FileLockStore::Exclusive, which alone writes it, under the store's mutex.
+  enum class Access : uint8_t {
+    idle,
+    busy,
+    urgently_wanted,  // busy, and an interrupted thread waits; a background renewal must end early
+  };
+  std::atomic<Access> access{Access::busy};
+
+ private:
+  std::atomic<LockFileState> state_{LockFileState::acquiring};
+  std::atomic<int64_t> confirmed_ns_{0};
+  std::atomic<int64_t> displaced_renewal_ns_{0};
+  std::atomic<int64_t> inherited_ns_{0};
+  uint32_t references_ = 0;
+  uint32_t tree_references_ = 0;
+  uint32_t parked_references_ = 0;
+  uint32_t removals_ = 0;
+  std::unique_ptr<KernelLocks::Substitute> substitute_;
 };
 
-// Serializes the I/O on one File.
-//
-// Acquisition cannot fail, because an interrupted thread (Ctrl-C) must still release its locks. Such a thread continues
-// to wait, but sets `interrupt_renewal`, so that a background renewal that holds the File ends early.
+// Serializes the I/O on one HeldLockFile. It cannot fail, because an interrupted thread must still release its locks.
 class FileLockStore::Exclusive {
  public:
-  // With `already_busy`, takes over the flag of a new File.
-  Exclusive(FileLockStore& store, File& file, bool already_busy = false) : store_(store), file_(file) {
-    if (already_busy) return;
-    const MutexLock lock(store.mutex_);
-    while (file.busy && wait_interruptibly(store.idle_, store.mutex_, Deadline::never())) {
-    }
-    while (file.busy) {  // only after an interrupt; bounded by the timeout of the holder's backend call
-      file.interrupt_renewal = true;
-      (void)store.idle_.wait_until(store.mutex_, Deadline::never());
-    }
-    file.interrupt_renewal = false;
-    file.busy = true;
-  }
-  ~Exclusive() {
-    const MutexLock lock(store_.mutex_);
-    file_.busy = false;
-    store_.idle_.notify_all();
-  }
+  // A new file is busy from the start. With `is_new`, its creator takes that over.
+  Exclusive(FileLockStore& store, HeldLockFile& file, bool is_new = false);
+  ~Exclusive();
   Exclusive(const Exclusive&) = delete;
   Exclusive& operator=(const Exclusive&) = delete;
 
  private:
   FileLockStore& store_;
-  File& file_;
+  HeldLockFile& file_;
 };
 
 }  // namespace ragfs

@@ -109,8 +109,8 @@ FileSystem& LockFileIo::Location::writer() const {
   return static_cast<StatsFileSystem&>(*mount.file_system).inner();
 }
 
-Result<bool> LockFileIo::Location::swap_token(const Context& ctx, std::string_view expected,
-                                              const LockToken& next) const {
+Result<bool> LockFileIo::Location::compare_and_write(const Context& ctx, std::string_view expected,
+                                                     const LockToken& next) const {
   const std::string text = lock_token_text(next);
   const Result<bool> swapped = backend->compare_and_write(ctx, within(), expected, text);
   if (swapped || swapped.error().code != ErrorCode::not_supported) return swapped;
@@ -232,7 +232,8 @@ bool LockFileIo::remove_stale(const Location& file, std::string_view text, bool 
     }
   } else {
     const LockToken claim{random_uuid(), Clock::system().wall_ns(), tree};
-    if (!file.swap_token(Context(), text, claim).value_or(false) || !remove(file.path.text(), claim)) return false;
+    if (!file.compare_and_write(Context(), text, claim).value_or(false) || !remove(file.path.text(), claim))
+      return false;
   }
   ++stale_removed_;
   return true;
@@ -486,22 +487,21 @@ Result<void> LockFileIo::create(const std::string& file, const LockToken& token,
   }
 }
 
-Result<std::optional<LockFileIo::Update>> LockFileIo::resolve_mismatch(const Context& ctx, const Location& file,
-                                                                       LockToken& stored, std::string_view next_owner,
-                                                                       bool exact) {
+Result<LockFileIo::Mismatch> LockFileIo::resolve_mismatch(const Context& ctx, const Location& file, LockToken& stored,
+                                                          std::string_view next_owner, bool exact) {
   const auto content = file.backend->read(ctx, file.within(), 0, 0);
-  if (!content && is_absence(content.error().code)) return Update::missing;
+  if (!content && is_absence(content.error().code)) return Mismatch::missing;
   if (!content) return lock_io_error(content.error());
-  if (content->empty()) return std::nullopt;  // upstream is rewriting the file, and truncates it first
+  if (content->empty()) return Mismatch::transient;  // upstream is rewriting the file, and truncates it first
   // The token is unchanged if a concurrent compare-and-swap had only locked the file.
-  if (content->view() == lock_token_text(stored)) return std::nullopt;
+  if (content->view() == lock_token_text(stored)) return Mismatch::transient;
   // An earlier update may have been applied although it reported an error. The file then has another time, or already
   // `next_owner`, which differs after an adoption. Retry with the token that was found.
   const auto token = parse_lock_token(content->view());
   const bool same_owner = token && (token->owner == stored.owner || token->owner == next_owner);
-  if (!same_owner || exact) return Update::foreign;
+  if (!same_owner || exact) return Mismatch::foreign;
   stored = *token;
-  return std::nullopt;
+  return Mismatch::transient;
 }
 
 Result<LockFileIo::Update> LockFileIo::replace(const std::string& file, LockToken& stored, const LockToken& next,
@@ -512,13 +512,15 @@ Result<LockFileIo::Update> LockFileIo::replace(const std::string& file, LockToke
   ctx.cancellation = stop;
   for (int attempt = 0; attempt < kMaxLockFileAttempts && !ctx.should_stop(); ++attempt) {
     pause_before_retry(attempt);
-    RAGFS_ASSIGN_OR_RETURN(const bool swapped, took_effect(location->swap_token(ctx, lock_token_text(stored), next)));
+    RAGFS_ASSIGN_OR_RETURN(const bool swapped,
+                           took_effect(location->compare_and_write(ctx, lock_token_text(stored), next)));
     if (swapped) {
       stored = next;
       return Update::done;
     }
-    RAGFS_ASSIGN_OR_RETURN(const auto result, resolve_mismatch(ctx, *location, stored, next.owner, exact));
-    if (result) return *result;
+    RAGFS_ASSIGN_OR_RETURN(const Mismatch mismatch, resolve_mismatch(ctx, *location, stored, next.owner, exact));
+    if (mismatch == Mismatch::missing) return Update::missing;
+    if (mismatch == Mismatch::foreign) return Update::foreign;
   }
   return lock_io_error({ErrorCode::would_block, file});
 }
@@ -544,8 +546,10 @@ Result<LockFileIo::Update> LockFileIo::remove_token(const std::string& file, Loc
     const Result<bool> reply = location->writer().compare_and_remove(ctx, location->within(), lock_token_text(stored));
     RAGFS_ASSIGN_OR_RETURN(const bool removed, took_effect(reply));
     if (removed) return Update::done;
-    RAGFS_ASSIGN_OR_RETURN(const auto result, resolve_mismatch(ctx, *location, stored, stored.owner, /*exact=*/false));
-    if (result) return *result;
+    RAGFS_ASSIGN_OR_RETURN(const Mismatch mismatch,
+                           resolve_mismatch(ctx, *location, stored, stored.owner, /*exact=*/false));
+    if (mismatch == Mismatch::missing) return Update::missing;
+    if (mismatch == Mismatch::foreign) return Update::foreign;
   }
   return lock_io_error({ErrorCode::would_block, file});
 }

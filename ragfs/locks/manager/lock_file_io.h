@@ -124,9 +124,11 @@ class LockFileIo {
     // Returns the file system that creates and removes lock files: `backend`, or, if its directories are implicit, the
     // layer below the mount's StatsFileSystem, which includes the cache.
     FileSystem& writer() const;
-    Result<bool> swap_token(const Context& ctx, std::string_view expected, const LockToken& next) const;
+    Result<bool> compare_and_write(const Context& ctx, std::string_view expected, const LockToken& next) const;
     std::shared_ptr<KernelLocks> kernel_locks() const;
   };
+  // Why a compare-and-swap had no effect. After `transient`, it must be retried, possibly with a new stored token.
+  enum class Mismatch : uint8_t { transient, missing, foreign };
   struct Candidate {
     std::string file;
     bool trees_only = false;  // only a tree lock in this file conflicts; set for the lock files of ancestors
@@ -160,10 +162,10 @@ class LockFileIo {
   // The I/O of remove(). Sets `stored` to the last token that the file was known to contain.
   Result<Update> remove_token(const std::string& file, LockToken& stored) const;
   Result<Update> renew_if_half_expired(const std::string& file, LockToken& stored) const;
-  // Reads the file after a compare-and-swap of `stored` had no effect. Returns the result of the update, or nullopt if
-  // it must be retried, possibly with a new `stored`. A token of `next_owner` is ours too. `exact`: see replace().
-  static Result<std::optional<Update>> resolve_mismatch(const Context& ctx, const Location& file, LockToken& stored,
-                                                        std::string_view next_owner, bool exact);
+  // Reads the file after a compare-and-swap of `stored` had no effect. A token of `next_owner` is ours too.
+  // `exact`: see replace().
+  static Result<Mismatch> resolve_mismatch(const Context& ctx, const Location& file, LockToken& stored,
+                                           std::string_view next_owner, bool exact);
 
   const std::shared_ptr<MountTable> table_;
   const std::shared_ptr<MountTable> backends_;

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "ragfs/base/backoff.h"
+#include "ragfs/base/check.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/random.h"
 #include "ragfs/base/result_macros.h"
@@ -51,7 +52,7 @@ LockManager::~LockManager() {
   if (store_ == nullptr) return;
   stop_renewal();
   for (const auto& [ref, lock_set] : lock_sets_) {
-    if (lock_set.parked) {
+    if (lock_set.is_parked()) {
       store_->stop_renewing(lock_set.requests, lock_set.owner_id);
     } else {
       store_->release(lock_set.requests, lock_set.owner_id);
@@ -77,7 +78,8 @@ Deadline LockManager::renew_all() {
   const Deadline next = next_renewal();  // includes the duration of this round
   store_->renew_all(renewal_.cancellation());
   const MutexLock lock(mutex_);
-  if (std::ranges::any_of(lock_sets_, [](const auto& entry) { return entry.second.parked; })) (void)cleanup_.wake();
+  if (std::ranges::any_of(lock_sets_, [](const auto& entry) { return entry.second.is_parked(); }))
+    (void)cleanup_.wake();
   return next;
 }
 
@@ -86,7 +88,7 @@ Deadline LockManager::erase_lost_handoffs() {
   {
     const MutexLock lock(mutex_);
     for (const auto& entry : lock_sets_) {
-      if (entry.second.parked) parked.emplace_back(entry);
+      if (entry.second.is_parked()) parked.emplace_back(entry);
     }
   }
   for (const auto& [ref, lock_set] : parked) {
@@ -94,7 +96,7 @@ Deadline LockManager::erase_lost_handoffs() {
     {
       const MutexLock lock(mutex_);
       const auto at = lock_sets_.find(ref);
-      if (at == lock_sets_.end() || at->second.busy) continue;
+      if (at == lock_sets_.end() || at->second.is_busy()) continue;
       drop_lock_set(ref);
     }
     store_->stop_renewing(lock_set.requests, lock_set.owner_id);
@@ -291,7 +293,7 @@ Result<LockManager::Hold> LockManager::hold(std::vector<LockRequest> requests, i
 
 LockManager::LockSet* LockManager::find_usable(std::string_view lease_ref) {
   const auto at = lock_sets_.find(lease_ref);
-  return at == lock_sets_.end() || at->second.parked || at->second.busy ? nullptr : &at->second;
+  return at == lock_sets_.end() || at->second.state != State::usable ? nullptr : &at->second;
 }
 
 Result<LockManager::LockSet*> LockManager::find_owned(std::string_view lease_ref, std::string_view ownership_ref) {
@@ -303,6 +305,7 @@ Result<LockManager::LockSet*> LockManager::find_owned(std::string_view lease_ref
 void LockManager::drop_lock_set(std::string_view lease_ref) {
   const auto at = lock_sets_.find(lease_ref);
   if (at == lock_sets_.end()) return;
+  RAGFS_DCHECK(at->second.state == State::releasing || at->second.is_parked());
   if (at->second.in_table) remove(at->second.requests, at->second.owner_id);
   lock_sets_.erase(at);
 }
@@ -312,7 +315,7 @@ Result<void> LockManager::release(std::string_view lease_ref, std::string_view o
   {
     const MutexLock lock(mutex_);
     RAGFS_ASSIGN_OR_RETURN(auto lock_set, find_owned(lease_ref, ownership_ref));
-    lock_set->busy = true;
+    lock_set->state = State::releasing;
     if (store_ != nullptr) ended = *lock_set;
   }
   // Remove the tokens first, so that the next owner does not conflict with them.
@@ -342,13 +345,13 @@ Result<void> LockManager::release_selected(std::string_view lease_ref, std::stri
   return {};
 }
 
-Result<bool> LockManager::refresh(std::string_view lease_ref, std::string_view ownership_ref) {
+Result<LockStatus> LockManager::refresh(std::string_view lease_ref, std::string_view ownership_ref) {
   std::vector<LockRequest> requests;
   std::string owner;
   {
     const MutexLock lock(mutex_);
     RAGFS_ASSIGN_OR_RETURN(auto lock_set, find_owned(lease_ref, ownership_ref));
-    if (store_ == nullptr) return true;
+    if (store_ == nullptr) return LockStatus::held;
     requests = lock_set->requests;
     owner = lock_set->owner_id;
   }
@@ -366,16 +369,17 @@ Result<void> LockManager::hand_off(std::string_view lease_ref, std::string_view 
   {
     const MutexLock lock(mutex_);
     RAGFS_ASSIGN_OR_RETURN(auto lock_set, find_owned(lease_ref, ownership_ref));
-    lock_set->busy = true;
+    lock_set->state = State::parking;
     parked = *lock_set;
   }
   // Another process may adopt and release the lock set, which would leave outdated locks in held_. They are therefore
   // removed if the tokens alone exclude other owners. They stay if a lock has no token or its renewal failed.
-  const bool tokens_suffice = store_ != nullptr && store_->park(parked.requests, parked.owner_id);
+  const bool tokens_suffice =
+      store_ != nullptr && store_->park(parked.requests, parked.owner_id) == LockStore::Parked::tokens_suffice;
   const MutexLock lock(mutex_);
   LockSet& lock_set = lock_sets_.find(lease_ref)->second;
-  lock_set.busy = false;
-  lock_set.parked = true;
+  RAGFS_DCHECK(lock_set.state == State::parking && lock_set.in_table);
+  lock_set.state = State::parked;
   lock_set.in_table = !tokens_suffice;
   if (tokens_suffice) remove(lock_set.requests, lock_set.owner_id);
   return {};
@@ -393,14 +397,14 @@ Result<std::string> LockManager::find_handoff(const LockHandoff& handoff) {
   // that is not parked is either rejected below or adopted while it is still held.
   if (at == lock_sets_.end()) {
     at = std::ranges::find_if(lock_sets_,
-                              [&](const auto& entry) { return entry.second.parked && matches(entry.second); });
+                              [&](const auto& entry) { return entry.second.is_parked() && matches(entry.second); });
   }
   if (at == lock_sets_.end())
     at = std::ranges::find_if(lock_sets_, [&](const auto& entry) { return matches(entry.second); });
   if (at == lock_sets_.end()) return std::string();
   const LockSet& lock_set = at->second;
   RAGFS_RETURN_IF_ERROR(check_claims(handoff, lock_set.requests));
-  if (lock_set.busy || (!lock_set.adoptions.empty() && !lock_set.parked)) {
+  if (lock_set.is_busy() || (!lock_set.adoptions.empty() && !lock_set.is_parked())) {
     const bool is_repeated = std::ranges::any_of(lock_sets_, [&](const auto& entry) {
       return matches(entry.second) && std::ranges::count(entry.second.adoptions, handoff.lease_ref) > 0;
     });
@@ -412,7 +416,7 @@ Result<std::string> LockManager::find_handoff(const LockHandoff& handoff) {
     return std::string();
   }
   // Only a handoff without a lease_ref may adopt a lock set that was not handed off; see adopt().
-  if (!lock_set.parked && !handoff.lease_ref.empty()) return handoff_error(handoff, "is not pending");
+  if (!lock_set.is_parked() && !handoff.lease_ref.empty()) return handoff_error(handoff, "is not pending");
   return at->first;
 }
 
@@ -444,32 +448,35 @@ Result<LockSetRef> LockManager::adopt_once(const LockHandoff& handoff) {
     lease_ref = std::move(found);
     if (!lease_ref.empty()) {
       LockSet& lock_set = lock_sets_[lease_ref];
-      lock_set.busy = lock_set.parked;  // excludes other adopters; a lock set that is still held must stay usable
+      RAGFS_DCHECK(!lock_set.is_busy());
+      if (lock_set.state == State::parked) lock_set.state = State::adopting;  // one that is still held stays usable
       if (lock_set.adoptions.size() == kMaxAdoptionsPerLockSet) lock_set.adoptions.erase(lock_set.adoptions.begin());
       lock_set.adoptions.push_back(handoff.lease_ref);
       source = lock_set;
     }
   }
   if (lease_ref.empty()) return adopt_remote(handoff);
-  if (source.parked) return adopt_local(lease_ref, source, handoff);
+  if (source.is_parked()) return adopt_local(lease_ref, source, handoff);
   RAGFS_RETURN_IF_ERROR(obtain(source.requests, source.owner_id, 0));
   return open_lock_set(source.requests, source.owner_id, source.adoptions);
 }
 
 Result<LockSetRef> LockManager::adopt_local(const std::string& lease_ref, const LockSet& source,
                                             const LockHandoff& handoff) {
-  // An error leaves the lock set parked for a retry. False means that a token expired or another process adopted it.
-  const Result<bool> resumed = store_ == nullptr ? true : store_->resume(source.requests, source.owner_id);
+  // An error leaves the lock set parked for a retry. It is lost if a token expired or another process adopted it.
+  const Result<LockStatus> resumed =
+      store_ == nullptr ? LockStatus::held : store_->resume(source.requests, source.owner_id);
   {
     const MutexLock lock(mutex_);
+    RAGFS_DCHECK(lock_sets_.at(lease_ref).state == State::adopting);
     if (!resumed) {
-      lock_sets_[lease_ref].busy = false;
+      lock_sets_[lease_ref].state = State::parked;
       return std::unexpected(resumed.error());
     }
-    if (*resumed) held_.add(source.requests, source.owner_id);
+    if (resumed == LockStatus::held) held_.add(source.requests, source.owner_id);
     drop_lock_set(lease_ref);
   }
-  if (*resumed) return open_lock_set(source.requests, source.owner_id, source.adoptions);
+  if (resumed == LockStatus::held) return open_lock_set(source.requests, source.owner_id, source.adoptions);
   store_->stop_renewing(source.requests, source.owner_id);
   return adopt_remote(handoff);  // the process that adopted it may have parked it again
 }
@@ -509,8 +516,8 @@ Result<LockManager::Hold> LockManager::check_covers(std::string_view lease_ref,
     if (store_ == nullptr) return Hold();
     owner = lock_set->owner_id;
   }
-  RAGFS_ASSIGN_OR_RETURN(const bool held, store_->verify(covering, owner));
-  if (held) return Hold(this, std::move(owner), std::move(covering), /*of_lock_set=*/true);
+  RAGFS_ASSIGN_OR_RETURN(const LockStatus status, store_->verify(covering, owner));
+  if (status == LockStatus::held) return Hold(this, std::move(owner), std::move(covering), /*of_lock_set=*/true);
   return lock_set_error(
       fmt::format("pathlock lease ref '{}' was lost: another process may have held its locks", lease_ref));
 }

@@ -127,8 +127,8 @@ class LockManager {
   // Releases the locks whose lock paths are listed. The lock set keeps its other locks.
   Result<void> release_selected(std::string_view lease_ref, std::string_view ownership_ref,
                                 const std::vector<std::string>& lock_paths);
-  // Renews the lock set. Returns false if it was lost; another process may have held its locks since.
-  Result<bool> refresh(std::string_view lease_ref, std::string_view ownership_ref);
+  // Renews the lock set.
+  Result<LockStatus> refresh(std::string_view lease_ref, std::string_view ownership_ref);
   // Returns a borrowed reference to the lock set: a LockSetRef without its ownership_ref.
   Result<LockSetRef> describe(std::string_view lease_ref, std::string_view ownership_ref);
   // Parks the lock set. It keeps its locks, but cannot be used until it is adopted.
@@ -157,18 +157,25 @@ class LockManager {
   void wake();
 
  private:
+  // release():  usable -> releasing -> erased
+  // hand_off(): usable -> parking -> parked; erased when its tokens are lost, or adopted by another process
+  // adopt():    parked -> adopting -> replaced by a new lock set, or parked again after an error
+  enum class State : uint8_t { usable, releasing, parking, parked, adopting };
   struct LockSet {
     std::string owner_id;
     std::string ownership_ref;
     std::vector<LockRequest> requests;
-    bool parked = false;  // handed off and not yet adopted
+    State state = State::usable;
     // The LockHandoff::lease_ref of the last adoptions that led to this lock set. None of them can be repeated while
     // the lock set is held. A handoff without a lease_ref marks both the old and the new lock set.
     std::vector<std::string> adoptions;
     // Whether its locks are in held_. False while the lock set is parked and its tokens alone exclude other owners.
     // Another process may adopt and release a parked lock set, and entries in held_ would then cause false conflicts.
     bool in_table = true;
-    bool busy = false;  // a release, handoff or adoption is updating its tokens
+
+    bool is_parked() const { return state == State::parked || state == State::adopting; }
+    // Whether a thread is updating its tokens. Only that thread may change the state.
+    bool is_busy() const { return state != State::usable && state != State::parked; }
   };
 
   // Removes the locks from held_ and wakes the waiters.

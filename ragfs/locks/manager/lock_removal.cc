@@ -25,9 +25,8 @@ Result<FileLockStore::Removal> FileLockStore::begin_removal(PathView dir) {
   }
   for (const FilePtr& file : inside) {
     const Exclusive exclusive(*this, *file);
-    if (file->invalid) continue;
-    ++file->removals;
-    file->displaced = true;
+    if (file->has_ended()) continue;
+    file->on_removal_begun();
     removal.files_.push_back(file);
     if (file->path != removal.dir_ || dir.is_root() || file->guard != nullptr) continue;
     RAGFS_RETURN_IF_ERROR(removal.guard(*file));
@@ -59,7 +58,9 @@ Result<void> FileLockStore::Removal::guard(File& file) {
 FileLockStore::Removal::~Removal() {
   for (const FilePtr& file : files_) {
     const Exclusive exclusive(*store_, *file);
-    if (--file->removals == 0 && !file->deleted) (void)store_->rewrite(*file, file->stored.owner);
+    file->on_removal_ended();
+    if (file->is_being_removed() || file->state() != LockFileState::displaced) continue;
+    (void)store_->rewrite(*file, file->stored.owner);
   }
 }
 
@@ -67,9 +68,7 @@ void FileLockStore::Removal::removed() {
   for (const FilePtr& file : files_) {
     const Exclusive exclusive(*store_, *file);
     if (file->guard == nullptr || file->path != dir_ || !store_->io_.is_key_prefix(dir_)) continue;
-    file->deleted = true;
-    file->displaced_renewal_ns = file->guard->confirmed_ns.load();
-    file->confirmed_ns = 0;
+    if (!file->has_ended()) file->on_deleted();
   }
 }
 

@@ -41,6 +41,12 @@ struct LockConflict {
 using LockOutcome = Result<std::optional<LockConflict>>;
 inline bool is_free(const LockOutcome& outcome) { return outcome && !*outcome; }
 
+// The result of writing or checking the tokens of a lock.
+enum class LockStatus : uint8_t {
+  held,
+  lost,  // another process has the lock, or may have had it
+};
+
 // Identifies a lock set that its holder has handed off, so that another thread or process can take it over ("adopt"
 // it). Comes from the caller, so every field must be verified.
 struct LockHandoff {

@@ -21,6 +21,11 @@ namespace ragfs {
 class LockStore {
  public:
   using Requests = std::vector<LockRequest>;
+  // The tokens are parked in both cases.
+  enum class Parked : uint8_t {
+    tokens_suffice,  // every lock has a renewed token, so the tokens alone exclude all other owners
+    needs_table,     // LockManager must keep the locks in its in-memory table
+  };
 
   virtual ~LockStore() = default;
 
@@ -47,11 +52,11 @@ class LockStore {
   virtual void renew_all(const Cancellation& stop) = 0;
   // Ends those background renewals permanently, and waits for them.
   virtual void cancel_renewals() {}
-  // Renews these tokens. Returns false if one is lost or cannot be confirmed.
-  virtual bool renew(const Requests& requests, const std::string& owner) = 0;
+  // Renews these tokens. One that cannot be confirmed counts as lost.
+  virtual LockStatus renew(const Requests& requests, const std::string& owner) = 0;
   // Asks the storage whether the tokens are still valid; called before each mutation under a lock set. Errors: as
   // acquire().
-  virtual Result<bool> verify(const Requests& requests, const std::string& owner) = 0;
+  virtual Result<LockStatus> verify(const Requests& requests, const std::string& owner) = 0;
   // The wall clock before the last successful renewal of the oldest token, or 0 if a token is known to be lost or
   // released. INT64_MAX if the locks need no token. Does no I/O.
   virtual int64_t renewed_at_ns(const Requests& requests, const std::string& owner) const = 0;
@@ -59,12 +64,9 @@ class LockStore {
 
   // Starts a handoff: offers the tokens to any process that wants to take over ("adopt") the lock set. They are renewed
   // until another process adopts them; holds() is false afterwards.
-  // Returns true if every lock has a token and all tokens were renewed. The tokens alone then exclude all other owners,
-  // so LockManager removes the locks from its in-memory table. After false, the tokens are parked too, but
-  // LockManager keeps the locks in its table.
-  virtual bool park(const Requests& requests, const std::string& owner) = 0;
-  // Adopts tokens that this object parked. Returns false, and leaves them parked, if one is lost. Errors: as acquire().
-  virtual Result<bool> resume(const Requests& requests, const std::string& owner) = 0;
+  virtual Parked park(const Requests& requests, const std::string& owner) = 0;
+  // Adopts tokens that this object parked. If one is lost, they stay parked. Errors: as acquire().
+  virtual Result<LockStatus> resume(const Requests& requests, const std::string& owner) = 0;
   // Stops renewing parked tokens without removing them. Called when they are lost or another process has adopted them,
   // and at shutdown, after which another process can still adopt them until they expire.
   virtual void stop_renewing(const Requests& requests, const std::string& owner) = 0;

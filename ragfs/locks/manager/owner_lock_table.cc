@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "ragfs/base/check.h"
 #include "ragfs/clock.h"
 #include "ragfs/locks/manager/lock_names.h"
 
@@ -81,6 +82,7 @@ void OwnerLockTable::add(const std::vector<LockRequest>& requests, const std::st
 
 void OwnerLockTable::remove_one(const LockRequest& request, std::string_view owner) {
   const auto at = entries_.find(request.path);
+  RAGFS_DCHECK(at != entries_.end() && std::ranges::count(at->second, owner, &Entry::owner) > 0);
   if (at == entries_.end()) return;
   std::erase_if(at->second,
                 [&](Entry& entry) { return entry.owner == owner && entry.tree == request.tree && --entry.count == 0; });

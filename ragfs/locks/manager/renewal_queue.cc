@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "ragfs/base/check.h"
 #include "ragfs/base/interrupt.h"
 
 namespace ragfs {
@@ -35,6 +36,7 @@ void RenewalQueue::work() {
     renewal->run();
     const MutexLock lock(mutex_);
     MountQueue& mount = mounts_[renewal->mount];
+    RAGFS_DCHECK(mount.running > 0 && unfinished_.contains(renewal->file));
     if (--mount.running == 0 && mount.waiting.empty()) mounts_.erase(renewal->mount);
     unfinished_.erase(renewal->file);
     if (unfinished_.empty()) all_ended_.notify_all();

@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "ragfs/base/check.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/clock.h"
 
@@ -264,6 +265,7 @@ std::vector<std::string> RedisLockStore::detach(const Requests& requests, const 
   for (const LockRequest& request : requests) {
     Held* const held = find(request.path, owner);
     if (held == nullptr || (parked && held->parked == 0)) continue;
+    RAGFS_DCHECK(held->count > 0);
     if (parked) --held->parked;
     if (--held->count > 0) continue;
     held_.erase(request.path);
@@ -409,25 +411,26 @@ void RedisLockStore::record_renewal(const Renewal& renewal, const BeforeRenewal&
   held_.erase(renewal.path);
 }
 
-Result<bool> RedisLockStore::renew_owned(const Requests& requests, const std::string& owner, std::string_view mode) {
-  if (!holds(requests, owner)) return false;
+Result<LockStatus> RedisLockStore::renew_owned(const Requests& requests, const std::string& owner,
+                                               std::string_view mode) {
+  if (!holds(requests, owner)) return LockStatus::lost;
   std::vector<Renewal> batch;
   for (const LockRequest& request : requests) batch.push_back({request.path, owner});
   RAGFS_RETURN_IF_ERROR(renew_batch(batch, mode));
-  return holds(requests, owner);
+  return holds(requests, owner) ? LockStatus::held : LockStatus::lost;
 }
 
-Result<bool> RedisLockStore::verify(const Requests& requests, const std::string& owner) {
-  const Result<bool> held = renew_owned(requests, owner, "renew");
+Result<LockStatus> RedisLockStore::verify(const Requests& requests, const std::string& owner) {
+  const Result<LockStatus> held = renew_owned(requests, owner, "renew");
   if (held) return held;
   // The renewal failed. Other processes may still reach Redis and remove expired tokens, so accept only tokens that
   // were renewed within half the expiry. The other half remains for the caller's operation.
   const int64_t oldest_ns = Clock::system().wall_ns() - expire_ms_ * kNsPerMs / 2;
-  return renewed_at_ns(requests, owner) < oldest_ns ? held : true;
+  return renewed_at_ns(requests, owner) < oldest_ns ? held : LockStatus::held;
 }
 
-bool RedisLockStore::renew(const Requests& requests, const std::string& owner) {
-  return verify(requests, owner).value_or(false);
+LockStatus RedisLockStore::renew(const Requests& requests, const std::string& owner) {
+  return verify(requests, owner).value_or(LockStatus::lost);
 }
 
 std::vector<RedisLockStore::Renewal> RedisLockStore::tokens_with_users(const Requests& requests,
@@ -446,10 +449,10 @@ void RedisLockStore::finish_parking(const Requests& requests, const std::string&
   if (!parked.empty()) (void)renew_batch(parked, "park");
 }
 
-bool RedisLockStore::park(const Requests& requests, const std::string& owner) {
+LockStore::Parked RedisLockStore::park(const Requests& requests, const std::string& owner) {
   // An offer would let another process take a token from a job that is still running here.
   const bool is_shared = tokens_with_users(requests, owner, 1).size() < requests.size();
-  const bool renewed = renew_owned(requests, owner, is_shared ? "renew" : "park").value_or(false);
+  const bool renewed = renew_owned(requests, owner, is_shared ? "renew" : "park") == LockStatus::held;
   {
     // LockManager parks the lock set even if the renewal failed, and later calls resume() or stop_renewing().
     const MutexLock lock(mutex_);
@@ -458,17 +461,17 @@ bool RedisLockStore::park(const Requests& requests, const std::string& owner) {
     }
   }
   if (is_shared) finish_parking(requests, owner);
-  return renewed;
+  return renewed ? Parked::tokens_suffice : Parked::needs_table;
 }
 
-Result<bool> RedisLockStore::resume(const Requests& requests, const std::string& owner) {
-  const Result<bool> held = renew_owned(requests, owner, "resume");
-  if (!held || !*held) return held;
+Result<LockStatus> RedisLockStore::resume(const Requests& requests, const std::string& owner) {
+  const Result<LockStatus> held = renew_owned(requests, owner, "resume");
+  if (held != LockStatus::held) return held;
   const MutexLock lock(mutex_);
   for (const LockRequest& request : requests) {
     if (Held* const token = find(request.path, owner); token != nullptr && token->parked > 0) --token->parked;
   }
-  return true;
+  return LockStatus::held;
 }
 
 int64_t RedisLockStore::renewed_at_ns(const Requests& requests, const std::string& owner) const {

@@ -45,11 +45,11 @@ class RedisLockStore final : public LockStore {
   LockOutcome find_holder(const Requests& requests) override { return run_acquire(requests, "", "query"); }
   uint64_t stale_removed() const override { return stale_removed_; }
   void renew_all(const Cancellation& stop) override;
-  bool renew(const Requests& requests, const std::string& owner) override;
-  Result<bool> verify(const Requests& requests, const std::string& owner) override;
+  LockStatus renew(const Requests& requests, const std::string& owner) override;
+  Result<LockStatus> verify(const Requests& requests, const std::string& owner) override;
   int64_t renewed_at_ns(const Requests& requests, const std::string& owner) const override;
-  bool park(const Requests& requests, const std::string& owner) override;
-  Result<bool> resume(const Requests& requests, const std::string& owner) override;
+  Parked park(const Requests& requests, const std::string& owner) override;
+  Result<LockStatus> resume(const Requests& requests, const std::string& owner) override;
   void stop_renewing(const Requests& requests, const std::string& owner) override;
   Result<std::optional<Requests>> adopt(const LockHandoff& handoff) override;
 
@@ -92,8 +92,8 @@ class RedisLockStore final : public LockStore {
   bool drop_if_contested(const Renewal& renewal, bool tree);
   // Updates held_ after a renewal that began at `start_ns`. `token` is the new token, or "" if it is lost.
   void record_renewal(const Renewal& renewal, const BeforeRenewal& before, std::string token, int64_t start_ns);
-  // Renews the tokens of one owner. Returns whether all of them are still held.
-  Result<bool> renew_owned(const Requests& requests, const std::string& owner, std::string_view mode);
+  // Renews the tokens of one owner. The result is `held` only if all of them are.
+  Result<LockStatus> renew_owned(const Requests& requests, const std::string& owner, std::string_view mode);
   // The held tokens of `requests` that have exactly `users` references that are not parked.
   std::vector<Renewal> tokens_with_users(const Requests& requests, const std::string& owner, uint32_t users);
   // Offers the tokens that have only parked references left.

@@ -77,13 +77,14 @@ TEST_F(RedisLockStoreTest, RemovesStaleTokenButNotMalformedToken) {
 TEST_F(RedisLockStoreTest, LostLockSetIsReportedAndCoversNothing) {
   LockManager manager(kHashExpireMs, &ours_);
   const LockSetRef lock_set = manager.acquire({{"/local/a/f", false, "/local/a/f"}}, 0, "").value();
-  EXPECT_TRUE(manager.refresh(lock_set.lease_ref, lock_set.ownership_ref).value());
+  EXPECT_EQ(manager.refresh(lock_set.lease_ref, lock_set.ownership_ref).value(), LockStatus::held);
   server_.cli({"DEL", kHash});  // simulates a restart without persistence
-  EXPECT_FALSE(manager.refresh(lock_set.lease_ref, lock_set.ownership_ref).value());
+  EXPECT_EQ(manager.refresh(lock_set.lease_ref, lock_set.ownership_ref).value(), LockStatus::lost);
   EXPECT_FALSE(manager.check_covers(lock_set.lease_ref, lock_set.covered));
   EXPECT_TRUE(try_acquire(theirs_, "/local/a/f", false, "them"));
   EXPECT_TRUE(manager.release(lock_set.lease_ref, lock_set.ownership_ref));
-  EXPECT_TRUE(theirs_.renew({{"/local/a/f", false, {}}}, "them")) << "the release removed another owner's token";
+  EXPECT_EQ(theirs_.renew({{"/local/a/f", false, {}}}, "them"), LockStatus::held)
+      << "the release removed another owner's token";
 }
 
 TEST_F(RedisLockStoreTest, AnotherProcessAdoptsOnce) {
@@ -113,7 +114,7 @@ TEST_F(RedisLockStoreTest, RetriesFailedRelease) {
 TEST_F(RedisLockStoreTest, FailedAcquireKeepsATokenThatTheOwnerHolds) {
   const std::vector<LockRequest> requests = {{"/local/a/f", false, {}}};
   ASSERT_TRUE(try_acquire(ours_, "/local/a/f", false, "us"));
-  ASSERT_TRUE(ours_.park(requests, "us"));
+  ASSERT_EQ(ours_.park(requests, "us"), LockStore::Parked::tokens_suffice);
   server_.pause();
   EXPECT_FALSE(ours_.acquire(requests, "us").has_value());
   server_.resume();
