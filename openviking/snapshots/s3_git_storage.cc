@@ -74,11 +74,10 @@ class S3GitStorage final : public GitStorage {
       return ref_store_error(fmt::format("the S3 server returned no ETag for {}, so it cannot be moved safely", ref));
     }
     TrackedCall call{ctx_};
-    // `put` holds nullopt if the precondition failed. The write IDs let the bucket recognize its own write after a lost
-    // response (s3::kWriteIdHeader).
+    // The write IDs let the bucket recognize its own write after a lost response (s3::kWriteIdHeader).
     const auto put = bucket_.put(call, key_prefix_ + ref, after + "\n",
                                  {.only_new = !before, .only_if_etag = meta.etag, .write_ids = meta.write_ids});
-    if (put && *put) return {};
+    if (put && put->is_stored()) return {};
     // The ref shows whether a PUT without a response was applied, or lost to another writer.
     const auto actual = read_ref(ref);
     const auto applied = actual ? is_in_history(after, *actual, before) : std::unexpected(actual.error());

@@ -11,6 +11,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "ragfs/base/check.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/random.h"
@@ -59,14 +60,34 @@ IntentLock::~IntentLock() {
   if (intent_.session->grant.log == nullptr) close(intent_.entry.id);  // the Coordinator has no log to commit it in
 }
 
+bool IntentLock::may_enter(State next) const {
+  switch (next) {
+    case State::shared: return is_lost() && on_loss_ == OnLoss::take_again;
+    case State::exclusive_in_log: return state_ == State::shared || state_ == State::lost_shared;
+    case State::exclusive: return state_ == State::exclusive_in_log;
+    case State::lost_shared: return state_ == State::shared;
+    case State::lost_exclusive: return has_exclusive_intent();
+  }
+  std::unreachable();
+}
+
+void IntentLock::enter(State next) {
+  RAGFS_DCHECK(may_enter(next));
+  state_ = next;
+}
+
+void IntentLock::lose() {
+  if (!is_lost()) enter(has_exclusive_intent() ? State::lost_exclusive : State::lost_shared);
+}
+
 Deadline IntentLock::guard_late_requests() {
   const Deadline at_once = Deadline::at_ns(0);
   if (kept_ == Kept::no) return at_once;
-  if (is_lost_) return Deadline::in_ms(kExpiryMs);
+  if (is_lost()) return Deadline::in_ms(kExpiryMs);
   LogEntry kept = intent_.entry;
   kept.id = announcer_.follower().next_id();
   kept.ttl_ms = kExpiryMs;
-  if (kept_ == Kept::exclusive && !is_exclusive_) announcer_.add_objects(kept.objects, exclusive_);
+  if (kept_ == Kept::exclusive && !has_exclusive_intent()) announcer_.add_objects(kept.objects, exclusive_);
   const bool is_kept = exchange(&kept).has_value();
   // A ring ends with the last process of its host, and other hosts do not see it.
   const bool outlives_process = is_kept && intent_.session->grant.mode == CoordinationMode::redis;
@@ -102,9 +123,9 @@ bool IntentLock::close(uint64_t id) const {
 }
 
 Result<void> IntentLock::reopen(Deadline deadline) {
+  RAGFS_DCHECK(!is_lost());
   std::vector<ObjectId>& objects = intent_.entry.objects = changed_;
-  if (is_exclusive_) announcer_.add_objects(objects, exclusive_);
-  is_lost_ = false;
+  if (has_exclusive_intent()) announcer_.add_objects(objects, exclusive_);
   const Result<void> announced = announcer_.announce(intent_, deadline);
   if (announced) append_to_lock_log();
   return announced;
@@ -139,7 +160,7 @@ bool IntentLock::poll(int attempt) {
 
 std::optional<std::vector<uint64_t>> IntentLock::find_blockers(Deadline deadline) {
   std::optional<std::vector<uint64_t>> blockers = holders_of(blocking_);
-  if (!is_exclusive_ || !blockers || !blockers->empty()) return blockers;
+  if (!has_exclusive_intent() || !blockers || !blockers->empty()) return blockers;
   for (int attempt = 0;; ++attempt) {
     blockers = holders_of(overlapping_);
     if (!blockers || blockers->empty() || age_ms() >= kDrainMs || caller_gave_up(deadline)) return blockers;
@@ -155,6 +176,7 @@ void IntentLock::wait_for(const std::vector<uint64_t>& blockers, Deadline deadli
 }
 
 Result<void> IntentLock::acquire(Deadline deadline) {
+  RAGFS_DCHECK(state_ == State::shared || state_ == State::exclusive_in_log);
   deadline = Deadline::earlier(deadline, Deadline::in_ms(kMaxLockWaitMs));
   while (log() != nullptr) {
     const std::optional<std::vector<uint64_t>> blockers = find_blockers(deadline);
@@ -162,7 +184,7 @@ Result<void> IntentLock::acquire(Deadline deadline) {
     close(intent_.entry.id);
     if (blockers) wait_for(*blockers, deadline);
     if (caller_gave_up(deadline)) {
-      is_lost_ = true;
+      lose();
       return fail_client_safe(ErrorCode::lock_conflict, "another process is still changing this path; try again");
     }
     RAGFS_RETURN_IF_ERROR(reopen(deadline));
@@ -170,49 +192,56 @@ Result<void> IntentLock::acquire(Deadline deadline) {
   return {};
 }
 
-Result<bool> IntentLock::make_exclusive(Deadline deadline) {
-  if (std::exchange(is_exclusive_, true)) return is_exclusive();
-  close(intent_.entry.id);
-  Result<void> acquired = reopen(deadline);
-  if (acquired) acquired = acquire(deadline);
-  RAGFS_RETURN_IF_ERROR(acquired);
-  excludes_all_ = log() != nullptr;
-  if (const LogGrant& grant = intent_.session->grant; grant.log != nullptr && grant.presence != nullptr) {
-    const Result<void> alone = grant.presence->probe_for_writers();
-    excludes_all_ = alone || alone.error().code != ErrorCode::lock_conflict;
+bool IntentLock::has_common_log() const {
+  const LogGrant& grant = intent_.session->grant;
+  if (grant.log == nullptr || grant.presence == nullptr) return log() != nullptr;
+  const Result<void> alone = grant.presence->probe_for_writers();
+  return alone || alone.error().code != ErrorCode::lock_conflict;
+}
+
+Result<Excluded> IntentLock::make_exclusive(Deadline deadline) {
+  if (may_enter(State::exclusive_in_log)) {
+    enter(State::exclusive_in_log);
+    close(intent_.entry.id);
+    RAGFS_RETURN_IF_ERROR(reopen(deadline));
+    RAGFS_RETURN_IF_ERROR(acquire(deadline));
+    if (has_common_log()) enter(State::exclusive);
   }
-  return excludes_all_;
+  return is_exclusive() ? Excluded::all_writers : Excluded::some_writers;
 }
 
 Result<void> IntentLock::renew() {
   const bool has_new_epoch = announcer_.follower().session() != intent_.session;
-  is_lost_ = is_lost_ || has_new_epoch || (log() != nullptr && age_ms() >= kIntentUsableMs);
-  if (!is_lost_ && log() != nullptr && age_ms() >= kIntentRenewalMs) {
+  if (has_new_epoch || (log() != nullptr && age_ms() >= kIntentUsableMs)) lose();
+  if (!is_lost() && log() != nullptr && age_ms() >= kIntentRenewalMs) {
     const uint64_t old_id = intent_.entry.id;
     const int64_t usable_until_ns = intent_.sent_ns + kIntentUsableMs * kNsPerMs;
     intent_.covering.clear();  // a new overlap check would miss the changes so far
     const Result<void> appended = announcer_.append_intent(intent_, Deadline::never());
     append_to_lock_log();
-    is_lost_ = !close(old_id) || !appended || boot_clock().monotonic_ns() >= usable_until_ns;
+    if (!close(old_id) || !appended || boot_clock().monotonic_ns() >= usable_until_ns) lose();
   }
-  if (!is_lost_ || !is_required_) return {};
+  if (!is_lost() || on_loss_ == OnLoss::take_again) return {};
   return fail_client_safe(ErrorCode::lock_conflict,
                           "the operation was stopped, because it has lost the lock that excludes other writers");
 }
 
 Result<void> IntentLock::confirm(Deadline deadline) {
   // A writer with another log waits only until the epoch lease has ended.
-  if (is_required_ && is_exclusive_ && intent_.session->grant.log != nullptr) {
+  if (on_loss_ == OnLoss::stop && has_exclusive_intent() && intent_.session->grant.log != nullptr) {
     const Deadline limit = Deadline::earlier(deadline, Deadline::in_ms(kIntentRenewalMs));
-    is_lost_ = is_lost_ || !announcer_.confirm_session(limit);
+    if (!announcer_.confirm_session(limit)) lose();
   }
-  if (Result<void> renewed = renew(); !renewed || !is_lost_) return renewed;
+  if (Result<void> renewed = renew(); !renewed || !is_lost()) return renewed;
   close(intent_.entry.id);
   intent_.covering.clear();
-  is_exclusive_ = false;
+  enter(State::shared);
   Result<void> acquired = reopen(deadline);
   if (acquired) acquired = acquire(deadline);
-  if (!acquired) is_lost_ = is_required_ = true;  // the other requests of a batch fail at once
+  if (!acquired) {
+    lose();
+    require();  // the other requests of a batch fail at once
+  }
   return acquired;
 }
 

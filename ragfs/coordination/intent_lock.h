@@ -2,6 +2,16 @@
 //
 // Every intent is a shared lock of its paths, which costs no request. A backend makes it exclusive for an operation
 // that is not atomic there, such as a rename in S3. docs/internals/s3-writes.md explains the protocol.
+//
+//   from                         to                cause
+//   shared, lost_shared          exclusive_in_log  make_exclusive() begins
+//   exclusive_in_log             exclusive         it has the lock, and finds no writer with another log
+//   shared                       lost_shared       a missed renewal, a new epoch, or the deadline during a wait
+//   exclusive_in_log, exclusive  lost_exclusive    the same
+//   lost_shared, lost_exclusive  shared            confirm() takes the lock again, unless require() was called
+//
+// The first state is `shared`. Only enter() changes the state.
+//
 // Thread safety: belongs to the thread of the mutation.
 #pragma once
 
@@ -22,6 +32,12 @@ struct LockedObjects {
   std::vector<ObjectId> enclosing;  // the subtrees at and above the paths
   std::vector<ObjectId> entries;    // the files and listings at the paths; a change below a path names its listing
   bool only_lock_files = false;     // all paths are files of path locks
+};
+
+// The writers that an exclusive lock keeps away.
+enum class Excluded : uint8_t {
+  all_writers,
+  some_writers,  // the others use another log, or none
 };
 
 class IntentLock {
@@ -45,12 +61,11 @@ class IntentLock {
   // Errors: lock_conflict at the deadline, or after 30 s; those of Coordinator::begin().
   Result<void> acquire(Deadline deadline);
   // Also waits for all other mutations at or below the paths, and keeps new ones waiting. The shared lock may be
-  // released meanwhile. Returns false if some writers use another log or none, and so are not excluded.
-  // Errors: as acquire().
-  Result<bool> make_exclusive(Deadline deadline);
-  bool is_exclusive() const { return is_exclusive_ && excludes_all_ && !is_lost_; }
+  // released meanwhile. Errors: as acquire().
+  Result<Excluded> make_exclusive(Deadline deadline);
+  bool is_exclusive() const { return state_ == State::exclusive; }
   // Declares that the mutation depends on what it has read under the lock, so that it must stop if the lock is lost.
-  void require() { is_required_ = true; }
+  void require() { on_loss_ = OnLoss::stop; }
 
   // Must be called at least once a second. Errors: lock_conflict if a required lock is lost.
   Result<void> renew();
@@ -64,6 +79,23 @@ class IntentLock {
   Deadline guard_late_requests();
 
  private:
+  enum class State : uint8_t {
+    shared,
+    exclusive_in_log,  // the intent is exclusive, but other writers are not known to be excluded
+    exclusive,
+    lost_shared,
+    lost_exclusive,  // make_exclusive() does not take it again
+  };
+  enum class OnLoss : uint8_t { take_again, stop };
+
+  bool may_enter(State next) const;
+  void enter(State next);
+  // Does nothing if the lock is already lost.
+  void lose();
+  bool is_lost() const { return state_ == State::lost_shared || state_ == State::lost_exclusive; }
+  bool has_exclusive_intent() const { return state_ == State::exclusive_in_log || state_ == State::exclusive; }
+  // Whether every writer of the backend uses log().
+  bool has_common_log() const;
   // The log in which the intent is a lock, or nullptr.
   InvalidationLog* log() const;
   // Appends `entry` unless it is nullptr.
@@ -91,10 +123,8 @@ class IntentLock {
   const std::vector<ObjectId> exclusive_;  // those that it has in addition while it is exclusive
   const std::vector<ObjectId> blocking_;   // sorted; named by the exclusive intents that cover this one
   std::vector<ObjectId> overlapping_;      // sorted; named by all intents that overlap this one
-  bool is_exclusive_ = false;
-  bool excludes_all_ = false;
-  bool is_required_ = false;
-  bool is_lost_ = false;
+  State state_ = State::shared;
+  OnLoss on_loss_ = OnLoss::take_again;
   Kept kept_ = Kept::no;
 };
 

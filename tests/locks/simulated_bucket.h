@@ -175,7 +175,7 @@ class SimulatedBucket final : public Backend {
                       std::string_view data) {
     if (!state_.enforces_put_conditions) {
       if (ctx.locks.intent == nullptr) return fail_at(ErrorCode::not_supported, path);
-      if (Result<bool> locked = ctx.locks.intent->make_exclusive(ctx.deadline); !locked) return locked;
+      if (auto locked = ctx.locks.intent->make_exclusive(ctx.deadline); !locked) return std::unexpected(locked.error());
       ctx.locks.intent->require();
       if (Result<bool> same = has_content(ctx, path, expected); !same || !*same) return same;
     }

@@ -122,8 +122,7 @@ R WatchedFileSystem::mutate(const Context& ctx, std::vector<Touched> touched,
   // The backend runs without the caller's locks. It must not wait for another mutation's lock inside apply(), whose
   // mutex that mutation needs, and a delayed request outlives them. So the exclusive lock of a move is taken here.
   if (ctx.locks.intent != nullptr && std::ranges::any_of(touched, &Touched::subtree)) {
-    const Result<bool> locked = ctx.locks.intent->make_exclusive(ctx.deadline);
-    RAGFS_RETURN_IF_ERROR(locked);
+    RAGFS_RETURN_IF_ERROR(ctx.locks.intent->make_exclusive(ctx.deadline));
   }
   Context unlocked = ctx;
   unlocked.locks = {};

@@ -240,13 +240,12 @@ Result<bool> enforces(const Bucket& bucket, const Context& ctx, std::initializer
   return std::ranges::all_of(conditions, is_enforced);
 }
 
-// Returns whether a lock excludes the other writers: the path lock, or else the intent, which the call then requires.
-Result<bool> exclude_writers(const Context& ctx) {
-  const Result<bool> exclusive = ctx.locks.intent->make_exclusive(ctx.deadline);
-  if (!exclusive) return exclusive;
-  if (ctx.locks.path_expiry != nullptr) return true;
-  if (*exclusive) ctx.locks.intent->require();
-  return exclusive;
+// Relies on the path lock, or else on the intent, which the call then requires.
+Result<Excluded> exclude_writers(const Context& ctx) {
+  RAGFS_ASSIGN_OR_RETURN(const Excluded excluded, ctx.locks.intent->make_exclusive(ctx.deadline));
+  if (ctx.locks.path_expiry != nullptr) return Excluded::all_writers;
+  if (excluded == Excluded::all_writers) ctx.locks.intent->require();
+  return excluded;
 }
 
 // The code is not `not_supported`, after which callers repeat an operation without its condition.
@@ -320,22 +319,24 @@ Result<void> protect_removal(const Context& ctx) {
 Result<void> protect_conditional_removal(const Bucket& bucket, const Context& ctx, std::string_view key) {
   if (ctx.locks.intent == nullptr) return {};
   // The lock comes first, because it is cheaper than the probe, and also keeps two moves of one file apart.
-  if (const Result<bool> excluded = exclude_writers(ctx); !excluded || *excluded) return drop_value(excluded);
+  RAGFS_ASSIGN_OR_RETURN(const Excluded excluded, exclude_writers(ctx));
+  if (excluded == Excluded::all_writers) return {};
   RAGFS_ASSIGN_OR_RETURN(const bool enforced, enforces(bucket, ctx, {StoreFeature::delete_condition}, key));
   if (!enforced) return refuse_unsafe("a DELETE");
   return drop_value(enforces(bucket, ctx, {StoreFeature::batch_delete_condition}, key));  // for Bucket::remove_many()
 }
 
-Result<bool> protect_conditional_write(const Bucket& bucket, const Context& ctx, std::string_view key, uint64_t bytes) {
-  if (ctx.locks.intent == nullptr) return false;
+Result<TestedBy> protect_conditional_write(const Bucket& bucket, const Context& ctx, std::string_view key,
+                                           uint64_t bytes) {
+  if (ctx.locks.intent == nullptr) return TestedBy::store;
   const bool in_parts = bytes > bucket.config().part_bytes;
   Result<bool> enforced = supports_put_conditions(bucket, ctx, key);
   if (enforced && *enforced && in_parts) enforced = enforces(bucket, ctx, {StoreFeature::upload_condition}, key);
-  if (enforced && *enforced) return false;
-  if (!enforced && !is_denied(enforced)) return enforced;
-  const Result<bool> excluded = exclude_writers(ctx);
-  if (!excluded || *excluded) return excluded;
-  if (!enforced) return enforced;
+  if (enforced && *enforced) return TestedBy::store;
+  if (!is_denied(enforced)) RAGFS_RETURN_IF_ERROR(enforced);
+  RAGFS_ASSIGN_OR_RETURN(const Excluded excluded, exclude_writers(ctx));
+  if (excluded == Excluded::all_writers) return TestedBy::caller;
+  RAGFS_RETURN_IF_ERROR(enforced);
   return refuse_unsafe(in_parts ? "a multipart upload" : "a PUT");
 }
 

@@ -38,8 +38,10 @@ Result<std::string> describe_conditions(const Bucket& bucket, const Context& ctx
 Result<void> protect_removal(const Context& ctx);
 // For an operation that reads objects at or below `key`, and then deletes them unless they have changed.
 Result<void> protect_conditional_removal(const Bucket& bucket, const Context& ctx, std::string_view key);
-// For a conditional write of `bytes` to `key`. Returns true if the caller must test the condition itself.
-Result<bool> protect_conditional_write(const Bucket& bucket, const Context& ctx, std::string_view key, uint64_t bytes);
+// For a conditional write of `bytes` to `key`. The result says which side tests the condition.
+enum class TestedBy : uint8_t { store, caller };
+Result<TestedBy> protect_conditional_write(const Bucket& bucket, const Context& ctx, std::string_view key,
+                                           uint64_t bytes);
 
 // The error for a file that does not match a VersionCondition.
 inline std::unexpected<Error> unexpected_version(PathView path) {

@@ -81,7 +81,7 @@ Result<bool> lists_in_order(const Endpoint& endpoint, RequestGroup& group, const
 }
 
 // Appends the keys that the caller must delete to `written`.
-Result<bool> test_key_order(const Endpoint& endpoint, RequestGroup& group, std::vector<std::string>& written) {
+Result<bool> lists_new_keys_in_order(const Endpoint& endpoint, RequestGroup& group, std::vector<std::string>& written) {
   RAGFS_ASSIGN_OR_RETURN(const ProbeKey probe, choose_probe_key(group, endpoint.key_base, "order"));
   const std::string& stem = probe.stem;
   // Sorting these by time, by directory or without case gives another order.
@@ -140,7 +140,7 @@ bool sorts_keys(const Bucket& bucket, const Context& ctx) {
   Result<RequestGroup> group = RequestGroup::begin(endpoint, ctx);
   if (!group) return false;
   std::vector<std::string> written;
-  const Result<bool> sorted = test_key_order(endpoint, *group, written);
+  const Result<bool> sorted = lists_new_keys_in_order(endpoint, *group, written);
   for (const std::string& key : written) group->run_cleanup({.method = "DELETE", .key = key, .is_probe = true});
   if (sorted) {
     set_if_unknown(known, *sorted ? Answer::yes : Answer::no);

@@ -17,8 +17,8 @@ bool has_sorted_listings(const Bucket& bucket, const Context& ctx) {
 
 }  // namespace
 
-Result<bool> DirectoryLister::list_prefix(const Context& ctx, const std::string& prefix, size_t max_entries,
-                                          ListingBuilder& entries) const {
+Result<DirectoryLister::Prefix> DirectoryLister::list_prefix(const Context& ctx, const std::string& prefix,
+                                                             size_t max_entries, ListingBuilder& entries) const {
   constexpr size_t kEntriesPerProbe = 16;  // for `max_entries`
   constexpr size_t kMinEntriesOfNextPage = 10;
   bool exists = false;
@@ -45,7 +45,7 @@ Result<bool> DirectoryLister::list_prefix(const Context& ctx, const std::string&
   for (const std::string& child : prefixes) {
     if (child != prefix) entries.add_directory(child);
   }
-  return exists || !prefixes.empty();
+  return exists || !prefixes.empty() ? Prefix::has_keys : Prefix::unused;
 }
 
 FlaggedResult<std::vector<FileInfo>> DirectoryLister::read_dir(const Context& ctx, PathView path,
@@ -54,9 +54,9 @@ FlaggedResult<std::vector<FileInfo>> DirectoryLister::read_dir(const Context& ct
   ListingBuilder entries(codec_);
   bool exists = path.is_root();
   for (const std::string& prefix : prefixes) {
-    const Result<bool> found = list_prefix(ctx, prefix, options.max_entries, entries);
+    const Result<Prefix> found = list_prefix(ctx, prefix, options.max_entries, entries);
     if (!found && !(exists && is_denied(found) && prefix != prefixes.front())) return std::unexpected(found.error());
-    exists = exists || *found;
+    exists = exists || found == Prefix::has_keys;
   }
   if (exists) return std::move(entries).build();
   // No key has this prefix, so the path is not a directory. One HEAD decides which error to return.

@@ -23,9 +23,10 @@ class DirectoryLister {
                                                                const ListingRange& range) const;
 
  private:
-  // Adds the keys in `prefix` to `entries`. Returns whether there are any.
-  Result<bool> list_prefix(const Context& ctx, const std::string& prefix, size_t max_entries,
-                           ListingBuilder& entries) const;
+  enum class Prefix : uint8_t { unused, has_keys };
+  // Adds the keys in `prefix` to `entries`.
+  Result<Prefix> list_prefix(const Context& ctx, const std::string& prefix, size_t max_entries,
+                             ListingBuilder& entries) const;
   // Adds up to `max_requests` pages of each prefix of `root` to `tree`.
   Result<void> load_tree(const Context& ctx, PathView root, size_t max_requests, KeyTree& tree) const;
   // Converts a directory key relative to `root` into a path. Returns nullopt if no path maps to it.

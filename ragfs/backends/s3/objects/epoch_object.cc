@@ -75,7 +75,7 @@ Result<bool> EpochObject::swap_epoch(const EpochVersion& version, std::string_vi
                                                  .only_if_etag = version.tag.value_or(""),
                                                  .content_type = "text/plain",
                                                  .confirm = false});
-  if (written) return written->has_value();
+  if (written) return written->is_stored();
   if (written.error().code == ErrorCode::not_found && version.exists) return false;  // the record was deleted
   return std::unexpected(written.error());
 }

@@ -14,13 +14,13 @@ Result<WriteResult> copy_result(const Result<ObjectMeta>& meta) {
   return WriteResult{meta->size, meta->file_meta()};
 }
 
-// Deletes the object that was copied. Returns false, and keeps it, if it has been modified since.
-Result<bool> remove_copied_source(const Bucket& bucket, TrackedCall& call, const ObjectMeta& source) {
+// Deletes the object that was copied, unless it has been modified since.
+Result<Precondition> remove_copied_source(const Bucket& bucket, TrackedCall& call, const ObjectMeta& source) {
   // The lock does not exclude other programs. A HEAD detects most of their writes if the store ignores the condition.
   if (!bucket.endpoint().features.enforces(StoreFeature::delete_condition)) {
     RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> current, bucket.head(call.ctx, source.key));
-    if (!current) return true;
-    if (current->etag != source.etag) return false;
+    if (!current) return Precondition::met;
+    if (current->etag != source.etag) return Precondition::failed;
   }
   return bucket.remove(call, source.key, source.etag);
 }
@@ -123,9 +123,9 @@ Result<void> ObjectMover::move_file(TrackedCall& call, PathView from, PathView t
   const auto not_deleted = [&](ErrorCode code, std::string_view reason) {
     return fail(code, fmt::format("{} was copied to {} but not deleted: {}", from.text(), to.text(), reason));
   };
-  const Result<bool> removed = remove_copied_source(bucket_, call, source);
-  if (!removed) return not_deleted(removed.error().code, removed.error().message);
-  if (!*removed) return not_deleted(ErrorCode::io, "it was modified concurrently");
+  const Result<Precondition> removed = remove_copied_source(bucket_, call, source);
+  if (!removed) return not_deleted(removed.error().code, removed.error().message + "; repeat the move");
+  if (removed == Precondition::failed) return not_deleted(ErrorCode::io, "it was modified concurrently");
   return {};
 }
 

@@ -14,8 +14,8 @@ namespace {
 Result<void> remove_expected_version(const Bucket& bucket, TrackedCall& call, PathView path, const ObjectMeta& file) {
   if (!call.condition.matches(file.file_meta().version)) return unexpected_version(path);
   RAGFS_RETURN_IF_ERROR(protect_conditional_removal(bucket, call.ctx, file.key));
-  const Result<bool> removed = bucket.remove(call, file.key, file.etag);
-  return removed && !*removed ? unexpected_version(path) : drop_value(removed);
+  const Result<Precondition> removed = bucket.remove(call, file.key, file.etag);
+  return removed == Precondition::failed ? unexpected_version(path) : drop_value(removed);
 }
 
 }  // namespace
@@ -130,7 +130,8 @@ Result<bool> ObjectRemover::compare_and_remove(TrackedCall& call, PathView path,
   RAGFS_RETURN_IF_ERROR(old);
   if (old->data.view() != expected) return false;
   if (!call.condition.matches(old->meta.file_meta().version)) return unexpected_version(path);
-  return bucket_.remove(call, old->meta.key, old->meta.etag);
+  RAGFS_ASSIGN_OR_RETURN(const Precondition unchanged, bucket_.remove(call, old->meta.key, old->meta.etag));
+  return unchanged == Precondition::met;
 }
 
 }  // namespace ragfs::s3

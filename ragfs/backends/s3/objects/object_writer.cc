@@ -44,20 +44,20 @@ void drop_content_encoding(ObjectMeta& old) {
   std::erase_if(*old.kept_headers, [](const auto& header) { return header.first == "content-encoding"; });
 }
 
-// Takes the lock that stands in for If-Match where the store ignores it. Returns false if a HEAD under that lock shows
-// that the object is no longer `old`.
-Result<bool> protect_replacement(const Bucket& bucket, const Context& ctx, const Bucket::Put& put,
-                                 const ObjectMeta& old) {
-  if (!put.options.may_drop_condition || ctx.locks.intent == nullptr) return true;
-  RAGFS_ASSIGN_OR_RETURN(const bool needs_test, protect_conditional_write(bucket, ctx, put.key, put.size()));
-  if (needs_test) {
+// Takes the lock that stands in for If-Match where the store ignores it. A HEAD under that lock then tests whether
+// the object is still `old`.
+Result<Precondition> protect_replacement(const Bucket& bucket, const Context& ctx, const Bucket::Put& put,
+                                         const ObjectMeta& old) {
+  if (!put.options.may_drop_condition || ctx.locks.intent == nullptr) return Precondition::met;
+  RAGFS_ASSIGN_OR_RETURN(const TestedBy tested_by, protect_conditional_write(bucket, ctx, put.key, put.size()));
+  if (tested_by == TestedBy::caller) {
     RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> current, bucket.head(ctx, put.key));
     const bool is_unchanged = current && current->etag == old.etag && current->write_ids == old.write_ids;
-    if (!is_unchanged) return false;
+    if (!is_unchanged) return Precondition::failed;
   }
   // Some stores ignore If-Match if the key is missing, so the file must not be removed meanwhile.
   if (ctx.locks.path_expiry == nullptr) ctx.locks.intent->require();
-  return true;
+  return Precondition::met;
 }
 
 // Sends `put` unless its object has changed since it had the metadata `old`. Errors: also stale_handle.
@@ -70,8 +70,8 @@ Bucket::PutResult replace_object(const Bucket& bucket, TrackedCall& call, PathVi
                 fmt::format("{} was not changed: S3 sent no ETag; check that no proxy removes it", path.text()));
   }
   RAGFS_RETURN_IF_ERROR(allow_lock_file_fallback(bucket, ctx, put));
-  RAGFS_ASSIGN_OR_RETURN(const bool may_replace, protect_replacement(bucket, ctx, put, old));
-  if (!may_replace) return std::nullopt;
+  RAGFS_ASSIGN_OR_RETURN(const Precondition unchanged, protect_replacement(bucket, ctx, put, old));
+  if (unchanged == Precondition::failed) return PutOutcome{Precondition::failed};
   RAGFS_RETURN_IF_ERROR(bucket.keep_metadata(ctx, put.key, old, put.options));
   put.options.only_if_etag = old.etag;
   put.options.write_ids = old.write_ids;  // an earlier writer whose response was lost searches them for its own ID
@@ -112,7 +112,7 @@ PutOptions ObjectWriter::put_options(PathView path) const {
 
 Result<void> ObjectWriter::check_absent(const Context& ctx, PathView path, const Bucket::Put& put) const {
   const std::string& key = put.key;
-  RAGFS_ASSIGN_OR_RETURN(const bool needs_test, protect_conditional_write(bucket_, ctx, key, put.size()));
+  RAGFS_ASSIGN_OR_RETURN(const TestedBy tested_by, protect_conditional_write(bucket_, ctx, key, put.size()));
   const bool in_parts = put.size() > bucket_.config().part_bytes;  // the HEAD may save a whole upload
   if (!in_parts && bucket_.endpoint().features.enforces(StoreFeature::create_condition)) return {};
   const Result<std::optional<ObjectMeta>> existing = bucket_.head(ctx, key);
@@ -120,7 +120,7 @@ Result<void> ObjectWriter::check_absent(const Context& ctx, PathView path, const
   if (!is_denied(existing)) return std::unexpected(existing.error());
   // The HEAD was denied, so the file may exist. The write is safe only if the store enforces If-None-Match.
   RAGFS_ASSIGN_OR_RETURN(const bool supported, supports_put_conditions(bucket_, ctx, key));
-  return supported && !needs_test ? Result<void>() : std::unexpected(existing.error());
+  return supported && tested_by == TestedBy::store ? Result<void>() : std::unexpected(existing.error());
 }
 
 Bucket::PutResult ObjectWriter::put_if_unchanged(TrackedCall& call, PathView path, std::string_view data,
@@ -171,15 +171,15 @@ Result<WriteResult> ObjectWriter::put_over_expected_version(TrackedCall& call, P
   RAGFS_ASSIGN_OR_RETURN(std::optional<ObjectMeta> old, bucket_.head(call.ctx, put.key));
   if (!old) return unexpected_version(path);
   drop_content_encoding(*old);
-  RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> written, replace_object(bucket_, call, path, put, *old));
-  if (!written) return unexpected_version(path);
-  return result_of(put.size(), *written);
+  RAGFS_ASSIGN_OR_RETURN(const PutOutcome written, replace_object(bucket_, call, path, put, *old));
+  if (!written.is_stored()) return unexpected_version(path);
+  return result_of(put.size(), written.meta);
 }
 
 Result<WriteResult> ObjectWriter::send_put(TrackedCall& call, PathView path, const Bucket::Put& put) const {
-  RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> written, std::move(bucket_.put_many(call, {put}).front()));
-  if (!written) return fail_at(ErrorCode::already_exists, path);  // If-None-Match has failed
-  return result_of(put.size(), *written);
+  RAGFS_ASSIGN_OR_RETURN(const PutOutcome written, std::move(bucket_.put_many(call, {put}).front()));
+  if (!written.is_stored()) return fail_at(ErrorCode::already_exists, path);  // If-None-Match has failed
+  return result_of(put.size(), written.meta);
 }
 
 std::vector<Result<WriteResult>> ObjectWriter::write_many(TrackedCall& call, std::span<const WriteItem> items) const {
@@ -202,10 +202,10 @@ std::vector<Result<WriteResult>> ObjectWriter::write_many(TrackedCall& call, std
     const Bucket::PutResult& put = written[next++];
     if (!put) {
       results[i] = std::unexpected(put.error());
-    } else if (!*put) {  // the request had no condition, so a proxy is at fault
+    } else if (!put->is_stored()) {  // the request had no condition, so a proxy is at fault
       results[i] = fail(ErrorCode::io, *keys[i] + ": the store reported a failed precondition");
     } else {
-      results[i] = result_of(items[i].data.size(), **put);
+      results[i] = result_of(items[i].data.size(), put->meta);
     }
   }
   return results;
@@ -217,7 +217,7 @@ Result<WriteResult> ObjectWriter::rewrite(TrackedCall& call, PathView path, cons
     RAGFS_ASSIGN_OR_RETURN(std::string text, change(old.data.view()));
     const Bucket::PutResult written = put_if_unchanged(call, path, text, old.meta);
     RAGFS_RETURN_IF_ERROR(written);
-    if (*written) return result_of(text.size(), **written);
+    if (written->is_stored()) return result_of(text.size(), written->meta);
   }
   return fail(ErrorCode::would_block,
               fmt::format("{}: too many conflicts with concurrent writers; retry later", path.text()));
@@ -250,29 +250,28 @@ Result<bool> ObjectWriter::compare_and_write(TrackedCall& call, PathView path, s
   const Bucket::PutResult written = put_if_unchanged(call, path, replacement, old->meta);
   if (!written && written.error().code == ErrorCode::not_found) return false;
   RAGFS_RETURN_IF_ERROR(written);
-  return written->has_value();
+  return written->is_stored();
 }
 
-Result<bool> ObjectWriter::try_mkdir_without_probe(TrackedCall& call, PathView path, CreationHints hints) const {
-  if (!hints.is_absent || path.is_root()) return false;
-  if (!hints.has_parent && !path.parent().is_root()) return false;  // an ancestor may be a file
+Result<Bucket::MarkerPut> ObjectWriter::try_mkdir_without_probe(TrackedCall& call, PathView path,
+                                                                CreationHints hints) const {
+  using enum Bucket::MarkerPut;
+  if (!hints.is_absent || path.is_root()) return needs_probe;
+  if (!hints.has_parent && !path.parent().is_root()) return needs_probe;  // an ancestor may be a file
   const StoreFeatures& features = bucket_.endpoint().features;
-  if (features.key_namespace != Namespace::flat || !writes_markers(bucket_.config())) return false;
-  if (features.keeps_markers != Answer::yes || features.lacks(StoreFeature::create_condition)) return false;
+  if (features.key_namespace != Namespace::flat || !writes_markers(bucket_.config())) return needs_probe;
+  if (features.keeps_markers != Answer::yes || features.lacks(StoreFeature::create_condition)) return needs_probe;
   const Result<std::string> key = codec_.file_key(path);
-  if (!key) return false;  // the probe reports the error
+  if (!key) return needs_probe;  // the probe reports the error
 
   RAGFS_RETURN_IF_ERROR(check_store_names(bucket_.endpoint(), call.ctx, *key + "/"));
-  RAGFS_ASSIGN_OR_RETURN(const std::optional<bool> created,
-                         bucket_.put_marker_unless_file(call, *key, marker_content(bucket_.config())));
-  if (!created.has_value()) return false;
-  if (!*created) return fail_at(ErrorCode::already_exists, path);
-  return true;
+  return bucket_.put_marker_unless_file(call, *key, marker_content(bucket_.config()));
 }
 
 Result<void> ObjectWriter::mkdir(TrackedCall& call, PathView path, CreationHints hints) const {
-  RAGFS_ASSIGN_OR_RETURN(const bool is_created, try_mkdir_without_probe(call, path, hints));
-  if (is_created) return {};
+  RAGFS_ASSIGN_OR_RETURN(const Bucket::MarkerPut quick, try_mkdir_without_probe(call, path, hints));
+  if (quick == Bucket::MarkerPut::created) return {};
+  if (quick == Bucket::MarkerPut::name_taken) return fail_at(ErrorCode::already_exists, path);
 
   // Of several processes that pass the probe, only one may succeed. A hierarchical store also finds markers that were
   // removed, so it needs a lock instead of a condition.
@@ -289,9 +288,9 @@ Result<void> ObjectWriter::mkdir(TrackedCall& call, PathView path, CreationHints
   if (!is_hierarchical && bucket_.is_known_hierarchical()) return mkdir(call, path, hints);
 
   const PutOptions options{.only_new = !is_hierarchical, .may_drop_condition = true, .confirm = false};
-  RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> marker,
+  RAGFS_ASSIGN_OR_RETURN(const PutOutcome marker,
                          put_marker_or_placeholder(bucket_, call, *codec_.directory_key(path), options));
-  if (!marker) return fail_at(ErrorCode::already_exists, path);
+  if (!marker.is_stored()) return fail_at(ErrorCode::already_exists, path);
   return {};
 }
 

@@ -36,8 +36,8 @@ class ObjectWriter {
   Result<WriteResult> put_over_expected_version(TrackedCall& call, PathView path, const Bucket::Put& put) const;
   Result<WriteResult> send_put(TrackedCall& call, PathView path, const Bucket::Put& put) const;
 
-  // Creates a directory in one round trip. Returns false if the hints or the store do not allow that.
-  Result<bool> try_mkdir_without_probe(TrackedCall& call, PathView path, CreationHints hints) const;
+  // Creates a directory in one round trip, if the hints and the store allow that.
+  Result<Bucket::MarkerPut> try_mkdir_without_probe(TrackedCall& call, PathView path, CreationHints hints) const;
 
   // Read-modify-write: replaces the content with the result of `change`. Retries if another writer intervened.
   using Change = std::function<Result<std::string>(std::string_view)>;

@@ -68,6 +68,16 @@ bool is_denied(const Result<T>& result) {
          result.error().sys_errno == EACCES;
 }
 
+// The result of a request's If-Match or If-None-Match. A request without one meets it.
+enum class Precondition : uint8_t { met, failed };
+
+struct PutOutcome {
+  bool is_stored() const { return precondition == Precondition::met; }
+
+  Precondition precondition = Precondition::failed;
+  ObjectMeta meta = {};  // of the stored object
+};
+
 class Bucket {
  public:
   explicit Bucket(std::unique_ptr<Endpoint> endpoint) : endpoint_(std::move(endpoint)) {}
@@ -143,21 +153,23 @@ class Bucket {
     const DataSource* source = nullptr;
     uint64_t size() const { return source != nullptr ? source->size : data.size(); }
   };
-  // Holds nullopt if the precondition failed. Errors: not_found (with only_if_etag); not_a_directory and is_a_directory
-  // (from stores that are backed by a file system); not_supported (see PutOptions::may_drop_condition).
-  using PutResult = Result<std::optional<ObjectMeta>>;
+  // Errors: not_found (with only_if_etag); not_a_directory and is_a_directory (from stores that are backed by a file
+  // system); not_supported (see PutOptions::may_drop_condition).
+  using PutResult = Result<PutOutcome>;
   std::vector<PutResult> put_many(TrackedCall& call, const std::vector<Put>& puts) const;
   PutResult put(TrackedCall& call, std::string key, std::string_view data, PutOptions options = {}) const {
     return std::move(put_many(call, {{std::move(key), data, std::move(options)}}).front());
   }
+  enum class MarkerPut : uint8_t {
+    created,
+    name_taken,   // by a file or a marker
+    needs_probe,  // nothing was created; the caller must look at the path first
+  };
   // Creates the marker of the directory `key` (without the final slash) in one round trip, on a flat store. A HEAD of
   // `key` runs at the same time, and the marker is deleted again if it finds a file. After an error, it may remain.
-  // Returns false if the file or the marker exists, and nullopt if the store has rejected the PUT.
-  Result<std::optional<bool>> put_marker_unless_file(TrackedCall& call, const std::string& key,
-                                                     std::string_view body) const;
-  // Deleting a missing key succeeds. An empty `only_if_etag` deletes unconditionally. Returns false if the precondition
-  // failed.
-  Result<bool> remove(TrackedCall& call, const std::string& key, const std::string& only_if_etag) const;
+  Result<MarkerPut> put_marker_unless_file(TrackedCall& call, const std::string& key, std::string_view body) const;
+  // Deleting a missing key succeeds. An empty `only_if_etag` deletes unconditionally.
+  Result<Precondition> remove(TrackedCall& call, const std::string& key, const std::string& only_if_etag) const;
   // With `only_unchanged`, objects whose ETag has changed are kept if the store supports conditional deletes.
   // Errors: io or permission_denied, with the first key that was not deleted and the number of such keys.
   Result<void> remove_many(TrackedCall& call, std::span<const ListedObject> objects, bool only_unchanged) const;
@@ -232,7 +244,8 @@ class Bucket {
   // Returns the outcome of each write. Sends a HEAD where the modification time is needed and cannot be derived.
   std::vector<PutResult> resolve_writes(const Context& ctx, const std::vector<std::string>& keys,
                                         std::vector<SentWrite> sent) const;
-  PutResult resolve_write(const std::string& key, SentWrite& sent, const PutResult& current) const;
+  PutResult resolve_write(const std::string& key, SentWrite& sent,
+                          const Result<std::optional<ObjectMeta>>& current) const;
   bool can_copy() const { return !endpoint_->features.lacks(StoreFeature::copy); }
   // Sends the copies with these `indexes` concurrently, as one request each, and sets their elements of `results`.
   void copy_small(RequestGroup& group, const std::vector<Copy>& copies, std::span<const size_t> indexes,

@@ -96,8 +96,8 @@ Result<ObjectMeta> Bucket::copy_through_client(TrackedCall& call, const Copy& co
   RAGFS_RETURN_IF_ERROR(keep_metadata(call.ctx, copy.from, source->meta, options));
   const PutResult written = put(call, copy.to, source->data.view(), options);
   RAGFS_RETURN_IF_ERROR(written);
-  if (!*written) return fail(ErrorCode::io, copy.to + ": the store reported a failed precondition");
-  return **written;
+  if (!written->is_stored()) return fail(ErrorCode::io, copy.to + ": the store reported a failed precondition");
+  return written->meta;
 }
 
 // All parts must come from one version of the source, so the copy restarts if the source is replaced.
@@ -167,8 +167,8 @@ Result<ObjectMeta> Bucket::copy_in_parts(TrackedCall& call, const Copy& copy) co
   PutResult result = std::move(resolve_writes(call.ctx, {copy.to}, std::move(sent)).front());
   if (!result && upload.copies_parts && lacks_part_copy()) return copy_in_parts(call, copy);
   RAGFS_RETURN_IF_ERROR(result);
-  if (!*result) return fail(ErrorCode::io, copy.to + " was modified concurrently during the copy");
-  return **std::move(result);
+  if (!result->is_stored()) return fail(ErrorCode::io, copy.to + " was modified concurrently during the copy");
+  return std::move(result->meta);
 }
 
 }  // namespace ragfs::s3

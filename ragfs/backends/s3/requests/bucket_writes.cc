@@ -278,7 +278,7 @@ void Bucket::send_small(TrackedCall& call, const std::vector<Put>& puts, std::sp
 
 std::vector<Bucket::PutResult> Bucket::resolve_writes(const Context& ctx, const std::vector<std::string>& keys,
                                                       std::vector<SentWrite> sent) const {
-  std::vector<PutResult> heads(sent.size());
+  std::vector<Result<std::optional<ObjectMeta>>> heads(sent.size());
   std::vector<size_t> to_check;
   for (size_t i = 0; i < sent.size(); ++i) {
     const Result<S3Response>& response = sent[i].response;
@@ -295,10 +295,11 @@ std::vector<Bucket::PutResult> Bucket::resolve_writes(const Context& ctx, const 
 }
 
 // `current` is the result of a HEAD after the write; it holds nullopt if none was sent.
-Bucket::PutResult Bucket::resolve_write(const std::string& key, SentWrite& sent, const PutResult& current) const {
+Bucket::PutResult Bucket::resolve_write(const std::string& key, SentWrite& sent,
+                                        const Result<std::optional<ObjectMeta>>& current) const {
   RAGFS_RETURN_IF_ERROR(sent.response);
   const S3Response& response = *sent.response;
-  if (response.status == 412) return std::nullopt;  // Precondition Failed
+  if (response.status == 412) return PutOutcome{Precondition::failed};
   if (!response.ok()) {
     if (const auto conflict = file_directory_conflict(response)) return fail(*conflict, key);
     return std::unexpected(error_of(response, "PUT " + key, config()));
@@ -307,15 +308,15 @@ Bucket::PutResult Bucket::resolve_write(const std::string& key, SentWrite& sent,
   // The write succeeded, even if the HEAD failed or saw another version.
   if (current && *current && (*current)->etag == sent.meta.etag && (*current)->size == sent.meta.size) {
     endpoint_->write_times.on_head(sent.time, (*current)->mtime_ns);
-    return current;
+    return PutOutcome{Precondition::met, **current};
   }
   sent.meta.exact = !sent.time.needs_head;
   sent.meta.mtime_ns = response.listed ? response.listed->mtime_ns : parse_http_time(response.http.header("date"));
-  return sent.meta;
+  return PutOutcome{Precondition::met, sent.meta};
 }
 
-Result<std::optional<bool>> Bucket::put_marker_unless_file(TrackedCall& call, const std::string& key,
-                                                           std::string_view body) const {
+Result<Bucket::MarkerPut> Bucket::put_marker_unless_file(TrackedCall& call, const std::string& key,
+                                                         std::string_view body) const {
   S3Request put{.method = "PUT", .key = key + "/", .body = body};
   put.headers.emplace_back("content-type", "application/octet-stream");
   add_conditions({.only_new = true, .may_drop_condition = true}, put);
@@ -327,26 +328,26 @@ Result<std::optional<bool>> Bucket::put_marker_unless_file(TrackedCall& call, co
   const Result<std::optional<ObjectMeta>> file = parse_head(head_response);
   RAGFS_RETURN_IF_ERROR(response);
   const bool exists = response->status == 412;
-  if (exists && !response->has_unknown_attempt) return std::optional(false);  // otherwise, that attempt has created it
-  if (!exists && !response->ok()) return std::optional<bool>();
+  if (exists && !response->has_unknown_attempt) return MarkerPut::name_taken;  // or that attempt has created it
+  if (!exists && !response->ok()) return MarkerPut::needs_probe;
   // Without proof of a file, the marker stays: another node may have created it, or may already rely on it.
   RAGFS_RETURN_IF_ERROR(file);
   const bool may_be_hidden =  // see check_below_deleted_file()
       head_response->is_delete_marker() && endpoint_->features.lists_below_deleted_files != Answer::yes;
-  if (!*file && !may_be_hidden) return std::optional(true);
+  if (!*file && !may_be_hidden) return MarkerPut::created;
   RAGFS_RETURN_IF_ERROR(check_delete(group.run(delete_request(key + "/", "")), key + "/"));
-  return may_be_hidden ? std::optional<bool>() : std::optional(false);
+  return may_be_hidden ? MarkerPut::needs_probe : MarkerPut::name_taken;
 }
 
-Result<bool> Bucket::remove(TrackedCall& call, const std::string& key, const std::string& only_if_etag) const {
+Result<Precondition> Bucket::remove(TrackedCall& call, const std::string& key, const std::string& only_if_etag) const {
   RAGFS_ASSIGN_OR_RETURN(RequestGroup group, RequestGroup::begin(*endpoint_, call));
   const ListedObject object{.key = key, .etag = only_if_etag};
   S3Request request = delete_request(key, only_if_etag);
   request.check_outcome = delete_check(*this, {&object, 1});
   const Result<S3Response> response = group.run(std::move(request));
-  if (response && response->status == 412) return false;
+  if (response && response->status == 412) return Precondition::failed;
   RAGFS_RETURN_IF_ERROR(check_delete(response, key));
-  return true;
+  return Precondition::met;
 }
 
 Result<void> Bucket::check_delete(const Result<S3Response>& response, std::string_view target) const {
@@ -440,9 +441,10 @@ Result<void> Bucket::remove_objects(TrackedCall& call, const std::vector<ListedO
   std::vector<ListedObject> markers;
   for (const ListedObject& object : objects) (object.key.ends_with('/') ? markers : files).push_back(object);
   if (files.size() == 1 && markers.empty()) {
-    RAGFS_ASSIGN_OR_RETURN(const bool removed,
+    RAGFS_ASSIGN_OR_RETURN(const Precondition unchanged,
                            remove(call, files.front().key, only_unchanged ? files.front().etag : ""));
-    return removed ? Result<void>{} : fail(ErrorCode::io, files.front().key + " was modified concurrently");
+    if (unchanged == Precondition::met) return {};
+    return fail(ErrorCode::io, files.front().key + " was modified concurrently");
   }
   // The lock of a tree must outlast its contents, including the lock files of competitors (docs/internals/locks.md).
   std::optional<ListedObject> tree_lock = extract_tree_lock(files);

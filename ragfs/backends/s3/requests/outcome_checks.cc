@@ -12,8 +12,6 @@
 namespace ragfs::s3 {
 namespace {
 
-using Outcome = Result<std::optional<S3Response>>;
-
 // A write ID is the writer's time in microseconds, a dot and a random number, all in hexadecimal.
 constexpr size_t kWriteIdBytes = 14 + 1 + 12;
 constexpr size_t kMaxWriteIdsBytes = 32 * (kWriteIdBytes + 1) - 1;  // S3 allows 2 KB of user metadata
@@ -85,35 +83,35 @@ class KeyState {
 };
 
 // Credentials that may only write must take the store's word that it has throttled the request.
-Outcome outcome_without_reading(const KeyState& state, const Attempts& attempts) {
-  if (is_denied(state.object) && attempts.were_throttled) return std::nullopt;
+CheckedOutcome outcome_without_reading(const KeyState& state, const Attempts& attempts) {
+  if (is_denied(state.object) && attempts.were_throttled()) return NotApplied();
   return std::unexpected(state.object.error());
 }
 
 // For a write with If-Match whose ID the object does not have.
-Outcome outcome_of_replacement(const std::string& key, const PutOptions& options,
-                               const std::optional<ObjectMeta>& current) {
+CheckedOutcome outcome_of_replacement(const std::string& key, const PutOptions& options,
+                                      const std::optional<ObjectMeta>& current) {
   // If the object still has the ID of the version that was to be replaced, it has the IDs of all writes since then.
   const bool has_all_ids = current && current->write_ids.contains(newest_id(inherited_ids(options)));
   if (current && current->etag == options.only_if_etag && (has_all_ids || current->write_ids == options.write_ids)) {
-    return std::nullopt;
+    return NotApplied();
   }
   if (has_all_ids || !options.may_drop_condition) return S3Response{.status = 412};
   return changed_since(key);
 }
 
 // For a write with If-None-Match whose ID the object does not have.
-Outcome outcome_of_creation(const KeyState& state, const PutOptions& options, RequestGroup& group,
-                            const Attempts& attempts) {
-  if (!state.exists()) return std::nullopt;
+CheckedOutcome outcome_of_creation(const KeyState& state, const PutOptions& options, RequestGroup& group,
+                                   const Attempts& attempts) {
+  if (!state.exists()) return NotApplied();
   if (!options.may_drop_condition || state.precedes(attempts, group)) return S3Response{.status = 412};
   return changed_since(state.key());  // the newer object may have replaced ours
 }
 
 // For a write without a condition whose ID the object does not have.
-Outcome outcome_of_overwrite(const KeyState& state, const std::function<std::string()>& expected_etag,
-                             RequestGroup& group, const Attempts& attempts) {
-  if (!state.exists() || state.precedes(attempts, group)) return std::nullopt;
+CheckedOutcome outcome_of_overwrite(const KeyState& state, const std::function<std::string()>& expected_etag,
+                                    RequestGroup& group, const Attempts& attempts) {
+  if (!state.exists() || state.precedes(attempts, group)) return NotApplied();
   const ObjectMeta& current = **state.object;
   if (current.etag == expected_etag()) return applied(current);
   return changed_since(state.key());  // a retry could undo that later write
@@ -121,13 +119,13 @@ Outcome outcome_of_overwrite(const KeyState& state, const std::function<std::str
 
 // A directory marker has no write ID, and it does not matter who has written it.
 OutcomeCheck marker_check(const Bucket& bucket, std::string key) {
-  return [&bucket, key = std::move(key)](RequestGroup& group, const Attempts& attempts) -> Outcome {
-    if (attempts.were_throttled) return std::nullopt;
+  return [&bucket, key = std::move(key)](RequestGroup& group, const Attempts& attempts) -> CheckedOutcome {
+    if (attempts.were_throttled()) return NotApplied();
     // A hierarchical store also answers the HEAD of a marker that was never written, or was removed.
-    if (bucket.is_known_hierarchical()) return std::nullopt;
+    if (bucket.is_known_hierarchical()) return NotApplied();
     const KeyState state = KeyState::read(bucket, group, key);
     if (!state.object) return outcome_without_reading(state, attempts);
-    if (!state.exists()) return std::nullopt;
+    if (!state.exists()) return NotApplied();
     return applied(**state.object);
   };
 }
@@ -172,7 +170,7 @@ OutcomeCheck write_check(const Bucket& bucket, std::string key, const PutOptions
                          std::function<std::string()> expected_etag) {
   if (key.ends_with('/')) return marker_check(bucket, std::move(key));
   return [&bucket, key = std::move(key), options, id = std::string(newest_id(write_ids)),
-          expected_etag = std::move(expected_etag)](RequestGroup& group, const Attempts& attempts) -> Outcome {
+          expected_etag = std::move(expected_etag)](RequestGroup& group, const Attempts& attempts) -> CheckedOutcome {
     const KeyState state = KeyState::read(bucket, group, key);
     if (!state.object) return outcome_without_reading(state, attempts);
     const std::optional<ObjectMeta>& current = *state.object;
@@ -180,7 +178,7 @@ OutcomeCheck write_check(const Bucket& bucket, std::string key, const PutOptions
     if (current && current->write_ids.contains(id)) return applied();  // a later write has built on ours
 
     // Without our ID, the write was either not applied or has been overwritten.
-    if (attempts.were_rejected) return std::nullopt;
+    if (attempts.were_rejected()) return NotApplied();
     if (!options.only_if_etag.empty()) return outcome_of_replacement(key, options, current);
     if (options.only_new) return outcome_of_creation(state, options, group, attempts);
     return outcome_of_overwrite(state, expected_etag, group, attempts);
@@ -188,11 +186,11 @@ OutcomeCheck write_check(const Bucket& bucket, std::string key, const PutOptions
 }
 
 OutcomeCheck copy_check(const Bucket& bucket, const Bucket::Copy& copy) {
-  return [&bucket, &copy](RequestGroup& group, const Attempts& attempts) -> Outcome {
-    if (attempts.were_rejected) return std::nullopt;
+  return [&bucket, &copy](RequestGroup& group, const Attempts& attempts) -> CheckedOutcome {
+    if (attempts.were_rejected()) return NotApplied();
     const KeyState target = KeyState::read(bucket, group, copy.to);
     if (!target.object) return outcome_without_reading(target, attempts);
-    if (!target.exists() || target.precedes(attempts, group)) return std::nullopt;
+    if (!target.exists() || target.precedes(attempts, group)) return NotApplied();
     const ObjectMeta& current = **target.object;
     if (current.etag == copy.etag) return applied(current);
     // The ETag of a copy differs after a multipart upload and with some kinds of encryption, but its write IDs do not.
@@ -206,16 +204,16 @@ OutcomeCheck copy_check(const Bucket& bucket, const Bucket::Copy& copy) {
 }
 
 OutcomeCheck delete_check(const Bucket& bucket, std::span<const ListedObject> objects) {
-  return [&bucket, objects](RequestGroup& group, const Attempts& attempts) -> Outcome {
-    if (attempts.were_rejected) return std::nullopt;
+  return [&bucket, objects](RequestGroup& group, const Attempts& attempts) -> CheckedOutcome {
+    if (attempts.were_rejected()) return NotApplied();
     // A store that asks for fewer requests is spared a HEAD per key if no other writer can have intervened.
-    if (objects.size() > 1 && attempts.were_throttled && group.excludes_writers()) return std::nullopt;
+    if (objects.size() > 1 && attempts.were_throttled() && group.excludes_writers()) return NotApplied();
     RAGFS_ASSIGN_OR_RETURN(const bool has_remaining, has_undeleted(bucket, objects, group, attempts));
     if (!has_remaining) return applied();
     // If a second DELETE released the lock, the first one could arrive later and delete the next holder's file.
     const bool releases_lock = objects.size() == 1 && is_lock_file_name(last_name(objects.front().key));
     if (releases_lock && attempts.unanswered > 0) return fail(ErrorCode::network, "the lock file is left to expire");
-    return std::nullopt;
+    return NotApplied();
   };
 }
 

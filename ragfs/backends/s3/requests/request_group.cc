@@ -12,7 +12,9 @@
 #include "ragfs/backends/s3/features/request_adapter.h"
 #include "ragfs/backends/s3/keys/key_codec.h"
 #include "ragfs/backends/s3/requests/object_headers.h"
+#include "ragfs/backends/s3/requests/pending_request.h"
 #include "ragfs/base/backoff.h"
+#include "ragfs/base/check.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/clock.h"
@@ -109,36 +111,6 @@ Endpoint::Endpoint(const S3Config& settings, std::unique_ptr<CredentialSource> s
   scheme_and_host = scheme + host;
 }
 
-struct RequestGroup::PendingRequest {
-  S3Request request;
-  std::string path;   // encoded
-  std::string query;  // canonical
-  std::string body_sha256;
-  std::shared_ptr<const Credentials> signed_with;
-  int attempt = 0;
-  int stalled_attempts = 0;
-  int throttled_attempts = 0;  // those that do not count
-  int64_t throttled_since_ns = 0;
-  bool auth_corrected = false;
-  bool in_flight = false;
-  Attempts attempts;
-  bool needs_check = false;   // the request's OutcomeCheck must run before the next attempt, and before its result
-  bool is_undecided = false;  // that check has failed
-  Error last_error;
-  int64_t due_ns = 0;  // earliest monotonic time of the next attempt
-  int64_t sent_ns = 0;
-  std::optional<Result<S3Response>> result;
-
-  bool is_queued() const { return !in_flight && !result && !needs_check; }
-  // Notes an attempt that may have been applied. A gateway may even still hold it, whatever error it has replied.
-  void add_doubt(bool is_throttled) {
-    attempts.were_rejected = false;
-    attempts.were_throttled = attempts.were_throttled && is_throttled;
-    if (!is_throttled) ++attempts.unanswered;
-    needs_check = request.check_outcome != nullptr;
-  }
-};
-
 Result<RequestGroup> RequestGroup::begin(Endpoint& endpoint, const Context& ctx) {
   RAGFS_ASSIGN_OR_RETURN(HttpSessionPool::Loan session, endpoint.sessions.acquire(ctx.deadline));
   return RequestGroup(endpoint, ctx, std::move(session));
@@ -168,7 +140,7 @@ size_t RequestGroup::start(S3Request request) {
   pending->query = canonical_query(request.query);
   pending->body_sha256 = sha256_hex(request.body);
   if (Result<void> safe = check_backslashes(*endpoint_, *this, request); !safe) {
-    pending->result = std::unexpected(std::move(safe.error()));
+    pending->on_given_up(std::move(safe.error()));
   }
   if ((request.method == "PUT" && request.query.empty()) || has_name(request.query, "uploads")) {
     add_encryption(endpoint_->config, request.headers);
@@ -186,7 +158,7 @@ void RequestGroup::send_due() {
   const int64_t now_ns = Clock::system().monotonic_ns();
   for (auto& [id, pending] : pending_) {
     if (in_flight_ >= max_parallel()) return;
-    if (!pending->is_queued() || pending->due_ns > now_ns) continue;
+    if (pending->state() != PendingRequest::State::queued || pending->due_ns() > now_ns) continue;
     lacks_connection_ = !session_.try_reserve_connection(in_flight_);
     if (lacks_connection_ || !take_turn(now_ns)) return;
     send(id, *pending);
@@ -202,7 +174,7 @@ bool RequestGroup::take_turn(int64_t now_ns) {
 void RequestGroup::adjust_pace(PendingRequest& pending, const S3Response& response) {
   if (response.status != 429 && response.status != 503) return endpoint_->pacer.on_accepted();
   const int64_t now_ns = Clock::system().monotonic_ns();
-  const int64_t refusing_since_ns = endpoint_->pacer.on_refused(pending.sent_ns, now_ns);
+  const int64_t refusing_since_ns = endpoint_->pacer.on_refused(pending.sent_ns(), now_ns);
   if (pending.throttled_since_ns == 0) pending.throttled_since_ns = refusing_since_ns;
   // Any other 503 may also mean an outage, which should be reported soon. The response to a HEAD has no error code.
   const bool is_rate_limit = response.status == 429 || pending.request.method == "HEAD" ||
@@ -244,29 +216,23 @@ HttpRequest RequestGroup::signed_request(const PendingRequest& pending) const {
 
 void RequestGroup::send(size_t id, PendingRequest& pending) {
   auto credentials = endpoint_->credentials->current(deadline_);
-  if (!credentials) {
-    pending.result = std::unexpected(std::move(credentials.error()));
-    return;
-  }
+  if (!credentials) return pending.on_given_up(std::move(credentials.error()));
   const bool confirms = locks_.intent != nullptr && changes_objects(pending.request);
   Result<void> allowed = confirms ? locks_.intent->confirm(deadline_) : Result<void>();
   if (allowed) allowed = check_lock(locks_);
-  if (!allowed) pending.result = std::unexpected(std::move(allowed.error()));
-  if (pending.result || deadline_.expired()) return;  // wait() reports the deadline
-  if (pending.attempt == 0) pending.attempts.first_sent_wall_ns = Clock::system().wall_ns();
+  if (!allowed) return pending.on_given_up(std::move(allowed.error()));
+  if (deadline_.expired()) return;  // wait() reports the deadline
   pending.signed_with = *std::move(credentials);
   const HttpRequest http = signed_request(pending);
-  ++pending.attempt;
+  pending.begin_attempt();
   ++endpoint_->stats.requests[std::to_underlying(kind_of(pending.request))];
   endpoint_->stats.sent_bytes += pending.request.body.size();
-  if (pending.attempt > 1) ++endpoint_->stats.retries;
-  pending.sent_ns = Clock::system().monotonic_ns();
-  if (Result<void> started = session_->start(id, http); !started) {
-    pending.result = std::unexpected(std::move(started.error()));
-    return;
-  }
-  pending.in_flight = true;
+  if (pending.attempts().count > 1) ++endpoint_->stats.retries;
+  Result<void> started = session_->start(id, http);
+  if (!started) return pending.on_given_up(std::move(started.error()));
+  pending.on_sent();
   ++in_flight_;
+  RAGFS_DCHECK(in_flight_ <= max_parallel());
 }
 
 bool RequestGroup::correct_auth(PendingRequest& pending, const S3Response& response) {
@@ -322,25 +288,25 @@ void RequestGroup::resolve_denial(const std::string& key, bool is_head, S3Respon
 }
 
 // Schedules a retry, or fails the request with `error` if no attempt or not enough time is left.
-void RequestGroup::retry_or_fail(PendingRequest& pending, Error error, int64_t min_delay_ms) {
+void RequestGroup::retry_or_fail(PendingRequest& pending, AttemptEnd end, Error error, int64_t min_delay_ms) {
   pending.last_error = error;
-  const int counted = pending.attempt - pending.throttled_attempts;
-  const int64_t backoff_ns = kRequestBackoff.delay_ns(std::max(counted, std::min(pending.attempt, 5)));
+  const int sent = pending.attempts().count;
+  const int counted = sent - pending.throttled_attempts;
+  const int64_t backoff_ns = kRequestBackoff.delay_ns(std::max(counted, std::min(sent, 5)));
   const int64_t wait_ms = std::max(backoff_ns / kNsPerMs, min_delay_ms);
   const bool exhausted = counted >= endpoint_->config.attempts || pending.stalled_attempts >= kMaxStalledAttempts;
   if (exhausted || deadline_.remaining_ns() / kNsPerMs <= wait_ms) {
-    error.message += fmt::format(" ({} {})", pending.attempt, pending.attempt == 1 ? "attempt" : "attempts");
-    pending.result = std::unexpected(std::move(error));
-    return;
+    error.message += fmt::format(" ({} {})", sent, sent == 1 ? "attempt" : "attempts");
+    return pending.on_result(end, std::unexpected(std::move(error)));
   }
-  pending.due_ns = Clock::system().monotonic_ns() + wait_ms * kNsPerMs;
+  pending.on_retry(end, Clock::system().monotonic_ns() + wait_ms * kNsPerMs);
 }
 
 void RequestGroup::finish(PendingRequest& pending, HttpResponse http) {
-  pending.in_flight = false;
+  RAGFS_DCHECK(in_flight_ > 0);
   --in_flight_;
   S3Stats& stats = endpoint_->stats;
-  stats.latencies[std::to_underlying(kind_of(pending.request))].add(Clock::system().monotonic_ns() - pending.sent_ns);
+  stats.latencies[std::to_underlying(kind_of(pending.request))].add(Clock::system().monotonic_ns() - pending.sent_ns());
   stats.received_bytes += http.body.size();
   if (http.fault != HttpFault::none) return on_transport_fault(pending, http);
 
@@ -349,13 +315,11 @@ void RequestGroup::finish(PendingRequest& pending, HttpResponse http) {
   if (is_transient(response.status, response.error)) return on_transient_error(pending, response);
   if (response.status == 401 || response.status == 403) ++stats.denied;
   if (fall_back(pending, response) || correct_auth(pending, response)) {
-    pending.due_ns = 0;  // the cause is removed, so the next attempt needs no backoff
-    return;
+    return pending.on_retry(AttemptEnd::not_started, /*due_ns=*/0);  // the cause is removed, so it needs no backoff
   }
-  response.has_unknown_attempt = !pending.attempts.were_rejected;
-  // An error does not prove that nothing was applied: a retry can fail because the first attempt has succeeded.
-  pending.needs_check = pending.request.check_outcome && !response.ok();
-  pending.result = std::move(response);
+  response.has_unknown_attempt = !pending.attempts().were_rejected();
+  const AttemptEnd end = response.ok() ? AttemptEnd::succeeded : AttemptEnd::rejected;
+  pending.on_result(end, std::move(response));
 }
 
 S3Response RequestGroup::interpret(const PendingRequest& pending, HttpResponse http) {
@@ -385,19 +349,17 @@ void RequestGroup::on_transport_fault(PendingRequest& pending, const HttpRespons
       fmt::format("s3 {} at {}: {}", describe_request(pending.request), endpoint_->scheme_and_host, http.problem);
   switch (http.fault) {
     case HttpFault::none: return;
-    case HttpFault::permanent: pending.result = fail(ErrorCode::config, message); return;
+    case HttpFault::permanent: return pending.on_result(AttemptEnd::not_started, fail(ErrorCode::config, message));
     case HttpFault::not_sent:
       ++stats.unreachable;
-      return retry_or_fail(pending, {ErrorCode::io, message}, /*min_delay_ms=*/0);
+      return retry_or_fail(pending, AttemptEnd::not_started, {ErrorCode::io, message}, /*min_delay_ms=*/0);
     case HttpFault::lost:
       ++stats.lost;
-      pending.add_doubt(/*is_throttled=*/false);
-      return retry_or_fail(pending, {ErrorCode::network, message}, /*min_delay_ms=*/0);
+      return retry_or_fail(pending, AttemptEnd::unanswered, {ErrorCode::network, message}, /*min_delay_ms=*/0);
     case HttpFault::stalled:
       ++stats.stalled;
       ++pending.stalled_attempts;
-      pending.add_doubt(/*is_throttled=*/false);
-      return retry_or_fail(pending, {ErrorCode::timeout, message}, /*min_delay_ms=*/0);
+      return retry_or_fail(pending, AttemptEnd::unanswered, {ErrorCode::timeout, message}, /*min_delay_ms=*/0);
   }
 }
 
@@ -408,18 +370,19 @@ void RequestGroup::on_transient_error(PendingRequest& pending, const S3Response&
   // passed the request on.
   const bool is_refusal = response.status < 500;
   const bool is_slow_down = is_busy && response.error && response.error->code.starts_with("SlowDown");
-  pending.add_doubt(/*is_throttled=*/is_refusal || is_slow_down);
+  const AttemptEnd end = is_refusal || is_slow_down ? AttemptEnd::throttled : AttemptEnd::unanswered;
 
   Error error = error_of(response, describe_request(pending.request), endpoint_->config);
   error.code = is_busy || is_refusal ? ErrorCode::io : ErrorCode::network;
-  retry_or_fail(pending, std::move(error), retry_after_ms(response.http));
+  retry_or_fail(pending, end, std::move(error), retry_after_ms(response.http));
 }
 
 int64_t RequestGroup::next_due_ns() const {
   int64_t next_ns = deadline_.at_monotonic_ns();
   for (const auto& [id, pending] : pending_) {
+    if (pending->state() != PendingRequest::State::queued) continue;
     // HttpSession::wait() rounds down to milliseconds, and would spin before a turn.
-    if (pending->is_queued()) next_ns = std::min(next_ns, std::max(pending->due_ns, turn_ns_ + kNsPerMs));
+    next_ns = std::min(next_ns, std::max(pending->due_ns(), turn_ns_ + kNsPerMs));
   }
   return next_ns;
 }
@@ -437,44 +400,33 @@ void RequestGroup::receive(const PendingRequest& awaited) {
   // At the concurrency limit, a due request cannot be sent until another one finishes.
   const bool full = in_flight_ >= max_parallel() || lacks_connection_;
   Deadline until = Deadline::earlier(full ? deadline_ : Deadline::at_ns(next_due_ns()), lock_deadline(locks_));
-  if (awaited.needs_check) until = Deadline::earlier(until, Deadline::at_ns(awaited.due_ns));
+  if (awaited.awaits_check()) until = Deadline::earlier(until, Deadline::at_ns(awaited.due_ns()));
   if (locks_.intent != nullptr) until = Deadline::earlier(until, Deadline::in_ms(kLockCheckMs));
   for (auto& done : session_->wait(next_interrupt_check(until))) {
     if (const auto found = pending_.find(done.id); found != pending_.end()) {
       finish(*found->second, std::move(done.response));
     } else {
+      RAGFS_DCHECK(in_flight_ > 0);
       --in_flight_;  // an interrupted wait() has abandoned this request
     }
   }
 }
 
 void RequestGroup::check_outcome(PendingRequest& pending) {
-  Result<std::optional<S3Response>> outcome = fail(ErrorCode::timeout, "the store does not respond");
+  CheckedOutcome outcome = fail(ErrorCode::timeout, "the store does not respond");
   prior_stalls_ = pending.stalled_attempts;  // the check must not prolong the wait for a silent store
-  if (prior_stalls_ < kMaxStalledAttempts) outcome = pending.request.check_outcome(*this, pending.attempts);
+  if (prior_stalls_ < kMaxStalledAttempts) outcome = pending.request.check_outcome(*this, pending.attempts());
   prior_stalls_ = 0;
-  pending.needs_check = false;
-  if (outcome && *outcome) {
-    if ((*outcome)->ok() && pending.attempt == 1) {  // the only attempt has arrived
-      pending.attempts.unanswered = 0;
-    }
-    pending.result = **std::move(outcome);
-  } else if (!outcome && !pending.attempts.were_rejected) {
-    pending.is_undecided = true;
-    const bool timed_out = outcome.error().code == ErrorCode::timeout;
-    pending.result = fail(timed_out ? ErrorCode::timeout : pending.last_error.code,
-                          fmt::format("{}; {}", pending.last_error.message, outcome.error().message));
-  }
+  if (!outcome && !pending.attempts().were_rejected()) return pending.on_undecided(outcome.error());
+  if (!outcome || std::holds_alternative<NotApplied>(*outcome)) return pending.on_not_applied();
+  pending.on_settled(std::get<S3Response>(*std::move(outcome)));
 }
 
 void RequestGroup::report_unknown_outcome(const PendingRequest& pending, Result<S3Response>& result) {
   if (!changes_objects(pending.request) || pending.request.is_probe) return;  // a probe changes no path of the call
-  const bool is_unanswered = pending.in_flight || pending.attempts.unanswered > 0;
-  const bool is_unchecked = pending.is_undecided || (pending.needs_check && !pending.attempts.were_rejected);
-  const bool is_known = !is_unanswered && !is_unchecked && pending.attempts.were_throttled;
-  if (is_known) return;
+  if (pending.doubt() == PendingRequest::Doubt::none) return;
   if (flags_ != nullptr) flags_->may_apply_late = true;
-  if (is_unanswered && locks_.intent != nullptr) {
+  if (pending.doubt() == PendingRequest::Doubt::may_be_in_transit && locks_.intent != nullptr) {
     using enum IntentLock::Kept;
     locks_.intent->keep_until_expiry(overwrites_any_version(pending.request) ? exclusive : as_held);
   }
@@ -492,26 +444,29 @@ void RequestGroup::report_unknown_outcome(const PendingRequest& pending, Result<
 
 Result<S3Response> RequestGroup::wait(size_t id) {
   const auto it = pending_.find(id);
+  RAGFS_DCHECK(it != pending_.end());
   PendingRequest& pending = *it->second;
-  while (!pending.result || pending.needs_check) {
+  while (!pending.is_final()) {
     if (deadline_.expired() || should_abandon_wait()) {
       const std::string description = "s3 " + describe_request(pending.request);
-      pending.result = fail(pending.attempt == 0 && !deadline_.expired() ? ErrorCode::would_block : ErrorCode::timeout,
-                            fmt::format("{}: no response before the deadline", description));
+      const bool is_unsent = pending.attempts().count == 0 && !deadline_.expired();
+      pending.on_given_up({is_unsent ? ErrorCode::would_block : ErrorCode::timeout,
+                           fmt::format("{}: no response before the deadline", description)});
       break;
     }
     if (Result<void> held = check_locks(); !held) {
-      pending.result = std::unexpected(std::move(held.error()));
+      pending.on_given_up(std::move(held.error()));
       break;
     }
-    if (pending.needs_check && (pending.result || Deadline::at_ns(pending.due_ns).expired())) {
+    // In check_before_result, due_ns() is still that of the last attempt, so the check runs at once.
+    if (pending.awaits_check() && Deadline::at_ns(pending.due_ns()).expired()) {
       check_outcome(pending);
     } else {
       receive(pending);
     }
     send_due();
   }
-  Result<S3Response> result = *std::move(pending.result);
+  Result<S3Response> result = pending.take_result();
   report_unknown_outcome(pending, result);
   S3Request request = std::move(pending.request);
   pending_.erase(it);  // a transfer that is still running is cancelled when the session is released

@@ -7,6 +7,7 @@
 //
 // A request that must not be applied twice is resent only if its OutcomeCheck finds that it has not been applied.
 // Nothing is sent or awaited after a lock of the call has expired.
+// pending_request.h has the states of a request.
 //
 // RequestGroup also hides the differences between stores that concern a single request. It repeats a request without
 // an optional part that the store does not implement, and resolves a denied GET or HEAD with a listing.
@@ -21,6 +22,7 @@
 #include <string>
 #include <string_view>
 #include <utility>
+#include <variant>
 
 #include "ragfs/backends/s3/features/store_features.h"
 #include "ragfs/backends/s3/requests/pacer.h"
@@ -53,19 +55,34 @@ struct Endpoint {
   S3Stats stats;
 };
 
+enum class AttemptEnd : uint8_t;
+class PendingRequest;
 class RequestGroup;
 struct S3Response;
 
 // The attempts of one request, none of which has brought proof of success.
 struct Attempts {
+  // That an attempt was not applied, from the strongest to the weakest.
+  enum class Evidence : uint8_t {
+    rejected,   // a final error, such as 403 or 412
+    throttled,  // the store says that it has not started the request, as with 429 or SlowDown
+    none,
+  };
+  bool were_rejected() const { return weakest == Evidence::rejected; }
+  // Also true if some or all were rejected.
+  bool were_throttled() const { return weakest <= Evidence::throttled; }
+
+  int count = 0;
+  int unanswered = 0;  // the store has not responded to these, so they may still be in transit
+  Evidence weakest = Evidence::rejected;
   int64_t first_sent_wall_ns = 0;
-  int unanswered = 0;          // the store has not responded to these, so they may still be in transit
-  bool were_rejected = true;   // all responses were final errors, such as 403 or 412
-  bool were_throttled = true;  // all other responses said that the store has not started it, as 429 and SlowDown do
 };
-// Returns the response that settles the request, nullopt if no attempt has been applied so far, or an error that says
-// why this is unknown. It may send requests through the group. See outcome_checks.h.
-using OutcomeCheck = std::function<Result<std::optional<S3Response>>(RequestGroup&, const Attempts&)>;
+
+struct NotApplied {};  // so far
+// A response settles the request. An error says why the outcome is unknown.
+using CheckedOutcome = Result<std::variant<NotApplied, S3Response>>;
+// May send requests through the group. See outcome_checks.h.
+using OutcomeCheck = std::function<CheckedOutcome(RequestGroup&, const Attempts&)>;
 
 struct S3Request {
   std::string method = "GET";
@@ -146,7 +163,6 @@ class RequestGroup {
   bool excludes_writers() const;
 
  private:
-  struct PendingRequest;
   RequestGroup(Endpoint& endpoint, const Context& ctx, HttpSessionPool::Loan session);
   void send_due();
   // Whether the Pacer lets this group send a request now. Otherwise turn_ns_ is the time to ask again.
@@ -156,7 +172,7 @@ class RequestGroup {
   void send(size_t id, PendingRequest& pending);
   // Builds the next attempt, with the present time and the credentials in `pending`.
   HttpRequest signed_request(const PendingRequest& pending) const;
-  // Ends an attempt. The request then has a result, or is due for another attempt.
+  // Ends an attempt with PendingRequest::on_retry() or on_result().
   void finish(PendingRequest& pending, HttpResponse http);
   // Parses the error of a response. A status of 2xx becomes 500 if there is an error or no proof of success.
   S3Response interpret(const PendingRequest& pending, HttpResponse http);
@@ -172,7 +188,7 @@ class RequestGroup {
   bool fall_back(PendingRequest& pending, const S3Response& response);
   // Replaces the response to a denied GET or HEAD if a listing of `key` gives the answer.
   void resolve_denial(const std::string& key, bool is_head, S3Response& response);
-  void retry_or_fail(PendingRequest& pending, Error error, int64_t min_delay_ms);
+  void retry_or_fail(PendingRequest& pending, AttemptEnd end, Error error, int64_t min_delay_ms);
   int64_t next_due_ns() const;
   // Renews the locks of the call. Errors: lock_conflict.
   Result<void> check_locks();
