@@ -4,6 +4,8 @@
 #include <cerrno>
 #include <string_view>
 
+#include "ragfs/base/check.h"
+
 namespace ragfs {
 
 namespace {
@@ -35,6 +37,7 @@ void BucketSet::add(uint32_t id, uint64_t data_bytes, size_t records, uint64_t o
   bucket->meta_bytes = meta_disk_bytes(records);
   bucket->oldest_generation = oldest_generation;
   const MutexLock lock(mutex_);
+  RAGFS_DCHECK(!buckets_.contains(id));
   bytes_ += bucket->data_bytes + bucket->meta_bytes;
   buckets_[id].bucket = std::move(bucket);
 }
@@ -70,6 +73,7 @@ void BucketSet::remove(uint32_t id) {
     buckets_.erase(found);
     bytes_ -= slot.bucket->data_bytes + slot.bucket->meta_bytes;
     if (slot.fd != nullptr) --open_;
+    RAGFS_DCHECK(open_ <= buckets_.size() && buckets_.empty() == (bytes_ == 0));
   }
   slot.bucket->gone.store(true);
 }

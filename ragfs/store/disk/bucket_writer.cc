@@ -7,6 +7,7 @@
 #include <cerrno>
 #include <utility>
 
+#include "ragfs/base/check.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/store/disk/data_writer.h"
 
@@ -82,6 +83,7 @@ int BucketWriter::write_data(uint32_t id, std::span<const DiskRecord> records, s
         make_record_header({record.generation, record.expires_at_ms, record.flags}, record.key, record.value.view());
     const size_t size = record_bytes(record.key.size(), record.value.size());
     const uint64_t offset = place_record(writer.size(), size);
+    RAGFS_DCHECK(entries.empty() || offset >= uint64_t{entries.back().offset} + entries.back().size);
     result = writer.pad_to(offset);
     if (result == 0) result = writer.append({reinterpret_cast<const char*>(&header), sizeof header});
     if (result == 0) result = writer.append(record.key);
@@ -90,6 +92,7 @@ int BucketWriter::write_data(uint32_t id, std::span<const DiskRecord> records, s
                        static_cast<uint32_t>(size)});
   }
   if (result == 0) result = writer.finish();
+  RAGFS_DCHECK(result < 0 || writer.size() == bytes);  // the space that write() has waited for
   bytes = writer.size();
   RAGFS_PAUSE_POINT("disk.before_datasync");
   if (result == 0) result = io_.fdatasync(fd.get(), name);

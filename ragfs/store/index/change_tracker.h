@@ -16,6 +16,8 @@
 #include <cstddef>
 #include <cstdint>
 
+#include "ragfs/base/check.h"
+
 namespace ragfs {
 
 class ChangeTracker {
@@ -23,6 +25,7 @@ class ChangeTracker {
   uint64_t now() const noexcept { return sequence_.load(); }
   void begin(uint64_t hash) noexcept { slot(hash).in_progress.fetch_add(1); }
   void end(uint64_t hash) noexcept { end(slot(hash)); }
+  bool is_changing(uint64_t hash) const noexcept { return slots_[index(hash)].in_progress.load() != 0; }
   // Marks all keys as changing, which stops copies between tiers. A purge erases all keys with given prefixes.
   // It scans the tiers one after another (SecondTier::ScanGuard), and would otherwise miss a value that is in transit.
   void begin_all() noexcept { all_.in_progress.fetch_add(1); }
@@ -43,6 +46,7 @@ class ChangeTracker {
     std::atomic<uint64_t> in_progress{0};
   };
   void end(Slot& changed) noexcept {
+    RAGFS_DCHECK(changed.in_progress.load() > 0);
     const uint64_t sequence = sequence_.fetch_add(1) + 1;
     uint64_t seen = changed.last_sequence.load();
     while (seen < sequence && !changed.last_sequence.compare_exchange_weak(seen, sequence)) {

@@ -4,6 +4,8 @@
 #include <iterator>
 #include <utility>
 
+#include "ragfs/base/check.h"
+
 namespace ragfs {
 
 bool OffloadQueue::has_space(uint64_t bytes) const {
@@ -26,6 +28,7 @@ OffloadQueue::Offer OffloadQueue::offer(DiskRecord record, DiskIndex& index, con
     std::erase_if(*ids, [this](const TaskId& id) RAGFS_REQUIRES(mutex_) { return find_task(id) == nullptr; });
   }
   record.generation = index.next_generation();
+  RAGFS_DCHECK(by_age_.empty() || by_age_.back().second < record.generation);
   order_.emplace_back(record.hash, record.generation);
   by_age_.emplace_back(record.hash, record.generation);
   bytes_ += bytes;
@@ -49,6 +52,7 @@ void OffloadQueue::erase_item(std::unordered_map<uint64_t, Item>::iterator item)
   bytes_ -= bytes;
   if (!item->second.taken) waiting_bytes_ -= bytes;
   items_.erase(item);
+  RAGFS_DCHECK(waiting_bytes_ <= bytes_ && items_.empty() == (bytes_ == 0));
   if (items_.empty()) changed_.notify_all();
 }
 
@@ -114,6 +118,7 @@ std::vector<DiskRecord> OffloadQueue::take(uint64_t max_bytes, int64_t max_delay
     const uint64_t more = item->record.disk_bytes();
     if (!batch.empty() && bytes + more > max_bytes) break;
     bytes += more;
+    RAGFS_DCHECK(!item->taken && waiting_bytes_ >= more);
     waiting_bytes_ -= more;
     item->taken = true;
     batch.push_back(item->record);
@@ -128,6 +133,7 @@ size_t OffloadQueue::complete(const std::vector<DiskRecord>& batch) {
   for (const DiskRecord& record : batch) {
     const auto found = items_.find(record.hash);
     if (found == items_.end() || found->second.record.generation != record.generation) continue;
+    RAGFS_DCHECK(found->second.taken);
     erase_item(found);
     ++ended;
   }
@@ -154,6 +160,7 @@ void OffloadQueue::requeue(const std::vector<DiskRecord>& batch) {
   for (auto record = batch.rbegin(); record != batch.rend(); ++record) {
     Item* item = find_task({record->hash, record->generation});
     if (item == nullptr) continue;
+    RAGFS_DCHECK(item->taken);
     item->taken = false;
     waiting_bytes_ += record->disk_bytes();
     order_.emplace_front(record->hash, record->generation);

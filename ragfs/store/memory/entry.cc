@@ -1,10 +1,13 @@
 #include "ragfs/store/memory/entry.h"
 
+#include "ragfs/base/check.h"
+
 namespace ragfs {
 
 Entry* Entry::initialize(void* cell, SlabHeap* heap, std::string_view key, uint64_t hash, size_t value_bytes,
                          uint64_t expires_ms, Release release) noexcept {
   auto* entry = static_cast<Entry*>(cell);
+  RAGFS_DCHECK(entry->refs() == 0 && key.size() <= kMaxKeyBytes);
   entry->heap = heap;
   entry->value_size_ = static_cast<uint32_t>(value_bytes);
   entry->hash_ = hash;

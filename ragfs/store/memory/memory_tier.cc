@@ -237,8 +237,9 @@ Result<void> MemoryTier::put(const Item& item) {
   return {};
 }
 
-Result<bool> MemoryTier::put_unless_changed(const Item& item, const ChangeTracker& changes, uint64_t ticket) {
-  if (changes.changed_since(item.hash, ticket)) return false;
+Result<MemoryTier::Promotion> MemoryTier::put_unless_changed(const Item& item, const ChangeTracker& changes,
+                                                             uint64_t ticket) {
+  if (changes.changed_since(item.hash, ticket)) return Promotion::rejected;
   if (item.key.size() + item.head.size() + item.tail.size() > max_object_bytes_) {
     return fail(ErrorCode::too_large, "the object exceeds the memory tier's size limit");
   }
@@ -255,7 +256,7 @@ Result<bool> MemoryTier::put_unless_changed(const Item& item, const ChangeTracke
   }
   const bool stored = finish_link(linked, entry, item.key, bytes).has_value();
   heap_->trim();
-  return stored;
+  return stored ? Promotion::stored : Promotion::rejected;
 }
 
 Result<void> MemoryTier::finish_link(const MemoryShard::Linked& linked, Entry* entry, std::string_view key,

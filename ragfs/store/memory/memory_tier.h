@@ -110,9 +110,10 @@ class MemoryTier {
   // Inserts or overwrites. After a failure the key is absent, so an old value never survives a put.
   // Errors: invalid_argument (key empty or over 255 bytes), too_large, full (readers have pinned too much memory).
   Result<void> put(const Item& item);
-  // Stores a value from another tier unless its key has changed since `ticket` (change_tracker.h). Returns true if it
-  // was stored. Errors: as for put(), but an existing value is kept.
-  Result<bool> put_unless_changed(const Item& item, const ChangeTracker& changes, uint64_t ticket);
+  enum class Promotion : uint8_t { stored, rejected };
+  // Stores a value from another tier unless its key has changed since `ticket` (change_tracker.h).
+  // Errors: as for put(), but an existing value is kept.
+  Result<Promotion> put_unless_changed(const Item& item, const ChangeTracker& changes, uint64_t ticket);
   // Stores all items or none. A reader that has seen one new value never sees an old value of the other keys. If a key
   // appears twice, the later value wins. After a failure all the keys are absent.
   // Errors: as for put(); also too_large for more than kMaxAtomicItems items.

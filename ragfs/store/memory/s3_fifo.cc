@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "ragfs/base/check.h"
+
 namespace ragfs {
 
 namespace {
@@ -40,6 +42,7 @@ void S3Fifo::Queue::push(Entry* entry) noexcept {
 }
 
 void S3Fifo::Queue::remove(Entry* entry) noexcept {
+  RAGFS_DCHECK(count > 0 && bytes >= entry->bytes() && (entry->prev != nullptr ? entry->prev->next : newest) == entry);
   (entry->prev != nullptr ? entry->prev->next : newest) = entry->next;
   (entry->next != nullptr ? entry->next->prev : oldest) = entry->prev;
   --count;
@@ -56,6 +59,7 @@ void S3Fifo::insert(Entry* entry) {
 }
 
 void S3Fifo::replace(Entry* old_entry, Entry* entry) noexcept {
+  RAGFS_DCHECK(entry->bytes() == old_entry->bytes());
   entry->set_frequency(old_entry->frequency());
   entry->set_state(old_entry->state());
   Queue& queue = queue_of(old_entry);

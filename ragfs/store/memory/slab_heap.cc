@@ -4,6 +4,7 @@
 #include <bit>
 #include <utility>
 
+#include "ragfs/base/check.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/result_macros.h"
 
@@ -332,6 +333,7 @@ void SlabHeap::free_cell(SizeClass& size_class, Entry* entry) noexcept {
   const auto cell_bytes = static_cast<int64_t>(size_class.cell_bytes);
   const SpinLockGuard guard(size_class.lock);
   Slab& info = slab(number);
+  RAGFS_DCHECK(info.used > 0);
   --info.used;
   if (!size_class.large) {
     entry->next = info.free_cells;
@@ -346,6 +348,7 @@ void SlabHeap::free_cell(SizeClass& size_class, Entry* entry) noexcept {
 
 void SlabHeap::release_entry(BytesOwner* owner) noexcept {
   auto* entry = static_cast<Entry*>(owner);
+  RAGFS_DCHECK(entry->refs() == 0 && !entry->has(Entry::kIndexed));
   SlabHeap* heap = entry->heap;
   if ((entry->state() & Entry::kDetached) != 0) {
     heap->detached_.fetch_sub(entry->bytes(), std::memory_order_relaxed);
@@ -356,6 +359,7 @@ void SlabHeap::release_entry(BytesOwner* owner) noexcept {
 }
 
 void SlabHeap::detach(Entry* entry) noexcept {
+  RAGFS_DCHECK(entry->refs() > 0 && !entry->has(Entry::kDetached));
   // The index's reference keeps release_entry() from running before kDetached is set. A reader that takes its reference
   // after this check is not counted, so detached_ may be too low.
   if (entry->refs() > 1) {

@@ -7,6 +7,7 @@
 #include <system_error>
 #include <utility>
 
+#include "ragfs/base/check.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/store/disk/fence_rules.h"  // fence_rule() is true unless a test disables the rule
 
@@ -44,12 +45,20 @@ std::shared_ptr<DiskShard> DiskShard::open(Config config, std::shared_ptr<Shared
                                            Deadline deadline) {
   std::shared_ptr<DiskShard> shard = std::unique_ptr<DiskShard>(new DiskShard(std::move(config), std::move(shared)));
   auto opened = shard->open_disk_on_thread(shard, files, deadline);
+  {
+    const MutexLock lock(shard->mutex_);
+    if (opened) {
+      shard->enter(ShardState::open);
+    } else if (opened.error().code == ErrorCode::unavailable) {
+      shard->enter(ShardState::found_drained);
+    } else if (opened.error().code == ErrorCode::already_exists) {
+      shard->enter(ShardState::found_in_use);
+    }
+  }
   if (!opened) {
     const Error& error = opened.error();
     shard->reason_ = error.sys_errno != 0 ? error.text() : error.message;
-    shard->found_drained_ = error.code == ErrorCode::unavailable;
-    shard->found_in_use_ = error.code == ErrorCode::already_exists;
-    if (shard->found_in_use_ && shard->config_.is_retry) return shard;
+    if (shard->found_in_use() && shard->config_.is_retry) return shard;
     store_log(shard->shared_->log, fmt::format("action=disk_not_used dir={} - {}; serving from memory without it",
                                                shard->directory(), shard->reason_));
     return shard;
@@ -117,8 +126,36 @@ Result<std::unique_ptr<DiskTier>> DiskShard::open_disk_on_thread(std::shared_ptr
   return std::move(*state->opened);
 }
 
+bool DiskShard::may_enter(ShardState next) const {
+  switch (next) {
+    case ShardState::absent: return false;
+    case ShardState::found_drained:
+    case ShardState::found_in_use:
+    case ShardState::open: return state_ == ShardState::absent;
+    case ShardState::draining:
+    case ShardState::closing: return state_ == ShardState::open;
+    case ShardState::draining_and_closing: return state_ == ShardState::draining || state_ == ShardState::closing;
+  }
+  std::unreachable();
+}
+
+void DiskShard::enter(ShardState next) {
+  RAGFS_DCHECK(may_enter(next));
+  state_ = next;
+}
+
+bool DiskShard::is_draining() const {
+  const ShardState state = state_;
+  return state == ShardState::draining || state == ShardState::draining_and_closing;
+}
+
+bool DiskShard::is_closing() const {
+  const ShardState state = state_;
+  return state == ShardState::closing || state == ShardState::draining_and_closing;
+}
+
 bool DiskShard::usable() const {
-  if (disk_ == nullptr || draining_.load()) return false;
+  if (disk_ == nullptr || is_draining()) return false;
   const DiskState state = disk_->state();
   return state == DiskState::serving || state == DiskState::recovering;
 }
@@ -128,7 +165,8 @@ ProviderDisk DiskShard::describe() const {
   const auto out_of_service = [&](State state, std::string reason) {
     return ProviderDisk{.directory = directory(), .state = state, .reason = std::move(reason)};
   };
-  if (disk_ == nullptr) return out_of_service(found_drained_ ? State::drained : State::absent, reason_);
+  if (state_ == ShardState::found_drained) return out_of_service(State::drained, reason_);
+  if (disk_ == nullptr) return out_of_service(State::absent, reason_);
   const FenceReason fence = disk_->fence().reason();
   if (!fence.reason.empty() && fence.reason != FenceReason::kDrained) {
     return out_of_service(State::fenced, fmt::format("{}: {} failed with {}", fence.reason, disk_op_name(fence.op),
@@ -141,7 +179,7 @@ ProviderDisk DiskShard::describe() const {
                     .objects = disk_->objects(),
                     .used_bytes = disk_->used_bytes(),
                     .capacity_bytes = config_.disk.capacity_bytes};
-  if (draining_.load()) {
+  if (is_draining()) {
     disk.state = State::draining;
     disk.reason = fence.reason.empty() ? "being taken out of service by an operator"
                                        : "taken out of service by an operator; waiting for the disk to respond";
@@ -162,7 +200,7 @@ std::optional<DiskHit> DiskShard::get(std::string_view key, uint64_t hash, Deadl
     return DiskHit{std::move(waiting->value), waiting->generation, waiting->expires_at_ms, waiting->flags, UINT8_MAX};
   }
   std::optional<DiskHit> hit = disk_->read(key, hash, deadline);
-  if (hit && draining_.load()) hit->hits = UINT8_MAX;  // promotion keeps it cached after the drain
+  if (hit && is_draining()) hit->hits = UINT8_MAX;  // promotion keeps it cached after the drain
   return hit;
 }
 
@@ -214,6 +252,7 @@ Result<uint64_t> DiskShard::purge(std::span<const std::string> prefixes, Deadlin
 
 void DiskShard::invalidate(uint64_t hash, Deadline deadline) {
   if (disk_ == nullptr) return;
+  RAGFS_DCHECK(shared_->changes.is_changing(hash));
   queue_.remove(hash);
   const Deadline until = Deadline::earlier(deadline, Deadline::in_ms(config_.removal_wait_ms));
   if (!disk_->erase(hash, index_->latest_generation(), until)) add(OffloadCounter::late_removals);
@@ -224,7 +263,7 @@ void DiskShard::invalidate(uint64_t hash, Deadline deadline) {
 void DiskShard::back_off() {
   const Deadline until = Deadline::in_ns(backoff_.next_ns());
   const MutexLock lock(mutex_);
-  while (!closing_ && !draining_.load() && !until.expired()) changed_.wait_until(mutex_, until);
+  while (state_ == ShardState::open && !until.expired()) changed_.wait_until(mutex_, until);
 }
 
 void DiskShard::write(const std::vector<DiskRecord>& batch) {
@@ -253,9 +292,9 @@ void DiskShard::write_loop() {
         queue_.take(disk_->max_record_bytes(), config_.flush_ms, Deadline::in_ms(kTakeTimeoutMs));
     if (!batch.empty()) write(batch);
     if (usable() && disk_->has_drain_file()) drain(0);  // checked on this thread because it can hang
-    if (draining_.load()) return finish_drain();
+    if (is_draining()) return finish_drain();
     const MutexLock lock(mutex_);
-    if (!closing_) continue;
+    if (!is_closing()) continue;
     until = close_deadline_;
     if (queue_.records() == 0 || until.expired() || !usable()) break;
   }
@@ -270,7 +309,8 @@ void DiskShard::drain(int64_t grace_ms) {
   {
     const MutexLock lock(mutex_);
     grace_end_ = Deadline::earlier(grace_end_, Deadline::in_ms(grace_ms));
-    first = !draining_.exchange(true);
+    first = !is_draining();
+    if (first) enter(is_closing() ? ShardState::draining_and_closing : ShardState::draining);
     changed_.notify_all();
   }
   queue_.stop();  // wakes the writer
@@ -286,12 +326,13 @@ void DiskShard::log_drain_not_saved(const Error& error) const {
 
 // The disk is not marked as clean, because it misses all later deletes.
 void DiskShard::finish_drain() {
+  RAGFS_DCHECK(is_draining());
   if (auto created = disk_->create_drain_file(); !created && describe().state != ProviderDisk::State::fenced) {
     log_drain_not_saved(created.error());
   }
   {
     const MutexLock lock(mutex_);
-    while (!closing_ && !grace_end_.expired() && !disk_->fence().fenced()) {
+    while (!is_closing() && !grace_end_.expired() && !disk_->fence().fenced()) {
       changed_.wait_until(mutex_, Deadline::earlier(grace_end_, Deadline::in_ms(kTakeTimeoutMs)));
     }
   }
@@ -303,7 +344,7 @@ void DiskShard::close(Deadline deadline) {
   if (disk_ == nullptr) return;
   {
     const MutexLock lock(mutex_);
-    closing_ = true;
+    enter(is_draining() ? ShardState::draining_and_closing : ShardState::closing);
     close_deadline_ = deadline;
     changed_.notify_all();
   }
@@ -337,7 +378,7 @@ void DiskShard::tick() {
   if (disk_ == nullptr || released_.is_set()) return;
   const bool suspended = disk_->check_for_hangs();
   expire_tasks();
-  if (suspended && draining_.load()) fence_as_drained();  // the writer may be blocked, and no read is served anyway
+  if (suspended && is_draining()) fence_as_drained();  // the writer may be blocked, and no read is served anyway
   if (!disk_->fence().fenced()) return;
   if (!queue_released_ && fence_rule(FenceRule::kReleaseQueue)) {
     queue_released_ = true;
@@ -351,6 +392,7 @@ void DiskShard::tick() {
   // `closed` is read first.
   const bool closed = writer_finished_.is_set();
   if (!disk_->release() || !closed) return;
+  RAGFS_DCHECK(is_draining() || is_closing());  // nothing else ends the writer
   if (disk_->fence().reason().reason == FenceReason::kDrained) {
     store_log(shared_->log, fmt::format("action=disk_drained dir={} - the disk can be unmounted", directory()));
   }

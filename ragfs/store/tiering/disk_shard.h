@@ -11,8 +11,14 @@
 //    that the objects in use stay cached in memory after the drain.
 // 3. It fences and closes the disk.
 // A shard never returns to service; ShardSet replaces it.
+// The state says what has been asked of the shard. Only enter() changes it:
 //
-// DiskState (disk_status.h) defines the states serving, recovering, suspended (a system call hangs) and fenced.
+//   open():   absent -> open, found_drained or found_in_use; after any other error, it stays absent
+//   drain():  open -> draining, closing -> draining_and_closing
+//   close():  open -> closing, draining -> draining_and_closing
+//
+// The state stays when that work is complete; wait_released() reports the end of a drain. The disk's health is
+// independent of it: DiskState (disk_status.h) is serving, recovering, suspended (a system call hangs) or fenced.
 //
 // Thread-safety: tick() is called by one thread and close() once; all other methods may be called from any thread.
 #pragma once
@@ -90,7 +96,7 @@ class DiskShard {
   // Why the directory could not be opened; empty if it was.
   const std::string& reason() const { return reason_; }
   // True if another process had locked the directory.
-  bool found_in_use() const { return found_in_use_; }
+  bool found_in_use() const { return state_ == ShardState::found_in_use; }
   const std::string& directory() const { return config_.disk.directory; }
   ProviderDisk describe() const;
 
@@ -120,12 +126,26 @@ class DiskShard {
   uint64_t count(OffloadCounter counter) const { return counters_[static_cast<size_t>(counter)].load(); }
 
  private:
+  enum class ShardState : uint8_t {
+    absent,         // no disk
+    found_drained,  // no disk, because the directory has a DRAIN file
+    found_in_use,   // no disk, because another process has locked the directory
+    open,
+    draining,
+    closing,               // the writer flushes the queue
+    draining_and_closing,  // the drain ends without its grace period
+  };
+
   DiskShard(Config config, std::shared_ptr<Shared> shared);
   Result<std::unique_ptr<DiskTier>> open_disk(PosixFiles& files);
   // Runs open_disk() on a detached thread, so that the caller can time out if the disk hangs. `self` is this shard; the
   // thread holds it because it may outlive the caller.
   Result<std::unique_ptr<DiskTier>> open_disk_on_thread(std::shared_ptr<DiskShard> self, PosixFiles& files,
                                                         Deadline deadline);
+  bool may_enter(ShardState next) const;
+  void enter(ShardState next) RAGFS_REQUIRES(mutex_);
+  bool is_draining() const;
+  bool is_closing() const;
   void write_loop();
   void finish_drain();
   void log_drain_not_saved(const Error& error) const;
@@ -141,18 +161,15 @@ class DiskShard {
   OffloadQueue queue_;
   std::unique_ptr<DiskTier> disk_;
   std::string reason_;
-  bool found_drained_ = false;  // it was not opened because of its DRAIN file
-  bool found_in_use_ = false;
   std::array<std::atomic<uint64_t>, kOffloadCounterCount> counters_{};
   bool queue_released_ = false;                         // used only by the control thread
   int64_t next_expiry_ns_ = 0;                          // used only by the control thread
   Backoff backoff_{/*first_ms=*/50, /*max_ms=*/5'000};  // used only by the writer
   Mutex mutex_;
   CondVar changed_;
-  bool closing_ RAGFS_GUARDED_BY(mutex_) = false;
   Deadline close_deadline_ RAGFS_GUARDED_BY(mutex_);
   Deadline grace_end_ RAGFS_GUARDED_BY(mutex_);
-  std::atomic<bool> draining_{false};  // written under mutex_; stays set after the drain
+  std::atomic<ShardState> state_{ShardState::absent};  // written under mutex_
   OneShotEvent writer_finished_;
   OneShotEvent released_;
   Thread writer_;

@@ -100,8 +100,8 @@ void SecondTier::promote(std::string_view key, uint64_t hash, const DiskHit& hit
       .tail = {},
       .options = {
           .expires_at_ns = expires_at_ns, .preferred = (hit.flags & kRecordPreferred) != 0, .prefetched = prefetched}};
-  const auto stored = memory_->put_unless_changed(item, shared_->changes, ticket);
-  (stored && *stored ? promotions_ : promotions_rejected_).fetch_add(1, std::memory_order_relaxed);
+  const bool stored = memory_->put_unless_changed(item, shared_->changes, ticket) == MemoryTier::Promotion::stored;
+  (stored ? promotions_ : promotions_rejected_).fetch_add(1, std::memory_order_relaxed);
 }
 
 // --- puts, erases and evictions ---
