@@ -64,14 +64,14 @@ std::string AttributeFile::encode() const {
   return file.encode(kAttributeFormat);
 }
 
-Result<bool> AttributeTable::load() {
+Result<AttributeTable::Loaded> AttributeTable::load() {
   const PathView path = PathView::from_normal(kMirrorAttributesPath);
   RAGFS_ASSIGN_OR_RETURN(const std::optional<Bytes> stored, read_if_present(ctx_, raw_, path));
-  if (!stored) return false;
+  if (!stored) return Loaded::no_file;
   RAGFS_ASSIGN_OR_RETURN(AttributeFile file, decode_attributes(*stored));
   const MutexLock lock(mutex_);
   file_ = std::move(file);
-  return true;
+  return Loaded::from_file;
 }
 
 Result<void> AttributeTable::create(uint32_t file_mode) { return update(file_mode & kCopiedModeBits); }

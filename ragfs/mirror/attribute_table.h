@@ -39,8 +39,9 @@ class AttributeTable {
   // Borrows both. `raw` is the backup below its encryption.
   AttributeTable(const Context& ctx, FileSystem& raw) : ctx_(ctx), raw_(raw) {}
 
-  // Returns whether the file exists. Errors: invalid_data; those of the storage.
-  Result<bool> load();
+  enum class Loaded : uint8_t { from_file, no_file };
+  // Errors: invalid_data; those of the storage.
+  Result<Loaded> load();
   // Creates the file unless it exists. `file_mode` is the mode of most files, which then need no entry.
   Result<void> create(uint32_t file_mode);
   // Adds the changes since the last call to the stored file. Errors: as update_file().

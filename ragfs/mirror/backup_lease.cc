@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "ragfs/base/check.h"
 #include "ragfs/base/random.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/fs/names.h"
@@ -95,6 +96,7 @@ Result<void> BackupLease::forbid_claim() {
 }
 
 Result<void> BackupLease::renew() {
+  RAGFS_DCHECK(state_ != State::not_acquired);
   if (!Deadline::at_ns(expires_ns_).expired()) return {};
   OwnershipRecord record;
   RAGFS_ASSIGN_OR_RETURN(const Standing standing, read_standing(record));
@@ -103,12 +105,14 @@ Result<void> BackupLease::renew() {
 }
 
 Result<void> BackupLease::acquire(Authority authority) {
+  RAGFS_DCHECK(state_ == State::not_acquired);
   RAGFS_ASSIGN_OR_RETURN(const Standing standing, read_standing(record_));
   if (standing != Standing::current) {
     RAGFS_ASSIGN_OR_RETURN(const bool is_accepted, may_pair(standing, authority));
     if (!is_accepted) return refuse(standing);
-    RAGFS_RETURN_IF_ERROR(pair());
   }
+  state_ = State::acquired;
+  if (standing != Standing::current) RAGFS_RETURN_IF_ERROR(pair());
   // The primary learns of a backup with its first generation.
   return record_.header.generation == 0 ? raise_generation() : Result<void>();
 }
@@ -133,6 +137,7 @@ Result<bool> BackupLease::may_pair(Standing standing, Authority authority) const
 // The backup gets a new ID, which no other clone or snapshot of the primary knows.
 Result<void> BackupLease::pair() {
   const BackupHeader judged = record_.header;
+  RAGFS_DCHECK(judged.role == BackupRole::backup);  // no authority accepts a promoted backup
   BackupHeader paired = judged;
   RAGFS_ASSIGN_OR_RETURN(paired.primary_id, trees_.primary.read_or_create_id(trees_.ctx));
   paired.backup_id = random_u64() | 1;
@@ -149,13 +154,14 @@ Result<void> BackupLease::pair() {
 }
 
 Result<void> BackupLease::raise_generation() {
-  if (has_raised_generation_ || !trees_.backup.options().is_persistent) return {};
+  RAGFS_DCHECK(state_ != State::not_acquired);
+  if (state_ == State::generation_raised || !trees_.backup.options().is_persistent) return {};
   Result<void> stored = store_generation();
   // A full or read-only primary must still be copied, and a full backup must still accept removals.
   const bool is_unwritable =
       !stored && (stored.error().code == ErrorCode::full || stored.error().code == ErrorCode::read_only);
   if (!stored && !is_unwritable) return stored;
-  has_raised_generation_ = true;
+  state_ = State::generation_raised;
   return {};
 }
 
@@ -175,6 +181,7 @@ Result<void> BackupLease::store_generation() {
 }
 
 Result<void> BackupLease::update(const RecordEdit& edit) {
+  RAGFS_DCHECK(state_ != State::not_acquired);
   return edit_record([&](OwnershipRecord& record) -> Result<void> {
     RAGFS_ASSIGN_OR_RETURN(const Standing standing, standing_of(record));
     if (standing != Standing::current) return refuse(standing);

@@ -60,6 +60,7 @@ class BackupLease {
   const OwnershipRecord& record() const { return record_; }
 
  private:
+  enum class State : uint8_t { not_acquired, acquired, generation_raised };  // only advances
   enum class Standing : uint8_t {
     current,
     unpaired,       // a new backup, or one of release 0.3 or of upstream
@@ -80,7 +81,7 @@ class BackupLease {
 
   const TreePair& trees_;
   OwnershipRecord record_;
-  bool has_raised_generation_ = false;
+  State state_ = State::not_acquired;
   std::atomic<int64_t> expires_ns_{0};  // monotonic
 };
 

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "ragfs/backends/s3/keys/key_codec.h"
+#include "ragfs/base/check.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/fs/walk.h"
@@ -98,6 +99,7 @@ bool Pruner::accepts_loss() const {
 }
 
 void Pruner::add_lost(Entry entry) {
+  RAGFS_DCHECK(!accepts_loss());
   if (!entry.is_directory) ++counts_.lost_files;
   // Directories get only half of the room, so that a loss within the limits is always listed completely.
   const size_t room = entry.is_directory ? kMaxLostEntries / 2 : kMaxLostEntries;
@@ -111,6 +113,7 @@ Result<void> Pruner::recheck_lost() {
     return static_cast<uint64_t>(std::ranges::count(lost_, false, &Entry::is_directory));
   };
   const uint64_t before = listed_files();
+  RAGFS_DCHECK(before <= counts_.lost_files);
   RAGFS_RETURN_IF_ERROR(keep_lost_if(trees_.source, /*is_present=*/false));
   RAGFS_RETURN_IF_ERROR(round_.removals.read_into(trees_.ctx, explained_));
   std::erase_if(lost_, [&](const Entry& entry) { return !entry.is_left_by_rename && explained_.explains(entry.path); });
@@ -137,6 +140,7 @@ Result<void> Pruner::keep_lost_if(const ComparedTree& tree, bool is_present) {
 }
 
 Result<void> Pruner::remove_lost() {
+  RAGFS_DCHECK(roots_.empty() && batch_.empty());  // the whole loss is known
   if (lost_.empty()) return {};
   RAGFS_RETURN_IF_ERROR(round_.lease.check());  // files are also absent from a disk that has just been unmounted
   if (round_.record().is_held()) return {};     // by another process, since this round began
@@ -176,16 +180,18 @@ Result<void> Pruner::extract_lost(std::vector<Entry>& entries) {
 
 Result<void> Pruner::remove_entries(std::span<Entry> entries) {
   if (entries.empty()) return {};
+  const auto is_lost = [&](const Entry& entry) { return entry.is_left_by_rename || !explained_.explains(entry.path); };
+  RAGFS_DCHECK(!round_.record().is_held() || accepts_loss() || std::ranges::none_of(entries, is_lost));
   RAGFS_RETURN_IF_ERROR(round_.begin_batch());
   run_in_parallel(trees_.ctx, entries.size(), [&](size_t i) {
     Entry& entry = entries[i];
-    if (!entry.is_directory && entry.is_removed.has_value()) entry.is_removed = remove(entry);
+    if (!entry.is_directory && entry.outcome.has_value()) entry.outcome = remove(entry);
   });
   for (Entry& entry : entries) {
-    if (entry.is_directory) entry.is_removed = remove(entry);
+    if (entry.is_directory) entry.outcome = remove(entry);
     if (entry.has_returned) round_.repeat(entry.path, {.scope = ChangeScope::subtree});
-    if (!entry.is_removed.has_value()) round_.note_failure(entry.path, kRemoved, entry.is_removed.error());
-    if (!entry.is_removed.value_or(false)) continue;
+    if (!entry.outcome.has_value()) round_.note_failure(entry.path, kRemoved, entry.outcome.error());
+    if (entry.outcome != Pruned::removed) continue;
     // In an object store, a directory can disappear with its last entry.
     round_.enqueue(entry.path.view().parent(), {});
     if (!entry.is_directory) {
@@ -225,7 +231,7 @@ Result<void> Pruner::copy_destinations(std::span<Entry> entries) {
     for (Entry* const entry : sources[task.path]) {
       if (task.outcome != CopyOutcome::absent) entry->is_left_by_rename = false;
       const Result<void> moved = check_moved(entry->path, task);
-      if (!moved) entry->is_removed = std::unexpected(moved.error());
+      if (!moved) entry->outcome = std::unexpected(moved.error());
     }
   }
   return {};
@@ -261,10 +267,10 @@ Result<void> Pruner::check_moved(PathView source, const CopyTask& destination) c
                           destination.path.text(), source.text()));
 }
 
-Result<bool> Pruner::remove(Entry& entry) const {
+Result<Pruner::Pruned> Pruner::remove(Entry& entry) const {
   if (trees_.ctx.should_stop()) return fail_at(ErrorCode::timeout, entry.path);
   RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> before, trees_.find_original(entry.path));
-  if (before && before->is_dir() == entry.is_directory) return false;
+  if (before && before->is_dir() == entry.is_directory) return Pruned::kept;
 
   const Trash& trash = round_.trash;
   const Result<void> removed = entry.is_directory ? trash.remove_directory(entry.path) : trash.remove_file(entry.path);
@@ -272,12 +278,13 @@ Result<bool> Pruner::remove(Entry& entry) const {
   // Another process may have copied a new file of this name just before.
   RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> after, trees_.find_original(entry.path));
   entry.has_returned = removed && after.has_value();
-  if (removed) return true;
-  if (removed.error().code == ErrorCode::directory_not_empty) return false;  // it has lost files, or new ones
+  if (removed) return Pruned::removed;
+  if (removed.error().code == ErrorCode::directory_not_empty) return Pruned::kept;  // it has lost files, or new ones
   RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> copy, trees_.find_copy(entry.path));
   if (copy && copy->is_dir() == entry.is_directory) return std::unexpected(removed.error());
   entry.has_returned = after.has_value();
-  return entry.is_directory;  // another process was first, or the directory has disappeared with its last file
+  // Another process was first, or the directory has disappeared with its last file.
+  return entry.is_directory ? Pruned::removed : Pruned::kept;
 }
 
 }  // namespace ragfs

@@ -43,10 +43,11 @@ class Pruner {
   const Counts& counts() const { return counts_; }
 
  private:
+  enum class Pruned : uint8_t { kept, removed };
   struct Entry {
     Path path;
     bool is_directory = false;
-    Result<bool> is_removed = false;
+    Result<Pruned> outcome = Pruned::kept;
     bool is_left_by_rename = false;  // its directory was renamed, but it has not arrived at the destination
     bool has_returned = false;       // the primary has the path again
   };
@@ -66,7 +67,7 @@ class Pruner {
   // Errors: already_exists unless the entry that `alias` reaches is about to be removed.
   Result<void> check_becomes_free(PathView alias) const;
   Result<void> check_moved(PathView source, const CopyTask& destination) const;
-  Result<bool> remove(Entry& entry) const;
+  Result<Pruned> remove(Entry& entry) const;
   // Keeps the lost files whose presence in `tree` equals `is_present`, and all directories.
   Result<void> keep_lost_if(const ComparedTree& tree, bool is_present);
 

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "ragfs/base/check.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/base/sleep.h"
 #include "ragfs/fs/names.h"
@@ -83,8 +84,8 @@ Result<void> Reconciler::apply_all(const ComparisonOptions& options) {
 }
 
 Result<void> Reconciler::load_attributes() {
-  RAGFS_ASSIGN_OR_RETURN(const bool exists, round_.attributes.load());
-  if (exists || stores_modes(trees_.target.fs())) return {};
+  RAGFS_ASSIGN_OR_RETURN(const AttributeTable::Loaded loaded, round_.attributes.load());
+  if (loaded == AttributeTable::Loaded::from_file || stores_modes(trees_.target.fs())) return {};
   // The ID was created with the primary's umask, like most of its files.
   RAGFS_ASSIGN_OR_RETURN(const FileInfo id, trees_.source.fs().stat(trees_.ctx, PathView::from_normal(kMirrorIdPath)));
   RAGFS_RETURN_IF_ERROR(round_.lease.renew());
@@ -214,6 +215,8 @@ bool Reconciler::is_large_loss() const {
 }
 
 Result<void> Reconciler::settle_loss() {
+  RAGFS_DCHECK(batch_.empty());  // rule 5
+  RAGFS_DCHECK(counts().lost_files <= counts().surplus_files);
   if (round_.record().is_held()) {
     if (round_.authority < Authority::repairing) return {};
     if (has_unreadable_paths_ && round_.authority != Authority::forcing) return {};  // they may hide the loss
@@ -234,11 +237,14 @@ Result<void> Reconciler::settle_loss() {
 }
 
 Result<void> Reconciler::set_hold(uint64_t lost_files) {
+  // Rules 6 and 8.
+  RAGFS_DCHECK(round_.record().is_held() ? round_.authority >= Authority::repairing : is_large_loss());
   return round_.lease.update([&](OwnershipRecord& record) -> Result<void> {
     // The lost copies must be older than the hold, even if this host's clock is behind.
     if (!record.is_held()) record.header.held_at_ns = std::max(Clock::system().wall_ns(), counts().newest_lost_ns + 1);
     if (lost_files == 0) record.header.held_at_ns = 0;
     record.header.lost_files = lost_files;
+    RAGFS_DCHECK(record.is_held() == (lost_files > 0));
     return {};
   });
 }

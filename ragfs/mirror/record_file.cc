@@ -13,8 +13,8 @@ namespace ragfs {
 namespace {
 
 // Returns false if another process has changed the file first.
-Result<bool> swap_contents(const Context& ctx, FileSystem& files, PathView path, const std::optional<Bytes>& expected,
-                           std::string_view replacement) {
+Result<bool> compare_and_swap_file(const Context& ctx, FileSystem& files, PathView path,
+                                   const std::optional<Bytes>& expected, std::string_view replacement) {
   if (!expected) {
     RAGFS_RETURN_IF_ERROR(files.ensure_parent_dirs(ctx, path, kDefaultDirMode));
     const Result<WriteResult> created = files.write(ctx, path, replacement, 0, WriteFlag::create_new);
@@ -91,7 +91,7 @@ Result<void> update_file(const Context& ctx, FileSystem& files, PathView path, c
     if (edited.size() > RecordFile::kMaxBytes) {
       return fail(ErrorCode::too_large, fmt::format("{} has too many entries; split the mount", path.text()));
     }
-    RAGFS_ASSIGN_OR_RETURN(const bool is_swapped, swap_contents(ctx, files, path, stored, edited));
+    RAGFS_ASSIGN_OR_RETURN(const bool is_swapped, compare_and_swap_file(ctx, files, path, stored, edited));
     if (is_swapped) return make_durable(ctx, files, path);
     sleep_until(Deadline::earlier(ctx.deadline, Deadline::in_ns(backoff.next_ns())));
   }

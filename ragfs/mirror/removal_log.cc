@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "ragfs/base/check.h"
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/random.h"
@@ -116,7 +117,10 @@ Result<void> RemovalLog::store(const Context& ctx, const std::string& name, cons
 
 void RemovalLog::end(const std::string& name) {
   const MutexLock lock(mutex_);
-  if (const auto found = own_.find(name); found != own_.end()) --found->second.running;
+  const auto found = own_.find(name);
+  if (found == own_.end()) return;
+  RAGFS_DCHECK(found->second.running > 0);
+  --found->second.running;
 }
 
 void RemovalLog::cancel(const Context& ctx, const std::string& name) {
