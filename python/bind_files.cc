@@ -238,8 +238,9 @@ void bind_moves(ClientClass& type) {
         const std::string_view target = text_of(to, "dst_path");
         const Context context = context_of(ctx);
         py::dict out;
-        out["performed"] = value_or_throw(
+        const auto copy = value_or_throw(
             without_gil([&] { return self.client->writer().copy_within_mount(context, source, target); }));
+        out["performed"] = copy == openviking::ClientWriter::Copy::done;
         return out;
       },
       arg("src_path"), arg("dst_path"), arg("ctx") = none);

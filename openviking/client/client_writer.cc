@@ -196,13 +196,14 @@ ClientResult<void> ClientWriter::rename(const Context& ctx, std::string_view fro
   return to_client_result(std::move(result), source, ClientOp::rename);
 }
 
-ClientResult<bool> ClientWriter::copy_within_mount(const Context& ctx, std::string_view from, std::string_view to) {
+ClientResult<ClientWriter::Copy> ClientWriter::copy_within_mount(const Context& ctx, std::string_view from,
+                                                                 std::string_view to) {
   ResolvedPath source;
   RAGFS_RETURN_IF_ERROR(resolver_.resolve(from, ClientOp::read, source));
   ResolvedPath target;
   RAGFS_RETURN_IF_ERROR(resolver_.resolve(to, ClientOp::copy, target));
-  if (source.path == target.path) return true;
-  if (source.mount.path != target.mount.path) return false;
+  if (source.path == target.path) return Copy::done;
+  if (source.mount.path != target.mount.path) return Copy::skipped_across_mounts;
   const auto info = stat_confirming(Unusual::anything_but_a_file, *source.mount.file_system, ctx, source.in_mount());
   if (timed_out(info)) return timeout_error(info);
   const bool is_file = info && !info->is_dir();
@@ -215,10 +216,10 @@ ClientResult<bool> ClientWriter::copy_within_mount(const Context& ctx, std::stri
   }
   RAGFS_RETURN_IF_ERROR(guard);
   auto copied = table_.copy(guard->bound(ctx), source.path, target.path);
-  if (copied) return true;
-  // On localfs, upstream raises AGFSIsADirectoryError for a source directory (ClientOp::other), but AGFSPluginError for
-  // a target directory.
-  const bool is_source_error = info && info->is_dir();
+  if (copied) return Copy::done;
+  // The message of a path error is the path, which shows the side that failed. On localfs, upstream raises
+  // AGFSIsADirectoryError for a source directory (ClientOp::other), but AGFSPluginError for a target directory.
+  const bool is_source_error = copied.error().message == source.in_mount().text();
   return std::unexpected(
       to_client_error(copied.error(), source.plugin(), is_source_error ? ClientOp::other : ClientOp::copy));
 }

@@ -35,8 +35,8 @@ class ClientWriter {
   ClientResult<void> ensure_parent_dirs(const Context& ctx, std::string_view path, uint32_t mode);
   ClientResult<void> remove(const Context& ctx, std::string_view path, bool recursive);
   ClientResult<void> rename(const Context& ctx, std::string_view from, std::string_view to);
-  // Returns false, and copies nothing, if the paths are in different mounts.
-  ClientResult<bool> copy_within_mount(const Context& ctx, std::string_view from, std::string_view to);
+  enum class Copy : uint8_t { done, skipped_across_mounts };
+  ClientResult<Copy> copy_within_mount(const Context& ctx, std::string_view from, std::string_view to);
   ClientResult<void> chmod(const Context& ctx, std::string_view path, uint32_t mode);
   // Writes the content file, abstract and overview of the directory `path` under one batch of locks.
   ClientResult<std::vector<WrittenPart>> write_context(const Context& ctx, std::string_view path,

@@ -209,8 +209,8 @@ Result<void> DirectoryEditor::make_parents(TrackedCall& call, PathView path, uin
   }
   RAGFS_RETURN_IF_ERROR(check_directory_mode(call.ctx, parent, mode, /*is_root=*/false));
   for (int attempt = 0; attempt < kMaxRaceAttempts; ++attempt) {
-    RAGFS_ASSIGN_OR_RETURN(const bool created, try_make_directories(call, parent, mode, directories));
-    if (created) return {};
+    RAGFS_ASSIGN_OR_RETURN(const Attempt creation, try_make_directories(call, parent, mode, directories));
+    if (creation == Attempt::done) return {};
   }
   // The last attempt may have lost to a process that created the same directory.
   auto found = paths_.open(call, parent, O_PATH | O_DIRECTORY);
@@ -222,21 +222,21 @@ Result<void> DirectoryEditor::make_parents(TrackedCall& call, PathView path, uin
   return drop_value(found);
 }
 
-Result<bool> DirectoryEditor::try_make_directories(TrackedCall& call, PathView dir, uint32_t mode,
-                                                   DirectorySyncs& directories) {
+Result<DirectoryEditor::Attempt> DirectoryEditor::try_make_directories(TrackedCall& call, PathView dir, uint32_t mode,
+                                                                       DirectorySyncs& directories) {
   RAGFS_ASSIGN_OR_RETURN(std::vector<PathView> missing, find_missing_directories(paths_, call, dir));
   for (; !missing.empty(); missing.pop_back()) {
     const auto entry = paths_.open_parent(call, missing.back());
-    if (!entry && entry.error().code == ErrorCode::not_found) return false;  // removed concurrently
+    if (!entry && entry.error().code == ErrorCode::not_found) return Attempt::must_repeat;  // removed concurrently
     RAGFS_RETURN_IF_ERROR(entry);
     const int result = make_directory(*entry, mode);
     // Sync the parent also after EEXIST: a concurrent call may have created the directory and not synced it yet.
     if (syncer_.durability() == Durability::sync) directories.add(entry->dir_fd);
     // EEXIST means a concurrent mkdir, a file or a dangling symlink. The next attempt distinguishes them.
-    if (result == -EEXIST || result == -ENOENT) return false;
+    if (result == -EEXIST || result == -ENOENT) return Attempt::must_repeat;
     if (result < 0) return fail_errno(result, missing.back());
   }
-  return true;
+  return Attempt::done;
 }
 
 FlaggedResult<void> DirectoryEditor::remove(TrackedCall& call, PathView path) {
@@ -308,23 +308,23 @@ Result<void> DirectoryEditor::remove_children(TrackedCall& call, PathView path) 
       continue;
     }
     if (is_top) return {};
-    RAGFS_ASSIGN_OR_RETURN(const bool is_gone, remove_if_empty(call, dir_path));
-    if (is_gone) pending.pop_back();
+    RAGFS_ASSIGN_OR_RETURN(const Attempt removal, remove_if_empty(call, dir_path));
+    if (removal == Attempt::done) pending.pop_back();
   }
 }
 
-Result<bool> DirectoryEditor::remove_if_empty(TrackedCall& call, PathView dir_path) {
+Result<DirectoryEditor::Attempt> DirectoryEditor::remove_if_empty(TrackedCall& call, PathView dir_path) {
   const auto entry = paths_.open_parent_of_existing(call, dir_path);
-  if (!entry && entry.error().code == ErrorCode::not_found) return true;
+  if (!entry && entry.error().code == ErrorCode::not_found) return Attempt::done;
   RAGFS_RETURN_IF_ERROR(entry);
-  if (entry->via_symlink) return true;  // see remove_children()
+  if (entry->via_symlink) return Attempt::done;  // see remove_children()
   const int result = rmdir_entry(files_, *entry);
   if (result == 0) call.effect = Effect::partial;
   // After ENOTDIR, the next pass over the parent unlinks the file that has replaced the directory.
-  if (result == 0 || result == -ENOENT || result == -ENOTDIR) return true;
+  if (result == 0 || result == -ENOENT || result == -ENOTDIR) return Attempt::done;
   if (!means_not_empty(result)) return fail_errno(result, dir_path);
   if (call.ctx.deadline.expired()) return fail_removal_deadline(dir_path);
-  return false;
+  return Attempt::must_repeat;
 }
 
 Result<std::vector<Path>> DirectoryEditor::unlink_files(TrackedCall& call, PathView dir_path) {

@@ -56,15 +56,16 @@ class DirectoryEditor {
   // Creates a directory with `mode`, regardless of the umask. kDefaultDirMode means "no preference": the umask or the
   // parent's default ACL then applies. Returns 0 or a negated errno.
   int make_directory(const NamedEntry& entry, uint32_t mode) const;
-  // Creates `dir` and its missing ancestors. Returns false if the attempt must be repeated.
-  Result<bool> try_make_directories(TrackedCall& call, PathView dir, uint32_t mode, DirectorySyncs& directories);
+  enum class Attempt : uint8_t { done, must_repeat };
+  // Creates `dir` and its missing ancestors.
+  Result<Attempt> try_make_directories(TrackedCall& call, PathView dir, uint32_t mode, DirectorySyncs& directories);
 
   // remove_children() for a directory that may have symlinks among its ancestors, and may vanish meanwhile.
   Result<void> make_empty(TrackedCall& call, PathView path, const NamedEntry& entry);
   // Recursively removes the contents of a directory. Errors: those of remove_all().
   Result<void> remove_children(TrackedCall& call, PathView path);
-  // Returns true if the directory is gone, and false if it has new entries and the deadline allows a retry.
-  Result<bool> remove_if_empty(TrackedCall& call, PathView dir_path);
+  // Must be repeated if the directory has new entries. After the deadline, that is an error.
+  Result<Attempt> remove_if_empty(TrackedCall& call, PathView dir_path);
   // Unlinks the files in one directory and returns its subdirectories.
   Result<std::vector<Path>> unlink_files(TrackedCall& call, PathView dir_path);
   Result<UnlinkPass> run_unlink_pass(TrackedCall& call, PathView dir_path, int dir_fd, bool keeps_lock_file);

@@ -44,14 +44,6 @@ std::unexpected<Error> fail_copy_deadline(PathView path) {
   return fail(ErrorCode::timeout, fmt::format("{}: deadline exceeded during a copy", path.text()));
 }
 
-// Renames `temp` over the existing file `name`. Returns false if that file must be rewritten in place instead.
-Result<bool> rename_over_file(TempFile& temp, const char* name, PathView path) {
-  const int result = temp.try_rename(name, /*exclusive=*/false);
-  if (result == 0) return true;
-  if (allows_rewrite(result)) return false;
-  return fail_errno(result, path);
-}
-
 // Gives `temp` a name that was free. `was_rechecked`: it was still free after `temp` had been written.
 // Returns 0, -EEXIST if the caller must look at the name again, or another negated errno.
 int rename_to_free_name(TempFile& temp, const NamedEntry& entry, bool was_rechecked) {
@@ -195,8 +187,8 @@ Result<FileReplacer::Staged> FileReplacer::stage_copy(TrackedCall& call, PathVie
     if (attempt > 0) {
       RAGFS_ASSIGN_OR_RETURN(lock, reader_.block_rewrites(call.ctx, from, source));
     }
-    RAGFS_ASSIGN_OR_RETURN(const bool copied, try_copy(from, source, to, *temp));
-    if (!copied) continue;
+    RAGFS_ASSIGN_OR_RETURN(const Copied copied, try_copy(from, source, to, *temp));
+    if (copied == Copied::source_changed) continue;
     staged.result.bytes = static_cast<uint64_t>(source.status.st_size);
     staged.temp = std::move(temp);
     return staged;
@@ -206,16 +198,17 @@ Result<FileReplacer::Staged> FileReplacer::stage_copy(TrackedCall& call, PathVie
                           from.text(), reader_.snapshot_attempts()));
 }
 
-Result<bool> FileReplacer::try_copy(PathView from, const OpenFile& source, PathView to, TempFile& temp) {
+Result<FileReplacer::Copied> FileReplacer::try_copy(PathView from, const OpenFile& source, PathView to,
+                                                    TempFile& temp) {
   const int copied = copy_bytes(files_, source.fd.get(), temp.fd(), static_cast<uint64_t>(source.status.st_size));
   const bool has_shrunk = copied == -ENODATA;
   if (copied < 0 && !has_shrunk) return fail_errno(copied, to);
   RAGFS_PAUSE_POINT("localfs.copied");
   RAGFS_ASSIGN_OR_RETURN(const bool changed, reader_.has_changed(from, source));
-  if (has_shrunk || changed) return false;
+  if (has_shrunk || changed) return Copied::source_changed;
   // The mtime that the kernel sets is too coarse to give every copy a different version.
   if (const int result = update_mtime(files_, temp.fd()); result < 0) return fail_errno(result, to);
-  return true;
+  return Copied::completely;
 }
 
 int FileReplacer::clear_lock_name(const NamedEntry& entry) const {
@@ -234,7 +227,8 @@ int FileReplacer::clear_lock_name(const NamedEntry& entry) const {
   return result < 0 ? result : -ENOENT;
 }
 
-Result<bool> FileReplacer::rename_into_place(const TrackedCall& call, Staged& staged, EntryLock::Held& lock) {
+Result<FileReplacer::Placement> FileReplacer::rename_into_place(const TrackedCall& call, Staged& staged,
+                                                                EntryLock::Held& lock) {
   TempFile& temp = *staged.temp;
   // The sync of the temporary file may have outlasted the path lock.
   RAGFS_RETURN_IF_ERROR(check_lock(call.ctx));
@@ -250,17 +244,18 @@ Result<bool> FileReplacer::rename_into_place(const TrackedCall& call, Staged& st
     const int result = temp.rename_exclusively(entry.name.c_str(), entry.file_system);
     if (result < 0) return fail_errno(result, staged.path);
   } else {
-    RAGFS_ASSIGN_OR_RETURN(const bool renamed, replace_or_create(call, staged, lock));
-    if (!renamed) return false;
+    RAGFS_ASSIGN_OR_RETURN(const Placement placement, replace_or_create(call, staged, lock));
+    if (placement == Placement::needs_rewrite) return Placement::needs_rewrite;
   }
   const bool may_be_copy = !temp.was_renamed() && temp.fd() >= 0;
   if (may_be_copy && syncer_.durability_of(staged.path) != Durability::none) {
     RAGFS_RETURN_IF_ERROR(check_synced(syncer_.sync_file(temp.fd()), staged.path));
   }
-  return true;
+  return Placement::renamed;
 }
 
-Result<bool> FileReplacer::replace_or_create(const TrackedCall& call, Staged& staged, EntryLock::Held& lock) {
+Result<FileReplacer::Placement> FileReplacer::replace_or_create(const TrackedCall& call, Staged& staged,
+                                                                EntryLock::Held& lock) {
   const NamedEntry& entry = staged.target.entry;
   // A conditional write always takes the lock, because EntryLock::acquire() checks the condition.
   bool exists = staged.target.exists || call.condition.is_set();
@@ -272,11 +267,14 @@ Result<bool> FileReplacer::replace_or_create(const TrackedCall& call, Staged& st
     if (lock != nullptr) exists = lock->exists();
     if (exists) {
       RAGFS_ASSIGN_OR_RETURN(const bool may_replace, rename_probe_.may_replace(staged.path, entry));
-      if (!may_replace) return false;
-      return rename_over_file(*staged.temp, entry.name.c_str(), staged.path);
+      if (!may_replace) return Placement::needs_rewrite;
+      const int result = staged.temp->try_rename(entry.name.c_str(), /*exclusive=*/false);
+      if (result == 0) return Placement::renamed;
+      if (allows_rewrite(result)) return Placement::needs_rewrite;
+      return fail_errno(result, staged.path);
     }
     const int result = rename_to_free_name(*staged.temp, entry, /*was_rechecked=*/lock != nullptr);
-    if (result == 0) return true;
+    if (result == 0) return Placement::renamed;
     if (result != -EEXIST) return fail_errno(result, staged.path);
     lock.reset();
   }
@@ -299,8 +297,8 @@ Result<WriteResult> FileReplacer::publish(TrackedCall& call, Staged& staged, Dir
     }
   }
   EntryLock::Held lock;
-  RAGFS_ASSIGN_OR_RETURN(const bool renamed, rename_into_place(call, staged, lock));
-  if (!renamed) {
+  RAGFS_ASSIGN_OR_RETURN(const Placement placement, rename_into_place(call, staged, lock));
+  if (placement == Placement::needs_rewrite) {
     if (!entry.is_local() && !staged.compared) {
       lock.reset();
       RAGFS_ASSIGN_OR_RETURN(lock, EntryLock::acquire(files_, call, path, entry, EntryLock::Change::contents));
@@ -408,8 +406,8 @@ std::vector<Result<WriteResult>> FileReplacer::copy_many(TrackedCall& call, std:
   });
 }
 
-Result<std::optional<LockedFile>> FileReplacer::lock_and_compare(TrackedCall& call, PathView path,
-                                                                 std::string_view expected) const {
+Result<std::optional<LockedFile>> FileReplacer::lock_if_equal(TrackedCall& call, PathView path,
+                                                              std::string_view expected) const {
   auto target = paths_.find_target(call, path);
   if (!target && !is_absence(target.error().code)) return std::unexpected(std::move(target.error()));
   if (!target || !target->exists) return std::nullopt;
@@ -443,7 +441,7 @@ Result<bool> FileReplacer::swap_while_open(TrackedCall& call, PathView path, Loc
 
 FlaggedResult<bool> FileReplacer::compare_and_swap(TrackedCall& call, PathView path, std::string_view expected,
                                                    std::optional<std::string_view> replacement) {
-  RAGFS_ASSIGN_OR_RETURN(std::optional<LockedFile> found, lock_and_compare(call, path, expected));
+  RAGFS_ASSIGN_OR_RETURN(std::optional<LockedFile> found, lock_if_equal(call, path, expected));
   if (!found) return false;
   const NamedEntry& entry = found->target.entry;
   if (!replacement) {

@@ -46,6 +46,12 @@ class FileReplacer {
                                        std::optional<std::string_view> replacement);
 
  private:
+  enum class Copied : uint8_t { completely, source_changed };
+  enum class Placement : uint8_t {
+    renamed,
+    needs_rewrite,  // the target exists, and must be rewritten in place
+  };
+
   // New contents that wait in a temporary file for commit(). `temp` is null if there is nothing to rename.
   struct Staged {
     PathView path;
@@ -70,12 +76,12 @@ class FileReplacer {
   Result<WriteResult> publish(TrackedCall& call, Staged& staged, DirectorySyncs& directories);
   // Closes the file that publish() has renamed, and returns its metadata.
   Result<WriteResult> close_published(Staged& staged);
-  // Copies `source`, the file at `from`, to `temp`. Returns false if the source has changed meanwhile.
-  Result<bool> try_copy(PathView from, const OpenFile& source, PathView to, TempFile& temp);
-  // Renames the temporary file under `lock`. Returns false if the target, which then exists, must be rewritten instead.
-  Result<bool> rename_into_place(const TrackedCall& call, Staged& staged, EntryLock::Held& lock);
-  // The rename of a write that is not exclusive. Returns false like rename_into_place().
-  Result<bool> replace_or_create(const TrackedCall& call, Staged& staged, EntryLock::Held& lock);
+  // Copies `source`, the file at `from`, to `temp`.
+  Result<Copied> try_copy(PathView from, const OpenFile& source, PathView to, TempFile& temp);
+  // Renames the temporary file under `lock`.
+  Result<Placement> rename_into_place(const TrackedCall& call, Staged& staged, EntryLock::Held& lock);
+  // The rename of a write that is not exclusive.
+  Result<Placement> replace_or_create(const TrackedCall& call, Staged& staged, EntryLock::Held& lock);
   // Frees the name of a lock file unless may_be_lock_file(). Returns -ENOENT if it is free, 0 if it is not, or an
   // errno.
   int clear_lock_name(const NamedEntry& entry) const;
@@ -87,7 +93,7 @@ class FileReplacer {
   std::vector<Result<WriteResult>> commit_many(TrackedCall& call, size_t count, size_t max_batch,
                                                const StageItem& stage_item);
   // Locks the file for a compare-and-swap. Returns nullopt if it is missing or differs from `expected`.
-  Result<std::optional<LockedFile>> lock_and_compare(TrackedCall& call, PathView path, std::string_view expected) const;
+  Result<std::optional<LockedFile>> lock_if_equal(TrackedCall& call, PathView path, std::string_view expected) const;
   // The second step of a compare-and-swap on a non-local file system, if only the open file excludes other hosts.
   Result<bool> swap_while_open(TrackedCall& call, PathView path, LockedFile& file, std::string_view replacement);
 

@@ -171,7 +171,7 @@ Result<SqlFile> FileTable::read(PathView path, uint64_t offset, uint64_t size) {
     // Another program that replaces a large file sets `data` and `size`, and may leave `parts` unchanged. The old parts
     // are then deleted with the next write or removal.
     if (file.entry.parts == 0 || row.front().number > 0 || file.entry.size <= kInlineBytes) return file;
-    RAGFS_ASSIGN_OR_RETURN(auto data, read_parts(path, file.entry, offset, size));
+    RAGFS_ASSIGN_OR_RETURN(auto data, read_parts_unless_replaced(path, file.entry, offset, size));
     if (!data) continue;  // replaced during the read
     file.data = std::move(*data);
     return file;
@@ -180,8 +180,8 @@ Result<SqlFile> FileTable::read(PathView path, uint64_t offset, uint64_t size) {
               fmt::format("{}: the file was replaced during every attempt to read it; retry later", path.text()));
 }
 
-Result<std::optional<std::string>> FileTable::read_parts(PathView path, const SqlEntry& entry, uint64_t offset,
-                                                         uint64_t size) {
+Result<std::optional<std::string>> FileTable::read_parts_unless_replaced(PathView path, const SqlEntry& entry,
+                                                                         uint64_t offset, uint64_t size) {
   const uint64_t begin = std::min(offset, entry.size);
   const uint64_t end = size == 0 || size > entry.size - begin ? entry.size : begin + size;
   std::string data;

@@ -99,8 +99,8 @@ class FileTable {
   Result<void> check_content_size(PathView path, uint64_t size) const;
   Result<void> put_parts(PathView path, int64_t owner, std::string_view data);
   Result<void> drop_parts(PathView path, int64_t owner);
-  // Returns nullopt if the file was replaced during the read.
-  Result<std::optional<std::string>> read_parts(PathView path, const SqlEntry& entry, uint64_t offset, uint64_t size);
+  Result<std::optional<std::string>> read_parts_unless_replaced(PathView path, const SqlEntry& entry, uint64_t offset,
+                                                                uint64_t size);
 
   sql::Connection& connection_;
   const Dialect& dialect_;
