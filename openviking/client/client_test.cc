@@ -139,7 +139,7 @@ TEST(ClientLocks, VeryLongTimeoutsDoNotOverflow) {
   const auto lock_set = client->locks().manager().acquire({{"/local/f", false, {}}}, 0, "");
   ASSERT_TRUE(lock_set.has_value());
   EXPECT_TRUE(client->locks().manager().refresh(lock_set->lease_ref, lock_set->ownership_ref).has_value())
-      << "the lease expired immediately";
+      << "the lock set expired immediately";
 
   std::atomic<bool> ended{false};
   bool written = false;

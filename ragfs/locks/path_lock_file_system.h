@@ -6,7 +6,7 @@
 // has the paths that are never locked.
 //
 // With pathlock.provider `filesystem`, each lock is also a lock file in the backend, so that other processes see it
-// (lock sets/lock_names.h). Locking can then fail because of the path, for example if its parent directory is missing.
+// (manager/lock_names.h). Locking can then fail because of the path, for example if its parent directory is missing.
 // A batch takes all its locks together. After such a failure it locks and runs its items one at a time, so that one
 // invalid path does not fail the other items.
 // Thread-safety: all methods may be called from any thread.

@@ -134,8 +134,8 @@ class LockManager {
   // Parks the lock set. It keeps its locks, but cannot be used until it is adopted.
   Result<void> hand_off(std::string_view lease_ref, std::string_view ownership_ref);
   // Takes over a lock set that this or another process has handed off. The result has a new lease_ref and
-  // ownership_ref. May wait until the token of another process is renewed or expires (adoption.h). Errors:
-  // lock_conflict `handoff/adopt failed: ...`; invalid_argument if the handoff claims more than was locked.
+  // ownership_ref. May wait until the token of another process is renewed or expires (adoption.h).
+  // Errors: lock_conflict `handoff/adopt failed: ...`; invalid_argument if the handoff claims more than was locked.
   Result<LockSetRef> adopt(const LockHandoff& handoff);
 
   // Checks that the lock set covers `requests` and that no other process has taken its locks.
@@ -209,8 +209,7 @@ class LockManager {
   Result<std::string> find_handoff(const LockHandoff& handoff) RAGFS_REQUIRES(mutex_);
   // adopt(), while no other thread adopts the same handoff.
   Result<LockSetRef> adopt_once(const LockHandoff& handoff);
-  // Replaces the parked lock set `lease_ref` with a new lock set. `source` is a copy of it; the caller has marked it
-  // busy.
+  // Replaces the parked lock set `lease_ref` with a new lock set. `source` is a copy of it, in State::adopting.
   Result<LockSetRef> adopt_local(const std::string& lease_ref, const LockSet& source, const LockHandoff& handoff);
   // Takes over the tokens that another process has parked, and opens a lock set for them.
   Result<LockSetRef> adopt_remote(const LockHandoff& handoff);

@@ -1,4 +1,4 @@
-// Maps between paths and the lock files that hold their lock sets. The names match upstream RAGFS
+// Maps between paths and the lock files that hold their locks. The names match upstream RAGFS
 // (docs/internals/formats.md).
 //
 // A directory's lock file is inside the directory. Any other path has a "sidecar": a lock file in its parent directory.

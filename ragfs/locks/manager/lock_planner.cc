@@ -23,7 +23,7 @@ LockOutcome LockPlanner::choose_file(LockRequest& request) const {
   const bool is_directory = kind == FileKind::directory;
   request.hints.is_directory = is_directory;
   request.hints.has_parent = request.hints.has_parent || kind.has_value();
-  // A tree lock set treats a missing path as a directory.
+  // A tree lock of a lock set treats a missing path as a directory.
   if (request.is_lock_set()) request.lock_path = lock_set_file_path(request.path, kind ? is_directory : request.tree);
   return std::nullopt;
 }

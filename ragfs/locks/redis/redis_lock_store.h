@@ -7,8 +7,7 @@
 // token expires.
 //
 // A handoff passes a lock set to another thread or process. The owner ID stays the same, so an adopter appends its
-// suffix
-// `~ID`, which is random per RedisLockStore. The owner field of a token changes as follows:
+// suffix `~ID`, which is random per RedisLockStore. The owner field of a token changes as follows:
 //   acquire()  OWNER     a new token
 //   park()     OWNER     offered for adoption; this store's suffix is removed, and the token is still renewed
 //   adopt()    OWNER~ID  taken over; no other store can adopt, renew or release it until it is parked or stale

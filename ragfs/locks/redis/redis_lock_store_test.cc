@@ -92,7 +92,7 @@ TEST_F(RedisLockStoreTest, AnotherProcessAdoptsOnce) {
   LockManager other(kHashExpireMs, &theirs_);
   const LockSetRef lock_set = manager.acquire({{"/local/a/d", true, "/local/a/d"}}, 0, "").value();
   ASSERT_TRUE(manager.hand_off(lock_set.lease_ref, lock_set.ownership_ref));
-  EXPECT_FALSE(try_acquire(ours_, "/local/a/d/f", false, "us")) << "a parked lease keeps its locks";
+  EXPECT_FALSE(try_acquire(ours_, "/local/a/d/f", false, "us")) << "a parked lock set keeps its locks";
   const auto adopted = other.adopt({lock_set.lease_ref, lock_set.owner_id, lock_set.lock_paths, {}});
   ASSERT_TRUE(adopted) << adopted.error().text();
   EXPECT_TRUE(adopted->covered[0].tree);
