@@ -3,8 +3,10 @@
 import collections
 import contextlib
 import os
+import re
 import threading
 import time
+from pathlib import Path
 
 import pytest
 
@@ -267,3 +269,19 @@ def test_a_lock_file_that_a_late_put_restores_does_not_block_its_creator(tree):
     assert send(tree.minio, held[0])[0] == 200 and tree.lock_files()
     tree.ours.write(F, b"2")
     assert tree.lock_files() == []
+
+
+def test_a_write_sends_the_requests_that_the_architecture_page_lists(tree):
+    page = (Path(__file__).parents[2] / "ARCHITECTURE.md").read_text()
+    rounds = re.findall(r"^\| \d+ \| (\d+) ([A-Z]+) \|", page, re.MULTILINE)
+    sent = []
+
+    def record(request):  # omits the background requests, and the HEADs that depend on timing
+        if request.query.get("prefix") == "p/a/d/f/":
+            sent.append("LIST")
+        elif "ovlock" in request.path or (request.method == "PUT" and request.path.endswith("/a/d/f")):
+            sent.append(request.method)
+
+    tree.before = record
+    tree.ours.write(F, b"new")
+    assert sent == [method for count, method in rounds for _ in range(int(count))]
