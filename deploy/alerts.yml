@@ -70,11 +70,11 @@ groups:
           description: Reads are correct but slow. `ragfs cache stats` shows the cause.
 
       - alert: RagfsCacheMismatch
-        expr: increase(ragfs_cache_verify_mismatch_total[15m]) > 0
+        expr: increase(ragfs_cache_outside_change_total[15m]) > 0
         labels: {severity: warning}
         annotations:
           summary: Cached files of {{ $labels.mount }} on {{ $labels.instance }} differed from the backend.
-          description: Another program probably changes the files. Lower revalidate_ms on the mount.
+          description: Another program has changed an exclusive mount. If that is expected, set exclusive to false.
 
       - alert: RagfsInvalidationBacklog
         expr: ragfs_cache_retry_pending > 0 unless on (job, instance) ragfs_cache_provider_up == 0

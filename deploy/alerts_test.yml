@@ -106,8 +106,8 @@ tests:
 
   - interval: 1m
     input_series:
-      - {series: 'ragfs_cache_verify_mismatch_total{job="ragfs", instance="a", mount="/s3"}', values: 0x4 1x40}
-      - {series: 'ragfs_cache_verify_mismatch_total{job="ragfs", instance="b", mount="/s3"}', values: 3x40}
+      - {series: 'ragfs_cache_outside_change_total{job="ragfs", instance="a", mount="/s3"}', values: 0x4 1x40}
+      - {series: 'ragfs_cache_outside_change_total{job="ragfs", instance="b", mount="/s3"}', values: 3x40}
     alert_rule_test:
       - {alertname: RagfsCacheMismatch, eval_time: 4m}
       - alertname: RagfsCacheMismatch
@@ -116,7 +116,7 @@ tests:
           - exp_labels: {job: ragfs, instance: a, mount: /s3, severity: warning}
             exp_annotations:
               summary: Cached files of /s3 on a differed from the backend.
-              description: Another program probably changes the files. Lower revalidate_ms on the mount.
+              description: Another program has changed an exclusive mount. If that is expected, set exclusive to false.
       - {alertname: RagfsCacheMismatch, eval_time: 25m}
 
   - interval: 1m

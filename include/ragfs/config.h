@@ -289,7 +289,6 @@ struct CacheConfig {
   int64_t scan_requests_per_minute = 60;  // S3 listings that revalidate entries in the background; 0 = off
   uint64_t near_cache_bytes = 64ULL << 20;
   int64_t default_ttl_seconds = 0;
-  int64_t verify_sample = 0;  // compare one in this many hits with the backend; 0 = off
   CoordinationSection coordination;
   EmbeddedSection embedded;
   RedisSection redis;

@@ -35,7 +35,6 @@ struct CachedMountConfig {
   bool is_long_running = true;            // false for a single command, whose memory cache is empty
   bool cached_grep = false;               // grep reads files through the cache and fills it
   bool cached_encrypted_grep = true;      // the same for a search with a decoder
-  uint32_t verify_one_in = 0;             // compare one in this many file hits with the backend; 0 = none
   bool has_markers = false;               // mkdir() in an object store writes a key; otherwise it may create nothing
   bool checks_access = false;             // a listing may confirm a file that may not be read; see BackgroundChecker
   std::shared_ptr<KeyLister> key_lister;  // the backend, if the mount should scan it

@@ -306,10 +306,6 @@ std::vector<Field> cache_limit_fields() {
       field("default_ttl_seconds", &CacheConfig::default_ttl_seconds)
           .help("Time to live of cached objects; 0: no expiry.")
           .range(0, kMaxCacheTtlSeconds, "s"),
-      field("verify_sample", &CacheConfig::verify_sample)
-          .help("Compare one in this many file hits with the backend. A mismatch is counted, and the backend's data is "
-                "served. 0: disabled. Does not apply with `shared`.")
-          .range(0, 1'000'000'000),
   };
 }
 
@@ -383,7 +379,8 @@ const Section& cache_fields() {
     s.fields.push_back(section("mooncake", &CacheConfig::mooncake, mooncake_fields()));
     s.fields.push_back(section("yuanrong", &CacheConfig::yuanrong, yuanrong_fields()));
     s.fields.push_back(section("dynamic", &CacheConfig::dynamic, dynamic_fields()));
-    s.rejected_keys = {removed_key("inherited"), removed_key("verify_dram"), removed_key("write_admission")};
+    s.rejected_keys = {removed_key("inherited"), removed_key("verify_dram"), removed_key("verify_sample"),
+                       removed_key("write_admission")};
     return s;
   }();
   return spec;

@@ -72,7 +72,6 @@ const std::vector<Row>& rows() {
       {cache + "near_cache_bytes", "0", "0", "many", "many is not allowed; a size", ""},
       {cache + "near_cache_bytes", "1MiB", "1048576", "1KiB", "1024 is not allowed; 0 (off) or at least 1MiB", ""},
       {cache + "default_ttl_seconds", "3600", "3600", "1.5", "1.5 is not allowed; an integer", ""},
-      {cache + "verify_sample", "1000", "1000", "-1", "an integer from 0 to 1000000000", ""},
       {cache + "embedded.dram_bytes", "8MiB", "8388608", "1KiB",
        "1024 is not allowed; 0 (automatic) or at least 1048576", ""},
       {cache + "embedded.account_share_percent", "50", "50", "0", "an integer from 1 to 100", ""},

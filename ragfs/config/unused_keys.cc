@@ -121,7 +121,7 @@ class UnusedKeyRules {
               kNoPrefetch, RuleKind::disabled);
     unused_if(!cache.hot_keys, {"warm_on_start"}, "with `hot_keys: false`; change that");
     constexpr std::string_view kShared = "with `shared: true`, which revalidates every hit; change that";
-    unused_if(cache.shared, {"verify_sample", "negative", "warm_on_start"}, kShared);
+    unused_if(cache.shared, {"negative", "warm_on_start"}, kShared);
     unused_if(cache.shared && cache.prefetch.enabled.value_or(true), {"prefetch"}, kShared);
     const bool scans = cache.scan_requests_per_minute != 0;
     const bool may_have_s3 =

@@ -14,10 +14,6 @@ def test_async_client(scenario):
     run_script("async_client_worker.py", scenario, config=EMBEDDED)
 
 
-def test_async_client_keeps_sampling_hits():
-    run_script("async_client_worker.py", "sampling", config=EMBEDDED + "      verify_sample: 50\n")
-
-
 @pytest.mark.integration
 def test_written_files_are_inline_hits():
     run_script("async_client_worker.py", "writes")

@@ -11,7 +11,7 @@ import types
 from concurrent.futures import ThreadPoolExecutor
 
 import oracle
-from support import overwrite_unnoticed, wait_for_file_events
+from support import wait_for_file_events
 
 oracle.stand_in_for_openviking()
 import ragfs_python  # noqa: E402
@@ -251,13 +251,6 @@ async def cancellation(client: AsyncClient) -> None:
     assert not [name for name in os.listdir(f"{ROOT}/a") if name.startswith("queued")]
 
 
-async def sampling(client: AsyncClient) -> None:
-    """With verify_sample: 50, an external edit is found although the hits are inline."""
-    assert await client.read(FILE) == await client.read(FILE) == b"text"
-    overwrite_unnoticed(f"{ROOT}/a/d/f.md", b"edit")
-    assert [await client.read(FILE) for _ in range(60)][-1] == b"edit"
-
-
 def assert_cached(client, path: str, content: bytes) -> None:
     wait_for_file_events()
     client.ls("/local")  # renews the cache's leases
@@ -296,7 +289,7 @@ def main() -> None:
     if SCENARIO in ("plain", "encrypted"):
         same_results(client)
     else:
-        asyncio.run({"fairness": fairness, "locks": locks, "sampling": sampling, "writes": writes}[SCENARIO](client))
+        asyncio.run({"fairness": fairness, "locks": locks, "writes": writes}[SCENARIO](client))
     print("done")
 
 

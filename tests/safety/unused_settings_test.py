@@ -38,7 +38,7 @@ CACHE_KEYS = [
     ("negative.names", "negative: {names: [a]}", "negative: {names: [a], ttl_ms: 100}"),
     ("prefetch", "prefetch: {concurrency: 1}", "prefetch: {concurrency: 1, enabled: true}"),
     ("warm_on_start", "warm_on_start: true, hot_keys: false", "warm_on_start: true"),
-    ("verify_sample", "verify_sample: 9, shared: true", "verify_sample: 9"),
+    ("warm_on_start", "warm_on_start: true, shared: true", "warm_on_start: true"),
     ("coordination.redis", "coordination: {redis: {db: 1}}",
      "coordination: {redis: {db: 1, endpoints: ['redis://h:1']}}"),
     ("coordination.read_lease_ms", "coordination: {read_lease_ms: 5}",

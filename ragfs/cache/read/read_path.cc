@@ -8,7 +8,6 @@
 #include "ragfs/cache/blocks/block_reader.h"
 #include "ragfs/cache/format/listing_codec.h"
 #include "ragfs/cache/prefetch/read_ahead.h"
-#include "ragfs/cache/scan/verifier.h"
 #include "ragfs/coordination/rules.h"
 #include "ragfs/fs/names.h"
 
@@ -40,9 +39,7 @@ Result<Bytes> ReadPath::read(const Context& ctx, PathView path, uint64_t offset,
 Result<FileContent> ReadPath::read_range(const Context& ctx, PathView path, const ReadRange& range) {
   if (!ctx.bypass.cache && mount_.may_hit(path)) {
     std::optional<CacheHit> hit = try_find(mount_.cache_path(path), ObjectKind::file);
-    if (hit && has_expected_version(*hit, range) && !verifier_.defers_hit()) {
-      return serve(path, {std::move(hit)}, range);
-    }
+    if (hit && has_expected_version(*hit, range)) return serve(path, {std::move(hit)}, range);
   }
   return read_blocking(ctx, path, range);
 }
@@ -50,7 +47,7 @@ Result<FileContent> ReadPath::read_range(const Context& ctx, PathView path, cons
 std::optional<Bytes> ReadPath::try_read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) {
   if (ctx.bypass.cache || !mount_.may_hit(path)) return std::nullopt;
   std::optional<Bytes> data = try_payload(mount_.cache_path(path));
-  if (!data || verifier_.defers_hit()) return std::nullopt;  // the comparison of a sampled hit would block
+  if (!data) return std::nullopt;
   if (offset != 0 || size != 0) data = slice_to_range(*std::move(data), offset, size);
   count_hit(path, *data, /*waited=*/false, /*triggers_read_ahead=*/true);
   return data;
@@ -96,9 +93,7 @@ Result<ReadPath::Found> ReadPath::find_for_read(const Context& ctx, const CacheP
     lookup.hit.swap(lookup.unconfirmed);
   }
   Found found = accept(ctx, target, std::move(lookup));
-  if (!found.entry) return found;
-  // A sample of the hits is compared with the backend.
-  if (!has_expected_version(*found.entry, range) || !verifier_.accepts_hit(ctx, target.path)) found.entry.reset();
+  if (found.entry && !has_expected_version(*found.entry, range)) found.entry.reset();
   return found;
 }
 

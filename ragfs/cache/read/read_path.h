@@ -2,8 +2,8 @@
 //
 // A read tries this process's memory, then the provider, then the negative cache and AncestorListings, and finally the
 // backend. validate_entry() judges each entry, and this class acts on the result: it serves the entry, queues a check,
-// or revalidates it first. It also counts hits and misses. The Verifier compares a sample of file hits with the
-// backend. The entry of a large file has only its attributes, and the BlockReader supplies the content of that version.
+// or revalidates it first. It also counts hits and misses.
+// The entry of a large file has only its attributes, and the BlockReader supplies the content of that version.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -21,7 +21,6 @@ namespace ragfs {
 
 class BlockReader;
 class ReadAhead;
-class Verifier;
 
 class ReadPath {
  public:
@@ -37,8 +36,7 @@ class ReadPath {
 
   // `read_ahead` may be nullptr.
   ReadPath(MountState& mount, CacheReader& reader, FillCoordinator& fills, PathHints& hints,
-           KnownDirectories& directories, ReplyChecker& replies, Verifier& verifier, BlockReader& blocks,
-           ReadAhead* read_ahead)
+           KnownDirectories& directories, ReplyChecker& replies, BlockReader& blocks, ReadAhead* read_ahead)
       : mount_(mount),
         reader_(reader),
         fills_(fills),
@@ -46,7 +44,6 @@ class ReadPath {
         ancestors_(mount, reader, fills, hints, directories),
         ranges_(mount, fills, hints, ancestors_, blocks),
         replies_(replies),
-        verifier_(verifier),
         blocks_(blocks),
         read_ahead_(read_ahead) {}
 
@@ -145,7 +142,6 @@ class ReadPath {
   AncestorListings ancestors_;
   RangeLoader ranges_;
   ReplyChecker& replies_;
-  Verifier& verifier_;
   BlockReader& blocks_;
   ReadAhead* const read_ahead_;
 };

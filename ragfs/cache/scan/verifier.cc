@@ -49,30 +49,6 @@ bool Verifier::verify_entry(const Context& ctx, PathView path, ObjectKind kind, 
   return false;
 }
 
-bool Verifier::is_sample_due() const {
-  thread_local uint32_t hits = 0;
-  return ++hits % sample_one_in_ == 0;
-}
-
-// For a non-blocking hit, which cannot read the backend. If a sample is due, the next sample_hit() takes it.
-// Until then all such hits are deferred, because the caller may try again without blocking on another thread.
-bool Verifier::defer_sample() {
-  if (sample_deferred_.load()) return true;
-  if (!is_sample_due()) return false;
-  sample_deferred_.store(true);
-  return true;
-}
-
-bool Verifier::sample_hit(const Context& ctx, PathView path) {
-  if (!sample_deferred_.exchange(false) && !is_sample_due()) return true;
-  mount_.counters().add(CacheCounter::verify_sampled);
-  VerifyReport report;
-  if (verify_entry(ctx, path, ObjectKind::file, report)) return true;
-  mount_.counters().add(CacheCounter::verify_mismatch);
-  (void)writes_.invalidate(ctx, path);  // after a failure, a later sample finds the entry again
-  return false;
-}
-
 Result<void> Verifier::verify(const Context& ctx, PathView path, VerifyReport& report) {
   if (!mount_.serves(path)) return {};
   if (path.is_root()) return verify_subtree(ctx, path, report);

@@ -22,8 +22,6 @@ enum class CacheCounter : uint8_t {
   negative_hit,
   bytes_from_cache,
   bytes_from_backend,
-  verify_sampled,      // hits that were compared with the backend
-  verify_mismatch,     // sampled hits that differed and were invalidated
   prefetch_triggered,  // triggers (reads that predict further reads) that started a prefetch
   prefetch_filled,     // entries that were prefetched
   prefetch_hit,        // prefetched entries that were then read
@@ -76,8 +74,6 @@ inline constexpr std::array<std::string_view, kCacheCounterCount> kCacheCounterN
     "negative_hit",
     "bytes_from_cache",
     "bytes_from_backend",
-    "verify_sampled",
-    "verify_mismatch",
     "prefetch_triggered",
     "prefetch_filled",
     "prefetch_hit",

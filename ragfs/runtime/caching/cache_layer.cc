@@ -247,7 +247,6 @@ CachedMountConfig CacheLayer::mount_config(const OpenedMount& mount) const {
   config.cached_encrypted_grep =
       mount.config.cached_grep.value_or(config_.is_long_running || services.local_root == nullptr);
   config.is_long_running = config_.is_long_running;
-  config.verify_one_in = static_cast<uint32_t>(config_.cache.verify_sample);
   config.has_markers = mount.config.s3.directory_marker_mode != "none";
   config.checks_access = config.key_lister != nullptr && config.revalidate_ms != 0;
   config.policy = policy_config(config_.cache);
