@@ -72,7 +72,7 @@ TEST_F(CoordinatorTest, LearningAllIntentsIgnoresTheReadLease) {
   const Stamp old = reader.fill();
   const Coordinator::Intent intent = writer.begin();
   ASSERT_TRUE(reader->learn_all_intents({}));
-  EXPECT_EQ(reader->view().check(kFile, old), Freshness::open_intent);
+  EXPECT_EQ(reader->view().check(kFile, old), Validity::open_intent);
   change_epoch(private_ring());
   EXPECT_FALSE(reader->learn_all_intents({}));
   EXPECT_TRUE(reader->unknown_outcomes().may_have_changed(kFile, 0));
@@ -95,14 +95,14 @@ TEST_F(CoordinatorTest, OnARingAWriteIsVisibleAtOnceAndHitsNeedNoRequest) {
   const int64_t write_ms = duration_ms([&] {
     Coordinator::Intent intent = writer.begin();
     EXPECT_FALSE(reader->is_current());
-    EXPECT_EQ(reader->view().check(kFile, reader.fill()), Freshness::open_intent);
+    EXPECT_EQ(reader->view().check(kFile, reader.fill()), Validity::open_intent);
     written = writer.commit(std::move(intent));
   });
   EXPECT_EQ(write_ms, 0);
   EXPECT_FALSE(reader.serves(old));
   EXPECT_TRUE(written.may_store);
   EXPECT_TRUE(reader.serves(written.stamp));
-  EXPECT_EQ(reader->view().check(kOtherFile, old), Freshness::valid);
+  EXPECT_EQ(reader->view().check(kOtherFile, old), Validity::valid);
 }
 
 TEST_F(CoordinatorTest, AWriteOutlastsTheLeaseOfAReaderThatHearsNothing) {
@@ -126,7 +126,7 @@ TEST_F(CoordinatorTest, TheWaitOverlapsTheBackendCallOnlyIfTheIntentProtectedEve
   EXPECT_EQ(commit_ms(15, {kFile}, true), 0);
   const Stamp old = writer.fill();
   EXPECT_EQ(commit_ms(15, {kOtherFile}, true), kReadLeaseMs);
-  EXPECT_EQ(writer->view().check(kOtherFile, old), Freshness::changed);
+  EXPECT_EQ(writer->view().check(kOtherFile, old), Validity::changed);
   EXPECT_EQ(commit_ms(kIntentTtlMs + 1, {}, false), kReadLeaseMs);
 }
 
@@ -213,7 +213,7 @@ TEST_F(CoordinatorTest, TooManyObjectsAreReplacedByTheRoot) {
   std::vector<ObjectId> objects;
   while (objects.size() < kMaxLogObjects) objects.push_back(2 * objects.size() + 100);
   ASSERT_TRUE(writer->commit(writer->begin(objects, {}, {}).value(), {&kFile, 1}, 0));
-  EXPECT_EQ(writer->view().check(kRoot, old), Freshness::changed);
+  EXPECT_EQ(writer->view().check(kRoot, old), Validity::changed);
 }
 
 // --- Readers ---
@@ -322,7 +322,7 @@ TEST_F(CoordinatorTest, TheIntentOfADeadWriterExpiresAndInvalidates) {
   add_node().begin();
   const Stamp during = reader.fill();
   sleep_ms(kIntentTtlMs - 1'000);
-  EXPECT_EQ(reader->view().check(kFile, reader.fill()), Freshness::open_intent);
+  EXPECT_EQ(reader->view().check(kFile, reader.fill()), Validity::open_intent);
   sleep_ms(1'100);
   EXPECT_FALSE(reader.serves(during));
   EXPECT_TRUE(reader.serves(reader.fill()));
@@ -416,8 +416,8 @@ TEST_F(CoordinatorTest, ASuspicionReachesRunningFillsEvenIfTheMarkFails) {
   Node& reader = add_node();
   const Stamp first = reader.fill();
   reader->suspect({&kFile, 1});
-  EXPECT_EQ(reader->view().check(kFile, first), Freshness::revalidate);
-  EXPECT_EQ(reader->view().check(kOtherFile, first), Freshness::valid);
+  EXPECT_EQ(reader->view().check(kFile, first), Validity::unconfirmed);
+  EXPECT_EQ(reader->view().check(kOtherFile, first), Validity::valid);
 
   const Stamp second = reader.fill();
   reader.unreachable_log = record.log;
@@ -435,7 +435,7 @@ TEST_F(CoordinatorTest, AnUnwatchedTreeIsRevalidatedUntilItsFloorIsRaised) {
   const Stamp meanwhile = reader.write().stamp;
   reader->set_unwatched("");
   const Stamp afterwards = reader.write().stamp;
-  EXPECT_EQ(reader->view().check(kOtherFile, meanwhile), Freshness::revalidate);
+  EXPECT_EQ(reader->view().check(kOtherFile, meanwhile), Validity::unconfirmed);
   EXPECT_TRUE(reader.serves(afterwards));
   EXPECT_THAT(reader.reported_modes, testing::ElementsAre(redis, revalidate, redis));
 }
@@ -475,10 +475,10 @@ TEST(CoordinatorWithoutSource, AnObjectIsNotCachedWhileACallMayStillLand) {
   clock.advance_ms(90);
   ASSERT_TRUE(coordinator.make_current({}));
   const Stamp meanwhile = coordinator.view().now();
-  EXPECT_EQ(coordinator.view().check(kFile, meanwhile), Freshness::open_intent);
+  EXPECT_EQ(coordinator.view().check(kFile, meanwhile), Validity::open_intent);
   clock.advance_ms(11);
   ASSERT_TRUE(coordinator.make_current({}));
-  EXPECT_EQ(coordinator.view().check(kFile, meanwhile), Freshness::changed);
+  EXPECT_EQ(coordinator.view().check(kFile, meanwhile), Validity::changed);
 }
 
 }  // namespace

@@ -81,23 +81,23 @@ uint64_t LogView::find_record(ObjectId object) const noexcept {
   return records_[header_index(object)].load(std::memory_order_acquire) | kSuspectFlag;
 }
 
-Freshness LogView::check(ObjectId object, Stamp stamp) const noexcept {
-  if (is_unchanged_since(object_kind(object), stamp)) return Freshness::valid;
+Validity LogView::check(ObjectId object, Stamp stamp) const noexcept {
+  if (is_unchanged_since(object_kind(object), stamp)) return Validity::valid;
   const uint64_t resets = resets_.load(std::memory_order_acquire);
   // The open flag comes first, because it is cleared only after the record or the floor has been raised.
   const bool is_open = (records_[header_index(object)].load(std::memory_order_acquire) & kSetOpenFlag) != 0;
   const uint64_t record = find_record(object);
   const uint64_t floor = floor_.load(std::memory_order_acquire);
   const uint64_t epoch = epoch_.load(std::memory_order_acquire);
-  if (is_open && rule_enabled(Rule::kBypassOpenIntent)) return Freshness::open_intent;
-  if (resets % 2 != 0 || resets != resets_.load(std::memory_order_acquire)) return Freshness::revalidate;
-  if (floor == kNoPosition) return Freshness::revalidate;
-  if (stamp.epoch != epoch && rule_enabled(Rule::kEntryEpoch)) return Freshness::revalidate;
-  if (!rule_enabled(Rule::kStampCheck)) return Freshness::valid;
+  if (is_open && rule_enabled(Rule::kBypassOpenIntent)) return Validity::open_intent;
+  if (resets % 2 != 0 || resets != resets_.load(std::memory_order_acquire)) return Validity::unconfirmed;
+  if (floor == kNoPosition) return Validity::unconfirmed;
+  if (stamp.epoch != epoch && rule_enabled(Rule::kEntryEpoch)) return Validity::unconfirmed;
+  if (!rule_enabled(Rule::kStampCheck)) return Validity::valid;
   if (stamp.position < position_in(record)) {
-    return (record & kSuspectFlag) != 0 ? Freshness::revalidate : Freshness::changed;
+    return (record & kSuspectFlag) != 0 ? Validity::unconfirmed : Validity::changed;
   }
-  return stamp.position < floor ? Freshness::revalidate : Freshness::valid;
+  return stamp.position < floor ? Validity::unconfirmed : Validity::valid;
 }
 
 void LogView::reset(uint64_t epoch) {

@@ -16,6 +16,7 @@
 
 #include "ragfs/coordination/invalidation_log.h"
 #include "ragfs/coordination/listing_history.h"
+#include "ragfs/coordination/validity.h"
 
 namespace ragfs {
 
@@ -24,14 +25,6 @@ struct Stamp {
   uint64_t epoch = 0;  // 0 = no log; never valid
   uint64_t position = 0;
   bool operator==(const Stamp&) const = default;
-};
-
-// Combine the results for several objects with std::max.
-enum class Freshness : uint8_t {
-  valid,
-  revalidate,   // a change may have been missed: compare a file's version with the backend; a listing is a miss
-  changed,      // a miss
-  open_intent,  // read the backend, and join no flight
 };
 
 class LogView {
@@ -43,8 +36,8 @@ class LogView {
 
   // The stamp for a fill that starts now. It is published after the records up to its position.
   Stamp now() const noexcept;
-  // Checks the epoch, the floor and the record of one object. Returns `revalidate` if it races with reset().
-  Freshness check(ObjectId object, Stamp stamp) const noexcept;
+  // Checks the epoch, the floor and the record of one object. Returns `unconfirmed` if it races with reset().
+  Validity check(ObjectId object, Stamp stamp) const noexcept;
   // False if check() would return `valid` for every subtree. It lets a hit skip the ancestors of its path.
   bool subtrees_changed_since(Stamp stamp) const noexcept;
   // The position of the last applied entry, or 0 after reset().

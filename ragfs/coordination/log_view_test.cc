@@ -12,7 +12,7 @@ namespace {
 
 class LogViewTest : public ::testing::Test {
  protected:
-  using enum Freshness;
+  using enum Validity;
   using enum LogEntryKind;
   static constexpr uint64_t kEpoch = 7;
   static constexpr ObjectId kFile = 0x1111'0000'0000'0010;
@@ -29,7 +29,7 @@ class LogViewTest : public ::testing::Test {
     const uint64_t position = view.position() + 1;
     view.apply({.head = position, .entries = {{kind, id, std::move(objects), 0, position}}});
   }
-  Freshness check(ObjectId object, uint64_t position) { return view.check(object, {kEpoch, position}); }
+  Validity check(ObjectId object, uint64_t position) { return view.check(object, {kEpoch, position}); }
 
   LogView view;
 };
@@ -52,18 +52,18 @@ TEST_F(LogViewTest, CountsEachEntryOnceAndNotesGapsAndForeignMarks) {
 TEST_F(LogViewTest, NothingIsValidBeforeJoiningOrInAnotherEpoch) {
   EXPECT_EQ(view.now(), (Stamp{kEpoch, 10}));
   EXPECT_EQ(check(kFile, 10), valid);
-  EXPECT_EQ(check(kFile, 9), revalidate);
-  EXPECT_EQ(view.check(kFile, {kEpoch + 1, 10}), revalidate);
-  EXPECT_EQ(view.check(kFile, {}), revalidate);
+  EXPECT_EQ(check(kFile, 9), unconfirmed);
+  EXPECT_EQ(view.check(kFile, {kEpoch + 1, 10}), unconfirmed);
+  EXPECT_EQ(view.check(kFile, {}), unconfirmed);
   append(commit, 1, {kFile});
   append(intent, 2, {kOtherFile});
 
   view.reset(kEpoch + 1);
   EXPECT_EQ(view.now(), Stamp{});
-  EXPECT_EQ(view.check(kFile, {kEpoch + 1, UINT64_MAX}), revalidate);
+  EXPECT_EQ(view.check(kFile, {kEpoch + 1, UINT64_MAX}), unconfirmed);
   view.apply({.head = 2, .gap = true});
   EXPECT_EQ(view.check(kFile, {kEpoch + 1, 2}), valid);
-  EXPECT_EQ(check(kOtherFile, 12), revalidate);
+  EXPECT_EQ(check(kOtherFile, 12), unconfirmed);
   EXPECT_TRUE(view.subtrees_changed_since({kEpoch, 12}));
 }
 
@@ -88,7 +88,7 @@ TEST_F(LogViewTest, AnEvictionCostsARevalidationButHidesNoChange) {
   for (uint64_t tag = 1; tag <= 15; ++tag) append(commit, 3, {kCollidingFile + (tag << 49)});
   EXPECT_EQ(check(kCollidingFile, view.position()), open_intent);
   append(commit, 2, {});
-  EXPECT_EQ(check(kFile, 10), revalidate);
+  EXPECT_EQ(check(kFile, 10), unconfirmed);
   EXPECT_EQ(check(kFile, 11), valid);
 }
 
@@ -123,7 +123,7 @@ TEST_F(LogViewTest, AGapRaisesTheFloorAndReplacesTheOpenIntents) {
   append(intent, 1, {kFile});
   append(intent, 2, {kSubtree});
   view.apply({.head = 50, .gap = true, .entries = {{intent, 2, {kSubtree}}, {intent, 3, {kOtherFile}}}});
-  EXPECT_EQ(check(kFile, 49), revalidate);
+  EXPECT_EQ(check(kFile, 49), unconfirmed);
   EXPECT_EQ(check(kFile, 50), valid);
   EXPECT_EQ(check(kOtherFile, 50), open_intent);
   EXPECT_EQ(check(kSubtree, 50), open_intent);
@@ -146,11 +146,11 @@ TEST_F(LogViewTest, OnlyOwnMarksRequireRevalidation) {
   append(mark, 1, {kFile, kSubtree});
   EXPECT_EQ(check(kFile, 10), valid);
   append(mark, 2, {kFile, kSubtree});
-  EXPECT_EQ(check(kFile, 11), revalidate);
+  EXPECT_EQ(check(kFile, 11), unconfirmed);
   EXPECT_TRUE(view.subtrees_changed_since({kEpoch, 11}));
   EXPECT_EQ(check(kOtherFile, 10), valid);
   append(mark, 3, {kSubtree});
-  EXPECT_EQ(check(kOtherFile, 12), revalidate);
+  EXPECT_EQ(check(kOtherFile, 12), unconfirmed);
   EXPECT_EQ(check(kOtherFile, 13), valid);
 }
 

@@ -37,7 +37,7 @@ class SimulatedTree : public ::testing::Test {
   struct Node {
     // Whether a read that starts now would be served from an entry of kFile.
     bool serves(Stamp stamp) const {
-      return coordinator->make_current({}) && coordinator->view().check(kFile, stamp) == Freshness::valid;
+      return coordinator->make_current({}) && coordinator->view().check(kFile, stamp) == Validity::valid;
     }
     // Returns the stamp of a fill that starts now.
     Stamp fill() const {

@@ -37,13 +37,13 @@ EnvelopeInfo FileBlocks::describe(uint64_t offset) const {
   return info;
 }
 
-Freshness FileBlocks::check(Stamp stamp) const {
+Validity FileBlocks::check(Stamp stamp) const {
   const bool has_view = start_.stamp.epoch != 0;
-  return has_view ? mount_.cache_path(path_).check_entry(ObjectKind::file, stamp) : Freshness::revalidate;
+  return has_view ? mount_.cache_path(path_).check_entry(ObjectKind::file, stamp) : Validity::unconfirmed;
 }
 
 bool FileBlocks::is_valid(const EnvelopeInfo& block) const {
-  const Validity validity = validate_entry(mount_.cache_path(path_), block, check(stamp_of(block)), Freshness::valid);
+  const Validity validity = validate_entry(mount_.cache_path(path_), block, check(stamp_of(block)));
   if (validity == Validity::valid) return true;
   // The file's own entry stands for the version, so a block is neither revalidated nor checked later.
   if (validity != Validity::old && !needs_revalidation(validity)) return false;
@@ -148,7 +148,7 @@ void FileBlocks::put(uint64_t offset, std::string_view data, uint64_t streamed_b
   }
   for (; offset < meta_.size && data.size() >= size_at(offset); offset += block_bytes_) {
     // After a timeout of the provider, the reader should not wait for another one.
-    if (check(start_.stamp) >= Freshness::changed || tiers_.purges() != purges_ || provider.last_call_failed()) return;
+    if (check(start_.stamp) >= Validity::changed || tiers_.purges() != purges_ || provider.last_call_failed()) return;
     const std::string_view payload = data.substr(0, size_at(offset));
     const std::string header = encode_envelope(describe(offset), payload);
     const CacheKey key = KeySpace::block_key(key_, offset / block_bytes_);

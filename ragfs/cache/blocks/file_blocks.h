@@ -60,7 +60,7 @@ class FileBlocks {
  private:
   EnvelopeInfo describe(uint64_t offset) const;
   uint64_t size_at(uint64_t offset) const { return std::min(block_bytes_, meta_.size - offset); }
-  Freshness check(Stamp stamp) const;
+  Validity check(Stamp stamp) const;
   bool is_valid(const EnvelopeInfo& block) const;
   // Returns the payload if `object` is the valid block at `offset`.
   std::optional<Bytes> accept(const std::optional<Bytes>& object, uint64_t offset, bool verify) const;

@@ -12,12 +12,6 @@
 
 namespace ragfs {
 
-enum class EntryAge : uint8_t {
-  recent,  // younger than `revalidate_ms`
-  old,     // may answer a read, which must queue a check; only in an exclusive mount
-  due,     // must be checked before it is used
-};
-
 // Each `time_ns` is the DomainClock::now_ns() before a backend call.
 class AgePolicy {
  public:
@@ -30,9 +24,10 @@ class AgePolicy {
 
   const DomainClock& clock() const { return clock_; }
   bool is_recent(int64_t time_ns) const { return revalidate_ns_ == 0 || !clock_.has_age(time_ns, revalidate_ns_); }
-  EntryAge classify(PathView path, int64_t time_ns) const {
-    if (is_recent(time_ns)) return EntryAge::recent;
-    return relies_on_log(path, time_ns) ? EntryAge::old : EntryAge::due;
+  // Returns `valid`, `old` or `due`.
+  Validity classify(PathView path, int64_t time_ns) const {
+    if (is_recent(time_ns)) return Validity::valid;
+    return relies_on_log(path, time_ns) ? Validity::old : Validity::due;
   }
   // True if classify() returns `due` for every path.
   bool is_expired(int64_t time_ns) const { return !is_recent(time_ns) && !may_be_unchecked(time_ns); }

@@ -10,21 +10,21 @@ CachePath::Renewal CachePath::renew_leases(Deadline deadline) const {
   return {.is_current = backend->coordinator->make_current(deadline), .waited = waits};
 }
 
-Freshness CachePath::check_subtrees(Stamp stamp) const {
-  if (!view().subtrees_changed_since(stamp) || !rule_enabled(Rule::kSubtreeCheck)) return Freshness::valid;
-  Freshness worst = Freshness::valid;
+Validity CachePath::check_subtrees(Stamp stamp) const {
+  if (!view().subtrees_changed_since(stamp) || !rule_enabled(Rule::kSubtreeCheck)) return Validity::valid;
+  Validity worst = Validity::valid;
   for (PathView at = path;; at = at.parent()) {
     worst = std::max(worst, view().check(backend->object_id(at, ObjectKind::subtree), stamp));
     if (at.is_root()) return worst;
   }
 }
 
-Freshness CachePath::check_entry(ObjectKind kind, Stamp stamp) const {
+Validity CachePath::check_entry(ObjectKind kind, Stamp stamp) const {
   return std::max(check_subtrees(stamp), check_own(kind, stamp));
 }
 
-Freshness CachePath::check_path(Stamp stamp) const {
-  const Freshness as_file = check_entry(ObjectKind::file, stamp);
+Validity CachePath::check_path(Stamp stamp) const {
+  const Validity as_file = check_entry(ObjectKind::file, stamp);
   return rule_enabled(Rule::kBothRecords) ? std::max(as_file, check_own(ObjectKind::listing, stamp)) : as_file;
 }
 

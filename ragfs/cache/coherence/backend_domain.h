@@ -87,15 +87,13 @@ class CachePath {
 
   // What the view knows about content with this stamp, according to different records:
   // - that of the path's file entry or listing;
-  Freshness check_own(ObjectKind kind, Stamp stamp) const {
-    return view().check(backend->object_id(path, kind), stamp);
-  }
+  Validity check_own(ObjectKind kind, Stamp stamp) const { return view().check(backend->object_id(path, kind), stamp); }
   // - those of the subtrees at and above the path;
-  Freshness check_subtrees(Stamp stamp) const;
+  Validity check_subtrees(Stamp stamp) const;
   // - all that cover one entry;
-  Freshness check_entry(ObjectKind kind, Stamp stamp) const;
+  Validity check_entry(ObjectKind kind, Stamp stamp) const;
   // - all that cover the path, for results such as not_found, which change when it becomes a file or a directory.
-  Freshness check_path(Stamp stamp) const;
+  Validity check_path(Stamp stamp) const;
 
   uint64_t absence_id() const { return hash64(path.text(), backend->absence_seed); }
 

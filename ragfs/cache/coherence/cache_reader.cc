@@ -13,25 +13,29 @@ namespace {
 
 constexpr uint32_t kChecksumOneIn = 1024;  // sampling rate of checksum verification for hits in memory
 
-CacheCounter rejection_counter(Validity validity) {
-  switch (validity) {
+bool has_changed_subtree(const CachePath& at, const EnvelopeInfo& entry) {
+  return at.check_subtrees(stamp_of(entry)) == Validity::changed;
+}
+
+CacheCounter rejection_counter(const CachePath& at, const CacheHit& entry) {
+  switch (entry.validity) {
     case Validity::expired: return CacheCounter::expired;
-    case Validity::mutation_running: return CacheCounter::mutation_running;
-    case Validity::stale_subtree: return CacheCounter::stale_generation;
-    case Validity::stale_path: return CacheCounter::stale_record;
+    case Validity::open_intent: return CacheCounter::mutation_running;
+    case Validity::changed:
+      return has_changed_subtree(at, entry.envelope.info) ? CacheCounter::stale_generation : CacheCounter::stale_record;
     default: return CacheCounter::stale_epoch;
   }
 }
 
 // CachePath::check_subtrees(), unless no subtree has changed since the last time that it accepted `object`.
-inline Freshness check_subtrees_once(const CachePath& at, Stamp stamp, const Bytes& object) {
+inline Validity check_subtrees_once(const CachePath& at, Stamp stamp, const Bytes& object) {
   std::atomic<uint64_t>* const validated_at = object.user_data();
   if (validated_at == nullptr) return at.check_subtrees(stamp);
   const uint64_t checked_through = std::max(stamp.position, validated_at->load(std::memory_order_acquire));
-  if (!at.view().subtrees_changed_since({stamp.epoch, checked_through})) return Freshness::valid;
+  if (!at.view().subtrees_changed_since({stamp.epoch, checked_through})) return Validity::valid;
   const Stamp now = at.view().now();  // before the records, so that they include every change up to it
-  const Freshness above = at.check_subtrees(stamp);
-  if (above == Freshness::valid && now.epoch == stamp.epoch) {
+  const Validity above = at.check_subtrees(stamp);
+  if (above == Validity::valid && now.epoch == stamp.epoch) {
     validated_at->store(now.position, std::memory_order_release);
   }
   return above;
@@ -54,7 +58,7 @@ void report_to_scanner(const CachePath& at, const CacheHit& entry) {
   const EnvelopeInfo& info = entry.envelope.info;
   if (entry.validity == Validity::due) return at.scanner->report(at.path, info.kind, ScanListener::Event::due);
   if (entry.validity != Validity::unconfirmed) return;
-  if (CachePath(*at.backend, PathView()).check_subtrees(stamp_of(info)) == Freshness::revalidate) {
+  if (CachePath(*at.backend, PathView()).check_subtrees(stamp_of(info)) == Validity::unconfirmed) {
     at.scanner->report(at.path, info.kind, ScanListener::Event::unconfirmed);
   }
 }
@@ -73,14 +77,15 @@ template <typename Header>
 inline Validity CacheReader::validate(const CachePath& at, ObjectId id, const Bytes& object,
                                       const Header& header) const {
   const Stamp stamp = stamp_of(header);
-  const Freshness above = check_subtrees_once(at, stamp, object);
-  return validate_entry(at, header, at.view().check(id, stamp), above);
+  const Validity above = check_subtrees_once(at, stamp, object);
+  return validate_entry(at, header, std::max(at.view().check(id, stamp), above));
 }
 
 Validity CacheReader::apply_confirmation(const CachePath& at, Validity validity, DecodedEnvelope& entry) const {
   // In an object store, a write invalidates the listings of all its ancestors, although most of them stay the same.
-  const bool may_confirm = validity == Validity::old || needs_revalidation(validity) ||
-                           (validity == Validity::stale_path && entry.info.kind == ObjectKind::listing);
+  const bool may_confirm =
+      validity == Validity::old || needs_revalidation(validity) ||
+      (validity == Validity::changed && entry.info.kind == ObjectKind::listing && !has_changed_subtree(at, entry.info));
   const std::optional<ReadStart> start = may_confirm ? at.confirmations->find_for(at, entry) : std::nullopt;
   if (!start) return validity;
   if (validity == Validity::old && start->time_ns <= entry.info.filled_at_ns) return validity;
@@ -89,8 +94,7 @@ Validity CacheReader::apply_confirmation(const CachePath& at, Validity validity,
   renewed.epoch = start->stamp.epoch;
   renewed.stamp = start->stamp.position;
   renewed.filled_at_ns = start->time_ns;
-  Validity confirmed =
-      validate_entry(at, renewed, at.check_own(renewed.kind, start->stamp), at.check_subtrees(start->stamp));
+  Validity confirmed = validate_entry(at, renewed, at.check_entry(renewed.kind, start->stamp));
   if (!rule_enabled(Rule::kConfirmationStamp)) confirmed = Validity::valid;
   if (is_servable(confirmed)) {
     entry.info = renewed;
@@ -190,8 +194,8 @@ std::optional<CacheHit> CacheReader::decode(const Query& query, Tier tier, GetRe
     return {};
   }
   if (!query.is_current) {
-    const Freshness unknown = rule_enabled(Rule::kNoHitWithoutLog) ? Freshness::revalidate : Freshness::valid;
-    return CacheHit{std::move(object), *decoded, validate_entry(query.at, decoded->info, unknown, unknown)};
+    const Validity unknown = rule_enabled(Rule::kNoHitWithoutLog) ? Validity::unconfirmed : Validity::valid;
+    return CacheHit{std::move(object), *decoded, validate_entry(query.at, decoded->info, unknown)};
   }
   Validity validity = validate(query.at, object_id_of(query.key.hash(), query.kind), object, decoded->info);
   if (may_need_confirmation(query.at, validity)) validity = apply_confirmation(query.at, validity, *decoded);
@@ -206,7 +210,7 @@ LookupResult CacheReader::evaluate(const Query& query, Tier tier, GetResult fetc
   if (query.at.scanner != nullptr && query.is_current) report_to_scanner(query.at, *entry);
   if (validity == Validity::due) return {.unconfirmed = std::move(entry)};
 
-  counters_.add(rejection_counter(validity));
+  counters_.add(rejection_counter(query.at, *entry));
   if (tier == Tier::near) near_->count(NearCounter::stale);
   const bool has_version = query.kind == ObjectKind::file;
   if (validity != Validity::unconfirmed || !has_version) return {};
@@ -302,7 +306,7 @@ bool CacheReader::is_known_absent(const CachePath& at, Deadline deadline) {
   if (negatives_.size() == 0) return false;
   const std::optional<Stamp> stamp = negatives_.find(at.absence_id());
   if (!stamp || !at.make_current(deadline)) return false;
-  return at.check_path(*stamp) == Freshness::valid || !rule_enabled(Rule::kNegativeRecord);
+  return at.check_path(*stamp) == Validity::valid || !rule_enabled(Rule::kNegativeRecord);
 }
 
 }  // namespace ragfs

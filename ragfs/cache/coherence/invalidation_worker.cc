@@ -15,9 +15,9 @@ namespace {
 // True if a sweep should delete the entry. The view cannot judge an entry of another epoch, or any entry without a log.
 // Those are deleted only if they lie in one of the `removed` subtrees.
 bool is_garbage(const CachePath& at, const EnvelopeInfo& entry, const std::unordered_set<ObjectId>& removed) {
-  const Freshness freshness = at.check_entry(entry.kind, stamp_of(entry));
-  if (freshness == Freshness::valid) return false;
-  if (freshness == Freshness::changed) return true;
+  const Validity validity = at.check_entry(entry.kind, stamp_of(entry));
+  if (validity == Validity::valid) return false;
+  if (validity == Validity::changed) return true;
   for (PathView above = at.path;; above = above.parent()) {
     if (removed.contains(at.backend->object_id(above, ObjectKind::subtree))) return true;
     if (above.is_root()) return false;

@@ -152,7 +152,7 @@ CachedStat AncestorListings::fetch(const Context& ctx, const CachePath& target) 
   CachedStat answer = fetch_upward(ctx, path, dir);
   if (says_directory(answer)) {
     // MinIO lists the name of a file as a directory while it creates or deletes that file.
-    if (target.check_entry(ObjectKind::file, start) != Freshness::valid) return std::nullopt;
+    if (target.check_entry(ObjectKind::file, start) != Validity::valid) return std::nullopt;
     // find() adds the directory to KnownDirectories. That needs a stamp, which only the cached listing has.
     if (directories_.is_enabled()) (void)find(ctx, target);
   }
@@ -226,7 +226,7 @@ Result<SharedListing> AncestorListings::fetch_bounded(const Context& ctx, const 
   if (std::optional<SharedListing> rechecked = recheck(ctx, dir, path, SIZE_MAX, limit)) return *std::move(rechecked);
   // The listing could not be stored while a mutation of one of its entries is running.
   const Stamp now = dir.view().now();
-  if (dir.check_entry(ObjectKind::listing, now) == Freshness::open_intent && !may_pass_recheck(dir, now)) {
+  if (dir.check_entry(ObjectKind::listing, now) == Validity::open_intent && !may_pass_recheck(dir, now)) {
     return fail_at(ErrorCode::would_block, dir.path);
   }
   const uint64_t key = ~dir.absence_id();

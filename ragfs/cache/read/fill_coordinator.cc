@@ -104,10 +104,9 @@ FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, cons
   // A flight also shares errors, so both records of the path count. For example, an implicitly created directory
   // changes only the listing's record, yet changes a file read from not_found to is_a_directory.
   const auto is_valid = [&](Stamp stamp) {
-    if (!has_stamp(start)) {
+    if (!has_stamp(start))
       return mount.backend().traits().costs.at_least(CallCost::round_trip) || !rule_enabled(Rule::kNoJoinWithoutLog);
-    }
-    return target.check_path(stamp) == Freshness::valid || !rule_enabled(Rule::kJoinChecksRecords);
+    return target.check_path(stamp) == Validity::valid || !rule_enabled(Rule::kJoinChecksRecords);
   };
   if (!ctx.bypass.cache && is_valid(start.stamp)) {
     const FlightKey key{tiers_.key_hash(target, kind) ^ range_hash, target.backend->identity_hash, target.path.text()};
@@ -344,7 +343,7 @@ void FillCoordinator::store(const CachePath& at, ObjectKind kind, const ReadStar
                             std::string_view payload, PutOptions options, Deadline deadline) {
   if (!has_stamp(fill)) {
     if (meta.version.empty()) return;  // neither the view nor the backend could ever confirm the entry
-  } else if (at.check_entry(kind, fill.stamp) >= Freshness::changed) {  // or an intent is open
+  } else if (at.check_entry(kind, fill.stamp) >= Validity::changed) {  // or an intent is open
     // A large directory with busy subdirectories would otherwise never be stored.
     const bool is_useful = kind == ObjectKind::listing && may_pass_recheck(at, fill.stamp);
     if (!is_useful) return counters_.add(CacheCounter::inflight_fill_aborted_by_mutation);
@@ -372,7 +371,7 @@ void FillCoordinator::restamp_listing(const Context& ctx, const MountState& moun
 }
 
 void FillCoordinator::store_absence(const CachePath& at, const ReadStart& fill, int64_t ttl_ms) {
-  if (at.check_path(fill.stamp) != Freshness::valid) return;
+  if (at.check_path(fill.stamp) != Validity::valid) return;
   RAGFS_PAUSE_POINT("negative.before_insert");
   negatives_.insert(at.absence_id(), fill.stamp, ttl_ms * kNsPerMs - clock_.age_ns(fill.time_ns));
 }

@@ -17,10 +17,10 @@ KnownDirectories::Shard& KnownDirectories::shard_of(PathView path) { return shar
 bool KnownDirectories::is_valid(PathView path, const Entry& entry) const {
   const CachePath directory = mount_.cache_path(path);
   if (clock_.ttl_ms() != 0 && clock_.has_age(entry.time_ns, clock_.ttl_ms() * kNsPerMs)) return false;
-  return directory.is_current() && directory.check_entry(ObjectKind::file, entry.stamp) == Freshness::valid &&
+  return directory.is_current() && directory.check_entry(ObjectKind::file, entry.stamp) == Validity::valid &&
          (has_stable_directories_ ||
-          mount_.cache_path(entry.known_path).check_path(entry.known_path_stamp) == Freshness::valid) &&
-         mount_.ages().classify(path, entry.time_ns) != EntryAge::due;
+          mount_.cache_path(entry.known_path).check_path(entry.known_path_stamp) == Validity::valid) &&
+         mount_.ages().classify(path, entry.time_ns) != Validity::due;
 }
 
 std::optional<KnownDirectories::Entry> KnownDirectories::from_scan(PathView path, const Entry* old) const {
@@ -55,19 +55,19 @@ std::optional<KnownDirectories::Found> KnownDirectories::look_up(PathView path) 
                 .mode = entry.mode,
                 .mtime_ns = entry.mtime_ns,
                 .kind = FileKind::directory};
-  return Found{std::move(info), mount_.ages().is_recent(entry.time_ns) ? EntryAge::recent : EntryAge::old};
+  return Found{std::move(info), mount_.ages().is_recent(entry.time_ns) ? Validity::valid : Validity::old};
 }
 
 std::optional<FileInfo> KnownDirectories::find(PathView path) {
   std::optional<Found> found = look_up(path);
   if (!found) return std::nullopt;
-  if (found->age == EntryAge::old) mount_.check_later(path, ObjectKind::subtree);
+  if (found->validity == Validity::old) mount_.check_later(path, ObjectKind::subtree);
   return std::move(found->info);
 }
 
-EntryAge KnownDirectories::age_of(PathView path) {
+Validity KnownDirectories::validity_of(PathView path) {
   const std::optional<Found> found = look_up(path);
-  return found ? found->age : EntryAge::due;
+  return found ? found->validity : Validity::due;
 }
 
 bool KnownDirectories::is_expected(PathView path) {
@@ -99,7 +99,7 @@ void KnownDirectories::on_written(PathView path, Stamp commit, int64_t began_ns)
     found->second.known_path_stamp = commit;
     // After a mark, such as that of a new lock set, the write shows that its parent is still a directory.
     if (dir == path.parent() && found->second.stamp.epoch == commit.epoch &&
-        mount_.cache_path(dir).check_entry(ObjectKind::file, found->second.stamp) == Freshness::revalidate) {
+        mount_.cache_path(dir).check_entry(ObjectKind::file, found->second.stamp) == Validity::unconfirmed) {
       found->second.stamp = commit;
     }
   }

@@ -42,8 +42,8 @@ class KnownDirectories {
   // The attributes of the directory `path`. Empty if it is unknown, or if the view of the log is not current.
   // Queues a check if the entry is old.
   std::optional<FileInfo> find(PathView path);
-  // The age of the entry that find() would use; `due` if there is none.
-  EntryAge age_of(PathView path);
+  // Of the entry that find() would use; `due` if there is none.
+  Validity validity_of(PathView path);
   // True for a recent entry, and for the parent of a written file. That is only a hint (CreationHints::has_parent),
   // because the store may also have a file of that name.
   bool is_expected(PathView path);
@@ -68,7 +68,7 @@ class KnownDirectories {
   };
   struct Found {
     FileInfo info;
-    EntryAge age;
+    Validity validity;
   };
   struct Shard {
     Mutex mutex;

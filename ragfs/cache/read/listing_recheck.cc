@@ -82,7 +82,7 @@ std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountState& 
     // A background check may have stored the same listing again since then.
     info.filled_at_ns = std::max(info.filled_at_ns, confirmed->time_ns);
   }
-  const Validity by_age = validate_entry(dir, info, Freshness::valid, Freshness::valid);
+  const Validity by_age = validate_entry(dir, info, Validity::valid);
   if (!is_servable(by_age)) return std::nullopt;
 
   const Stamp now = dir.view().now();  // as in a fill, before the history and the backend are read

@@ -234,7 +234,7 @@ std::optional<ReadPath::ListedVersion> ReadPath::listed_version(const Context& c
   if (!listed || !*listed || (*listed)->kind != FileKind::file || (*listed)->version_hash == 0) return std::nullopt;
   const ReadStart start{stamp_of(listing->envelope.info), listing->envelope.info.filled_at_ns};
   // The file will take the listing's stamp, which is of no use if the file's own records are newer.
-  if (target.check_entry(ObjectKind::file, start.stamp) != Freshness::valid) return std::nullopt;
+  if (target.check_entry(ObjectKind::file, start.stamp) != Validity::valid) return std::nullopt;
   mount_.report_served_by_listing(path);
   return ListedVersion{(*listed)->version_hash, start};
 }
@@ -418,7 +418,7 @@ bool ReadPath::is_known_directory(const Context& ctx, PathView path) {
   const CachePath target = mount_.cache_path(path);
   const CachedStat listed = ancestors_.find(ctx, target);  // first, because it adds to KnownDirectories
   if (listed && *listed && (*listed)->is_dir()) {
-    if (!mount_.ages().is_meant_exclusive() || directories_.age_of(path) == EntryAge::recent) return true;
+    if (!mount_.ages().is_meant_exclusive() || directories_.validity_of(path) == Validity::valid) return true;
   } else {
     const std::optional<CacheHit> listing = reader_.lookup(target, ObjectKind::listing, ctx.deadline).hit;
     if (!listing) return false;

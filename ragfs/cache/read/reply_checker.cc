@@ -134,7 +134,7 @@ Result<bool> ReplyChecker::revalidate(const Context& ctx, const CachePath& targe
   const Reply reply = reply_of(start.stamp, version);
   if (domain_.fills().renew(ctx, mount_, target, entry, reply.version_hash, start)) return true;
   if (reply.finding == Finding::nothing) return std::unexpected(version.error());
-  if (target.check_entry(ObjectKind::file, start.stamp) != Freshness::valid) return false;
+  if (target.check_entry(ObjectKind::file, start.stamp) != Validity::valid) return false;
   Objects stale;
   compare_file(ctx, target, reply, entry, stale);
   compare_ancestors(ctx, target, reply, stale);
@@ -149,7 +149,7 @@ Result<SharedListing> ReplyChecker::read_dir(const Context& ctx, const CachePath
   Result<SharedListing> listing = domain_.fills().read_dir(ctx, mount_, target);
   // A listing is stored despite mutations inside its subdirectories, so it must also be compared.
   const bool is_comparable =
-      target.check_path(start) == Freshness::valid || (listing && may_pass_recheck(target, start));
+      target.check_path(start) == Validity::valid || (listing && may_pass_recheck(target, start));
   if (!is_comparable) return listing;
 
   Objects stale;
@@ -181,7 +181,7 @@ std::optional<CacheHit> ReplyChecker::peek(const Context& ctx, const CachePath& 
 void ReplyChecker::compare(const Context& ctx, const CachePath& target, const Reply& reply) {
   if (reply.start.epoch == 0 || reply.finding == Finding::nothing) return;
   // After a concurrent mutation, each entry is either invalid or possibly newer than the reply.
-  if (target.check_path(reply.start) != Freshness::valid) return;
+  if (target.check_path(reply.start) != Validity::valid) return;
   Objects stale;
   if (const auto file = domain_.reader().peek(target, ObjectKind::file, reach_of(ctx), ctx.deadline)) {
     compare_file(ctx, target, reply, *file, stale);
@@ -212,7 +212,7 @@ void ReplyChecker::compare_file(const Context& ctx, const CachePath& target, con
 
 void ReplyChecker::compare_directory(const Context& ctx, const CachePath& target, const Reply& reply, Objects& stale) {
   if (reply.finding == Finding::directory || reply.finding == Finding::file_or_directory) return;
-  bool was_directory = directories_.age_of(target.path) != EntryAge::due;
+  bool was_directory = directories_.validity_of(target.path) != Validity::due;
   // A file or a denial says nothing about a listing: an object store can have a file and a directory of one name.
   if (!was_directory && (reply.finding == Finding::absent || reply.finding == Finding::no_directory)) {
     was_directory = peek(ctx, target, ObjectKind::listing, reach_of(ctx)).has_value();
@@ -257,7 +257,7 @@ void ReplyChecker::compare_listing(const Context& ctx, const CachePath& target, 
   const std::optional<ListingView> view = ListingView::parse(cached.envelope.payload);
   if (!view) return;
   std::vector<Path> changed = changed_children(target.path, *view, entries);
-  if (target.check_path(start) != Freshness::valid) outside_.erase_mutated(changed, start);
+  if (target.check_path(start) != Validity::valid) outside_.erase_mutated(changed, start);
   if (changed.empty()) return;
   for (const Path& child : changed) {
     if (view->find(child.view().name())) stale.push_back(target.backend->object_id(child, ObjectKind::subtree));

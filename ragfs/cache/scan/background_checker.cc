@@ -215,7 +215,7 @@ void BackgroundChecker::check_listing(PathView path) {
 void BackgroundChecker::check_directory(PathView path) {
   const Context ctx = check_context();
   const CachePath target = mount_.cache_path(path);
-  if (!target.make_current(ctx.deadline) || directories_.age_of(path) != EntryAge::old) return;
+  if (!target.make_current(ctx.deadline) || directories_.validity_of(path) != Validity::old) return;
   const Result<FileInfo> info = replies_.stat(ctx, target);
   charge(known_directories_, 1);
   if (!info && !is_absence(info.error().code)) return pause(known_directories_, Deadline::in_ms(kPauseAfterErrorMs));

@@ -48,8 +48,8 @@ void BulkConfirmer::confirm_tree() {
   const CachePath root = mount_.cache_path(PathView());
   const ReadStart start = fills_.begin_fill(root, ctx.deadline);
   if (start.stamp.epoch == 0 || !mount_.ages().is_exclusive()) return;
-  const Freshness previous = root.check_subtrees(confirmed_at_);
-  if (previous == Freshness::valid || previous == Freshness::open_intent) return;
+  const Validity previous = root.check_subtrees(confirmed_at_);
+  if (previous == Validity::valid || previous == Validity::open_intent) return;
 
   const size_t limit = request_limit();
   if (limit < expected_requests_) {

@@ -13,8 +13,8 @@ bool OutsideChanges::on_event(PathView path, bool is_directory, bool renamed_int
   if (at.make_current(Deadline::in_ms(kPollTimeoutMs))) {
     // Only the intent of a subtree makes readers bypass the entries below a directory.
     const Stamp now = at.view().now();
-    const Freshness freshness = is_directory ? at.check_subtrees(now) : at.check_entry(ObjectKind::file, now);
-    if (freshness == Freshness::open_intent) return false;
+    const Validity validity = is_directory ? at.check_subtrees(now) : at.check_entry(ObjectKind::file, now);
+    if (validity == Validity::open_intent) return false;
   }
   // Only a rename replaces the inode. A change in place can keep the version, if it falls in the same clock tick.
   if (renamed_into_place && !is_directory && is_own_write(path)) return true;
@@ -36,7 +36,7 @@ std::vector<Path> OutsideChanges::unexplained(const CachePath& target, const Cac
   // Either the entry or the reply may be the older one.
   const EnvelopeInfo& info = entry.envelope.info;
   for (const Stamp stamp : {stamp_of(info), start}) {
-    if (target.check_entry(info.kind, stamp) == Freshness::valid) continue;
+    if (target.check_entry(info.kind, stamp) == Validity::valid) continue;
     // A mutation inside a subdirectory explains only that child.
     if (info.kind != ObjectKind::listing || !may_pass_recheck(target, stamp)) return {};
     erase_mutated(changed, stamp);
@@ -46,7 +46,7 @@ std::vector<Path> OutsideChanges::unexplained(const CachePath& target, const Cac
 }
 
 void OutsideChanges::erase_mutated(std::vector<Path>& paths, Stamp since) const {
-  std::erase_if(paths, [&](const Path& path) { return mount_.cache_path(path).check_path(since) != Freshness::valid; });
+  std::erase_if(paths, [&](const Path& path) { return mount_.cache_path(path).check_path(since) != Validity::valid; });
 }
 
 bool OutsideChanges::is_own_file(PathView path) const {

@@ -77,8 +77,8 @@ void ParallelListing::end_with(Error error) {
 
 Result<void> ParallelListing::check_wanted() const {
   if (ctx_.should_stop()) return fail(ErrorCode::timeout, "the listing took too long");
-  const Freshness root = mount_.cache_path(PathView()).check_subtrees(start_.stamp);
-  const bool is_void = root == Freshness::revalidate || root == Freshness::changed;
+  const Validity root = mount_.cache_path(PathView()).check_subtrees(start_.stamp);
+  const bool is_void = root == Validity::unconfirmed || root == Validity::changed;
   if (is_void || !mount_.uses_cache() || mount_.ages().is_expired(start_.time_ns)) {
     return fail(ErrorCode::cancelled, "the confirmations would not be used");
   }

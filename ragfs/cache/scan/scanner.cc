@@ -115,7 +115,7 @@ void Scanner::step(const std::vector<Report>& reports) {
   if (!root.make_current(Deadline::in_ns(kScannerTickNs))) return;
   if (scanned_at_.epoch == 0) scanned_at_ = root.view().now();
   // A gap or a new epoch voids all confirmations.
-  if (now_ns >= next_scan_ns_ || root.check_subtrees(scanned_at_) == Freshness::revalidate) {
+  if (now_ns >= next_scan_ns_ || root.check_subtrees(scanned_at_) == Validity::unconfirmed) {
     scanned_at_ = root.view().now();
     scan_plan();
   }

@@ -135,8 +135,8 @@ bool ListingUpdate::was_alone_in(PathView dir) const {
   if (log_.changed_twice_since(mount_.identity()->object_id(target.path, ObjectKind::listing), before_.position)) {
     return false;
   }
-  if (dir != path_ && target.check_own(ObjectKind::file, before_) != Freshness::valid) return false;
-  return target.check_subtrees(before_) == Freshness::valid;  // also checks the epoch and the floor
+  if (dir != path_ && target.check_own(ObjectKind::file, before_) != Validity::valid) return false;
+  return target.check_subtrees(before_) == Validity::valid;  // also checks the epoch and the floor
 }
 
 bool ListingUpdate::may_store(Stamp commit) const {

@@ -20,7 +20,7 @@ class CoordinatorOnHostTest : public HostFixture {
     return std::make_unique<Coordinator>(make_host_log_source(std::move(tree)), CoordinatorOptions{.root = 1});
   }
   static bool serves(Coordinator& node, Stamp stamp) {
-    return node.make_current({}) && node.view().check(kFile, stamp) == Freshness::valid;
+    return node.make_current({}) && node.view().check(kFile, stamp) == Validity::valid;
   }
   // Fills until an entry is served, and returns its stamp.
   static Stamp wait_for_hit(Coordinator& node) {

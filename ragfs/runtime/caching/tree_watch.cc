@@ -22,7 +22,7 @@ std::optional<Path> enclosing_subtree_with_intent(const BackendDomain& tree, Pat
   while (!path.is_root()) {
     path = path.parent();
     const CachePath at(tree, path);
-    if (at.check_own(ObjectKind::subtree, at.view().now()) == Freshness::open_intent) return Path(path);
+    if (at.check_own(ObjectKind::subtree, at.view().now()) == Validity::open_intent) return Path(path);
   }
   return std::nullopt;
 }
