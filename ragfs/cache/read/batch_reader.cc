@@ -75,7 +75,7 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
   std::vector<size_t> for_backend;
   Lookups lookups(mount_, reads_);
   const auto serve = [&](size_t i, Bytes payload, bool waited) {
-    reads_.count_hit(paths[i], payload, waited, /*triggers_read_ahead=*/false);
+    reads_.count_served_file(paths[i], payload, waited, /*triggers_read_ahead=*/false);
     results[i] = std::move(payload);
   };
 
@@ -170,7 +170,7 @@ class BatchReader::StatLookups {
       if (!listed) return false;
       result = *std::move(listed);
     }
-    reads_.count_stat_hit(file.waited);
+    reads_.count_served_stat(file.waited);
     return true;
   }
 
@@ -230,7 +230,7 @@ std::vector<std::optional<std::vector<FileInfo>>> BatchReader::cached_listings(c
   const auto serve = [&](size_t i, const CacheHit& hit, bool waited) {
     const auto view = ListingView::parse(hit.envelope.payload);
     if (!view) return;
-    reads_.count_listing_hit(paths[i], waited);
+    reads_.count_served_listing(paths[i], waited);
     results[i] = view->entries();
   };
   for (size_t i = 0; i < paths.size(); ++i) {

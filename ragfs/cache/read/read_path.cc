@@ -49,7 +49,7 @@ std::optional<Bytes> ReadPath::try_read(const Context& ctx, PathView path, uint6
   std::optional<Bytes> data = try_payload(mount_.cache_path(path));
   if (!data) return std::nullopt;
   if (offset != 0 || size != 0) data = slice_to_range(*std::move(data), offset, size);
-  count_hit(path, *data, /*waited=*/false, /*triggers_read_ahead=*/true);
+  count_served_file(path, *data, /*waited=*/false, /*triggers_read_ahead=*/true);
   return data;
 }
 
@@ -101,7 +101,7 @@ FileContent ReadPath::serve(PathView path, Found found, const ReadRange& range) 
   FileContent content;
   if (!range.data_only) content.meta = found.entry->meta();
   content.data = slice_to_range(std::move(*found.entry).payload(), range.offset, range.size);
-  count_hit(path, content.data, found.waited, /*triggers_read_ahead=*/true);
+  count_served_file(path, content.data, found.waited, /*triggers_read_ahead=*/true);
   return content;
 }
 
@@ -259,7 +259,7 @@ bool ReadPath::try_not_found(const Context& ctx, PathView path, ReadCall call) {
   return true;
 }
 
-void ReadPath::count_hit(PathView path, const Bytes& payload, bool waited, bool triggers_read_ahead) {
+void ReadPath::count_served_file(PathView path, const Bytes& payload, bool waited, bool triggers_read_ahead) {
   mount_.counters().add(waited ? CacheCounter::file_miss : CacheCounter::file_hit);
   mount_.counters().add(CacheCounter::bytes_from_cache, payload.size());
   mount_.track_read(path, ObjectKind::file);
@@ -302,7 +302,7 @@ std::optional<std::vector<FileInfo>> ReadPath::try_read_dir(const Context& ctx, 
   const std::optional<ListingView> view = ListingView::parse(hit->envelope.payload);
   if (!view || view->size() > options.max_entries) return std::nullopt;
   mount_.track_read(path, ObjectKind::listing);
-  count_listing_hit(path);
+  count_served_listing(path);
   std::vector<FileInfo> entries = view->entries();
   if (read_ahead_ != nullptr) {
     read_ahead_->on_listing(path, std::make_shared<const std::vector<FileInfo>>(entries), options);
@@ -320,7 +320,7 @@ Result<SharedListing> ReadPath::list(const Context& ctx, PathView path) {
   mount_.track_read(path, ObjectKind::listing);
   if (const Found found = find(ctx, target, ObjectKind::listing); found.entry) {
     if (const auto view = ListingView::parse(found.entry->envelope.payload)) {
-      count_listing_hit(path, found.waited);
+      count_served_listing(path, found.waited);
       return std::make_shared<const std::vector<FileInfo>>(view->entries());
     }
   }
@@ -332,7 +332,7 @@ Result<SharedListing> ReadPath::load_listing(const Context& ctx, const CachePath
     return fail_at(ErrorCode::not_found, target.path);
   }
   if (std::optional<RecheckedListing> rechecked = fills_.recheck_listing(ctx, mount_, target)) {
-    count_listing_hit(target.path, rechecked->waited);
+    count_served_listing(target.path, rechecked->waited);
     return std::make_shared<const std::vector<FileInfo>>(std::move(rechecked->entries));
   }
   mount_.counters().add(CacheCounter::directory_miss);
@@ -342,7 +342,7 @@ Result<SharedListing> ReadPath::load_listing(const Context& ctx, const CachePath
   return listing;
 }
 
-void ReadPath::count_listing_hit(PathView path, bool waited) {
+void ReadPath::count_served_listing(PathView path, bool waited) {
   mount_.counters().add(waited ? CacheCounter::directory_miss : CacheCounter::directory_hit);
   if (read_ahead_ != nullptr) read_ahead_->on_listing_hit(path);
 }
@@ -380,7 +380,7 @@ Result<FileInfo> ReadPath::stat(const Context& ctx, PathView path) {
   RAGFS_RETURN_IF_ERROR(check_responsive(ctx, target));
   FoundStat cached = stat_from_cache(ctx, target);
   if (!cached.answer) return load_stat(ctx, path);
-  count_stat_hit(cached.waited);
+  count_served_stat(cached.waited);
   return *std::move(cached.answer);
 }
 
@@ -403,7 +403,7 @@ Result<bool> ReadPath::exists(const Context& ctx, PathView path) {
   const CachePath target = mount_.cache_path(path);
   RAGFS_RETURN_IF_ERROR(check_responsive(ctx, target));
   if (const FoundStat cached = stat_from_cache(ctx, target); cached.answer) {
-    count_stat_hit(cached.waited);
+    count_served_stat(cached.waited);
     return cached.answer->has_value();
   }
   mount_.counters().add(ctx.bypass.cache ? CacheCounter::bypass : CacheCounter::stat_miss);

@@ -101,11 +101,13 @@ class ReadPath {
   bool is_known_directory(const Context& ctx, PathView path);
 
   // These update the counters and notify ReadAhead. `triggers_read_ahead` allows it to start a prefetch, and is false
-  // for batches and walks. An answer from the cache counts as a miss if the call has waited for the backend.
-  void count_hit(PathView path, const Bytes& payload, bool waited, bool triggers_read_ahead);
+  // for batches and walks. "Served" means answered from an entry. That is a hit only if the call has not `waited`.
+  void count_served_file(PathView path, const Bytes& payload, bool waited, bool triggers_read_ahead);
   void count_miss(PathView path, bool triggers_read_ahead);
-  void count_listing_hit(PathView path, bool waited = false);
-  void count_stat_hit(bool waited) { mount_.counters().add(waited ? CacheCounter::stat_miss : CacheCounter::stat_hit); }
+  void count_served_listing(PathView path, bool waited = false);
+  void count_served_stat(bool waited) {
+    mount_.counters().add(waited ? CacheCounter::stat_miss : CacheCounter::stat_hit);
+  }
 
  private:
   struct ListedVersion {

@@ -53,7 +53,7 @@ class PinnedTree {
   void count_hits() const {
     for (const Listing& listing : listings_) {
       mount_.track_read(listing.dir, ObjectKind::listing);
-      reads_.count_listing_hit(listing.dir);
+      reads_.count_served_listing(listing.dir);
     }
   }
 
@@ -357,7 +357,7 @@ std::optional<Bytes> TreeWalker::try_read_for_grep(const Context& ctx, PathView 
   if (ctx.bypass.cache || !mount_.may_hit(path)) return std::nullopt;
   const CachePath target = mount_.cache_path(path);
   std::optional<Bytes> payload = reads_.try_payload(target);
-  if (payload) reads_.count_hit(path, *payload, /*waited=*/false, /*triggers_read_ahead=*/false);
+  if (payload) reads_.count_served_file(path, *payload, /*waited=*/false, /*triggers_read_ahead=*/false);
   return payload;
 }
 
@@ -374,7 +374,7 @@ Result<Bytes> TreeWalker::read_for_grep(const Context& ctx, PathView path, uint6
   if (!payload) found = reads_.find_file(ctx, target);
   if (found.entry) payload = std::move(*found.entry).payload();
   if (payload) {
-    reads_.count_hit(path, *payload, stat.waited || found.waited, /*triggers_read_ahead=*/false);
+    reads_.count_served_file(path, *payload, stat.waited || found.waited, /*triggers_read_ahead=*/false);
     return std::move(*payload).slice(0, size);
   }
   reads_.count_miss(path, /*triggers_read_ahead=*/false);
