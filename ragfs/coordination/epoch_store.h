@@ -34,9 +34,10 @@ class EpochStore {
   virtual ~EpochStore() = default;
   // Errors: the backend's.
   virtual Result<StoredEpoch> read_epoch(Deadline deadline) = 0;
-  // Creates or replaces the record if it is still in the state `version`. Returns false if the condition failed.
+  enum class Swap : uint8_t { written, conflict };
+  // Creates or replaces the record if it is still in the state `version`.
   // Errors: not_supported (no conditional writes), permission_denied, read_only; after others, read the record again.
-  virtual Result<bool> swap_epoch(const EpochVersion& version, std::string_view bytes, Deadline deadline) = 0;
+  virtual Result<Swap> swap_epoch(const EpochVersion& version, std::string_view bytes, Deadline deadline) = 0;
   // Returns StoredEpoch::incarnation. Errors: the backend's.
   virtual Result<uint64_t> read_incarnation(Deadline /*deadline*/) { return 0; }
   // Names another tree that contains this one and has its own record. Returns "" if none was found.

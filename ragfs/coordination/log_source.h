@@ -24,8 +24,9 @@ class Presence {
   // Takes the lock `caching` if necessary, then probes.
   // Errors: lock_conflict (a foreign writer), not_supported (others might not see the locks), system errors.
   virtual Result<void> probe_for_writers() = 0;
-  // Takes the lock `writing`, then probes. Returns true if a foreign node is caching. Errors: transient system errors.
-  virtual Result<bool> announce_writer() = 0;
+  enum class ForeignReaders : uint8_t { none, found };
+  // Takes the lock `writing`, then probes for foreign nodes that are caching. Errors: transient system errors.
+  virtual Result<ForeignReaders> announce_writer() = 0;
 };
 
 // Permission to use a log. Grants of one epoch have the same `log` and `presence` objects, unless they are nullptr.

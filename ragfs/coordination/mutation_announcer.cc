@@ -31,8 +31,8 @@ bool sleep_before_deadline(Deadline until, Deadline deadline) {
 Result<void> wait_for_foreign_readers(LogSession& session, Deadline deadline) {
   if (session.grant.presence == nullptr || session.writable_at_ns == 0) return {};
   if (session.writable_at_ns < 0) {
-    RAGFS_ASSIGN_OR_RETURN(const bool found, session.grant.presence->announce_writer());
-    const bool waits = found && rule_enabled(Rule::kForeignWriterWaits);
+    RAGFS_ASSIGN_OR_RETURN(const Presence::ForeignReaders readers, session.grant.presence->announce_writer());
+    const bool waits = readers == Presence::ForeignReaders::found && rule_enabled(Rule::kForeignWriterWaits);
     int64_t unset = -1;  // the result of any probe suffices, so the first one counts
     session.writable_at_ns.compare_exchange_strong(unset, waits ? Deadline::in_ms(kLeaseMs).at_monotonic_ns() : 0);
   }

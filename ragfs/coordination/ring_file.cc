@@ -105,16 +105,16 @@ Result<std::unique_ptr<RingFile>> RingFile::open(const std::string& directory, u
   if (replace) ::unlink(path.c_str());
   for (int attempt = 0; attempt < kMaxRingOpenAttempts; ++attempt) {
     std::unique_ptr<RingFile> file(new RingFile(path));
-    const Result<bool> joined = file->join();
+    const Result<Join> joined = file->join();
     // Also after an error, because the unused files may have filled the directory.
     if (file->created_ || !joined) remove_unused_rings(directory);
     if (!joined && (attempt > 0 || joined.error().sys_errno != ENOSPC)) return std::unexpected(joined.error());
-    if (joined && *joined) return file;
+    if (joined == Join::joined) return file;
   }
   return fail(ErrorCode::io, fmt::format("{} is replaced whenever it is opened", path));
 }
 
-Result<bool> RingFile::join() {
+Result<RingFile::Join> RingFile::join() {
   {
     const DeferFork defer_fork;
     RAGFS_ASSIGN_OR_RETURN(OwnedFd fd, open_user_file(path_));
@@ -124,13 +124,13 @@ Result<bool> RingFile::join() {
   const Deadline deadline = Deadline::in_ms(kMaxLockWaitMs);
   Result<bool> locked = try_lock();
   for (LockBackoff backoff; locked && !*locked && backoff.wait(deadline);) locked = try_lock();
-  if (!locked) return locked;
-  if (is_unlinked()) return false;
+  if (!locked) return std::unexpected(locked.error());
+  if (is_unlinked()) return Join::file_removed;
   if (!*locked || !attach()) {
     // If the file has users, they keep their ring. Removing the file tells them to open the new one.
     if (!*locked || set_byte_lock(fd_.get(), F_WRLCK, kRingUserByte) != 0) {
       ::unlink(path_.c_str());
-      return false;
+      return Join::file_removed;
     }
     RAGFS_RETURN_IF_ERROR(create());
   }
@@ -138,7 +138,7 @@ Result<bool> RingFile::join() {
     return std::unexpected(error_from_errno(-result, path_));
   }
   unlock();
-  return true;
+  return Join::joined;
 }
 
 bool RingFile::attach() {

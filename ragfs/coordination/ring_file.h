@@ -57,8 +57,9 @@ class RingFile {
 
  private:
   explicit RingFile(std::string path) : path_(std::move(path)) {}
-  // Opens the file, then attaches its ring or creates one. Returns false if the caller must try again with a new file.
-  Result<bool> join();
+  enum class Join : uint8_t { joined, file_removed };
+  // Opens the file, then attaches its ring or creates one. After `file_removed`, the caller tries a new file.
+  Result<Join> join();
   // Maps the segment that the file names. Returns false if that is not an intact ring of this file.
   bool attach();
   // Creates a segment with an empty ring, and writes its number and ID to the file.

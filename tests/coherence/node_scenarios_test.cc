@@ -69,11 +69,11 @@ class RemoteEpochStore final : public EpochStore {
     sleep_until(Deadline::in_ms(1'600));  // a lease ends meanwhile, before the node learns of the failure
     return fail(ErrorCode::timeout, "the record is unreachable");
   }
-  Result<bool> swap_epoch(const EpochVersion& version, std::string_view bytes, Deadline /*deadline*/) override {
+  Result<Swap> swap_epoch(const EpochVersion& version, std::string_view bytes, Deadline /*deadline*/) override {
     if (!links_.may_write_record) return fail(ErrorCode::permission_denied, "the record may not be written");
-    if (version != record_.version) return false;
+    if (version != record_.version) return Swap::conflict;
     record_ = {.bytes = std::string(bytes), .version = {.exists = true, .tag = version.tag.value_or("") + "+"}};
-    return true;
+    return Swap::written;
   }
 
  private:

@@ -16,12 +16,12 @@ struct MemoryEpochStore final : EpochStore {
     if (read_error) return fail(*read_error, "the read failed");
     return StoredEpoch{bytes, {.exists = !bytes.empty(), .tag = bytes}};
   }
-  Result<bool> swap_epoch(const EpochVersion& version, std::string_view next, Deadline /*deadline*/) override {
+  Result<Swap> swap_epoch(const EpochVersion& version, std::string_view next, Deadline /*deadline*/) override {
     ++swaps;
     if (swap_error) return fail(*swap_error, "the swap failed");
-    if (version.tag.value_or("") != bytes) return false;
+    if (version.tag.value_or("") != bytes) return Swap::conflict;
     bytes = next;
-    return true;
+    return Swap::written;
   }
 
   ManualClock& clock;

@@ -34,14 +34,15 @@ TEST_F(S3EpochRecord, OneOfSeveralConcurrentSwapsSucceeds) {
     const bool drops = request.method == "PUT" && request.target.ends_with("epoch") && !dropped.exchange(true);
     return ProxyAction{.kind = drops ? ProxyAction::Kind::drop_response : ProxyAction::Kind::pass};
   });
-  EXPECT_TRUE(epoch_store().swap_epoch(EpochVersion(), "the response is lost", in_a_minute()).value());
+  EXPECT_EQ(epoch_store().swap_epoch(EpochVersion(), "the response is lost", in_a_minute()).value(),
+            EpochStore::Swap::written);
   EXPECT_TRUE(dropped);
   proxy.set_handler({});
 }
 
 TEST_F(S3EpochRecord, IsInvisibleAndSurvivesEveryFileOperation) {
   open();
-  ASSERT_TRUE(epoch_store().swap_epoch(EpochVersion(), "needle\n", in_a_minute()).value());
+  ASSERT_EQ(epoch_store().swap_epoch(EpochVersion(), "needle\n", in_a_minute()).value(), EpochStore::Swap::written);
   const PathView root = P("/");
   EXPECT_TRUE(names("/").empty());
   EXPECT_TRUE(fs->tree(ctx, root, {.show_hidden = true}).value().empty());

@@ -33,7 +33,7 @@ inline void check_concurrent_swaps(const std::vector<std::shared_ptr<EpochStore>
     ASSERT_TRUE(before) << before.error().text();
     ASSERT_EQ(before->version.exists, round != 0);
     const auto content = [&](size_t i) { return fmt::format("{} {} {}\n", round, i, std::string(200, 'x')); };
-    std::vector<Result<bool>> swapped(stores.size());
+    std::vector<Result<EpochStore::Swap>> swapped(stores.size());
     {
       std::vector<std::jthread> threads;
       for (size_t i = 0; i < stores.size(); ++i) {
@@ -44,12 +44,12 @@ inline void check_concurrent_swaps(const std::vector<std::shared_ptr<EpochStore>
     std::vector<std::string> winners;
     for (size_t i = 0; i < stores.size(); ++i) {
       ASSERT_TRUE(swapped[i]) << swapped[i].error().text();
-      if (*swapped[i]) winners.push_back(content(i));
+      if (*swapped[i] == EpochStore::Swap::written) winners.push_back(content(i));
     }
     ASSERT_EQ(winners.size(), 1U) << "round " << round;
     old_versions.push_back(before->version);
     for (const EpochVersion& version : old_versions) {
-      EXPECT_FALSE(first.swap_epoch(version, "late", in_a_minute()).value());
+      EXPECT_EQ(first.swap_epoch(version, "late", in_a_minute()).value(), EpochStore::Swap::conflict);
     }
     for (const auto& store : stores) EXPECT_EQ(store->read_epoch(in_a_minute()).value().bytes, winners.front());
   }

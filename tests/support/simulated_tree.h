@@ -123,7 +123,9 @@ class SimulatedTree : public ::testing::Test {
       if (node_.probe_delay_ms > 0) sleep_ms(node_.probe_delay_ms);
       return node_.sees_foreign_writer ? fail(ErrorCode::lock_conflict, "a foreign writer") : Result<void>();
     }
-    Result<bool> announce_writer() override { return node_.sees_foreign_reader; }
+    Result<ForeignReaders> announce_writer() override {
+      return node_.sees_foreign_reader ? ForeignReaders::found : ForeignReaders::none;
+    }
 
    private:
     Node& node_;

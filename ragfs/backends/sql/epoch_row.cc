@@ -31,9 +31,9 @@ Result<uint64_t> EpochRow::read_incarnation(Deadline deadline) {
   return stored.incarnation;
 }
 
-// If a lost connection hides a success, the retry returns false. The caller reads the record again in either case.
-Result<bool> EpochRow::swap_epoch(const EpochVersion& version, std::string_view bytes, Deadline deadline) {
-  if (version.exists && !version.tag) return false;
+// If a lost connection hides a success, the retry finds a conflict. The caller reads the record again anyway.
+Result<EpochStore::Swap> EpochRow::swap_epoch(const EpochVersion& version, std::string_view bytes, Deadline deadline) {
+  if (version.exists && !version.tag) return Swap::conflict;
   Result<sql::QueryResult> result;
   if (!version.exists) {
     const std::array<sql::Param, 1> params = {bytes};
@@ -42,8 +42,8 @@ Result<bool> EpochRow::swap_epoch(const EpochVersion& version, std::string_view 
     const std::array<sql::Param, 2> params = {bytes, std::string_view(*version.tag)};
     result = database_.run_alone("UPDATE file_tree SET id = ? WHERE one = 2 AND id = ?", params, deadline);
   }
-  if (result) return result->changed == 1;
-  if (result.error().code == ErrorCode::already_exists) return false;
+  if (result) return result->changed == 1 ? Swap::written : Swap::conflict;
+  if (result.error().code == ErrorCode::already_exists) return Swap::conflict;
   return std::unexpected(std::move(result.error()));
 }
 

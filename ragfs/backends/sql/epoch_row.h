@@ -17,7 +17,7 @@ class EpochRow final : public EpochStore {
 
   Result<StoredEpoch> read_epoch(Deadline deadline) override;
   Result<uint64_t> read_incarnation(Deadline deadline) override;
-  Result<bool> swap_epoch(const EpochVersion& version, std::string_view bytes, Deadline deadline) override;
+  Result<Swap> swap_epoch(const EpochVersion& version, std::string_view bytes, Deadline deadline) override;
 
  private:
   SqlDatabase& database_;

@@ -213,7 +213,7 @@ ReadPath::Found ReadPath::revalidate(const Context& ctx, const CachePath& target
   if (const std::optional<ListedVersion> listed = listed_version(ctx, target)) {
     is_current = fills_.renew(ctx, mount_, target, entry, listed->version_hash, listed->start);
   } else {
-    is_current = replies_.revalidate(ctx, target, entry).value_or(false);
+    is_current = replies_.revalidate(ctx, target, entry) == Revalidation::renewed;
     found.waited = true;
   }
   if (is_current) found.entry = std::move(entry);

@@ -127,19 +127,19 @@ void ReplyChecker::check_read(const Context& ctx, const CachePath& target, const
 }
 
 // Revalidation is a fill too: it takes its stamp before it reads the version.
-Result<bool> ReplyChecker::revalidate(const Context& ctx, const CachePath& target, const CacheHit& entry) {
-  if (entry.envelope.info.version.empty()) return false;
+Result<Revalidation> ReplyChecker::revalidate(const Context& ctx, const CachePath& target, const CacheHit& entry) {
+  if (entry.envelope.info.version.empty()) return Revalidation::rejected;
   const ReadStart start = domain_.fills().begin_fill(target, ctx.deadline);
   const FlaggedResult<std::string> version = mount_.backend().version(ctx, target.path);
   const Reply reply = reply_of(start.stamp, version);
-  if (domain_.fills().renew(ctx, mount_, target, entry, reply.version_hash, start)) return true;
+  if (domain_.fills().renew(ctx, mount_, target, entry, reply.version_hash, start)) return Revalidation::renewed;
   if (reply.finding == Finding::nothing) return std::unexpected(version.error());
-  if (target.check_entry(ObjectKind::file, start.stamp) != Validity::valid) return false;
+  if (target.check_entry(ObjectKind::file, start.stamp) != Validity::valid) return Revalidation::rejected;
   Objects stale;
   compare_file(ctx, target, reply, entry, stale);
   compare_ancestors(ctx, target, reply, stale);
   mark(target, stale);
-  return false;
+  return Revalidation::rejected;
 }
 
 Result<SharedListing> ReplyChecker::read_dir(const Context& ctx, const CachePath& target) {
@@ -287,7 +287,7 @@ void ReplyChecker::compare_children(const Context& ctx, const CachePath& target,
     const std::optional<CacheHit> entry = peek(ctx, child, ObjectKind::file, Reach::memory);
     if (!entry || hash64(entry->envelope.info.version) == listed.version_hash) continue;
     // Only the file's own version can prove an outside change, and one proof is enough.
-    if (std::exchange(asks_backend, false) && revalidate(ctx, child, *entry).value_or(false)) continue;
+    if (std::exchange(asks_backend, false) && revalidate(ctx, child, *entry) == Revalidation::renewed) continue;
     stale.push_back(child.backend->object_id(child.path, ObjectKind::file));
   }
 }

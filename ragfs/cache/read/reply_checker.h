@@ -18,6 +18,11 @@
 
 namespace ragfs {
 
+enum class Revalidation : uint8_t {
+  renewed,   // the entry is current, and may be served
+  rejected,  // the file has changed, or its version proves nothing
+};
+
 class ReplyChecker {
  public:
   // The arguments must outlive this object.
@@ -30,9 +35,9 @@ class ReplyChecker {
   FlaggedResult<std::string> version(const Context& ctx, const CachePath& target);
   // As FillCoordinator::read_dir().
   Result<SharedListing> read_dir(const Context& ctx, const CachePath& target);
-  // Asks for the version of the file `entry`. Returns true if the entry is current, and renews it.
+  // Asks for the version of the file `entry`. Renews the entry if it is current.
   // Errors: the backend's, if the reply says nothing about the file.
-  Result<bool> revalidate(const Context& ctx, const CachePath& target, const CacheHit& entry);
+  Result<Revalidation> revalidate(const Context& ctx, const CachePath& target, const CacheHit& entry);
 
   // For a caller that reads a file itself: begin_read() precedes the read, and check_read() follows it.
   struct PendingRead {

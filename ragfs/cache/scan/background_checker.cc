@@ -169,10 +169,10 @@ void BackgroundChecker::check_file(PathView path) {
   const std::optional<CacheHit> entry = find_old();
   if (!entry) return;
   charge(files_, 1);
-  const Result<bool> is_current = replies_.revalidate(ctx, target, *entry);
-  if (!is_current) return pause(files_, Deadline::in_ms(kPauseAfterErrorMs));
+  const Result<Revalidation> checked = replies_.revalidate(ctx, target, *entry);
+  if (!checked) return pause(files_, Deadline::in_ms(kPauseAfterErrorMs));
   // An entry that was neither confirmed nor invalidated has no version, or a racy one. Only a new fill helps.
-  if (!*is_current && find_old()) {
+  if (*checked == Revalidation::rejected && find_old()) {
     domain_.tiers().erase_file(target, ctx.deadline);
     if (entry->has_content()) (void)domain_.fills().read_file(ctx, mount_, target);
   }

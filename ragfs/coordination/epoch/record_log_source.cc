@@ -391,7 +391,7 @@ class RecordLogSource final : public LogSource {
 
   // Returns false, and sets swap_error_, after an error. Losing to another node is no error. `attempt` counts from 1.
   bool swap(const EpochRecord& next, int attempt, Deadline deadline) {
-    Result<bool> swapped;
+    Result<EpochStore::Swap> swapped;
     if (attempt > kMaxSwapsPerAcquire) {
       swapped = fail(ErrorCode::would_block, "too many conflicts with other processes");
     } else {

@@ -22,7 +22,7 @@ class HostLogSourceTest : public HostFixture {
   // Whether a caching node and a writer notice each other. Both must agree.
   static bool are_foreign(const std::shared_ptr<Presence>& reader, const std::shared_ptr<Presence>& writer) {
     EXPECT_TRUE(reader->probe_for_writers());
-    const bool found = writer->announce_writer().value();
+    const bool found = writer->announce_writer().value() == Presence::ForeignReaders::found;
     const Result<void> probed = reader->probe_for_writers();
     EXPECT_EQ(found, !probed && probed.error().code == ErrorCode::lock_conflict);
     return found;
@@ -54,7 +54,7 @@ TEST_F(HostLogSourceTest, OneOfTwoConcurrentNodesSeesTheOther) {
     const HostTree fresh = nested_tree();
     const std::shared_ptr<Presence> nodes[] = {make_presence(fresh, 5), make_presence(fresh, 6)};
     const auto finds = [&](bool reads) {
-      return reads ? !nodes[0]->probe_for_writers() : *nodes[1]->announce_writer();
+      return reads ? !nodes[0]->probe_for_writers() : nodes[1]->announce_writer() == Presence::ForeignReaders::found;
     };
     bool started = false;
     bool found = false;
@@ -76,7 +76,8 @@ TEST_F(HostLogSourceTest, FindsAnotherUserUntilItIsKilled) {
     if (::seteuid(::geteuid() + 1) != 0) other.tree_hash = 2;  // without root: another namespace
     ::prctl(PR_SET_PDEATHSIG, SIGKILL);                        // a change of user clears it
     const LogGrant grant = acquire(*make_host_log_source(other), LogNeed::write);
-    return grant.epoch != own.epoch && grant.presence->announce_writer().value() && ::raise(SIGSTOP) == 0;
+    return grant.epoch != own.epoch && grant.presence->announce_writer().value() == Presence::ForeignReaders::found &&
+           ::raise(SIGSTOP) == 0;
   });
   ASSERT_EQ(wait_for_child(child), -SIGSTOP);
   EXPECT_FALSE(own.presence->probe_for_writers());

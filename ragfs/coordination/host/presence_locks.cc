@@ -65,10 +65,10 @@ class PresenceLocks final : public Presence {
                 "another process on this host writes this data without sharing the invalidation log. " + advice);
   }
 
-  Result<bool> announce_writer() override {
+  Result<ForeignReaders> announce_writer() override {
     const ForkSafeLock lock(mutex_);
     RAGFS_RETURN_IF_ERROR(take(Role::writing));
-    return finds_foreign(Role::caching);
+    return finds_foreign(Role::caching) ? ForeignReaders::found : ForeignReaders::none;
   }
 
  private:

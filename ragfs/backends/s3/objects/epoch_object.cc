@@ -61,22 +61,23 @@ Result<StoredEpoch> EpochObject::read_epoch(Deadline deadline) {
   return StoredEpoch{content->data.str(), std::move(version)};
 }
 
-Result<bool> EpochObject::swap_epoch(const EpochVersion& version, std::string_view bytes, Deadline deadline) {
+Result<EpochStore::Swap> EpochObject::swap_epoch(const EpochVersion& version, std::string_view bytes,
+                                                 Deadline deadline) {
   const Context ctx{.deadline = deadline};
   RAGFS_ASSIGN_OR_RETURN(const bool supported, supports_put_conditions(bucket_, ctx));
   if (!supported) {
     return fail(ErrorCode::not_supported,
                 fmt::format("s3 PUT {}: the store does not enforce conditional writes", codec_.epoch_key()));
   }
-  if (version.exists && !version.tag) return false;  // the write would have no condition
+  if (version.exists && !version.tag) return Swap::conflict;  // the write would have no condition
   TrackedCall call{ctx};
   const Bucket::PutResult written = bucket_.put(call, codec_.epoch_key(), bytes,
                                                 {.only_new = !version.exists,
                                                  .only_if_etag = version.tag.value_or(""),
                                                  .content_type = "text/plain",
                                                  .confirm = false});
-  if (written) return written->is_stored();
-  if (written.error().code == ErrorCode::not_found && version.exists) return false;  // the record was deleted
+  if (written) return written->has_value() ? Swap::written : Swap::conflict;
+  if (written.error().code == ErrorCode::not_found && version.exists) return Swap::conflict;  // the record was deleted
   return std::unexpected(written.error());
 }
 

@@ -16,7 +16,7 @@ class EpochObject final : public EpochStore {
   EpochObject(const Bucket& bucket, const KeyCodec& codec) : bucket_(bucket), codec_(codec) {}
 
   Result<StoredEpoch> read_epoch(Deadline deadline) override;
-  Result<bool> swap_epoch(const EpochVersion& version, std::string_view bytes, Deadline deadline) override;
+  Result<Swap> swap_epoch(const EpochVersion& version, std::string_view bytes, Deadline deadline) override;
   std::string find_enclosing_tree(Deadline deadline) override;
   Result<int64_t> join_upgrade_period(int64_t period_ns, Deadline deadline) override;
   Result<void> complete_upgrade_period(Deadline deadline) override;
