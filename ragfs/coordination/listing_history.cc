@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "ragfs/base/check.h"
+
 namespace ragfs {
 namespace {
 
@@ -46,11 +48,13 @@ void ListingHistory::add(const LogEntry& entry) {
     complete_after_ = entry.position;
     return;
   }
+  RAGFS_DCHECK(items_.empty() || items_.back().position < entry.position);
   items_.push_back({entry.position, entry.objects});
   objects_ += entry.objects.size();
   for (const ObjectId object : entry.objects) index_.emplace(object, entry.position);
   while (objects_ > kMaxObjects) {
     complete_after_ = items_.front().position;
+    RAGFS_DCHECK(objects_ >= items_.front().objects.size());
     objects_ -= items_.front().objects.size();
     for (const ObjectId object : items_.front().objects) index_.erase({object, complete_after_});
     items_.pop_front();

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "ragfs/base/check.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/pause_point.h"
@@ -73,6 +74,7 @@ bool LogFollower::is_synchronized(int64_t start_ns) const {
 }
 
 void LogFollower::publish() {
+  RAGFS_DCHECK(floors_raised_ <= floors_required_);
   const int64_t until_ns = other_leases_until_ns();
   current_until_ns_.store(until_ns == INT64_MIN ? until_ns : std::min(until_ns, read_lease_until_ns()),
                           std::memory_order_release);
@@ -181,6 +183,7 @@ uint64_t LogFollower::next_id() {
 
 Result<LogReply> LogFollower::exchange(const LogSession& session, const LogEntry* entry, int64_t ring_timeout_ms,
                                        Deadline deadline) {
+  RAGFS_DCHECK(session.grant.log != nullptr);
   // A node that does not cache has no view. It always asks for a gap, whose reply is short.
   const Stamp applied = view_.now();
   const uint64_t after = applied.epoch == session.grant.epoch ? applied.position : 0;

@@ -13,6 +13,7 @@
 #include <cstdlib>
 #include <utility>
 
+#include "ragfs/base/check.h"
 #include "ragfs/coordination/rules.h"
 
 namespace ragfs {
@@ -129,10 +130,12 @@ void LogView::apply(const LogReply& reply) {
   } else {
     for (const LogEntry& entry : reply.entries) {
       if (entry.position <= applied) continue;
+      RAGFS_DCHECK(entry.position <= reply.head);
       apply_entry(entry);
     }
   }
   publish_summaries();
+  RAGFS_DCHECK(!open_intents_.empty() || open_counts_.empty());
   position_.store(reply.head, std::memory_order_release);
 }
 
@@ -183,6 +186,7 @@ std::atomic<uint64_t>& LogView::claim_record(ObjectId object) {
 }
 
 void LogView::raise_record(ObjectId object, uint64_t position, uint64_t flags) {
+  RAGFS_DCHECK(position >= summaries_[object_kind(object)].highest_record || !rule_enabled(Rule::kFreshPosition));
   if (LastChanges& changes = last_changes_[object / 2 % kLastChanges]; changes.latest < position) {
     changes.previous.store(std::exchange(changes.latest, position), std::memory_order_release);
   }
@@ -201,8 +205,10 @@ void LogView::open_intent(const LogEntry& intent) {
 
 void LogView::close_objects(std::span<const ObjectId> objects) {
   for (const ObjectId object : objects) {
+    RAGFS_DCHECK(summaries_[object_kind(object)].open_objects > 0);
     --summaries_[object_kind(object)].open_objects;
     const auto count = open_counts_.find(header_index(object));
+    RAGFS_DCHECK(count != open_counts_.end() && count->second > 0);
     if (--count->second != 0) continue;
     open_counts_.erase(count);
     records_[header_index(object)] &= ~kSetOpenFlag;
@@ -218,6 +224,7 @@ void LogView::publish_summaries() {
 }
 
 void LogView::begin_overlap_check(uint64_t intent_id, std::vector<ObjectId> covering) {
+  RAGFS_DCHECK(std::ranges::count(overlap_checks_, intent_id, &OverlapCheck::intent_id) == 0);
   std::ranges::sort(covering);
   overlap_checks_.push_back({intent_id, std::move(covering), false});
 }

@@ -4,6 +4,7 @@
 #include <optional>
 #include <utility>
 
+#include "ragfs/base/check.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/base/sleep.h"
@@ -128,6 +129,7 @@ Result<void> MutationAnnouncer::append_intent(IntentState& intent, Deadline dead
 
 Result<Coordinator::Committed> MutationAnnouncer::commit(IntentState& intent, std::span<const ObjectId> discovered,
                                                          int64_t may_land_for_ms, Deadline deadline) {
+  RAGFS_DCHECK(intent.entry.kind == LogEntryKind::intent && intent.session != nullptr);
   const UninterruptibleScope uninterruptible;
   intent.entry.kind = LogEntryKind::commit;
   add_discovered(intent, discovered);

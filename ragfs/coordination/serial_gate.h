@@ -5,6 +5,7 @@
 
 #include <memory>
 
+#include "ragfs/base/check.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/sync.h"
 
@@ -25,6 +26,7 @@ class SerialGate {
   struct Leave {
     void operator()(SerialGate* gate) const {
       const MutexLock lock(gate->mutex_);
+      RAGFS_DCHECK(gate->occupied_);
       gate->occupied_ = false;
       gate->vacated_.notify_all();
     }

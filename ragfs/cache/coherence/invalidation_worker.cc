@@ -5,6 +5,7 @@
 #include <utility>
 #include <vector>
 
+#include "ragfs/base/check.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/cache/coherence/validation.h"
 #include "ragfs/cache/format/envelope.h"
@@ -71,6 +72,7 @@ void InvalidationWorker::attempt(Retry retry) {
   const bool erased = tiers_.provider().erase(retry.key, Deadline::never()).has_value();
   const MutexLock lock(mutex_);
   if (!erased) return schedule(retry);
+  RAGFS_DCHECK(pending_ > 0);
   if (--pending_ == 0) idle_.notify_all();
 }
 

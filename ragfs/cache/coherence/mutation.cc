@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "ragfs/base/check.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/result_macros.h"
@@ -30,22 +31,26 @@ LockedObjects locked_objects_of(const MutationPlan& plan) {
 }  // namespace
 
 Mutation::~Mutation() {
-  if (intent_) commit(Outcome());
+  if (step_ == Step::begun) commit(Outcome());
 }
 
 Result<void> Mutation::lock(Deadline deadline) {
+  RAGFS_DCHECK(step_ == Step::planned);
   RAGFS_RETURN_IF_ERROR(writer_.check_available());
   RAGFS_ASSIGN_OR_RETURN(PathLockTable::Held held, plan_.backend().mutation_locks.acquire(plan_.locks(), deadline));
   lock_.emplace(std::move(held));
+  step_ = Step::locked;
   return {};
 }
 
 Result<void> Mutation::begin(bool stores_values, Deadline deadline) {
+  RAGFS_DCHECK(step_ == Step::locked);
   RAGFS_ASSIGN_OR_RETURN(
       Coordinator::Intent intent,
       plan_.backend().coordinator->begin(plan_.log_objects(),
                                          stores_values ? plan_.covering_objects() : std::vector<ObjectId>(), deadline));
   intent_.emplace(std::move(intent));
+  step_ = Step::begun;
   RAGFS_PAUSE_POINT("mutation.marked");
   if (plan_.traits().guarantees.atomic_mutations) return {};
   intent_lock_ = plan_.backend().coordinator->lock_of(*intent_, locked_objects_of(plan_));
@@ -53,6 +58,7 @@ Result<void> Mutation::begin(bool stores_values, Deadline deadline) {
 }
 
 void Mutation::discover(PathView directory) {
+  RAGFS_DCHECK(step_ == Step::begun);
   MutationPlan found(plan_.backend(), plan_.traits());
   found.affect_subtree(directory);
   found.affect_ancestors(directory);
@@ -62,6 +68,7 @@ void Mutation::discover(PathView directory) {
 }
 
 void Mutation::commit(Outcome outcome) {
+  RAGFS_DCHECK(step_ == Step::begun);
   RAGFS_PAUSE_POINT("mutation.before_commit");
   if (intent_lock_ != nullptr) settled_ = intent_lock_->guard_late_requests();
   intent_lock_.reset();
@@ -69,10 +76,13 @@ void Mutation::commit(Outcome outcome) {
   const int64_t timeout_ms = outcome.succeeded ? kCommitTimeoutMs : kFailedCommitTimeoutMs;
   committed_ = plan_.backend().coordinator->commit(*std::move(intent_), discovered_, may_land_for_ms, timeout_ms);
   intent_.reset();
+  step_ = Step::committed;
   RAGFS_PAUSE_POINT("mutation.committed");
 }
 
 Result<void> Mutation::publish(std::span<const NewValue> values, Deadline deadline) {
+  RAGFS_DCHECK(step_ == Step::committed);
+  step_ = Step::published;
   RAGFS_PAUSE_POINT("mutation.before_publish");
   const Stamp stamp = committed_ ? committed_->stamp : Stamp();
   // Without a log, every hit is revalidated, so storing a value that has been replaced does no harm.
@@ -84,6 +94,7 @@ Result<void> Mutation::publish(std::span<const NewValue> values, Deadline deadli
 }
 
 Result<void> Mutation::wait_for_late_requests(Deadline deadline) const {
+  RAGFS_DCHECK(step_ >= Step::committed);
   if (settled_.expired()) return {};
   while (!settled_.expired()) {
     if (deadline.expired() || is_interrupted()) {

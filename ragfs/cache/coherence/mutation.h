@@ -17,6 +17,7 @@
 #include <utility>
 #include <vector>
 
+#include "ragfs/base/check.h"
 #include "ragfs/cache/coherence/cache_writer.h"
 #include "ragfs/cache/coherence/mutation_gate.h"
 #include "ragfs/cache/coherence/mutation_plan.h"
@@ -54,6 +55,7 @@ class Mutation {
   // After commit(): its stamp, if begin() had `stores_values` and no other mutation of the affected files or of an
   // enclosing subtree can have followed the backend call.
   std::optional<Stamp> undisturbed_commit() const {
+    RAGFS_DCHECK(step_ >= Step::committed);
     return committed_ && committed_->may_store ? std::optional(committed_->stamp) : std::nullopt;
   }
   // Stores `values`, the new contents of written files, unless another mutation may have replaced them. Deletes the
@@ -63,6 +65,9 @@ class Mutation {
   Result<void> wait_for_late_requests(Deadline deadline) const;
 
  private:
+  enum class Step : uint8_t { planned, locked, begun, committed, published };
+
+  Step step_ = Step::planned;  // the last completed one
   const MutationGate::Pass pass_;
   CacheWriter& writer_;
   const MutationPlan plan_;

@@ -5,6 +5,7 @@
 
 #include <cstddef>
 
+#include "ragfs/base/check.h"
 #include "ragfs/base/sync.h"
 
 namespace ragfs {
@@ -22,6 +23,7 @@ class MutationGate {
     Pass& operator=(const Pass&) = delete;
     ~Pass() {
       const MutexLock lock(gate_.mutex_);
+      RAGFS_DCHECK(gate_.running_ > 0);
       if (--gate_.running_ == 0) gate_.empty_.notify_all();
     }
 

@@ -4,6 +4,7 @@
 #include <utility>
 #include <vector>
 
+#include "ragfs/base/check.h"
 #include "ragfs/base/range_check.h"
 #include "ragfs/base/result_macros.h"
 
@@ -159,6 +160,7 @@ bool PrefetchExecutor::wait_until_idle(Deadline deadline) {
 PrefetchExecutor::Task PrefetchExecutor::next(CacheCounters* done) {
   MutexLock lock(mutex_);
   if (done != nullptr) {
+    RAGFS_DCHECK(running_ > 0 && owners_.at(done).running > 0);
     --running_;
     --owners_[done].running;
     task_ended_.notify_all();

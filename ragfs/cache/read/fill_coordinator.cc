@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <string>
 
+#include "ragfs/base/check.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/pause_point.h"
@@ -158,6 +159,7 @@ Result<FillCoordinator::DirectRead> FillCoordinator::begin_direct_read(Deadline 
 
 void FillCoordinator::ReleaseDirectRead::operator()(FillCoordinator* coordinator) const {
   MutexLock lock(coordinator->direct_mutex_);
+  RAGFS_DCHECK(coordinator->direct_reads_ > 0);
   --coordinator->direct_reads_;
   coordinator->direct_read_ended_.notify_one();
 }
@@ -204,6 +206,7 @@ Result<Prefetched> FillCoordinator::prefetch(const Context& ctx, MountState& mou
 Result<FileContent> FillCoordinator::load_file(const Context& ctx, MountState& mount, const CachePath& target,
                                                FlightTicket<FileContent>& ticket, const ReadRange& range) {
   if (ticket.result) return *std::move(ticket.result);
+  RAGFS_DCHECK(ticket.lead.has_value() != (ticket.direct_read != nullptr));
   RAGFS_PAUSE_POINT("fill.before_backend_read");
   Result<FileContent> content = mount.backend().read_range(ctx, target.path, range);
   mount.read_latency().add(clock_.now_ns() - ticket.began_ns);
@@ -229,6 +232,7 @@ Result<SharedListing> FillCoordinator::load_listing(const Context& ctx, MountSta
                                                     FlightTicket<SharedListing>& ticket,
                                                     const ReadDirOptions& options) {
   if (ticket.result) return *std::move(ticket.result);
+  RAGFS_DCHECK(ticket.lead.has_value() != (ticket.direct_read != nullptr));
   RAGFS_PAUSE_POINT("fill.before_backend_list");
   FlaggedResult<std::vector<FileInfo>> entries = mount.backend().read_dir(ctx, target.path, options);
   mount.list_latency().add(clock_.now_ns() - ticket.began_ns);

@@ -3,6 +3,7 @@
 #include <string>
 #include <utility>
 
+#include "ragfs/base/check.h"
 #include "ragfs/base/hash.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/cache/blocks/block_reader.h"
@@ -98,6 +99,7 @@ Result<ReadPath::Found> ReadPath::find_for_read(const Context& ctx, const CacheP
 }
 
 FileContent ReadPath::serve(PathView path, Found found, const ReadRange& range) {
+  RAGFS_DCHECK(found.entry && found.entry->has_content());
   FileContent content;
   if (!range.data_only) content.meta = found.entry->meta();
   content.data = slice_to_range(std::move(*found.entry).payload(), range.offset, range.size);
@@ -205,6 +207,7 @@ ReadPath::Found ReadPath::accept(const Context& ctx, const CachePath& target, Lo
 }
 
 ReadPath::Found ReadPath::revalidate(const Context& ctx, const CachePath& target, CacheHit entry) {
+  RAGFS_DCHECK(needs_revalidation(entry.validity));
   if (!rule_enabled(Rule::kRevalidate)) return {std::move(entry)};
   Found found{.waited = target.waited_for_lease()};
   if (entry.envelope.info.kind != ObjectKind::file) return found;  // only a scan confirms a listing
