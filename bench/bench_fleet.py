@@ -32,16 +32,19 @@ from fleet_storage import (  # noqa: E402
     key_at,
 )
 from hosts import Host  # noqa: E402
-from nodes import UNLOCKED, Node  # noqa: E402
+from nodes import UNLOCKED, Node, wait_for  # noqa: E402
 from paired import in_parallel, progress, ticks  # noqa: E402
 from redis_server import RedisServer  # noqa: E402
 from report_sections import FLEET_ROWS  # noqa: E402
+from s3_servers import put  # noqa: E402
 from synthetic_s3 import GENERATED  # noqa: E402
 from workers import worker_env  # noqa: E402
 
 READ_INTERVAL_S, WRITE_INTERVAL_S = 0.5, 1
 REWRITTEN_FILES, WRITTEN_NAME = 10, "written.md"
 FILES_PER_CALL = 1000
+THREE_DAYS_AGO = {"LD_PRELOAD": "/usr/$LIB/faketime/libfaketimeMT.so.1", "FAKETIME": "-3d", "NO_FAKE_STAT": "1",
+                  "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
 
 
 def path_at(number: int) -> str:
@@ -164,6 +167,33 @@ def new_host(stack: contextlib.ExitStack, _work: Path, options) -> dict:
     return {"new_host_waited": waited, "confirmation_mib": fleet.growth_mib, "stale_reads": fleet.stale_reads}
 
 
+def after_weekend(stack: contextlib.ExitStack, _work: Path, options) -> dict:
+    """A process whose clock is three days behind fills the Redis of a running reader, whose floor does not rise."""
+    fleet = Fleet(stack, options, Bucket(options.keys))
+    cache = {"provider": "redis", "redis": {"endpoints": [stack.enter_context(RedisServer()).url]}}
+    reader = fleet.start("reader", cache=cache)
+    reader.call("write", f"/local/{WRITTEN_NAME}", b"starts the epoch")
+    reader.wait_for_hit(path_at(0), GENERATED.data)
+    writer = fleet.start("writer", cache=cache)
+    floor_rises = reader.coordination()["floor_rises"]
+    fleet.start_warm("friday", cache=cache, **THREE_DAYS_AGO).call("close")
+    time.sleep(options.minute_s)  # the other rows of this stage list their buckets first
+    assert reader.coordination()["floor_rises"] == floor_rises, "this would measure a restart"
+    assert reader.call("cache_stats")["counters"]["scan_requests"] == 0, "the reader has scanned too early"
+    waited = fleet.measure([reader], writer, 2, 3)
+    assert reader.call("cache_stats")["counters"]["revalidated"], "the entries were not old; install faketime"
+    return {"after_weekend_waited": waited, "stale_reads": fleet.stale_reads}
+
+
+def after_outside_write(stack: contextlib.ExitStack, _work: Path, options) -> dict:
+    fleet = Fleet(stack, options, Bucket(options.keys))
+    writer, reader = fleet.start("writer"), fleet.start_warm("reader")
+    path = fleet.paths.pop()
+    put(f"{fleet.storage.endpoint}/tree/{PREFIX}{path.removeprefix('/local')}", b"of another program")
+    wait_for(lambda: reader.content(path) and "action=outside_change" in reader.log(), reader.log, 120, interval_s=1)
+    return {"after_outside_write_waited": fleet.measure([reader], writer, 2, 3), "stale_reads": fleet.stale_reads}
+
+
 def after_import(stack: contextlib.ExitStack, _work: Path, options) -> dict:
     fleet = Fleet(stack, options, Bucket(options.keys))
     writer, reader = fleet.start("writer"), fleet.start_warm("reader")
@@ -182,7 +212,8 @@ def limited_tree(stack: contextlib.ExitStack, _work: Path, options) -> dict:
 
 
 # The rows of one stage mostly sleep, so they run at the same time.
-STAGES = [[limited_tree, steady, postgres, dollars], [restart, new_host], [after_import], [real_server]]
+STAGES = [[limited_tree, steady, postgres, dollars], [restart, new_host, after_weekend, after_outside_write],
+          [after_import], [real_server]]
 
 
 def run_row(row, options) -> dict:

@@ -43,8 +43,8 @@ struct CachedMountConfig {
   BlockConfig blocks;
   // Called from any thread when an exclusive mount finds a change of another program. May be empty.
   std::function<void(PathView)> on_outside_change;
-  // Likewise when a bulk confirmation has failed, with the time before the next one may start.
-  std::function<void(const Error&, int64_t pause_ms)> on_bulk_failure;
+  // Likewise when a scan of the whole tree has failed, with the time before the next one may start.
+  std::function<void(const Error&, int64_t pause_ms)> on_tree_scan_failure;
 
   // Errors: config, naming the field, its value and the allowed range.
   Result<void> validate() const;
@@ -75,7 +75,6 @@ class MountState {
   bool may_hit(PathView path) const { return uses_cache() && !policy_.is_excluded(path); }
 
   // These limit how long an outside change stays unnoticed.
-  AgePolicy& ages() { return ages_; }
   const AgePolicy& ages() const { return ages_; }
   // False if a listing of this age may no longer prove that `path` is absent.
   bool trusts_absence(PathView path, int64_t listed_at_ns) const {

@@ -121,7 +121,11 @@ Result<Coordinator::Committed> Coordinator::commit(Intent intent, std::span<cons
   return committed;
 }
 
-void Coordinator::invalidate(std::vector<ObjectId> objects, Deadline deadline) {
+OutsideChangeHistory& Coordinator::outside_changes() { return parts_->follower.outside_changes(); }
+
+void Coordinator::report_outside_change(std::vector<ObjectId> objects, Deadline deadline) {
+  parts_->follower.require_new_floor(FloorCause::outside_change);
+  parts_->renewer.renew_for_read(LeaseRenewer::kMarkRingTimeoutMs, deadline);  // appends the mark
   parts_->announcer.invalidate(std::move(objects), deadline);
   parts_->follower.report_change();
 }

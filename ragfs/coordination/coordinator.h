@@ -16,6 +16,7 @@
 
 #include "ragfs/coordination/log_source.h"
 #include "ragfs/coordination/log_view.h"
+#include "ragfs/coordination/outside_change_history.h"
 #include "ragfs/coordination/startup_phase.h"
 #include "ragfs/coordination/unknown_outcomes.h"
 
@@ -28,9 +29,18 @@ inline constexpr int64_t kCommitTimeoutMs = 30'000;
 inline constexpr int64_t kFailedCommitTimeoutMs = 1'000;
 
 // Why a node has raised its floor, so that all its entries need revalidation.
-enum class FloorCause : uint8_t { start, new_epoch, gap, presence_lapsed, append_failed, watch_resumed, mark_skipped };
-inline constexpr std::array<std::string_view, 7> kFloorCauseNames = {
-    "start", "new_epoch", "gap", "presence_lapsed", "append_failed", "watch_resumed", "mark_skipped"};
+enum class FloorCause : uint8_t {
+  start,
+  new_epoch,
+  gap,
+  presence_lapsed,
+  append_failed,
+  watch_resumed,
+  mark_skipped,
+  outside_change
+};
+inline constexpr std::array<std::string_view, 8> kFloorCauseNames = {
+    "start", "new_epoch", "gap", "presence_lapsed", "append_failed", "watch_resumed", "mark_skipped", "outside_change"};
 using FloorRises = std::array<uint64_t, kFloorCauseNames.size()>;  // by FloorCause
 
 struct CoordinationStatus {
@@ -115,9 +125,12 @@ class Coordinator {
   Result<Committed> commit(Intent intent, std::span<const ObjectId> discovered, int64_t may_land_for_ms,
                            int64_t timeout_ms = kCommitTimeoutMs);
 
-  // Tells the nodes of the current log that `objects` have changed outside it, by a commit without an intent. This node
-  // does not become a writer: it takes no presence lock, and never changes the epoch. A failure is ignored.
-  void invalidate(std::vector<ObjectId> objects, Deadline deadline);
+  // Tells all nodes that another program has changed `objects`, and possibly more. A mark raises every node's floor; if
+  // the log fails, it is appended later, and this node serves no hit until then. A commit without an intent follows,
+  // for nodes of version 0.4. This node takes no writer's presence lock, and never changes the epoch.
+  void report_outside_change(std::vector<ObjectId> objects, Deadline deadline);
+  // Includes the reports of all nodes.
+  OutsideChangeHistory& outside_changes();
   // Reports that `objects` may have changed outside the log. Appends a mark, so that this node revalidates their older
   // entries. If that fails, is_current() is false until the floor has been raised.
   void suspect(std::span<const ObjectId> objects);

@@ -330,17 +330,36 @@ TEST_F(CoordinatorTest, TheIntentOfADeadWriterExpiresAndInvalidates) {
 
 // --- Changes that are not in the log ---
 
-TEST_F(CoordinatorTest, AnInvalidationReachesAllNodesButMakesNoWriter) {
+TEST_F(CoordinatorTest, AnOutsideChangeReachesAllNodesButMakesNoWriter) {
   is_ring = true;
   Node& finder = add_node();
   Node& other = add_node();
   const Stamp old = other.fill();
   finder.sees_foreign_reader = true;
-  EXPECT_EQ(duration_ms([&] { finder->invalidate({kFile}, {}); }), 0);
+  EXPECT_EQ(duration_ms([&] { finder->report_outside_change({kOtherFile}, {}); }), 0);
   EXPECT_FALSE(other.serves(old));
   finder.unreachable_log = record.log;
-  finder->invalidate({kFile}, {});
+  finder->report_outside_change({kOtherFile}, {});
   EXPECT_EQ(record.epoch, 1u);
+}
+
+TEST_F(CoordinatorTest, AnOutsideChangeIsReportedOnceAfterTheLogReturns) {
+  Node& finder = add_node();
+  Node& other = add_node();
+  const Stamp old = other.fill();
+  finder.unreachable_log = record.log;
+  finder->report_outside_change({kOtherFile}, {});
+  EXPECT_FALSE(finder.serves(old));
+  EXPECT_TRUE(other.serves(old));
+  finder.unreachable_log = nullptr;
+  sleep_ms(10'000);
+  EXPECT_FALSE(other.serves(old));
+
+  pause_all_ms(3'000);  // both raise their floors for another cause
+  for (const Node* node : {&finder, &other}) {
+    node->fill();
+    EXPECT_EQ((*node)->status().floor_rises[std::to_underlying(FloorCause::outside_change)], 1U);
+  }
 }
 
 TEST_F(CoordinatorTest, AWriteMayBeMissedAfterANewEpochButNotAfterAStart) {

@@ -43,6 +43,12 @@ struct LogEntry {
   uint64_t position = 0;  // only in replies; increasing, but not consecutive
 };
 
+// A mark with this object makes every node raise its floor. For version 0.4, it is an ordinary mark of another node.
+inline constexpr ObjectId kOutsideChangeObject = 10;
+inline bool reports_outside_change(const LogEntry& entry) {
+  return entry.kind == LogEntryKind::mark && !entry.objects.empty() && entry.objects.back() == kOutsideChangeObject;
+}
+
 struct LogReply {
   uint64_t head = 0;             // the position of the appended entry, if there is one; at least 1
   bool gap = false;              // `entries` holds the open intents instead of the entries after `after`

@@ -214,6 +214,10 @@ void LogFollower::apply(const LogReply& reply) {
   }
   for (const LogEntry& entry : reply.entries) {
     if (entry.kind == LogEntryKind::expiry) unknown_outcomes_.add(entry.objects);
+    if (reports_outside_change(entry) && entry.position > view_.position()) {
+      outside_changes_.add();
+      count_floor_rise(FloorCause::outside_change);
+    }
   }
   view_.apply(reply);
 }
@@ -283,6 +287,7 @@ void LogFollower::count_floor_rise(FloorCause cause) {
 void LogFollower::require_new_floor(FloorCause cause) {
   const MutexLock lock(mutex_);
   request_floor(problems_.unwatched.empty() ? cause : FloorCause::watch_resumed);
+  if (cause == FloorCause::outside_change) outside_change_request_ = floors_required_;
   publish();
 }
 
@@ -292,13 +297,16 @@ bool LogFollower::needs_new_floor() const {
 }
 
 bool LogFollower::raise_floor(const LogSession& session, int64_t ring_timeout_ms, Deadline deadline) {
-  const uint64_t required = [&] {
+  std::vector<ObjectId> objects = {options_.root};
+  uint64_t required = 0;
+  {
     const MutexLock lock(mutex_);
-    return floors_required_;
-  }();
-  if (!append_mark(session, {options_.root}, true, ring_timeout_ms, deadline)) return false;
+    required = floors_required_;
+    if (outside_change_request_ > floors_raised_) objects.push_back(kOutsideChangeObject);
+  }
+  if (!append_mark(session, std::move(objects), true, ring_timeout_ms, deadline)) return false;
   const MutexLock lock(mutex_);
-  count_floor_rise(floor_cause_);
+  if (floor_cause_ != FloorCause::outside_change) count_floor_rise(floor_cause_);  // apply() counts those
   floors_raised_ = std::max(floors_raised_, required);
   publish();
   return true;

@@ -12,6 +12,7 @@
 
 #include "ragfs/base/sync.h"
 #include "ragfs/coordination/coordinator.h"
+#include "ragfs/coordination/outside_change_history.h"
 #include "ragfs/coordination/rules.h"
 
 namespace ragfs {
@@ -102,10 +103,12 @@ class LogFollower {
   // --- Changes that are not in the log ---
 
   const UnknownOutcomes& unknown_outcomes() const { return unknown_outcomes_; }
+  OutsideChangeHistory& outside_changes() { return outside_changes_; }
   bool has_unannounced_writes() const noexcept { return has_unannounced_writes_.load(std::memory_order_relaxed); }
   bool has_presence_lease(int64_t at_ns) const;
   void renew_presence_lease(const LogSession& session);
-  // For an entry that was not appended. No read is covered until raise_floor() has been called afterwards.
+  // No read is covered until raise_floor() has been called afterwards.
+  // For `outside_change`, that raises the floors of all nodes.
   void require_new_floor(FloorCause cause);
   bool needs_new_floor() const;
   // Appends a mark and raises the floor to it. Returns false if the log failed.
@@ -175,6 +178,7 @@ class LogFollower {
   std::atomic<bool> has_unannounced_writes_{false};
   std::atomic<Deadline> unwatched_until_{Deadline::never()};  // written under mutex_
   UnknownOutcomes unknown_outcomes_{clock_};
+  OutsideChangeHistory outside_changes_{clock_};
 
   mutable Mutex mutex_;
   std::shared_ptr<LogSession> session_ RAGFS_GUARDED_BY(mutex_);
@@ -186,6 +190,7 @@ class LogFollower {
   // A mark satisfies only the requests for a new floor that were made before it was sent.
   uint64_t floors_required_ RAGFS_GUARDED_BY(mutex_) = 0;
   uint64_t floors_raised_ RAGFS_GUARDED_BY(mutex_) = 0;
+  uint64_t outside_change_request_ RAGFS_GUARDED_BY(mutex_) = 0;         // floors_required_ after the last such cause
   FloorCause floor_cause_ RAGFS_GUARDED_BY(mutex_) = FloorCause::start;  // of the first request that is not satisfied
   FloorRises unreported_rises_ RAGFS_GUARDED_BY(mutex_) = {};
   int64_t epoch_is_new_until_ns_ RAGFS_GUARDED_BY(mutex_) = INT64_MIN;

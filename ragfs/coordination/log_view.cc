@@ -101,6 +101,10 @@ Validity LogView::check(ObjectId object, Stamp stamp) const noexcept {
   return stamp.position < floor ? Validity::unconfirmed : Validity::valid;
 }
 
+bool LogView::shows_no_change(ObjectId object, Stamp stamp) const noexcept {
+  return stamp.epoch == epoch_ && stamp.position >= std::max(last_gap_.load(), position_in(find_record(object)));
+}
+
 void LogView::reset(uint64_t epoch) {
   ++resets_;
   if (position() != 0 && ::madvise(records_, kRecordTableBytes, MADV_DONTNEED) != 0) {
@@ -109,6 +113,7 @@ void LogView::reset(uint64_t epoch) {
   if (position() != 0) {
     for (LastChanges& changes : last_changes_) changes.previous = changes.latest = 0;
   }
+  last_gap_ = kNoPosition;
   epoch_ = epoch;
   position_ = 0;
   floor_ = kNoPosition;
@@ -151,6 +156,7 @@ void LogView::apply_entry(const LogEntry& entry) {
 }
 
 void LogView::apply_mark(const LogEntry& mark) {
+  if (reports_outside_change(mark)) floor_.store(mark.position, std::memory_order_release);
   const auto own = own_marks_.find(mark.id);
   if (own == own_marks_.end()) return gap_or_foreign_mark_.store(mark.position, std::memory_order_release);
   if (own->second) return floor_.store(mark.position, std::memory_order_release);
@@ -159,6 +165,7 @@ void LogView::apply_mark(const LogEntry& mark) {
 
 void LogView::apply_gap(const LogReply& reply) {
   listing_history_.restart(epoch_, reply.head, reply.entries);
+  last_gap_ = reply.head;
   gap_or_foreign_mark_.store(reply.head, std::memory_order_release);
   if (rule_enabled(Rule::kGapRaisesFloor)) {
     floor_.store(reply.head, std::memory_order_release);

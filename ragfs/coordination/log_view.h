@@ -50,6 +50,9 @@ class LogView {
   // The position of the last gap, or of the last mark of another node. Some node may doubt the entries below it,
   // although check() accepts them here.
   uint64_t last_gap_or_foreign_mark() const noexcept { return gap_or_foreign_mark_.load(std::memory_order_acquire); }
+  // True if the view has applied every entry after `stamp`, and none has changed the record of `object`. It ignores the
+  // floor and open intents, so it must not be used to serve an entry.
+  bool shows_no_change(ObjectId object, Stamp stamp) const noexcept;
   // Includes all entries up to now().
   const ListingHistory& listing_history() const noexcept { return listing_history_; }
   bool has_open_intents() const { return !open_intents_.empty(); }
@@ -58,7 +61,7 @@ class LogView {
   // Forgets everything. Nothing is valid before the next apply().
   void reset(uint64_t epoch);
   // Skips entries that are already applied, and replies whose head is not newer. A gap raises the floor before it
-  // replaces the open intents. The marks of other nodes do not affect check().
+  // replaces the open intents. The marks of other nodes affect check() only if they report an outside change.
   void apply(const LogReply& reply);
   // Until forget_mark(), the mark `id` is this node's own. Older stamps of its objects then need revalidation, or all
   // older stamps if it `raises_floor`. That takes effect before now() shows the mark, in whichever reply it arrives.
@@ -114,6 +117,7 @@ class LogView {
   std::atomic<uint64_t> gap_or_foreign_mark_{kNoPosition};
   std::array<std::atomic<uint64_t>, 2> unchanged_from_{kNoPosition, kNoPosition};  // by kind: the lowest safe stamp
 
+  std::atomic<uint64_t> last_gap_{kNoPosition};
   std::array<LastChanges, kLastChanges> last_changes_;
   std::array<Summary, 2> summaries_;
   ListingHistory listing_history_;

@@ -5,7 +5,6 @@
 #include "ragfs/fs/confirmed_stat.h"
 #include "tests/coherence/hooked_file_system.h"
 #include "tests/coherence/scan_fixture.h"
-#include "tools/stress/shared_log.h"
 
 namespace ragfs {
 namespace {
@@ -78,10 +77,10 @@ TEST_F(Exclusive, OldEntriesAreServedAndThenCheckedOnceForADay) {
     for (int round = 0; round < 2; ++round, run_checks()) EXPECT_EQ(read_files(0, 20) + walk_all(), 0U);
     EXPECT_EQ(checks(), 27 * day);
   }
+  EXPECT_EQ(requests(), 0U);
   skip_ms(24 * kHourMs);
   EXPECT_EQ(read_files(0, 20), 20U);
-  sleep_ms(120'000);
-  EXPECT_EQ(requests() + alarms(), 0U);
+  EXPECT_EQ(alarms(), 0U);
 }
 
 TEST_F(Exclusive, EveryKindOfReadQueuesACheck) {
@@ -110,32 +109,6 @@ TEST_F(Exclusive, EveryKindOfReadQueuesACheck) {
     run_checks();
     EXPECT_EQ(checks(), before + 1) << i;
   }
-}
-
-TEST_F(Exclusive, AnOutsideChangeReachesAllNodesAndSuspendsTheModeForAnHour) {
-  config.use.make_coordinator = std::bind_front(&stress::SharedLog::join, std::make_shared<stress::SharedLog>());
-  create_tree(3);
-  CachedFileSystem other(
-      store, std::make_shared<CoherenceDomain>(CoherenceConfig(), EmbeddedProvider::create({}).value()), config);
-  read_files(0, 3);
-  make_old();
-  ASSERT_TRUE(other.read(ctx, file(0), 0, 0));
-  put(*store, file(0), "new");
-  put(*store, file(1), "new");
-  EXPECT_EQ(content(0), "old");
-  run_checks();
-  EXPECT_EQ(alarms(), 1U);
-  EXPECT_EQ(other.read(ctx, file(0), 0, 0).value().str(), "new");
-  EXPECT_EQ(content(0) + content(1), "newnew");
-  EXPECT_EQ(read_twice_a_second(0, 2, 130), 0U);
-  EXPECT_GT(requests(), 0U);
-  skip_ms(kHourMs - 140'000);
-  EXPECT_FALSE(cached->is_exclusive());
-  sleep_ms(20'000);
-  EXPECT_TRUE(cached->is_exclusive());
-  const uint64_t before = requests();
-  EXPECT_EQ(read_twice_a_second(0, 2, 130), 0U);
-  EXPECT_EQ(requests(), before);
 }
 
 TEST_F(Exclusive, OnlyTheNamesOfOtherProgramsCount) {
@@ -197,8 +170,8 @@ TEST_F(Exclusive, AWriteDuringAListingExplainsOnlyItsOwnSubdirectory) {
 
 TEST_F(Exclusive, AReadThatBypassesTheCacheAnnouncesWhatItFinds) {
   create_tree(2);
-  read_files(0, 2);
   for (const size_t size : {0, 1}) {  // the whole file, and a range
+    read_files(0, 2);
     put(*store, file(size), "new");
     ASSERT_TRUE(cached->read(uncached, file(size), 0, size));
     EXPECT_EQ(alarms(), size + 1);
@@ -362,7 +335,7 @@ TEST_F(Exclusive, TheListingYieldsToVersionChecks) {
   EXPECT_LE(requests(), 52U);  // one worker for 5.5 s
 }
 
-TEST_F(Exclusive, AMarkOutranksTheBulkConfirmation) {
+TEST_F(Exclusive, AMarkOutranksTheTreeScan) {
   restart_with_entries(20);
   read_files(0, 1);
   sleep_ms(20'000);
@@ -439,7 +412,7 @@ TEST_F(Exclusive, EightFilesAreCheckedAtATime) {
 
 TEST_F(Exclusive, AFailedListingIsReportedAndRepeatedWithBackoff) {
   std::vector<int64_t> pauses_s;
-  config.on_bulk_failure = [&](const Error&, int64_t pause_ms) { pauses_s.push_back((pause_ms + 500) / 1'000); };
+  config.on_tree_scan_failure = [&](const Error&, int64_t pause_ms) { pauses_s.push_back((pause_ms + 500) / 1'000); };
   restart_with_entries(150);
   lister->on_page = [&](Result<KeyPage>& page) {
     if (pauses_s.size() < 2) page = fail(ErrorCode::network, "reset");

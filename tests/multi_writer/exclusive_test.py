@@ -95,19 +95,26 @@ def test_an_outside_change_reaches_all_nodes(backend, request, start, tmp_path):
     for name in names:
         finder.call("write", f"/local/{name}", b"old")
         other.wait_for_hit(f"/local/{name}", b"old")
-    if minio:
-        put_objects(minio, {f"{tree[1]['prefix']}/{name}": "new" for name in names})
-    else:
-        with contextlib.closing(sqlite3.connect(tree[1]["db_path"])) as database, database:
-            database.execute("UPDATE files SET data = ? WHERE size = 3", (b"new",))
+
+    def write_outside(text: str) -> None:
+        if minio:
+            put_objects(minio, {f"{tree[1]['prefix']}/{name}": text for name in names})
+        else:
+            with contextlib.closing(sqlite3.connect(tree[1]["db_path"])) as database, database:
+                database.execute("UPDATE files SET data = ? WHERE size = 3", (text.encode(),))
+
+    write_outside("new")
     time.sleep(REVALIDATE_S)
     assert finder.content("/local/first") == b"old"
     wait_for(lambda: count(finder, "outside_change") and "action=outside_change" in finder.log(), finder.log)
-    assert not finder.coordination()["exclusive"]
-    assert other.content("/local/first") == finder.content("/local/second") == b"new"
+    for node in (other, finder):
+        assert {node.content(f"/local/{name}") for name in names} == {b"new"}
+        assert node.coordination()["exclusive"] and node.coordination()["floor_rises"]["outside_change"] == 1
 
+    other.wait_for_hit("/local/keys", b"new")
+    write_outside("end")
     other.call("stat", "/local/keys", {"bypass_cache": "true"})  # as OpenViking's key watcher does
-    assert other.content("/local/keys") == b"new"
+    assert other.content("/local/keys") == b"end"
 
 
 @pytest.mark.parametrize("backend", ["s3", pytest.param("postgresql", marks=pytest.mark.full)])

@@ -13,12 +13,6 @@ bool AgePolicy::is_meant_exclusive() const {
          !tree_.coordinator->is_in_upgrade_period();
 }
 
-bool AgePolicy::is_exclusive() const {
-  if (!is_meant_exclusive()) return false;
-  const int64_t until_ns = suspended_until_ns_;
-  return until_ns == 0 || clock_.now_ns() >= until_ns;
-}
-
 // Not inlined, because hits of recent entries do not need it.
 [[gnu::noinline]] bool AgePolicy::relies_on_log(PathView path, int64_t time_ns) const {
   return may_be_unchecked(time_ns) && !is_in_system_directory(path) &&

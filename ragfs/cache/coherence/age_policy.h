@@ -4,8 +4,6 @@
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
-#include <atomic>
-
 #include "ragfs/cache/coherence/backend_domain.h"
 #include "ragfs/cache/coherence/domain_clock.h"
 #include "ragfs/coordination/unknown_outcomes.h"
@@ -16,14 +14,19 @@ namespace ragfs {
 class AgePolicy {
  public:
   static constexpr int64_t kMaxUncheckedNs = 24 * 3600 * kNsPerSec;
-  static constexpr int64_t kSuspensionNs = 3600 * kNsPerSec;
 
   // The references must outlive this object, and `tree` must stay attached. `revalidate_ns`: 0 = entries stay recent.
   AgePolicy(const DomainClock& clock, const BackendDomain& tree, int64_t revalidate_ns, bool exclusive)
-      : clock_(clock), tree_(tree), revalidate_ns_(revalidate_ns), is_configured_exclusive_(exclusive) {}
+      : clock_(clock),
+        tree_(tree),
+        outside_changes_(tree.coordinator->outside_changes()),
+        revalidate_ns_(revalidate_ns),
+        is_configured_exclusive_(exclusive) {}
 
   const DomainClock& clock() const { return clock_; }
-  bool is_recent(int64_t time_ns) const { return revalidate_ns_ == 0 || !clock_.has_age(time_ns, revalidate_ns_); }
+  bool is_recent(int64_t time_ns) const {
+    return revalidate_ns_ == 0 || !clock_.has_age(time_ns, shortened(revalidate_ns_));
+  }
   // Returns `valid`, `old` or `due`.
   Validity classify(PathView path, int64_t time_ns) const {
     if (is_recent(time_ns)) return Validity::valid;
@@ -39,18 +42,20 @@ class AgePolicy {
   // True if only processes that use the log are expected to write the backend. False during an upgrade period.
   bool is_meant_exclusive() const;
   // The same, but false during a suspension.
-  bool is_exclusive() const;
-  // Makes the mount work as a non-exclusive one for kSuspensionNs.
-  void suspend() { suspended_until_ns_ = clock_.now_ns() + kSuspensionNs; }
+  bool is_exclusive() const { return is_meant_exclusive() && !is_suspended(); }
+  // True while another program keeps writing the backend of a mount that is configured as exclusive.
+  bool is_suspended() const { return is_configured_exclusive_ && outside_changes_.is_repeating(); }
+  // Halves an interval between checks during a suspension, because the mount's users expect no stale read at all.
+  int64_t shortened(int64_t interval_ns) const { return is_suspended() ? interval_ns / 2 : interval_ns; }
 
  private:
   bool may_be_unchecked(int64_t time_ns) const { return is_exclusive() && !clock_.has_age(time_ns, kMaxUncheckedNs); }
 
   const DomainClock& clock_;
   const BackendDomain& tree_;
+  const OutsideChangeHistory& outside_changes_;
   const int64_t revalidate_ns_;
   const bool is_configured_exclusive_;
-  std::atomic<int64_t> suspended_until_ns_{0};  // 0 = never suspended
 };
 
 }  // namespace ragfs

@@ -53,14 +53,15 @@ inline bool may_need_confirmation(const CachePath& at, Validity validity) {
 }
 
 // Reports an entry that needs revalidation for a reason that the entries around it probably share: its age, its epoch
-// or the floor. A mark for its own path or an evicted record is no such reason.
+// or the floor. A mark for its own path, an evicted record or a shorter limit on its age is no such reason.
 void report_to_scanner(const CachePath& at, const CacheHit& entry) {
+  if (!needs_revalidation(entry.validity)) return;
   const EnvelopeInfo& info = entry.envelope.info;
-  if (entry.validity == Validity::due) return at.scanner->report(at.path, info.kind, ScanListener::Event::due);
-  if (entry.validity != Validity::unconfirmed) return;
-  if (CachePath(*at.backend, PathView()).check_subtrees(stamp_of(info)) == Validity::unconfirmed) {
-    at.scanner->report(at.path, info.kind, ScanListener::Event::unconfirmed);
-  }
+  const bool is_shared_reason =
+      entry.validity == Validity::due
+          ? at.ages->is_expired(info.filled_at_ns)
+          : CachePath(*at.backend, PathView()).check_subtrees(stamp_of(info)) == Validity::unconfirmed;
+  if (is_shared_reason) at.scanner->report(at.path, info.kind, ScanListener::Event::needs_revalidation);
 }
 
 // The provider may have a newer entry than one that the log cannot confirm.

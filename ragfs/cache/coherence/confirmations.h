@@ -3,7 +3,7 @@
 // A confirmation says: "a backend read that started at this stamp and time found this version of the object". An entry
 // with that version is as good as a fill of that moment, in whichever provider it is stored, and need not be rewritten.
 // Bounds: 32 bytes per slot. The table grows on demand, up to `max_slots`; slots of expired confirmations are reused.
-// Bulk confirmations share one stamp and time, so they need only 8 bytes per slot (FingerprintSet).
+// The "bulk" confirmations of a tree scan share one stamp and time, so they need only 8 bytes (FingerprintSet).
 // Thread-safety: all methods may be called from any thread. find() takes no lock.
 #pragma once
 

@@ -14,8 +14,7 @@ class ScanListener {
   enum class Event : uint8_t {
     stored,
     used,
-    due,          // a reader found an entry that was too old
-    unconfirmed,  // a reader found an entry below the floor, or of another epoch
+    needs_revalidation,  // a reader found an entry that is too old, below the floor, or of another epoch
   };
 
   virtual ~ScanListener() = default;

@@ -294,6 +294,7 @@ void ReplyChecker::compare_children(const Context& ctx, const CachePath& target,
 
 void ReplyChecker::announce_file_if_unexplained(const Context& ctx, const CachePath& target, const CacheHit& entry,
                                                 Stamp start) {
+  if (entry.validity == Validity::unconfirmed) return outside_.prolong_suspension(target, entry, ctx.deadline);
   const std::vector<Path> changed = outside_.unexplained(target, entry, start, {Path(target.path)}, ctx.deadline);
   if (!changed.empty()) outside_.announce(entry, changed, ctx.deadline);
 }

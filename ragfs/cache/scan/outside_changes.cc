@@ -59,11 +59,23 @@ void OutsideChanges::announce(const CacheHit& entry, std::span<const Path> chang
   MutationPlan plan(*mount_.identity(), mount_.backend().traits());
   for (const Path& path : changed) plan.affect_subtree(path);
   Coordinator& log = *mount_.identity()->coordinator;
-  log.invalidate(plan.log_objects(), deadline);  // if this fails, each node finds the change by its own checks
+  log.report_outside_change(plan.log_objects(), deadline);
   if (log.may_have_missed_write(mount_.ages().clock().age_ns(entry.envelope.info.filled_at_ns))) return;
-  mount_.ages().suspend();
   if (warn_) warn_(changed.front());
   mount_.counters().add(CacheCounter::outside_change);
+}
+
+void OutsideChanges::prolong_suspension(const CachePath& target, const CacheHit& entry, Deadline deadline) {
+  if (!mount_.ages().is_suspended() || is_own_file(target.path)) return;
+  Coordinator& log = *mount_.identity()->coordinator;
+  if (!log.learn_all_intents(Deadline::earlier(deadline, Deadline::in_ms(kLeaseMs)))) return;
+  const Stamp stamp = stamp_of(entry.envelope.info);
+  if (!log.view().shows_no_change(target.backend->object_id(target.path, ObjectKind::file), stamp)) return;
+  for (PathView above = target.path;; above = above.parent()) {
+    if (!log.view().shows_no_change(target.backend->object_id(above, ObjectKind::subtree), stamp)) return;
+    if (above.is_root()) break;
+  }
+  if (target.check_entry(ObjectKind::file, stamp) != Validity::open_intent) log.outside_changes().prolong();
 }
 
 bool OutsideChanges::is_own_write(PathView path) const {

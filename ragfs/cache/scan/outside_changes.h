@@ -2,7 +2,7 @@
 //
 // It appends a mark to the invalidation log, so that this process revalidates the older entries once. An unchanged file
 // is then served without being read again. Paths are relative to the mount.
-// In an exclusive mount, a proven outside change is committed instead, so that it reaches all nodes.
+// In an exclusive mount, a proven outside change makes all nodes revalidate all their older entries.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -36,9 +36,12 @@ class OutsideChanges {
   void erase_mutated(std::vector<Path>& paths, Stamp since) const;
   // True for the files that RAGFS itself writes without the log.
   bool is_own_file(PathView path) const;
-  // Invalidates the subtrees at `changed` for all nodes, warns, and suspends the exclusive mode. Must not be empty.
-  // It only invalidates if a write that this node has missed may have changed `entry`.
+  // Reports the subtrees at `changed` to all nodes, which raise their floors, and warns. Must not be empty.
+  // It does not warn if a write that this node has missed may have changed `entry`.
   void announce(const CacheHit& entry, std::span<const Path> changed, Deadline deadline);
+  // For a file that differs from its unconfirmed `entry`. An earlier report may have covered that change, so it is not
+  // reported again. Unless a mutation explains it, it prolongs a running suspension of this node.
+  void prolong_suspension(const CachePath& target, const CacheHit& entry, Deadline deadline);
 
  private:
   // True if the file has the version that this process wrote last.

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "ragfs/base/pause_point.h"
+#include "ragfs/cache/scan/parallel_listing.h"
 
 namespace ragfs {
 namespace {
@@ -111,6 +112,13 @@ void Scan::cover_listings(size_t max_requests) {
       return;
     }
   }
+}
+
+void Scan::cover_tree(const ReadStart& start, size_t max_requests, std::function<size_t()> allowed_workers) {
+  mount_.cache_path(PathView()).confirmations->reset_bulk(start);
+  ParallelListing listing(ctx_, mount_, lister_, start, std::move(allowed_workers));
+  if (const Result<void> listed = listing.run(max_requests); !listed) error_ = listed.error();
+  requests_ += listing.requests();
 }
 
 void Scan::explore(PathView path, size_t max_requests) {

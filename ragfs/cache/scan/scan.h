@@ -1,8 +1,9 @@
-// Scan: one pass over the ScanPlan of a mount. It sends the listing requests, up to a limit, and confirms the results.
+// Scan: one pass over the keys of a mount. It sends the listing requests, up to a limit, and confirms the results.
 //
 // Thread-safety: not thread-safe.
 #pragma once
 
+#include <functional>
 #include <optional>
 #include <string>
 
@@ -24,6 +25,8 @@ class Scan {
   void cover_listings(size_t max_requests);
   // Lists the tree around `path`, the nearest ancestors first, unless `path` has been covered.
   void explore(PathView path, size_t max_requests);
+  // Lists all keys (ParallelListing), with the stamp of `start`. Discards the confirmations of the previous such call.
+  void cover_tree(const ReadStart& start, size_t max_requests, std::function<size_t()> allowed_workers);
 
   size_t requests() const { return requests_; }
   // The part of requests() that was for pages without any known entry.

@@ -6,7 +6,7 @@
 #include <exception>
 #include <utility>
 
-#include "ragfs/cache/scan/scan.h"
+#include "ragfs/base/check.h"
 
 namespace ragfs {
 namespace {
@@ -16,14 +16,16 @@ constexpr int64_t kKeepLeaseEveryNs = 30 * kNsPerSec;  // LeaseRenewer continues
 constexpr int64_t kMinScanPeriodNs = 100 * kNsPerMs;
 constexpr int64_t kScannerTickNs = 5 * kNsPerSec;
 constexpr size_t kMaxScanRequests = 2'000;  // their confirmations fit in Confirmations::kMaxSlots
+constexpr int64_t kTreeScanTimeoutNs = 60 * kNsPerMinute;
+constexpr int64_t kTreeScanPauseNs = 10 * kNsPerSec;
+constexpr int64_t kMaxTreeScanPauseNs = 5 * kNsPerMinute;
+// The highest price of saving one wait. In S3, it equals that of 25 version checks.
+constexpr size_t kMaxTreeRequestsPerEntry = 2;
+constexpr int64_t kTypicalVersionCheckNs = 20 * kNsPerMs;
 
 // The last quarter of `revalidate_ms` is for scans that take longer than the previous one, and for a retry.
 int64_t scan_period_ns(const CachedMountConfig& config) {
   return std::max(config.revalidate_ms * kNsPerMs / 4 * 3, kMinScanPeriodNs);
-}
-
-bool has_waited(ScanListener::Event event) {
-  return event == ScanListener::Event::due || event == ScanListener::Event::unconfirmed;
 }
 
 }  // namespace
@@ -39,13 +41,14 @@ Scanner::Scanner(MountState& mount, const DomainClock& clock, const FillCoordina
                  const CachedMountConfig& config, std::atomic<int>& active_scanners)
     : mount_(mount),
       clock_(clock),
+      fills_(fills),
       lister_(config.key_lister),
+      on_tree_scan_failure_(config.on_tree_scan_failure),
       requests_per_minute_(config.scan_requests_per_minute),
       max_requests_(max_requests(config)),
       period_ns_(scan_period_ns(config)),
       active_scanners_(active_scanners),
-      bulk_(mount, fills, config),
-      tokens_(2.0 * static_cast<double>(max_requests_)),
+      budget_(max_requests_, ParallelListing::kMaxRequests),
       refilled_at_ns_(clock.now_ns()) {}
 
 Scanner::~Scanner() {
@@ -54,21 +57,20 @@ Scanner::~Scanner() {
 }
 
 void Scanner::report(PathView path, ObjectKind kind, Event event) {
-  if (mount_.ages().is_exclusive()) {
-    if (event == Event::unconfirmed) bulk_.request();
-    return;
-  }
+  const bool has_waited = event == Event::needs_revalidation;
+  if (!has_waited && mount_.ages().is_exclusive()) return;
+  if (has_waited) check_ends_ns_[checks_++ % check_ends_ns_.size()] = clock_.now_ns() + kTypicalVersionCheckNs;
+
   const MutexLock lock(mutex_);
   if (reports_.size() < kMaxReports) reports_.push_back({Path(path), kind, event});
   if (!task_.has_thread()) {
-    next_scan_ns_ = clock_.now_ns() + period_ns_;
+    next_scan_ns_ = clock_.now_ns() + mount_.ages().shortened(period_ns_);
     (void)task_.wake_at(Deadline::in_ns(std::min(period_ns_, kScannerTickNs)));  // or the next call tries again
   }
-  if (has_waited(event) || reports_.size() >= kMaxReports / 4) (void)task_.wake();
+  if (has_waited || reports_.size() >= kMaxReports / 4) (void)task_.wake();
 }
 
 std::string Scanner::warning() const {
-  if (mount_.ages().is_exclusive()) return bulk_.warning();
   const MutexLock lock(mutex_);
   return warning_;
 }
@@ -97,29 +99,50 @@ std::vector<Scanner::Report> Scanner::take_reports() {
 
 void Scanner::step(const std::vector<Report>& reports) {
   const int64_t now_ns = clock_.now_ns();
+  const bool is_exclusive = mount_.ages().is_exclusive();
+  if (std::exchange(was_exclusive_, is_exclusive) != is_exclusive) next_scan_ns_ = now_ns;
   std::vector<PathView> unconfirmed;
-  for (const auto& [path, kind, event] : reports) {
-    const Result<std::string> key = lister_->key_of(path);
-    if (!key) continue;
-    const double uses = event == Event::stored ? 0 : 1;
-    plan_.add_key(*key, kind != ObjectKind::file, uses, now_ns);
-    if (kind == ObjectKind::listing) plan_.add_listing(path, uses, now_ns);
-    if (has_waited(event)) unconfirmed.push_back(path);
+  for (const Report& report : reports) {
+    if (!is_exclusive) add_to_plan(report, now_ns);
+    if (report.event == Event::needs_revalidation) unconfirmed.push_back(report.path);
   }
   update_use(!unconfirmed.empty(), now_ns);
-  const double refill = requests_in(now_ns - std::exchange(refilled_at_ns_, now_ns));
-  tokens_ = std::max(tokens_, std::min(tokens_ + refill, static_cast<double>(max_requests_)));
-  if (!is_in_use_ || task_.stopping() || (unconfirmed.empty() && now_ns < next_scan_ns_)) return;
+  budget_.refill(requests_in(now_ns - std::exchange(refilled_at_ns_, now_ns)));
 
   const CachePath root = mount_.cache_path(PathView());
-  if (!root.make_current(Deadline::in_ns(kScannerTickNs))) return;
-  if (scanned_at_.epoch == 0) scanned_at_ = root.view().now();
-  // A gap or a new epoch voids all confirmations.
-  if (now_ns >= next_scan_ns_ || root.check_subtrees(scanned_at_) == Validity::unconfirmed) {
-    scanned_at_ = root.view().now();
+  if (tree_scan_.time_ns != 0 && mount_.ages().is_expired(tree_scan_.time_ns)) {
+    tree_scan_ = {};
+    root.confirmations->reset_bulk({});  // releases their memory
+  }
+  wants_tree_scan_ = is_exclusive && (wants_tree_scan_ || !unconfirmed.empty()) && !is_tree_confirmed();
+  const bool is_time = now_ns >= next_scan_ns_;
+  const bool has_work = is_exclusive ? wants_tree_scan_ && is_time && budget_.has_reserve()
+                                     : is_in_use_ && (is_time || !unconfirmed.empty());
+  if (!has_work || task_.stopping()) return;
+
+  const ReadStart start = fills_.begin_fill(root, Deadline::in_ns(kScannerTickNs));
+  if (start.stamp.epoch == 0) return;
+  if (is_exclusive) return scan_tree(start);
+  if (scanned_at_.epoch == 0) scanned_at_ = start.stamp;
+  // A rise of the floor voids all confirmations.
+  if (is_time || root.check_subtrees(scanned_at_) == Validity::unconfirmed) {
+    scanned_at_ = start.stamp;
     scan_plan();
   }
   for (const PathView path : unconfirmed) explore(path);
+}
+
+void Scanner::add_to_plan(const Report& report, int64_t now_ns) {
+  const Result<std::string> key = lister_->key_of(report.path);
+  if (!key) return;
+  const double uses = report.event == Event::stored ? 0 : 1;
+  plan_.add_key(*key, report.kind != ObjectKind::file, uses, now_ns);
+  if (report.kind == ObjectKind::listing) plan_.add_listing(report.path, uses, now_ns);
+}
+
+bool Scanner::is_tree_confirmed() const {
+  const Validity root = mount_.cache_path(PathView()).check_subtrees(tree_scan_.stamp);
+  return root == Validity::valid || root == Validity::open_intent;
 }
 
 // Use is derived from the counters, so that a hit has nothing to report.
@@ -134,6 +157,7 @@ void Scanner::update_use(bool was_read, int64_t now_ns) {
   const bool is_in_use = now_ns < in_use_until_ns_ && mount_.uses_cache() && !mount_.ages().is_exclusive();
   if (std::exchange(is_in_use_, is_in_use) != is_in_use) {
     active_scanners_ += is_in_use ? 1 : -1;
+    RAGFS_DCHECK(active_scanners_ >= 0);
     set_warning("");
   }
   if (is_in_use && now_ns - lease_kept_at_ns_ >= kKeepLeaseEveryNs) {
@@ -147,38 +171,94 @@ double Scanner::requests_in(int64_t duration_ns) const {
   return minutes * static_cast<double>(requests_per_minute_) / std::max(active_scanners_.load(), 1);
 }
 
-Context Scanner::scan_context() const {
+Context Scanner::scan_context(int64_t timeout_ns) const {
   Context ctx;
-  ctx.deadline = Deadline::in_ns(next_scan_ns_ - clock_.now_ns());
+  ctx.deadline = Deadline::in_ns(timeout_ns);
   ctx.cancellation = &task_.cancellation();
   return ctx;
 }
 
+int64_t Scanner::back_off(const Error& error, int64_t max_pause_ns) {
+  constexpr int64_t kMaxDoublings = 16;
+  const int64_t doubled_ns = std::min(max_pause_ns / 8, kTreeScanPauseNs) << std::min(failures_++, kMaxDoublings);
+  const int64_t pause_ns = ParallelListing::is_lasting(error.code) ? max_pause_ns : std::min(doubled_ns, max_pause_ns);
+  next_scan_ns_ = clock_.now_ns() + pause_ns;
+  set_warning(
+      fmt::format("the last scan failed ({}), so reads may wait for a version check; check that the store "
+                  "allows recursive listings of the mount's prefix",
+                  kind_name(error.code)));
+  return pause_ns;
+}
+
+void Scanner::scan_tree(const ReadStart& start) {
+  constexpr size_t kMaxRequests = ParallelListing::kMaxRequests;
+  wants_tree_scan_ = false;
+  next_scan_ns_ = start.time_ns + kTreeScanPauseNs;
+  const size_t entries = fills_.tiers().entry_count().value_or(kMaxRequests);
+  const size_t allowed = std::min(entries * kMaxTreeRequestsPerEntry, kMaxRequests);
+  if (allowed < tree_requests_) return set_warning("");
+
+  tree_scan_ = {.stamp = {}, .time_ns = start.time_ns};
+  const Context ctx = scan_context(kTreeScanTimeoutNs);
+  Scan scan(ctx, mount_, *lister_, clock_, plan_);
+  scan.cover_tree(start, allowed, [this] { return allowed_workers(); });
+  RAGFS_DCHECK(scan.requests() <= allowed);
+  budget_.spend_reserve(scan.requests());
+  next_scan_ns_ = clock_.now_ns() + kTreeScanPauseNs;
+
+  const std::optional<Error>& error = scan.error();
+  if (task_.stopping() || (error && error->code == ErrorCode::cancelled)) return set_warning("");
+  if (error && error->code != ErrorCode::too_large) {
+    const int64_t pause_ns = back_off(*error, kMaxTreeScanPauseNs);
+    if (on_tree_scan_failure_) on_tree_scan_failure_(*error, pause_ns / kNsPerMs);
+    return;
+  }
+  failures_ = 0;
+  tree_scan_ = start;
+  // A scan that was cut short is repeated only if it can get much further.
+  tree_requests_ = error ? std::min(scan.requests() * 3 / 2, kMaxRequests) : scan.requests();
+  const bool has_few_entries = scan.requests() == allowed && allowed < kMaxRequests;
+  if (!error || has_few_entries) return set_warning("");
+  set_warning(
+      "the tree is too large to confirm all entries after a start, so some wait for one version check; mount a "
+      "longer prefix if that matters");
+}
+
+size_t Scanner::allowed_workers() const {
+  if (lister_->is_throttled()) return 0;
+  // Each waiting read takes the place of a worker. One remains, because the scan ends the version checks.
+  size_t reads = fills_.file_flights().active() + fills_.listing_flights().active();
+  const int64_t now_ns = clock_.now_ns();
+  for (const std::atomic<int64_t>& end_ns : check_ends_ns_) {
+    if (end_ns > now_ns) ++reads;
+  }
+  return ParallelListing::kMaxWorkers - std::min(reads, ParallelListing::kMaxWorkers - 1);
+}
+
 void Scanner::scan_plan() {
   plan_.begin_scan(clock_.now_ns());
-  next_scan_ns_ = clock_.now_ns() + period_ns_;
-  const size_t allowed = std::min(static_cast<size_t>(std::max(tokens_, 0.0)), max_requests_);
-  const Context ctx = scan_context();
+  next_scan_ns_ = clock_.now_ns() + mount_.ages().shortened(period_ns_);
+  const size_t allowed = std::min(static_cast<size_t>(std::max(budget_.tokens(), 0.0)), max_requests_);
+  const Context ctx = scan_context(next_scan_ns_ - clock_.now_ns());
   Scan scan(ctx, mount_, *lister_, clock_, plan_);
   scan.cover_ranges(allowed - std::min(listing_requests_, allowed / 4));
   listing_requests_ = 0;
   for (const auto& [directory, requests] : plan_.pending_listings()) listing_requests_ += requests;
   scan.cover_listings(allowed);
   if (!scan.error()) scan.cover_ranges(allowed);
-  tokens_ = std::min(tokens_ - static_cast<double>(scan.requests()), static_cast<double>(max_requests_));
+  budget_.spend(scan.requests());
+  budget_.drop_initial_surplus();
 
   const size_t missed = plan_.pending_cached_ranges() + plan_.pending_listings().size();
   needed_requests_ = scan.requests() - scan.speculative_requests() + missed;
   explored_requests_ = 0;
   if (const std::optional<Error>& error = scan.error()) {
-    const bool is_lasting = error->code == ErrorCode::permission_denied || error->code == ErrorCode::not_supported;
-    if (!is_lasting) next_scan_ns_ = clock_.now_ns() + period_ns_ / 8;
+    back_off(*error, period_ns_);
     explored_requests_ = kMaxScanRequests;
-    set_warning(
-        fmt::format("the last scan failed ({}), so reads may wait for a version check; check that the store "
-                    "allows recursive listings of the mount's prefix",
-                    kind_name(error->code)));
-  } else if (missed > 0) {
+    return;
+  }
+  failures_ = 0;
+  if (missed > 0) {
     const bool budget_helps = !ctx.deadline.expired() && allowed < kMaxScanRequests;
     set_warning(fmt::format(
         "scans cover only the most used entries, and other reads wait for a version check; raise {}revalidate_ms{}",
@@ -192,12 +272,12 @@ void Scanner::scan_plan() {
 // Takes half of the requests that the next scan will not need, and leaves the rest for other parts of the tree.
 void Scanner::explore(PathView path) {
   const double shortfall = static_cast<double>(needed_requests_) - requests_in(next_scan_ns_ - clock_.now_ns());
-  const double spare = tokens_ - std::max(shortfall, 0.0);
+  const double spare = budget_.tokens() - std::max(shortfall, 0.0);
   if (spare < 1 || needed_requests_ + explored_requests_ >= kMaxScanRequests) return;
-  const Context ctx = scan_context();
+  const Context ctx = scan_context(next_scan_ns_ - clock_.now_ns());
   Scan scan(ctx, mount_, *lister_, clock_, plan_);
   scan.explore(path, static_cast<size_t>((spare + 1) / 2));
-  tokens_ -= static_cast<double>(scan.requests());
+  budget_.spend(scan.requests());
   explored_requests_ += scan.error() ? kMaxScanRequests : scan.requests();  // after an error, wait for the next scan
 }
 

@@ -1,14 +1,20 @@
 // Scanner: revalidates the cached entries of an object store in the background (docs/internals/consistency.md,
 // "Scans").
 //
-// Readers report what they cache and use. While the mount is in use, one thread runs a Scan of those objects before
-// they are due, and keeps the epoch lease. If a reader has needed the backend all the same, it scans the surrounding
-// tree. While the mount is exclusive, there are no such scans, and unconfirmed entries go to the BulkConfirmer.
-// Bounds: a token bucket limits the requests. Reports are dropped while kMaxReports are queued.
+// Readers report the entries that need revalidation, for whichever reason, and one thread confirms them with a Scan.
+// The mount's mode decides only what it lists, and for how long the confirmations last (AgePolicy):
+//
+// - Exclusive: the whole tree, when a reader needs it. That lasts for a day, or until the floor rises.
+// - Otherwise: the cached ranges (ScanPlan), before they are due, for as long as the mount is in use. The thread also
+//   keeps the epoch lease, and lists the surroundings of an entry that the plan has missed.
+//
+// Bounds: ScanBudget limits the requests. Reports are dropped while kMaxReports are queued.
 // Thread-safety: all methods may be called from any thread. Only the destructor waits for a scan.
 #pragma once
 
+#include <array>
 #include <atomic>
+#include <functional>
 #include <memory>
 #include <string>
 #include <vector>
@@ -16,7 +22,10 @@
 #include "ragfs/base/periodic_task.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/cache/mount_state.h"
-#include "ragfs/cache/scan/bulk_confirmer.h"
+#include "ragfs/cache/read/fill_coordinator.h"
+#include "ragfs/cache/scan/parallel_listing.h"
+#include "ragfs/cache/scan/scan.h"
+#include "ragfs/cache/scan/scan_budget.h"
 #include "ragfs/cache/scan/scan_plan.h"
 
 namespace ragfs {
@@ -38,10 +47,7 @@ class Scanner final : public ScanListener {
   // The kind `subtree` stands for a directory in KnownDirectories. The first call starts the thread.
   void report(PathView path, ObjectKind kind, Event event) override;
   // Interrupts a running scan, and starts no further one.
-  void stop() {
-    task_.request_stop();
-    bulk_.stop();
-  }
+  void stop() { task_.request_stop(); }
   // Why the last scan was incomplete and what to do, or "". Names no server or path.
   std::string warning() const;
 
@@ -56,31 +62,47 @@ class Scanner final : public ScanListener {
   Deadline run();
   std::vector<Report> take_reports();
   void step(const std::vector<Report>& reports);
+  void add_to_plan(const Report& report, int64_t now_ns);
   void update_use(bool was_read, int64_t now_ns);
   double requests_in(int64_t duration_ns) const;
+  // True after a tree scan, until the floor or a commit of the root voids its confirmations.
+  bool is_tree_confirmed() const;
+  void scan_tree(const ReadStart& start);
+  size_t allowed_workers() const;
   void scan_plan();
   void explore(PathView path);
-  Context scan_context() const;
+  // Sets the warning and the time of the next attempt. Returns the pause until then.
+  int64_t back_off(const Error& error, int64_t max_pause_ns);
+  Context scan_context(int64_t timeout_ns) const;
   void set_warning(std::string warning);
 
   MountState& mount_;
   const DomainClock& clock_;
+  const FillCoordinator& fills_;
   const std::shared_ptr<KeyLister> lister_;
+  const std::function<void(const Error&, int64_t pause_ms)> on_tree_scan_failure_;
   const int64_t requests_per_minute_;
   const size_t max_requests_;
   const int64_t period_ns_;
   std::atomic<int>& active_scanners_;
-  BulkConfirmer bulk_;
+  // A ring with the estimated ends of the readers' latest version checks.
+  std::array<std::atomic<int64_t>, ParallelListing::kMaxWorkers> check_ends_ns_{};
+  std::atomic<size_t> checks_{0};
 
   // Used by the thread only.
   ScanPlan plan_;
+  bool was_exclusive_ = false;  // at the last step
   bool is_in_use_ = false;
   uint64_t lookups_ = 0;  // the mount's hits and misses
   int64_t in_use_until_ns_ = 0;
   int64_t lease_kept_at_ns_ = 0;
-  double tokens_;
+  ScanBudget budget_;
   int64_t refilled_at_ns_;
   int64_t next_scan_ns_ = 0;      // report() sets it before it starts the thread
+  int64_t failures_ = 0;          // of consecutive scans
+  bool wants_tree_scan_ = false;  // a reader has asked for one, which may have to wait for the budget
+  ReadStart tree_scan_;           // of the last one; without a stamp if that has failed
+  size_t tree_requests_ = 1;      // that the next one will need, judging from the last one
   Stamp scanned_at_;              // of the oldest page that the plan counts as covered
   size_t needed_requests_ = 0;    // by the next scan, judging from the last one
   size_t listing_requests_ = 0;   // the part of those for single directories

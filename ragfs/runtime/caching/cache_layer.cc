@@ -99,18 +99,17 @@ SlowCalls log_slow_calls(const std::shared_ptr<Log>& log, int64_t threshold_ms, 
 std::function<void(PathView)> log_outside_changes(const std::shared_ptr<Log>& log, const Path& mount) {
   return [log, mount](PathView path) {
     constexpr std::string_view kReason =
-        "another program has changed this exclusive mount, so reads may have been stale. For an hour, old entries are "
-        "checked before they are served. If that program is expected, set `exclusive: false`";
+        "another program has changed this exclusive mount, so reads may have been stale. All processes now check their "
+        "entries again. If that program is expected, set `exclusive: false`";
     log->write_rate_limited(LogLevel::warn, fmt::format("action=outside_change mount={} path={} reason=\"{}\"",
                                                         log_value(mount.text()), log_value(path.text()), kReason));
   };
 }
 
-std::function<void(const Error&, int64_t)> log_bulk_failures(const std::shared_ptr<Log>& log, const Path& mount) {
+std::function<void(const Error&, int64_t)> log_tree_scan_failures(const std::shared_ptr<Log>& log, const Path& mount) {
   return [log, mount](const Error& error, int64_t pause_ms) {
-    log->write_rate_limited(LogLevel::warn,
-                            fmt::format("action=bulk_confirmation_failed mount={} retry_after_ms={} reason={}",
-                                        log_value(mount.text()), pause_ms, log_value(error.text())));
+    log->write_rate_limited(LogLevel::warn, fmt::format("action=tree_scan_failed mount={} retry_after_ms={} reason={}",
+                                                        log_value(mount.text()), pause_ms, log_value(error.text())));
   };
 }
 
@@ -237,7 +236,7 @@ CachedMountConfig CacheLayer::mount_config(const OpenedMount& mount) const {
   }
   config.exclusive = mount.config.is_exclusive() && !config.use.shared && !traits.process_local;
   config.on_outside_change = log_outside_changes(log_, path);
-  config.on_bulk_failure = log_bulk_failures(log_, path);
+  config.on_tree_scan_failure = log_tree_scan_failures(log_, path);
   if (config_.is_long_running) config.key_lister = std::shared_ptr<KeyLister>(mount.backend, services.key_lister);
   config.scan_requests_per_minute = config_.cache.scan_requests_per_minute;
   // A database's own search needs fewer statements than a single command's first one, or than a version check per file.
