@@ -3,7 +3,6 @@
 """Measures which share of the file contents a shared cache still reads from S3; see bench/README.md."""
 
 import argparse
-import contextlib
 import json
 import os
 import signal
@@ -22,22 +21,16 @@ from demo_engines import ENGINES, MooncakeMaster, Redis, installed_package  # no
 from demo_nodes import Node, Site  # noqa: E402
 from engine_servers import private_network  # noqa: E402
 from fake_models import FakeModels  # noqa: E402
+from harness.cache_clusters import new_site  # noqa: E402
 from hosts import Host  # noqa: E402
 from openviking_environment import Environment  # noqa: E402
 from openviking_rows import RESOURCES, page  # noqa: E402
 from openviking_server import Server, s3_storage  # noqa: E402
 from paired import in_parallel, print_table, progress  # noqa: E402
-from support import BUILD  # noqa: E402
 
 PAGES = {f"d{directory:02}/p{number}.md": page(directory, number) for directory in range(20) for number in range(10)}
 SSD_FILES, SSD_FILE_BYTES, SSD_READ_INTERVAL_S = 600, 64 << 10, 0.2
 TARGETS = {"second_host_from_backend": 0.02, "after_deploy_from_backend": 0.02, "mooncake_ssd_from_backend": 0.05}
-
-
-@contextlib.contextmanager
-def new_site():
-    with tempfile.TemporaryDirectory() as home, Site(Path(home), BUILD / "ragfs") as site:
-        yield site
 
 
 def share_fetched(requests: list, prefix: str, paths) -> float:

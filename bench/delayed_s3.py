@@ -138,9 +138,13 @@ class DelayedBucket:
                 env={**CREDENTIALS, "AWS_ENDPOINT_URL": self.endpoint})
         self.set_object(".ragfs-s3-epoch", None)  # the servers would warn that their prefixes are inside another tree
 
-    def clone(self, directory: str, target: str) -> None:
-        """Copies an uploaded directory by linking MinIO's files. Uploading each copy would take minutes."""
+    def copy(self, directory: str, target: str) -> None:
+        """Copies the objects in a directory by linking MinIO's files. Uploading each copy would take minutes."""
         shutil.copytree(self._objects / directory, self._objects / target, copy_function=os.link)
+
+    def clone(self, directory: str, target: str) -> None:
+        """Like copy() for an uploaded directory, and gives the target and its ancestors markers."""
+        self.copy(directory, target)
         for path in (Path(target), *Path(target).parents[:-1]):
             shutil.copytree(self._objects / f"{directory}{MARKER_SUFFIX}", self._objects / f"{path}{MARKER_SUFFIX}",
                             dirs_exist_ok=True)

@@ -92,6 +92,16 @@ def shared_cache(result: dict) -> list[str]:
                     Row("second pass through Mooncake's SSD", "mooncake_ssd_from_backend", target="<= 0.05"))]
 
 
+def degraded(result: dict) -> list[str]:
+    columns = {"mean_ms": "mean read, ms", "uncached_ms": "without a cache, ms", "from_backend": "share from S3",
+               "degraded_s": "reported as degraded, s"}
+    return [table(["case", *columns.values()],
+                  ([name.replace("_", ", "), *(row[key] for key in columns)] for name, row in result["cases"].items())),
+            figures(result, Row("mean read over that without a cache, worst", "mean_over_uncached", target="<= 1.5"),
+                    Row("share from S3 with a lost node, worst", "from_backend", target="<= 0.5"),
+                    Row("wrong reads", "wrong_reads", target="<= 0"))]
+
+
 def python(result: dict) -> list[str]:
     calls = {"first_read": ("first read", ""), "read": ("read", ">= 10"), "read_1_mib": ("read of 1 MiB", ""),
              "stat": ("stat", ">= 8"), "ls_small": ("ls of a small directory", ">= 5"),

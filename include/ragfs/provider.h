@@ -122,6 +122,10 @@ class CacheProvider {
   virtual std::string_view name() const = 0;
   virtual const ProviderCapabilities& capabilities() const = 0;
 
+  // Returns the address of the node that holds `key`, or "" if it is unknown, which is the default. Must not block.
+  // RAGFS bypasses a failing node, keeps using the others, and names the node in its health report.
+  virtual std::string node_of(const CacheKey& /*key*/) const { return {}; }
+
   // Hint that a get() with this CacheKey::hash() follows. An in-process provider may prefetch its index into the CPU
   // cache. The default does nothing.
   virtual void prefetch(uint64_t key_hash) const noexcept;

@@ -22,7 +22,8 @@ struct HostServerConfig {
   int socket_fd = -1;
   char* arena = nullptr;
   uint64_t arena_bytes = 0;
-  uint32_t workers = 8;
+  // A call to a failed node occupies its worker beyond the caller's timeout, so this exceeds `sdk_concurrency`.
+  uint32_t workers = 48;
 };
 
 class HostServer {

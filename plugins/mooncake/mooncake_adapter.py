@@ -17,6 +17,7 @@ import heapq
 import importlib.metadata
 import itertools
 import os
+import random
 import re
 import sys
 import threading
@@ -349,7 +350,10 @@ class Store:
         return self.client.batch_remove(keys, True) if keys else []
 
     def get(self, items: Items) -> list[int]:
-        codes = self.get_codes(items.keys, items.addresses, items.capacities)
+        if outage := self.nodes.outage():
+            codes = self.get_codes_except(items, self.nodes.lost_keys(items.keys, outage))
+        else:
+            codes = self.get_codes(items.keys, items.addresses, items.capacities)
         if min(codes) > 0:  # fast path: all keys hit. OK is 0, so it also serves as the last two fields of a Result.
             results = [OK] * (RESULT_FIELDS * len(codes))
             results[1::RESULT_FIELDS] = codes  # a positive code is the size of the value
@@ -359,6 +363,12 @@ class Store:
             codes = [READ_FAILED if code == RPC_FAILED else code for code in codes]
         return flatten((OK, code, 0, 0) if code > 0 else self.handle_failed_get(code, *one)
                        for code, *one in zip(codes, items.keys, items.addresses, items.capacities))
+
+    def get_codes_except(self, items: Items, lost: set[str]) -> list[int]:
+        """The `lost` keys fail at once. A transfer from their node would delay the whole batch for a second."""
+        others = [one for one in zip(items.keys, items.addresses, items.capacities) if one[0] not in lost]
+        codes = iter(self.get_codes(*map(list, zip(*others))) if others else [])
+        return [NO_TRANSFER if key in lost else next(codes) for key in items.keys]
 
     def master_responds(self, key: str) -> bool:
         try:
@@ -417,6 +427,8 @@ class Store:
         for preferred in (False, True):
             pending = [i for i, flags in enumerate(items.flags) if bool(flags & PREFERRED) == preferred]
             config = self.preferred_config if preferred else self.default_config
+            if (outage := self.nodes.outage()) and outage.working and config.preferred_segment not in outage.working:
+                config = self.config(config.replica_num, random.choice(outage.working), preferred)
             for _ in range(3):
                 self.replace(items, pending, config, codes)
                 # These codes mean that nothing was stored, so a retry cannot apply the put twice. NOT_FOUND: a

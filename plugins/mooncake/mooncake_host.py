@@ -46,7 +46,7 @@ REPLY_BIT = 0x8000
 HELLO, PING, HEALTH, GET, PUT, ERASE, PUT_TX, WARNINGS, UNMOUNT_DISK, PROBE_SPACE, ERASE_PREFIX = range(1, 12)
 MAX_PACKET = HEADER.size + (96 << 10)
 
-WORKERS = 8
+WORKERS = 48  # as in plugins/host/host_server.h
 MAX_FRAMES = 64  # per call of receive_frames()
 HANDOVER_S = 0.01  # after a call has run this long, another thread takes over reading
 CLOSE_S = 8.0  # a call to a dead master takes four seconds to fail; the parent enforces its own deadline

@@ -9,6 +9,7 @@ import os
 import re
 import socket
 import threading
+import time
 import urllib.parse
 from collections.abc import Iterator
 from typing import NamedTuple
@@ -17,6 +18,7 @@ from mooncake_disk import INTERNAL_PREFIX
 
 PEER_TO_PEER = "P2PHANDSHAKE"  # the metadata_server that needs no server
 CONNECT_S = 1
+OUTAGE_S = 10  # a failed node is avoided for this long, unless another check has ended by then
 NO_SPACE, NO_TRANSFER = -200, -800
 MASTER_FAILED = (-900, -901)
 ABSENT = (-702, -703, -704, -710, -712)  # the object has just been removed, or is being written
@@ -82,6 +84,14 @@ class Writer(NamedTuple):
     storage: str  # what that client contributes: "nothing", "memory", or also a "disk"
 
 
+class Outage(NamedTuple):
+    """The result of a check that some nodes have failed."""
+
+    failed: frozenset[str]  # their addresses
+    working: list[str]  # the segment names of the others
+    until: float  # of time.monotonic()
+
+
 class NodeProbe:
     """Tests a transfer from each node, because the master answers normally while nodes cannot reach each other.
 
@@ -98,6 +108,7 @@ class NodeProbe:
         self.client, self.config, self.has_segment = client, config, storage != "nothing"
         self.writer = Writer(client.get_hostname(), storage)
         self.has_free_key = True
+        self.last_outage: Outage | None = None
         config.with_hard_pin = True
         config.preferred_segment = client.get_hostname() if self.has_segment else ""
         self.buffers = (ctypes.c_char * self.VALUE_BYTES * len(self.KEYS))()
@@ -118,6 +129,8 @@ class NodeProbe:
             nodes = self.find_nodes()
             self.has_free_key = len(nodes) < len(self.KEYS)
             writers, failed = self.read(nodes)
+            working = [writer.name for writer in writers.values() if writer.storage != "nothing"]
+            self.last_outage = Outage(frozenset(failed), working, time.monotonic() + OUTAGE_S) if failed else None
             # Our own object may be among those that have failed, and must not be stored again at every check.
             if not failed and (key := self.key_to_store(nodes, writers)):
                 self.store(key, nodes)
@@ -128,6 +141,22 @@ class NodeProbe:
             advice += "; a node announces a loopback address if its master_server_addr is one"
         raise Unreachable(f"the storage node at {', '.join(failed)} cannot be read (error {min(failed.values())}); "
                           + advice)
+
+    def outage(self) -> Outage | None:
+        outage = self.last_outage
+        return outage if outage and time.monotonic() < outage.until else None
+
+    def lost_keys(self, keys: list[str], outage: Outage) -> set[str]:
+        """Returns the keys whose copies in memory are all on failed nodes."""
+        return {key for key, addresses in self.locate(list(set(keys))).items() if outage.failed.issuperset(addresses)}
+
+    def locate(self, keys: list[str]) -> dict[str, list[str]]:
+        """Returns the addresses of the segments that hold each key. Omits the keys that are in none."""
+        found = {}
+        for key, replicas in (self.client.batch_get_replica_desc(keys) if keys else {}).items():
+            for replica in filter(lambda one: one.is_memory_replica(), replicas):
+                found.setdefault(key, []).append(replica.get_memory_descriptor().buffer_descriptor.transport_endpoint)
+        return found
 
     def key_to_store(self, nodes: dict[str, str], writers: dict[str, Writer]) -> str:
         """Returns "" if this client need not store a test object, or if no key is free."""
@@ -155,9 +184,7 @@ class NodeProbe:
         if min(codes) < 0:
             raise Unreachable(f"the master returned error {min(codes)}")
         keys = [key for key, code in zip(self.KEYS, codes) if code > 0]
-        replicas = self.client.batch_get_replica_desc(keys) if keys else {}
-        return {key: replica.get_memory_descriptor().buffer_descriptor.transport_endpoint
-                for key in replicas for replica in replicas[key] if replica.is_memory_replica()}
+        return {key: addresses[-1] for key, addresses in self.locate(keys).items()}
 
     def read(self, nodes: dict[str, str]) -> tuple[dict[str, Writer], dict[str, int]]:
         """Returns the writer of each key, and the error code for the address of each node that has failed."""

@@ -81,7 +81,11 @@ void FailoverClient::start_failover() {
       const std::lock_guard lock(self->mutex_);
       failed_index = self->current_index_;
     }
-    for (size_t step = 1; step < self->addresses_.size(); ++step) {
+    // A probe also fails if its key belongs to another worker that has failed. No other worker could answer it either.
+    std::shared_ptr<KVClient> current = self->client();
+    const bool is_needed = current != nullptr && !current->HealthCheck().IsOk();
+    current.reset();  // this thread must not wait for its destructor
+    for (size_t step = 1; is_needed && step < self->addresses_.size(); ++step) {
       std::shared_ptr<KVClient> unused;
       if (!self->connect_to((failed_index + step) % self->addresses_.size(), &unused).IsOk()) continue;
       destroy_in_background(std::move(unused));

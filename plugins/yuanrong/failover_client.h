@@ -41,7 +41,8 @@ class FailoverClient : public std::enable_shared_from_this<FailoverClient> {
   datasystem::Status probe() const;
   // The latest result of a SplitDetector, which runs on a thread from connect() until shut_down().
   bool is_cluster_split() const { return detector_.is_split(); }
-  // Tries each other worker once, on a background thread. Does nothing if a failover is already running.
+  // Tries each other worker once, on a background thread. Does nothing if a failover is already running, or if the
+  // current worker responds.
   void start_failover();
   // Shuts the client down, in the background if its worker is unreachable.
   void shut_down();

@@ -329,7 +329,7 @@ TEST(EngineHost, SigtermClosesOrAbandonsEngine) {
 }
 
 TEST(EngineHost, QueuedGetsAreBatched) {
-  constexpr int kGets = 60;
+  constexpr int kGets = 300;  // far more than the host has workers
   EngineConfig config = ExampleEngine().config(false);
   config.command = {built("ragfs-engine-host"), built("libragfs_engine_slow.so")};
   engine::EngineStats stats;

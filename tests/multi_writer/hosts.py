@@ -92,6 +92,7 @@ class Link:
     `requests` counts HTTP requests by method, except that those for the epoch record count as "epoch".
     Each HTTP request is delayed by `delay_s`. The share `error_ratio` of them gets status 503 instead.
     A request whose first line matches the pattern `no_space_for` gets status 507.
+    The replies of any protocol are delayed by `reply_delay_s`.
     """
 
     def __init__(self, server_port: int, listener: socket.socket | None = None, delay_s: float = 0):
@@ -100,7 +101,7 @@ class Link:
         self.requests = Counter()
         self.random = random.Random(1)  # selects the requests that fail
         self._server_port, self.delay_s, self.error_ratio = server_port, delay_s, 0
-        self.no_space_for = None
+        self.no_space_for, self.reply_delay_s = None, 0
         self._changed = threading.Condition()
         self._held = {}  # direction -> the first bytes of the data to hold
         self._is_cut = False
@@ -170,6 +171,8 @@ class Link:
                     if is_http_request := data.startswith(HTTP_METHODS):
                         method, path, _ = data.split(b" ", 2)
                         self.requests["epoch" if path.endswith(b"/.ragfs-s3-epoch") else method.decode()] += 1
+                if direction == "replies" and self.reply_delay_s:
+                    time.sleep(self.reply_delay_s)
                 if is_http_request and self.delay_s:
                     time.sleep(self.delay_s)
                 if is_http_request and self.random.random() < self.error_ratio:

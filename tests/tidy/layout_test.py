@@ -37,7 +37,7 @@ MAY_INCLUDE = {
                               "ragfs/cache/tiers"],
     "ragfs/cache/format": CORE,
     "ragfs/cache/stats": [*CORE, "ragfs/cache/format"],
-    "ragfs/cache/tiers": [*CORE, "ragfs/coordination"],
+    "ragfs/cache/tiers": [*CORE, "ragfs/coordination", "ragfs/cache/format"],
     "ragfs/providers/*": [*CORE, "ragfs/cache"],
     "ragfs/providers/dynamic": [*CORE, "ragfs/clients/dynamic"],
     "ragfs/providers/embedded": [*CORE, "ragfs/cache", "ragfs/store"],

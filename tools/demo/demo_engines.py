@@ -10,7 +10,7 @@ from demo_nodes import Failure, Node, Service, Site
 from support import ROOT, installed_tool
 
 MASTER_FLAGS = ["--enable_offload=true", "--default_kv_lease_ttl=2s"]
-WORKER_FLAGS = ["--rocksdb_write_mode=none", "--oc_thread_num=4", "--rpc_thread_num=4", "--sc_regular_socket_num=0",
+WORKER_FLAGS = ["--rocksdb_write_mode=none", "--oc_thread_num=64", "--rpc_thread_num=4", "--sc_regular_socket_num=0",
                 "--sc_stream_socket_num=0"]
 
 

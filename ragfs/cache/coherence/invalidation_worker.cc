@@ -69,7 +69,7 @@ std::optional<InvalidationWorker::Retry> InvalidationWorker::take_due_retry() {
 
 void InvalidationWorker::attempt(Retry retry) {
   RAGFS_PAUSE_POINT("invalidation.before_erase");
-  const bool erased = tiers_.provider().erase(retry.key, Deadline::never()).has_value();
+  const bool erased = tiers_.provider().retry_erase(retry.key).has_value();
   const MutexLock lock(mutex_);
   if (!erased) return schedule(retry);
   RAGFS_DCHECK(pending_ > 0);

@@ -209,7 +209,9 @@ Result<FileContent> FillCoordinator::load_file(const Context& ctx, MountState& m
   RAGFS_DCHECK(ticket.lead.has_value() != (ticket.direct_read != nullptr));
   RAGFS_PAUSE_POINT("fill.before_backend_read");
   Result<FileContent> content = mount.backend().read_range(ctx, target.path, range);
-  mount.read_latency().add(clock_.now_ns() - ticket.began_ns);
+  const int64_t elapsed_ns = clock_.now_ns() - ticket.began_ns;
+  mount.read_latency().add(elapsed_ns);
+  tiers_.provider().record_backend_read(elapsed_ns);
   RAGFS_PAUSE_POINT("fill.after_backend_read");
   // An aliased path can change or appear without a mutation of that path, so nothing about it is stored.
   const bool aliased = flags_of(content).aliased;
@@ -235,7 +237,9 @@ Result<SharedListing> FillCoordinator::load_listing(const Context& ctx, MountSta
   RAGFS_DCHECK(ticket.lead.has_value() != (ticket.direct_read != nullptr));
   RAGFS_PAUSE_POINT("fill.before_backend_list");
   FlaggedResult<std::vector<FileInfo>> entries = mount.backend().read_dir(ctx, target.path, options);
-  mount.list_latency().add(clock_.now_ns() - ticket.began_ns);
+  const int64_t elapsed_ns = clock_.now_ns() - ticket.began_ns;
+  mount.list_latency().add(elapsed_ns);
+  tiers_.provider().record_backend_read(elapsed_ns);
   RAGFS_PAUSE_POINT("fill.after_backend_list");
   bool aliased = flags_of(entries).aliased;
   Result<SharedListing> listing;

@@ -3,11 +3,15 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <exception>
 #include <iterator>
+#include <map>
+#include <type_traits>
 
-#include "ragfs/base/interrupt.h"
+#include "ragfs/base/check.h"
 #include "ragfs/base/range_check.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/cache/format/key_space.h"
 
 namespace ragfs {
 namespace {
@@ -15,6 +19,44 @@ namespace {
 bool counts_as_failure(const Error& error) {
   return error.code == ErrorCode::unavailable || error.code == ErrorCode::timeout || error.code == ErrorCode::internal;
 }
+
+// Returns nullptr if no result counts as a failure.
+template <typename R>
+const Error* first_failure(const std::vector<R>& results) {
+  const auto found = std::ranges::find_if(results, [](const R& one) { return !one && counts_as_failure(one.error()); });
+  return found == results.end() ? nullptr : &found->error();
+}
+
+const CacheKey& key_of_item(const CacheKey& key) { return key; }
+const CacheKey& key_of_item(const PutItem& item) { return item.key; }
+
+constexpr size_t kTypicalBlockBytes = 256 << 10;
+size_t known_bytes(const CacheKey& key) { return KeySpace::is_block_key(key) ? kTypicalBlockBytes : 0; }
+size_t known_bytes(const PutItem& item) { return item.value.size(); }
+
+// In the time of one read, a backend serves about 16 concurrent reads, or transfers about 1 MiB.
+template <typename Item>
+int64_t weight_of(std::span<const Item> items, bool has_values) {
+  size_t bytes = 0;
+  for (const Item& item : items) bytes += has_values ? known_bytes(item) : 0;
+  return static_cast<int64_t>(1 + (items.size() - 1) / 16 + (bytes >> 20));
+}
+
+// The arguments and results of a call that may outlive its caller.
+template <typename R, typename Item>
+struct OwnedCall {
+  explicit OwnedCall(std::span<const Item> borrowed) : items(borrowed.begin(), borrowed.end()) {
+    if constexpr (std::is_same_v<Item, PutItem>) {
+      parts.reserve(2 * items.size());  // no reallocation, because `items` points into the strings
+      for (PutItem& item : items) {
+        item.value = {parts.emplace_back(item.value.header), parts.emplace_back(item.value.payload)};
+      }
+    }
+  }
+  std::vector<Item> items;
+  std::vector<std::string> parts;
+  std::vector<R> results;
+};
 
 }  // namespace
 
@@ -40,277 +82,313 @@ LatencyHistogram* GuardedProvider::timed(LatencyHistogram& histogram) const {
   return !in_process_ || calls++ % kSampling == 0 ? &histogram : nullptr;
 }
 
-class GuardedProvider::Slot {
- public:
-  explicit Slot(GuardedProvider* guard) : guard_(guard) {}
-  Slot(Slot&& other) noexcept : guard_(std::exchange(other.guard_, nullptr)) {}
-  Slot(const Slot&) = delete;
-  Slot& operator=(const Slot&) = delete;
-  Slot& operator=(Slot&&) = delete;
-  ~Slot() {
-    if (guard_ == nullptr) return;
-    MutexLock lock(guard_->mutex_);
-    --guard_->active_calls_;
-    guard_->slot_free_.notify_one();
-  }
-
- private:
-  GuardedProvider* guard_;  // nullptr for an in-process provider
-};
-
 GuardedProvider::GuardedProvider(std::shared_ptr<CacheProvider> provider, GuardConfig config)
     : provider_(std::move(provider)),
       capabilities_(provider_->capabilities()),
       config_(config),
-      in_process_(capabilities_.zero_copy),
-      stuck_keys_(config.window_ms / config.failures_to_open) {}
+      in_process_(capabilities_.zero_copy) {}
 
 Deadline GuardedProvider::call_deadline(Deadline deadline) const {
-  if (in_process_) return Deadline::never();
   return Deadline::earlier(deadline, Deadline::in_ms(config_.operation_timeout_ms));
 }
 
-Result<GuardedProvider::Slot> GuardedProvider::acquire_slot(Deadline deadline) {
-  calls_.fetch_add(1, std::memory_order_relaxed);
-  if (!is_available()) {
-    shed_.fetch_add(1, std::memory_order_relaxed);
-    return fail(ErrorCode::would_block, fmt::format("cache provider '{}' is bypassed after repeated failures", name()));
-  }
-  if (in_process_) return Slot(nullptr);
-  MutexLock lock(mutex_);
-  while (active_calls_ >= config_.concurrency) {
-    if (!wait_interruptibly(slot_free_, mutex_, deadline) && active_calls_ >= config_.concurrency) {
-      errors_[static_cast<size_t>(ErrorCode::would_block)].fetch_add(1, std::memory_order_relaxed);
-      return fail(ErrorCode::would_block,
-                  fmt::format("cache provider '{}': too many concurrent calls; the limit is sdk_concurrency", name()));
-    }
-  }
-  ++active_calls_;
-  return Slot(this);
+bool GuardedProvider::may_abandon(CallKind kind) const {
+  return waits_.is_slow() && (kind == CallKind::get || config_.abandon == Abandon::all);
 }
 
-Result<void> GuardedProvider::probe() {
-  const Deadline deadline = Deadline::in_ms(config_.operation_timeout_ms);
-  const uint64_t number = probes_.fetch_add(1, std::memory_order_relaxed);
-  if (!config_.probes_with_puts || number % 2 == 0) return provider_->health(deadline);
-  const CacheKey key(fmt::format("ragfs-probe:put:{}", number));  // a fixed key might belong to the failed node
-  return provider_->put(key, {"", "probe"}, {.ttl_ms = 1'000}, deadline);
+bool GuardedProvider::is_stuck(CallKind kind, const CacheKey& key) const {
+  return may_abandon(kind) && slots_.has_abandoned(key.hash());
 }
 
-bool GuardedProvider::probe_if_due() {
-  {
-    MutexLock lock(mutex_);
-    if (state_.load() == BreakerState::closed) return true;
-    if (state_.load() != BreakerState::open || Clock::system().monotonic_ns() < probe_at_ns_) return false;
-    state_.store(BreakerState::probing);
-  }
-  const Result<void> healthy = probe();
-  MutexLock lock(mutex_);
-  if (!healthy) {
-    count_error(healthy.error());
-    open_breaker_locked();
-    return false;
-  }
-  successes_.fetch_add(1, std::memory_order_relaxed);
-  failures_ = 0;
-  end_open_period_locked();
-  state_.store(BreakerState::closed);
-  return true;
+bool GuardedProvider::record_duration(int64_t elapsed_ns, int64_t weight, bool has_failed) {
+  if (in_process_ || config_.abandon == Abandon::nothing) return false;
+  const WaitPolicy::Timing timing = waits_.record_call(elapsed_ns, weight, has_failed);
+  return timing == WaitPolicy::Timing::too_late && config_.abandon == Abandon::all;
 }
 
-void GuardedProvider::end_open_period_locked() {
-  if (open_since_ns_ != 0) open_ns_ += Clock::system().monotonic_ns() - open_since_ns_;
-  open_since_ns_ = 0;
+std::unexpected<Error> GuardedProvider::shed() {
+  shed_.fetch_add(1, std::memory_order_relaxed);
+  return fail(ErrorCode::would_block, fmt::format("cache provider '{}' is bypassed after repeated failures", name()));
 }
 
-void GuardedProvider::open_breaker_locked() {
-  const int64_t now_ns = Clock::system().monotonic_ns();
-  if (open_since_ns_ == 0) open_since_ns_ = now_ns;
-  probe_at_ns_ = now_ns + backoff_.next_ns();
-  state_.store(BreakerState::open);
+std::unexpected<Error> GuardedProvider::no_slot() const {
+  return fail(ErrorCode::would_block,
+              fmt::format("cache provider '{}': too many concurrent calls; the limit is sdk_concurrency", name()));
 }
 
 void GuardedProvider::count_error(const Error& error) {
   errors_[static_cast<size_t>(error.code)].fetch_add(1, std::memory_order_relaxed);
 }
 
-void GuardedProvider::count_success() {
-  if (last_call_failed()) last_call_failed_.store(false, std::memory_order_relaxed);
-  if (!in_process_) successes_.fetch_add(1, std::memory_order_relaxed);
+void GuardedProvider::record_in_process_error(const Error& error) {
+  count_error(error);
+  if (counts_as_failure(error)) breakers_.unnamed().on_failure({}, error.message, /*is_slow=*/false);
 }
 
-template <typename T>
-void GuardedProvider::record_result(const Result<T>& result) {
-  record_batch(std::span<const Result<T>>(&result, 1));
+LatencyHistogram& GuardedProvider::latencies_of(CallKind kind) {
+  if (kind == CallKind::get) return gets_;
+  return kind == CallKind::put ? puts_ : erases_;
 }
 
-template <typename T>
-void GuardedProvider::record_batch(std::span<const Result<T>> results) {
-  bool failed = false;
-  for (const Result<T>& result : results) {
-    if (result) continue;
-    count_error(result.error());
-    failed = failed || counts_as_failure(result.error());
+// --- Probes ---
+
+// health() fails if any node does. So a named node is probed with one of its keys, and every second probe of an engine
+// is a put, which needs only one working node.
+Result<void> GuardedProvider::send_probe(const CircuitBreaker& breaker, const CacheKey& failed_key) try {
+  const Deadline deadline = Deadline::in_ms(config_.operation_timeout_ms);
+  // Not a get, because the transfer of a large value might always time out.
+  if (!breaker.node().empty()) return provider_->erase(failed_key, deadline);
+  const uint64_t number = probes_.fetch_add(1, std::memory_order_relaxed);
+  if (!config_.probes_with_puts || number % 2 == 0) return provider_->health(deadline);
+  const CacheKey key(fmt::format("ragfs-probe:put:{}", number));  // a fixed key might belong to the failed node
+  return provider_->put(key, {"", "probe"}, {.ttl_ms = 1'000}, deadline);
+} catch (const std::exception&) {
+  return fail(ErrorCode::internal, "exception");  // the breaker must leave the state `probing`
+}
+
+void GuardedProvider::probe(CircuitBreaker& breaker, const CacheKey& failed_key) {
+  const int64_t start_ns = Clock::system().monotonic_ns();
+  const Result<void> answer = send_probe(breaker, failed_key);
+  const bool is_too_late = record_duration(Clock::system().monotonic_ns() - start_ns, /*weight=*/1, !answer);
+  if (!answer) count_error(answer.error());
+  breaker.end_probe(answer && !is_too_late);
+}
+
+bool GuardedProvider::admits(CircuitBreaker& breaker) {
+  if (breaker.is_closed()) return true;
+  const std::optional<CacheKey> key = breaker.begin_probe();
+  if (!key) return breaker.is_closed();
+  const auto run_probe = [this, &breaker, key] { probe(breaker, *key); };
+  if (!waits_.is_slow()) {
+    run_probe();
+  } else if (slots_.run(run_probe, std::nullopt, waits_.wait_limit(1)) == CallSlots::Outcome::not_started) {
+    breaker.end_probe(/*has_passed=*/false);
   }
-  if (failed) return count_failure();
-  count_success();
+  return breaker.is_closed();
 }
 
-void GuardedProvider::count_failure() {
-  constexpr uint64_t kMinFailureShareOneIn = 4;
-  const uint64_t successes = successes_.load(std::memory_order_relaxed);
-  last_call_failed_.store(true, std::memory_order_relaxed);
-  MutexLock lock(mutex_);
-  if (state_.load() != BreakerState::closed) return;
-  const int64_t now_ns = Clock::system().monotonic_ns();
-  if (failures_ == 0 || now_ns - window_start_ns_ > config_.window_ms * 1'000'000) {
-    failures_ = 0;
-    window_start_ns_ = now_ns;
-    successes_at_window_start_ = successes;
+bool GuardedProvider::is_available() {
+  if (in_process_) return admits(breakers_.unnamed());
+  // The probe of a node that has lost its keys reaches their new owner, and so closes the breaker.
+  for (CircuitBreaker* breaker : breakers_.all()) admits(*breaker);
+  return std::ranges::all_of(breakers_.current(), &CircuitBreaker::is_closed);
+}
+
+// --- The steps of a call ---
+
+template <typename R, typename Item, typename Invoke>
+std::vector<R> GuardedProvider::run_and_record(const RemoteCall& call, std::span<const Item> items,
+                                               const Invoke& invoke) {
+  const int64_t start_ns = Clock::system().monotonic_ns();
+  std::vector<R> results = invoke(items, call.deadline);
+  const int64_t elapsed_ns = Clock::system().monotonic_ns() - start_ns;
+  latencies_of(call.kind).add(elapsed_ns);
+
+  const Error* const failure = first_failure(results);
+  // A healthy engine needs more round trips for a put than for a get.
+  const int64_t weight = call.kind == CallKind::put ? call.weight + 1 : call.weight;
+  const bool is_too_late = record_duration(elapsed_ns, weight, failure != nullptr);
+  const CacheKey& key = key_of_item(items.front());
+  if (is_too_late && failure == nullptr) {
+    const std::string reason = fmt::format("a call took {} ms, longer than the backend", elapsed_ns / kNsPerMs);
+    call.breaker->on_failure(key, reason, /*is_slow=*/true);
+  } else if (failure != nullptr) {
+    call.breaker->on_failure(key, failure->message, is_too_late);
+  } else {
+    call.breaker->on_success();
   }
-  ++failures_;
-  // `successes` was read before the lock, so another thread may have started the window with a higher value.
-  const uint64_t window_calls = failures_ + (successes - std::min(successes, successes_at_window_start_));
-  if (failures_ < config_.failures_to_open || failures_ * kMinFailureShareOneIn < window_calls) return;
-  opened_.fetch_add(1, std::memory_order_relaxed);
-  backoff_.reset();
-  open_breaker_locked();
+  return results;
 }
 
-template <typename R, typename Call>
-R GuardedProvider::guarded_call(LatencyHistogram& latencies, Deadline deadline, const Call& call) {
-  const Deadline until = call_deadline(deadline);
-  Result<Slot> slot = acquire_slot(until);
-  RAGFS_RETURN_IF_ERROR(slot);
-  R result = [&] {
-    const LatencyTimer timer(timed(latencies));
-    return call(until);
-  }();
-  record_result(result);
-  return result;
+template <typename R, typename Item, typename Invoke>
+std::vector<R> GuardedProvider::run_in_slot(const RemoteCall& call, std::span<const Item> items, const Invoke& invoke) {
+  if (!may_abandon(call.kind)) {
+    const CallSlots::Slot slot = slots_.acquire(call.deadline);
+    return slot ? run_and_record<R>(call, items, invoke) : std::vector<R>(items.size(), no_slot());
+  }
+  const auto owned = std::make_shared<OwnedCall<R, Item>>(items);
+  const auto run = [this, call, owned, invoke] {
+    owned->results = run_and_record<R, Item>(call, owned->items, invoke);
+  };
+  // A batch does not reveal which of its keys is slow.
+  const auto key_hash = items.size() == 1 ? std::optional(key_of_item(items.front()).hash()) : std::nullopt;
+  const CallSlots::Outcome outcome =
+      slots_.run(run, key_hash, Deadline::earlier(call.deadline, waits_.wait_limit(call.weight)));
+  if (outcome == CallSlots::Outcome::not_started) return std::vector<R>(items.size(), no_slot());
+  if (outcome == CallSlots::Outcome::returned && !owned->results.empty()) return std::move(owned->results);
+  return std::vector<R>(
+      items.size(), fail(ErrorCode::timeout, fmt::format("cache provider '{}' is slower than the backend", name())));
 }
 
-GetResult GuardedProvider::get(const CacheKey& key, Deadline deadline) {
-  // Fast path: a successful in-process get skips the call counter, which all threads share.
-  if (in_process_ && state_.load(std::memory_order_relaxed) == BreakerState::closed) {
-    const LatencyTimer timer(timed(gets_));
-    GetResult result = provider_->get(key, Deadline::never());
+template <typename R, typename Item, typename Invoke>
+std::vector<R> GuardedProvider::call_node(CallKind kind, CircuitBreaker& breaker, std::span<const Item> items,
+                                          Deadline deadline, const Invoke& invoke) {
+  RAGFS_DCHECK(!items.empty());
+  calls_.fetch_add(1, std::memory_order_relaxed);
+  if (!admits(breaker)) return std::vector<R>(items.size(), shed());
+  std::vector<R> results;
+  if (in_process_) {
+    const LatencyTimer timer(timed(latencies_of(kind)));
+    results = invoke(items, Deadline::never());
+    if (const Error* failure = first_failure(results)) breaker.on_failure({}, failure->message, /*is_slow=*/false);
+  } else {
+    const RemoteCall call{kind, &breaker, weight_of(items, kind != CallKind::erase), call_deadline(deadline)};
+    results = run_in_slot<R>(call, items, invoke);
+    last_call_failed_.store(first_failure(results) != nullptr, std::memory_order_relaxed);
+  }
+  for (const R& result : results) {
+    if (!result) count_error(result.error());
+    if constexpr (std::is_same_v<R, GetResult>) {
+      if (result && !in_process_) (result->has_value() ? hits_ : misses_).fetch_add(1, std::memory_order_relaxed);
+    }
+  }
+  return results;
+}
+
+template <typename R, typename Item, typename Invoke>
+R GuardedProvider::call_once(CallKind kind, std::span<const Item> items, Deadline deadline, const Invoke& invoke) {
+  // Fast path: an in-process call allocates nothing, and skips the call counter, which all threads share.
+  if (in_process_ && breakers_.unnamed().is_closed()) {
+    const LatencyTimer timer(timed(latencies_of(kind)));
+    R result = invoke(items, Deadline::never());
     if (!result) [[unlikely]] {
-      record_result(result);
+      record_in_process_error(result.error());
     }
     return result;
   }
-  if (stuck_keys_.is_bypassed(key.hash())) return shed_stuck_key();
-  GetResult result =
-      guarded_call<GetResult>(gets_, deadline, [&](Deadline until) { return provider_->get(key, until); });
-  record_get(key, result);
-  return result;
+  const CacheKey& key = key_of_item(items.front());
+  if (is_stuck(kind, key)) return shed();
+  const auto as_batch = [invoke](auto all, Deadline until) { return std::vector<R>(all.size(), invoke(all, until)); };
+  return std::move(call_node<R>(kind, breaker_of(key), items, deadline, as_batch).front());
 }
 
-std::unexpected<Error> GuardedProvider::shed_stuck_key() {
-  shed_.fetch_add(1, std::memory_order_relaxed);
-  return fail(ErrorCode::would_block,
-              fmt::format("cache provider '{}': a key is bypassed after repeated timeouts", name()));
-}
-
-void GuardedProvider::record_get(const CacheKey& key, const GetResult& result) {
-  if (in_process_) return;
-  if (result) {
-    (result->has_value() ? hits_ : misses_).fetch_add(1, std::memory_order_relaxed);
-    return stuck_keys_.on_answer(key.hash());
+template <typename R, typename Item, typename Invoke>
+std::vector<R> GuardedProvider::call_in_batches(CallKind kind, CircuitBreaker& breaker, std::span<const Item> items,
+                                                Deadline deadline, const Invoke& invoke) {
+  std::vector<R> results;
+  results.reserve(items.size());
+  while (results.size() < items.size()) {
+    const auto batch =
+        items.subspan(results.size()).first(std::min(capabilities_.max_batch_keys, items.size() - results.size()));
+    std::ranges::move(call_node<R>(kind, breaker, batch, deadline, invoke), std::back_inserter(results));
+    const bool has_timed_out = !results.back() && results.back().error().code == ErrorCode::timeout;
+    if (has_timed_out && may_abandon(kind) && results.size() < items.size()) results.resize(items.size(), shed());
   }
-  if (result.error().code == ErrorCode::timeout) stuck_keys_.on_timeout(key.hash(), successes_.load());
+  return results;
+}
+
+template <typename R, typename Item, typename Invoke>
+std::vector<R> GuardedProvider::call_by_node(CallKind kind, std::span<const Item> items, Deadline deadline,
+                                             const Invoke& invoke) {
+  if (in_process_) return call_in_batches<R>(kind, breakers_.unnamed(), items, deadline, invoke);
+  std::vector<R> results(items.size());
+  std::map<std::string, std::vector<size_t>> indexes_by_node;
+  for (size_t i = 0; i < items.size(); ++i) {
+    const CacheKey& key = key_of_item(items[i]);
+    if (is_stuck(kind, key)) {
+      results[i] = shed();
+    } else {
+      indexes_by_node[provider_->node_of(key)].push_back(i);
+    }
+  }
+  for (const auto& [node, indexes] : indexes_by_node) {
+    std::vector<Item> part;
+    part.reserve(indexes.size());
+    for (const size_t index : indexes) part.push_back(items[index]);
+    std::vector<R> answers = call_in_batches<R, Item>(kind, breakers_.use(node), part, deadline, invoke);
+    for (size_t n = 0; n < indexes.size(); ++n) results[indexes[n]] = std::move(answers[n]);
+  }
+  return results;
+}
+
+// --- The provider's methods ---
+
+GetResult GuardedProvider::get(const CacheKey& key, Deadline deadline) {
+  return call_once<GetResult>(CallKind::get, std::span(&key, 1), deadline,
+                              [this](auto keys, Deadline until) { return provider_->get(keys[0], until); });
 }
 
 Result<void> GuardedProvider::put(const CacheKey& key, const ValueParts& value, const PutOptions& options,
                                   Deadline deadline) {
-  if (stuck_keys_.is_bypassed(key.hash())) return shed_stuck_key();
-  return guarded_call<Result<void>>(puts_, deadline,
-                                    [&](Deadline until) { return provider_->put(key, value, options, until); });
+  const PutItem item{key, value, options};
+  return call_once<Result<void>>(CallKind::put, std::span(&item, 1), deadline, [this](auto items, Deadline until) {
+    return provider_->put(items[0].key, items[0].value, items[0].options, until);
+  });
 }
 
 Result<void> GuardedProvider::put_atomic(std::span<const PutItem> items, Deadline deadline) {
-  return guarded_call<Result<void>>(puts_, deadline,
-                                    [&](Deadline until) { return provider_->put_atomic(items, until); });
+  if (items.empty()) return {};
+  return call_once<Result<void>>(CallKind::put, items, deadline,
+                                 [this](auto all, Deadline until) { return provider_->put_atomic(all, until); });
 }
 
 Result<void> GuardedProvider::erase(const CacheKey& key, Deadline deadline) {
-  return guarded_call<Result<void>>(erases_, deadline, [&](Deadline until) { return provider_->erase(key, until); });
+  return call_once<Result<void>>(CallKind::erase, std::span(&key, 1), deadline,
+                                 [this](auto keys, Deadline until) { return provider_->erase(keys[0], until); });
 }
 
-template <typename R, typename Item, typename Call>
-std::vector<R> GuardedProvider::in_batches(std::span<const Item> items, LatencyHistogram& latencies, Deadline deadline,
-                                           const Call& call) {
-  std::vector<R> results;
-  results.reserve(items.size());
-  while (results.size() < items.size()) {
-    const Deadline until = call_deadline(deadline);
-    const auto batch =
-        items.subspan(results.size()).first(std::min(capabilities_.max_batch_keys, items.size() - results.size()));
-    Result<Slot> slot = acquire_slot(until);
-    if (!slot) {
-      for (size_t i = 0; i < batch.size(); ++i) results.push_back(std::unexpected(slot.error()));
-      continue;
-    }
-    std::vector<R> batch_results = [&] {
-      const LatencyTimer timer(timed(latencies));
-      return call(batch, until);
-    }();
-    record_batch(std::span<const R>(batch_results));
-    std::ranges::move(batch_results, std::back_inserter(results));
-  }
-  return results;
-}
-
-template <typename Call>
-std::vector<GetResult> GuardedProvider::get_in_batches(std::span<const CacheKey> keys, Deadline deadline,
-                                                       const Call& call) {
-  if (in_process_) return in_batches<GetResult>(keys, gets_, deadline, call);
-  std::vector<GetResult> results(keys.size());
-  std::vector<CacheKey> sent;
-  std::vector<size_t> indexes;
-  for (size_t i = 0; i < keys.size(); ++i) {
-    if (stuck_keys_.is_bypassed(keys[i].hash())) {
-      results[i] = shed_stuck_key();
-      continue;
-    }
-    sent.push_back(keys[i]);
-    indexes.push_back(i);
-  }
-  std::vector<GetResult> fetched = in_batches<GetResult>(std::span<const CacheKey>(sent), gets_, deadline, call);
-  for (size_t n = 0; n < sent.size(); ++n) {
-    record_get(sent[n], fetched[n]);
-    results[indexes[n]] = std::move(fetched[n]);
-  }
-  return results;
+Result<void> GuardedProvider::retry_erase(const CacheKey& key) {
+  if (in_process_) return erase(key, Deadline::never());
+  calls_.fetch_add(1, std::memory_order_relaxed);
+  if (!admits(breaker_of(key)) || is_stuck(CallKind::erase, key)) return shed();
+  const Deadline deadline = call_deadline(Deadline::never());
+  const CallSlots::Slot slot = slots_.acquire(deadline);
+  Result<void> erased = slot ? provider_->erase(key, deadline) : no_slot();
+  if (!erased) count_error(erased.error());
+  return erased;
 }
 
 std::vector<GetResult> GuardedProvider::get_many(std::span<const CacheKey> keys, Deadline deadline) {
-  return get_in_batches(keys, deadline, [&](auto batch, Deadline until) { return provider_->get_many(batch, until); });
+  return call_by_node<GetResult>(CallKind::get, keys, deadline,
+                                 [this](auto batch, Deadline until) { return provider_->get_many(batch, until); });
 }
 
 std::vector<GetResult> GuardedProvider::peek_many(std::span<const CacheKey> keys, Deadline deadline) {
-  return get_in_batches(keys, deadline, [&](auto batch, Deadline until) { return provider_->peek_many(batch, until); });
+  return call_by_node<GetResult>(CallKind::get, keys, deadline,
+                                 [this](auto batch, Deadline until) { return provider_->peek_many(batch, until); });
 }
 
 std::vector<Result<void>> GuardedProvider::put_many(std::span<const PutItem> items, Deadline deadline) {
-  return in_batches<Result<void>>(items, puts_, deadline,
-                                  [&](auto batch, Deadline until) { return provider_->put_many(batch, until); });
+  return call_by_node<Result<void>>(CallKind::put, items, deadline,
+                                    [this](auto batch, Deadline until) { return provider_->put_many(batch, until); });
 }
 
 std::vector<Result<void>> GuardedProvider::erase_many(std::span<const CacheKey> keys, Deadline deadline) {
-  return in_batches<Result<void>>(keys, erases_, deadline,
-                                  [&](auto batch, Deadline until) { return provider_->erase_many(batch, until); });
+  return call_by_node<Result<void>>(CallKind::erase, keys, deadline,
+                                    [this](auto batch, Deadline until) { return provider_->erase_many(batch, until); });
 }
 
 Result<uint64_t> GuardedProvider::erase_if(const std::function<bool(std::string_view, std::string_view)>& predicate) {
   Result<uint64_t> erased = provider_->erase_if(predicate, Deadline::never());
-  record_result(erased);
+  if (!erased) count_error(erased.error());
   return erased;
 }
 
 Result<uint64_t> GuardedProvider::erase_prefixes(std::span<const std::string> prefixes, Deadline deadline) {
+  slots_.wait_for_abandoned(deadline);  // an earlier put must not restore a purged entry
   return provider_->erase_prefixes(prefixes, deadline);
+}
+
+// --- Reports ---
+
+BreakerState GuardedProvider::state() const {
+  if (in_process_) return breakers_.unnamed().state();
+  const std::vector<CircuitBreaker*> breakers = breakers_.current();
+  return std::ranges::any_of(breakers, &CircuitBreaker::is_closed) ? BreakerState::closed : breakers.front()->state();
+}
+
+std::optional<ProviderTrouble> GuardedProvider::trouble() const {
+  if (in_process_) return std::nullopt;  // its successes are not recorded, and its disks have their own health
+  ProviderTrouble all;
+  for (const CircuitBreaker* breaker : breakers_.current()) {
+    const std::optional<ProviderTrouble> one = breaker->trouble();
+    all.is_partial = all.is_partial || !one || one->is_partial;
+    if (!one) continue;
+    if (!all.detail.empty()) all.detail += "; ";
+    all.detail += breaker->node().empty() ? "last failure: " : fmt::format("node {}: ", breaker->node());
+    all.detail += one->detail;
+  }
+  return all.detail.empty() ? std::nullopt : std::optional(all);
 }
 
 GuardCounts GuardedProvider::counts() const {
@@ -319,11 +397,9 @@ GuardCounts GuardedProvider::counts() const {
   counts.hits = hits_.load();
   counts.misses = misses_.load();
   counts.shed = shed_.load();
-  counts.opened = opened_.load();
-  {
-    MutexLock lock(mutex_);
-    const int64_t current_ns = open_since_ns_ == 0 ? 0 : Clock::system().monotonic_ns() - open_since_ns_;
-    counts.open_ns = static_cast<uint64_t>(open_ns_ + current_ns);
+  for (const CircuitBreaker* breaker : breakers_.all()) {
+    counts.opened += breaker->openings();
+    counts.open_ns = std::max(counts.open_ns, static_cast<uint64_t>(breaker->open_ns()));
   }
   for (size_t i = 0; i < kErrorCodeCount; ++i) counts.errors[i] = errors_[i].load();
   return counts;

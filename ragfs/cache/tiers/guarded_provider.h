@@ -1,12 +1,12 @@
-// GuardedProvider: wraps a provider with deadlines, a concurrency limit, a circuit breaker and error counters.
+// GuardedProvider: wraps a provider with deadlines, a concurrency limit, circuit breakers and error counters.
 //
-// The states of the circuit breaker:
-// - closed: calls go through. `failures_to_open` failures within `window_ms` open the breaker, if they are at least a
-//   quarter of the calls in that window. A busy provider that loses one call in twenty therefore stays in use.
-// - open: calls fail immediately with would_block. Nothing was sent, so the outcome of a put is not in doubt.
-// - probing: after a jittered backoff, which doubles up to `max_pause_ms`, one caller runs health(). Success closes the
-//   breaker and failure opens it again. An engine's health() fails if any of its nodes does, so every second probe of
-//   an engine is a put instead, which needs only one working node.
+// A call to a remote provider takes these steps:
+// 1. Each node that the provider names has its own CircuitBreaker, and gets its own part of a batch. If the breaker is
+//    open, the call fails with would_block. Nothing was sent, so the outcome of a put is not in doubt.
+// 2. Normally the call runs on the caller's thread. While the provider is slow (WaitPolicy), it runs on a thread of
+//    CallSlots, and the caller abandons it after about the time of a backend read. That is an ordinary timeout: a put
+//    or erase may still take effect, which is safe because every entry is validated when it is read.
+// 3. The real outcome and duration update the breaker and the WaitPolicy, also after the call was abandoned.
 //
 // Only unavailable, timeout and internal count as failures. Other errors are the caller's fault or show that the
 // provider works. An in-process provider (zero_copy) gets no deadline and no concurrency limit. It makes no network
@@ -18,35 +18,19 @@
 #include <atomic>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <span>
 #include <string>
 #include <vector>
 
-#include "ragfs/base/backoff.h"
 #include "ragfs/base/latency_histogram.h"
-#include "ragfs/base/sync.h"
-#include "ragfs/cache/tiers/stuck_keys.h"
+#include "ragfs/cache/tiers/call_slots.h"
+#include "ragfs/cache/tiers/circuit_breaker.h"
+#include "ragfs/cache/tiers/guard_config.h"
+#include "ragfs/cache/tiers/wait_policy.h"
 #include "ragfs/provider.h"
 
 namespace ragfs {
-
-struct GuardConfig {
-  int64_t operation_timeout_ms = 50;  // per call, including the wait for a slot
-  uint32_t concurrency = 16;          // maximum concurrent calls to a remote provider
-  uint32_t failures_to_open = 5;      // within window_ms
-  int64_t window_ms = 1'000;
-  int64_t first_pause_ms = 100;  // before the first probe
-  int64_t max_pause_ms = 5'000;
-  bool probes_with_puts = false;
-
-  // For Mooncake and openYuanrong.
-  static GuardConfig for_engine(int64_t timeout_ms);
-
-  // Errors: config, naming the field, its value and the allowed range.
-  Result<void> validate() const;
-};
-
-enum class BreakerState : uint8_t { closed, open, probing };
 
 // A batch counts as one call. For an in-process provider, 1 call in 64 is sampled.
 struct GuardLatencies {
@@ -59,9 +43,9 @@ struct GuardCounts {
   uint64_t calls = 0;
   uint64_t hits = 0;     // keys that a remote provider has returned, whether or not their entries were valid
   uint64_t misses = 0;   // keys that it did not have
-  uint64_t shed = 0;     // calls rejected by the open breaker or by StuckKeys
+  uint64_t shed = 0;     // calls rejected by an open breaker, or because the key has an abandoned call
   uint64_t opened = 0;   // transitions from closed to open
-  uint64_t open_ns = 0;  // total time during which the breaker was not closed
+  uint64_t open_ns = 0;  // total time during which a breaker was not closed; the longest among the nodes
   std::array<uint64_t, kErrorCodeCount> errors{};  // by ErrorCode
 };
 
@@ -73,8 +57,12 @@ class GuardedProvider {
   const ProviderCapabilities& capabilities() const { return capabilities_; }
   // True if the last call to a remote provider failed. Callers then skip optional calls, to avoid a second timeout.
   bool last_call_failed() const { return !in_process_ && last_call_failed_.load(std::memory_order_relaxed); }
-  // False while the breaker rejects calls. May run a health probe, which blocks for up to one timeout.
-  bool is_available() { return state_.load(std::memory_order_acquire) == BreakerState::closed || probe_if_due(); }
+  // False while the breaker of any node rejects calls. May run probes, each of which blocks for up to one timeout.
+  bool is_available();
+  // Reports the duration of a backend read, with which the provider's calls are compared.
+  void record_backend_read(int64_t elapsed_ns) {
+    if (!in_process_) waits_.record_backend_read(elapsed_ns);
+  }
   CacheProvider& provider() { return *provider_; }
   const CacheProvider& provider() const { return *provider_; }
 
@@ -87,15 +75,18 @@ class GuardedProvider {
   bool may_hold(uint64_t key_hash) const noexcept { return provider_->may_hold(key_hash); }
   // Also returns empty Bytes while the breaker is not closed.
   Bytes get_by_hash(uint64_t key_hash) noexcept {
-    if (!capabilities_.by_hash || state_.load(std::memory_order_relaxed) != BreakerState::closed) return {};
+    if (!capabilities_.by_hash || !breakers_.unnamed().is_closed()) return {};
     return provider_->get_by_hash(key_hash);
   }
   // Also returns false while the breaker is not closed.
   bool is_absent(uint64_t key_hash) noexcept {
-    return state_.load(std::memory_order_relaxed) == BreakerState::closed && provider_->is_absent(key_hash);
+    return breakers_.unnamed().is_closed() && provider_->is_absent(key_hash);
   }
   Result<void> put(const CacheKey& key, const ValueParts& value, const PutOptions& options, Deadline deadline);
   Result<void> erase(const CacheKey& key, Deadline deadline);
+  // For a background thread. Waits until the timeout, and says nothing about the provider's health: the keys of one
+  // failed node would otherwise make up most of the calls.
+  Result<void> retry_erase(const CacheKey& key);
   std::vector<GetResult> get_many(std::span<const CacheKey> keys, Deadline deadline);
   std::vector<GetResult> peek_many(std::span<const CacheKey> keys, Deadline deadline);
   std::vector<Result<void>> put_many(std::span<const PutItem> items, Deadline deadline);
@@ -107,41 +98,61 @@ class GuardedProvider {
   // For operator commands, so operation_timeout_ms does not apply.
   Result<uint64_t> erase_prefixes(std::span<const std::string> prefixes, Deadline deadline);
 
-  BreakerState state() const { return state_.load(); }
+  // `closed` if any node is in use.
+  BreakerState state() const;
+  // Present while calls keep failing, or a node is bypassed.
+  std::optional<ProviderTrouble> trouble() const;
   GuardCounts counts() const;
   // Covers only calls that reached the provider.
   GuardLatencies latencies() const { return {gets_.snapshot(), puts_.snapshot(), erases_.snapshot()}; }
 
  private:
-  class Slot;  // one of the `concurrency` permits
+  enum class CallKind : uint8_t { get, put, erase };
+  // One call to a remote provider.
+  struct RemoteCall {
+    CallKind kind;
+    CircuitBreaker* breaker;
+    int64_t weight;  // see WaitPolicy
+    Deadline deadline;
+  };
+
+  // In these templates, an Item is a CacheKey or a PutItem. `invoke(items, deadline)` calls the provider. It may
+  // outlive the caller, so it must capture only `this`.
+
+  // For an `invoke` with one result for all items.
+  template <typename R, typename Item, typename Invoke>
+  R call_once(CallKind kind, std::span<const Item> items, Deadline deadline, const Invoke& invoke);
+  // Splits `items` by their nodes and by the provider's batch limit. Returns one result per item, as do the next ones.
+  template <typename R, typename Item, typename Invoke>
+  std::vector<R> call_by_node(CallKind kind, std::span<const Item> items, Deadline deadline, const Invoke& invoke);
+  template <typename R, typename Item, typename Invoke>
+  std::vector<R> call_in_batches(CallKind kind, CircuitBreaker& breaker, std::span<const Item> items, Deadline deadline,
+                                 const Invoke& invoke);
+  // Makes one call, unless the breaker is open, and counts its results.
+  template <typename R, typename Item, typename Invoke>
+  std::vector<R> call_node(CallKind kind, CircuitBreaker& breaker, std::span<const Item> items, Deadline deadline,
+                           const Invoke& invoke);
+  template <typename R, typename Item, typename Invoke>
+  std::vector<R> run_in_slot(const RemoteCall& call, std::span<const Item> items, const Invoke& invoke);
+  template <typename R, typename Item, typename Invoke>
+  std::vector<R> run_and_record(const RemoteCall& call, std::span<const Item> items, const Invoke& invoke);
+
   Deadline call_deadline(Deadline deadline) const;
-  // Errors: would_block (the breaker is open, or no slot became free in time).
-  Result<Slot> acquire_slot(Deadline deadline);
-  // Runs `call(deadline)` in a slot, measures it in `latencies` and records its result.
-  template <typename R, typename Call>
-  R guarded_call(LatencyHistogram& latencies, Deadline deadline, const Call& call);
-  // Splits `items` by the provider's batch limit and does the same for each `call(batch, deadline)`.
-  template <typename R, typename Item, typename Call>
-  std::vector<R> in_batches(std::span<const Item> items, LatencyHistogram& latencies, Deadline deadline,
-                            const Call& call);
-  // in_batches() for gets, without the keys that StuckKeys bypasses.
-  template <typename Call>
-  std::vector<GetResult> get_in_batches(std::span<const CacheKey> keys, Deadline deadline, const Call& call);
-  std::unexpected<Error> shed_stuck_key();
-  void record_get(const CacheKey& key, const GetResult& result);
-  Result<void> probe();
-  // Runs probe() if the breaker is open and its pause has ended. Returns true if the breaker is closed afterwards.
-  bool probe_if_due();
-  // These update the counters and the breaker. A batch counts as one call.
-  template <typename T>
-  void record_result(const Result<T>& result);
-  template <typename T>
-  void record_batch(std::span<const Result<T>> results);
+  bool may_abandon(CallKind kind) const;
+  // True if an abandoned call of `key` is still running, so that another one would be abandoned too.
+  bool is_stuck(CallKind kind, const CacheKey& key) const;
+  CircuitBreaker& breaker_of(const CacheKey& key) { return breakers_.use(provider_->node_of(key)); }
+  // Returns whether the breaker is closed, after starting a probe if one is due.
+  bool admits(CircuitBreaker& breaker);
+  void probe(CircuitBreaker& breaker, const CacheKey& failed_key);
+  Result<void> send_probe(const CircuitBreaker& breaker, const CacheKey& failed_key);
+  // Updates the WaitPolicy. Returns true if the call counts as a failure even if it has succeeded.
+  bool record_duration(int64_t elapsed_ns, int64_t weight, bool has_failed);
+  std::unexpected<Error> shed();
+  std::unexpected<Error> no_slot() const;
   void count_error(const Error& error);
-  void count_failure();
-  void count_success();
-  void open_breaker_locked() RAGFS_REQUIRES(mutex_);
-  void end_open_period_locked() RAGFS_REQUIRES(mutex_);
+  void record_in_process_error(const Error& error);
+  LatencyHistogram& latencies_of(CallKind kind);
   // Returns `histogram` if this call is sampled, otherwise nullptr.
   LatencyHistogram* timed(LatencyHistogram& histogram) const;
 
@@ -149,33 +160,22 @@ class GuardedProvider {
   const ProviderCapabilities capabilities_;
   const GuardConfig config_;
   const bool in_process_;
-  StuckKeys stuck_keys_;
+  mutable NodeBreakers breakers_{config_};
+  WaitPolicy waits_{config_.operation_timeout_ms};
 
-  std::atomic<BreakerState> state_{BreakerState::closed};
   std::atomic<uint64_t> calls_{0};
   std::atomic<uint64_t> hits_{0};
   std::atomic<uint64_t> misses_{0};
   std::atomic<uint64_t> shed_{0};
   std::atomic<uint64_t> probes_{0};
-  std::atomic<uint64_t> opened_{0};
   std::atomic<bool> last_call_failed_{false};
-  std::atomic<uint64_t> successes_{0};  // calls to a remote provider that did not count as failures
   std::array<std::atomic<uint64_t>, kErrorCodeCount> errors_{};
 
   LatencyHistogram gets_;
   LatencyHistogram puts_;
   LatencyHistogram erases_;
 
-  mutable Mutex mutex_;
-  CondVar slot_free_;
-  uint32_t active_calls_ RAGFS_GUARDED_BY(mutex_) = 0;
-  uint32_t failures_ RAGFS_GUARDED_BY(mutex_) = 0;
-  int64_t window_start_ns_ RAGFS_GUARDED_BY(mutex_) = 0;
-  uint64_t successes_at_window_start_ RAGFS_GUARDED_BY(mutex_) = 0;
-  int64_t probe_at_ns_ RAGFS_GUARDED_BY(mutex_) = 0;
-  Backoff backoff_ RAGFS_GUARDED_BY(mutex_){config_.first_pause_ms, config_.max_pause_ms};
-  int64_t open_since_ns_ RAGFS_GUARDED_BY(mutex_) = 0;  // 0 = the breaker is closed
-  int64_t open_ns_ RAGFS_GUARDED_BY(mutex_) = 0;        // total of the earlier open periods
+  CallSlots slots_{config_.concurrency};  // last, because its threads use the other members
 };
 
 }  // namespace ragfs

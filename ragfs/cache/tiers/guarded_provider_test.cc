@@ -75,22 +75,6 @@ class GuardedProviderTest : public ::testing::Test {
   std::unique_ptr<GuardedProvider> guard;
 };
 
-TEST_F(GuardedProviderTest, BypassesAKeyThatNeverAnswers) {
-  create_guard(never_probing());
-  fake->error_code = ErrorCode::timeout;
-  const std::vector<CacheKey> keys = {CacheKey("file:a:b:c"), CacheKey("file:a:b:other")};
-  for (int i = 0; i < 20; ++i) {
-    fake->works = false;
-    EXPECT_EQ(get().error().code, i < 3 ? ErrorCode::timeout : ErrorCode::would_block) << i;
-    fake->works = true;
-    EXPECT_TRUE(guard->get(keys[1], Deadline::never()));
-  }
-  const std::vector<GetResult> batch = guard->get_many(keys, Deadline::never());
-  EXPECT_TRUE(!batch[0] && batch[1]);
-  EXPECT_EQ(put().error().code, ErrorCode::would_block);
-  EXPECT_TRUE(guard->erase(keys[0], Deadline::never()));
-}
-
 TEST_F(GuardedProviderTest, OpensAfterRepeatedFailuresAndRejectsCalls) {
   create_guard(never_probing());
   fake->works = false;

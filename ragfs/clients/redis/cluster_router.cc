@@ -84,6 +84,11 @@ Result<std::shared_ptr<NodePool>> ClusterRouter::owner(uint16_t slot, Deadline d
   return fail(ErrorCode::unavailable, fmt::format("redis cluster: no node owns slot {}", slot));
 }
 
+std::string ClusterRouter::owner_name(uint16_t slot) {
+  MutexLock lock(mutex_);
+  return owners_.empty() ? "" : owners_[slot];
+}
+
 Result<std::shared_ptr<NodePool>> ClusterRouter::redirected(NodePool& from, const Redirect& to, bool moved) {
   const std::string host = to.host.empty() ? endpoint_at(from.name(), false).host : to.host;
   const std::string target = node_address(host, to.port);

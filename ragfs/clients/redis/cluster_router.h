@@ -28,6 +28,7 @@ class ClusterRouter final : public Router {
 
   bool clustered() const override { return true; }
   Result<std::shared_ptr<NodePool>> owner(uint16_t slot, Deadline deadline) override;
+  std::string owner_name(uint16_t slot) override;
   std::shared_ptr<NodePool> replica() override { return nullptr; }
   Result<std::shared_ptr<NodePool>> redirected(NodePool& from, const Redirect& to, bool moved) override;
   void suspect_topology_change(NodePool& pool) override;

@@ -21,6 +21,8 @@ class Router {
   // Returns the pool of the primary that owns `slot`. The slot is ignored outside cluster mode. Errors: unavailable,
   // timeout.
   virtual Result<std::shared_ptr<NodePool>> owner(uint16_t slot, Deadline deadline) = 0;
+  // Returns the address of that primary in a cluster, without waiting. Otherwise, or if it is not known, returns "".
+  virtual std::string owner_name(uint16_t /*slot*/) { return {}; }
   // Returns the pool for replica reads, or nullptr if reads go to the primaries.
   virtual std::shared_ptr<NodePool> replica() = 0;
   // Handles a MOVED (`moved` is true) or ASK reply from `from`, and returns the target's pool. Errors: unavailable.

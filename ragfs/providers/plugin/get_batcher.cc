@@ -70,9 +70,10 @@ Result<std::shared_ptr<HostSession::Request>> GetBatcher::get(ChannelItem& item,
       return fail(ErrorCode::would_block, "the batches in flight are slow");
     }
   }
-  // The batch has left the queue, so wait for its reply until the caller's own deadline.
-  auto received = session_.receive(*batch->request, std::span(&item, 1), deadline, index);
+  // The batch has left the queue. If it still has no reply, it may be waiting for a failed node, and must not delay the
+  // gets of other keys until its timeout.
   finish(*batch);
+  auto received = session_.receive(*batch->request, std::span(&item, 1), deadline, index);
   RAGFS_RETURN_IF_ERROR(received);
   return batch->request;
 }

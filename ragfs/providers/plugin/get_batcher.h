@@ -41,7 +41,7 @@ class GetBatcher {
   std::shared_ptr<Batch> join(const ChannelItem& item, Deadline deadline, size_t* index);
   // Does nothing if no batch is waiting or two are in flight.
   void send_waiting_batch();
-  // Called by each caller that stops waiting for `batch`. The first one frees its slot for the next batch.
+  // Called by each caller once `batch` is complete or slow. The first one frees its slot for the next batch.
   void finish(Batch& batch);
 
   HostSession& session_;

@@ -31,6 +31,7 @@ class RedisProvider final : public CacheProvider {
 
   std::string_view name() const override { return "redis"; }
   const ProviderCapabilities& capabilities() const override { return capabilities_; }
+  std::string node_of(const CacheKey& key) const override { return router_->owner_name(slot_of(key)); }
   GetResult get(const CacheKey& key, Deadline deadline) override;
   Result<void> put(const CacheKey& key, const ValueParts& value, const PutOptions& options, Deadline deadline) override;
   Result<void> erase(const CacheKey& key, Deadline deadline) override;

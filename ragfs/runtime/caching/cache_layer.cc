@@ -151,6 +151,7 @@ void report_provider_calls(CoherenceDomain& domain, CacheReport& report) {
     errors += calls.errors[i];
     report.provider_errors.emplace_back(kind_name(static_cast<ErrorCode>(i)), calls.errors[i]);
   }
+  report.provider_trouble = domain.provider().trouble();
   report.provider_hits = calls.hits;
   report.provider_misses = calls.misses;
   count("error", errors);

@@ -23,6 +23,7 @@
 #include "ragfs/cache/prefetch/warm_report.h"
 #include "ragfs/cache/scan/verify_report.h"
 #include "ragfs/cache/stats/hot_keys.h"
+#include "ragfs/cache/tiers/circuit_breaker.h"
 #include "ragfs/config.h"
 #include "ragfs/context.h"
 #include "ragfs/coordination/coordinator.h"
@@ -82,6 +83,7 @@ struct CacheReport {
   uint64_t provider_misses = 0;
   std::vector<CacheMountReport> mounts;
   std::vector<std::pair<std::string, uint64_t>> provider_errors;  // by kind
+  std::optional<ProviderTrouble> provider_trouble;
   std::vector<CacheLatency> latencies;
   uint64_t inflight_active = 0;  // backend reads that other callers can share
   uint64_t retry_pending = 0;    // failed deletes that wait for a retry

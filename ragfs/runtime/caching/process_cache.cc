@@ -72,6 +72,7 @@ CoherenceConfig coherence_config(const CacheConfig& cache) {
   if (cache.provider == "mooncake" || cache.provider == "yuanrong") {
     out.guard = GuardConfig::for_engine(out.guard.operation_timeout_ms);
   }
+  out.guard.abandon = cache.failure_mode == "strict" ? Abandon::gets : Abandon::all;
   out.guard.concurrency = static_cast<uint32_t>(cache.sdk_concurrency);
   return out;
 }

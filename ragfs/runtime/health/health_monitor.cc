@@ -94,7 +94,7 @@ class HealthMonitor::StateLog {
   void write_brief_changes(const ComponentHealth& provider, const CacheReport& cache) {
     const bool was_down = std::exchange(is_down_, provider.state == HealthState::down);
     const uint64_t openings = counter_of(cache, "breaker_opened");
-    if (std::exchange(breaker_openings_, openings) < openings && !was_down && !is_down_) {
+    if (std::exchange(breaker_openings_, openings) < openings && !was_down && !is_down_ && !cache.provider_trouble) {
       CacheReport while_open = cache;
       while_open.state = "open";
       write_change(provider_health(instance_.config().cache, while_open, std::nullopt));
@@ -299,7 +299,7 @@ Deadline HealthMonitor::tick() {
 
 void HealthMonitor::start_due_probes(Polling polling) {
   const CacheReport cache = instance_.cache_report();
-  const bool is_cache_failing = cache.state == "open";
+  const bool is_cache_failing = cache.state == "open" || cache.provider_trouble;
   Targets started;
   for (const auto& target : update_targets()) {
     const bool is_provider = target->name == kProviderTarget;

@@ -23,6 +23,7 @@ auto state_setter(ComponentHealth& component) {
 std::string open_breaker_detail(const CacheReport& cache) {
   std::string text = "the circuit breaker opened; failed calls since the start:";
   for (const auto& [kind, count] : cache.provider_errors) text += fmt::format(" {}={}", kind, count);
+  if (cache.provider_trouble) text += "; " + cache.provider_trouble->detail;
   return text;
 }
 
@@ -75,9 +76,12 @@ ComponentHealth provider_health(const CacheConfig& config, const CacheReport& ca
               "run `ragfs doctor` to see the cause, correct it, and restart");
   }
   const bool is_full = failure && failure->code == ErrorCode::full;
+  const bool is_strict = config.failure_mode == "strict";
+  const std::optional<ProviderTrouble>& trouble = cache.provider_trouble;
+  // The probe fails if any node does. In strict mode, so do the mutations.
+  const bool has_working_nodes = trouble && trouble->is_partial && !is_strict;
   // Both causes share one reason, so that an outage is logged once.
-  if ((failure && !is_full) || cache.state == "open" || cache.state == "probing") {
-    const bool is_strict = config.failure_mode == "strict";
+  if ((failure && !is_full && !has_working_nodes) || cache.state == "open" || cache.state == "probing") {
     return as(down, is_strict ? "the provider is failing" : "the provider is failing; reading from the backends",
               failure && !is_full ? failure->text() : open_breaker_detail(cache), provider_hint(name));
   }
@@ -86,6 +90,11 @@ ComponentHealth provider_health(const CacheConfig& config, const CacheReport& ca
     return as(degraded, "the provider is full and rejects new entries", failure->message,
               name == "redis" ? "raise maxmemory; without queues and locks, set an allkeys-* maxmemory-policy"
                               : provider_hint(name));
+  }
+  if (trouble) {
+    return as(degraded, "some calls to the provider fail or are slow",
+              failure ? trouble->detail + "; " + failure->text() : trouble->detail,
+              "the affected reads use the backends; restore or remove the failed node, or reduce the provider's load");
   }
   return health;
 }

@@ -1,0 +1,66 @@
+// CallSlots: limits the concurrent calls to a remote provider, and runs those that their callers may abandon.
+//
+// An abandoned call keeps its slot until it returns, so the limit also bounds these calls, their threads and their
+// copies of the arguments. The destructor waits for them.
+// Thread-safety: all methods may be called from any thread. No lock is held during a call.
+#pragma once
+
+#include <deque>
+#include <functional>
+#include <memory>
+#include <optional>
+#include <vector>
+
+#include "ragfs/base/one_shot_event.h"
+#include "ragfs/base/sync.h"
+#include "ragfs/base/thread_pool.h"
+
+namespace ragfs {
+
+class CallSlots {
+ public:
+  struct Release {
+    void operator()(CallSlots* slots) const;
+  };
+  using Slot = std::unique_ptr<CallSlots, Release>;
+
+  enum class Outcome : uint8_t {
+    returned,
+    abandoned,    // the call continues
+    not_started,  // there was no slot or no thread
+  };
+
+  explicit CallSlots(uint32_t limit);
+
+  // For a call on the caller's thread. Returns nullptr if no slot has become free by `deadline`.
+  Slot acquire(Deadline deadline);
+  // Runs `call` on another thread, and waits for it until `deadline`. `call` must own its arguments and results.
+  // Does not wait for a slot if abandoned calls hold all of them. `key_hash` is for has_abandoned().
+  Outcome run(std::function<void()> call, std::optional<uint64_t> key_hash, Deadline deadline);
+  bool has_abandoned(uint64_t key_hash) const;
+  // Waits for the calls that have been abandoned so far.
+  void wait_for_abandoned(Deadline deadline) const;
+
+ private:
+  struct Task {
+    std::function<void()> call;
+    std::optional<uint64_t> key_hash;
+    OneShotEvent returned;  // set under the mutex
+  };
+
+  bool wait_for_slot_locked(Deadline deadline) RAGFS_REQUIRES(mutex_);
+  void release_locked() RAGFS_REQUIRES(mutex_);
+  std::shared_ptr<Task> take_task();
+  void work();
+
+  const uint32_t limit_;
+  mutable Mutex mutex_;
+  CondVar slot_free_;
+  uint32_t used_ RAGFS_GUARDED_BY(mutex_) = 0;
+  // Each of these tasks holds a slot.
+  std::deque<std::shared_ptr<Task>> queued_ RAGFS_GUARDED_BY(mutex_);
+  std::vector<std::shared_ptr<Task>> abandoned_ RAGFS_GUARDED_BY(mutex_);
+  ThreadPool threads_;
+};
+
+}  // namespace ragfs
