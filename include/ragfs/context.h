@@ -87,7 +87,7 @@ struct LayerBypass {
 struct Context {
   // The caller's tenant; empty if there is none.
   std::string account;
-  // A path-lock lease that must cover this call's mutations; empty if the caller holds none.
+  // The lock set that must cover this call's mutations; empty if the caller holds none. The name is OpenViking's.
   std::string lease_ref;
   // The subtree that the caller is confined to; "/" means no restriction. The caller must check that the paths of the
   // call are within it. Backends only ensure that symlinks do not lead out of it.

@@ -62,8 +62,10 @@ TEST_P(ClientConcurrency, ConcurrentCallsNeverReturnTornReads) {
       const auto read = client->reader().try_read(ctx, path, 0, 0);
       const ClientResult<Bytes> bytes = read ? ClientResult<Bytes>(*read) : client->reader().read(ctx, path, 0, 0);
       ++reads;
-      if (!bytes || bytes->size() != 100 || bytes->view().find_first_not_of(bytes->view()[0]) != std::string_view::npos)
+      if (!bytes || bytes->size() != 100 ||
+          bytes->view().find_first_not_of(bytes->view()[0]) != std::string_view::npos) {
         ++torn;
+      }
       switch ((i + thread) % 9) {
         case 0: failed += !client->writer().write(ctx, path, std::string(100, static_cast<char>('a' + i % 26))); break;
         case 1: failed += !client->reader().list(ctx, "/local", {}); break;

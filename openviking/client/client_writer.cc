@@ -217,9 +217,9 @@ ClientResult<ClientWriter::Copy> ClientWriter::copy_within_mount(const Context& 
   RAGFS_RETURN_IF_ERROR(guard);
   auto copied = table_.copy(guard->bound(ctx), source.path, target.path);
   if (copied) return Copy::done;
-  // The message of a path error is the path, which shows the side that failed. On localfs, upstream raises
-  // AGFSIsADirectoryError for a source directory (ClientOp::other), but AGFSPluginError for a target directory.
-  const bool is_source_error = copied.error().message == source.in_mount().text();
+  // On localfs, upstream raises AGFSIsADirectoryError for a source directory (ClientOp::other), but AGFSPluginError for
+  // a target directory.
+  const bool is_source_error = info && info->is_dir();
   return std::unexpected(
       to_client_error(copied.error(), source.plugin(), is_source_error ? ClientOp::other : ClientOp::copy));
 }

@@ -74,8 +74,8 @@ Result<void> StoredFile::open(PathView path, OpenCheck check) {
   if (pinned_) return {};
   const bool knows_version = !is_read_whole(tree_, path, info_.size) && !version_.empty() && !is_gone_;
   // The cache may have only a part of a version that another program has replaced.
-  const bool checks_again =
-      check == OpenCheck::readable_to_end && state_ == State::current && tree_.traits(path).costly_calls;
+  const bool checks_again = check == OpenCheck::readable_to_end && state_ == State::current &&
+                            tree_.traits(path).costs.at_least(CallCost::local_query);
   if (knows_version && !checks_again) return {};
   if (content_hash_) {
     pinned_ = tree_.try_read(path);

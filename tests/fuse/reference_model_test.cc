@@ -170,8 +170,9 @@ class ReferenceModel : public MountTest {
     const std::string data = fmt::format("<{}>", random_()) + std::string(random_size(), '.');
     const uint64_t offset = random_size();
     const WriteKind kind = file.appends ? WriteKind::append : WriteKind::in_place;
-    if (!succeeded(operations().write(file.id, offset, data, kind, file.caller()), file.appends ? "append" : "write"))
+    if (!succeeded(operations().write(file.id, offset, data, kind, file.caller()), file.appends ? "append" : "write")) {
       return;
+    }
     EXPECT_EQ(::pwrite(file.model.get(), data.data(), data.size(), static_cast<off_t>(offset)), std::ssize(data));
   }
 

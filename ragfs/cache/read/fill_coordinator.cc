@@ -105,8 +105,9 @@ FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, cons
   // A flight also shares errors, so both records of the path count. For example, an implicitly created directory
   // changes only the listing's record, yet changes a file read from not_found to is_a_directory.
   const auto is_valid = [&](Stamp stamp) {
-    if (!has_stamp(start))
+    if (!has_stamp(start)) {
       return mount.backend().traits().costs.at_least(CallCost::round_trip) || !rule_enabled(Rule::kNoJoinWithoutLog);
+    }
     return target.check_path(stamp) == Validity::valid || !rule_enabled(Rule::kJoinChecksRecords);
   };
   if (!ctx.bypass.cache && is_valid(start.stamp)) {

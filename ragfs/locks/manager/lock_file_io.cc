@@ -232,8 +232,9 @@ bool LockFileIo::remove_stale(const Location& file, std::string_view text, bool 
     }
   } else {
     const LockToken claim{random_uuid(), Clock::system().wall_ns(), tree};
-    if (!file.compare_and_write(Context(), text, claim).value_or(false) || !remove(file.path.text(), claim))
+    if (!file.compare_and_write(Context(), text, claim).value_or(false) || !remove(file.path.text(), claim)) {
       return false;
+    }
   }
   ++stale_removed_;
   return true;

@@ -15,7 +15,8 @@ LargeChunkPermit try_acquire_large_chunk(Services& services) {
 
 bool has_costly_reads(Services& services, PathView path) {
   const Result<Mount> mount = services.instance.table().mount_of(path);
-  return mount && (mount->file_system->traits().costly_calls || services.instance.is_remote(path));
+  return mount &&
+         (mount->file_system->traits().costs.at_least(CallCost::local_query) || services.instance.is_remote(path));
 }
 
 FileSource::FileSource(Services& services, Context context, Path path, uint64_t offset, std::optional<uint64_t> length)

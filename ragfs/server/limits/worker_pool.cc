@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "ragfs/base/check.h"
 #include "ragfs/locks/manager/lock_wait.h"
 
 namespace ragfs::server {

@@ -163,7 +163,8 @@ bool DiskShard::usable() const {
 ProviderDisk DiskShard::describe() const {
   using State = ProviderDisk::State;
   const auto out_of_service = [&](State state, std::string reason) {
-    return ProviderDisk{.directory = directory(), .state = state, .reason = std::move(reason)};
+    return ProviderDisk{
+        .directory = directory(), .state = state, .reason = std::move(reason), .is_used_elsewhere = found_in_use()};
   };
   if (state_ == ShardState::found_drained) return out_of_service(State::drained, reason_);
   if (disk_ == nullptr) return out_of_service(State::absent, reason_);

@@ -76,7 +76,7 @@ Result<EpochStore::Swap> EpochObject::swap_epoch(const EpochVersion& version, st
                                                  .only_if_etag = version.tag.value_or(""),
                                                  .content_type = "text/plain",
                                                  .confirm = false});
-  if (written) return written->has_value() ? Swap::written : Swap::conflict;
+  if (written) return written->is_stored() ? Swap::written : Swap::conflict;
   if (written.error().code == ErrorCode::not_found && version.exists) return Swap::conflict;  // the record was deleted
   return std::unexpected(written.error());
 }

@@ -124,7 +124,7 @@ Result<void> ObjectMover::move_file(TrackedCall& call, PathView from, PathView t
     return fail(code, fmt::format("{} was copied to {} but not deleted: {}", from.text(), to.text(), reason));
   };
   const Result<Precondition> removed = remove_copied_source(bucket_, call, source);
-  if (!removed) return not_deleted(removed.error().code, removed.error().message + "; repeat the move");
+  if (!removed) return not_deleted(removed.error().code, removed.error().message);
   if (removed == Precondition::failed) return not_deleted(ErrorCode::io, "it was modified concurrently");
   return {};
 }
