@@ -4,17 +4,19 @@
 // 1. Only the backup's current primary changes it (BackupLease), and only the paths that it owns (Ownership).
 // 2. A path is made equal to the primary's present state, which is read again afterwards. Rounds may therefore be
 //    repeated, and may run in several processes at once. An error never counts as absence.
-// 3. A removed copy goes to the Trash. So does a replaced one, unless a write through RAGFS has replaced it.
-// 4. An explained copy is removed without an operator. After a rename, the new name is copied first.
-// 5. Lost copies are removed last, and only if every new file could be copied. apply() removes at most 10 files, and
-//    leaves a larger number to apply_all().
-// 6. A loss is large if it exceeds 1,000 files, or both 10 files and a tenth of the backup, or if the primary has no
-//    file left. apply_all() then removes none of them, and stores a "hold" in the backup.
+// 3. A removed copy goes to the Trash. So does a replaced one, unless a write through RAGFS has replaced it. With
+//    `trash_days: 0`, the Trash erases it.
+// 4. An explained copy is removed without an operator. After a rename, the new name is copied first; a file that
+//    is missing there counts as lost.
+// 5. Lost files are removed last, and only if every new file could be copied. apply() removes them if there are at
+//    most 10, and otherwise leaves all to apply_all(). Only a file whose name a directory needs is removed at once,
+//    even during a hold.
+// 6. For apply_all(), a loss is large if it exceeds 1,000 files, or both 10 files and a tenth of the backup, or if the
+//    primary has no file left. It then removes none of them, and stores a "hold" in the backup.
 // 7. During a hold, lost copies stay and the trash does not expire. Writes and explained removals are still copied, and
 //    the first overwrite of each older copy keeps it in the trash.
 // 8. Only an operator ends a hold: with Authority::repairing or above, once no file is lost any more.
 // With Authority::forcing, and for a backup in memory, every copy without an original counts as explained.
-//
 //
 // Thread safety: belongs to one thread.
 #pragma once

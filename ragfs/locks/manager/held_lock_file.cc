@@ -114,8 +114,7 @@ void HeldLockFile::drop_reference(bool tree) {
 }
 
 void HeldLockFile::park_reference() {
-  // An ended file also stands for the later grants of its owner; see FileLockStore::references_of().
-  RAGFS_DCHECK(parked_references_ < references_ || has_ended());
+  // This can exceed references_, because the oldest grant stands for all equal ones; see references_of().
   ++parked_references_;
 }
 

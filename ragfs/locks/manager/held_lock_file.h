@@ -5,22 +5,24 @@
 //   from                   event                 to         cause
 //   acquiring              on_confirmed()        in_place   the file was created, or its token was taken over
 //   acquiring              on_substituted()      displaced  the disk is full
-//   in_place               on_confirmed()        in_place   a renewal
-//   in_place, displaced    on_removal_begun()    displaced  this store is about to remove or rename its directory
+//   in_place               on_removal_begun()    displaced  this store is about to remove or rename its directory
 //   displaced              on_deleted()          deleted    that removal has succeeded in an object store
 //   deleted                on_rewrite_begun()    displaced  a renewal, which may create the file again
 //   displaced              on_confirmed()        in_place   a renewal has found the file, or has created it again
-//   any                    on_ended()            ended      the acquisition has failed, or the lock is lost or released
+//   any other              on_ended()            ended      the acquisition has failed, or the lock is lost or released
 //
-// No other event changes the state. A renewal whose write fails keeps the lock, and the next one tries again. A renewal
+// Events that keep the state are not listed, such as a successful renewal or a second removal.
+// A renewal whose write fails keeps the lock, and the next one tries again. A renewal
 // loses the lock if it finds another owner's token, a missing file that was in_place, or a lost stand-in. After a gap
 // (see has_gap()), it also loses the lock unless a new search finds no conflict.
 //
 // A "stand-in" holds the lock of a displaced or deleted file. It is either a guard, which is a second lock file beside
-// the removed directory, or a substitute, which is a kernel lock. A file deeper in the removed tree has none.
+// the removed directory, or a substitute, which is a kernel lock. A file deeper in the removed tree has none, and
+// the root of a mount has no guard.
 // A handoff is not a state: it parks references, and the file is renewed as before until an adopter changes its token.
 //
-// Thread-safety: the constants, state() and the times may be read from any thread. The rest needs an Exclusive.
+// Thread-safety: the constants, state() and the times may be read from any thread. The rest needs an Exclusive, or
+// the store's mutex while no Exclusive exists.
 #pragma once
 
 #include <atomic>
@@ -50,7 +52,8 @@ class HeldLockFile {
 
   // --- Events ---
 
-  // `token` is about to be written to a new file, or was read from the file that is being taken over.
+  // `token` is about to be written to a new file, or was read from the file that is being taken over. A takeover
+  // during an acquisition skips this event, because the acquisition searches for conflicts anyway.
   void on_first_token(LockToken token);
   // That token belongs to a dead process.
   void on_inherited(int64_t now_ns);
@@ -87,7 +90,7 @@ class HeldLockFile {
   // When it was taken over from a dead process, or 0.
   int64_t inherited_ns() const { return inherited_ns_; }
 
-  // --- References: one for each grant that uses the file ---
+  // --- References: one for each grant or guarded file that uses the file ---
 
   // Call these around the write for a new reference. The token must have its kind already, but it counts only if held.
   void begin_reference(bool tree);

@@ -437,8 +437,7 @@ Result<LockSetRef> LockManager::adopt(const LockHandoff& handoff) {
 // - No lock set of this process matches: adopt_remote() takes over the tokens of another process.
 // - A parked lock set matches: adopt_local() replaces it with a new lock set.
 // - A lock set that is still held matches: a second lock set joins its owner. Old OpenViking versions adopt without
-// calling
-//   hand_off(), and later release both the first and the second lock set.
+//   calling hand_off(), and later release both the first and the second lock set.
 Result<LockSetRef> LockManager::adopt_once(const LockHandoff& handoff) {
   std::string lease_ref;
   LockSet source;
