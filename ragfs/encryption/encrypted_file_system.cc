@@ -283,8 +283,8 @@ FlaggedResult<void> EncryptedFileSystem::remove_all(const Context& ctx, PathView
   for (const FileInfo& entry : entries) {
     RAGFS_ASSIGN_OR_RETURN(const Path child, Path::parse("/" + entry.name));
     Result<void> removed = inner_->remove_all(ctx, child);
+    if (removed || removed.error().effect == Effect::complete) call.effect = Effect::partial;
     if (!removed && removed.error().code != ErrorCode::not_found) return call.finish(std::move(removed));
-    if (removed) call.effect = Effect::partial;
   }
   return {};
 }

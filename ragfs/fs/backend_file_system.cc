@@ -73,18 +73,24 @@ bool may_hide_effect(const FileSystemTraits& traits, Operation operation, const 
   if (error.code == internal || is_device_failure(error.sys_errno)) return true;
   if (traits.guarantees.reports_effects) return false;
   switch (error.code) {
-    case io:
-    case plugin:
-    case network:
-    case timeout:
-    case unavailable:
-    case full:
-    case cancelled: return true;
+    case not_found:
+    case already_exists:
+    case invalid_path:
+    case not_a_directory:
+    case is_a_directory:
+    case invalid_operation:
+    case invalid_argument:
+    case too_large:
+    case stale_handle:
+    case not_supported: return false;
+    // These can also refuse a later step.
     case permission_denied:
+    case read_only:
     case would_block:
-    case lock_conflict: return operation == Operation::remove_all || operation == Operation::rename;
+    case lock_conflict:
+      return operation == Operation::remove_all || operation == Operation::rename || operation == Operation::replace;
     case directory_not_empty: return operation == Operation::remove_all;
-    default: return false;
+    default: return true;
   }
 }
 

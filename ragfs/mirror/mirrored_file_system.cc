@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "ragfs/fs/file_system_wrapper.h"
+#include "ragfs/fs/preparation.h"
 
 namespace ragfs {
 namespace {
@@ -119,7 +120,7 @@ class MirroredFileSystem final : public FileSystemWrapper {
     };
     for (const auto& mirror : mirrors_) {
       if (!mirror->records_removal_of(removal.path)) continue;
-      const Result<std::string> name = mirror->removals().begin(log_ctx, removal);
+      const Result<std::string> name = as_preparation(mirror->removals().begin(log_ctx, removal));
       if (!name) cancel_records();
       RAGFS_RETURN_IF_ERROR(name);
       records.emplace_back(&mirror->removals(), *name);

@@ -9,6 +9,7 @@
 #include "ragfs/base/sleep.h"
 #include "ragfs/fs/file_system_wrapper.h"
 #include "ragfs/fs/names.h"
+#include "ragfs/fs/preparation.h"
 #include "ragfs/fs/reserved_paths.h"
 #include "ragfs/fs/tracked_call.h"
 #include "ragfs/mirror/backup_lease.h"
@@ -60,8 +61,8 @@ class PromotingFileSystem final : public ForwardingFileSystem<PromotingFileSyste
       RAGFS_ASSIGN_OR_RETURN(const Path child, Path::join(path, entry.name));
       if (is_reserved_path(child)) continue;
       FlaggedResult<void> removed = inner_->remove_all(ctx, child);
+      if (removed || removed.error().effect == Effect::complete) call.effect = Effect::partial;
       if (!removed && removed.error().code != ErrorCode::not_found) return call.finish(std::move(removed));
-      if (removed) call.effect = Effect::partial;
     }
     return {};
   }
@@ -82,7 +83,7 @@ class PromotingFileSystem final : public ForwardingFileSystem<PromotingFileSyste
 
   Result<void> promote_once(const Context& ctx) {
     if (is_primary_) return {};
-    RAGFS_RETURN_IF_ERROR(promote({.deadline = ctx.deadline, .cancellation = ctx.cancellation}, *raw_));
+    RAGFS_RETURN_IF_ERROR(as_preparation(promote({.deadline = ctx.deadline, .cancellation = ctx.cancellation}, *raw_)));
     is_primary_ = true;
     return {};
   }

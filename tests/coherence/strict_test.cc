@@ -33,6 +33,14 @@ TEST_F(StrictTest, FailedDeleteReturnsCacheNotUpdated) {
   EXPECT_EQ(read("/f"), "old+");
 }
 
+TEST_F(StrictTest, OnlyTheCallersOwnChangeCountsAsComplete) {
+  ASSERT_TRUE(write("/f", "old"));
+  provider->add_rule({.op = scripted::Op::erase, .action = scripted::Action::fail, .code = ErrorCode::unavailable});
+  EXPECT_EQ(cached->compare_and_write(ctx, path_of("/f"), "other", "new").value_or(true), false);
+  EXPECT_EQ(cached->ensure_parent_dirs(ctx, path_of("/d/f"), kDefaultDirMode).error().effect, Effect::none);
+  EXPECT_EQ(cached->compare_and_write(ctx, path_of("/f"), "old", "new").error().effect, Effect::complete);
+}
+
 TEST_F(StrictTest, FailedPutReturnsCacheNotUpdated) {
   ASSERT_TRUE(write("/f", "old"));
   provider->add_rule({.op = scripted::Op::put, .action = scripted::Action::fail, .code = ErrorCode::timeout});

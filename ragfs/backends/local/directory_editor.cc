@@ -146,10 +146,11 @@ int rmdir_entry(PosixFiles& files, const NamedEntry& entry) {
 
 // If a rename replaces a directory on SMB, Linux keeps its inode as a dead one. Nothing can then be created in the next
 // directory that gets the same number.
-void remove_empty_target(PosixFiles& files, const struct stat& source, const NamedEntry& target) {
+// Returns whether it has removed the target.
+bool remove_empty_target(PosixFiles& files, const struct stat& source, const NamedEntry& target) {
   struct stat status = {};
-  if (stat_entry(files, target, status) < 0 || !S_ISDIR(status.st_mode)) return;
-  if (status.st_ino != source.st_ino) (void)rmdir_entry(files, target);  // the rename reports a failure
+  if (stat_entry(files, target, status) < 0 || !S_ISDIR(status.st_mode)) return false;
+  return status.st_ino != source.st_ino && rmdir_entry(files, target) == 0;  // the rename reports a failure
 }
 
 // Returns `dir` and its ancestors as far as they are missing, the deepest first.
@@ -462,15 +463,21 @@ Result<void> DirectoryEditor::rename_or_move_stepwise(const Context& ctx, const 
   const auto rename_once = [&] {
     return files_.renameat2(move.old_entry.dir_fd, move.old_entry.name.c_str(), target.dir_fd, target.name.c_str(), 0);
   };
-  if (is_directory && target.file_system == FileSystemKind::smb) remove_empty_target(files_, move.source, target);
-  int result = endangers_target(move) ? replace_in_steps(files_, target.dir_fd, target.name.c_str(), rename_once)
-                                      : retry_interrupted(rename_once);
+  const bool was_target_removed =
+      is_directory && target.file_system == FileSystemKind::smb && remove_empty_target(files_, move.source, target);
+  const bool takes_steps = endangers_target(move);
+  int result = takes_steps ? replace_in_steps(files_, target.dir_fd, target.name.c_str(), rename_once)
+                           : retry_interrupted(rename_once);
   if (is_directory) paths_.root().note_new_directory();
   if (result == 0) return {};
   // SFTP and SMB have no separate error for a target directory that is not empty.
   const bool is_refused = is_directory && !target.is_local() && (result == -EPERM || result == -EACCES);
   if (is_refused && has_live_entries(files_, target)) result = -ENOTEMPTY;
-  if (!means_not_empty(result) && result != -EXDEV) return fail_rename(result, move.from, move.to);
+  if (!means_not_empty(result) && result != -EXDEV) {
+    struct stat status = {};
+    const bool is_target_gone = was_target_removed || (takes_steps && stat_entry(files_, target, status) < 0);
+    return with_effect(is_target_gone ? Effect::partial : Effect::none, fail_rename(result, move.from, move.to));
+  }
 
   // Continue an interrupted move. This comes first, because the TempCleaner could delete the move's marker.
   if (is_directory && StepwiseMove::was_interrupted(files_, move.from, target)) return move_stepwise(ctx, move);

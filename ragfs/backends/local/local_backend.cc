@@ -24,6 +24,7 @@ auto retry_stale(const Context& ctx, const VersionCondition& condition, const Bo
       auto result = body(call);
       if (result.has_value() || result.error().sys_errno != ESTALE) return result;
       if (attempt == kMaxStaleAttempts || ctx.should_stop()) return result;
+      if (result.error().effect != Effect::none) call.effect = result.error().effect;
     }
   });
 }

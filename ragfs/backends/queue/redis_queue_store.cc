@@ -286,7 +286,9 @@ Result<uint64_t> RedisQueueStore::remove(std::string_view queue) {
   for (const std::string& name : all) {
     if (!is_queue_or_below(name, queue)) continue;
     const Result<void> deleted = delete_messages(name, "remove");
-    if (!deleted && deleted.error().code != ErrorCode::not_found) return std::unexpected(deleted.error());
+    if (!deleted && deleted.error().code != ErrorCode::not_found) {
+      return with_effect(removed > 0 ? Effect::partial : deleted.error().effect, std::unexpected(deleted.error()));
+    }
     if (deleted) ++removed;
   }
   return removed;
@@ -302,13 +304,14 @@ Result<void> RedisQueueStore::push(std::string_view queue, const QueueMessage& m
 
 Result<std::optional<QueueMessage>> RedisQueueStore::take(std::string_view queue) {
   RAGFS_RETURN_IF_ERROR(start_heartbeat());
-  RAGFS_ASSIGN_OR_RETURN(
-      const auto taken,
+  Result<RespValue> taken =
       run(take_, queue, {prefix_ + "names", key(queue, "pending"), key(queue, "processing"), alive_key(instance_)},
           {std::string(queue), key(queue, "msg:"), instance_, std::to_string(times_.heartbeat_ttl_ms),
-           std::to_string(times_.visibility_timeout_sec), random_uuid()}));
-  if (taken.text.empty()) return std::optional<QueueMessage>();
-  RAGFS_ASSIGN_OR_RETURN(auto message, parse_message(taken.text.view()));
+           std::to_string(times_.visibility_timeout_sec), random_uuid()});
+  if (!taken && taken.error().code == ErrorCode::io) taken.error().effect = Effect::unknown;
+  RAGFS_RETURN_IF_ERROR(taken);
+  if (taken->text.empty()) return std::optional<QueueMessage>();
+  RAGFS_ASSIGN_OR_RETURN(auto message, with_effect(Effect::unknown, parse_message(taken->text.view())));
   const MutexLock lock(mutex_);
   taken_[message.id] = queue;
   return std::optional(std::move(message));

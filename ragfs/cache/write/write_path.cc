@@ -12,6 +12,7 @@
 #include "ragfs/cache/write/listing_update.h"
 #include "ragfs/fs/lock_expiry.h"
 #include "ragfs/fs/names.h"
+#include "ragfs/fs/preparation.h"
 
 namespace ragfs {
 namespace {
@@ -40,6 +41,9 @@ R fail_all([[maybe_unused]] size_t count, const Error& error) {
 // Turns each success into `error`. A failure keeps its own error.
 template <typename R>
 void fail_successes(R& result, const Error& error) {
+  if constexpr (std::derived_from<R, Result<bool>>) {
+    if (!result.value_or(true)) return;  // a compare-and-swap that found other content has changed nothing
+  }
   for (auto& one : as_batch(result)) {
     if (one.has_value()) one = std::unexpected(error);
   }
@@ -358,9 +362,9 @@ FlaggedResult<void> WritePath::ensure_parent_dirs(const Context& ctx, PathView p
   MutationPlan plan = new_plan();
   plan.lock(path, PathLockKind::exact);
   plan.affect_ancestors(path);
-  return Write(*this, ctx, std::move(plan)).run(path, [&](const Context& locked) {
+  return as_preparation(Write(*this, ctx, std::move(plan)).run(path, [&](const Context& locked) {
     return backend_.ensure_parent_dirs(locked, path, mode);
-  });
+  }));
 }
 
 // --- Operations on several paths ---

@@ -111,7 +111,7 @@ class CredentialClient {
       const std::string problem =
           has_fault ? response.problem : fmt::format("status {}{}", response.status, sts_error_text(response.body));
       const bool is_transient = has_fault
-                                    ? response.fault != HttpFault::permanent
+                                    ? response.fault != HttpFault::permanent && response.fault != HttpFault::unreadable
                                     : response.status == 429 || response.status >= 500 ||
                                           problem.contains("IDPCommunicationError") || problem.contains("Throttling");
       if (!is_transient) return fail(ErrorCode::config, problem);

@@ -34,9 +34,9 @@ HttpFault fault_of(CURLcode code) {
     case CURLE_URL_MALFORMAT:
     case CURLE_UNSUPPORTED_PROTOCOL:
     case CURLE_PEER_FAILED_VERIFICATION:
-    case CURLE_SSL_CACERT_BADFILE:
+    case CURLE_SSL_CACERT_BADFILE: return HttpFault::permanent;
     case CURLE_WRITE_ERROR:  // the response is too large
-    case CURLE_OUT_OF_MEMORY: return HttpFault::permanent;
+    case CURLE_OUT_OF_MEMORY: return HttpFault::unreadable;
     default: return HttpFault::lost;
   }
 }

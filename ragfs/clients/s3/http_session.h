@@ -33,17 +33,18 @@ struct HttpRequest {
   Pairs headers;
   std::string_view body;         // must stay valid until the request has completed
   int64_t stall_timeout_ms = 0;  // the request fails if no byte is transferred for this long
-  // A longer response body fails the request with HttpFault::permanent.
+  // A longer response body fails the request with HttpFault::unreadable.
   size_t max_response_bytes = SIZE_MAX;
   bool bypass_proxy = false;  // ignore http_proxy and similar variables
 };
 
 enum class HttpFault : uint8_t {
   none,
-  not_sent,   // connecting failed, so the server received nothing
-  lost,       // the request may have been sent, but no complete response arrived
-  stalled,    // like `lost`, but caused by the stall timeout
-  permanent,  // a retry cannot help, as with an invalid certificate or a malformed URL
+  not_sent,    // connecting failed, so the server received nothing
+  lost,        // the request may have been sent, but no complete response arrived
+  stalled,     // like `lost`, but caused by the stall timeout
+  permanent,   // a retry cannot help, as with an invalid certificate or a malformed URL
+  unreadable,  // the request was sent, but its response does not fit into memory; a retry cannot help
 };
 
 struct HttpResponse {

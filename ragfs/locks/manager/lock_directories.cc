@@ -1,5 +1,7 @@
 #include "ragfs/locks/manager/lock_directories.h"
 
+#include "ragfs/fs/preparation.h"
+
 namespace ragfs {
 
 Result<void> make_marker_parents(FileSystem& fs, const Context& ctx, PathView path) {
@@ -8,7 +10,7 @@ Result<void> make_marker_parents(FileSystem& fs, const Context& ctx, PathView pa
   // Call the base class's version, which uses stat() and mkdir(). An object store's override creates nothing.
   Result<void> created = fs.FileSystem::ensure_parent_dirs(ctx, path, kDefaultDirMode);
   if (created || created.error().code == ErrorCode::timeout || created.error().code == ErrorCode::network) {
-    return created;
+    return as_preparation(std::move(created));
   }
   return {};
 }

@@ -10,6 +10,7 @@
 #include "ragfs/base/sleep.h"
 #include "ragfs/clock.h"
 #include "ragfs/fs/names.h"
+#include "ragfs/fs/preparation.h"
 #include "ragfs/fs/reserved_paths.h"
 #include "ragfs/fs/stats_file_system.h"
 #include "ragfs/locks/manager/local_lock_storage.h"
@@ -35,8 +36,9 @@ std::unexpected<Error> lock_io_error(const Error& error) {
   if (error.code == ErrorCode::permission_denied || error.sys_errno == EROFS) {
     return fail(error.code, "cannot access the files of a path lock: " + error.message, error.sys_errno);
   }
-  return std::unexpected(
-      Error{.code = ErrorCode::internal, .message = "lock I/O error: " + error.text(), .flags = error.flags});
+  return std::unexpected(Error{.code = ErrorCode::internal,
+                               .message = "lock I/O error: " + preparation_error(error).text(),
+                               .flags = error.flags});
 }
 
 bool responds_soon(FileSystem& backend, PathView file) {
@@ -478,7 +480,7 @@ Result<void> LockFileIo::create(const std::string& file, const LockToken& token,
       abandon_token(file, token.owner);
     }
     if (!is_absence(written.error().code) || !make_parents || attempt == kMaxLockFileAttempts) {
-      return std::unexpected(written.error());
+      return std::unexpected(preparation_error(written.error()));
     }
     // Use the mount table, so that the cache sees the new directories. Another process may remove them again.
     Context uncached = ctx;

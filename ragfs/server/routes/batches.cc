@@ -42,6 +42,17 @@ void add_error(Services& services, const Call& call, Json& entry, const Error& e
   add_error_members(entry, redact(call.caller, error, entry.value("path", "a file"), services.error_log.get()));
 }
 
+// The effect of a request in which at least one of the whole-file writes has failed.
+Effect combined_effect(const std::vector<WrittenFile>& files) {
+  const auto effect_of = [](const WrittenFile& file) {
+    return file.result ? Effect::complete : file.result.error().effect;
+  };
+  const auto count = [&](Effect effect) { return std::ranges::count(files, effect, effect_of); };
+  if (count(Effect::complete) == std::ssize(files)) return Effect::complete;
+  if (count(Effect::complete) > 0) return Effect::partial;
+  return count(Effect::unknown) > 0 ? Effect::unknown : Effect::none;
+}
+
 HttpResponse stat_many(Services& services, Call& call) {
   const auto paths = parse_paths(call);
   if (!paths) return error_reply(paths.error());
@@ -244,7 +255,9 @@ HttpResponse write_agent_context(Services& services, Call& call) {
   // If a write failed, the response has the status of the first failure and still lists the result of each file.
   Json result = {{"files", std::move(items)}};
   if (first_error == nullptr) return json_reply(result);
-  add_error(services, call, result, *first_error);
+  Error error = *first_error;
+  error.effect = combined_effect(*written);
+  add_error(services, call, result, error);
   return json_reply(result, status_of(first_error->code));
 }
 

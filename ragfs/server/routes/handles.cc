@@ -57,6 +57,8 @@ Result<void> create_on_open(FileSystem& fs, const Context& context, const Path& 
   const auto created = fs.create(context, path);
   const bool lost_race = !created && created.error().code == ErrorCode::already_exists;
   if (lost_race && (flags & kOpenExclusive) == 0) return {};  // opens the other client's file
+  // No handle is open, so the request is never complete.
+  if (!created && created.error().effect == Effect::complete) return with_effect(Effect::unknown, created);
   RAGFS_RETURN_IF_ERROR(created);
 
   // The default mode is subject to the umask, and is accepted by backends without modes.
@@ -64,8 +66,8 @@ Result<void> create_on_open(FileSystem& fs, const Context& context, const Path& 
   const auto changed = fs.chmod(context, path, mode);
   if (changed) return {};
   // Removes the new file, unless another client has written to it in the meantime.
-  (void)fs.compare_and_remove(context, path, "");
-  return std::unexpected(changed.error());
+  const bool is_undone = fs.compare_and_remove(context, path, "").value_or(false);
+  return with_effect(is_undone ? Effect::none : Effect::unknown, changed);
 }
 
 // Creates or truncates the file as the flags require. The caller holds HandleTable::lock_file().

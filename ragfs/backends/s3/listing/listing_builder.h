@@ -1,7 +1,7 @@
 // ListingBuilder: builds the listing of one directory from S3 keys.
 //
 // Each name appears once. If a name is both an object and a prefix of other keys, it is listed as a directory. If that
-// object is not empty, ObjectReader::stat() reports a file instead. The entry is then marked `aliased`, although no
+// object is not empty, ObjectReader::stat() reports a file instead. The entry is then marked `hides_file`, although no
 // link is involved, so that the cache does not answer stat() from the listing.
 // That object, and any other key that no path reaches, is listed under its unreadable_name().
 // Thread-safety: not thread-safe.

@@ -331,11 +331,12 @@ Result<Bucket::MarkerPut> Bucket::put_marker_unless_file(TrackedCall& call, cons
   if (exists && !response->has_unknown_attempt) return MarkerPut::name_taken;  // or that attempt has created it
   if (!exists && !response->ok()) return MarkerPut::needs_probe;
   // Without proof of a file, the marker stays: another node may have created it, or may already rely on it.
-  RAGFS_RETURN_IF_ERROR(file);
+  RAGFS_RETURN_IF_ERROR(with_effect(Effect::unknown, file));
   const bool may_be_hidden =  // see check_below_deleted_file()
       head_response->is_delete_marker() && endpoint_->features.lists_below_deleted_files != Answer::yes;
   if (!*file && !may_be_hidden) return MarkerPut::created;
-  RAGFS_RETURN_IF_ERROR(check_delete(group.run(delete_request(key + "/", "")), key + "/"));
+  const Result<void> undone = check_delete(group.run(delete_request(key + "/", "")), key + "/");
+  RAGFS_RETURN_IF_ERROR(with_effect(Effect::unknown, undone));
   return may_be_hidden ? MarkerPut::needs_probe : MarkerPut::name_taken;
 }
 
@@ -380,13 +381,14 @@ Result<void> Bucket::remove_in_batches(RequestGroup& group, std::span<const List
           return fail(ErrorCode::not_supported, "DeleteObjects");
         }
         if (Result<void> status = check_delete(response, "(batch)"); !status || response->listed) return status;
-        RAGFS_ASSIGN_OR_RETURN(const std::vector<FailedKey> failed, parse_deleted(response->http.body));
+        RAGFS_ASSIGN_OR_RETURN(const std::vector<FailedKey> failed,
+                               with_effect(Effect::unknown, parse_deleted(response->http.body)));
         for (const FailedKey& key : failed) {
           if (key.code == "NotImplemented") return fail(ErrorCode::not_supported, "DeleteObjects");
           if (key.code == "PreconditionFailed") {
-            RAGFS_ASSIGN_OR_RETURN(const Support support,
-                                   support_of(*endpoint_, group, StoreFeature::batch_delete_condition, key.key));
-            if (support == Support::rejected) return fail(ErrorCode::not_supported, "DeleteObjects");
+            const auto support = support_of(*endpoint_, group, StoreFeature::batch_delete_condition, key.key);
+            RAGFS_RETURN_IF_ERROR(with_effect(Effect::unknown, support));
+            if (*support == Support::rejected) return fail(ErrorCode::not_supported, "DeleteObjects");
           }
           if (key.code != "NoSuchKey") failed_keys.push_back(key);
         }
@@ -429,6 +431,10 @@ Result<void> Bucket::remove_many(TrackedCall& call, std::span<const ListedObject
   if (!done) return is_one_request ? done : with_effect(Effect::unknown, done);
   if (failed_keys.size() < objects.size()) call.effect = Effect::partial;
   if (failed_keys.empty()) return {};
+  const auto is_refusal = [](const FailedKey& key) {
+    return key.code == "AccessDenied" || key.code == "PreconditionFailed";
+  };
+  if (call.effect == Effect::none && !std::ranges::all_of(failed_keys, is_refusal)) call.effect = Effect::unknown;
   const FailedKey& first = failed_keys.front();
   return fail(first.code == "AccessDenied" ? ErrorCode::permission_denied : ErrorCode::io,
               fmt::format("s3: {} of {} keys were not deleted; first failure: {}: {}: {}", failed_keys.size(),

@@ -17,7 +17,8 @@
 //
 // A check follows if the request has an OutcomeCheck, and the attempt's end is `rejected`, `throttled` or `unanswered`.
 // If all attempts were rejected, a check that cannot tell counts as on_not_applied().
-// `done` and `undecided` are final. Even after a success, an earlier attempt may still arrive; see doubt().
+// `done` and `undecided` are final. Only doubt() tells whether an attempt may still arrive. That is possible in `done`
+// too: after a successful retry, or after giving up in flight.
 //
 // Thread-safety: belongs to the thread of its RequestGroup.
 #pragma once
@@ -36,7 +37,7 @@ enum class AttemptEnd : uint8_t {
   not_started,  // no connection, or a refusal whose cause was corrected, such as an expired token
   rejected,     // a final error, such as 412; it may be the result of an earlier attempt's success
   throttled,    // the store says that it has not started the request, as with 429 or SlowDown
-  unanswered,   // no response, or a 5xx; a gateway may still hold the request, whatever it has replied
+  unanswered,   // no response, or another 5xx; a gateway may still hold the request, whatever it has replied
 };
 
 class PendingRequest {

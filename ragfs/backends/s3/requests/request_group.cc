@@ -350,6 +350,7 @@ void RequestGroup::on_transport_fault(PendingRequest& pending, const HttpRespons
   switch (http.fault) {
     case HttpFault::none: return;
     case HttpFault::permanent: return pending.on_result(AttemptEnd::not_started, fail(ErrorCode::config, message));
+    case HttpFault::unreadable: return pending.on_result(AttemptEnd::unanswered, fail(ErrorCode::config, message));
     case HttpFault::not_sent:
       ++stats.unreachable;
       return retry_or_fail(pending, AttemptEnd::not_started, {ErrorCode::io, message}, /*min_delay_ms=*/0);
