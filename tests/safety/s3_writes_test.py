@@ -226,6 +226,23 @@ def test_an_upload_needs_proof_and_is_aborted_without_it(store):
         assert writing.result() != "ok" and not store.has_uploads()
 
 
+def test_each_interface_says_what_an_error_has_changed(store, tmp_path):
+    client = store.serve()
+    assert client.write("f", "old") == "ok"
+    store.fail("PUT", "/g?", DENIED, is_applied=False)
+    refused = client.rename("f", "g")
+    assert refused.startswith("403") and "effect" not in refused and store.files() == {"f": "old"}
+
+    store.fail("DELETE", "/f?", DENIED, is_applied=False)
+    half_done = client.rename("f", "g")
+    assert '"effect":"partial"' in half_done and "repeat the move" in half_done
+
+    store.fail("DELETE", "/f?", DENIED, is_applied=False)
+    error = json.loads(ragfs(*cli(tmp_path, store.url, "p"), "--json", "mv", "/local/f", "/local/h").stderr)["error"]
+    assert error["effect"] == "partial" and "repeat the move" in error["message"]
+    assert client.rename("f", "g") == "ok" and store.files() == {"g": "old", "h": "old"}
+
+
 def test_a_retry_does_not_undo_later_writes(store, tmp_path):
     first, second = store.serve(), store.serve()
     for later, result in ((16, "ok"), (40, "outcome unknown")):
