@@ -48,12 +48,10 @@ Result<void> Appender::send(PathView path, const Request& request) {
     on_applied(path, data.size(), written->meta);
     return {};
   }
-  if (failed_with(written, ErrorCode::cache_not_updated) && !written.error().flags.may_apply_late) {
+  if (written.error().effect == Effect::complete && !written.error().flags.may_apply_late) {
     on_applied(path, data.size(), {});
-  } else if (may_be_applied(tree_.traits(path), written.error())) {
+  } else if (may_be_applied(written.error())) {
     in_doubt_ = request;
-    in_doubt_->may_be_undone =
-        failed_with(written, ErrorCode::full) && !tree_.traits(path).costs.at_least(CallCost::round_trip);
   }
   const bool lacks_parent = creates && is_missing(written);
   if (stored_.state() == StoredFile::State::superseded && has_lost_race(written) && !lacks_parent) {
@@ -119,7 +117,7 @@ bool Appender::is_unchanged(const Request& request, const FileInfo& now) const {
   if (request.method == Method::create || now.size != request.stored.size) return false;
   // Our own change of attributes makes a new version too.
   const bool is_own_version = stored_.expects_change() || is_same_version(stored_.info(), now);
-  return is_same_version(request.stored, now) || is_own_version || request.may_be_undone;
+  return is_same_version(request.stored, now) || is_own_version;
 }
 
 void Appender::report_unknown(PathView path, std::string_view hint) {

@@ -46,7 +46,6 @@ class Appender {
     Method method = Method::create;
     FileInfo stored = {};  // before the request
     std::string expected_version = {};
-    bool may_be_undone = false;  // a full disk has rejected it, which changes the version but not the data
     bool is_reported = false;
   };
 

@@ -59,7 +59,7 @@ Result<void> DirectoryWriter::preserve_open_files(PathView path) {
 // If only the reply to a removal or a move was lost, the nodes must follow the storage.
 bool DirectoryWriter::is_gone_despite(PathView path, const Error& error) {
   const FileSystemTraits& traits = tree_.traits(path);
-  if (!may_be_applied(traits, error)) return false;
+  if (!may_be_applied(error)) return false;
   return is_missing(retry_until(tree_.retry_deadline(), traits, [&] { return tree_.stat_uncached(path); }));
 }
 

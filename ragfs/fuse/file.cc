@@ -545,7 +545,7 @@ Result<void> File::send_whole(PathView path, WriteFlag flag, std::string_view ex
     sent.content_hash = hash64(data.view());
     written = tree_.fs().write(ctx, path, data.empty() ? "" : data.view(), 0, flag, options);  // also fills the cache
   }
-  if (!written && !may_be_applied(tree_.traits(path), written.error())) return std::unexpected(written.error());
+  if (!written && !may_be_applied(written.error())) return std::unexpected(written.error());
 
   // Without a version, only the hash lets check_outcome() tell this upload from another writer's file.
   const bool has_version = written && !written->meta.version.empty();

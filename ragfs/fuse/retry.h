@@ -22,11 +22,9 @@ inline bool is_transient(const FileSystemTraits& traits, const Error& error) {
   }
 }
 
-// Whether a mutation may have taken effect despite `error`.
-inline bool may_be_applied(const FileSystemTraits& traits, const Error& error) {
-  if (error.flags.may_apply_late || error.effect == Effect::unknown || error.effect == Effect::complete) return true;
-  // A disk may fail in the sync that follows the change.
-  return !traits.costs.at_least(CallCost::round_trip) && (error.code == ErrorCode::io || error.code == ErrorCode::full);
+// Whether all of a mutation may take effect despite `error`. A partial one is finished by repeating it.
+inline bool may_be_applied(const Error& error) {
+  return error.flags.may_apply_late || error.effect == Effect::unknown || error.effect == Effect::complete;
 }
 
 // Repeats `attempt`, which returns a Result, while `may_repeat` accepts its error. No repetition starts after
@@ -47,9 +45,7 @@ auto retry_until(Deadline deadline, const FileSystemTraits& traits, const auto& 
 
 // For a mutation that must not be applied twice: a second removal could hit another host's new file.
 Result<void> retry_unless_applied(Deadline deadline, const FileSystemTraits& traits, const auto& attempt) {
-  const auto may_repeat = [&](const Error& error) {
-    return is_transient(traits, error) && !may_be_applied(traits, error);
-  };
+  const auto may_repeat = [&](const Error& error) { return is_transient(traits, error) && !may_be_applied(error); };
   return retry_while(deadline, may_repeat, attempt);
 }
 

@@ -144,6 +144,28 @@ def test_kill_during_a_hanging_shutdown_keeps_all_files(m, s3):
     assert "unsaved files" in m.ragfs("doctor", code=None)
 
 
+@pytest.mark.parametrize("old_bytes", [0, 100, 2 << 20])
+def test_append_to_a_full_disk_is_repeated_once_there_is_space(local_root, mount, old_bytes):
+    stored, ballast, new = Path(local_root, "f"), Path(local_root, "ballast"), os.urandom(500_000)
+    with contextlib.ExitStack() as stack:
+        run(["mount", "-t", "tmpfs", "-o", "size=4m", "none", local_root])
+        stack.callback(run, ["umount", "--lazy", local_root])
+        if old_bytes:
+            stored.write_bytes(bytes(old_bytes))
+        ballast.write_bytes(bytes(4_000_000 - old_bytes))
+        m = mount(local_root)
+        with open(m / "f", "ab", 0) as file:
+            file.write(new)
+            for _ in range(2):
+                with pytest.raises(OSError) as raised:
+                    os.fsync(file)
+                assert raised.value.errno == errno.ENOSPC
+            ballast.unlink()
+            file.write(b"end")
+        assert stored.read_bytes() == (m / "f").read_bytes() == bytes(old_bytes) + new + b"end"
+        assert m.stop() == 0 and "append_unknown" not in m.log()
+
+
 def test_open_logs_are_uploaded(local_root, mount):
     m = mount(local_root)
     with open(m / "appended", "ab", 0) as appended, open(m / "redirected", "wb", 0) as redirected:
