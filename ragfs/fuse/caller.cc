@@ -50,6 +50,11 @@ int exit_status_of(pid_t thread) {
   return at == std::string::npos ? 0 : static_cast<int>(std::strtol(stat.c_str() + at, nullptr, 10));
 }
 
+// SIGPIPE is the normal end of a program in a pipeline, as in `tee f | head`.
+ProcessState state_after(int exit_status) {
+  return WIFSIGNALED(exit_status) && WTERMSIG(exit_status) != SIGPIPE ? ProcessState::killed : ProcessState::exiting;
+}
+
 // Two mounts of one tree have the same inode numbers. A line starts with "ID PARENT MAJOR:MINOR".
 bool is_mount_of(pid_t thread, uint64_t mount_id, dev_t device) {
   std::ifstream mounts(fmt::format("/proc/{}/mountinfo", thread));
@@ -59,6 +64,13 @@ bool is_mount_of(pid_t thread, uint64_t mount_id, dev_t device) {
     if (id == mount_id) return found == fmt::format("{}:{}", major(device), minor(device));
   }
   return false;
+}
+
+// Unlike the links in `fd`, the files in `fdinfo` reach no file system. They have `ino` since Linux 5.14.
+bool can_write_file(pid_t thread, const std::string& fdinfo, dev_t device, uint64_t inode_number) {
+  return proc_field(fdinfo, "ino") == inode_number &&
+         (proc_field(fdinfo, "flags", /*base=*/8) & O_ACCMODE) != O_RDONLY &&
+         is_mount_of(thread, proc_field(fdinfo, "mnt_id"), device);
 }
 
 }  // namespace
@@ -78,25 +90,23 @@ FatalSignal fatal_signal_of(pid_t thread) {
 Process process_of(pid_t thread) {
   const std::string status = read_proc(fmt::format("/proc/{}/status", thread));
   const bool is_exiting = status.contains("\nFDSize:\t0\n");
-  const int exit_status = is_exiting ? exit_status_of(thread) : 0;
-  // SIGPIPE is the normal end of a program in a pipeline, as in `tee f | head`.
   return {.id = static_cast<pid_t>(proc_field(status, "Tgid")),
           .parent = static_cast<pid_t>(proc_field(status, "PPid")),
-          .was_killed = WIFSIGNALED(exit_status) && WTERMSIG(exit_status) != SIGPIPE};
+          .state = is_exiting ? state_after(exit_status_of(thread)) : ProcessState::running};
 }
 
-// Unlike the links in `fd`, the files in `fdinfo` reach no file system. They have `ino` since Linux 5.14.
 bool has_file_open(pid_t thread, dev_t device, uint64_t inode_number) {
   constexpr int kMaxDescriptors = 256;
   std::error_code error;
   std::filesystem::directory_iterator it(fmt::format("/proc/{}/fdinfo", thread), error);
   for (int i = 0; i < kMaxDescriptors && !error && it != std::filesystem::end(it); ++i, it.increment(error)) {
-    const std::string info = read_proc(it->path());
-    if (proc_field(info, "ino") != inode_number) continue;
-    const bool can_write = (proc_field(info, "flags", /*base=*/8) & O_ACCMODE) != O_RDONLY;
-    if (can_write && is_mount_of(thread, proc_field(info, "mnt_id"), device)) return true;
+    if (can_write_file(thread, read_proc(it->path()), device, inode_number)) return true;
   }
   return false;
+}
+
+bool is_redirected_to(pid_t thread, dev_t device, uint64_t inode_number) {
+  return can_write_file(thread, read_proc(fmt::format("/proc/{}/fdinfo/1", thread)), device, inode_number);
 }
 
 }  // namespace ragfs::fuse

@@ -20,14 +20,22 @@ bool proc_shows_callers();
 enum class FatalSignal : uint8_t { none, pending, unknown };
 FatalSignal fatal_signal_of(pid_t thread);
 
+enum class ProcessState : uint8_t {
+  running,
+  exiting,  // the kernel is closing its files, and discards the errors
+  killed,   // the same, because of a signal
+};
+
 struct Process {
   pid_t id = kUnknownProcess;
   pid_t parent = kUnknownProcess;
-  bool was_killed = false;  // a signal has ended it, and the kernel is closing its files
+  ProcessState state = ProcessState::running;
 };
 Process process_of(pid_t thread);
 
 // Whether `thread` is known to have a descriptor that can write the file. Only its first 256 descriptors are examined.
 bool has_file_open(pid_t thread, dev_t device, uint64_t inode_number);
+// Whether its standard output is such a descriptor.
+bool is_redirected_to(pid_t thread, dev_t device, uint64_t inode_number);
 
 }  // namespace ragfs::fuse

@@ -42,6 +42,7 @@ void Writers::on_change(uint64_t inode, Caller caller) {
   const MutexLock lock(mutex_);
   Writer& writer = get(inode, caller.writer);
   writer.responsible.insert(process);
+  writer.sole_author = writer.sole_author.value_or(process) == process ? process : kUnknownProcess;
   writer.known_thread = caller.thread;
 }
 
@@ -57,12 +58,14 @@ CloseKind Writers::on_close(uint64_t inode, Caller caller) {
   const Process closer = find_process(caller.thread);
   pid_t opener = kUnknownProcess;
   bool is_only_writer = false;
+  bool is_sole_author = false;
   {
     const MutexLock lock(mutex_);
     const Writer& writer = get(inode, caller.writer);
     if (closer.id == kUnknownProcess || writer.responsible.contains(kUnknownProcess)) return CloseKind::finished;
     opener = writer.opener;
     is_only_writer = by_inode_[inode].size() == 1;
+    is_sole_author = writer.sole_author == closer.id;
     // An opener that changes nothing, such as `touch`, must not upload the unfinished file of another writer.
     const bool opener_uploads =
         writer.responsible.empty() && (is_only_writer || (writer.flags & (O_CREAT | O_TRUNC)) != 0);
@@ -72,13 +75,15 @@ CloseKind Writers::on_close(uint64_t inode, Caller caller) {
   // With several writers, the remaining descriptor may belong to another one.
   if (is_only_writer && has_file_open(caller.thread, device_, inode)) return CloseKind::copy;
   const bool is_passed_on = pass_to_ancestor(inode, caller.writer, closer, opener);
+  const bool reports_for_opener = is_passed_on && is_sole_author && closer.state == ProcessState::running &&
+                                  is_redirected_to(opener, device_, inode);
 
   const MutexLock lock(mutex_);
   Writer& writer = get(inode, caller.writer);
   writer.responsible.erase(closer.id);
   writer.known_thread = -1;
-  if (is_passed_on) return CloseKind::copy;
-  if (!closer.was_killed) return CloseKind::finished;
+  if (is_passed_on && !reports_for_opener) return CloseKind::copy;
+  if (closer.state != ProcessState::killed) return CloseKind::finished;
   return writer.responsible.empty() ? CloseKind::killed : CloseKind::copy;
 }
 

@@ -6,6 +6,9 @@
 // A process that changes the file therefore becomes *responsible* for it; until one does, the opener is. Only the close
 // of a responsible process uploads, and only that of its last copy. If it has inherited the descriptor from a process
 // that still has it, that process becomes responsible instead. Whenever /proc gives no answer, the close uploads.
+//
+// An opener that has made the file its standard output, like dash in `cat x > f`, usually ignores the error of its
+// close. So the first process that writes such a file also uploads it, if it can receive the error.
 // Thread safety: after start(), all methods may be called from any thread. No lock is held while /proc is read.
 #pragma once
 
@@ -13,6 +16,7 @@
 
 #include <cstdint>
 #include <map>
+#include <optional>
 #include <set>
 
 #include "ragfs/base/sync.h"
@@ -57,8 +61,9 @@ class Writers {
     pid_t opener = kUnknownProcess;
     int flags = 0;
     uint64_t unknown_appends = 0;
-    std::set<pid_t> responsible = {};  // each process leaves with its last close
-    pid_t known_thread = -1;           // of a responsible process; saves reading /proc for each write
+    std::set<pid_t> responsible = {};       // each process leaves with its last close
+    std::optional<pid_t> sole_author = {};  // of all changes; kUnknownProcess once there are several
+    pid_t known_thread = -1;                // of a responsible process; saves reading /proc for each write
   };
 
   Process find_process(pid_t thread) const { return device_ == 0 ? Process() : process_of(thread); }

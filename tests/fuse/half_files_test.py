@@ -74,10 +74,30 @@ def test_only_fsync_and_the_last_close_upload(m, stored):
 
 @pytest.mark.parametrize("shell, script", [("sh", "{ %s; } > f"), ("bash", "exec > f 2>&1; %s"),
                                            ("bash", "sh -c '%s' > f"), ("sh", "rm f; (%s) >> f")])
-def test_commands_that_share_a_log_upload_it_once(m, stored, shell, script):
+def test_commands_that_share_a_log_do_not_each_upload_it(m, stored, shell, script):
     run([shell, "-c", script % "for i in $(seq 100); do head -c 9999 /dev/zero; echo; : > /dev/null; done"], cwd=m.path)
     assert stored.stat().st_size == 1_000_000
-    assert m.json("stats")["fuse"]["ragfs_fuse_uploads_total"] <= 3  # a slow machine adds one every 15 s
+    assert m.json("stats")["fuse"]["ragfs_fuse_uploads_total"] <= 4  # 2, and one more every 15 s
+
+
+@pytest.mark.parametrize("shell", ["dash", "bash"])
+def test_redirected_command_reports_a_failed_upload(m, stored, shell):
+    commands = ["cat > $0/f", "cat >> $0/f", "cat > $0/f 2>&1", "timeout 100 cat > $0/f", "flock -s / cat > $0/f",
+                "{ cat; } > $0/f", "sh -c 'cat; exit $?' > $0/f", "tar czf $0/f -T -"]
+    for name, command in zip("ABCDEFGH", commands, strict=True):
+        (m / name).mkdir()
+        with subprocess.Popen([shell, "-c", f"{command} || exit 7", name], cwd=m.path, stdin=subprocess.PIPE) as program:
+            assert wait_until((m / name / "f").exists)
+            stored.with_name(name).rmdir()
+            stored.with_name(name).touch()
+            program.communicate(b"f\n")
+        assert program.returncode == 7, command
+
+
+@pytest.mark.parametrize("first, seen", [("printf", "old"), ("env printf", "a")])
+def test_later_commands_of_a_group_do_not_upload(m, stored, first, seen):
+    run(["sh", "-c", f"{{ {first} a; env printf b; cat $0; }} > f", stored], cwd=m.path)
+    assert stored.read_text() == "ab" + seen
 
 
 def test_last_process_gets_the_result_of_the_upload(m, stored):
