@@ -86,7 +86,8 @@ def test_redirected_command_reports_a_failed_upload(m, stored, shell):
                 "{ cat; } > $0/f", "sh -c 'cat; exit $?' > $0/f", "tar czf $0/f -T -"]
     for name, command in zip("ABCDEFGH", commands, strict=True):
         (m / name).mkdir()
-        with subprocess.Popen([shell, "-c", f"{command} || exit 7", name], cwd=m.path, stdin=subprocess.PIPE) as program:
+        arguments = [shell, "-c", f"{command} || exit 7", name]
+        with subprocess.Popen(arguments, cwd=m.path, stdin=subprocess.PIPE) as program:
             assert wait_until((m / name / "f").exists)
             stored.with_name(name).rmdir()
             stored.with_name(name).touch()
