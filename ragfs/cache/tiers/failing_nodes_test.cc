@@ -123,6 +123,15 @@ TEST_F(FailingNodes, AnEngineStaysInUseWhileAHotKeyAndAllRetriesFail) {
   EXPECT_TRUE(guard->trouble().value().is_partial);
 }
 
+TEST_F(FailingNodes, AnEngineStaysInUseWhileEveryBatchHasALostKey) {
+  GuardConfig config = GuardConfig::for_engine(5'000);
+  config.abandon = Abandon::all;
+  guard.emplace(nodes, config);
+  const std::vector<CacheKey> keys = {lost(1), good};
+  for (int i = 0; i < 20; ++i) EXPECT_TRUE(guard->get_many(keys, {})[1]) << i;
+  EXPECT_TRUE(guard->trouble().value().is_partial);
+}
+
 TEST(WaitPolicy, ToleratesTheDelaysOfABusyMachineInFrontOfAFastBackend) {
   WaitPolicy policy(500);
   for (int i = 0; i < 1'000; ++i) {

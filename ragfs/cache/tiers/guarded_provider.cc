@@ -194,9 +194,11 @@ std::vector<R> GuardedProvider::run_and_record(const RemoteCall& call, std::span
     call.breaker->on_failure(key, reason, /*is_slow=*/true);
   } else if (failure != nullptr) {
     call.breaker->on_failure(key, failure->message, is_too_late);
-  } else {
-    call.breaker->on_success();
   }
+  // A batch can count as both. Almost every batch of an engine has a key of the lost node, and is useful nevertheless.
+  const bool has_answer =
+      failure == nullptr || std::ranges::any_of(results, [](const R& one) { return one.has_value(); });
+  if (has_answer && !is_too_late) call.breaker->on_success();
   return results;
 }
 
