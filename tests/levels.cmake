@@ -18,7 +18,7 @@ set(integration_variants
   "^command_line[.]BadInput[.]Lists100000" "^contract[.]RedisTls/Provider(Faults|Values)"
   "^recovery[.]Settings/TwoProcesses.*/(first|both)_" "^redis[.]Near/RedisCoherence.*/WithoutNearTier"
   "^store[.]MemoryTier[.](ResidentMemoryStaysInBudgetWith|MillionsOfPuts)"
-  "^mirror[.]MirrorLoss[.]"
+  "^mirror[.]MirrorLoss[.]" "^coherence[.]AllSettings/RandomizedCoherence.*/abandoned_calls"
   "^locks[.]Stores/LockSimulation"
   "^operations[.]bounded_memory[.]walks" "^packaging[.]engines_build"
   "^python[.]long_lived[.]process[.]flat_memory"

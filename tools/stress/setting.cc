@@ -155,6 +155,16 @@ void add_remote_settings(std::vector<StressSetting>& settings) {
   resurrecting.limit_capabilities = remote_like;
   resurrecting.provider_faults.resurrect = 20'000;
   settings.push_back(resurrecting);
+
+  // After the first long stall, calls run on other threads, and abandoned writes take effect after later ones.
+  StressSetting abandoning = base("abandoned-calls");
+  abandoning.limit_capabilities = remote_like;
+  abandoning.provider_faults.slow = 3'000;
+  abandoning.provider_faults.max_slow_us = 500'000;
+  abandoning.domain.guard.operation_timeout_ms = 400;
+  abandoning.domain.guard.concurrency = 64;
+  abandoning.domain.guard.abandon = Abandon::all;
+  settings.push_back(abandoning);
 }
 
 StressSetting sqlfs_setting() {
