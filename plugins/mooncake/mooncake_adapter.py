@@ -29,7 +29,16 @@ from typing import NamedTuple
 
 import mooncake_disk
 import mooncake_purge
-from mooncake_network import NO_SPACE, NO_TRANSFER, PEER_TO_PEER, NodeProbe, Unreachable, captured_errors, check_servers
+from mooncake_network import (
+    LEASE_EXPIRED,
+    NO_SPACE,
+    NO_TRANSFER,
+    PEER_TO_PEER,
+    NodeProbe,
+    Unreachable,
+    captured_errors,
+    check_servers,
+)
 
 # The values of ragfs_engine_v1_status.
 OK, MISS, TOO_SMALL, UNAVAILABLE, TIMEOUT, INVALID, INVALID_DATA, TOO_LARGE, FULL, NOT_SUPPORTED, EXISTS, INTERNAL = \
@@ -64,7 +73,6 @@ STATUS = {
     -801: INVALID_DATA,
     -1012: NOT_SUPPORTED,
 }
-LEASE_EXPIRED = -707
 
 
 class Items(NamedTuple):

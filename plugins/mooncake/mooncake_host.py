@@ -50,6 +50,7 @@ WORKERS = 48  # as in plugins/host/host_server.h
 MAX_FRAMES = 64  # per call of receive_frames()
 HANDOVER_S = 0.01  # after a call has run this long, another thread takes over reading
 CLOSE_S = 8.0  # a call to a dead master takes four seconds to fail; the parent enforces its own deadline
+EXIT_S = 0.5  # without a segment, nothing needs closing; a handshake with a node that hangs would take a minute
 
 
 @functools.cache
@@ -81,7 +82,7 @@ class Server:
             thread.start()
         self.ended.wait()
         self.store.cancel_tasks()
-        deadline = time.monotonic() + CLOSE_S
+        deadline = time.monotonic() + (CLOSE_S if self.store.has_segment else EXIT_S)
         self.busy.set()
         with contextlib.suppress(OSError):
             self.connection.shutdown(socket.SHUT_RDWR)
@@ -271,10 +272,11 @@ def main() -> int:
                      f"mooncake\nMooncake client {store.version()}")
     server = Server(connection, arena, len(memory), store)
     signal.signal(signal.SIGTERM, lambda *_: server.ended.set())
-    if not server.run():
-        return 3
+    is_idle = server.run()
     if not store.has_segment:
         return 0  # this process contributes no memory to the store, so the master has no segment to unregister
+    if not is_idle:
+        return 3
     # Close the client, or the master lists the segment until its heartbeat times out.
     end = threading.Thread(target=store.close, daemon=True)
     end.start()

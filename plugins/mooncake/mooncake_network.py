@@ -19,7 +19,7 @@ from mooncake_disk import INTERNAL_PREFIX
 PEER_TO_PEER = "P2PHANDSHAKE"  # the metadata_server that needs no server
 CONNECT_S = 1
 OUTAGE_S = 10  # a failed node is avoided for this long, unless another check has ended by then
-NO_SPACE, NO_TRANSFER = -200, -800
+NO_SPACE, LEASE_EXPIRED, NO_TRANSFER = -200, -707, -800
 MASTER_FAILED = (-900, -901)
 ABSENT = (-702, -703, -704, -710, -712)  # the object has just been removed, or is being written
 
@@ -193,6 +193,8 @@ class NodeProbe:
                                            [self.VALUE_BYTES] * len(nodes))
         writers, failed = {}, {}
         for key, buffer, code in zip(nodes, buffers, codes):
+            if code == LEASE_EXPIRED:  # while the batch was waiting for another node
+                code = self.client.get_into(key, ctypes.addressof(buffer), self.VALUE_BYTES)
             if code > 0:
                 name, _, storage = buffer.value.decode(errors="replace").partition(" ")
                 writers[key] = Writer(name, storage)
