@@ -51,6 +51,16 @@ groups:
           summary: The cache provider {{ $labels.provider }} of {{ $labels.instance }} is failing.
           description: Reads go to the backends, or fail in strict mode. `ragfs doctor` shows the cause.
 
+      - alert: RagfsCacheProviderDegraded
+        expr: >-
+          sum without (kind) (rate(ragfs_cache_provider_errors_total{kind=~"timeout|unavailable|internal"}[5m])) > 0.1
+          unless ragfs_cache_provider_up == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Some calls of {{ $labels.instance }} to the cache provider {{ $labels.provider }} keep failing.
+          description: Those reads go to the backends. Check each node of the provider.
+
       - alert: RagfsCacheDiskFailed
         expr: ragfs_store_disk_fenced == 1 or ragfs_store_disk_suspended == 1 or ragfs_store_disk_absent == 1
         for: 2m

@@ -67,6 +67,23 @@ tests:
               description: Reads go to the backends, or fail in strict mode. `ragfs doctor` shows the cause.
       - {alertname: RagfsCacheProviderDown, eval_time: 16m}
 
+  # a probes a lost node, b has rare timeouts, and c has lost the whole provider.
+  - interval: 1m
+    input_series:
+      - {series: 'ragfs_cache_provider_errors_total{instance="a", provider="redis", kind="timeout"}', values: 0+12x15}
+      - {series: 'ragfs_cache_provider_errors_total{instance="b", provider="redis", kind="timeout"}', values: 0+1x15}
+      - {series: 'ragfs_cache_provider_errors_total{instance="c", provider="redis", kind="timeout"}', values: 0+12x15}
+      - {series: 'ragfs_cache_provider_up{instance="c", provider="redis"}', values: 0x15}
+    alert_rule_test:
+      - {alertname: RagfsCacheProviderDegraded, eval_time: 9m}
+      - alertname: RagfsCacheProviderDegraded
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {instance: a, provider: redis, severity: warning}
+            exp_annotations:
+              summary: Some calls of a to the cache provider redis keep failing.
+              description: Those reads go to the backends. Check each node of the provider.
+
   - interval: 1m
     input_series:
       - {series: 'ragfs_store_disk_suspended{job="ragfs", instance="a", dir="/mnt/ssd"}', values: 0x4 1 0x17}

@@ -106,8 +106,10 @@ class RedisCluster(Cluster):
 class MooncakeCluster(Cluster):
     def _start(self) -> None:
         master = MooncakeMaster(self.site)
-        nodes = [master.storage_node(f"storage-{number}", "64MiB") for number in range(3)]
-        *_, self.victim = [node.healthy() for node in nodes]
+        # Nodes that start together compete for a test object, without which health checks cannot name the victim.
+        self.victim = master.storage_node("victim", "64MiB").healthy()
+        others = [master.storage_node(f"storage-{number}", "64MiB") for number in range(2)]
+        self.servers = [master, self.victim, *(node.healthy() for node in others)]
         self.caches = [master.cache(), master.cache(master_server_addr=f"127.0.0.1:{self._port_for(master)}")]
 
     def _victim_pids(self) -> list[int]:

@@ -81,17 +81,41 @@ def test_lost_node_costs_only_its_share(site: Site, provider, fault):
 
     with cluster.failing(fault):
         times_s = timed(read_and_watch, files)
-        counts = reader.get("cache/stats")["counters"]
-        print({name: count for name, count in counts.items() if count})
-        assert counts["bytes_from_backend"] > 0 and counts["file_hit"] > len(files) / 4
+        assert counter(reader, "bytes_from_backend") > 0
         assert sum(time_s >= ENGINE_TIMEOUT_S for time_s in times_s) <= 5, times_s
         wait_for("the health report", lambda: is_reported() or not timed(read_and_watch, files), seconds=20)
+        # While the CPUs are overloaded, SQLite is faster than the healthy nodes too, and bypassing them is correct.
+        some = dict(list(files.items())[-30:])
+        wait_for("hits on the other nodes", lambda: reader.read(some, pause_s=0.02) < 0.75, seconds=20)
         for _ in range(2):  # an abandoned put of the first round may be applied last
             files |= (update := changed(files, 15))
             times_s = timed(writer.write, update)
             reader.read(update)
         assert sum(time_s >= ENGINE_TIMEOUT_S for time_s in times_s) <= 2, times_s
     wait_until_shared(writer, reader, files)
+
+
+@pytest.mark.parametrize(("provider", "fault"), [
+    ("redis", "killed"), full("redis", "stopped"), full("mooncake", "stopped")])
+def test_idle_host_tells_a_lost_node_from_a_lost_provider(site: Site, provider, fault):
+    cluster = CLUSTERS[provider](site)
+    host = Node(site, "idle", cluster.caches[0]).healthy()
+    with cluster.failing(fault):
+        wait_for("degraded", lambda: re.match(r"some calls .*127.0.0.1:\d+", host.provider_problem()), seconds=20)
+        for server in cluster.servers:
+            if server is not cluster.victim:
+                server.kill()
+        wait_for("down", lambda: host.provider_problem().startswith("the provider is failing"), seconds=20)
+
+
+@pytest.mark.full
+@pytest.mark.serial
+@pytest.mark.parametrize(("provider", "limit_s"), [("redis", 1), ("mooncake", 6)])
+def test_command_does_not_wait_long_for_a_node_that_hangs(site: Site, provider, limit_s):
+    files, cluster = site.add_files(1), CLUSTERS[provider](site)
+    config = site.config("command", site.mount, cluster.caches[0])
+    with cluster.failing("stopped"):
+        assert max(timed(lambda path, _: site.ragfs("-c", config, "stat", path), files)) < limit_s
 
 
 @pytest.mark.full

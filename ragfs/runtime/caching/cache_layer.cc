@@ -572,9 +572,7 @@ std::function<Result<void>(Deadline)> CacheLayer::health_check() const {
   return [weak = std::weak_ptr<ProcessCache>(process())](Deadline deadline) -> Result<void> {
     const std::shared_ptr<ProcessCache> process = weak.lock();
     if (process == nullptr || process->is_inherited()) return {};
-    Result<void> healthy = process->provider().health(deadline);
-    if (healthy) (void)process->domain().provider().is_available();
-    return healthy;
+    return process->check_health(deadline);
   };
 }
 

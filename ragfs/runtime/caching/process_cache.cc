@@ -52,6 +52,17 @@ Registry& process_registry() {
 
 bool wants_cache(const CacheConfig& cache) { return cache.enabled && cache.provider != "disabled"; }
 
+bool is_engine(const CacheConfig& cache) { return cache.provider == "mooncake" || cache.provider == "yuanrong"; }
+
+// A single command must not spend seconds on a node that hangs, and that may hold none of its keys.
+int64_t start_timeout_ms(const Config& config) {
+  const CacheConfig& cache = config.cache;
+  constexpr int64_t kRoundTrips = 5;  // connecting, TLS, authentication, the slot map and the check itself
+  const bool is_cluster = cache.provider == "redis" && cache.redis.mode == "cluster";
+  if (!is_cluster || config.is_long_running || cache.failure_mode == "strict") return kStartTimeoutMs;
+  return std::min(kStartTimeoutMs, kRoundTrips * cache.effective_operation_timeout_ms());
+}
+
 CoherenceConfig coherence_config(const CacheConfig& cache) {
   CoherenceConfig out;
   out.batch_width = 16;  // matches the parallel requests of one s3fs call
@@ -69,9 +80,7 @@ CoherenceConfig coherence_config(const CacheConfig& cache) {
   out.hot_keys = cache.hot_keys;
   out.warm_on_start = cache.warm_on_start && cache.hot_keys && wants_cache(cache);
   out.guard.operation_timeout_ms = cache.effective_operation_timeout_ms();
-  if (cache.provider == "mooncake" || cache.provider == "yuanrong") {
-    out.guard = GuardConfig::for_engine(out.guard.operation_timeout_ms);
-  }
+  if (is_engine(cache)) out.guard = GuardConfig::for_engine(out.guard.operation_timeout_ms);
   out.guard.abandon = cache.failure_mode == "strict" ? Abandon::gets : Abandon::all;
   out.guard.concurrency = static_cast<uint32_t>(cache.sdk_concurrency);
   return out;
@@ -175,8 +184,9 @@ Result<void> ProcessCache::start_provider(const Config& config, std::vector<std:
     return {};
   }
   provider_ = std::move(*provider);
+  is_engine_ = is_engine(cache);
   // In bypass mode, an unreachable provider is used as soon as it responds. Strict mode requires it at start-up.
-  const Result<void> healthy = provider_->health(Deadline::in_ms(kStartTimeoutMs));
+  const Result<void> healthy = provider_->health(Deadline::in_ms(start_timeout_ms(config)));
   if (healthy) return {};
   if (cache.failure_mode == "strict") {
     return fail(healthy.error().code, fmt::format("{}: {}", place, healthy.error().message), healthy.error().sys_errno);
@@ -184,6 +194,29 @@ Result<void> ProcessCache::start_provider(const Config& config, std::vector<std:
   warnings.push_back(fmt::format("{}: {}; continuing without the cache until the provider is reachable", place,
                                  healthy.error().text()));
   return {};
+}
+
+Result<void> ProcessCache::check_health(Deadline deadline) {
+  // A node that hangs uses up the time of the check, so a third is reserved for the other nodes.
+  Result<void> healthy = provider_->health(Deadline::in_ns(deadline.remaining_ns() / 3 * 2));
+  if (!healthy && !has_working_node(deadline)) return healthy;
+  // A probe of the failed node would exceed the deadline, so it is sent only if the whole provider is bypassed.
+  GuardedProvider& guard = domain().provider();
+  if (healthy || guard.state() != BreakerState::closed) (void)guard.is_available();
+  return with_effect(Effect::partial, std::move(healthy));
+}
+
+bool ProcessCache::has_working_node(Deadline deadline) {
+  constexpr int kMaxProbeKeys = 4;
+  const int64_t timeout_ns = deadline.remaining_ns() / kMaxProbeKeys;
+  for (int tried = 0; tried < kMaxProbeKeys; ++tried, ++probe_number_) {
+    const CacheKey key(fmt::format("ragfs-probe:node:{}", probe_number_.load()));
+    const Deadline until = Deadline::in_ns(timeout_ns);
+    // Mooncake's master answers a miss without any storage node.
+    if (is_engine_ && provider_->put(key, {"", "probe"}, {.ttl_ms = 1'000}, until)) return true;
+    if (!provider_->node_of(key).empty() && provider_->get(key, until)) return true;
+  }
+  return false;
 }
 
 Result<void> ProcessCache::open(const Config& config, std::vector<std::string>& warnings) {

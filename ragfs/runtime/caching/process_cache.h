@@ -7,6 +7,7 @@
 // called from any thread.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <map>
 #include <memory>
@@ -60,16 +61,24 @@ class ProcessCache : public std::enable_shared_from_this<ProcessCache> {
   std::shared_ptr<CoherenceDomain> share_domain() { return {shared_from_this(), domain_.get()}; }
   CacheProvider& provider() { return *provider_; }
 
+  // Checks all nodes of the provider. `deadline` must be finite.
+  // Errors: those of CacheProvider::health(), with Effect::partial if another node works.
+  Result<void> check_health(Deadline deadline);
+
  private:
   Result<void> open(const Config& config, std::vector<std::string>& warnings);
   // Sets provider_. If it cannot be created in bypass mode, installs a DisabledProvider and clears caches_.
   Result<void> start_provider(const Config& config, std::vector<std::string>& warnings);
+  // Tries a few keys. Always false for a provider with a single node.
+  bool has_working_node(Deadline deadline);
   Result<void> close(Deadline deadline);
   void save_hot_keys() const;
 
   std::string registry_key_;
   bool caches_ = false;
-  std::string state_dir_;  // "" = none
+  bool is_engine_ = false;
+  std::atomic<uint32_t> probe_number_{0};  // of the key that has_working_node() tries first; kept while it works
+  std::string state_dir_;                  // "" = none
   std::shared_ptr<Log> log_;
   std::shared_ptr<CacheProvider> provider_;
   std::unique_ptr<CoherenceDomain> domain_;

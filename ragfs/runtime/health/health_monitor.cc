@@ -22,7 +22,8 @@ constexpr int64_t kHealthTickMs = 500;
 constexpr int64_t kProbeIntervalMs = 2'000;
 constexpr int64_t kLongProbeIntervalMs = 10'000;  // where requests cost money, or an idle client would send none
 constexpr int64_t kBackendProbeTimeoutMs = 5'000;
-constexpr int64_t kProviderProbeTimeoutMs = 2'000;
+constexpr int64_t kProviderProbeTimeoutMs = 3'000;
+constexpr int64_t kLockServerProbeTimeoutMs = 2'000;
 constexpr int64_t kFullWindowMs = 30'000;  // a provider counts as full for this long after it has rejected a put
 // A mount is degraded after this many failed writes in a row, until one succeeds or none has failed for this long.
 constexpr uint64_t kMinFailedWrites = 3;
@@ -212,7 +213,7 @@ HealthMonitor::Targets HealthMonitor::update_targets() {
   }
   if (instance_.lock_server() != nullptr && !keep(kLockServerTarget, 0)) {
     current.push_back(
-        std::make_shared<Target>(kLockServerTarget, redis_check(instance_.lock_server()), kProviderProbeTimeoutMs));
+        std::make_shared<Target>(kLockServerTarget, redis_check(instance_.lock_server()), kLockServerProbeTimeoutMs));
   }
   const ForkSafeLock lock(mutex_);
   if (targets_ == previous) targets_ = current;  // otherwise another thread has just updated them

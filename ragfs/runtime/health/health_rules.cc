@@ -79,11 +79,13 @@ ComponentHealth provider_health(const CacheConfig& config, const CacheReport& ca
   const bool is_strict = config.failure_mode == "strict";
   const std::optional<ProviderTrouble>& trouble = cache.provider_trouble;
   // The probe fails if any node does. In strict mode, so do the mutations.
-  const bool has_working_nodes = trouble && trouble->is_partial && !is_strict;
+  const bool is_partial = (failure && failure->effect == Effect::partial) || (trouble && trouble->is_partial);
+  const bool has_working_nodes = is_partial && !is_strict;
+  const std::string cause = failure ? Error{failure->code, failure->message}.text() : "";  // without the effect
   // Both causes share one reason, so that an outage is logged once.
   if ((failure && !is_full && !has_working_nodes) || cache.state == "open" || cache.state == "probing") {
     return as(down, is_strict ? "the provider is failing" : "the provider is failing; reading from the backends",
-              failure && !is_full ? failure->text() : open_breaker_detail(cache), provider_hint(name));
+              failure && !is_full ? cause : open_breaker_detail(cache), provider_hint(name));
   }
   if (!cache.on) return as(degraded, "the cache is turned off", "", "run `ragfs cache on`");
   if (is_full) {
@@ -91,9 +93,9 @@ ComponentHealth provider_health(const CacheConfig& config, const CacheReport& ca
               name == "redis" ? "raise maxmemory; without queues and locks, set an allkeys-* maxmemory-policy"
                               : provider_hint(name));
   }
-  if (trouble) {
+  if (trouble || failure) {
     return as(degraded, "some calls to the provider fail or are slow",
-              failure ? trouble->detail + "; " + failure->text() : trouble->detail,
+              fmt::format("{}{}{}", trouble ? trouble->detail : "", trouble && failure ? "; " : "", cause),
               "the affected reads use the backends; restore or remove the failed node, or reduce the provider's load");
   }
   return health;
