@@ -42,4 +42,4 @@ def test_wrong_result_fails_the_demo(variables, tmp_path):
     program.chmod(0o755)
     done = subprocess.run([ROOT / "run", "--demo", "redis"], env={**os.environ, **variables, "RAGFS_PROGRAM": program},
                           capture_output=True, text=True, check=False)
-    assert done.returncode == 1 and "A returned wrong content for /files0/7.md" in done.stderr
+    assert done.returncode == 1 and "returned wrong content for /files0/7.md" in done.stderr
