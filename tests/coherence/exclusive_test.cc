@@ -254,12 +254,13 @@ TEST_F(Exclusive, AWalkKeepsToTheBudgetAndDoesNotDelayAListingInUse) {
 TEST_F(Exclusive, ALongListingIsCheckedLessOftenWhileTheBudgetIsLow) {
   walk_many_old_directories();
   const Path directory = at("/long");
-  put(*cached, at("/long/0"), "x");
-  for (int n = 1; n < 2'100; ++n) put(*store, at(fmt::format("/long/{}", n)), "x");
-  skip_ms(20 * 60'000);  // pays for the queued checks
+  for (int n = 0; n < 2'100; ++n) put(*store, at(fmt::format("/long/{}", n)), "x");
+  ASSERT_TRUE(cached->invalidate(ctx, directory));  // or these files would be an outside change
+  skip_ms(20 * 60'000);                             // pays for the queued checks
   run_checks();
   ASSERT_TRUE(cached->read_dir(ctx, directory));
   EXPECT_EQ(list_once_a_minute(directory, 9), 3U);
+  EXPECT_EQ(alarms(), 0U);
 }
 
 TEST_F(Exclusive, AFailingListingCheckBacksOffAndRecovers) {
