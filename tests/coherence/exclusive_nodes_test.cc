@@ -56,15 +56,64 @@ TEST_F(ExclusiveNodes, ASystemFileThatIsDueStartsNoScan) {
   EXPECT_EQ(requests(), 0U);
 }
 
-TEST_F(ExclusiveNodes, OneOutsideWriteCostsOneScan) {
+TEST_F(ExclusiveNodes, OneOutsideWriteCostsTwoScansAndNoSuspension) {
   create_tree(1'000);  // 123 pages, too many for periodic scans
   read_files(0, 1'000);
   change_and_find(*cached, 0);
   read_twice_a_second(0, 1'000, 20);
   EXPECT_EQ(content(0), "new");
   const uint64_t pages = requests();
-  EXPECT_EQ(read_twice_a_second(0, 1'000, 180), 0U);
-  EXPECT_EQ(requests(), pages);
+  const auto other = join();
+  put(*cached, at("/ours/file"), "x");
+  put(*other, at("/moved/below/file"), "x");
+  ASSERT_TRUE(other->rename(ctx, at("/moved"), at("/renamed")));
+  for (const auto* unlogged : {"/r/.path.ovlock", "/.ovgit/HEAD"}) put(*store, at(unlogged), "x");
+  EXPECT_EQ(read_twice_a_second(0, 1'000, 300), 0U);
+  EXPECT_NEAR(static_cast<double>(requests()) / static_cast<double>(pages), 2, 0.3);
+  EXPECT_TRUE(cached->is_exclusive());
+}
+
+TEST_F(ExclusiveNodes, ASecondOutsideWriteIsFoundWithoutAStaleRead) {
+  create_tree(200);
+  for (const size_t second : {199, 200}) {  // an existing file, and a new one
+    restart();
+    read_files(0, 200);
+    const auto other = join();
+    count_old(*other, 200);
+    change_and_find(*cached, second - 199);
+    sleep_ms(kMinuteMs);
+    EXPECT_TRUE(cached->is_exclusive());
+    count_old(*other, 200);
+    put(*store, file(second), "new");
+    sleep_ms(15'000);
+    for (CachedFileSystem* node : {other.get(), cached.get()}) {
+      EXPECT_EQ(node->read(ctx, file(second), 0, 0).value().view(), "new");
+      EXPECT_FALSE(node->is_exclusive());
+    }
+  }
+}
+
+TEST_F(ExclusiveNodes, TheFirstChangeSuspendsANodeThatCannotListTheTreeTwice) {
+  create_tree(200);
+  size_t changed = 0;
+  const auto node_after_change = [&](size_t entries) {
+    auto node = join();
+    count_old(*node, entries);
+    change_and_find(*node, changed++);
+    sleep_ms(5'000);
+    return node;
+  };
+  EXPECT_FALSE(node_after_change(1)->is_exclusive()) << "too few entries for a scan";
+
+  const auto listed_once = node_after_change(200);
+  EXPECT_TRUE(listed_once->is_exclusive());
+  lister->on_page = [](Result<KeyPage>& page) { page = fail(ErrorCode::permission_denied, "denied"); };
+  sleep_ms(70'000);
+  EXPECT_FALSE(listed_once->is_exclusive());
+  EXPECT_FALSE(node_after_change(200)->is_exclusive());
+
+  config.key_lister = nullptr;  // as in a database
+  EXPECT_FALSE(node_after_change(200)->is_exclusive());
 }
 
 TEST_F(ExclusiveNodes, NoNodeServesAnOldEntryOnceARestoreWasNoticed) {
@@ -103,6 +152,7 @@ TEST_F(ExclusiveNodes, NoNodeServesAnOldEntryOnceARestoreWasNoticed) {
 
 TEST_F(ExclusiveNodes, RepeatedChangesSuspendAllNodesForAnHour) {
   create_tree(5);
+  read_files(0, 5);
   const auto other = join();
   const auto exclusive_nodes = [&] {
     EXPECT_TRUE(cached->coordinator().make_current({}) && other->coordinator().make_current({}));
@@ -110,6 +160,7 @@ TEST_F(ExclusiveNodes, RepeatedChangesSuspendAllNodesForAnHour) {
   };
   change_and_find(*cached, 0);
   EXPECT_EQ(exclusive_nodes(), 2);
+  sleep_ms(2 * kMinuteMs);
   skip_minutes(180);
   change_and_find(*cached, 1);
   EXPECT_EQ(exclusive_nodes(), 2);
@@ -126,6 +177,19 @@ TEST_F(ExclusiveNodes, RepeatedChangesSuspendAllNodesForAnHour) {
   const uint64_t before = requests();
   EXPECT_EQ(read_twice_a_second(0, 5, 130), 0U);
   EXPECT_EQ(requests(), before);
+}
+
+TEST_F(ExclusiveNodes, ASuspendedNodeChecksItsEntriesBeforeAReaderMustWait) {
+  create_tree(2);
+  config.key_lister = nullptr;
+  cached = join();
+  change_and_find(*cached, 0);
+  ASSERT_FALSE(cached->is_exclusive());
+  read_files(0, 2);
+  EXPECT_EQ(read_twice_a_second(0, 2, 180), 0U);
+  put(*store, file(1), "new");
+  sleep_ms(kMinuteMs + 1);
+  EXPECT_EQ(content(1), "new");
 }
 
 TEST_F(ExclusiveNodes, OnlyAnotherProgramProlongsASuspension) {

@@ -109,7 +109,9 @@ def test_an_outside_change_reaches_all_nodes(backend, request, start, tmp_path):
     wait_for(lambda: count(finder, "outside_change") and "action=outside_change" in finder.log(), finder.log)
     for node in (other, finder):
         assert {node.content(f"/local/{name}") for name in names} == {b"new"}
-        assert node.coordination()["exclusive"] and node.coordination()["floor_rises"]["outside_change"] == 1
+        assert node.coordination()["floor_rises"]["outside_change"] == 1
+    assert other.coordination()["exclusive"]
+    assert finder.coordination()["exclusive"] == (backend == "s3"), "only a scan can rule out further changes"
 
     other.wait_for_hit("/local/keys", b"new")
     write_outside("end")

@@ -9,7 +9,6 @@
 #include "ragfs/base/result_macros.h"
 
 namespace ragfs {
-namespace {}  // namespace
 
 struct BlockLoader::ExtentLoad {
   ExtentLoad(const FileBlocks& file_in, Extent extent_in, uint64_t stream_begin_in)

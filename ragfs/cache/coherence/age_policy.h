@@ -24,12 +24,10 @@ class AgePolicy {
         is_configured_exclusive_(exclusive) {}
 
   const DomainClock& clock() const { return clock_; }
-  bool is_recent(int64_t time_ns) const {
-    return revalidate_ns_ == 0 || !clock_.has_age(time_ns, shortened(revalidate_ns_));
-  }
+  bool is_recent(int64_t time_ns) const { return revalidate_ns_ == 0 || !clock_.has_age(time_ns, revalidate_ns_); }
   // Returns `valid`, `old` or `due`.
   Validity classify(PathView path, int64_t time_ns) const {
-    if (is_recent(time_ns)) return Validity::valid;
+    if (is_recent(time_ns)) return needs_early_check(time_ns) ? Validity::old : Validity::valid;
     return relies_on_log(path, time_ns) ? Validity::old : Validity::due;
   }
   // True if classify() returns `due` for every path.
@@ -43,12 +41,14 @@ class AgePolicy {
   bool is_meant_exclusive() const;
   // The same, but false during a suspension.
   bool is_exclusive() const { return is_meant_exclusive() && !is_suspended(); }
-  // True while another program keeps writing the backend of a mount that is configured as exclusive.
+  // True while another program may keep writing the backend of a mount that is configured as exclusive.
   bool is_suspended() const { return is_configured_exclusive_ && outside_changes_.is_repeating(); }
-  // Halves an interval between checks during a suspension, because the mount's users expect no stale read at all.
-  int64_t shortened(int64_t interval_ns) const { return is_suspended() ? interval_ns / 2 : interval_ns; }
 
  private:
+  // Each outside change makes all nodes check their entries at the same time, so none would find the next one early.
+  bool needs_early_check(int64_t time_ns) const {
+    return is_suspended() && revalidate_ns_ != 0 && clock_.has_age(time_ns, revalidate_ns_ / 2);
+  }
   bool may_be_unchecked(int64_t time_ns) const { return is_exclusive() && !clock_.has_age(time_ns, kMaxUncheckedNs); }
 
   const DomainClock& clock_;

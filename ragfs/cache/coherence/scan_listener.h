@@ -15,6 +15,7 @@ class ScanListener {
     stored,
     used,
     needs_revalidation,  // a reader found an entry that is too old, below the floor, or of another epoch
+    outside_change,      // this node has found one in an exclusive mount
   };
 
   virtual ~ScanListener() = default;

@@ -122,7 +122,7 @@ class PinnedTree {
 
 }  // namespace
 
-// Reads through the cache. From an object store (the trait recursive_listing), it fetches missing listings together.
+// Reads through the cache. From an object store (costs.lists_subtrees), it fetches missing listings together.
 class TreeWalker::CachedSource : public WalkSource {
  public:
   CachedSource(TreeWalker& walker, const Context& ctx)

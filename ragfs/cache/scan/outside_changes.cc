@@ -61,6 +61,11 @@ void OutsideChanges::announce(const CacheHit& entry, std::span<const Path> chang
   Coordinator& log = *mount_.identity()->coordinator;
   log.report_outside_change(plan.log_objects(), deadline);
   if (log.may_have_missed_write(mount_.ages().clock().age_ns(entry.envelope.info.filled_at_ns))) return;
+  if (ScanListener* const scanner = mount_.cache_path(PathView()).scanner) {
+    scanner->report(changed.front(), ObjectKind::subtree, ScanListener::Event::outside_change);
+  } else {
+    suspend();  // only a stale read could reveal the next change
+  }
   if (warn_) warn_(changed.front());
   mount_.counters().add(CacheCounter::outside_change);
 }
@@ -75,7 +80,32 @@ void OutsideChanges::prolong_suspension(const CachePath& target, const CacheHit&
     if (!log.view().shows_no_change(target.backend->object_id(above, ObjectKind::subtree), stamp)) return;
     if (above.is_root()) break;
   }
-  if (target.check_entry(ObjectKind::file, stamp) != Validity::open_intent) log.outside_changes().prolong();
+  if (target.check_entry(ObjectKind::file, stamp) != Validity::open_intent) suspend();
+}
+
+void OutsideChanges::compare_page(const ReadStart& tree_scan, const KeyPage& page) const {
+  std::vector<Path> written;
+  for (const ListedKey& listed : page.keys) {
+    if (listed.info.kind != FileKind::file || !listed.info.is_cacheable()) continue;
+    const Result<Path> path = Path::join(listed.directory, listed.info.name);
+    if (!path) continue;
+    const CachePath file = mount_.cache_path(*path);
+    if (file.confirmations->find(file, ObjectKind::file, listed.info.version_hash) || is_own_file(*path)) continue;
+    written.push_back(*path);
+  }
+  if (written.empty()) return;
+
+  Coordinator& log = *mount_.identity()->coordinator;
+  if (!log.learn_all_intents(Deadline::in_ms(kLeaseMs))) return suspend();
+  erase_mutated(written, tree_scan.stamp);
+  std::erase_if(written, [&](const Path& path) { return mount_.ages().may_have_late_write(path, tree_scan.time_ns); });
+  if (written.empty()) return;
+
+  suspend();
+  if (log.may_have_missed_write(mount_.ages().clock().age_ns(tree_scan.time_ns))) return;
+  MutationPlan plan(*mount_.identity(), mount_.backend().traits());
+  plan.affect_subtree(written.front());
+  log.report_outside_change(plan.log_objects(), Deadline::in_ms(kLeaseMs));
 }
 
 bool OutsideChanges::is_own_write(PathView path) const {

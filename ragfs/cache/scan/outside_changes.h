@@ -13,6 +13,7 @@
 
 #include "ragfs/cache/coherence/mutation_plan.h"
 #include "ragfs/cache/mount_state.h"
+#include "ragfs/fs/key_lister.h"
 
 namespace ragfs {
 
@@ -38,10 +39,16 @@ class OutsideChanges {
   bool is_own_file(PathView path) const;
   // Reports the subtrees at `changed` to all nodes, which raise their floors, and warns. Must not be empty.
   // It does not warn if a write that this node has missed may have changed `entry`.
+  // Otherwise it suspends this node, or leaves that decision to the mount's Scanner.
   void announce(const CacheHit& entry, std::span<const Path> changed, Deadline deadline);
   // For a file that differs from its unconfirmed `entry`. An earlier report may have covered that change, so it is not
   // reported again. Unless a mutation explains it, it prolongs a running suspension of this node.
   void prolong_suspension(const CachePath& target, const CacheHit& entry, Deadline deadline);
+  // Reports to all nodes if another program has written a file of `page` since `tree_scan`, which must have been
+  // complete. If the log cannot tell who has written it, that only suspends this node.
+  void compare_page(const ReadStart& tree_scan, const KeyPage& page) const;
+  // Makes this node's mounts of the tree work as non-exclusive ones for an hour.
+  void suspend() const { mount_.identity()->coordinator->outside_changes().prolong(); }
 
  private:
   // True if the file has the version that this process wrote last.

@@ -23,10 +23,13 @@ class ParallelListing {
   static constexpr size_t kMaxWorkers = 8;
   static constexpr size_t kMaxRequests = 5'000;
 
+  using PageVisitor = std::function<void(const KeyPage&)>;
+
   // The references must outlive this object. `start` was passed to Confirmations::reset_bulk().
   // `allowed_workers` says how many workers may send requests at present; it is called from any thread.
+  // If `visitor` is set, it gets the pages, from several threads at once, and nothing is confirmed.
   ParallelListing(const Context& ctx, MountState& mount, KeyLister& lister, const ReadStart& start,
-                  std::function<size_t()> allowed_workers);
+                  std::function<size_t()> allowed_workers, PageVisitor visitor = {});
 
   // Sends at most `max_requests`, which must not exceed kMaxRequests.
   // Errors: too_large; cancelled if the confirmations are no longer of use; timeout; the lister's.
@@ -63,6 +66,7 @@ class ParallelListing {
   KeyLister& lister_;
   const ReadStart start_;
   const std::function<size_t()> allowed_workers_;
+  const PageVisitor visitor_;
 
   mutable Mutex mutex_;
   CondVar changed_;

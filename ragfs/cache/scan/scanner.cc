@@ -19,6 +19,7 @@ constexpr size_t kMaxScanRequests = 2'000;  // their confirmations fit in Confir
 constexpr int64_t kTreeScanTimeoutNs = 60 * kNsPerMinute;
 constexpr int64_t kTreeScanPauseNs = 10 * kNsPerSec;
 constexpr int64_t kMaxTreeScanPauseNs = 5 * kNsPerMinute;
+constexpr int64_t kFollowUpPauseNs = 62 * kNsPerSec;  // includes a write of a program that runs once a minute
 // The highest price of saving one wait. In S3, it equals that of 25 version checks.
 constexpr size_t kMaxTreeRequestsPerEntry = 2;
 constexpr int64_t kTypicalVersionCheckNs = 20 * kNsPerMs;
@@ -58,16 +59,18 @@ Scanner::~Scanner() {
 
 void Scanner::report(PathView path, ObjectKind kind, Event event) {
   const bool has_waited = event == Event::needs_revalidation;
-  if (!has_waited && mount_.ages().is_exclusive()) return;
+  const bool is_urgent = has_waited || event == Event::outside_change;
+  if (event == Event::outside_change) needs_follow_up_ = true;
+  if (!is_urgent && mount_.ages().is_exclusive()) return;
   if (has_waited) check_ends_ns_[checks_++ % check_ends_ns_.size()] = clock_.now_ns() + kTypicalVersionCheckNs;
 
   const MutexLock lock(mutex_);
   if (reports_.size() < kMaxReports) reports_.push_back({Path(path), kind, event});
   if (!task_.has_thread()) {
-    next_scan_ns_ = clock_.now_ns() + mount_.ages().shortened(period_ns_);
+    next_scan_ns_ = clock_.now_ns() + period_ns_;
     (void)task_.wake_at(Deadline::in_ns(std::min(period_ns_, kScannerTickNs)));  // or the next call tries again
   }
-  if (has_waited || reports_.size() >= kMaxReports / 4) (void)task_.wake();
+  if (is_urgent || reports_.size() >= kMaxReports / 4) (void)task_.wake();
 }
 
 std::string Scanner::warning() const {
@@ -114,6 +117,8 @@ void Scanner::step(const std::vector<Report>& reports) {
     tree_scan_ = {};
     root.confirmations->reset_bulk({});  // releases their memory
   }
+  if (!is_exclusive) needs_follow_up_ = false;
+  if (needs_follow_up_) return follow_up_outside_change();
   wants_tree_scan_ = is_exclusive && (wants_tree_scan_ || !unconfirmed.empty()) && !is_tree_confirmed();
   const bool is_time = now_ns >= next_scan_ns_;
   const bool has_work = is_exclusive ? wants_tree_scan_ && is_time && budget_.has_reserve()
@@ -193,6 +198,7 @@ int64_t Scanner::back_off(const Error& error, int64_t max_pause_ns) {
 void Scanner::scan_tree(const ReadStart& start) {
   constexpr size_t kMaxRequests = ParallelListing::kMaxRequests;
   wants_tree_scan_ = false;
+  tree_covered_at_ns_.reset();
   next_scan_ns_ = start.time_ns + kTreeScanPauseNs;
   const size_t entries = fills_.tiers().entry_count().value_or(kMaxRequests);
   const size_t allowed = std::min(entries * kMaxTreeRequestsPerEntry, kMaxRequests);
@@ -215,6 +221,7 @@ void Scanner::scan_tree(const ReadStart& start) {
   }
   failures_ = 0;
   tree_scan_ = start;
+  if (!error) tree_covered_at_ns_ = clock_.now_ns();
   // A scan that was cut short is repeated only if it can get much further.
   tree_requests_ = error ? std::min(scan.requests() * 3 / 2, kMaxRequests) : scan.requests();
   const bool has_few_entries = scan.requests() == allowed && allowed < kMaxRequests;
@@ -222,6 +229,33 @@ void Scanner::scan_tree(const ReadStart& start) {
   set_warning(
       "the tree is too large to confirm all entries after a start, so some wait for one version check; mount a "
       "longer prefix if that matters");
+}
+
+void Scanner::follow_up_outside_change() {
+  const CachePath root = mount_.cache_path(PathView());
+  const ReadStart start = fills_.begin_fill(root, Deadline::in_ns(kScannerTickNs));
+  if (start.stamp.epoch == 0 || task_.stopping()) return;
+
+  if (!is_tree_confirmed() && budget_.has_reserve() && failures_ == 0) {
+    if (start.time_ns < next_scan_ns_) return;
+    scan_tree(start);
+    if (root.check_subtrees(start.stamp) == Validity::unconfirmed) return;  // the floor has risen again
+  }
+  const bool can_compare = is_tree_confirmed() && tree_covered_at_ns_.has_value();
+  if (can_compare && clock_.now_ns() < *tree_covered_at_ns_ + kFollowUpPauseNs) return;
+
+  needs_follow_up_ = false;
+  if (!can_compare) return outside_.suspend();
+  compare_with_tree_scan();
+}
+
+void Scanner::compare_with_tree_scan() {
+  const Context ctx = scan_context(kTreeScanTimeoutNs);
+  const auto compare = [this](const KeyPage& page) { outside_.compare_page(tree_scan_, page); };
+  ParallelListing listing(ctx, mount_, *lister_, tree_scan_, [this] { return allowed_workers(); }, compare);
+  const Result<void> listed = listing.run(ParallelListing::kMaxRequests);
+  budget_.spend_reserve(listing.requests());
+  if (!listed) outside_.suspend();
 }
 
 size_t Scanner::allowed_workers() const {
@@ -237,7 +271,7 @@ size_t Scanner::allowed_workers() const {
 
 void Scanner::scan_plan() {
   plan_.begin_scan(clock_.now_ns());
-  next_scan_ns_ = clock_.now_ns() + mount_.ages().shortened(period_ns_);
+  next_scan_ns_ = clock_.now_ns() + period_ns_;
   const size_t allowed = std::min(static_cast<size_t>(std::max(budget_.tokens(), 0.0)), max_requests_);
   const Context ctx = scan_context(next_scan_ns_ - clock_.now_ns());
   Scan scan(ctx, mount_, *lister_, clock_, plan_);

@@ -5,6 +5,8 @@
 // The mount's mode decides only what it lists, and for how long the confirmations last (AgePolicy):
 //
 // - Exclusive: the whole tree, when a reader needs it. That lasts for a day, or until the floor rises.
+//   After this node has found an outside change, it lists the tree twice, a minute apart. The mount stays exclusive
+//   only if these listings show that the other program has stopped writing.
 // - Otherwise: the cached ranges (ScanPlan), before they are due, for as long as the mount is in use. The thread also
 //   keeps the epoch lease, and lists the surroundings of an entry that the plan has missed.
 //
@@ -16,6 +18,7 @@
 #include <atomic>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -23,6 +26,7 @@
 #include "ragfs/base/sync.h"
 #include "ragfs/cache/mount_state.h"
 #include "ragfs/cache/read/fill_coordinator.h"
+#include "ragfs/cache/scan/outside_changes.h"
 #include "ragfs/cache/scan/parallel_listing.h"
 #include "ragfs/cache/scan/scan.h"
 #include "ragfs/cache/scan/scan_budget.h"
@@ -68,6 +72,10 @@ class Scanner final : public ScanListener {
   // True after a tree scan, until the floor or a commit of the root voids its confirmations.
   bool is_tree_confirmed() const;
   void scan_tree(const ReadStart& start);
+  // Takes the next step after Event::outside_change.
+  void follow_up_outside_change();
+  // Lists the tree again. Suspends the mount if that fails, or if another program has written since the last tree scan.
+  void compare_with_tree_scan();
   size_t allowed_workers() const;
   void scan_plan();
   void explore(PathView path);
@@ -77,6 +85,7 @@ class Scanner final : public ScanListener {
   void set_warning(std::string warning);
 
   MountState& mount_;
+  const OutsideChanges outside_{mount_, /*warn=*/{}};
   const DomainClock& clock_;
   const FillCoordinator& fills_;
   const std::shared_ptr<KeyLister> lister_;
@@ -88,6 +97,7 @@ class Scanner final : public ScanListener {
   // A ring with the estimated ends of the readers' latest version checks.
   std::array<std::atomic<int64_t>, ParallelListing::kMaxWorkers> check_ends_ns_{};
   std::atomic<size_t> checks_{0};
+  std::atomic<bool> needs_follow_up_{false};  // of an outside change
 
   // Used by the thread only.
   ScanPlan plan_;
@@ -98,15 +108,16 @@ class Scanner final : public ScanListener {
   int64_t lease_kept_at_ns_ = 0;
   ScanBudget budget_;
   int64_t refilled_at_ns_;
-  int64_t next_scan_ns_ = 0;      // report() sets it before it starts the thread
-  int64_t failures_ = 0;          // of consecutive scans
-  bool wants_tree_scan_ = false;  // a reader has asked for one, which may have to wait for the budget
-  ReadStart tree_scan_;           // of the last one; without a stamp if that has failed
-  size_t tree_requests_ = 1;      // that the next one will need, judging from the last one
-  Stamp scanned_at_;              // of the oldest page that the plan counts as covered
-  size_t needed_requests_ = 0;    // by the next scan, judging from the last one
-  size_t listing_requests_ = 0;   // the part of those for single directories
-  size_t explored_requests_ = 0;  // since the last scan
+  int64_t next_scan_ns_ = 0;                   // report() sets it before it starts the thread
+  int64_t failures_ = 0;                       // of consecutive scans
+  bool wants_tree_scan_ = false;               // a reader has asked for one, which may have to wait for the budget
+  ReadStart tree_scan_;                        // of the last one; without a stamp if that has failed
+  std::optional<int64_t> tree_covered_at_ns_;  // its end, if it has listed every key
+  size_t tree_requests_ = 1;                   // that the next one will need, judging from the last one
+  Stamp scanned_at_;                           // of the oldest page that the plan counts as covered
+  size_t needed_requests_ = 0;                 // by the next scan, judging from the last one
+  size_t listing_requests_ = 0;                // the part of those for single directories
+  size_t explored_requests_ = 0;               // since the last scan
 
   mutable Mutex mutex_;
   std::vector<Report> reports_ RAGFS_GUARDED_BY(mutex_);
