@@ -70,7 +70,9 @@ bool is_device_failure(int sys_errno) {
 // Whether a failed mutation may have changed something although the backend has reported no effect.
 bool may_hide_effect(const FileSystemTraits& traits, Operation operation, const Error& error) {
   using enum ErrorCode;
-  if (error.code == internal || is_device_failure(error.sys_errno)) return true;
+  // localfs also uses this errno for a copy that it has stopped before publishing it.
+  const bool is_stopped_copy = operation == Operation::copy && error.sys_errno == ETIMEDOUT;
+  if (error.code == internal || (is_device_failure(error.sys_errno) && !is_stopped_copy)) return true;
   if (traits.guarantees.reports_effects) return false;
   switch (error.code) {
     case not_found:
