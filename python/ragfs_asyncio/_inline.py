@@ -60,6 +60,7 @@ class _Pacer:
         # One task may use the whole budget, or each only one hit. Waking all of them would cost more than the hits.
         count = 2 * self._resumed or 1
         self._resumed, self._is_pausing = 0, False
+        self.budget = 0  # otherwise one turn could use both the rest of this budget and the next
         self.loop.call_soon(setattr, self, "budget", _BUDGET)  # directly before the woken tasks, so no other takes it
         while self._waiters and count > 0:
             woken = heapq.heappop(self._waiters)[1]
