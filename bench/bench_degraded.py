@@ -78,8 +78,9 @@ def measure(case: str, bucket: DelayedBucket, seconds: int) -> dict:
         with cluster.failing(fault):
             rewrites = threads.submit(rewrite, writer, reader, rewritten, seconds)
             states = threads.submit(lambda: [reader.get("health")["status"] for _ in paced(range(seconds), 1)])
-            ours, theirs = zip(*[(read(reader, *file), read(uncached, *file))
-                                 for file in paced(files.items(), READS_PER_S)])
+            ours, theirs = zip(
+                *[(read(reader, *file), read(uncached, *file)) for file in paced(files.items(), READS_PER_S)]
+            )
             wrong = rewrites.result() + sum(one.is_wrong for one in ours)
             fetched = {request.text for request in proxy.requests}
         cluster.victim.ready()
@@ -89,10 +90,15 @@ def measure(case: str, bucket: DelayedBucket, seconds: int) -> dict:
         wrong += rewrite(writer, reader, rewritten, min(RETURN_S, seconds // 6))
 
     mean_ms, uncached_ms = (statistics.fmean(one.time_ms for one in reads) for reads in (ours, theirs))
-    from_backend = statistics.fmean(f"GET {case}{path}" in fetched for path in list(files)[len(files) // 2:])
-    return {"mean_ms": round(mean_ms, 1), "uncached_ms": round(uncached_ms, 1),
-            "mean_over_uncached": round(mean_ms / uncached_ms, 2), "from_backend": round(from_backend, 2),
-            "degraded_s": states.result().count("degraded"), "wrong_reads": wrong}
+    from_backend = statistics.fmean(f"GET {case}{path}" in fetched for path in list(files)[len(files) // 2 :])
+    return {
+        "mean_ms": round(mean_ms, 1),
+        "uncached_ms": round(uncached_ms, 1),
+        "mean_over_uncached": round(mean_ms / uncached_ms, 2),
+        "from_backend": round(from_backend, 2),
+        "degraded_s": states.result().count("degraded"),
+        "wrong_reads": wrong,
+    }
 
 
 def main() -> None:
@@ -105,8 +111,10 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as work, private_network(), DelayedBucket(Path(work, "minio")) as bucket:
         rows = {case: measure(case, bucket, options.seconds) for case in options.cases}
     print_table(f"{READS_PER_S} reads a second for {options.seconds} s; S3 adds {LATENCY_MS} ms per request", rows)
-    result = {"mean_over_uncached": max(row["mean_over_uncached"] for row in rows.values()),
-              "wrong_reads": sum(row["wrong_reads"] for row in rows.values())}
+    result = {
+        "mean_over_uncached": max(row["mean_over_uncached"] for row in rows.values()),
+        "wrong_reads": sum(row["wrong_reads"] for row in rows.values()),
+    }
     if shares := [row["from_backend"] for case, row in rows.items() if not case.endswith("late")]:
         result["from_backend"] = max(shares)
     for key, value in result.items():

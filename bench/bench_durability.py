@@ -27,6 +27,7 @@ DATA = b"x" * 4096
 def measure(disk: LoopDisk, mode: str, files: int) -> dict:
     """Returns (microseconds, flushes) per file for each workload."""
     import ragfs_python
+
     root = disk.path / "tree"
     shutil.rmtree(root, ignore_errors=True)
     (root / "d").mkdir(parents=True)
@@ -67,11 +68,17 @@ def main() -> None:
         for mode in MODES:
             for workload in samples[0][mode]:
                 times, flushes = zip(*(sample[mode][workload] for sample in samples), strict=True)
-                row = {"median_us": round(statistics.median(times)), "min_us": round(min(times)),
-                       "max_us": round(max(times)), "flushes": round(statistics.median(flushes), 2)}
+                row = {
+                    "median_us": round(statistics.median(times)),
+                    "min_us": round(min(times)),
+                    "max_us": round(max(times)),
+                    "flushes": round(statistics.median(flushes), 2),
+                }
                 report[f"{file_system}.{mode}.{workload}"] = row
-                print(f"{file_system:5}{mode:7}{workload:11}{row['median_us']:6} us "
-                      f"({row['min_us']} to {row['max_us']}), {row['flushes']} flushes")
+                print(
+                    f"{file_system:5}{mode:7}{workload:11}{row['median_us']:6} us "
+                    f"({row['min_us']} to {row['max_us']}), {row['flushes']} flushes"
+                )
     print(json.dumps({"files": files, "rounds": rounds, "threads": THREADS, "results": report}))
 
 

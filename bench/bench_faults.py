@@ -76,8 +76,10 @@ def cut_power(module: Path, file_system: str, commits_journal: bool) -> tuple[in
             disk.cut_power()
         disk.restart()
         after = {name: content_of(disk.path / "tree" / name) for name in before}
-    return (sum(after[name] not in (old, NEW) for name, old in before.items()),
-            sum(after[name] == old for name, old in before.items()))
+    return (
+        sum(after[name] not in (old, NEW) for name, old in before.items()),
+        sum(after[name] == old for name, old in before.items()),
+    )
 
 
 def power_cuts(module: Path, file_system: str) -> Iterator[Figure]:
@@ -176,8 +178,11 @@ def main() -> None:
     print(f"{'':80}{'ours':>10}{'upstream':>10}")
     for label, row in rows.items():
         print(f"{label:80}{row['ours']:10}{row['upstream']:10}")
-    print(json.dumps({"bench": "faults", "lost_files": lost_files(ours), "upstream_lost_files": lost_files(theirs),
-                      "rows": rows}))
+    print(
+        json.dumps(
+            {"bench": "faults", "lost_files": lost_files(ours), "upstream_lost_files": lost_files(theirs), "rows": rows}
+        )
+    )
 
 
 if __name__ == "__main__":

@@ -56,8 +56,11 @@ def load(server: Server, seconds: float, event=lambda: None) -> dict:
         time.sleep(0.1)
         event()
         latencies = sorted(sum(results, []))
-    return {"requests": len(latencies), "p99_ms": round(latencies[len(latencies) * 99 // 100], 1),
-            "slowest_ms": round(latencies[-1], 1)}
+    return {
+        "requests": len(latencies),
+        "p99_ms": round(latencies[len(latencies) * 99 // 100], 1),
+        "slowest_ms": round(latencies[-1], 1),
+    }
 
 
 def measure(name: str, seconds: float) -> dict:
@@ -66,9 +69,11 @@ def measure(name: str, seconds: float) -> dict:
         cache = f"{{provider: embedded, embedded: {{dram_bytes: 8MiB, disk: {{{settings}}}}}}}"
         with Server(arguments=["--durability", "none"], cache=cache) as server:
             assert server.url, server.start_error
-            events = {"shutdown": disk.cut_power,
-                      "freeze": lambda: run(["fsfreeze", "--freeze", disk.path]),
-                      "drain": lambda: run([BUILD / "ragfs", "--server", server.url, "disk", "drain", disk.path])}
+            events = {
+                "shutdown": disk.cut_power,
+                "freeze": lambda: run(["fsfreeze", "--freeze", disk.path]),
+                "drain": lambda: run([BUILD / "ragfs", "--server", server.url, "disk", "drain", disk.path]),
+            }
             connection = server.connection()
             for number in range(FILES):
                 (server.data / str(number)).write_bytes(DATA)

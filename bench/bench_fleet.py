@@ -43,8 +43,12 @@ from workers import worker_env  # noqa: E402
 READ_INTERVAL_S, WRITE_INTERVAL_S = 0.5, 1
 REWRITTEN_FILES, WRITTEN_NAME = 10, "written.md"
 FILES_PER_CALL = 1000
-THREE_DAYS_AGO = {"LD_PRELOAD": "/usr/$LIB/faketime/libfaketimeMT.so.1", "FAKETIME": "-3d", "NO_FAKE_STAT": "1",
-                  "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
+THREE_DAYS_AGO = {
+    "LD_PRELOAD": "/usr/$LIB/faketime/libfaketimeMT.so.1",
+    "FAKETIME": "-3d",
+    "NO_FAKE_STAT": "1",
+    "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+}
 
 
 def path_at(number: int) -> str:
@@ -87,14 +91,16 @@ class Fleet:
     def import_files(self, paths: list[str]) -> None:
         importer = self.start(UNDELAYED_CLIENT, options=UNLOCKED)
         for first in range(0, len(paths), FILES_PER_CALL):
-            importer.run("write_all", paths[first:first + FILES_PER_CALL], GENERATED.data)
+            importer.run("write_all", paths[first : first + FILES_PER_CALL], GENERATED.data)
         importer.call("close")
 
     def measure(self, readers: list[Process], writer: Process, first_minute: int, last_minute: int) -> float:
         """Reads and writes until the end of `last_minute`. Returns the share of waits since `first_minute`."""
         from_s, seconds = (first_minute - 1) * self._minute_s, last_minute * self._minute_s
-        return in_parallel(lambda task: task(), [lambda: self._read(readers, from_s, seconds),
-                                                 lambda: self._write(readers, writer, seconds)])[0]
+        return in_parallel(
+            lambda task: task(),
+            [lambda: self._read(readers, from_s, seconds), lambda: self._write(readers, writer, seconds)],
+        )[0]
 
     def _read(self, readers: list[Process], from_s: float, seconds: float) -> float:
         time.sleep(random.uniform(0, READ_INTERVAL_S))  # the rows share the CPUs, so they should not read together
@@ -105,8 +111,10 @@ class Fleet:
             assert data == GENERATED.data
             self.growth_mib = max(self.growth_mib, round(reader.memory_mib() - initial_mib[reader], 1))
             if at_s >= from_s:
-                waits.append(end_s - start_s >= LATENCY_S and
-                             any(start_s < reply_s < end_s for reply_s in self.storage.reply_times_s(reader.name)))
+                waits.append(
+                    end_s - start_s >= LATENCY_S
+                    and any(start_s < reply_s < end_s for reply_s in self.storage.reply_times_s(reader.name))
+                )
         return round(statistics.fmean(waits), 3)
 
     def _write(self, readers: list[Process], writer: Process, seconds: float) -> None:
@@ -142,10 +150,16 @@ def dollars(stack: contextlib.ExitStack, _work: Path, options) -> dict:
     from_s = time.monotonic() + options.minute_s
     waited = fleet.measure(readers, writer, 2, 5)
     # The reads of the written files only look for stale results, and are not a part of the load.
-    requests = [request for request in fleet.storage.requests
-                if request.time_s >= from_s and request.client != writer.name and WRITTEN_NAME not in request.key]
-    return {"dollars_8_processes": dollars_per_month(requests, time.monotonic() - from_s),
-            "waited_8_processes": waited, "stale_reads": fleet.stale_reads}
+    requests = [
+        request
+        for request in fleet.storage.requests
+        if request.time_s >= from_s and request.client != writer.name and WRITTEN_NAME not in request.key
+    ]
+    return {
+        "dollars_8_processes": dollars_per_month(requests, time.monotonic() - from_s),
+        "waited_8_processes": waited,
+        "stale_reads": fleet.stale_reads,
+    }
 
 
 def restart(stack: contextlib.ExitStack, work: Path, options) -> dict:
@@ -207,13 +221,20 @@ def limited_tree(stack: contextlib.ExitStack, _work: Path, options) -> dict:
     start_s = time.monotonic()
     assert len(reader.call("tree_directory", "/local", False, 10)) == 10
     time.sleep(3)  # the prefetches that the call has started count too
-    return {"limited_tree_requests": sum(request.time_s >= start_s and not request.is_epoch
-                                         for request in fleet.storage.requests)}
+    return {
+        "limited_tree_requests": sum(
+            request.time_s >= start_s and not request.is_epoch for request in fleet.storage.requests
+        )
+    }
 
 
 # The rows of one stage mostly sleep, so they run at the same time.
-STAGES = [[limited_tree, steady, postgres, dollars], [restart, new_host, after_weekend, after_outside_write],
-          [after_import], [real_server]]
+STAGES = [
+    [limited_tree, steady, postgres, dollars],
+    [restart, new_host, after_weekend, after_outside_write],
+    [after_import],
+    [real_server],
+]
 
 
 def run_row(row, options) -> dict:
@@ -241,8 +262,11 @@ def main() -> None:
     for stage in STAGES:
         if rows := [row for row in stage if row.__name__ in selected]:
             results += in_parallel(lambda row: run_row(row, options), rows)
-    summary = {key: (sum if key == "stale_reads" else max)(result.get(key, 0) for result in results)
-               for row in results for key in row}
+    summary = {
+        key: (sum if key == "stale_reads" else max)(result.get(key, 0) for result in results)
+        for row in results
+        for key in row
+    }
     print(f"\n{'':26}{'ragfs':>9}  target")
     for row in FLEET_ROWS:
         if row.key in summary:

@@ -57,8 +57,14 @@ def compare(name: str, search: Callable[[str], list[str]], tree: Path, rounds: i
     for kind, pattern in PATTERNS.items():
         paired.progress(f"{name}: {pattern}")
         assert sorted(search(pattern)) == sorted(line.removeprefix(".") for line in ripgrep(pattern)), pattern
-        samples = paired.measure(lambda side, _: calls[side](pattern), {side: [] for side in calls}, warm=False,
-                                 rounds=range(rounds, rounds), seconds=0, control=("ragfs", "ripgrep"))
+        samples = paired.measure(
+            lambda side, _: calls[side](pattern),
+            {side: [] for side in calls},
+            warm=False,
+            rounds=range(rounds, rounds),
+            seconds=0,
+            control=("ragfs", "ripgrep"),
+        )
         low, median, high = (round(ratio, 3) for ratio in samples["ripgrep"].speedup_quartiles(samples["ragfs"]))
         key = f"{name}_{kind}"
         result |= {key: median, **{f"{key}_{side}_ms": round(samples[side].median_ms(), 1) for side in calls}}
@@ -74,8 +80,17 @@ def compare_server(work: Path, rounds: int) -> dict:
         for part in (work / "tree").iterdir():
             bucket.clone("part", f"served/{part.name}")
         variables = {**CREDENTIALS, "HOME": work, "AWS_ENDPOINT_URL": bucket.endpoint}
-        command = ["env", "-i", *(f"{name}={value}" for name, value in variables.items()), BUILD / "ragfs",
-                   "--root", f"s3://{BUCKET}/served", "serve", "--address", f"127.0.0.1:{port}"]
+        command = [
+            "env",
+            "-i",
+            *(f"{name}={value}" for name, value in variables.items()),
+            BUILD / "ragfs",
+            "--root",
+            f"s3://{BUCKET}/served",
+            "serve",
+            "--address",
+            f"127.0.0.1:{port}",
+        ]
         api = f"http://127.0.0.1:{port}/api/v1"
 
         def search(pattern: str, path: str = "/") -> list[str]:
@@ -112,11 +127,22 @@ def main() -> None:
         add_parts(range(parts // 5))
         cached = compare_server(work, 3 * rounds)
         add_parts(range(parts // 5, parts))
-        cli = compare("cli", lambda pattern: run([BUILD / "ragfs", "--root", tree, "grep", pattern]).splitlines(),
-                      tree, rounds)
-    print(json.dumps({"bench": "grep", "ripgrep": run(["rg", "--version"]).split()[1],
-                      "cli_files": parts * PART_FILES, "cached_files": parts // 5 * PART_FILES, **cli, **cached,
-                      "spread": cli["spread"] | cached["spread"]}))
+        cli = compare(
+            "cli", lambda pattern: run([BUILD / "ragfs", "--root", tree, "grep", pattern]).splitlines(), tree, rounds
+        )
+    print(
+        json.dumps(
+            {
+                "bench": "grep",
+                "ripgrep": run(["rg", "--version"]).split()[1],
+                "cli_files": parts * PART_FILES,
+                "cached_files": parts // 5 * PART_FILES,
+                **cli,
+                **cached,
+                "spread": cli["spread"] | cached["spread"],
+            }
+        )
+    )
 
 
 if __name__ == "__main__":

@@ -48,7 +48,7 @@ def expect(server: Server, count: int, marker: bytes, method: str, target: str, 
     while part := response.read(MIB):
         text = tail + part
         found += text.count(marker)
-        tail = text[len(text) - len(marker) + 1:]
+        tail = text[len(text) - len(marker) + 1 :]
     connection.close()
     assert found == count, f"{target}: {found} times {marker} instead of {count}"
 
@@ -66,13 +66,29 @@ def measure(files: int, upload_mib: int, clients: int) -> dict:
         steps = {  # name: (requests, at once, arguments of expect())
             "list": (LISTINGS, clients, (WIDE_FILES, b'.md"', "GET", "directories?path=/local/tree/wide")),
             "tree": (clients, clients, (files, b'"isDir":false', "GET", f"tree?path=/local/tree&node_limit={ALL}")),
-            "glob": (clients, clients,
-                     (files, b'"is_dir":false', "GET", f"glob?path=/local/tree&pattern=**/*.md&page_size={ALL}")),
+            "glob": (
+                clients,
+                clients,
+                (files, b'"is_dir":false', "GET", f"glob?path=/local/tree&pattern=**/*.md&page_size={ALL}"),
+            ),
             "grep": (clients, clients, (files, b"a needle", "POST", "grep", grep)),
-            "upload": (1, 1, (1, b"Written %d bytes" % (upload_mib * MIB), "PUT", "files?path=/local/large",
-                              [block] * upload_mib, {"Content-Length": upload_mib * MIB})),
-            "chunked_upload": (1, 1, (1, b"Written %d bytes" % (upload_mib * MIB), "PUT", "files?path=/local/large",
-                                      [block] * upload_mib)),
+            "upload": (
+                1,
+                1,
+                (
+                    1,
+                    b"Written %d bytes" % (upload_mib * MIB),
+                    "PUT",
+                    "files?path=/local/large",
+                    [block] * upload_mib,
+                    {"Content-Length": upload_mib * MIB},
+                ),
+            ),
+            "chunked_upload": (
+                1,
+                1,
+                (1, b"Written %d bytes" % (upload_mib * MIB), "PUT", "files?path=/local/large", [block] * upload_mib),
+            ),
             "download": (1, 1, (upload_mib, b"\n", "GET", "files?path=/local/large")),
         }
         results = {}
@@ -81,13 +97,21 @@ def measure(files: int, upload_mib: int, clients: int) -> dict:
             start = time.monotonic()
             with ThreadPoolExecutor(at_once) as pool:
                 list(pool.map(lambda _, arguments=arguments: expect(server, *arguments), range(requests)))
-            row = results[name] = {"seconds": round(time.monotonic() - start, 1),
-                                   "rss_mib": round(server.memory_bytes() / MIB),
-                                   "peak_mib": round(server.peak_memory_bytes() / MIB)}
+            row = results[name] = {
+                "seconds": round(time.monotonic() - start, 1),
+                "rss_mib": round(server.memory_bytes() / MIB),
+                "peak_mib": round(server.peak_memory_bytes() / MIB),
+            }
             print(f"{name:16}{row['seconds']:9}{row['rss_mib']:9}{row['peak_mib']:10}", flush=True)
         peak_mib = max(row["peak_mib"] for row in results.values())
-    return {"peak_rss_over_cache_mib": peak_mib - CACHE_MIB, "cache_mib": CACHE_MIB, "files": files,
-            "upload_mib": upload_mib, "clients": clients, "steps": results}
+    return {
+        "peak_rss_over_cache_mib": peak_mib - CACHE_MIB,
+        "cache_mib": CACHE_MIB,
+        "files": files,
+        "upload_mib": upload_mib,
+        "clients": clients,
+        "steps": results,
+    }
 
 
 def main() -> None:

@@ -51,9 +51,12 @@ def measure_writes(mirrored: Process, plain: Process, rounds: int) -> dict:
             medians_ms[process].append(1000 * statistics.median(end - start for start, end in times))
             mirrored.wait_until_copied()
     low, ratio, high = statistics.quantiles(a / b for a, b in zip(*medians_ms.values(), strict=True))
-    return {"write_with_backup_ms": round(statistics.median(medians_ms[mirrored]), 3),
-            "write_without_backup_ms": round(statistics.median(medians_ms[plain]), 3),
-            "write_ratio_p50": round(ratio, 3), "spread": {"write_ratio_p50": [round(low, 3), round(high, 3)]}}
+    return {
+        "write_with_backup_ms": round(statistics.median(medians_ms[mirrored]), 3),
+        "write_without_backup_ms": round(statistics.median(medians_ms[plain]), 3),
+        "write_ratio_p50": round(ratio, 3),
+        "spread": {"write_ratio_p50": [round(low, 3), round(high, 3)]},
+    }
 
 
 def measure_lag(mirrored: Process, proxy, seconds: int) -> dict:
@@ -63,9 +66,13 @@ def measure_lag(mirrored: Process, proxy, seconds: int) -> dict:
     replies_s = {request.text: request.reply_s for request in reversed(proxy.requests)}
     lags_s = [replies_s[f"PUT backup/{name}"] - end_s for name, (_, end_s) in times.items()]
     percentiles = statistics.quantiles(lags_s, n=100, method="inclusive")
-    return {"lag_p50_seconds": round(percentiles[49], 3), "lag_p99_seconds": round(percentiles[98], 3),
-            "lag_max_seconds": round(max(lags_s), 3), "writes": len(times),
-            "requests_per_write": round((len(proxy.requests) - first) / len(times), 2)}
+    return {
+        "lag_p50_seconds": round(percentiles[49], 3),
+        "lag_p99_seconds": round(percentiles[98], 3),
+        "lag_max_seconds": round(max(lags_s), 3),
+        "writes": len(times),
+        "requests_per_write": round((len(proxy.requests) - first) / len(times), 2),
+    }
 
 
 def main() -> None:
@@ -76,9 +83,20 @@ def main() -> None:
         tempfile.tempdir = os.environ["XDG_STATE_HOME"] = folder
         with DelayedBucket(Path(s3)) as bucket, Process() as mirrored, Process() as plain:
             proxy = bucket.proxy()
-            backup = SimpleNamespace(name="b", plugin="s3fs", encrypted=False, parameters={
-                "bucket": BUCKET, "prefix": "backup", "region": "us-east-1", "endpoint": proxy.endpoint,
-                "access_key_id": KEY, "secret_access_key": SECRET, "use_path_style": True})
+            backup = SimpleNamespace(
+                name="b",
+                plugin="s3fs",
+                encrypted=False,
+                parameters={
+                    "bucket": BUCKET,
+                    "prefix": "backup",
+                    "region": "us-east-1",
+                    "endpoint": proxy.endpoint,
+                    "access_key_id": KEY,
+                    "secret_access_key": SECRET,
+                    "use_path_style": True,
+                },
+            )
             mirrored.mount(Directory(), backup)
             plain.mount(Directory())
             mirrored.wait_until_copied()

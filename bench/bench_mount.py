@@ -45,11 +45,30 @@ def mount_command(name: str, endpoint: str, prefix: str, path: Path) -> list:
     if name == "ragfs":
         return [f"AWS_ENDPOINT_URL={endpoint}", BUILD / "ragfs", "--root", f"s3://{BUCKET}/{prefix}", "mount", path]
     if name == "rclone":
-        return [installed_tool(RCLONE), "mount", f":s3:{BUCKET}/{prefix}", path, "--vfs-cache-mode", "full", "--quiet",
-                "--s3-provider", "Minio", "--s3-env-auth", "--s3-endpoint", endpoint,
-                "--use-server-modtime"]  # as in RAGFS; otherwise a listing makes a HEAD request for each file
-    return [*(f"{key.replace('_', '')}={value}" for key, value in CREDENTIALS.items()),  # the names of s3fs 1.90
-            "s3fs", f"{BUCKET}:/{prefix}", path, "-f", "-o", f"url={endpoint},use_path_request_style,logfile=/dev/null"]
+        return [
+            installed_tool(RCLONE),
+            "mount",
+            f":s3:{BUCKET}/{prefix}",
+            path,
+            "--vfs-cache-mode",
+            "full",
+            "--quiet",
+            "--s3-provider",
+            "Minio",
+            "--s3-env-auth",
+            "--s3-endpoint",
+            endpoint,
+            "--use-server-modtime",
+        ]  # as in RAGFS; otherwise a listing makes a HEAD request for each file
+    return [
+        *(f"{key.replace('_', '')}={value}" for key, value in CREDENTIALS.items()),  # the names of s3fs 1.90
+        "s3fs",
+        f"{BUCKET}:/{prefix}",
+        path,
+        "-f",
+        "-o",
+        f"url={endpoint},use_path_request_style,logfile=/dev/null",
+    ]
 
 
 class Benchmark:
@@ -76,8 +95,13 @@ class Benchmark:
         with tempfile.TemporaryDirectory(dir=self._work) as home:
             path = Path(tempfile.mkdtemp(dir=self._work))
             variables = [f"{key}={value}" for key, value in {**CREDENTIALS, "HOME": home}.items()]
-            command = ["env", "-i", f"PATH={os.environ['PATH']}", *variables,
-                       *mount_command(name, proxy.endpoint, prefix, path)]
+            command = [
+                "env",
+                "-i",
+                f"PATH={os.environ['PATH']}",
+                *variables,
+                *mount_command(name, proxy.endpoint, prefix, path),
+            ]
             try:
                 with ServerProcess(command, lambda: mounts_at(path), signal.SIGTERM):
                     path.stat()  # waits until the mount responds
@@ -171,22 +195,32 @@ class Benchmark:
 
 
 def summarize(seconds: dict, requests: dict) -> dict:
-    pairs = {f"{row}_speedup": zip(seconds[row]["rclone"], seconds[row]["ragfs"])
-             for row in ("warm_read", "warm_rg", "cold_rg")}
+    pairs = {
+        f"{row}_speedup": zip(seconds[row]["rclone"], seconds[row]["ragfs"])
+        for row in ("warm_read", "warm_rg", "cold_rg")
+    }
     pairs["large_warm_over_local"] = zip(seconds["large_warm"]["ragfs"], seconds["large_warm"]["local"])
     ratios = {key: [first / second for first, second in samples] for key, samples in pairs.items()}
 
     def medians(rows: dict, scale: int) -> dict:
-        return {row: {name: round(scale * statistics.median(cells[name]), 1) for name in sorted(cells)}
-                for row, cells in rows.items()}
+        return {
+            row: {name: round(scale * statistics.median(cells[name]), 1) for name in sorted(cells)}
+            for row, cells in rows.items()
+        }
 
-    return {**{key: round(statistics.median(values), 2) for key, values in ratios.items()},
-            "spread": {key: [round(end, 2) for end in statistics.quantiles(values, method="inclusive")[::2]]
-                       for key, values in ratios.items() if len(values) > 1},
-            "cold_find_requests": max(requests["cold_find"]["ragfs"]),
-            "warm_requests": sum(sum(cells["ragfs"]) for row, cells in requests.items() if "warm" in row),
-            "untar_requests_per_file": requests["untar"]["ragfs"][0] / UNTAR_FILES,
-            "ms": medians(seconds, 1000), "requests": medians(requests, 1)}
+    return {
+        **{key: round(statistics.median(values), 2) for key, values in ratios.items()},
+        "spread": {
+            key: [round(end, 2) for end in statistics.quantiles(values, method="inclusive")[::2]]
+            for key, values in ratios.items()
+            if len(values) > 1
+        },
+        "cold_find_requests": max(requests["cold_find"]["ragfs"]),
+        "warm_requests": sum(sum(cells["ragfs"]) for row, cells in requests.items() if "warm" in row),
+        "untar_requests_per_file": requests["untar"]["ragfs"][0] / UNTAR_FILES,
+        "ms": medians(seconds, 1000),
+        "requests": medians(requests, 1),
+    }
 
 
 def main() -> None:
@@ -204,8 +238,18 @@ def main() -> None:
         result = {**benchmark.count_errors(), **summarize(benchmark.seconds, benchmark.requests)}
     paired.print_table(f"Milliseconds for {options.files} files, S3 with {LATENCY_MS} ms", result["ms"])
     paired.print_table("S3 requests; rclone uploads after tar has returned", result["requests"])
-    print(json.dumps({"bench": "mount", "rclone": run([installed_tool(RCLONE), "version"]).split()[1],
-                      "files": options.files, "large_mib": options.large_mib, "s3_latency_ms": LATENCY_MS, **result}))
+    print(
+        json.dumps(
+            {
+                "bench": "mount",
+                "rclone": run([installed_tool(RCLONE), "version"]).split()[1],
+                "files": options.files,
+                "large_mib": options.large_mib,
+                "s3_latency_ms": LATENCY_MS,
+                **result,
+            }
+        )
+    )
 
 
 if __name__ == "__main__":

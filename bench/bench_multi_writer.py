@@ -49,8 +49,9 @@ def redis_log(redis: RedisServer) -> dict:
 
 def start_nodes(stack, tree: tuple, count: int, separate_hosts: bool, cache=None, options=UNLOCKED, **more) -> list:
     hosts = [stack.enter_context(Host()) for _ in range(count if separate_hosts else 1)]
-    return [stack.enter_context(Node(tree, hosts[number % len(hosts)], cache, options, **more))
-            for number in range(count)]
+    return [
+        stack.enter_context(Node(tree, hosts[number % len(hosts)], cache, options, **more)) for number in range(count)
+    ]
 
 
 def measure_pass(nodes: list[Node], link: Link, seconds: float) -> dict:
@@ -59,9 +60,14 @@ def measure_pass(nodes: list[Node], link: Link, seconds: float) -> dict:
     results = on_each(nodes, "mixed", seconds)
     requests = link.requests - before
     reads_ns, writes_ns = ([ns for result in results for ns in result[kind]] for kind in (0, 1))
-    return {"hit_p50_us": statistics.median(reads_ns) / 1e3, "write_p50_ms": statistics.median(writes_ns) / 1e6,
-            "reads": len(reads_ns), "writes": len(writes_ns), "requests": requests.total(),
-            "record_requests": requests["epoch"]}
+    return {
+        "hit_p50_us": statistics.median(reads_ns) / 1e3,
+        "write_p50_ms": statistics.median(writes_ns) / 1e6,
+        "reads": len(reads_ns),
+        "writes": len(writes_ns),
+        "requests": requests.total(),
+        "record_requests": requests["epoch"],
+    }
 
 
 def measure_latencies(s3_port: int, redis: RedisServer, rounds: int, seconds: float) -> list[dict]:
@@ -83,15 +89,22 @@ def measure_latencies(s3_port: int, redis: RedisServer, rounds: int, seconds: fl
             single, host, cluster = passes.values()
             # A single process has no misses, so its requests are those of its writes and of the epoch record.
             per_write = (single["requests"] - single["record_requests"]) / single["writes"]
-            figures.append({
-                "host_hit_ratio_p50": host["hit_p50_us"] / single["hit_p50_us"],
-                "cluster_hit_ratio_p50": cluster["hit_p50_us"] / single["hit_p50_us"],
-                "cluster_write_ratio_p50": cluster["write_p50_ms"] / single["write_p50_ms"],
-                "backend_requests_per_read": (cluster["requests"] - per_write * cluster["writes"]) / cluster["reads"],
-                "backend_requests_per_write": per_write,
-                "backend_requests_per_read_including_writes": cluster["requests"] / cluster["reads"],
-                **{f"{name}_{key}": row[key] for name, row in passes.items()
-                   for key in ("hit_p50_us", "write_p50_ms")}})
+            figures.append(
+                {
+                    "host_hit_ratio_p50": host["hit_p50_us"] / single["hit_p50_us"],
+                    "cluster_hit_ratio_p50": cluster["hit_p50_us"] / single["hit_p50_us"],
+                    "cluster_write_ratio_p50": cluster["write_p50_ms"] / single["write_p50_ms"],
+                    "backend_requests_per_read": (cluster["requests"] - per_write * cluster["writes"])
+                    / cluster["reads"],
+                    "backend_requests_per_write": per_write,
+                    "backend_requests_per_read_including_writes": cluster["requests"] / cluster["reads"],
+                    **{
+                        f"{name}_{key}": row[key]
+                        for name, row in passes.items()
+                        for key in ("hit_p50_us", "write_p50_ms")
+                    },
+                }
+            )
         return figures
 
 
@@ -102,8 +115,14 @@ def count_stale_reads(s3_port: int, redis: RedisServer, seconds: float) -> dict:
     for prefix, module in (("", {}), ("upstream_", {"module": upstream.directory()})):
         with contextlib.ExitStack() as stack:
             link = stack.enter_context(Link(s3_port, delay_s=S3_DELAY_S))
-            nodes = start_nodes(stack, new_s3_tree(f"http://127.0.0.1:{link.port}"), NODES, True,
-                                options={**UNLOCKED, "cache": cache}, **module)
+            nodes = start_nodes(
+                stack,
+                new_s3_tree(f"http://127.0.0.1:{link.port}"),
+                NODES,
+                True,
+                options={**UNLOCKED, "cache": cache},
+                **module,
+            )
             run = Run(nodes, seed=1)
             for node in nodes:
                 node.call("workload.set_hurried", True)
@@ -111,8 +130,11 @@ def count_stale_reads(s3_port: int, redis: RedisServer, seconds: float) -> dict:
             calls = {(index, event.start_ns): event.kind for index, event, _ in run.stop()}  # one ls has many events
             stale = Counter(calls.values())
             progress = [node.call("workload.progress") for node in nodes]
-            figures |= {f"{prefix}stale_reads": stale.total(), f"{prefix}stale_file_contents": stale[history.READ],
-                        f"{prefix}checked_reads": sum(node["reads"] for node in progress)}
+            figures |= {
+                f"{prefix}stale_reads": stale.total(),
+                f"{prefix}stale_file_contents": stale[history.READ],
+                f"{prefix}checked_reads": sum(node["reads"] for node in progress),
+            }
     return figures
 
 
@@ -130,8 +152,10 @@ def measure_outside_edits(directory: Path, edits: int) -> dict:
             (directory / "saved").rename(directory / "file")
             delays_ms.append((seen_ns.result() - start_ns) / 1e6)
         assert node.coordination()["mode"] == "host"
-    return {"outside_edit_p50_ms": statistics.median(delays_ms),
-            "outside_edit_p99_ms": statistics.quantiles(delays_ms, n=100)[98]}
+    return {
+        "outside_edit_p50_ms": statistics.median(delays_ms),
+        "outside_edit_p99_ms": statistics.quantiles(delays_ms, n=100)[98],
+    }
 
 
 def redis_usage(redis: RedisServer, action) -> Counter:
@@ -140,9 +164,12 @@ def redis_usage(redis: RedisServer, action) -> Counter:
     def sample() -> Counter:
         info = dict(line.split(":", 1) for line in redis.cli("INFO", "all").splitlines() if ":" in line)
         scripts = info.get("cmdstat_evalsha", "calls=0").split(",")[0].removeprefix("calls=")
-        return Counter(scripts=int(scripts), seconds=time.monotonic(),
-                       cpu_us=(float(info["used_cpu_sys"]) + float(info["used_cpu_user"])) * 1e6,
-                       bytes=int(info["total_net_input_bytes"]) + int(info["total_net_output_bytes"]))
+        return Counter(
+            scripts=int(scripts),
+            seconds=time.monotonic(),
+            cpu_us=(float(info["used_cpu_sys"]) + float(info["used_cpu_user"])) * 1e6,
+            bytes=int(info["total_net_input_bytes"]) + int(info["total_net_output_bytes"]),
+        )
 
     first, before = sample(), sample()
     action()
@@ -168,9 +195,15 @@ def measure_redis(s3_port: int, rounds: int, seconds: float) -> list[dict]:
             count = int(seconds * 60)
             writes = redis_usage(redis, lambda: timed(nodes[0], "write_many", count))
             write = {key: (writes[key] - (writes["scripts"] - 2 * count) * poll[key]) / count for key in poll}
-            figures.append({"redis_polls_per_second_per_busy_node": polls["scripts"] / polls["seconds"] / NODES,
-                            "redis_poll_cpu_us": poll["cpu_us"], "redis_poll_bytes": poll["bytes"],
-                            "redis_write_cpu_us": write["cpu_us"], "redis_write_bytes": write["bytes"]})
+            figures.append(
+                {
+                    "redis_polls_per_second_per_busy_node": polls["scripts"] / polls["seconds"] / NODES,
+                    "redis_poll_cpu_us": poll["cpu_us"],
+                    "redis_poll_bytes": poll["bytes"],
+                    "redis_write_cpu_us": write["cpu_us"],
+                    "redis_write_bytes": write["bytes"],
+                }
+            )
     return figures
 
 
@@ -178,11 +211,19 @@ def main() -> None:
     if sys.argv[1:] not in ([], ["--quick"]) or os.geteuid() != 0:
         sys.exit(__doc__ + "It must run as root.")
     rounds, seconds = (3, 2) if sys.argv[1:] else (7, 5)
-    with (tempfile.TemporaryDirectory() as folder, reserved_port() as port, minio_process(Path(folder), port),
-          RedisServer() as redis):
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        reserved_port() as port,
+        minio_process(Path(folder), port),
+        RedisServer() as redis,
+    ):
         tempfile.tempdir = os.environ["XDG_STATE_HOME"] = os.environ["XDG_RUNTIME_DIR"] = folder
-        figures = [latencies | costs for latencies, costs in zip(measure_latencies(port, redis, rounds, seconds),
-                                                                 measure_redis(port, rounds, seconds / 2))]
+        figures = [
+            latencies | costs
+            for latencies, costs in zip(
+                measure_latencies(port, redis, rounds, seconds), measure_redis(port, rounds, seconds / 2)
+            )
+        ]
         single = count_stale_reads(port, redis, 2 * seconds) | measure_outside_edits(Path(folder, "tree"), 300 * rounds)
     result = {key: round(statistics.median(row[key] for row in figures), 4) for key in figures[0]}
     spread = {key: [round(bound(row[key] for row in figures), 4) for bound in (min, max)] for key in result}
@@ -194,9 +235,11 @@ def main() -> None:
     limits = {}
     for count in (10, 100, 1000):
         polls = count * result["redis_polls_per_second_per_busy_node"]
-        limits[count] = {"polls_per_second": round(polls),
-                         "redis_cpus": round(polls * result["redis_poll_cpu_us"] / 1e6, 2),
-                         "megabytes_per_second": round(polls * result["redis_poll_bytes"] / 1e6, 2)}
+        limits[count] = {
+            "polls_per_second": round(polls),
+            "redis_cpus": round(polls * result["redis_poll_cpu_us"] / 1e6, 2),
+            "megabytes_per_second": round(polls * result["redis_poll_bytes"] / 1e6, 2),
+        }
         print("{:8}{:12}{:12}{:10}".format(count, *limits[count].values()))
     print(json.dumps({"bench": "multi_writer", **result, "spread": spread, "limits": limits}))
 

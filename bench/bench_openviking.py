@@ -24,12 +24,24 @@ from paired import MIN_PLOTTED_ROUNDS, Samples, in_parallel, measure, print_tabl
 
 # paired.py explains rows, rounds and the control. VARIANTS describes the servers; "floor" has no storage latency.
 # Each ratio is the time of the first server divided by the time of the second in the same round.
-RATIOS = {"control": ("upstream", "control"), "speedup": ("upstream", "ours"), "vs_redis": ("redis", "ours"),
-          "default": ("upstream_default", "ours_default"), "over_floor": ("ours", "floor")}
-TARGETS = {"s3_warm_requests": "0", "s3_warm_over_floor": "<= 1.2", "s3_cold_ls_speedup": ">= 2",
-           "s3_import_speedup": ">= 2", "s3_paused_over_floor": "<= 1.3",
-           "local_default_read_speedup": ">= 1.4", "local_default_write_speedup": ">= 0.95",
-           "worst_speedup": ">= 0.9", "worst_control_error": "<= 0.05"}
+RATIOS = {
+    "control": ("upstream", "control"),
+    "speedup": ("upstream", "ours"),
+    "vs_redis": ("redis", "ours"),
+    "default": ("upstream_default", "ours_default"),
+    "over_floor": ("ours", "floor"),
+}
+TARGETS = {
+    "s3_warm_requests": "0",
+    "s3_warm_over_floor": "<= 1.2",
+    "s3_cold_ls_speedup": ">= 2",
+    "s3_import_speedup": ">= 2",
+    "s3_paused_over_floor": "<= 1.3",
+    "local_default_read_speedup": ">= 1.4",
+    "local_default_write_speedup": ">= 0.95",
+    "worst_speedup": ">= 0.9",
+    "worst_control_error": "<= 0.05",
+}
 PAUSE_S = 130  # more than twice revalidate_ms
 PAUSED_RATIOS = {"paused": ("upstream_default", "ours_default"), "paused_over_floor": ("ours_default", "floor")}
 PAUSED_TREES = 5  # for each row
@@ -68,9 +80,11 @@ def measure_paused(rows: list[Row], servers: Servers, results: dict, options) ->
             for name, server in random.sample(list(group.items()), len(group)):
                 take_turn(lambda: row.request(server, tree), server.requests, samples[row.name][name], warm=False)
     for name, measured in samples.items():
-        results[name]["paused"] = {"rounds": count_rounds(measured),
-                                   **{server: round(times.median_ms(), 2) for server, times in measured.items()},
-                                   "requests": measured["ours_default"].requests_per_call(warm=False)["data"]}
+        results[name]["paused"] = {
+            "rounds": count_rounds(measured),
+            **{server: round(times.median_ms(), 2) for server, times in measured.items()},
+            "requests": measured["ours_default"].requests_per_call(warm=False)["data"],
+        }
         for ratio, (low, median, high) in speedups(measured, PAUSED_RATIOS).items():
             results[name]["ratios"][ratio], results[name]["spread"][ratio] = median, [low, high]
 
@@ -90,15 +104,22 @@ def measure_group(row: Row, backend: str, group: dict[str, BenchServer], options
     seconds = row.weight * (4 if options.quick else 40) / (4 if is_brief else 1)
     pairs = [RATIOS[name] for name in ("control", "default") if RATIOS[name][1] in group]
     control = pairs[0] if pairs else RATIOS["over_floor"]  # the row ends when this ratio is precise
-    return measure(lambda name, number: row.request(group[name], row.target(number)),
-                   {name: server.requests for name, server in group.items()}, warm=row.kind == "warm",
-                   rounds=range(least, cold_rounds(backend, options) if row.kind == "cold" else 2000),
-                   seconds=seconds, control=control)
+    return measure(
+        lambda name, number: row.request(group[name], row.target(number)),
+        {name: server.requests for name, server in group.items()},
+        warm=row.kind == "warm",
+        rounds=range(least, cold_rounds(backend, options) if row.kind == "cold" else 2000),
+        seconds=seconds,
+        control=control,
+    )
 
 
 def speedups(samples: dict, ratios: dict = RATIOS) -> dict[str, list[float]]:
-    return {ratio: [round(quartile, 3) for quartile in samples[second].speedup_quartiles(samples[first])]
-            for ratio, (first, second) in ratios.items() if first in samples and second in samples}
+    return {
+        ratio: [round(quartile, 3) for quartile in samples[second].speedup_quartiles(samples[first])]
+        for ratio, (first, second) in ratios.items()
+        if first in samples and second in samples
+    }
 
 
 def count_rounds(samples: dict) -> int:
@@ -125,13 +146,17 @@ def measure_row(row: Row, backend: str, servers: Servers, options) -> dict:
             pair = measure_group(row, backend, {name: servers.by_name[name] for name in RATIOS["over_floor"]}, options)
             quartiles |= speedups(pair)
             rounds["floor_rounds"] = count_rounds(pair)
-    result = {"kind": row.kind, "rounds": rounds,
-              "median_ms": {name: round(times.median_ms(), 2) for name, times in samples.items()},
-              "ratios": {ratio: median for ratio, (_, median, _) in quartiles.items()},
-              "spread": {ratio: [low, high] for ratio, (low, _, high) in quartiles.items()}}
+    result = {
+        "kind": row.kind,
+        "rounds": rounds,
+        "median_ms": {name: round(times.median_ms(), 2) for name, times in samples.items()},
+        "ratios": {ratio: median for ratio, (_, median, _) in quartiles.items()},
+        "spread": {ratio: [low, high] for ratio, (low, _, high) in quartiles.items()},
+    }
     if backend == "s3":
-        result["requests"] = {name: times.requests_per_call(row.kind == "warm")
-                              for name, times in samples.items() if name != "floor"}
+        result["requests"] = {
+            name: times.requests_per_call(row.kind == "warm") for name, times in samples.items() if name != "floor"
+        }
     return result
 
 
@@ -141,10 +166,16 @@ def print_trace(title: str, server: BenchServer, work) -> None:
     work()
     end_s = time.monotonic()
     lines = (server.folder / "calls").read_text().split("\n")[:-1]
-    calls = [(at_s, f"{text} ({took_s * 1000:.1f} ms)") for at_s, took_s, text in map(json.loads, lines)
-             if start_s <= at_s <= end_s and "/queue/" not in text]
-    requests = [(request.time_s, f"    S3 {request.kind} {request.text}") for request in server.requests
-                if start_s <= request.time_s <= end_s]
+    calls = [
+        (at_s, f"{text} ({took_s * 1000:.1f} ms)")
+        for at_s, took_s, text in map(json.loads, lines)
+        if start_s <= at_s <= end_s and "/queue/" not in text
+    ]
+    requests = [
+        (request.time_s, f"    S3 {request.kind} {request.text}")
+        for request in server.requests
+        if start_s <= request.time_s <= end_s
+    ]
     print(f"== {title}: {len(calls)} calls, {len(requests)} S3 requests, {(end_s - start_s) * 1000:.0f} ms")
     for at_s, text in sorted(calls + requests):
         print(f"{(at_s - start_s) * 1000:7.1f} {text}")
@@ -183,22 +214,35 @@ def run_backend(backend: str, rows: list[Row], options) -> dict:
 
 def print_backend(backend: str, results: dict) -> None:
     print_table(f"{backend}: median milliseconds", {name: row["median_ms"] for name, row in results.items()})
-    print_table(f"{backend}: median ratios of paired times",
-                {name: {**row["rounds"], **row["ratios"]} for name, row in results.items()})
+    print_table(
+        f"{backend}: median ratios of paired times",
+        {name: {**row["rounds"], **row["ratios"]} for name, row in results.items()},
+    )
     if paused := {name: row["paused"] for name, row in results.items() if "paused" in row}:
         print_table(f"s3: median milliseconds, and our data requests per call, after {PAUSE_S} s", paused)
     if backend == "s3":
-        print_table("s3: requests per call (data/expiry/epoch record/lock file)", {
-            name: {server: "/".join(f"{round(counts[kind], 1):g}" for kind in ("data", "expiry", "epoch", "lock"))
-                   for server, counts in row["requests"].items()} for name, row in results.items()})
+        print_table(
+            "s3: requests per call (data/expiry/epoch record/lock file)",
+            {
+                name: {
+                    server: "/".join(f"{round(counts[kind], 1):g}" for kind in ("data", "expiry", "epoch", "lock"))
+                    for server, counts in row["requests"].items()
+                }
+                for name, row in results.items()
+            },
+        )
 
 
 def summarize(results: dict) -> dict:
     """Reduces the rows to the values of TARGETS and a few others. A value is None if none of its rows was run."""
 
     def rows(backend: str = "", kind: str = "", name: str = "") -> list[dict]:
-        return [row for its_backend, table in results.items() for its_name, row in table.items()
-                if backend in ("", its_backend) and kind in ("", row["kind"]) and name in ("", its_name)]
+        return [
+            row
+            for its_backend, table in results.items()
+            for its_name, row in table.items()
+            if backend in ("", its_backend) and kind in ("", row["kind"]) and name in ("", its_name)
+        ]
 
     def ratios(ratio: str, **selection) -> list[float]:
         return [row["ratios"][ratio] for row in rows(**selection) if ratio in row["ratios"]]
@@ -214,28 +258,48 @@ def summarize(results: dict) -> dict:
         "s3_cold_ls_speedup": (min, ratios("speedup", backend="s3", name="cold_ls")),
         "s3_import_speedup": (min, ratios("speedup", backend="s3", name="import")),
         "local_default_read_speedup": (statistics.geometric_mean, ratios("default", backend="local", kind="warm")),
-        "local_default_write_speedup": (min, ratios("default", backend="local", name="session_add_message")
-                                        + ratios("default", backend="local", name="session_create")),
+        "local_default_write_speedup": (
+            min,
+            ratios("default", backend="local", name="session_add_message")
+            + ratios("default", backend="local", name="session_create"),
+        ),
         "worst_speedup": (min, ratios("speedup")),
         "worst_default_speedup": (min, ratios("default")),
-        "worst_control_error": (max, [abs(ratio - 1) for ratio in ratios("control")])}
+        "worst_control_error": (max, [abs(ratio - 1) for ratio in ratios("control")]),
+    }
     return {key: round(combine(values), 3) if values else None for key, (combine, values) in summary.items()}
 
 
 def parse_options():
     parser = argparse.ArgumentParser(
-        prog="bench/run openviking", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter,
-        epilog="servers:\n" + "\n".join(f"  {name:18}{variant.description}" for name, variant in VARIANTS.items()))
+        prog="bench/run openviking",
+        description=__doc__,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+        epilog="servers:\n" + "\n".join(f"  {name:18}{variant.description}" for name, variant in VARIANTS.items()),
+    )
     parser.add_argument("--quick", action="store_true", help="finish in about 20 minutes, using fewer rounds")
-    for option, names in (("backends", ["local", "s3"]), ("rows", [row.name for row in ROWS]),
-                          ("servers", list(VARIANTS))):
-        parser.add_argument(f"--{option}", nargs="+", choices=names, default=names, metavar="NAME",
-                            help=f"only these of: {', '.join(names)}")
-    parser.add_argument("--trace", action="store_true",
-                        help="instead of measuring, print each row's calls of the module and its S3 requests")
+    for option, names in (
+        ("backends", ["local", "s3"]),
+        ("rows", [row.name for row in ROWS]),
+        ("servers", list(VARIANTS)),
+    ):
+        parser.add_argument(
+            f"--{option}",
+            nargs="+",
+            choices=names,
+            default=names,
+            metavar="NAME",
+            help=f"only these of: {', '.join(names)}",
+        )
+    parser.add_argument(
+        "--trace",
+        action="store_true",
+        help="instead of measuring, print each row's calls of the module and its S3 requests",
+    )
     options = parser.parse_args()
-    options.backends = [backend for backend in options.backends
-                        if any(backend in VARIANTS[name].backends for name in options.servers)]
+    options.backends = [
+        backend for backend in options.backends if any(backend in VARIANTS[name].backends for name in options.servers)
+    ]
     if not options.backends:
         parser.error("none of these servers runs on these backends")
     return options

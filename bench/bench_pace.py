@@ -29,8 +29,14 @@ SETTLING_S, STEADY_S, AFTER_START_S = 60, 300, 120
 OUTSIDE_CHANGES_AT_S = range(5, 230, 37)  # an odd interval, so that they meet all phases of a periodic scan
 REWRITTEN_FILES = 10
 PROVIDERS = ("redis", "mooncake", "yuanrong")
-TARGETS = {"steady_waited": "<= 0.02", "restart_waited": "<= 0.1", "new_host_waited": "<= 0.1",
-           "scan_requests_per_minute": "<= 60", "outside_change_seconds": "<= 60", "stale_reads": "0"}
+TARGETS = {
+    "steady_waited": "<= 0.02",
+    "restart_waited": "<= 0.1",
+    "new_host_waited": "<= 0.1",
+    "scan_requests_per_minute": "<= 60",
+    "outside_change_seconds": "<= 60",
+    "stale_reads": "0",
+}
 
 
 def sibling(path: str, name: str) -> str:
@@ -45,10 +51,14 @@ def read_at_pace(server: FileServer, paths: list[str], from_s: float, seconds: f
     times_ms, waited = zip(*(read for at_s, read in reads if at_s >= from_s))
     requests = [request.text for request in server.proxy.requests if request.time_s >= counted_s]
     minutes = (seconds - from_s) / 60
-    return {"reads": len(waited), "waited": round(statistics.fmean(waited), 3),
-            "median_ms": round(statistics.median(times_ms), 2), "mean_ms": round(statistics.fmean(times_ms), 2),
-            "scans_per_minute": round(sum(text.startswith("LIST-RECURSIVE") for text in requests) / minutes, 1),
-            "requests_per_minute": round(len(requests) / minutes, 1)}
+    return {
+        "reads": len(waited),
+        "waited": round(statistics.fmean(waited), 3),
+        "median_ms": round(statistics.median(times_ms), 2),
+        "mean_ms": round(statistics.fmean(times_ms), 2),
+        "scans_per_minute": round(sum(text.startswith("LIST-RECURSIVE") for text in requests) / minutes, 1),
+        "requests_per_minute": round(len(requests) / minutes, 1),
+    }
 
 
 def write_at_pace(writer: FileServer, readers: dict[str, FileServer], paths: list[str], seconds: float) -> dict:
@@ -72,9 +82,11 @@ class OutsideChanges:
 
     def __init__(self, bucket: DelayedBucket, paths: list[str]):
         self._bucket = bucket
-        self._changes = [(at_s, sibling(random.choice(paths), f"outside{at_s}-{kind}.md"), old, new)
-                         for at_s in OUTSIDE_CHANGES_AT_S
-                         for kind, (old, new) in enumerate([(b"old", b"new"), (None, b"new"), (b"old", None)])]
+        self._changes = [
+            (at_s, sibling(random.choice(paths), f"outside{at_s}-{kind}.md"), old, new)
+            for at_s in OUTSIDE_CHANGES_AT_S
+            for kind, (old, new) in enumerate([(b"old", b"new"), (None, b"new"), (b"old", None)])
+        ]
         for _, path, old, _ in self._changes:
             bucket.set_object(PREFIX + path, old)
 
@@ -96,8 +108,14 @@ class OutsideChanges:
 
 
 def run_phase(servers: dict[str, FileServer], writer: FileServer, paths: list[str], from_s: int, seconds: int) -> dict:
-    stale, *rows = in_parallel(lambda server: read_at_pace(server, paths, from_s, seconds) if server is not writer
-                               else write_at_pace(writer, servers, paths, seconds), [writer, *servers.values()])
+    stale, *rows = in_parallel(
+        lambda server: (
+            read_at_pace(server, paths, from_s, seconds)
+            if server is not writer
+            else write_at_pace(writer, servers, paths, seconds)
+        ),
+        [writer, *servers.values()],
+    )
     return {name: {**row, "stale_reads": stale[name]} for name, row in zip(servers, rows, strict=True)}
 
 
@@ -134,8 +152,10 @@ def run_once(stack: contextlib.ExitStack, options) -> dict:
     in_parallel(lambda server: server.read_all(paths), servers.values())
 
     progress(f"steady: {STEADY_S} s")
-    steady, delays_s = in_parallel(lambda task: task(), [
-        lambda: run_phase(servers, writer, paths, SETTLING_S, STEADY_S), lambda: outside.measure(servers)])
+    steady, delays_s = in_parallel(
+        lambda task: task(),
+        [lambda: run_phase(servers, writer, paths, SETTLING_S, STEADY_S), lambda: outside.measure(servers)],
+    )
     progress(f"restart: {AFTER_START_S} s")
     in_parallel(FileServer.stop, servers.values())
     for server in reversed(servers.values()):  # ours last, so that it gets no time before the first read
@@ -146,8 +166,10 @@ def run_once(stack: contextlib.ExitStack, options) -> dict:
     caches = {**providers, "rclone": None}
     hosts = dict(zip(caches, in_parallel(lambda name: start(f"new-{name}", caches[name]), caches)))
     phases = {"steady": steady, "restart": restart, "new_host": run_phase(hosts, writer, paths, 0, AFTER_START_S)}
-    print_table(f"{len(paths)} files; S3 adds {LATENCY_MS} ms per request and {LISTING_PAGE_MS} ms per listing page",
-                {f"{phase}, {name}": row for phase, rows in phases.items() for name, row in rows.items()})
+    print_table(
+        f"{len(paths)} files; S3 adds {LATENCY_MS} ms per request and {LISTING_PAGE_MS} ms per listing page",
+        {f"{phase}, {name}": row for phase, rows in phases.items() for name, row in rows.items()},
+    )
     return {"files": len(paths), **summarize(phases, delays_s)}
 
 
@@ -155,15 +177,24 @@ def summarize(phases: dict, delays_s: dict) -> dict:
     """Reduces our rows to the worst value of each key, and adds rclone's under keys that start with its name."""
     summary = {}
     for prefix, program in (("", "ragfs"), ("rclone_", "rclone")):
-        rows = {phase: [row for name, row in table.items() if (name == "rclone") == (program == "rclone")]
-                for phase, table in phases.items()}
-        summary |= {f"{prefix}{phase}_{key}": max(row[key] for row in rows[phase])
-                    for phase in phases for key in ("waited", "mean_ms")}
-        summary |= {f"{prefix}scan_requests_per_minute": rows["steady"][0]["scans_per_minute"],
-                    f"{prefix}outside_change_seconds": delays_s[program],
-                    f"{prefix}stale_reads": sum(row["stale_reads"] for table in rows.values() for row in table)}
-    return summary | {f"{phase}_speedup": round(summary[f"rclone_{phase}_mean_ms"] / summary[f"{phase}_mean_ms"], 2)
-                      for phase in phases}
+        rows = {
+            phase: [row for name, row in table.items() if (name == "rclone") == (program == "rclone")]
+            for phase, table in phases.items()
+        }
+        summary |= {
+            f"{prefix}{phase}_{key}": max(row[key] for row in rows[phase])
+            for phase in phases
+            for key in ("waited", "mean_ms")
+        }
+        summary |= {
+            f"{prefix}scan_requests_per_minute": rows["steady"][0]["scans_per_minute"],
+            f"{prefix}outside_change_seconds": delays_s[program],
+            f"{prefix}stale_reads": sum(row["stale_reads"] for table in rows.values() for row in table),
+        }
+    return summary | {
+        f"{phase}_speedup": round(summary[f"rclone_{phase}_mean_ms"] / summary[f"{phase}_mean_ms"], 2)
+        for phase in phases
+    }
 
 
 def main() -> None:
@@ -179,13 +210,22 @@ def main() -> None:
             runs.append(run_once(stack, options))
     values = {key: [run[key] for run in runs] for key in runs[0]}
     # A guarantee must hold in every run.
-    result = {key: (max if key.endswith(("stale_reads", "change_seconds")) else statistics.median)(samples)
-              for key, samples in values.items()}
+    result = {
+        key: (max if key.endswith(("stale_reads", "change_seconds")) else statistics.median)(samples)
+        for key, samples in values.items()
+    }
     print(f"\n{'':26}{'ragfs':>9}{'rclone':>9}  target")
     for key, target in TARGETS.items():
         print(f"{key:26}{result[key]:>9}{result[f'rclone_{key}']:>9}  {target}")
-    print(json.dumps({"bench": "pace", **result,
-                      "spread": {key: [min(samples), max(samples)] for key, samples in values.items()}}))
+    print(
+        json.dumps(
+            {
+                "bench": "pace",
+                **result,
+                "spread": {key: [min(samples), max(samples)] for key, samples in values.items()},
+            }
+        )
+    )
 
 
 if __name__ == "__main__":

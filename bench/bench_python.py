@@ -44,12 +44,18 @@ def make_tree(root: Path, source: str | None) -> None:
 def measure(root: str, rounds: int) -> dict:
     """Runs in a child process with one module. Returns the median latency of each call in microseconds."""
     import oracle
+
     oracle.stand_in_for_openviking()
     import ragfs_python
+
     config = {"service_name": "bench"}
     if url := os.environ.get("RAGFS_BENCH_REDIS"):  # upstream's module with its cache
-        config["cache"] = {"enabled": True, "runtime_enabled": True, "provider": "redis",
-                           "redis": {"endpoints": [url], "command_timeout_ms": 5000}}
+        config["cache"] = {
+            "enabled": True,
+            "runtime_enabled": True,
+            "provider": "redis",
+            "redis": {"endpoints": [url], "command_timeout_ms": 5000},
+        }
     client = ragfs_python.RAGFSBindingClient(config=config)
     client.mount("localfs", "/local", {"local_dir": root})
     files = [f"/local/{path.relative_to(root)}" for path in sorted(Path(root).rglob("*.md"))]
@@ -73,6 +79,7 @@ def measure(root: str, rounds: int) -> dict:
                     client.read(path)
                 done += 100
             counts.append(done)
+
         counts = []
         workers = [threading.Thread(target=work, args=(counts,)) for _ in range(threads)]
         for worker in workers:
@@ -86,22 +93,28 @@ def measure(root: str, rounds: int) -> dict:
     new = [f"{largest}/new{number}.md" for number in range(200 * rounds)]
     return {
         "first_read": timed(client.read, files),  # a miss if there is a cache
-        "read": timed(client.read, files), "read_1_mib": timed(client.read, ["/local/one_mib"] * 20 * rounds),
-        "stat": timed(client.stat, files), "ls": timed(client.ls, [largest] * 20 * rounds),
+        "read": timed(client.read, files),
+        "read_1_mib": timed(client.read, ["/local/one_mib"] * 20 * rounds),
+        "stat": timed(client.stat, files),
+        "ls": timed(client.ls, [largest] * 20 * rounds),
         "ls_small": timed(client.ls, [top] * 500 * rounds),
         "tree": timed(client.tree_directory, ["/local"] * 3 * rounds),
         "glob": timed(lambda p: client.glob_directory(p, "**/*.md", page_size=100), ["/local"] * 3 * rounds),
         "grep": timed(lambda p: client.grep(path=p, pattern="rare words", recursive=True), ["/local"] * 2 * rounds),
-        "overwrite": timed(lambda p: client.write(p, b"new words\n" * 50), files[:200 * rounds]),
-        "write_new": timed(lambda p: client.write(p, b"new words\n" * 50), new), "rm": timed(client.rm, new),
+        "overwrite": timed(lambda p: client.write(p, b"new words\n" * 50), files[: 200 * rounds]),
+        "write_new": timed(lambda p: client.write(p, b"new words\n" * 50), new),
+        "rm": timed(client.rm, new),
         # Microseconds per read, so that lower is better here too.
-        "thread_1": round(1e6 / reads_per_second(1), 2), "thread_2": round(1e6 / reads_per_second(2), 2)}
+        "thread_1": round(1e6 / reads_per_second(1), 2),
+        "thread_2": round(1e6 / reads_per_second(2), 2),
+    }
 
 
 def run(module: Path, root: str, rounds: int, config: str, redis_url: str) -> dict:
     env = {**os.environ, "PYTHONPATH": f"{module}:{TESTS}", "RAGFS_CONFIG": config, "RAGFS_BENCH_REDIS": redis_url}
-    result = subprocess.run([PYTHON, __file__, "--measure", root, str(rounds)], env=env, capture_output=True, text=True,
-                          check=False)
+    result = subprocess.run(
+        [PYTHON, __file__, "--measure", root, str(rounds)], env=env, capture_output=True, text=True, check=False
+    )
     if result.returncode != 0:
         sys.exit(result.stderr)
     return json.loads(result.stdout)
@@ -128,8 +141,12 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as work, RedisServer() as redis:
         config = Path(work, "ragfs.yaml")
         config.write_text(NO_SYNC)
-        kinds = {"upstream": (upstream_dir, "", ""), "upstream_cached": (upstream_dir, "", redis.url),
-                 "ours_default": (ours, "", ""), "ours_cached": (ours, str(config), "")}
+        kinds = {
+            "upstream": (upstream_dir, "", ""),
+            "upstream_cached": (upstream_dir, "", redis.url),
+            "ours_default": (ours, "", ""),
+            "ours_cached": (ours, str(config), ""),
+        }
         results = {kind: [] for kind in kinds}
         for number in range(3 if quick else 5):
             for kind, (module, file, redis_url) in kinds.items():
@@ -138,15 +155,19 @@ def main() -> None:
                 results[kind].append(run(module, str(root), 1 if quick else 3, file, redis_url))
                 shutil.rmtree(root)
                 redis.cli("FLUSHALL")
-    table = {kind: {call: statistics.median(run[call] for run in runs) for call in runs[0]}
-             for kind, runs in results.items()}
+    table = {
+        kind: {call: statistics.median(run[call] for run in runs) for call in runs[0]} for kind, runs in results.items()
+    }
     print("Microseconds. The last two columns divide upstream's times, without and with a cache, by ours_cached.")
     print(f"{'call':12}" + "".join(f"{kind:>17}" for kind in kinds) + f"{'ratio':>8}{'cached':>8}")
     for call in table["upstream"]:
         row = [table[kind][call] for kind in kinds]
         print(f"{call:12}" + "".join(f"{us:17.1f}" for us in row) + f"{row[0] / row[-1]:8.1f}{row[1] / row[-1]:8.1f}")
-    peers = {"hit_vs_uncached": ("upstream", "read"), "hit_vs_redis": ("upstream_cached", "read"),
-             **{f"{call}_speedup": ("upstream", call) for call in table["upstream"]}}
+    peers = {
+        "hit_vs_uncached": ("upstream", "read"),
+        "hit_vs_redis": ("upstream_cached", "read"),
+        **{f"{call}_speedup": ("upstream", call) for call in table["upstream"]},
+    }
     ratios, spread = {}, {}
     for key, (peer, call) in peers.items():
         ratios[key] = round(table[peer][call] / table["ours_cached"][call], 2)

@@ -30,28 +30,53 @@ CLIENTS = 16
 HUGE_BYTES = 256 << 20
 RANGE_BYTES, RANGES = 4096, 300
 # Each row has a directory, which is numbered for a cold row, and a file. Without a file, it lists the directory.
-ROWS = {"cold_list": ("listed", ""), "cold_read_after_list": ("listed", "f07.md"), "cold_read": ("unlisted", "f07.md"),
-        "cold_read_8_mib": ("listed", "large.bin"),
-        "warm_list": ("warm", ""), "warm_read": ("warm", "f07.md"), "warm_read_8_mib": ("warm", "large.bin")}
+ROWS = {
+    "cold_list": ("listed", ""),
+    "cold_read_after_list": ("listed", "f07.md"),
+    "cold_read": ("unlisted", "f07.md"),
+    "cold_read_8_mib": ("listed", "large.bin"),
+    "warm_list": ("warm", ""),
+    "warm_read": ("warm", "f07.md"),
+    "warm_read_8_mib": ("warm", "large.bin"),
+}
 
 
 class FileServer:
     """A running ragfs or rclone with its own proxy, which `stack` stops."""
 
-    def __init__(self, stack: contextlib.ExitStack, bucket: DelayedBucket, home: Path, is_ragfs: bool,
-                 prefix: str = "served", has_disk: bool = False):
+    def __init__(
+        self,
+        stack: contextlib.ExitStack,
+        bucket: DelayedBucket,
+        home: Path,
+        is_ragfs: bool,
+        prefix: str = "served",
+        has_disk: bool = False,
+    ):
         proxy, port = bucket.proxy(), stack.enter_context(reserved_port())
         self.requests, self.url, self._is_ragfs = proxy.requests, f"http://127.0.0.1:{port}", is_ragfs
         if is_ragfs:
-            command = [f"AWS_ENDPOINT_URL={proxy.endpoint}", BUILD / "ragfs", "--root", f"s3://{BUCKET}/{prefix}",
-                       *(["--cache-dir", home / "cache"] if has_disk else []),
-                       "serve", "--address", f"127.0.0.1:{port}"]
+            command = [
+                f"AWS_ENDPOINT_URL={proxy.endpoint}",
+                BUILD / "ragfs",
+                "--root",
+                f"s3://{BUCKET}/{prefix}",
+                *(["--cache-dir", home / "cache"] if has_disk else []),
+                "serve",
+                "--address",
+                f"127.0.0.1:{port}",
+            ]
         else:
             command = rclone_command(proxy, prefix, f"127.0.0.1:{port}")
         home.mkdir()
         variables = [f"{name}={value}" for name, value in {**CREDENTIALS, "HOME": home}.items()]
-        stack.enter_context(ServerProcess(["env", "-i", f"PATH={os.environ['PATH']}", *variables, *command],
-                                          lambda: responds(self.url + self.target("", "")), signal.SIGTERM))
+        stack.enter_context(
+            ServerProcess(
+                ["env", "-i", f"PATH={os.environ['PATH']}", *variables, *command],
+                lambda: responds(self.url + self.target("", "")),
+                signal.SIGTERM,
+            )
+        )
         self._connection = stack.enter_context(contextlib.closing(http.client.HTTPConnection("127.0.0.1", port)))
 
     def target(self, directory: str, file: str) -> str:
@@ -68,8 +93,11 @@ class FileServer:
     def fetch_huge(self, directory: str, content: bytes, offset: int | None = None) -> None:
         """Reads the whole file, or one range. A small buffer keeps the client's own time short."""
         position, end = (0, len(content)) if offset is None else (offset, offset + RANGE_BYTES)
-        self._connection.request("GET", self.target(directory, "huge.bin"),
-                                 headers={} if offset is None else {"Range": f"bytes={offset}-{end - 1}"})
+        self._connection.request(
+            "GET",
+            self.target(directory, "huge.bin"),
+            headers={} if offset is None else {"Range": f"bytes={offset}-{end - 1}"},
+        )
         response, buffer = self._connection.getresponse(), memoryview(bytearray(min(end - position, 1 << 20)))
         while count := response.readinto(buffer):
             assert content.startswith(buffer[:count], position), (directory, response.status, position)
@@ -84,8 +112,13 @@ class FileServer:
 
 def measure_row(row: str, servers: dict[str, FileServer], cold_rounds: int, seconds: float) -> dict:
     (directory, file), warm = ROWS[row], row.startswith("warm")
-    return compare(lambda server, number: server.fetch(f"{directory}{'' if warm else number}", file), servers, warm,
-                   cold_rounds, seconds)
+    return compare(
+        lambda server, number: server.fetch(f"{directory}{'' if warm else number}", file),
+        servers,
+        warm,
+        cold_rounds,
+        seconds,
+    )
 
 
 def measure_huge_file(bucket: DelayedBucket, work: Path, cold_rounds: int, seconds: float) -> dict[str, dict]:
@@ -103,26 +136,39 @@ def measure_huge_file(bucket: DelayedBucket, work: Path, cold_rounds: int, secon
             server.fetch_huge("huge0", content, offset)
 
     with contextlib.ExitStack() as stack:
-        servers = {name: FileServer(stack, bucket, work / f"huge-{name}", name == "ragfs", "large", has_disk=True)
-                   for name in ("ragfs", "rclone", "control")}
-        calls = {"cold_read_256_mib": lambda server, number: server.fetch_huge(f"huge{number}", content),
-                 "warm_read_256_mib": lambda server, _number: server.fetch_huge("huge0", content),
-                 f"warm_{RANGES}_ranges": read_ranges}
-        return {row: compare(call, servers, row.startswith("warm"), cold_rounds, seconds)
-                for row, call in calls.items()}
+        servers = {
+            name: FileServer(stack, bucket, work / f"huge-{name}", name == "ragfs", "large", has_disk=True)
+            for name in ("ragfs", "rclone", "control")
+        }
+        calls = {
+            "cold_read_256_mib": lambda server, number: server.fetch_huge(f"huge{number}", content),
+            "warm_read_256_mib": lambda server, _number: server.fetch_huge("huge0", content),
+            f"warm_{RANGES}_ranges": read_ranges,
+        }
+        return {
+            row: compare(call, servers, row.startswith("warm"), cold_rounds, seconds) for row, call in calls.items()
+        }
 
 
 def compare(call, servers: dict[str, FileServer], warm: bool, cold_rounds: int, seconds: float) -> dict:
-    samples = paired.measure(lambda name, number: call(servers[name], number),
-                             {name: server.requests for name, server in servers.items()}, warm=warm,
-                             rounds=range(5, 2000) if warm else range(cold_rounds, cold_rounds), seconds=seconds,
-                             control=("rclone", "control"))
-    return {**{f"{name}_ms": round(samples[name].median_ms(), 2) for name in ("rclone", "ragfs")},
-            "speedup": round(samples["ragfs"].speedup_over(samples["rclone"]), 2),
-            "control": round(samples["control"].speedup_over(samples["rclone"]), 2),
-            "spread": {ratio: [round(end, 2) for end in samples[name].speedup_quartiles(samples["rclone"])[::2]]
-                       for ratio, name in (("speedup", "ragfs"), ("control", "control"))},
-            **{f"{name}_requests": samples[name].requests_per_call(warm)["data"] for name in ("rclone", "ragfs")}}
+    samples = paired.measure(
+        lambda name, number: call(servers[name], number),
+        {name: server.requests for name, server in servers.items()},
+        warm=warm,
+        rounds=range(5, 2000) if warm else range(cold_rounds, cold_rounds),
+        seconds=seconds,
+        control=("rclone", "control"),
+    )
+    return {
+        **{f"{name}_ms": round(samples[name].median_ms(), 2) for name in ("rclone", "ragfs")},
+        "speedup": round(samples["ragfs"].speedup_over(samples["rclone"]), 2),
+        "control": round(samples["control"].speedup_over(samples["rclone"]), 2),
+        "spread": {
+            ratio: [round(end, 2) for end in samples[name].speedup_quartiles(samples["rclone"])[::2]]
+            for ratio, name in (("speedup", "ragfs"), ("control", "control"))
+        },
+        **{f"{name}_requests": samples[name].requests_per_call(warm)["data"] for name in ("rclone", "ragfs")},
+    }
 
 
 def main() -> None:
@@ -139,22 +185,41 @@ def main() -> None:
         bucket.upload(work / "template", "template")
         for directory in ["warm", *(f"{name}{n}" for name in ("listed", "unlisted") for n in range(cold_rounds))]:
             bucket.clone("template", f"served/{directory}")
-        servers = {name: FileServer(stack, bucket, work / name, name == "ragfs")
-                   for name in ("ragfs", "rclone", "control")}
+        servers = {
+            name: FileServer(stack, bucket, work / name, name == "ragfs") for name in ("ragfs", "rclone", "control")
+        }
         rows = {row: measure_row(row, servers, cold_rounds, seconds) for row in ROWS}
-        passes = [{name: servers[name].reads_per_second(load_seconds) for name in random.sample(["ragfs", "rclone"], 2)}
-                  for _ in range(3)]
+        passes = [
+            {name: servers[name].reads_per_second(load_seconds) for name in random.sample(["ragfs", "rclone"], 2)}
+            for _ in range(3)
+        ]
         rows |= measure_huge_file(bucket, work, huge_rounds, seconds)
-    large = {f"large_{state}_speedup": min(row["speedup"] for name, row in rows.items()
-                                           if name.startswith(state) and name.endswith(("mib", "ranges")))
-             for state in ("warm", "cold")}
+    large = {
+        f"large_{state}_speedup": min(
+            row["speedup"] for name, row in rows.items() if name.startswith(state) and name.endswith(("mib", "ranges"))
+        )
+        for state in ("warm", "cold")
+    }
     rates = {name: round(statistics.median(rates[name] for rates in passes)) for name in ("rclone", "ragfs")}
-    paired.print_table(f"One client, S3 with {LATENCY_MS} ms; speedup = rclone / ragfs, control = rclone / rclone",
-                       {name: {**row, "spread": row["spread"]["speedup"]} for name, row in rows.items()})
+    paired.print_table(
+        f"One client, S3 with {LATENCY_MS} ms; speedup = rclone / ragfs, control = rclone / rclone",
+        {name: {**row, "spread": row["spread"]["speedup"]} for name, row in rows.items()},
+    )
     print(f"\nWarm reads per second with {CLIENTS} clients: rclone {rates['rclone']}, ragfs {rates['ragfs']}")
-    print(json.dumps({"bench": "rclone", "rclone": run(["rclone", "version"]).split()[1],
-                      "cold_speedup": rows["cold_read"]["speedup"], "warm_speedup": rows["warm_read"]["speedup"],
-                      **large, "warm_reads_per_second": rates, "s3_latency_ms": LATENCY_MS, "rows": rows}))
+    print(
+        json.dumps(
+            {
+                "bench": "rclone",
+                "rclone": run(["rclone", "version"]).split()[1],
+                "cold_speedup": rows["cold_read"]["speedup"],
+                "warm_speedup": rows["warm_read"]["speedup"],
+                **large,
+                "warm_reads_per_second": rates,
+                "s3_latency_ms": LATENCY_MS,
+                "rows": rows,
+            }
+        )
+    )
 
 
 if __name__ == "__main__":

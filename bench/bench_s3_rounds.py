@@ -70,8 +70,13 @@ class Subject:
         self.server.wait_for_queues()
         if self._options.trace:
             self.server.command("trace", "calls")
-        steps = {SNAPSHOT: self._snapshot, "message": self._message, "session": self._session,
-                 "import": self._import, "move": self._move}
+        steps = {
+            SNAPSHOT: self._snapshot,
+            "message": self._message,
+            "session": self._session,
+            "import": self._import,
+            "move": self._move,
+        }
         for row in rows:
             progress(f"{self.name}: {row}")
             steps[row]()
@@ -86,8 +91,11 @@ class Subject:
             work()
         end_s = time.monotonic()
         self._proxy.latency_ms = 0
-        requests = [request for request in self._proxy.requests
-                    if start_s <= request.time_s and request.reply_s <= end_s and request.kind != "epoch"]
+        requests = [
+            request
+            for request in self._proxy.requests
+            if start_s <= request.time_s and request.reply_s <= end_s and request.kind != "epoch"
+        ]
         self.rounds.setdefault(row, []).append(count_rounds(requests))
         self.requests.setdefault(row, []).append(len(requests))
 
@@ -162,12 +170,25 @@ def main() -> None:
     upstream = medians(subjects["upstream"].samples()) if "upstream" in subjects else {}
     requests = medians(subjects["ours"].requests)
     columns = {"ours": medians(ours), "target": TARGETS, "upstream": upstream, "our requests": requests}
-    print_table("median rounds", {
-        row.removeprefix("unchanged_"): {name: values[row] for name, values in columns.items() if row in values}
-        for row in ours})
-    print(json.dumps({"bench": "s3_rounds", **medians(ours), "files": options.files, "requests": requests,
-                      **{f"upstream_{row}": value for row, value in upstream.items()},
-                      "spread": {row: [min(values), max(values)] for row, values in ours.items()}}))
+    print_table(
+        "median rounds",
+        {
+            row.removeprefix("unchanged_"): {name: values[row] for name, values in columns.items() if row in values}
+            for row in ours
+        },
+    )
+    print(
+        json.dumps(
+            {
+                "bench": "s3_rounds",
+                **medians(ours),
+                "files": options.files,
+                "requests": requests,
+                **{f"upstream_{row}": value for row, value in upstream.items()},
+                "spread": {row: [min(values), max(values)] for row, values in ours.items()},
+            }
+        )
+    )
 
 
 if __name__ == "__main__":

@@ -47,10 +47,17 @@ class Application:
         settings["storage"] = s3_storage(bucket.endpoint, KEY, SECRET, prefix)
         # All hosts must name the same endpoint, so each reaches it through its own forward proxy.
         models = settings["embedding"]["dense"]["api_base"].split("/")[2]
-        self.server = site.enter_context(Server(
-            environment, Path(tempfile.mkdtemp(dir=site.home), "server"), settings,
-            "storage: " + json.dumps({"agfs": {"cache": cache}}), http_proxy=self._proxy.endpoint, no_proxy=models,
-            **self._host.variables))
+        self.server = site.enter_context(
+            Server(
+                environment,
+                Path(tempfile.mkdtemp(dir=site.home), "server"),
+                settings,
+                "storage: " + json.dumps({"agfs": {"cache": cache}}),
+                http_proxy=self._proxy.endpoint,
+                no_proxy=models,
+                **self._host.variables,
+            )
+        )
 
     def start(self) -> None:
         self._proxy.requests.clear()
@@ -81,8 +88,13 @@ def measure_provider(name: str, bucket: DelayedBucket, environment: Environment)
         in_parallel(lambda host: host.server.stop(), hosts)
         in_parallel(Application.start, hosts)
         deployed_share, deployed_ms = max(host.read_all() for host in hosts)
-    return {"s3_ms": s3_ms, "second_host_ms": second_ms, "second_host_from_backend": second_share,
-            "after_deploy_ms": deployed_ms, "after_deploy_from_backend": deployed_share}
+    return {
+        "s3_ms": s3_ms,
+        "second_host_ms": second_ms,
+        "second_host_from_backend": second_share,
+        "after_deploy_ms": deployed_ms,
+        "after_deploy_from_backend": deployed_share,
+    }
 
 
 def measure_ssd(bucket: DelayedBucket) -> float:
@@ -90,8 +102,11 @@ def measure_ssd(bucket: DelayedBucket) -> float:
     with new_site() as site:
         proxy = bucket.proxy()
         site.variables |= CREDENTIALS
-        site.mount = {"path": "/", "type": "s3fs",
-                      "s3": {"bucket": BUCKET, "prefix": "ssd", "endpoint": proxy.endpoint}}
+        site.mount = {
+            "path": "/",
+            "type": "s3fs",
+            "s3": {"bucket": BUCKET, "prefix": "ssd", "endpoint": proxy.endpoint},
+        }
         files = site.add_files(SSD_FILES, SSD_FILE_BYTES)
         master = MooncakeMaster(site)
         master.storage_node(global_segment_size="16MiB").healthy()

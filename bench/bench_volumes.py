@@ -20,11 +20,13 @@ from support import BUILD  # noqa: E402
 FILES = 20  # in each round
 DATA = b"x" * 4096
 # Each row uses the files that the rows above it have used.
-ROWS = {"first_read": lambda client, path: client.read(path),
-        "read": lambda client, path: client.read(path),
-        "stat": lambda client, path: client.stat(path),
-        "ls": lambda client, path: client.ls(os.path.dirname(path)),
-        "write": lambda client, path: client.write(path, DATA)}
+ROWS = {
+    "first_read": lambda client, path: client.read(path),
+    "read": lambda client, path: client.read(path),
+    "stat": lambda client, path: client.stat(path),
+    "ls": lambda client, path: client.ls(os.path.dirname(path)),
+    "write": lambda client, path: client.write(path, DATA),
+}
 
 
 def call_for_each_file(client, row: str, round_number: int) -> None:
@@ -44,13 +46,21 @@ def client_with_files(volume, module: Path, rounds: int) -> ModuleProcess:
 
 def measure_volume(kind: str, rounds: int) -> dict:
     rows = {}
-    with (mounted_volume(kind) as volume, client_with_files(volume, BUILD / "python", rounds) as ours,
-          client_with_files(volume, upstream.directory(), rounds) as theirs):
+    with (
+        mounted_volume(kind) as volume,
+        client_with_files(volume, BUILD / "python", rounds) as ours,
+        client_with_files(volume, upstream.directory(), rounds) as theirs,
+    ):
         clients = {"ours": ours, "upstream": theirs}
         for row in ROWS:
-            samples = measure(lambda name, number, row=row: clients[name](call_for_each_file, row, number),
-                              dict.fromkeys(clients, ()), warm=False, rounds=range(rounds, rounds), seconds=0,
-                              control=("ours", "upstream"))
+            samples = measure(
+                lambda name, number, row=row: clients[name](call_for_each_file, row, number),
+                dict.fromkeys(clients, ()),
+                warm=False,
+                rounds=range(rounds, rounds),
+                seconds=0,
+                control=("ours", "upstream"),
+            )
             low, median, high = (round(ratio, 2) for ratio in samples["upstream"].speedup_quartiles(samples["ours"]))
             times = {f"{name}_us": round(samples[name].median_ms() * 1000 / FILES) for name in clients}
             rows[f"{kind}.{row}"] = {**times, "over_upstream": median, "spread": [low, high]}

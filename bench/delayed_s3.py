@@ -17,8 +17,12 @@ from support import BUILD, reserved_port, run
 LATENCY_MS = 15
 BUCKET = "tree"
 MARKER_SUFFIX = "__XLDIR__"  # MinIO stores the key "a/" in the directory "a__XLDIR__"
-CREDENTIALS = {"AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET, "AWS_REGION": "us-east-1",
-               "AWS_EC2_METADATA_DISABLED": "true"}
+CREDENTIALS = {
+    "AWS_ACCESS_KEY_ID": KEY,
+    "AWS_SECRET_ACCESS_KEY": SECRET,
+    "AWS_REGION": "us-east-1",
+    "AWS_EC2_METADATA_DISABLED": "true",
+}
 
 
 @dataclass
@@ -66,8 +70,10 @@ class DelayingProxy:
         self._relays.add(asyncio.current_task())
         from_server, to_server = await asyncio.open_connection("127.0.0.1", self._server_port)
         unanswered = []
-        await asyncio.gather(self._pass_requests(from_client, to_server, unanswered),
-                             self._pass_replies(from_server, to_client, unanswered))
+        await asyncio.gather(
+            self._pass_requests(from_client, to_server, unanswered),
+            self._pass_replies(from_server, to_client, unanswered),
+        )
         self._relays.remove(asyncio.current_task())
 
     async def _pass_requests(self, reader, writer, unanswered: list[Request]) -> None:
@@ -94,9 +100,23 @@ class DelayingProxy:
 
 
 def rclone_command(proxy: DelayingProxy, directory: str, address: str) -> list[str]:
-    return ["rclone", "serve", "http", f":s3:{BUCKET}/{directory}", "--vfs-cache-mode", "full", "--quiet",
-            "--addr", address, "--s3-provider", "Minio", "--s3-env-auth", "--s3-endpoint", proxy.endpoint,
-            "--use-server-modtime"]  # as in RAGFS; otherwise a listing makes a HEAD request for each file
+    return [
+        "rclone",
+        "serve",
+        "http",
+        f":s3:{BUCKET}/{directory}",
+        "--vfs-cache-mode",
+        "full",
+        "--quiet",
+        "--addr",
+        address,
+        "--s3-provider",
+        "Minio",
+        "--s3-env-auth",
+        "--s3-endpoint",
+        proxy.endpoint,
+        "--use-server-modtime",
+    ]  # as in RAGFS; otherwise a listing makes a HEAD request for each file
 
 
 class DelayedBucket:
@@ -126,16 +146,30 @@ class DelayedBucket:
 
     def set_object(self, key: str, data: bytes | None) -> None:
         """Stores or deletes an object without RAGFS and without the delay."""
-        run(["curl", "--silent", "--fail", "--aws-sigv4", "aws:amz:us-east-1:s3", "--user", f"{KEY}:{SECRET}",
-             "--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD", f"{self.endpoint}/{BUCKET}/{key}",
-             *(["--request", "DELETE"] if data is None else ["--request", "PUT", "--data-binary", data.decode()])])
+        run(
+            [
+                "curl",
+                "--silent",
+                "--fail",
+                "--aws-sigv4",
+                "aws:amz:us-east-1:s3",
+                "--user",
+                f"{KEY}:{SECRET}",
+                "--header",
+                "x-amz-content-sha256: UNSIGNED-PAYLOAD",
+                f"{self.endpoint}/{BUCKET}/{key}",
+                *(["--request", "DELETE"] if data is None else ["--request", "PUT", "--data-binary", data.decode()]),
+            ]
+        )
 
     def upload(self, folder: Path, directory: str) -> None:
         """Stores a local folder as `directory`, without the delay. Each directory gets a marker, as in OpenViking."""
         markers = [f"/{directory}/{path.relative_to(folder)}" for path in sorted(folder.rglob("*")) if path.is_dir()]
         for command in (["mkdir", f"/{directory}", *markers], ["import", folder, f"/{directory}"]):
-            run([BUILD / "ragfs", "--root", f"s3://{BUCKET}", *command],
-                env={**CREDENTIALS, "AWS_ENDPOINT_URL": self.endpoint})
+            run(
+                [BUILD / "ragfs", "--root", f"s3://{BUCKET}", *command],
+                env={**CREDENTIALS, "AWS_ENDPOINT_URL": self.endpoint},
+            )
         self.set_object(".ragfs-s3-epoch", None)  # the servers would warn that their prefixes are inside another tree
 
     def copy(self, directory: str, target: str) -> None:
@@ -146,5 +180,8 @@ class DelayedBucket:
         """Like copy() for an uploaded directory, and gives the target and its ancestors markers."""
         self.copy(directory, target)
         for path in (Path(target), *Path(target).parents[:-1]):
-            shutil.copytree(self._objects / f"{directory}{MARKER_SUFFIX}", self._objects / f"{path}{MARKER_SUFFIX}",
-                            dirs_exist_ok=True)
+            shutil.copytree(
+                self._objects / f"{directory}{MARKER_SUFFIX}",
+                self._objects / f"{path}{MARKER_SUFFIX}",
+                dirs_exist_ok=True,
+            )

@@ -18,8 +18,9 @@ def read_all(client, paths: list[str]) -> set[bytes]:
 
 def write_all(client, paths: list[str], data: bytes) -> None:
     """Each thread writes consecutive paths. Threads that race to create one directory need more requests."""
+
     def write(part: int) -> None:
-        for path in paths[len(paths) * part // WRITE_THREADS:len(paths) * (part + 1) // WRITE_THREADS]:
+        for path in paths[len(paths) * part // WRITE_THREADS : len(paths) * (part + 1) // WRITE_THREADS]:
             client.ensure_parent_dirs(path)
             client.write(path, data)
 

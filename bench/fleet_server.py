@@ -44,16 +44,23 @@ def has_waited(bucket: Bucket, server: Server, directory: str, is_listing: bool)
     end_s = time.monotonic()
     bucket.holds = lambda _: False
     replies = [request for request in bucket.requests if start_s < request.reply_s < end_s]
-    return any(concerns(request, directory) and end_s >= start_s + HOLD_S
-               or request.is_epoch and request.reply_s - request.time_s >= SLOW_S for request in replies)
+    return any(
+        concerns(request, directory)
+        and end_s >= start_s + HOLD_S
+        or request.is_epoch
+        and request.reply_s - request.time_s >= SLOW_S
+        for request in replies
+    )
 
 
 def real_server(stack: contextlib.ExitStack, work: Path, options) -> dict:
     bucket = stack.enter_context(Bucket(options.keys))
     environment = Environment(work / "venv")
     environment.install()
-    settings = {**stack.enter_context(FakeModels()).settings(),
-                "storage": s3_storage(bucket.endpoint, "server", "secret", PREFIX)}
+    settings = {
+        **stack.enter_context(FakeModels()).settings(),
+        "storage": s3_storage(bucket.endpoint, "server", "secret", PREFIX),
+    }
     server = stack.enter_context(Server(environment, work / "server", settings))
     numbers = random.sample(range(0, options.keys, len(NAMES)), options.files // 2)
     calls = [(key_at(number).rpartition("/")[0], is_listing) for number in numbers for is_listing in (False, True)]
@@ -66,8 +73,9 @@ def real_server(stack: contextlib.ExitStack, work: Path, options) -> dict:
     minute_s, start_s = options.minute_s, time.monotonic()
 
     def read() -> list[bool]:
-        waits = [(at_s, has_waited(bucket, server, *random.choice(calls)))
-                 for at_s in ticks(READ_INTERVAL_S, 5 * minute_s)]
+        waits = [
+            (at_s, has_waited(bucket, server, *random.choice(calls))) for at_s in ticks(READ_INTERVAL_S, 5 * minute_s)
+        ]
         return [waited for at_s, waited in waits if at_s >= minute_s]
 
     def chat() -> None:
@@ -80,5 +88,7 @@ def real_server(stack: contextlib.ExitStack, work: Path, options) -> dict:
 
     waits, *_ = in_parallel(lambda task: task(), [read, chat, add_resource])
     requests = [request for request in bucket.requests if minute_s <= request.time_s - start_s < 5 * minute_s]
-    return {"server_waited": round(statistics.fmean(waits), 3),
-            "server_dollars": dollars_per_month(requests, 4 * minute_s)}
+    return {
+        "server_waited": round(statistics.fmean(waits), 3),
+        "server_dollars": dollars_per_month(requests, 4 * minute_s),
+    }

@@ -18,8 +18,10 @@ DOLLARS_PER_MILLION = {"GET": 0.4, "HEAD": 0.4, "PUT": 5, "LIST": 5, "LIST-RECUR
 
 def key_at(number: int) -> str:
     """A resource has 25 sections of 40 directories."""
-    return (f"{PREFIX}/default/resources/r{number // 4000:04}/s{number // 160 % 25:02}/d{number // 4 % 40:02}/"
-            f"{NAMES[number % 4]}")
+    return (
+        f"{PREFIX}/default/resources/r{number // 4000:04}/s{number // 160 % 25:02}/d{number // 4 % 40:02}/"
+        f"{NAMES[number % 4]}"
+    )
 
 
 def usual_delay_s(request: Request) -> float:
@@ -39,10 +41,20 @@ class Bucket(SyntheticS3):
 
     def mount(self, client: str) -> tuple[str, dict]:
         """The parameters that OpenViking passes by default. The access key tells the clients' requests apart."""
-        return "s3fs", {"bucket": "tree", "region": "us-east-1", "endpoint": self.endpoint, "prefix": PREFIX,
-                        "access_key_id": client, "secret_access_key": "secret", "disable_ssl": True,
-                        "use_path_style": True, "directory_marker_mode": "empty", "disable_batch_delete": False,
-                        "normalize_encoding_chars": "?#%+@", "auto_detect_content_type": False}
+        return "s3fs", {
+            "bucket": "tree",
+            "region": "us-east-1",
+            "endpoint": self.endpoint,
+            "prefix": PREFIX,
+            "access_key_id": client,
+            "secret_access_key": "secret",
+            "disable_ssl": True,
+            "use_path_style": True,
+            "directory_marker_mode": "empty",
+            "disable_batch_delete": False,
+            "normalize_encoding_chars": "?#%+@",
+            "auto_detect_content_type": False,
+        }
 
     def reply_times_s(self, client: str) -> list[float]:
         return [request.reply_s for request in self.requests if request.client == client]

@@ -39,6 +39,7 @@ def trace(client, log_file: str) -> None:
                 words += [key for key in context if key != "account_id"]
                 text = f"{name} {' '.join(words)[:300]}{outcome}"
                 log.write(json.dumps([start_s, time.monotonic() - start_s, text]) + "\n")
+
         return call
 
     for name in dir(client):
@@ -48,6 +49,7 @@ def trace(client, log_file: str) -> None:
 
 def execute(*_signal) -> None:
     from openviking.storage.viking_fs import get_viking_fs
+
     name, *arguments = json.loads(Path("command").read_text())
     {"load": load, "trace": trace}[name](get_viking_fs().agfs, *arguments)
     Path("command").unlink()

@@ -83,8 +83,11 @@ def create_sessions(api: Api) -> None:
 
 def import_files(api: Api, name: str, directories: int = IMPORTED_DIRECTORIES, pages: int = IMPORTED_PAGES) -> None:
     """Returns when the summaries and embeddings are done."""
-    files = {f"d{directory}/p{number}.md": page(directory, number)
-             for directory in range(directories) for number in range(pages)}
+    files = {
+        f"d{directory}/p{number}.md": page(directory, number)
+        for directory in range(directories)
+        for number in range(pages)
+    }
     body = {"temp_file_id": api.upload(files), "to": f"{RESOURCES}/{name}", "wait": True}
     result = api.call("POST", "resources", body)
     assert result["status"] == "success" and not any(q["error_count"] for q in result["queue_status"].values()), result

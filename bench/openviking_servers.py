@@ -106,9 +106,12 @@ class Servers:
             parameters = {"endpoints": [self._redis.url], "command_timeout_ms": 1000}
             settings["cache"] = {"provider": "redis", "params": parameters}
             agfs["cachefs"] = {"backend": "cache", "traversal_mode": "cached_traversal"}
-        server = BenchServer(self._environments[variant.ours], self._work / name,
-                             {**settings, "storage": {"agfs": agfs}},
-                             NO_SYNC if variant.ours and not variant.defaults else "")
+        server = BenchServer(
+            self._environments[variant.ours],
+            self._work / name,
+            {**settings, "storage": {"agfs": agfs}},
+            NO_SYNC if variant.ours and not variant.defaults else "",
+        )
         if proxy:
             server.requests = proxy.requests
             for tree in self._trees:

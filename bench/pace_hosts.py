@@ -51,14 +51,22 @@ class FileServer:
         if self._is_ragfs:
             # All hosts must name the same endpoint, so each reaches it through its own forward proxy.
             variables["http_proxy"] = self.proxy.endpoint
-            mount = {"path": "/", "type": "s3fs",
-                     "s3": {"bucket": BUCKET, "prefix": PREFIX, "endpoint": bucket.endpoint}}
+            mount = {
+                "path": "/",
+                "type": "s3fs",
+                "s3": {"bucket": BUCKET, "prefix": PREFIX, "endpoint": bucket.endpoint},
+            }
             (home / "ragfs.yaml").write_text("storage: " + json.dumps({"agfs": {"mounts": [mount], "cache": cache}}))
             command = [BUILD / "ragfs", "-c", home / "ragfs.yaml", "serve", "--address", address]
         else:
             command = rclone_command(self.proxy, PREFIX, address)
-        command = ["env", "-i", f"PATH={os.environ['PATH']}", *(f"{name}={value}" for name, value in variables.items()),
-                   *command]
+        command = [
+            "env",
+            "-i",
+            f"PATH={os.environ['PATH']}",
+            *(f"{name}={value}" for name, value in variables.items()),
+            *command,
+        ]
         url = f"http://{address}/{'ready' if self._is_ragfs else ''}"
         self._server = ServerProcess(command, lambda: responds(url), signal.SIGTERM)
         self.start()
@@ -75,16 +83,18 @@ class FileServer:
 
     def is_listed(self, path: str) -> bool:
         directory, name = path.rsplit("/", 1)
-        return name.encode() in self._request("GET", f"/api/v1/directories?path={directory}" if self._is_ragfs
-                                              else f"{directory}/")
+        return name.encode() in self._request(
+            "GET", f"/api/v1/directories?path={directory}" if self._is_ragfs else f"{directory}/"
+        )
 
     def write(self, path: str, data: bytes) -> None:
         assert self._request("PUT", f"/api/v1/files?path={path}", data) is not None, path
 
     def read_all(self, paths: list[str]) -> None:
         size = -(-len(paths) // FILL_THREADS)
-        in_parallel(lambda first: [self.timed_read(path) for path in paths[first:first + size]],
-                    range(0, len(paths), size))
+        in_parallel(
+            lambda first: [self.timed_read(path) for path in paths[first : first + size]], range(0, len(paths), size)
+        )
 
     def timed_read(self, path: str) -> tuple[float, bool]:
         """Returns the milliseconds, and whether the read waited for S3.

@@ -89,8 +89,15 @@ def take_turn(call: Callable[[], object], requests: list, samples: Samples, warm
     samples.rounds_s.append(timed())
 
 
-def measure(call: Callable[[str, int], object], requests: dict[str, list], *, warm: bool, rounds: range,
-            seconds: float, control: tuple[str, str]) -> dict[str, Samples]:
+def measure(
+    call: Callable[[str, int], object],
+    requests: dict[str, list],
+    *,
+    warm: bool,
+    rounds: range,
+    seconds: float,
+    control: tuple[str, str],
+) -> dict[str, Samples]:
     """Runs `call(server, round)` for each server. `requests` has the growing log of each server's S3 requests.
 
     Makes at least rounds.start and at most rounds.stop rounds. In between, it ends after `seconds`, or when the ratio
@@ -112,8 +119,10 @@ def progress(text: str) -> None:
 
 
 def print_table(title: str, rows: dict[str, dict]) -> None:
-    widths = {column: max(len(column), *(len(str(cells.get(column, ""))) for cells in rows.values())) + 2
-              for column in next(iter(rows.values()))}
+    widths = {
+        column: max(len(column), *(len(str(cells.get(column, ""))) for cells in rows.values())) + 2
+        for column in next(iter(rows.values()))
+    }
     print(f"\n{title}\n{'':22}" + "".join(column.rjust(width) for column, width in widths.items()))
     for name, cells in rows.items():
         line = "".join(str(cells.get(column, "")).rjust(width) for column, width in widths.items())

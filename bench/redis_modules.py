@@ -27,8 +27,10 @@ NS_PER_US = 1000
 def measure(port: str, root: str) -> float:
     """Runs in a child process that loads one module. Returns the median latency of a cache hit in microseconds."""
     import oracle
+
     oracle.stand_in_for_openviking()
     import ragfs_python
+
     redis = {"endpoints": [f"redis://127.0.0.1:{port}"]}
     cache = {"enabled": True, "runtime_enabled": True, "provider": "redis", "redis": redis}
     client = ragfs_python.RAGFSBindingClient(config={"service_name": "bench", "cache": cache})
@@ -55,12 +57,20 @@ def run(module: Path, port: str, near_bytes: int | None) -> float:
         root.mkdir()
         if near_bytes is not None:
             config_file = Path(work, "ragfs.yaml")
-            config_file.write_text("storage:\n  agfs:\n    cache:\n      enabled: true\n      provider: redis\n"
-                           f"      near_cache_bytes: {near_bytes}\n"
-                           f"      redis: {{endpoints: ['redis://127.0.0.1:{port}']}}\n")
+            config_file.write_text(
+                "storage:\n  agfs:\n    cache:\n      enabled: true\n      provider: redis\n"
+                f"      near_cache_bytes: {near_bytes}\n"
+                f"      redis: {{endpoints: ['redis://127.0.0.1:{port}']}}\n"
+            )
             env["RAGFS_CONFIG"] = str(config_file)
-        result = subprocess.run([PYTHON, __file__, "--measure", port, str(root)], env=env,
-                              capture_output=True, text=True, check=False, timeout=120)
+        result = subprocess.run(
+            [PYTHON, __file__, "--measure", port, str(root)],
+            env=env,
+            capture_output=True,
+            text=True,
+            check=False,
+            timeout=120,
+        )
     if result.returncode != 0:
         raise RuntimeError(result.stderr[-500:])
     return float(result.stdout)

@@ -5,354 +5,722 @@ Function NAME turns the JSON of benchmark NAME into paragraphs.
 
 from report_tables import Row, cell, comparison, figures, table, with_spread
 
-REQUESTS = {"read": "read", "abstract": "abstract", "ls": "ls", "tree": "tree", "glob": "glob", "grep": "grep",
-            "cold_ls": "ls, first time", "cold_grep": "grep, first time", "session_list": "list sessions",
-            "session_context": "session context", "session_add_message": "add a message",
-            "session_create": "create a session", "import": "import"}
+REQUESTS = {
+    "read": "read",
+    "abstract": "abstract",
+    "ls": "ls",
+    "tree": "tree",
+    "glob": "glob",
+    "grep": "grep",
+    "cold_ls": "ls, first time",
+    "cold_grep": "grep, first time",
+    "session_list": "list sessions",
+    "session_context": "session context",
+    "session_add_message": "add a message",
+    "session_create": "create a session",
+    "import": "import",
+}
 RANGE_NOTE = "In this section, the spread is the whole range of the rounds."
 
 
 def openviking(result: dict) -> list[str]:
     def requests(backend: str, columns: dict[str, str], ours: str, upstream: str, rounds: str) -> str:
-        return table(["request", "rounds", "upstream, ms", "RAGFS, ms", *columns.values()], (
-            [REQUESTS.get(name, name), row["rounds"][rounds], row["median_ms"][upstream], row["median_ms"][ours],
-             *(with_spread(row["ratios"].get(ratio), row.get("spread", {}).get(ratio)) for ratio in columns)]
-            for name, row in result["rows"][backend].items()))
+        return table(
+            ["request", "rounds", "upstream, ms", "RAGFS, ms", *columns.values()],
+            (
+                [
+                    REQUESTS.get(name, name),
+                    row["rounds"][rounds],
+                    row["median_ms"][upstream],
+                    row["median_ms"][ours],
+                    *(with_spread(row["ratios"].get(ratio), row.get("spread", {}).get(ratio)) for ratio in columns),
+                ]
+                for name, row in result["rows"][backend].items()
+            ),
+        )
 
-    blocks = ["![Speed-up of each request over upstream, on a local disk and on S3](../docs/img/openviking.png)",
-              "A speed-up is upstream's time divided by ours. The control compares upstream with itself, so it shows "
-              "the error."]
+    blocks = [
+        "![Speed-up of each request over upstream, on a local disk and on S3](../docs/img/openviking.png)",
+        "A speed-up is upstream's time divided by ours. The control compares upstream with itself, so it shows "
+        "the error.",
+    ]
     tuned = {"speedup": "speed-up", "vs_redis": "over upstream with its Redis cache", "control": "control"}
     for backend, title in (("local", "Local disk"), ("s3", f"S3 with {result['s3_latency_ms']} ms per request")):
-        blocks += [f"{title}, with default settings:",
-                   requests(backend, {"default": "speed-up", "paused": "after a 130 s pause"}, "ours_default",
-                            "upstream_default", "default_rounds"),
-                   f"{title}, with path locks in memory and without syncing:",
-                   requests(backend, tuned, "ours", "upstream", "rounds")]
-    blocks += ["With default settings:", figures(
-        result,
-        Row("local speed-up, geometric mean of the warm rows", "local_default_read_speedup", target=">= 1.4"),
-        Row("local speed-up of a message or a new session, the worse", "local_default_write_speedup", target=">= 0.95"),
-        Row("time on S3 / time on memfs after a pause of 130 s, geometric mean of the warm rows",
-            "s3_paused_over_floor", target="<= 1.3"))]
-    return [*blocks, "The other targets apply with path locks in memory and without syncing:", figures(
-        result,
-        Row("S3 data requests, sum of the warm rows", "s3_warm_requests", target="<= 0"),
-        Row("time on S3 / time on memfs, worst warm row", "s3_warm_over_floor", target="<= 1.2"),
-        Row("speed-up of the first ls on S3", "s3_cold_ls_speedup", target=">= 2"),
-        Row("speed-up of the import on S3", "s3_import_speedup", target=">= 2"),
-        Row("speed-up in the worst row", "worst_speedup", target=">= 0.9"),
-        Row("largest deviation of the control from 1", "worst_control_error", target="<= 0.05"))]
+        blocks += [
+            f"{title}, with default settings:",
+            requests(
+                backend,
+                {"default": "speed-up", "paused": "after a 130 s pause"},
+                "ours_default",
+                "upstream_default",
+                "default_rounds",
+            ),
+            f"{title}, with path locks in memory and without syncing:",
+            requests(backend, tuned, "ours", "upstream", "rounds"),
+        ]
+    blocks += [
+        "With default settings:",
+        figures(
+            result,
+            Row("local speed-up, geometric mean of the warm rows", "local_default_read_speedup", target=">= 1.4"),
+            Row(
+                "local speed-up of a message or a new session, the worse",
+                "local_default_write_speedup",
+                target=">= 0.95",
+            ),
+            Row(
+                "time on S3 / time on memfs after a pause of 130 s, geometric mean of the warm rows",
+                "s3_paused_over_floor",
+                target="<= 1.3",
+            ),
+        ),
+    ]
+    return [
+        *blocks,
+        "The other targets apply with path locks in memory and without syncing:",
+        figures(
+            result,
+            Row("S3 data requests, sum of the warm rows", "s3_warm_requests", target="<= 0"),
+            Row("time on S3 / time on memfs, worst warm row", "s3_warm_over_floor", target="<= 1.2"),
+            Row("speed-up of the first ls on S3", "s3_cold_ls_speedup", target=">= 2"),
+            Row("speed-up of the import on S3", "s3_import_speedup", target=">= 2"),
+            Row("speed-up in the worst row", "worst_speedup", target=">= 0.9"),
+            Row("largest deviation of the control from 1", "worst_control_error", target="<= 0.05"),
+        ),
+    ]
 
 
 def pace(result: dict) -> list[str]:
     phases = {"steady": "minutes 2 to 5", "restart": "after a restart", "new_host": "on a new host"}
-    rows = [*((f"share of reads that wait for S3, {label}", f"{phase}_waited", target)
-              for (phase, label), target in zip(phases.items(), ("<= 0.02", "<= 0.1", "<= 0.1"))),
-            ("scan requests per minute", "scan_requests_per_minute", "<= 60"),
-            ("longest time until an outside change is seen, s", "outside_change_seconds", "<= 60"),
-            ("stale reads of the other host's files", "stale_reads", "<= 0")]
-    return [f"Files: {result['files']:,}. A change that was never seen counts until the end of the fifth minute.",
-            comparison(result, (Row(label, key, "", f"rclone_{key}", target) for label, key, target in rows),
-                       "rclone", "RAGFS"),
-            comparison(result, (Row(f"mean read, {label}, ms", f"{phase}_speedup", f"{phase}_mean_ms",
-                                    f"rclone_{phase}_mean_ms") for phase, label in phases.items()),
-                       "rclone", "speed-up")]
+    rows = [
+        *(
+            (f"share of reads that wait for S3, {label}", f"{phase}_waited", target)
+            for (phase, label), target in zip(phases.items(), ("<= 0.02", "<= 0.1", "<= 0.1"))
+        ),
+        ("scan requests per minute", "scan_requests_per_minute", "<= 60"),
+        ("longest time until an outside change is seen, s", "outside_change_seconds", "<= 60"),
+        ("stale reads of the other host's files", "stale_reads", "<= 0"),
+    ]
+    return [
+        f"Files: {result['files']:,}. A change that was never seen counts until the end of the fifth minute.",
+        comparison(
+            result, (Row(label, key, "", f"rclone_{key}", target) for label, key, target in rows), "rclone", "RAGFS"
+        ),
+        comparison(
+            result,
+            (
+                Row(f"mean read, {label}, ms", f"{phase}_speedup", f"{phase}_mean_ms", f"rclone_{phase}_mean_ms")
+                for phase, label in phases.items()
+            ),
+            "rclone",
+            "speed-up",
+        ),
+    ]
 
 
-FLEET_ROWS = [Row(label, key, target=target) for label, key, target in [
-    ("share of reads that wait for S3, minutes 2 to 5", "steady_waited", "<= 0.02"),
-    ("the same on PostgreSQL", "postgres_waited", "<= 0.02"),
-    ("minutes 2 and 3 after a restart with a cache disk", "restart_waited", "<= 0.05"),
-    ("minutes 2 and 3 on a new host with Redis", "new_host_waited", "<= 0.05"),
-    ("minutes 2 and 3 after an idle weekend", "after_weekend_waited", "<= 0.05"),
-    ("minutes 2 and 3 after one write by another program", "after_outside_write_waited", "<= 0.05"),
-    ("the first minute after an import", "after_import_waited", "<= 0.02"),
-    ("requests of eight readers, dollars a month", "dollars_8_processes", "<= 15"),
-    ("growth of memory during a tree scan, MiB", "confirmation_mib", "<= 64"),
-    ("requests of a cold tree of 10 nodes", "limited_tree_requests", "<= 12"),
-    ("stale reads of the writer's files", "stale_reads", "<= 0"),
-    ("`openviking-server`: share of reads and listings that wait", "server_waited", "<= 0.05"),
-    ("`openviking-server`: all requests, dollars a month", "server_dollars", "")]]
+FLEET_ROWS = [
+    Row(label, key, target=target)
+    for label, key, target in [
+        ("share of reads that wait for S3, minutes 2 to 5", "steady_waited", "<= 0.02"),
+        ("the same on PostgreSQL", "postgres_waited", "<= 0.02"),
+        ("minutes 2 and 3 after a restart with a cache disk", "restart_waited", "<= 0.05"),
+        ("minutes 2 and 3 on a new host with Redis", "new_host_waited", "<= 0.05"),
+        ("minutes 2 and 3 after an idle weekend", "after_weekend_waited", "<= 0.05"),
+        ("minutes 2 and 3 after one write by another program", "after_outside_write_waited", "<= 0.05"),
+        ("the first minute after an import", "after_import_waited", "<= 0.02"),
+        ("requests of eight readers, dollars a month", "dollars_8_processes", "<= 15"),
+        ("growth of memory during a tree scan, MiB", "confirmation_mib", "<= 64"),
+        ("requests of a cold tree of 10 nodes", "limited_tree_requests", "<= 12"),
+        ("stale reads of the writer's files", "stale_reads", "<= 0"),
+        ("`openviking-server`: share of reads and listings that wait", "server_waited", "<= 0.05"),
+        ("`openviking-server`: all requests, dollars a month", "server_dollars", ""),
+    ]
+]
 
 
 def fleet(result: dict) -> list[str]:
-    return [f"Objects: {result['keys']:,}, of which {result['files']:,} are read.",
-            figures(result, *(row for row in FLEET_ROWS if row.key in result))]
+    return [
+        f"Objects: {result['keys']:,}, of which {result['files']:,} are read.",
+        figures(result, *(row for row in FLEET_ROWS if row.key in result)),
+    ]
 
 
 def shared_cache(result: dict) -> list[str]:
-    times = {"s3_ms": "first host (S3), ms", "second_host_ms": "second host, ms",
-             "after_deploy_ms": "after both have restarted, ms"}
-    return [table(["median read", *times.values()],
-                  ([name, *(row[key] for key in times)] for name, row in result["providers"].items())),
-            "The share of the file contents that came from S3:",
-            figures(result, Row("second host, worst provider", "second_host_from_backend", target="<= 0.02"),
-                    Row("after both have restarted, worst provider", "after_deploy_from_backend", target="<= 0.02"),
-                    Row("second pass through Mooncake's SSD", "mooncake_ssd_from_backend", target="<= 0.05"))]
+    times = {
+        "s3_ms": "first host (S3), ms",
+        "second_host_ms": "second host, ms",
+        "after_deploy_ms": "after both have restarted, ms",
+    }
+    return [
+        table(
+            ["median read", *times.values()],
+            ([name, *(row[key] for key in times)] for name, row in result["providers"].items()),
+        ),
+        "The share of the file contents that came from S3:",
+        figures(
+            result,
+            Row("second host, worst provider", "second_host_from_backend", target="<= 0.02"),
+            Row("after both have restarted, worst provider", "after_deploy_from_backend", target="<= 0.02"),
+            Row("second pass through Mooncake's SSD", "mooncake_ssd_from_backend", target="<= 0.05"),
+        ),
+    ]
 
 
 def degraded(result: dict) -> list[str]:
-    columns = {"mean_ms": "mean read, ms", "uncached_ms": "without a cache, ms", "from_backend": "share from S3",
-               "degraded_s": "reported as degraded, s"}
-    return [table(["case", *columns.values()],
-                  ([name.replace("_", ", "), *(row[key] for key in columns)] for name, row in result["cases"].items())),
-            figures(result, Row("mean read over that without a cache, worst", "mean_over_uncached", target="<= 1.5"),
-                    Row("share from S3 with a lost node, worst", "from_backend", target="<= 0.5"),
-                    Row("wrong reads", "wrong_reads", target="<= 0"))]
+    columns = {
+        "mean_ms": "mean read, ms",
+        "uncached_ms": "without a cache, ms",
+        "from_backend": "share from S3",
+        "degraded_s": "reported as degraded, s",
+    }
+    return [
+        table(
+            ["case", *columns.values()],
+            ([name.replace("_", ", "), *(row[key] for key in columns)] for name, row in result["cases"].items()),
+        ),
+        figures(
+            result,
+            Row("mean read over that without a cache, worst", "mean_over_uncached", target="<= 1.5"),
+            Row("share from S3 with a lost node, worst", "from_backend", target="<= 0.5"),
+            Row("wrong reads", "wrong_reads", target="<= 0"),
+        ),
+    ]
 
 
 def python(result: dict) -> list[str]:
-    calls = {"first_read": ("first read", ""), "read": ("read", ">= 10"), "read_1_mib": ("read of 1 MiB", ""),
-             "stat": ("stat", ">= 8"), "ls_small": ("ls of a small directory", ">= 5"),
-             "ls": ("ls of the largest directory", ">= 5"), "tree": ("tree", ">= 8"), "glob": ("glob", ">= 5"),
-             "grep": ("grep", ">= 2"), "overwrite": ("overwrite", ">= 1.5"), "write_new": ("write of a new file", ""),
-             "rm": ("rm", ""), "thread_1": ("read in a loop, 1 thread", ""),
-             "thread_2": ("read in a loop, 2 threads", ">= 10")}
-    result = result | {f"{kind}.{call}": us for kind, times in result["median_us"].items()
-                       for call, us in times.items()}
-    rows = [Row(f"{label}, µs", f"{call}_speedup", f"ours_cached.{call}", f"upstream.{call}", target)
-            for call, (label, target) in calls.items()]
-    rows.append(Row("read, upstream with a cache, µs", "hit_vs_redis", "ours_cached.read", "upstream_cached.read",
-                    ">= 25"))
-    return [RANGE_NOTE, comparison(result, rows, "upstream", "speed-up"),
-            figures(result, Row("read of 1 MiB, µs", "ours_cached.read_1_mib", target="<= 300")),
-            "Above, neither module syncs its writes. By default, RAGFS does. Upstream's cache is in a local Redis.",
-            table(["call", "upstream with a cache, µs", "RAGFS with default settings, µs"],
-                  ([label, result[f"upstream_cached.{call}"], result[f"ours_default.{call}"]]
-                   for call, (label, _) in calls.items())),
-            "System calls of all threads, with default settings:",
-            table(["work", "RAGFS", "upstream"],
-                  ([name, row["ours"], row["upstream"]] for name, row in result.get("syscalls", {}).items())),
-            figures(result, Row("RAGFS / upstream, worst row without pauses", "write_syscall_ratio", target="<= 1.5"))]
+    calls = {
+        "first_read": ("first read", ""),
+        "read": ("read", ">= 10"),
+        "read_1_mib": ("read of 1 MiB", ""),
+        "stat": ("stat", ">= 8"),
+        "ls_small": ("ls of a small directory", ">= 5"),
+        "ls": ("ls of the largest directory", ">= 5"),
+        "tree": ("tree", ">= 8"),
+        "glob": ("glob", ">= 5"),
+        "grep": ("grep", ">= 2"),
+        "overwrite": ("overwrite", ">= 1.5"),
+        "write_new": ("write of a new file", ""),
+        "rm": ("rm", ""),
+        "thread_1": ("read in a loop, 1 thread", ""),
+        "thread_2": ("read in a loop, 2 threads", ">= 10"),
+    }
+    result = result | {
+        f"{kind}.{call}": us for kind, times in result["median_us"].items() for call, us in times.items()
+    }
+    rows = [
+        Row(f"{label}, µs", f"{call}_speedup", f"ours_cached.{call}", f"upstream.{call}", target)
+        for call, (label, target) in calls.items()
+    ]
+    rows.append(
+        Row("read, upstream with a cache, µs", "hit_vs_redis", "ours_cached.read", "upstream_cached.read", ">= 25")
+    )
+    return [
+        RANGE_NOTE,
+        comparison(result, rows, "upstream", "speed-up"),
+        figures(result, Row("read of 1 MiB, µs", "ours_cached.read_1_mib", target="<= 300")),
+        "Above, neither module syncs its writes. By default, RAGFS does. Upstream's cache is in a local Redis.",
+        table(
+            ["call", "upstream with a cache, µs", "RAGFS with default settings, µs"],
+            (
+                [label, result[f"upstream_cached.{call}"], result[f"ours_default.{call}"]]
+                for call, (label, _) in calls.items()
+            ),
+        ),
+        "System calls of all threads, with default settings:",
+        table(
+            ["work", "RAGFS", "upstream"],
+            ([name, row["ours"], row["upstream"]] for name, row in result.get("syscalls", {}).items()),
+        ),
+        figures(result, Row("RAGFS / upstream, worst row without pauses", "write_syscall_ratio", target="<= 1.5")),
+    ]
 
 
 def faults(result: dict) -> list[str]:
-    return [table(["measurement", "RAGFS", "upstream"],
-                  ([label, row["ours"], row["upstream"]] for label, row in result["rows"].items())),
-            "The default [durability](../docs/operations/durability.md) lets a power cut undo the last writes as a "
-            "whole. These do not count as lost.",
-            comparison(result, [Row("lost files", "lost_files", "", "upstream_lost_files", "<= 0")],
-                       "upstream", "RAGFS")]
+    return [
+        table(
+            ["measurement", "RAGFS", "upstream"],
+            ([label, row["ours"], row["upstream"]] for label, row in result["rows"].items()),
+        ),
+        "The default [durability](../docs/operations/durability.md) lets a power cut undo the last writes as a "
+        "whole. These do not count as lost.",
+        comparison(result, [Row("lost files", "lost_files", "", "upstream_lost_files", "<= 0")], "upstream", "RAGFS"),
+    ]
 
 
 def hit(result: dict) -> list[str]:
     def rows(suffix: str, load: str) -> list[Row]:
         return [
-            Row(f"p50, {load}, ns", f"ratio_p50{suffix}", f"hit_p50_ns{suffix}", f"hyperclock_p50_ns{suffix}",
-                "<= 1.5"),
+            Row(
+                f"p50, {load}, ns", f"ratio_p50{suffix}", f"hit_p50_ns{suffix}", f"hyperclock_p50_ns{suffix}", "<= 1.5"
+            ),
             Row(f"mean, {load}, ns", f"ratio_mean{suffix}", f"hit_mean_ns{suffix}", f"hyperclock_mean_ns{suffix}"),
-            Row(f"p50, {load}, the peer's keys hashed in advance, ns", f"ratio_p50_prehashed{suffix}",
-                f"hit_p50_ns{suffix}", f"hyperclock_p50_ns_prehashed{suffix}"),
-            Row(f"hits per second on 2 threads, {load}", f"ratio_per_s_2t{suffix}", f"hits_per_s_2t{suffix}",
-                f"hyperclock_per_s_2t{suffix}", ">= 0.8")]
+            Row(
+                f"p50, {load}, the peer's keys hashed in advance, ns",
+                f"ratio_p50_prehashed{suffix}",
+                f"hit_p50_ns{suffix}",
+                f"hyperclock_p50_ns_prehashed{suffix}",
+            ),
+            Row(
+                f"hits per second on 2 threads, {load}",
+                f"ratio_per_s_2t{suffix}",
+                f"hits_per_s_2t{suffix}",
+                f"hyperclock_per_s_2t{suffix}",
+                ">= 0.8",
+            ),
+        ]
 
     def backend(suffix: str) -> str:
         return comparison(result, rows(suffix, "with writes") + rows(f"{suffix}_quiet", "no writes"), "HyperClockCache")
 
-    return ["In a local directory, where each hit makes a system call to look for outside changes:", backend(""),
-            "In S3:", backend("_s3")]
+    return [
+        "In a local directory, where each hit makes a system call to look for outside changes:",
+        backend(""),
+        "In S3:",
+        backend("_s3"),
+    ]
 
 
 def miss(result: dict) -> list[str]:
-    return [comparison(result, [
-        Row("p50, file not stored, ns", "ratio_p50", "miss_p50_ns", "open_read_close_p50_ns", "<= 1.3"),
-        Row("p50, file stored in the cache, ns", "ratio_fill_p50", "miss_fill_p50_ns", "open_read_close_p50_ns", "<= 2")
-    ], "system calls")]
+    return [
+        comparison(
+            result,
+            [
+                Row("p50, file not stored, ns", "ratio_p50", "miss_p50_ns", "open_read_close_p50_ns", "<= 1.3"),
+                Row(
+                    "p50, file stored in the cache, ns",
+                    "ratio_fill_p50",
+                    "miss_fill_p50_ns",
+                    "open_read_close_p50_ns",
+                    "<= 2",
+                ),
+            ],
+            "system calls",
+        )
+    ]
 
 
 def write(result: dict) -> list[str]:
-    return [comparison(result, [
-        Row("overwrite, p50, ns", "ratio_p50", "cached_p50_ns", "uncached_p50_ns", "<= 1.1"),
-        Row(f"import of {result['import_files']:,.0f} files, ms", "import_ratio", "import_cached_ms",
-            "import_uncached_ms", "<= 1.3")], "no cache"),
-        figures(result, Row("hit ratio of the working set after the imports", "working_set_hit_rate_after_import"))]
+    return [
+        comparison(
+            result,
+            [
+                Row("overwrite, p50, ns", "ratio_p50", "cached_p50_ns", "uncached_p50_ns", "<= 1.1"),
+                Row(
+                    f"import of {result['import_files']:,.0f} files, ms",
+                    "import_ratio",
+                    "import_cached_ms",
+                    "import_uncached_ms",
+                    "<= 1.3",
+                ),
+            ],
+            "no cache",
+        ),
+        figures(result, Row("hit ratio of the working set after the imports", "working_set_hit_rate_after_import")),
+    ]
 
 
 def coalesce(result: dict) -> list[str]:
-    return [comparison(result, [
-        Row("p99 against one backend read, ms", "ratio_p99", "p99_ms", "backend_ms", "<= 1.2"),
-        Row("p99 against one thread that sleeps and then wakes the others, ms", "ratio_floor", "p99_ms",
-            "floor_p99_ms")], "baseline"),
-        figures(result, Row("backend reads in the worst round", "backend_reads", target="<= 1"))]
+    return [
+        comparison(
+            result,
+            [
+                Row("p99 against one backend read, ms", "ratio_p99", "p99_ms", "backend_ms", "<= 1.2"),
+                Row(
+                    "p99 against one thread that sleeps and then wakes the others, ms",
+                    "ratio_floor",
+                    "p99_ms",
+                    "floor_p99_ms",
+                ),
+            ],
+            "baseline",
+        ),
+        figures(result, Row("backend reads in the worst round", "backend_reads", target="<= 1")),
+    ]
 
 
 def multi_writer(result: dict) -> list[str]:
-    return [RANGE_NOTE, comparison(result, [
-        Row("hit, one host, p50, µs", "host_hit_ratio_p50", "host_hit_p50_us", "single_hit_p50_us", "<= 1.2"),
-        Row("hit, three hosts, p50, µs", "cluster_hit_ratio_p50", "cluster_hit_p50_us", "single_hit_p50_us", "<= 2"),
-        Row("write, three hosts, p50, ms", "cluster_write_ratio_p50", "cluster_write_p50_ms", "single_write_p50_ms",
-            "<= 1.15")], "one process"), figures(
-        result, Row("S3 requests per read, three hosts", "backend_requests_per_read", target="<= 0.05"),
-        Row(f"stale results in {result['checked_reads']:,} reads, stats and listings", "stale_reads", target="<= 0"),
-        Row(f"the same in {result['upstream_checked_reads']:,} with upstream's module and its Redis cache",
-            "upstream_stale_reads"),
-        Row("the part of upstream's stale results that were file contents", "upstream_stale_file_contents"),
-        Row("time until another program's edit of a local file is visible, p99, ms", "outside_edit_p99_ms",
-            target="<= 10"),
-        Row("Redis: polls per second of a busy process", "redis_polls_per_second_per_busy_node"),
-        Row("Redis: CPU time per poll, µs", "redis_poll_cpu_us"), Row("Redis: bytes per poll", "redis_poll_bytes"),
-        Row("Redis: CPU time per write, µs", "redis_write_cpu_us"), Row("Redis: bytes per write", "redis_write_bytes"))]
+    return [
+        RANGE_NOTE,
+        comparison(
+            result,
+            [
+                Row("hit, one host, p50, µs", "host_hit_ratio_p50", "host_hit_p50_us", "single_hit_p50_us", "<= 1.2"),
+                Row(
+                    "hit, three hosts, p50, µs",
+                    "cluster_hit_ratio_p50",
+                    "cluster_hit_p50_us",
+                    "single_hit_p50_us",
+                    "<= 2",
+                ),
+                Row(
+                    "write, three hosts, p50, ms",
+                    "cluster_write_ratio_p50",
+                    "cluster_write_p50_ms",
+                    "single_write_p50_ms",
+                    "<= 1.15",
+                ),
+            ],
+            "one process",
+        ),
+        figures(
+            result,
+            Row("S3 requests per read, three hosts", "backend_requests_per_read", target="<= 0.05"),
+            Row(
+                f"stale results in {result['checked_reads']:,} reads, stats and listings", "stale_reads", target="<= 0"
+            ),
+            Row(
+                f"the same in {result['upstream_checked_reads']:,} with upstream's module and its Redis cache",
+                "upstream_stale_reads",
+            ),
+            Row("the part of upstream's stale results that were file contents", "upstream_stale_file_contents"),
+            Row(
+                "time until another program's edit of a local file is visible, p99, ms",
+                "outside_edit_p99_ms",
+                target="<= 10",
+            ),
+            Row("Redis: polls per second of a busy process", "redis_polls_per_second_per_busy_node"),
+            Row("Redis: CPU time per poll, µs", "redis_poll_cpu_us"),
+            Row("Redis: bytes per poll", "redis_poll_bytes"),
+            Row("Redis: CPU time per write, µs", "redis_write_cpu_us"),
+            Row("Redis: bytes per write", "redis_write_bytes"),
+        ),
+    ]
 
 
 def http(result: dict) -> list[str]:
-    return [comparison(result, [Row("requests per second", "ratio_nginx", "requests_per_s", "nginx_requests_per_s",
-                                    ">= 0.5")], "nginx"),
-            table(["latency", "RAGFS", "nginx"],
-                  ([f"{name}, µs", result[f"{name}_us"], result[f"nginx_{name}_us"]] for name in ("p50", "p99")))]
+    return [
+        comparison(
+            result,
+            [Row("requests per second", "ratio_nginx", "requests_per_s", "nginx_requests_per_s", ">= 0.5")],
+            "nginx",
+        ),
+        table(
+            ["latency", "RAGFS", "nginx"],
+            ([f"{name}, µs", result[f"{name}_us"], result[f"nginx_{name}_us"]] for name in ("p50", "p99")),
+        ),
+    ]
 
 
 def rclone(result: dict) -> list[str]:
     rates = result["warm_reads_per_second"]
-    return [f"The peer is rclone {result['rclone']}. Each S3 request is delayed by {result['s3_latency_ms']} ms.",
-            table(["request", "rclone, ms", "RAGFS, ms", "speed-up", "control: rclone / rclone"], (
-                [name.replace("_", " ").replace("mib", "MiB"), row["rclone_ms"], row["ragfs_ms"], cell(row, "speedup"),
-                 cell(row, "control")] for name, row in result["rows"].items())),
-            f"With 16 clients, rclone serves {rates['rclone']:,} warm reads per second, and RAGFS {rates['ragfs']:,}."]
+    return [
+        f"The peer is rclone {result['rclone']}. Each S3 request is delayed by {result['s3_latency_ms']} ms.",
+        table(
+            ["request", "rclone, ms", "RAGFS, ms", "speed-up", "control: rclone / rclone"],
+            (
+                [
+                    name.replace("_", " ").replace("mib", "MiB"),
+                    row["rclone_ms"],
+                    row["ragfs_ms"],
+                    cell(row, "speedup"),
+                    cell(row, "control"),
+                ]
+                for name, row in result["rows"].items()
+            ),
+        ),
+        f"With 16 clients, rclone serves {rates['rclone']:,} warm reads per second, and RAGFS {rates['ragfs']:,}.",
+    ]
 
 
 def mount(result: dict) -> list[str]:
     names = {"ragfs": "RAGFS", "rclone": "rclone", "s3fs": "s3fs", "local": "local disk"}
-    return [f"The peer is rclone {result['rclone']}, which uploads after `tar` has returned. The tree has "
-            f"{result['files']:,} small files. Each S3 request is delayed by {result['s3_latency_ms']} ms.",
-            figures(result, Row("warm reads, speed-up over rclone", "warm_read_speedup", target=">= 10"),
-                    Row("warm `rg`, speed-up over rclone", "warm_rg_speedup", target=">= 5"),
-                    Row("cold `rg`, speed-up over rclone", "cold_rg_speedup", target=">= 4"),
-                    Row("requests of a cold `find`", "cold_find_requests", target="<= 5"),
-                    Row("requests of all warm passes", "warm_requests", target="<= 0"),
-                    Row(f"reading {result['large_mib']} MiB again / local", "large_warm_over_local", target="<= 2"),
-                    Row("requests per file of `tar -x`", "untar_requests_per_file", target="<= 3"),
-                    Row("stale results with two mounts", "stale_results", target="<= 0"),
-                    Row("lost appends with two mounts", "lost_appends", target="<= 0")),
-            *(table([title, *names.values()],
-                    ([row.replace("_", " "), *map(cells.get, names)] for row, cells in result[key].items()))
-              for key, title in (("ms", "milliseconds"), ("requests", "S3 requests")))]
+    return [
+        f"The peer is rclone {result['rclone']}, which uploads after `tar` has returned. The tree has "
+        f"{result['files']:,} small files. Each S3 request is delayed by {result['s3_latency_ms']} ms.",
+        figures(
+            result,
+            Row("warm reads, speed-up over rclone", "warm_read_speedup", target=">= 10"),
+            Row("warm `rg`, speed-up over rclone", "warm_rg_speedup", target=">= 5"),
+            Row("cold `rg`, speed-up over rclone", "cold_rg_speedup", target=">= 4"),
+            Row("requests of a cold `find`", "cold_find_requests", target="<= 5"),
+            Row("requests of all warm passes", "warm_requests", target="<= 0"),
+            Row(f"reading {result['large_mib']} MiB again / local", "large_warm_over_local", target="<= 2"),
+            Row("requests per file of `tar -x`", "untar_requests_per_file", target="<= 3"),
+            Row("stale results with two mounts", "stale_results", target="<= 0"),
+            Row("lost appends with two mounts", "lost_appends", target="<= 0"),
+        ),
+        *(
+            table(
+                [title, *names.values()],
+                ([row.replace("_", " "), *map(cells.get, names)] for row, cells in result[key].items()),
+            )
+            for key, title in (("ms", "milliseconds"), ("requests", "S3 requests"))
+        ),
+    ]
 
 
 def trace(result: dict) -> list[str]:
     policies = {"": "RAGFS", "lru_": "LRU", "lfu_": "LFU", "min_": "offline optimum"}
-    prefetch = {"hit_ratio_plain": "hit ratio without", "hit_ratio_ahead": "hit ratio with", "precision": "precision",
-                "read_p50_ratio": "read p50, with / without", "read_p50_ratio_of_alike": "control",
-                "read_p99_ratio": "read p99, with / without", "read_p99_ratio_of_alike": "control"}
+    prefetch = {
+        "hit_ratio_plain": "hit ratio without",
+        "hit_ratio_ahead": "hit ratio with",
+        "precision": "precision",
+        "read_p50_ratio": "read p50, with / without",
+        "read_p50_ratio_of_alike": "control",
+        "read_p99_ratio": "read p99, with / without",
+        "read_p99_ratio_of_alike": "control",
+    }
     paces = {"thinking": "pauses between calls", "hurried": "no pauses"}
-    return [f"Hit ratios for {result['calls']:,.0f} calls on {result['pages']:,.0f} pages. The calls are replayed "
-            "once, so there is no spread.",
-            table(["cache / working set", *policies.values()],
-                  ([f"1/{part}", *(result[f"{policy}hit_ratio_1_{part}"] for policy in policies)]
-                   for part in (8, 4, 2, 1))),
-            figures(result, Row("hit ratio / LRU's, at the worst size", "worst_vs_lru", target=">= 0.98"),
-                    Row("hit ratio / LFU's, at the worst size", "worst_vs_lfu"),
-                    Row("hit ratio of a repeated grep of 1.2 times the cache, worst pass", "loop_hit_ratio",
-                        target=">= 0.6")),
-            "With and without prefetching. Precision is the share of prefetched objects that were read later. "
-            "The control\ncompares two caches without prefetching.",
-            table(["cache / working set", *prefetch.values()],
-                  ([f"1/{part}, {label}", *(result[f"{key}_1_{part}_{pace}"] for key in prefetch)]
-                   for part in (4, 1) for pace, label in paces.items()))]
+    return [
+        f"Hit ratios for {result['calls']:,.0f} calls on {result['pages']:,.0f} pages. The calls are replayed "
+        "once, so there is no spread.",
+        table(
+            ["cache / working set", *policies.values()],
+            ([f"1/{part}", *(result[f"{policy}hit_ratio_1_{part}"] for policy in policies)] for part in (8, 4, 2, 1)),
+        ),
+        figures(
+            result,
+            Row("hit ratio / LRU's, at the worst size", "worst_vs_lru", target=">= 0.98"),
+            Row("hit ratio / LFU's, at the worst size", "worst_vs_lfu"),
+            Row("hit ratio of a repeated grep of 1.2 times the cache, worst pass", "loop_hit_ratio", target=">= 0.6"),
+        ),
+        "With and without prefetching. Precision is the share of prefetched objects that were read later. "
+        "The control\ncompares two caches without prefetching.",
+        table(
+            ["cache / working set", *prefetch.values()],
+            (
+                [f"1/{part}, {label}", *(result[f"{key}_1_{part}_{pace}"] for key in prefetch)]
+                for part in (4, 1)
+                for pace, label in paces.items()
+            ),
+        ),
+    ]
 
 
 def scale(result: dict) -> list[str]:
-    columns = {"get_ns": "get, ns", "put_ns": "put, ns", "missing_load_ns": "memory latency, ns",
-               "bytes_per_object": "overhead per object, bytes"}
-    return [table(["objects", *columns.values()],
-                  ([10**power, *(result.get(f"{key}_1e{power}") for key in columns)] for power in range(4, 8))),
-            figures(result, Row("overhead per object at the worst size, bytes", "bytes_per_object", target="<= 96"),
-                    Row("(get - memory latency) / get with a tenth of the objects, at the worst size", "ns_ratio",
-                        target="<= 1.5"))]
+    columns = {
+        "get_ns": "get, ns",
+        "put_ns": "put, ns",
+        "missing_load_ns": "memory latency, ns",
+        "bytes_per_object": "overhead per object, bytes",
+    }
+    return [
+        table(
+            ["objects", *columns.values()],
+            ([10**power, *(result.get(f"{key}_1e{power}") for key in columns)] for power in range(4, 8)),
+        ),
+        figures(
+            result,
+            Row("overhead per object at the worst size, bytes", "bytes_per_object", target="<= 96"),
+            Row(
+                "(get - memory latency) / get with a tenth of the objects, at the worst size",
+                "ns_ratio",
+                target="<= 1.5",
+            ),
+        ),
+    ]
 
 
 def store_hit(result: dict) -> list[str]:
-    return [comparison(result, [
-        Row("mean, ns", "ratio", "hit_ns", "hyper_clock_ns"),
-        Row("mean, 57-byte keys in RAGFS, ns", "ratio_long_key", "hit_long_key_ns", "hyper_clock_ns"),
-        Row("hits per second on 2 threads", "throughput_ratio_2", "hits_per_s_2", "hyper_clock_hits_per_s_2")
-    ], "HyperClockCache")]
+    return [
+        comparison(
+            result,
+            [
+                Row("mean, ns", "ratio", "hit_ns", "hyper_clock_ns"),
+                Row("mean, 57-byte keys in RAGFS, ns", "ratio_long_key", "hit_long_key_ns", "hyper_clock_ns"),
+                Row("hits per second on 2 threads", "throughput_ratio_2", "hits_per_s_2", "hyper_clock_hits_per_s_2"),
+            ],
+            "HyperClockCache",
+        )
+    ]
 
 
 def disk(result: dict) -> list[str]:
     hits = {"4k": "4 KiB, direct I/O", "64k": "64 KiB, direct I/O", "4k_buffered": "4 KiB, page cache"}
-    return [comparison(result, [
-        *(Row(f"hit of {label}, against `pread`, p50, µs", f"ratio_{key}_p50", f"hit_{key}_p50_us",
-              f"pread_{key}_p50_us", "<= 1.25") for key, label in hits.items()),
-        Row("writing, against fio, MiB/s", "fill_ratio", "fill_mib_per_s", "fio_mib_per_s", ">= 0.8")], "baseline"),
-        figures(result, Row("bytes written / bytes of the records", "write_amplification"),
-                Row("first hit after a restart, ms", "recovery_first_hit_ms", target="<= 1000"),
-                Row("loading the index, ms per million objects", "recovery_ms_per_million"),
-                Row("index, bytes per object", "index_bytes_per_object", target="<= 96"))]
+    return [
+        comparison(
+            result,
+            [
+                *(
+                    Row(
+                        f"hit of {label}, against `pread`, p50, µs",
+                        f"ratio_{key}_p50",
+                        f"hit_{key}_p50_us",
+                        f"pread_{key}_p50_us",
+                        "<= 1.25",
+                    )
+                    for key, label in hits.items()
+                ),
+                Row("writing, against fio, MiB/s", "fill_ratio", "fill_mib_per_s", "fio_mib_per_s", ">= 0.8"),
+            ],
+            "baseline",
+        ),
+        figures(
+            result,
+            Row("bytes written / bytes of the records", "write_amplification"),
+            Row("first hit after a restart, ms", "recovery_first_hit_ms", target="<= 1000"),
+            Row("loading the index, ms per million objects", "recovery_ms_per_million"),
+            Row("index, bytes per object", "index_bytes_per_object", target="<= 96"),
+        ),
+    ]
 
 
 def disk_peers(result: dict) -> list[str]:
-    metrics = {"hit_p50_us": ("hit, p50, µs", "hit_ratio"), "hit_p99_us": ("hit, p99, µs", "hit_p99_ratio"),
-               "fill_mib_per_s": ("writing, MiB/s", "fill_ratio")}
-    return ["RAGFS syncs its files, and the peers do not. Mooncake is measured once, through its Python client. "
-            "A peer that\ncould not be run has no column.",
-            table(["measurement", "RAGFS", "foyer", "Mooncake Store", "RAGFS / foyer"], (
-                [f"{size} KiB, {label}",
-                 *(result.get(f"{name}_{size}k_{key}") for name in ("ours", "foyer", "mooncake")),
-                 cell(result, f"foyer_{size}k_{ratio}")]
-                for size in (4, 64) for key, (label, ratio) in metrics.items()))]
+    metrics = {
+        "hit_p50_us": ("hit, p50, µs", "hit_ratio"),
+        "hit_p99_us": ("hit, p99, µs", "hit_p99_ratio"),
+        "fill_mib_per_s": ("writing, MiB/s", "fill_ratio"),
+    }
+    return [
+        "RAGFS syncs its files, and the peers do not. Mooncake is measured once, through its Python client. "
+        "A peer that\ncould not be run has no column.",
+        table(
+            ["measurement", "RAGFS", "foyer", "Mooncake Store", "RAGFS / foyer"],
+            (
+                [
+                    f"{size} KiB, {label}",
+                    *(result.get(f"{name}_{size}k_{key}") for name in ("ours", "foyer", "mooncake")),
+                    cell(result, f"foyer_{size}k_{ratio}"),
+                ]
+                for size in (4, 64)
+                for key, (label, ratio) in metrics.items()
+            ),
+        ),
+    ]
 
 
 def backends(result: dict) -> list[str]:
     names = {"localfs": "local disk", "sqlite": "SQLite", "postgresql": "PostgreSQL", "mariadb": "MariaDB"}
     operations = ("read", "stat", "list", "tree")
-    return [comparison(result, (Row(f"{label}, {call}, µs", f"{name}_{call}_speedup", f"{name}_{call}_cached_us",
-                                    f"{name}_{call}_us") for name, label in names.items() for call in operations),
-                       "no cache", "speed-up"),
-            "S3 with 20 ms per request. These are means per call of one pass, which includes the misses.",
-            table(["call", "no cache, ms", "requests", "cache, ms", "requests", "second pass, ms", "requests"], (
-                [call, *(result.get(f"s3_20ms_{call}{variant}_{unit}") for variant in ("", "_cached", "_cached_again")
-                         for unit in ("ms", "requests"))] for call in (*operations, "grep")))]
+    return [
+        comparison(
+            result,
+            (
+                Row(f"{label}, {call}, µs", f"{name}_{call}_speedup", f"{name}_{call}_cached_us", f"{name}_{call}_us")
+                for name, label in names.items()
+                for call in operations
+            ),
+            "no cache",
+            "speed-up",
+        ),
+        "S3 with 20 ms per request. These are means per call of one pass, which includes the misses.",
+        table(
+            ["call", "no cache, ms", "requests", "cache, ms", "requests", "second pass, ms", "requests"],
+            (
+                [
+                    call,
+                    *(
+                        result.get(f"s3_20ms_{call}{variant}_{unit}")
+                        for variant in ("", "_cached", "_cached_again")
+                        for unit in ("ms", "requests")
+                    ),
+                ]
+                for call in (*operations, "grep")
+            ),
+        ),
+    ]
 
 
 def redis(result: dict) -> list[str]:
-    return [comparison(result, [
-        Row("get over TCP, p50, µs", "ratio_p50", "hit_p50_us", "bare_p50_us", "<= 1.25"),
-        Row("get over a Unix socket, p50, µs", "unix_ratio_p50", "unix_hit_p50_us", "unix_bare_p50_us"),
-        *(Row(f"get of {keys:,} keys, µs", f"get_many_{keys}_ratio", f"get_many_{keys}_us", f"bare_mget_{keys}_us")
-          for keys in (64, 1000))], "hiredis"),
-        table(["threads", "RAGFS, gets per second in one pass", "hiredis"],
-              ([threads, result[f"hits_per_s_{threads}"], result[f"bare_per_s_{threads}"]]
-               for threads in (1, 2, 16, 64))),
-        figures(result, Row("hit in the near cache / hit in the embedded provider", "near_ratio"),
-                Row("read through our Python module, µs", "module_near_hit_us"),
-                Row("the same without the near cache, µs", "module_hit_us"),
-                Row("read through upstream's module, µs", "original_module_hit_us"))]
+    return [
+        comparison(
+            result,
+            [
+                Row("get over TCP, p50, µs", "ratio_p50", "hit_p50_us", "bare_p50_us", "<= 1.25"),
+                Row("get over a Unix socket, p50, µs", "unix_ratio_p50", "unix_hit_p50_us", "unix_bare_p50_us"),
+                *(
+                    Row(
+                        f"get of {keys:,} keys, µs",
+                        f"get_many_{keys}_ratio",
+                        f"get_many_{keys}_us",
+                        f"bare_mget_{keys}_us",
+                    )
+                    for keys in (64, 1000)
+                ),
+            ],
+            "hiredis",
+        ),
+        table(
+            ["threads", "RAGFS, gets per second in one pass", "hiredis"],
+            ([threads, result[f"hits_per_s_{threads}"], result[f"bare_per_s_{threads}"]] for threads in (1, 2, 16, 64)),
+        ),
+        figures(
+            result,
+            Row("hit in the near cache / hit in the embedded provider", "near_ratio"),
+            Row("read through our Python module, µs", "module_near_hit_us"),
+            Row("the same without the near cache, µs", "module_hit_us"),
+            Row("read through upstream's module, µs", "original_module_hit_us"),
+        ),
+    ]
 
 
 def engines(result: dict) -> list[str]:
     names = {"mooncake": "Mooncake", "yuanrong": "openYuanrong"}
     sizes = [size for size in (4, 64, 1024) if f"mooncake.get_{size}k_ours_us" in result]
-    calls = {"miss_4k": "miss", **{f"{call}_{size}k": f"{label}, {size:,} KiB" for size in sizes for call, label in
-                                   (("get", "get"), ("put", "put"), ("get_many64", "get of 64 keys"))}}
+    calls = {
+        "miss_4k": "miss",
+        **{
+            f"{call}_{size}k": f"{label}, {size:,} KiB"
+            for size in sizes
+            for call, label in (("get", "get"), ("put", "put"), ("get_many64", "get of 64 keys"))
+        },
+    }
 
     def rows(engine: str) -> list[Row]:
-        return [*(Row(f"{label}, µs", *(f"{engine}.{call}_{key}" for key in ("ours_ratio", "ours_us", "direct_us")),
-                      "<= 1.3" if call == "get_many64_4k" else "") for call, label in calls.items()),
-                Row("gets of 4 KiB per second on 16 threads",
-                    *(f"{engine}.get_4k_{key}" for key in ("ours_ratio_16", "ours_per_s_16", "direct_per_s_16")),
-                    ">= 1.5" if engine == "mooncake" else "")]
+        return [
+            *(
+                Row(
+                    f"{label}, µs",
+                    *(f"{engine}.{call}_{key}" for key in ("ours_ratio", "ours_us", "direct_us")),
+                    "<= 1.3" if call == "get_many64_4k" else "",
+                )
+                for call, label in calls.items()
+            ),
+            Row(
+                "gets of 4 KiB per second on 16 threads",
+                *(f"{engine}.get_4k_{key}" for key in ("ours_ratio_16", "ours_per_s_16", "direct_per_s_16")),
+                ">= 1.5" if engine == "mooncake" else "",
+            ),
+        ]
 
-    return [*(comparison(result, rows(engine), f"{label}'s client") for engine, label in names.items()), figures(
-        result, Row("time added to a get of 4 KiB by Mooncake's host process, µs", "mooncake.get_4k_ours_more_us",
-                    target="<= 100"),
-        Row("the same for a plugin in a host process, µs", "example.get_4k_ours_more_us", target="<= 60"),
-        Row("the same for a plugin in our process, µs", "example.get_4k_in_process_more_us", target="<= 5"),
-        *(Row(f"{label}: hit in the near cache / hit in the embedded provider", f"{engine}.near_ratio")
-          for engine, label in names.items())),
+    return [
+        *(comparison(result, rows(engine), f"{label}'s client") for engine, label in names.items()),
+        figures(
+            result,
+            Row(
+                "time added to a get of 4 KiB by Mooncake's host process, µs",
+                "mooncake.get_4k_ours_more_us",
+                target="<= 100",
+            ),
+            Row("the same for a plugin in a host process, µs", "example.get_4k_ours_more_us", target="<= 60"),
+            Row("the same for a plugin in our process, µs", "example.get_4k_in_process_more_us", target="<= 5"),
+            *(
+                Row(f"{label}: hit in the near cache / hit in the embedded provider", f"{engine}.near_ratio")
+                for engine, label in names.items()
+            ),
+        ),
         "Small files, packed or not. Each value is the p50 of one pass:",
-        table(["file size", "64 objects in one call, µs", "64 files in one object, µs", "one file, µs"], (
-            [f"{label}, {size:,} bytes", *(result.get(f"{engine}.{key}_{size}b_us")
-                                           for key in ("get_many64", "blob_of_64", "one_of"))]
-            for engine, label in names.items() for size in (400, 1000, 4096)))]
+        table(
+            ["file size", "64 objects in one call, µs", "64 files in one object, µs", "one file, µs"],
+            (
+                [
+                    f"{label}, {size:,} bytes",
+                    *(result.get(f"{engine}.{key}_{size}b_us") for key in ("get_many64", "blob_of_64", "one_of")),
+                ]
+                for engine, label in names.items()
+                for size in (400, 1000, 4096)
+            ),
+        ),
+    ]
 
 
 def s3_rounds(result: dict) -> list[str]:
-    rows = (("add a message", "message", 13), ("create a session", "session", 18), ("import four files", "import", 330),
-            (f"move {result['files']} files", "move", 1200),
-            ("requests for a snapshot of as many unchanged files", "unchanged_snapshot_requests", 54))
-    return [RANGE_NOTE, comparison(result, [Row(label, key, peer=f"upstream_{key}", target=f"<= {limit}")
-                                            for label, key, limit in rows], "upstream", column="RAGFS")]
+    rows = (
+        ("add a message", "message", 13),
+        ("create a session", "session", 18),
+        ("import four files", "import", 330),
+        (f"move {result['files']} files", "move", 1200),
+        ("requests for a snapshot of as many unchanged files", "unchanged_snapshot_requests", 54),
+    )
+    return [
+        RANGE_NOTE,
+        comparison(
+            result,
+            [Row(label, key, peer=f"upstream_{key}", target=f"<= {limit}") for label, key, limit in rows],
+            "upstream",
+            column="RAGFS",
+        ),
+    ]
 
 
 def durability(result: dict) -> list[str]:
@@ -360,50 +728,93 @@ def durability(result: dict) -> list[str]:
 
     def cells(prefix: str) -> list:
         rows = [result["results"][f"{prefix}.{workload}"] for workload in workloads]
-        return [value for row in rows
-                for value in (with_spread(row["median_us"], [row["min_us"], row["max_us"]]), f"{row['flushes']:g}")]
+        return [
+            value
+            for row in rows
+            for value in (with_spread(row["median_us"], [row["min_us"], row["max_us"]]), f"{row['flushes']:g}")
+        ]
 
-    return [f"Values are per file. One `fsync` causes two flushes of the loop device. {RANGE_NOTE}",
-            table(["durability", *(title for label in workloads.values() for title in (f"{label}, µs", "flushes"))],
-                  ([f"{name}, `{mode}`", *cells(f"{name.lower()}.{mode}")]
-                   for name in ("XFS", "ext4") for mode in ("none", "atomic", "sync")))]
+    return [
+        f"Values are per file. One `fsync` causes two flushes of the loop device. {RANGE_NOTE}",
+        table(
+            ["durability", *(title for label in workloads.values() for title in (f"{label}, µs", "flushes"))],
+            (
+                [f"{name}, `{mode}`", *cells(f"{name.lower()}.{mode}")]
+                for name in ("XFS", "ext4")
+                for mode in ("none", "atomic", "sync")
+            ),
+        ),
+    ]
 
 
 def volumes(result: dict) -> list[str]:
-    return ["NFS and SMB run in a User-mode Linux guest, where system calls are slow. "
-            "Only our module syncs its writes.",
-            table(["volume and call", "ours, µs", "upstream, µs", "ours / upstream"],
-                  ([f"`{name}`", row["ours_us"], row["upstream_us"], with_spread(row["over_upstream"], row["spread"])]
-                   for name, row in result["results"].items()))]
+    return [
+        "NFS and SMB run in a User-mode Linux guest, where system calls are slow. Only our module syncs its writes.",
+        table(
+            ["volume and call", "ours, µs", "upstream, µs", "ours / upstream"],
+            (
+                [f"`{name}`", row["ours_us"], row["upstream_us"], with_spread(row["over_upstream"], row["spread"])]
+                for name, row in result["results"].items()
+            ),
+        ),
+    ]
 
 
 def mirror(result: dict) -> list[str]:
-    return [figures(result, Row("lag at the 99th percentile, s", "lag_p99_seconds", target="<= 2"),
-                    Row("write time, with / without a backup", "write_ratio_p50", target="<= 1.1"),
-                    Row("requests to the backup per write", "requests_per_write"))]
+    return [
+        figures(
+            result,
+            Row("lag at the 99th percentile, s", "lag_p99_seconds", target="<= 2"),
+            Row("write time, with / without a backup", "write_ratio_p50", target="<= 1.1"),
+            Row("requests to the backup per write", "requests_per_write"),
+        )
+    ]
 
 
 def fence(result: dict) -> list[str]:
     events = {"shutdown": "the file system shuts down", "freeze": "`fsfreeze`", "drain": "`ragfs disk drain`"}
-    return [table(["event", "p99 before, ms", "p99 during, ms", "slowest before, ms", "slowest during, ms"], (
-        [label, *(result[event][phase][key] for key in ("p99_ms", "slowest_ms") for phase in ("before", "during"))]
-        for event, label in events.items()))]
+    return [
+        table(
+            ["event", "p99 before, ms", "p99 during, ms", "slowest before, ms", "slowest during, ms"],
+            (
+                [
+                    label,
+                    *(result[event][phase][key] for key in ("p99_ms", "slowest_ms") for phase in ("before", "during")),
+                ]
+                for event, label in events.items()
+            ),
+        )
+    ]
 
 
 def grep(result: dict) -> list[str]:
     def rows(name: str, label: str, target: str) -> list[Row]:
-        return [*(Row(f"{label}, {kind} pattern, ms", key := f"{name}_{kind.lower()}", f"{key}_ragfs_ms",
-                      f"{key}_ripgrep_ms") for kind in ("literal", "regex", "Chinese")),
-                Row(f"{label}, the worst of these", f"{name}_over_ripgrep", target=target)]
+        return [
+            *(
+                Row(
+                    f"{label}, {kind} pattern, ms",
+                    key := f"{name}_{kind.lower()}",
+                    f"{key}_ragfs_ms",
+                    f"{key}_ripgrep_ms",
+                )
+                for kind in ("literal", "regex", "Chinese")
+            ),
+            Row(f"{label}, the worst of these", f"{name}_over_ripgrep", target=target),
+        ]
 
-    return [f"Local files: {result['cli_files']:,}. Files in S3: {result['cached_files']:,}.",
-            comparison(result, rows("cli", "`ragfs grep`", "<= 1.1") + rows("cached", "server", "<= 0.5"), "ripgrep")]
+    return [
+        f"Local files: {result['cli_files']:,}. Files in S3: {result['cached_files']:,}.",
+        comparison(result, rows("cli", "`ragfs grep`", "<= 1.1") + rows("cached", "server", "<= 0.5"), "ripgrep"),
+    ]
 
 
 def large_tree(result: dict) -> list[str]:
-    return [f"Files: {result['files']:,}. Cache: {result['cache_mib']} MiB. Upload: {result['upload_mib']:,} MiB. "
-            f"Concurrent clients: {result['clients']}.",
-            table(["step", "seconds", "peak memory so far, MiB"],
-                  ([name.replace("_", " "), step["seconds"], step["peak_mib"]]
-                   for name, step in result["steps"].items())),
-            figures(result, Row("peak memory beyond the cache, MiB", "peak_rss_over_cache_mib", target="<= 256"))]
+    return [
+        f"Files: {result['files']:,}. Cache: {result['cache_mib']} MiB. Upload: {result['upload_mib']:,} MiB. "
+        f"Concurrent clients: {result['clients']}.",
+        table(
+            ["step", "seconds", "peak memory so far, MiB"],
+            ([name.replace("_", " "), step["seconds"], step["peak_mib"]] for name, step in result["steps"].items()),
+        ),
+        figures(result, Row("peak memory beyond the cache, MiB", "peak_rss_over_cache_mib", target="<= 256")),
+    ]

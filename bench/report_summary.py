@@ -19,8 +19,9 @@ RATIOS = [
     Ratio("openviking", "upstream", "OpenViking on S3: add a message", "rows.s3.session_add_message.ratios.default"),
     Ratio("openviking", "upstream", "OpenViking on S3: list sessions", "rows.s3.session_list.ratios.default"),
     Ratio("openviking", "upstream", "OpenViking on a disk: read", "rows.local.read.ratios.default"),
-    Ratio("openviking", "upstream", "OpenViking on a disk: add a message",
-          "rows.local.session_add_message.ratios.default"),
+    Ratio(
+        "openviking", "upstream", "OpenViking on a disk: add a message", "rows.local.session_add_message.ratios.default"
+    ),
     Ratio("openviking", "upstream", "OpenViking on a disk: first grep", "rows.local.cold_grep.ratios.default"),
     Ratio("python", "upstream", "Python on a disk: repeated read", "read_speedup"),
     Ratio("python", "upstream", "Python on a disk: first read", "first_read_speedup"),
@@ -58,6 +59,11 @@ def summary(entries: dict) -> str:
         divisor = look_up(entries, ratio.benchmark, ratio.divisor_key) if ratio.divisor_key else 1
         if value and divisor:
             speed = divisor / value if ratio.is_time else value / divisor
-            rows.append([f"[{ratio.label}](#{ratio.benchmark})", ratio.peer,
-                         f"{number(speed)}×{', **slower**' if speed < 1 else ''}"])
+            rows.append(
+                [
+                    f"[{ratio.label}](#{ratio.benchmark})",
+                    ratio.peer,
+                    f"{number(speed)}×{', **slower**' if speed < 1 else ''}",
+                ]
+            )
     return table(["work", "peer", "our speed / the peer's"], rows)

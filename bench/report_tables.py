@@ -59,8 +59,13 @@ def comparison(result: dict, rows: Iterable[Row], peer: str = "", column: str = 
     def cells(row: Row) -> list:
         if result.get(row.key) is None:
             return [row.label, "", "", "not measured", row.target]
-        return [row.label, result.get(row.ours), result.get(row.peer), cell(result, row.key),
-                verdict(result[row.key], result.get("spread", {}).get(row.key), row.target)]
+        return [
+            row.label,
+            result.get(row.ours),
+            result.get(row.peer),
+            cell(result, row.key),
+            verdict(result[row.key], result.get("spread", {}).get(row.key), row.target),
+        ]
 
     return table(["measurement", "RAGFS", peer, column.replace("peer", peer), "target"], map(cells, rows))
 

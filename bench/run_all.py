@@ -16,8 +16,9 @@ from declarations import BENCHMARKS
 
 
 def git(*arguments: str) -> str:
-    return subprocess.run(["git", *arguments], cwd=report.ROOT, capture_output=True, text=True,
-                          check=False).stdout.strip()
+    return subprocess.run(
+        ["git", *arguments], cwd=report.ROOT, capture_output=True, text=True, check=False
+    ).stdout.strip()
 
 
 def commit() -> str:
@@ -30,10 +31,14 @@ def commit() -> str:
 def machine() -> dict:
     processors = Path("/proc/cpuinfo").read_text()
     model = re.search(r"^model name\s*: (.*)", processors, re.MULTILINE)
-    return {"cpu": model[1] if model else platform.machine(), "cpus": len(os.sched_getaffinity(0)),
-            "virtual": " hypervisor" in processors,
-            "memory_gib": round(os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / 2**30),
-            "system": platform.freedesktop_os_release()["PRETTY_NAME"], "kernel": platform.release().partition("-")[0]}
+    return {
+        "cpu": model[1] if model else platform.machine(),
+        "cpus": len(os.sched_getaffinity(0)),
+        "virtual": " hypervisor" in processors,
+        "memory_gib": round(os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE") / 2**30),
+        "system": platform.freedesktop_os_release()["PRETTY_NAME"],
+        "kernel": platform.release().partition("-")[0],
+    }
 
 
 def measure(name: str, mode: str) -> dict:
@@ -41,8 +46,9 @@ def measure(name: str, mode: str) -> dict:
     entry = {"mode": mode, "commit": commit(), "date": datetime.date.today().isoformat(), "machine": machine()}
     command = [report.ROOT / "bench/run", name, *(["--quick"] if mode == "quick" else [])]
     last_line = ""
-    with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True,
-                          errors="replace") as process:
+    with subprocess.Popen(
+        command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True, errors="replace"
+    ) as process:
         for last_line in process.stdout:
             print(last_line, end="", flush=True)
     if process.returncode != 0:
@@ -54,15 +60,19 @@ def measure(name: str, mode: str) -> dict:
 
 
 def parse_options():
-    parser = argparse.ArgumentParser(prog="bench/run all", description=__doc__,
-                                     epilog=f"Order: {', '.join(BENCHMARKS)}.")
+    parser = argparse.ArgumentParser(
+        prog="bench/run all", description=__doc__, epilog=f"Order: {', '.join(BENCHMARKS)}."
+    )
     names = {"nargs": "+", "choices": list(BENCHMARKS), "default": [], "metavar": "NAME"}
     parser.add_argument("--quick", action="store_true", help="run the short form of each benchmark")
     parser.add_argument("--full", **names, help="with --quick: run these benchmarks at full length")
     parser.add_argument("--skip", **names, help="do not run these benchmarks")
     parser.add_argument("--only", **names, help="run only these benchmarks, and keep the other stored results")
-    parser.add_argument("--resume", action="store_true",
-                        help="keep the stored results, and run only the benchmarks that are missing or have failed")
+    parser.add_argument(
+        "--resume",
+        action="store_true",
+        help="keep the stored results, and run only the benchmarks that are missing or have failed",
+    )
     return parser.parse_args()
 
 

@@ -64,16 +64,26 @@ def accepts_calls(member, signature: str) -> bool:
     our_order, ours = parameters(re.sub(r"\$|: [^,=)]+", "", text))
     their_order, theirs = parameters(signature)
     # PyO3 shows a default that is not a plain literal as an ellipsis.
-    return (our_order[:len(their_order)] == their_order
-            and all(name in theirs for name, default in ours.items() if default is None)
-            and all(name in ours and (default in (None, ours[name]) or (default == "Ellipsis" and ours[name]))
-                    for name, default in theirs.items()))
+    return (
+        our_order[: len(their_order)] == their_order
+        and all(name in theirs for name, default in ours.items() if default is None)
+        and all(
+            name in ours and (default in (None, ours[name]) or (default == "Ellipsis" and ours[name]))
+            for name, default in theirs.items()
+        )
+    )
 
 
 def interface_of(bundled: str, prelude: str = "") -> dict[str, str | None]:
     """The signature of each member of the module in the file `bundled`. The code `prelude` runs first."""
-    child = subprocess.run([sys.executable, "-I", "-c", prelude + DESCRIBE, bundled, *sys.path], check=False,
-                           stdin=subprocess.DEVNULL, capture_output=True, errors="replace", timeout=TIMEOUT_S)
+    child = subprocess.run(
+        [sys.executable, "-I", "-c", prelude + DESCRIBE, bundled, *sys.path],
+        check=False,
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        errors="replace",
+        timeout=TIMEOUT_S,
+    )
     answer = re.search(r"^interface (\{.*\})$", child.stdout, re.MULTILINE)
     if not answer:
         raise ImportError(child.stderr.strip().rpartition("\n")[2])
@@ -132,13 +142,17 @@ def decide(module, importing: bool) -> tuple[str, str]:
     if not bundled:
         return "stop", f"{problem} OpenViking has no module of its own. {advice}"
     if os.environ.get("RAGFS_CONFIG"):
-        return "stop", (f"{problem} OpenViking's own module would ignore the settings in RAGFS_CONFIG. {advice} "
-                        "To run without these settings, unset RAGFS_CONFIG.")
+        return "stop", (
+            f"{problem} OpenViking's own module would ignore the settings in RAGFS_CONFIG. {advice} "
+            "To run without these settings, unset RAGFS_CONFIG."
+        )
     if not importing:
         return "stop", f"{problem} OpenViking cannot load its own module, as ragfs_python was imported first. {advice}"
-    return "fall back", (f"{problem} OpenViking will load its own module. The backups that ragfs-python maintains "
-                         "stop. Replicas that still use ragfs-python see this server's writes as outside changes, "
-                         f"which can take up to a day to appear. {advice}")
+    return "fall back", (
+        f"{problem} OpenViking will load its own module. The backups that ragfs-python maintains "
+        "stop. Replicas that still use ragfs-python see this server's writes as outside changes, "
+        f"which can take up to a day to appear. {advice}"
+    )
 
 
 def check(module, importing: bool) -> None:

@@ -16,8 +16,13 @@ sys.path.append(str(Path(__file__).resolve().parents[1] / "python"))
 from version_check import SUPPORTED_VERSIONS, interface_of
 
 # These show changes that signatures do not, such as new keys of a dict.
-CALLERS = ("openviking/pyagfs/*.py", "*/utils/agfs_utils.py", "*/storage/errors.py",
-           "openviking_cli/utils/config/agfs_config.py", "openviking_cli/utils/config/git_config.py")
+CALLERS = (
+    "openviking/pyagfs/*.py",
+    "*/utils/agfs_utils.py",
+    "*/storage/errors.py",
+    "openviking_cli/utils/config/agfs_config.py",
+    "openviking_cli/utils/config/git_config.py",
+)
 # The module imports its exceptions from OpenViking, whose dependencies are not installed.
 STUBS = """
 import sys, types
@@ -30,8 +35,18 @@ sys.modules.update({"openviking" + name: stub for name in ("", ".pyagfs", ".stor
 def unpack(release: str, scratch: str) -> Path:
     if Path(release).is_dir():
         return Path(release)
-    command = [sys.executable, "-m", "pip", "download", "--quiet", "--no-deps", "--only-binary=:all:",
-               "--dest", scratch, f"openviking=={release}"]
+    command = [
+        sys.executable,
+        "-m",
+        "pip",
+        "download",
+        "--quiet",
+        "--no-deps",
+        "--only-binary=:all:",
+        "--dest",
+        scratch,
+        f"openviking=={release}",
+    ]
     if subprocess.run(command, check=False).returncode != 0:
         sys.exit(f"cannot download OpenViking {release}. Check the version, and use a Python that has pip.")
     with zipfile.ZipFile(next(Path(scratch).glob("*.whl"))) as wheel:
@@ -48,8 +63,10 @@ def describe(release: str) -> dict[str, list[str]]:
             sys.exit(f"OpenViking {release} has no module in openviking/lib")
         members = sorted(name + (signature or "") for name, signature in interface_of(str(module), STUBS).items())
         files = sorted(file for pattern in CALLERS for file in package.glob(pattern))
-        return {"ragfs_python": members,
-                **{str(file.relative_to(package)): file.read_text().splitlines() for file in files}}
+        return {
+            "ragfs_python": members,
+            **{str(file.relative_to(package)): file.read_text().splitlines() for file in files},
+        }
 
 
 def main() -> None:
@@ -61,8 +78,9 @@ def main() -> None:
     if old == new:
         print("The module's interface and its callers are unchanged.")
     for name in old | new:
-        for line in difflib.unified_diff(old.get(name, []), new.get(name, []), f"{options.since}/{name}",
-                                         f"{options.release}/{name}", lineterm=""):
+        for line in difflib.unified_diff(
+            old.get(name, []), new.get(name, []), f"{options.since}/{name}", f"{options.release}/{name}", lineterm=""
+        ):
             print(line)
 
 

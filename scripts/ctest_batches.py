@@ -75,15 +75,19 @@ class Batch:
             return " ".join(f"[==[{';'.join(value) if isinstance(value, list) else value}]==]" for value in values)
 
         settings = " ".join(quoted(*setting) for setting in properties.items())
-        return (f"add_test({quoted(self.name, *launcher, *self.command())})\n"
-                f"set_tests_properties({quoted(self.name)} PROPERTIES {settings})\n")
+        return (
+            f"add_test({quoted(self.name, *launcher, *self.command())})\n"
+            f"set_tests_properties({quoted(self.name)} PROPERTIES {settings})\n"
+        )
 
     def results(self, of_process: str) -> dict[str, str]:
         if len(self.tests) == 1:
             return {self.name: of_process}
         by_name = outcomes(self.report)
-        results = {test["name"]: by_name.get(selector(test).split("::" if is_pytest(test) else ".", 1)[1], "failed")
-                   for test in self.tests}
+        results = {
+            test["name"]: by_name.get(selector(test).split("::" if is_pytest(test) else ".", 1)[1], "failed")
+            for test in self.tests
+        }
         # A sanitizer can fail the process after all of its cases have passed.
         is_explained = of_process == "passed" or "failed" in results.values()
         return results if is_explained else dict.fromkeys(results, "failed")
@@ -96,8 +100,11 @@ def make_batches(tests: list[dict], folder: Path) -> list[Batch]:
         if (is_pytest(test) or "batched" in test["labels"]) and not {"full", "slow"} & test["labels"]:
             key = re.match(r"[^.]+[.][^.]+", key)[0]  # FOLDER.FILE or PROGRAM.SUITE
         groups[key, frozenset(test["labels"])].append(test)
-    parts = [group[start:start + MAX_BATCH_CASES] for group in groups.values()
-             for start in range(0, len(group), MAX_BATCH_CASES)]
+    parts = [
+        group[start : start + MAX_BATCH_CASES]
+        for group in groups.values()
+        for start in range(0, len(group), MAX_BATCH_CASES)
+    ]
     return [Batch(part, folder / f"{number}.xml") for number, part in enumerate(parts)]
 
 
@@ -123,8 +130,21 @@ def run_tests(build: Path, tests: list[dict]) -> dict[str, str]:
     (folder / "CTestTestfile.cmake").write_text("".join(batch.registration(launcher) for batch in batches))
     # More jobs than cores, because many tests wait for a server.
     jobs = os.environ.get("CTEST_PARALLEL_LEVEL") or str(len(os.sched_getaffinity(0)) + 2)
-    subprocess.run(["ctest", "--progress", "--output-on-failure", "--no-label-summary", "--parallel", jobs,
-                    "--output-junit", "junit.xml"], cwd=folder, stdin=subprocess.DEVNULL, check=False)
+    subprocess.run(
+        [
+            "ctest",
+            "--progress",
+            "--output-on-failure",
+            "--no-label-summary",
+            "--parallel",
+            jobs,
+            "--output-junit",
+            "junit.xml",
+        ],
+        cwd=folder,
+        stdin=subprocess.DEVNULL,
+        check=False,
+    )
     processes = outcomes(folder / "junit.xml")
     results = {}
     for batch in batches:
@@ -136,5 +156,8 @@ def failed_outputs(build: Path) -> list[str]:
     """The name and the last lines of each batch that failed in the latest run_tests()."""
     report = build / "batches" / "junit.xml"
     cases = ElementTree.parse(report).iter("testcase") if report.exists() else []
-    return ["\n".join([f"--- {case.get('name')}", *case.findtext("system-out", "").splitlines()[-MAX_REPEATED_LINES:]])
-            for case in cases if case.get("status") == "fail"]
+    return [
+        "\n".join([f"--- {case.get('name')}", *case.findtext("system-out", "").splitlines()[-MAX_REPEATED_LINES:]])
+        for case in cases
+        if case.get("status") == "fail"
+    ]

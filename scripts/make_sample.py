@@ -15,48 +15,88 @@ from pathlib import Path
 ACCOUNT = "default"  # the tenant: the first component of every path
 # Fictional content. Each topic maps to (description, {section: page titles}).
 TOPICS = {
-    "harbour-api": ("the HTTP interface of the Harbour booking service", {
-        "guides": ["authentication", "pagination", "webhooks", "rate limits", "errors", "idempotency", "versioning"],
-        "reference": ["berths", "bookings", "vessels", "tariffs", "invoices", "events", "users", "reports"],
-        "tutorials": ["first booking", "changing a berth", "monthly invoices", "listening for events"]}),
-    "tidepool": ("a small time-series database written for tide gauges", {
-        "design": ["storage layout", "compaction", "write path", "read path", "retention", "replication"],
-        "operations": ["backup", "restore", "upgrade", "disk full", "slow queries", "monitoring", "capacity"],
-        "language": ["select", "window functions", "joins", "interpolation", "units"]}),
-    "lantern-cli": ("the command line tool that deploys Lantern sites", {
-        "commands": ["init", "build", "preview", "deploy", "rollback", "logs", "secrets", "domains", "doctor"],
-        "concepts": ["sites", "environments", "builds", "previews", "caching"]}),
-    "field-handbook": ("how the survey team works in the field", {
-        "safety": ["weather", "first aid", "boats", "night work", "radio"],
-        "equipment": ["total station", "gauges", "drones", "batteries", "transport cases", "spare parts"],
-        "procedures": ["levelling a gauge", "reading a staff", "marking a point", "handing over data"]}),
+    "harbour-api": (
+        "the HTTP interface of the Harbour booking service",
+        {
+            "guides": [
+                "authentication",
+                "pagination",
+                "webhooks",
+                "rate limits",
+                "errors",
+                "idempotency",
+                "versioning",
+            ],
+            "reference": ["berths", "bookings", "vessels", "tariffs", "invoices", "events", "users", "reports"],
+            "tutorials": ["first booking", "changing a berth", "monthly invoices", "listening for events"],
+        },
+    ),
+    "tidepool": (
+        "a small time-series database written for tide gauges",
+        {
+            "design": ["storage layout", "compaction", "write path", "read path", "retention", "replication"],
+            "operations": ["backup", "restore", "upgrade", "disk full", "slow queries", "monitoring", "capacity"],
+            "language": ["select", "window functions", "joins", "interpolation", "units"],
+        },
+    ),
+    "lantern-cli": (
+        "the command line tool that deploys Lantern sites",
+        {
+            "commands": ["init", "build", "preview", "deploy", "rollback", "logs", "secrets", "domains", "doctor"],
+            "concepts": ["sites", "environments", "builds", "previews", "caching"],
+        },
+    ),
+    "field-handbook": (
+        "how the survey team works in the field",
+        {
+            "safety": ["weather", "first aid", "boats", "night work", "radio"],
+            "equipment": ["total station", "gauges", "drones", "batteries", "transport cases", "spare parts"],
+            "procedures": ["levelling a gauge", "reading a staff", "marking a point", "handing over data"],
+        },
+    ),
 }
 PEOPLE = ["ada", "bruno", "chen", "dalia", "emre"]
-AGENTS = {"planner": "breaks a request into steps", "librarian": "finds and organizes documents",
-          "reviewer": "reads changes and asks questions"}
+AGENTS = {
+    "planner": "breaks a request into steps",
+    "librarian": "finds and organizes documents",
+    "reviewer": "reads changes and asks questions",
+}
 MEMORY_KINDS = {
     "preferences": ["editor", "language of answers", "length of answers", "code style", "working hours"],
     "entities": ["the north jetty", "gauge 14", "the billing migration", "the spring release", "the new intern"],
     "events": ["outage in March", "move to the new office", "audit", "storm week", "first customer"],
 }
 SKILLS = ["summarise a thread", "compare two versions", "plan a survey", "write release notes", "triage a report"]
-OPENINGS = ["In short, {s} is handled in one place.", "Start here when {s} behaves differently from what you expect.",
-            "{S} has three parts, and most questions concern the second.", "This page was last checked in the autumn.",
-            "{S} changed in the last release; the old way still works."]
-BODY = ["Set the limit first, then the deadline: the other order costs one retry.",
-        "A request without a deadline waits forever, so give it one.",
-        "The default suits a few hundred items; above that, raise it in steps of two.",
-        "Names are compared byte by byte, capitals included.",
-        "When it fails, the message names the field, the value and what is allowed.",
-        "Keep the previous copy until the new one was read back once.",
-        "Both sides count from one, and the last item is included.",
-        "Nothing is deleted here; old entries are marked and swept at night.",
-        "Ask in the channel before touching the second machine.",
-        "The numbers in the table are from one afternoon, not from a benchmark.",
-        "Most of the time is spent waiting for the slowest disk.",
-        "An empty answer and a missing one are different things; check which you have."]
-STEPS = ["read the current value", "write the new one beside it", "compare the two", "switch over",
-         "watch the log for a minute", "remove the old one", "tell whoever is on call"]
+OPENINGS = [
+    "In short, {s} is handled in one place.",
+    "Start here when {s} behaves differently from what you expect.",
+    "{S} has three parts, and most questions concern the second.",
+    "This page was last checked in the autumn.",
+    "{S} changed in the last release; the old way still works.",
+]
+BODY = [
+    "Set the limit first, then the deadline: the other order costs one retry.",
+    "A request without a deadline waits forever, so give it one.",
+    "The default suits a few hundred items; above that, raise it in steps of two.",
+    "Names are compared byte by byte, capitals included.",
+    "When it fails, the message names the field, the value and what is allowed.",
+    "Keep the previous copy until the new one was read back once.",
+    "Both sides count from one, and the last item is included.",
+    "Nothing is deleted here; old entries are marked and swept at night.",
+    "Ask in the channel before touching the second machine.",
+    "The numbers in the table are from one afternoon, not from a benchmark.",
+    "Most of the time is spent waiting for the slowest disk.",
+    "An empty answer and a missing one are different things; check which you have.",
+]
+STEPS = [
+    "read the current value",
+    "write the new one beside it",
+    "compare the two",
+    "switch over",
+    "watch the log for a minute",
+    "remove the old one",
+    "tell whoever is on call",
+]
 
 
 class Writer:
@@ -78,8 +118,11 @@ class Writer:
 
     def page_text(self, title: str, about: str) -> str:
         opening = self.pick(OPENINGS, 1)[0].format(s=title, S=title[:1].upper() + title[1:])
-        parts = [f"# {title.capitalize()}", f"{opening} It belongs to {about}.",
-                 " ".join(self.pick(BODY, self.random.randint(2, 5)))]
+        parts = [
+            f"# {title.capitalize()}",
+            f"{opening} It belongs to {about}.",
+            " ".join(self.pick(BODY, self.random.randint(2, 5))),
+        ]
         if self.random.random() < 0.6:
             steps = self.pick(STEPS, self.random.randint(3, 5))
             parts.append("## Steps\n" + "\n".join(f"{n}. {step}" for n, step in enumerate(steps, 1)))
@@ -94,8 +137,10 @@ class Writer:
         """Writes the .abstract.md and .overview.md of `folder`, which an agent reads before the other files."""
         self.write_file(f"{folder}/.abstract.md", f"{about[:1].upper()}{about[1:]}.")
         entries = "\n".join(f"- `{child}`: {self.pick(BODY, 1)[0]}" for child in children)
-        self.write_file(f"{folder}/.overview.md", f"# Overview\n\nThis directory holds {about}.\n\n"
-                        f"{' '.join(self.pick(BODY, 2))}\n\n## Contents\n{entries}")
+        self.write_file(
+            f"{folder}/.overview.md",
+            f"# Overview\n\nThis directory holds {about}.\n\n{' '.join(self.pick(BODY, 2))}\n\n## Contents\n{entries}",
+        )
 
     def write_pages(self, folder: str, about: str, titles: list[str]) -> None:
         names = [title.replace(" ", "-") + ".md" for title in titles]
@@ -116,8 +161,9 @@ def write_people(writer: Writer) -> None:
     for person in PEOPLE:
         for kind, titles in MEMORY_KINDS.items():
             writer.write_pages(f"user/{person}/memories/{kind}", f"memories about {person}: {kind}", titles)
-        writer.write_file(f"user/{person}/memories/profile.md",
-                          writer.page_text(f"{person}'s profile", f"memories about {person}"))
+        writer.write_file(
+            f"user/{person}/memories/profile.md", writer.page_text(f"{person}'s profile", f"memories about {person}")
+        )
         writer.write_summaries(f"user/{person}/memories", f"memories about {person}", [*MEMORY_KINDS, "profile.md"])
         writer.write_summaries(f"user/{person}", f"the space of {person}", ["memories"])
     writer.write_summaries("user", "one space for each person", PEOPLE)
@@ -129,10 +175,14 @@ def write_agents(writer: Writer) -> None:
             folder = f"agent/{agent}/skills/{skill.replace(' ', '-')}"
             writer.write_file(f"{folder}/SKILL.md", writer.page_text(skill, f"the skills of the {agent}"))
             writer.write_summaries(folder, f"instructions for the {agent} to {skill}", ["SKILL.md"])
-        writer.write_summaries(f"agent/{agent}/skills", f"skills of the {agent}",
-                               [skill.replace(" ", "-") for skill in SKILLS])
-        writer.write_pages(f"agent/{agent}/memories/cases", f"cases that the {agent}, who {job}, has seen",
-                           ["a wrong unit", "two names for one thing", "a missing page", "an old link"])
+        writer.write_summaries(
+            f"agent/{agent}/skills", f"skills of the {agent}", [skill.replace(" ", "-") for skill in SKILLS]
+        )
+        writer.write_pages(
+            f"agent/{agent}/memories/cases",
+            f"cases that the {agent}, who {job}, has seen",
+            ["a wrong unit", "two names for one thing", "a missing page", "an old link"],
+        )
         writer.write_summaries(f"agent/{agent}/memories", f"what the {agent} has learned", ["cases"])
         writer.write_summaries(f"agent/{agent}", f"the agent that {job}", ["skills", "memories"])
     writer.write_summaries("agent", "one space for each agent", list(AGENTS))
@@ -145,14 +195,17 @@ def write_sessions(writer: Writer) -> None:
         names.append(name)
         person, agent = writer.pick(PEOPLE, 1)[0], writer.pick(list(AGENTS), 1)[0]
         for part in range(1, writer.random.randint(2, 4) + 1):
-            lines = [f"**{speaker}**: {line}" for line in writer.pick(BODY, 4)
-                     for speaker in writer.pick([person, agent], 1)]
+            lines = [
+                f"**{speaker}**: {line}" for line in writer.pick(BODY, 4) for speaker in writer.pick([person, agent], 1)
+            ]
             writer.write_file(f"session/{name}/history/{part:03}.md", f"# Part {part}\n\n" + "\n\n".join(lines))
         writer.write_summaries(f"session/{name}/history", "the earlier parts of the conversation", ["001.md"])
-        writer.write_file(f"session/{name}/messages.md",
-                          f"# {person} with {agent}\n\n" + " ".join(writer.pick(BODY, 3)))
-        writer.write_summaries(f"session/{name}", f"a conversation between {person} and the {agent}",
-                               ["messages.md", "history"])
+        writer.write_file(
+            f"session/{name}/messages.md", f"# {person} with {agent}\n\n" + " ".join(writer.pick(BODY, 3))
+        )
+        writer.write_summaries(
+            f"session/{name}", f"a conversation between {person} and the {agent}", ["messages.md", "history"]
+        )
     writer.write_summaries("session", "conversations, newest last", names)
 
 

@@ -60,9 +60,11 @@ class Stage:
 
 
 QUICK = [Stage("debug", ("quick",), ("quick_tests",))]
-INTEGRATION = [Stage("debug", ("integration", "release", "seeded")),
-               Stage("asan", ("core", "smoke"), ("core_tests", "smoke_tests")),
-               Stage("tsan", ("core",), ("core_tests",))]
+INTEGRATION = [
+    Stage("debug", ("integration", "release", "seeded")),
+    Stage("asan", ("core", "smoke"), ("core_tests", "smoke_tests")),
+    Stage("tsan", ("core",), ("core_tests",)),
+]
 ALL_LEVELS = [Stage("debug", ("quick", "integration", "full"))]
 PARTS = {
     "long": Stage("debug", ("quick", "integration")),
@@ -75,10 +77,18 @@ PARTS = {
 
 def parse_arguments(argv: list[str]) -> argparse.Namespace:
     """Returns the options, with `stages` to run and the `patterns` that select tests."""
-    parser = argparse.ArgumentParser(prog="./test", description="Builds and runs the tests of RAGFS.", epilog=HELP,
-                                     formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("words", nargs="*", metavar="PART|PATTERN",
-                        help="a part, or a case-insensitive regular expression for test names and labels")
+    parser = argparse.ArgumentParser(
+        prog="./test",
+        description="Builds and runs the tests of RAGFS.",
+        epilog=HELP,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+    )
+    parser.add_argument(
+        "words",
+        nargs="*",
+        metavar="PART|PATTERN",
+        help="a part, or a case-insensitive regular expression for test names and labels",
+    )
     level = parser.add_mutually_exclusive_group()
     level.add_argument("--integration", action="store_true", help="run the second level")
     level.add_argument("--full", action="store_true", help="run everything at full length")
@@ -157,8 +167,11 @@ def build_release(tests: list[dict]) -> None:
     if wheel_test and "RAGFS_TEST_WHEEL_IS_BUILT" not in os.environ:
         python = wheel_test["command"][0]
         # Both steps take minutes on one core. If the installation fails, the first test repeats it and reports why.
-        with subprocess.Popen([python, "tests/upstream/openviking_environment.py"], stdout=sys.stderr,
-                              env=os.environ | {"PYTHONPATH": "tests"}):
+        with subprocess.Popen(
+            [python, "tests/upstream/openviking_environment.py"],
+            stdout=sys.stderr,
+            env=os.environ | {"PYTHONPATH": "tests"},
+        ):
             run_script("build_packages", "wheel", PYTHON=python)
         os.environ["RAGFS_TEST_WHEEL_IS_BUILT"] = "1"
 
@@ -192,8 +205,9 @@ def building_in_background(stages: list[Stage]):
     builds = [shlex.join(["scripts/build.sh", stage.preset, *stage.targets]) for stage in stages]
     # With the trap, the shell exits only after Ninja, so that the next build has the directory to itself.
     command = ["chrt", "--idle", "0", "sh", "-c", "trap exit TERM; " + " && ".join(builds)]
-    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
-                          start_new_session=True) as build:
+    with subprocess.Popen(
+        command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, start_new_session=True
+    ) as build:
         # With autogroups, the priority of a process counts only within its session; see sched(7).
         with contextlib.suppress(OSError):
             Path(f"/proc/{build.pid}/autogroup").write_text("19")

@@ -50,9 +50,19 @@ def running(command: list, home: Path, is_ready):
 def mooncake(home: Path):
     """Mooncake's client listens on all addresses, so the master and the client share a private network namespace."""
     is_root = os.geteuid() == 0
-    command = ["unshare", "-n" if is_root else "-rn", "sh", "-c", 'ip link set lo up && exec "$@"', "sh",
-               engine_package("mooncake/mooncake_master"), "--rpc_address=127.0.0.1", "--rpc_port=50051",
-               "--enable_offload=true", "--logtostderr"]
+    command = [
+        "unshare",
+        "-n" if is_root else "-rn",
+        "sh",
+        "-c",
+        'ip link set lo up && exec "$@"',
+        "sh",
+        engine_package("mooncake/mooncake_master"),
+        "--rpc_address=127.0.0.1",
+        "--rpc_port=50051",
+        "--enable_offload=true",
+        "--logtostderr",
+    ]
 
     def is_ready(pid):
         in_namespace = os.readlink(f"/proc/{pid}/ns/net") != os.readlink("/proc/self/ns/net")
@@ -60,13 +70,22 @@ def mooncake(home: Path):
 
     with running(command, home, is_ready) as master:
         python = home / "python"
-        python.write_text(f"#!/bin/sh\nexec nsenter -t {master.pid} -n {'' if is_root else '-U --preserve-credentials'}"
-                          f" '{installed_tool('venv/bin/python3')}' \"$@\"\n")
+        python.write_text(
+            f"#!/bin/sh\nexec nsenter -t {master.pid} -n {'' if is_root else '-U --preserve-credentials'}"
+            f" '{installed_tool('venv/bin/python3')}' \"$@\"\n"
+        )
         python.chmod(0o700)
         (home / "ssd").mkdir()
-        yield {"provider": "mooncake", "default_ttl_seconds": 600, "mooncake": {
-            "python": str(python), "master_server_addr": "127.0.0.1:50051", "global_segment_size": "16MiB",
-            "ssd_dir": f"{home}/ssd"}}
+        yield {
+            "provider": "mooncake",
+            "default_ttl_seconds": 600,
+            "mooncake": {
+                "python": str(python),
+                "master_server_addr": "127.0.0.1:50051",
+                "global_segment_size": "16MiB",
+                "ssd_dir": f"{home}/ssd",
+            },
+        }
 
 
 @contextlib.contextmanager
@@ -75,15 +94,29 @@ def yuanrong(home: Path, memory_mib: int = 64):
         pytest.skip(f"the plugin was not built; openYuanrong may have no wheel for Python {sys.version.split()[0]}")
     package = engine_package("yr/datasystem")
     with reserved_port() as port, reserved_port() as metadata_port:
-        command = ["env", f"LD_LIBRARY_PATH={package}/lib", package / "datasystem_worker",
-                   f"--worker_address=127.0.0.1:{port}", f"--master_address=127.0.0.1:{port}",
-                   f"--metastore_address=127.0.0.1:{metadata_port}", "--start_metastore_service=true",
-                   "--enable_distributed_master=false", f"--shared_memory_size_mb={memory_mib}",
-                   f"--log_dir={home}/log",
-                   f"--unix_domain_socket_dir={home}/s", f"--ready_check_path={home}/ready",
-                   f"--health_check_path={home}/healthy", f"--rocksdb_store_dir={home}/rocks",
-                   f"--monitor_config_file={home}/ds.config", "--rocksdb_write_mode=none", "--log_monitor=false",
-                   "--oc_thread_num=4", "--rpc_thread_num=4", "--sc_regular_socket_num=0", "--sc_stream_socket_num=0"]
+        command = [
+            "env",
+            f"LD_LIBRARY_PATH={package}/lib",
+            package / "datasystem_worker",
+            f"--worker_address=127.0.0.1:{port}",
+            f"--master_address=127.0.0.1:{port}",
+            f"--metastore_address=127.0.0.1:{metadata_port}",
+            "--start_metastore_service=true",
+            "--enable_distributed_master=false",
+            f"--shared_memory_size_mb={memory_mib}",
+            f"--log_dir={home}/log",
+            f"--unix_domain_socket_dir={home}/s",
+            f"--ready_check_path={home}/ready",
+            f"--health_check_path={home}/healthy",
+            f"--rocksdb_store_dir={home}/rocks",
+            f"--monitor_config_file={home}/ds.config",
+            "--rocksdb_write_mode=none",
+            "--log_monitor=false",
+            "--oc_thread_num=4",
+            "--rpc_thread_num=4",
+            "--sc_regular_socket_num=0",
+            "--sc_stream_socket_num=0",
+        ]
         with running(command, home, lambda _: (home / "ready").exists()):
             yield {"provider": "yuanrong", "yuanrong": {"port": port}}
 

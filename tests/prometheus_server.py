@@ -23,18 +23,28 @@ class PrometheusServer:
     """Scrapes each target (HOST:PORT) as the job "ragfs", and evaluates deploy/alerts.yml, once a second."""
 
     def __init__(self, *targets: str):
-        self.config = {"global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
-                       "rule_files": [str(ROOT / "deploy/alerts.yml")],
-                       "scrape_configs": [{"job_name": "ragfs", "static_configs": [{"targets": targets}]}]}
+        self.config = {
+            "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
+            "rule_files": [str(ROOT / "deploy/alerts.yml")],
+            "scrape_configs": [{"job_name": "ragfs", "static_configs": [{"targets": targets}]}],
+        }
 
     def __enter__(self):
         with contextlib.ExitStack() as stack:
             self.address = f"127.0.0.1:{stack.enter_context(reserved_port())}"
             home = Path(stack.enter_context(tempfile.TemporaryDirectory()))
             (home / "prometheus.yml").write_text(json.dumps(self.config))
-            process = stack.enter_context(subprocess.Popen(
-                [prometheus_tool("prometheus"), f"--config.file={home}/prometheus.yml", "--log.level=warn",
-                 f"--storage.tsdb.path={home}/data", f"--web.listen-address={self.address}"]))
+            process = stack.enter_context(
+                subprocess.Popen(
+                    [
+                        prometheus_tool("prometheus"),
+                        f"--config.file={home}/prometheus.yml",
+                        "--log.level=warn",
+                        f"--storage.tsdb.path={home}/data",
+                        f"--web.listen-address={self.address}",
+                    ]
+                )
+            )
             stack.callback(process.kill)
             assert wait_until(lambda: process.poll() is not None or self.is_ready()) and process.poll() is None
             self.resources = stack.pop_all()

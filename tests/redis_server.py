@@ -34,9 +34,24 @@ class RedisServer:
         """Starts the server. It loads the last snapshot that SAVE wrote, if there is one."""
         config = Path(self.dir, "redis.conf")
         config.write_text(self._config)
-        self.process = subprocess.Popen(["redis-server", config, "--port", str(self.port), "--bind", "127.0.0.1",
-                                         "--save", "", "--dir", self.dir, "--enable-debug-command", "local",
-                                         *self._arguments], stdout=subprocess.DEVNULL)
+        self.process = subprocess.Popen(
+            [
+                "redis-server",
+                config,
+                "--port",
+                str(self.port),
+                "--bind",
+                "127.0.0.1",
+                "--save",
+                "",
+                "--dir",
+                self.dir,
+                "--enable-debug-command",
+                "local",
+                *self._arguments,
+            ],
+            stdout=subprocess.DEVNULL,
+        )
         if not wait_until(lambda: self.cli("PING") == "PONG"):
             self.kill()
             raise RuntimeError("redis-server did not respond to PING")
@@ -65,9 +80,13 @@ class RedisServer:
 
     def cli(self, *arguments: str) -> str:
         """Runs a command with redis-cli and returns its stripped output."""
-        result = subprocess.run(["redis-cli", "-p", str(self.port), *arguments], capture_output=True, text=True,
-                                check=False,
-                                env={**os.environ, "REDISCLI_AUTH": self.password} if self.password else None)
+        result = subprocess.run(
+            ["redis-cli", "-p", str(self.port), *arguments],
+            capture_output=True,
+            text=True,
+            check=False,
+            env={**os.environ, "REDISCLI_AUTH": self.password} if self.password else None,
+        )
         return result.stdout.strip()
 
     def succeed(self, *arguments: str) -> None:

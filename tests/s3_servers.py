@@ -28,10 +28,22 @@ def serving(command: list, port: int, health_path: str = "/"):
 def minio_process(home: Path, port: int) -> ServerProcess:
     """An S3 server that verifies signatures and has the bucket "tree"."""
     (home / "data" / "tree").mkdir(parents=True)
-    command = ["env", "-i", f"HOME={home}", f"MINIO_ROOT_USER={KEY}", f"MINIO_ROOT_PASSWORD={SECRET}",
-               "MINIO_BROWSER=off", "MINIO_UPDATE=off", "MINIO_CI_CD=on", "MINIO_DOMAIN=localhost",
-               f"MINIO_KMS_SECRET_KEY={KMS_KEY}:{'A' * 43}=",
-               installed_tool("servers/bin/minio"), "server", f"--address=127.0.0.1:{port}", home / "data"]
+    command = [
+        "env",
+        "-i",
+        f"HOME={home}",
+        f"MINIO_ROOT_USER={KEY}",
+        f"MINIO_ROOT_PASSWORD={SECRET}",
+        "MINIO_BROWSER=off",
+        "MINIO_UPDATE=off",
+        "MINIO_CI_CD=on",
+        "MINIO_DOMAIN=localhost",
+        f"MINIO_KMS_SECRET_KEY={KMS_KEY}:{'A' * 43}=",
+        installed_tool("servers/bin/minio"),
+        "server",
+        f"--address=127.0.0.1:{port}",
+        home / "data",
+    ]
     return ServerProcess(command, lambda: responds(f"http://127.0.0.1:{port}/minio/health/cluster"))
 
 

@@ -35,9 +35,17 @@ def run(command: list, *, timeout: float | None = 300, stdin: str = "", env: dic
 
     `env` is added to the current environment.
     """
-    with subprocess.Popen(command, env={**os.environ, **(env or {})}, cwd=cwd, stdin=subprocess.PIPE,
-                          stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, errors="replace",
-                          start_new_session=True) as process:
+    with subprocess.Popen(
+        command,
+        env={**os.environ, **(env or {})},
+        cwd=cwd,
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        text=True,
+        errors="replace",
+        start_new_session=True,
+    ) as process:
         try:
             output, errors = process.communicate(stdin, timeout)
         finally:
@@ -50,7 +58,7 @@ def run(command: list, *, timeout: float | None = 300, stdin: str = "", env: dic
 def assert_no_sanitizer_report(log: str) -> None:
     """Checks the standard error of a server. A sanitizer's exit code looks like that of an ordinary failure."""
     report = re.search(r"(ERROR|WARNING): \w+Sanitizer|: runtime error: ", log)
-    assert not report, log[report.start():][:20000]
+    assert not report, log[report.start() :][:20000]
 
 
 def stress_seed(default: int) -> int:

@@ -110,8 +110,10 @@ class Objects:
 
     def listing(self, prefix: str, start: str, by_directory: bool) -> Iterator[tuple[str, str]]:
         """Yields the last key that each entry covers, and its XML."""
-        generated, added = (Cursor(count, key_at, max(prefix, start)) for count, key_at in
-                            ((self._count, self._key_at), (len(self._added), self._added.__getitem__)))
+        generated, added = (
+            Cursor(count, key_at, max(prefix, start))
+            for count, key_at in ((self._count, self._key_at), (len(self._added), self._added.__getitem__))
+        )
         while (key := min(generated.key, added.key)) != END and key.startswith(prefix):
             (generated if key == generated.key else added).advance()
             if not (value := self._changes.get(key, GENERATED)):
@@ -186,8 +188,10 @@ class SyntheticS3(LoopbackServer):
             client = headers.get("authorization", "").partition("Credential=")[2].partition("/")[0]
             request = Request(client, method, unquote(path[1:].partition("/")[2]), time.monotonic())
             status, fields, data = self._answer(request, dict(parse_qsl(query, keep_blank_values=True)), headers, body)
-            head = (f"HTTP/1.1 {status} -\r\nServer: MinIO\r\nDate: {http_time(time.time())}\r\n{fields}"
-                    f"Content-Length: {len(data)}\r\n\r\n")
+            head = (
+                f"HTTP/1.1 {status} -\r\nServer: MinIO\r\nDate: {http_time(time.time())}\r\n{fields}"
+                f"Content-Length: {len(data)}\r\n\r\n"
+            )
             if not query.startswith("versioning"):  # a mount asks once, and not at AWS
                 self.requests.append(request)
             if delay_s := self.delay_s(request):
@@ -226,7 +230,11 @@ class SyntheticS3(LoopbackServer):
         first, last = (int(text or size) for text in byte_range.removeprefix("bytes=").split("-"))
         if first >= size:
             return error(416, "InvalidRange")
-        return 206, f"{fields}Content-Range: bytes {first}-{min(last, size - 1)}/{size}\r\n", value.data[first:last + 1]
+        return (
+            206,
+            f"{fields}Content-Range: bytes {first}-{min(last, size - 1)}/{size}\r\n",
+            value.data[first : last + 1],
+        )
 
     def _put(self, key: str, headers: dict, body: bytes) -> tuple[int, str, bytes]:
         if source := headers.get("x-amz-copy-source"):

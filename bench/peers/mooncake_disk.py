@@ -25,9 +25,20 @@ INSIDE = "RAGFS_BENCH_NAMESPACE"
 
 def start_master(package: Path) -> subprocess.Popen:
     master = subprocess.Popen(
-        [package / "mooncake_master", "--rpc_address=127.0.0.1", f"--rpc_port={RPC_PORT}", "--metrics_host=127.0.0.1",
-         f"--metrics_port={METRICS_PORT}", "--default_kv_lease_ttl=1s", "--enable_offload=true",
-         "--offload_on_evict=true"], stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        [
+            package / "mooncake_master",
+            "--rpc_address=127.0.0.1",
+            f"--rpc_port={RPC_PORT}",
+            "--metrics_host=127.0.0.1",
+            f"--metrics_port={METRICS_PORT}",
+            "--default_kv_lease_ttl=1s",
+            "--enable_offload=true",
+            "--offload_on_evict=true",
+        ],
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.DEVNULL,
+    )
     deadline = time.monotonic() + DEADLINE_S
     while time.monotonic() < deadline:
         try:
@@ -49,20 +60,35 @@ def drop_page_cache(directory: Path) -> None:
 def main() -> None:
     if INSIDE not in os.environ:
         os.environ[INSIDE] = "1"
-        os.execvp("unshare", ["unshare", "-n", "sh", "-c", 'ip link set lo up && exec "$@"', "sh", sys.executable,
-                              *sys.argv])
+        os.execvp(
+            "unshare", ["unshare", "-n", "sh", "-c", 'ip link set lo up && exec "$@"', "sh", sys.executable, *sys.argv]
+        )
     directory = Path(sys.argv[1])
     value_bytes, objects, reads = map(int, sys.argv[2:5])
-    os.environ |= {"MOONCAKE_OFFLOAD_FILE_STORAGE_PATH": str(directory), "GLOG_minloglevel": "2",
-                   "MOONCAKE_OFFLOAD_LOCAL_BUFFER_SIZE_BYTES": str(64 << 20),
-                   "MOONCAKE_OFFLOAD_HEARTBEAT_INTERVAL_SECONDS": "1", "MOONCAKE_OFFLOAD_BUCKET_KEYS_LIMIT": "50"}
+    os.environ |= {
+        "MOONCAKE_OFFLOAD_FILE_STORAGE_PATH": str(directory),
+        "GLOG_minloglevel": "2",
+        "MOONCAKE_OFFLOAD_LOCAL_BUFFER_SIZE_BYTES": str(64 << 20),
+        "MOONCAKE_OFFLOAD_HEARTBEAT_INTERVAL_SECONDS": "1",
+        "MOONCAKE_OFFLOAD_BUCKET_KEYS_LIMIT": "50",
+    }
     import mooncake
     from mooncake.store import MooncakeDistributedStore
+
     master = start_master(Path(mooncake.__path__[0]))
     try:
         store = MooncakeDistributedStore()
-        code = store.setup("127.0.0.1", "P2PHANDSHAKE", SEGMENT_BYTES, 16 << 20, "tcp", "", f"127.0.0.1:{RPC_PORT}",
-                           enable_ssd_offload=True, ssd_offload_path=str(directory))
+        code = store.setup(
+            "127.0.0.1",
+            "P2PHANDSHAKE",
+            SEGMENT_BYTES,
+            16 << 20,
+            "tcp",
+            "",
+            f"127.0.0.1:{RPC_PORT}",
+            enable_ssd_offload=True,
+            ssd_offload_path=str(directory),
+        )
         if code != 0:
             raise RuntimeError(f"setup returned {code}")
         buffer = ctypes.create_string_buffer(b"v" * value_bytes, value_bytes)
@@ -83,7 +109,7 @@ def main() -> None:
         drop_page_cache(directory)
 
         # Skip the newest objects, which are still in memory.
-        old = keys[:max(len(keys) - 2 * SEGMENT_BYTES // value_bytes, len(keys) // 4)]
+        old = keys[: max(len(keys) - 2 * SEGMENT_BYTES // value_bytes, len(keys) // 4)]
         wanted = random.Random(7).sample(old, min(reads, len(old)))
         times = []
         for key in wanted:
@@ -92,11 +118,17 @@ def main() -> None:
             if bytes_read == value_bytes:
                 times.append((time.perf_counter_ns() - start) / 1000)
         times.sort()
-        print(json.dumps({
-            "fill_mib_per_s": round(value_bytes * objects / (1 << 20) / fill_s, 1),
-            "hit_p50_us": round(statistics.median(times), 1) if times else 0,
-            "hit_p99_us": round(times[len(times) * 99 // 100], 1) if times else 0,
-            "found": round(len(times) / len(wanted), 4)}), flush=True)
+        print(
+            json.dumps(
+                {
+                    "fill_mib_per_s": round(value_bytes * objects / (1 << 20) / fill_s, 1),
+                    "hit_p50_us": round(statistics.median(times), 1) if times else 0,
+                    "hit_p99_us": round(times[len(times) * 99 // 100], 1) if times else 0,
+                    "found": round(len(times) / len(wanted), 4),
+                }
+            ),
+            flush=True,
+        )
     finally:
         master.send_signal(signal.SIGTERM)
         master.wait(20)

@@ -41,8 +41,9 @@ from mooncake_network import (
 )
 
 # The values of ragfs_engine_v1_status.
-OK, MISS, TOO_SMALL, UNAVAILABLE, TIMEOUT, INVALID, INVALID_DATA, TOO_LARGE, FULL, NOT_SUPPORTED, EXISTS, INTERNAL = \
+OK, MISS, TOO_SMALL, UNAVAILABLE, TIMEOUT, INVALID, INVALID_DATA, TOO_LARGE, FULL, NOT_SUPPORTED, EXISTS, INTERNAL = (
     range(12)
+)
 PREFERRED = 1  # RAGFS_ENGINE_PREFERRED, a bit in Items.flags: evict this value last
 RESULT_FIELDS = 4  # the length of a Result
 
@@ -256,8 +257,9 @@ class Store:
         self.has_segment = segment_bytes > 0
         self.scratch = ctypes.create_string_buffer(64)  # for announce_segment()
         storage = "disk" if self.ssd_dir else "memory"
-        self.nodes = NodeProbe(self.client, self.store_module.ReplicateConfig(),
-                               storage if self.has_segment else "nothing")
+        self.nodes = NodeProbe(
+            self.client, self.store_module.ReplicateConfig(), storage if self.has_segment else "nothing"
+        )
         self.was_healthy = True
         probe_memory = ctypes.addressof(self.nodes.buffers), ctypes.sizeof(self.nodes.buffers)
         # RDMA transfers only registered memory. With TCP, registering saves a copy.
@@ -281,8 +283,9 @@ class Store:
         disk = {"enable_ssd_offload": True, "ssd_offload_path": self.ssd_dir} if self.ssd_dir else {}
         try:
             with captured_errors() as errors:
-                code = self.client.setup(host or routed, self.metadata, segment_bytes, buffer_bytes, protocol, device,
-                                         self.master, **disk)
+                code = self.client.setup(
+                    host or routed, self.metadata, segment_bytes, buffer_bytes, protocol, device, self.master, **disk
+                )
         except ValueError as error:
             raise InvalidOptions(f"the store's client rejected its configuration: {[*errors, error][0]}") from error
         if code == NO_OFFLOAD:
@@ -303,18 +306,24 @@ class Store:
     @staticmethod
     def load():
         # The client's default timeouts are too long for a cache.
-        for name, value in {"MC_RPC_TIMEOUT_MS": "500", "MC_RPC_CONNECT_TIMEOUT_MS": "500",
-                            "MC_STORE_CLIENT_SETUP_RETRIES": "1", "MC_TCP_PROGRESS_TIMEOUT_SEC": "1",
-                            "MC_TCP_STATUS_TIMEOUT_SEC": "1"}.items():
+        for name, value in {
+            "MC_RPC_TIMEOUT_MS": "500",
+            "MC_RPC_CONNECT_TIMEOUT_MS": "500",
+            "MC_STORE_CLIENT_SETUP_RETRIES": "1",
+            "MC_TCP_PROGRESS_TIMEOUT_SEC": "1",
+            "MC_TCP_STATUS_TIMEOUT_SEC": "1",
+        }.items():
             os.environ.setdefault(name, value)
         if "MC_LOG_LEVEL" not in os.environ:
             os.dup2(os.open(os.devnull, os.O_WRONLY), 2)  # it logs errors that callers receive anyway
         try:
             import mooncake.store as module
         except ImportError as error:
-            raise InvalidOptions(f"{sys.executable} has no Mooncake client ({error}); pip install "
-                                 "mooncake-transfer-engine-non-cuda==0.3.13.post1 there, or name an interpreter that "
-                                 "has it in mooncake.python") from error
+            raise InvalidOptions(
+                f"{sys.executable} has no Mooncake client ({error}); pip install "
+                "mooncake-transfer-engine-non-cuda==0.3.13.post1 there, or name an interpreter that "
+                "has it in mooncake.python"
+            ) from error
         return module
 
     @staticmethod
@@ -369,8 +378,10 @@ class Store:
         if RPC_FAILED in codes and self.master_responds(items.keys[0]):
             # The only other RPC of a get reads a node's SSD. An I/O error or a damaged file makes that RPC fail.
             codes = [READ_FAILED if code == RPC_FAILED else code for code in codes]
-        return flatten((OK, code, 0, 0) if code > 0 else self.handle_failed_get(code, *one)
-                       for code, *one in zip(codes, items.keys, items.addresses, items.capacities))
+        return flatten(
+            (OK, code, 0, 0) if code > 0 else self.handle_failed_get(code, *one)
+            for code, *one in zip(codes, items.keys, items.addresses, items.capacities)
+        )
 
     def get_codes_except(self, items: Items, lost: set[str]) -> list[int]:
         """The `lost` keys fail at once. A transfer from their node would delay the whole batch for a second."""
@@ -407,8 +418,9 @@ class Store:
             codes += self.client.batch_get_into(keys[part], addresses[part], capacities[part])
         return codes
 
-    def get_repeated(self, keys: list[str], addresses: Sequence[int], capacities: Sequence[int],
-                     last: dict[str, int]) -> list[int]:
+    def get_repeated(
+        self, keys: list[str], addresses: Sequence[int], capacities: Sequence[int], last: dict[str, int]
+    ) -> list[int]:
         """Works around duplicate keys: the store fills only the last buffer but reports success for all."""
         indexes = list(last.values())
         distinct = self.get_codes(list(last), [addresses[i] for i in indexes], [capacities[i] for i in indexes])
@@ -457,8 +469,12 @@ class Store:
         # An upsert alone is refused while the old value is queued for offloading. If that value is on an SSD, the new
         # one never gets there. A plain put would report success, but keep a value that a concurrent put has stored.
         self.force_remove([items.keys[i] for i in indexes])
-        done = self.client.batch_upsert_from([items.keys[i] for i in indexes], [items.addresses[i] for i in indexes],
-                                             [items.sizes[i] for i in indexes], config)
+        done = self.client.batch_upsert_from(
+            [items.keys[i] for i in indexes],
+            [items.addresses[i] for i in indexes],
+            [items.sizes[i] for i in indexes],
+            config,
+        )
         for i, code in zip(indexes, done):
             codes[i] = code
 
@@ -478,8 +494,10 @@ class Store:
                 break
             if pending:
                 time.sleep(BUSY_S)
-        return flatten((OK, 0, 0, 0) if codes[key] in (0, NOT_FOUND)
-                       else (self.put_status(codes[key]), 0, codes[key], 0) for key in items.keys)
+        return flatten(
+            (OK, 0, 0, 0) if codes[key] in (0, NOT_FOUND) else (self.put_status(codes[key]), 0, codes[key], 0)
+            for key in items.keys
+        )
 
     def erase_prefixes(self, items: Items, deadline: float) -> list[int]:
         """The size in each result counts the removed objects. Raises FilesRemain or Unreachable."""
@@ -489,16 +507,20 @@ class Store:
             raise Unreachable(f"the master returned error {min(counts)}")
         if self.candidates and not self.candidates.unmounted:  # EngineProvider reports a disk that is out of service
             if not any(counts) and mooncake_disk.has_only_other_namespaces(self.ssd_dir, items.keys):
-                raise FilesRemain(f"all files in {self.ssd_dir} belong to other namespaces; give this node the "
-                                  "`namespace` of the applications")
+                raise FilesRemain(
+                    f"all files in {self.ssd_dir} belong to other namespaces; give this node the "
+                    "`namespace` of the applications"
+                )
             self.erase_files(items.keys)
         others, unreadable = self.nodes.other_disks()
         problems = mooncake_purge.ask(self.client, others, items.keys, deadline)
         problems |= dict.fromkeys(unreadable, "it cannot be reached")
         if problems:
             nodes = ", ".join(f"{node} ({problem})" for node, problem in sorted(problems.items()))
-            raise FilesRemain(f"{sum(counts)} objects were removed, but files may remain on the storage node at "
-                              f"{nodes}; check that node, and repeat the purge")
+            raise FilesRemain(
+                f"{sum(counts)} objects were removed, but files may remain on the storage node at "
+                f"{nodes}; check that node, and repeat the purge"
+            )
         return flatten((OK, count, 0, 0) for count in counts)
 
     def erase_files(self, prefixes: list[str]) -> None:
@@ -512,8 +534,10 @@ class Store:
         """Returns the interval in seconds and the function of each task. A task may block, so each needs a thread."""
         tasks = [(1, self.expiry.erase_expired), (ANNOUNCE_S, self.announce_segment)]
         if self.ssd_dir:
-            tasks += [(self.reclaimer.INTERVAL_S, self.reclaimer.reclaim),
-                      (mooncake_purge.POLL_S, lambda: mooncake_purge.answer(self.client, self.erase_files))]
+            tasks += [
+                (self.reclaimer.INTERVAL_S, self.reclaimer.reclaim),
+                (mooncake_purge.POLL_S, lambda: mooncake_purge.answer(self.client, self.erase_files)),
+            ]
         return tasks
 
     def cancel_tasks(self) -> None:
@@ -548,8 +572,9 @@ class Store:
         keys = [f"ragfs:space:{uuid.uuid4().hex}" for _ in range(SPACE_PROBE_VALUES)]
 
         def has_room() -> bool:
-            codes = self.client.batch_put_from(keys, [ctypes.addressof(value)] * len(keys), [len(value)] * len(keys),
-                                               self.default_config)
+            codes = self.client.batch_put_from(
+                keys, [ctypes.addressof(value)] * len(keys), [len(value)] * len(keys), self.default_config
+            )
             self.force_remove(keys)
             return NO_SPACE not in codes
 

@@ -29,8 +29,18 @@ from collections.abc import Callable
 sys.dont_write_bytecode = True  # the installation directory must not change
 sys.path.insert(0, os.path.dirname(__file__))  # PYTHONSAFEPATH omits it
 from mooncake_adapter import (  # noqa: E402
-    INTERNAL, INVALID, MAX_KEYS, NOT_SUPPORTED, OK, RESULT_FIELDS, UNAVAILABLE,
-    FilesRemain, InvalidOptions, Items, Store, Unreachable,
+    INTERNAL,
+    INVALID,
+    MAX_KEYS,
+    NOT_SUPPORTED,
+    OK,
+    RESULT_FIELDS,
+    UNAVAILABLE,
+    FilesRemain,
+    InvalidOptions,
+    Items,
+    Store,
+    Unreachable,
 )
 
 WIRE_VERSION = 1
@@ -215,8 +225,8 @@ def read_frame(packet: bytes) -> tuple | None:
     header = HEADER.unpack_from(packet)
     if header[0] != MAGIC or header[1] != WIRE_VERSION or header[7] != len(packet) - HEADER.size:
         return None
-    body = packet[HEADER.size:]
-    checked = zlib.crc32(body, zlib.crc32(packet[:HEADER.size - CHECKSUM.size] + bytes(CHECKSUM.size)))
+    body = packet[HEADER.size :]
+    checked = zlib.crc32(body, zlib.crc32(packet[: HEADER.size - CHECKSUM.size] + bytes(CHECKSUM.size)))
     return (header, body) if checked == header[9] else None
 
 
@@ -235,12 +245,13 @@ def read_items(frame: tuple, arena: int, arena_bytes: int) -> Items:
     key_sizes = numbers[5::ITEM_FIELDS]
     # The cheap bound is nearly always enough; check each item only if it fails.
     if max(offsets) + max(*sizes, *capacities) > arena_bytes and any(
-            offset + max(size, capacity) > arena_bytes for offset, size, capacity in zip(offsets, sizes, capacities)):
+        offset + max(size, capacity) > arena_bytes for offset, size, capacity in zip(offsets, sizes, capacities)
+    ):
         raise ValueError("item outside the arena")
     if min(key_sizes) < 1 or max(key_sizes) > 255:
         raise ValueError("invalid key length")
-    text = body[count * ITEM_BYTES:].decode("ascii")
-    keys = [text[end - size:end] for end, size in zip(itertools.accumulate(key_sizes), key_sizes)]
+    text = body[count * ITEM_BYTES :].decode("ascii")
+    keys = [text[end - size : end] for end, size in zip(itertools.accumulate(key_sizes), key_sizes)]
     addresses = [arena + offset for offset in offsets]
     return Items(keys, addresses, sizes, capacities, numbers[3::ITEM_FIELDS], numbers[4::ITEM_FIELDS])
 
@@ -268,8 +279,7 @@ def main() -> int:
         return 1
     # wire_version, native_ttl, atomic_put, whole_values, outlives_process, max_batch_keys, max_value_bytes.
     # See ragfs_engine_v1_abilities in include/ragfs/ragfs_engine_v1.h.
-    send_hello_reply(OK, (WIRE_VERSION, 0, 0, 0, 1, 256, 64 << 20),
-                     f"mooncake\nMooncake client {store.version()}")
+    send_hello_reply(OK, (WIRE_VERSION, 0, 0, 0, 1, 256, 64 << 20), f"mooncake\nMooncake client {store.version()}")
     server = Server(connection, arena, len(memory), store)
     signal.signal(signal.SIGTERM, lambda *_: server.ended.set())
     is_idle = server.run()

@@ -139,8 +139,9 @@ class NodeProbe:
         advice = "check that it runs, its local_hostname and firewall, and that all nodes have one metadata_server"
         if any(node.startswith("127.") for node in failed):
             advice += "; a node announces a loopback address if its master_server_addr is one"
-        raise Unreachable(f"the storage node at {', '.join(failed)} cannot be read (error {min(failed.values())}); "
-                          + advice)
+        raise Unreachable(
+            f"the storage node at {', '.join(failed)} cannot be read (error {min(failed.values())}); " + advice
+        )
 
     def outage(self) -> Outage | None:
         outage = self.last_outage
@@ -188,9 +189,10 @@ class NodeProbe:
 
     def read(self, nodes: dict[str, str]) -> tuple[dict[str, Writer], dict[str, int]]:
         """Returns the writer of each key, and the error code for the address of each node that has failed."""
-        buffers = self.buffers[:len(nodes)]
-        codes = self.client.batch_get_into(list(nodes), [ctypes.addressof(buffer) for buffer in buffers],
-                                           [self.VALUE_BYTES] * len(nodes))
+        buffers = self.buffers[: len(nodes)]
+        codes = self.client.batch_get_into(
+            list(nodes), [ctypes.addressof(buffer) for buffer in buffers], [self.VALUE_BYTES] * len(nodes)
+        )
         writers, failed = {}, {}
         for key, buffer, code in zip(nodes, buffers, codes):
             if code == LEASE_EXPIRED:  # while the batch was waiting for another node

@@ -67,9 +67,10 @@ async def _acquire(client: RAGFSBindingClient, name: str, args: tuple[Any, ...],
         executor.shutdown(wait=False)
 
 
-def _method(method: Callable[Concatenate[RAGFSBindingClient, _P], _R],
-            runner: Callable[..., Coroutine[Any, Any, Any]] = _call,
-            ) -> Callable[Concatenate["AsyncClient", _P], Coroutine[Any, Any, _R]]:
+def _method(
+    method: Callable[Concatenate[RAGFSBindingClient, _P], _R],
+    runner: Callable[..., Coroutine[Any, Any, Any]] = _call,
+) -> Callable[Concatenate["AsyncClient", _P], Coroutine[Any, Any, _R]]:
     """Turns a method of RAGFSBindingClient into a coroutine method of AsyncClient, which `runner` executes."""
     name = method.__name__
 

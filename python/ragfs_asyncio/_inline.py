@@ -14,8 +14,13 @@ from ragfs_python import RAGFSBindingClient
 
 # The non-blocking variant of each method. It answers from this process's memory: it returns the result, or raises if
 # the path is known not to exist. Otherwise it returns None.
-_ATTEMPTS = {"read": "_try_read", "cat": "_try_read", "stat": "_try_stat", "ls": "_try_ls",
-             "tree_directory": "_try_tree_directory"}
+_ATTEMPTS = {
+    "read": "_try_read",
+    "cat": "_try_read",
+    "stat": "_try_stat",
+    "ls": "_try_ls",
+    "tree_directory": "_try_tree_directory",
+}
 _BUDGET = 64  # small hits between two pauses
 # A large result counts as one more hit per this many bytes or entries.
 _UNITS_PER_HIT: dict[type, int] = {bytes: 16 * 1024, list: 16}

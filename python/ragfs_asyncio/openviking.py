@@ -31,9 +31,12 @@ def install() -> bool:
         _log.warning("inline hits are off: OpenViking cannot be imported (%s). Unset RAGFS_INLINE_HITS.", error)
         return False
     if version not in SUPPORTED_VERSIONS:
-        _log.warning("inline hits are off: the adapter supports OpenViking %s, but this is version %s. OpenViking runs "
-                     "unchanged. Update ragfs-python, or unset RAGFS_INLINE_HITS.", ", ".join(SUPPORTED_VERSIONS),
-                     version)
+        _log.warning(
+            "inline hits are off: the adapter supports OpenViking %s, but this is version %s. OpenViking runs "
+            "unchanged. Update ragfs-python, or unset RAGFS_INLINE_HITS.",
+            ", ".join(SUPPORTED_VERSIONS),
+            version,
+        )
         return False
     client_class = importlib.import_module("openviking.pyagfs.async_client").AsyncAGFSClient
     run_on_thread = client_class.run
@@ -64,5 +67,6 @@ def _install_on_request(has_cache: bool) -> None:
     if has_cache:
         install()
     else:
-        _log.warning("RAGFS_INLINE_HITS has no effect on a client without a cache. Check RAGFS_CACHE and "
-                     "the key cache.enabled.")
+        _log.warning(
+            "RAGFS_INLINE_HITS has no effect on a client without a cache. Check RAGFS_CACHE and the key cache.enabled."
+        )

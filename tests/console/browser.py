@@ -9,9 +9,19 @@ from pathlib import Path
 from support import reserved_port, wait_until
 
 TIMEOUT_S = 120
-FLAGS = ("--headless=new", "--window-size=1280,800", "--disable-gpu", "--disable-dev-shm-usage", "--no-first-run",
-         "--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-quic",
-         "--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1")
+FLAGS = (
+    "--headless=new",
+    "--window-size=1280,800",
+    "--disable-gpu",
+    "--disable-dev-shm-usage",
+    "--no-first-run",
+    "--disable-background-networking",
+    "--disable-component-update",
+    "--disable-sync",
+    "--disable-quic",
+    "--no-proxy-server",
+    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+)
 # WebDriver's codes for keys.
 TAB, ENTER, HOME, LEFT, RIGHT, DOWN = "\ue004", "\ue007", "\ue011", "\ue012", "\ue014", "\ue015"
 
@@ -62,8 +72,10 @@ class Browser:
 
     def see(self, selector: str, *parts: str) -> None:
         """Waits for a matching element that contains all parts."""
-        self.wait(lambda: any(all(part in text for part in parts) for text in self.texts(selector)),
-                  f"{selector} with {parts}")
+        self.wait(
+            lambda: any(all(part in text for part in parts) for text in self.texts(selector)),
+            f"{selector} with {parts}",
+        )
 
     def click(self, selector: str, text: str = "") -> None:
         """Waits for a matching element with this text and clicks it, in one step, because pages replace elements."""

@@ -43,12 +43,14 @@ Inline <code><img src=x onerror="window.hacked = 1"></code> and &lt;img src=x on
 
 [ref]: vbscript:x
 """
-ODD_NAMES = {b"<img src=x onerror=window.hacked=1>": "<img src=x onerror=window.hacked=1>",
-             b"a b+c%41#d?e&f=g\\'\"": "a b+c%41#d?e&f=g\\'\"",
-             "潮汐".encode(): "潮汐",
-             b" ": "\\u0020",
-             b"latin-\xe9": "latin-\ufffd",
-             "line\nbreak\u202egpj.exe".encode(): "line\\u000abreak\\u202egpj.exe"}
+ODD_NAMES = {
+    b"<img src=x onerror=window.hacked=1>": "<img src=x onerror=window.hacked=1>",
+    b"a b+c%41#d?e&f=g\\'\"": "a b+c%41#d?e&f=g\\'\"",
+    "潮汐".encode(): "潮汐",
+    b" ": "\\u0020",
+    b"latin-\xe9": "latin-\ufffd",
+    "line\nbreak\u202egpj.exe".encode(): "line\\u000abreak\\u202egpj.exe",
+}
 PIXEL = base64.b64decode("R0lGODlhAQABAIAAAAAAAP///yH5BAEAAAAALAAAAAABAAEAAAIBRAA7")
 
 
@@ -63,8 +65,15 @@ def open_path(browser, server, path):
 
 
 def browse(browser, server):
-    write_files(server.data, {"docs/.abstract.md": "All about *tides*.", "docs/.overview.md": "## Contents",
-                              "docs/guide.md": GUIDE, "notes/log.txt": "first\nthe Gauge (north) broke\n"})
+    write_files(
+        server.data,
+        {
+            "docs/.abstract.md": "All about *tides*.",
+            "docs/.overview.md": "## Contents",
+            "docs/guide.md": GUIDE,
+            "notes/log.txt": "first\nthe Gauge (north) broke\n",
+        },
+    )
     (server.data / "void").mkdir()
     wait_for_file_events(server.process.pid)
     # A link from another site opens the console, although this server rejects other cross-origin requests.
@@ -110,10 +119,12 @@ def search(browser, server):
     browser.see("#content tr", "docs")
     browser.type("/GUID" + TAB + "N" + TAB + ENTER)
     browser.see("#content td", "docs/guide.md")
-    for query, selector, expected in (("q=ab.ut&in=regex", "#content h2", "docs/.abstract.md"),
-                                      ("q=*.txt&in=names", "#content td", "notes/log.txt"),
-                                      ("q=ab.ut&in=text", ".empty", "No matches"),
-                                      ("q=(&in=regex", "[role=alert]", "Invalid request")):
+    for query, selector, expected in (
+        ("q=ab.ut&in=regex", "#content h2", "docs/.abstract.md"),
+        ("q=*.txt&in=names", "#content td", "notes/log.txt"),
+        ("q=ab.ut&in=text", ".empty", "No matches"),
+        ("q=(&in=regex", "[role=alert]", "Invalid request"),
+    ):
         open_path(browser, server, f"/local?{query}")
         browser.see(selector, expected)
 
@@ -138,8 +149,9 @@ def use_keyboard_and_themes(browser, server):
         return int(browser.evaluate("getComputedStyle(document.body).backgroundColor.match(/\\d+/)[0]")) < 128
 
     for scheme in ("light", "dark"):
-        browser.driver.execute_cdp_cmd("Emulation.setEmulatedMedia",
-                                       {"features": [{"name": "prefers-color-scheme", "value": scheme}]})
+        browser.driver.execute_cdp_cmd(
+            "Emulation.setEmulatedMedia", {"features": [{"name": "prefers-color-scheme", "value": scheme}]}
+        )
         browser.wait(lambda: is_dark() == (scheme == "dark"), f"{scheme} theme")
     browser.click("#theme")
     browser.driver.refresh()
@@ -150,9 +162,17 @@ def use_keyboard_and_themes(browser, server):
 def open_unusual_files(browser, server):
     write_files(server.data / "odd", {f"{os.fsdecode(name)}/f.txt": name.hex() for name in ODD_NAMES})
     write_files(server.data / "many", {f"{number:04}": "" for number in range(300)})
-    write_files(server.data, {"blob.bin": b"\x7fELF\0\1", "huge.log": "a line of the log, " * 20_000, "dot.gif": PIXEL,
-                              "deep.md": ">" * 500 + " bottom", "word.txt": "word" * 1000,
-                              "links.md": f"[a]: https://example.org/{'x' * 20_000}\n\n" + "[a], " * 2000})
+    write_files(
+        server.data,
+        {
+            "blob.bin": b"\x7fELF\0\1",
+            "huge.log": "a line of the log, " * 20_000,
+            "dot.gif": PIXEL,
+            "deep.md": ">" * 500 + " bottom",
+            "word.txt": "word" * 1000,
+            "links.md": f"[a]: https://example.org/{'x' * 20_000}\n\n" + "[a], " * 2000,
+        },
+    )
     os.truncate(server.data / "huge.log", 1 << 33)
     server.succeed("POST", "/api/v1/cache/invalidate", {"path": "/local"})
     for name, shown in ODD_NAMES.items():
@@ -164,9 +184,13 @@ def open_unusual_files(browser, server):
     browser.see(".notice", "first 200 entries")
     browser.click(".notice button", "Show more")
     browser.see("#content td", "0299")
-    for name, selector, expected in (("huge.log", ".notice", "first 256 KiB"), ("many/0299", ".empty", "is empty"),
-                                     ("deep.md", ".notice", "too complex"), ("blob.bin", ".empty", "binary file"),
-                                     ("links.md", ".notice", "too complex")):
+    for name, selector, expected in (
+        ("huge.log", ".notice", "first 256 KiB"),
+        ("many/0299", ".empty", "is empty"),
+        ("deep.md", ".notice", "too complex"),
+        ("blob.bin", ".empty", "binary file"),
+        ("links.md", ".notice", "too complex"),
+    ):
         open_path(browser, server, f"/local/{name}")
         browser.see(selector, expected)
     open_path(browser, server, "/local/word.txt")
@@ -198,20 +222,27 @@ def open_hostile_files(browser, server, listener):
     tags = browser.evaluate("[...document.querySelectorAll('.markdown *')].map((each) => each.localName)")
     assert set(tags) == {"h1", "p", "pre", "code", "a", "span"}
     assert browser.evaluate("[...document.querySelectorAll('.markdown a')].map((each) => each.href)") == [
-        f"{server.url}/#/files/api/v1/files", f"{remote}/image.png"]
+        f"{server.url}/#/files/api/v1/files",
+        f"{remote}/image.png",
+    ]
     assert browser.errors() == [], "the policy had nothing to block"
 
     # Suppose that the renderer had a bug: neither injected markup nor a stored file can run or reach another origin.
     handle = server.json("POST", "/api/v1/handles/open?path=/local/code.js")[1]["handle_id"]
     load = """new Promise((resolve) => document.body.append(Object.assign(document.createElement(arguments[0]),
               {src: arguments[1], onload: () => resolve("loaded"), onerror: () => resolve("blocked")})))"""
-    for tag, source in (("img", f"{remote}/x.png"), ("script", f"{remote}/x.js"), ("script", f"data:,{script}"),
-                        ("script", "/api/v1/files?path=/local/code.js"),
-                        ("script", f"/api/v1/handles/{handle}/read?offset=0"),
-                        ("script", f"/api/v1/handles/{handle}/stream")):
+    for tag, source in (
+        ("img", f"{remote}/x.png"),
+        ("script", f"{remote}/x.js"),
+        ("script", f"data:,{script}"),
+        ("script", "/api/v1/files?path=/local/code.js"),
+        ("script", f"/api/v1/handles/{handle}/read?offset=0"),
+        ("script", f"/api/v1/handles/{handle}/stream"),
+    ):
         assert browser.evaluate(load, tag, source) == "blocked", source
-    browser.evaluate("document.body.append(Object.assign(document.createElement('script'), {text: arguments[0]}))",
-                     script)
+    browser.evaluate(
+        "document.body.append(Object.assign(document.createElement('script'), {text: arguments[0]}))", script
+    )
     browser.driver.get(f"{server.url}/api/v1/files?path=/local/page.html")
     browser.wait(lambda: os.listdir(browser.downloads), "download instead of a page")
     assert browser.evaluate("[window.hacked, localStorage.hacked]") == [None, None]
@@ -219,8 +250,11 @@ def open_hostile_files(browser, server, listener):
 
 
 def test_files_view():
-    with (Server(mounts="      - {path: /queue, type: queuefs}\n") as server, chromium() as browser,
-          socket.create_server(("127.0.0.1", 0)) as listener):
+    with (
+        Server(mounts="      - {path: /queue, type: queuefs}\n") as server,
+        chromium() as browser,
+        socket.create_server(("127.0.0.1", 0)) as listener,
+    ):
         browse(browser, server)
         search(browser, server)
         use_keyboard_and_themes(browser, server)
@@ -229,8 +263,11 @@ def test_files_view():
         open_hostile_files(browser, server, listener)
 
 
-TOKENS = {"operator": "scopes=read,write,admin,metrics", "monitor": "scopes=metrics",
-          "tenant": "account=acme root=/local/acme read-only"}
+TOKENS = {
+    "operator": "scopes=read,write,admin,metrics",
+    "monitor": "scopes=metrics",
+    "tenant": "account=acme root=/local/acme read-only",
+}
 
 
 def token(name):
@@ -290,13 +327,18 @@ def watch_an_outage(browser, server, redis):
         browser.wait(read_and_check, what)
 
     def latest(chart, series):
-        return browser.evaluate("""Chart.getChart(document.querySelectorAll('canvas')[arguments[0]])
-                                   .data.datasets[arguments[1]].data.at(-1)?.y ?? 0""", chart, series)
+        return browser.evaluate(
+            """Chart.getChart(document.querySelectorAll('canvas')[arguments[0]])
+                                   .data.datasets[arguments[1]].data.at(-1)?.y ?? 0""",
+            chart,
+            series,
+        )
 
     sign_in(browser, "operator")
     browser.see("#components tr", "redis", "ok")
-    read_until("points in the charts",
-               lambda: 0.5 < latest(0, 0) < 1 and latest(1, 0) > 0 and 0 < latest(2, 1) < latest(2, 0))
+    read_until(
+        "points in the charts", lambda: 0.5 < latest(0, 0) < 1 and latest(1, 0) > 0 and 0 < latest(2, 1) < latest(2, 0)
+    )
     read_until("hot path", lambda: "/local/acme/plan.md" in browser.texts("#hot-paths a"))
     redis.kill()
     read_until("provider that is down", lambda: "down" in browser.texts("#components .badge"))

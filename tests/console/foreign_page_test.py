@@ -24,8 +24,11 @@ class ForeignSite(http.server.BaseHTTPRequestHandler):
 
 def test_safety_of_a_queue_against_prefetches_and_redirects():
     queue = "/api/v1/files?path=/queue/jobs"
-    with (Server(mounts="      - {path: /queue, type: queuefs}\n") as server, chromium() as browser,
-          http.server.ThreadingHTTPServer(("127.0.0.1", 0), ForeignSite) as site):
+    with (
+        Server(mounts="      - {path: /queue, type: queuefs}\n") as server,
+        chromium() as browser,
+        http.server.ThreadingHTTPServer(("127.0.0.1", 0), ForeignSite) as site,
+    ):
         assert server.request("POST", "/api/v1/directories?path=/queue/jobs")[0] == 201
         assert server.request("PUT", f"{queue}/enqueue", b"job")[0] == 200
         site.target = f"{server.url}{queue}/dequeue"

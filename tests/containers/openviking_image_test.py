@@ -42,10 +42,12 @@ def create_system(folder: Path) -> Debian:
     # A mirror of PyPI may have a private CA.
     for file in (installed_tool("venv/bin/uv"), REQUIREMENTS, "/etc/ssl/certs/ca-certificates.crt"):
         shutil.copy(file, system.root / "tools")
-    system.sh("cd /tools; export SSL_CERT_FILE=/tools/ca-certificates.crt UV_CACHE_DIR=/tools/cache;"
-              " ./uv venv --python /usr/bin/python3.13 /app/.venv;"
-              f" ./uv pip install --python /app/.venv --constraint requirements.txt openviking=={VERSION};"
-              " rm -r /tools")
+    system.sh(
+        "cd /tools; export SSL_CERT_FILE=/tools/ca-certificates.crt UV_CACHE_DIR=/tools/cache;"
+        " ./uv venv --python /usr/bin/python3.13 /app/.venv;"
+        f" ./uv pip install --python /app/.venv --constraint requirements.txt openviking=={VERSION};"
+        " rm -r /tools"
+    )
     system.assert_has_no_compiler()
     return system
 
@@ -71,9 +73,16 @@ def bucket_and_models(folder: Path):
     with private_network(), minio_process(folder / "minio", 9000), FakeModels() as models:
         Path("/proc/sys/net/ipv4/conf/all/route_localnet").write_text("1")
         run(["iptables", "-t", "nat", "-A", "PREROUTING", "-d", HOST, "-j", "DNAT", "--to-destination", "127.0.0.1"])
-        variables = {"ROOT_API_KEY": HEADERS["X-API-Key"], "S3_ENDPOINT": f"http://{HOST}:9000",
-                     "S3_REGION": "us-east-1", "S3_BUCKET": "tree", "S3_ACCESS_KEY": KEY, "S3_SECRET_KEY": SECRET,
-                     "MODEL_URL": models.url.replace("127.0.0.1", HOST), "MODEL_API_KEY": "unused"}
+        variables = {
+            "ROOT_API_KEY": HEADERS["X-API-Key"],
+            "S3_ENDPOINT": f"http://{HOST}:9000",
+            "S3_REGION": "us-east-1",
+            "S3_BUCKET": "tree",
+            "S3_ACCESS_KEY": KEY,
+            "S3_SECRET_KEY": SECRET,
+            "MODEL_URL": models.url.replace("127.0.0.1", HOST),
+            "MODEL_API_KEY": "unused",
+        }
         assert re.findall(r"^(\w+)=", (ROOT / GUIDE).read_text(), re.MULTILINE) == list(variables)
         (folder / ".env").write_text("".join(f"{name}={value}\n" for name, value in variables.items()))
         yield models
@@ -81,9 +90,11 @@ def bucket_and_models(folder: Path):
 
 def test_two_replicas_on_one_bucket(image, podman, tmp_path):
     folder = shutil.copytree(RECIPE, tmp_path / "recipe")
-    podman.build_stand_in("docker.io/library/redis:7",
-                          f"FROM {DEBIAN_IMAGE}\nRUN {APT} update && {APT} install redis-server\n"
-                          """ENTRYPOINT ["sh", "-c", "exec \\"$@\\" --protected-mode no", "sh"]""")
+    podman.build_stand_in(
+        "docker.io/library/redis:7",
+        f"FROM {DEBIAN_IMAGE}\nRUN {APT} update && {APT} install redis-server\n"
+        """ENTRYPOINT ["sh", "-c", "exec \\"$@\\" --protected-mode no", "sh"]""",
+    )
     one, other = replicas = [Api(1933, HEADERS), Api(1934, HEADERS)]
     containers = ["openviking-replica-1-1", "openviking-replica-2-1"]
 
@@ -124,7 +135,20 @@ def test_program_mounts_as_a_normal_user(image, podman):
     """The wheel has its own libfuse, which must work with the system's fusermount3."""
     libraries = podman(*RUN, image, "sh", "-c", "ldd /app/.venv/lib/*/site-packages/ragfs_python.scripts/ragfs")
     assert "ragfs_python.libs/libfuse3" in libraries
-    script = (f"set -e; PATH={PATH}; mkdir tree; ragfs --root sqlite:files.db mount --background tree > /dev/null;"
-              " echo hello > tree/a.md; fusermount3 -u tree; ragfs --root sqlite:files.db cat /a.md")
-    assert podman(*RUN, "--device=/dev/fuse", "--cap-add=SYS_ADMIN", "--security-opt=apparmor=unconfined", image,
-                  "sh", "-c", f"chmod 666 /dev/fuse; runuser --login me -c {shlex.quote(script)}") == "hello"
+    script = (
+        f"set -e; PATH={PATH}; mkdir tree; ragfs --root sqlite:files.db mount --background tree > /dev/null;"
+        " echo hello > tree/a.md; fusermount3 -u tree; ragfs --root sqlite:files.db cat /a.md"
+    )
+    assert (
+        podman(
+            *RUN,
+            "--device=/dev/fuse",
+            "--cap-add=SYS_ADMIN",
+            "--security-opt=apparmor=unconfined",
+            image,
+            "sh",
+            "-c",
+            f"chmod 666 /dev/fuse; runuser --login me -c {shlex.quote(script)}",
+        )
+        == "hello"
+    )

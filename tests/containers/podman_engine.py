@@ -50,8 +50,15 @@ class Podman:
         STORAGE.mkdir(exist_ok=True)
         (STORAGE / "containers.conf").write_text(SETTINGS)
         state = f"/run/ragfs-podman-{STORAGE.stat().st_ino}"  # Podman allows only 50 characters
-        self.command = ["env", f"CONTAINERS_CONF={STORAGE}/containers.conf", "podman", f"--root={STORAGE}/images",
-                        f"--runroot={state}", f"--tmpdir={state}/libpod", f"--network-config-dir={STORAGE}/networks"]
+        self.command = [
+            "env",
+            f"CONTAINERS_CONF={STORAGE}/containers.conf",
+            "podman",
+            f"--root={STORAGE}/images",
+            f"--runroot={state}",
+            f"--tmpdir={state}/libpod",
+            f"--network-config-dir={STORAGE}/networks",
+        ]
 
     def __call__(self, *arguments, **options) -> str:
         return run([*self.command, *arguments], **options).strip()
@@ -92,8 +99,18 @@ class Podman:
 
     def build(self, *arguments, **options) -> None:
         # Only Docker's format has health checks.
-        self("build", "--pull-never", "--layers", "--network=host", "--format=docker", "--ulimit=nofile=4096:4096",
-             *arguments, cwd=ROOT, timeout=None, **options)
+        self(
+            "build",
+            "--pull-never",
+            "--layers",
+            "--network=host",
+            "--format=docker",
+            "--ulimit=nofile=4096:4096",
+            *arguments,
+            cwd=ROOT,
+            timeout=None,
+            **options,
+        )
 
     def build_stand_in(self, image: str, dockerfile: str, context: Path = ROOT / "deploy") -> None:
         self.build("--file=-", f"--tag={image}", context, stdin=dockerfile)
@@ -112,8 +129,12 @@ class Podman:
         for name, service in project["services"].items():
             if build := service.get("build"):
                 context = (file.parent / build["context"]).resolve()
-                self.build(f"--file={context / build['dockerfile']}", f"--target={build.get('target', '')}",
-                           f"--tag=docker.io/library/{project['name']}-{name}", context)
+                self.build(
+                    f"--file={context / build['dockerfile']}",
+                    f"--target={build.get('target', '')}",
+                    f"--tag=docker.io/library/{project['name']}-{name}",
+                    context,
+                )
 
     @contextlib.contextmanager
     def checking_health(self):
@@ -139,8 +160,11 @@ class Podman:
         socket = Path(tempfile.mkdtemp(), "podman.sock")
 
         def compose(*arguments) -> str:
-            return run([installed_tool("compose/bin/docker-compose"), "--file", file, *arguments], timeout=900,
-                       env={"DOCKER_HOST": f"unix://{socket}", "DOCKER_CONFIG": str(socket.parent)})
+            return run(
+                [installed_tool("compose/bin/docker-compose"), "--file", file, *arguments],
+                timeout=900,
+                env={"DOCKER_HOST": f"unix://{socket}", "DOCKER_CONFIG": str(socket.parent)},
+            )
 
         service = [*self.command, "system", "service", "--time=0", f"unix://{socket}"]
         with ServerProcess(service, socket.exists, signal.SIGTERM):

@@ -77,8 +77,17 @@ def test_import_completes_after_a_restart(podman, tmp_path, number):
     os.truncate(source / "big", 64 << 30)  # sparse; only its beginning is ever copied
     target = make_tree(tmp_path / "target", {"big": b"old"})
     run(["chown", "-R", f"{USER}:{USER}", source, target])
-    container = podman(*RUN, "--detach", f"--volume={source}:/source:ro", f"--volume={target}:/target", "ragfs",
-                       "--root", "/target", "import", "/source")
+    container = podman(
+        *RUN,
+        "--detach",
+        f"--volume={source}:/source:ro",
+        f"--volume={target}:/target",
+        "ragfs",
+        "--root",
+        "/target",
+        "import",
+        "/source",
+    )
     assert wait_until(lambda: any(target.glob(".ragfs-tmp-*")))
     podman("kill", f"--signal={number.name}", container)
     assert podman("wait", container) == str(128 + number)
@@ -112,11 +121,13 @@ def test_two_servers_with_compose(podman, tmp_path):
     folder = shutil.copytree(ROOT / "deploy/compose", tmp_path / "compose", ignore=shutil.ignore_patterns("secrets"))
     podman.build_services(ROOT / "deploy/compose/compose.yaml")
     valkey, weed = re.findall(r"image: (\S+)", (folder / "compose.yaml").read_text())
-    for image, instructions in ((valkey, "RUN apt-get update && apt-get install --yes libssl3 && useradd valkey\n"
-                                         "COPY valkey-server /usr/bin/"),
-                                (weed, 'COPY weed /usr/bin/\nENTRYPOINT ["weed"]')):
-        podman.build_stand_in(f"docker.io/{image}", f"FROM {DEBIAN_IMAGE}\n{instructions}",
-                              installed_tool("servers/bin"))
+    for image, instructions in (
+        (valkey, "RUN apt-get update && apt-get install --yes libssl3 && useradd valkey\nCOPY valkey-server /usr/bin/"),
+        (weed, 'COPY weed /usr/bin/\nENTRYPOINT ["weed"]'),
+    ):
+        podman.build_stand_in(
+            f"docker.io/{image}", f"FROM {DEBIAN_IMAGE}\n{instructions}", installed_tool("servers/bin")
+        )
     run([folder / "create_secrets.sh"])
     function, write, read = re.findall(r"^api.*", (ROOT / PAGE).read_text(), re.MULTILINE)
 

@@ -36,7 +36,8 @@ def test_passes_under_emulation(emulator, program, monkeypatch):
     monkeypatch.delenv("RAGFS_TEST_FULL", raising=False)  # emulation is too slow for the full length
     os.chmod(os.environ["TMPDIR"], 0o711)  # some cases switch to another user
     run([ROOT / "scripts/build.sh", "arm64", f"{program}_test"], timeout=3600)
-    output = run([*emulator, ROOT / f"build/arm64/tests/{program}_test", "--gtest_filter=-" + ":".join(EXCLUDED)],
-                 timeout=1800)
+    output = run(
+        [*emulator, ROOT / f"build/arm64/tests/{program}_test", "--gtest_filter=-" + ":".join(EXCLUDED)], timeout=1800
+    )
     print(output)
     assert re.search(r"\[  PASSED  \] [1-9]", output) and "[  SKIPPED ]" not in output

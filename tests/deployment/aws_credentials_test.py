@@ -33,8 +33,12 @@ def no_aws_settings(monkeypatch, tmp_path):
 
 def keys_named(name: str, seconds: float = 3600) -> dict:
     expires = datetime.datetime.now(datetime.timezone(datetime.timedelta(hours=-7))) + datetime.timedelta(0, seconds)
-    return {"AccessKeyId": name, "SecretAccessKey": "hidden", "SessionToken": "hidden",
-            "Expiration": expires.isoformat()}
+    return {
+        "AccessKeyId": name,
+        "SecretAccessKey": "hidden",
+        "SessionToken": "hidden",
+        "Expiration": expires.isoformat(),
+    }
 
 
 def key_of(request) -> str:
@@ -62,7 +66,10 @@ class Issuer:
         else:
             source = "web"
             allowed = (form.get("Action"), form.get("RoleArn"), form.get("WebIdentityToken")) == (
-                "AssumeRoleWithWebIdentity", ROLE, self.token.read_text())
+                "AssumeRoleWithWebIdentity",
+                ROLE,
+                self.token.read_text(),
+            )
         if not allowed:
             return 403, {}, b"<ErrorResponse><Error><Code>AccessDenied</Code></Error></ErrorResponse>"
         if not (keys := self.issue(source)):
@@ -70,9 +77,15 @@ class Issuer:
         if source != "web":
             return 200, {}, json.dumps({**keys, "Token": keys["SessionToken"]}).encode()
         fields = "".join(f"<{name}>{value}</{name}>" for name, value in keys.items())
-        return 200, {}, ("<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult>"
-                         f"<Credentials>{fields}</Credentials></AssumeRoleWithWebIdentityResult>"
-                         "</AssumeRoleWithWebIdentityResponse>").encode()
+        return (
+            200,
+            {},
+            (
+                "<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult>"
+                f"<Credentials>{fields}</Credentials></AssumeRoleWithWebIdentityResult>"
+                "</AssumeRoleWithWebIdentityResponse>"
+            ).encode(),
+        )
 
     def file(self, text: str) -> str:
         path = self.folder / f"a file {len(list(self.folder.iterdir()))}"
@@ -87,11 +100,19 @@ class Issuer:
 
     def environments(self, url: str) -> dict:
         """The variables that select each source."""
-        return {"web": {"AWS_WEB_IDENTITY_TOKEN_FILE": str(self.token), "AWS_ROLE_ARN": ROLE,
-                        "AWS_ENDPOINT_URL_STS": url, "AWS_DEFAULT_REGION": "us-east-1"},
-                "container": {"AWS_CONTAINER_CREDENTIALS_FULL_URI": f"{url}/container",
-                              "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE": str(self.token)},
-                "imds": {"AWS_EC2_METADATA_DISABLED": "false", "AWS_EC2_METADATA_SERVICE_ENDPOINT": url}}
+        return {
+            "web": {
+                "AWS_WEB_IDENTITY_TOKEN_FILE": str(self.token),
+                "AWS_ROLE_ARN": ROLE,
+                "AWS_ENDPOINT_URL_STS": url,
+                "AWS_DEFAULT_REGION": "us-east-1",
+            },
+            "container": {
+                "AWS_CONTAINER_CREDENTIALS_FULL_URI": f"{url}/container",
+                "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE": str(self.token),
+            },
+            "imds": {"AWS_EC2_METADATA_DISABLED": "false", "AWS_EC2_METADATA_SERVICE_ENDPOINT": url},
+        }
 
 
 def order_cases(issuer: Issuer, url: str) -> list[tuple[str | None, dict]]:
@@ -99,36 +120,73 @@ def order_cases(issuer: Issuer, url: str) -> list[tuple[str | None, dict]]:
     web, container, imds = issuer.environments(url).values()
     keys = "aws_access_key_id = {}\naws_secret_access_key = s\n".format
     process = issuer.process(keys_named("process"))
-    chain = [("imds", imds), ("container", container), ("config", issuer.profile(keys("config"))),
-             ("process", issuer.profile(keys("config") + process)),
-             ("file", {"AWS_SHARED_CREDENTIALS_FILE": issuer.file("[default]\n" + keys("file"))}), ("web", web),
-             ("env", {"AWS_ACCESS_KEY_ID": "env", "AWS_SECRET_ACCESS_KEY": "s"})]
+    chain = [
+        ("imds", imds),
+        ("container", container),
+        ("config", issuer.profile(keys("config"))),
+        ("process", issuer.profile(keys("config") + process)),
+        ("file", {"AWS_SHARED_CREDENTIALS_FILE": issuer.file("[default]\n" + keys("file"))}),
+        ("web", web),
+        ("env", {"AWS_ACCESS_KEY_ID": "env", "AWS_SECRET_ACCESS_KEY": "s"}),
+    ]
     cases, so_far = [], {}
     for name, environment in chain:
         so_far = {**so_far, **environment}
         cases.append((name, so_far))
     named = issuer.file(f"[default]\n{keys('default')}[profile work]\n  {process}\n")
-    spellings = [("upper", {"AWS_SHARED_CREDENTIALS_FILE": issuer.file(
-                     "[default]\nAWS_ACCESS_KEY_ID=upper\nAWS_SECRET_ACCESS_KEY=s\n")}),
-                 ("colon", issuer.profile(keys("colon").replace(" =", ":"))),
-                 ("process", issuer.profile(process.replace("cat ", "cat\n  ", 1))),
-                 ("quoted", {"AWS_CONFIG_FILE": issuer.file('[profile  "my work"]\n' + keys("quoted")),
-                             "AWS_PROFILE": "my work"})]
-    return [*cases, *spellings, (None, {}), (None, {**imds, "AWS_EC2_METADATA_DISABLED": "TRUE"}),
-            ("process", {"AWS_CONFIG_FILE": named, "AWS_PROFILE": "work"}),
-            ("web", {"AWS_ENDPOINT_URL": url, **issuer.profile(
-                f"region = us-east-1\nrole_arn = {ROLE}\nweb_identity_token_file = {issuer.token}")}),
-            ("container", {"AWS_CONTAINER_CREDENTIALS_FULL_URI": f"{url}/container",
-                           "AWS_CONTAINER_AUTHORIZATION_TOKEN": issuer.token.read_text()}),
-            # A source that is configured but broken must not give way to the instance role.
-            *((None, {**imds, **broken}) for broken in (
-                {"AWS_ACCESS_KEY_ID": "env"}, {"AWS_PROFILE": "missing"}, {**web, "AWS_ROLE_ARN": ROLE + "x"},
-                {**web, "AWS_WEB_IDENTITY_TOKEN_FILE": "/missing"}, issuer.profile("credential_process = false"),
+    spellings = [
+        (
+            "upper",
+            {
+                "AWS_SHARED_CREDENTIALS_FILE": issuer.file(
+                    "[default]\nAWS_ACCESS_KEY_ID=upper\nAWS_SECRET_ACCESS_KEY=s\n"
+                )
+            },
+        ),
+        ("colon", issuer.profile(keys("colon").replace(" =", ":"))),
+        ("process", issuer.profile(process.replace("cat ", "cat\n  ", 1))),
+        (
+            "quoted",
+            {"AWS_CONFIG_FILE": issuer.file('[profile  "my work"]\n' + keys("quoted")), "AWS_PROFILE": "my work"},
+        ),
+    ]
+    return [
+        *cases,
+        *spellings,
+        (None, {}),
+        (None, {**imds, "AWS_EC2_METADATA_DISABLED": "TRUE"}),
+        ("process", {"AWS_CONFIG_FILE": named, "AWS_PROFILE": "work"}),
+        (
+            "web",
+            {
+                "AWS_ENDPOINT_URL": url,
+                **issuer.profile(f"region = us-east-1\nrole_arn = {ROLE}\nweb_identity_token_file = {issuer.token}"),
+            },
+        ),
+        (
+            "container",
+            {
+                "AWS_CONTAINER_CREDENTIALS_FULL_URI": f"{url}/container",
+                "AWS_CONTAINER_AUTHORIZATION_TOKEN": issuer.token.read_text(),
+            },
+        ),
+        # A source that is configured but broken must not give way to the instance role.
+        *(
+            (None, {**imds, **broken})
+            for broken in (
+                {"AWS_ACCESS_KEY_ID": "env"},
+                {"AWS_PROFILE": "missing"},
+                {**web, "AWS_ROLE_ARN": ROLE + "x"},
+                {**web, "AWS_WEB_IDENTITY_TOKEN_FILE": "/missing"},
+                issuer.profile("credential_process = false"),
                 issuer.profile("credential_process = echo hidden"),
                 issuer.profile(issuer.process({**keys_named("process"), "Version": 2})),
                 issuer.profile(f"role_arn = {ROLE}\nsource_profile = missing"),
                 {**container, "AWS_CONTAINER_CREDENTIALS_FULL_URI": url.replace("127.0.0.1", "0.0.0.0") + "/container"},
-                {**container, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE": issuer.file("a\r\nInjected: b")}))]
+                {**container, "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE": issuer.file("a\r\nInjected: b")},
+            )
+        ),
+    ]
 
 
 def test_sources_are_tried_in_the_order_of_botocore(tmp_path):
@@ -141,8 +199,10 @@ def test_sources_are_tried_in_the_order_of_botocore(tmp_path):
     issuer = Issuer(tmp_path, keys_named)
     with endpoint(issuer) as url, endpoint(store) as store_url:
         cases = order_cases(issuer, url)
-        reference = run([installed_tool("venv/bin/python"), Path(__file__).with_name("botocore_reference.py")],
-                        stdin=json.dumps([{**os.environ, **environment} for _, environment in cases]))
+        reference = run(
+            [installed_tool("venv/bin/python"), Path(__file__).with_name("botocore_reference.py")],
+            stdin=json.dumps([{**os.environ, **environment} for _, environment in cases]),
+        )
         assert json.loads(reference) == [expected for expected, _ in cases]
         options = cli(tmp_path, store_url, "p")
         for expected, environment in cases:
@@ -163,8 +223,13 @@ def test_credential_process_needs_no_memfd(tmp_path, error):
 
     issuer = Issuer(tmp_path, keys_named)
     with endpoint(store) as url:
-        succeeds(*cli(tmp_path, url, "p"), "ls", "/local", env=issuer.profile(issuer.process(keys_named("process"))),
-                 restrictions=[f"memfd_create={error}"])
+        succeeds(
+            *cli(tmp_path, url, "p"),
+            "ls",
+            "/local",
+            env=issuer.profile(issuer.process(keys_named("process"))),
+            restrictions=[f"memfd_create={error}"],
+        )
     assert set(used) == {"process"}
 
 
@@ -219,11 +284,13 @@ def test_credentials_are_renewed_before_they_expire(source, tmp_path):
 
     issuer = Issuer(tmp_path, issue)
     with endpoint(process_output if source == "process" else issuer) as url, endpoint(store) as store_url:
-        script = issuer.file(f"exec 3<>/dev/tcp/127.0.0.1/{url.split(':')[2]}\n"
-                             "printf 'GET / HTTP/1.0\\r\\n\\r\\n' >&3; tail -n 1 <&3")
+        script = issuer.file(
+            f"exec 3<>/dev/tcp/127.0.0.1/{url.split(':')[2]}\nprintf 'GET / HTTP/1.0\\r\\n\\r\\n' >&3; tail -n 1 <&3"
+        )
         environment = issuer.environments(url).get(source) or issuer.profile(f'credential_process = bash "{script}"')
         mount = f"      - {{path: /s3, type: s3fs, s3: {{bucket: tree, endpoint: '{store_url}'}}}}\n"
         with server(mounts=mount, environment=environment) as served:
+
             def stat() -> tuple[int, bytes]:
                 status, _, body = served.request("GET", "/api/v1/stat?path=/s3/missing")
                 time.sleep(0.1)
@@ -255,9 +322,15 @@ def test_a_process_slower_than_every_request_renews_credentials(tmp_path):
     first = issuer.file(json.dumps({"Version": 1, **keys_named("first", 4)}))
     second = issuer.file(json.dumps({"Version": 1, **keys_named("second")}))
     script = issuer.file(f"if [ -e '{first}' ]; then cat '{first}'; rm '{first}'; else sleep 1; cat '{second}'; fi")
-    with endpoint(store) as url, server(
-            server="request_timeout_ms: 500", environment=issuer.profile(f'credential_process = sh "{script}"'),
-            mounts=f"      - {{path: /s3, type: s3fs, s3: {{bucket: tree, endpoint: '{url}'}}}}\n") as served:
+    with (
+        endpoint(store) as url,
+        server(
+            server="request_timeout_ms: 500",
+            environment=issuer.profile(f'credential_process = sh "{script}"'),
+            mounts=f"      - {{path: /s3, type: s3fs, s3: {{bucket: tree, endpoint: '{url}'}}}}\n",
+        ) as served,
+    ):
+
         def is_renewed() -> bool:
             served.request("GET", "/api/v1/stat?path=/s3/missing")
             time.sleep(0.1)
@@ -277,8 +350,11 @@ def test_revoked_credentials_are_replaced_before_they_expire(tmp_path):
     issuer = Issuer(tmp_path, lambda _: keys_named(next(names)))
     with endpoint(issuer) as url, endpoint(store) as store_url:
         # The proxy applies to the store alone, which no_proxy exempts.
-        environment = {**issuer.environments(url.replace("127.0.0.1", "localhost"))["container"],
-                       "http_proxy": "http://127.0.0.1:1", "no_proxy": "127.0.0.1"}
+        environment = {
+            **issuer.environments(url.replace("127.0.0.1", "localhost"))["container"],
+            "http_proxy": "http://127.0.0.1:1",
+            "no_proxy": "127.0.0.1",
+        }
         succeeds(*cli(tmp_path, store_url, "p"), "ls", "/local", env=environment)
 
 
@@ -286,18 +362,38 @@ def test_trust_settings_apply_to_every_interface(minio, tmp_path, monkeypatch):
     use_keys(monkeypatch)
     pem, other = tmp_path / "store.pem", tmp_path / "other.pem"
     for file in (pem, other):
-        run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj",
-             f"/CN={file.stem}", "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", file, "-out", file])
+        run(
+            [
+                "openssl",
+                "req",
+                "-x509",
+                "-newkey",
+                "ec",
+                "-pkeyopt",
+                "ec_paramgen_curve:P-256",
+                "-nodes",
+                "-subj",
+                f"/CN={file.stem}",
+                "-addext",
+                "subjectAltName=IP:127.0.0.1",
+                "-keyout",
+                file,
+                "-out",
+                file,
+            ]
+        )
     (tmp_path / "config").write_text(f"[default]\nca_bundle = {pem}\n")
     with contextlib.ExitStack() as stack:
         url = stack.enter_context(endpoint(lambda request: send(minio, request), pem))
         git = {"backend": "s3", "s3": {"bucket": "tree", "region": "us-east-1", "endpoint": url}}
         for trusted, environment, s3 in (
-                (False, {}, {}), (True, {"SSL_CERT_FILE": pem}, {}),
-                (False, {"AWS_CA_BUNDLE": other, "SSL_CERT_FILE": pem}, {}),
-                (True, {"AWS_CA_BUNDLE": pem, "SSL_CERT_FILE": other}, {}),
-                (True, {"AWS_CONFIG_FILE": tmp_path / "config"}, {}),
-                (True, {"AWS_CA_BUNDLE": other}, {"ca_file": str(pem)})):
+            (False, {}, {}),
+            (True, {"SSL_CERT_FILE": pem}, {}),
+            (False, {"AWS_CA_BUNDLE": other, "SSL_CERT_FILE": pem}, {}),
+            (True, {"AWS_CA_BUNDLE": pem, "SSL_CERT_FILE": other}, {}),
+            (True, {"AWS_CONFIG_FILE": tmp_path / "config"}, {}),
+            (True, {"AWS_CA_BUNDLE": other}, {"ca_file": str(pem)}),
+        ):
             with monkeypatch.context() as patch:
                 for name, value in environment.items():
                     patch.setenv(name, str(value))

@@ -21,15 +21,46 @@ def test_clients_trust_the_bundle_unless_another_is_chosen(system, redis, tmp_pa
         monkeypatch.delenv(name, raising=False)
     pem, other = tmp_path / "server.pem", tmp_path / "other.pem"
     for file in (pem, other):
-        run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj",
-             f"/CN={file.stem}", "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", file, "-out", file])
+        run(
+            [
+                "openssl",
+                "req",
+                "-x509",
+                "-newkey",
+                "ec",
+                "-pkeyopt",
+                "ec_paramgen_curve:P-256",
+                "-nodes",
+                "-subj",
+                f"/CN={file.stem}",
+                "-addext",
+                "subjectAltName=IP:127.0.0.1",
+                "-keyout",
+                file,
+                "-out",
+                file,
+            ]
+        )
     tree, requests = make_tree(tmp_path / "tree", {}), []
 
     with reserved_port() as port, endpoint(lambda request: requests.append(request) or DENIED, pem) as url:
-        redis.succeed("CONFIG", "SET", "tls-cert-file", str(pem), "tls-key-file", str(pem), "tls-auth-clients", "no",
-                      "tls-port", str(port))
-        for bundle, variables, is_trusted in ((other, [], False), (pem, [f"SSL_CERT_FILE={other}"], False),
-                                              (pem, [], True)):
+        redis.succeed(
+            "CONFIG",
+            "SET",
+            "tls-cert-file",
+            str(pem),
+            "tls-key-file",
+            str(pem),
+            "tls-auth-clients",
+            "no",
+            "tls-port",
+            str(port),
+        )
+        for bundle, variables, is_trusted in (
+            (other, [], False),
+            (pem, [f"SSL_CERT_FILE={other}"], False),
+            (pem, [], True),
+        ):
             etc = make_tree(tmp_path / "etc", {BUNDLES[system]: bundle.read_bytes()})
             prefix = ["env", *variables, "unshare", "--mount", "sh", "-c", REPLACE_ETC, etc]
             for arguments in ([*cli(tmp_path, url, "p"), "ls", "/local"], ["--server", url, "cache", "stats"]):

@@ -9,8 +9,18 @@ import struct
 import pytest
 
 import sandbox
-from deployed import (GUARD_FILE, PERMISSION_DENIED, errors, give_to_nobody, python_calls, ragfs, read_files, server,
-                      succeeds, write_files)
+from deployed import (
+    GUARD_FILE,
+    PERMISSION_DENIED,
+    errors,
+    give_to_nobody,
+    python_calls,
+    ragfs,
+    read_files,
+    server,
+    succeeds,
+    write_files,
+)
 from support import run
 
 pytestmark = pytest.mark.integration
@@ -79,8 +89,9 @@ def test_a_lower_directory_is_moved_in_every_interface(tmp_path):
         succeeds("--root", root, "mv", "/a", "/a2")
         results, _ = python_calls([["mount", "localfs", "/o", {"local_dir": root}], ["mv", "/o/b", "/o/b2"]])
         assert not errors(results)
-        with server(cache="{provider: embedded}",
-                    mounts=f"      - {{path: /o, type: localfs, local_dir: {root}}}\n") as http:
+        with server(
+            cache="{provider: embedded}", mounts=f"      - {{path: /o, type: localfs, local_dir: {root}}}\n"
+        ) as http:
             statuses = lambda: [http.request("GET", f"/api/v1/files?path=/o/{top}/f")[0] for top in ("c", "c2")]
             assert statuses() == [200, 404]
             assert http.json("POST", "/api/v1/rename?path=/o/c", {"newPath": "/o/c2"})[0] == 200
@@ -124,7 +135,7 @@ def test_a_move_between_bind_mounts_is_checked_first(tmp_path):
 
 
 def test_the_acl_of_another_users_file_moves_with_it(tmp_path):
-    name, no_id = "system.posix_acl_access", 0xffffffff
+    name, no_id = "system.posix_acl_access", 0xFFFFFFFF
     # user::rw-, user:nobody:r--, group::---, mask::r--, other::---
     entries = [(1, 6, no_id), (2, 4, sandbox.NOBODY), (4, 0, no_id), (16, 4, no_id), (32, 0, no_id)]
     acl = struct.pack("<I", 2) + b"".join(struct.pack("<HHI", *entry) for entry in entries)
@@ -143,8 +154,12 @@ def test_repeating_an_interrupted_move_finishes_it(tmp_path, interface):
         """Returns the error message, or "" on success."""
         if interface == "cli":
             return ragfs("--root", tmp_path, "mv", source, "/volume/b").stderr
-        results, _ = python_calls([["mount", "localfs", "/o", {"local_dir": tmp_path}],
-                                   ["mv", f"/o{source}", "/o/volume/b", {"disable_auto_pathlock": "true"}]])
+        results, _ = python_calls(
+            [
+                ["mount", "localfs", "/o", {"local_dir": tmp_path}],
+                ["mv", f"/o{source}", "/o/volume/b", {"disable_auto_pathlock": "true"}],
+            ]
+        )
         return "".join(error["message"] for error in errors(results))
 
     files = {f"d/{i}": str(i) * 40_000 for i in range(5)}

@@ -16,8 +16,15 @@ GUARD_FILE = "backend_meta.json"  # created by every mount in Python
 
 
 def ragfs(*arguments, restrictions=(), stdin: str = "", env: dict | None = None) -> subprocess.CompletedProcess:
-    return subprocess.run([*sandbox.prefix(*restrictions), BUILD / "ragfs", *arguments], input=stdin, text=True,
-                          capture_output=True, timeout=120, check=False, env={**os.environ, **(env or {})})
+    return subprocess.run(
+        [*sandbox.prefix(*restrictions), BUILD / "ragfs", *arguments],
+        input=stdin,
+        text=True,
+        capture_output=True,
+        timeout=120,
+        check=False,
+        env={**os.environ, **(env or {})},
+    )
 
 
 def succeeds(*arguments, **options) -> str:
@@ -35,10 +42,15 @@ def config_file(folder: Path, **agfs) -> Path:
 
 def python_calls(calls: list, restrictions=(), ragfs_config: str = "", **client) -> tuple[list, str]:
     """Returns the results of the calls, and the module's standard error."""
-    result = subprocess.run([sys.executable, Path(__file__).with_name("sandboxed_worker.py"),
-                             json.dumps([restrictions, client])], input=json.dumps(calls, default=str), text=True,
-                            capture_output=True, timeout=120, check=False,
-                            env={**os.environ, **worker_env(config=ragfs_config)})
+    result = subprocess.run(
+        [sys.executable, Path(__file__).with_name("sandboxed_worker.py"), json.dumps([restrictions, client])],
+        input=json.dumps(calls, default=str),
+        text=True,
+        capture_output=True,
+        timeout=120,
+        check=False,
+        env={**os.environ, **worker_env(config=ragfs_config)},
+    )
     assert result.returncode == 0, (result.returncode, result.stderr)
     return json.loads(result.stdout), result.stderr
 
@@ -66,5 +78,8 @@ def write_files(root: Path, files: dict[str, str]) -> None:
 
 
 def read_files(root: Path) -> dict[str, str]:
-    return {str(path.relative_to(root)): path.read_text() for path in root.rglob("*")
-            if path.is_file() and not path.is_symlink() and path.name != GUARD_FILE}
+    return {
+        str(path.relative_to(root)): path.read_text()
+        for path in root.rglob("*")
+        if path.is_file() and not path.is_symlink() and path.name != GUARD_FILE
+    }

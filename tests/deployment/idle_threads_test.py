@@ -45,8 +45,10 @@ def assert_becomes_idle(server: Server) -> None:
 
 
 def test_local_directory(tmp_path):
-    with Server(mounts=f"      - {{path: /local, type: localfs, local_dir: {tmp_path}}}\n",
-                default_mounts=False) as server:
+    with Server(
+        mounts=f"      - {{path: /local, type: localfs, local_dir: {tmp_path}}}\n", default_mounts=False
+    ) as server:
+
         def put(name: str) -> int:
             return server.request("PUT", f"/api/v1/files?path=/local/{name}", FILES[name])[0]
 

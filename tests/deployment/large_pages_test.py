@@ -7,6 +7,9 @@ from support import BUILD, run
 
 @pytest.mark.integration
 def test_memory_tier_works_with_64_kib_pages():
-    output = run([BUILD / "tests/store_test", "--gtest_filter=MemoryTier.*:CaseE10.Unusual*-*Millions*:*Resident*"],
-                 env={"LD_PRELOAD": BUILD / "tests/liblarge_pages.so"}, timeout=500)
+    output = run(
+        [BUILD / "tests/store_test", "--gtest_filter=MemoryTier.*:CaseE10.Unusual*-*Millions*:*Resident*"],
+        env={"LD_PRELOAD": BUILD / "tests/liblarge_pages.so"},
+        timeout=500,
+    )
     assert "OK ] MemoryTier.ConcurrentUseKeepsValuesIntact" in output and "cannot be preloaded" not in output

@@ -21,10 +21,13 @@ def twemproxy(folder, redis):
     """Yields the URL of a proxy with default settings."""
     with reserved_port() as port, reserved_port() as stats_port:
         password = f"  redis_auth: {redis.password}\n" if redis.password else ""
-        (folder / "proxy.yml").write_text(f"pool:\n  listen: 127.0.0.1:{port}\n  redis: true\n{password}"
-                                          f"  servers:\n   - 127.0.0.1:{redis.port}:1\n")
-        with subprocess.Popen(["/usr/sbin/nutcracker", "-c", folder / "proxy.yml", "-a", "127.0.0.1", "-s",
-                               str(stats_port)]) as proxy:
+        (folder / "proxy.yml").write_text(
+            f"pool:\n  listen: 127.0.0.1:{port}\n  redis: true\n{password}  servers:\n   - 127.0.0.1:{redis.port}:1\n"
+        )
+        with subprocess.Popen(
+            ["/usr/sbin/nutcracker", "-c", folder / "proxy.yml", "-a", "127.0.0.1", "-s", str(stats_port)]
+        ) as proxy:
+
             def listens():
                 with socket.socket() as probe:
                     return probe.connect_ex(("127.0.0.1", port)) == 0
@@ -37,8 +40,13 @@ def twemproxy(folder, redis):
 
 
 def cache_section(url: str, **redis) -> dict:
-    return {"provider": "redis", "operation_timeout_ms": 10_000, "near_cache_bytes": 0, "max_file_size_bytes": 8 * MIB,
-            "redis": {"endpoints": [url], "connect_timeout_ms": 10_000, **redis}}
+    return {
+        "provider": "redis",
+        "operation_timeout_ms": 10_000,
+        "near_cache_bytes": 0,
+        "max_file_size_bytes": 8 * MIB,
+        "redis": {"endpoints": [url], "connect_timeout_ms": 10_000, **redis},
+    }
 
 
 def cached_server(url: str, password: str = "", **redis):
@@ -67,13 +75,27 @@ def is_hit(http, name: str) -> bool:
 
 
 def check_queue_and_locks(url: str, **redis) -> None:
-    config = {"service_name": "s", "pathlock": {"provider": "cache"},
-              "cache": {"runtime_enabled": True, "provider": "redis",
-                        "redis": {"endpoints": [url], "command_timeout_ms": 10_000, **redis}}}
-    results, _ = python_calls([["mount", "queuefs", "/q", {"backend": "cache", "service_name": "s"}],
-                               ["mount", "memfs", "/m", {}], ["write", "/m/f", "locked"], ["mkdir", "/q/jobs"],
-                               ["write", "/q/jobs/enqueue", "job"], ["read", "/q/jobs/size"],
-                               ["read", "/q/jobs/dequeue"]], config=config)
+    config = {
+        "service_name": "s",
+        "pathlock": {"provider": "cache"},
+        "cache": {
+            "runtime_enabled": True,
+            "provider": "redis",
+            "redis": {"endpoints": [url], "command_timeout_ms": 10_000, **redis},
+        },
+    }
+    results, _ = python_calls(
+        [
+            ["mount", "queuefs", "/q", {"backend": "cache", "service_name": "s"}],
+            ["mount", "memfs", "/m", {}],
+            ["write", "/m/f", "locked"],
+            ["mkdir", "/q/jobs"],
+            ["write", "/q/jobs/enqueue", "job"],
+            ["read", "/q/jobs/size"],
+            ["read", "/q/jobs/dequeue"],
+        ],
+        config=config,
+    )
     assert not errors(results) and json.loads(results[-1])["data"] == "job", results
 
 
@@ -118,15 +140,29 @@ def documented_acl(use: str) -> list[str]:
 
 
 def test_the_documented_permissions_suffice_for_queues_and_locks(redis):
-    redis.succeed("ACL", "SETUSER", "app", "on", ">pw", "~*", *documented_acl("everything"), *documented_acl("queues"),
-                  *documented_acl("path locks"))
+    redis.succeed(
+        "ACL",
+        "SETUSER",
+        "app",
+        "on",
+        ">pw",
+        "~*",
+        *documented_acl("everything"),
+        *documented_acl("queues"),
+        *documented_acl("path locks"),
+    )
     check_queue_and_locks(redis.url, username="app", password="pw")
     assert redis.cli("ACL", "LOG") == ""
 
 
-@pytest.mark.parametrize("use, file", [("queues", "backends/queue/redis_queue_store.cc"),
-                                       ("path locks", "locks/redis/redis_lock_store.cc"),
-                                       ("the invalidation log", "coordination/redis/redis_log.cc")])
+@pytest.mark.parametrize(
+    "use, file",
+    [
+        ("queues", "backends/queue/redis_queue_store.cc"),
+        ("path locks", "locks/redis/redis_lock_store.cc"),
+        ("the invalidation log", "coordination/redis/redis_log.cc"),
+    ],
+)
 def test_the_permissions_of_each_use_cover_its_scripts(use, file):
     commands = re.findall(r"redis\.call\('(\w+)'", (ROOT / "ragfs" / file).read_text())
     allowed = documented_acl("everything") + documented_acl(use)
@@ -143,10 +179,17 @@ def test_a_size_limit_affects_only_large_values(tmp_path, redis, monkeypatch, se
     login = {"username": "app", "password_env": "REDIS_PASSWORD"} if access == "acl" else {}
     with twemproxy(tmp_path, redis) if access == "proxy" else contextlib.nullcontext(redis.url) as url:
         config = "storage: " + json.dumps({"agfs": {"cache": {"enabled": True, **cache_section(url, **login)}}})
-        results, _ = python_calls([["mount", "localfs", "/l", {"local_dir": tmp_path / "data"}],
-                                   *[["read", "/l/large"]] * 12, ["write", "/l/large", 4 * MIB], ["read", "/l/large"],
-                                   *[["read", "/l/medium"], ["read", "/l/small"]] * 2, ["cache_stats"]],
-                                  ragfs_config=config)
+        results, _ = python_calls(
+            [
+                ["mount", "localfs", "/l", {"local_dir": tmp_path / "data"}],
+                *[["read", "/l/large"]] * 12,
+                ["write", "/l/large", 4 * MIB],
+                ["read", "/l/large"],
+                *[["read", "/l/medium"], ["read", "/l/small"]] * 2,
+                ["cache_stats"],
+            ],
+            ragfs_config=config,
+        )
     assert not errors(results) and results[12] == 3 * MIB and results[14] == 4 * MIB
     stats = results[-1]["counters"]
     assert (stats["fill_failed"], stats["set_failed"], stats["file_hit"]) == (13, 1, 2), stats

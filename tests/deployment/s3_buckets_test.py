@@ -49,8 +49,10 @@ def test_commands_finish_under_a_rate_limit(minio, tmp_path):
 
 def test_endless_throttling_ends_in_an_error(minio, tmp_path):
     with endpoint(lambda request: SLOW_DOWN if request.path.endswith("/f") else send(minio, request)) as url:
-        for options in ([*cli(tmp_path, url, "p", stall_timeout_ms=600_000), "--timeout", "1"],
-                        cli(tmp_path, url, "p", stall_timeout_ms=500, attempts=2)):
+        for options in (
+            [*cli(tmp_path, url, "p", stall_timeout_ms=600_000), "--timeout", "1"],
+            cli(tmp_path, url, "p", stall_timeout_ms=500, attempts=2),
+        ):
             put_objects(minio, {"p/f": "x"})
             assert ragfs(*options, "--json", "cat", "/local/f").returncode > 1
 
@@ -61,10 +63,20 @@ def check_versioned_bucket(store: str, tmp_path) -> None:
     kept = {f"k{i}/f": "k" for i in range(16)}
     with endpoint(lambda request: DENIED if "versioning" in request.query else send(store, request)) as proxy:
         for prefix, url in (("direct", store), ("proxied", proxy)):
-            results, _ = module_calls(url, prefix, [
-                ["write", "/local/a/b/c/f", "x"], ["write", "/local/gone/d/f", "x"], ["mkdir", "/local/again"],
-                ["rm", "/local/gone", True], ["rm", "/local/again"], ["mkdir", "/local/again"],
-                ["mv", "/local/a/b", "/local/a/moved"], ["ls", "/local"]])
+            results, _ = module_calls(
+                url,
+                prefix,
+                [
+                    ["write", "/local/a/b/c/f", "x"],
+                    ["write", "/local/gone/d/f", "x"],
+                    ["mkdir", "/local/again"],
+                    ["rm", "/local/gone", True],
+                    ["rm", "/local/again"],
+                    ["mkdir", "/local/again"],
+                    ["mv", "/local/a/b", "/local/a/moved"],
+                    ["ls", "/local"],
+                ],
+            )
             assert not errors(results), results
             assert {entry["name"] for entry in results[-1] if entry["isDir"]} == {"a", "again"}
             put_objects(store, below(prefix, kept))
@@ -75,8 +87,17 @@ def check_versioned_bucket(store: str, tmp_path) -> None:
 
 def test_versioning_at_minio(minio, tmp_path):
     check_versioned_bucket(minio, tmp_path)
-    results, _ = module_calls(minio, "p", [["write", "/local/f", "x"], ["rm", "/local/f"], ["ls", "/local"],
-                                           ["mkdir", "/local/f"], ["write", "/local/f/hidden", "x"]])
+    results, _ = module_calls(
+        minio,
+        "p",
+        [
+            ["write", "/local/f", "x"],
+            ["rm", "/local/f"],
+            ["ls", "/local"],
+            ["mkdir", "/local/f"],
+            ["write", "/local/f/hidden", "x"],
+        ],
+    )
     assert all("versions of a deleted file" in result["message"] for result in results[-2:]), results
     assert objects_below(minio, "p/") == {"backend_meta.json": ""}
 
@@ -99,7 +120,8 @@ def check_deleted_files_hide_nothing(store: str, tmp_path) -> None:
         for url in (store, proxy):
             options = cli(tmp_path, url, "gaps")
             assert sorted(succeeds(*options, "ls", "/local/d").splitlines()) == sorted(
-                name.replace("sub/f", "sub/") for name in kept)
+                name.replace("sub/f", "sub/") for name in kept
+            )
             assert "not empty" in ragfs(*options, "rm", "/local/d").stderr
             results, _ = module_calls(url, "gaps", [["mv", "/local/other", "/local/d"]])
             assert "not empty" in results[-1]["message"].lower()
@@ -147,8 +169,10 @@ def test_parallel_moves_stay_within_the_descriptor_limit(minio, monkeypatch):
 
     with endpoint(store) as url:
         mount = f"      - {{path: /s3, type: s3fs, s3: {{bucket: tree, endpoint: '{url}', prefix: p}}}}\n"
-        with Server(mounts=mount, server=f"worker_threads: {2 * moves}",
-                    prefix=["prlimit", f"--nofile={limit}"]) as served:
+        with Server(
+            mounts=mount, server=f"worker_threads: {2 * moves}", prefix=["prlimit", f"--nofile={limit}"]
+        ) as served:
+
             def move(i: int) -> int:
                 return served.json("POST", f"/api/v1/rename?path=/s3/from/{i}", {"newPath": f"/s3/to/{i}"})[0]
 
@@ -168,8 +192,15 @@ def test_encryption_is_requested_for_every_new_object(minio, tmp_path, monkeypat
         return DENIED
 
     with endpoint(policy) as url:
-        options = cli(tmp_path, url, "p", "filesystem", server_side_encryption="aws:kms", sse_kms_key_id=KMS_KEY,
-                      part_bytes="5MiB")
+        options = cli(
+            tmp_path,
+            url,
+            "p",
+            "filesystem",
+            server_side_encryption="aws:kms",
+            sse_kms_key_id=KMS_KEY,
+            part_bytes="5MiB",
+        )
         succeeds(*options, "mkdir", "/local/d")
         succeeds(*options, "write", "/local/d/large", stdin="x" * (6 << 20))
         succeeds(*options, "mv", "/local/d", "/local/e")

@@ -45,10 +45,15 @@ def endpoint(respond, pem: Path | None = None):
 
         def handle_request(self):
             path, _, query = self.path.partition("?")
-            response = respond(Request(
-                self.command, path, dict(urllib.parse.parse_qsl(query, keep_blank_values=True)),
-                {name.lower(): value for name, value in self.headers.items()},
-                self.rfile.read(int(self.headers["Content-Length"] or 0))))
+            response = respond(
+                Request(
+                    self.command,
+                    path,
+                    dict(urllib.parse.parse_qsl(query, keep_blank_values=True)),
+                    {name.lower(): value for name, value in self.headers.items()},
+                    self.rfile.read(int(self.headers["Content-Length"] or 0)),
+                )
+            )
             if response is None:
                 self.close_connection = True
                 return
@@ -81,8 +86,11 @@ def send(store: str, request: Request, service: str = "s3", keys: tuple = (KEY, 
     """Signs the request and sends it. Like most proxies, this drops the response's Server header."""
     host, date = store.removeprefix("http://"), time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
     digest = hashlib.sha256(request.body).hexdigest()
-    headers = {name: value for name, value in request.headers.items()
-               if name not in ("authorization", "content-length", "x-amz-security-token")}
+    headers = {
+        name: value
+        for name, value in request.headers.items()
+        if name not in ("authorization", "content-length", "x-amz-security-token")
+    }
     headers = dict(sorted({**headers, "host": host, "x-amz-date": date, "x-amz-content-sha256": digest}.items()))
     query = urllib.parse.urlencode(sorted(request.query.items()), quote_via=urllib.parse.quote)
     lines = [f"{name}:{' '.join(value.split())}" for name, value in headers.items()]
@@ -92,13 +100,22 @@ def send(store: str, request: Request, service: str = "s3", keys: tuple = (KEY, 
     to_sign = "\n".join(["AWS4-HMAC-SHA256", date, "/".join(scope), hashlib.sha256(canonical.encode()).hexdigest()])
     for text in (*scope, to_sign):
         key = hmac.digest(key, text.encode(), "sha256")
-    headers["authorization"] = (f"AWS4-HMAC-SHA256 Credential={keys[0]}/{'/'.join(scope)}, "
-                                f"SignedHeaders={';'.join(headers)}, Signature={key.hex()}")
+    headers["authorization"] = (
+        f"AWS4-HMAC-SHA256 Credential={keys[0]}/{'/'.join(scope)}, "
+        f"SignedHeaders={';'.join(headers)}, Signature={key.hex()}"
+    )
     with contextlib.closing(http.client.HTTPConnection(host, timeout=60)) as connection:
         connection.request(request.method, f"{request.path}?{query}", request.body, headers)
         response = connection.getresponse()
-        return response.status, {name.lower(): value for name, value in response.getheaders()
-                                 if name.lower() not in ("server", "transfer-encoding")}, response.read()
+        return (
+            response.status,
+            {
+                name.lower(): value
+                for name, value in response.getheaders()
+                if name.lower() not in ("server", "transfer-encoding")
+            },
+            response.read(),
+        )
 
 
 def put_objects(store: str, objects: dict[str, str]) -> None:
@@ -115,8 +132,9 @@ def objects_below(store: str, prefix: str) -> dict[str, str]:
         if listing.findtext("{*}IsTruncated") != "true":
             break
         query["continuation-token"] = listing.findtext("{*}NextContinuationToken")
-    return {key.removeprefix(prefix): send(store, Request("GET", quote(f"/tree/{key}"), {}, {}))[2].decode()
-            for key in keys}
+    return {
+        key.removeprefix(prefix): send(store, Request("GET", quote(f"/tree/{key}"), {}, {}))[2].decode() for key in keys
+    }
 
 
 def session(store: str, *statements: dict) -> dict:
@@ -124,8 +142,17 @@ def session(store: str, *statements: dict) -> dict:
     form = {"Action": "AssumeRole", "Version": "2011-06-15"}
     if statements:
         form["Policy"] = json.dumps({"Version": "2012-10-17", "Statement": statements})
-    status, _, body = send(store, Request("POST", "/", {}, {"content-type": "application/x-www-form-urlencoded"},
-                                          urllib.parse.urlencode(form).encode()), "sts")
+    status, _, body = send(
+        store,
+        Request(
+            "POST",
+            "/",
+            {},
+            {"content-type": "application/x-www-form-urlencoded"},
+            urllib.parse.urlencode(form).encode(),
+        ),
+        "sts",
+    )
     assert status == 200, body
     return {field.tag.split("}")[1]: field.text for field in ElementTree.fromstring(body).find(".//{*}Credentials")}
 

@@ -11,8 +11,20 @@ import pytest
 
 from deployed import PERMISSION_DENIED, errors, ragfs, server, succeeds
 from git_checks import MAIN, scenario
-from s3_deployed import (DENIED, MEMORY_LOCKS, NOT_IMPLEMENTED, Request, cli, endpoint, module_calls, objects_below,
-                         put_objects, send, session, use_keys)
+from s3_deployed import (
+    DENIED,
+    MEMORY_LOCKS,
+    NOT_IMPLEMENTED,
+    Request,
+    cli,
+    endpoint,
+    module_calls,
+    objects_below,
+    put_objects,
+    send,
+    session,
+    use_keys,
+)
 from s3_servers import KEY, SECRET
 from support import installed_tool, reserved_port, wait_until
 
@@ -48,8 +60,9 @@ def test_stores_without_conditional_writes(minio, tmp_path):
     both = ("if-none-match", "if-match")
     for prefix, headers, ignore in (("rejects", both, False), ("ignores", both, True), ("half", ("if-match",), True)):
         with endpoint(without(minio, headers, ignore)) as url:
-            results, log = module_calls(url, prefix, [["write", "/local/f", "one"], ["mv", "/local/f", "/local/g"]],
-                                        MEMORY_LOCKS)
+            results, log = module_calls(
+                url, prefix, [["write", "/local/f", "one"], ["mv", "/local/f", "/local/g"]], MEMORY_LOCKS
+            )
             assert not errors(results) and "atomic only among the processes" in log, (results, log)
             options = cli(tmp_path, url, prefix)
             assert "exists" in ragfs(*options, "write", "--create-new", "/local/g", "lost").stderr
@@ -81,8 +94,14 @@ def test_stores_without_other_optional_features(minio, tmp_path):
         if "uploads" in request.query or ("list-type" in request.query and not ignore):
             return NOT_IMPLEMENTED
         if "prefix" in request.query:  # version 1, in small pages
-            request.query = {**{name: value for name, value in request.query.items()
-                                if name not in ("list-type", "start-after", "continuation-token")}, "max-keys": "2"}
+            request.query = {
+                **{
+                    name: value
+                    for name, value in request.query.items()
+                    if name not in ("list-type", "start-after", "continuation-token")
+                },
+                "max-keys": "2",
+            }
         request.headers.pop("range", None)
         return without(minio, ("x-amz-copy-source", "if-match"), ignore)(request)
 
@@ -127,11 +146,21 @@ def test_proxies(minio, tmp_path):
                 assert wait_until(lambda: "to http_proxy" in ragfs(*options, "ls", "/local", env=anonymous).stderr)
                 for variable in ("http_proxy", "HTTP_PROXY"):
                     assert ragfs(*options, "ls", "/local", env={variable: f"127.0.0.1:{port}"}).returncode != 0
-                    for command in (["write", "/local/d/a b+c", "x"], ["mv", "/local/d", "/local/e"],
-                                    ["cat", "/local/e/a b+c"], ["rm", "-r", "/local/e"]):
+                    for command in (
+                        ["write", "/local/d/a b+c", "x"],
+                        ["mv", "/local/d", "/local/e"],
+                        ["cat", "/local/e/a b+c"],
+                        ["rm", "-r", "/local/e"],
+                    ):
                         succeeds(*options, *command, env={variable: f"http://user:password@127.0.0.1:{port}"})
-                tunnel = ragfs(*cli(tmp_path, minio.replace("http", "https"), "p", attempts=1), "--json", "write",
-                               "/local/f", "x", env={"https_proxy": f"127.0.0.1:{port}"})
+                tunnel = ragfs(
+                    *cli(tmp_path, minio.replace("http", "https"), "p", attempts=1),
+                    "--json",
+                    "write",
+                    "/local/f",
+                    "x",
+                    env={"https_proxy": f"127.0.0.1:{port}"},
+                )
                 assert "407" in tunnel.stdout + tunnel.stderr and "network" not in tunnel.stdout + tunnel.stderr
             finally:
                 proxy.kill()
@@ -151,8 +180,12 @@ def test_proxies(minio, tmp_path):
 
 
 def allow(actions: str, resource: str, **condition) -> dict:
-    return {"Effect": "Allow", "Action": [f"s3:{action}" for action in actions.split()],
-            "Resource": [f"arn:aws:s3:::{resource}"], **({"Condition": condition} if condition else {})}
+    return {
+        "Effect": "Allow",
+        "Action": [f"s3:{action}" for action in actions.split()],
+        "Resource": [f"arn:aws:s3:::{resource}"],
+        **({"Condition": condition} if condition else {}),
+    }
 
 
 def test_operations_need_only_their_own_permissions(minio, tmp_path, monkeypatch):
@@ -168,19 +201,28 @@ def test_operations_need_only_their_own_permissions(minio, tmp_path, monkeypatch
             result = ragfs(*options, *command.replace("~", "/local/team").split())
             assert result.returncode == PERMISSION_DENIED, (command, result.stderr)
 
-    check([allow("GetObject", "tree/p/*"), allow("ListBucket", "tree")], ["doctor", "grep a ~"],
-          ["write ~/a.md x", "mv ~/d ~/moved", "rm -r ~/d"])
+    check(
+        [allow("GetObject", "tree/p/*"), allow("ListBucket", "tree")],
+        ["doctor", "grep a ~"],
+        ["write ~/a.md x", "mv ~/d ~/moved", "rm -r ~/d"],
+    )
     for config in (None, MEMORY_LOCKS):
         results, _ = module_calls(minio, "p", [["read", "/local/team/a.md"], ["write", "/local/f", "x"]], config)
         assert results[1] == "a" and errors(results) == [results[2]], results
     check([allow("GetObject", "tree/p/team/*")], ["cat ~/a.md", "cat ~/empty", "stat ~/empty"], ["ls ~"])
     check([listing], ["ls ~", "tree ~", "stat ~/a.md"], ["cat ~/a.md", "ls /local/other"])
     check([allow("PutObject", "tree/p/team/*")], ["write ~/new x"], ["cat ~/new"])
-    check([allow("GetObject PutObject DeleteObject", "tree/p/team/*")],
-          ["cp ~/new ~/copy", "mv ~/copy ~/moved", "write --append ~/moved y", "rm ~/moved"], ["mv ~/d ~/moved"])
+    check(
+        [allow("GetObject PutObject DeleteObject", "tree/p/team/*")],
+        ["cp ~/new ~/copy", "mv ~/copy ~/moved", "write --append ~/moved y", "rm ~/moved"],
+        ["mv ~/d ~/moved"],
+    )
     check([allow("DeleteObject", "tree/p/team/*"), listing], ["rm ~/new"], [])
-    check([allow("GetObject PutObject DeleteObject", "tree/p/team/*"), listing],
-          ["cp -r ~/d ~/copy", "mv ~/copy ~/moved", "rm -r ~/moved"], ["cat /local/other/secret", "mv ~/d /local/out"])
+    check(
+        [allow("GetObject PutObject DeleteObject", "tree/p/team/*"), listing],
+        ["cp -r ~/d ~/copy", "mv ~/copy ~/moved", "rm -r ~/moved"],
+        ["cat /local/other/secret", "mv ~/d /local/out"],
+    )
     assert objects_below(minio, "p/") == {**below("team"), "other/secret": "s"}
     assert not errors(module_calls(minio, "p/team", [["write", "/local/d/f", "x"], ["mv", "/local/d", "/local/e"]])[0])
 
@@ -205,8 +247,9 @@ def test_a_move_does_not_treat_an_unreadable_target_as_absent(minio, tmp_path):
         return DENIED if is_closed and request.method in ("GET", "HEAD") else send(minio, request)
 
     with endpoint(store) as url:
-        results, _ = module_calls(url, "p", [["mv", "/local/f", f"/local/{name}"] for name in ("closed", "closed_dir")],
-                                  MEMORY_LOCKS)
+        results, _ = module_calls(
+            url, "p", [["mv", "/local/f", f"/local/{name}"] for name in ("closed", "closed_dir")], MEMORY_LOCKS
+        )
     assert errors(results) == results[1:], results
     assert objects_below(minio, "p/") == {"backend_meta.json": "", **files}
 
@@ -270,12 +313,17 @@ def test_repeating_an_interrupted_operation_finishes_it(minio, tmp_path):
         options = cli(tmp_path, url, "cli")
         put_objects(minio, below("cli/from"))
         for command, again, matches, expected in (
-                ("mv from to", "", is_batch_delete, below("to")),
-                ("mv to/a.md to/z.md", "", lambda request: request.method == "DELETE", None),
-                ("mv to/z.md to/a.md", "", lambda request: request.method == "PUT", below("to")),
-                ("cp -r to copy", "-T", lambda request: "/to/d/b.md" in request.headers.get("x-amz-copy-source", ""),
-                 {**below("to"), **below("copy"), "copy/": ""}),
-                ("rm -r copy", "", lambda request: b"copy/</Key>" in request.body, below("to"))):
+            ("mv from to", "", is_batch_delete, below("to")),
+            ("mv to/a.md to/z.md", "", lambda request: request.method == "DELETE", None),
+            ("mv to/z.md to/a.md", "", lambda request: request.method == "PUT", below("to")),
+            (
+                "cp -r to copy",
+                "-T",
+                lambda request: "/to/d/b.md" in request.headers.get("x-amz-copy-source", ""),
+                {**below("to"), **below("copy"), "copy/": ""},
+            ),
+            ("rm -r copy", "", lambda request: b"copy/</Key>" in request.body, below("to")),
+        ):
             verb, *words = command.split()
             arguments = [verb, *(word if word == "-r" else f"/local/{word}" for word in words)]
             store.matches = matches
@@ -295,11 +343,15 @@ def test_repeating_an_interrupted_operation_finishes_it(minio, tmp_path):
 
 def test_only_the_same_move_is_resumed(minio, tmp_path):
     store = FailingStore(minio)
-    with endpoint(store) as url, server(
-            mounts=f"      - {{path: /s3, type: s3fs, s3: {{bucket: tree, endpoint: '{url}'}}}}\n") as served:
+    with (
+        endpoint(store) as url,
+        server(mounts=f"      - {{path: /s3, type: s3fs, s3: {{bucket: tree, endpoint: '{url}'}}}}\n") as served,
+    ):
+
         def move(source: str, target: str) -> str:
-            status, _, body = served.request("POST", f"/api/v1/rename?path=/s3/{source}",
-                                             json.dumps({"newPath": f"/s3/{target}"}))
+            status, _, body = served.request(
+                "POST", f"/api/v1/rename?path=/s3/{source}", json.dumps({"newPath": f"/s3/{target}"})
+            )
             return "moved" if status == 200 else body.decode()
 
         def remove(path: str) -> None:
@@ -331,14 +383,34 @@ def test_only_the_same_move_is_resumed(minio, tmp_path):
 def seaweedfs(tmp_path):
     """The endpoint of a SeaweedFS server with the bucket "tree"."""
     with contextlib.ExitStack() as stack:
-        ports = {name: stack.enter_context(reserved_port()) for service in ("master", "volume", "filer", "s3")
-                 for name in (f"{service}.port", f"{service}.port.grpc")}
-        process = stack.enter_context(subprocess.Popen(
-            [installed_tool("servers/bin/weed"), "server", f"-dir={tmp_path}", "-ip=127.0.0.1", "-ip.bind=127.0.0.1",
-             "-master.peers=none", "-master.telemetry=false", "-master.volumeSizeLimitMB=64", "-s3",
-             "-s3.port.iceberg=0", *(f"-{name}={port}" for name, port in ports.items())],
-            env={"HOME": tmp_path, "AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET,
-                 "WEED_MASTER_VOLUME_GROWTH_COPY_1": "1"}))
+        ports = {
+            name: stack.enter_context(reserved_port())
+            for service in ("master", "volume", "filer", "s3")
+            for name in (f"{service}.port", f"{service}.port.grpc")
+        }
+        process = stack.enter_context(
+            subprocess.Popen(
+                [
+                    installed_tool("servers/bin/weed"),
+                    "server",
+                    f"-dir={tmp_path}",
+                    "-ip=127.0.0.1",
+                    "-ip.bind=127.0.0.1",
+                    "-master.peers=none",
+                    "-master.telemetry=false",
+                    "-master.volumeSizeLimitMB=64",
+                    "-s3",
+                    "-s3.port.iceberg=0",
+                    *(f"-{name}={port}" for name, port in ports.items()),
+                ],
+                env={
+                    "HOME": tmp_path,
+                    "AWS_ACCESS_KEY_ID": KEY,
+                    "AWS_SECRET_ACCESS_KEY": SECRET,
+                    "WEED_MASTER_VOLUME_GROWTH_COPY_1": "1",
+                },
+            )
+        )
         for name, port in ports.items():  # SeaweedFS ignores TMPDIR for its sockets
             socket = Path(f"/tmp/seaweedfs-{name.replace('.port', '').replace('.', '-')}-{port}.sock")
             stack.callback(socket.unlink, missing_ok=True)
@@ -399,6 +471,7 @@ def test_directories_vanish_with_their_last_file_on_seaweedfs(seaweedfs, tmp_pat
             succeeds(*options, "rm", "-r", *(f"/local/d/gone{i}" for i in range(5)))
             mount = f"      - {{path: /s3, type: s3fs, s3: {{bucket: tree, endpoint: '{url}', prefix: {prefix}}}}}\n"
             with server(mounts=mount, cache="{provider: embedded}") as served:
+
                 def names(served=served) -> set:
                     return {entry["name"] for entry in served.json("GET", "/api/v1/directories?path=/s3/d")[1]["files"]}
 

@@ -51,4 +51,4 @@ if __name__ == "__main__":
     split = sys.argv.index("--")
     program = os.open(sys.argv[split + 1], os.O_RDONLY)  # nobody may be unable to reach the build directory
     restrict(sys.argv[1:split])
-    os.execve(program, sys.argv[split + 1:], os.environ)
+    os.execve(program, sys.argv[split + 1 :], os.environ)

@@ -23,6 +23,7 @@ def sqlfs(folder, sql: dict):
 def exercise_concurrently(sql: dict, top: str) -> None:
     mount = f"      - {{path: /s, type: sqlfs, durability: none, sql: {sql}}}\n"
     with server(mounts=mount) as http, concurrent.futures.ThreadPoolExecutor(6) as threads:
+
         def work(number):
             path = f"/s/{top}{number}"
             assert http.request("POST", f"/api/v1/directories?path={path}")[0] == 201
@@ -42,8 +43,9 @@ def test_every_pool_mode_of_pgbouncer_works(tmp_path, postgresql):
     for number, settings in enumerate(modes):
         with pgbouncer(tmp_path, postgresql, *settings) as pooled:
             exercise_concurrently(pooled, f"d{number}-")
-            results, _ = python_calls([["mount", "sqlfs", "/s", pooled], ["write", "/s/é", str(number)],
-                                       ["read", "/s/é"]])
+            results, _ = python_calls(
+                [["mount", "sqlfs", "/s", pooled], ["write", "/s/é", str(number)], ["read", "/s/é"]]
+            )
             assert results[-1] == str(number), results
             assert "no such database" in ragfs("-c", sqlfs(tmp_path, {**pooled, "database": "x"}), "ls").stderr
 
@@ -54,8 +56,9 @@ def test_settings_apply_to_each_transaction_and_do_not_leak(tmp_path, postgresql
         config = sqlfs(tmp_path, {**pooled, "busy_timeout_ms": 200})
         succeeds("-c", config, "write", "/f", "one")
         assert psql(pooled, "SHOW lock_timeout; SELECT count(*) FROM pg_prepared_statements") == "0\n0"
-        with subprocess.Popen(psql_command(postgresql), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
-                              bufsize=1) as holder:
+        with subprocess.Popen(
+            psql_command(postgresql), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1
+        ) as holder:
             holder.stdin.write("SELECT 1 FROM pg_advisory_lock(7261676673);\n")  # the tree lock
             assert holder.stdout.readline() == "1\n"
             assert "lock timeout" in ragfs("-c", config, "write", "/f", "two").stderr
@@ -74,9 +77,12 @@ def check_privileges(folder, writer: dict, reader: dict) -> None:
 
 def test_postgresql_users_need_no_ddl_rights(tmp_path, postgresql):
     succeeds("-c", sqlfs(tmp_path, postgresql), "write", "/f", "one")
-    psql(postgresql, "CREATE USER writer; CREATE USER reader; CREATE USER stranger;"
-                     "GRANT SELECT, INSERT, UPDATE, DELETE ON files, file_parts, file_tree TO writer;"
-                     "GRANT SELECT ON files, file_parts, file_tree TO reader")
+    psql(
+        postgresql,
+        "CREATE USER writer; CREATE USER reader; CREATE USER stranger;"
+        "GRANT SELECT, INSERT, UPDATE, DELETE ON files, file_parts, file_tree TO writer;"
+        "GRANT SELECT ON files, file_parts, file_tree TO reader",
+    )
     check_privileges(tmp_path, {**postgresql, "user": "writer"}, {**postgresql, "user": "reader"})
     psql(postgresql, "ALTER USER writer SET default_transaction_read_only = on")  # as on a standby
     assert succeeds("-c", sqlfs(tmp_path, {**postgresql, "user": "writer"}), "cat", "/f") == "one"
@@ -97,14 +103,28 @@ class Mariadb:
 
 @contextlib.contextmanager
 def mariadb_server(folder, *settings: str, with_users: bool = False):
-    options = ["--no-defaults", f"--datadir={folder}/data", "--innodb-log-file-size=16M", "--innodb-use-native-aio=0",
-               "--debug-no-sync", *(["--user=root"] if os.geteuid() == 0 else [])]
+    options = [
+        "--no-defaults",
+        f"--datadir={folder}/data",
+        "--innodb-log-file-size=16M",
+        "--innodb-use-native-aio=0",
+        "--debug-no-sync",
+        *(["--user=root"] if os.geteuid() == 0 else []),
+    ]
     if with_users:
         run(["mariadb-install-db", *options, "--auth-root-authentication-method=normal", "--skip-test-db"])
     (folder / "data/tree").mkdir(parents=True)
     with reserved_port() as port:
-        command = ["/usr/sbin/mariadbd", *options, *([] if with_users else ["--skip-grant-tables"]), f"--port={port}",
-                   "--bind-address=127.0.0.1", f"--socket={folder}/socket", "--skip-name-resolve", *settings]
+        command = [
+            "/usr/sbin/mariadbd",
+            *options,
+            *([] if with_users else ["--skip-grant-tables"]),
+            f"--port={port}",
+            "--bind-address=127.0.0.1",
+            f"--socket={folder}/socket",
+            "--skip-name-resolve",
+            *settings,
+        ]
         with database_server(command, ["test", "-S", folder / "socket"], signal.SIGKILL):
             yield Mariadb(folder, port)
 
@@ -112,14 +132,20 @@ def mariadb_server(folder, *settings: str, with_users: bool = False):
 def test_mariadb_users_need_no_ddl_rights(tmp_path):
     with mariadb_server(tmp_path, with_users=True) as mariadb:
         succeeds("-c", sqlfs(tmp_path, mariadb.sql), "write", "/f", "one")
-        mariadb.run("CREATE USER writer, reader; GRANT SELECT, INSERT, UPDATE, DELETE ON tree.* TO writer;"
-                    "GRANT SELECT ON tree.* TO reader")
+        mariadb.run(
+            "CREATE USER writer, reader; GRANT SELECT, INSERT, UPDATE, DELETE ON tree.* TO writer;"
+            "GRANT SELECT ON tree.* TO reader"
+        )
         check_privileges(tmp_path, {**mariadb.sql, "user": "writer"}, {**mariadb.sql, "user": "reader"})
 
 
 def test_mariadb_needs_no_session_state(tmp_path):
-    defaults = ["--autocommit=0", "--transaction-isolation=READ-UNCOMMITTED", "--character-set-server=gbk",
-                "--sql-mode=NO_BACKSLASH_ESCAPES,ANSI_QUOTES"]
+    defaults = [
+        "--autocommit=0",
+        "--transaction-isolation=READ-UNCOMMITTED",
+        "--character-set-server=gbk",
+        "--sql-mode=NO_BACKSLASH_ESCAPES,ANSI_QUOTES",
+    ]
     with mariadb_server(tmp_path, *defaults) as mariadb, ResettingProxy(mariadb.sql["port"]) as proxy:
         pooled = {**mariadb.sql, "port": proxy.port, "tls": "off", "busy_timeout_ms": 3_000}
         exercise_concurrently(pooled, "d")
@@ -128,15 +154,24 @@ def test_mariadb_needs_no_session_state(tmp_path):
         succeeds("-c", config, "write", f"/{awkward}", awkward)
         assert succeeds("-c", config, "cat", f"/{awkward}") == awkward
 
-        mariadb.run("USE tree; CREATE TABLE seen (secs INT); CREATE TRIGGER see AFTER INSERT ON files FOR EACH ROW "
-                    "INSERT INTO seen VALUES (@@innodb_lock_wait_timeout)")
+        mariadb.run(
+            "USE tree; CREATE TABLE seen (secs INT); CREATE TRIGGER see AFTER INSERT ON files FOR EACH ROW "
+            "INSERT INTO seen VALUES (@@innodb_lock_wait_timeout)"
+        )
         succeeds("-c", config, "write", "/f", "committed")
         assert mariadb.run("SELECT secs FROM tree.seen") == "3"
 
-        with subprocess.Popen([*mariadb.client, "--unbuffered", "tree"], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-                              text=True, bufsize=1) as other:
-            other.stdin.write("UPDATE files SET data = 'never committed' WHERE path = '/f'; INSERT INTO files (path, "
-                              "is_dir, mode, size, mod_time) VALUES ('/ghost', 1, 493, 0, 0); SELECT 1;\n")
+        with subprocess.Popen(
+            [*mariadb.client, "--unbuffered", "tree"],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            text=True,
+            bufsize=1,
+        ) as other:
+            other.stdin.write(
+                "UPDATE files SET data = 'never committed' WHERE path = '/f'; INSERT INTO files (path, "
+                "is_dir, mode, size, mod_time) VALUES ('/ghost', 1, 493, 0, 0); SELECT 1;\n"
+            )
             assert other.stdout.readline() == "1\n"
             assert succeeds("-c", config, "cat", "/f") == "committed"
             assert "not found" in ragfs("-c", config, "mkdir", "/ghost/d").stderr, "nor does a transaction see it"
@@ -144,10 +179,17 @@ def test_mariadb_needs_no_session_state(tmp_path):
 
 def test_max_allowed_packet_affects_only_the_large_file(tmp_path):
     with mariadb_server(tmp_path, "--max-allowed-packet=1M") as mariadb:
-        results, _ = python_calls([["mount", "sqlfs", "/s", mariadb.sql], ["write", "/s/f", "old"],
-                                   ["write", "/s/f", 2 << 20], ["write", "/s/fits", (1 << 19) - 4096],
-                                   ["write_context", "/s/d", None, "x" * (2 << 20), "small"],
-                                   ["read", "/s/d/.overview.md"], ["read", "/s/f"]])
+        results, _ = python_calls(
+            [
+                ["mount", "sqlfs", "/s", mariadb.sql],
+                ["write", "/s/f", "old"],
+                ["write", "/s/f", 2 << 20],
+                ["write", "/s/fits", (1 << 19) - 4096],
+                ["write_context", "/s/d", None, "x" * (2 << 20), "small"],
+                ["read", "/s/d/.overview.md"],
+                ["read", "/s/f"],
+            ]
+        )
         assert errors(results) == [results[2]] and "max_allowed_packet of 1048576" in results[2]["message"]
         assert results[-2:] == ["small", "old"], "the other files of a batch are written"
         mount = f"      - {{path: /s, type: sqlfs, durability: none, sql: {mariadb.sql}}}\n"
@@ -158,16 +200,39 @@ def test_max_allowed_packet_affects_only_the_large_file(tmp_path):
 
 def test_mariadb_uses_tls_as_configured(tmp_path):
     certificate, key = tmp_path / "cert.pem", tmp_path / "key.pem"
-    run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj",
-         "/CN=localhost", "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", key, "-out", certificate])
+    run(
+        [
+            "openssl",
+            "req",
+            "-x509",
+            "-newkey",
+            "ec",
+            "-pkeyopt",
+            "ec_paramgen_curve:P-256",
+            "-nodes",
+            "-subj",
+            "/CN=localhost",
+            "-addext",
+            "subjectAltName=IP:127.0.0.1",
+            "-keyout",
+            key,
+            "-out",
+            certificate,
+        ]
+    )
     with mariadb_server(tmp_path, f"--ssl-cert={certificate}", f"--ssl-key={key}") as mariadb:
+
         def handshakes() -> int:
             return int(mariadb.run("SHOW GLOBAL STATUS LIKE 'Ssl_finished_accepts'").split()[1])
 
         first = handshakes()
         own = handshakes() - first  # the client program may use TLS too
-        for sql, encrypted in (({}, True), ({"tls": "require"}, True), ({"tls": "off"}, False),
-                               ({"tls": "verify", "ca_file": certificate}, True)):
+        for sql, encrypted in (
+            ({}, True),
+            ({"tls": "require"}, True),
+            ({"tls": "off"}, False),
+            ({"tls": "verify", "ca_file": certificate}, True),
+        ):
             before = handshakes()
             succeeds("-c", sqlfs(tmp_path, {**mariadb.sql, **sql}), "write", "/f", "x" * 100_000)
             assert (handshakes() - before > own) == encrypted, sql

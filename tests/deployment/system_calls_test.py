@@ -6,14 +6,27 @@ import os
 import pytest
 
 import sandbox
-from deployed import (config_file, errors, give_to_nobody, python_calls, ragfs, read_files, server, succeeds,
-                      write_files)
+from deployed import config_file, errors, give_to_nobody, python_calls, ragfs, read_files, server, succeeds, write_files
 from support import BUILD, run
 
 pytestmark = pytest.mark.integration
 
-OPTIONAL_CALLS = ["openat2", "statx", "faccessat2", "RENAME_FLAGS", "linkat", "copy_file_range", "syncfs", "fallocate",
-                  "sync_file_range", "io_uring_setup", "membarrier", "memfd_create", "close_range", "pidfd_open"]
+OPTIONAL_CALLS = [
+    "openat2",
+    "statx",
+    "faccessat2",
+    "RENAME_FLAGS",
+    "linkat",
+    "copy_file_range",
+    "syncfs",
+    "fallocate",
+    "sync_file_range",
+    "io_uring_setup",
+    "membarrier",
+    "memfd_create",
+    "close_range",
+    "pidfd_open",
+]
 both_errors = pytest.mark.parametrize("error", ["ENOSYS", "EPERM"])
 
 
@@ -29,18 +42,40 @@ def test_the_cli_needs_no_optional_call(tmp_path, error):
     (data / "link").symlink_to("d/../d")
     give_to_nobody(tmp_path)
     options = {"restrictions": ["nobody", *without_optional_calls(error)]}
-    script = "\n".join(["write /link/old new", "mkdir -p /a/b", "cp /d/old /a/b/c", "mv /a /e", "cp -r /many /more",
-                        "rm -r /many", "cat /e/b/c", ""])
+    script = "\n".join(
+        [
+            "write /link/old new",
+            "mkdir -p /a/b",
+            "cp /d/old /a/b/c",
+            "mv /a /e",
+            "cp -r /many /more",
+            "rm -r /many",
+            "cat /e/b/c",
+            "",
+        ]
+    )
     assert succeeds("--root", data, "shell", stdin=script, **options) == "new"
-    assert read_files(data) == {"d/old": "new", "d/fixed": "fixed", "e/b/c": "new",
-                                **{f"more/{i}": "x" for i in range(20)}}
+    assert read_files(data) == {
+        "d/old": "new",
+        "d/fixed": "fixed",
+        "e/b/c": "new",
+        **{f"more/{i}": "x" for i in range(20)},
+    }
     assert "permission denied" in ragfs("--root", data, "write", "/d/fixed", "x", **options).stderr
 
 
 @pytest.mark.parametrize("denied", [["RENAME_FLAGS=EPERM"], without_optional_calls("EPERM")], ids=["links", "nothing"])
 def test_lock_files_stay_exclusive(tmp_path, denied):
-    results, _ = python_calls([["mount", "localfs", "/l", {"local_dir": tmp_path}], ["write", "/l/f", "one"],
-                               ["write", "/l/f", "two"], ["create", "/l/f"], ["read", "/l/f"]], denied)
+    results, _ = python_calls(
+        [
+            ["mount", "localfs", "/l", {"local_dir": tmp_path}],
+            ["write", "/l/f", "one"],
+            ["write", "/l/f", "two"],
+            ["create", "/l/f"],
+            ["read", "/l/f"],
+        ],
+        denied,
+    )
     assert [error["error"] for error in errors(results)] == ["AGFSAlreadyExistsError"]
     assert results[-1] == "two" and read_files(tmp_path) == {"f": "two"}
 
@@ -48,9 +83,16 @@ def test_lock_files_stay_exclusive(tmp_path, denied):
 @pytest.mark.parametrize("error", ["ENOSYS", "EOPNOTSUPP", "EPERM"])
 @pytest.mark.parametrize("calls", ["renameat renameat2", "renameat renameat2 linkat", "utimensat fchmod flistxattr"])
 def test_plain_writes_need_no_rename_and_no_metadata(tmp_path, calls, error):
-    results, _ = python_calls([["mount", "localfs", "/l", {"local_dir": tmp_path}], ["write", "/l/d/f", "a long one"],
-                               ["write", "/l/d/f", "two"], ["copy_within_mount", "/l/d/f", "/l/g"], ["read", "/l/g"]],
-                              [f"{call}={error}" for call in calls.split()])
+    results, _ = python_calls(
+        [
+            ["mount", "localfs", "/l", {"local_dir": tmp_path}],
+            ["write", "/l/d/f", "a long one"],
+            ["write", "/l/d/f", "two"],
+            ["copy_within_mount", "/l/d/f", "/l/g"],
+            ["read", "/l/g"],
+        ],
+        [f"{call}={error}" for call in calls.split()],
+    )
     assert not errors(results) and results[-1] == "two"
     assert read_files(tmp_path) == {"d/f": "two", "g": "two"}
 
@@ -59,8 +101,14 @@ def test_plain_writes_need_no_rename_and_no_metadata(tmp_path, calls, error):
 def test_links_stay_confined_without_openat2(error):
     def prepare(home):
         write_files(home, {"outside": "secret", "data/other/f": "secret", "data/acme/d/f": "own"})
-        for name, target in {"up": "../other", "out": "../../outside", "absolute": home / "data/other",
-                             "back": "../acme/d", "inside": "d/../d", "proc": "/proc/self/cwd"}.items():
+        for name, target in {
+            "up": "../other",
+            "out": "../../outside",
+            "absolute": home / "data/other",
+            "back": "../acme/d",
+            "inside": "d/../d",
+            "proc": "/proc/self/cwd",
+        }.items():
             (home / "data/acme" / name).symlink_to(target)
         (home / "tokens").write_text("tenant-token-0123456789 account=acme root=/local/acme\n")
 
@@ -76,8 +124,13 @@ def test_links_stay_confined_without_openat2(error):
 
 @both_errors
 def test_the_symlink_tests_of_localfs_pass_without_openat2(error):
-    output = run([*sandbox.prefix(f"openat2={error}"), BUILD / "tests/backends_test",
-                  "--gtest_filter=LocalLinks.*:CaseA13LocalEscapes.*"])
+    output = run(
+        [
+            *sandbox.prefix(f"openat2={error}"),
+            BUILD / "tests/backends_test",
+            "--gtest_filter=LocalLinks.*:CaseA13LocalEscapes.*",
+        ]
+    )
     assert "[       OK ] CaseA13LocalEscapes" in output
 
 
@@ -93,8 +146,11 @@ def test_missing_file_locks_are_reported(tmp_path):
     write_files(tmp_path, {"data/f": "old"})
     os.link(tmp_path / "data/f", tmp_path / "data/g")  # so that it is rewritten in place
     options = {"restrictions": ["OFD_LOCKS=EINVAL"]}
-    config = config_file(tmp_path, mounts=[{"path": "/", "type": "localfs", "local_dir": tmp_path / "data"}],
-                         cache={"provider": "embedded"})
+    config = config_file(
+        tmp_path,
+        mounts=[{"path": "/", "type": "localfs", "local_dir": tmp_path / "data"}],
+        cache={"provider": "embedded"},
+    )
     assert succeeds("-c", config, "shell", stdin="write /f new\ncat /g\n", **options) == "new"
     assert "every cache hit is revalidated" in succeeds("-c", config, "doctor", **options)
     results, _ = python_calls([["mount", "localfs", "/l", {"local_dir": tmp_path / "data"}]], **options)
@@ -105,8 +161,11 @@ def test_missing_file_locks_are_reported(tmp_path):
 def test_the_disk_tier_needs_no_optional_call(tmp_path, error):
     write_files(tmp_path, {"data/f": "content"})
     (tmp_path / "disk").mkdir()
-    config = config_file(tmp_path, mounts=[{"path": "/", "type": "localfs", "local_dir": tmp_path / "data"}],
-                         cache={"provider": "embedded", "embedded": {"disk": {"directories": [tmp_path / "disk"]}}})
+    config = config_file(
+        tmp_path,
+        mounts=[{"path": "/", "type": "localfs", "local_dir": tmp_path / "data"}],
+        cache={"provider": "embedded", "embedded": {"disk": {"directories": [tmp_path / "disk"]}}},
+    )
     options = {"restrictions": [*without_optional_calls(error), "O_DIRECT=EINVAL"]}
     assert succeeds("-c", config, "cat", "/f", **options) == "content"
     output = succeeds("-c", config, "shell", stdin="cat /f\n--json cache stats\n", **options)
@@ -115,17 +174,29 @@ def test_the_disk_tier_needs_no_optional_call(tmp_path, error):
 
 
 def test_the_engine_host_needs_no_optional_call():
-    output = run([*sandbox.prefix(*(rule for rule in without_optional_calls("ENOSYS") if "fallocate" not in rule)),
-                  BUILD / "tests/contract_test", "--gtest_filter=EngineHost/ProviderValues.BinaryValuesRoundTrip*"])
+    output = run(
+        [
+            *sandbox.prefix(*(rule for rule in without_optional_calls("ENOSYS") if "fallocate" not in rule)),
+            BUILD / "tests/contract_test",
+            "--gtest_filter=EngineHost/ProviderValues.BinaryValuesRoundTrip*",
+        ]
+    )
     assert "[       OK ]" in output
 
 
 @pytest.mark.parametrize("home", ["missing", "read-only"])
 def test_the_state_directory_is_optional(tmp_path, redis, home):
     write_files(tmp_path, {"data/f": "old"})
-    config = config_file(tmp_path, mounts=[{"path": "/", "type": "localfs", "local_dir": tmp_path / "data"}],
-                         cache={"provider": "redis", "namespace": "n", "operation_timeout_ms": 5000,
-                                "redis": {"endpoints": [redis.url]}})
+    config = config_file(
+        tmp_path,
+        mounts=[{"path": "/", "type": "localfs", "local_dir": tmp_path / "data"}],
+        cache={
+            "provider": "redis",
+            "namespace": "n",
+            "operation_timeout_ms": 5000,
+            "redis": {"endpoints": [redis.url]},
+        },
+    )
     give_to_nobody(tmp_path)
     (tmp_path / "home").mkdir()
     if home == "read-only":

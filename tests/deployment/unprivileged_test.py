@@ -5,8 +5,18 @@ import os
 
 import pytest
 
-from deployed import (PERMISSION_DENIED, config_file, errors, give_to_nobody, python_calls, ragfs, read_files, server,
-                      succeeds, write_files)
+from deployed import (
+    PERMISSION_DENIED,
+    config_file,
+    errors,
+    give_to_nobody,
+    python_calls,
+    ragfs,
+    read_files,
+    server,
+    succeeds,
+    write_files,
+)
 
 pytestmark = pytest.mark.integration
 
@@ -32,9 +42,12 @@ def test_the_cli_reports_skipped_paths(tmp_path, agfs):
     config = config_file(tmp_path, mounts=[local_mount(tmp_path)], **agfs)
     make_volume(tmp_path)
     for top in ("/", "/local"):
-        for command, skipped in ((["tree", top], DIRECTORIES), (["tree", "--agent", top], DIRECTORIES),
-                                 (["glob", "**/*.md", top], DIRECTORIES),
-                                 (["grep", "needle", top], DIRECTORIES_AND_FILES)):
+        for command, skipped in (
+            (["tree", top], DIRECTORIES),
+            (["tree", "--agent", top], DIRECTORIES),
+            (["glob", "**/*.md", top], DIRECTORIES),
+            (["grep", "needle", top], DIRECTORIES_AND_FILES),
+        ):
             result = ragfs("-c", config, "--json", *command, **NOBODY)
             assert result.returncode == PERMISSION_DENIED and "/local/z/last.md" in result.stdout, command
             messages = {json.loads(line)["error"]["message"] for line in result.stderr.splitlines()}
@@ -79,9 +92,16 @@ def test_http_reports_skipped_paths():
 def test_python_reports_skipped_paths(tmp_path):
     make_volume(tmp_path)
     (_, tree, glob, grep, listing, complete), log = python_calls(
-        [["mount", "localfs", "/local", {"local_dir": tmp_path / "data"}], ["tree_directory", "/local"],
-         ["glob_directory", "/local", "**/*.md"], ["grep", "/local", "needle", True],
-         ["list_with_abstracts", "/local", 5], ["grep", "/local/z", "needle", True]], **NOBODY)
+        [
+            ["mount", "localfs", "/local", {"local_dir": tmp_path / "data"}],
+            ["tree_directory", "/local"],
+            ["glob_directory", "/local", "**/*.md"],
+            ["grep", "/local", "needle", True],
+            ["list_with_abstracts", "/local", 5],
+            ["grep", "/local/z", "needle", True],
+        ],
+        **NOBODY,
+    )
     assert [entry["path"] for entry in tree if entry["extra"].get("skipped")] == DIRECTORIES
     assert [entry["path"] for entry in listing if entry.get("skipped")] == DIRECTORIES
     assert all("/local/z/last.md" in [entry["path"] for entry in found] for found in (tree, glob["entries"], listing))
@@ -97,8 +117,11 @@ def test_a_move_does_not_take_unreadable_for_absent(tmp_path):
     for source, target in (("/a/closed/f.md", "/f"), ("/z/last.md", "/a/closed/f.md"), ("/z", "/a/closed")):
         assert ragfs("--root", data, "mv", source, target, **NOBODY).returncode == PERMISSION_DENIED, source
     # The tree lock of /local/a cannot rule out that root holds a lock in /local/a/closed.
-    moves = [["mv", "/local/a/closed/f.md", "/local/f"], ["mv", "/local/z/last.md", "/local/a/closed/f.md"],
-             ["mv", "/local/a", "/local/b"]]
+    moves = [
+        ["mv", "/local/a/closed/f.md", "/local/f"],
+        ["mv", "/local/z/last.md", "/local/a/closed/f.md"],
+        ["mv", "/local/a", "/local/b"],
+    ]
     results, _ = python_calls([["mount", "localfs", "/local", {"local_dir": data}], *moves], **NOBODY)
     assert [error["error"] for error in errors(results)] == ["AGFSPluginError"] * len(moves), results  # as in upstream
     assert all("permission denied" in error["message"] for error in errors(results)), results
@@ -115,8 +138,13 @@ def test_lost_and_found_prevents_neither_encryption_nor_tree_locks(tmp_path):
     plain = config_file(tmp_path, mounts=[local_mount(tmp_path)])
     give_to_nobody(tmp_path)
     (tmp_path / "data/lost+found").mkdir(0o700)
-    results, _ = python_calls([["mount", "localfs", "/local", {"local_dir": tmp_path / "data"}],
-                               ["pathlock_acquire_tree", {}, "/local", 0.0]], **NOBODY)
+    results, _ = python_calls(
+        [
+            ["mount", "localfs", "/local", {"local_dir": tmp_path / "data"}],
+            ["pathlock_acquire_tree", {}, "/local", 0.0],
+        ],
+        **NOBODY,
+    )
     assert not errors(results)
     (tmp_path / "data/backend_meta.json").unlink()  # it marks the storage as unencrypted
     succeeds("-c", config, "write", "/local/f", "needle", **NOBODY)

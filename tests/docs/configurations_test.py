@@ -13,8 +13,9 @@ from support import BUILD, ROOT, run
 
 OTHER_FILE = re.compile(r"# *(?!ragfs)[\w./-]*(?<!ragfs)\.ya?ml\b")
 OTHER_PROGRAMS = ("alerts", "compose", "demo", "prometheus")  # prefixes of YAML files that are not ours
-HERE_DOCUMENT = re.compile(r"(?P<name>[\w-]+\.ya?ml|ov\.conf)\b[^\n]*<< *'?(?P<end>\w+)'?\n(?P<text>.*?)^(?P=end)$",
-                           re.M | re.S)
+HERE_DOCUMENT = re.compile(
+    r"(?P<name>[\w-]+\.ya?ml|ov\.conf)\b[^\n]*<< *'?(?P<end>\w+)'?\n(?P<text>.*?)^(?P=end)$", re.M | re.S
+)
 
 
 def configurations():
@@ -35,15 +36,24 @@ def configurations():
             elif block.language == "json" and re.search(r'"(storage|agfs|cachefs|params)":', block.text):
                 yield place, "ov.conf", block.text
             elif block.language == "sh":
-                yield from ((place, match["name"], match["text"]) for match in HERE_DOCUMENT.finditer(block.text)
-                            if not match["name"].startswith(OTHER_PROGRAMS))
+                yield from (
+                    (place, match["name"], match["text"])
+                    for match in HERE_DOCUMENT.finditer(block.text)
+                    if not match["name"].startswith(OTHER_PROGRAMS)
+                )
 
 
 def problem_of(file: Path, text: str) -> str:
     # The check opens a provider library, so a fake replaces the one that the reader is told to install.
     file.write_text(re.sub(r"/opt/[\w/]+\.so", str(BUILD / "libfake_provider.so"), text))
-    result = subprocess.run([BUILD / "ragfs", "config", "check", file.name], cwd=file.parent, capture_output=True,
-                            text=True, timeout=300, check=False)
+    result = subprocess.run(
+        [BUILD / "ragfs", "config", "check", file.name],
+        cwd=file.parent,
+        capture_output=True,
+        text=True,
+        timeout=300,
+        check=False,
+    )
     # This plugin needs an SDK that only the integration level installs. Invalid settings are reported before it.
     if 'provider "yuanrong" is not in this build' in result.stderr:
         return ""

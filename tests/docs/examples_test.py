@@ -21,8 +21,18 @@ def follow_after_setup(page: Path, home: Path, programs: Path, **variables: str)
     (home / "build").mkdir()
     (home / "build" / "release").symlink_to(BUILD)
     (programs / "ragfs").symlink_to(BUILD / "ragfs")
-    follow(page, home, SETUP.match, {**variables, "HOME": str(home), "PATH": f"{programs}:{os.defpath}",
-                                     "TMPDIR": os.environ["TMPDIR"], "XDG_RUNTIME_DIR": os.environ["XDG_RUNTIME_DIR"]})
+    follow(
+        page,
+        home,
+        SETUP.match,
+        {
+            **variables,
+            "HOME": str(home),
+            "PATH": f"{programs}:{os.defpath}",
+            "TMPDIR": os.environ["TMPDIR"],
+            "XDG_RUNTIME_DIR": os.environ["XDG_RUNTIME_DIR"],
+        },
+    )
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.stem)
@@ -45,8 +55,12 @@ def test_openviking_page(tmp_path):
 
 
 def test_wrong_examples_are_detected(tmp_path):
-    for text in ("```sh\nfalse\ntrue\n```", "```sh\nfalse && true\n```", "```python\nraise ValueError\n```",
-                 "```sh\necho hits: 10\n```\n\n```text\nhits: 1\n```"):
+    for text in (
+        "```sh\nfalse\ntrue\n```",
+        "```sh\nfalse && true\n```",
+        "```python\nraise ValueError\n```",
+        "```sh\necho hits: 10\n```\n\n```text\nhits: 1\n```",
+    ):
         (tmp_path / "page.md").write_text(text)
         with pytest.raises(AssertionError, match="exited with 1|did not print"):
             follow(tmp_path / "page.md", tmp_path, SETUP.match, {"PATH": os.defpath})

@@ -36,14 +36,23 @@ class Block(NamedTuple):
 
 def blocks(page: Path) -> list[Block]:
     text = page.read_text()
-    return [Block(text.count("\n", 0, match.start()) + 1, match[1], textwrap.dedent(match[2]),
-                  text[:match.start()].rstrip().endswith("```"))
-            for match in re.finditer(r"^ *```(\w*)\n(.*?)^ *```$", text, re.M | re.S)]
+    return [
+        Block(
+            text.count("\n", 0, match.start()) + 1,
+            match[1],
+            textwrap.dedent(match[2]),
+            text[: match.start()].rstrip().endswith("```"),
+        )
+        for match in re.finditer(r"^ *```(\w*)\n(.*?)^ *```$", text, re.M | re.S)
+    ]
 
 
 def script_of(examples: list[Block], is_skipped) -> str:
-    lines = ["set -e -o pipefail", "exec 2>&1",
-             "trap 'kill $(jobs -p) 2> /dev/null || true' EXIT"]  # after a failure, a server would keep the pipe open
+    lines = [
+        "set -e -o pipefail",
+        "exec 2>&1",
+        "trap 'kill $(jobs -p) 2> /dev/null || true' EXIT",
+    ]  # after a failure, a server would keep the pipe open
     for block in examples:
         if block.language == "python":
             lines.append(f"python3 - << 'END_OF_PYTHON'\n{block.text}END_OF_PYTHON")
@@ -70,8 +79,12 @@ def follow(page: Path, folder: Path, is_skipped, variables: dict[str, str], time
     found = blocks(page)
     examples = [block for block in found if block.language in ("sh", "python")]
     assert examples, f"{page} has no examples"
-    with reserved_port() as ragfs_port, reserved_port() as openviking_port, FakeModels() as models, \
-            tempfile.NamedTemporaryFile("w", suffix=".sh") as script:
+    with (
+        reserved_port() as ragfs_port,
+        reserved_port() as openviking_port,
+        FakeModels() as models,
+        tempfile.NamedTemporaryFile("w", suffix=".sh") as script,
+    ):
         ports = {"8080": str(ragfs_port), "1933": str(openviking_port)}
         text = re.sub(r"\b(8080|1933)\b", lambda match: ports[match[0]], script_of(examples, is_skipped))
         script.write(text.replace("https://api.openai.com/v1", models.url))

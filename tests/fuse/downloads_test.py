@@ -27,15 +27,19 @@ def site(tmp_path, s3_root):
 
 
 def in_redis(redis) -> dict:
-    return {"provider": "redis", "operation_timeout_ms": 30_000,
-            "redis": {"endpoints": [f"redis://127.0.0.1:{redis.port}"]}}
+    return {
+        "provider": "redis",
+        "operation_timeout_ms": 30_000,
+        "redis": {"endpoints": [f"redis://127.0.0.1:{redis.port}"]},
+    }
 
 
 def send(node: Node, route: str, method: str = "GET", body: dict | None = None, **headers) -> bytes:
     headers = {name.replace("_", "-"): text for name, text in headers.items()}
     headers |= {"Authorization": f"Bearer {node.site.token}", "Content-Type": "application/json"}
-    request = urllib.request.Request(f"http://127.0.0.1:{node.port}/api/v1/{route}",
-                                     body and json.dumps(body).encode(), headers, method=method)
+    request = urllib.request.Request(
+        f"http://127.0.0.1:{node.port}/api/v1/{route}", body and json.dumps(body).encode(), headers, method=method
+    )
     with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=120) as reply:
         return reply.read()
 
@@ -69,9 +73,22 @@ def test_first_download_after_an_outside_overwrite_is_whole(tmp_path, minio, s3_
 
     def overwrite(data: bytes, names: list[str]) -> None:
         (tmp_path / "body").write_bytes(data)
-        run(["curl", "--silent", "--fail", "--aws-sigv4", "aws:amz:us-east-1:s3", "--user", f"{KEY}:{SECRET}",
-             "--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "--upload-file", tmp_path / "body",
-             f"{minio}/tree/prefix/{{{','.join(names)}}}"])
+        run(
+            [
+                "curl",
+                "--silent",
+                "--fail",
+                "--aws-sigv4",
+                "aws:amz:us-east-1:s3",
+                "--user",
+                f"{KEY}:{SECRET}",
+                "--header",
+                "x-amz-content-sha256: UNSIGNED-PAYLOAD",
+                "--upload-file",
+                tmp_path / "body",
+                f"{minio}/tree/prefix/{{{','.join(names)}}}",
+            ]
+        )
 
     overwrite(old, names)
     time.sleep(2)  # the version of a younger file confirms nothing
@@ -103,12 +120,17 @@ def test_first_download_after_an_outside_overwrite_is_whole(tmp_path, minio, s3_
 
 @pytest.mark.parametrize("backend", ["s3", "sqlite", "local"])
 def test_shared_hit_needs_no_backend_request(tmp_path, redis, site, local_root, backend):
-    site.mount = {"s3": site.mount, "local": {"path": "/", "type": "localfs", "local_dir": local_root},
-                  "sqlite": {"path": "/", "type": "sqlfs", "sql": {"db_path": f"{tmp_path}/db"}}}[backend]
-    others = {"head": lambda node, path: send(node, f"files?path={path}", "HEAD"),
-              "range": lambda node, path: send(node, f"files?path={path}", Range="bytes=1-2"),
-              "stat": lambda node, path: send(node, f"stat?path={path}"),
-              "batch": lambda node, path: send(node, "read_many", "POST", {"paths": [path]})}
+    site.mount = {
+        "s3": site.mount,
+        "local": {"path": "/", "type": "localfs", "local_dir": local_root},
+        "sqlite": {"path": "/", "type": "sqlfs", "sql": {"db_path": f"{tmp_path}/db"}},
+    }[backend]
+    others = {
+        "head": lambda node, path: send(node, f"files?path={path}", "HEAD"),
+        "range": lambda node, path: send(node, f"files?path={path}", Range="bytes=1-2"),
+        "stat": lambda node, path: send(node, f"stat?path={path}"),
+        "batch": lambda node, path: send(node, "read_many", "POST", {"paths": [path]}),
+    }
     calls = DOWNLOADS | others
     groups = [site.add_files(len(calls), size) for size in ([100] if backend == "local" else [100, MIB + 1])]
     a, b = (Node(site, name, in_redis(redis)).healthy() for name in "ab")
@@ -126,8 +148,11 @@ def test_shared_hit_needs_no_backend_request(tmp_path, redis, site, local_root, 
 
 @pytest.mark.parametrize("encrypted", [False, pytest.param(True, marks=pytest.mark.full)])
 def test_mount_shares_hits_too(redis, s3, site, mount, encrypted):
-    agfs = {"mounts": [site.mount], "cache": in_redis(redis),
-            **({"encryption": {"root_key_env": "ROOT_KEY"}} if encrypted else {})}
+    agfs = {
+        "mounts": [site.mount],
+        "cache": in_redis(redis),
+        **({"encryption": {"root_key_env": "ROOT_KEY"}} if encrypted else {}),
+    }
     (site.home / "ragfs.yaml").write_text(f"storage: {json.dumps({'agfs': agfs})}")
     m = mount(["-c", site.home / "ragfs.yaml"], env={**s3.env, "ROOT_KEY": "ab" * 32})
     for name, text in ("small", "x"), ("large", "x" * 2 * MIB):

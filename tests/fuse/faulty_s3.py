@@ -60,8 +60,9 @@ class FaultyS3(RecordingProxy):
     def failing(self, kind: str, *, only_puts=False, after_lost_reply=False, requests=-1):
         """With `after_lost_reply`, the fault begins when the store has applied the next PUT."""
         ended = threading.Event()
-        self._fault = dict(kind=kind, only_puts=only_puts, after_lost_reply=after_lost_reply, requests=requests,
-                           ended=ended)
+        self._fault = dict(
+            kind=kind, only_puts=only_puts, after_lost_reply=after_lost_reply, requests=requests, ended=ended
+        )
         try:
             yield
         finally:

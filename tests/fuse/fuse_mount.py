@@ -53,8 +53,13 @@ class Mount:
     def start(self) -> None:
         """Returns when the mount is ready. May be called again after stop()."""
         with open(self.log_file, "ab") as log:
-            self.process = subprocess.Popen([*self.program, "mount", *self.options, self.path], env=self.env,
-                                            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log)
+            self.process = subprocess.Popen(
+                [*self.program, "mount", *self.options, self.path],
+                env=self.env,
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.PIPE,
+                stderr=log,
+            )
         with self.process.stdout as output:
             assert output.readline(), f"exit code {self.process.wait()}: {self.log()}"
 
@@ -72,8 +77,15 @@ class Mount:
 
     def ragfs(self, *arguments, code: int | None = 0) -> str:
         """Runs another command on the same tree, and returns its output. `code` None accepts any exit code."""
-        result = subprocess.run([*self.program, *arguments], env=self.env, stdin=subprocess.DEVNULL,
-                                capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
+        result = subprocess.run(
+            [*self.program, *arguments],
+            env=self.env,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            timeout=TIMEOUT_S,
+            check=False,
+        )
         assert code in (None, result.returncode), (arguments, result.returncode, result.stdout, result.stderr)
         return result.stdout
 

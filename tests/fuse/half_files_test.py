@@ -53,7 +53,7 @@ def test_only_fsync_and_the_last_close_upload(m, stored):
             copy, data = generator.choice(copies), b"%d," % generator.randrange(1000)
             match steps.pop(0) if steps else "close":
                 case "write":
-                    written += data[:call(os.write, copy, data)]
+                    written += data[: call(os.write, copy, data)]
                 case "dup":
                     copies.append(os.dup(copy))
                 case "close":
@@ -72,8 +72,10 @@ def test_only_fsync_and_the_last_close_upload(m, stored):
             assert stored.read_bytes() == (expected if copies else written)
 
 
-@pytest.mark.parametrize("shell, script", [("sh", "{ %s; } > f"), ("bash", "exec > f 2>&1; %s"),
-                                           ("bash", "sh -c '%s' > f"), ("sh", "rm f; (%s) >> f")])
+@pytest.mark.parametrize(
+    "shell, script",
+    [("sh", "{ %s; } > f"), ("bash", "exec > f 2>&1; %s"), ("bash", "sh -c '%s' > f"), ("sh", "rm f; (%s) >> f")],
+)
 def test_commands_that_share_a_log_do_not_each_upload_it(m, stored, shell, script):
     run([shell, "-c", script % "for i in $(seq 100); do head -c 9999 /dev/zero; echo; : > /dev/null; done"], cwd=m.path)
     assert stored.stat().st_size == 1_000_000
@@ -82,8 +84,16 @@ def test_commands_that_share_a_log_do_not_each_upload_it(m, stored, shell, scrip
 
 @pytest.mark.parametrize("shell", ["dash", "bash"])
 def test_redirected_command_reports_a_failed_upload(m, stored, shell):
-    commands = ["cat > $0/f", "cat >> $0/f", "cat > $0/f 2>&1", "timeout 100 cat > $0/f", "flock -s / cat > $0/f",
-                "{ cat; } > $0/f", "sh -c 'cat; exit $?' > $0/f", "tar czf $0/f -T -"]
+    commands = [
+        "cat > $0/f",
+        "cat >> $0/f",
+        "cat > $0/f 2>&1",
+        "timeout 100 cat > $0/f",
+        "flock -s / cat > $0/f",
+        "{ cat; } > $0/f",
+        "sh -c 'cat; exit $?' > $0/f",
+        "tar czf $0/f -T -",
+    ]
     for name, command in zip("ABCDEFGH", commands, strict=True):
         (m / name).mkdir()
         arguments = [shell, "-c", f"{command} || exit 7", name]
@@ -149,9 +159,12 @@ def test_failed_write_replaces_nothing(small_staging, m, stored, staging):
         file.write(b"end")
         os.fsync(file)
 
-    for mode, fail, number in [("wb", fill, errno.ENOSPC), ("r+b", fill, errno.ENOSPC),
-                               ("wb", fill_and_add_trailer, errno.ENOSPC),
-                               ("wb", lambda file: file.truncate(1 << 50), errno.EFBIG)]:
+    for mode, fail, number in [
+        ("wb", fill, errno.ENOSPC),
+        ("r+b", fill, errno.ENOSPC),
+        ("wb", fill_and_add_trailer, errno.ENOSPC),
+        ("wb", lambda file: file.truncate(1 << 50), errno.EFBIG),
+    ]:
         with pytest.raises(OSError) as raised, open(m / "f", mode, 0) as file:
             with pytest.raises(OSError):
                 fail(file)

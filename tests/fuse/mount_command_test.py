@@ -24,8 +24,9 @@ AS_NOBODY = ["setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-group
 
 
 def error_of(command: list, **variables) -> str:
-    result = subprocess.run(command, env={**os.environ, **variables}, capture_output=True, text=True, timeout=TIMEOUT_S,
-                            check=False)
+    result = subprocess.run(
+        command, env={**os.environ, **variables}, capture_output=True, text=True, timeout=TIMEOUT_S, check=False
+    )
     assert result.returncode > 0, result
     return result.stderr
 
@@ -175,8 +176,18 @@ def test_other_users_need_allow_other(tmp_path, sqlite_root, mount):
 
 def test_normal_user_mounts_and_replaces_a_dead_mount(tmp_path, sqlite_root, directory, host):
     def as_user(*command) -> str:
-        return host.call(run, [*AS_NOBODY, "env", "-i", f"HOME={tmp_path}", f"XDG_RUNTIME_DIR={tmp_path}",
-                               "PATH=/usr/local/bin:/usr/bin", *command])
+        return host.call(
+            run,
+            [
+                *AS_NOBODY,
+                "env",
+                "-i",
+                f"HOME={tmp_path}",
+                f"XDG_RUNTIME_DIR={tmp_path}",
+                "PATH=/usr/local/bin:/usr/bin",
+                *command,
+            ],
+        )
 
     os.chown(directory, NOBODY, NOBODY)
     ragfs = ["ragfs", "--json", "--root", sqlite_root]
@@ -193,9 +204,11 @@ def test_missing_prerequisites_are_explained(sqlite_root, directory, host):
     assert "directory of your own" in host.call(error_of, command)
     os.chown(directory, NOBODY, NOBODY)
     assert "user_allow_other" in host.call(error_of, [*command, "--allow-other"])
-    for damage, advice in ((["mount", "--bind", "/dev/null", "/bin/fusermount3"], "install the package fuse3"),
-                           (["mount", "-t", "tmpfs", "tmpfs", "/dev"], "modprobe fuse"),
-                           (["mkfifo", "-m", "600", "/dev/fuse"], "chmod 666 /dev/fuse")):
+    for damage, advice in (
+        (["mount", "--bind", "/dev/null", "/bin/fusermount3"], "install the package fuse3"),
+        (["mount", "-t", "tmpfs", "tmpfs", "/dev"], "modprobe fuse"),
+        (["mkfifo", "-m", "600", "/dev/fuse"], "chmod 666 /dev/fuse"),
+    ):
         host.call(run, damage)
         assert advice in host.call(error_of, command)
 
@@ -206,8 +219,10 @@ def test_fstab(tmp_path, sqlite_root, directory, host, is_config):
     config, fstab = tmp_path / "ragfs.yaml", tmp_path / "fstab"
     config.write_text("storage: {agfs: {mounts: [{path: /, type: sqlfs, sql: {db_path: tree.db}}]}}")
     target = str(directory).replace(" ", r"\040")
-    fstab.write_text(f"{config if is_config else sqlite_root} {target} fuse.ragfs "
-                     "defaults,ro,noexec,noatime,allow_other,nofail,x-systemd.mount-timeout=60,durability=none 0 0\n")
+    fstab.write_text(
+        f"{config if is_config else sqlite_root} {target} fuse.ragfs "
+        "defaults,ro,noexec,noatime,allow_other,nofail,x-systemd.mount-timeout=60,durability=none 0 0\n"
+    )
     try:
         for _ in range(2):  # the second call must recognize the mount
             host.call(run, ["mount", "--no-mtab", "--all", "--fstab", fstab])

@@ -33,7 +33,8 @@ def test_error_names_the_cause(tmp_path, arguments, code, message):
         (tmp_path / name).mkdir(parents=True)
     (tmp_path / "used/file").touch()
     (tmp_path / "link").symlink_to("tree/inner")
-    result = subprocess.run([BUILD / "ragfs", *arguments.split()], cwd=tmp_path, capture_output=True, text=True,
-                            timeout=120, check=False)
+    result = subprocess.run(
+        [BUILD / "ragfs", *arguments.split()], cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False
+    )
     assert result.returncode == code and message in result.stderr, result
     assert not list((tmp_path / "empty").iterdir())

@@ -13,8 +13,11 @@ GIT_ENVIRONMENT = {"GIT_CONFIG_GLOBAL": "/dev/null", "GIT_CONFIG_NOSYSTEM": "1"}
 
 
 def git(directory: Path, *arguments) -> str:
-    return run(["git", "-c", "user.name=Test", "-c", "user.email=test@example.org", *arguments], cwd=directory,
-               env=GIT_ENVIRONMENT)
+    return run(
+        ["git", "-c", "user.name=Test", "-c", "user.email=test@example.org", *arguments],
+        cwd=directory,
+        env=GIT_ENVIRONMENT,
+    )
 
 
 @pytest.fixture
@@ -38,8 +41,14 @@ def test_git(root, mount, source):
     assert git(clone, "status", "--porcelain") == ""
     git(clone, "switch", "--create", "topic")
     (clone / "d1/e1/1.md").write_text("changed\n")
-    for command in (["mv", "d2", "moved"], ["rm", "-r", "d3"], ["commit", "-a", "-m", "second"], ["switch", "-"],
-                    ["merge", "topic"], ["gc", "--prune=now"]):
+    for command in (
+        ["mv", "d2", "moved"],
+        ["rm", "-r", "d3"],
+        ["commit", "-a", "-m", "second"],
+        ["switch", "-"],
+        ["merge", "topic"],
+        ["gc", "--prune=now"],
+    ):
         git(clone, *command)
     for directory in (clone, mount(root) / "clone"):
         git(directory, "fsck", "--full", "--strict")

@@ -20,8 +20,12 @@ pytestmark = [pytest.mark.integration, pytest.mark.smoke]
 
 NAMES = ["a", "b", "d/c"]
 REFUSALS = [dict(kind="deny"), dict(kind="deny", only_puts=True)]
-FAULTS = [*REFUSALS, dict(kind="deny", after_lost_reply=True), dict(kind="busy", requests=5),
-          dict(kind="away", after_lost_reply=True, requests=6)]
+FAULTS = [
+    *REFUSALS,
+    dict(kind="deny", after_lost_reply=True),
+    dict(kind="busy", requests=5),
+    dict(kind="away", after_lost_reply=True, requests=6),
+]
 
 
 class Comparison:
@@ -108,8 +112,10 @@ class Comparison:
 
 @pytest.mark.parametrize("encrypted", [False, True], ids=["plain", "encrypted"])
 def test_mount_matches_a_local_directory(tmp_path, s3, mount, staging, encrypted):
-    agfs = {"mounts": [{"path": "/", "type": "s3fs", "s3": {"bucket": "tree", "prefix": "prefix"}}],
-            **({"encryption": {"root_key_env": "ROOT_KEY"}} if encrypted else {})}
+    agfs = {
+        "mounts": [{"path": "/", "type": "s3fs", "s3": {"bucket": "tree", "prefix": "prefix"}}],
+        **({"encryption": {"root_key_env": "ROOT_KEY"}} if encrypted else {}),
+    }
     (tmp_path / "ragfs.yaml").write_text(f"storage: {json.dumps({'agfs': agfs})}")
     m = mount(["-c", tmp_path / "ragfs.yaml"], "--staging-dir", staging, env={**s3.env, "ROOT_KEY": "ab" * 32})
     comparison = Comparison(m.path, tmp_path / "model", s3, staging)
@@ -153,11 +159,19 @@ def test_sqlite_loses_no_commit(tmp_path, s3, s3_root, mount, journal):
 
     m, generator = mount(s3_root, env=s3.env), random.Random(stress_seed(1))
     with contextlib.closing(sqlite3.connect(m / "db")) as database:  # it grows beyond 1 MiB
-        database.executescript(f"PRAGMA journal_mode = {journal}; CREATE TABLE t (id INTEGER PRIMARY KEY, data);"
-                               "INSERT INTO t VALUES (-1, zeroblob(1020000))")
+        database.executescript(
+            f"PRAGMA journal_mode = {journal}; CREATE TABLE t (id INTEGER PRIMARY KEY, data);"
+            "INSERT INTO t VALUES (-1, zeroblob(1020000))"
+        )
     with open(tmp_path / "commits", "a") as output, contextlib.ExitStack() as stack:
-        writers = [stack.enter_context(subprocess.Popen([sys.executable, "-c", WRITER, m / "db", str(number)],
-                                                        stdin=subprocess.PIPE, stdout=output)) for number in range(3)]
+        writers = [
+            stack.enter_context(
+                subprocess.Popen(
+                    [sys.executable, "-c", WRITER, m / "db", str(number)], stdin=subprocess.PIPE, stdout=output
+                )
+            )
+            for number in range(3)
+        ]
         for fault in generator.sample(FAULTS, counts=[20 if FULL else 1] * 5, k=100 if FULL else 5):
             hits = s3.hits
             with s3.failing(**fault):
@@ -170,5 +184,5 @@ def test_sqlite_loses_no_commit(tmp_path, s3, s3_root, mount, journal):
     m.start()
     with contextlib.closing(sqlite3.connect(m / "db")) as database:
         assert database.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
-        assert committed() <= {row for row, in database.execute("SELECT id FROM t")}
+        assert committed() <= {row for (row,) in database.execute("SELECT id FROM t")}
     print(f"{len(committed())} commits, {s3.hits} failed requests")

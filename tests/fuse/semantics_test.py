@@ -158,10 +158,15 @@ def test_mkdir_has_one_winner(a, b):
 
 @all_backends
 def test_locks_and_bind_mounts_survive_changes(a, b):
-    changes = [os.utime, lambda path: os.utime(path, (1, 1)), lambda path: path.chmod(0o600),
-               lambda path: append(path, b"+"), lambda path: os.truncate(path, path.stat().st_size - 1),
-               lambda path: path.rename(a / "moved").rename(path),
-               lambda path: path.parent.rename(a / "moved").rename(path.parent)]
+    changes = [
+        os.utime,
+        lambda path: os.utime(path, (1, 1)),
+        lambda path: path.chmod(0o600),
+        lambda path: append(path, b"+"),
+        lambda path: os.truncate(path, path.stat().st_size - 1),
+        lambda path: path.rename(a / "moved").rename(path),
+        lambda path: path.parent.rename(a / "moved").rename(path.parent),
+    ]
     (b / "d").mkdir()
     for size in 10, 2 << 20:
         locked, hidden = a / f"d/lock{size}", a / f"d/.env{size}"
@@ -284,8 +289,11 @@ def test_open_directory_removed_elsewhere(a, b):
         fd = os.open(a / "d", os.O_RDONLY)
         stack.callback(os.close, fd)
         (b / "d").rmdir()
-        for call in (lambda: os.fstat(fd), lambda: os.open(".", os.O_RDONLY, dir_fd=fd),
-                     lambda: os.open("f", os.O_WRONLY | os.O_CREAT, dir_fd=fd)):
+        for call in (
+            lambda: os.fstat(fd),
+            lambda: os.open(".", os.O_RDONLY, dir_fd=fd),
+            lambda: os.open("f", os.O_WRONLY | os.O_CREAT, dir_fd=fd),
+        ):
             with fails_with(errno.ENOENT):
                 call()
         (b / "d").write_text("text")

@@ -53,8 +53,10 @@ class PosixClient:
 
 def s3_config(folder: Path, redis_url: str) -> Path:
     """Each host caches in its own memory. The environment has the endpoint and the credentials."""
-    agfs = {"mounts": [{"path": "/", "type": "s3fs", "s3": {"bucket": "tree", "prefix": "prefix"}}],
-            "cache": {"provider": "embedded", "coordination": {"redis": {"endpoints": [redis_url]}}}}
+    agfs = {
+        "mounts": [{"path": "/", "type": "s3fs", "s3": {"bucket": "tree", "prefix": "prefix"}}],
+        "cache": {"provider": "embedded", "coordination": {"redis": {"endpoints": [redis_url]}}},
+    }
     (folder / "ragfs.yaml").write_text(f"storage: {json.dumps({'agfs': agfs})}")
     return folder / "ragfs.yaml"
 
@@ -81,8 +83,11 @@ def test_no_stale_read_and_no_lost_write(root, redis, tmp_path):
             workload.set_hurried(True)
             host.call(workload.start)  # its threads inherit the host's mounts
             stack.callback(workload.stop)
-        wait_for(lambda: all(workload.writes >= MUTATIONS or workload.errors for workload in workloads),
-                 lambda: [workload.progress() for workload in workloads], timeout_s=3 * MUTATIONS)
+        wait_for(
+            lambda: all(workload.writes >= MUTATIONS or workload.errors for workload in workloads),
+            lambda: [workload.progress() for workload in workloads],
+            timeout_s=3 * MUTATIONS,
+        )
         for workload in workloads:
             workload.stop()
         for host, workload in zip(hosts, workloads):
@@ -99,8 +104,9 @@ def test_no_stale_read_and_no_lost_write(root, redis, tmp_path):
     assert hit_ratio > 0.5
 
 
-@pytest.mark.parametrize(("root", "uses_redis"), [("s3", True), ("s3", False), ("sqlite", False), ("local", False)],
-                         indirect=["root"])
+@pytest.mark.parametrize(
+    ("root", "uses_redis"), [("s3", True), ("s3", False), ("sqlite", False), ("local", False)], indirect=["root"]
+)
 def test_calls_that_race_with_removals_succeed_or_find_nothing(root, uses_redis, redis, mount, tmp_path):
     """`d` is only ever a directory, and `f` a file. A local disk would give no other error than ENOENT."""
     tree = ["-c", s3_config(tmp_path, redis.url)] if uses_redis else root
@@ -116,8 +122,15 @@ def test_calls_that_race_with_removals_succeed_or_find_nothing(root, uses_redis,
     def stat_file() -> None:
         assert stat.S_ISREG((a / "f").stat().st_mode)
 
-    calls = [lambda: os.listdir(a / "d"), lambda: os.stat(a / "d"), lambda: os.stat(a / "d/absent"),
-             lambda: os.chmod(a / "d", 0o755), lambda: os.utime(a / "d"), (a / "f").read_bytes, stat_file]
+    calls = [
+        lambda: os.listdir(a / "d"),
+        lambda: os.stat(a / "d"),
+        lambda: os.stat(a / "d/absent"),
+        lambda: os.chmod(a / "d", 0o755),
+        lambda: os.utime(a / "d"),
+        (a / "f").read_bytes,
+        stat_file,
+    ]
     rng = random.Random(stress_seed(1))
     with ThreadPoolExecutor(1) as pool:
         writer = pool.submit(create_and_remove)

@@ -35,8 +35,10 @@ def test_second_sqlite_connection_shares_the_files(m, s3, journal):
         subprocess.run([sys.executable, "-c", script], cwd=m.path, timeout=TIMEOUT_S, check=True)
 
     with contextlib.closing(sqlite3.connect(m / "db", isolation_level=None)) as database:
-        database.executescript("CREATE TABLE t (x); CREATE TABLE large AS SELECT zeroblob(2000000);"
-                               f"PRAGMA journal_mode = {journal}; INSERT INTO t VALUES (1)")
+        database.executescript(
+            "CREATE TABLE t (x); CREATE TABLE large AS SELECT zeroblob(2000000);"
+            f"PRAGMA journal_mode = {journal}; INSERT INTO t VALUES (1)"
+        )
         with s3.failing("deny", only_puts=True), pytest.raises(sqlite3.OperationalError):
             database.execute("INSERT INTO t VALUES (2)")
         insert_elsewhere(3)
@@ -47,7 +49,7 @@ def test_second_sqlite_connection_shares_the_files(m, s3, journal):
     assert m.stop() == 0
     m.start()
     with contextlib.closing(sqlite3.connect(m / "db")) as database:
-        assert [row for row, in database.execute("SELECT x FROM t")] == [1, 3, 4, 5, 6]
+        assert [row for (row,) in database.execute("SELECT x FROM t")] == [1, 3, 4, 5, 6]
 
 
 @pytest.mark.smoke
@@ -76,8 +78,11 @@ def test_close_outlasts_an_outage_and_harmless_signals(m, s3):
     expected, programs = {"w": "new", "r+": "new data", "a": "old datanew"}, []
     for mode in expected:
         (m / mode).write_text("old data")
-        programs.append(subprocess.Popen([sys.executable, "-c", script, m / mode, mode], stdin=subprocess.PIPE,
-                                         stdout=subprocess.PIPE, bufsize=0))
+        programs.append(
+            subprocess.Popen(
+                [sys.executable, "-c", script, m / mode, mode], stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0
+            )
+        )
         programs[-1].stdout.readline()
     with s3.failing("away"):
         for program in programs:
@@ -89,11 +94,15 @@ def test_close_outlasts_an_outage_and_harmless_signals(m, s3):
         assert program.returncode == 0 and m.ragfs("cat", f"/{name}") == text
 
 
-@pytest.mark.parametrize("command, expected", [
-    pytest.param("mv a b", {"b": "old"}, id="mv"),
-    pytest.param("rm a", {}, id="rm"),
-    pytest.param("touch a", {"a": "old"}, id="touch", marks=pytest.mark.full),
-    pytest.param("printf + >> a", {"a": "old+"}, id="append", marks=pytest.mark.full)])
+@pytest.mark.parametrize(
+    "command, expected",
+    [
+        pytest.param("mv a b", {"b": "old"}, id="mv"),
+        pytest.param("rm a", {}, id="rm"),
+        pytest.param("touch a", {"a": "old"}, id="touch", marks=pytest.mark.full),
+        pytest.param("printf + >> a", {"a": "old+"}, id="append", marks=pytest.mark.full),
+    ],
+)
 def test_other_changes_outlast_an_outage(m, s3, command, expected):
     (m / "a").write_text("old")
     assert os.listdir(m.path) == ["a"]  # a lookup that the cache cannot answer fails at once
@@ -218,8 +227,10 @@ def test_locked_file_does_not_delay_the_others_at_shutdown(tmp_path, mount):
 
 @pytest.mark.full
 def test_encrypted_append_of_three_parts(tmp_path, local_root, mount):
-    agfs = {"mounts": [{"path": "/", "type": "localfs", "local_dir": local_root}],
-            "encryption": {"root_key_env": "ROOT_KEY"}}
+    agfs = {
+        "mounts": [{"path": "/", "type": "localfs", "local_dir": local_root}],
+        "encryption": {"root_key_env": "ROOT_KEY"},
+    }
     (tmp_path / "ragfs.yaml").write_text(f"storage: {json.dumps({'agfs': agfs})}")
     m = mount(["-c", tmp_path / "ragfs.yaml"], env={"ROOT_KEY": "ab" * 32})
     (m / "f").write_bytes(b"old")

@@ -87,9 +87,26 @@ class RedisCluster(Cluster):
         buses, self.servers, endpoints = [self.site.port() for _ in range(3)], [], []
         for number, bus in enumerate(buses):
             port = self.site.port()
-            server = Service(self.site, f"redis-{number}", port, [
-                "redis-server", "--bind", "127.0.0.1", "--port", str(port), "--save", "", "--cluster-enabled", "yes",
-                "--cluster-port", str(bus), "--cluster-require-full-coverage", "no"]).ready()
+            server = Service(
+                self.site,
+                f"redis-{number}",
+                port,
+                [
+                    "redis-server",
+                    "--bind",
+                    "127.0.0.1",
+                    "--port",
+                    str(port),
+                    "--save",
+                    "",
+                    "--cluster-enabled",
+                    "yes",
+                    "--cluster-port",
+                    str(bus),
+                    "--cluster-require-full-coverage",
+                    "no",
+                ],
+            ).ready()
             self.servers.append(server)
             endpoints.append(f"redis://127.0.0.1:{(announced := self._port_for(server))}")
             redis_cli(server, "CONFIG", "SET", "cluster-announce-port", announced)
@@ -97,8 +114,10 @@ class RedisCluster(Cluster):
             for other, other_bus in zip(self.servers[:-1], buses):
                 redis_cli(server, "CLUSTER", "MEET", "127.0.0.1", other.port, other_bus)
         formed = {"cluster_state:ok", "cluster_slots_ok:16384"}
-        wait_for("the cluster", lambda: all(formed <= set(redis_cli(server, "CLUSTER", "INFO").split())
-                                            for server in self.servers))
+        wait_for(
+            "the cluster",
+            lambda: all(formed <= set(redis_cli(server, "CLUSTER", "INFO").split()) for server in self.servers),
+        )
         self.victim = self.servers[-1]
         self.caches = [{"provider": "redis", "redis": {"mode": "cluster", "endpoints": endpoints}}] * 2
 
@@ -133,16 +152,30 @@ class MooncakeWithStandby(Cluster):
         self.victim = self._master("leader", etcd).ready()
         self._master("standby", etcd)
         section = {"python": str(installed_tool("venv/bin/python3")), "master_server_addr": f"etcd://{etcd}"}
-        Node(self.site, "storage", {"provider": "mooncake", "mooncake": section | {"global_segment_size": "64MiB"}},
-             {"path": "/", "type": "memfs"}).healthy()
+        Node(
+            self.site,
+            "storage",
+            {"provider": "mooncake", "mooncake": section | {"global_segment_size": "64MiB"}},
+            {"path": "/", "type": "memfs"},
+        ).healthy()
         self.caches = [{"provider": "mooncake", "mooncake": section}] * 2
 
     def _master(self, name: str, etcd: str) -> Service:
         port = self.site.port()
-        return Service(self.site, name, port, [
-            installed_package("mooncake/mooncake_master"), *MASTER_FLAGS, "--enable_ha=true",
-            f"--etcd_endpoints={etcd}", "--rpc_address=127.0.0.1", f"--rpc_port={port}",
-            f"--metrics_port={self.site.port()}"])
+        return Service(
+            self.site,
+            name,
+            port,
+            [
+                installed_package("mooncake/mooncake_master"),
+                *MASTER_FLAGS,
+                "--enable_ha=true",
+                f"--etcd_endpoints={etcd}",
+                "--rpc_address=127.0.0.1",
+                f"--rpc_port={port}",
+                f"--metrics_port={self.site.port()}",
+            ],
+        )
 
 
 CLUSTERS = {"redis": RedisCluster, "mooncake": MooncakeCluster, "yuanrong": YuanrongCluster}

@@ -21,16 +21,22 @@ class Postgresql:
     def back_up(self) -> Path:
         """Returns a copy of the data directory. It starts as a standby that receives nothing."""
         copy = self.data.with_name("copy")
-        run([*self.as_owner, self.programs / "pg_basebackup", *self.address, "-D", copy, "-c", "fast", "--no-sync"],
-            cwd="/")
+        run(
+            [*self.as_owner, self.programs / "pg_basebackup", *self.address, "-D", copy, "-c", "fast", "--no-sync"],
+            cwd="/",
+        )
         (copy / "standby.signal").touch()
         return copy
 
     @contextlib.contextmanager
     def serve(self, data: Path, port: int):
         parameters = {**self.database, "port": port}
-        with database_server([*self.command, "-D", data, f"--port={port}"],
-                             [*psql_command(parameters), "-c", "SELECT 1"], signal.SIGQUIT, **parameters) as started:
+        with database_server(
+            [*self.command, "-D", data, f"--port={port}"],
+            [*psql_command(parameters), "-c", "SELECT 1"],
+            signal.SIGQUIT,
+            **parameters,
+        ) as started:
             assert psql(started, "SELECT pg_promote()") == "t"
             yield started
 
@@ -38,8 +44,9 @@ class Postgresql:
         return subprocess.check_output([self.programs / "pg_dump", *self.address, "--clean", "--if-exists", "postgres"])
 
     def load(self, statements: bytes, name: str = "postgres") -> None:
-        subprocess.check_output([self.programs / "psql", "-Xq", "-vON_ERROR_STOP=1", *self.address, name],
-                                input=statements)
+        subprocess.check_output(
+            [self.programs / "psql", "-Xq", "-vON_ERROR_STOP=1", *self.address, name], input=statements
+        )
 
 
 class Mariadb:
@@ -48,8 +55,9 @@ class Mariadb:
         self.data = Path(next(word for word in self.command if word.startswith("--datadir=")).partition("=")[2])
         self.address = self.address_of(database["port"])
         # A killed server leaves its socket behind, which therefore does not show that the next one is ready.
-        database.process.is_ready = lambda: subprocess.run(["mariadb", *self.address, "-e", "DO 1"], check=False,
-                                                           capture_output=True).returncode == 0
+        database.process.is_ready = lambda: (
+            subprocess.run(["mariadb", *self.address, "-e", "DO 1"], check=False, capture_output=True).returncode == 0
+        )
         # A new data directory cannot be recovered before its first orderly shutdown.
         self.restart()
 
@@ -73,9 +81,12 @@ class Mariadb:
         return copy
 
     def serve(self, data: Path, port: int):
-        return database_server([*self.command, f"--datadir={data}", f"--socket={data}/socket", f"--port={port}"],
-                               ["mariadb", *self.address_of(port), "-e", "DO 1"], signal.SIGKILL,
-                               **{**self.database, "port": port})
+        return database_server(
+            [*self.command, f"--datadir={data}", f"--socket={data}/socket", f"--port={port}"],
+            ["mariadb", *self.address_of(port), "-e", "DO 1"],
+            signal.SIGKILL,
+            **{**self.database, "port": port},
+        )
 
     def dump(self) -> bytes:
         return subprocess.check_output(["mariadb-dump", *self.address, "--skip-triggers", "tree"])

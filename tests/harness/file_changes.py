@@ -24,14 +24,24 @@ CHANGES = [
 
 
 def s3_mount(endpoint: str) -> dict:
-    return {"bucket": "tree", "prefix": "p", "region": "us-east-1", "endpoint": endpoint, "access_key_id": KEY,
-            "secret_access_key": SECRET, "use_path_style": True}
+    return {
+        "bucket": "tree",
+        "prefix": "p",
+        "region": "us-east-1",
+        "endpoint": endpoint,
+        "access_key_id": KEY,
+        "secret_access_key": SECRET,
+        "use_path_style": True,
+    }
 
 
 def observe(client) -> dict:
     """Reads, lists and stats all paths that CHANGES use. A call that fails has no key."""
-    calls = {"read": client.read, "ls": lambda path: sorted(entry["name"] for entry in client.ls(path)),
-             "stat": lambda path: client.stat(path)["isDir"]}
+    calls = {
+        "read": client.read,
+        "ls": lambda path: sorted(entry["name"] for entry in client.ls(path)),
+        "stat": lambda path: client.stat(path)["isDir"],
+    }
     directories, files = ["", "/d", "/e"], ["/a", "/b", "/d/.abstract.md", "/e/.abstract.md"]
     seen = {}
     for call, names in (("ls", directories), ("read", files), ("stat", directories + files)):

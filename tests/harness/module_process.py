@@ -40,8 +40,14 @@ class ModuleProcess(contextlib.AbstractContextManager):
     A call takes the name of a method, or a function whose first parameter is the client. It raises RuntimeError.
     """
 
-    def __init__(self, plugin: str, parameters: dict, module: Path = BUILD / "python", ov_conf: Path | None = None,
-                 sections: dict | None = None):
+    def __init__(
+        self,
+        plugin: str,
+        parameters: dict,
+        module: Path = BUILD / "python",
+        ov_conf: Path | None = None,
+        sections: dict | None = None,
+    ):
         others = set(multiprocessing.active_children())
         self._executor = ProcessPoolExecutor(1, multiprocessing.get_context("fork"))
         self._executor.submit(_mount, module, plugin, parameters, ov_conf, sections or {}).result(TIMEOUT_S)

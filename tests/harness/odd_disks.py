@@ -26,8 +26,13 @@ class Passthrough:
 
     def getattr(self, path, fd=None):
         status = os.fstat(fd) if fd else os.lstat(path)
-        return {"st_mode": status.st_mode, "st_size": status.st_size, "st_nlink": status.st_nlink,
-                "st_mtime": status.st_mtime_ns, "st_ctime": status.st_ctime_ns}
+        return {
+            "st_mode": status.st_mode,
+            "st_size": status.st_size,
+            "st_nlink": status.st_nlink,
+            "st_mtime": status.st_mtime_ns,
+            "st_ctime": status.st_ctime_ns,
+        }
 
     def readdir(self, path, _fd):
         return os.listdir(path)

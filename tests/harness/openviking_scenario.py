@@ -13,8 +13,10 @@ def use_and_restart(folder: Path, storage: dict) -> None:
     guide, pages = "viking://resources/guide", {"heron.md": "The heron wades.", "fish/carp.md": "The carp grows old."}
     environment = Environment(folder / "venv")
     environment.install()
-    with FakeModels() as models, Server(environment, folder / "server",
-                                        {**models.settings(), "storage": storage}) as server:
+    with (
+        FakeModels() as models,
+        Server(environment, folder / "server", {**models.settings(), "storage": storage}) as server,
+    ):
         server.start()
         server.wait_for_task(server.start_import(pages, guide))
         server.wait_for_queues()

@@ -36,10 +36,13 @@ class Ledger:
 
     def edit(self, server: Api) -> None:
         text = next(self._names)
-        tool = {"name": "edit", "arguments": {"uri": PAGE, "old_string": "END", "new_string": f"{text} END",
-                                              "wait": True}}
-        _, reply = self._api(server).request("POST", "/mcp", {"jsonrpc": "2.0", "id": 1, "method": "tools/call",
-                                                              "params": tool})
+        tool = {
+            "name": "edit",
+            "arguments": {"uri": PAGE, "old_string": "END", "new_string": f"{text} END", "wait": True},
+        }
+        _, reply = self._api(server).request(
+            "POST", "/mcp", {"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": tool}
+        )
         assert b'"Edited ' in reply, reply
         self.edits.append(text)
 
@@ -131,8 +134,9 @@ class Traffic(contextlib.AbstractContextManager):
 
     def _keep_writing(self) -> None:
         ledger = self.ledger
-        writes = itertools.cycle([ledger.add_message, ledger.edit, ledger.add_message, ledger.revoke_key,
-                                  ledger.add_message])
+        writes = itertools.cycle(
+            [ledger.add_message, ledger.edit, ledger.add_message, ledger.revoke_key, ledger.add_message]
+        )
         for turn in itertools.takewhile(lambda _: not self._stop.wait(PAUSE_S), itertools.count()):
             with self._lock:
                 if self._servers:

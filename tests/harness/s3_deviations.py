@@ -72,6 +72,7 @@ def edits_body(document: bytes, pattern: bytes, replacement: bytes):
 
 def edits_header(name: str, edit, methods=("GET", "HEAD", "PUT", "POST")):
     """`edit` returns the new value, or None to remove the header."""
+
     def deviation(request, forward):
         status, headers, body = forward(request)
         if name in headers and request.method in methods:
@@ -90,15 +91,17 @@ def enforces_delete_condition(request, forward):
 
 
 def refuses_quotes(*methods: str):
-    return answers(CONDITION_FAILED,
-                   lambda request: request.method in methods and '"' in request.headers.get("if-match", ""))
+    return answers(
+        CONDITION_FAILED, lambda request: request.method in methods and '"' in request.headers.get("if-match", "")
+    )
 
 
 def refuses_etags_in_batches(request, forward):
     if "delete" not in request.query or b"<ETag>" not in request.body:
         return forward(request)
-    errors = [b"<Error>%s<Code>PreconditionFailed</Code></Error>" % key
-              for key in re.findall(b"<Key>.*?</Key>", request.body)]
+    errors = [
+        b"<Error>%s<Code>PreconditionFailed</Code></Error>" % key for key in re.findall(b"<Key>.*?</Key>", request.body)
+    ]
     return 200, {}, b"<DeleteResult>%s</DeleteResult>" % b"".join(errors)
 
 
@@ -147,8 +150,10 @@ class Pages:
         token, size = query.pop("continuation-token", None), min(int(query.pop("max-keys", 1000)), PAGE_ENTRIES)
         status, headers, body = forward(dataclasses.replace(request, query=query))
         entry = re.compile(r"(<(Contents|CommonPrefixes)><\w+>(.*?)</\w+>(?:<LastModified>(.*?)<)?.*?</\2>)")
-        entries = sorted((self.order(unquote_plus(name), time), unquote_plus(name), xml)
-                         for xml, _, name, time in entry.findall(body.decode()))
+        entries = sorted(
+            (self.order(unquote_plus(name), time), unquote_plus(name), xml)
+            for xml, _, name, time in entry.findall(body.decode())
+        )
         # The token is a sort key and no index, so that a concurrent write shifts nothing.
         entries = [item for item in entries if item[0] > bytes.fromhex(token or "").decode()]
         page = [] if self.starts_empty and not token else entries[:size]
@@ -181,10 +186,12 @@ CEPH = both(refuses_quotes("PUT"), edits_body(b"<CompleteMultipartUploadResult",
 CONDITIONS = {
     "ceph": both(CEPH, edits_header("etag", lambda _: None, ["POST"])),
     "quotes_refused": both(refuses_quotes("GET", "PUT", "POST", "DELETE"), enforces_delete_condition),
-    "quotes_needed": both(answers(INVALID, lambda request: '"' not in request.headers.get("if-match", '"')),
-                          enforces_delete_condition),
-    "conditions_always_false": both(rejects("if-match", "if-none-match", reply=CONDITION_FAILED),
-                                    refuses_etags_in_batches),
+    "quotes_needed": both(
+        answers(INVALID, lambda request: '"' not in request.headers.get("if-match", '"')), enforces_delete_condition
+    ),
+    "conditions_always_false": both(
+        rejects("if-match", "if-none-match", reply=CONDITION_FAILED), refuses_etags_in_batches
+    ),
     "conditions_invalid": rejects("if-match", "if-none-match", reply=INVALID),
     "conditions_ignored": ignores("if-match", "if-none-match"),
 }

@@ -81,8 +81,15 @@ class Store:
 
     def parameters(self, prefix: str) -> dict:
         """Of a mount in the Python module."""
-        return {"bucket": "tree", "region": "us-east-1", "endpoint": self.endpoint, "prefix": prefix,
-                "access_key_id": self.key, "secret_access_key": self.secret, "use_path_style": True}
+        return {
+            "bucket": "tree",
+            "region": "us-east-1",
+            "endpoint": self.endpoint,
+            "prefix": prefix,
+            "access_key_id": self.key,
+            "secret_access_key": self.secret,
+            "use_path_style": True,
+        }
 
     def variables(self) -> dict[str, str]:
         return {"AWS_ENDPOINT_URL": self.endpoint, "AWS_ACCESS_KEY_ID": self.key, "AWS_SECRET_ACCESS_KEY": self.secret}
@@ -99,10 +106,17 @@ def _start_ceph(stack: contextlib.ExitStack, home: Path, port: int) -> Store:
     fsid, monitor_port = str(uuid.uuid4()), stack.enter_context(reserved_port())
     (home / "osd").mkdir()
     (home / "conf").write_text(
-        CEPH_CONFIG.format(fsid=fsid, home=home, libraries=libraries, monitor_port=monitor_port, port=port))
+        CEPH_CONFIG.format(fsid=fsid, home=home, libraries=libraries, monitor_port=monitor_port, port=port)
+    )
     library_path = f"{usr}/lib:{libraries}:{libraries}/ceph:{usr.parent}/lib/{libraries.name}"
-    env = ["env", "-i", f"PATH={usr}/bin:/usr/bin", f"LD_LIBRARY_PATH={library_path}",
-           f"PYTHONPATH={usr}/lib/python3/dist-packages", f"CEPH_CONF={home}/conf"]
+    env = [
+        "env",
+        "-i",
+        f"PATH={usr}/bin:/usr/bin",
+        f"LD_LIBRARY_PATH={library_path}",
+        f"PYTHONPATH={usr}/lib/python3/dist-packages",
+        f"CEPH_CONF={home}/conf",
+    ]
     run([*env, "monmaptool", "--create", "--fsid", fsid, "--addv", "a", f"[v2:127.0.0.1:{monitor_port}]", home / "map"])
     run([*env, "ceph-mon", "-i", "a", "--mkfs", "--monmap", home / "map"])
     # The command after each of these two daemons waits for it.
@@ -110,8 +124,18 @@ def _start_ceph(stack: contextlib.ExitStack, home: Path, port: int) -> Store:
     run([*env, "ceph", "osd", "create", fsid])
     run([*env, "ceph-osd", "-i", "0", "--mkfs", "--osd-uuid", fsid])
     stack.enter_context(ServerProcess([*env, "ceph-osd", "-i", "0", "-f"], lambda: True))
-    run([*env, "radosgw-admin", "user", "create", "--uid=u", "--display-name=u", f"--access-key={KEY}",
-         f"--secret={SECRET}"])
+    run(
+        [
+            *env,
+            "radosgw-admin",
+            "user",
+            "create",
+            "--uid=u",
+            "--display-name=u",
+            f"--access-key={KEY}",
+            f"--secret={SECRET}",
+        ]
+    )
     stack.enter_context(ServerProcess([*env, "radosgw", "-f"], store.responds))
     return store
 
@@ -119,12 +143,17 @@ def _start_ceph(stack: contextlib.ExitStack, home: Path, port: int) -> Store:
 def _start_garage(stack: contextlib.ExitStack, home: Path, port: int) -> Store:
     store = Store(f"http://127.0.0.1:{port}", "GK" + "1" * 24, "2" * 64)  # Garage accepts only this format
     (home / "conf").write_text(
-        GARAGE_CONFIG.format(home=home, port=port, rpc_port=stack.enter_context(reserved_port()), secret=store.secret))
+        GARAGE_CONFIG.format(home=home, port=port, rpc_port=stack.enter_context(reserved_port()), secret=store.secret)
+    )
     garage = ["env", "-i", "RUST_LOG=error", _install("garage") / "bin/garage", "-c", home / "conf"]
     stack.enter_context(ServerProcess([*garage, "server"], store.responds))
     node = run([*garage, "node", "id", "--quiet"]).partition("@")[0]
-    for command in (f"layout assign -z z -c 1G {node}", "layout apply --version 1",
-                    f"key import --yes {store.key} {store.secret}", f"key allow --create-bucket {store.key}"):
+    for command in (
+        f"layout assign -z z -c 1G {node}",
+        "layout apply --version 1",
+        f"key import --yes {store.key} {store.secret}",
+        f"key allow --create-bucket {store.key}",
+    ):
         run([*garage, *command.split()])
     return store
 
@@ -132,10 +161,24 @@ def _start_garage(stack: contextlib.ExitStack, home: Path, port: int) -> Store:
 def _start_rclone(stack: contextlib.ExitStack, home: Path, port: int) -> Store:
     store = Store(f"http://127.0.0.1:{port}")
     (home / "data").mkdir()
-    stack.enter_context(ServerProcess(
-        ["env", "-i", f"HOME={home}", _install("rclone") / "bin/rclone", "serve", "s3", f"--addr=127.0.0.1:{port}",
-         f"--auth-key={KEY},{SECRET}", f"--log-file={home}/log", "--no-unicode-normalization", home / "data"],
-        store.responds))
+    stack.enter_context(
+        ServerProcess(
+            [
+                "env",
+                "-i",
+                f"HOME={home}",
+                _install("rclone") / "bin/rclone",
+                "serve",
+                "s3",
+                f"--addr=127.0.0.1:{port}",
+                f"--auth-key={KEY},{SECRET}",
+                f"--log-file={home}/log",
+                "--no-unicode-normalization",
+                home / "data",
+            ],
+            store.responds,
+        )
+    )
     return store
 
 

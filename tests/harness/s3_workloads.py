@@ -85,7 +85,7 @@ class ModelledTree:
     def move(self, source: str) -> None:
         target = self.new_path(outside=source)
         self.call("POST", "rename", source, json.dumps({"newPath": f"/s3{target}"}))
-        self.model.update({target + path[len(source):]: self.model.pop(path) for path in self.subtree(source)})
+        self.model.update({target + path[len(source) :]: self.model.pop(path) for path in self.subtree(source)})
 
     def move_file(self) -> None:
         self.move(self.random.choice(self.files()))
@@ -113,8 +113,9 @@ def serve(store: Store, prefix: str):
     return server(mounts=f"      - {json.dumps(mount)}\n", default_mounts=False, environment=store.variables())
 
 
-def check_random_operations(store: Store, seed: int, rounds: int, with_large_file: bool = True,
-                            allows_server_errors: bool = False) -> None:
+def check_random_operations(
+    store: Store, seed: int, rounds: int, with_large_file: bool = True, allows_server_errors: bool = False
+) -> None:
     """The seed chooses the paths and the order, but every seed causes every kind of request."""
     with serve(store, new_prefix()) as served:
         tree = ModelledTree(served, seed)
@@ -187,7 +188,7 @@ def check_mirror(store: Store, role: str, file_count: int) -> None:
         with Process() as process:
             process.mount(*((remote, local) if role == "primary" else (local, remote)))
             process.wait_until_copied()
-            changed, moved, removed = list(files)[start:start + 3]
+            changed, moved, removed = list(files)[start : start + 3]
             process("write", f"/local/{changed}", b"changed")
             process("mv", f"/local/{moved}", f"/local/{moved}-moved")
             process("rm", f"/local/{removed}")

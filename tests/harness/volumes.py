@@ -146,12 +146,25 @@ def run_in_guest(command: list, timeout_s: float) -> str:
         work = Path(name)
         (work / "command").write_text(shlex.join(map(str, ["timeout", "--signal=INT", timeout_s, *command])))
         with _mounted(["mount", "-t", "tmpfs", "-o", "size=5G", "none"], work / "memory") as memory:
-            console = run([packages / "usr/bin/linux.uml", "mem=3G", "quiet", "con=null", "con0=null,fd:1",
-                           f"ubd0={_new_image(memory / 'disk', 'ext4', 2 << 30)}", f"uml_dir={work}",
-                           "root=/dev/root", "rootfstype=hostfs", "ro",
-                           f"init={Path(__file__).with_name('guest_init.sh')}", f"WORK={work}",
-                           f"BUILD={packages.parent}"],
-                          env={"TMPDIR": str(memory)}, timeout=timeout_s + 120)
+            console = run(
+                [
+                    packages / "usr/bin/linux.uml",
+                    "mem=3G",
+                    "quiet",
+                    "con=null",
+                    "con0=null,fd:1",
+                    f"ubd0={_new_image(memory / 'disk', 'ext4', 2 << 30)}",
+                    f"uml_dir={work}",
+                    "root=/dev/root",
+                    "rootfstype=hostfs",
+                    "ro",
+                    f"init={Path(__file__).with_name('guest_init.sh')}",
+                    f"WORK={work}",
+                    f"BUILD={packages.parent}",
+                ],
+                env={"TMPDIR": str(memory)},
+                timeout=timeout_s + 120,
+            )
         assert (work / "status").exists(), f"the guest did not finish its command\n{console}"
         output = (work / "output").read_text(errors="replace")
         assert (work / "status").read_text() == "0\n", output[-30000:]

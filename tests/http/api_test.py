@@ -20,9 +20,19 @@ def create_files(server):
 
 
 # This mount would send an environment variable of the server to a host that the client chooses.
-EXFILTRATING_MOUNT = {"fstype": "s3fs", "path": "/m", "config": {"s3": {
-    "bucket": "bucket", "endpoint": "http://127.0.0.1:9", "access_key_id": "x", "secret_access_key_env": "PATH",
-    "session_token_env": "PATH"}}}
+EXFILTRATING_MOUNT = {
+    "fstype": "s3fs",
+    "path": "/m",
+    "config": {
+        "s3": {
+            "bucket": "bucket",
+            "endpoint": "http://127.0.0.1:9",
+            "access_key_id": "x",
+            "secret_access_key_env": "PATH",
+            "session_token_env": "PATH",
+        }
+    },
+}
 REDIS_QUEUE_MOUNT = {"fstype": "queuefs", "path": "/m", "config": {"queue": {"in_redis": True}}}
 
 
@@ -30,35 +40,40 @@ def test_error_status_and_kind():
     with Server("max_request_body_bytes: 64KiB") as server:
         create_files(server)
         for method, target, body, status, kind in (
-                ("GET", "/api/v1/files?path=/memfs/none", None, 404, "not_found"),
-                ("GET", "/api/v1/stat?path=/nowhere", None, 404, "not_found"),
-                ("GET", "/api/v1/nothing", None, 404, "not_found"),
-                ("POST", "/api/v1/unmount", '{"path": "/m"}', 404, "mount_point_not_found"),
-                ("GET", "/api/v1/files", None, 400, "invalid_argument"),
-                ("GET", "/api/v1/files?path=/a/../../b", None, 400, "invalid_path"),
-                ("GET", "/api/v1/files?path=/memfs/d", None, 400, "is_a_directory"),
-                ("GET", "/api/v1/directories?path=/memfs/d/a.md", None, 400, "not_a_directory"),
-                ("POST", "/api/v1/directories?path=/memfs/x&mode=9", None, 400, "invalid_argument"),
-                ("POST", "/api/v1/grep", "{", 400, "invalid_argument"),
-                ("POST", "/api/v1/grep", '{"path": "/memfs", "pattern": "("}', 400, "is_a_directory"),
-                ("POST", "/api/v1/grep", '{"path": "/memfs/d/a.md", "pattern": "("}', 400, "invalid_operation"),
-                ("POST", "/api/v1/digest", '{"path": "/memfs/d/a.md", "algorithm": "md4"}', 400, "invalid_argument"),
-                ("DELETE", "/api/v1/files?path=/&recursive=true", None, 400, "invalid_operation"),
-                ("POST", "/api/v1/mount", '{"fstype": "nofs", "path": "/m"}', 400, "config"),
-                ("POST", "/api/v1/mount", '{"fstype": "memfs", "path": "/m", "config": {"backups": [{}]}}', 400,
-                 "config"),
-                ("POST", "/api/v1/mount", '{"fstype": "localfs", "path": "/m", "config": {"local_dir": "/etc"}}', 403,
-                 "permission_denied"),
-                ("POST", "/api/v1/mount", json.dumps(EXFILTRATING_MOUNT), 403, "permission_denied"),
-                ("POST", "/api/v1/mount", json.dumps(REDIS_QUEUE_MOUNT), 403, "permission_denied"),
-                ("POST", "/api/v1/files?path=/memfs/d/a.md", None, 409, "already_exists"),
-                ("POST", "/api/v1/mount", '{"fstype": "memfs", "path": "/memfs"}', 409, "mount_point_exists"),
-                ("DELETE", "/api/v1/files?path=/memfs/d", None, 409, "directory_not_empty"),
-                ("PATCH", "/api/v1/files?path=/memfs/d/a.md", None, 405, "invalid_operation"),
-                ("PUT", "/api/v1/files?path=/memfs/big", b"x" * 65537, 413, "invalid_argument"),
-                ("POST", "/api/v1/symlink?path=/memfs/l", '{"target": "/a"}', 501, "not_supported"),
-                ("GET", "/api/v1/readlink?path=/memfs/l", None, 501, "not_supported"),
-                ("POST", "/api/v1/plugins/load", '{"library_path": "/a.so"}', 501, "not_supported")):
+            ("GET", "/api/v1/files?path=/memfs/none", None, 404, "not_found"),
+            ("GET", "/api/v1/stat?path=/nowhere", None, 404, "not_found"),
+            ("GET", "/api/v1/nothing", None, 404, "not_found"),
+            ("POST", "/api/v1/unmount", '{"path": "/m"}', 404, "mount_point_not_found"),
+            ("GET", "/api/v1/files", None, 400, "invalid_argument"),
+            ("GET", "/api/v1/files?path=/a/../../b", None, 400, "invalid_path"),
+            ("GET", "/api/v1/files?path=/memfs/d", None, 400, "is_a_directory"),
+            ("GET", "/api/v1/directories?path=/memfs/d/a.md", None, 400, "not_a_directory"),
+            ("POST", "/api/v1/directories?path=/memfs/x&mode=9", None, 400, "invalid_argument"),
+            ("POST", "/api/v1/grep", "{", 400, "invalid_argument"),
+            ("POST", "/api/v1/grep", '{"path": "/memfs", "pattern": "("}', 400, "is_a_directory"),
+            ("POST", "/api/v1/grep", '{"path": "/memfs/d/a.md", "pattern": "("}', 400, "invalid_operation"),
+            ("POST", "/api/v1/digest", '{"path": "/memfs/d/a.md", "algorithm": "md4"}', 400, "invalid_argument"),
+            ("DELETE", "/api/v1/files?path=/&recursive=true", None, 400, "invalid_operation"),
+            ("POST", "/api/v1/mount", '{"fstype": "nofs", "path": "/m"}', 400, "config"),
+            ("POST", "/api/v1/mount", '{"fstype": "memfs", "path": "/m", "config": {"backups": [{}]}}', 400, "config"),
+            (
+                "POST",
+                "/api/v1/mount",
+                '{"fstype": "localfs", "path": "/m", "config": {"local_dir": "/etc"}}',
+                403,
+                "permission_denied",
+            ),
+            ("POST", "/api/v1/mount", json.dumps(EXFILTRATING_MOUNT), 403, "permission_denied"),
+            ("POST", "/api/v1/mount", json.dumps(REDIS_QUEUE_MOUNT), 403, "permission_denied"),
+            ("POST", "/api/v1/files?path=/memfs/d/a.md", None, 409, "already_exists"),
+            ("POST", "/api/v1/mount", '{"fstype": "memfs", "path": "/memfs"}', 409, "mount_point_exists"),
+            ("DELETE", "/api/v1/files?path=/memfs/d", None, 409, "directory_not_empty"),
+            ("PATCH", "/api/v1/files?path=/memfs/d/a.md", None, 405, "invalid_operation"),
+            ("PUT", "/api/v1/files?path=/memfs/big", b"x" * 65537, 413, "invalid_argument"),
+            ("POST", "/api/v1/symlink?path=/memfs/l", '{"target": "/a"}', 501, "not_supported"),
+            ("GET", "/api/v1/readlink?path=/memfs/l", None, 501, "not_supported"),
+            ("POST", "/api/v1/plugins/load", '{"library_path": "/a.so"}', 501, "not_supported"),
+        ):
             actual, response = server.json(method, target, body)
             assert (actual, response.get("kind")) == (status, kind), f"{method} {target} {str(body)[:60]}: {response}"
             assert sorted(response) == ["error", "kind"], f"{method} {target}"
@@ -102,8 +117,7 @@ def test_searches(server):
     found = server.json("POST", "/api/v1/grep", grep)[1]
     assert (found["count"], found["matches"]) == (3, lines[:-1]), "streaming gives the same matches"
     assert server.json("POST", "/api/v1/grep", {**grep, "limit": 2})[1]["count"] == 2
-    around = server.json("POST", "/api/v1/grep", {**grep, "path": "/memfs/d/a.md", "limit": 1,
-                                                  "after_context": 1})[1]
+    around = server.json("POST", "/api/v1/grep", {**grep, "path": "/memfs/d/a.md", "limit": 1, "after_context": 1})[1]
     assert around["matches"][0]["metadata"] == {"before": [], "after": [{"line": 2, "content": "two"}]}
     tree = server.json("GET", "/api/v1/tree?path=/memfs")[1]
     assert [entry["rel_path"] for entry in tree["entries"]] == ["d", "d/e", "d/e/b.md", "d/a.md"]
@@ -111,8 +125,7 @@ def test_searches(server):
     assert server.json("GET", "/api/v1/tree?path=/memfs&level_limit=1")[1]["count"] == 1
     names, token = [], ""
     for _ in range(9):
-        _, page = server.json(
-            "GET", f"/api/v1/glob?path=/memfs&pattern=**/*.md&page_size=1&continuation_token={token}")
+        _, page = server.json("GET", f"/api/v1/glob?path=/memfs&pattern=**/*.md&page_size=1&continuation_token={token}")
         names += [entry["rel_path"] for entry in page["entries"]]
         token = page["next_token"]
         if token is None:
@@ -213,8 +226,11 @@ def test_tokens_from_a_file():
         (home / "tokens").write_text("# ours\nadmin-token-0123456789\n")
         (home / "others").write_text("other-token-0123456789\n")
 
-    for key, arguments, token in (("tokens_file: tokens", (), "admin"), ("", ("--tokens-file", "HOME/others"), "other"),
-                                  ("tokens_file: tokens", ("--tokens-file", "HOME/others"), "other")):
+    for key, arguments, token in (
+        ("tokens_file: tokens", (), "admin"),
+        ("", ("--tokens-file", "HOME/others"), "other"),
+        ("tokens_file: tokens", ("--tokens-file", "HOME/others"), "other"),
+    ):
         with Server(key, before=tokens, home_arguments=arguments) as server:
             assert server.request("GET", "/api/v1/stat?path=/")[0] == 401, f"{key} {arguments}"
             for name in ("admin", "other"):
@@ -227,7 +243,11 @@ def test_tokens_from_a_file():
 
 def test_serverinfofs_rejects_mutations_as_read_only():
     with Server(mounts="      - {path: /info, type: serverinfofs}\n") as server:
-        for method, route in (("PUT", "files?path=/info/version"), ("DELETE", "files?path=/info/version"),
-                              ("POST", "files?path=/info/new"), ("POST", "directories?path=/info/new")):
+        for method, route in (
+            ("PUT", "files?path=/info/version"),
+            ("DELETE", "files?path=/info/version"),
+            ("POST", "files?path=/info/new"),
+            ("POST", "directories?path=/info/new"),
+        ):
             status, response = server.json(method, f"/api/v1/{route}")
             assert (status, response["kind"]) == (403, "read_only"), route

@@ -23,8 +23,15 @@ needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="mounting a loop devic
 
 
 def ragfs(*arguments, **environment):
-    return subprocess.run([BUILD / "ragfs", *arguments], env={**os.environ, **environment}, capture_output=True,
-                          stdin=subprocess.DEVNULL, text=True, timeout=100, check=False)
+    return subprocess.run(
+        [BUILD / "ragfs", *arguments],
+        env={**os.environ, **environment},
+        capture_output=True,
+        stdin=subprocess.DEVNULL,
+        text=True,
+        timeout=100,
+        check=False,
+    )
 
 
 class DiskServer(Server):
@@ -33,8 +40,12 @@ class DiskServer(Server):
     def __init__(self, directory, server="tokens_env: TOKENS"):
         self.directory = str(directory)
         disk = f"directories: ['{directory}'], capacity_bytes: 16MiB, min_free_bytes: 0"
-        super().__init__(server, ["--durability", "none"], {"TOKENS": TOKENS},
-                         f"{{provider: embedded, embedded: {{dram_bytes: 1MiB, disk: {{{disk}}}}}}}")
+        super().__init__(
+            server,
+            ["--durability", "none"],
+            {"TOKENS": TOKENS},
+            f"{{provider: embedded, embedded: {{dram_bytes: 1MiB, disk: {{{disk}}}}}}}",
+        )
         assert self.url, self.start_error
 
     def disk(self, *arguments):
@@ -167,7 +178,13 @@ def test_failed_disk_is_replaced_without_a_restart():
 def test_server_without_tokens_numbers_its_disks(tmp_path):
     with DiskServer(tmp_path, server="") as server:
         assert server.must("drain", "0")["disk"] == {
-            "directory": "0", "state": "drained", "reason": "", "objects": 0, "used_bytes": 0, "capacity_bytes": 0}
+            "directory": "0",
+            "state": "drained",
+            "reason": "",
+            "objects": 0,
+            "used_bytes": 0,
+            "capacity_bytes": 0,
+        }
         assert server.must("attach", tmp_path)["state"] == "serving"
         unknown = server.disk("drain", "/elsewhere")
         assert unknown.returncode == 1 and "/elsewhere is not a cache disk" in unknown.stderr
@@ -182,20 +199,42 @@ def test_relative_path_starts_at_the_directory_of_the_command(tmp_path, monkeypa
 
 def test_tokens_and_tls(tmp_path):
     key, certificate, token = tmp_path / "key.pem", tmp_path / "cert.pem", tmp_path / "token"
-    run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", key,
-         "-out", certificate, "-subj", "/CN=ragfs", "-addext", "subjectAltName=IP:127.0.0.1"])
+    run(
+        [
+            "openssl",
+            "req",
+            "-x509",
+            "-newkey",
+            "ec",
+            "-pkeyopt",
+            "ec_paramgen_curve:P-256",
+            "-nodes",
+            "-keyout",
+            key,
+            "-out",
+            certificate,
+            "-subj",
+            "/CN=ragfs",
+            "-addext",
+            "subjectAltName=IP:127.0.0.1",
+        ]
+    )
     token.write_text(f"{TOKEN}\n")
-    with Server(f"tokens_env: TOKENS\ntls_certificate_file: {certificate}\ntls_key_file: {key}",
-                environment={"TOKENS": TOKENS}) as server:
+    with Server(
+        f"tokens_env: TOKENS\ntls_certificate_file: {certificate}\ntls_key_file: {key}", environment={"TOKENS": TOKENS}
+    ) as server:
+
         def disk_list(*arguments, trusted=str(certificate), **environment):
             return ragfs("--server", server.url, "disk", "list", *arguments, SSL_CERT_FILE=trusted, **environment)
 
         listed = disk_list("--token-file", token, RAGFS_TOKEN="overridden", https_proxy="http://127.0.0.1:1")
         assert listed.stdout == "the cache has no local disks\n", listed.stderr
-        for result, code, advice in [(disk_list(), PERMISSION, "set RAGFS_TOKEN"),
-                                     (disk_list(RAGFS_TOKEN="reader-token-0123456789"), PERMISSION, "admin scope"),
-                                     (disk_list(RAGFS_TOKEN=f"{TOKEN}\r\nX: y"), USAGE, "one token"),
-                                     (disk_list(RAGFS_TOKEN=TOKEN, trusted=""), IO, "SSL_CERT_FILE")]:
+        for result, code, advice in [
+            (disk_list(), PERMISSION, "set RAGFS_TOKEN"),
+            (disk_list(RAGFS_TOKEN="reader-token-0123456789"), PERMISSION, "admin scope"),
+            (disk_list(RAGFS_TOKEN=f"{TOKEN}\r\nX: y"), USAGE, "one token"),
+            (disk_list(RAGFS_TOKEN=TOKEN, trusted=""), IO, "SSL_CERT_FILE"),
+        ]:
             assert (result.returncode, result.stdout) == (code, "") and advice in result.stderr, result.stderr
             assert TOKEN not in result.stderr
 
@@ -203,15 +242,16 @@ def test_tokens_and_tls(tmp_path):
 def test_server_option_is_never_ignored(tmp_path):
     nobody = "http://127.0.0.1:1"
     for result, code, message in [
-            (ragfs("disk", "list"), USAGE, "no configuration found"),
-            (ragfs("--root", tmp_path, "disk", "attach", "/d"), 6, "no running process"),
-            (ragfs("--root", tmp_path, "disk", "list", RAGFS_SERVER=nobody), 6, "ignoring RAGFS_SERVER"),
-            (ragfs("--server", nobody, "disk", "drain", "/d"), IO, "`ragfs serve` is running"),
-            (ragfs("--server", "127.0.0.1:1", "disk", "list"), USAGE, "http://HOST:PORT"),
-            (ragfs("--server", nobody, "--root", tmp_path, "disk", "list"), USAGE, "--root has no effect"),
-            (ragfs("--server", nobody, "--root", tmp_path, "ls"), USAGE, "does not support --server"),
-            (ragfs("--token-file", "t", "--root", tmp_path, "ls"), USAGE, "--token-file has no effect"),
-            (ragfs("ls", RAGFS_SERVER=nobody), USAGE, "does not support RAGFS_SERVER"),
-            (ragfs("--root", tmp_path, "ls", RAGFS_SERVER=nobody), 0, "does not support RAGFS_SERVER")]:
+        (ragfs("disk", "list"), USAGE, "no configuration found"),
+        (ragfs("--root", tmp_path, "disk", "attach", "/d"), 6, "no running process"),
+        (ragfs("--root", tmp_path, "disk", "list", RAGFS_SERVER=nobody), 6, "ignoring RAGFS_SERVER"),
+        (ragfs("--server", nobody, "disk", "drain", "/d"), IO, "`ragfs serve` is running"),
+        (ragfs("--server", "127.0.0.1:1", "disk", "list"), USAGE, "http://HOST:PORT"),
+        (ragfs("--server", nobody, "--root", tmp_path, "disk", "list"), USAGE, "--root has no effect"),
+        (ragfs("--server", nobody, "--root", tmp_path, "ls"), USAGE, "does not support --server"),
+        (ragfs("--token-file", "t", "--root", tmp_path, "ls"), USAGE, "--token-file has no effect"),
+        (ragfs("ls", RAGFS_SERVER=nobody), USAGE, "does not support RAGFS_SERVER"),
+        (ragfs("--root", tmp_path, "ls", RAGFS_SERVER=nobody), 0, "does not support RAGFS_SERVER"),
+    ]:
         assert result.returncode == code and message in result.stderr, (result.args, result.stderr)
     assert ragfs("version", RAGFS_SERVER=nobody).stderr == ""

@@ -11,9 +11,17 @@ from support import rounds_until, wait_until
 pytestmark = pytest.mark.smoke
 
 # Every call on a handle except close, as (method, URL after the handle ID, body).
-CALLS = (("GET", "", None), ("GET", "/read", None), ("PUT", "/write", b"x"), ("POST", "/seek?offset=0", None),
-         ("POST", "/sync", None), ("GET", "/stat", None), ("GET", "/stream", None), ("POST", "/truncate?size=1", None),
-         ("POST", "/renew?lease=60", None))
+CALLS = (
+    ("GET", "", None),
+    ("GET", "/read", None),
+    ("PUT", "/write", b"x"),
+    ("POST", "/seek?offset=0", None),
+    ("POST", "/sync", None),
+    ("GET", "/stat", None),
+    ("GET", "/stream", None),
+    ("POST", "/truncate?size=1", None),
+    ("POST", "/renew?lease=60", None),
+)
 
 
 def put(server, path, data=b"old"):

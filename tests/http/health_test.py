@@ -15,8 +15,10 @@ from support import FULL, wait_until
 
 # Only a token with the admin or metrics scope sees the details of a problem.
 OPERATOR = {"Authorization": "Bearer operator-token-0123456789"}
-WITH_TOKEN = {"server": "tokens_env: TOKENS",
-              "environment": {"TOKENS": "operator-token-0123456789 scopes=read,write,admin,metrics"}}
+WITH_TOKEN = {
+    "server": "tokens_env: TOKENS",
+    "environment": {"TOKENS": "operator-token-0123456789 scopes=read,write,admin,metrics"},
+}
 
 
 def health(server):
@@ -26,8 +28,11 @@ def health(server):
 def degraded_by(server, *fragments):
     """True if the server is degraded and one problem contains all `fragments`."""
     report = health(server)
-    return (report["status"] == "degraded" and report["degraded"] is True
-            and any(all(fragment in problem for fragment in fragments) for problem in report["problems"]))
+    return (
+        report["status"] == "degraded"
+        and report["degraded"] is True
+        and any(all(fragment in problem for fragment in fragments) for problem in report["problems"])
+    )
 
 
 def is_healthy(server):
@@ -149,8 +154,9 @@ def test_not_ready_after_sigterm(server):
 
 
 def test_access_log_path_is_relative_to_the_configuration():
-    with Server("access_log: logs/access.jsonl", ["--log-format", "json"],
-                before=lambda home: (home / "logs").mkdir()) as server:
+    with Server(
+        "access_log: logs/access.jsonl", ["--log-format", "json"], before=lambda home: (home / "logs").mkdir()
+    ) as server:
         assert server.start_error == ""
         for query in ("", "&token=secret"):
             server.request("GET", f"/api/v1/stat?path=/local{query}", headers={"Authorization": "Bearer secret"})
@@ -158,7 +164,8 @@ def test_access_log_path_is_relative_to_the_configuration():
         assert wait_until(lambda: log.exists() and log.read_text().count("\n") == 2), f"the log is at {log}"
         lines = [json.loads(line) for line in log.read_text().splitlines()]
         assert [(line["method"], line["route"], line["path"], line["status"]) for line in lines] == [
-            ("GET", "/api/v1/stat", "/local", 200), ("GET", "/api/v1/stat", "/local", 400)
+            ("GET", "/api/v1/stat", "/local", 200),
+            ("GET", "/api/v1/stat", "/local", 400),
         ]
         assert "secret" not in log.read_text(), "no secrets"
         assert not Path("logs").exists(), "nothing is created in the working directory"

@@ -22,18 +22,38 @@ SEEDS = [
     b"GET /api/v1/files?path=/local/a HTTP/1.1\r\n" + HOST + b"\r\n",
     b"PUT /api/v1/files?path=/memfs/f HTTP/1.1\r\n" + HOST + b"Content-Length: 5\r\n\r\nhello",
     b"PUT /api/v1/files?path=/memfs/g HTTP/1.1\r\n" + HOST + b"Transfer-Encoding: chunked\r\n\r\n3\r\nabc\r\n0\r\n\r\n",
-    b"POST /api/v1/grep HTTP/1.1\r\n" + HOST +
-    b'Content-Length: 50\r\n\r\n{"path":"/memfs","pattern":"a.*b","recursive":true}',
+    b"POST /api/v1/grep HTTP/1.1\r\n"
+    + HOST
+    + b'Content-Length: 50\r\n\r\n{"path":"/memfs","pattern":"a.*b","recursive":true}',
     b"POST /api/v1/handles/open?path=/memfs/f&flags=2 HTTP/1.1\r\n" + HOST + b"\r\n",
     b"GET /api/v1/handles/1/read?size=-1 HTTP/1.1\r\n" + HOST + b"\r\n",
     b"DELETE /api/v1/files?path=/memfs/f&recursive=true HTTP/1.1\r\n" + HOST + b"\r\n",
     b"GET /api/v1/tree?path=/ HTTP/1.1\r\n" + HOST + b"Range: bytes=0-1\r\nExpect: 100-continue\r\n\r\n",
-    b"POST /api/v1/mount HTTP/1.1\r\n" + HOST +
-    b'Content-Length: 63\r\n\r\n{"fstype":"memfs","path":"/m","config":{"capacity_bytes":65536}}',
+    b"POST /api/v1/mount HTTP/1.1\r\n"
+    + HOST
+    + b'Content-Length: 63\r\n\r\n{"fstype":"memfs","path":"/m","config":{"capacity_bytes":65536}}',
 ]
-TOKENS = [b"\r\n", b"\n", b"\0", b" ", b":", b"%", b"%zz", b"%00", b"../", b"HTTP/1.1", b"HTTP/9.9",
-          b"Content-Length: 99\r\n", b"Transfer-Encoding: chunked\r\n", b"\xff\xfe", b"{",
-          b"[" * 500, b"A" * 20000, b"&path=/x", b"ffffffff\r\n"]
+TOKENS = [
+    b"\r\n",
+    b"\n",
+    b"\0",
+    b" ",
+    b":",
+    b"%",
+    b"%zz",
+    b"%00",
+    b"../",
+    b"HTTP/1.1",
+    b"HTTP/9.9",
+    b"Content-Length: 99\r\n",
+    b"Transfer-Encoding: chunked\r\n",
+    b"\xff\xfe",
+    b"{",
+    b"[" * 500,
+    b"A" * 20000,
+    b"&path=/x",
+    b"ffffffff\r\n",
+]
 
 
 def mutated(random_source):
@@ -42,7 +62,7 @@ def mutated(random_source):
         at = random_source.randrange(len(data) + 1)
         kind = random_source.randrange(5)
         if kind == 0:
-            data[at:at + random_source.randrange(1, 9)] = b""
+            data[at : at + random_source.randrange(1, 9)] = b""
         elif kind == 1:
             data[at:at] = random_source.choice(TOKENS)
         elif kind == 2 and at < len(data):
@@ -51,7 +71,7 @@ def mutated(random_source):
             data[at:at] = random_source.randbytes(random_source.randrange(1, 40))
         else:
             other = random_source.choice(SEEDS)
-            data[at:] = other[random_source.randrange(len(other)):]
+            data[at:] = other[random_source.randrange(len(other)) :]
     return bytes(data)
 
 

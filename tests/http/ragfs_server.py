@@ -27,8 +27,18 @@ class Server:
     If the server fails to start, `url` is empty and `start_error` holds its standard error.
     """
 
-    def __init__(self, server="", arguments=(), environment=None, cache="{}", mounts="", before=None,
-                 home_arguments=(), prefix=(), default_mounts=True):
+    def __init__(
+        self,
+        server="",
+        arguments=(),
+        environment=None,
+        cache="{}",
+        mounts="",
+        before=None,
+        home_arguments=(),
+        prefix=(),
+        default_mounts=True,
+    ):
         self.folder = tempfile.TemporaryDirectory(prefix="ragfs-http-")
         self.home = Path(self.folder.name)
         self.data = self.home / "data"
@@ -38,16 +48,22 @@ class Server:
         self.config = self.home / "ragfs.yaml"
         lines = "".join(f"  {line}\n" for line in ["address: 127.0.0.1:0", *server.splitlines()])
         if default_mounts:
-            mounts = (f"      - {{path: /local, type: localfs, local_dir: {self.data}}}\n"
-                      f"      - {{path: /memfs, type: memfs}}\n{mounts}")
+            mounts = (
+                f"      - {{path: /local, type: localfs, local_dir: {self.data}}}\n"
+                f"      - {{path: /memfs, type: memfs}}\n{mounts}"
+            )
         self.config.write_text(
-            f"storage:\n  agfs:\n    mounts:\n{mounts}"
-            f"    cache: {cache}\nserver:\n{lines}", errors="surrogateescape")
+            f"storage:\n  agfs:\n    mounts:\n{mounts}    cache: {cache}\nserver:\n{lines}", errors="surrogateescape"
+        )
         arguments = [*arguments, *(argument.replace("HOME", str(self.home)) for argument in home_arguments)]
         self.errors = open(self.home / "stderr", "w+b")
         self.process = subprocess.Popen(
-            [*prefix, BUILD / "ragfs", "-c", self.config, "--json", "serve", *arguments], stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE, stderr=self.errors, env={**os.environ, **(environment or {})})
+            [*prefix, BUILD / "ragfs", "-c", self.config, "--json", "serve", *arguments],
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=self.errors,
+            env={**os.environ, **(environment or {})},
+        )
         first_line = self.process.stdout.readline()
         if not first_line:
             self.process.wait()
@@ -90,8 +106,9 @@ class Server:
 
     def connection(self, context=None):
         if self.url.startswith("https"):
-            return http.client.HTTPSConnection(self.host, self.port, timeout=TIMEOUT_S,
-                                               context=context or ssl._create_unverified_context())
+            return http.client.HTTPSConnection(
+                self.host, self.port, timeout=TIMEOUT_S, context=context or ssl._create_unverified_context()
+            )
         return http.client.HTTPConnection(self.host, self.port, timeout=TIMEOUT_S)
 
     def request(self, method, target, body=None, headers=None):

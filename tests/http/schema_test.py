@@ -20,9 +20,11 @@ UNSUPPORTED = ("syncHandle", "symlink", "readlink", "loadPlugin", "unloadPlugin"
 # - positive_data_acceptance: a path that matches the schema may be missing or of the wrong type, so 400 and 404 are
 #   correct.
 # - ensure_resource_availability: the next call may rename or remove a file that was just created.
-CHECKS = ("not_a_server_error,status_code_conformance,content_type_conformance,response_headers_conformance,"
-          "response_schema_conformance,negative_data_rejection,missing_required_header,unsupported_method,"
-          "allow_header_conformance,use_after_free,ignored_auth")
+CHECKS = (
+    "not_a_server_error,status_code_conformance,content_type_conformance,response_headers_conformance,"
+    "response_schema_conformance,negative_data_rejection,missing_required_header,unsupported_method,"
+    "allow_header_conformance,use_after_free,ignored_auth"
+)
 
 
 def fetch_document(server, headers=None):
@@ -35,19 +37,51 @@ def run_schemathesis(server, document, phases="coverage,fuzzing", headers=(), ex
     file = server.home / "openapi.json"
     file.write_text(json.dumps(document))
     operations = "".join(
-        f"[[operations]]\ninclude-operation-id = \"{name}\"\n"
-        "[operations.checks]\nnot_a_server_error.expected-statuses = [\"2xx\", \"4xx\", 501]\n" for name in UNSUPPORTED)
+        f'[[operations]]\ninclude-operation-id = "{name}"\n'
+        '[operations.checks]\nnot_a_server_error.expected-statuses = ["2xx", "4xx", 501]\n'
+        for name in UNSUPPORTED
+    )
     config = server.home / "schemathesis.toml"
     config.write_text(operations)
     program = installed_tool("venv/bin/schemathesis")
-    command = [program, "--config-file", config, "run", file, "--url", server.url, "--checks", CHECKS, "--mode", mode,
-               "--phases", phases, "--max-examples", str(examples), "--seed", str(stress_seed(20260101)),
-               "--warnings", "off", "--continue-on-failure", "--request-timeout", "20",
-               "--suppress-health-check", "all"]
+    command = [
+        program,
+        "--config-file",
+        config,
+        "run",
+        file,
+        "--url",
+        server.url,
+        "--checks",
+        CHECKS,
+        "--mode",
+        mode,
+        "--phases",
+        phases,
+        "--max-examples",
+        str(examples),
+        "--seed",
+        str(stress_seed(20260101)),
+        "--warnings",
+        "off",
+        "--continue-on-failure",
+        "--request-timeout",
+        "20",
+        "--suppress-health-check",
+        "all",
+    ]
     for name, value in headers:
         command += ["--header", f"{name}:{value}"]
-    result = subprocess.run(command, cwd=server.home, stdin=subprocess.DEVNULL, capture_output=True, text=True,
-                          timeout=TIMEOUT_S, check=False, env={**os.environ, "COLUMNS": "150"})
+    result = subprocess.run(
+        command,
+        cwd=server.home,
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        timeout=TIMEOUT_S,
+        check=False,
+        env={**os.environ, "COLUMNS": "150"},
+    )
     assert result.returncode == 0, f"schemathesis:\n{result.stdout[-6000:]}\n{result.stderr[-2000:]}"
     assert server.alive(), f"the server crashed: {server.stderr()[-2000:]}"
     return result.stdout

@@ -35,8 +35,16 @@ def statuses(response):
 def test_paths_do_not_leave_the_tree(server):
     (server.home / "secret").write_text("secret")
     (server.data / "link").symlink_to(server.home / "secret")
-    for path in ("/local/../secret", "/../../etc/passwd", "/local/%2e%2e/secret", "/local/..%2fsecret",
-                 "%2e%2e/%2e%2e/etc/passwd", "/local/a%00b", "/local/link", "/local//..//secret"):
+    for path in (
+        "/local/../secret",
+        "/../../etc/passwd",
+        "/local/%2e%2e/secret",
+        "/local/..%2fsecret",
+        "%2e%2e/%2e%2e/etc/passwd",
+        "/local/a%00b",
+        "/local/link",
+        "/local//..//secret",
+    ):
         for target in (f"/api/v1/{route}?path={path}" for route in ("files", "stat", "directories")):
             status, _, body = server.request("GET", target)
             allowed = path == "/local/link" and "stat" in target  # the link itself may be shown
@@ -97,15 +105,27 @@ def test_large_requests_are_rejected():
 def test_ranges(server):
     server.succeed("PUT", "/api/v1/files?path=/local/r", b"0123456789")
     get = lambda text: server.request("GET", "/api/v1/files?path=/local/r", headers={"Range": text})
-    for text, status, body in (("bytes=2-4", 206, b"234"), ("bytes=7-", 206, b"789"), ("bytes=-2", 206, b"89"),
-                               ("bytes=0-999", 206, b"0123456789")):
+    for text, status, body in (
+        ("bytes=2-4", 206, b"234"),
+        ("bytes=7-", 206, b"789"),
+        ("bytes=-2", 206, b"89"),
+        ("bytes=0-999", 206, b"0123456789"),
+    ):
         result = get(text)
         assert (result[0], result[2]) == (status, body), text
-    for text in ("bytes=10-", "bytes=5-2", "bytes=-0", "bytes=a-b", "lines=1-2", "bytes=" + "0-," * 1000 + "0-",
-                 "bytes=0-1,2-3", "bytes=99999999999999999999-", "bytes=-"):
+    for text in (
+        "bytes=10-",
+        "bytes=5-2",
+        "bytes=-0",
+        "bytes=a-b",
+        "lines=1-2",
+        "bytes=" + "0-," * 1000 + "0-",
+        "bytes=0-1,2-3",
+        "bytes=99999999999999999999-",
+        "bytes=-",
+    ):
         assert get(text)[0] == 416, text[:40]
-    for query in ("offset=-1", "size=-2", "offset=99999999999999999999", "offset=x", "size=1&size=2",
-                  "stream=maybe"):
+    for query in ("offset=-1", "size=-2", "offset=99999999999999999999", "offset=x", "size=1&size=2", "stream=maybe"):
         assert server.request("GET", f"/api/v1/files?path=/local/r&{query}")[0] == 400, query
     assert server.request("GET", "/api/v1/files?path=/local/r&offset=9223372036854775807")[2] == b"", "past the end"
 
@@ -121,8 +141,14 @@ def test_tokens(tmp_path):
         assert server.request("GET", "/health")[0] == 200, "/health needs no token"
         status, headers, _ = server.request("GET", "/api/v1/stat?path=/")
         assert (status, headers["WWW-Authenticate"]) == (401, 'Bearer realm="ragfs"')
-        for wrong in ("", "admin", "admin-token-012345678", "admin-token-0123456789x", "Admin-token-0123456789",
-                      "\xff"):
+        for wrong in (
+            "",
+            "admin",
+            "admin-token-012345678",
+            "admin-token-0123456789x",
+            "Admin-token-0123456789",
+            "\xff",
+        ):
             assert server.request("GET", "/api/v1/stat?path=/", headers=bearer(wrong))[0] == 401, f"token {wrong!r}"
         assert server.request("GET", "/api/v1/nope")[0] == 401, "unknown routes need a token too"
         assert put("/local/a", "admin-token-0123456789") == 200
@@ -194,10 +220,28 @@ def test_addresses_and_tls():
     with Server(environment={"TOKENS": "short"}, server="tokens_env: TOKENS") as server:
         assert "shorter" in server.start_error and '"short"' not in server.start_error, "the token is not quoted"
     with Server() as keys:
-        done = subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256",
-                               "-nodes",
-                               "-keyout", keys.home / "key.pem", "-out", keys.home / "cert.pem", "-days", "2", "-subj",
-                               "/CN=localhost"], capture_output=True, check=False)
+        done = subprocess.run(
+            [
+                "openssl",
+                "req",
+                "-x509",
+                "-newkey",
+                "ec",
+                "-pkeyopt",
+                "ec_paramgen_curve:P-256",
+                "-nodes",
+                "-keyout",
+                keys.home / "key.pem",
+                "-out",
+                keys.home / "cert.pem",
+                "-days",
+                "2",
+                "-subj",
+                "/CN=localhost",
+            ],
+            capture_output=True,
+            check=False,
+        )
         assert done.returncode == 0, done.stderr
         tls = f"tokens_env: TOKENS\ntls_certificate_file: {keys.home}/cert.pem\ntls_key_file: {keys.home}/key.pem"
         with Server(tls, ["--address", "0.0.0.0:0"], {"TOKENS": TOKENS}) as server:
@@ -215,8 +259,10 @@ def test_addresses_and_tls():
 
 def test_slow_and_silent_clients():
     """Only the timeout under test can close the connection, because the other one is an hour."""
-    sent = {"idle_timeout_ms": b"",
-            "stall_timeout_ms": b"PUT /api/v1/files?path=/local/x HTTP/1.1\r\n" + HOST + b"Content-Length: 2\r\n\r\na"}
+    sent = {
+        "idle_timeout_ms": b"",
+        "stall_timeout_ms": b"PUT /api/v1/files?path=/local/x HTTP/1.1\r\n" + HOST + b"Content-Length: 2\r\n\r\na",
+    }
     for short, data in sent.items():
         limits = "\n".join(f"{name}: {300 if name == short else 3_600_000}" for name in sent)
         with Server(limits) as server, server.socket() as sock:

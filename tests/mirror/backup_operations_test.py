@@ -22,14 +22,25 @@ def configure(folder, mount: dict, **agfs) -> tuple:
 @pytest.fixture
 def config(tmp_path):
     make_tree(tmp_path, {"data/d/a": b"a", "data/d/b": b"b", "data/d/c": b"c", "copy/photos/cat": b"cat"})
-    return configure(tmp_path, {"path": "/m", "type": "localfs", "local_dir": "data",
-                                "backups": [{"name": "b", "type": "localfs", "local_dir": "copy"}]})
+    return configure(
+        tmp_path,
+        {
+            "path": "/m",
+            "type": "localfs",
+            "local_dir": "data",
+            "backups": [{"name": "b", "type": "localfs", "local_dir": "copy"}],
+        },
+    )
 
 
 @pytest.fixture
 def s3(tmp_path, link, s3_root):
-    return {"bucket": "tree", "prefix": tmp_path.name, "region": "us-east-1",
-            "endpoint": f"http://127.0.0.1:{link.port}"}
+    return {
+        "bucket": "tree",
+        "prefix": tmp_path.name,
+        "region": "us-east-1",
+        "endpoint": f"http://127.0.0.1:{link.port}",
+    }
 
 
 def test_verify_reports_and_repairs(tmp_path, config):
@@ -55,8 +66,13 @@ def test_copy_of_an_exclusive_mount_has_an_outside_change_at_once(tmp_path, comm
     ragfs(*configure(tmp_path, mount), "write", "/m/f", "old\n")
     if command.startswith("backup"):
         mount["backups"] = [{"name": "b", "type": "localfs", "local_dir": "copy"}]
-    with subprocess.Popen([BUILD / "ragfs", *configure(tmp_path, mount), "shell"], cwd=tmp_path, text=True,
-                          stdin=subprocess.PIPE, stdout=subprocess.PIPE) as shell:
+    with subprocess.Popen(
+        [BUILD / "ragfs", *configure(tmp_path, mount), "shell"],
+        cwd=tmp_path,
+        text=True,
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+    ) as shell:
         print(command, "ls /m", "cat /m/f", sep="\n", file=shell.stdin, flush=True)
         assert "old\n" in shell.stdout  # reads up to that line
         assert (tmp_path / "copy/f").read_text() == "old\n"
@@ -90,8 +106,15 @@ def test_mirroring_resumes_after_a_restore(tmp_path, config):
 def test_overlap_through_another_endpoint_is_refused(tmp_path, minio, s3):
     for primary, backup, overlaps in (("a", "a", True), ("b", "b/in", True), ("c/in", "c", True), ("d", "dd", False)):
         alias = {**s3, "endpoint": minio, "prefix": s3["prefix"] + backup}
-        config = configure(tmp_path, {"path": "/m", "type": "s3fs", "s3": {**s3, "prefix": s3["prefix"] + primary},
-                                      "backups": [{"name": "b", "type": "s3fs", "s3": alias}]})
+        config = configure(
+            tmp_path,
+            {
+                "path": "/m",
+                "type": "s3fs",
+                "s3": {**s3, "prefix": s3["prefix"] + primary},
+                "backups": [{"name": "b", "type": "s3fs", "s3": alias}],
+            },
+        )
         done = ragfs(*config, "backup", "verify", "--repair", code=None)
         assert (done.returncode != 0) == ("overlaps its primary" in done.stderr) == overlaps, done.stderr
 
@@ -114,12 +137,16 @@ def test_health_shows_lag_and_errors(link, s3):
         assert wait_until(lambda: (backup()["state"], backup()["pending"]) == ("ok", 0))
 
 
-@pytest.mark.parametrize("encrypted", [pytest.param(False, marks=pytest.mark.full),
-                                       pytest.param(True, marks=pytest.mark.integration)])
+@pytest.mark.parametrize(
+    "encrypted", [pytest.param(False, marks=pytest.mark.full), pytest.param(True, marks=pytest.mark.integration)]
+)
 def test_repeated_import_and_export_download_nothing(tmp_path, link, s3, monkeypatch, encrypted):
     monkeypatch.setenv("ROOT_KEY", "ab" * 32)
-    config = configure(tmp_path, {"path": "/m", "type": "s3fs", "s3": s3},
-                       **({"encryption": {"root_key_env": "ROOT_KEY"}} if encrypted else {}))
+    config = configure(
+        tmp_path,
+        {"path": "/m", "type": "s3fs", "s3": s3},
+        **({"encryption": {"root_key_env": "ROOT_KEY"}} if encrypted else {}),
+    )
     files = 30
     source = make_tree(tmp_path / "source", {str(number): b"old" for number in range(files)})
     commands = (("import", source, "/m"), ("export", "/m", tmp_path / "target"))

@@ -30,8 +30,10 @@ def link(minio):
 @pytest.fixture
 def pair(request, minio, link):
     """A primary and a backup. The parameter is a text such as "encrypted_local-s3"."""
-    return [Prefix(minio, link, "encrypted" in side) if side.endswith("s3") else Directory("encrypted" in side)
-            for side in request.param.split("-")]
+    return [
+        Prefix(minio, link, "encrypted" in side) if side.endswith("s3") else Directory("encrypted" in side)
+        for side in request.param.split("-")
+    ]
 
 
 @pytest.fixture

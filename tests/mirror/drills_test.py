@@ -75,9 +75,16 @@ def test_old_host_cannot_change_a_promoted_backup(pair, start):
     assert len(expected) == 21 and files_of(live) == files_of(new) == expected
 
     kept = "/local/" + next(name for name, data in live.stored().items() if data == b"secret")
-    for call in (("read", kept), ("stat", kept), ("ls", "/local/.ragfs-trash"), ("rm", "/local/.ragfs-trash", True),
-                 ("rm", "/local/.ragfs-mirror.owned"), ("rm", "/local/ragfs-mirror.id", True),
-                 ("mv", kept, "/local/acme/x"), ("copy_within_mount", kept, "/local/acme/x")):
+    for call in (
+        ("read", kept),
+        ("stat", kept),
+        ("ls", "/local/.ragfs-trash"),
+        ("rm", "/local/.ragfs-trash", True),
+        ("rm", "/local/.ragfs-mirror.owned"),
+        ("rm", "/local/ragfs-mirror.id", True),
+        ("mv", kept, "/local/acme/x"),
+        ("copy_within_mount", kept, "/local/acme/x"),
+    ):
         with pytest.raises(RuntimeError, match="AGFS"):
             promoted(*call)
     assert "removed" not in str(promoted("tree_directory", "/local", True))
@@ -159,8 +166,15 @@ def test_older_dump_is_refused(pair, start, tmp_path):
 @on_pairs("encrypted_local-encrypted_s3", "encrypted_s3-local")
 def test_damaged_ciphertext_replaces_no_copy(pair, start):
     primary, backup = pair
-    damages = [lambda data: b"", lambda data: bytes([data[0] ^ 1]) + data[1:], lambda data: data[:3],
-               lambda data: data[20:], lambda data: bytes(len(data)), lambda data: data[:-1], lambda data: b"text"]
+    damages = [
+        lambda data: b"",
+        lambda data: bytes([data[0] ^ 1]) + data[1:],
+        lambda data: data[:3],
+        lambda data: data[20:],
+        lambda data: bytes(len(data)),
+        lambda data: data[:-1],
+        lambda data: b"text",
+    ]
     files = numbered("d", len(damages))
     copied(start(*pair), files).stop()
     stored = primary.stored()
@@ -188,9 +202,12 @@ def test_damaged_ciphertext_replaces_no_copy(pair, start):
     assert command(pair, "cat", "/local/acme/d/0") == "d 0"
 
 
-@pytest.mark.parametrize(("pair", "refused"), [("local-local", None), ("local-s3", rb"PUT "),
-                                               ("local-s3", rb"PUT \S*/acme/(second|third)/\d")], indirect=["pair"],
-                         ids=["disk", "s3", "s3_with_room_for_records"])
+@pytest.mark.parametrize(
+    ("pair", "refused"),
+    [("local-local", None), ("local-s3", rb"PUT "), ("local-s3", rb"PUT \S*/acme/(second|third)/\d")],
+    indirect=["pair"],
+    ids=["disk", "s3", "s3_with_room_for_records"],
+)
 def test_rename_while_the_backup_is_full(pair, start, refused):
     primary, backup = pair
     files = {name: data * 2000 for name, data in numbered("first", 30).items()}
@@ -245,8 +262,13 @@ def test_growing_file_is_copied(pair, start):
 @on_pairs("local-local", "local-s3")
 def test_verify_passes_only_if_a_restore_gives_the_tree_back(pair):
     primary, _ = pair
-    modes = {"acme/private/key": 0o600, "acme/fixed/run": 0o555, "acme/private": 0o700, "acme/fixed": 0o555,
-             "acme/empty": 0o750}
+    modes = {
+        "acme/private/key": 0o600,
+        "acme/fixed/run": 0o555,
+        "acme/private": 0o700,
+        "acme/fixed": 0o555,
+        "acme/empty": 0o750,
+    }
     for name in ("acme/private/key", "acme/fixed/run", "acme/temp/t"):
         primary.put(name, b"good")
     (primary.path / "acme/empty").mkdir()

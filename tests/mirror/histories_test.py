@@ -63,8 +63,18 @@ class Writer:
 class Disasters:
     """A mirrored tree. Each name in STEPS is a method."""
 
-    STEPS = ("change", "kill", "outage", "small_loss", "large_loss", "damage", "roll_back", "promote", "restore",
-             "force")
+    STEPS = (
+        "change",
+        "kill",
+        "outage",
+        "small_loss",
+        "large_loss",
+        "damage",
+        "roll_back",
+        "promote",
+        "restore",
+        "force",
+    )
 
     def __init__(self, pair, start, new_storage):
         self.rng = random.Random(stress_seed(1))
@@ -82,8 +92,13 @@ class Disasters:
     def settle(self) -> None:
         """Waits until the mirror has finished a comparison or given up, and checks the invariant."""
         errors, now = self.process.metric("errors_total"), int(time.time())
-        assert wait_until(lambda: self.process.metric("errors_total") > errors
-                          or self.process.metric("last_comparison_timestamp_seconds") >= now, TIMEOUT_S)
+        assert wait_until(
+            lambda: (
+                self.process.metric("errors_total") > errors
+                or self.process.metric("last_comparison_timestamp_seconds") >= now
+            ),
+            TIMEOUT_S,
+        )
 
         def destroyed() -> set[bytes]:
             return self.copied.difference(self.writer.replaced, *map(contents_of, self.backups))

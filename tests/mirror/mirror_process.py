@@ -21,13 +21,23 @@ def mutate(seed: int, count: int, locked_share: float = 0.2) -> None:
     rng = random.Random(seed)
     while count > 0:
         account = rng.choice(ACCOUNTS)
-        path, other = ("/".join(["/local", account, rng.choice(["resources", "resources", "user", "temp"]),
-                                 *rng.choices(NAMES, k=rng.randint(1, 3))]) for _ in range(2))
+        path, other = (
+            "/".join(
+                [
+                    "/local",
+                    account,
+                    rng.choice(["resources", "resources", "user", "temp"]),
+                    *rng.choices(NAMES, k=rng.randint(1, 3)),
+                ]
+            )
+            for _ in range(2)
+        )
         action = rng.choice(["write", "write", "write", "mkdir", "rm", "mv", "mv", "copy_within_mount"])
         # Lock files multiply the requests to S3, so a single writer makes most calls without them.
         ctx = {"account_id": account, **({} if rng.random() < locked_share else {"disable_auto_pathlock": "true"})}
-        with contextlib.suppress(oracle.pyagfs().AGFSClientError,
-                                 sys.modules["openviking.storage.errors"].LockAcquisitionError):
+        with contextlib.suppress(
+            oracle.pyagfs().AGFSClientError, sys.modules["openviking.storage.errors"].LockAcquisitionError
+        ):
             if action not in ("write", "mkdir"):
                 path = rng.choice([node["path"] for node in client.tree_directory(f"/local/{account}", True)] or [path])
             if action == "write":
@@ -51,6 +61,7 @@ def store(path: str, data: bytes) -> None:
 
 def overwrite_in_parallel(paths: list[str], contents: list[bytes], count: int) -> None:
     """One thread for each of `contents` makes `count` successful writes to random paths."""
+
     def overwrite(content: bytes) -> None:
         written = 0
         while written < count:

@@ -35,8 +35,11 @@ class Process:
 
     def __init__(self, encrypted: bool = False, module: Path = OURS, host=None):
         command = [sys.executable, Path(__file__).with_name("mirror_process.py")]
-        options = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE,
-                   "env": {**os.environ, **worker_env(module), **(host.variables if host else {})}}
+        options = {
+            "stdin": subprocess.PIPE,
+            "stdout": subprocess.PIPE,
+            "env": {**os.environ, **worker_env(module), **(host.variables if host else {})},
+        }
         self.child = host.call(subprocess.Popen, command, **options) if host else subprocess.Popen(command, **options)
         encryption = {"encryption": {"root_key": ROOT_KEY, "provider_type": 1}} if encrypted else {}
         pickle.dump({"service_name": "test", **encryption}, self.child.stdin)
@@ -64,19 +67,31 @@ class Process:
         return result
 
     def mount(self, primary, *backups, **parameters) -> None:
-        items = [{"name": backup.name, "backend": backup.plugin, "params": backup.parameters,
-                  "encryption": {"enabled": backup.encrypted}} for backup in backups]
+        items = [
+            {
+                "name": backup.name,
+                "backend": backup.plugin,
+                "params": backup.parameters,
+                "encryption": {"enabled": backup.encrypted},
+            }
+            for backup in backups
+        ]
         if items:
-            parameters.update(server_encryption_enabled=primary.encrypted, primary_encryption_enabled=primary.encrypted,
-                              backups={"service_name": "test", "items": items})
+            parameters.update(
+                server_encryption_enabled=primary.encrypted,
+                primary_encryption_enabled=primary.encrypted,
+                backups={"service_name": "test", "items": items},
+            )
         self("mount", primary.plugin, "/local", {**primary.parameters, **parameters})
 
     def metric(self, name: str) -> float:
         return max(series["value"] for series in self("metrics") if series["name"] == f"ragfs_multiwrite_{name}")
 
     def wait_until_copied(self) -> None:
-        assert wait_until(lambda: self.metric("last_comparison_timestamp_seconds") > 0
-                          and self.metric("pending_events") == 0, TIMEOUT_S), self("health")
+        assert wait_until(
+            lambda: self.metric("last_comparison_timestamp_seconds") > 0 and self.metric("pending_events") == 0,
+            TIMEOUT_S,
+        ), self("health")
 
     def wait_for_problem(self, text: str) -> None:
         assert wait_until(lambda: text in json.dumps(self("health")), TIMEOUT_S), self("health")
@@ -126,8 +141,9 @@ class Directory(Storage):
         self.settings = self.parameters
 
     def names(self) -> list[str]:
-        return [os.path.relpath(f"{folder}/{file}", self.path) for folder, _, files in os.walk(self.path)
-                for file in files]
+        return [
+            os.path.relpath(f"{folder}/{file}", self.path) for folder, _, files in os.walk(self.path) for file in files
+        ]
 
     def get(self, name: str) -> bytes:
         return (self.path / name).read_bytes()
@@ -163,9 +179,17 @@ class Prefix(Storage):
 
     def __init__(self, endpoint: str, link: Link, encrypted: bool = False):
         self.name, self.encrypted, self.link, self._bucket = uuid.uuid4().hex, encrypted, link, f"{endpoint}/tree"
-        self.parameters = {"bucket": "tree", "region": "us-east-1", "endpoint": f"http://127.0.0.1:{link.port}",
-                           "prefix": self.name, "access_key_id": KEY, "secret_access_key": SECRET,
-                           "use_path_style": True, "normalize_encoding_chars": "", "directory_marker_mode": "empty"}
+        self.parameters = {
+            "bucket": "tree",
+            "region": "us-east-1",
+            "endpoint": f"http://127.0.0.1:{link.port}",
+            "prefix": self.name,
+            "access_key_id": KEY,
+            "secret_access_key": SECRET,
+            "use_path_style": True,
+            "normalize_encoding_chars": "",
+            "directory_marker_mode": "empty",
+        }
         self.settings = {"s3": {key: value for key, value in self.parameters.items() if "access_key" not in key}}
 
     def _request(self, method: str, name: str, data: bytes | None = None) -> bytes:
@@ -210,25 +234,51 @@ def command(storages, *arguments, code: int | None = 0, launcher: tuple = ()) ->
     mount = {"path": "/local", "type": primary.plugin, **primary.settings}
     for backup in backups:
         encryption = {"encrypted": backup.encrypted} if primary.encrypted else {}
-        mount.setdefault("backups", []).append({"name": backup.name, "type": backup.plugin, **backup.settings,
-                                                **encryption})
+        mount.setdefault("backups", []).append(
+            {"name": backup.name, "type": backup.plugin, **backup.settings, **encryption}
+        )
     agfs = {"mounts": [mount], **({"encryption": {"root_key_env": "ROOT_KEY"}} if primary.encrypted else {})}
     variables = {"ROOT_KEY": ROOT_KEY.hex(), "AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET}
     with tempfile.NamedTemporaryFile("w", suffix=".yaml") as config:
         print("storage:", json.dumps({"agfs": agfs}), file=config, flush=True)
-        done = subprocess.run([*launcher, BUILD / "ragfs", "-c", config.name, *arguments], env=os.environ | variables,
-                              text=True, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                              timeout=TIMEOUT_S, check=False)
+        done = subprocess.run(
+            [*launcher, BUILD / "ragfs", "-c", config.name, *arguments],
+            env=os.environ | variables,
+            text=True,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            timeout=TIMEOUT_S,
+            check=False,
+        )
     assert code in (None, done.returncode), (arguments, done.returncode, done.stdout)
     return done.stdout
 
 
 def make_public(endpoint: str) -> None:
-    policy = {"Version": "2012-10-17", "Statement": [
-        {"Effect": "Allow", "Principal": "*", "Action": "s3:*", "Resource": ["arn:aws:s3:::tree*"]}]}
-    subprocess.run(["curl", "-sS", "--fail-with-body", "--aws-sigv4", "aws:amz:us-east-1:s3", "-u", f"{KEY}:{SECRET}",
-                    "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "-X", "PUT", "--data-binary", json.dumps(policy),
-                    f"{endpoint}/tree?policy="], check=True)
+    policy = {
+        "Version": "2012-10-17",
+        "Statement": [{"Effect": "Allow", "Principal": "*", "Action": "s3:*", "Resource": ["arn:aws:s3:::tree*"]}],
+    }
+    subprocess.run(
+        [
+            "curl",
+            "-sS",
+            "--fail-with-body",
+            "--aws-sigv4",
+            "aws:amz:us-east-1:s3",
+            "-u",
+            f"{KEY}:{SECRET}",
+            "-H",
+            "x-amz-content-sha256: UNSIGNED-PAYLOAD",
+            "-X",
+            "PUT",
+            "--data-binary",
+            json.dumps(policy),
+            f"{endpoint}/tree?policy=",
+        ],
+        check=True,
+    )
 
 
 def files_of(storage) -> dict[str, bytes]:
@@ -243,8 +293,9 @@ def files_of(storage) -> dict[str, bytes]:
         for name, data in files.items():
             copy.put(name, data)
         reader.mount(copy, durability="none")
-        plain = {name: reader("read", f"/local/{name}", 0, -1, False, {"account_id": name.split("/")[0]})
-                 for name in files}
+        plain = {
+            name: reader("read", f"/local/{name}", 0, -1, False, {"account_id": name.split("/")[0]}) for name in files
+        }
     assert not [name for name in files if files[name] == plain[name]], "stored without encryption"
     return plain
 

@@ -21,15 +21,25 @@ def protected(backup, minio: str, monkeypatch):
         finally:
             run(["chattr", "-R", "-i", backup.path / "dir"])
         return
-    keys = session(minio, {"Effect": "Allow", "Action": "s3:*", "Resource": "arn:aws:s3:::*"},
-                   {"Effect": "Deny", "Action": "s3:DeleteObject", "Resource": "arn:aws:s3:::*"},
-                   {"Effect": "Deny", "Action": "s3:PutObject", "Resource": f"arn:aws:s3:::tree/{backup.name}/dir/*"})
+    keys = session(
+        minio,
+        {"Effect": "Allow", "Action": "s3:*", "Resource": "arn:aws:s3:::*"},
+        {"Effect": "Deny", "Action": "s3:DeleteObject", "Resource": "arn:aws:s3:::*"},
+        {"Effect": "Deny", "Action": "s3:PutObject", "Resource": f"arn:aws:s3:::tree/{backup.name}/dir/*"},
+    )
     with monkeypatch.context() as patch:
         patch.setenv("LIMITED_SECRET", keys["SecretAccessKey"])
         patch.setenv("LIMITED_TOKEN", keys["SessionToken"])
-        patch.setitem(backup.settings, "s3", {**backup.settings["s3"], "access_key_id": keys["AccessKeyId"],
-                                              "secret_access_key_env": "LIMITED_SECRET",
-                                              "session_token_env": "LIMITED_TOKEN"})
+        patch.setitem(
+            backup.settings,
+            "s3",
+            {
+                **backup.settings["s3"],
+                "access_key_id": keys["AccessKeyId"],
+                "secret_access_key_env": "LIMITED_SECRET",
+                "session_token_env": "LIMITED_TOKEN",
+            },
+        )
         yield
 
 

@@ -21,11 +21,15 @@ REVALIDATE_S = 0.05
 @pytest.fixture
 def start(stack, tmp_path):
     """Starts an exclusive node whose entries are soon old."""
+
     def start_node(tree, cache=None, revalidate_s=REVALIDATE_S, **settings) -> Node:
         config = tmp_path / f"{uuid.uuid4()}.yaml"
-        config.write_text(f"python: {{exclusive: true, revalidate_ms: {int(revalidate_s * 1000)}}}\n"
-                          f"storage: {json.dumps({'agfs': {'cache': cache or {'provider': 'embedded'}}})}")
+        config.write_text(
+            f"python: {{exclusive: true, revalidate_ms: {int(revalidate_s * 1000)}}}\n"
+            f"storage: {json.dumps({'agfs': {'cache': cache or {'provider': 'embedded'}}})}"
+        )
         return stack.enter_context(Node(tree, RAGFS_CONFIG=str(config), **settings))
+
     return start_node
 
 
@@ -36,10 +40,17 @@ def count(node: Node, counter: str) -> int:
 def test_defaults(minio, tmp_path, monkeypatch):
     s3, sql = new_s3_tree(minio), ("sqlfs", {"db_path": f"{tmp_path}/tree.db"})
     inner = {"prefix": s3[1]["prefix"] + "/inner"}  # warns of unannounced writes
-    cases = [("/local", s3, {}, True), ("/local", s3, {"cache_ttl": 30, "stat_cache_ttl": 60}, True),
-             ("/local", s3, {"cache_ttl": 3600}, False), ("/local", s3, {"exclusive": False}, False),
-             ("/local", s3, inner, False), ("/other", s3, {}, False), ("/other", s3, {"exclusive": True}, True),
-             ("/other", sql, {}, True), ("/other", sql, {"cache_ttl_seconds": 1}, False)]
+    cases = [
+        ("/local", s3, {}, True),
+        ("/local", s3, {"cache_ttl": 30, "stat_cache_ttl": 60}, True),
+        ("/local", s3, {"cache_ttl": 3600}, False),
+        ("/local", s3, {"exclusive": False}, False),
+        ("/local", s3, inner, False),
+        ("/other", s3, {}, False),
+        ("/other", s3, {"exclusive": True}, True),
+        ("/other", sql, {}, True),
+        ("/other", sql, {"cache_ttl_seconds": 1}, False),
+    ]
     with Node(("localfs", {"local_dir": str(tmp_path)})) as node:
         assert not node.coordination()["exclusive"]
         node.call("unmount", "/local")
@@ -47,8 +58,11 @@ def test_defaults(minio, tmp_path, monkeypatch):
             node.call("mount", plugin, path, parameters | extra)
             assert node.call("cache_stats")["coordination"][path]["exclusive"] == expected, (path, plugin, extra)
             node.call("unmount", path)
-    for text in ("python: {revalidate_ms: 70000}", "python: {exclusive: false}",
-                 "storage: {agfs: {cache: {shared: true}}}"):
+    for text in (
+        "python: {revalidate_ms: 70000}",
+        "python: {exclusive: false}",
+        "storage: {agfs: {cache: {shared: true}}}",
+    ):
         (tmp_path / "module.yaml").write_text(text)
         with Node(sql, RAGFS_CONFIG=f"{tmp_path}/module.yaml") as node:
             assert not node.coordination()["exclusive"], text
@@ -56,8 +70,12 @@ def test_defaults(minio, tmp_path, monkeypatch):
     use_keys(monkeypatch)
     monkeypatch.setenv("AWS_ENDPOINT_URL", minio)
     bucket, database = "s3://tree/program", f"sqlite://{tmp_path}/tree.db"
-    for *options, expected in ((bucket, False), (bucket, "--exclusive", True), (database, True),
-                               (database, "--exclusive=false", False)):
+    for *options, expected in (
+        (bucket, False),
+        (bucket, "--exclusive", True),
+        (database, True),
+        (database, "--exclusive=false", False),
+    ):
         with serving("--root", *options) as (_, request):
             assert json.loads(request("/api/v1/cache/stats"))["coordination"]["/"]["exclusive"] == expected, options
 
@@ -121,8 +139,11 @@ def test_an_outside_change_reaches_all_nodes(backend, request, start, tmp_path):
 
 @pytest.mark.parametrize("backend", ["s3", pytest.param("postgresql", marks=pytest.mark.full)])
 def test_ragfs_writers_cause_no_stale_read_and_no_warning(backend, request, redis, start):
-    tree = (new_s3_tree(request.getfixturevalue("minio")) if backend == "s3"
-            else ("sqlfs", dict(request.getfixturevalue("postgresql"))))
+    tree = (
+        new_s3_tree(request.getfixturevalue("minio"))
+        if backend == "s3"
+        else ("sqlfs", dict(request.getfixturevalue("postgresql")))
+    )
     cache = {"coordination": {"redis": {"endpoints": [redis.url]}}}
     nodes = [start(tree, cache, options=UNLOCKED) for _ in range(3)]
     run = Run(nodes, stress_seed(1))

@@ -25,10 +25,16 @@ class SentinelGroup:
         self.old = stack.enter_context(RedisServer(*FAST_SYNC))
         self.new = stack.enter_context(RedisServer(*FAST_SYNC, "--replicaof", "127.0.0.1", str(self.old.port)))
         expect_replica(self.new)
-        self._sentinel = stack.enter_context(RedisServer("--sentinel", config=(
-            f"sentinel monitor main 127.0.0.1 {self.old.port} 1\n"
-            "sentinel down-after-milliseconds main 600000\n"
-            f"sentinel known-replica main 127.0.0.1 {self.new.port}\n")))
+        self._sentinel = stack.enter_context(
+            RedisServer(
+                "--sentinel",
+                config=(
+                    f"sentinel monitor main 127.0.0.1 {self.old.port} 1\n"
+                    "sentinel down-after-milliseconds main 600000\n"
+                    f"sentinel known-replica main 127.0.0.1 {self.new.port}\n"
+                ),
+            )
+        )
         self.servers = [self.old, self.new, self._sentinel]
         self.settings = {"mode": "sentinel", "master_name": "main", "endpoints": [self._sentinel.url]}
 
@@ -50,7 +56,8 @@ class ClusterGroup:
         self._bus_ports = [str(stack.enter_context(reserved_port())) for _ in range(2)]
         self.old, self.new = self.servers = [
             stack.enter_context(RedisServer(*FAST_SYNC, "--cluster-enabled", "yes", "--cluster-port", port))
-            for port in self._bus_ports]
+            for port in self._bus_ports
+        ]
         self.settings = {"mode": "cluster", "endpoints": [server.url for server in self.servers]}
         expect(self.old, "OK", "CLUSTER", "ADDSLOTSRANGE", "0", "16383")
         self._meet()

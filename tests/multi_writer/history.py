@@ -33,7 +33,9 @@ def load(path: Path):
     """Yields the events of a history file, as plain tuples."""
     data, words = path.read_bytes(), array("q")
     width = len(Event._fields)
-    words.frombytes(data[:len(data) - len(data) % (width * words.itemsize)])  # a killed node may leave part of an event
+    words.frombytes(
+        data[: len(data) - len(data) % (width * words.itemsize)]
+    )  # a killed node may leave part of an event
     return zip(*[iter(words)] * width)
 
 

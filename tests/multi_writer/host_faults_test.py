@@ -103,19 +103,28 @@ def partitions(run: Run, redis: Standalone) -> None:
 
 
 # The slowest come first. The last column says whether the fault must end the epoch.
-FAULTS = {"Sentinel failover": (SentinelGroup, failover, True), "Cluster failover": (ClusterGroup, failover, True),
-          "partitions": (Standalone, partitions, True), "Redis restart": (Standalone, restart, True),
-          "kill and stop": (Standalone, kill_and_stop, False), "FLUSHALL": (Standalone, flush, True)}
+FAULTS = {
+    "Sentinel failover": (SentinelGroup, failover, True),
+    "Cluster failover": (ClusterGroup, failover, True),
+    "partitions": (Standalone, partitions, True),
+    "Redis restart": (Standalone, restart, True),
+    "kill and stop": (Standalone, kill_and_stop, False),
+    "FLUSHALL": (Standalone, flush, True),
+}
 
 
-def run_fault(name: str, provider: str, endpoint: str, seed: int, operations: int,
-              engine: dict | None = None) -> Counter:
+def run_fault(
+    name: str, provider: str, endpoint: str, seed: int, operations: int, engine: dict | None = None
+) -> Counter:
     group, inject, ends_epoch = FAULTS[name]
     started = time.monotonic()
     with contextlib.ExitStack() as stack:
         redis, tree = group(stack), new_s3_tree(endpoint)
-        cache = ({"provider": "redis", "redis": redis.settings} if provider == "redis"
-                 else {**(engine or {}), "coordination": {"redis": redis.settings}})
+        cache = (
+            {"provider": "redis", "redis": redis.settings}
+            if provider == "redis"
+            else {**(engine or {}), "coordination": {"redis": redis.settings}}
+        )
         ports = [port_of(endpoint), *(server.port for server in redis.servers)]
         ports += [cache["yuanrong"]["port"]] if provider == "yuanrong" else []
         nodes = [stack.enter_context(Node(tree, stack.enter_context(Host(ports)), cache, UNLOCKED)) for _ in range(3)]
@@ -132,10 +141,21 @@ def run_fault(name: str, provider: str, endpoint: str, seed: int, operations: in
 def test_no_stale_read_and_no_lost_write(minio):
     seed = stress_seed(1)
     providers = ("embedded", "redis")
-    cases = [(name, provider) for number, name in enumerate(FAULTS) for provider in providers
-             if FULL or provider == providers[number % 2]]
-    results = concurrently({f"{name}, {provider} cache": functools.partial(
-        run_fault, name, provider, minio, seed, OPERATIONS // len(cases) + 1) for name, provider in cases}, jobs=3)
+    cases = [
+        (name, provider)
+        for number, name in enumerate(FAULTS)
+        for provider in providers
+        if FULL or provider == providers[number % 2]
+    ]
+    results = concurrently(
+        {
+            f"{name}, {provider} cache": functools.partial(
+                run_fault, name, provider, minio, seed, OPERATIONS // len(cases) + 1
+            )
+            for name, provider in cases
+        },
+        jobs=3,
+    )
     results["total"] = total = sum(results.values(), Counter())
     for name, totals in results.items():
         print(f"{summary(name, totals)}; {totals['seconds']} s")
@@ -155,8 +175,12 @@ def test_oracle_detects_hosts_that_miss_each_others_writes(minio):
     """Hosts with nested prefixes have separate logs, so each sees the other's writes as outside changes."""
     plugin, outer = new_s3_tree(minio)
     inner = {**outer, "prefix": f"{outer['prefix']}/inner"}
-    with (Host() as one, Host() as other, Node((plugin, outer), one, options=UNLOCKED) as first,
-          Node((plugin, inner), other, options=UNLOCKED) as second):
+    with (
+        Host() as one,
+        Host() as other,
+        Node((plugin, outer), one, options=UNLOCKED) as first,
+        Node((plugin, inner), other, options=UNLOCKED) as second,
+    ):
         run = Run([first, second], 1, roots=["/local/inner", "/local"])
         run.wait_until_cached("host")
         for _ in range(3):

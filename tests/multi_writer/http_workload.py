@@ -85,8 +85,10 @@ class Client:
     def list_directory(self, file: int) -> None:
         directory = file // len(NAMES)
         listed, *times = self._observe(self._list, f"{ROOT}/{DIRECTORIES[directory]}")
-        self._events += [(LIST, file, PRESENT if name in (listed or ()) else ABSENT, *times)
-                         for file, name in zip(files_of(directory), NAMES)]
+        self._events += [
+            (LIST, file, PRESENT if name in (listed or ()) else ABSENT, *times)
+            for file, name in zip(files_of(directory), NAMES)
+        ]
 
     def write(self, file: int) -> None:
         value = next(self._values)
@@ -217,8 +219,14 @@ class MountClient(Client):
         """Writes in another process. Any child of this one would close the descriptor, and upload a partial file."""
         self._create_parent(path)
         with self._file_locks.get(path, Lock()), self._using(path) as file:
-            done = subprocess.run(["tee", file], input=data, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE,
-                                  env={"LC_ALL": "C"}, check=False)
+            done = subprocess.run(
+                ["tee", file],
+                input=data,
+                stdout=subprocess.DEVNULL,
+                stderr=subprocess.PIPE,
+                env={"LC_ALL": "C"},
+                check=False,
+            )
             if done.returncode != 0:
                 reason = done.stderr.decode().rpartition(": ")[2].strip()
                 raise OSError({os.strerror(number): number for number in errno.errorcode}.get(reason), reason)
@@ -285,8 +293,11 @@ class Workload:
     def running(self):
         """One round: runs the load during the block, and then checks its history."""
         stop = Event()
-        loops = [(loop, slot) for slot in range(len(self._nodes))
-                 for loop in [self._write_loop] + [self._read_loop] * READERS_PER_NODE]
+        loops = [
+            (loop, slot)
+            for slot in range(len(self._nodes))
+            for loop in [self._write_loop] + [self._read_loop] * READERS_PER_NODE
+        ]
         with ThreadPoolExecutor(len(loops)) as pool:
             futures = [pool.submit(loop, slot, random.Random(self._random.random()), stop) for loop, slot in loops]
             try:
@@ -316,8 +327,13 @@ class Workload:
     def _read_loop(self, slot: int, rng: random.Random, stop: Event) -> None:
         node = self._nodes[slot]
         with self._client(node) as client:
-            reads = [(client.read, SMALL), (client.read, list(LARGE)), (client.stat, SMALL),
-                     (client.list_directory, SMALL), (client.grep, SMALL)]
+            reads = [
+                (client.read, SMALL),
+                (client.read, list(LARGE)),
+                (client.stat, SMALL),
+                (client.list_directory, SMALL),
+                (client.grep, SMALL),
+            ]
             while not stop.wait(READ_INTERVAL_S):
                 read, files = rng.choices(reads, (82, 0.5, 8, 8, 1.5))[0]
                 self._attempt(node, "reads", read, rng.choice(files))
@@ -326,8 +342,14 @@ class Workload:
         shared, own = range(SHARED_DIRECTORIES * len(NAMES)), files_of(SHARED_DIRECTORIES + slot)
         node = self._nodes[slot]
         with self._client(node) as client:
-            mutations = [(client.write, shared), (client.write, list(LARGE)), (client.write, own),
-                         (client.rename_onto, own), (client.remove, own), (client.replace_directory, own)]
+            mutations = [
+                (client.write, shared),
+                (client.write, list(LARGE)),
+                (client.write, own),
+                (client.rename_onto, own),
+                (client.remove, own),
+                (client.replace_directory, own),
+            ]
             while not stop.wait(WRITE_INTERVAL_S):
                 mutate, files = rng.choices(mutations, (50, 3, 22, 13, 9, 3))[0]
                 file = rng.choice(files)
@@ -342,12 +364,16 @@ class Workload:
         wrong = history.stale_reads([lambda: self._events])
         assert not wrong, f"{len(wrong)} wrong results:\n" + "\n".join(
             f"{history.KIND_NAMES[event.kind]} {PATHS[event.file]}, {age_ns / 1e6:.3f} ms after {event}"
-            for _, event, age_ns in wrong[:10])
+            for _, event, age_ns in wrong[:10]
+        )
         mutations, replaced_before_ns = {}, defaultdict(int)
         for event in map(history.Event._make, self._events):
             if event.kind <= ACKNOWLEDGED:
                 mutations[event.file, event.value, event.start_ns] = event
             if event.kind == ACKNOWLEDGED:
                 replaced_before_ns[event.file] = max(replaced_before_ns[event.file], event.start_ns)
-        self._events[:] = [event for event in mutations.values()
-                           if (event.end_ns or event.start_ns + LATE_APPLY_NS) >= replaced_before_ns[event.file]]
+        self._events[:] = [
+            event
+            for event in mutations.values()
+            if (event.end_ns or event.start_ns + LATE_APPLY_NS) >= replaced_before_ns[event.file]
+        ]

@@ -25,16 +25,31 @@ RECOVERY_S = 18  # allows for a slow machine; tests/redis/epoch_policy_test.cc c
 
 
 def s3_mount(endpoint: str, prefix: str = "p") -> dict:
-    return {"path": "/t", "type": "s3fs", "s3": {"bucket": "tree", "endpoint": endpoint, "prefix": prefix,
-                                                 "access_key_id": KEY, "secret_access_key_env": "SECRET"}}
+    return {
+        "path": "/t",
+        "type": "s3fs",
+        "s3": {
+            "bucket": "tree",
+            "endpoint": endpoint,
+            "prefix": prefix,
+            "access_key_id": KEY,
+            "secret_access_key_env": "SECRET",
+        },
+    }
 
 
 def command(folder, mount: dict, *arguments: str, data: str = "", **variables: str) -> str:
     """Runs `ragfs` with one mount, and returns its standard error."""
     config = folder / "command.yaml"
     config.write_text("storage: " + json.dumps({"agfs": {"mounts": [mount]}}))
-    done = subprocess.run([BUILD / "ragfs", "-c", config, *arguments], input=data, capture_output=True, text=True,
-                          env={**os.environ, "SECRET": SECRET, **variables}, timeout=120)
+    done = subprocess.run(
+        [BUILD / "ragfs", "-c", config, *arguments],
+        input=data,
+        capture_output=True,
+        text=True,
+        env={**os.environ, "SECRET": SECRET, **variables},
+        timeout=120,
+    )
     assert done.returncode == 0, done.stderr
     return done.stderr
 
@@ -128,13 +143,15 @@ def test_a_directory_of_50000_entries_proves_absence(minio, provider):
         if query.get("prefix") != "p%2Fbig%2F" or "delimiter" not in query:
             return forward()
         first = int(query.get("continuation-token", 0))
-        page = "".join(f"<CommonPrefixes><Prefix>p/big/{n:036}/</Prefix></CommonPrefixes>"
-                       for n in range(first, first + 1000))
+        page = "".join(
+            f"<CommonPrefixes><Prefix>p/big/{n:036}/</Prefix></CommonPrefixes>" for n in range(first, first + 1000)
+        )
         more = f"<IsTruncated>true</IsTruncated><NextContinuationToken>{first + 1000}</NextContinuationToken>"
         page += more if first < 49_000 else "<IsTruncated>false</IsTruncated>"
         return 200, [], f"<ListBucketResult>{page}</ListBucketResult>".encode()
 
     with recorded(minio, intercept) as (store, requests), serve(s3_mount(store), **provider) as server:
+
         def is_listed() -> bool:  # misses start the listing in the background
             name = f"missing{time.monotonic_ns()}"
             call(server, "stat", f"/big/{name}", status=404)
@@ -169,6 +186,7 @@ def test_cached_reads_fail_soon_while_the_store_hangs(minio):
 
     targets = [f"/api/v1/{target}" for target in ("files?path=/t/d/f", "stat?path=/t/d/f", "directories?path=/t")]
     with proxy(minio, intercept) as store, serve(s3_mount(store)) as server, ThreadPoolExecutor() as pool:
+
         def statuses() -> set:
             return set(pool.map(lambda target: server.request("GET", target)[0], targets))
 

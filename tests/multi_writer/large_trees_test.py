@@ -69,8 +69,11 @@ def test_a_limit_bounds_the_requests(cache):
         (lambda: glob_page(client, users, "**/*.md", 100)[0], "u000/d024/f3.md", 3),
         (lambda: glob_page(client, users, "u200/d300/*", None)[0], "u200/d300/f3.md", 5),
         (lambda: glob_page(client, users, "u1[01]?/d599", None)[0], "u119/d599", 29),
-        (lambda: [m["file"] for m in client.call("grep", users, "words", True, False, False, 1)["matches"]],
-         "u000/d000/f0.md", 22),
+        (
+            lambda: [m["file"] for m in client.call("grep", users, "words", True, False, False, 1)["matches"]],
+            "u000/d000/f0.md",
+            22,
+        ),
         (lambda: tree(client, f"{users}/u007"), "d599/f3.md", 4),
     ]
     with users_bucket() as s3:
@@ -83,8 +86,9 @@ def test_a_limit_bounds_the_requests(cache):
                         assert run()[-1] == last
 
 
-@pytest.mark.parametrize("levels, nodes, requests",
-                         [(1, 10, 32), (2, 10, 30), (3, 10, 12), (3, 100, 115), (4, 10, 20), (4, 100, 215)])
+@pytest.mark.parametrize(
+    "levels, nodes, requests", [(1, 10, 32), (2, 10, 30), (3, 10, 12), (3, 100, 115), (4, 10, 20), (4, 100, 215)]
+)
 def test_limits_bound_the_requests_for_abstracts(levels, nodes, requests):
     """Prefetching is on. Only the directories of the third level have abstracts."""
     defaults = {"prefetch": {}}
@@ -137,8 +141,12 @@ def test_changes_inside_a_session_keep_the_listing_of_all_sessions(stack, provid
         cache = {"provider": "redis", "redis": {"endpoints": [stack.enter_context(RedisServer()).url]}}
     writer, reader = stack.enter_context(node(s3, cache)), stack.enter_context(node(s3, cache))
     inside = "/local/sessions/s00007"
-    changes = [("write", f"{inside}/a", b"x"), ("mkdir", f"{inside}/d"), ("mv", f"{inside}/a", f"{inside}/d/b"),
-               ("rm", f"{inside}/d", True)]
+    changes = [
+        ("write", f"{inside}/a", b"x"),
+        ("mkdir", f"{inside}/d"),
+        ("mv", f"{inside}/a", f"{inside}/d/b"),
+        ("rm", f"{inside}/d", True),
+    ]
     # The first listing is kept although a write overlaps it.
     s3.holds, first = is_later_page, len(s3.requests)
     listing = stack.enter_context(ThreadPoolExecutor()).submit(reader.names, "/local/sessions")
@@ -187,15 +195,25 @@ def test_a_retried_put_leaves_the_listings_above_its_directory_cached():
 @pytest.mark.parametrize("options", [{}, UNLOCKED], ids=["lock_files", "unlocked"])
 def test_listings_are_correct_after_random_concurrent_changes(stack, options):
     s3, generator = stack.enter_context(sessions_bucket(520)), random.Random(stress_seed(1))
-    *nodes, uncached = (stack.enter_context(node(s3, options=options, RAGFS_CACHE=cache))
-                        for cache in ("on", "on", "off"))
+    *nodes, uncached = (
+        stack.enter_context(node(s3, options=options, RAGFS_CACHE=cache)) for cache in ("on", "on", "off")
+    )
     directories = ["/local", "/local/sessions", "/local/sessions/a", "/local/sessions/b", "/local/sessions/a/a"]
 
     def random_change() -> tuple:
-        path, other = ("/".join(["/local/sessions", *generator.choices("aab", k=generator.choice([1, 2, 3, 3]))])
-                       for _ in range(2))
-        return generator.choice([("write", path, b"x" * generator.randint(1, 9)), ("write", f"{path}/f", b"x"),
-                                 ("mkdir", path), ("rm", path), ("rm", path, True), ("mv", path, other)])
+        path, other = (
+            "/".join(["/local/sessions", *generator.choices("aab", k=generator.choice([1, 2, 3, 3]))]) for _ in range(2)
+        )
+        return generator.choice(
+            [
+                ("write", path, b"x" * generator.randint(1, 9)),
+                ("write", f"{path}/f", b"x"),
+                ("mkdir", path),
+                ("rm", path),
+                ("rm", path, True),
+                ("mv", path, other),
+            ]
+        )
 
     def attempt(client: Node, *arguments):
         try:
@@ -279,12 +297,19 @@ def test_readers_share_the_check_that_a_slow_mount_has_postponed():
 
 
 def test_cached_metadata_needs_no_worker():
-    calls = [("stat", "/sessions/s00000", 200), ("stat", "/sessions/s00000/chat.md", 200), ("list", "/sessions", 200),
-             ("directories", "/sessions&page_size=3", 200), ("abstracts", "/sessions/s00004", 200),
-             ("abstracts", "/sessions&levels=2&node_limit=12", 200), ("tree", "/sessions&node_limit=16", 200),
-             ("tree", "&level_limit=2", 200),
-             *((route, f"/sessions/s0000{n}/none", 404) for n, route in enumerate(["stat", "directories", "files"], 1))]
+    calls = [
+        ("stat", "/sessions/s00000", 200),
+        ("stat", "/sessions/s00000/chat.md", 200),
+        ("list", "/sessions", 200),
+        ("directories", "/sessions&page_size=3", 200),
+        ("abstracts", "/sessions/s00004", 200),
+        ("abstracts", "/sessions&levels=2&node_limit=12", 200),
+        ("tree", "/sessions&node_limit=16", 200),
+        ("tree", "&level_limit=2", 200),
+        *((route, f"/sessions/s0000{n}/none", 404) for n, route in enumerate(["stat", "directories", "files"], 1)),
+    ]
     with sessions_bucket(30) as s3, serve(s3_mount(s3.endpoint), **QUIET) as server, ThreadPoolExecutor(20) as pool:
+
         def replies() -> list[bytes]:
             return [call(server, route, path, status=status) for route, path, status in calls]
 

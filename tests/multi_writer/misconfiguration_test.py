@@ -28,20 +28,30 @@ class Replica:
 
     def __init__(self, stack, endpoint: str, prefix: str, redis: RedisServer | None = None, **coordination):
         host = stack.enter_context(Host())
-        s3 = {"bucket": "tree", "endpoint": endpoint, "prefix": prefix, "access_key_id": KEY,
-              "secret_access_key_env": "SECRET"}
+        s3 = {
+            "bucket": "tree",
+            "endpoint": endpoint,
+            "prefix": prefix,
+            "access_key_id": KEY,
+            "secret_access_key_env": "SECRET",
+        }
         if redis:
             coordination["redis"] = {"endpoints": [redis.url]}
-        self.server = stack.enter_context(host.call(
-            Server, mounts=f"      - {json.dumps({'path': '/tree', 'type': 's3fs', 's3': s3})}\n",
-            cache=json.dumps({"coordination": coordination} if coordination else {}),
-            server="tokens_env: TOKENS",
-            environment={"SECRET": SECRET, "TOKENS": f"{TOKEN} scopes=read,write,admin,metrics", **host.variables}))
+        self.server = stack.enter_context(
+            host.call(
+                Server,
+                mounts=f"      - {json.dumps({'path': '/tree', 'type': 's3fs', 's3': s3})}\n",
+                cache=json.dumps({"coordination": coordination} if coordination else {}),
+                server="tokens_env: TOKENS",
+                environment={"SECRET": SECRET, "TOKENS": f"{TOKEN} scopes=read,write,admin,metrics", **host.variables},
+            )
+        )
         assert self.server.url, self.server.start_error
 
     def request(self, target: str, data: bytes | None = None) -> bytes:
-        status, _, body = self.server.request("GET" if data is None else "PUT", target, data,
-                                              {"Authorization": f"Bearer {TOKEN}"})
+        status, _, body = self.server.request(
+            "GET" if data is None else "PUT", target, data, {"Authorization": f"Bearer {TOKEN}"}
+        )
         assert status == 200, body
         return body
 
@@ -70,8 +80,9 @@ class Replica:
         metrics = self.request("/metrics").decode()
         gauges = re.findall(r'^ragfs_cache_coordination_mode\{.*mount="/tree".*mode="(\w+)".*\} 1$', metrics, re.M)
         # The first pattern is the warning at startup.
-        lines = re.findall(r"/tree: every cache hit is revalidated: .*|action=coordination mount=/tree .*",
-                           self.server.stderr())
+        lines = re.findall(
+            r"/tree: every cache hit is revalidated: .*|action=coordination mount=/tree .*", self.server.stderr()
+        )
         if gauges != [mode]:
             return False
         if mode != "revalidate":
@@ -82,8 +93,11 @@ class Replica:
         return health["status"] == "degraded" and all(re.search(reason, text) for text in texts)
 
     def wait_for_mode(self, expected: bytes, mode: str, reason: str = "") -> None:
-        wait_for(lambda: self.is_hit(expected) == (mode != "revalidate") and self.reports(mode, reason),
-                 lambda: f"{mode}: {self.request('/health')}\n{self.server.stderr()}", interval_s=0.5)
+        wait_for(
+            lambda: self.is_hit(expected) == (mode != "revalidate") and self.reports(mode, reason),
+            lambda: f"{mode}: {self.request('/health')}\n{self.server.stderr()}",
+            interval_s=0.5,
+        )
 
 
 def second_host(endpoint: str, has_redis: bool, change: str, reason: str) -> None:
@@ -158,12 +172,14 @@ def container(directory) -> None:
 
 
 def test_misconfiguration_is_slow_but_never_stale(minio, tmp_path):
-    concurrently({
-        "second host without Redis": functools.partial(second_host, minio, True, "no Redis", "(?i)redis"),
-        "two hosts without Redis": functools.partial(second_host, minio, False, "no Redis", "(?i)redis"),
-        "another Redis": functools.partial(second_host, minio, True, "another Redis", "(?i)redis"),
-        "another spelling": functools.partial(second_host, minio, True, "endpoint", "endpoint"),
-        "no conditional writes": functools.partial(unwritable_record, minio, 501),
-        "no permission": functools.partial(unwritable_record, minio, 403),
-        "container": functools.partial(container, tmp_path / "tree"),
-    })
+    concurrently(
+        {
+            "second host without Redis": functools.partial(second_host, minio, True, "no Redis", "(?i)redis"),
+            "two hosts without Redis": functools.partial(second_host, minio, False, "no Redis", "(?i)redis"),
+            "another Redis": functools.partial(second_host, minio, True, "another Redis", "(?i)redis"),
+            "another spelling": functools.partial(second_host, minio, True, "endpoint", "endpoint"),
+            "no conditional writes": functools.partial(unwritable_record, minio, 501),
+            "no permission": functools.partial(unwritable_record, minio, 403),
+            "container": functools.partial(container, tmp_path / "tree"),
+        }
+    )

@@ -52,8 +52,15 @@ def port_of(endpoint: str) -> int:
 
 def new_s3_tree(endpoint: str) -> tuple[str, dict]:
     """The plugin and the parameters of a mount with an unused prefix."""
-    return "s3fs", {"bucket": "tree", "region": "us-east-1", "endpoint": endpoint, "prefix": uuid.uuid4().hex,
-                    "access_key_id": KEY, "secret_access_key": SECRET, "use_path_style": True}
+    return "s3fs", {
+        "bucket": "tree",
+        "region": "us-east-1",
+        "endpoint": endpoint,
+        "prefix": uuid.uuid4().hex,
+        "access_key_id": KEY,
+        "secret_access_key": SECRET,
+        "use_path_style": True,
+    }
 
 
 def local_tree(directory: Path) -> tuple[str, dict]:
@@ -67,8 +74,15 @@ class Node:
     `cache` is the section of a RAGFS_CONFIG file; without it, there is no such file. `options` go to the constructor.
     """
 
-    def __init__(self, tree: tuple[str, dict], host: Host | None = None, cache: dict | None = None,
-                 options: dict | None = None, module: Path = OURS, **variables: str):
+    def __init__(
+        self,
+        tree: tuple[str, dict],
+        host: Host | None = None,
+        cache: dict | None = None,
+        options: dict | None = None,
+        module: Path = OURS,
+        **variables: str,
+    ):
         self.tree, self.host, self._options = tree, host, {"service_name": "openviking", **(options or {})}
         config = f"storage: {json.dumps({'agfs': {'cache': cache}})}\n" if cache else ""
         self._variables = {**os.environ, **worker_env(module, config), **(host.variables if host else {}), **variables}
@@ -86,8 +100,15 @@ class Node:
     def start(self) -> None:
         self._connection, other_end = Pipe()
         command = [sys.executable, Path(__file__).with_name("node_process.py"), str(other_end.fileno())]
-        spawn = functools.partial(subprocess.Popen, command, env=self._variables, pass_fds=[other_end.fileno()],
-                                  stdin=subprocess.DEVNULL, stdout=self._log, stderr=self._log)
+        spawn = functools.partial(
+            subprocess.Popen,
+            command,
+            env=self._variables,
+            pass_fds=[other_end.fileno()],
+            stdin=subprocess.DEVNULL,
+            stdout=self._log,
+            stderr=self._log,
+        )
         with other_end:
             self._process = self.host.call(spawn) if self.host else spawn()
         self.pid = self._process.pid
@@ -215,8 +236,11 @@ class Run:
                         del windows[node]
             return not windows
 
-        wait_for(check_windows, lambda: f"too few hits in mode {mode}: "
-                 f"{[(self._counts(node), node.coordination()) for node in windows]}", interval_s=0.25)
+        wait_for(
+            check_windows,
+            lambda: f"too few hits in mode {mode}: {[(self._counts(node), node.coordination()) for node in windows]}",
+            interval_s=0.25,
+        )
 
     def totals(self) -> Counter:
         """The reads, writes and hits of all nodes."""
@@ -242,9 +266,11 @@ class Run:
 
         wait_for(is_enough, self.totals, 10 * TIMEOUT_S)
         stale = self.stop()
-        lines = [f"{'lost write' if index == len(self._histories) - 1 else 'stale read'} in history {index}: "
-                 f"{history.KIND_NAMES[event.kind]} {FILES[event.file]}, {age_ns / 1e6:.3f} ms after {event}"
-                 for index, event, age_ns in stale[:10]]
+        lines = [
+            f"{'lost write' if index == len(self._histories) - 1 else 'stale read'} in history {index}: "
+            f"{history.KIND_NAMES[event.kind]} {FILES[event.file]}, {age_ns / 1e6:.3f} ms after {event}"
+            for index, event, age_ns in stale[:10]
+        ]
         assert not stale, f"{len(stale)} wrong results:\n" + "\n".join(lines)
         return self.totals()
 
@@ -264,5 +290,7 @@ class Run:
 
 
 def summary(name: str, totals: Counter) -> str:
-    return (f"{name}: {totals['reads'] + totals['writes']} operations, {totals['writes']} mutations, "
-            f"hit ratio {totals['hits'] / totals['reads']:.3f}, no stale read, no lost write")
+    return (
+        f"{name}: {totals['reads'] + totals['writes']} operations, {totals['writes']} mutations, "
+        f"hit ratio {totals['hits'] / totals['reads']:.3f}, no stale read, no lost write"
+    )

@@ -59,9 +59,11 @@ def test_every_kind_of_process_writes_and_has_hits(storage, stack):
     uncached = stack.enter_context(Node(tree, RAGFS_CACHE="off"))
     assert not uncached.call("cache_stats")["on"]
 
-    writers = [lambda data: run([BUILD / "ragfs", "--root", root, "write", "/file", data.decode()]),
-               *(lambda data, server=server: server.request("files?path=/file", data) for server in servers),
-               *(lambda data, node=node: node.call("write", "/local/file", data) for node in [*workers, uncached])]
+    writers = [
+        lambda data: run([BUILD / "ragfs", "--root", root, "write", "/file", data.decode()]),
+        *(lambda data, server=server: server.request("files?path=/file", data) for server in servers),
+        *(lambda data, node=node: node.call("write", "/local/file", data) for node in [*workers, uncached]),
+    ]
     for number, write in enumerate(writers):
         data = b"%05d" % number
         write(data)

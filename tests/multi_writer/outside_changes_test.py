@@ -34,8 +34,11 @@ def not_exclusive(tree: tuple[str, dict]) -> tuple[str, dict]:
 
 
 def git(root: Path, *arguments: str) -> None:
-    run(["git", "-c", "user.name=Test", "-c", "user.email=test@example.com", *arguments], cwd=root,
-        env={"GIT_CONFIG_GLOBAL": os.devnull, "GIT_CONFIG_SYSTEM": os.devnull})
+    run(
+        ["git", "-c", "user.name=Test", "-c", "user.email=test@example.com", *arguments],
+        cwd=root,
+        env={"GIT_CONFIG_GLOBAL": os.devnull, "GIT_CONFIG_SYSTEM": os.devnull},
+    )
 
 
 def test_editors_and_git(tmp_path):
@@ -160,10 +163,16 @@ def test_at_most_half_of_the_watches_are_used(tmp_path, stack):
 @pytest.mark.integration
 @pytest.mark.parametrize("backend", ["s3", "sqlite"])
 def test_writes_of_upstreams_module(backend, request, tmp_path):
-    tree = (new_s3_tree(request.getfixturevalue("minio")) if backend == "s3"
-            else ("sqlfs", {"backend": "sqlite", "db_path": f"{tmp_path}/tree.db"}))
-    with (Node(tree) as node, Node(not_exclusive(tree)) as polling,
-          Node((tree[0], {**tree[1], "cache_enabled": False}), module=upstream.directory()) as other):
+    tree = (
+        new_s3_tree(request.getfixturevalue("minio"))
+        if backend == "s3"
+        else ("sqlfs", {"backend": "sqlite", "db_path": f"{tmp_path}/tree.db"})
+    )
+    with (
+        Node(tree) as node,
+        Node(not_exclusive(tree)) as polling,
+        Node((tree[0], {**tree[1], "cache_enabled": False}), module=upstream.directory()) as other,
+    ):
         node.call("write", "/local/docs/a.md", b"old")
         node.wait_for_hit("/local/docs/a.md", b"old")
         for name in (".abstract.md", ".overview.md"):
@@ -173,8 +182,9 @@ def test_writes_of_upstreams_module(backend, request, tmp_path):
             time.sleep(1)
             assert polling.content(f"/local/docs/{name}") == b"summary"
 
-        for number, (acquire, path) in enumerate((("pathlock_acquire_exact", "/local/docs/a.md"),
-                                                  ("pathlock_acquire_tree", "/local/docs"))):
+        for number, (acquire, path) in enumerate(
+            (("pathlock_acquire_exact", "/local/docs/a.md"), ("pathlock_acquire_tree", "/local/docs"))
+        ):
             content = b"%03d" % number
             other.call("write", "/local/docs/a.md", content)
             lease = node.call(acquire, {}, path, 60.0)

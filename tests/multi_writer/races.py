@@ -37,16 +37,20 @@ class Call:
         if changed is None:
             return [] if self.result == "applied" else [files]
         half_done = [{**files, **changed}] if self.kind == "rename" else []  # a rename in S3 copies first
-        return {"applied": [changed], "refused": [], "failed": [files],
-                "unknown": [files, changed, *half_done]}[self.result]
+        return {"applied": [changed], "refused": [], "failed": [files], "unknown": [files, changed, *half_done]}[
+            self.result
+        ]
 
 
 def is_linearizable(files: dict, calls: list[Call], final: dict) -> bool:
     if not calls:
         return files == final
-    return any(is_linearizable(state, [other for other in calls if other is not call], final)
-               for call in calls if all(other.end >= call.start or other.result == "unknown" for other in calls)
-               for state in call.next_states(files))
+    return any(
+        is_linearizable(state, [other for other in calls if other is not call], final)
+        for call in calls
+        if all(other.end >= call.start or other.result == "unknown" for other in calls)
+        for state in call.next_states(files)
+    )
 
 
 def _run(server, directory: str, etag: str, call: Call) -> None:
@@ -54,10 +58,11 @@ def _run(server, directory: str, etag: str, call: Call) -> None:
     headers = {"If-Match": etag} if call.kind.endswith("_if") else {}
     if call.kind == "create":
         headers["If-None-Match"] = "*"
-    request = {"rename": ("POST", f"/api/v1/rename?path={directory}/f",
-                          json.dumps({"newPath": f"{directory}/{call.name}"})),
-               "remove": ("DELETE", file, None),
-               "append": ("PUT", file + "&append=true", call.name)}.get(call.kind.removesuffix("_if"))
+    request = {
+        "rename": ("POST", f"/api/v1/rename?path={directory}/f", json.dumps({"newPath": f"{directory}/{call.name}"})),
+        "remove": ("DELETE", file, None),
+        "append": ("PUT", file + "&append=true", call.name),
+    }.get(call.kind.removesuffix("_if"))
     call.start = time.monotonic()
     status, _, body = server.request(*(request or ("PUT", file, call.name)), headers)
     call.end = time.monotonic()

@@ -35,10 +35,14 @@ class Faults:
 
 def check_races(stack, mount: dict, faults: Faults | None = None, redis=None) -> None:
     """With `redis`, each server has its own host."""
-    options = {"mounts": f"      - {json.dumps({'path': '/tree', **mount})}\n",
-               "cache": json.dumps({"coordination": {"redis": {"endpoints": [redis.url]}}} if redis else {})}
-    servers = [stack.enter_context(stack.enter_context(Host()).call(Server, **options) if redis else Server(**options))
-               for _ in range(3)]
+    options = {
+        "mounts": f"      - {json.dumps({'path': '/tree', **mount})}\n",
+        "cache": json.dumps({"coordination": {"redis": {"endpoints": [redis.url]}}} if redis else {}),
+    }
+    servers = [
+        stack.enter_context(stack.enter_context(Host()).call(Server, **options) if redis else Server(**options))
+        for _ in range(3)
+    ]
     assert all(server.url for server in servers), servers[0].start_error
     seed = stress_seed(1)
     if faults:
@@ -66,8 +70,11 @@ def test_local_directory(stack, tmp_path):
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("hosts, ignored", [("one_host", ""), ("redis", ""), ("one_host", "if-"), ("redis", "if-")],
-                         ids=["one_host", "redis", "one_host_without_conditions", "redis_without_conditions"])
+@pytest.mark.parametrize(
+    "hosts, ignored",
+    [("one_host", ""), ("redis", ""), ("one_host", "if-"), ("redis", "if-")],
+    ids=["one_host", "redis", "one_host_without_conditions", "redis_without_conditions"],
+)
 def test_minio(minio, redis, monkeypatch, stack, hosts, ignored):
     use_keys(monkeypatch)
     faults = Faults()

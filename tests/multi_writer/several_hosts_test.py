@@ -16,8 +16,13 @@ pytestmark = [pytest.mark.integration, pytest.mark.serial]
 def use_database(parameters: dict, redis_url: str, seed: int):
     cache = {"coordination": {"redis": {"endpoints": [redis_url]}}}
     with contextlib.ExitStack() as stack:
-        run = Run([stack.enter_context(Node(("sqlfs", dict(parameters)), stack.enter_context(Host()), cache, UNLOCKED))
-                   for _ in range(3)], seed)
+        run = Run(
+            [
+                stack.enter_context(Node(("sqlfs", dict(parameters)), stack.enter_context(Host()), cache, UNLOCKED))
+                for _ in range(3)
+            ],
+            seed,
+        )
         run.wait_until_cached("redis")
         run.kill(run.nodes[0])
         run.restart(run.nodes[0])
@@ -27,8 +32,12 @@ def use_database(parameters: dict, redis_url: str, seed: int):
 
 def test_databases(postgresql, mariadb, redis):
     seed = stress_seed(1)
-    results = concurrently({database["backend"]: functools.partial(use_database, database, redis.url, seed)
-                            for database in (postgresql, mariadb)})
+    results = concurrently(
+        {
+            database["backend"]: functools.partial(use_database, database, redis.url, seed)
+            for database in (postgresql, mariadb)
+        }
+    )
     for name, totals in results.items():
         print(summary(name, totals))
 
@@ -42,8 +51,13 @@ def test_fill_of_one_host_is_a_hit_of_another(minio, redis, stack, tmp_path, pro
         engine = stack.enter_context(engine_servers.shared(provider, tmp_path / "engine"))
         cache = {**engine, "coordination": {"redis": {"endpoints": [redis.url]}}}
         ports += [engine[provider]["port"]] if provider == "yuanrong" else []
-    with (Host(ports) as one, Host(ports) as other, Node(tree, one, cache) as first, Node(tree, other, cache) as second,
-          Node(tree, other, {"enabled": False, "coordination": {"redis": {"endpoints": [redis.url]}}}) as uncached):
+    with (
+        Host(ports) as one,
+        Host(ports) as other,
+        Node(tree, one, cache) as first,
+        Node(tree, other, cache) as second,
+        Node(tree, other, {"enabled": False, "coordination": {"redis": {"endpoints": [redis.url]}}}) as uncached,
+    ):
         for node in (first, second):
             node.call("write", "/local/warm", b"warm")
             node.wait_for_hit("/local/warm", b"warm")

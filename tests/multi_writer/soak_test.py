@@ -40,19 +40,35 @@ MIN_HIT_RATIO = 0.5
 MAX_FAILED = {"reads": 0.05, "mutations": 0.3}  # the share on each node; all moves fail while the log is suspended
 # The allowed growth from the second to the last quarter of the run. A short run ends before all pools are full.
 # The S3 pools open and close dozens of sockets with each burst of requests.
-MAX_GROWTH = ({"RSS, MiB": 12, "threads": 8, "sockets": 40, "other descriptors": 8} if IS_LONG
-              else {"RSS, MiB": 32, "threads": 32, "sockets": 128, "other descriptors": 48})
+MAX_GROWTH = (
+    {"RSS, MiB": 12, "threads": 8, "sockets": 40, "other descriptors": 8}
+    if IS_LONG
+    else {"RSS, MiB": 32, "threads": 32, "sockets": 128, "other descriptors": 48}
+)
 ENVIRONMENT = {"S3_SECRET": SECRET}
-SERIES = {"hits": "ragfs_cache_file_hit_total", "misses": "ragfs_cache_file_miss_total",
-          "version checks": "ragfs_cache_revalidated_total", "disk hits": "ragfs_store_disk_hits_total",
-          "corrupt disk records": "ragfs_store_disk_corrupt_records_total", "S3 retries": "ragfs_s3_retries_total",
-          "epoch changes": "ragfs_cache_coordination_epoch_changes_total",
-          "backup errors": "ragfs_multiwrite_errors_total"}
+SERIES = {
+    "hits": "ragfs_cache_file_hit_total",
+    "misses": "ragfs_cache_file_miss_total",
+    "version checks": "ragfs_cache_revalidated_total",
+    "disk hits": "ragfs_store_disk_hits_total",
+    "corrupt disk records": "ragfs_store_disk_corrupt_records_total",
+    "S3 retries": "ragfs_s3_retries_total",
+    "epoch changes": "ragfs_cache_coordination_epoch_changes_total",
+    "backup errors": "ragfs_multiwrite_errors_total",
+}
 
 
 def s3_settings(storage: Prefix) -> dict:
-    return {"type": "s3fs", "s3": {"bucket": "tree", "prefix": storage.name, "endpoint": storage.parameters["endpoint"],
-                                   "access_key_id": KEY, "secret_access_key_env": "S3_SECRET"}}
+    return {
+        "type": "s3fs",
+        "s3": {
+            "bucket": "tree",
+            "prefix": storage.name,
+            "endpoint": storage.parameters["endpoint"],
+            "access_key_id": KEY,
+            "secret_access_key_env": "S3_SECRET",
+        },
+    }
 
 
 class Deployment:
@@ -61,17 +77,19 @@ class Deployment:
     def __init__(self, stack: contextlib.ExitStack, endpoint: str, redis, home: Path, seed: int):
         self._stack, self._redis = stack, redis
         self._s3_link, backup_link, self._redis_link = (
-            stack.enter_context(Link(port)) for port in (port_of(endpoint), port_of(endpoint), redis.port))
+            stack.enter_context(Link(port)) for port in (port_of(endpoint), port_of(endpoint), redis.port)
+        )
         self._s3_link.random.seed(seed)
         make_public(endpoint)
         self.primary, self.backup = Prefix(endpoint, self._s3_link), Prefix(endpoint, backup_link)
-        self._tree = {"path": ROOT, **s3_settings(self.primary),
-                      "backups": [{"name": "b", **s3_settings(self.backup)}]}
+        self._tree = {"path": ROOT, **s3_settings(self.primary), "backups": [{"name": "b", **s3_settings(self.backup)}]}
         self._cache = {"coordination": {"redis": {"endpoints": [f"redis://127.0.0.1:{self._redis_link.port}"]}}}
         # Small caches reach their limits during the warm-up.
         disk = {"directories": ["disk"], "capacity_bytes": "16MiB"}
-        self.servers = [self.start_server(embedded={"dram_bytes": "2MiB", "disk": disk}),
-                        self.start_server(embedded={"dram_bytes": "8MiB", "disk": disk})]
+        self.servers = [
+            self.start_server(embedded={"dram_bytes": "2MiB", "disk": disk}),
+            self.start_server(embedded={"dram_bytes": "8MiB", "disk": disk}),
+        ]
         self.mount = self.start_mount(home, embedded={"dram_bytes": "4MiB", "disk": disk})
         self._disks = [home / "disk", *(server.home / "disk" for server in self.servers)]
         self.nodes = {"mount": self.mount, "server 1": self.servers[0], "server 2": self.servers[1]}
@@ -87,9 +105,15 @@ class Deployment:
 
     def start_server(self, **cache) -> Server:
         host = self._stack.enter_context(Host())
-        server = self._stack.enter_context(host.call(
-            Server, mounts=f"      - {json.dumps(self._tree)}\n", cache=json.dumps(self._cache | cache),
-            environment=host.variables | ENVIRONMENT, before=lambda home: (home / "disk").mkdir()))
+        server = self._stack.enter_context(
+            host.call(
+                Server,
+                mounts=f"      - {json.dumps(self._tree)}\n",
+                cache=json.dumps(self._cache | cache),
+                environment=host.variables | ENVIRONMENT,
+                before=lambda home: (home / "disk").mkdir(),
+            )
+        )
         assert server.url, server.start_error
         self._stack.push(lambda error, *_: print(f"Server log:\n{server.stderr()[-4000:]}") if error else None)
         return server
@@ -158,8 +182,14 @@ class Deployment:
 
     def schedule(self) -> list:
         """The fault of each round. Redis fails rarely, because each failure doubles the time without a log."""
-        frequent = [self.fail_s3_requests, self.delay_s3_requests, self.pause_node, self.damage_cache_files,
-                    self.drop_s3_connections, self.reload_nodes]
+        frequent = [
+            self.fail_s3_requests,
+            self.delay_s3_requests,
+            self.pause_node,
+            self.damage_cache_files,
+            self.drop_s3_connections,
+            self.reload_nodes,
+        ]
         rare = [self.restart_redis, self.pause_redis, self.flush_redis, self.drop_redis_connections]
         faults = list(itertools.islice(itertools.cycle(frequent), ROUNDS))
         for number, fault in enumerate(rare if IS_LONG else rare[:1]):
@@ -208,8 +238,11 @@ def descriptors(process: Path) -> dict[str, int]:
 def resources(node: Server | Mount) -> dict:
     assert node.process.poll() is None
     process = Path(f"/proc/{node.process.pid}")
-    return {"RSS, MiB": int((process / "statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE") / 2**20,
-            **descriptors(process), "threads": len(list((process / "task").iterdir()))}
+    return {
+        "RSS, MiB": int((process / "statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE") / 2**20,
+        **descriptors(process),
+        "threads": len(list((process / "task").iterdir())),
+    }
 
 
 def growing_resources(node_names, samples: list[list[dict]]) -> list[str]:
@@ -218,8 +251,9 @@ def growing_resources(node_names, samples: list[list[dict]]) -> list[str]:
     for node_name, rounds in zip(node_names, zip(*samples)):
         for name, limit in MAX_GROWTH.items():
             values = [sample[name] for sample in rounds]
-            medians = [statistics.median(values[len(values) * part // 4:len(values) * (part + 1) // 4])
-                       for part in range(4)]
+            medians = [
+                statistics.median(values[len(values) * part // 4 : len(values) * (part + 1) // 4]) for part in range(4)
+            ]
             line = f"{node_name}, {name}, by quarter: {', '.join(f'{median:.1f}' for median in medians)}"
             print(f"{line}; maximum {max(values):.1f}")
             if medians[3] - medians[1] > limit:
@@ -239,9 +273,12 @@ def run_rounds(deployment: Deployment) -> list[list[dict]]:
             inject()
             time.sleep(max(0, end - time.monotonic()))
         samples.append([resources(node) for node in deployment.nodes.values()])
-        print(f"round {number} of {ROUNDS}, {inject.__name__}{', backup down' if is_backup_down else ''}:",
-              f"{load.totals()}; RSS/sockets/other descriptors/threads:",
-              *("/".join(f"{value:.0f}" for value in sample.values()) for sample in samples[-1]), flush=True)
+        print(
+            f"round {number} of {ROUNDS}, {inject.__name__}{', backup down' if is_backup_down else ''}:",
+            f"{load.totals()}; RSS/sockets/other descriptors/threads:",
+            *("/".join(f"{value:.0f}" for value in sample.values()) for sample in samples[-1]),
+            flush=True,
+        )
     backup_link.heal()
     return samples
 

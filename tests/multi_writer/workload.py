@@ -122,14 +122,22 @@ class Workload:
         directory = file // len(NAMES)
         entries, *times = self._observe(self.client.ls, f"{self.root}/{DIRECTORIES[directory]}")
         listed = {entry["name"] for entry in entries or []}
-        return [word for file, name in zip(files_of(directory), NAMES)
-                for word in (LIST, file, PRESENT if name in listed else ABSENT, *times)]
+        return [
+            word
+            for file, name in zip(files_of(directory), NAMES)
+            for word in (LIST, file, PRESENT if name in listed else ABSENT, *times)
+        ]
 
     def _write_loop(self) -> None:
         rng = random.Random(-self.seed)
         shared, own = range(len(SHARED) * len(NAMES)), files_of(len(SHARED) + self.slot)
-        mutations = ((self._write, shared), (self._write, own), (self._rename_onto, own), (self._remove, own),
-                     (self._replace_directory, own))
+        mutations = (
+            (self._write, shared),
+            (self._write, own),
+            (self._rename_onto, own),
+            (self._remove, own),
+            (self._replace_directory, own),
+        )
         while self.is_running:
             if not self.write_due.wait(WRITE_INTERVAL_S) and not self.is_hurried:
                 continue
@@ -149,8 +157,10 @@ class Workload:
         """Records the mutation before it starts, because the node may be killed."""
 
         def record(kind: int, end_ns: int) -> None:
-            os.write(self.history, array("q", [word for file, value in values.items()
-                                               for word in (kind, file, value, start_ns, end_ns)]))
+            os.write(
+                self.history,
+                array("q", [word for file, value in values.items() for word in (kind, file, value, start_ns, end_ns)]),
+            )
 
         start_ns = monotonic_ns()
         record(BEGIN, 0)

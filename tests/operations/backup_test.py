@@ -33,7 +33,9 @@ def check_procedure(heading: str, folder, root: str, restored_root: str = "", re
     with serving("--root", restored_root or root, *cache) as (_, request):
         assert request("/api/v1/files?path=/a.md") == CONTENT
         assert {entry["name"] for entry in json.loads(request("/api/v1/directories?path=/"))["files"]} == {
-            "a.md", "empty"}
+            "a.md",
+            "empty",
+        }
         assert ragfs("--root", restored_root or root, "cache", "flush").stdout
         if heading != "Local directory":  # there, the mode depends on the machine's inotify limits
             assert json.loads(request("/health"))["components"][0]["coordination"] == "host"
@@ -52,15 +54,23 @@ def test_postgresql(tmp_path, postgresql, monkeypatch):
     for name, value in (("HOST", "127.0.0.1"), ("PORT", str(postgresql["port"])), ("USER", postgresql["user"])):
         monkeypatch.setenv(f"PG{name}", value)
     run(["createdb", "tree"])
-    check_procedure("PostgreSQL", tmp_path, database_url("postgres", {**postgresql, "database": "tree"}),
-                    database_url("postgres", {**postgresql, "database": "restored"}))
+    check_procedure(
+        "PostgreSQL",
+        tmp_path,
+        database_url("postgres", {**postgresql, "database": "tree"}),
+        database_url("postgres", {**postgresql, "database": "restored"}),
+    )
 
 
 def test_mariadb(tmp_path, mariadb):
     options = f"--no-defaults --socket={tmp_path}/socket"
-    check_procedure("MariaDB", tmp_path.parent, database_url("mariadb", mariadb),
-                    database_url("mariadb", {**mariadb, "database": "restored"}),
-                    {f"\n{program} ": f"\n{program} {options} " for program in ("mariadb", "mariadb-dump")})
+    check_procedure(
+        "MariaDB",
+        tmp_path.parent,
+        database_url("mariadb", mariadb),
+        database_url("mariadb", {**mariadb, "database": "restored"}),
+        {f"\n{program} ": f"\n{program} {options} " for program in ("mariadb", "mariadb-dump")},
+    )
 
 
 def test_s3(tmp_path, s3_root):

@@ -53,8 +53,10 @@ def begin_upload(server: Server, size: int, sent: int, target: str = FILE):
 def peak_mib(*arguments, output: Path, blocks: int = 0) -> int:
     """Runs the CLI with `blocks` times BLOCK in a pipe as its input, and returns its peak resident memory."""
     # A child inherits the peak of its parent, so a small process starts the command.
-    wrapper = ("import resource, subprocess, sys; subprocess.run(sys.argv[1:], check=True); "
-               "print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss, file=sys.stderr)")
+    wrapper = (
+        "import resource, subprocess, sys; subprocess.run(sys.argv[1:], check=True); "
+        "print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss, file=sys.stderr)"
+    )
     command = ["/usr/bin/python3", "-S", "-c", wrapper, BUILD / "ragfs", *arguments]
     with open(output, "wb") as out, subprocess.Popen(command, stdin=PIPE, stdout=out, stderr=PIPE) as process:
         for _ in range(blocks):
@@ -135,7 +137,7 @@ def check_cli_streams(root, folder: Path, blocks: int, limit_mib: int):
     assert file_md5(output) == md5(blocks)
     ragfs(*options, "write", "/small", "--create-new", "--from", output, code=CONFLICT)
     peak_mib(*options, "cat", "/small", "/copied", "/small", "--offset", "1", "--size", str(17 * MIB), output=output)
-    assert output.read_bytes() == b"ext" + (BLOCK * 18)[1:1 + 17 * MIB] + b"ext"
+    assert output.read_bytes() == b"ext" + (BLOCK * 18)[1 : 1 + 17 * MIB] + b"ext"
 
 
 def test_cli_streams_local_files(tmp_path):
@@ -246,8 +248,14 @@ def test_a_long_tree_is_drawn_correctly(tmp_path):
     make_tree(tmp_path, {f"{directory}/{name}": b"" for directory in "ab" for name in names})
     lines = [f"{'`' if name == names[-1] else '|'}-- {name}" for name in names]
     assert ragfs("--root", tmp_path, "tree").stdout.splitlines() == [
-        "/", "|-- a/", *("|   " + line for line in lines), "`-- b/", *("    " + line for line in lines), "",
-        "2 directories, 5,000 files"]
+        "/",
+        "|-- a/",
+        *("|   " + line for line in lines),
+        "`-- b/",
+        *("    " + line for line in lines),
+        "",
+        "2 directories, 5,000 files",
+    ]
 
 
 def test_pages_of_a_listing_survive_changes():

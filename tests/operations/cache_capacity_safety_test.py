@@ -50,8 +50,9 @@ def test_warm_does_not_count_the_memory_of_its_own_process(tmp_path):
 def test_default_cache_works_in_little_address_space(tmp_path):
     sizes = [round(1.3**exponent) for exponent in range(53)]  # up to 0.8 MiB
     tree = make_tree(tmp_path / "tree", {f"{size}.md": bytes(size) for size in sizes})
-    output = ragfs("--json", "--root", tree, "shell", input="cache warm /\ncache warm /\n",
-                   prefix=["prlimit", f"--as={4 << 30}"]).stdout
+    output = ragfs(
+        "--json", "--root", tree, "shell", input="cache warm /\ncache warm /\n", prefix=["prlimit", f"--as={4 << 30}"]
+    ).stdout
     assert json.loads(output.splitlines()[-1])["cached"] == len(set(sizes))
 
 

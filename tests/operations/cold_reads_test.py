@@ -58,11 +58,14 @@ def counter(request, name: str) -> int:
 
 
 def test_ls_and_tree_prefetch_abstracts_concurrently(s3_root, sent, tmp_path):
-    abstracts = {"ls": [f"ls/d{i}/.abstract.md" for i in range(6)],
-                 "tree": [f"tree/{name}/.abstract.md" for name in ("a", "a/b", "a/b/c", "d")]}
+    abstracts = {
+        "ls": [f"ls/d{i}/.abstract.md" for i in range(6)],
+        "tree": [f"tree/{name}/.abstract.md" for name in ("a", "a/b", "a/b/c", "d")],
+    }
     tree = {name: name.encode() for names in abstracts.values() for name in names}
-    source = make_tree(tmp_path / "source", {**tree, "tree/bare/page.md": b"", "tree/page.md": b"page",
-                                             "ls/d0/.overview.md": b""})
+    source = make_tree(
+        tmp_path / "source", {**tree, "tree/bare/page.md": b"", "tree/page.md": b"page", "ls/d0/.overview.md": b""}
+    )
     ragfs("--root", s3_root, "import", source, "/")
     sent.clear()
     ragfs("--root", s3_root, "ls", "/ls")
@@ -80,7 +83,8 @@ def test_ls_and_tree_prefetch_abstracts_concurrently(s3_root, sent, tmp_path):
         sent.clear()
         assert request("/api/v1/files?path=/tree/page.md") == "page"
         assert [path for _, path, _ in sent if not path.endswith(("epoch", "health"))] == [
-            "/tree/some/prefix/tree/page.md"], "a listed file costs one GET"
+            "/tree/some/prefix/tree/page.md"
+        ], "a listed file costs one GET"
     with serving("--root", source) as (_, request):
         request("/api/v1/directories?path=/ls")
         assert counter(request, "prefetch_triggered") == 0, "a local directory is not prefetched"
@@ -100,8 +104,12 @@ def test_grep_and_warm_adapt_to_the_latency(s3_root, sent, tmp_path):
         gathered = sent.gather(".md", 40, latency_s=0.6)  # long enough for the bar to appear
         controller, terminal = os.openpty()
         with open(controller, "rb", buffering=0) as shown, open(terminal, "wb"):
-            printed = subprocess.check_output([BUILD / "ragfs", "--root", s3_root, "cache", "warm", "/warm"], text=True,
-                                              stderr=terminal, env={**os.environ, "TERM": "xterm"})
+            printed = subprocess.check_output(
+                [BUILD / "ragfs", "--root", s3_root, "cache", "warm", "/warm"],
+                text=True,
+                stderr=terminal,
+                env={**os.environ, "TERM": "xterm"},
+            )
             os.write(terminal, b"end")
             bar = b""
             while not bar.endswith(b"end"):
@@ -123,8 +131,11 @@ def test_warm_visits_each_file_of_several_mounts_once(s3_root, sent, tmp_path):
     source = make_tree(tmp_path / "source", {**dict.fromkeys(names, b"x"), "large": bytes(5000), "empty": None})
     ragfs("--root", s3_root, "import", source, "/")
     s3 = {"bucket": "tree", "prefix": "some/prefix", "endpoint": os.environ["AWS_ENDPOINT_URL"]}
-    mounts = [{"path": "/m/s3", "type": "s3fs", "s3": s3}, {"path": "/m/queue", "type": "queuefs"},
-              {"path": "/m/local", "type": "localfs", "local_dir": "source"}]
+    mounts = [
+        {"path": "/m/s3", "type": "s3fs", "s3": s3},
+        {"path": "/m/queue", "type": "queuefs"},
+        {"path": "/m/local", "type": "localfs", "local_dir": "source"},
+    ]
     config = tmp_path / "ragfs.yaml"
     config.write_text("storage: " + json.dumps({"agfs": {"mounts": mounts, "cache": {"max_file_size_bytes": 4096}}}))
     with serving("-c", config) as (_, request):

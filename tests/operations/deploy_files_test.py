@@ -44,15 +44,28 @@ def dashboard_queries(prometheus) -> list[str]:
 def test_dashboard_and_rules_fit_real_servers(tmp_path, redis, minio):
     (tmp_path / "disk").mkdir()
     on_disk = {"embedded": {"disk": {"directories": [f"{tmp_path}/disk"], "min_free_bytes": 0}}}
-    in_redis = {"provider": "redis", "namespace": "n", "redis": {"endpoints": [redis.url]},
-                "prefetch": {"enabled": False}, "operation_timeout_ms": 20_000}
-    s3 = {"bucket": "tree", "region": "us-east-1", "endpoint": minio, "access_key_id": KEY,
-          "secret_access_key_env": "SECRET"}
+    in_redis = {
+        "provider": "redis",
+        "namespace": "n",
+        "redis": {"endpoints": [redis.url]},
+        "prefetch": {"enabled": False},
+        "operation_timeout_ms": 20_000,
+    }
+    s3 = {
+        "bucket": "tree",
+        "region": "us-east-1",
+        "endpoint": minio,
+        "access_key_id": KEY,
+        "secret_access_key_env": "SECRET",
+    }
     mount = {"path": "/s3", "type": "s3fs", "s3": s3, "backups": [{"name": "b", "type": "memfs"}]}
-    with (Server(cache=json.dumps(on_disk), environment={"SECRET": SECRET},
-                 mounts=f"      - {json.dumps(mount)}\n") as first,
-          Server(cache=json.dumps(in_redis)) as second,
-          PrometheusServer(f"127.0.0.1:{first.port}", f"127.0.0.1:{second.port}") as prometheus):
+    with (
+        Server(
+            cache=json.dumps(on_disk), environment={"SECRET": SECRET}, mounts=f"      - {json.dumps(mount)}\n"
+        ) as first,
+        Server(cache=json.dumps(in_redis)) as second,
+        PrometheusServer(f"127.0.0.1:{first.port}", f"127.0.0.1:{second.port}") as prometheus,
+    ):
         assert wait_until(lambda: len(prometheus.query("ragfs_build_info")) == 2)
         rules = prometheus.api("rules")["groups"][0]["rules"]
         # A rule with a misspelled name would never fire, although its unit test passes.
@@ -70,13 +83,21 @@ def test_dashboard_and_rules_fit_real_servers(tmp_path, redis, minio):
             wait_for_file_events(second.process.pid)
             for _ in range(2):
                 assert second.request("GET", f"/api/v1/files?path=/local/{name}/f")[0] == 200
-            empty.difference_update([query for query in empty if any(
-                math.isfinite(float(sample["value"][1])) for sample in prometheus.query(query))])
+            empty.difference_update(
+                [
+                    query
+                    for query in empty
+                    if any(math.isfinite(float(sample["value"][1])) for sample in prometheus.query(query))
+                ]
+            )
             return not empty
 
         assert wait_until(every_query_has_data), empty
-        assert wait_until(lambda: all(rule["health"] == "ok" and not rule["alerts"]
-                                      for rule in prometheus.api("rules")["groups"][0]["rules"]))
+        assert wait_until(
+            lambda: all(
+                rule["health"] == "ok" and not rule["alerts"] for rule in prometheus.api("rules")["groups"][0]["rules"]
+            )
+        )
 
         redis.succeed("CONFIG", "SET", "maxmemory", "1")
         empty.add(next(rule["query"] for rule in rules if rule["name"] == "RagfsRedisFull"))
@@ -88,8 +109,12 @@ def test_service_is_valid_and_hardened(tmp_path):
     unit = tmp_path / "ragfs.service"
     unit.write_text(re.sub(r"^(Exec\w+)=ragfs ", rf"\1={BUILD}/ragfs ", text, flags=re.MULTILINE))
     # An unknown key is only a warning.
-    verified = subprocess.run(["systemd-analyze", "verify", "--man=no", "--recursive-errors=no", unit],
-                              capture_output=True, text=True, check=False)
+    verified = subprocess.run(
+        ["systemd-analyze", "verify", "--man=no", "--recursive-errors=no", unit],
+        capture_output=True,
+        text=True,
+        check=False,
+    )
     assert verified.returncode == 0 and "ragfs.service" not in verified.stderr, verified.stderr
     run(["systemd-analyze", "security", "--offline=yes", "--threshold=25", unit])  # an exposure of 2.5 out of 10
 

@@ -22,48 +22,83 @@ def ragfs(tmp_path):
     def run_command(command, cache=None, prefix=(), agfs=None, **sections):
         agfs = {"mounts": [{"path": "/", "type": "localfs", "local_dir": "tree"}], "cache": cache or {}, **(agfs or {})}
         config = tmp_path / "ragfs.yaml"
-        config.write_text("".join(f"{name}: {json.dumps(section)}\n"
-                                  for name, section in {"storage": {"agfs": agfs}, **sections}.items()))
-        return subprocess.run([*prefix, BUILD / "ragfs", "-c", config, *command.split()], capture_output=True,
-                              text=True, stdin=subprocess.DEVNULL, timeout=100, check=False)
+        config.write_text(
+            "".join(
+                f"{name}: {json.dumps(section)}\n" for name, section in {"storage": {"agfs": agfs}, **sections}.items()
+            )
+        )
+        return subprocess.run(
+            [*prefix, BUILD / "ragfs", "-c", config, *command.split()],
+            capture_output=True,
+            text=True,
+            stdin=subprocess.DEVNULL,
+            timeout=100,
+            check=False,
+        )
 
     return run_command
 
 
 def test_fails_whenever_serve_does_not_start(ragfs, tmp_path):
     for name in ("a", "b"):
-        run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-subj",
-             "/CN=localhost", "-keyout", tmp_path / f"{name}.key", "-out", tmp_path / f"{name}.pem"])
+        run(
+            [
+                "openssl",
+                "req",
+                "-x509",
+                "-newkey",
+                "ec",
+                "-pkeyopt",
+                "ec_paramgen_curve:prime256v1",
+                "-nodes",
+                "-subj",
+                "/CN=localhost",
+                "-keyout",
+                tmp_path / f"{name}.key",
+                "-out",
+                tmp_path / f"{name}.pem",
+            ]
+        )
     (tmp_path / "tokens").write_text("operator-token-0123456789\n")
     (tmp_path / "short").write_text("short\n")
     (tmp_path / "tree/tokens").symlink_to("../tokens")
     (tmp_path / "tree/key").write_text((tmp_path / "a.key").read_text())
     (tmp_path / "served.key").symlink_to("tree/key")
-    valid = {"address": "127.0.0.1:0", "tokens_file": "tokens", "tls_certificate_file": "a.pem",
-             "tls_key_file": "a.key"}
+    valid = {
+        "address": "127.0.0.1:0",
+        "tokens_file": "tokens",
+        "tls_certificate_file": "a.pem",
+        "tls_key_file": "a.key",
+    }
     assert ragfs("doctor", server=valid).returncode == 0
     with socket.create_server(("127.0.0.1", 0)) as other:
         for key, sections in (
-                ("tokens_file", {"server": {**valid, "tokens_file": "missing"}}),
-                ("tokens", {"server": {**valid, "tokens_file": "short"}}),
-                ("tokens is inside the served", {"server": {**valid, "tokens_file": "tree/tokens"}}),
-                ("key is inside the served", {"server": {**valid, "tls_key_file": "served.key"}}),
-                ("tokens_env", {"server": {"tokens_env": "NOT_SET"}}),
-                ("tls_certificate_file", {"server": {**valid, "tls_certificate_file": "missing"}}),
-                ("tls_key_file", {"server": {**valid, "tls_key_file": "b.key"}}),
-                ("access_log", {"server": {**valid, "access_log": "missing/log"}}),
-                ("reachable from other machines", {"server": {"address": "0.0.0.0:0"}}),
-                ("already in use", {"server": {"address": f"127.0.0.1:{other.getsockname()[1]}"}}),
-                ("log.file", {"log": {"file": "missing/log"}}),
-                ("root_key_file", {"agfs": {"encryption": {"root_key_file": "missing"}}})):
+            ("tokens_file", {"server": {**valid, "tokens_file": "missing"}}),
+            ("tokens", {"server": {**valid, "tokens_file": "short"}}),
+            ("tokens is inside the served", {"server": {**valid, "tokens_file": "tree/tokens"}}),
+            ("key is inside the served", {"server": {**valid, "tls_key_file": "served.key"}}),
+            ("tokens_env", {"server": {"tokens_env": "NOT_SET"}}),
+            ("tls_certificate_file", {"server": {**valid, "tls_certificate_file": "missing"}}),
+            ("tls_key_file", {"server": {**valid, "tls_key_file": "b.key"}}),
+            ("access_log", {"server": {**valid, "access_log": "missing/log"}}),
+            ("reachable from other machines", {"server": {"address": "0.0.0.0:0"}}),
+            ("already in use", {"server": {"address": f"127.0.0.1:{other.getsockname()[1]}"}}),
+            ("log.file", {"log": {"file": "missing/log"}}),
+            ("root_key_file", {"agfs": {"encryption": {"root_key_file": "missing"}}}),
+        ):
             serve, doctor = ragfs("serve", **sections), ragfs("doctor", **sections)
             assert serve.returncode != 0 and key in serve.stderr, serve
             assert doctor.returncode == serve.returncode and key in doctor.stdout.partition("FAIL")[2], doctor
             assert "remove the existing path" not in serve.stderr
 
     # `systemctl reload` relies on `config check`. That must also work on a machine without the secrets.
-    for key, file, code in (("tokens_file", "short", 3), ("tls_key_file", "b.key", 3), ("tokens_file", "missing", 0),
-                            ("tokens_file", "tree/tokens", 3), ("tls_certificate_file", "missing", 0)):
+    for key, file, code in (
+        ("tokens_file", "short", 3),
+        ("tls_key_file", "b.key", 3),
+        ("tokens_file", "missing", 0),
+        ("tokens_file", "tree/tokens", 3),
+        ("tls_certificate_file", "missing", 0),
+    ):
         check = ragfs("config check", server={**valid, key: file})
         assert check.returncode == code and key in check.stderr, check
     check = ragfs("config check", server=valid)
@@ -83,10 +118,17 @@ def test_a_cache_directory_in_the_tree_is_rejected(ragfs, tmp_path):
         assert result.returncode == 3 and "is inside the served directory" in result.stdout + result.stderr, result
     cache = {"embedded": {"disk": {"directories": [f"{tmp_path}/link"]}}}
     module = subprocess.run(
-        [sys.executable, "-c", "import ragfs_python as r; r.RAGFSBindingClient().mount('localfs', '/l', "
-                               f"{{'local_dir': '{tmp_path}/tree'}})"],
+        [
+            sys.executable,
+            "-c",
+            "import ragfs_python as r; r.RAGFSBindingClient().mount('localfs', '/l', "
+            f"{{'local_dir': '{tmp_path}/tree'}})",
+        ],
         env={**os.environ, **worker_env(config="storage: " + json.dumps({"agfs": {"cache": cache}}))},
-        capture_output=True, text=True, check=False)
+        capture_output=True,
+        text=True,
+        check=False,
+    )
     assert "is inside the served directory" in module.stderr, module
     assert list((tmp_path / "tree/cache").iterdir()) == []
 
@@ -119,9 +161,10 @@ def test_leaves_the_cache_of_a_server_alone(tmp_path, redis):
 
 def test_fails_for_a_cache_larger_than_memory(ragfs, redis):
     size = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") + (1 << 30)
-    for key, cache in (("dram_bytes", {"embedded": {"dram_bytes": size}}),
-                       ("near_cache_bytes", {"provider": "redis", "redis": {"endpoints": [redis.url]},
-                                             "near_cache_bytes": size})):
+    for key, cache in (
+        ("dram_bytes", {"embedded": {"dram_bytes": size}}),
+        ("near_cache_bytes", {"provider": "redis", "redis": {"endpoints": [redis.url]}, "near_cache_bytes": size}),
+    ):
         doctor = ragfs("doctor", cache)
         assert doctor.returncode == 3 and "FAIL  cache memory" in doctor.stdout and key in doctor.stdout, doctor
 
@@ -130,8 +173,10 @@ def test_fails_for_a_cache_larger_than_memory(ragfs, redis):
 @pytest.mark.skipif(os.geteuid() != 0, reason="a mount namespace requires root")
 def test_fails_for_a_cache_larger_than_the_cgroup(ragfs):
     """The limit files are on a private tmpfs, because a container may not create cgroups."""
-    script = ("mount -t tmpfs none /sys/fs/cgroup && cd /sys/fs/cgroup && mkdir memory && "
-              'echo 134217728 | tee memory.max > memory/memory.limit_in_bytes && exec "$@"')
+    script = (
+        "mount -t tmpfs none /sys/fs/cgroup && cd /sys/fs/cgroup && mkdir memory && "
+        'echo 134217728 | tee memory.max > memory/memory.limit_in_bytes && exec "$@"'
+    )
     limited = ["unshare", "--mount", "sh", "-c", script, "sh"]
     doctor = ragfs("doctor", {"embedded": {"dram_bytes": "256MiB"}}, limited)
     assert doctor.returncode == 3 and "allows only 128" in doctor.stdout, doctor

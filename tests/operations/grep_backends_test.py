@@ -11,10 +11,19 @@ TEXT = b"a needle\n"
 ALWAYS = [".abstract.md", "a.md", "d/.overview.md", "d/keep.log", "utf16.txt"]
 HIDDEN = [".env", ".git/.abstract.md", ".git/config"]
 IGNORED = ["build/out.md", "d/private.md", "x.log"]
-TREE = {**dict.fromkeys(ALWAYS + HIDDEN + IGNORED, TEXT), "utf16.txt": TEXT.decode().encode("utf-16"),
-        "binary": b"\0" + TEXT, ".gitignore": b"*.log\nbuild/\n", "d/.ignore": b"!keep.log\nprivate.md\n"}
-CASES = {(): ALWAYS, ("hidden",): ALWAYS + HIDDEN, ("no_ignore",): ALWAYS + IGNORED,
-         ("hidden", "no_ignore"): ALWAYS + HIDDEN + IGNORED}
+TREE = {
+    **dict.fromkeys(ALWAYS + HIDDEN + IGNORED, TEXT),
+    "utf16.txt": TEXT.decode().encode("utf-16"),
+    "binary": b"\0" + TEXT,
+    ".gitignore": b"*.log\nbuild/\n",
+    "d/.ignore": b"!keep.log\nprivate.md\n",
+}
+CASES = {
+    (): ALWAYS,
+    ("hidden",): ALWAYS + HIDDEN,
+    ("no_ignore",): ALWAYS + IGNORED,
+    ("hidden", "no_ignore"): ALWAYS + HIDDEN + IGNORED,
+}
 
 
 def check_searches(source, *options):
@@ -56,6 +65,7 @@ def test_cached_grep_applies_to_an_encrypted_mount(tmp_path, monkeypatch, settin
     options = configured(tmp_path, mount, encryption={"root_key_env": "ROOT_KEY"})
     ragfs(*options, "import", make_tree(tmp_path / "source", {"a.md": TEXT}), "/")
     with serving(*options) as (_, request):
+
         def hits() -> int:
             return json.loads(request("/api/v1/cache/stats"))["counters"]["file_hit"]
 

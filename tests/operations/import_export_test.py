@@ -10,14 +10,30 @@ import subprocess
 
 import pytest
 
-from roots import (CONFLICT, PERMISSION, USAGE, database_url, make_tree, ragfs, ragfs_json,  # noqa: F401
-                   read_tree, s3_root)
+from roots import (
+    CONFLICT,
+    PERMISSION,
+    USAGE,
+    database_url,
+    make_tree,
+    ragfs,
+    ragfs_json,
+    read_tree,
+    s3_root,  # noqa: F401
+)
 from support import BUILD, run, wait_until
 
 MIB = 1 << 20
-TREE = {".abstract.md": b"summary", "empty": b"", "a/b/c/deep.md": b"deep", "a/nothing": None,
-        "odd/-rf $(x) 50%+é?.md": b"odd", "odd/...": b"dots", "large": random.Random(1).randbytes(9 * MIB + 1),
-        **{f"many/{i}": b"%d" % i for i in range(70)}}
+TREE = {
+    ".abstract.md": b"summary",
+    "empty": b"",
+    "a/b/c/deep.md": b"deep",
+    "a/nothing": None,
+    "odd/-rf $(x) 50%+é?.md": b"odd",
+    "odd/...": b"dots",
+    "large": random.Random(1).randbytes(9 * MIB + 1),
+    **{f"many/{i}": b"%d" % i for i in range(70)},
+}
 FILES = sum(content is not None for content in TREE.values())
 
 
@@ -75,14 +91,18 @@ def test_export_rejects_a_missing_sqlite_file_of_the_configuration(tmp_path):
     assert counts("export", "/sql", "backup", cwd=tmp_path) == (1, 0, 0, 0)
 
 
-@pytest.mark.parametrize(("mount", "source", "target"),
-                         [("/", "source/m", "/"), ("/m", "source/m", "/m"), ("/m", "source", "/")],
-                         ids=["root_mount", "into_the_mount", "above_the_mount"])
+@pytest.mark.parametrize(
+    ("mount", "source", "target"),
+    [("/", "source/m", "/"), ("/m", "source/m", "/m"), ("/m", "source", "/")],
+    ids=["root_mount", "into_the_mount", "above_the_mount"],
+)
 def test_encrypted_mount_keeps_its_own_guard_file(tmp_path, monkeypatch, mount, source, target):
     monkeypatch.setenv("ROOT_KEY", "ab" * 32)
     make_tree(tmp_path, {"tree": None, "source/m/backend_meta.json": b"", "source/m/sub/backend_meta.json": b""})
-    agfs = {"encryption": {"root_key_env": "ROOT_KEY"},
-            "mounts": [{"path": mount, "type": "localfs", "local_dir": "tree"}]}
+    agfs = {
+        "encryption": {"root_key_env": "ROOT_KEY"},
+        "mounts": [{"path": mount, "type": "localfs", "local_dir": "tree"}],
+    }
     (tmp_path / "ragfs.yaml").write_text("storage: " + json.dumps({"agfs": agfs}))
     assert counts("import", source, target, cwd=tmp_path) == (1, 0, 1, 0)
     assert (tmp_path / "tree/sub/backend_meta.json").exists()
@@ -120,8 +140,10 @@ def test_file_larger_than_the_memory_limit(tmp_path):
 def test_import_leaves_out_links_and_continues_after_failures(tmp_path):
     secret = make_tree(tmp_path / "outside", {"secret": b"secret"})
     name = os.fsdecode(b"not utf-8 \xff\n")
-    source = make_tree(tmp_path / "source", {"ok": b"ok", name: b"odd", "closed": b"x", "locked/f": b"x",
-                                             "taken": b"x", ".path.ovlock": b"lock"})
+    source = make_tree(
+        tmp_path / "source",
+        {"ok": b"ok", name: b"odd", "closed": b"x", "locked/f": b"x", "taken": b"x", ".path.ovlock": b"lock"},
+    )
     for link, target in (("file", secret / "secret"), ("directory", secret), ("loop", ".")):
         (source / link).symlink_to(target)
     os.mkfifo(source / "fifo")
@@ -134,8 +156,12 @@ def test_import_leaves_out_links_and_continues_after_failures(tmp_path):
     assert all(f"/{entry}:" in result.stderr for entry in ("closed", "locked", "taken", "loop", "fifo")), result.stderr
     assert read_tree(tree) == {"ok": b"ok", name: b"odd", "taken": None, "taken/kept": b"kept"}
     # The copy must not read its own output, or the open database.
-    for command in (("import", tmp_path, "/copy"), ("import", tree / "taken"), ("export", "/", tree / "new"),
-                    ("export", "/taken", tmp_path)):
+    for command in (
+        ("import", tmp_path, "/copy"),
+        ("import", tree / "taken"),
+        ("export", "/", tree / "new"),
+        ("export", "/taken", tmp_path),
+    ):
         assert "overlaps" in ragfs("--root", tree, *command, code=USAGE).stderr
     ragfs("--root", "sqlite:tree.db", "import", ".", cwd=secret)
     assert ragfs("--root", "sqlite:tree.db", "ls", cwd=secret).stdout == "secret\n"
@@ -191,8 +217,16 @@ def test_progress_bar_on_a_terminal(tmp_path):
     mount = {"path": "/", "type": "sqlfs", "sql": {"db_path": "tree.db", "busy_timeout_ms": 300_000}}
     (tmp_path / "ragfs.yaml").write_text("storage: " + json.dumps({"agfs": {"mounts": [mount]}}))
     with open(controller, "rb"), open(terminal, "wb"), contextlib.closing(sqlite3.connect(tmp_path / "tree.db")) as db:
-        with subprocess.Popen([BUILD / "ragfs", "shell"], cwd=tmp_path, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-                              stderr=terminal, text=True, bufsize=1, env={**os.environ, "TERM": "xterm"}) as shell:
+        with subprocess.Popen(
+            [BUILD / "ragfs", "shell"],
+            cwd=tmp_path,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=terminal,
+            text=True,
+            bufsize=1,
+            env={**os.environ, "TERM": "xterm"},
+        ) as shell:
             shell.stdin.write("stat / --json\n")
             assert shell.stdout.readline()
             db.execute("BEGIN IMMEDIATE")  # blocks the import

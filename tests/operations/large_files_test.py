@@ -69,7 +69,7 @@ def sent(minio, s3_root, source, monkeypatch):
 
 def check_reads(request):
     for first, last in ((0, 0), (MIB - 5, MIB + 5), (3, 2 * MIB), (5 * MIB + 1, 15 * MIB), (18 * MIB - 9, 99 * MIB)):
-        assert request(status=206, Range=f"bytes={first}-{last}") == CONTENT[first:last + 1]
+        assert request(status=206, Range=f"bytes={first}-{last}") == CONTENT[first : last + 1]
     assert request(status=206, Range="bytes=-7") == CONTENT[-7:]
     assert request(Range="bytes=0-5", If_Range='"other"') == request(FILE + "&stream=true") == CONTENT
     assert request(FILE + "&size=0") == request(status=304, If_None_Match="*") == b""
@@ -78,7 +78,7 @@ def check_reads(request):
 
 def test_s3_requests(s3_root, sent):
     with serve("--root", s3_root) as request:
-        assert request(status=206, Range=f"bytes={9 * MIB}-{9 * MIB + 9}") == CONTENT[9 * MIB:9 * MIB + 10]
+        assert request(status=206, Range=f"bytes={9 * MIB}-{9 * MIB + 9}") == CONTENT[9 * MIB : 9 * MIB + 10]
         assert len(sent) == 1
         assert request() == CONTENT
         assert len(sent) == 6 and all(headers["If-Match"] for _, _, headers in sent[1:])
@@ -94,9 +94,24 @@ def test_s3_requests(s3_root, sent):
 @pytest.mark.full
 def test_store_that_ignores_ranges_and_conditions(minio, s3_root, sent):
     statement = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::tree/*"}
-    run(["curl", "--silent", "--fail", "--aws-sigv4", "aws:amz:us-east-1:s3", "--user", f"{KEY}:{SECRET}", "--header",
-         "x-amz-content-sha256: UNSIGNED-PAYLOAD", "--request", "PUT", f"{minio}/tree?policy=", "--data-binary",
-         json.dumps({"Version": "2012-10-17", "Statement": [statement]})])
+    run(
+        [
+            "curl",
+            "--silent",
+            "--fail",
+            "--aws-sigv4",
+            "aws:amz:us-east-1:s3",
+            "--user",
+            f"{KEY}:{SECRET}",
+            "--header",
+            "x-amz-content-sha256: UNSIGNED-PAYLOAD",
+            "--request",
+            "PUT",
+            f"{minio}/tree?policy=",
+            "--data-binary",
+            json.dumps({"Version": "2012-10-17", "Statement": [statement]}),
+        ]
+    )
     sent.ignores_headers = True
     with serve("--root", s3_root) as request:
         assert request() == request() == CONTENT
@@ -106,12 +121,17 @@ def test_store_that_ignores_ranges_and_conditions(minio, s3_root, sent):
 @pytest.mark.integration
 @pytest.mark.parametrize("store", ["disk", "redis", "shared"])
 def test_blocks_survive_a_restart(s3_root, sent, store, redis, tmp_path):
-    cache = {"provider": "redis", "operation_timeout_ms": 30_000, "shared": store == "shared",
-             "redis": {"endpoints": [f"redis://127.0.0.1:{redis.port}"]}}
+    cache = {
+        "provider": "redis",
+        "operation_timeout_ms": 30_000,
+        "shared": store == "shared",
+        "redis": {"endpoints": [f"redis://127.0.0.1:{redis.port}"]},
+    }
     s3 = {"bucket": "tree", "prefix": "some/prefix", "endpoint": os.environ["AWS_ENDPOINT_URL"]}
     config = tmp_path / "ragfs.yaml"
-    config.write_text("storage: " + json.dumps({"agfs": {"mounts": [{"path": "/", "type": "s3fs", "s3": s3}],
-                                                         "cache": cache}}))
+    config.write_text(
+        "storage: " + json.dumps({"agfs": {"mounts": [{"path": "/", "type": "s3fs", "s3": s3}], "cache": cache}})
+    )
     options = ["--root", s3_root, "--cache-dir", tmp_path / "cache"] if store == "disk" else ["-c", config]
     assert subprocess.check_output([BUILD / "ragfs", *options, "cat", "/a/large"]) == CONTENT
     sent.clear()
@@ -128,6 +148,7 @@ def test_databases(kind, source, tmp_path, request):
     root = f"sqlite://{tmp_path}/tree.db" if kind == "sqlite" else database_url(kind, request.getfixturevalue(kind))
     ragfs("--root", root, "import", source, "/")
     with serve("--root", root) as get:
+
         def bytes_from_backend() -> int:
             check_reads(get)
             return json.loads(get("/api/v1/cache/stats"))["counters"]["bytes_from_backend"]

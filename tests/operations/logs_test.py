@@ -40,8 +40,13 @@ def test_server_logs(form):
         assert status == 507 and server.stop() == 0
         lines = records(server.stderr(), form)
     events = [(line["level"], line["action"]) for line in lines]
-    for event in (("info", "server_started"), ("info", "request"), ("error", "request"), ("error", "request_failed"),
-                  ("info", "server_stopping")):
+    for event in (
+        ("info", "server_started"),
+        ("info", "request"),
+        ("error", "request"),
+        ("error", "request_failed"),
+        ("info", "server_stopping"),
+    ):
         assert events.count(event) == 1, (event, lines)
     assert not any(action == "forged" for _, action in events)
     assert any(line["level"] == "warn" and "server.max_connections" in line["line"] for line in lines)
@@ -72,14 +77,17 @@ def test_every_5xx_is_logged_or_counted():
 
 @pytest.mark.parametrize("form", ["text", "json"])
 def test_python_module_log(tmp_path, form):
-    with (open(tmp_path / "stderr", "w") as stderr,
-          python_module("log: {format: json}" if form == "json" else "", stderr) as module):
+    with (
+        open(tmp_path / "stderr", "w") as stderr,
+        python_module("log: {format: json}" if form == "json" else "", stderr) as module,
+    ):
         module.mount("memfs", "/m", {"unknown_option": 1})
     [line] = [line for line in records(text_of(tmp_path / "stderr"), form) if "unknown_option" in line["line"]]
     assert line["level"] == "warn"
 
 
 def test_errors_of_commands_stay_plain(tmp_path):
-    result = subprocess.run([BUILD / "ragfs", "--root", tmp_path, "cat", "/none"], capture_output=True, text=True,
-                            check=False)
+    result = subprocess.run(
+        [BUILD / "ragfs", "--root", tmp_path, "cat", "/none"], capture_output=True, text=True, check=False
+    )
     assert result.stderr.startswith("ragfs: cat: not found: /none\n")

@@ -125,25 +125,33 @@ def test_disabled():
 
 @pytest.mark.integration
 def test_embedded_with_s3(minio):
-    s3 = {"bucket": "tree", "region": "us-east-1", "endpoint": minio, "access_key_id": KEY,
-          "secret_access_key_env": "SECRET"}
-    check_provider({"provider": "embedded"}, {*CACHE_SECTIONS, "Memory tier", "Files in S3"},
-                   mounts=f"      - {json.dumps({'path': '/s3', 'type': 's3fs', 's3': s3})}\n",
-                   environment={"SECRET": SECRET})
+    s3 = {
+        "bucket": "tree",
+        "region": "us-east-1",
+        "endpoint": minio,
+        "access_key_id": KEY,
+        "secret_access_key_env": "SECRET",
+    }
+    check_provider(
+        {"provider": "embedded"},
+        {*CACHE_SECTIONS, "Memory tier", "Files in S3"},
+        mounts=f"      - {json.dumps({'path': '/s3', 'type': 's3fs', 's3': s3})}\n",
+        environment={"SECRET": SECRET},
+    )
 
 
 @pytest.mark.integration
 def test_embedded_with_disks(tmp_path):
     (tmp_path / "disk").mkdir()
     disk = {"directories": [f"{tmp_path}/disk", "/proc/missing"], "min_free_bytes": 0}
-    check_provider({"provider": "embedded", "embedded": {"disk": disk}}, {"Health", "Cache disks"},
-                   MOONCAKE_DISK_SERIES)
+    check_provider(
+        {"provider": "embedded", "embedded": {"disk": disk}}, {"Health", "Cache disks"}, MOONCAKE_DISK_SERIES
+    )
 
 
 @pytest.mark.integration
 def test_redis(redis):
-    check_provider({"provider": "redis", "redis": {"endpoints": [redis.url]}},
-                   {*CACHE_SECTIONS, "Near cache", "Redis"})
+    check_provider({"provider": "redis", "redis": {"endpoints": [redis.url]}}, {*CACHE_SECTIONS, "Near cache", "Redis"})
 
 
 @pytest.mark.integration
@@ -173,4 +181,4 @@ def test_unusual_mount_paths_keep_the_page_valid():
         assert server.url, server.start_error
         page = server.request("GET", "/metrics")[2].decode()
     run([prometheus_tool("promtool"), "check", "metrics"], stdin=page)
-    assert set(re.findall(r'^ragfs_mount_up{mount="(.*)"}', page, re.MULTILINE)) >= {"/%FF", "/%FE", r'/\"\\é'}
+    assert set(re.findall(r'^ragfs_mount_up{mount="(.*)"}', page, re.MULTILINE)) >= {"/%FF", "/%FE", r"/\"\\é"}

@@ -19,8 +19,10 @@ from workers import run_script
 TOKEN = "operator-token-0123456789"
 OPERATOR = {"Authorization": f"Bearer {TOKEN}"}
 TENANT = {"Authorization": "Bearer tenant-token-0123456789"}
-ENVIRONMENT = {"TOKENS": f"{TOKEN} scopes=read,write,admin,metrics; tenant-token-0123456789 scopes=read",
-               "S3_SECRET": SECRET}
+ENVIRONMENT = {
+    "TOKENS": f"{TOKEN} scopes=read,write,admin,metrics; tenant-token-0123456789 scopes=read",
+    "S3_SECRET": SECRET,
+}
 ALERTS = {"mount": "RagfsMountDown", "provider": "RagfsCacheProviderDown", "disk": "RagfsCacheDiskFailed"}
 
 
@@ -58,8 +60,13 @@ class WatchedServer(Server):
         return [line for line in self.stderr().splitlines() if text in line]
 
     def doctor(self):
-        result = subprocess.run([BUILD / "ragfs", "-c", self.config, "--json", "doctor"], capture_output=True,
-                                env={**os.environ, **ENVIRONMENT}, timeout=100, check=False)
+        result = subprocess.run(
+            [BUILD / "ragfs", "-c", self.config, "--json", "doctor"],
+            capture_output=True,
+            env={**os.environ, **ENVIRONMENT},
+            timeout=100,
+            check=False,
+        )
         failures = [finding for finding in json.loads(result.stdout)["findings"] if not finding["ok"]]
         assert (result.returncode != 0) == bool(failures), result
         return failures
@@ -69,13 +76,24 @@ class WatchedServer(Server):
         scrapes = []
         assert wait_until(lambda: scrapes.append(self.samples()) or values.items() <= scrapes[-1].items()), scrapes[-1]
         # Deletes wait for a retry during a few seconds after a failed write. That value does not persist.
-        series = [{"series": name, "values": f"{value:f}+0x15"}
-                  for name, value in scrapes[-1].items() if not re.search("_bucket{|retry_pending", name)]
-        firing = {"expr": 'group by (alertname) (ALERTS{alertstate="firing"})', "eval_time": "15m",
-                  "exp_samples": [{"labels": f'{{alertname="{name}"}}', "value": 1} for name in alerts]}
-        (self.home / "rules_test.json").write_text(json.dumps({
-            "rule_files": [str(ROOT / "deploy/alerts.yml")],
-            "tests": [{"interval": "1m", "input_series": series, "promql_expr_test": [firing]}]}))
+        series = [
+            {"series": name, "values": f"{value:f}+0x15"}
+            for name, value in scrapes[-1].items()
+            if not re.search("_bucket{|retry_pending", name)
+        ]
+        firing = {
+            "expr": 'group by (alertname) (ALERTS{alertstate="firing"})',
+            "eval_time": "15m",
+            "exp_samples": [{"labels": f'{{alertname="{name}"}}', "value": 1} for name in alerts],
+        }
+        (self.home / "rules_test.json").write_text(
+            json.dumps(
+                {
+                    "rule_files": [str(ROOT / "deploy/alerts.yml")],
+                    "tests": [{"interval": "1m", "input_series": series, "promql_expr_test": [firing]}],
+                }
+            )
+        )
         run([prometheus_tool("promtool"), "test", "rules", self.home / "rules_test.json"])
 
 
@@ -129,11 +147,17 @@ def redis_cache(redis):
 @pytest.mark.integration
 def test_s3(tmp_path):
     with reserved_port() as port, minio_process(tmp_path, port) as minio:
-        s3 = {"bucket": "tree", "endpoint": f"http://127.0.0.1:{port}", "access_key_id": KEY,
-              "secret_access_key_env": "S3_SECRET", "attempts": 1}
+        s3 = {
+            "bucket": "tree",
+            "endpoint": f"http://127.0.0.1:{port}",
+            "access_key_id": KEY,
+            "secret_access_key_env": "S3_SECRET",
+            "attempts": 1,
+        }
         with WatchedServer([], mounts=f"      - {json.dumps({'path': '/s3', 'type': 's3fs', 's3': s3})}\n") as server:
-            expect_outage(server, "mount", "/s3", minio.stop, minio.start, mount="/s3", cause=f"127.0.0.1:{port}",
-                          hint="S3 store")
+            expect_outage(
+                server, "mount", "/s3", minio.stop, minio.start, mount="/s3", cause=f"127.0.0.1:{port}", hint="S3 store"
+            )
 
 
 @pytest.mark.integration
@@ -144,27 +168,52 @@ def test_database(backend, request):
         database.process.stop_signal = signal.SIGTERM  # a new data directory does not survive SIGKILL
     mount = {"path": "/db", "type": "sqlfs", "sql": database}
     with WatchedServer([], mounts=f"      - {json.dumps(mount)}\n") as server:
-        expect_outage(server, "mount", "/db", database.process.stop, database.process.start, mount="/db",
-                      cause=f"127.0.0.1:{database['port']}", hint="database server")
+        expect_outage(
+            server,
+            "mount",
+            "/db",
+            database.process.stop,
+            database.process.start,
+            mount="/db",
+            cause=f"127.0.0.1:{database['port']}",
+            hint="database server",
+        )
 
 
 @pytest.mark.integration
 def test_redis(redis):
     with WatchedServer(["/local"], cache=redis_cache(redis)) as server:
-        expect_outage(server, "provider", "redis", redis.kill, redis.start, mount="/local",
-                      cause=f"127.0.0.1:{redis.port}|circuit breaker", hint="Redis is running")
+        expect_outage(
+            server,
+            "provider",
+            "redis",
+            redis.kill,
+            redis.start,
+            mount="/local",
+            cause=f"127.0.0.1:{redis.port}|circuit breaker",
+            hint="Redis is running",
+        )
 
 
 @pytest.mark.integration
 def test_local_directory():
     with WatchedServer(["/local"]) as server:
+
         def replace_directory():
             server.data.mkdir()
             server.post("unmount", path="/local")
             server.post("mount", fstype="localfs", path="/local", config={"local_dir": str(server.data)})
 
-        expect_outage(server, "mount", "/local", lambda: shutil.rmtree(server.data), replace_directory, mount="/local",
-                      cause="was removed", hint="local_dir")
+        expect_outage(
+            server,
+            "mount",
+            "/local",
+            lambda: shutil.rmtree(server.data),
+            replace_directory,
+            mount="/local",
+            cause="was removed",
+            hint="local_dir",
+        )
 
 
 @pytest.mark.integration
@@ -174,6 +223,7 @@ def test_cache_disk():
         directory = str(disk.path)
         settings = {"directories": [directory], "capacity_bytes": "8MiB", "min_free_bytes": 0}
         with WatchedServer(["/local"], cache=json.dumps({"embedded": {"disk": settings}})) as server:
+
             def fail_disk():
                 disk.cut_power()
                 server.post("cache/warm", path="/local", load="subtree")  # writes to the disk
@@ -183,8 +233,16 @@ def test_cache_disk():
                 disk.restart()
                 server.post("disks/attach", directory=directory)
 
-            expect_outage(server, "disk", directory, fail_disk, replace_disk, mount="/local", cause="EIO|errno=5",
-                          hint="replace the disk")
+            expect_outage(
+                server,
+                "disk",
+                directory,
+                fail_disk,
+                replace_disk,
+                mount="/local",
+                cause="EIO|errno=5",
+                hint="replace the disk",
+            )
 
 
 def test_hanging_mount_does_not_hide_the_others(redis):

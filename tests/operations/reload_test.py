@@ -35,8 +35,11 @@ def call(connection, token: str, target: str = STAT, method: str = "GET") -> tup
 def begin_upload(server, token: str, path: str):
     """Returns a socket whose request has been authorized, and lacks its body of one byte."""
     sock = server.socket()
-    sock.sendall(f"PUT /api/v1/files?path={path} HTTP/1.1\r\nAuthorization: Bearer {token}\r\n".encode() + HOST +
-                 b"Content-Length: 1\r\nExpect: 100-continue\r\nConnection: close\r\n\r\n")
+    sock.sendall(
+        f"PUT /api/v1/files?path={path} HTTP/1.1\r\nAuthorization: Bearer {token}\r\n".encode()
+        + HOST
+        + b"Content-Length: 1\r\nExpect: 100-continue\r\nConnection: close\r\n\r\n"
+    )
     assert sock.recv(100).startswith(b"HTTP/1.1 100")
     return sock
 
@@ -47,8 +50,10 @@ def test_a_revoked_token_loses_its_connections_and_handles(tmp_path):
     with ReloadableServer(f"tokens_file: {tokens}\nstall_timeout_ms: 600000") as server:
         (server.data / "f").write_text("contents")
         connection = server.connection()
-        opened = {token: call(connection, token, "/api/v1/handles/open?path=/local/f&lease=3000", "POST")[1]
-                  for token in (ALICE, BOB)}
+        opened = {
+            token: call(connection, token, "/api/v1/handles/open?path=/local/f&lease=3000", "POST")[1]
+            for token in (ALICE, BOB)
+        }
         handle = {token: f"/api/v1/handles/{json.loads(body)['handle_id']}" for token, body in opened.items()}
         upload = {token: begin_upload(server, token, f"/local/{token[:3]}") for token in (ALICE, BOB)}
 
@@ -76,8 +81,10 @@ def test_no_request_fails_while_certificates_and_tokens_change(tmp_path):
     certificate, key = make_certificate(tmp_path / "server")
     tokens = tmp_path / "tokens"
     tokens.write_text(tokens_text(ALICE))
-    settings = (f"tokens_file: {tokens}\ntls_certificate_file: {certificate}\ntls_key_file: {key}\n"
-                f"access_log: {tmp_path}/access")
+    settings = (
+        f"tokens_file: {tokens}\ntls_certificate_file: {certificate}\ntls_key_file: {key}\n"
+        f"access_log: {tmp_path}/access"
+    )
     done = threading.Event()
     statuses = []
 
@@ -126,14 +133,15 @@ def test_an_invalid_file_keeps_all_old_settings(tmp_path):
         tokens.write_text(tokens_text(BOB))
         config = server.config.read_text()
         for file, text, reason in (
-                (server.config, config + "servre: {}\n", "servre"),
-                (server.config, "", "empty"),
-                (server.config, config.replace("server:\n", "server:\n  access_log: none/x\n"), "server.access_log"),
-                (server.config, config.replace(str(log), f"{tmp_path}/none/x"), "log.file"),
-                (tokens, tokens_text(BOB, "short"), "line 2"),
-                (tokens, "", "contains no token"),
-                (certificate, "", "server.tls_certificate_file"),
-                (key, other_key.read_text(), "server.tls_key_file")):
+            (server.config, config + "servre: {}\n", "servre"),
+            (server.config, "", "empty"),
+            (server.config, config.replace("server:\n", "server:\n  access_log: none/x\n"), "server.access_log"),
+            (server.config, config.replace(str(log), f"{tmp_path}/none/x"), "log.file"),
+            (tokens, tokens_text(BOB, "short"), "line 2"),
+            (tokens, "", "contains no token"),
+            (certificate, "", "server.tls_certificate_file"),
+            (key, other_key.read_text(), "server.tls_key_file"),
+        ):
             valid = file.read_text()
             file.write_text(text)
             log.unlink()  # the log is reopened in any case
@@ -142,10 +150,14 @@ def test_an_invalid_file_keeps_all_old_settings(tmp_path):
             file.write_text(valid)
             connection = server.connection(ssl.create_default_context(cafile=certificate))
             assert [call(connection, token, "/api/v1/files?path=/local/f", "PUT")[0] for token in (ALICE, BOB)] == [
-                200, 401]
+                200,
+                401,
+            ]
         assert '"message":"action=reloaded changed=log.format,server.read_only"}' in server.reload(log)
         assert [call(connection, token, "/api/v1/files?path=/local/f", "PUT")[0] for token in (ALICE, BOB)] == [
-            401, 403]
+            401,
+            403,
+        ]
 
 
 def test_each_changed_setting_is_applied_or_named(tmp_path):
@@ -161,8 +173,10 @@ def test_each_changed_setting_is_applied_or_named(tmp_path):
         for changed in ("server.allow_local_mounts", "none"):
             lines = server.reload()
             assert f"action=reloaded changed={changed}\n" in lines
-            assert ("warn action=restart_needed keys=storage.agfs.mounts[1].cache,storage.agfs.cache."
-                    "max_file_size_bytes,server.tokens_file,server.worker_threads ") in lines
+            assert (
+                "warn action=restart_needed keys=storage.agfs.mounts[1].cache,storage.agfs.cache."
+                "max_file_size_bytes,server.tokens_file,server.worker_threads "
+            ) in lines
         assert server.request("GET", STAT)[0] == 401, "a reload never turns authentication off"
         assert server.json("POST", "/api/v1/mount", mount, bearer(ALICE))[0] == 200
 
@@ -198,16 +212,23 @@ def test_sighup_during_the_start_and_the_shutdown(tmp_path):
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("target, body", [("PUT /api/v1/files?path=/local/f", b"new"),
-                                          ("PUT /api/v1/files?path=/local/f", bytes(2 << 20)),
-                                          ("POST /api/v1/rename?path=/local/f", b'{"newPath": "/local/g"}'),
-                                          ("POST /api/v1/unmount", b'{"path": "/local"}')],
-                         ids=["write", "spooled", "rename", "unmount"])
+@pytest.mark.parametrize(
+    "target, body",
+    [
+        ("PUT /api/v1/files?path=/local/f", b"new"),
+        ("PUT /api/v1/files?path=/local/f", bytes(2 << 20)),
+        ("POST /api/v1/rename?path=/local/f", b'{"newPath": "/local/g"}'),
+        ("POST /api/v1/unmount", b'{"path": "/local"}'),
+    ],
+    ids=["write", "spooled", "rename", "unmount"],
+)
 def test_read_only_applies_to_a_request_whose_body_is_arriving(target, body):
     with ReloadableServer("read_only: false\nmax_request_body_bytes: 1048576") as server, server.socket() as client:
         assert server.write("/local/f", "old")
-        client.sendall(f"{target} HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\n"
-                       f"Content-Length: {len(body)}\r\n\r\n".encode())
+        client.sendall(
+            f"{target} HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\n"
+            f"Content-Length: {len(body)}\r\n\r\n".encode()
+        )
         assert client.recv(1000).startswith(b"HTTP/1.1 100")
         server.edit("read_only: false", "read_only: true")
         server.reload()

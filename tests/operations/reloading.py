@@ -78,9 +78,14 @@ class Module:
 @contextlib.contextmanager
 def python_module(config: str = "", stderr=None, **environment: str):
     """`config` is the text of the RAGFS_CONFIG file."""
-    with subprocess.Popen([sys.executable, "-c", MODULE_PROGRAM], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
-                          stderr=stderr, text=True,
-                          env={**os.environ, **worker_env(config=config), **environment}) as process:
+    with subprocess.Popen(
+        [sys.executable, "-c", MODULE_PROGRAM],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        stderr=stderr,
+        text=True,
+        env={**os.environ, **worker_env(config=config), **environment},
+    ) as process:
         try:
             yield Module(process)
         finally:
@@ -101,6 +106,24 @@ def replace_file(file: Path, text: str) -> None:
 def make_certificate(stem: Path) -> tuple[Path, Path]:
     """Creates or replaces a self-signed certificate for 127.0.0.1. Returns its file and that of its key."""
     certificate, key = stem.with_suffix(".crt"), stem.with_suffix(".key")
-    run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj",
-         f"/CN={stem.name}", "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", key, "-out", certificate])
+    run(
+        [
+            "openssl",
+            "req",
+            "-x509",
+            "-newkey",
+            "ec",
+            "-pkeyopt",
+            "ec_paramgen_curve:P-256",
+            "-nodes",
+            "-subj",
+            f"/CN={stem.name}",
+            "-addext",
+            "subjectAltName=IP:127.0.0.1",
+            "-keyout",
+            key,
+            "-out",
+            certificate,
+        ]
+    )
     return certificate, key

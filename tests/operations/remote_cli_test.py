@@ -22,8 +22,7 @@ NEGATIVE, PERMISSION, IO, NO_PROCESS, TIMEOUT = 1, 4, 5, 6, 7
 # The tests count hits, so no fill may time out, and no late prefetch may restore an entry.
 EXACT = "operation_timeout_ms: 20000, prefetch: {enabled: false}"
 MEMORY = f"{{{EXACT}}}"
-DISK = ("{embedded: {disk: {directories: [disk], capacity_bytes: 8MiB, min_free_bytes: 0}}, "
-        f"{EXACT}}}")
+DISK = f"{{embedded: {{disk: {{directories: [disk], capacity_bytes: 8MiB, min_free_bytes: 0}}}}, {EXACT}}}"
 MODULE_CACHE = f"{EMBEDDED}      operation_timeout_ms: 20000\n"
 EDITED = "THE SECRET OF ACME"
 # Evaluates each line of standard input, and prints the result.
@@ -45,8 +44,15 @@ for line in sys.stdin:
 
 
 def ragfs(*arguments, **environment) -> subprocess.CompletedProcess:
-    return subprocess.run([BUILD / "ragfs", *arguments], env={**os.environ, **environment}, stdin=subprocess.DEVNULL,
-                          capture_output=True, text=True, timeout=120, check=False)
+    return subprocess.run(
+        [BUILD / "ragfs", *arguments],
+        env={**os.environ, **environment},
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        timeout=120,
+        check=False,
+    )
 
 
 def replies(*arguments, code=0, **environment) -> list[dict]:
@@ -79,8 +85,15 @@ def read(server: Server, path: str, headers=None) -> str:
 @contextlib.contextmanager
 def python_module(config: str = MODULE_CACHE):
     """Yields the process, with the function `run`, which evaluates an expression in it."""
-    with subprocess.Popen([sys.executable, "-c", MODULE], env={**os.environ, **worker_env(config=config)},
-                          stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1) as process:
+    with subprocess.Popen(
+        [sys.executable, "-c", MODULE],
+        env={**os.environ, **worker_env(config=config)},
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        text=True,
+        bufsize=1,
+    ) as process:
+
         def run(expression: str) -> str:
             process.stdin.write(f"{expression}\n")
             line = process.stdout.readline()
@@ -143,10 +156,14 @@ def test_cache_commands_reach_the_server_of_a_directory(tmp_path):
 
 def test_purge_and_disk_commands_need_no_downtime():
     with Server(before=make_tree, cache=DISK) as server:
+
         def is_on_disk(account: str) -> bool:
             with contextlib.suppress(FileNotFoundError):
-                return any(f"secret of {account}".encode() in file.read_bytes()
-                           for file in (server.home / "disk").rglob("*") if file.is_file())
+                return any(
+                    f"secret of {account}".encode() in file.read_bytes()
+                    for file in (server.home / "disk").rglob("*")
+                    if file.is_file()
+                )
 
         tree = ("--root", server.data)
         for account in ("acme", "other"):
@@ -160,7 +177,9 @@ def test_purge_and_disk_commands_need_no_downtime():
         assert (disk["directory"], disk["state"]) == (str(server.home / "disk"), "serving")
         assert reply(*tree, "disk", "drain", disk["directory"])["can_unmount"]
         assert [(tier["kind"], tier["state"]) for tier in reply(*tree, "stats")["tiers"]] == [
-            ("memory", "serving"), ("disk", "drained")]
+            ("memory", "serving"),
+            ("disk", "drained"),
+        ]
         # Only the running process knows that the disk is drained, because --root names no disk.
         assert f"process {server.process.pid}: cache disk {disk['directory']}: warning" in ragfs(*tree, "doctor").stdout
         assert reply(*tree, "disk", "attach", disk["directory"])["state"] == "serving"
@@ -169,9 +188,15 @@ def test_purge_and_disk_commands_need_no_downtime():
 
 def test_doctor_leaves_the_cache_to_the_server(tmp_path, redis):
     make_tree(tmp_path)
-    agfs = {"mounts": [{"path": "/", "type": "localfs", "local_dir": str(tmp_path / "data"), "revalidate_ms": 1000}],
-            "cache": {"provider": "redis", "namespace": "n", "operation_timeout_ms": 20_000,
-                      "redis": {"endpoints": [redis.url]}}}
+    agfs = {
+        "mounts": [{"path": "/", "type": "localfs", "local_dir": str(tmp_path / "data"), "revalidate_ms": 1000}],
+        "cache": {
+            "provider": "redis",
+            "namespace": "n",
+            "operation_timeout_ms": 20_000,
+            "redis": {"endpoints": [redis.url]},
+        },
+    }
     config = "storage: " + json.dumps({"agfs": agfs})
     (tmp_path / "ragfs.yaml").write_text(config)
     tree = ("-c", tmp_path / "ragfs.yaml")
@@ -242,8 +267,12 @@ def test_several_processes_are_each_reported(tmp_path):
     make_tree(tmp_path)
     tree = ("--root", tmp_path / "data")
     shared = f"{MODULE_CACHE}      shared: true\n"
-    with python_module(shared) as first, python_module(shared) as second, python_module(NO_CACHE) as uncached, \
-            python_module() as unrelated:
+    with (
+        python_module(shared) as first,
+        python_module(shared) as second,
+        python_module(NO_CACHE) as uncached,
+        python_module() as unrelated,
+    ):
         for module, path in ((first, "/local"), (second, "/elsewhere"), (uncached, "/local")):
             mount(module, tmp_path / "data", path)
             module.run(f"client.read('{path}/acme/f')")
@@ -251,7 +280,10 @@ def test_several_processes_are_each_reported(tmp_path):
         unrelated.send_signal(signal.SIGSTOP)
         os.waitpid(unrelated.pid, os.WUNTRACED)
         assert {each["process"]["pid"] for each in replies(*tree, "cache", "stats")} == {
-            first.pid, second.pid, uncached.pid}
+            first.pid,
+            second.pid,
+            uncached.pid,
+        }
         purged = ragfs(*tree, "cache", "purge", "--account", "acme")
         assert purged.returncode == 0 and purged.stdout.count("1 object of acme erased") == 2, purged.stdout
         assert f"skipped process {uncached.pid}" in purged.stderr
@@ -271,6 +303,7 @@ def test_server_option_needs_a_token_with_the_scope():
     tokens = {scope: f"{scope}-token-0123456789" for scope in ("read", "metrics", "admin")}
     lines = ";".join(f"{token} scopes={scope}" for scope, token in tokens.items())
     with Server("tokens_env: TOKENS", before=make_tree, cache=MEMORY, environment={"TOKENS": lines}) as server:
+
         def remote(scope: str) -> dict:
             return {"RAGFS_SERVER": server.url, "RAGFS_TOKEN": tokens[scope], "XDG_RUNTIME_DIR": ""}
 
@@ -331,16 +364,25 @@ def test_other_users_and_read_only_file_systems(tmp_path, monkeypatch):
         [path] = registry().glob("*.sock")
         registry().chmod(0o755)
         path.chmod(0o666)
-        client = ("import socket, sys; s = socket.socket(socket.AF_UNIX); s.connect(sys.argv[1]); print('connected')\n"
-                  """s.sendall(b'{"operation": "cache/off", "arguments": {}}\\n'); print(s.recv(999))""")
-        result = subprocess.run([sys.executable, "-I", "-c", client, path.name], user=65534, capture_output=True,
-                                text=True, timeout=60, check=False)
+        client = (
+            "import socket, sys; s = socket.socket(socket.AF_UNIX); s.connect(sys.argv[1]); print('connected')\n"
+            """s.sendall(b'{"operation": "cache/off", "arguments": {}}\\n'); print(s.recv(999))"""
+        )
+        result = subprocess.run(
+            [sys.executable, "-I", "-c", client, path.name],
+            user=65534,
+            capture_output=True,
+            text=True,
+            timeout=60,
+            check=False,
+        )
         assert "connected" in result.stdout and "result" not in result.stdout, result.stderr
         assert reply("-c", server.config, "cache", "stats")["on"]
 
     # A server without any writable directory for the socket still runs.
-    script = ('for d in /tmp /dev/shm /run; do mount --rbind $d $d && mount -o remount,bind,ro $d || exit; done; '
-              'exec "$@"')
+    script = (
+        'for d in /tmp /dev/shm /run; do mount --rbind $d $d && mount -o remount,bind,ro $d || exit; done; exec "$@"'
+    )
     with Server(prefix=["unshare", "-m", "sh", "-c", script, "sh"], environment={"XDG_RUNTIME_DIR": ""}) as server:
         assert server.request("GET", "/api/v1/status")[0] == 200, server.start_error
         assert "no control socket" in server.stderr() and "set XDG_RUNTIME_DIR" in server.stderr()

@@ -22,13 +22,22 @@ def test_options_become_settings(tmp_path, monkeypatch):
 
     check("s3://bucket/a//b@c/", "s3", bucket="bucket", prefix="a/b@c")
     check(f"sqlite://{tmp_path}/a.db", "sql", backend="sqlite", db_path=f"{tmp_path}/a.db")
-    check("postgres://me%40home:p@ss/w?#rd@[::1]:5433/my%20db?sslmode=verify-full&sslrootcert=/ca.pem", "sql",
-          backend="postgresql", user="me@home", host="::1", port=5433, database="my db", tls="verify",
-          ca_file="/ca.pem")
+    check(
+        "postgres://me%40home:p@ss/w?#rd@[::1]:5433/my%20db?sslmode=verify-full&sslrootcert=/ca.pem",
+        "sql",
+        backend="postgresql",
+        user="me@home",
+        host="::1",
+        port=5433,
+        database="my db",
+        tls="verify",
+        ca_file="/ca.pem",
+    )
     for name, value in (("USER", "env"), ("DATABASE", "other"), ("SSLMODE", "require")):
         monkeypatch.setenv(f"PG{name}", value)
-    check("postgresql:///db?host=/run/postgresql", "sql", user="env", host="/run/postgresql", database="db",
-          tls="require")
+    check(
+        "postgresql:///db?host=/run/postgresql", "sql", user="env", host="/run/postgresql", database="db", tls="require"
+    )
     check("mariadb://u@h/db", "sql", backend="mariadb", host="h", port=0, tls="prefer")
     assert settings("--root", tmp_path, "--cache-size", "2G")["cache"]["embedded"]["dram_bytes"] == 2048 * MIB
     embedded = settings("--root", "s3://b", "--cache-size", "8MiB", "--cache-dir", tmp_path / "c")["cache"]["embedded"]
@@ -41,23 +50,35 @@ def test_options_become_settings(tmp_path, monkeypatch):
 def test_conflicts_and_mistakes_are_errors_without_the_password(tmp_path):
     (tmp_path / "ragfs.yaml").write_text("storage: {agfs: {mounts: [{path: /, type: memfs}]}}")
     for line, message in {
-        "--cache redis://:hunter2@h ls": "--root", "--cache-size 1GiB -c ragfs.yaml ls": "--root",
-        "--cache-dir c ls": "--root", "--root s3://b -c ragfs.yaml ls": "not both",
+        "--cache redis://:hunter2@h ls": "--root",
+        "--cache-size 1GiB -c ragfs.yaml ls": "--root",
+        "--cache-dir c ls": "--root",
+        "--root s3://b -c ragfs.yaml ls": "not both",
         "--root . --cache redis://h --cache-size 1GiB ls": "Redis",
         "--root . --cache redis://h --cache-dir c ls": "Redis",
-        "--root . --cache-dir c ls": "inside the tree", "--root . --cache-size 1024 ls": "1 MiB",
-        "--root . --cache-size much ls": "--cache-size", "--root s3://b --cache-dir ragfs.yaml ls": "--cache-dir",
+        "--root . --cache-dir c ls": "inside the tree",
+        "--root . --cache-size 1024 ls": "1 MiB",
+        "--root . --cache-size much ls": "--cache-size",
+        "--root s3://b --cache-dir ragfs.yaml ls": "--cache-dir",
         "--root . --cache memcached://u:hunter2@h ls": "redis://",
         "--root . --cache redis://:hunter2@h/x ls": "redis://",
-        "--root . --cache u:hunter2@h ls": "URL", "--root ftp://u:hunter2@h ls": "unknown scheme",
-        "--root s3://KEY:hunter2/x@b ls": "AWS_ACCESS_KEY_ID", "--root s3:// ls": "BUCKET", "--root sqlite: ls": "FILE",
-        "--root postgres://u:hunter2 ls": "port", "--root postgres://u:hunter2?a=b@h/db ls": "unknown parameter",
-        "--root postgres://u:hunter2%@h/db ls": "%25", "--root mysql://u:hunter2@h ls": "database",
+        "--root . --cache u:hunter2@h ls": "URL",
+        "--root ftp://u:hunter2@h ls": "unknown scheme",
+        "--root s3://KEY:hunter2/x@b ls": "AWS_ACCESS_KEY_ID",
+        "--root s3:// ls": "BUCKET",
+        "--root sqlite: ls": "FILE",
+        "--root postgres://u:hunter2 ls": "port",
+        "--root postgres://u:hunter2?a=b@h/db ls": "unknown parameter",
+        "--root postgres://u:hunter2%@h/db ls": "%25",
+        "--root mysql://u:hunter2@h ls": "database",
         "--root mysql://u:hunter2@h/db?sslmode=maybe ls": "sslmode",
         "--root postgres:/u:hunter2@h/db ls": "No such file",
-        "--root mysql://u:x@h/db?password=hunter2 ls": "twice", "--rot=postgres://u:hunter2@h/db ls": "--root",
-        "postgres://h/db?password=hunter2 ls": "postgres://", "-c postgres://u:hunter2@h/db ls": "--root",
-        "--root . export / postgres://u:hunter2@h/db": "--root", "config check postgres://u:hunter2@h/db": "--root",
+        "--root mysql://u:x@h/db?password=hunter2 ls": "twice",
+        "--rot=postgres://u:hunter2@h/db ls": "--root",
+        "postgres://h/db?password=hunter2 ls": "postgres://",
+        "-c postgres://u:hunter2@h/db ls": "--root",
+        "--root . export / postgres://u:hunter2@h/db": "--root",
+        "config check postgres://u:hunter2@h/db": "--root",
     }.items():
         result = ragfs(*line.split(), cwd=tmp_path, code=USAGE)
         assert message in result.stderr and "hunter2" not in result.stdout + result.stderr, (line, result.stderr)
@@ -101,6 +122,7 @@ def test_server_caches_in_redis_and_hides_its_password(tmp_path, redis):
     tree = make_tree(tmp_path / "tree", {"f": b"content"})
     url = f"redis://:hunter2%2F@@127.0.0.1:{redis.port}/2"
     with open(tmp_path / "log", "wb") as log, serving("--root", tree, "--cache", url, stderr=log) as (server, request):
+
         def is_cached():
             assert request("/api/v1/files?path=/f") == "content"
             return ":file:" in redis.cli("-n", "2", "keys", "*")
@@ -115,11 +137,44 @@ def test_server_caches_in_redis_and_hides_its_password(tmp_path, redis):
 
 def test_redis_with_tls(tmp_path, monkeypatch):
     key, certificate = tmp_path / "key.pem", tmp_path / "certificate.pem"
-    run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-subj",
-         "/CN=localhost", "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", key, "-out", certificate])
+    run(
+        [
+            "openssl",
+            "req",
+            "-x509",
+            "-newkey",
+            "ec",
+            "-pkeyopt",
+            "ec_paramgen_curve:prime256v1",
+            "-nodes",
+            "-subj",
+            "/CN=localhost",
+            "-addext",
+            "subjectAltName=IP:127.0.0.1",
+            "-keyout",
+            key,
+            "-out",
+            certificate,
+        ]
+    )
     with reserved_port() as port:
-        command = ["redis-server", "--port", "0", "--bind", "127.0.0.1", "--tls-port", str(port), "--tls-cert-file",
-                   certificate, "--tls-key-file", key, "--tls-auth-clients", "no", "--save", ""]
+        command = [
+            "redis-server",
+            "--port",
+            "0",
+            "--bind",
+            "127.0.0.1",
+            "--tls-port",
+            str(port),
+            "--tls-cert-file",
+            certificate,
+            "--tls-key-file",
+            key,
+            "--tls-auth-clients",
+            "no",
+            "--save",
+            "",
+        ]
         options = ("--root", make_tree(tmp_path / "tree", {}), "--cache", f"rediss://127.0.0.1:{port}", "doctor")
         with subprocess.Popen(command, cwd=tmp_path, stdout=subprocess.DEVNULL) as server:
             try:

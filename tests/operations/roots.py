@@ -17,8 +17,15 @@ USAGE, PERMISSION, CONFLICT = 2, 4, 8  # exit codes
 
 def ragfs(*arguments, code: int | None = 0, prefix=(), **options) -> subprocess.CompletedProcess:
     """`code` is the expected exit code, or None for any."""
-    result = subprocess.run([*prefix, BUILD / "ragfs", *arguments], capture_output=True, text=True,
-                            errors="backslashreplace", timeout=300, check=False, **options)
+    result = subprocess.run(
+        [*prefix, BUILD / "ragfs", *arguments],
+        capture_output=True,
+        text=True,
+        errors="backslashreplace",
+        timeout=300,
+        check=False,
+        **options,
+    )
     assert code in (None, result.returncode), (arguments, result.returncode, result.stdout, result.stderr)
     return result
 

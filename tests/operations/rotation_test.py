@@ -26,15 +26,40 @@ def test_redis_password_and_certificates(redis, tmp_path):
         client_certificate, _ = make_certificate(tmp_path / "client")
         replace_file(password, name + "\n")
         redis.require_password(name)
-        assert redis.cli("CONFIG", "SET", "tls-cert-file", str(server_certificate), "tls-key-file", str(server_key),
-                         "tls-ca-cert-file", str(client_certificate), "tls-port", str(port)) == "OK"
+        assert (
+            redis.cli(
+                "CONFIG",
+                "SET",
+                "tls-cert-file",
+                str(server_certificate),
+                "tls-key-file",
+                str(server_key),
+                "tls-ca-cert-file",
+                str(client_certificate),
+                "tls-port",
+                str(port),
+            )
+            == "OK"
+        )
         redis.cli("CLIENT", "KILL", "TYPE", "normal")
 
     def cache(namespace: str) -> str:
-        return json.dumps({"enabled": True, "provider": "redis", "operation_timeout_ms": 10000, "redis": {
-            "endpoints": [f"rediss://127.0.0.1:{port}"], "key_prefix": namespace, "connect_timeout_ms": 10000,
-            "password_file": str(password), "tls_ca_file": f"{tmp_path}/redis.crt",
-            "tls_cert_file": f"{tmp_path}/client.crt", "tls_key_file": f"{tmp_path}/client.key"}})
+        return json.dumps(
+            {
+                "enabled": True,
+                "provider": "redis",
+                "operation_timeout_ms": 10000,
+                "redis": {
+                    "endpoints": [f"rediss://127.0.0.1:{port}"],
+                    "key_prefix": namespace,
+                    "connect_timeout_ms": 10000,
+                    "password_file": str(password),
+                    "tls_ca_file": f"{tmp_path}/redis.crt",
+                    "tls_cert_file": f"{tmp_path}/client.crt",
+                    "tls_key_file": f"{tmp_path}/client.key",
+                },
+            }
+        )
 
     def stores_in_redis(client, namespace: str, name: str) -> bool:
         assert client.write(f"/local/{name}", name) and client.read(f"/local/{name}") == name
@@ -44,8 +69,9 @@ def test_redis_password_and_certificates(redis, tmp_path):
         port = stack.enter_context(reserved_port())
         rotate("first")
         server = stack.enter_context(ReloadableServer(cache=cache("server")))
-        module = stack.enter_context(python_module(f"storage: {{agfs: {{cache: {cache('module')}}}}}",
-                                                   XDG_STATE_HOME=f"{tmp_path}/state"))
+        module = stack.enter_context(
+            python_module(f"storage: {{agfs: {{cache: {cache('module')}}}}}", XDG_STATE_HOME=f"{tmp_path}/state")
+        )
         (tmp_path / "data").mkdir()
         module.mount("localfs", "/local", {"local_dir": f"{tmp_path}/data"})
 
@@ -69,8 +95,19 @@ def test_redis_password_and_certificates(redis, tmp_path):
 @pytest.mark.integration
 def test_postgresql_password(postgresql, tmp_path):
     def execute(*statements: str) -> None:
-        run([max(Path("/usr/lib/postgresql").glob("*/bin")) / "psql", "-h", "127.0.0.1", "-p", str(postgresql["port"]),
-             "-U", "ragfs", "postgres", *(f"--command={statement}" for statement in statements)])
+        run(
+            [
+                max(Path("/usr/lib/postgresql").glob("*/bin")) / "psql",
+                "-h",
+                "127.0.0.1",
+                "-p",
+                str(postgresql["port"]),
+                "-U",
+                "ragfs",
+                "postgres",
+                *(f"--command={statement}" for statement in statements),
+            ]
+        )
 
     (tmp_path / "data/pg_hba.conf").write_text("host all ragfs all trust\nhost all app all scram-sha-256\n")
     execute("CREATE ROLE app LOGIN SUPERUSER PASSWORD 'first'", "SELECT pg_reload_conf()")
@@ -79,8 +116,10 @@ def test_postgresql_password(postgresql, tmp_path):
     sql = json.dumps({**postgresql, "user": "app", "password_file": str(password)})
     with ReloadableServer(mounts=f"      - {{path: /db, type: sqlfs, sql: {sql}}}\n") as server:
         assert server.write("/db/f", "one")
-        execute("ALTER ROLE app PASSWORD 'second'",
-                "SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE usename = 'app'")
+        execute(
+            "ALTER ROLE app PASSWORD 'second'",
+            "SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE usename = 'app'",
+        )
         assert wait_until(lambda: not server.write("/db/f", "two") and "authentication failed" in server.stderr())
         replace_file(password, "second")
         assert wait_until(lambda: server.write("/db/f", "three")), server.stderr()
@@ -93,16 +132,32 @@ def test_s3_secret_key_and_credentials_file(tmp_path):
     def store_with(secret: str):
         replace_file(tmp_path / "secret", secret)
         replace_file(tmp_path / "credentials", f"[default]\naws_access_key_id=user\naws_secret_access_key={secret}\n")
-        return serving(["env", "-i", f"HOME={tmp_path}", "MINIO_ROOT_USER=user", f"MINIO_ROOT_PASSWORD={secret}",
-                        "MINIO_BROWSER=off", "MINIO_UPDATE=off", "MINIO_CI_CD=on", installed_tool("servers/bin/minio"),
-                        "server", f"--address=127.0.0.1:{port}", tmp_path / "data"], port, "/minio/health/cluster")
+        return serving(
+            [
+                "env",
+                "-i",
+                f"HOME={tmp_path}",
+                "MINIO_ROOT_USER=user",
+                f"MINIO_ROOT_PASSWORD={secret}",
+                "MINIO_BROWSER=off",
+                "MINIO_UPDATE=off",
+                "MINIO_CI_CD=on",
+                installed_tool("servers/bin/minio"),
+                "server",
+                f"--address=127.0.0.1:{port}",
+                tmp_path / "data",
+            ],
+            port,
+            "/minio/health/cluster",
+        )
 
     with contextlib.ExitStack() as stack:
         port = stack.enter_context(reserved_port())
         bucket = {"bucket": "tree", "endpoint": f"http://127.0.0.1:{port}"}
         with store_with("first-secret"):
-            s3 = json.dumps({**bucket, "prefix": "a", "access_key_id": "user",
-                             "secret_access_key_file": f"{tmp_path}/secret"})
+            s3 = json.dumps(
+                {**bucket, "prefix": "a", "access_key_id": "user", "secret_access_key_file": f"{tmp_path}/secret"}
+            )
             server = stack.enter_context(ReloadableServer(mounts=f"      - {{path: /s3, type: s3fs, s3: {s3}}}\n"))
             module = stack.enter_context(python_module(AWS_SHARED_CREDENTIALS_FILE=f"{tmp_path}/credentials"))
             module.mount("s3fs", "/s3", {**bucket, "prefix": "b"})
@@ -122,11 +177,14 @@ def test_root_keys_can_be_added_but_never_removed(tmp_path):
         """Reads a file in a new process, which has only the given keys."""
         (tmp_path / "other-keys").write_text(key_text)
         (tmp_path / "other.yaml").write_text(server.config.read_text().replace(str(keys), "other-keys"))
-        return subprocess.run([BUILD / "ragfs", "-c", tmp_path / "other.yaml", "cat", path], capture_output=True,
-                              text=True, check=False)
+        return subprocess.run(
+            [BUILD / "ragfs", "-c", tmp_path / "other.yaml", "cat", path], capture_output=True, text=True, check=False
+        )
 
-    with (ReloadableServer(cache=f"{{enabled: false}}\n    {encryption}") as server,
-          python_module(f"storage: {{agfs: {{{encryption}}}}}\nlog: {{file: {log}}}") as module):
+    with (
+        ReloadableServer(cache=f"{{enabled: false}}\n    {encryption}") as server,
+        python_module(f"storage: {{agfs: {{{encryption}}}}}\nlog: {{file: {log}}}") as module,
+    ):
         module.mount("localfs", "/local", {"local_dir": str(server.data)})
         assert server.write("/local/one", "1")
 

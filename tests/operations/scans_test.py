@@ -16,8 +16,11 @@ from support import BUILD, run, wait_until
 
 pytestmark = pytest.mark.integration
 
-FILES = {f"{top}/d{i}/{name}": os.urandom(4096).hex().encode() for i in range(10)
-         for top, name in (("a", ".abstract.md"), ("a-b", "0"), ("a@b", "x+y.md"), ("\u4e2d", "\u6587"))}
+FILES = {
+    f"{top}/d{i}/{name}": os.urandom(4096).hex().encode()
+    for i in range(10)
+    for top, name in (("a", ".abstract.md"), ("a-b", "0"), ("a@b", "x+y.md"), ("\u4e2d", "\u6587"))
+}
 
 
 @pytest.fixture

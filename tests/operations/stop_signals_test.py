@@ -39,10 +39,12 @@ def test_no_temporary_file_stays(tmp_path):
     def temporary_files():
         return [name for name in os.listdir(target) if name.startswith(".ragfs-tmp-")]
 
-    for arguments, number in ((["--root", target, "write", "/big", "--from", source / "big"], signal.SIGINT),
-                              (["--root", tmp_path, "cp", "/source/big", "/target/big"], signal.SIGTERM),
-                              (["--root", target, "import", source], signal.SIGHUP),
-                              (["--root", source, "export", "/", target], signal.SIGINT)):
+    for arguments, number in (
+        (["--root", target, "write", "/big", "--from", source / "big"], signal.SIGINT),
+        (["--root", tmp_path, "cp", "/source/big", "/target/big"], signal.SIGTERM),
+        (["--root", target, "import", source], signal.SIGHUP),
+        (["--root", source, "export", "/", target], signal.SIGINT),
+    ):
         if can_clone and arguments[2] == "cp":
             continue  # it would finish at once
         errors = stop(arguments, temporary_files, number)

@@ -207,13 +207,21 @@ def test_upgrade_and_rollback_keep_the_files_and_the_cache_disk(old, serve, stor
 
 
 def test_python_module_keeps_the_bucket_and_the_cache_disk(old, proxy, tmp_path):
-    cache = {"embedded": {"disk": {"directories": [str(make_tree(tmp_path / "disk", {}))]}},
-             "operation_timeout_ms": 5000}
+    cache = {
+        "embedded": {"disk": {"directories": [str(make_tree(tmp_path / "disk", {}))]}},
+        "operation_timeout_ms": 5000,
+    }
     mount = {"bucket": "tree", "prefix": "team", "endpoint": f"http://127.0.0.1:{proxy.port}"}
     for start, module in enumerate([old.parent, OURS] * 2):
         proxy.requests.clear()
-        run_python("-c", USE_MODULE, str(start), json.dumps(mount), module=module,
-                   config="storage: " + json.dumps({"agfs": {"cache": cache}}))
+        run_python(
+            "-c",
+            USE_MODULE,
+            str(start),
+            json.dumps(mount),
+            module=module,
+            config="storage: " + json.dumps({"agfs": {"cache": cache}}),
+        )
         downloads = [path for method, path, _ in list(proxy.requests) if method == "GET" and path.endswith(".bin")]
         assert start == 0 or downloads == []
 
@@ -252,10 +260,13 @@ def test_an_sqlite_queue_keeps_its_messages(old, serve, tmp_path):
 
 def defaults(program: Path) -> dict[str, str]:
     """Maps the full name of each setting to its default, as YAML."""
-    return {f"{section}.{key}": default.strip(" `")
-            for section, table in re.findall(r"^### `(\S+)`(.*?)(?=^### |\Z)", run([program, "config", "keys"]),
-                                             re.MULTILINE | re.DOTALL)
-            for key, default in re.findall(r"^\| `(\w+)` \|(.*?)\|", table, re.MULTILINE)}
+    return {
+        f"{section}.{key}": default.strip(" `")
+        for section, table in re.findall(
+            r"^### `(\S+)`(.*?)(?=^### |\Z)", run([program, "config", "keys"]), re.MULTILINE | re.DOTALL
+        )
+        for key, default in re.findall(r"^\| `(\w+)` \|(.*?)\|", table, re.MULTILINE)
+    }
 
 
 def test_changed_settings_are_documented_and_removed_ones_are_errors(old, tmp_path):

@@ -22,8 +22,14 @@ def reused_and_read(options: list, files: dict) -> tuple[int, int]:
         return counters["revalidated"], counters["bytes_from_backend"]
 
 
-@pytest.mark.parametrize("database", ["sqlite", pytest.param("postgresql", marks=pytest.mark.integration),
-                                      pytest.param("mariadb", marks=pytest.mark.integration)])
+@pytest.mark.parametrize(
+    "database",
+    [
+        "sqlite",
+        pytest.param("postgresql", marks=pytest.mark.integration),
+        pytest.param("mariadb", marks=pytest.mark.integration),
+    ],
+)
 def test_files_in_a_database_are_hits(database, request):
     work = Path(tempfile.mkdtemp())  # a database server owns tmp_path
     root = f"sqlite:{work}/tree.db"

@@ -45,10 +45,15 @@ class Example:
             return str(self.folder / self.compose["secrets"][match[1]]["file"])
 
         (self.folder / service).mkdir(exist_ok=True)
-        for old, new in {"/data": self.folder / service, "/var/lib/ragfs": self.folder / service, "$$": "$",
-                         "//s3:8333": f"//127.0.0.1:{self.ports['s3.port']}",
-                         "//valkey:6379": f"//127.0.0.1:{self.ports['valkey']}",
-                         "0.0.0.0:8080": f"127.0.0.1:{self.ports[service]}", "0.0.0.0": "127.0.0.1"}.items():
+        for old, new in {
+            "/data": self.folder / service,
+            "/var/lib/ragfs": self.folder / service,
+            "$$": "$",
+            "//s3:8333": f"//127.0.0.1:{self.ports['s3.port']}",
+            "//valkey:6379": f"//127.0.0.1:{self.ports['valkey']}",
+            "0.0.0.0:8080": f"127.0.0.1:{self.ports[service]}",
+            "0.0.0.0": "127.0.0.1",
+        }.items():
             text = text.replace(old, str(new))
         return re.sub(r"/run/secrets/(\w+)", secret, text)
 
@@ -57,28 +62,52 @@ class Example:
 
     def start_storage(self) -> None:
         program, *arguments = self.command("valkey")
-        self.stack.enter_context(ServerProcess(
-            [installed_tool(f"servers/bin/{program}"), *arguments, "--bind", "127.0.0.1", "--dir", self.folder,
-             "--port", str(self.ports["valkey"])], lambda: listens(self.ports["valkey"])))
+        self.stack.enter_context(
+            ServerProcess(
+                [
+                    installed_tool(f"servers/bin/{program}"),
+                    *arguments,
+                    "--bind",
+                    "127.0.0.1",
+                    "--dir",
+                    self.folder,
+                    "--port",
+                    str(self.ports["valkey"]),
+                ],
+                lambda: listens(self.ports["valkey"]),
+            )
+        )
         for name in WEED_PORTS:  # SeaweedFS ignores TMPDIR for its sockets
             file = Path(f"/tmp/seaweedfs-{name.replace('.port', '').replace('.', '-')}-{self.ports[name]}.sock")
             self.stack.callback(file.unlink, missing_ok=True)
-        weed = self.stack.enter_context(subprocess.Popen(
-            [installed_tool("servers/bin/weed"), *self.command("s3"),
-             *(f"-{name}={self.ports[name]}" for name in WEED_PORTS)],
-            env={"HOME": self.folder, **self.services["s3"]["environment"]}))
+        weed = self.stack.enter_context(
+            subprocess.Popen(
+                [
+                    installed_tool("servers/bin/weed"),
+                    *self.command("s3"),
+                    *(f"-{name}={self.ports[name]}" for name in WEED_PORTS),
+                ],
+                env={"HOME": self.folder, **self.services["s3"]["environment"]},
+            )
+        )
         self.stack.callback(weed.kill)
 
     def start_server(self, service: str) -> None:
         config = self.folder / f"{service}.yaml"
         config.write_text(self.localize(service, (self.folder / self.compose["configs"]["ragfs"]["file"]).read_text()))
-        self.stack.enter_context(ServerProcess([BUILD / "ragfs", "--config", config, "serve"],
-                                               lambda: listens(self.ports[service]), signal.SIGTERM))
+        self.stack.enter_context(
+            ServerProcess(
+                [BUILD / "ragfs", "--config", config, "serve"], lambda: listens(self.ports[service]), signal.SIGTERM
+            )
+        )
 
     def request(self, service: str, route: str, body: bytes | None = None, token: str | None = None) -> bytes:
-        request = urllib.request.Request(f"https://127.0.0.1:{self.ports[service]}/api/v1/{route}", body,
-                                         {"Authorization": f"Bearer {token or self.token}"},
-                                         method="GET" if body is None else "PUT")
+        request = urllib.request.Request(
+            f"https://127.0.0.1:{self.ports[service]}/api/v1/{route}",
+            body,
+            {"Authorization": f"Bearer {token or self.token}"},
+            method="GET" if body is None else "PUT",
+        )
         with urllib.request.urlopen(request, context=self.tls, timeout=120) as response:
             return response.read()
 
@@ -110,8 +139,11 @@ def test_two_servers_share_the_bucket_and_require_credentials(tmp_path):
             assert example.request(service, "files?path=/note.md") == expected
             return hits() > before
 
-        for writer, reader, text in (("ragfs-1", "ragfs-2", b"one"), ("ragfs-1", "ragfs-2", b"two"),
-                                     ("ragfs-2", "ragfs-1", b"three")):
+        for writer, reader, text in (
+            ("ragfs-1", "ragfs-2", b"one"),
+            ("ragfs-1", "ragfs-2", b"two"),
+            ("ragfs-2", "ragfs-1", b"three"),
+        ):
             example.request(writer, "files?path=/note.md", text)
             assert wait_until(lambda: reads_from_cache(reader, text))
         # The processes run on one host here, but containers share no memory.

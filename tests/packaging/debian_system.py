@@ -34,8 +34,15 @@ class Debian:
         self.packages.mkdir()
         (self.root / "home/me/build").mkdir()
         (self.root / "home/me/build/packages").symlink_to("/packages")
-        self.nspawn = ["systemd-nspawn", "--quiet", "--register=no", "--keep-unit", "--console=pipe",
-                       f"--directory={self.root}", f"--machine=ragfs-test-{os.getpid()}"]
+        self.nspawn = [
+            "systemd-nspawn",
+            "--quiet",
+            "--register=no",
+            "--keep-unit",
+            "--console=pipe",
+            f"--directory={self.root}",
+            f"--machine=ragfs-test-{os.getpid()}",
+        ]
 
     def sh(self, script: str, user: str = "root") -> str:
         """Runs a script in the booted system, or else in a new container that has this machine's network."""
@@ -49,10 +56,12 @@ class Debian:
     def started(self, *options: str):
         """Runs a container with a private network. Within the block, sh() enters it."""
         with subprocess.Popen([*self.nspawn, "--private-network", *options], stdin=subprocess.DEVNULL) as container:
+
             def find_init() -> bool:
                 assert container.poll() is None, "the container has stopped"
-                found = subprocess.run(["pgrep", "--parent", str(container.pid), "--exact", "systemd"],
-                                       capture_output=True, check=False).stdout
+                found = subprocess.run(
+                    ["pgrep", "--parent", str(container.pid), "--exact", "systemd"], capture_output=True, check=False
+                ).stdout
                 self.init_pid = int(found) if found else None
                 return self.init_pid is not None
 

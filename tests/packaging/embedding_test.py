@@ -33,8 +33,17 @@ def test_library_exports_exactly_the_public_api():
 
 
 def configure_examples(installed, code=0):
-    return run("cmake", "-G", "Ninja", "-S", ROOT / "examples", "-B", installed.folder / "examples",
-               f"-DCMAKE_PREFIX_PATH={installed.prefix}", code=code)
+    return run(
+        "cmake",
+        "-G",
+        "Ninja",
+        "-S",
+        ROOT / "examples",
+        "-B",
+        installed.folder / "examples",
+        f"-DCMAKE_PREFIX_PATH={installed.prefix}",
+        code=code,
+    )
 
 
 @pytest.mark.integration
@@ -84,4 +93,4 @@ def test_add_subdirectory_does_not_leak_flags(tmp_path):
     [command] = [shlex.split(line) for line in commands if line.endswith("examples/embed.cc")]
     assert [flag for flag in command if flag.startswith(("-I", "-W", "-D"))] == [f"-I{ROOT}/include"]
     assert "libragfs.so" in commands[-1] and any("-o ragfs/ragfs-engine-host" in line for line in commands)
-    run(*command[:command.index("-MD")], "-fsyntax-only", command[-1])
+    run(*command[: command.index("-MD")], "-fsyntax-only", command[-1])

@@ -47,12 +47,24 @@ class Installation:
         [host] = self.prefix.rglob("ragfs-engine-host")
         self.plugins = host.parent
         sanitize = re.findall(r"^RAGFS_SANITIZE:\w+=(.+)", (build / "CMakeCache.txt").read_text(), re.M)
-        self.compiler = ["g++", "-I", ROOT, "-I", self.prefix / "include",
-                         *(f"-fsanitize={names}" for names in sanitize), "-xc++", "-"]
+        self.compiler = [
+            "g++",
+            "-I",
+            ROOT,
+            "-I",
+            self.prefix / "include",
+            *(f"-fsanitize={names}" for names in sanitize),
+            "-xc++",
+            "-",
+        ]
 
     def binaries(self):
-        return [self.program, *self.plugins.parent.glob("*.so"), self.plugins / "ragfs-engine-host",
-                *self.plugins.glob("*.so")]
+        return [
+            self.program,
+            *self.plugins.parent.glob("*.so"),
+            self.plugins / "ragfs-engine-host",
+            *self.plugins.glob("*.so"),
+        ]
 
     def config(self, mount=MEMFS, cache=None, **sections):
         file = self.folder / "ragfs.yaml"
@@ -62,8 +74,15 @@ class Installation:
 
     def install_example_plugin(self):
         """Installs the example plugin under the name of another. Returns the cache section that selects it."""
-        run(*self.compiler, "-shared", "-fPIC", f'-DEXAMPLE="{self.plugins}/libragfs_engine_example.so"',
-            "-o", self.plugins / "libragfs_engine_yuanrong.so", stdin=PLUGIN_WRAPPER)
+        run(
+            *self.compiler,
+            "-shared",
+            "-fPIC",
+            f'-DEXAMPLE="{self.plugins}/libragfs_engine_example.so"',
+            "-o",
+            self.plugins / "libragfs_engine_yuanrong.so",
+            stdin=PLUGIN_WRAPPER,
+        )
         if not (sdk := self.plugins / "yuanrong/lib").exists():  # RAGFS looks for it, but this plugin needs none
             sdk.mkdir(parents=True)
             (sdk / "libdatasystem.so").touch()
@@ -80,23 +99,43 @@ class Installation:
 
 def test_installed_build_works(tmp_path):
     installed = Installation(BUILD, tmp_path)
-    files = {str(path.relative_to(installed.prefix)) for path in installed.prefix.rglob("*")
-             if path.is_file() and not path.is_relative_to(installed.plugins)}
-    completions = {"bash": "share/bash-completion/completions/ragfs", "zsh": "share/zsh/site-functions/_ragfs",
-                   "fish": "share/fish/vendor_completions.d/ragfs.fish"}
+    files = {
+        str(path.relative_to(installed.prefix))
+        for path in installed.prefix.rglob("*")
+        if path.is_file() and not path.is_relative_to(installed.plugins)
+    }
+    completions = {
+        "bash": "share/bash-completion/completions/ragfs",
+        "zsh": "share/zsh/site-functions/_ragfs",
+        "fish": "share/fish/vendor_completions.d/ragfs.fish",
+    }
     lib = installed.plugins.parent.relative_to(installed.prefix)
     headers = {str(header.relative_to(ROOT)) for header in (ROOT / "include/ragfs").iterdir()}
     package = {file for file in files if file.startswith((f"{lib}/libragfs.so.", f"{lib}/cmake/ragfs/ragfsTargets"))}
-    assert files - package == {"bin/ragfs", f"{lib}/libragfs.so", *headers,
-                               f"{lib}/cmake/ragfs/ragfsConfig.cmake", f"{lib}/cmake/ragfs/ragfsConfigVersion.cmake",
-                               "share/man/man1/ragfs.1", *completions.values(), "lib/systemd/system/ragfs.service",
-                               "lib/sysusers.d/ragfs.conf", "share/ragfs/ragfs.yaml", "share/ragfs/alerts.yml",
-                               "share/ragfs/dashboard.json"}
+    assert files - package == {
+        "bin/ragfs",
+        f"{lib}/libragfs.so",
+        *headers,
+        f"{lib}/cmake/ragfs/ragfsConfig.cmake",
+        f"{lib}/cmake/ragfs/ragfsConfigVersion.cmake",
+        "share/man/man1/ragfs.1",
+        *completions.values(),
+        "lib/systemd/system/ragfs.service",
+        "lib/sysusers.d/ragfs.conf",
+        "share/ragfs/ragfs.yaml",
+        "share/ragfs/alerts.yml",
+        "share/ragfs/dashboard.json",
+    }
     optional = {"libragfs_engine_mooncake.so", "libragfs_engine_yuanrong.so", "yuanrong"}
-    assert set(os.listdir(installed.plugins)) - optional == {"ragfs-engine-host", "libragfs_engine_example.so",
-                                                             "mooncake_host.py", "mooncake_adapter.py",
-                                                             "mooncake_disk.py", "mooncake_network.py",
-                                                             "mooncake_purge.py"}
+    assert set(os.listdir(installed.plugins)) - optional == {
+        "ragfs-engine-host",
+        "libragfs_engine_example.so",
+        "mooncake_host.py",
+        "mooncake_adapter.py",
+        "mooncake_disk.py",
+        "mooncake_network.py",
+        "mooncake_purge.py",
+    }
     for shell, file in completions.items():
         assert (installed.prefix / file).read_text() == run(installed.program, "completion", shell)
     for binary in installed.binaries():
@@ -140,8 +179,10 @@ def check_minimal_program(installed):
     # SQLite works, and a second process reads from the cache disk without io_uring.
     (installed.folder / "disk").mkdir()
     disk = {"directories": [str(installed.folder / "disk")], "min_free_bytes": 0}
-    config = installed.config({"path": "/", "type": "sqlfs", "sql": {"db_path": "files.db"}},
-                              {"embedded": {"disk": disk}, "operation_timeout_ms": 10_000})
+    config = installed.config(
+        {"path": "/", "type": "sqlfs", "sql": {"db_path": "files.db"}},
+        {"embedded": {"disk": disk}, "operation_timeout_ms": 10_000},
+    )
     run(installed.program, "-c", config, "shell", stdin="write /a hello\ncat /a\n")
     assert run(installed.program, "-c", config, "cat", "/a") == "hello"
 
@@ -152,12 +193,18 @@ def check_minimal_module(installed, site):
         script = f"import ragfs_python\nclient = ragfs_python.RAGFSBindingClient(config={config})\n{statement}"
         return run(sys.executable, "-c", script, code=code, PYTHONPATH=site, RAGFS_CONFIG=ragfs_config)
 
-    python("client.mount('memfs', '/m', {}); client.write('/m/a', b'x'); assert client.read('/m/a') == b'x'", code=0,
-           cache={"enabled": True, "provider": "embedded"})
+    python(
+        "client.mount('memfs', '/m', {}); client.write('/m/a', b'x'); assert client.read('/m/a') == b'x'",
+        code=0,
+        cache={"enabled": True, "provider": "embedded"},
+    )
     assert "s3fs" not in python("print(client.get_capabilities())", code=0)
-    for option, backend, parameters in [("S3", "s3fs", {"bucket": "b"}), ("REDIS", "queuefs", {"backend": "cache"}),
-                                        ("POSTGRES", "sqlfs", {"backend": "postgresql", "database": "d"}),
-                                        ("MARIADB", "sqlfs", {"backend": "mysql", "database": "d"})]:
+    for option, backend, parameters in [
+        ("S3", "s3fs", {"bucket": "b"}),
+        ("REDIS", "queuefs", {"backend": "cache"}),
+        ("POSTGRES", "sqlfs", {"backend": "postgresql", "database": "d"}),
+        ("MARIADB", "sqlfs", {"backend": "mysql", "database": "d"}),
+    ]:
         assert f"RAGFS_WITH_{option}" in python(f"client.mount('{backend}', '/m', {parameters})")
     assert "RAGFS_WITH_REDIS" in python(cache={"enabled": True, "provider": "redis"})
     assert "RAGFS_WITH_REDIS" in python(cache={"runtime_enabled": True}, pathlock={"provider": "cache"})
@@ -172,10 +219,22 @@ def check_minimal_module(installed, site):
 def test_build_without_optional_features(tmp_path):
     build, site = tmp_path / "build", tmp_path / "site"
     # Each library is one translation unit, as in the release preset, so that colliding file-local names fail here.
-    run("cmake", "-G", "Ninja", "-S", ROOT, "-B", build, "-DCMAKE_BUILD_TYPE=None", "-DCMAKE_CXX_FLAGS=-O0",
+    run(
+        "cmake",
+        "-G",
+        "Ninja",
+        "-S",
+        ROOT,
+        "-B",
+        build,
+        "-DCMAKE_BUILD_TYPE=None",
+        "-DCMAKE_CXX_FLAGS=-O0",
         "-DCMAKE_UNITY_BUILD_BATCH_SIZE=0",
-        "-DRAGFS_DEVELOPER=ON", "-DCMAKE_INSTALL_LIBDIR=lib/multiarch", f"-DPython_EXECUTABLE={sys.executable}",
-        *(f"-DRAGFS_WITH_{name.upper()}=OFF" for name in [*FEATURES, "yuanrong"]))
+        "-DRAGFS_DEVELOPER=ON",
+        "-DCMAKE_INSTALL_LIBDIR=lib/multiarch",
+        f"-DPython_EXECUTABLE={sys.executable}",
+        *(f"-DRAGFS_WITH_{name.upper()}=OFF" for name in [*FEATURES, "yuanrong"]),
+    )
     jobs = str(len(os.sched_getaffinity(0)))
     run("ninja", "-C", build, "-j", jobs, "ragfs_programs")
     installed = Installation(build, tmp_path)
@@ -188,8 +247,9 @@ def test_build_without_optional_features(tmp_path):
 
     [module] = set(site.iterdir()) - {site / "ragfs", site / "ragfs_asyncio"}
     for binary in [*installed.binaries(), module]:
-        assert not re.findall("lib(?:curl|pugixml|pq|mariadb|uring|git2|boost|fuse)|not found",
-                              run("ldd", binary)), binary
+        assert not re.findall("lib(?:curl|pugixml|pq|mariadb|uring|git2|boost|fuse)|not found", run("ldd", binary)), (
+            binary
+        )
     check_minimal_program(installed)
     check_minimal_module(installed, site)
     installed.check_plugin_host()

@@ -43,13 +43,17 @@ def make_next_version(package: Path, folder: Path) -> None:
 
 
 def check_command_line(system: Debian) -> None:
-    assert system.sh("mkdir files; ragfs --root files write /a.md hello > /dev/null; ragfs --root files cat /a.md",
-                     "me") == "hello"
+    assert (
+        system.sh("mkdir files; ragfs --root files write /a.md hello > /dev/null; ragfs --root files cat /a.md", "me")
+        == "hello"
+    )
     assert "s3fs" in system.sh("ragfs version", "me")
     system.sh("ragfs --config /etc/ragfs/ragfs.yaml config check")
     assert "not found" not in system.sh("ldd $(dpkg --listfiles ragfs | grep -E '[.]so$|ragfs-engine-host$')")
-    system.sh("cd /usr/share; ls man/man1/ragfs.1.gz bash-completion/completions/ragfs zsh/vendor-completions/_ragfs"
-              " fish/vendor_completions.d/ragfs.fish doc/ragfs/copyright doc/ragfs/changelog.gz doc/ragfs/NEWS.gz")
+    system.sh(
+        "cd /usr/share; ls man/man1/ragfs.1.gz bash-completion/completions/ragfs zsh/vendor-completions/_ragfs"
+        " fish/vendor_completions.d/ragfs.fish doc/ragfs/copyright doc/ragfs/changelog.gz doc/ragfs/NEWS.gz"
+    )
 
 
 def test_deb_is_installed_upgraded_removed_and_purged_under_systemd(tmp_path):

@@ -22,18 +22,25 @@ def shell(tmp_path):
     programs.mkdir()
     (programs / "uv").symlink_to(installed_tool("venv/bin/uv"))
     (tmp_path / "ov.conf").write_text(f'{{"storage": {{"workspace": "{tmp_path}/data"}}}}')
-    variables = {"PATH": f"{programs}:{os.defpath}", "UV_TOOL_BIN_DIR": programs, "UV_TOOL_DIR": tmp_path / "tools",
-                 "UV_CACHE_DIR": tmp_path / "cache", "UV_PYTHON": sys.executable}
+    variables = {
+        "PATH": f"{programs}:{os.defpath}",
+        "UV_TOOL_BIN_DIR": programs,
+        "UV_TOOL_DIR": tmp_path / "tools",
+        "UV_CACHE_DIR": tmp_path / "cache",
+        "UV_PYTHON": sys.executable,
+    }
     return lambda command: run(["sh", "-c", command], cwd=ROOT, env=variables, timeout=None)
 
 
 def publish(index: Path, version: str) -> None:
     """Writes a wheel of OpenViking that only refers to the installed one, so that uv downloads nothing."""
     info = f"openviking-{version}.dist-info"
-    files = {"shared.pth": str(site_packages(shared_environment())),
-             f"openviking-{version}.data/scripts/openviking-server": "#!python\n",
-             f"{info}/METADATA": f"Metadata-Version: 2.1\nName: openviking\nVersion: {version}\n",
-             f"{info}/WHEEL": "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n"}
+    files = {
+        "shared.pth": str(site_packages(shared_environment())),
+        f"openviking-{version}.data/scripts/openviking-server": "#!python\n",
+        f"{info}/METADATA": f"Metadata-Version: 2.1\nName: openviking\nVersion: {version}\n",
+        f"{info}/WHEEL": "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n",
+    }
     with zipfile.ZipFile(index / f"openviking-{version}-py3-none-any.whl", "w") as wheel:
         for name, text in files.items():
             wheel.writestr(name, text)

@@ -26,8 +26,11 @@ FILE_BYTES = 64 << 10
 @pytest.fixture
 def site():
     with private_network(), tempfile.TemporaryDirectory() as home, Site(Path(home), BUILD / "ragfs") as started:
-        run(["ip", "-batch", "-"], stdin="link add v0 type veth peer name v1\naddress add 10.0.0.1/24 dev v0\n"
-                                         "link set v0 up\nlink set v1 up\n")
+        run(
+            ["ip", "-batch", "-"],
+            stdin="link add v0 type veth peer name v1\naddress add 10.0.0.1/24 dev v0\n"
+            "link set v0 up\nlink set v1 up\n",
+        )
         yield started
 
 
@@ -151,9 +154,14 @@ def test_one_purge_deletes_the_files_of_all_nodes_or_names_the_rest(site):
     assert disks_with("files2") == {"second-ssd"}
 
 
-@pytest.mark.parametrize(("options", "too_small", "reason"), [
-    ("size=268m", "size=200m", "less than 260 MiB free"), ("size=1g,nr_inodes=600", "", "fewer than 60 free inodes"),
-], ids=["bytes", "inodes"])
+@pytest.mark.parametrize(
+    ("options", "too_small", "reason"),
+    [
+        ("size=268m", "size=200m", "less than 260 MiB free"),
+        ("size=1g,nr_inodes=600", "", "fewer than 60 free inodes"),
+    ],
+    ids=["bytes", "inodes"],
+)
 def test_full_file_system_evicts_old_files_or_is_reported(site, options, too_small, reason):
     master = MooncakeMaster(site)
     storage, ssd = node_on_tmpfs(master, options)
@@ -256,8 +264,11 @@ def test_failed_start_gives_its_reason(site):
     master = MooncakeMaster(site, flags=[])
     application = Node(site, "application", master.cache()).ready()
     no_metadata = master.cache("10.0.0.1", metadata_server=f"http://127.0.0.1:{application.port}/metadata")
-    for node, reason in [(application, "start a storage node"), (master.storage_node(), "--enable_offload=true"),
-                         (Node(site, "other", no_metadata), f"PUT http://127.0.0.1:{application.port}/metadata")]:
+    for node, reason in [
+        (application, "start a storage node"),
+        (master.storage_node(), "--enable_offload=true"),
+        (Node(site, "other", no_metadata), f"PUT http://127.0.0.1:{application.port}/metadata"),
+    ]:
         node.ready()
         wait_for(reason, lambda: reason in node.provider_problem())
 
@@ -288,15 +299,22 @@ def test_files_of_the_wheel_find_both_engines(site, tmp_path):
         assert "stored and read back" in site.ragfs("-c", site.config("program", site.mount, cache), "doctor")
         config = tmp_path / "module.yaml"
         config.write_text("storage: " + json.dumps({"agfs": {"cache": cache | {"failure_mode": "strict"}}}))
-        code = ("import ragfs_python; client = ragfs_python.RAGFSBindingClient(); client.mount('memfs', '/m', {});"
-                "print(client.cache_stats()['provider'], end='')")
+        code = (
+            "import ragfs_python; client = ragfs_python.RAGFSBindingClient(); client.mount('memfs', '/m', {});"
+            "print(client.cache_stats()['provider'], end='')"
+        )
         assert run([environment / "bin/python3", "-I", "-c", code], env={"RAGFS_CONFIG": config}) == cache["provider"]
 
     with yuanrong(site.home) as cache:
         with pytest.raises(Failure, match="pip install openyuanrong-datasystem"):
             check(cache)
-        check(cache | {"yuanrong": cache["yuanrong"] | {"sdk_dir": str(ROOT / "build/venv"),
-                                                        "environment": ["LD_LIBRARY_PATH=/opt/other"]}})
+        check(
+            cache
+            | {
+                "yuanrong": cache["yuanrong"]
+                | {"sdk_dir": str(ROOT / "build/venv"), "environment": ["LD_LIBRARY_PATH=/opt/other"]}
+            }
+        )
         (packages / "yr").symlink_to(installed_package("yr"))
         check(cache)
 

@@ -64,8 +64,10 @@ def wait_until_shared(writer: Node, reader: Node, files: Files) -> None:
         wait_for("hits and a healthy provider", lambda: is_cached(node, files) and not node.provider_problem())
 
 
-@pytest.mark.parametrize(("provider", "fault"), [
-    *((provider, "stopped") for provider in CLUSTERS), *(full(provider, "killed") for provider in CLUSTERS)])
+@pytest.mark.parametrize(
+    ("provider", "fault"),
+    [*((provider, "stopped") for provider in CLUSTERS), *(full(provider, "killed") for provider in CLUSTERS)],
+)
 def test_lost_node_costs_only_its_share(site: Site, provider, fault):
     files, cluster = site.add_files(90), CLUSTERS[provider](site)
     writer, reader = start_hosts(cluster, files)
@@ -95,8 +97,9 @@ def test_lost_node_costs_only_its_share(site: Site, provider, fault):
     wait_until_shared(writer, reader, files)
 
 
-@pytest.mark.parametrize(("provider", "fault"), [
-    ("redis", "killed"), full("redis", "stopped"), full("mooncake", "stopped")])
+@pytest.mark.parametrize(
+    ("provider", "fault"), [("redis", "killed"), full("redis", "stopped"), full("mooncake", "stopped")]
+)
 def test_idle_host_tells_a_lost_node_from_a_lost_provider(site: Site, provider, fault):
     cluster = CLUSTERS[provider](site)
     host = Node(site, "idle", cluster.caches[0]).healthy()

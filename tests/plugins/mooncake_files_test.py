@@ -67,7 +67,9 @@ def test_purge_request_cannot_name_other_files(tmp_path):
 
 
 def test_fatal_error_long_after_an_unmount_ends_the_host(tmp_path):
-    code = (f"import ctypes, runpy; guard = runpy.run_path('{SOURCE}')['AbortGuard'](); guard.LATE_ERROR_S = 0;"
-            "guard.on_unmount(); ctypes.CDLL('libstdc++.so.6')._ZSt9terminatev()")
+    code = (
+        f"import ctypes, runpy; guard = runpy.run_path('{SOURCE}')['AbortGuard'](); guard.LATE_ERROR_S = 0;"
+        "guard.on_unmount(); ctypes.CDLL('libstdc++.so.6')._ZSt9terminatev()"
+    )
     done = subprocess.run([sys.executable, "-c", code], cwd=tmp_path, timeout=20, check=False)
     assert done.returncode == -signal.SIGABRT

@@ -134,21 +134,32 @@ def rebuild_index(server: Server) -> None:
     server.stop()
 
 
-@pytest.mark.parametrize("variant", ["disk", pytest.param("started_before", marks=pytest.mark.full),
-                                     pytest.param("encrypted_s3", marks=pytest.mark.full)])
+@pytest.mark.parametrize(
+    "variant",
+    [
+        "disk",
+        pytest.param("started_before", marks=pytest.mark.full),
+        pytest.param("encrypted_s3", marks=pytest.mark.full),
+    ],
+)
 def test_recipe_restores_everything_acknowledged(tmp_path, request, variant):
     (tmp_path / "backup").mkdir()
     backup = {"name": "b", "backend": "local", "params": {"workspace": str(tmp_path / "backup")}}
-    settings = {"server": {"root_api_key": ROOT_KEY}, "storage": {"agfs": {"backups": {"items": [backup]}}},
-                "encryption": {"api_key_hashing": {"enabled": True}}}
+    settings = {
+        "server": {"root_api_key": ROOT_KEY},
+        "storage": {"agfs": {"backups": {"items": [backup]}}},
+        "encryption": {"api_key_hashing": {"enabled": True}},
+    }
     if variant == "encrypted_s3":
         backup.update(backend="s3", params=s3_storage(request.getfixturevalue("minio"), KEY, SECRET)["agfs"]["s3"])
         settings["encryption"] = {"enabled": True, "provider": "local", "local": {"key_file": str(tmp_path / "key")}}
     environment = Environment(tmp_path / "venv")
     environment.install()
     with FakeModels() as models, contextlib.ExitStack() as servers:
-        old, trial, new = (servers.enter_context(Server(environment, tmp_path / name, settings | models.settings()))
-                           for name in ("old", "trial", "new"))
+        old, trial, new = (
+            servers.enter_context(Server(environment, tmp_path / name, settings | models.settings()))
+            for name in ("old", "trial", "new")
+        )
         tenants = live_and_stop(old, trial)
         shutil.rmtree(old.folder / "workspace")
 

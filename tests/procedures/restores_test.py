@@ -60,8 +60,12 @@ class Postgres:
 
 @pytest.fixture(scope="module")
 def bucket():
-    with (tempfile.TemporaryDirectory(dir="/tmp") as home, reserved_port() as port, minio_process(Path(home), port),
-          Link(port) as link):
+    with (
+        tempfile.TemporaryDirectory(dir="/tmp") as home,
+        reserved_port() as port,
+        minio_process(Path(home), port),
+        Link(port) as link,
+    ):
         make_public(f"http://127.0.0.1:{port}")
         yield f"http://127.0.0.1:{port}", link
 
@@ -138,8 +142,12 @@ def test_only_take_over_gives_the_backup_to_a_restored_tree(new, kind):
 def test_trial_of_the_guide_leaves_a_backup_without_a_record(new, tmp_path):
     primary, backup = trial = new(), new()
     backup.put("acme/file", b"by upstream")
-    mount = {"path": "/local", "type": "localfs", **primary.settings,
-             "backups": [{"name": backup.name, "type": "localfs", **backup.settings}]}
+    mount = {
+        "path": "/local",
+        "type": "localfs",
+        **primary.settings,
+        "backups": [{"name": backup.name, "type": "localfs", **backup.settings}],
+    }
     (tmp_path / "trial.yaml").write_text("storage: " + json.dumps({"agfs": {"mounts": [mount]}}))
     assert "1 file (11 B), 0 differences" in run_block("Trying a restore", 0, tmp_path)
     command(trial, "write", "/local/acme/new", "test")
@@ -226,9 +234,15 @@ def test_file_that_could_not_be_copied_fails_the_restore(new):
 @pytest.mark.parametrize("plugin, path, code", [("localfs", "/", 1), ("localfs", "/local", 0), ("memfs", "/", 0)])
 def test_persistent_mount_without_a_backup_fails_the_restore(new, tmp_path, plugin, path, code):
     restored, (_, backup) = new(), filled(new(), new())
-    mounts = [{"path": "/bare", "type": plugin, **(new().settings if plugin == "localfs" else {})},
-              {"path": "/local", "type": "localfs", **restored.settings,
-               "backups": [{"name": backup.name, "type": "localfs", **backup.settings}]}]
+    mounts = [
+        {"path": "/bare", "type": plugin, **(new().settings if plugin == "localfs" else {})},
+        {
+            "path": "/local",
+            "type": "localfs",
+            **restored.settings,
+            "backups": [{"name": backup.name, "type": "localfs", **backup.settings}],
+        },
+    ]
     config = tmp_path / "ragfs.yaml"
     config.write_text("storage: " + json.dumps({"agfs": {"mounts": mounts}}))
     assert subprocess.run([BUILD / "ragfs", "-c", config, "backup", "restore", path], check=False).returncode == code
@@ -273,8 +287,10 @@ def test_trash_of_any_date_stays_for_a_week(new, kind):
     assert last_seen == {b"right": 7, b"ahead": 7, b"behind": 14, b"into_an_old_day": 14}
 
 
-@pytest.mark.parametrize("days, is_kept", [((0, 7, 14, 21), False), ((0, 30, 60, 90), False),
-                                           ((0, -30, 30, 1), True), ((0, 30, 31, 32, 3000, 1), True)])
+@pytest.mark.parametrize(
+    "days, is_kept",
+    [((0, 7, 14, 21), False), ((0, 30, 60, 90), False), ((0, -30, 30, 1), True), ((0, 30, 31, 32, 3000, 1), True)],
+)
 def test_rare_runs_erase_the_trash_but_clock_jumps_do_not(new, days, is_kept):
     _, backup = pair = new(), new()
     command(pair, "write", "/local/file", "text")
@@ -298,12 +314,21 @@ def test_hold_by_a_slow_clock_protects_the_lost_files(new):
 def readable(storage, group: int = STRANGER) -> list[str]:
     """What another user can open, even by guessing its name."""
     paths = [*storage.path.parent.glob(f"{storage.path.name}*"), *storage.path.rglob("*")]
-    return subprocess.run(["sh", "-c", 'for path; do test -r "$path" && echo "$path"; done', "sh", *paths], text=True,
-                          user=STRANGER, group=group, extra_groups=[], capture_output=True, check=False).stdout.split()
+    return subprocess.run(
+        ["sh", "-c", 'for path; do test -r "$path" && echo "$path"; done', "sh", *paths],
+        text=True,
+        user=STRANGER,
+        group=group,
+        extra_groups=[],
+        capture_output=True,
+        check=False,
+    ).stdout.split()
 
 
-@pytest.mark.parametrize("primary_kind, kind", [("local", "local"), ("local", "sqlite"), ("sqlite", "local"),
-                                                ("s3", "local"), ("below_private", "local")])
+@pytest.mark.parametrize(
+    "primary_kind, kind",
+    [("local", "local"), ("local", "sqlite"), ("sqlite", "local"), ("s3", "local"), ("below_private", "local")],
+)
 def test_backup_and_restored_tree_are_private(new, primary_kind, kind):
     primary = new(primary_kind, 0o700)
     if primary_kind == "sqlite":
@@ -346,8 +371,14 @@ def test_private_file_in_a_public_tree_is_never_readable(new):
     (primary.path / "key").chmod(0o640)
     pair = filled(primary, new())
     primary.delete("key")
-    command(pair, "backup", "restore", "/local/key", code=5,
-            launcher=("strace", "-fo", "/dev/null", "--inject=/chmod:error=EIO"))
+    command(
+        pair,
+        "backup",
+        "restore",
+        "/local/key",
+        code=5,
+        launcher=("strace", "-fo", "/dev/null", "--inject=/chmod:error=EIO"),
+    )
     assert primary.get("key") == b"secret"
     assert {Path(path).name for path in readable(primary)} & {"key", "kept"} == {"kept"}
 

@@ -34,8 +34,12 @@ class Node(Server):
     """A server with one mount at /."""
 
     def __init__(self, mount: dict, cache: dict | None = None, **options):
-        super().__init__(mounts=f"      - {json.dumps({'path': '/', **mount}, default=str)}\n", default_mounts=False,
-                         cache=json.dumps(cache or {}, default=str), **options)
+        super().__init__(
+            mounts=f"      - {json.dumps({'path': '/', **mount}, default=str)}\n",
+            default_mounts=False,
+            cache=json.dumps(cache or {}, default=str),
+            **options,
+        )
         assert self.url, self.start_error
 
     def total(self, metric: str) -> float:
@@ -183,9 +187,15 @@ def test_servers_of_one_tidb_cluster_are_no_copies(tmp_path):
             assert succeeds("-c", config_file(tmp_path, mounts=mounts), "cat", "/a/f", "/b/f") == "xx"
 
 
-@pytest.mark.parametrize("event, log", [("failover", "redis"), ("restore", "host"),
-                                        pytest.param("failover", "host", marks=pytest.mark.full),
-                                        pytest.param("restore", "redis", marks=pytest.mark.full)])
+@pytest.mark.parametrize(
+    "event, log",
+    [
+        ("failover", "redis"),
+        ("restore", "host"),
+        pytest.param("failover", "host", marks=pytest.mark.full),
+        pytest.param("restore", "redis", marks=pytest.mark.full),
+    ],
+)
 def test_lost_writes_are_not_served(production, in_redis, tmp_path, event, log):
     mount, cache = sqlfs(production.database), {"coordination": {"redis": in_redis["redis"]}} if log == "redis" else {}
     with_disk = {**cache, "embedded": {"disk": {"directories": [tmp_path / "disk"], "capacity_bytes": "256MiB"}}}
@@ -249,12 +259,17 @@ def test_database_is_recreated_from_a_template_behind_a_pooler(production, tmp_p
     with Node(sqlfs(production.database)) as node:
         node.store(OLD)
     production.load(b"CREATE DATABASE saved TEMPLATE postgres", "template1")
-    with (pgbouncer(tmp_path, production.database, "pool_mode = transaction", "server_login_retry = 0") as pooled,
-          Node(sqlfs(pooled)) as node):
+    with (
+        pgbouncer(tmp_path, production.database, "pool_mode = transaction", "server_login_retry = 0") as pooled,
+        Node(sqlfs(pooled)) as node,
+    ):
         node.store(NEW)
         node.check_until_cached(NEW)
-        databases = {"/direct": sqlfs(production.database), "/pooled": sqlfs(pooled),
-                     "/saved": sqlfs(production.database, database="saved")}
+        databases = {
+            "/direct": sqlfs(production.database),
+            "/pooled": sqlfs(pooled),
+            "/saved": sqlfs(production.database, database="saved"),
+        }
         config = config_file(tmp_path, mounts=[{"path": path, **mount} for path, mount in databases.items()])
         assert ragfs("-c", config, "cat", "/saved/f0", "/direct/f0", "/pooled/f0").stdout == "oldnewnew"
         production.load(b"DROP DATABASE postgres WITH (FORCE); CREATE DATABASE postgres TEMPLATE saved", "template1")
@@ -317,6 +332,7 @@ def test_local_storage_is_copied_and_restored_in_place(in_redis, tmp_path, kind)
 
 def test_bucket_is_copied_with_its_epoch_record(in_redis):
     with running_store("minio") as store:
+
         def node_of(bucket: str) -> Node:
             return Node({"type": "s3fs", "s3": {"bucket": bucket}}, in_redis, environment=store.variables())
 

@@ -38,20 +38,35 @@ class Deployment:
         # With a shared queue, a request with `wait` never returns if another replica processes its task.
         local = {"workspace": str(folder / "work"), "agfs": {"queuefs": {"backend": "memory"}}}
         storage = s3_storage(minio, KEY, SECRET) if self.is_on_s3 else local
-        self._settings = {**stack.enter_context(FakeModels()).settings(), "storage": storage,
-                          "server": {"root_api_key": ROOT_KEY}}
+        self._settings = {
+            **stack.enter_context(FakeModels()).settings(),
+            "storage": storage,
+            "server": {"root_api_key": ROOT_KEY},
+        }
         # Only then can our replicas cache fully on separate hosts.
         self._has_several_hosts = kind == "s3_redis"
         if kind.endswith("_redis"):
             storage["agfs"]["cachefs"] = {"backend": "cache"}
             # On a busy machine, upstream's default of 20 ms makes it lose its own invalidations.
-            self._settings["cache"] = {"provider": "redis",
-                                       "params": {"endpoints": [redis.url], "command_timeout_ms": 5000}}
+            self._settings["cache"] = {
+                "provider": "redis",
+                "params": {"endpoints": [redis.url], "command_timeout_ms": 5000},
+            }
 
     def use_remote_vectors(self) -> None:
         port = self._stack.enter_context(reserved_port())
-        command = [self.upstream.python, "-m", "uvicorn", "--port", str(port), "--log-level", "warning",
-                   "--app-dir", ROOT / "deploy/openviking", "vector_server:app"]
+        command = [
+            self.upstream.python,
+            "-m",
+            "uvicorn",
+            "--port",
+            str(port),
+            "--log-level",
+            "warning",
+            "--app-dir",
+            ROOT / "deploy/openviking",
+            "vector_server:app",
+        ]
         process = subprocess.Popen(command, env=self.upstream.variables(self._folder), cwd=self._folder)
         self._stack.callback(self._stack.enter_context(process).kill)
         poll(lambda: responds(f"http://127.0.0.1:{port}/health"), "the vector database")

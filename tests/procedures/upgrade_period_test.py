@@ -29,8 +29,12 @@ FROM_OPENVIKING = {"cache": {"enabled": False, "runtime_enabled": False}}
 @pytest.fixture
 def old(minio):
     # Upstream cannot lock a directory after it has moved that directory with lock files.
-    with ModuleProcess("s3fs", {**s3_mount(minio), "cache_enabled": False}, upstream.directory(),
-                       sections={"pathlock": {"provider": "memory"}}) as module:
+    with ModuleProcess(
+        "s3fs",
+        {**s3_mount(minio), "cache_enabled": False},
+        upstream.directory(),
+        sections={"pathlock": {"provider": "memory"}},
+    ) as module:
         module("mkdir", TOP)
         module("write", f"{TOP}/a", b"old")
         yield module
@@ -85,10 +89,12 @@ def test_mutations_do_not_rely_on_cached_entries(old, start):
     directory, file = f"{TOP}/d", f"{TOP}/b"
     with start({"skip_process_lock": True}) as new:
         new("mkdir", directory)
-        for change, reversal in ((("rm", directory, True), ("mkdir", directory)),
-                                 (("create", file), ("rm", file)),
-                                 (("mv", f"{TOP}/a", file), ("mv", file, f"{TOP}/a")),
-                                 (("write", f"{TOP}/a", b"two"), ("write", f"{TOP}/a", b"old"))):
+        for change, reversal in (
+            (("rm", directory, True), ("mkdir", directory)),
+            (("create", file), ("rm", file)),
+            (("mv", f"{TOP}/a", file), ("mv", file, f"{TOP}/a")),
+            (("write", f"{TOP}/a", b"two"), ("write", f"{TOP}/a", b"old")),
+        ):
             before = new(observe)
             old(*change)
             new(*reversal)

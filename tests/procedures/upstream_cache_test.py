@@ -34,10 +34,15 @@ class Tree(contextlib.ExitStack):
         self.cli = [BUILD / "ragfs", "--config", self.conf]
         (self.files / "acme").mkdir(parents=True)
         (self.files / "acme/a").write_text("old")
-        params = {"redis": {"endpoints": [redis.url], "command_timeout_ms": 2000},
-                  "dynamic": {"library": str(BUILD / "libfake_provider.so"), "redis": redis.url}}[provider]
-        self.settings = {"service_name": "test", "cache": {"provider": provider, "params": params},
-                         "storage": {"workspace": str(folder), "agfs": {"cachefs": {"backend": "cache"}}}}
+        params = {
+            "redis": {"endpoints": [redis.url], "command_timeout_ms": 2000},
+            "dynamic": {"library": str(BUILD / "libfake_provider.so"), "redis": redis.url},
+        }[provider]
+        self.settings = {
+            "service_name": "test",
+            "cache": {"provider": provider, "params": params},
+            "storage": {"workspace": str(folder), "agfs": {"cachefs": {"backend": "cache"}}},
+        }
         self.conf.write_text(json.dumps(self.settings))
 
     def ours(self, **sections) -> ModuleProcess:
@@ -82,8 +87,11 @@ def call_git(client, method: str, arguments: dict):
     return getattr(client, method)(account="acme", branch="main", author_name="N", author_email="n@e", **arguments)
 
 
-@pytest.mark.parametrize("tree, storage", [("redis", "local"), ("redis", "uncached"), ("redis", "s3"),
-                                           ("redis", "sqlite"), ("dynamic", "local")], indirect=["tree"])
+@pytest.mark.parametrize(
+    "tree, storage",
+    [("redis", "local"), ("redis", "uncached"), ("redis", "s3"), ("redis", "sqlite"), ("dynamic", "local")],
+    indirect=["tree"],
+)
 def test_each_mutation_of_the_module(tree, storage, request, tmp_path, monkeypatch):
     if storage == "s3":
         tree.mount = "s3fs", s3_mount(request.getfixturevalue("minio"))
@@ -91,13 +99,21 @@ def test_each_mutation_of_the_module(tree, storage, request, tmp_path, monkeypat
         tree.mount = "sqlfs", {"db_path": str(tmp_path / "files.db")}
     if storage == "uncached":
         monkeypatch.setenv("RAGFS_CACHE", "off")
-    old, new = tree.upstream(), tree.ours(git={"enabled": True, "backend": "local",
-                                               "local": {"base_dir": str(tmp_path / "git")}})
+    old, new = (
+        tree.upstream(),
+        tree.ours(git={"enabled": True, "backend": "local", "local": {"base_dir": str(tmp_path / "git")}}),
+    )
     new("write", FILE, b"snapshot")
     snapshot = new(call_git, "git_commit", {"message": "m"})["commit_oid"]
     parents = [] if storage == "s3" else [("ensure_parent_dirs", f"{TOP}/e/x")]  # S3 needs none
-    for change in [*CHANGES, *parents, ("touch", f"{TOP}/b"), ("copy_within_mount", FILE, f"{TOP}/c"),
-                   ("write_context", f"{TOP}/d", b"text", "summary"), (write_in_child, b"child")]:
+    for change in [
+        *CHANGES,
+        *parents,
+        ("touch", f"{TOP}/b"),
+        ("copy_within_mount", FILE, f"{TOP}/c"),
+        ("write_context", f"{TOP}/d", b"text", "summary"),
+        (write_in_child, b"child"),
+    ]:
         print(change)
         with seen_by(old, new):
             new(*change)
@@ -114,9 +130,16 @@ def test_commands(tree, tmp_path):
     (tmp_path / "_backups/copy").mkdir(parents=True)
     (tmp_path / "source").mkdir()
     (tmp_path / "source/a").write_text("imported")
-    for command in (["write", FILE], ["write", "--append", FILE], ["mkdir", f"{TOP}/d"], ["touch", f"{TOP}/d/x"],
-                    ["cp", FILE, f"{TOP}/b"], ["mv", f"{TOP}/d", f"{TOP}/e"], ["rm", "-r", f"{TOP}/e"],
-                    ["import", tmp_path / "source", f"{TOP}/d"]):
+    for command in (
+        ["write", FILE],
+        ["write", "--append", FILE],
+        ["mkdir", f"{TOP}/d"],
+        ["touch", f"{TOP}/d/x"],
+        ["cp", FILE, f"{TOP}/b"],
+        ["mv", f"{TOP}/d", f"{TOP}/e"],
+        ["rm", "-r", f"{TOP}/e"],
+        ["import", tmp_path / "source", f"{TOP}/d"],
+    ):
         with seen_by(old, reference):
             run([*tree.cli, *command], stdin="text")
     with seen_by(old, reference):
@@ -232,8 +255,10 @@ def test_writes_to_s3_succeed_while_redis_hangs(tree, redis, minio):
 
 @pytest.mark.parametrize("program", ["command", "module"])
 def test_exit_during_an_outage_names_the_remedy(tree, redis, program):
-    script = (f"import ragfs_python; c = ragfs_python.RAGFSBindingClient('{tree.conf}', {{'service_name': 'test'}});"
-              f"c.mount('localfs', '/local', {tree.mount[1]}); c.write('{FILE}', b'new')")
+    script = (
+        f"import ragfs_python; c = ragfs_python.RAGFSBindingClient('{tree.conf}', {{'service_name': 'test'}});"
+        f"c.mount('localfs', '/local', {tree.mount[1]}); c.write('{FILE}', b'new')"
+    )
     command = [*tree.cli, "write", FILE] if program == "command" else [sys.executable, "-c", script]
     tree.upstream()("read", FILE)
     redis.succeed("SAVE")

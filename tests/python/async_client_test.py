@@ -60,7 +60,9 @@ def test_adapter_patches_only_a_known_version():
     assert start("1") == start("", caller=server) == (True, ["inline_hits=on openviking=0.5.2"])
     assert start("") == start("0", caller=server) == (False, [])
     assert start("", version="0.5.1", caller=server) == start("", config=NO_CACHE, caller=server) == (False, [])
-    for (patched, messages), text in [(start("1", version="0.5.3"), "OpenViking 0.5.2, but this is version 0.5.3"),
-                                      (start("1", config=NO_CACHE), "without a cache"),
-                                      (start("yes"), "must be 0 or 1")]:
+    for (patched, messages), text in [
+        (start("1", version="0.5.3"), "OpenViking 0.5.2, but this is version 0.5.3"),
+        (start("1", config=NO_CACHE), "without a cache"),
+        (start("yes"), "must be 0 or 1"),
+    ]:
         assert not patched and text in messages[0]

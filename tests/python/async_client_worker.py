@@ -26,22 +26,52 @@ def call(name: str, *args, **kwargs) -> tuple:
     return name, args, kwargs
 
 
-TREES = [call("tree_directory", "/local/a/d"), call("tree_directory", "/local/a/d", True, node_limit=2),
-         call("tree_directory", "/local/a", node_limit=1)]
+TREES = [
+    call("tree_directory", "/local/a/d"),
+    call("tree_directory", "/local/a/d", True, node_limit=2),
+    call("tree_directory", "/local/a", node_limit=1),
+]
 HITS = [
-    call("read", FILE), call("cat", FILE, 1, size=2), call("read", path=FILE, offset=99, ctx={"account_id": "a"}),
-    call("read", "/local/a/d/empty"), call("read", "/local/a/d/\u9bc9"), call("read", f" {FILE}/"), call("stat", FILE),
-    call("ls", "/local"), call("ls", "/local/a/d"), call("stat", "/local/a/d/sub"), call("ls", "/local/a/d/sub"),
-    call("ls", "/local/a/d", offset=1, limit=3, sort_by="name", sort_order="desc"), *([] if ENCRYPTED else TREES)]
-MISSING = [call("read", "/local/a/d/none"), call("stat", "/local/a/d/other"), call("ls", "/local/a/d/no/ne"),
-           call("tree_directory", "/local/a/d/sub/none"), call("stat", f"{FILE}/below")]
+    call("read", FILE),
+    call("cat", FILE, 1, size=2),
+    call("read", path=FILE, offset=99, ctx={"account_id": "a"}),
+    call("read", "/local/a/d/empty"),
+    call("read", "/local/a/d/\u9bc9"),
+    call("read", f" {FILE}/"),
+    call("stat", FILE),
+    call("ls", "/local"),
+    call("ls", "/local/a/d"),
+    call("stat", "/local/a/d/sub"),
+    call("ls", "/local/a/d/sub"),
+    call("ls", "/local/a/d", offset=1, limit=3, sort_by="name", sort_order="desc"),
+    *([] if ENCRYPTED else TREES),
+]
+MISSING = [
+    call("read", "/local/a/d/none"),
+    call("stat", "/local/a/d/other"),
+    call("ls", "/local/a/d/no/ne"),
+    call("tree_directory", "/local/a/d/sub/none"),
+    call("stat", f"{FILE}/below"),
+]
 OTHERS = [
-    call("read", "/local/a/d"), call("ls", FILE), call("tree_directory", "/local/a/d/sub/none", level_limit=0),
-    call("read", "/none/f"), call("read", "/local/../f"), call("read", 7), call("read"), call("stat", FILE, other=1),
-    call("read", FILE, ctx={"bypass_cache": "true"}), call("ls", "/local/a/d", {"bypass_cache": "true"}),
-    call("ls", "/local/a/wide", limit=1), call("tree_directory", "/local/a/wide", node_limit=1),
-    call("tree_directory", "/local/a/d", sort_by="name"), call("glob_directory", "/local/a/d", "*.md"),
-    call("grep", FILE, "t"), call("mkdir", "/none/d"), *(TREES if ENCRYPTED else [])]
+    call("read", "/local/a/d"),
+    call("ls", FILE),
+    call("tree_directory", "/local/a/d/sub/none", level_limit=0),
+    call("read", "/none/f"),
+    call("read", "/local/../f"),
+    call("read", 7),
+    call("read"),
+    call("stat", FILE, other=1),
+    call("read", FILE, ctx={"bypass_cache": "true"}),
+    call("ls", "/local/a/d", {"bypass_cache": "true"}),
+    call("ls", "/local/a/wide", limit=1),
+    call("tree_directory", "/local/a/wide", node_limit=1),
+    call("tree_directory", "/local/a/d", sort_by="name"),
+    call("glob_directory", "/local/a/d", "*.md"),
+    call("grep", FILE, "t"),
+    call("mkdir", "/none/d"),
+    *(TREES if ENCRYPTED else []),
+]
 INVALID = [call("read", FILE, stream=True), call("ls", "/local/a/d", limit=0), call("read", FILE, 1 << 70)]
 
 
@@ -86,6 +116,7 @@ async def compare(client: AsyncClient, cached: bool) -> None:
 
 async def counts(client: AsyncClient) -> None:
     """An inline hit is counted once, as the operation that was called."""
+
     def operations() -> list[int]:
         found = client.sync.get_stats("/local")["stats"]["operations"]
         return [found[name]["count"] for name in ("read", "stat", "read_dir")]
@@ -260,8 +291,12 @@ def assert_cached(client, path: str, content: bytes) -> None:
 async def writes(client: AsyncClient) -> None:
     """A write fills the cache, even if its directory is new."""
     sync = client.sync
-    for name, create in (("made", sync.mkdir), ("moved", lambda path: sync.mv("/local/a/made", path)),
-                         ("ensured", lambda path: sync.ensure_parent_dirs(f"{path}/f")), ("implied", lambda _: None)):
+    for name, create in (
+        ("made", sync.mkdir),
+        ("moved", lambda path: sync.mv("/local/a/made", path)),
+        ("ensured", lambda path: sync.ensure_parent_dirs(f"{path}/f")),
+        ("implied", lambda _: None),
+    ):
         sync.write(FILE, b"text")  # the watcher now lets events collect
         create(f"/local/a/{name}")
         sync.write(f"/local/a/{name}/f", b"new")

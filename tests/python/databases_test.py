@@ -46,8 +46,12 @@ def test_sqlfs_is_compatible_with_upstream(upstream_module, tmp_path):
         # Overwrite files from earlier rounds, and remove and move new ones.
         for path in known[:2] if number else []:
             calls.append(["write", path, f"b:again {number}"])
-        calls += [["write", f"/s/d{number}/gone", "b:x"], ["rm", f"/s/d{number}/gone", False, UNLOCKED],
-                  ["write", f"/s/d{number}/old", "b:moved"], ["mv", f"/s/d{number}/old", f"/s/d{number}/new"]]
+        calls += [
+            ["write", f"/s/d{number}/gone", "b:x"],
+            ["rm", f"/s/d{number}/gone", False, UNLOCKED],
+            ["write", f"/s/d{number}/old", "b:moved"],
+            ["mv", f"/s/d{number}/old", f"/s/d{number}/new"],
+        ]
         known.append(f"/s/d{number}/new")
         for request, result in zip(calls, call(module, calls)):
             assert not isinstance(result, dict) or "error" not in result, f"round {number}: {request}: {result}"
@@ -60,8 +64,15 @@ def test_sqlite_queue_is_compatible_with_upstream(upstream_module):
     for first, second in ((upstream_module, OURS), (OURS, upstream_module)):
         with tempfile.TemporaryDirectory() as work:
             mount = ["mount", "queuefs", "/queue", {"backend": "sqlite", "db_path": f"{work}/queue.db"}]
-            call(first, [mount, ["mkdir", "/queue/q"], *[["write", "/queue/q/enqueue", f"b:m{i}"] for i in range(3)],
-                         ["read", "/queue/q/dequeue"]])  # never acknowledged
+            call(
+                first,
+                [
+                    mount,
+                    ["mkdir", "/queue/q"],
+                    *[["write", "/queue/q/enqueue", f"b:m{i}"] for i in range(3)],
+                    ["read", "/queue/q/dequeue"],
+                ],
+            )  # never acknowledged
             results = call(second, [mount, ["read", "/queue/q/size"], *[["read", "/queue/q/dequeue"]] * 4])
             assert results[1] == "b:3", "the unacknowledged message is delivered again"
             assert [json.loads(result[2:]).get("data") for result in results[2:]] == ["m0", "m1", "m2", None]
@@ -71,16 +82,33 @@ def test_redis_queue_is_compatible_with_upstream(upstream_module):
     mount = ["mount", "queuefs", "/queue", {"backend": "cache", "service_name": "s"}]
     for first, second in ((upstream_module, OURS), (OURS, upstream_module)):
         with RedisServer() as redis:
-            config = {"service_name": "s", "cache": {"runtime_enabled": True, "provider": "redis",
-                                                     "redis": {"endpoints": [redis.url], "command_timeout_ms": 5000}}}
-            call(first, [mount, ["mkdir", "/queue/a"], ["mkdir", "/queue/a/q"],
-                         *[["write", "/queue/a/q/enqueue", f"b:m{i}"] for i in range(3)],
-                         ["read", "/queue/a/q/dequeue"]], config=config)  # never acknowledged
+            config = {
+                "service_name": "s",
+                "cache": {
+                    "runtime_enabled": True,
+                    "provider": "redis",
+                    "redis": {"endpoints": [redis.url], "command_timeout_ms": 5000},
+                },
+            }
+            call(
+                first,
+                [
+                    mount,
+                    ["mkdir", "/queue/a"],
+                    ["mkdir", "/queue/a/q"],
+                    *[["write", "/queue/a/q/enqueue", f"b:m{i}"] for i in range(3)],
+                    ["read", "/queue/a/q/dequeue"],
+                ],
+                config=config,
+            )  # never acknowledged
             # Simulate the expiry of the first process's heartbeat, which takes 30 seconds.
             for key in redis.cli("KEYS", "*:alive").split() + ["{s}:ov:queue:recovery:leader"]:
                 redis.cli("DEL", key)
-            results = call(second, [mount, ["until", "b:3", "read", "/queue/a/q/size"],
-                                    *[["read", "/queue/a/q/dequeue"]] * 4], config=config)
+            results = call(
+                second,
+                [mount, ["until", "b:3", "read", "/queue/a/q/size"], *[["read", "/queue/a/q/dequeue"]] * 4],
+                config=config,
+            )
             assert results[1] == "b:3", "the unacknowledged message is delivered again"
             # Upstream requeues a recovered message at the back.
             order = ["m0", "m1", "m2"] if second == OURS else ["m1", "m2", "m0"]

@@ -60,12 +60,20 @@ class Installation:
         return self.module
 
     def serve(self, new_content: str) -> str:
-        return run([self.bin / "openviking-server", new_content], cwd=self.folder,
-                   env={"OPENVIKING_CONFIG_FILE": str(self.conf), "HOME": str(self.folder)})
+        return run(
+            [self.bin / "openviking-server", new_content],
+            cwd=self.folder,
+            env={"OPENVIKING_CONFIG_FILE": str(self.conf), "HOME": str(self.folder)},
+        )
 
     def doctor(self, code: int = 0, program: Path | None = None, **env: str) -> str:
-        result = subprocess.run([program or self.bin / "ragfs", "doctor", "--config", self.conf], capture_output=True,
-                                text=True, env={**os.environ, "HOME": str(self.folder), **env}, check=False)
+        result = subprocess.run(
+            [program or self.bin / "ragfs", "doctor", "--config", self.conf],
+            capture_output=True,
+            text=True,
+            env={**os.environ, "HOME": str(self.folder), **env},
+            check=False,
+        )
         assert result.returncode == code, result.stdout + result.stderr
         return result.stdout
 
@@ -118,8 +126,9 @@ def test_doctor_lists_unsupported_settings_and_checks_the_others(installation, r
 
     redis.require_password("secret")
     cache = {"provider": "redis", "params": {"endpoints": [redis.url], "password": "${PASSWORD}"}}
-    installation.configure({"cachefs": {"backend": "cache"}}, cache=cache,
-                           encryption={"enabled": True, "provider": "vault"})
+    installation.configure(
+        {"cachefs": {"backend": "cache"}}, cache=cache, encryption={"enabled": True, "provider": "vault"}
+    )
     output = installation.doctor(PASSWORD="secret")
     assert "only OpenViking can fetch the root key from vault" in output and "cache provider redis: works" in output
     assert "FAIL  cache provider redis" in installation.doctor(6, PASSWORD="wrong")

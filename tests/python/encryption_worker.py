@@ -15,8 +15,9 @@ import ragfs_python  # noqa: E402
 ROOT_KEY = bytes(range(32))
 root, command, seed = sys.argv[1], sys.argv[2], int(sys.argv[3])
 rng = random.Random(seed)
-client = ragfs_python.RAGFSBindingClient(config={
-    "service_name": "t", "encryption": {"root_key": ROOT_KEY, "provider_type": 1}})
+client = ragfs_python.RAGFSBindingClient(
+    config={"service_name": "t", "encryption": {"root_key": ROOT_KEY, "provider_type": 1}}
+)
 client.mount("localfs", "/local", {"local_dir": root})
 for number in range(120):
     account = rng.choice(["acme", "default", "_system", "\u4e2d\u6587"])

@@ -16,8 +16,13 @@ pytestmark = pytest.mark.integration
 
 def exceptions_of(module: Path, folder: Path, endpoint: str) -> dict:
     folder.mkdir()
-    s3 = {"bucket": "tree", "region": "us-east-1", "endpoint": endpoint, "access_key_id": KEY,
-          "secret_access_key": SECRET}
+    s3 = {
+        "bucket": "tree",
+        "region": "us-east-1",
+        "endpoint": endpoint,
+        "access_key_id": KEY,
+        "secret_access_key": SECRET,
+    }
     return json.loads(run_python(HERE / "exceptions_worker.py", folder, json.dumps(s3), module=module))
 
 

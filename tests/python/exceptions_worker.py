@@ -28,14 +28,22 @@ def record(name: str, call, *arguments, **keywords) -> None:
         call(*arguments, **keywords)
         results[name] = "no exception"
     except Exception as error:  # the exception is the result
-        results[name] = {"classes": [f"{kind.__module__}.{kind.__name__}" for kind in type(error).__mro__],
-                         "attributes": sorted(vars(error)), "arguments": [type(item).__name__ for item in error.args]}
+        results[name] = {
+            "classes": [f"{kind.__module__}.{kind.__name__}" for kind in type(error).__mro__],
+            "attributes": sorted(vars(error)),
+            "arguments": [type(item).__name__ for item in error.args],
+        }
 
 
 def new_client(**config):
-    return ragfs_python.RAGFSBindingClient(config={
-        "service_name": "s", "log": {"level": "ERROR", "output": "stderr"}, "pathlock": {"provider": "memory"},
-        **config})
+    return ragfs_python.RAGFSBindingClient(
+        config={
+            "service_name": "s",
+            "log": {"level": "ERROR", "output": "stderr"},
+            "pathlock": {"provider": "memory"},
+            **config,
+        }
+    )
 
 
 def local_failures() -> None:
@@ -50,9 +58,15 @@ def local_failures() -> None:
     wait_for_file_events()
     user = os.geteuid()
     os.seteuid(user or NOBODY)
-    for method, *arguments in (("read", "/m/secret"), ("ls", "/m/private"), ("write", "/m/read-only/f", b""),
-                               ("create", "/m/read-only/new"), ("mkdir", "/m/read-only/new"), ("rm", "/m/read-only/f"),
-                               ("mv", "/m/read-only/f", "/m/read-only/g")):
+    for method, *arguments in (
+        ("read", "/m/secret"),
+        ("ls", "/m/private"),
+        ("write", "/m/read-only/f", b""),
+        ("create", "/m/read-only/new"),
+        ("mkdir", "/m/read-only/new"),
+        ("rm", "/m/read-only/f"),
+        ("mv", "/m/read-only/f", "/m/read-only/g"),
+    ):
         record(f"localfs denies {method}", getattr(client, method), *arguments)
     os.seteuid(user)
     for name in ("read-only", "private"):
@@ -82,8 +96,9 @@ def database_failures() -> None:
     (ROOT / "junk").write_bytes(b"junk" * 1000)
     for kind in ("sqlfs", "queuefs"):
         for name in ("junk", "missing/db", "local"):
-            record(f"{kind} in {name}", new_client().mount, kind, "/m",
-                   {"backend": "sqlite", "db_path": str(ROOT / name)})
+            record(
+                f"{kind} in {name}", new_client().mount, kind, "/m", {"backend": "sqlite", "db_path": str(ROOT / name)}
+            )
     client = new_client()
     client.mount("sqlfs", "/m", {})
     record("sqlfs file is too large", client.write, "/m/f", b"x" * (6 << 20))
@@ -96,8 +111,11 @@ def s3_failures() -> None:
 
 def redis_failures() -> None:
     with RedisServer() as redis:
-        cache = {"runtime_enabled": True, "provider": "redis",
-                 "redis": {"endpoints": [redis.url], "command_timeout_ms": 1000}}
+        cache = {
+            "runtime_enabled": True,
+            "provider": "redis",
+            "redis": {"endpoints": [redis.url], "command_timeout_ms": 1000},
+        }
         client, adopter = (new_client(cache=cache, pathlock={"provider": "cache"}) for _ in range(2))
         client.mount("queuefs", "/queue", {"backend": "cache", "service_name": "s"})
         client.mkdir("/queue/q")
@@ -105,8 +123,12 @@ def redis_failures() -> None:
         lease = client.pathlock_acquire_exact({}, "/local/a/f")
         handoff = client.pathlock_to_handoff({}, lease)
         client.pathlock_handoff({}, lease)
-        record("handoff claims too much", adopter.pathlock_adopt, {},
-               {**handoff, "covered_paths": [{"path": "/local/a", "kind": "tree"}]})
+        record(
+            "handoff claims too much",
+            adopter.pathlock_adopt,
+            {},
+            {**handoff, "covered_paths": [{"path": "/local/a", "kind": "tree"}]},
+        )
         redis.kill()
         # Upstream's class for the first failure depends on whether it has noticed the closed connection yet.
         with contextlib.suppress(Exception):

@@ -52,17 +52,28 @@ def is_allowed(rules: list[dict], call: dict, actual: dict, has_moved: bool) -> 
     both = f"{describe(call['result'])}\n{describe(actual)}"
     entries, leases = call["state"]
     files = [path.replace("one/", "/local/", 1) for path, size in entries if size is not True]
-    conditions = {"lease": leases, "earlier move": has_moved,
-                  "lease and a file as ancestor": leases and any(f"'{file}/" in call["call"] for file in files)}
-    return any(re.fullmatch(rule["method"], call["name"]) and re.search(rule.get("call", ""), call["call"]) and
-               re.fullmatch(f"(?:{rule['upstream']})\n(?:{rule['ours']})", both, re.DOTALL)
-               for rule in rules if "needs" not in rule or conditions[rule["needs"]])
+    conditions = {
+        "lease": leases,
+        "earlier move": has_moved,
+        "lease and a file as ancestor": leases and any(f"'{file}/" in call["call"] for file in files),
+    }
+    return any(
+        re.fullmatch(rule["method"], call["name"])
+        and re.search(rule.get("call", ""), call["call"])
+        and re.fullmatch(f"(?:{rule['upstream']})\n(?:{rule['ours']})", both, re.DOTALL)
+        for rule in rules
+        if "needs" not in rule or conditions[rule["needs"]]
+    )
 
 
-@pytest.mark.parametrize("config, locks, full_seed", [
-    pytest.param(NO_CACHE, "memory", 679542526, id="no_cache", marks=pytest.mark.full),
-    pytest.param(EMBEDDED, "memory", 508894049, id="embedded_cache"),
-    pytest.param(EMBEDDED, "filesystem", 1460394955, id="default_locks")])
+@pytest.mark.parametrize(
+    "config, locks, full_seed",
+    [
+        pytest.param(NO_CACHE, "memory", 679542526, id="no_cache", marks=pytest.mark.full),
+        pytest.param(EMBEDDED, "memory", 508894049, id="embedded_cache"),
+        pytest.param(EMBEDDED, "filesystem", 1460394955, id="default_locks"),
+    ],
+)
 def test_random_calls(config, locks, full_seed, upstream_module, tmp_path):
     rules = [rule for rule in json.loads((HERE / "fuzz_allowed.json").read_text()) if rule.get("locks", locks) == locks]
     seed = full_seed if FULL else stress_seed(13)
@@ -82,8 +93,10 @@ def test_random_calls(config, locks, full_seed, upstream_module, tmp_path):
         if (failed_batch or not is_equal) and mine["state"] != other["state"]:
             diverged.add(mine["client"])
         if not is_equal and not is_allowed(rules, other, mine["result"], mine["client"] in moved):
-            differences.append(f"{mine['n']}: {mine['call']}\n  ours: {describe(mine['result'])}\n"
-                               f"  upstream: {describe(other['result'])}")
+            differences.append(
+                f"{mine['n']}: {mine['call']}\n  ours: {describe(mine['result'])}\n"
+                f"  upstream: {describe(other['result'])}"
+            )
         if other["result"] == {"ok": {"message": "renamed"}}:
             moved.add(mine["client"])
     assert not differences, "\n".join(differences[:50])

@@ -16,17 +16,61 @@ import oracle
 
 ROUND_LENGTH = 100
 NAMES = ["a", "b", "c.md", "x y", "中文", ".hid", "d", "É", "e.txt", "a.md"]
-BAD_PATHS = ["", "/", "//", ".", "/nomount/x", "/local/../x", "/local2/../b", "/local//a", " /local/a ", "local/a",
-             "/local/a/", "/local/" + "n" * 256, "/local/\0", "/\ud800", None, 5, b"/local/a", "/mem", "/local",
-             "/queue", "/serverinfo/nope"]
-DATA = [b"", b"x", b"one needle\ntwo\n", b"needle\r\nNeedle", b"\0bin needle", b"z" * 5000, bytearray(b"ba"),
-        memoryview(b"mv"), [1, 2, 3], "text", None, [256], [-1], 5, "中文 needle\n".encode(), b"\xff\xfe needle"]
+BAD_PATHS = [
+    "",
+    "/",
+    "//",
+    ".",
+    "/nomount/x",
+    "/local/../x",
+    "/local2/../b",
+    "/local//a",
+    " /local/a ",
+    "local/a",
+    "/local/a/",
+    "/local/" + "n" * 256,
+    "/local/\0",
+    "/\ud800",
+    None,
+    5,
+    b"/local/a",
+    "/mem",
+    "/local",
+    "/queue",
+    "/serverinfo/nope",
+]
+DATA = [
+    b"",
+    b"x",
+    b"one needle\ntwo\n",
+    b"needle\r\nNeedle",
+    b"\0bin needle",
+    b"z" * 5000,
+    bytearray(b"ba"),
+    memoryview(b"mv"),
+    [1, 2, 3],
+    "text",
+    None,
+    [256],
+    [-1],
+    5,
+    "中文 needle\n".encode(),
+    b"\xff\xfe needle",
+]
 PATTERNS = ["needle", "^one", "NEEDLE", ".", "", "(", "n.*e", "[", "中", "\\bneedle\\b", None]
 GLOBS = ["*", "**", "*.md", "**/*.md", "a/*", "?", "[ab]", "[", "", "**/a", "{a,b}", "/a", "a**"]
 ROOTS = ("/local", "/local2", "/mem")
 CONTROL_FILES = ["enqueue", "dequeue", "peek", "size", "messages", "clear", "ack", "status"]
-CONTEXTS = [None, {}, {"disable_auto_pathlock": "true"}, {"account_id": "x"}, {"bypass_cache": "true"},
-              {"lease_ref": "none"}, {"k": 1}, 5]
+CONTEXTS = [
+    None,
+    {},
+    {"disable_auto_pathlock": "true"},
+    {"account_id": "x"},
+    {"bypass_cache": "true"},
+    {"lease_ref": "none"},
+    {"k": 1},
+    5,
+]
 
 
 class CallGenerator:
@@ -49,48 +93,125 @@ class CallGenerator:
     def queue_call(self) -> tuple:
         queue = self.rng.choice(["/queue", "/queue/q", "/queue/q", "/queue/q/r", "/queue/none"])
         path = f"{queue}/{self.rng.choice(CONTROL_FILES)}"
-        return self.rng.choice([
-            ("write", [path, self.rng.choice([b"m", b"", b"\xff", "é".encode()])], {}), ("read", [path], {}),
-            ("stat", [path], {}), ("ls", [queue], {}), ("mkdir", [queue], {}), ("rm", [queue, True], {}),
-            ("rm", [path], {}), ("create", [path], {}), ("mv", [path, path], {}), ("read", [queue], {})])
+        return self.rng.choice(
+            [
+                ("write", [path, self.rng.choice([b"m", b"", b"\xff", "é".encode()])], {}),
+                ("read", [path], {}),
+                ("stat", [path], {}),
+                ("ls", [queue], {}),
+                ("mkdir", [queue], {}),
+                ("rm", [queue, True], {}),
+                ("rm", [path], {}),
+                ("create", [path], {}),
+                ("mv", [path, path], {}),
+                ("read", [queue], {}),
+            ]
+        )
 
     def lock_call(self) -> tuple:
         path, seconds = self.path(("/local",)), self.rng.choice([0.0, 0.0, 0.0, -1, "x"])
         kind = self.rng.choice(["exact", "tree", "bogus"])
-        return self.rng.choice([
-            ("pathlock_acquire_exact", [{}, path, seconds], {}), ("pathlock_acquire_tree", [{}, path, seconds], {}),
-            ("pathlock_acquire_batch", [{}, [{"path": path, "kind": kind}]], {}),
-            ("pathlock_acquire_exact_batch", [{}, [path, self.path(("/local",))]], {}),
-            ("pathlock_is_locked", [{}, path], {}), ("RELEASE", [], {}), ("RELEASE", [], {}), ("RELEASE", [], {})])
+        return self.rng.choice(
+            [
+                ("pathlock_acquire_exact", [{}, path, seconds], {}),
+                ("pathlock_acquire_tree", [{}, path, seconds], {}),
+                ("pathlock_acquire_batch", [{}, [{"path": path, "kind": kind}]], {}),
+                ("pathlock_acquire_exact_batch", [{}, [path, self.path(("/local",))]], {}),
+                ("pathlock_is_locked", [{}, path], {}),
+                ("RELEASE", [], {}),
+                ("RELEASE", [], {}),
+                ("RELEASE", [], {}),
+            ]
+        )
 
     def file_call(self) -> tuple:
         path, other, ctx = self.path(), self.path(), self.ctx()
         # queuefs has no modes. Upstream ignores one there, and RAGFS rejects it.
         modes = ["755", "755" if "queue" in str(path) else "700", "9", "", "0755", "x", 5, "40000000000"]
-        return self.rng.choice([
-            ("read", [path], {**self.pick(offset=[0, 1, 5, -1, 10**6, 2**63, "x"], size=[-1, 0, 1, 3, 10**6]), **ctx}),
-            ("read", [path], ctx), ("cat", [path], ctx), ("write", [path, self.rng.choice(DATA)], ctx),
-            ("write", [path, self.rng.choice(DATA[:6])], ctx), ("create", [path], ctx), ("touch", [path], ctx),
-            ("mkdir", [path], {**self.pick(mode=modes), **ctx}), ("mkdir", [path], ctx),
-            ("ensure_parent_dirs", [path], ctx), ("rm", [path], {**self.pick(recursive=[True, False, 1]), **ctx}),
-            ("stat", [path], ctx), ("stat", [path], {}), ("mv", [path, other], ctx),
-            ("copy_within_mount", [path, other], ctx),
-            ("chmod", [path, self.rng.choice([0o755, 0o700, -1, 2**40, "x"])], ctx),
-            ("ls", [path], {**self.pick(offset=[0, 1, 50, -1], limit=[1, 2, 0, -1, None], sort_by=["name", "size"],
-                                        sort_order=["asc", "desc", "up"]), **ctx}),
-            ("ls", [path], ctx),
-            ("tree_directory", [path], {**self.pick(show_hidden=[True, False], node_limit=[0, 1, 3, None, -1],
-                                                    level_limit=[0, 1, 2, None], offset=[0, 2], sort_by=["name"],
-                                                    sort_order=["desc", "asc"], directories_only=[True]), **ctx}),
-            ("glob_directory", [path, self.rng.choice(GLOBS)],
-             self.pick(show_hidden=[True], page_size=[1, 2, 0, -1, None], level_limit=[0, 1, 2],
-                       continuation_token=["", "1", "x", None])),
-            ("grep", [path, self.rng.choice(PATTERNS)],
-             self.pick(recursive=[True, True, False], case_insensitive=[True], level_limit=[0, 1, 2],
-                       before_context=[0, 1, -1], after_context=[1, 2], exclude_path=["/local/a", "/mem/a", "zz"])),
-            ("get_capabilities", [], {}), ("mounts", [], {}), ("digest", [path], {}), ("list_plugins", [], {}),
-            ("read", ["/serverinfo/version" if self.rng.random() < 0.1 else "/serverinfo"], {}), ("bogus", [path], {}),
-            ("read", [], {}), ("stat", [path, None, 1], {})])
+        return self.rng.choice(
+            [
+                (
+                    "read",
+                    [path],
+                    {**self.pick(offset=[0, 1, 5, -1, 10**6, 2**63, "x"], size=[-1, 0, 1, 3, 10**6]), **ctx},
+                ),
+                ("read", [path], ctx),
+                ("cat", [path], ctx),
+                ("write", [path, self.rng.choice(DATA)], ctx),
+                ("write", [path, self.rng.choice(DATA[:6])], ctx),
+                ("create", [path], ctx),
+                ("touch", [path], ctx),
+                ("mkdir", [path], {**self.pick(mode=modes), **ctx}),
+                ("mkdir", [path], ctx),
+                ("ensure_parent_dirs", [path], ctx),
+                ("rm", [path], {**self.pick(recursive=[True, False, 1]), **ctx}),
+                ("stat", [path], ctx),
+                ("stat", [path], {}),
+                ("mv", [path, other], ctx),
+                ("copy_within_mount", [path, other], ctx),
+                ("chmod", [path, self.rng.choice([0o755, 0o700, -1, 2**40, "x"])], ctx),
+                (
+                    "ls",
+                    [path],
+                    {
+                        **self.pick(
+                            offset=[0, 1, 50, -1],
+                            limit=[1, 2, 0, -1, None],
+                            sort_by=["name", "size"],
+                            sort_order=["asc", "desc", "up"],
+                        ),
+                        **ctx,
+                    },
+                ),
+                ("ls", [path], ctx),
+                (
+                    "tree_directory",
+                    [path],
+                    {
+                        **self.pick(
+                            show_hidden=[True, False],
+                            node_limit=[0, 1, 3, None, -1],
+                            level_limit=[0, 1, 2, None],
+                            offset=[0, 2],
+                            sort_by=["name"],
+                            sort_order=["desc", "asc"],
+                            directories_only=[True],
+                        ),
+                        **ctx,
+                    },
+                ),
+                (
+                    "glob_directory",
+                    [path, self.rng.choice(GLOBS)],
+                    self.pick(
+                        show_hidden=[True],
+                        page_size=[1, 2, 0, -1, None],
+                        level_limit=[0, 1, 2],
+                        continuation_token=["", "1", "x", None],
+                    ),
+                ),
+                (
+                    "grep",
+                    [path, self.rng.choice(PATTERNS)],
+                    self.pick(
+                        recursive=[True, True, False],
+                        case_insensitive=[True],
+                        level_limit=[0, 1, 2],
+                        before_context=[0, 1, -1],
+                        after_context=[1, 2],
+                        exclude_path=["/local/a", "/mem/a", "zz"],
+                    ),
+                ),
+                ("get_capabilities", [], {}),
+                ("mounts", [], {}),
+                ("digest", [path], {}),
+                ("list_plugins", [], {}),
+                ("read", ["/serverinfo/version" if self.rng.random() < 0.1 else "/serverinfo"], {}),
+                ("bogus", [path], {}),
+                ("read", [], {}),
+                ("stat", [path, None, 1], {}),
+            ]
+        )
 
     def next(self) -> tuple:
         draw = self.rng.random()
@@ -103,9 +224,13 @@ class Peer:
     """One client with its mounts, and the leases that it has taken."""
 
     def __init__(self, module, root: Path, lock_provider: str):
-        self.client = module.RAGFSBindingClient(config={
-            "service_name": root.name, "log": {"level": "ERROR", "output": "stderr"},
-            "pathlock": {"provider": lock_provider}})
+        self.client = module.RAGFSBindingClient(
+            config={
+                "service_name": root.name,
+                "log": {"level": "ERROR", "output": "stderr"},
+                "pathlock": {"provider": lock_provider},
+            }
+        )
         for name in ("one", "two"):
             (root / name).mkdir(parents=True)
         self.client.mount("localfs", "/local", {"local_dir": str(root / "one")})
@@ -117,10 +242,16 @@ class Peer:
 
     def state(self) -> list:
         """The files and the held locks. Lock files, and the temporary files of writes, are left out."""
-        local = [(str(path.relative_to(self.root)), path.is_dir() or path.stat().st_size)
-                 for path in self.root.glob("*/**/*") if ".ovlock" not in path.name and ".ragfs" not in path.name]
-        memory = [(entry["path"], entry["info"]["isDir"] or entry["info"]["size"])
-                  for entry in self.client.tree_directory("/mem", show_hidden=True) if ".ovlock" not in entry["path"]]
+        local = [
+            (str(path.relative_to(self.root)), path.is_dir() or path.stat().st_size)
+            for path in self.root.glob("*/**/*")
+            if ".ovlock" not in path.name and ".ragfs" not in path.name
+        ]
+        memory = [
+            (entry["path"], entry["info"]["isDir"] or entry["info"]["size"])
+            for entry in self.client.tree_directory("/mem", show_hidden=True)
+            if ".ovlock" not in entry["path"]
+        ]
         return [sorted(local + memory), [lease["lock_paths"] for lease in self.leases]]
 
     def call(self, name: str, args: list, keywords: dict):
@@ -156,6 +287,7 @@ def outcome(peer: Peer, call: tuple, work: str) -> dict:
 def main() -> None:
     oracle.stand_in_for_openviking()
     import ragfs_python
+
     work, seed, count = Path(sys.argv[1]), int(sys.argv[2]), int(sys.argv[3])
     peers = []
     for number in range(count):

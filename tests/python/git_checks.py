@@ -16,8 +16,9 @@ MAIN = {"account": "acme", "branch": "main"}
 
 
 def scenario(name: str, *arguments, module: Path = OURS, **env: str):
-    return json.loads(run_python(HERE / "git_scenarios.py", name, json.dumps(arguments, default=str), module=module,
-                                 **env))
+    return json.loads(
+        run_python(HERE / "git_scenarios.py", name, json.dumps(arguments, default=str), module=module, **env)
+    )
 
 
 def run_worker(module: Path, root: Path, git: dict, mode: str) -> str:

@@ -73,29 +73,31 @@ def edited_texts(rng: random.Random, lines: int, edits: int, repeated_share: flo
     after = before.copy()
     for _ in range(edits):
         at = rng.randint(0, len(after))
-        after[at:at + rng.randrange(4)] = [line() for _ in range(rng.randrange(4))]
+        after[at : at + rng.randrange(4)] = [line() for _ in range(rng.randrange(4))]
     return "".join(before) + rng.choice(["", "end"]), "".join(after) + rng.choice(["", "end", "other"]), NO_TIMEOUT
 
 
 def generated_cases(repeated_share: float) -> list:
     rng = random.Random(stress_seed(1))
-    return ([edited_texts(rng, rng.randrange(50), rng.randrange(5), repeated_share) for _ in range(300)] +
-            [edited_texts(rng, 6000, edits, repeated_share) for edits in (1, 200)])
+    return [edited_texts(rng, rng.randrange(50), rng.randrange(5), repeated_share) for _ in range(300)] + [
+        edited_texts(rng, 6000, edits, repeated_share) for edits in (1, 200)
+    ]
 
 
 def test_missing_final_newline_and_output_limit():
     missing = "\n\\ No newline at end of file\n"
     text = f"--- A\n+++ B\n@@ -1 +1 @@\n-old{missing}+new{missing}"
     assert diffs([("old", "new", {"max_output_bytes": len(text) - less}) for less in (0, 1)]) == [
-        text, f"AGFSResourceExhaustedError: snapshot diff output size limit exceeded ({len(text) - 1} bytes)"]
+        text,
+        f"AGFSResourceExhaustedError: snapshot diff output size limit exceeded ({len(text) - 1} bytes)",
+    ]
 
 
 @pytest.mark.seeded
 def test_large_texts_are_compared_in_parts():
     lines = [f"line {i}\n" for i in range(20_000)]
     moved = [lines[9000], *lines[:9000], *(f"new {i}\n" for i in range(5000)), *lines[9001:-1]]
-    cases = [("".join(lines), "".join(moved), NO_TIMEOUT),
-             edited_texts(random.Random(stress_seed(2)), 6000, 20, 1.0)]
+    cases = [("".join(lines), "".join(moved), NO_TIMEOUT), edited_texts(random.Random(stress_seed(2)), 6000, 20, 1.0)]
     results = diffs(cases)
     assert [patched(before, diff) for (before, *_), diff in zip(cases, results)] == [case[1] for case in cases]
     assert changed_lines(results[0]) == 5003
@@ -105,8 +107,9 @@ def test_large_texts_are_compared_in_parts():
 def test_timeout_gives_a_longer_but_correct_diff():
     rng = random.Random(stress_seed(3))
     before, after = ("".join(f"{rng.randrange(400)}\n" for _ in range(50_000)) for _ in range(2))
-    (full, full_seconds), (cut, cut_seconds) = timed_diffs([(before, after, NO_TIMEOUT),
-                                                            (before, after, {"timeout_ms": 20})])
+    (full, full_seconds), (cut, cut_seconds) = timed_diffs(
+        [(before, after, NO_TIMEOUT), (before, after, {"timeout_ms": 20})]
+    )
     assert patched(before, full) == patched(before, cut) == after
     assert changed_lines(cut) > changed_lines(full) and cut_seconds < full_seconds / 2
 
@@ -115,8 +118,11 @@ def test_timeout_gives_a_longer_but_correct_diff():
 def test_output_equals_upstreams(upstream_module):
     cases = generated_cases(repeated_share=0)
     cases += [(before, after) for before in ("", "a", "a\n", "a\r") for after in ("", "a", "\n", "b\r\n")]
-    cases += [("a\n", "b\n", {name: value}) for name in ("timeout_ms", "max_output_bytes", "fromfile")
-              for value in (0, 29, 30, -1, None, True, 2**64, 1.0, "", "\udc80")]
+    cases += [
+        ("a\n", "b\n", {name: value})
+        for name in ("timeout_ms", "max_output_bytes", "fromfile")
+        for value in (0, 29, 30, -1, None, True, 2**64, 1.0, "", "\udc80")
+    ]
     assert diffs(cases) == diffs(cases, upstream_module)
 
 

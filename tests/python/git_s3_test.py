@@ -17,8 +17,17 @@ COMMIT = {**MAIN, "message": "m", "author_name": "N", "author_email": "n@e"}
 
 
 def in_s3(endpoint: str, **settings) -> dict:
-    return {"backend": "s3", "s3": {"bucket": "tree", "region": "us-east-1", "endpoint": endpoint, "access_key": KEY,
-                                    "secret_key": SECRET, **settings}}
+    return {
+        "backend": "s3",
+        "s3": {
+            "bucket": "tree",
+            "region": "us-east-1",
+            "endpoint": endpoint,
+            "access_key": KEY,
+            "secret_key": SECRET,
+            **settings,
+        },
+    }
 
 
 @contextlib.contextmanager
@@ -64,8 +73,9 @@ def minio_for_upstream(minio):
 
 @pytest.mark.full
 def test_results_equal_upstreams(upstream_module, minio, minio_for_upstream, tmp_path):
-    git_checks.check_same_results(upstream_module, tmp_path, in_s3(minio, prefix="a b+/c/"),
-                                  in_s3(minio_for_upstream, prefix=""))
+    git_checks.check_same_results(
+        upstream_module, tmp_path, in_s3(minio, prefix="a b+/c/"), in_s3(minio_for_upstream, prefix="")
+    )
 
 
 @pytest.mark.integration
@@ -74,8 +84,24 @@ def test_a_commit_downloads_only_changed_files(storage, minio, tmp_path):
     git = in_s3(minio) if storage == "s3" else {"backend": "local", "local": {"base_dir": str(tmp_path)}}
 
     def store(key: str, text: str) -> None:
-        run(["curl", "--silent", "--fail", "--aws-sigv4", "aws:amz:us-east-1:s3", "--user", f"{KEY}:{SECRET}", "-H",
-             "x-amz-content-sha256: UNSIGNED-PAYLOAD", "-X", "PUT", "--data-binary", text, f"{minio}/tree/{key}"])
+        run(
+            [
+                "curl",
+                "--silent",
+                "--fail",
+                "--aws-sigv4",
+                "aws:amz:us-east-1:s3",
+                "--user",
+                f"{KEY}:{SECRET}",
+                "-H",
+                "x-amz-content-sha256: UNSIGNED-PAYLOAD",
+                "-X",
+                "PUT",
+                "--data-binary",
+                text,
+                f"{minio}/tree/{key}",
+            ]
+        )
 
     def commit(**changes) -> tuple[int, int]:
         """Runs a new process. Returns the numbers of changed and of downloaded files."""
@@ -84,8 +110,14 @@ def test_a_commit_downloads_only_changed_files(storage, minio, tmp_path):
         return result.get("changed", 0), sum(path.endswith(".md") for _, path, _ in recorder.requests)
 
     with RecordingProxy(minio) as recorder:
-        files = {"bucket": "tree", "region": "us-east-1", "endpoint": f"http://127.0.0.1:{recorder.port}",
-                 "prefix": "files", "access_key_id": KEY, "secret_access_key": SECRET}
+        files = {
+            "bucket": "tree",
+            "region": "us-east-1",
+            "endpoint": f"http://127.0.0.1:{recorder.port}",
+            "prefix": "files",
+            "access_key_id": KEY,
+            "secret_access_key": SECRET,
+        }
         scenario("call", git, files, "health", {})  # the first mount reads existing files to detect encryption
         store("files/acme/d/[0-9].md", "old")
         assert commit() == (10, 10)
@@ -102,8 +134,14 @@ def test_a_commit_downloads_only_changed_files(storage, minio, tmp_path):
 
 @pytest.mark.integration
 def test_modules_commit_alternately(upstream_module, minio, minio_for_upstream):
-    files = {"bucket": "tree", "region": "us-east-1", "endpoint": minio, "prefix": "files", "access_key_id": KEY,
-             "secret_access_key": SECRET}
+    files = {
+        "bucket": "tree",
+        "region": "us-east-1",
+        "endpoint": minio,
+        "prefix": "files",
+        "access_key_id": KEY,
+        "secret_access_key": SECRET,
+    }
     git_checks.check_alternating_commits(upstream_module, in_s3(minio_for_upstream), files)
 
 
@@ -129,6 +167,7 @@ def test_races_and_failures_of_requests(minio, tmp_path):
         return request.command == "PUT" and request.path == "/tree/.ovgit/acme/refs/heads/main"
 
     for winner in ("creates", "moves"):
+
         def overtake(request, forward, winner=winner):
             if moves_branch(request):
                 commit(minio, winner)
@@ -145,6 +184,7 @@ def test_races_and_failures_of_requests(minio, tmp_path):
     with proxy(minio, lose_response) as endpoint:
         assert commit(endpoint, "unanswered")["result"] == "created"
     for denied in (("GET", "/refs/"), ("GET", "/objects/"), ("PUT", "/objects/"), ("PUT", "/refs/")):
+
         def deny(request, forward, denied=denied):
             return 403 if request.command == denied[0] and denied[1] in request.path else forward()
 

@@ -108,11 +108,13 @@ def long_history(store, files):
     prefixes = [oid[:4] for oid in oids]
     ambiguous = next(prefix for prefix in prefixes if prefixes.count(prefix) > 1)
     too_long = failure(client.git_log, **MAIN, paths=["f"])
-    return {"at_limit": client.git_log(account="acme", branch=oids[-2], paths=["f"]),
-            "beyond_limit": f"{name_of(too_long)}: {too_long}",
-            "unfiltered": len(client.git_log(**MAIN, limit=2000)),
-            "ambiguous": name_of(failure(client.git_show, account="acme", target_ref=ambiguous)),
-            "author": client.git_show(account="acme", target_ref="main")["author"]}
+    return {
+        "at_limit": client.git_log(account="acme", branch=oids[-2], paths=["f"]),
+        "beyond_limit": f"{name_of(too_long)}: {too_long}",
+        "unfiltered": len(client.git_log(**MAIN, limit=2000)),
+        "ambiguous": name_of(failure(client.git_show, account="acme", target_ref=ambiguous)),
+        "author": client.git_show(account="acme", target_ref="main")["author"],
+    }
 
 
 def two_versions(work: Path):
@@ -161,13 +163,19 @@ def unreadable_objects(work):
     root = client.git_show(account="acme", target_ref=second)["tree"]
     subtree = zlib.decompress(file_of(root).read_bytes())[-20:].hex()
     blob = client.git_show(account="acme", target_ref=second, path="d/new")["oid"]
-    calls = [(client.git_show, {"account": "acme", "target_ref": "main", "path": "d/new"}),
-             (client.git_restore, {**AUTHOR, "source_commit": first, "project_dir": "d"}),
-             (client.git_commit, {**AUTHOR, "message": "m", "paths": ["d/old"]}),
-             (client.git_log, {**MAIN, "paths": ["d/new"]}),
-             (client.git_diff_paths, {"account": "acme", "base": first, "head": "main", "paths": ["d"]})]
-    damages = [("RuntimeError", lambda file: file.chmod(0)), ("RuntimeError", lambda file: file.parent.chmod(0)),
-               ("RuntimeError", lambda file: os.truncate(file, 12)), ("AGFSNotFoundError", Path.unlink)]
+    calls = [
+        (client.git_show, {"account": "acme", "target_ref": "main", "path": "d/new"}),
+        (client.git_restore, {**AUTHOR, "source_commit": first, "project_dir": "d"}),
+        (client.git_commit, {**AUTHOR, "message": "m", "paths": ["d/old"]}),
+        (client.git_log, {**MAIN, "paths": ["d/new"]}),
+        (client.git_diff_paths, {"account": "acme", "base": first, "head": "main", "paths": ["d"]}),
+    ]
+    damages = [
+        ("RuntimeError", lambda file: file.chmod(0)),
+        ("RuntimeError", lambda file: file.parent.chmod(0)),
+        ("RuntimeError", lambda file: os.truncate(file, 12)),
+        ("AGFSNotFoundError", Path.unlink),
+    ]
     for oid in (second, root, subtree, blob):
         file = file_of(oid)
         data = file.read_bytes()

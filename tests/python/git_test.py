@@ -45,10 +45,13 @@ def test_concurrent_commits_are_not_lost(tmp_path):
 
 def test_log_scan_limit_and_ambiguous_commit_id(tmp_path):
     assert scenario("long_history", tmp_path / "store", tmp_path) == {
-        "at_limit": [], "unfiltered": 1001, "ambiguous": "AGFSInvalidOperationError",
+        "at_limit": [],
+        "unfiltered": 1001,
+        "ambiguous": "AGFSInvalidOperationError",
         "beyond_limit": "AGFSInvalidOperationError: snapshot log scan limit exceeded: scanned 1000/1000 commits, "
-                        "matched 0/20",
-        "author": {"name": "a", "email": "b", "time_seconds": 1, "tz_offset_seconds": 5400}}
+        "matched 0/20",
+        "author": {"name": "a", "email": "b", "time_seconds": 1, "tz_offset_seconds": 5400},
+    }
 
 
 @pytest.mark.parametrize("name", ["unreadable_files", "unreadable_objects", "unusual_names"])
@@ -60,10 +63,17 @@ def test_git_config_path(tmp_path):
     s3 = "[git]\nenabled = true\nbackend = 's3'\n[git.s3]\nregion = 'r'\naccess_key = 'a'\nsecret_key = 'b'\n"
     local = "[git]\nenabled = true\nlocal.base_dir = 'x'"
     off, on = ({"status": "healthy", "git_enabled": enabled} for enabled in ("false", "true"))
-    expected = {"": off, "[git]\nenabled = false": {**off, "git_backend": "local"},
-                local: {**on, "git_backend": "local"}, s3 + "bucket = 'tree'": {**on, "git_backend": "s3"},
-                s3: "RuntimeError", "git =": "RuntimeError", "git = 1": "RuntimeError",
-                "[git]\nenabled = 1": "RuntimeError", "[git]\nenabled = true": "ValueError"}
+    expected = {
+        "": off,
+        "[git]\nenabled = false": {**off, "git_backend": "local"},
+        local: {**on, "git_backend": "local"},
+        s3 + "bucket = 'tree'": {**on, "git_backend": "s3"},
+        s3: "RuntimeError",
+        "git =": "RuntimeError",
+        "git = 1": "RuntimeError",
+        "[git]\nenabled = 1": "RuntimeError",
+        "[git]\nenabled = true": "ValueError",
+    }
     assert scenario("health_of_each", tmp_path / "git.toml", list(expected)) == list(expected.values())
 
 

@@ -54,9 +54,21 @@ def make_history() -> None:
     client.rm("/local/acme/side", ctx=ACME)
     for paths in (*([path] for path in BAD_PATHS), "a", [1], [], ["a.b/c"], ["temp/t"], ["x" * 300]):
         record("git_commit", **AUTHOR, message="m", paths=paths)
-    for invalid in ({"account": "../x"}, {"account": "_x"}, {"account": ""}, {"branch": "a b"}, {"branch": "a..b"},
-                  {"branch": ""}, {"account": 5}, {"author_name": "<"}, {"account": "nobody"},
-                  {"account": "."}, {"account": "a@b@c"}, {"account": "\udc80"}, {"branch": "a/"}):
+    for invalid in (
+        {"account": "../x"},
+        {"account": "_x"},
+        {"account": ""},
+        {"branch": "a b"},
+        {"branch": "a..b"},
+        {"branch": ""},
+        {"account": 5},
+        {"author_name": "<"},
+        {"account": "nobody"},
+        {"account": "."},
+        {"account": "a@b@c"},
+        {"account": "\udc80"},
+        {"branch": "a/"},
+    ):
         record("git_commit", **{**AUTHOR, "message": "wrong", "branch": "w", **invalid})
     record("git_commit", account="acme")
     record("git_restore", **AUTHOR, source_commit=first, dry_run=True)
@@ -64,9 +76,19 @@ def make_history() -> None:
     record("git_restore", **AUTHOR, source_commit=first[:8], project_dir="a")
     record("git_restore", **AUTHOR, source_commit=first, message="back")
     record("git_restore", **AUTHOR, source_commit=first)
-    for invalid in ({"source_commit": "0" * 40}, {"source_commit": "none"}, {"project_dir": "none"},
-                  {"project_dir": "/a"}, {"branch": "none"}, {"dry_run": 1}, {"project_dir": "a.b"},
-                  {"project_dir": "a\\b"}, {"source_commit": ""}, {"ctx": 1}, {"branch": "refs/heads/main"}):
+    for invalid in (
+        {"source_commit": "0" * 40},
+        {"source_commit": "none"},
+        {"project_dir": "none"},
+        {"project_dir": "/a"},
+        {"branch": "none"},
+        {"dry_run": 1},
+        {"project_dir": "a.b"},
+        {"project_dir": "a\\b"},
+        {"source_commit": ""},
+        {"ctx": 1},
+        {"branch": "refs/heads/main"},
+    ):
         record("git_restore", **{**AUTHOR, "source_commit": first, **invalid})
     put("new\nline")
     record("git_commit", **AUTHOR, message="m")
@@ -88,14 +110,38 @@ for path in ("a/f.md", "a", "none", "a.b/c", *BAD_PATHS):
 record("git_show", account="acme", target_ref="main", path="a/f.md", max_blob_bytes=1)
 record("git_diff_paths", account="acme", head="main", paths=["a"])
 many = [f"p{i}" for i in range(33)]
-for paths in (["a/f.md"], ["a"], ["u"], ["a.b/c"], many, many[1:] * 2, [*many, "/a"],
-              ["x/" * 63 + "x"], ["x/" * 64 + "x"]):
+for paths in (
+    ["a/f.md"],
+    ["a"],
+    ["u"],
+    ["a.b/c"],
+    many,
+    many[1:] * 2,
+    [*many, "/a"],
+    ["x/" * 63 + "x"],
+    ["x/" * 64 + "x"],
+):
     record("git_log", **MAIN, paths=paths)
 for limit in (0, 1, True, -1, 2**63, 2**64, "1", None):
     record("git_log", **MAIN, limit=limit)
     record("git_log", **MAIN, limit=limit, paths=["a"])
-for reference in ("none", "abc", "abcd", "refs/heads/main", "refs/tags/none", "0" * 40, "0" * 41, "main~1", "",
-                  "side/one", "side/one.lock", "side/two", "side/two.lock", history[1]["oid"], history[1]["tree"]):
+for reference in (
+    "none",
+    "abc",
+    "abcd",
+    "refs/heads/main",
+    "refs/tags/none",
+    "0" * 40,
+    "0" * 41,
+    "main~1",
+    "",
+    "side/one",
+    "side/one.lock",
+    "side/two",
+    "side/two.lock",
+    history[1]["oid"],
+    history[1]["tree"],
+):
     record("git_show", account="acme", target_ref=reference)
     record("git_log", account="acme", branch=reference, limit=2)
     record("git_diff_paths", account="acme", head=reference, paths=["a", "a.b"])

@@ -25,9 +25,13 @@ def expect_cached(client, path: str, content: bytes) -> None:
 
 def reads_see_queued_events(root: Path) -> None:
     client = mount(root)
-    views = [lambda: len(client.read("/local/d/f")), lambda: client.stat("/local/d/f")["size"],
-             lambda: client.ls("/local/d")[0]["size"], lambda: len(client.read_many(["/local/d/f"])[0]),
-             lambda: len(client._try_read("/local/d/f") or client.read("/local/d/f"))]
+    views = [
+        lambda: len(client.read("/local/d/f")),
+        lambda: client.stat("/local/d/f")["size"],
+        lambda: client.ls("/local/d")[0]["size"],
+        lambda: len(client.read_many(["/local/d/f"])[0]),
+        lambda: len(client._try_read("/local/d/f") or client.read("/local/d/f")),
+    ]
     for size in range(1, 301):
         if size % 3 == 1:
             client.write("/local/d/f", b"")

@@ -19,13 +19,17 @@ ROUNDS = 200 if FULL else 30
 EXPIRE_S = 2.0
 
 
-def start(module: Path, root: str, rounds: int, method: str, redis: RedisServer | None = None,
-          **options) -> subprocess.Popen:
+def start(
+    module: Path, root: str, rounds: int, method: str, redis: RedisServer | None = None, **options
+) -> subprocess.Popen:
     env = {**os.environ, **worker_env(module)}
     sections = {"pathlock": {"provider": "cache" if redis else "filesystem", **options}}
     if redis:
-        sections["cache"] = {"runtime_enabled": True, "provider": "redis",
-                             "redis": {"endpoints": [redis.url], "command_timeout_ms": 5000}}
+        sections["cache"] = {
+            "runtime_enabled": True,
+            "provider": "redis",
+            "redis": {"endpoints": [redis.url], "command_timeout_ms": 5000},
+        }
     arguments = [sys.executable, str(HERE / "lock_worker.py"), root, str(rounds), method, json.dumps(sections)]
     return subprocess.Popen(arguments, env=env, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
@@ -38,8 +42,7 @@ def check_exclusion(modules: list[Path], methods: list[str], redis: RedisServer 
     with tempfile.TemporaryDirectory() as root:
         Path(root, "counter").write_text("0")
         Path(root, "d").mkdir()
-        workers = [start(module, root, ROUNDS, method, redis)
-                   for module, method in zip(modules, methods)]
+        workers = [start(module, root, ROUNDS, method, redis) for module, method in zip(modules, methods)]
         for worker in workers:
             out, errors = worker.communicate(timeout=180)
             assert out.strip() == "done", errors[-2000:]
@@ -60,8 +63,11 @@ def test_lock_files_exclude_upstream(upstream_module):
 
 @pytest.mark.integration
 def test_redis_locks_exclude_upstream(upstream_module, redis):
-    check_exclusion([OURS, upstream_module, OURS],
-                    ["pathlock_acquire_exact", "pathlock_acquire_tree", "pathlock_acquire_tree"], redis)
+    check_exclusion(
+        [OURS, upstream_module, OURS],
+        ["pathlock_acquire_exact", "pathlock_acquire_tree", "pathlock_acquire_tree"],
+        redis,
+    )
     check_exclusion([OURS, upstream_module], ["pathlock_acquire_tree", "pathlock_acquire_exact"], redis)
     assert redis.cli("KEYS", "*pathlock*") == "", "tokens left"
 

@@ -60,6 +60,7 @@ def exit_in_flight(root: str) -> None:
         waiter = asyncio.ensure_future(client.pathlock_acquire_batch_async({}, request, 600.0))
         await asyncio.sleep(0.1)
         assert not waiter.done() and lease["owned"]
+
     asyncio.run(wait())
 
 
@@ -73,6 +74,7 @@ def bounded_lock_waiters(root: str) -> None:
         waiters = [client.pathlock_acquire_batch_async({}, request, 600.0) for _ in range(16_384 + 100)]
         errors = [str(waiter.exception()) for waiter in waiters if waiter.done()]
         assert len(errors) == 100 and "too many requests" in errors[0], (len(errors), errors[:1])
+
     asyncio.run(wait())
 
 
@@ -116,6 +118,7 @@ def flat_memory(root: str) -> None:
         for _ in range(number):
             for path in paths:
                 client.read(path)
+
     def run_other_calls(number: int) -> None:
         for _ in range(number):
             client.ls("/local/d1")
@@ -127,6 +130,7 @@ def flat_memory(root: str) -> None:
                 client.read("/local/none")
             except Exception:  # the class does not matter
                 pass
+
     run_reads(500)
     run_other_calls(500)
     before = resident_kib()
@@ -147,6 +151,7 @@ def releases_gil(root: str) -> None:
             client.write("/local/f", b"x")
         except Exception as error:  # reported below
             failures.append(error)
+
     waiter = threading.Thread(target=write)
     waiter.start()
     assert wait_until(lambda: client.pathlock_observe()["waiting_locks"] > 0)
@@ -168,6 +173,7 @@ def collected_client(root: str) -> None:
             waiter = asyncio.ensure_future(client.pathlock_acquire_batch_async({}, request, timeout_s))
             done, _ = await asyncio.wait([waiter], timeout=60 if times_out else 0.1)
             return bool(done)
+
         assert asyncio.run(wait()) == times_out and lease["owned"]
         del client, wait
         gc.collect()
@@ -181,7 +187,12 @@ def fill(client) -> None:
 
 
 if __name__ == "__main__":
-    {"exit_in_flight": exit_in_flight, "fork_in_flight": fork_in_flight, "flat_memory": flat_memory,
-     "releases_gil": releases_gil, "collected_client": collected_client,
-     "bounded_lock_waiters": bounded_lock_waiters}[sys.argv[2]](sys.argv[1])
+    {
+        "exit_in_flight": exit_in_flight,
+        "fork_in_flight": fork_in_flight,
+        "flat_memory": flat_memory,
+        "releases_gil": releases_gil,
+        "collected_client": collected_client,
+        "bounded_lock_waiters": bounded_lock_waiters,
+    }[sys.argv[2]](sys.argv[1])
     print("done", flush=True)

@@ -21,10 +21,13 @@ def rows_of(name: str) -> list[dict]:
 
 
 def redis_config(redis) -> str:
-    return EMBEDDED.replace("embedded", "redis") + f"""\
+    return (
+        EMBEDDED.replace("embedded", "redis")
+        + f"""\
       operation_timeout_ms: 5000
       redis: {{endpoints: ["{redis.url}"]}}
 """
+    )
 
 
 def compare(work: Path, config: str = "") -> None:
@@ -159,8 +162,11 @@ def test_rejects_unusable_provider_libraries():
 
 
 def test_provider_library_is_coherent_after_a_rollback_or_hang():
-    run_script("provider_library.py", BUILD / "libfake_provider.so",
-               config="storage: {agfs: {cache: {near_cache_bytes: 0, operation_timeout_ms: 200}}}")
+    run_script(
+        "provider_library.py",
+        BUILD / "libfake_provider.so",
+        config="storage: {agfs: {cache: {near_cache_bytes: 0, operation_timeout_ms: 200}}}",
+    )
 
 
 # Prints the hits of four files, then the provider.
@@ -190,8 +196,14 @@ def test_ragfs_config_is_merged_key_by_key(redis):
         ("redis: {password_env: PASSWORD}", "wrong", "0 1 1 0 redis"),
         ("provider: embedded", "secret", "0 1 1 0 embedded"),
     ):
-        output = run_python("-c", MERGED_SETTINGS, redis.url, password, PASSWORD="secret",
-                            config=f"storage: {{agfs: {{cache: {{{cache}}}}}}}")
+        output = run_python(
+            "-c",
+            MERGED_SETTINGS,
+            redis.url,
+            password,
+            PASSWORD="secret",
+            config=f"storage: {{agfs: {{cache: {{{cache}}}}}}}",
+        )
         assert " ".join(output.split()) == expected, cache
     key = redis.cli("-n", "4", "KEYS", "*:file:*").split()[0]
     assert 0 < int(redis.cli("-n", "4", "TTL", key)) <= 500

@@ -25,18 +25,27 @@ WAITED = re.compile(r"after \d+ms")
 EPOCH = re.compile(r'("timestamp":)\d+(\.\d+)?')
 TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z")
 TREE = {
-    "a.md": b"one needle\ntwo\nthree needle line end\n", "b.txt": b"needle in txt\r\nNEEDLE up\r\n",
-    ".hid.md": b"needle hidden\n", "sub/c.md": b"ctx before\nneedle c\nctx after\n", "sub/deep/d.md": b"needle d",
-    ".hdir/e.md": b"needle e\n", "bin.md": b"\x00\x01needle bin\n", "uni.md": "\u4e2d\u6587 needle\n".encode(),
-    "bad.md": b"\xff\xfe needle bad\n", "ignored.log": b"needle ignored\n", ".gitignore": b"*.log\n",
+    "a.md": b"one needle\ntwo\nthree needle line end\n",
+    "b.txt": b"needle in txt\r\nNEEDLE up\r\n",
+    ".hid.md": b"needle hidden\n",
+    "sub/c.md": b"ctx before\nneedle c\nctx after\n",
+    "sub/deep/d.md": b"needle d",
+    ".hdir/e.md": b"needle e\n",
+    "bin.md": b"\x00\x01needle bin\n",
+    "uni.md": "\u4e2d\u6587 needle\n".encode(),
+    "bad.md": b"\xff\xfe needle bad\n",
+    "ignored.log": b"needle ignored\n",
+    ".gitignore": b"*.log\n",
     "Z.md": b"zed needle\n",
 }
 
 
 def stand_in_for_openviking() -> None:
     """Installs stubs of OpenViking's exception classes, so that the module can raise them without that package."""
-    modules = {name: types.ModuleType(name) for name in
-               ("openviking", "openviking.storage", "openviking.storage.errors", "openviking.pyagfs")}
+    modules = {
+        name: types.ModuleType(name)
+        for name in ("openviking", "openviking.storage", "openviking.storage.errors", "openviking.pyagfs")
+    }
     pyagfs, errors = modules["openviking.pyagfs"], modules["openviking.storage.errors"]
     errors.LockAcquisitionError = type("LockAcquisitionError", (Exception,), {})
     base = type("AGFSClientError", (Exception,), {})
@@ -87,8 +96,13 @@ class Names:
         self.second, self.kept = None, {}
 
     def client(self, service: str, pathlock: str = "filesystem"):
-        return self.module.RAGFSBindingClient(config={
-            "service_name": service, "log": {"level": "ERROR", "output": "stderr"}, "pathlock": {"provider": pathlock}})
+        return self.module.RAGFSBindingClient(
+            config={
+                "service_name": service,
+                "log": {"level": "ERROR", "output": "stderr"},
+                "pathlock": {"provider": pathlock},
+            }
+        )
 
     def new_second(self) -> str:
         shutil.rmtree(f"{self.work}/root2", ignore_errors=True)
@@ -104,7 +118,7 @@ class Names:
         from support import wait_for_file_events  # the benchmarks import this module without it
 
         for name, data in TREE.items():
-            file = Path(f"{self.work}/root{path[len('/local'):]}", name)
+            file = Path(f"{self.work}/root{path[len('/local') :]}", name)
             file.parent.mkdir(parents=True, exist_ok=True)
             file.write_bytes(data)
         wait_for_file_events()
@@ -114,14 +128,25 @@ class Names:
     def awaited(function):
         async def call():
             return await function()
+
         return asyncio.run(call())
 
     def all(self) -> dict:
         return {
-            "c": self.first, "c2": lambda: self.second, "N": self.new_second, "R": self.module.RAGFSBindingClient,
-            "M": self.module, "W": self.work, "T": self.make_tree, "A": self.awaited, "V": self.kept,
-            "lease": self.keep, "json": json, "L": lambda path: [(x["name"], x["isDir"]) for x in self.first.ls(path)],
-            "L2": lambda path: [(x["name"], x["isDir"]) for x in self.second.ls(path)]}
+            "c": self.first,
+            "c2": lambda: self.second,
+            "N": self.new_second,
+            "R": self.module.RAGFSBindingClient,
+            "M": self.module,
+            "W": self.work,
+            "T": self.make_tree,
+            "A": self.awaited,
+            "V": self.kept,
+            "lease": self.keep,
+            "json": json,
+            "L": lambda path: [(x["name"], x["isDir"]) for x in self.first.ls(path)],
+            "L2": lambda path: [(x["name"], x["isDir"]) for x in self.second.ls(path)],
+        }
 
 
 def outcome(expression: str, names: dict, work: str) -> dict:
@@ -169,11 +194,15 @@ def differences(actual: list[dict], expected: list[dict], allowed: list[dict]) -
         ours = result_of(row)
         if ours == result_of(upstream):
             continue
-        if any(rule["call"] == row["call"] and rule.get("group", row["group"]) == row["group"] and
-               rule["ours"] == ours for rule in allowed):
+        if any(
+            rule["call"] == row["call"] and rule.get("group", row["group"]) == row["group"] and rule["ours"] == ours
+            for rule in allowed
+        ):
             continue
-        texts.append(f"[{row['group']}] {row['call']}\n  upstream {json.dumps(result_of(upstream))[:400]}\n"
-                     f"  ours     {json.dumps(ours)[:400]}")
+        texts.append(
+            f"[{row['group']}] {row['call']}\n  upstream {json.dumps(result_of(upstream))[:400]}\n"
+            f"  ours     {json.dumps(ours)[:400]}"
+        )
     return texts
 
 
@@ -183,5 +212,6 @@ if __name__ == "__main__":
     except ImportError:
         stand_in_for_openviking()
     import ragfs_python
+
     lock_provider = sys.argv[2] if len(sys.argv) > 2 else "filesystem"
     json.dump(record(ragfs_python, sys.argv[1], lock_provider), sys.stdout)

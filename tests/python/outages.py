@@ -51,14 +51,33 @@ def expect_outage(name: str, stop, start, writes_succeed: bool) -> None:
     assert wait_until(lambda: write("/s3/file"))
 
 
-with (reserved_port() as port, minio_process(root, port) as minio, RedisServer() as redis,
-      RecordingProxy(f"http://127.0.0.1:{port}") as proxy):
+with (
+    reserved_port() as port,
+    minio_process(root, port) as minio,
+    RedisServer() as redis,
+    RecordingProxy(f"http://127.0.0.1:{port}") as proxy,
+):
     cache = f'{{provider: redis, operation_timeout_ms: 5000, redis: {{endpoints: ["{redis.url}"]}}}}'
     os.environ["RAGFS_CONFIG"] = config_file(f"storage: {{agfs: {{cache: {cache}}}}}")
-    client = ragfs_python.RAGFSBindingClient(config={"service_name": "t", "pathlock": {"provider": "memory"},
-                                                     "log": {"level": "WARNING", "output": str(log)}})
-    client.mount("s3fs", "/s3", {"bucket": "tree", "region": "us-east-1", "endpoint": f"http://127.0.0.1:{proxy.port}",
-                                 "access_key_id": KEY, "secret_access_key": SECRET, "use_path_style": True})
+    client = ragfs_python.RAGFSBindingClient(
+        config={
+            "service_name": "t",
+            "pathlock": {"provider": "memory"},
+            "log": {"level": "WARNING", "output": str(log)},
+        }
+    )
+    client.mount(
+        "s3fs",
+        "/s3",
+        {
+            "bucket": "tree",
+            "region": "us-east-1",
+            "endpoint": f"http://127.0.0.1:{proxy.port}",
+            "access_key_id": KEY,
+            "secret_access_key": SECRET,
+            "use_path_style": True,
+        },
+    )
     requests = len(other_requests())
     # A local directory is polled. Its log line shows that the monitor has run while the client was idle.
     (root / "files").mkdir()

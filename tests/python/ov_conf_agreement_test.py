@@ -24,8 +24,9 @@ def agfs(**sections) -> str:
 
 
 def provider(name: str, **params) -> str:
-    return json.dumps({"cache": {"provider": name, "params": params},
-                       "storage": {"agfs": {"queuefs": {"backend": "cache"}}}})
+    return json.dumps(
+        {"cache": {"provider": name, "params": params}, "storage": {"agfs": {"queuefs": {"backend": "cache"}}}}
+    )
 
 
 VALID = [
@@ -53,8 +54,14 @@ INVALID = [
 
 def test_config_check_and_the_module_agree(tmp_path):
     def run(*command) -> subprocess.CompletedProcess:
-        return subprocess.run(command, env={**os.environ, **worker_env(), "NUMBER": "7"}, capture_output=True,
-                              text=True, timeout=120, check=False)
+        return subprocess.run(
+            command,
+            env={**os.environ, **worker_env(), "NUMBER": "7"},
+            capture_output=True,
+            text=True,
+            timeout=120,
+            check=False,
+        )
 
     files = {tmp_path / f"{number}.conf": text for number, text in enumerate(VALID + INVALID)}
     for file, text in files.items():

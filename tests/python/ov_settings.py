@@ -51,9 +51,14 @@ def started(folder: Path, cache: dict | None = None, sections: dict | None = Non
     """Writes ov.conf and yields the client that OpenViking creates for it. `key` has what it fetches beforehand."""
     storage = {"workspace": str(folder), "agfs": agfs}
     CONF.write_text(json.dumps({"storage": storage, **({"cache": cache} if cache else {}), **(sections or {})}))
-    client = agfs_utils.create_agfs_client(agfs_utils.RagfsBindingConfig(
-        agfs=StorageConfig(**storage).agfs, cache=cache and CacheConfig(**cache), service_name=folder.name,
-        **(key or {})))
+    client = agfs_utils.create_agfs_client(
+        agfs_utils.RagfsBindingConfig(
+            agfs=StorageConfig(**storage).agfs,
+            cache=cache and CacheConfig(**cache),
+            service_name=folder.name,
+            **(key or {}),
+        )
+    )
     try:
         yield client
     finally:
@@ -125,9 +130,12 @@ def backups_receive_the_files(folder):
 
 @checks("agfs.queuefs.backend agfs.queuefs.db_path agfs.queue_db_path")
 def queue_files(folder):
-    for agfs, file in (({"queuefs": {"backend": "memory"}}, None), ({}, "_system/queue/queue.db"),
-                       ({"queuefs": {"backend": "sqlite3", "db_path": f"{folder}/new.db"}}, "new.db"),
-                       ({"queue_db_path": f"{folder}/old.db"}, "old.db")):
+    for agfs, file in (
+        ({"queuefs": {"backend": "memory"}}, None),
+        ({}, "_system/queue/queue.db"),
+        ({"queuefs": {"backend": "sqlite3", "db_path": f"{folder}/new.db"}}, "new.db"),
+        ({"queue_db_path": f"{folder}/old.db"}, "old.db"),
+    ):
         before = set(folder.rglob("*.db"))
         with started(folder, **agfs) as client:
             leave_message_unacknowledged(client)
@@ -150,8 +158,11 @@ def queue_busy_timeout(folder):
     with started(folder, queuefs={"busy_timeout_ms": 300}) as client:
         client.mkdir("/queue/jobs")
         hold = "import sqlite3, sys; d = sqlite3.connect(sys.argv[1]); d.execute('BEGIN IMMEDIATE'); input('locked\\n')"
-        with subprocess.Popen([sys.executable, "-c", hold, folder / "_system/queue/queue.db"], stdin=subprocess.PIPE,
-                              stdout=subprocess.PIPE) as holder:
+        with subprocess.Popen(
+            [sys.executable, "-c", hold, folder / "_system/queue/queue.db"],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+        ) as holder:
             holder.stdout.readline()
             start = time.monotonic()
             error_of(client.write, "/queue/jobs/enqueue", b"work")
@@ -244,13 +255,20 @@ def redis_connect_timeout(folder):
 @checks("""redis.mode redis.endpoints redis.username redis.password redis.password_env redis.master_name
     redis.sentinel_username redis.sentinel_password redis.sentinel_password_env redis.tls_insecure_skip_verify""")
 def redis_deployments(folder):
-    sentinel = {"mode": "sentinel", "endpoints": [SERVERS["sentinel"]], "master_name": "main",
-                "sentinel_username": "watcher"}
-    for params in ({"username": "app", "password": "data"}, {"username": "app", "password_env": "DATA_PASSWORD"},
-                   {**sentinel, "sentinel_password": "watch"},
-                   {**sentinel, "sentinel_password_env": "SENTINEL_PASSWORD"},
-                   {"endpoints": [SERVERS["tls"]], "tls_insecure_skip_verify": True},
-                   {"mode": "cluster", "endpoints": [SERVERS["cluster"]]}):
+    sentinel = {
+        "mode": "sentinel",
+        "endpoints": [SERVERS["sentinel"]],
+        "master_name": "main",
+        "sentinel_username": "watcher",
+    }
+    for params in (
+        {"username": "app", "password": "data"},
+        {"username": "app", "password_env": "DATA_PASSWORD"},
+        {**sentinel, "sentinel_password": "watch"},
+        {**sentinel, "sentinel_password_env": "SENTINEL_PASSWORD"},
+        {"endpoints": [SERVERS["tls"]], "tls_insecure_skip_verify": True},
+        {"mode": "cluster", "endpoints": [SERVERS["cluster"]]},
+    ):
         with started(folder, redis(**params), cachefs=CACHED, queuefs=CACHED, pathlock={"provider": "cache"}) as client:
             assert is_cached(client, "/local/f"), params
             leave_message_unacknowledged(client)
@@ -258,11 +276,21 @@ def redis_deployments(folder):
             assert ("user=app" in redis_cli("CLIENT", "LIST")) or "username" not in params
 
 
-@checks("agfs.backend " + " ".join(f"agfs.s3.{name}" for name in """bucket region access_key secret_key endpoint prefix
-    use_ssl directory_marker_mode disable_batch_delete normalize_encoding_chars auto_detect_content_type""".split()))
+@checks(
+    "agfs.backend "
+    + " ".join(
+        f"agfs.s3.{name}"
+        for name in """bucket region access_key secret_key endpoint prefix
+    use_ssl directory_marker_mode disable_batch_delete normalize_encoding_chars auto_detect_content_type""".split()
+    )
+)
 def s3_requests(folder):
-    changed = {"directory_marker_mode": "nonempty", "disable_batch_delete": True, "normalize_encoding_chars": "x",
-               "auto_detect_content_type": True}
+    changed = {
+        "directory_marker_mode": "nonempty",
+        "disable_batch_delete": True,
+        "normalize_encoding_chars": "x",
+        "auto_detect_content_type": True,
+    }
     for prefix, options in (("one", {}), ("two", changed), ("three", {"directory_marker_mode": "none"})):
         with RecordingProxy(SERVERS["s3"]) as proxy:
             s3 = {**SERVERS["bucket"], "endpoint": f"127.0.0.1:{proxy.port}", "use_ssl": False, "prefix": prefix}
@@ -311,8 +339,12 @@ def settings_of(model, prefix: str) -> set[str]:
 
 @checks("")
 def table_is_complete(_folder):
-    known = (settings_of(agfs_config.AGFSConfig, "agfs.") | settings_of(agfs_config.RedisCacheConfig, "redis.")
-             | settings_of(CacheConfig, "cache.") | {"encryption.provider"})
+    known = (
+        settings_of(agfs_config.AGFSConfig, "agfs.")
+        | settings_of(agfs_config.RedisCacheConfig, "redis.")
+        | settings_of(CacheConfig, "cache.")
+        | {"encryption.provider"}
+    )
     covered = {setting for settings, _, _ in CHECKS for setting in settings}.union(NOT_FOR_THE_MODULE)
     assert covered == known, covered ^ known
 

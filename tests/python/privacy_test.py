@@ -14,11 +14,17 @@ TEXTS = 400_000 if FULL else 20_000
 @pytest.mark.integration
 def test_privacy_matches_upstream(upstream_module):
     command = [sys.executable, HERE / "privacy_worker.py", str(stress_seed(default=7)), str(TEXTS)]
-    actual, expected = (run(command, env=worker_env(module), timeout=1800).splitlines()
-                        for module in (OURS, upstream_module))
+    actual, expected = (
+        run(command, env=worker_env(module), timeout=1800).splitlines() for module in (OURS, upstream_module)
+    )
     assert len(actual) == len(expected) == TEXTS
-    different = [f"{a[0]!r}: ours {a[1]}, upstream {b[1]}" for mine, other in zip(actual, expected) if mine != other
-                 for a, b in zip(json.loads(mine), json.loads(other), strict=True) if a != b]
+    different = [
+        f"{a[0]!r}: ours {a[1]}, upstream {b[1]}"
+        for mine, other in zip(actual, expected)
+        if mine != other
+        for a, b in zip(json.loads(mine), json.loads(other), strict=True)
+        if a != b
+    ]
     assert not different, "\n".join(sorted(different, key=len)[:20])
 
 

@@ -22,8 +22,9 @@ def is_hit(path: str) -> bool:
 
 with RedisServer() as redis:
     library = {"library": sys.argv[2], "redis": redis.url}
-    client = ragfs_python.RAGFSBindingClient(config={
-        "service_name": "s", "cache": {"enabled": True, "provider": "dynamic", "dynamic": library}})
+    client = ragfs_python.RAGFSBindingClient(
+        config={"service_name": "s", "cache": {"enabled": True, "provider": "dynamic", "dynamic": library}}
+    )
     client.mount("localfs", "/local", {"local_dir": sys.argv[1]})
     for name in ("changed", "deleted", "kept"):
         client.write(f"/local/{name}", b"old")

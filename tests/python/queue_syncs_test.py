@@ -27,8 +27,22 @@ for _ in range({OPERATIONS // 3}):
 
 def count_syncs(module: Path, config: str = "") -> int:
     folder = Path(tempfile.mkdtemp())
-    run(["strace", "-f", "--seccomp-bpf", "-e", "trace=fsync,fdatasync", "-o", folder / "trace", sys.executable, "-c",
-         WORKLOAD, folder / "queue.db"], env=worker_env(module, config))
+    run(
+        [
+            "strace",
+            "-f",
+            "--seccomp-bpf",
+            "-e",
+            "trace=fsync,fdatasync",
+            "-o",
+            folder / "trace",
+            sys.executable,
+            "-c",
+            WORKLOAD,
+            folder / "queue.db",
+        ],
+        env=worker_env(module, config),
+    )
     return (folder / "trace").read_text().count("sync(")
 
 

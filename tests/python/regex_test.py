@@ -30,20 +30,63 @@ print(json.dumps([search(pattern) for pattern in patterns]))
 
 # A pattern, a line that it matches, and one that it does not.
 CASES = [
-    (r"\w+算法", "排序算法", "，算法"), (r"\bмир\b", "и мир тут", "мирный"), (r"[\u4e00-\u9fa5]", "缓存", "cache"),
-    (r"\p{Script=Han}", "缓存", "。"), (r"\p{scx=Han}", "。", "."), (r"[a-z&&[^c]]", "b", "c"), (r"\d", "٣", "三"),
-    (r"a\sb", "a\u3000b", "a\u200bb"), (r"^\w+$", "हिन्दी", "½"), (r"\bAPI\b", "用 API。", "用API调"),
+    (r"\w+算法", "排序算法", "，算法"),
+    (r"\bмир\b", "и мир тут", "мирный"),
+    (r"[\u4e00-\u9fa5]", "缓存", "cache"),
+    (r"\p{Script=Han}", "缓存", "。"),
+    (r"\p{scx=Han}", "。", "."),
+    (r"[a-z&&[^c]]", "b", "c"),
+    (r"\d", "٣", "三"),
+    (r"a\sb", "a\u3000b", "a\u200bb"),
+    (r"^\w+$", "हिन्दी", "½"),
+    (r"\bAPI\b", "用 API。", "用API调"),
     (r"\B", "中文", "中"),
-    (r"\<é", "un été", "café"), (r"é\>", "café", "cafés"), (r"(?i)ΟΔΟΣ", "οδος", "odos"), (r"(?i)[^k]", "x", "\u212a"),
-    (r"(?-u:\b)API", "用API", "xAPI"), (r"[[:alpha:]]", "e", "é"), (r"\p{Emoji}", "😀", "x"), (r"^(a|[Aa])$", "A", "b"),
-    (r"[\w--\d]", "字", "３"), (r"(?x) a \  b # c", "a b", "ab"), (r"^.{1200,}$", "字" * 1200, "字" * 1199),
-    (r"^(x{40}){30,31}$", "x" * 1240, "x" * 1280), (r"\p{Age=V6_0}", "₹", "₿"), (r"a++a", "aa", "a"),
-    (r"^\w$", "\U0002ebf0", "\U0002ee5e"), (r"a\b", "a\U0001fae9", "a\u1c89"), (r"^\d$", "\U00010d40", "\U00010d4a"),
+    (r"\<é", "un été", "café"),
+    (r"é\>", "café", "cafés"),
+    (r"(?i)ΟΔΟΣ", "οδος", "odos"),
+    (r"(?i)[^k]", "x", "\u212a"),
+    (r"(?-u:\b)API", "用API", "xAPI"),
+    (r"[[:alpha:]]", "e", "é"),
+    (r"\p{Emoji}", "😀", "x"),
+    (r"^(a|[Aa])$", "A", "b"),
+    (r"[\w--\d]", "字", "３"),
+    (r"(?x) a \  b # c", "a b", "ab"),
+    (r"^.{1200,}$", "字" * 1200, "字" * 1199),
+    (r"^(x{40}){30,31}$", "x" * 1240, "x" * 1280),
+    (r"\p{Age=V6_0}", "₹", "₿"),
+    (r"a++a", "aa", "a"),
+    (r"^\w$", "\U0002ebf0", "\U0002ee5e"),
+    (r"a\b", "a\U0001fae9", "a\u1c89"),
+    (r"^\d$", "\U00010d40", "\U00010d4a"),
     (r"^\p{Han}$", "\U0002ee5d", "\U0002ee5e"),
 ]
-INVALID = ["(", ")", "[a", "a{", "{a}", "a{,2}", "*", r"(a)\1", "(?=a)", "(?<!a)", r"\Qa\E", r"\p{Nope}", r"\ud800",
-           "[z-a]", r"[\w-a]", r"(?-u:\xff)", r"\b(?-u:\b)", "(?mR)^", "(" * 9999, "[" * 9999, "a" + "+" * 9999,
-           "((a{999}){999}){999}", "a{99999999999}", r"\p{Age=x}", "\\"]
+INVALID = [
+    "(",
+    ")",
+    "[a",
+    "a{",
+    "{a}",
+    "a{,2}",
+    "*",
+    r"(a)\1",
+    "(?=a)",
+    "(?<!a)",
+    r"\Qa\E",
+    r"\p{Nope}",
+    r"\ud800",
+    "[z-a]",
+    r"[\w-a]",
+    r"(?-u:\xff)",
+    r"\b(?-u:\b)",
+    "(?mR)^",
+    "(" * 9999,
+    "[" * 9999,
+    "a" + "+" * 9999,
+    "((a{999}){999}){999}",
+    "a{99999999999}",
+    r"\p{Age=x}",
+    "\\",
+]
 
 ALPHABET = "aabbAkKsS_-1 \t.é\u0301ÉßẞſıİσςΣ\u212aмМ中文算。，\u3000\u00a0٣３½Ⅳⓐのカ한कि\u200d😀𠀀"
 CLASSES = r"""\w \W \d \D \s \S \pL \PL \p{Lu} \P{Ll} \p{Han} \p{Greek} \p{sc=Cyrl} \p{scx:Hira} \pN \pP \p{Alphabetic}
@@ -58,8 +101,9 @@ def search(lines, patterns, module=OURS):
 
 
 def grep(root, *arguments):
-    return subprocess.run([BUILD / "ragfs", "--root", root, "grep", *arguments], capture_output=True, text=True,
-                          check=False)
+    return subprocess.run(
+        [BUILD / "ragfs", "--root", root, "grep", *arguments], capture_output=True, text=True, check=False
+    )
 
 
 class Generator(random.Random):
@@ -73,6 +117,7 @@ class Generator(random.Random):
         def union():
             items = [self.literal(), self.choice(CLASSES), self.choice(RANGES), self.bracket(0) if depth else "a"]
             return "".join(self.sample(items, self.randint(1, 2)))
+
         operation = self.choice(["&&", "--", "~~"]) + union() if self.random() < 0.3 else ""
         return f"[{self.choice(['', '', '^'])}{union()}{operation}]"
 
@@ -86,6 +131,7 @@ class Generator(random.Random):
             else:
                 atom = f"({self.choice(['', '?:', '?i:', '?-i:'])}{self.pattern(assertions, depth - 1)})"
             return atom + self.choice([""] * 8 + ["*", "+", "?", "+?", "{2}", "{1,2}", "{2,}"])
+
         branches = ("".join(item() for _ in range(self.randint(1, 3))) for _ in range(self.choice([1, 1, 2, 3])))
         return self.choice(["", "", "(?i)"]) + "|".join(branches)
 
@@ -162,7 +208,9 @@ print(json.dumps(sorted(match["file"] for match in client.grep("/m", "needle", r
 """
 
 
-CHANGED_GLOBAL_RULES = SEARCHED_FILES + """
+CHANGED_GLOBAL_RULES = (
+    SEARCHED_FILES
+    + """
 import os, pathlib
 pathlib.Path("~/excludes").expanduser().write_text("/anchored\\nr/space\\n/a.gl\\n**/r/other\\n")
 for directory, ignored in ((".", {"anchored"}), ("..", {"space", "other"}), ("d", {"d/a.gl", "other"})):
@@ -170,15 +218,22 @@ for directory, ignored in ((".", {"anchored"}), ("..", {"space", "other"}), ("d"
     found = {match["file"] for match in client.grep("/m", "needle", recursive=True)["matches"]}
     assert {"anchored", "space", "d/a.gl", "other"} - found == ignored, (directory, found)
 """
+)
 
 
 def check_ignore_files(home, module):
     kept = ["anchored", "keep.ex", "keep.gl", "space", "sub.ex2", "甲.md"]
     ignored = ["a.ex", "a.md", "d/a.ex2", "d/linked", "space ", "tab", "wide", "乙.txt"]
-    files = {**{"r/" + name: "needle" for name in [*kept, *ignored, "d/a.gl", "other"]},
-             "r/.gitignore": "tab\t\nwide\u3000\nspace\\ \n?.md\n???.txt\n!keep.ex\n", "r/rules": "linked",
-             "r/.git/info/exclude": "*.ex\n!keep.gl\n", "r/d/.git/info/exclude": "*.ex2\n", "r/e/.git": "gitdir: x",
-             ".config/git/ignore": "*.gl\n/anchored\n", "excludes": "other\n"}
+    files = {
+        **{"r/" + name: "needle" for name in [*kept, *ignored, "d/a.gl", "other"]},
+        "r/.gitignore": "tab\t\nwide\u3000\nspace\\ \n?.md\n???.txt\n!keep.ex\n",
+        "r/rules": "linked",
+        "r/.git/info/exclude": "*.ex\n!keep.gl\n",
+        "r/d/.git/info/exclude": "*.ex2\n",
+        "r/e/.git": "gitdir: x",
+        ".config/git/ignore": "*.gl\n/anchored\n",
+        "excludes": "other\n",
+    }
     for name, text in files.items():
         (home / name).parent.mkdir(parents=True, exist_ok=True)
         (home / name).write_text(text)
@@ -227,8 +282,13 @@ def test_generated_patterns_agree_with_ripgrep():
 
     def ripgrep(pattern):
         # The lazy DFA of ripgrep 13 can miss a match of \b^ that its other engines find.
-        result = subprocess.run(["rg", "--no-config", "--dfa-size-limit=0", "-ne", pattern],
-                                input="\n".join(lines) + "\n", text=True, capture_output=True, check=False)
+        result = subprocess.run(
+            ["rg", "--no-config", "--dfa-size-limit=0", "-ne", pattern],
+            input="\n".join(lines) + "\n",
+            text=True,
+            capture_output=True,
+            check=False,
+        )
         return result.stderr or [int(line.split(":")[0]) for line in result.stdout.splitlines()]
 
     patterns = [generator.pattern(ASSERTIONS, 1) for _ in range(300)]

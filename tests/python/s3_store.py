@@ -12,6 +12,7 @@ oracle.stand_in_for_openviking()
 import ragfs_python  # noqa: E402
 from s3_expected import FILES  # noqa: E402
 
+
 def mount(parameters: dict):
     client = ragfs_python.RAGFSBindingClient(config={"pathlock": {"provider": "memory"}, "service_name": "s3"})
     client.mount("s3fs", "/local", parameters)

@@ -36,8 +36,12 @@ with socket.create_connection(("127.0.0.1", port)) as malformed:
     malformed.sendall(b"\x00" * 20_000)
 status, page = get("/metrics")
 assert status == 200, status
-for line in ('ragfs_operations_total{mount="/local",operation="read"} 3', "ragfs_mounts 1", "ragfs_cache_enabled 1",
-             'ragfs_cache_file_hit_total{provider="embedded",mount="/local"} 3'):
+for line in (
+    'ragfs_operations_total{mount="/local",operation="read"} 3',
+    "ragfs_mounts 1",
+    "ragfs_cache_enabled 1",
+    'ragfs_cache_file_hit_total{provider="embedded",mount="/local"} 3',
+):
     assert line in page.splitlines(), f"{line} is not in\n{page}"
 assert get("/else")[0] == 404
 second = new_client()  # the address is in use, so this client serves no metrics

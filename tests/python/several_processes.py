@@ -34,8 +34,13 @@ def is_hit() -> bool:
 
 
 for switch in ("on", "off"):
-    with subprocess.Popen([sys.executable, __file__, root, "other"], text=True, stdin=subprocess.PIPE,
-                          stdout=subprocess.PIPE, env={**os.environ, "RAGFS_CACHE": switch}) as other:
+    with subprocess.Popen(
+        [sys.executable, __file__, root, "other"],
+        text=True,
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        env={**os.environ, "RAGFS_CACHE": switch},
+    ) as other:
         for text in ("one", "two", "six"):  # equal lengths, so the size does not reveal the change
             client.write("/local/f", b"own")
             assert client.read("/local/f") == b"own"

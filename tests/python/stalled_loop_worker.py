@@ -119,8 +119,18 @@ async def server(threads: ThreadPoolExecutor) -> None:
     cache = {"s3": "", "redis_log": f"coordination: {{{endpoints}}}", "redis_cache": f"provider: redis, {endpoints}"}
     os.environ["RAGFS_CONFIG"] = config_file(f"storage: {{agfs: {{cache: {{{cache[STALLED]}}}}}}}")
     client = ragfs_python.RAGFSBindingClient(config={"service_name": "t"})
-    client.mount("s3fs", "/m", {"bucket": "tree", "prefix": STALLED, "region": "us-east-1", "access_key_id": KEY,
-                                "secret_access_key": SECRET, "endpoint": f"http://127.0.0.1:{s3.port}"})
+    client.mount(
+        "s3fs",
+        "/m",
+        {
+            "bucket": "tree",
+            "prefix": STALLED,
+            "region": "us-east-1",
+            "access_key_id": KEY,
+            "secret_access_key": SECRET,
+            "endpoint": f"http://127.0.0.1:{s3.port}",
+        },
+    )
     await warm_up(client)
     proxy = s3 if STALLED == "s3" else redis
     proxy.stall()

@@ -18,8 +18,13 @@ def server(request):
     started = request.getfixturevalue(request.param)
     if request.param != "minio":
         return started
-    return {"bucket": "tree", "region": "us-east-1", "access_key_id": KEY, "secret_access_key": SECRET,
-            "port": int(started.rpartition(":")[2])}
+    return {
+        "bucket": "tree",
+        "region": "us-east-1",
+        "access_key_id": KEY,
+        "secret_access_key": SECRET,
+        "port": int(started.rpartition(":")[2]),
+    }
 
 
 @pytest.mark.integration

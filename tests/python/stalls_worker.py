@@ -55,6 +55,7 @@ def new_client(**config):
 
 def signal_when_stalled(number: int, stalled: threading.Event | None):
     """Returns a future of the time at which the signal was sent."""
+
     def send():
         assert stalled is None or stalled.wait(30)
         due = clock.seconds + 0.15
@@ -62,6 +63,7 @@ def signal_when_stalled(number: int, stalled: threading.Event | None):
         sent = clock.seconds
         os.kill(os.getpid(), number)
         return sent
+
     return threads.submit(send)
 
 
@@ -262,8 +264,9 @@ def interrupt_busy_sqlite(kind: str) -> None:
 
 def redis_client(port: int):
     redis = {"endpoints": [f"redis://127.0.0.1:{port}"], "command_timeout_ms": 5000}
-    client = new_client(cache={"runtime_enabled": True, "provider": "redis", "redis": redis},
-                        pathlock={"provider": "cache"})
+    client = new_client(
+        cache={"runtime_enabled": True, "provider": "redis", "redis": redis}, pathlock={"provider": "cache"}
+    )
     client.mount("queuefs", "/queue", {"backend": "cache", "service_name": "stalls"})
     client.mkdir("/queue/first")
     return client

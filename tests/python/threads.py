@@ -55,18 +55,31 @@ def random_call(rng: random.Random) -> None:
         for data in client.read_many([path, other, "/local/none"]):
             check(data if isinstance(data, bytes) else b"")
     else:
-        rng.choice([
-            lambda: client.stat(path), lambda: client.ls(directory), lambda: client.tree_directory("/local"),
-            lambda: client.tree_directory("/local", sort_by="name"),
-            lambda: client.grep("/local", "needle", recursive=True, node_limit=10),
-            lambda: client.glob_directory("/local", "**/f1*", page_size=5), lambda: client.rm(path),
-            lambda: client.mv(path, other), lambda: client.copy_within_mount(path, other), lambda: client.touch(path),
-            lambda: client.rm(directory, True) if rng.random() < 0.1 else None,
-            lambda: client.cache_invalidate(directory), client.metrics, client.cache_stats, client.get_stats,
-            lambda: client.stat_many([path, other]), lambda: client.list_with_abstracts("/local"),
-            lambda: clients[0].write("/queue/q/enqueue", b"work"), lambda: clients[0].read("/queue/q/dequeue"),
-            lambda: mount_and_unmount(client, rng.randrange(10**9)),
-            lambda: client.pathlock_release({}, client.pathlock_acquire_exact({}, path, 0.1))])()
+        rng.choice(
+            [
+                lambda: client.stat(path),
+                lambda: client.ls(directory),
+                lambda: client.tree_directory("/local"),
+                lambda: client.tree_directory("/local", sort_by="name"),
+                lambda: client.grep("/local", "needle", recursive=True, node_limit=10),
+                lambda: client.glob_directory("/local", "**/f1*", page_size=5),
+                lambda: client.rm(path),
+                lambda: client.mv(path, other),
+                lambda: client.copy_within_mount(path, other),
+                lambda: client.touch(path),
+                lambda: client.rm(directory, True) if rng.random() < 0.1 else None,
+                lambda: client.cache_invalidate(directory),
+                client.metrics,
+                client.cache_stats,
+                client.get_stats,
+                lambda: client.stat_many([path, other]),
+                lambda: client.list_with_abstracts("/local"),
+                lambda: clients[0].write("/queue/q/enqueue", b"work"),
+                lambda: clients[0].read("/queue/q/dequeue"),
+                lambda: mount_and_unmount(client, rng.randrange(10**9)),
+                lambda: client.pathlock_release({}, client.pathlock_acquire_exact({}, path, 0.1)),
+            ]
+        )()
 
 
 def mount_and_unmount(client, number: int) -> None:

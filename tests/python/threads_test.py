@@ -22,7 +22,16 @@ def test_threads_under_tsan(tmp_path):
     (tmp_path / "suppressions").write_text(SUPPRESSIONS)
     options = f"exitcode=66 second_deadlock_stack=1 suppressions={tmp_path}/suppressions"
     # The interpreter is not instrumented, so the sanitizer's runtime must be preloaded.
-    command = ["setarch", "-R", "env", f"LD_PRELOAD={library}", sys.executable, HERE / "threads.py", tmp_path / "root",
-               str(SECONDS), str(stress_seed(1))]
+    command = [
+        "setarch",
+        "-R",
+        "env",
+        f"LD_PRELOAD={library}",
+        sys.executable,
+        HERE / "threads.py",
+        tmp_path / "root",
+        str(SECONDS),
+        str(stress_seed(1)),
+    ]
     env = {**worker_env(ROOT / "build" / "tsan" / "python", EMBEDDED), "TSAN_OPTIONS": options}
     assert run(command, env=env, timeout=600).strip() == "done"

@@ -32,8 +32,21 @@ def _download(folder: Path, version: str) -> None:
     staged = folder.with_name(folder.name + ".part")
     shutil.rmtree(staged, ignore_errors=True)
     staged.mkdir(parents=True)
-    run([installed_tool("venv/bin/python3"), "-m", "pip", "download", "--quiet", "--disable-pip-version-check",
-         "--no-deps", "--only-binary=:all:", "-d", staged, f"openviking=={version}"])
+    run(
+        [
+            installed_tool("venv/bin/python3"),
+            "-m",
+            "pip",
+            "download",
+            "--quiet",
+            "--disable-pip-version-check",
+            "--no-deps",
+            "--only-binary=:all:",
+            "-d",
+            staged,
+            f"openviking=={version}",
+        ]
+    )
     wheel = next(staged.glob("*.whl"))
     with zipfile.ZipFile(wheel) as archive:
         for name in archive.namelist():

@@ -194,8 +194,11 @@ def u_user_file_named_like_a_lock(root: Path) -> None:
     assert s.names("/local") == ["f"]
 
 
-CASES = {name.split("_")[0]: function for name, function in list(globals().items())
-            if callable(function) and re.match(r"[a-z]\d?_", name)}
+CASES = {
+    name.split("_")[0]: function
+    for name, function in list(globals().items())
+    if callable(function) and re.match(r"[a-z]\d?_", name)
+}
 
 if __name__ == "__main__":
     os.umask(0o022)

@@ -42,11 +42,13 @@ class Fixture:
 
     def expect_content(self, expected: bytes | None, path: str = "/local/d/f") -> None:
         """Checks that both clients and a new one read `expected`, twice. None means that the file does not exist."""
+
         def read(client):
             try:
                 return client.read(path)
             except oracle.pyagfs().AGFSNotFoundError:
                 return None
+
         for name, client in (("first", self.client), ("second", self.second), ("new", self.new_client())):
             for _ in range(2):
                 assert read(client) == expected, f"the {name} client reads {read(client)!r}, not {expected!r}"
@@ -96,8 +98,9 @@ def overwritten_during(root: Path, begin, end) -> None:
         # A new process reads the current contents, whatever Redis still holds.
         s.client.close()
         s.second.close()
-        result = subprocess.run([sys.executable, "-c", READ_SCRIPT, str(root)], capture_output=True, text=True,
-                                check=False)
+        result = subprocess.run(
+            [sys.executable, "-c", READ_SCRIPT, str(root)], capture_output=True, text=True, check=False
+        )
         assert result.stdout.strip() == "b'v2' b'v2'", result.stdout + result.stderr[-2000:]
 
 
@@ -123,6 +126,7 @@ def a2_asleep(root: Path) -> None:
     def wake(_server) -> None:
         with commands[0] as connection:
             assert connection.recv(100) == b"+OK\r\n", "the server did not sleep"
+
     overwritten_during(root, lambda server: commands.append(server.sleep(0.7)), wake)
 
 
@@ -133,9 +137,11 @@ def a3_stopped(root: Path) -> None:
 
 def a4_restarted_from_a_dump(root: Path) -> None:
     """Redis is killed and restarts from a dump that predates the overwrite."""
+
     def save_and_kill(server):
         server.succeed("SAVE")
         server.kill()
+
     overwritten_during(root, save_and_kill, RedisServer.start)
 
 
@@ -312,8 +318,11 @@ def s2_two_clients(root: Path) -> None:
         races.write_and_read([s.client, s.second])
 
 
-CASES = {name.split("_")[0]: function for name, function in list(globals().items())
-            if callable(function) and re.match(r"[a-z]\d?_", name)}
+CASES = {
+    name.split("_")[0]: function
+    for name, function in list(globals().items())
+    if callable(function) and re.match(r"[a-z]\d?_", name)
+}
 
 if __name__ == "__main__":
     CASES[sys.argv[2]](Path(sys.argv[1]))

@@ -38,14 +38,21 @@ def future_release(folder, old=b"", new=b""):
 
 def serve(installation, **env):
     env.update(OPENVIKING_CONFIG_FILE=str(installation.conf), HOME=str(installation.folder))
-    return subprocess.run([installation.bin / "openviking-server", "zero"], env=env, cwd=installation.folder, text=True,
-                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False).stdout
+    return subprocess.run(
+        [installation.bin / "openviking-server", "zero"],
+        env=env,
+        cwd=installation.folder,
+        text=True,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        check=False,
+    ).stdout
 
 
 def assert_unsupported(installation, reason):
     output = serve(installation)
     assert "found zero" in output and OUR_LINE not in output, output
-    (warning,) = (line[line.index("ragfs-python"):] for line in output.splitlines() if "ragfs-python" in line)
+    (warning,) = (line[line.index("ragfs-python") :] for line in output.splitlines() if "ragfs-python" in line)
     assert reason in warning and "outside changes" in warning and "backups that ragfs-python maintains stop" in warning
     assert warning in installation.doctor()
 
@@ -80,9 +87,14 @@ def test_newer_release_with_the_same_interface_gets_a_warning(tmp_path):
     assert warning in installation.doctor()
 
 
-@pytest.mark.parametrize("old, new", [(b"copy_within_mount", b"copy_across_mount"),
-                                      (b"directories_only=", b"directories_last="),
-                                      (b"after_context=0", b"after_context=2")])
+@pytest.mark.parametrize(
+    "old, new",
+    [
+        (b"copy_within_mount", b"copy_across_mount"),
+        (b"directories_only=", b"directories_last="),
+        (b"after_context=0", b"after_context=2"),
+    ],
+)
 def test_newer_release_with_another_interface_uses_its_own_module(tmp_path, old, new):
     assert_unsupported(install(tmp_path, future_release(tmp_path, old, new)), new.decode())
 

@@ -106,7 +106,7 @@ class Checks:
 
     async def patterns(self):
         found = (await self.fs.glob("**/*.md", BASE))["matches"]
-        expect_eq(sorted(uri[len(BASE) + 1:] for uri in found), ["a/b/g.md", "f.md", "new/deep/t.md"])
+        expect_eq(sorted(uri[len(BASE) + 1 :] for uri in found), ["a/b/g.md", "f.md", "new/deep/t.md"])
         expect_eq(len((await self.fs.glob("**/*.md", BASE, node_limit=1))["matches"]), 1)
 
     async def copies(self):

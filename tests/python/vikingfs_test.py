@@ -16,8 +16,12 @@ CHECKS = 20  # number of checks in vikingfs.py
 
 
 def redis_settings(server: RedisServer) -> dict:
-    return {"cache": {"provider": "redis", "params": {
-        "endpoints": [server.url], "password": server.password, "command_timeout_ms": 5000}}}
+    return {
+        "cache": {
+            "provider": "redis",
+            "params": {"endpoints": [server.url], "password": server.password, "command_timeout_ms": 5000},
+        }
+    }
 
 
 def check_vikingfs(settings: dict, ours: bool, config: str = "") -> None:

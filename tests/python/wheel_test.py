@@ -95,8 +95,10 @@ def test_module_and_program_of_the_wheel_use_both_engines(tmp_path):
     for engine, settings in ((mooncake, {}), (yuanrong, {"sdk_dir": str(ROOT / "build/venv")})):
         with engine(tmp_path) as cache:
             name = cache["provider"]
-            agfs = {"cache": cache | {"failure_mode": "strict", "operation_timeout_ms": 60_000,
-                                      name: cache[name] | settings}}
+            agfs = {
+                "cache": cache
+                | {"failure_mode": "strict", "operation_timeout_ms": 60_000, name: cache[name] | settings}
+            }
             config.write_text(f"storage: {json.dumps({'agfs': agfs})}")
             assert run([programs / "python3", "-I", "-c", PRINT_PROVIDER], env={"RAGFS_CONFIG": config}) == f"{name}\n"
             agfs["mounts"] = [{"path": "/", "type": "memfs"}]

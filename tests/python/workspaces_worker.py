@@ -57,14 +57,22 @@ def encrypted_lock_file():
 
 
 def old_queue():
-    times = [{"timestamp": "2026-01-01T08:00:00.5+08:00"}, {"timestamp": "2025-12-31T20:30:00-03:30"},
-             {"timestamp": 1767225600}, {}]
+    times = [
+        {"timestamp": "2026-01-01T08:00:00.5+08:00"},
+        {"timestamp": "2025-12-31T20:30:00-03:30"},
+        {"timestamp": 1767225600},
+        {},
+    ]
     with contextlib.closing(sqlite3.connect(ROOT / "q.db")) as database, database:
-        database.execute("CREATE TABLE queue_messages (id INTEGER PRIMARY KEY AUTOINCREMENT, queue_name TEXT, "
-                         "message_id TEXT, data TEXT, timestamp INTEGER)")
+        database.execute(
+            "CREATE TABLE queue_messages (id INTEGER PRIMARY KEY AUTOINCREMENT, queue_name TEXT, "
+            "message_id TEXT, data TEXT, timestamp INTEGER)"
+        )
         for number, fields in enumerate(times):
-            database.execute("INSERT INTO queue_messages VALUES (NULL, 'q', ?, ?, 1)",
-                             (str(number), json.dumps({"id": str(number), "data": "text", **fields})))
+            database.execute(
+                "INSERT INTO queue_messages VALUES (NULL, 'q', ?, ?, 1)",
+                (str(number), json.dumps({"id": str(number), "data": "text", **fields})),
+            )
     client = mount("queuefs", backend="sqlite", db_path=str(ROOT / "q.db"))
     found = [json.loads(client.read("/local/q/dequeue")).get("timestamp") for _ in times]
     assert found == [1767225600.5, 1767225600, 1767225600, None], found
@@ -99,8 +107,15 @@ def long_listing_ttl():
 
 def s3_parameters(s3):
     with RecordingProxy(s3.pop("endpoint")) as proxy:
-        client = mount("s3fs", **s3, endpoint=f"127.0.0.1:{proxy.port}", use_ssl=False, disable_ssl=False,
-                       auto_detect_content_type=True, normalize_encoding_chars="#!/é")
+        client = mount(
+            "s3fs",
+            **s3,
+            endpoint=f"127.0.0.1:{proxy.port}",
+            use_ssl=False,
+            disable_ssl=False,
+            auto_detect_content_type=True,
+            normalize_encoding_chars="#!/é",
+        )
         names = {"A.PDF": "application/pdf", "b.htm": "text/html", "c.doc": "application/msword", "é#!.css": "text/css"}
         for name in names:
             client.write(f"/local/d/{name}", b"x")

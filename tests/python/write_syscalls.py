@@ -40,10 +40,12 @@ def overwrite_after_pause(client, _number: int) -> None:
     client.write(FILES[0], CONTENT)
 
 
-WORK = {"new file": lambda client, number: client.write(f"{SESSION}/new{number}", CONTENT),
-        "overwrite": lambda client, _number: client.write(FILES[0], CONTENT),
-        "a lease, two reads and two writes": add_message,
-        SPACED: overwrite_after_pause}
+WORK = {
+    "new file": lambda client, number: client.write(f"{SESSION}/new{number}", CONTENT),
+    "overwrite": lambda client, _number: client.write(FILES[0], CONTENT),
+    "a lease, two reads and two writes": add_message,
+    SPACED: overwrite_after_pause,
+}
 
 
 class Cost(NamedTuple):
@@ -61,15 +63,22 @@ def cost_of(trace: str, repetitions: int) -> Cost:
     *calls, mark = re.findall(r"^(\d+) +([\d.]+) (\w+)\(", trace, re.MULTILINE)
     _, times, names = zip(*calls)
     own = sum(thread == mark[0] and name != "futex" for thread, _, name in calls)
-    totals = (len(calls), own, names.count("fsync"), names.count("poll") + names.count("ppoll"),
-              float(mark[1]) - float(times[0]))
+    totals = (
+        len(calls),
+        own,
+        names.count("fsync"),
+        names.count("poll") + names.count("ppoll"),
+        float(mark[1]) - float(times[0]),
+    )
     return Cost(*(total / repetitions for total in totals))
 
 
 def measure(module: Path, repetitions: int = 200) -> dict[str, Cost]:
     with tempfile.TemporaryDirectory() as root, tempfile.NamedTemporaryFile("r") as trace:
-        run(["strace", "-f", "-ttt", "-o", trace.name, sys.executable, __file__, root, str(repetitions)],
-            env=worker_env(module))
+        run(
+            ["strace", "-f", "-ttt", "-o", trace.name, sys.executable, __file__, root, str(repetitions)],
+            env=worker_env(module),
+        )
         parts = trace.read().split(MARK)[1:-1]
     return {name: cost_of(part, repetitions) for name, part in zip(WORK, parts, strict=True)}
 
@@ -77,6 +86,7 @@ def measure(module: Path, repetitions: int = 200) -> dict[str, Cost]:
 def work(root: str, repetitions: int) -> None:
     oracle.stand_in_for_openviking()
     import ragfs_python
+
     client = ragfs_python.RAGFSBindingClient(config={"service_name": "syscalls"})
     client.mount("localfs", "/local", {"local_dir": root})
     for path in FILES:

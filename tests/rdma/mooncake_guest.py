@@ -22,8 +22,13 @@ RECOVERY_DELAY_S = 30  # Mooncake waits this long before it uses a port that has
 
 
 def create_device() -> None:
-    for command in ("ip link set lo up", "ip link add roce0 type dummy", f"ip address add {ADDRESS}/24 dev roce0",
-                    "ip link set roce0 up", "rdma link add rxe0 type rxe netdev roce0"):
+    for command in (
+        "ip link set lo up",
+        "ip link add roce0 type dummy",
+        f"ip address add {ADDRESS}/24 dev roce0",
+        "ip link set roce0 up",
+        "rdma link add rxe0 type rxe netdev roce0",
+    ):
         run(command.split())
 
 
@@ -53,12 +58,24 @@ def master_listens(_pid: int) -> bool:
 @contextlib.contextmanager
 def connected_server(protocol: str, data: Path, segment_bytes: int):
     # Without the near cache, every hit comes from Mooncake.
-    cache = {"provider": "mooncake", "near_cache_bytes": 0, "prefetch": {"enabled": False},
-             "operation_timeout_ms": 2000, "mooncake": {
-                 "python": str(installed_tool("venv/bin/python3")), "master_server_addr": f"127.0.0.1:{MASTER_PORT}",
-                 "metadata_server": "P2PHANDSHAKE", "local_hostname": ADDRESS, "protocol": protocol,
-                 "global_segment_size": segment_bytes, "local_buffer_size": "2MiB", "replica_num": 1,
-                 "environment": ["MC_LOG_LEVEL=WARNING"], **({"device_name": "rxe0"} if protocol == "rdma" else {})}}
+    cache = {
+        "provider": "mooncake",
+        "near_cache_bytes": 0,
+        "prefetch": {"enabled": False},
+        "operation_timeout_ms": 2000,
+        "mooncake": {
+            "python": str(installed_tool("venv/bin/python3")),
+            "master_server_addr": f"127.0.0.1:{MASTER_PORT}",
+            "metadata_server": "P2PHANDSHAKE",
+            "local_hostname": ADDRESS,
+            "protocol": protocol,
+            "global_segment_size": segment_bytes,
+            "local_buffer_size": "2MiB",
+            "replica_num": 1,
+            "environment": ["MC_LOG_LEVEL=WARNING"],
+            **({"device_name": "rxe0"} if protocol == "rdma" else {}),
+        },
+    }
     mounts = f"      - {{path: /, type: localfs, local_dir: {data}}}\n"
     with Server(cache=json.dumps(cache), mounts=mounts, default_mounts=False) as server:
         try:
@@ -125,9 +142,11 @@ def check_protocol(protocol: str) -> None:
         file.write_bytes(os.urandom(FILE_BYTES))
     master = [engine_package("mooncake/mooncake_master"), f"--rpc_port={MASTER_PORT}", "--logtostderr"]
     # Only `owner` has a segment, so all hits and fills of `remote` need a transfer.
-    with (running(master, home, master_listens),
-          connected_server(protocol, data, 16 << 20) as owner,
-          connected_server(protocol, data, 0) as remote):
+    with (
+        running(master, home, master_listens),
+        connected_server(protocol, data, 16 << 20) as owner,
+        connected_server(protocol, data, 0) as remote,
+    ):
         fill(owner, first)
         with transfers_files(protocol, "hits on the other process's fills"):
             assert check_reads(remote, first) == FILES

@@ -40,6 +40,11 @@ def test_wrong_result_fails_the_demo(variables, tmp_path):
     program = tmp_path / "ragfs"
     program.write_text(f'#!/bin/sh\n[ "$3" = import ] && echo wrong > "$4/7.md"\nexec "{BUILD}/ragfs" "$@"\n')
     program.chmod(0o755)
-    done = subprocess.run([ROOT / "run", "--demo", "redis"], env={**os.environ, **variables, "RAGFS_PROGRAM": program},
-                          capture_output=True, text=True, check=False)
+    done = subprocess.run(
+        [ROOT / "run", "--demo", "redis"],
+        env={**os.environ, **variables, "RAGFS_PROGRAM": program},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
     assert done.returncode == 1 and "returned wrong content for /files0/7.md" in done.stderr

@@ -27,10 +27,23 @@ class Run:
 
     def __init__(self, *arguments, root=ROOT):
         self.home = tempfile.TemporaryDirectory(prefix="ragfs-run-")
-        environment = {**os.environ, "RAGFS_SKIP_INSTALL": "1", "RAGFS_PROGRAM": str(PROGRAM), "HOME": self.home.name,
-                       "XDG_STATE_HOME": self.home.name, "XDG_CACHE_HOME": self.home.name}
-        self.process = subprocess.Popen([root / "run", *arguments], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-                                        stderr=subprocess.STDOUT, text=True, env=environment, start_new_session=True)
+        environment = {
+            **os.environ,
+            "RAGFS_SKIP_INSTALL": "1",
+            "RAGFS_PROGRAM": str(PROGRAM),
+            "HOME": self.home.name,
+            "XDG_STATE_HOME": self.home.name,
+            "XDG_CACHE_HOME": self.home.name,
+        }
+        self.process = subprocess.Popen(
+            [root / "run", *arguments],
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            env=environment,
+            start_new_session=True,
+        )
         self.watchdog = threading.Timer(TIMEOUT_S, self.kill)
         self.watchdog.start()
         self.output = ""
@@ -138,8 +151,16 @@ def test_creates_sample_workspace(tmp_path):
         assert len(hints) >= 7, f"too few suggested commands: {hints}"
         for hint in hints:
             command = re.split(r" {3,}", hint)[0]  # drop the explanation after the command
-            result = subprocess.run(command, shell=True, cwd=tmp_path, stdin=subprocess.DEVNULL, capture_output=True,
-                                    text=True, timeout=TIMEOUT_S, check=False)
+            result = subprocess.run(
+                command,
+                shell=True,
+                cwd=tmp_path,
+                stdin=subprocess.DEVNULL,
+                capture_output=True,
+                text=True,
+                timeout=TIMEOUT_S,
+                check=False,
+            )
             assert (result.returncode, result.stderr) == (0, ""), f"the suggested command {command!r} failed"
         found = json.loads(get(url + "/api/v1/glob?path=/&pattern=**/.abstract.md&show_hidden=true"))
         assert len(found["entries"]) > 10, f"the sample has only {len(found['entries'])} abstracts"
@@ -167,7 +188,11 @@ def test_exit_stops_before_the_server(tmp_path):
         assert (run.url(), run.wait()) == ("", 0)
         assert "% hits" in run.output, "the tour did not run"
         assert re.findall(r'reads +"The deadline is (\w+)." from \w+ (\w+)', run.output) == [
-            ("Monday", "storage"), ("Monday", "cache"), ("Friday", "storage"), ("Friday", "cache")]
+            ("Monday", "storage"),
+            ("Monday", "cache"),
+            ("Friday", "storage"),
+            ("Friday", "cache"),
+        ]
 
 
 @pytest.fixture
@@ -175,8 +200,12 @@ def new_prefix(minio, monkeypatch) -> str:
     """A tree of 20 files that has no epoch record, like one that RAGFS has never used."""
     for name, value in (("ENDPOINT_URL", minio), ("ACCESS_KEY_ID", KEY), ("SECRET_ACCESS_KEY", SECRET)):
         monkeypatch.setenv(f"AWS_{name}", value)
-    subprocess.run([PROGRAM, "--root", "s3://tree", "shell"], text=True, check=True,
-                   input="".join(f"write -p /run/{number}.md text\n" for number in range(20)))
+    subprocess.run(
+        [PROGRAM, "--root", "s3://tree", "shell"],
+        text=True,
+        check=True,
+        input="".join(f"write -p /run/{number}.md text\n" for number in range(20)),
+    )
     return "s3://tree/run"
 
 
@@ -189,14 +218,19 @@ def test_shows_the_requests_saved_on_s3(new_prefix):
 
 @pytest.mark.integration
 def test_suggested_shell_has_hits_on_s3(new_prefix):
-    output = subprocess.check_output([PROGRAM, "--root", new_prefix, "--json", "shell"], text=True,
-                                     input="cat /7.md\n" * 3 + "cache stats\n")
+    output = subprocess.check_output(
+        [PROGRAM, "--root", new_prefix, "--json", "shell"], text=True, input="cat /7.md\n" * 3 + "cache stats\n"
+    )
     assert json.loads(output.splitlines()[-1])["hits"] > 0
 
 
 def test_rejects_invalid_arguments():
-    for arguments, message in ((["--serve"], "unknown option --serve"), (["--address"], "requires HOST:PORT"),
-                               (["a", "b"], "at most one directory"), (["/no/such/directory"], "not a directory")):
+    for arguments, message in (
+        (["--serve"], "unknown option --serve"),
+        (["--address"], "requires HOST:PORT"),
+        (["a", "b"], "at most one directory"),
+        (["/no/such/directory"], "not a directory"),
+    ):
         with Run(*arguments) as run:
             assert run.wait() == 2, f"{arguments}"
             assert message in run.output, f"{arguments}: {run.output}"

@@ -51,24 +51,32 @@ def select(build, *argv):
     return run_ctest.select_tests(build, options.stages[0].labels, options.patterns)
 
 
-@pytest.mark.parametrize("argv, names", [
-    ([], ["a.Passes", "a.Fails", "a.Crashes", "a.IsNotBuilt"]),
-    (["--integration"], ["b.Skips"]),
-    (["passes|^disk$"], ["a.Passes", "b.Skips"]),
-    (["b."], ["b.Skips"]),
-    (["a.(fail|built)"], ["a.Fails", "a.IsNotBuilt"]),
-    (["a.fails|skips"], ["a.Fails", "b.Skips"]),
-], ids=["default", "integration", "name_or_label", "group", "within_group", "beyond_group"])
+@pytest.mark.parametrize(
+    "argv, names",
+    [
+        ([], ["a.Passes", "a.Fails", "a.Crashes", "a.IsNotBuilt"]),
+        (["--integration"], ["b.Skips"]),
+        (["passes|^disk$"], ["a.Passes", "b.Skips"]),
+        (["b."], ["b.Skips"]),
+        (["a.(fail|built)"], ["a.Fails", "a.IsNotBuilt"]),
+        (["a.fails|skips"], ["a.Fails", "b.Skips"]),
+    ],
+    ids=["default", "integration", "name_or_label", "group", "within_group", "beyond_group"],
+)
 def test_selection(build, argv, names):
     assert [test["name"] for test in select(build, *argv)] == names
 
 
-@pytest.mark.parametrize("pattern, ci, line, code", [
-    (".", "", "1 passed, 3 failed, 1 skipped", 1),
-    ("passes|skips", "", "1 passed, 0 failed, 1 skipped", 0),
-    ("passes|skips", "true", "1 passed, 1 failed", 1),
-    ("nothing", "", "0 passed, 1 failed", 1),
-], ids=["failures", "skip", "skip_in_ci", "no_match"])
+@pytest.mark.parametrize(
+    "pattern, ci, line, code",
+    [
+        (".", "", "1 passed, 3 failed, 1 skipped", 1),
+        ("passes|skips", "", "1 passed, 0 failed, 1 skipped", 0),
+        ("passes|skips", "true", "1 passed, 1 failed", 1),
+        ("nothing", "", "0 passed, 1 failed", 1),
+    ],
+    ids=["failures", "skip", "skip_in_ci", "no_match"],
+)
 def test_closing_line(run_wrapper, pattern, ci, line, code):
     actual_code, lines = run_wrapper(pattern, CI=ci)
     assert (actual_code, lines[-1]) == (code, line)
@@ -95,8 +103,10 @@ def test_integration_seed_follows_the_commit_and_can_be_repeated(build, run_wrap
         return line.removeprefix("seed ")
 
     def commit() -> None:
-        run(["git", "-c", "user.name=Test", "-c", "user.email=test@example.org", "commit", "--allow-empty", "-mtest"],
-            env={"GIT_CONFIG_GLOBAL": "/dev/null"})
+        run(
+            ["git", "-c", "user.name=Test", "-c", "user.email=test@example.org", "commit", "--allow-empty", "-mtest"],
+            env={"GIT_CONFIG_GLOBAL": "/dev/null"},
+        )
 
     run(["git", "init"])
     commit()
@@ -110,22 +120,34 @@ def test_integration_seed_follows_the_commit_and_can_be_repeated(build, run_wrap
     assert seed_of() == ""
 
 
-@pytest.mark.parametrize("second, expected", [
-    ("assert False", ["passed", "failed"]),
-    ("pytest.skip('why')", ["passed", "skipped"]),
-    ("os._exit(0)", ["failed", "failed"]),
-    ("atexit.register(os._exit, 1)", ["failed", "failed"]),
-], ids=["failure", "skip", "no_report", "failure_at_exit"])
+@pytest.mark.parametrize(
+    "second, expected",
+    [
+        ("assert False", ["passed", "failed"]),
+        ("pytest.skip('why')", ["passed", "skipped"]),
+        ("os._exit(0)", ["failed", "failed"]),
+        ("atexit.register(os._exit, 1)", ["failed", "failed"]),
+    ],
+    ids=["failure", "skip", "no_report", "failure_at_exit"],
+)
 def test_each_case_of_a_file_has_its_own_result(tmp_path, second, expected):
     (tmp_path / "x_test.py").write_text(f"import atexit, os, pytest\ndef test_a(): pass\ndef test_b(): {second}\n")
-    (tmp_path / "CTestTestfile.cmake").write_text("".join(f"""
+    (tmp_path / "CTestTestfile.cmake").write_text(
+        "".join(
+            f"""
         add_test(f.x.{case} {sys.executable} -m pytest x_test.py::test_{case})
-        set_tests_properties(f.x.{case} PROPERTIES LABELS quick)""" for case in "ab"))
+        set_tests_properties(f.x.{case} PROPERTIES LABELS quick)"""
+            for case in "ab"
+        )
+    )
     assert list(run_ctest.run_tests(tmp_path, select(tmp_path)).values()) == expected
 
 
 def test_case_that_a_batch_did_not_run_has_failed(tmp_path):
     real = next(test for test in select(BUILD, "^batched$") if "quick" in test["labels"])
-    missing = {**real, "name": real["name"] + "Not",
-               "command": [word + "Not" * word.startswith("--gtest_filter") for word in real["command"]]}
+    missing = {
+        **real,
+        "name": real["name"] + "Not",
+        "command": [word + "Not" * word.startswith("--gtest_filter") for word in real["command"]],
+    }
     assert list(run_ctest.run_tests(tmp_path, [real, missing]).values()) == ["passed", "failed"]

@@ -29,8 +29,10 @@ def start(tokens, settings=""):
 
 
 def request_head(method, target, length=0, token=MALLORY):
-    return (f"{method} {target} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\n"
-            f"Content-Length: {length}\r\n\r\n").encode()
+    return (
+        f"{method} {target} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\n"
+        f"Content-Length: {length}\r\n\r\n"
+    ).encode()
 
 
 def grep_request(fields):
@@ -62,6 +64,7 @@ def assert_room_was_made_by_eviction(server):
 def connect():
     """Opens a socket to a server, sends bytes, and keeps the socket open until the test ends."""
     with contextlib.ExitStack() as sockets:
+
         def open_and_send(server, data=b""):
             sock = sockets.enter_context(server.socket())
             with contextlib.suppress(ConnectionError):
@@ -77,11 +80,13 @@ def random_line(size):
 
 def test_requests_are_rejected_before_their_body_arrives(connect):
     with Server("tokens_env: TOKENS", environment={"TOKENS": f"{MALLORY} root=/local/mallory"}) as server:
-        for request, status in ((request_head("GET", "/health", 64 * MIB, "none"), 400),
-                                (request_head("PUT", "/api/v1/files?path=/local/mallory/f", 64 * MIB, "none"), 401),
-                                (request_head("PUT", "/api/v1/files?path=/local/other", 64 * MIB), 403),
-                                (request_head("PUT", "/api/v1/nothing", 64 * MIB), 404),
-                                (request_head("POST", "/api/v1/grep", 64 * MIB), 413)):
+        for request, status in (
+            (request_head("GET", "/health", 64 * MIB, "none"), 400),
+            (request_head("PUT", "/api/v1/files?path=/local/mallory/f", 64 * MIB, "none"), 401),
+            (request_head("PUT", "/api/v1/files?path=/local/other", 64 * MIB), 403),
+            (request_head("PUT", "/api/v1/nothing", 64 * MIB), 404),
+            (request_head("POST", "/api/v1/grep", 64 * MIB), 413),
+        ):
             assert connect(server, request).recv(100).startswith(b"HTTP/1.1 %d" % status), request
         chunked = b"GET /health HTTP/1.1\r\n" + HOST + b"Transfer-Encoding: chunked\r\n\r\n"
         assert connect(server, chunked + b"1\r\nx\r\n").recv(100).startswith(b"HTTP/1.1 400")
@@ -164,8 +169,9 @@ def test_idle_connections_do_not_use_up_file_descriptors(connect):
     with Server(NO_TIMEOUTS) as template:
         template.stop()
         limit = lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (256, 256))
-        with subprocess.Popen([BUILD / "ragfs", "-c", template.config, "--json", "serve"], stdout=subprocess.PIPE,
-                              preexec_fn=limit) as process:
+        with subprocess.Popen(
+            [BUILD / "ragfs", "-c", template.config, "--json", "serve"], stdout=subprocess.PIPE, preexec_fn=limit
+        ) as process:
             try:
                 template.port = int(json.loads(process.stdout.readline())["url"].rsplit(":", 1)[1])
                 for _ in range(300):
@@ -211,8 +217,10 @@ def test_scans_obey_the_deadline():
 
 def test_sigterm_ends_a_server_whose_worker_is_blocked(tmp_path):
     os.mkfifo(tmp_path / "log")
-    with open(os.open(tmp_path / "log", os.O_RDONLY | os.O_NONBLOCK)), \
-            Server(f"access_log: {tmp_path}/log\ndrain_timeout_ms: 100") as server:
+    with (
+        open(os.open(tmp_path / "log", os.O_RDONLY | os.O_NONBLOCK)),
+        Server(f"access_log: {tmp_path}/log\ndrain_timeout_ms: 100") as server,
+    ):
         for _ in range(100):
             server.request("GET", "/api/v1/stat?path=/memfs" + "/name" * 600)
         assert wait_until(lambda: metric(server, "workers_busy") >= 2), "writes to the full pipe block"
@@ -221,17 +229,29 @@ def test_sigterm_ends_a_server_whose_worker_is_blocked(tmp_path):
 
 def cli(root, *arguments):
     """Runs the program with a limit of 10 CPU seconds, which does not depend on the load of the machine."""
-    return subprocess.run([BUILD / "ragfs", "--root", root, *arguments], capture_output=True, text=True, check=False,
-                          preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_CPU, (10, 10)))
+    return subprocess.run(
+        [BUILD / "ragfs", "--root", root, *arguments],
+        capture_output=True,
+        text=True,
+        check=False,
+        preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_CPU, (10, 10)),
+    )
 
 
-@pytest.mark.parametrize("pattern, line_bytes, lines", [
-    (HOSTILE_PATTERN, 1_000_000, 1), (HOSTILE_PATTERN, 2_400, 800), (f"^[ab]*{HOSTILE_PATTERN}+", 1_000_000, 1),
-    ("^" + "a{0,1000}" * 45 + "$", 10, 1), ("(?i)" + r"\pL" * 20_000, 10, 1),
-], ids=["long line", "many lines", "anchored", "optional items", "unicode classes"])
+@pytest.mark.parametrize(
+    "pattern, line_bytes, lines",
+    [
+        (HOSTILE_PATTERN, 1_000_000, 1),
+        (HOSTILE_PATTERN, 2_400, 800),
+        (f"^[ab]*{HOSTILE_PATTERN}+", 1_000_000, 1),
+        ("^" + "a{0,1000}" * 45 + "$", 10, 1),
+        ("(?i)" + r"\pL" * 20_000, 10, 1),
+    ],
+    ids=["long line", "many lines", "anchored", "optional items", "unicode classes"],
+)
 def test_expensive_patterns_are_rejected(tmp_path, pattern, line_bytes, lines):
     text = random_line(line_bytes * lines)
-    (tmp_path / "f").write_bytes(b"\n".join(text[i:i + line_bytes] for i in range(0, len(text), line_bytes)))
+    (tmp_path / "f").write_bytes(b"\n".join(text[i : i + line_bytes] for i in range(0, len(text), line_bytes)))
     result = cli(tmp_path, "grep", pattern, "/f")
     assert result.returncode > 1 and ("too expensive" in result.stderr or "too large" in result.stderr), result.stderr
 
@@ -247,8 +267,15 @@ def test_ordinary_patterns_work_on_a_huge_line(tmp_path):
     generator = random.Random(1)
     words = ["".join(generator.choices("abcdefghijklm", k=8)) for _ in range(500)]
     (tmp_path / "f").write_text("Some ordinary text, 中文 too. " * 300_000 + f"{words[-1]} me@example.com 2026-01-31\n")
-    for pattern in (r"\w+@\w+\.com", r"(?i)EXAMPLE", r"\pL+@\pL+", r"\d{4}-\d{2}-\d{2}$", ".{0,100}example.{0,100}",
-                    "ordinary.*example", "|".join(words)):
+    for pattern in (
+        r"\w+@\w+\.com",
+        r"(?i)EXAMPLE",
+        r"\pL+@\pL+",
+        r"\d{4}-\d{2}-\d{2}$",
+        ".{0,100}example.{0,100}",
+        "ordinary.*example",
+        "|".join(words),
+    ):
         result = cli(tmp_path, "grep", pattern, "/f")
         assert result.returncode == 0, f"{pattern[:40]}: {result.stderr}"
 

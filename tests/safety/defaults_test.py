@@ -18,11 +18,15 @@ TENANT = {"Authorization": "Bearer tenant-token-0123456789"}
 @pytest.mark.parametrize("settings, arguments", [("read_only: true", []), ("", ["--read-only"])], ids=["key", "flag"])
 def test_read_only_server_without_tokens_rejects_writes(settings, arguments):
     with Server(settings, arguments, before=lambda home: (home / "data/a").write_text("a")) as server:
-        for method, target, body in (("PUT", "files?path=/local/a", "b"), ("DELETE", "files?path=/local/a", None),
-                                     ("POST", "handles/open?path=/local/a&flags=65", None),
-                                     ("POST", "handles/open?path=/local/b&flags=16", None),
-                                     ("POST", "mount", {"fstype": "memfs", "path": "/local/a"}),
-                                     ("POST", "unmount", {"path": "/local"}), ("POST", "cache/flush", None)):
+        for method, target, body in (
+            ("PUT", "files?path=/local/a", "b"),
+            ("DELETE", "files?path=/local/a", None),
+            ("POST", "handles/open?path=/local/a&flags=65", None),
+            ("POST", "handles/open?path=/local/b&flags=16", None),
+            ("POST", "mount", {"fstype": "memfs", "path": "/local/a"}),
+            ("POST", "unmount", {"path": "/local"}),
+            ("POST", "cache/flush", None),
+        ):
             status, reply = server.json(method, f"/api/v1/{target}", body)
             assert status == 403 and "read-only" in reply["error"], target
         assert server.request("GET", "/api/v1/files?path=/local/a")[2] == b"a"
@@ -37,21 +41,38 @@ def test_cross_origin_requests_are_rejected(arguments):
         own_origin = f"http://127.0.0.1:{server.port}"
         server.succeed("POST", "/api/v1/directories?path=/queue/jobs")
         server.succeed("PUT", "/api/v1/files?path=/queue/jobs/enqueue", b"job")
-        origins = ("null", "", "http://127.0.0.1", "http://127.0.0.1:1", f"{own_origin}0", f"{own_origin}.example.com",
-                   f"https://127.0.0.1:{server.port}", f"http://localhost:{server.port}",
-                   f"http://127.0.0.2:{server.port}")
-        for headers in (*({"Origin": origin} for origin in origins), {"Sec-Fetch-Site": "same-site"},
-                        {"Sec-Fetch-Site": "cross-site"}, {"Referer": "http://127.0.0.1:1/page"},
-                        {"Sec-Fetch-Site": "none", "Sec-Purpose": "prefetch"}, {"Sec-Purpose": "prefetch;prerender"},
-                        {"Purpose": "prefetch"}, {"X-Moz": "prefetch"}):
+        origins = (
+            "null",
+            "",
+            "http://127.0.0.1",
+            "http://127.0.0.1:1",
+            f"{own_origin}0",
+            f"{own_origin}.example.com",
+            f"https://127.0.0.1:{server.port}",
+            f"http://localhost:{server.port}",
+            f"http://127.0.0.2:{server.port}",
+        )
+        for headers in (
+            *({"Origin": origin} for origin in origins),
+            {"Sec-Fetch-Site": "same-site"},
+            {"Sec-Fetch-Site": "cross-site"},
+            {"Referer": "http://127.0.0.1:1/page"},
+            {"Sec-Fetch-Site": "none", "Sec-Purpose": "prefetch"},
+            {"Sec-Purpose": "prefetch;prerender"},
+            {"Purpose": "prefetch"},
+            {"X-Moz": "prefetch"},
+        ):
             assert server.request("POST", "/api/v1/write?path=/local/a", b"x", headers)[0] == 403, headers
             assert server.request("GET", "/api/v1/files?path=/queue/jobs/dequeue", headers=headers)[0] == 403, headers
         assert not (server.data / "a").exists()
         redirected = {"Sec-Fetch-Site": "none"}  # by a foreign server whose URL the user has opened
         assert server.request("GET", "/api/v1/files?path=/queue/jobs/dequeue", headers=redirected)[0] == 403
         assert server.request("GET", "/api/v1/files?path=/queue/jobs/size")[2] == b"1"
-        for headers in ({"Origin": own_origin, "Sec-Fetch-Site": "same-origin", "Referer": f"{own_origin}/page"},
-                        {"Sec-Fetch-Site": "none"}, {"Host": "localhost:9", "Origin": "http://localhost:9"}):
+        for headers in (
+            {"Origin": own_origin, "Sec-Fetch-Site": "same-origin", "Referer": f"{own_origin}/page"},
+            {"Sec-Fetch-Site": "none"},
+            {"Host": "localhost:9", "Origin": "http://localhost:9"},
+        ):
             assert server.request("POST", "/api/v1/write?path=/local/a", b"x", headers)[0] == 200, headers
 
 
@@ -71,8 +92,10 @@ def test_rm_of_a_root_needs_force(tmp_path):
     def ragfs(*arguments, stdin=""):
         return subprocess.run([BUILD / "ragfs", *arguments], input=stdin, capture_output=True, text=True, check=False)
 
-    for tree, roots in ((["--root", data], ["/", "//", "/.", ".", "./", ""]),
-                        (["-c", config], ["/", "/a/local", "a/local/", "/a//local/."])):
+    for tree, roots in (
+        (["--root", data], ["/", "//", "/.", ".", "./", ""]),
+        (["-c", config], ["/", "/a/local", "a/local/", "/a//local/."]),
+    ):
         (data / "file").write_text("kept")
         for root in roots:
             for result in (ragfs(*tree, "rm", "-r", root), ragfs(*tree, "shell", stdin=f"rm -r '{root}'\n")):
@@ -88,8 +111,9 @@ def test_delete_of_a_root_needs_force():
         for headers, roots in ((TENANT, ["/local/acme", "local/acme/."]), (OPERATOR, ["/", "/local", "//local/"])):
             (server.data / "acme").mkdir()
             (server.data / "acme/file").write_text("kept")
-            for target in (f"/api/v1/{route}?path={root}&recursive=true"
-                           for root in roots for route in ("files", "directories")):
+            for target in (
+                f"/api/v1/{route}?path={root}&recursive=true" for root in roots for route in ("files", "directories")
+            ):
                 status, reply = server.json("DELETE", target, headers=headers)
                 assert status == 400 and "force=true" in reply["error"], target
             assert (server.data / "acme/file").exists()
@@ -100,16 +124,33 @@ def test_delete_of_a_root_needs_force():
 def replies(server, headers):
     """Provokes errors of the mount at /local, and returns them together with all status pages."""
     file = "/local/acme/missing/file"
-    requests = [("GET", target, None) for target in (
-        "/", "/health", "/ready", "/metrics", "/api/v1/version", "/api/v1/mounts", "/api/v1/plugins", "/api/v1/status",
-        "/api/v1/cache/stats", "/api/v1/disks", f"/api/v1/files?path={file}", "/api/v1/abstracts?path=/local/acme")]
-    requests += [("PUT", f"/api/v1/files?path={file}", "x"), ("POST", f"/api/v1/directories?path={file}", None),
-                 ("POST", f"/api/v1/handles/open?path={file}&flags=17", None),
-                 ("POST", "/api/v1/rename?path=/local/acme/a", json.dumps({"newPath": file})),
-                 ("POST", "/api/v1/read_many", json.dumps({"paths": [file]})),
-                 ("POST", "/api/v1/stat_many", json.dumps({"paths": [file]})),
-                 ("POST", "/api/v1/context", json.dumps({"path": "/local/acme", "content": "x"})),
-                 ("POST", "/api/v1/cache/flush", None)]
+    requests = [
+        ("GET", target, None)
+        for target in (
+            "/",
+            "/health",
+            "/ready",
+            "/metrics",
+            "/api/v1/version",
+            "/api/v1/mounts",
+            "/api/v1/plugins",
+            "/api/v1/status",
+            "/api/v1/cache/stats",
+            "/api/v1/disks",
+            f"/api/v1/files?path={file}",
+            "/api/v1/abstracts?path=/local/acme",
+        )
+    ]
+    requests += [
+        ("PUT", f"/api/v1/files?path={file}", "x"),
+        ("POST", f"/api/v1/directories?path={file}", None),
+        ("POST", f"/api/v1/handles/open?path={file}&flags=17", None),
+        ("POST", "/api/v1/rename?path=/local/acme/a", json.dumps({"newPath": file})),
+        ("POST", "/api/v1/read_many", json.dumps({"paths": [file]})),
+        ("POST", "/api/v1/stat_many", json.dumps({"paths": [file]})),
+        ("POST", "/api/v1/context", json.dumps({"path": "/local/acme", "content": "x"})),
+        ("POST", "/api/v1/cache/flush", None),
+    ]
     return b"".join(server.request(*request, headers)[2] for request in requests).decode()
 
 
@@ -121,8 +162,12 @@ def test_replies_hide_host_paths(tokens):
         (home / "data/acme/a").write_text("a")
 
     disk = "directories: [cache], capacity_bytes: 8MiB, min_free_bytes: 0"
-    with Server("tokens_env: TOKENS" * tokens, environment={"TOKENS": TOKENS}, before=prepare,
-                cache=f"{{provider: embedded, embedded: {{disk: {{{disk}}}}}}}") as server:
+    with Server(
+        "tokens_env: TOKENS" * tokens,
+        environment={"TOKENS": TOKENS},
+        before=prepare,
+        cache=f"{{provider: embedded, embedded: {{disk: {{{disk}}}}}}}",
+    ) as server:
         callers = [{}, TENANT] if tokens else [{}]
         assert [server.home.name in replies(server, headers) for headers in callers] == [False] * len(callers)
         shutil.rmtree(server.data)

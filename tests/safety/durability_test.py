@@ -43,14 +43,17 @@ def fresh_tree(disk, files=("a/f", "a/g", "b/h", "t/sub/x", "a/linked")):
 
 
 def snapshot(root):
-    return {path: (path.stat().st_mode, path.is_file() and (path.stat().st_mtime_ns, path.read_bytes()))
-            for path in root.rglob("*")}
+    return {
+        path: (path.stat().st_mode, path.is_file() and (path.stat().st_mtime_ns, path.read_bytes()))
+        for path in root.rglob("*")
+    }
 
 
 def serve(mount, *arguments, encrypted=False):
     keys = "    encryption: {root_key_env: ROOT_KEY}\n" if encrypted else ""
-    server = Server(mounts=f"      - {{path: /d, {mount}}}\n{keys}", arguments=arguments,
-                    environment={"ROOT_KEY": "ab" * 32})
+    server = Server(
+        mounts=f"      - {{path: /d, {mount}}}\n{keys}", arguments=arguments, environment={"ROOT_KEY": "ab" * 32}
+    )
     assert server.url, server.start_error
     return server
 
@@ -88,8 +91,14 @@ HTTP_MUTATIONS = {
     "rename": lambda s: call(s, "POST", "/rename?path=/d/a/f", {"newPath": "/d/moved"}),
     "write_many": lambda s: call(s, "POST", "/context", {"path": "/d/x/y", "abstract": "a", "overview": "o"}),
 }
-CLI_MUTATIONS = [["mkdir", "-p", "/x/y/z"], ["write", "/a/linked", "in place"], ["cp", "/a/f", "/b/h"],
-                 ["mv", "/a/f", "/b/h"], ["mv", "/a/linked", "/b/link"], ["cp", "-r", "/t", "/b/copy"]]
+CLI_MUTATIONS = [
+    ["mkdir", "-p", "/x/y/z"],
+    ["write", "/a/linked", "in place"],
+    ["cp", "/a/f", "/b/h"],
+    ["mv", "/a/f", "/b/h"],
+    ["mv", "/a/linked", "/b/link"],
+    ["cp", "-r", "/t", "/b/copy"],
+]
 
 
 def lost_mutations(disk, *arguments):
@@ -157,11 +166,15 @@ def test_a_recursive_copy_shares_syncs_and_survives(disk):
 
 def contents_after_overwriting(disk, options):
     root = fresh_tree(disk, [f"f{n}" for n in range(200)])
-    run_python("-c", CLIENT + f"""
+    run_python(
+        "-c",
+        CLIENT
+        + f"""
 client.mount("localfs", "/local", {{"local_dir": "{root}", **{options}}})
 for n in range(200):
     client.write(f"/local/f{{n}}", {NEW})
-""")
+""",
+    )
     with open(disk.path / "unrelated", "wb") as unrelated:
         os.fsync(unrelated.fileno())  # commits the renames to the journal
     crash(disk)
@@ -187,21 +200,28 @@ def test_atomic_covers_a_rename_over_a_file(disk):
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("options, config", [({"durability": "sync"}, ""), ({}, "python: {durability: sync}\n")],
-                         ids=["mount", "file"])
+@pytest.mark.parametrize(
+    "options, config", [({"durability": "sync"}, ""), ({}, "python: {durability: sync}\n")], ids=["mount", "file"]
+)
 def test_python_can_sync(disk, options, config):
     root = fresh_tree(disk)
-    run_python("-c", CLIENT + f"""
+    run_python(
+        "-c",
+        CLIENT
+        + f"""
 client.mount("localfs", "/local", {{"local_dir": "{root}", **{options}}})
 client.write("/local/x/y/f", {NEW})
-""", config=config)
+""",
+        config=config,
+    )
     crash(disk)
     assert (root / "x/y/f").read_bytes() == NEW
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("mount", ["type: localfs, local_dir: DIR", "type: sqlfs, sql: {db_path: DIR/db}"],
-                         ids=["localfs", "sqlite"])
+@pytest.mark.parametrize(
+    "mount", ["type: localfs, local_dir: DIR", "type: sqlfs, sql: {db_path: DIR/db}"], ids=["localfs", "sqlite"]
+)
 def test_a_handle_is_synced_in_every_mode(disk, mount):
     for durability in ("atomic", "none"):
         mount_config = mount.replace("DIR", str(fresh_tree(disk)))
@@ -216,9 +236,11 @@ def test_a_handle_is_synced_in_every_mode(disk, mount):
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("mount, written, read",
-                         [("type: sqlfs, sql", "f", "f"), ("type: queuefs, queue", "enqueue", "peek")],
-                         ids=["sqlfs", "queuefs"])
+@pytest.mark.parametrize(
+    "mount, written, read",
+    [("type: sqlfs, sql", "f", "f"), ("type: queuefs, queue", "enqueue", "peek")],
+    ids=["sqlfs", "queuefs"],
+)
 def test_sqlite_follows_the_setting(disk, mount, written, read):
     for arguments, survives in (((), True), (("--durability", "none"), False)):
         mount_config = f"{mount}: {{db_path: {fresh_tree(disk)}/db}}"
@@ -233,8 +255,12 @@ def test_sqlite_follows_the_setting(disk, mount, written, read):
 
 def test_memory_mounts_reject_a_guarantee(tmp_path):
     config = tmp_path / "ragfs.yaml"
-    for mount, flag in (("memfs, durability: sync", []), ("sqlfs, durability: atomic", []),
-                        ("queuefs, durability: sync", []), ("kvfs", ["--durability", "sync"])):
+    for mount, flag in (
+        ("memfs, durability: sync", []),
+        ("sqlfs, durability: atomic", []),
+        ("queuefs, durability: sync", []),
+        ("kvfs", ["--durability", "sync"]),
+    ):
         config.write_text(f"storage: {{agfs: {{mounts: [{{path: /, type: {mount}}}]}}}}")
         result = subprocess.run([RAGFS, "-c", config, *flag, "ls"], capture_output=True, text=True, check=False)
         assert result.returncode != 0 and "in memory" in result.stderr, result
@@ -247,12 +273,16 @@ def test_memory_mounts_reject_a_guarantee(tmp_path):
 
 
 def test_python_rejects_unsupported_durability(tmp_path):
-    output = run_python("-c", CLIENT + f"""
+    output = run_python(
+        "-c",
+        CLIENT
+        + f"""
 for kind, durability in (("memfs", "sync"), ("sqlfs", "atomic"), ("localfs", "fast"), ("localfs", True)):
     try:
         directory = {{"local_dir": "{tmp_path}"}} if kind == "localfs" else {{}}
         client.mount(kind, "/m", {{"durability": durability, **directory}})
     except Exception as error:
         print(type(error).__name__, "durability" in str(error))
-""")
+""",
+    )
     assert output.splitlines() == ["AGFSConfigError True"] * 4

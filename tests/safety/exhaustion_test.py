@@ -15,8 +15,12 @@ ENCRYPTED = "    encryption: {root_key_env: KEY}\n"
 
 def serve(mounts: str = "", cache: str = "{}") -> Server:
     """The limits are 1/8 of the defaults. malloc returns large blocks at once, as it does for those of 32 MiB."""
-    server = Server("max_buffered_bytes: 32MiB\nmax_request_body_bytes: 8MiB\ndrain_timeout_ms: 100", mounts=mounts,
-                    cache=cache, environment={"KEY": "a" * 64, "MALLOC_MMAP_THRESHOLD_": str(MIB)})
+    server = Server(
+        "max_buffered_bytes: 32MiB\nmax_request_body_bytes: 8MiB\ndrain_timeout_ms: 100",
+        mounts=mounts,
+        cache=cache,
+        environment={"KEY": "a" * 64, "MALLOC_MMAP_THRESHOLD_": str(MIB)},
+    )
     assert server.url, server.start_error
     return server
 
@@ -45,9 +49,11 @@ def test_moves_cannot_build_a_tree_of_any_depth(kind):
         assert server.request("DELETE", f"{FILES}/m/b&recursive=true")[0] == 200
 
 
-@pytest.mark.parametrize("mounts", ["      - {path: /m, type: memfs}\n" + ENCRYPTED,
-                                    "      - {path: /m, type: sqlfs, sql: {max_file_bytes: 1GiB}}\n"],
-                         ids=["encrypted", "sqlfs"])
+@pytest.mark.parametrize(
+    "mounts",
+    ["      - {path: /m, type: memfs}\n" + ENCRYPTED, "      - {path: /m, type: sqlfs, sql: {max_file_bytes: 1GiB}}\n"],
+    ids=["encrypted", "sqlfs"],
+)
 def test_partial_writes_cannot_grow_a_file_beyond_the_budget(mounts):
     with serve(mounts) as server:
         assert server.request("PUT", f"{FILES}/m/f", b"")[0] == 200
@@ -61,6 +67,7 @@ def test_partial_writes_cannot_grow_a_file_beyond_the_budget(mounts):
 
 def test_parallel_requests_for_encrypted_files_share_the_budget(tmp_path):
     with serve(f"      - {{path: /m, type: localfs, local_dir: {tmp_path}, durability: none}}\n{ENCRYPTED}") as server:
+
         def path(number):
             return f"/m/a/{number}"
 
@@ -71,11 +78,14 @@ def test_parallel_requests_for_encrypted_files_share_the_budget(tmp_path):
         assert server.request("POST", "/api/v1/directories?path=/m/a")[0] == 201
         for number in range(12):
             assert server.request("PUT", FILES + path(number), bytes(8 * MIB))[0] == 200
-        for call in (lambda n: server.request("GET", f"{FILES}{path(n)}&size=1"), through_handle,
-                     lambda n: server.json("POST", "/api/v1/digest", {"path": path(n)}),
-                     lambda n: server.request("PUT", f"{FILES}{path(n)}&offset=1", b"x"),
-                     lambda n: server.request("POST", f"/api/v1/truncate?path={path(n)}&size={7 * MIB}"),
-                     lambda n: server.request("PUT", FILES + path(n), b"x", {"If-Match": "*"})):
+        for call in (
+            lambda n: server.request("GET", f"{FILES}{path(n)}&size=1"),
+            through_handle,
+            lambda n: server.json("POST", "/api/v1/digest", {"path": path(n)}),
+            lambda n: server.request("PUT", f"{FILES}{path(n)}&offset=1", b"x"),
+            lambda n: server.request("POST", f"/api/v1/truncate?path={path(n)}&size={7 * MIB}"),
+            lambda n: server.request("PUT", FILES + path(n), b"x", {"If-Match": "*"}),
+        ):
             with growing_by_less_than(server, 56):
                 assert in_parallel(lambda number: call(number)[0]) == {200}
 

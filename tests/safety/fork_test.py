@@ -28,31 +28,77 @@ def mount(request, tmp_path, monkeypatch):
     if name in ("postgresql", "mariadb"):
         return ["sqlfs", request.getfixturevalue(name)]
     if name == "s3":
-        return ["s3fs", {"bucket": "tree", "region": "us-east-1", "endpoint": request.getfixturevalue("minio"),
-                         "access_key_id": KEY, "secret_access_key": SECRET}]
+        return [
+            "s3fs",
+            {
+                "bucket": "tree",
+                "region": "us-east-1",
+                "endpoint": request.getfixturevalue("minio"),
+                "access_key_id": KEY,
+                "secret_access_key": SECRET,
+            },
+        ]
     (tmp_path / "root").mkdir()
-    return {"localfs": ["localfs", {"local_dir": f"{tmp_path}/root"}],
-            "memfs": ["memfs", {}],
-            "sqlite": ["sqlfs", {"db_path": "tree.db"}],
-            "sqlite_memory": ["sqlfs", {"db_path": ":memory:"}],
-            "sqlite_queue": ["queuefs", {"backend": "sqlite", "db_path": "queue.db"}],
-            "redis_queue": ["queuefs", {"backend": "cache"}]}[name]
+    return {
+        "localfs": ["localfs", {"local_dir": f"{tmp_path}/root"}],
+        "memfs": ["memfs", {}],
+        "sqlite": ["sqlfs", {"db_path": "tree.db"}],
+        "sqlite_memory": ["sqlfs", {"db_path": ":memory:"}],
+        "sqlite_queue": ["queuefs", {"backend": "sqlite", "db_path": "queue.db"}],
+        "redis_queue": ["queuefs", {"backend": "cache"}],
+    }[name]
 
 
 def redis_sections(url: str) -> dict:
-    return {"cache": {"runtime_enabled": True, "provider": "redis",
-                      "redis": {"endpoints": [url], "command_timeout_ms": 30_000}}}
+    return {
+        "cache": {
+            "runtime_enabled": True,
+            "provider": "redis",
+            "redis": {"endpoints": [url], "command_timeout_ms": 30_000},
+        }
+    }
 
 
 @pytest.fixture
 def redis_tls(redis, tmp_path):
     """The configuration of a TLS connection to `redis`."""
     key, certificate = f"{tmp_path}/key.pem", f"{tmp_path}/certificate.pem"
-    run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
-         "-subj", "/CN=test", "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", key, "-out", certificate])
+    run(
+        [
+            "openssl",
+            "req",
+            "-x509",
+            "-newkey",
+            "ec",
+            "-pkeyopt",
+            "ec_paramgen_curve:P-256",
+            "-nodes",
+            "-subj",
+            "/CN=test",
+            "-addext",
+            "subjectAltName=IP:127.0.0.1",
+            "-keyout",
+            key,
+            "-out",
+            certificate,
+        ]
+    )
     with reserved_port() as port:
-        assert redis.cli("CONFIG", "SET", "tls-key-file", key, "tls-cert-file", certificate, "tls-auth-clients", "no",
-                         "tls-port", str(port)) == "OK"
+        assert (
+            redis.cli(
+                "CONFIG",
+                "SET",
+                "tls-key-file",
+                key,
+                "tls-cert-file",
+                certificate,
+                "tls-auth-clients",
+                "no",
+                "tls-port",
+                str(port),
+            )
+            == "OK"
+        )
         yield {"endpoints": [f"rediss://127.0.0.1:{port}"], "tls_ca_file": certificate}
 
 
@@ -70,8 +116,13 @@ exec unshare -rn sh -c 'ip link set lo up
   exec {python} "$0"' "$1"
 """)
     launcher.chmod(0o755)
-    mooncake = {"python": str(launcher), "metadata_server": "P2PHANDSHAKE", "replica_num": 1,
-                "global_segment_size": "32MiB", "local_buffer_size": "16MiB"}
+    mooncake = {
+        "python": str(launcher),
+        "metadata_server": "P2PHANDSHAKE",
+        "replica_num": 1,
+        "global_segment_size": "32MiB",
+        "local_buffer_size": "16MiB",
+    }
     return {"provider": "mooncake", "operation_timeout_ms": 30_000, "mooncake": mooncake}, str(pids)
 
 
@@ -134,8 +185,10 @@ def test_child_keeps_no_cache_directory_or_port(mount, tmp_path):
     disk = tmp_path / "disk"
     disk.mkdir()
     with reserved_port() as port:
-        config = cache_config({"provider": "embedded", "embedded": {"disk": {"directories": [str(disk)]}}},
-                              python={"metrics_listen": f"127.0.0.1:{port}"})
+        config = cache_config(
+            {"provider": "embedded", "embedded": {"disk": {"directories": [str(disk)]}}},
+            python={"metrics_listen": f"127.0.0.1:{port}"},
+        )
         scenario("cache_resources", mount, str(disk), port, config=config)
 
 

@@ -73,6 +73,7 @@ def check_write(client, path: str, cached: bool) -> None:
         before = client.cache_stats()["hits"]
         assert client.read(path) == path.encode()
         return client.cache_stats()["hits"] > before
+
     assert wait_until(is_hit, TIMEOUT_S / 2) if cached else not is_hit()
 
 
@@ -115,8 +116,12 @@ def own_files(mount: list, cached: bool, sections: dict) -> None:
         join(fork(read, path))
         end()
 
-    ends = [lambda: clients[0].close(), lambda: clients[0].unmount("/m"), lambda: (clients.clear(), gc.collect()),
-            lambda: None]
+    ends = [
+        lambda: clients[0].close(),
+        lambda: clients[0].unmount("/m"),
+        lambda: (clients.clear(), gc.collect()),
+        lambda: None,
+    ]
     children = [fork(child, path, end, finalize=True) for path, end in zip(FILES, ends)]
     for path in FILES:
         clients[0].cache_invalidate(path)
@@ -176,10 +181,12 @@ def busy_threads(mount: list, cached: bool, sections: dict) -> None:
 
 def daemon(mount: list) -> None:
     """A child changes its directory and keeps working after its parent was killed."""
+
     def work(client) -> None:
         os.chdir("/")
         assert client.read_many(list(FILES)) == list(FILES.values())
         client.write("/m/orphan", b"kept")
+
     after_parent(lambda: filled_client(mount), work)
     assert open_client(mount).read("/m/orphan") == b"kept"
 
@@ -274,6 +281,7 @@ def queue_consumers(mount: list, sections: dict) -> None:
 
 def redis_queue_identity(mount: list, sections: dict, port: int) -> None:
     """A child has its own heartbeat key and does not remove its parent's."""
+
     def heartbeats() -> set:
         return set(os.popen(f"redis-cli -p {port} KEYS '*:alive'").read().split())
 
@@ -292,6 +300,7 @@ def redis_queue_identity(mount: list, sections: dict, port: int) -> None:
 
 def queue_recovery(mount: list) -> None:
     """An idle child does not prevent the redelivery of its dead parent's message. A consuming child keeps its own."""
+
     def setup():
         client = filled_queue(mount, ["a"])
         dequeue(client)
@@ -301,11 +310,13 @@ def queue_recovery(mount: list) -> None:
         assert open_client(mount).read("/m/q/size") == b"1"
         assert dequeue(inherited)["data"] == "a"
         assert open_client(mount).read("/m/q/size") == b"0"
+
     after_parent(setup, work)
 
 
 def cache_resources(mount: list, directory: str, port: int) -> None:
     """A child keeps neither the cache directory nor the metrics port of its dead parent."""
+
     def locked() -> bool:
         return f":{os.stat(f'{directory}/LOCK').st_ino} " in Path("/proc/locks").read_text()
 
@@ -321,11 +332,13 @@ def cache_resources(mount: list, directory: str, port: int) -> None:
     def work(client) -> None:
         assert not locked() and not listening()
         assert client.read_many(list(FILES)) == list(FILES.values())
+
     after_parent(setup, work)
 
 
 def engine_host(mount: list, pid_file: str) -> None:
     """The engine host survives the exit of a child, and exits with its parent although a child remains."""
+
     def running() -> bool:
         with contextlib.suppress(OSError):
             return Path(f"/proc/{hosts()[0]}/stat").read_text().rpartition(") ")[2][0] != "Z"
@@ -344,6 +357,7 @@ def engine_host(mount: list, pid_file: str) -> None:
     def work(client) -> None:
         assert wait_until(lambda: not running(), TIMEOUT_S / 2)
         assert client.read("/m/d/f0") == FILES["/m/d/f0"]
+
     after_parent(setup, work)
 
 

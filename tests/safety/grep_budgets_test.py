@@ -29,8 +29,9 @@ def test_escaping_does_not_multiply_the_memory_of_a_line():
         assert (first["content"] == line, second["line"], summary["count"]) == (True, 3, 2)
         assert server.peak_memory_bytes() < limit_bytes
 
-        with subprocess.Popen([BUILD / "ragfs", "--json", "--root", server.data, "grep", "x", "/f"],
-                              stdout=subprocess.PIPE) as command:
+        with subprocess.Popen(
+            [BUILD / "ragfs", "--json", "--root", server.data, "grep", "x", "/f"], stdout=subprocess.PIPE
+        ) as command:
             assert b"\\u0001" in command.stdout.read(MIB)
             with open(f"/proc/{command.pid}/status") as status:
                 assert int(status.read().split("VmHWM:")[1].split()[0]) << 10 < limit_bytes
@@ -45,8 +46,11 @@ def test_long_lines_and_their_context_are_valid_json():
         assert first["content"] == second["metadata"]["before"][0]["content"] == "x" + line
 
 
-@pytest.mark.parametrize("byte, pattern, error", [(b"\xff", "x", b"longer than 64 MiB"),
-                                                  (b"\1", r"\b{start}x", b"too expensive")], ids=["invalid", "framed"])
+@pytest.mark.parametrize(
+    "byte, pattern, error",
+    [(b"\xff", "x", b"longer than 64 MiB"), (b"\1", r"\b{start}x", b"too expensive")],
+    ids=["invalid", "framed"],
+)
 def test_a_line_that_grows_when_it_is_decoded_is_limited(byte, pattern, error):
     with Server() as server:
         (server.data / "f").write_bytes(b"x" + byte * 60 * MIB)
@@ -59,20 +63,27 @@ def test_short_lines_count_against_the_cpu_budget(tmp_path):
 
     def run(alternatives) -> tuple[str, float]:
         before = os.times().children_user
-        result = subprocess.run([BUILD / "ragfs", "--root", tmp_path, "grep", "|".join(alternatives), "/f"],
-                                capture_output=True, text=True, timeout=120, check=False)
+        result = subprocess.run(
+            [BUILD / "ragfs", "--root", tmp_path, "grep", "|".join(alternatives), "/f"],
+            capture_output=True,
+            text=True,
+            timeout=120,
+            check=False,
+        )
         return result.stderr, os.times().children_user - before
 
-    errors, cpu_s = run("".join(generator.choices([".", "[ab]", "[a-c]", "[a-d]", "a"], k=22)) + "[yz]"
-                        for _ in range(450))
+    errors, cpu_s = run(
+        "".join(generator.choices([".", "[ab]", "[a-c]", "[a-d]", "a"], k=22)) + "[yz]" for _ in range(450)
+    )
     assert "too expensive" in errors and cpu_s < 4, cpu_s
     assert run("".join(generator.choices("abcdef", k=12)) for _ in range(450))[0] == "", "a list of words is cheap"
 
 
 def test_the_timeout_ends_the_output_of_a_long_line(tmp_path):
     (tmp_path / "f").write_text("x" + "\1" * MIB)
-    with subprocess.Popen([BUILD / "ragfs", "--json", "--timeout", "2", "--root", tmp_path, "grep", "x", "/f"],
-                          stdout=subprocess.PIPE) as command:
+    with subprocess.Popen(
+        [BUILD / "ragfs", "--json", "--timeout", "2", "--root", tmp_path, "grep", "x", "/f"], stdout=subprocess.PIPE
+    ) as command:
         command.stdout.read(1)
         time.sleep(2)  # the timeout passes while the pipe is full
         assert len(command.stdout.read()) < 3 * MIB and command.wait() > 2

@@ -12,8 +12,10 @@ import pytest
 from ragfs_server import HOST, Server
 from support import rounds_until
 
-MOUNTS = ("      - {path: /sql, type: sqlfs, sql: {db_path: tree.db}}\n"
-          "      - {path: /kv, type: kvfs}\n      - {path: /queue, type: queuefs}\n")
+MOUNTS = (
+    "      - {path: /sql, type: sqlfs, sql: {db_path: tree.db}}\n"
+    "      - {path: /kv, type: kvfs}\n      - {path: /queue, type: queuefs}\n"
+)
 ROOTS = ("/local", "/memfs", "/sql", "/kv")
 LARGE = (1 << 20) + 1  # tagged by version, not by content
 
@@ -67,8 +69,13 @@ def test_conditional_requests(server, size):
     assert files(server, "GET", path, query="&size=1", Range="bytes=0-1")[0] == 400
     for method, query in (("PUT", ""), ("PUT", "&append=true"), ("PUT", "&offset=1"), ("DELETE", "")):
         body = b"new" if method == "PUT" else None
-        for condition in ({"If_Match": '"x"'}, {"If_Match": f"W/{etag}"}, {"If_None_Match": "*"},
-                          {"If_None_Match": f"W/{etag}"}, {"If_Match": etag, "If_None_Match": etag}):
+        for condition in (
+            {"If_Match": '"x"'},
+            {"If_Match": f"W/{etag}"},
+            {"If_None_Match": "*"},
+            {"If_None_Match": f"W/{etag}"},
+            {"If_Match": etag, "If_None_Match": etag},
+        ):
             assert files(server, method, path, body, query, **condition)[0] == 412, f"{method} {query} {condition}"
         for malformed in ("", "x", '"x', '*, "x"', '"x" "y"', "W/"):
             assert files(server, method, path, body, query, If_Match=malformed)[0] == 400, malformed
@@ -130,8 +137,10 @@ def test_conditional_writes_through_two_servers_lose_no_update(tmp_path):
             wins += status == 200
         return wins
 
-    with Server(mounts=mounts, cache="{enabled: false}") as first, \
-            Server(mounts=mounts, cache="{enabled: false}") as second:
+    with (
+        Server(mounts=mounts, cache="{enabled: false}") as first,
+        Server(mounts=mounts, cache="{enabled: false}") as second,
+    ):
         with concurrent.futures.ThreadPoolExecutor(4) as pool:
             wins = sum(pool.map(increment, [first, second] * 2))
     assert int((tmp_path / "n").read_bytes()) == wins > 0
@@ -192,7 +201,10 @@ def test_truncated_results_are_marked(server):
             assert (len(response["entries"]), response["truncated"]) == (min(limit, 3), limit < 3), f"{route}{limit}"
     entries = server.json("GET", "/api/v1/abstracts?path=/local")[1]["entries"]
     assert [(len(entry["abstract"]), "abstract_truncated" in entry) for entry in entries] == [
-        (65536, True), (9, False), (9, False)]
+        (65536, True),
+        (9, False),
+        (9, False),
+    ]
     assert files(server, "PUT", "/local/f", b"needle\n" * 3 + b"hay\n" * 200)[0] == 200
     grep = {"path": "/local/f", "pattern": "needle"}
     for limit in (0, 2, 3, 4):
@@ -207,9 +219,17 @@ def test_truncated_results_are_marked(server):
 
 
 SEMANTIC_HEADERS = {
-    "If-Match": '"x"', "If-None-Match": "*", "If-Range": '"x"', "Range": "bytes=0-0", "Content-Range": "bytes 0-0/1",
-    "If-Unmodified-Since": "Thu, 01 Jan 1970 00:00:00 GMT", "If-Modified-Since": "Thu, 01 Jan 1970 00:00:00 GMT",
-    "Content-MD5": "AAAA", "Content-Digest": "sha-256=:AAAA:", "X-HTTP-Method-Override": "DELETE"}
+    "If-Match": '"x"',
+    "If-None-Match": "*",
+    "If-Range": '"x"',
+    "Range": "bytes=0-0",
+    "Content-Range": "bytes 0-0/1",
+    "If-Unmodified-Since": "Thu, 01 Jan 1970 00:00:00 GMT",
+    "If-Modified-Since": "Thu, 01 Jan 1970 00:00:00 GMT",
+    "Content-MD5": "AAAA",
+    "Content-Digest": "sha-256=:AAAA:",
+    "X-HTTP-Method-Override": "DELETE",
+}
 SAMPLES = {"path": "/local/f", "newPath": "/local/g", "paths": ["/local/f"], "fstype": "memfs"}
 
 
@@ -219,8 +239,10 @@ def sample(name, schema):
 
 def invalid_requests(document, operation):
     """Yields (description, query, body, headers): requests for `operation` that have one fault each."""
-    parameters = [document["components"]["parameters"][param["$ref"].split("/")[-1]] if "$ref" in param else param
-                  for param in operation.get("parameters", [])]
+    parameters = [
+        document["components"]["parameters"][param["$ref"].split("/")[-1]] if "$ref" in param else param
+        for param in operation.get("parameters", [])
+    ]
     in_query = [param for param in parameters if param["in"] == "query"]
     query = [(param["name"], sample(param["name"], param["schema"])) for param in in_query if param.get("required")]
     content = operation.get("requestBody", {}).get("content", {})
@@ -290,8 +312,9 @@ def test_a_conditional_write_loses_no_append_through_a_symlink(server):
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
         for _ in rounds_until(lambda: {200, 412} <= set(statuses), at_least=3):
             before = (server.data / "d/f").read_bytes().count(b"a")
-            appends = pool.submit(lambda: [files(server, "PUT", "/local/link/f", b"a", "&append=true")[0]
-                                           for _ in range(20)])
+            appends = pool.submit(
+                lambda: [files(server, "PUT", "/local/link/f", b"a", "&append=true")[0] for _ in range(20)]
+            )
             while not appends.done():
                 _, etag, content = files(server, "GET", "/local/d/f")
                 statuses.append(files(server, "PUT", "/local/d/f", content + b"b", If_Match=etag)[0])

@@ -20,8 +20,9 @@ RESERVED = [".path.ovlock", ".exact.ovlock.f.0", ".path.ovlock/f", "backend_meta
 @pytest.fixture
 def server():
     def prepare(home):
-        (home / "tokens").write_text("tenant-token-0123456789 root=/local/a\n"
-                                     "operator-token-0123456789 scopes=read,write,admin\n")
+        (home / "tokens").write_text(
+            "tenant-token-0123456789 root=/local/a\noperator-token-0123456789 scopes=read,write,admin\n"
+        )
         for name in ("a/d/f", "b/secret"):
             (home / "data" / name).parent.mkdir(parents=True)
             (home / "data" / name).write_text("old")
@@ -48,10 +49,14 @@ def call(server, method, target, body=None, token="operator", headers=None) -> i
 def test_http_cannot_create_an_internal_file(server, mount):
     assert call(server, "PUT", f"files?path={mount}/f", b"OVE1") == 200
     for path in (f"{mount}/{name}" for name in [*RESERVED, ".redirect.json"]):
-        for request in [("PUT", f"files?path={path}", b"OVE1"), ("PUT", f"files?path={path}&append=true", b"OVE1"),
-                        ("POST", f"directories?path={path}"), ("POST", f"truncate?path={path}&size=9"),
-                        ("POST", f"chmod?path={path}", {"mode": 0}),
-                        ("POST", f"rename?path={mount}/f", {"newPath": path})]:
+        for request in [
+            ("PUT", f"files?path={path}", b"OVE1"),
+            ("PUT", f"files?path={path}&append=true", b"OVE1"),
+            ("POST", f"directories?path={path}"),
+            ("POST", f"truncate?path={path}&size=9"),
+            ("POST", f"chmod?path={path}", {"mode": 0}),
+            ("POST", f"rename?path={mount}/f", {"newPath": path}),
+        ]:
             assert call(server, *request) == 400, request
         assert call(server, "GET", f"stat?path={path}") == 404
 
@@ -146,10 +151,15 @@ def test_a_reader_cannot_block_path_locks(peer, tmp_path):
 
 @pytest.mark.parametrize("append", ["false", "true"])
 def test_of_two_servers_with_one_tag_one_succeeds(append):
-    with Server() as first, concurrent.futures.ThreadPoolExecutor() as pool, \
-            Server(mounts=f"      - {{path: /same, type: localfs, local_dir: {first.data}}}\n") as second:
+    with (
+        Server() as first,
+        concurrent.futures.ThreadPoolExecutor() as pool,
+        Server(mounts=f"      - {{path: /same, type: localfs, local_dir: {first.data}}}\n") as second,
+    ):
         for number in range(30):
             tag = {"If-Match": first.request("PUT", "/api/v1/files?path=/local/f", b"%d" % number)[1]["ETag"]}
-            replies = [pool.submit(one.request, "PUT", f"/api/v1/files?path={mount}/f&append={append}", b"+", tag)
-                       for one, mount in ((first, "/local"), (second, "/same"))]
+            replies = [
+                pool.submit(one.request, "PUT", f"/api/v1/files?path={mount}/f&append={append}", b"+", tag)
+                for one, mount in ((first, "/local"), (second, "/same"))
+            ]
             assert sorted(reply.result()[0] for reply in replies) == [200, 412]

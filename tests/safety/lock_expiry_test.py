@@ -25,8 +25,10 @@ def lock_options(redis_port: int | None) -> dict:
     if redis_port is None:
         return {"pathlock": pathlock}
     redis = {"endpoints": [f"redis://127.0.0.1:{redis_port}"], "command_timeout_ms": 5000}
-    return {"pathlock": {**pathlock, "provider": "cache"},
-            "cache": {"runtime_enabled": True, "provider": "redis", "redis": redis}}
+    return {
+        "pathlock": {**pathlock, "provider": "cache"},
+        "cache": {"runtime_enabled": True, "provider": "redis", "redis": redis},
+    }
 
 
 @pytest.fixture
@@ -56,8 +58,12 @@ def test_a_holder_that_is_cut_off_from_s3_sends_nothing_later(minio, redis, stac
 
     plugin, direct = new_s3_tree(minio)
     link, in_redis = stack.enter_context(Link(redis.port)), provider == "cache"
-    holder = stack.enter_context(Node((plugin, {**direct, "endpoint": stack.enter_context(endpoint(store))}),
-                                      options=lock_options(link.port if in_redis else None)))
+    holder = stack.enter_context(
+        Node(
+            (plugin, {**direct, "endpoint": stack.enter_context(endpoint(store))}),
+            options=lock_options(link.port if in_redis else None),
+        )
+    )
     other = stack.enter_context(Node((plugin, direct), options=lock_options(redis.port if in_redis else None)))
     holder.call("write", FILE, b"old")
     writing = start_write(stack, holder, uses_lease)
@@ -84,8 +90,12 @@ def blocked_writes(plugin: str, folder):
 @pytest.mark.parametrize("plugin, is_renewed", [("sqlfs", True), ("sqlfs", False), ("localfs", False)])
 def test_a_delayed_write_is_applied_only_while_its_lock_is_renewed(redis, stack, tmp_path, plugin, is_renewed):
     link = stack.enter_context(Link(redis.port))
-    tree = (plugin, {"local_dir": str(tmp_path)} if plugin == "localfs"
-            else {"db_path": str(tmp_path / "tree.db"), "busy_timeout_ms": 60_000})
+    tree = (
+        plugin,
+        {"local_dir": str(tmp_path)}
+        if plugin == "localfs"
+        else {"db_path": str(tmp_path / "tree.db"), "busy_timeout_ms": 60_000},
+    )
     holder = stack.enter_context(Node(tree, options=lock_options(link.port)))
     other = stack.enter_context(Node(tree, options=lock_options(redis.port)))
     holder.call("write", FILE, b"old")

@@ -32,8 +32,9 @@ class Peer:
 
     def __init__(self, mounts: dict, sections: dict, module=OURS, config: str = "", has_own_pids: bool = False):
         command = [*(NEW_PID_NAMESPACE if has_own_pids else []), sys.executable, __file__]
-        self.process = subprocess.Popen(command, env={**os.environ, **worker_env(module, config)},
-                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        self.process = subprocess.Popen(
+            command, env={**os.environ, **worker_env(module, config)}, stdin=subprocess.PIPE, stdout=subprocess.PIPE
+        )
         self.send("open", mounts, sections)
         try:
             self.receive()
@@ -56,6 +57,7 @@ class Peer:
         def call(*arguments, **keywords):
             self.send(method, *arguments, **keywords)
             return self.receive()
+
         return call
 
     def suspend(self) -> None:
@@ -86,6 +88,7 @@ class Scripts:
     def open(self, mounts: dict, sections: dict) -> None:
         oracle.stand_in_for_openviking()
         import ragfs_python
+
         self.client = ragfs_python.RAGFSBindingClient(config={"service_name": "t", **sections})
         self.conflict = sys.modules["openviking.storage.errors"].LockAcquisitionError
         for path, (plugin, parameters) in mounts.items():
@@ -93,8 +96,10 @@ class Scripts:
 
     def acquire(self, path: str, kind: str, timeout_s: float = 0.0) -> dict:
         """Acquires a lock as OpenViking does."""
+
         async def wait():
             return await self.client.pathlock_acquire_batch_async({}, [{"path": path, "kind": kind}], timeout_s)
+
         return asyncio.run(wait())
 
     def try_acquire(self, paths: list, kind: str, delay_s: float = 0.0) -> dict | None:
@@ -114,6 +119,7 @@ class Scripts:
 
         async def lock_all():
             await asyncio.gather(*(lock(*item) for item in enumerate(paths)))
+
         asyncio.run(lock_all())
         return granted
 
@@ -143,6 +149,7 @@ class Scripts:
                 self.client.write(path, b"x")
                 await asyncio.sleep(0)
             assert isinstance(waiter.exception(), self.conflict)
+
         asyncio.run(both())
 
     def hold_gil(self, fifo: str) -> None:
@@ -182,8 +189,11 @@ class Scripts:
                 future.result()
 
     def check_child(self, lease: dict, path: str) -> None:
-        for call in (lambda: self.client.pathlock_release({}, lease), lambda: self.client.pathlock_refresh({}, lease),
-                     lambda: self.client.write("/local/a/d/f", b"child", ctx=lease_ctx(lease))):
+        for call in (
+            lambda: self.client.pathlock_release({}, lease),
+            lambda: self.client.pathlock_refresh({}, lease),
+            lambda: self.client.write("/local/a/d/f", b"child", ctx=lease_ctx(lease)),
+        ):
             try:
                 call()
             except Exception as error:

@@ -12,8 +12,16 @@ import time
 import pytest
 
 from lock_peer import TIMEOUT_S, Peer, PeerError, lease_ctx
-from path_locks_test import (LONG_EXPIRE_S, D, Store, check_counter, check_exclusion, raises_conflict,
-                             raises_lease_lost, store as store)
+from path_locks_test import (
+    LONG_EXPIRE_S,
+    D,
+    Store,
+    check_counter,
+    check_exclusion,
+    raises_conflict,
+    raises_lease_lost,
+    store as store,
+)
 from s3_deployed import endpoint, send
 from s3_stores_test import without
 from support import run, wait_until
@@ -111,8 +119,16 @@ def test_an_adoption_fails_only_if_the_locks_are_free_or_in_use(store):
     ours.acquire(D, "tree")
 
 
-@pytest.mark.parametrize("store, module", [("localfs", "ours"), ("localfs", "upstream"), ("redis", "ours"),
-                                           pytest.param("sqlite", "ours", marks=pytest.mark.full)], indirect=["store"])
+@pytest.mark.parametrize(
+    "store, module",
+    [
+        ("localfs", "ours"),
+        ("localfs", "upstream"),
+        ("redis", "ours"),
+        pytest.param("sqlite", "ours", marks=pytest.mark.full),
+    ],
+    indirect=["store"],
+)
 def test_two_jobs_of_one_lease_resume_with_their_nested_locks(store, module):
     old = store.start(module, lock_expire_secs=3600)
     first = hand_off(old, old.acquire(D, "tree"))
@@ -185,8 +201,11 @@ def test_a_surviving_worker_takes_over_nested_locks_and_the_guard(store, minio):
 
 
 @pytest.mark.parametrize("store", ["s3"], indirect=True)
-@pytest.mark.parametrize("hanging_locks, healthy", [(1, "/local/z"), pytest.param(70, "/z/f", marks=pytest.mark.full)],
-                         ids=["same_mount", "other_mount"])
+@pytest.mark.parametrize(
+    "hanging_locks, healthy",
+    [(1, "/local/z"), pytest.param(70, "/z/f", marks=pytest.mark.full)],
+    ids=["same_mount", "other_mount"],
+)
 def test_a_hanging_renewal_delays_no_other(store, minio, hanging_locks, healthy):
     responds, has_hung = threading.Event(), threading.Event()
     responds.set()
@@ -199,8 +218,10 @@ def test_a_hanging_renewal_delays_no_other(store, minio, hanging_locks, healthy)
         return send(minio, request)
 
     with endpoint(respond) as url:
-        mounts = {"/local": ("s3fs", {**store.mount[1], "endpoint": url}),
-                  "/z": ("localfs", {"local_dir": str(store.root)})}
+        mounts = {
+            "/local": ("s3fs", {**store.mount[1], "endpoint": url}),
+            "/z": ("localfs", {"local_dir": str(store.root)}),
+        }
         holder, rival = (store.start(mounts=mounts, lock_expire_secs=LONG_EXPIRE_S) for _ in range(2))
         holder.acquire_exact_batch([f"/local/hangs{number}" for number in range(hanging_locks)])
         holder.acquire(healthy, "exact")

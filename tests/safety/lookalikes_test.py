@@ -10,11 +10,15 @@ SEALED = "OVE1\1\1\0\x30\0\x0c\0\x0c" + "x" * 100
 FOREIGN = {"ok": "1", ".redirect.json": "2", "a/.sync_log.json/x": "3", "b/.exact.ovlock.d/x": "4"}
 
 
-@pytest.mark.parametrize("files, mounts, marks", [
-    ({"a/f": "OVE1"}, True, True),
-    ({"a/f": "OVE1 text" * 50}, True, True),
-    ({**{f"a/{number}": SEALED for number in range(20)}, "b/f": "text"}, True, False),
-    ({"a/f": SEALED}, False, False)])
+@pytest.mark.parametrize(
+    "files, mounts, marks",
+    [
+        ({"a/f": "OVE1"}, True, True),
+        ({"a/f": "OVE1 text" * 50}, True, True),
+        ({**{f"a/{number}": SEALED for number in range(20)}, "b/f": "text"}, True, False),
+        ({"a/f": SEALED}, False, False),
+    ],
+)
 def test_mount_without_a_guard_file(tmp_path, files, mounts, marks):
     write_files(tmp_path, files)
     results, _ = python_calls([["mount", "localfs", "/local", {"local_dir": tmp_path}]])

@@ -56,8 +56,13 @@ def overwrite(request, root):
     def check(user=None):
         before, inode = metadata(root / "f"), (root / "f").stat().st_ino
         program = BUILD / "ragfs" if user is None else shutil.copy(BUILD / "ragfs", root.parent)
-        subprocess.run([program, "--root", root, *OVERWRITES[request.param]], user=user, group=user, check=True,
-                       extra_groups=None if user is None else [4343])
+        subprocess.run(
+            [program, "--root", root, *OVERWRITES[request.param]],
+            user=user,
+            group=user,
+            check=True,
+            extra_groups=None if user is None else [4343],
+        )
         assert (root / "f").read_text() == "new"
         assert metadata(root / "f") == before
         assert not list(root.glob(".ragfs-tmp-*"))
@@ -98,14 +103,18 @@ def test_inode_flags_are_preserved(root, overwrite):
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("user, owner, group, file_mode, directory_mode, replaced", [
-    (None, 4242, 4343, 0o640, 0o755, True),
-    (NOBODY, NOBODY, 4343, 0o640, 0o777, True),
-    (NOBODY, NOBODY, 4444, 0o640, 0o777, False),
-    (NOBODY, 4242, 4343, 0o660, 0o1777, False),
-    (NOBODY, NOBODY, NOBODY, 0o644, 0o755, False),
-    (NOBODY, NOBODY, NOBODY, 0o200, 0o777, False),
-], ids=["root", "own_group", "foreign_group", "foreign_owner", "unwritable_directory", "write_only"])
+@pytest.mark.parametrize(
+    "user, owner, group, file_mode, directory_mode, replaced",
+    [
+        (None, 4242, 4343, 0o640, 0o755, True),
+        (NOBODY, NOBODY, 4343, 0o640, 0o777, True),
+        (NOBODY, NOBODY, 4444, 0o640, 0o777, False),
+        (NOBODY, 4242, 4343, 0o660, 0o1777, False),
+        (NOBODY, NOBODY, NOBODY, 0o644, 0o755, False),
+        (NOBODY, NOBODY, NOBODY, 0o200, 0o777, False),
+    ],
+    ids=["root", "own_group", "foreign_group", "foreign_owner", "unwritable_directory", "write_only"],
+)
 def test_ownership_is_preserved(root, overwrite, user, owner, group, file_mode, directory_mode, replaced):
     os.chown(root / "f", owner, group)
     (root / "f").chmod(file_mode)
@@ -148,8 +157,9 @@ def test_writes_clear_set_id_bits(root, linked):
 def test_an_encrypted_rewrite_preserves_metadata(root):
     (root / "sealed").mkdir()
     config = root / "ragfs.yaml"
-    config.write_text("storage: {agfs: {mounts: [{path: /, type: localfs, local_dir: sealed}], "
-                      "encryption: {root_key_env: KEY}}}")
+    config.write_text(
+        "storage: {agfs: {mounts: [{path: /, type: localfs, local_dir: sealed}], encryption: {root_key_env: KEY}}}"
+    )
     command, env = [BUILD / "ragfs", "-c", config], {"KEY": "ab" * 32}
     run([*command, "write", "/f", "one"], env=env)
     os.setxattr(root / "sealed/f", ACCESS_ACL, acl(0))
@@ -184,6 +194,7 @@ def test_readers_never_see_a_partial_rewrite():
 
 def test_modes_are_applied_or_rejected():
     with Server(mounts="      - {path: /kv, type: kvfs}\n      - {path: /queue, type: queuefs}\n") as server:
+
         def chmod(path, bits):
             return server.json("POST", f"/api/v1/chmod?path={path}", {"mode": bits})[0]
 

@@ -44,8 +44,16 @@ class Store:
         elif name in ("postgresql", "mariadb"):
             self.mount = ("sqlfs", request.getfixturevalue(name))
         elif name == "s3":
-            self.mount = ("s3fs", {"bucket": "tree", "region": "us-east-1", "access_key_id": KEY,
-                                   "secret_access_key": SECRET, "endpoint": request.getfixturevalue("minio")})
+            self.mount = (
+                "s3fs",
+                {
+                    "bucket": "tree",
+                    "region": "us-east-1",
+                    "access_key_id": KEY,
+                    "secret_access_key": SECRET,
+                    "endpoint": request.getfixturevalue("minio"),
+                },
+            )
         elif name == "encrypted":
             self.sections["encryption"] = {"root_key": bytes(range(32)), "provider_type": 1}
         elif name == "memory":
@@ -55,11 +63,17 @@ class Store:
             redis = {"endpoints": [request.getfixturevalue("redis").url], "command_timeout_ms": 5000}
             self.sections["cache"] = {"runtime_enabled": True, "provider": "redis", "redis": redis}
 
-    def start(self, module: str = "ours", config: str = "", mounts: dict | None = None, has_own_pids: bool = False,
-              **pathlock) -> Peer:
+    def start(
+        self, module: str = "ours", config: str = "", mounts: dict | None = None, has_own_pids: bool = False, **pathlock
+    ) -> Peer:
         pathlock = {**self.pathlock, **pathlock}
-        peer = Peer(mounts or {"/local": self.mount}, {**self.sections, **({"pathlock": pathlock} if pathlock else {})},
-                    OURS if module == "ours" else upstream.directory(), config, has_own_pids)
+        peer = Peer(
+            mounts or {"/local": self.mount},
+            {**self.sections, **({"pathlock": pathlock} if pathlock else {})},
+            OURS if module == "ours" else upstream.directory(),
+            config,
+            has_own_pids,
+        )
         self.peers.append(peer)
         return peer
 
@@ -111,10 +125,16 @@ def check_exclusion(holder: Peer, other: Peer) -> None:
         other.release(other.acquire(*held))
     assert not other.is_locked(f"{D}/no/such")
     lease = holder.acquire_exact_tree_batch([f"{D}/f"], [f"{D}/sub"])
-    for method, *arguments in (("write", f"{D}/f", b"x"), ("write", f"{D}/sub/new", b"x"), ("create", f"{D}/sub/new"),
-                               ("rm", f"{D}/f"), ("rm", D, True), ("mv", D, "/local/a/e"),
-                               ("mv", "/local/a/free", f"{D}/sub/new"),
-                               ("copy_within_mount", "/local/a/free", f"{D}/f")):
+    for method, *arguments in (
+        ("write", f"{D}/f", b"x"),
+        ("write", f"{D}/sub/new", b"x"),
+        ("create", f"{D}/sub/new"),
+        ("rm", f"{D}/f"),
+        ("rm", D, True),
+        ("mv", D, "/local/a/e"),
+        ("mv", "/local/a/free", f"{D}/sub/new"),
+        ("copy_within_mount", "/local/a/free", f"{D}/f"),
+    ):
         with raises_conflict():
             getattr(other, method)(*arguments, ctx=ACCOUNT)
     assert other.read(f"{D}/f", ctx=ACCOUNT) == b"old"
@@ -220,8 +240,11 @@ def test_lock_files_leave_no_trace(store):
         wait_for_file_events(peer.process.pid)
         peer.mv(f"/local/a/{name}", "/local/a/renamed")
         peer.rm("/local/a/renamed", True)
-    for method, *arguments in (("rm", "/local/no/such", True), ("mv", "/local/no/such", "/local/nor/this"),
-                               ("copy_within_mount", "/local/no/such", "/local/nor/this")):
+    for method, *arguments in (
+        ("rm", "/local/no/such", True),
+        ("mv", "/local/no/such", "/local/nor/this"),
+        ("copy_within_mount", "/local/no/such", "/local/nor/this"),
+    ):
         with pytest.raises(PeerError, match="NotFound"):
             getattr(peer, method)(*arguments)
     (store.root / "a/empty").mkdir()
@@ -229,7 +252,11 @@ def test_lock_files_leave_no_trace(store):
     wait_for_file_events(peer.process.pid)
     peer.rm("/local/a/empty")
     assert {str(path.relative_to(store.root)) for path in store.root.rglob("*")} == {
-        "backend_meta.json", "a", "a/d", "a/d/f"}
+        "backend_meta.json",
+        "a",
+        "a/d",
+        "a/d/f",
+    }
 
 
 def test_waiter_polls_without_blocking_its_own_process(store):
@@ -261,6 +288,7 @@ def test_one_process_takes_over_the_lock_of_a_killed_holder(store):
 
 
 # --- renewal ---
+
 
 @pytest.mark.parametrize("store", ["memory", "localfs", "sqlite", "redis", integration("s3")], indirect=True)
 def test_held_and_parked_leases_are_renewed_without_the_gil(store, tmp_path):
@@ -352,6 +380,7 @@ def test_http_handle_outlives_a_call_that_is_longer_than_its_lease(store):
 
 # --- handoff ---
 
+
 @pytest.mark.parametrize("store", ["localfs", "redis", integration("s3")], indirect=True)
 @pytest.mark.parametrize("first, second", PAIRS)
 def test_lease_is_handed_to_another_process(store, first, second):
@@ -436,6 +465,7 @@ def test_adoption_errors_are_those_that_openviking_handles(store):
 
 # --- fork ---
 
+
 @pytest.mark.parametrize("store", ["memory", "localfs"], indirect=True)
 def test_child_has_its_own_locks(store):
     parent = store.start()
@@ -457,6 +487,7 @@ def test_child_renews_only_its_own_lease(store):
 
 
 # --- settings ---
+
 
 def test_removed_option_is_rejected(store):
     with pytest.raises(PeerError, match="unsupported pathlock field: shared"):

@@ -24,8 +24,11 @@ class Setup:
         self.cache, self.pathlock = {"enabled": False}, {"provider": provider, "lock_timeout_secs": 0}
         if provider == "cache":
             redis = {"endpoints": [request.getfixturevalue("redis").url]}
-            self.sections["cache"] = {"runtime_enabled": True, "provider": "redis",
-                                      "redis": {**redis, "command_timeout_ms": 5000}}
+            self.sections["cache"] = {
+                "runtime_enabled": True,
+                "provider": "redis",
+                "redis": {**redis, "command_timeout_ms": 5000},
+            }
             self.cache["redis"] = redis
             self.pathlock["service_name"] = "t"  # must match Peer
 
@@ -114,8 +117,11 @@ def test_lease_respects_a_write_in_progress(tmp_path, request):
     mount = f"      - {{path: /sql, type: sqlfs, sql: {{db_path: {database}, busy_timeout_ms: 60000}}}}\n"
     with Server(cache=json.dumps(setup.cache), mounts=f"{mount}    pathlock: {json.dumps(setup.pathlock)}\n") as server:
         assert not server.start_error
-        with setup.peer("memfs") as peer, contextlib.closing(sqlite3.connect(database)) as blocker, \
-                contextlib.closing(server.connection()) as connection:
+        with (
+            setup.peer("memfs") as peer,
+            contextlib.closing(sqlite3.connect(database)) as blocker,
+            contextlib.closing(server.connection()) as connection,
+        ):
             blocker.execute("BEGIN IMMEDIATE")
             connection.request("PUT", "/api/v1/files?path=/sql/f", body=b"new")
             assert wait_until(lambda: peer.is_locked("/sql/f"))
@@ -132,9 +138,11 @@ def test_lease_respects_the_lock_file_of_a_rename(tmp_path, request):
     mount = f"      - {{path: /sql, type: sqlfs, sql: {{db_path: {database}, busy_timeout_ms: 60000}}}}\n"
     with Server(cache=json.dumps(setup.cache), mounts=f"{mount}    pathlock: {json.dumps(setup.pathlock)}\n") as server:
         assert not server.start_error
-        with setup.peer("localfs", local_dir=str(server.data)) as peer, \
-                contextlib.closing(sqlite3.connect(database)) as blocker, \
-                contextlib.closing(server.connection()) as connection:
+        with (
+            setup.peer("localfs", local_dir=str(server.data)) as peer,
+            contextlib.closing(sqlite3.connect(database)) as blocker,
+            contextlib.closing(server.connection()) as connection,
+        ):
             peer.write(f"{D}/f", b"old")
             blocker.execute("BEGIN IMMEDIATE")
             connection.request("POST", f"/api/v1/rename?path={D}", body=json.dumps({"newPath": "/sql/d"}))

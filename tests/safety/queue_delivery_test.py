@@ -19,8 +19,9 @@ class Consumer(Server):
         queue, cache = {"db_path": str(store)}, {}
         if isinstance(store, int):
             queue, cache = {"in_redis": True}, {"redis": {"endpoints": [f"redis://127.0.0.1:{store}"]}}
-        super().__init__(mounts=f"      - {{path: /q, type: queuefs, queue: {json.dumps(queue)}}}\n",
-                         cache=json.dumps(cache))
+        super().__init__(
+            mounts=f"      - {{path: /q, type: queuefs, queue: {json.dumps(queue)}}}\n", cache=json.dumps(cache)
+        )
         assert self.url, self.start_error
         self.create()
 
@@ -85,6 +86,7 @@ def test_long_messages_keep_their_characters(store):
 def test_a_repeated_request_to_redis_is_applied_once(redis):
     proxy = StallingProxy(redis.port)
     with Consumer(redis.port) as other, Consumer(proxy.port) as server:
+
         def lose_reply(call, meanwhile=lambda: None):
             proxy.cut_reply_to, proxy.before_cut = b":request:", meanwhile
             result = call()
@@ -93,14 +95,20 @@ def test_a_repeated_request_to_redis_is_applied_once(redis):
 
         for name in ("enqueue", "ack", "clear"):  # loads the scripts
             other.write(name)
-        assert lose_reply(lambda: server.write("enqueue"),
-                          lambda: other.write("ack", other.read("dequeue")["id"])) == 200
+        assert (
+            lose_reply(lambda: server.write("enqueue"), lambda: other.write("ack", other.read("dequeue")["id"])) == 200
+        )
         assert other.contents() == []
         assert lose_reply(lambda: server.write("clear"), lambda: other.write("enqueue", "later")) == 200
         assert other.contents() == ["later"]
         assert lose_reply(lambda: server.write("ack", other.read("dequeue")["id"])) == 200
-        assert lose_reply(lambda: server.request("DELETE", "/api/v1/files?path=/q/jobs&recursive=true")[0],
-                          lambda: (other.create(), other.write("enqueue", "new"))) == 200
+        assert (
+            lose_reply(
+                lambda: server.request("DELETE", "/api/v1/files?path=/q/jobs&recursive=true")[0],
+                lambda: (other.create(), other.write("enqueue", "new")),
+            )
+            == 200
+        )
         assert other.contents() == ["new"]
         status, reply = lose_reply(lambda: server.json("PUT", "/api/v1/files?path=/q/jobs/enqueue", "x"), redis.suspend)
         redis.resume()

@@ -20,8 +20,12 @@ def limited_redis(policy: str) -> RedisServer:
 
 
 def cache_in(redis: RedisServer) -> dict:
-    return {"provider": "redis", "operation_timeout_ms": 5000, "near_cache_bytes": 0,
-            "redis": {"endpoints": [redis.url]}}
+    return {
+        "provider": "redis",
+        "operation_timeout_ms": 5000,
+        "near_cache_bytes": 0,
+        "redis": {"endpoints": [redis.url]},
+    }
 
 
 def serve(redis: RedisServer, *mounts: dict):
@@ -44,10 +48,14 @@ def assert_never_full(redis: RedisServer) -> None:
     assert re.search(r"evicted_keys:0\b", redis.cli("INFO", "stats")) and "OOM" not in redis.cli("INFO", "errorstats")
 
 
-@pytest.mark.parametrize("policy, reader", [
-    ("allkeys-lfu", "same"),
-    pytest.param("noeviction", "same", marks=pytest.mark.full),
-    pytest.param("allkeys-lru", "other", marks=pytest.mark.full)])
+@pytest.mark.parametrize(
+    "policy, reader",
+    [
+        ("allkeys-lfu", "same"),
+        pytest.param("noeviction", "same", marks=pytest.mark.full),
+        pytest.param("allkeys-lru", "other", marks=pytest.mark.full),
+    ],
+)
 def test_queues_work_with_a_full_cache(policy, reader):
     with limited_redis(policy) as redis, serve(redis, QUEUE) as queues, serve(redis) as other:
         files = queues if reader == "same" else other
@@ -74,12 +82,20 @@ def test_queues_work_with_a_full_cache(policy, reader):
 def test_locks_of_the_module_work_with_a_full_cache(policy, tmp_path):
     paths = make_files(tmp_path)
     with limited_redis(policy) as redis, python_module() as module:
+
         def call(expression: str):
             result = module.evaluate(expression)
             assert "error" not in result, result
 
-        config = {"service_name": "s", "pathlock": {"provider": "cache"}, "cache": {
-            "enabled": True, "provider": "redis", "redis": {"endpoints": [redis.url], "command_timeout_ms": 5000}}}
+        config = {
+            "service_name": "s",
+            "pathlock": {"provider": "cache"},
+            "cache": {
+                "enabled": True,
+                "provider": "redis",
+                "redis": {"endpoints": [redis.url], "command_timeout_ms": 5000},
+            },
+        }
         call(f"(client := ragfs_python.RAGFSBindingClient(config={config!r}))")
         module.mount("localfs", "/local", {"local_dir": str(tmp_path)})
         take_lock = "client.pathlock_acquire_exact({}, '/local/a/held', 0.0)"
@@ -132,8 +148,10 @@ def test_single_commands_leave_room_for_the_queues_of_others(sign, tmp_path):
 
 
 def test_a_cache_without_queues_or_locks_uses_all_memory():
-    with (limited_redis("allkeys-lfu") as redis,
-          server(server="allow_local_mounts: true", cache=json.dumps(cache_in(redis))) as served):
+    with (
+        limited_redis("allkeys-lfu") as redis,
+        server(server="allow_local_mounts: true", cache=json.dumps(cache_in(redis))) as served,
+    ):
         for path in make_files(served.data):
             served.succeed("GET", f"/api/v1/files?path={path}")
         assert int(re.search(r"used_memory:(\d+)", redis.cli("INFO", "memory"))[1]) > 16 << 20
@@ -144,9 +162,15 @@ def test_doctor_knows_where_openviking_keeps_its_queues(files, queues, tmp_path)
     (tmp_path / "data/viking").mkdir(parents=True)
     with limited_redis("allkeys-lfu") as redis:
         agfs = {"cachefs": {"backend": files}, "queuefs": {"backend": queues}}
-        (tmp_path / "ov.conf").write_text(json.dumps({
-            "service_name": "s", "storage": {"workspace": f"{tmp_path}/data", "agfs": agfs},
-            "cache": {"provider": "redis", "params": {"endpoints": [redis.url]}}}))
+        (tmp_path / "ov.conf").write_text(
+            json.dumps(
+                {
+                    "service_name": "s",
+                    "storage": {"workspace": f"{tmp_path}/data", "agfs": agfs},
+                    "cache": {"provider": "redis", "params": {"endpoints": [redis.url]}},
+                }
+            )
+        )
         report = ragfs("-c", tmp_path / "ov.conf", "doctor").stdout
         assert files == "local" or "stored and read back" in report, report
         assert ("use noeviction" in report) == (queues == "cache"), report

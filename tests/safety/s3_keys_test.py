@@ -7,8 +7,18 @@ from urllib.parse import quote
 import pytest
 
 from deployed import PERMISSION_DENIED, errors, ragfs, read_files, server, succeeds, write_files
-from s3_deployed import (MEMORY_LOCKS, Request, cli, endpoint, module_calls, objects_below, put_objects, send, session,
-                         use_keys)
+from s3_deployed import (
+    MEMORY_LOCKS,
+    Request,
+    cli,
+    endpoint,
+    module_calls,
+    objects_below,
+    put_objects,
+    send,
+    session,
+    use_keys,
+)
 from s3_stores_test import allow, below, seaweedfs  # noqa: F401 (seaweedfs is a fixture)
 from s3_servers import KMS_KEY, put
 
@@ -56,15 +66,36 @@ def test_keys_of_other_programs_are_changed_in_place(minio, tmp_path):
     write_files(tmp_path / "in", {"@types/node.md": "imported"})
     succeeds(*options, "import", tmp_path / "in", "/local")
     succeeds(*options, "rm", "/local/e+")
-    for command in ("write --create-new ~/C++.md x", "mkdir ~/C++.md", "write ~/C++.md/f x", "write ~/@types/a+b x",
-                    "rm ~/@types/a+b"):
+    for command in (
+        "write --create-new ~/C++.md x",
+        "mkdir ~/C++.md",
+        "write ~/C++.md/f x",
+        "write ~/@types/a+b x",
+        "rm ~/@types/a+b",
+    ):
         assert ragfs(*options, *command.replace("~", "/local").split()).returncode == 8, command
     assert objects_below(minio, "p/") == {**OBJECTS, "C++.md": "newer", "50%.md": "newer", "@types/node.md": "imported"}
-    results, _ = module_calls(minio, "p", [["rm", "/local/@types/a+b", True], ["mv", "/local/@types", "/local/t"],
-                                           ["mv", "/local/C++.md", "/local/t/c"], ["rm", "/local/50%.md"]])
+    results, _ = module_calls(
+        minio,
+        "p",
+        [
+            ["rm", "/local/@types/a+b", True],
+            ["mv", "/local/@types", "/local/t"],
+            ["mv", "/local/C++.md", "/local/t/c"],
+            ["rm", "/local/50%.md"],
+        ],
+    )
     assert not errors(results), results
     assert objects_below(minio, "p/").keys() - {"t/", "backend_meta.json"} == {
-        "plain.md", "wow!beef", "back\\slash", "a!2Bb.md", "t/node.md", "t/ours.md", "t/x+y", "t/c"}
+        "plain.md",
+        "wow!beef",
+        "back\\slash",
+        "a!2Bb.md",
+        "t/node.md",
+        "t/ours.md",
+        "t/x+y",
+        "t/c",
+    }
 
 
 def test_keys_without_a_path_are_reported(moto, tmp_path):
@@ -73,8 +104,11 @@ def test_keys_without_a_path_are_reported(moto, tmp_path):
     for name, keys in cases.items():
         for key in ("ok", *keys):
             put(f"{moto}/tree/p/{name}/{quote(key)}", b"text " + key.encode())
-        for command in (["export", f"/local/{name}", tmp_path / name], ["grep", "text", f"/local/{name}"],
-                        ["cp", "-r", f"/local/{name}", f"/local/{name}2"]):
+        for command in (
+            ["export", f"/local/{name}", tmp_path / name],
+            ["grep", "text", f"/local/{name}"],
+            ["cp", "-r", f"/local/{name}", f"/local/{name}2"],
+        ):
             result = ragfs(*options, *command)
             assert result.returncode == PERMISSION_DENIED and "ragfs-s3-unreadable-" in result.stderr, result
         assert read_files(tmp_path / name)["ok"] == "text ok"
@@ -86,8 +120,18 @@ def test_a_file_and_a_directory_never_get_one_name(minio, tmp_path):
     files = {"d/sub/a": "a", "f": "f", "empty": "", "src/x": "x", **{f"many/{name}": "m" for name in "bcdeg"}}
     put_objects(minio, below("p", files))
     options = cli(tmp_path, minio, "p")
-    for command in ("write ~/d x", "write --append ~/d/sub x", "touch ~/d", "write ~/f/x x", "write -p ~/empty/a/b x",
-                    "mkdir -p ~/f/a/b", "cp ~/src/x ~/f/x", "mv ~/src/x ~/f/x", "mv ~/src ~/f/a", "cp -r ~/src ~/f/a"):
+    for command in (
+        "write ~/d x",
+        "write --append ~/d/sub x",
+        "touch ~/d",
+        "write ~/f/x x",
+        "write -p ~/empty/a/b x",
+        "mkdir -p ~/f/a/b",
+        "cp ~/src/x ~/f/x",
+        "mv ~/src/x ~/f/x",
+        "mv ~/src ~/f/a",
+        "cp -r ~/src ~/f/a",
+    ):
         assert ragfs(*options, *command.replace("~", "/local").split()).returncode == 8, command
     assert "reserve" in ragfs(*options, "write", "/local/n__XLDIR__", "x").stderr
     for config in (None, MEMORY_LOCKS):
@@ -99,8 +143,11 @@ def test_a_file_and_a_directory_never_get_one_name(minio, tmp_path):
 
 
 def test_moves_copies_and_appends_keep_the_encryption(minio, tmp_path):
-    kinds = {"kms": {SSE: "aws:kms", f"{SSE}-aws-kms-key-id": f"arn:aws:kms:{KMS_KEY}"}, "s3": {SSE: "AES256"},
-             "plain": {"x-amz-storage-class": "REDUCED_REDUNDANCY"}}
+    kinds = {
+        "kms": {SSE: "aws:kms", f"{SSE}-aws-kms-key-id": f"arn:aws:kms:{KMS_KEY}"},
+        "s3": {SSE: "AES256"},
+        "plain": {"x-amz-storage-class": "REDUCED_REDUNDANCY"},
+    }
     options = cli(tmp_path, minio, "p")
     for name, headers in kinds.items():
         assert send(minio, Request("PUT", f"/tree/p/{name}", {}, headers, b"x"))[0] == 200
@@ -133,14 +180,18 @@ def test_tenants_stay_apart_at_a_store_that_is_not_recognized(seaweedfs, tmp_pat
         return status, {**headers, "server": "MinIO"}, body
 
     for respond in (lambda request: send(seaweedfs, request), as_minio):
-        with endpoint(respond) as url, server(mounts=s3_mount(url, "/l"),
-                                              server=f"tokens_file: {tmp_path}/tokens") as served:
+        with (
+            endpoint(respond) as url,
+            server(mounts=s3_mount(url, "/l"), server=f"tokens_file: {tmp_path}/tokens") as served,
+        ):
             for path in ("/l/a/..\\b\\secret", "/l/a/d\\..\\..\\b/secret", "/l/a/d\\f", "/l/a/\\own"):
                 for method, target, body in (
-                        ("PUT", f"files?path={quote(path)}", "lost"), ("GET", f"files?path={quote(path)}", None),
-                        ("POST", f"rename?path={quote(path)}", json.dumps({"newPath": "/l/a/stolen"})),
-                        ("POST", "rename?path=/l/a/own", json.dumps({"newPath": path})),
-                        ("DELETE", f"files?path={quote(path)}&recursive=true", None)):
+                    ("PUT", f"files?path={quote(path)}", "lost"),
+                    ("GET", f"files?path={quote(path)}", None),
+                    ("POST", f"rename?path={quote(path)}", json.dumps({"newPath": "/l/a/stolen"})),
+                    ("POST", "rename?path=/l/a/own", json.dumps({"newPath": path})),
+                    ("DELETE", f"files?path={quote(path)}&recursive=true", None),
+                ):
                     assert served.request(method, f"/api/v1/{target}", body, token)[0] in (400, 404), (method, target)
             for path in ("own/below", "old.versions/f", ".uploads/f"):
                 assert served.request("PUT", f"/api/v1/files?path=/l/a/{path}", "x", token)[0] in (400, 409), path

@@ -23,8 +23,12 @@ F, G = f"{D}/f", f"{D}/g"
 RACES = 100
 WAITERS = 40 if os.environ.get("RAGFS_TEST_FULL") else 4  # 40 exceed the threads for attempts
 # Our locks, and conflicting locks of upstream.
-CONFLICTS = [(([F], "exact"), ([D], "tree")), (([D], "tree"), ([F], "exact")),
-             (([D], "exact"), (["/local/a"], "tree")), (([F, G], "exact"), ([G], "exact"))]
+CONFLICTS = [
+    (([F], "exact"), ([D], "tree")),
+    (([D], "tree"), ([F], "exact")),
+    (([D], "exact"), (["/local/a"], "tree")),
+    (([F, G], "exact"), ([G], "exact")),
+]
 
 
 class Tree:
@@ -41,8 +45,12 @@ class Tree:
         return self.before(request) or send(self.minio, request)
 
     def start(self, module, **parameters) -> Peer:
-        peer = Peer({"/local": ("s3fs", {**self.parameters, **parameters})}, {"pathlock": {"lock_expire_secs": 600}},
-                    module, EMBEDDED)
+        peer = Peer(
+            {"/local": ("s3fs", {**self.parameters, **parameters})},
+            {"pathlock": {"lock_expire_secs": 600}},
+            module,
+            EMBEDDED,
+        )
         for close in (peer.process.stdout.close, peer.process.stdin.close, peer.kill):
             self.stack.callback(close)
         return peer
@@ -116,8 +124,9 @@ def test_upstream_wins_if_it_locks_while_our_put_is_in_transit(tree):
     assert tree.lock_files() == []
 
 
-@pytest.mark.parametrize("module, how", [("ours", "rm"), pytest.param("ours", "mv", marks=pytest.mark.full),
-                                         ("upstream", "rm")])
+@pytest.mark.parametrize(
+    "module, how", [("ours", "rm"), pytest.param("ours", "mv", marks=pytest.mark.full), ("upstream", "rm")]
+)
 def test_a_write_fails_if_its_tree_is_locked_and_removed_during_its_search(tree, module, how):
     # Another address of the store gives the holder another log, as on another host.
     holder = tree.start(OURS, endpoint=tree.minio) if module == "ours" else tree.start_upstream()

@@ -22,8 +22,10 @@ def keys(monkeypatch):
 
 def serve(store: str, settings: dict | None = None, **mount):
     s3 = {"bucket": "tree", "endpoint": store, "prefix": "p", "part_bytes": "5MiB"}
-    return server(mounts=f"      - {json.dumps({'path': '/s3', 'type': 's3fs', 's3': s3, **mount})}\n",
-                  cache=json.dumps(settings or {}))
+    return server(
+        mounts=f"      - {json.dumps({'path': '/s3', 'type': 's3fs', 's3': s3, **mount})}\n",
+        cache=json.dumps(settings or {}),
+    )
 
 
 def file(name: str) -> str:
@@ -31,11 +33,21 @@ def file(name: str) -> str:
 
 
 def test_a_change_keeps_the_metadata_and_tags_of_an_object(minio):
-    metadata = {"content-type": "text/x-note; charset=utf-8", "x-amz-meta-author": "Ada L", "content-language": "en",
-                "cache-control": "max-age=5", "content-disposition": "inline", "content-encoding": "br",
-                "expires": "Wed, 01 Jan 2098 00:00:00 GMT", "x-amz-meta-spaces": "a  b"}
-    objects = {"small": (b"old", metadata), "multipart": (bytes(5 * MIB + 1), metadata),
-               "full": (b"old", {"x-amz-meta-long": "x" * 2020})}  # leaves no room for a write ID
+    metadata = {
+        "content-type": "text/x-note; charset=utf-8",
+        "x-amz-meta-author": "Ada L",
+        "content-language": "en",
+        "cache-control": "max-age=5",
+        "content-disposition": "inline",
+        "content-encoding": "br",
+        "expires": "Wed, 01 Jan 2098 00:00:00 GMT",
+        "x-amz-meta-spaces": "a  b",
+    }
+    objects = {
+        "small": (b"old", metadata),
+        "multipart": (bytes(5 * MIB + 1), metadata),
+        "full": (b"old", {"x-amz-meta-long": "x" * 2020}),
+    }  # leaves no room for a write ID
     for name, (data, headers) in objects.items():
         tagged = {**headers, "x-amz-tagging": "team=a%20b"}
         assert send(minio, Request("PUT", f"/tree/p/{name}", {}, tagged, data))[0] == 200
@@ -47,8 +59,11 @@ def test_a_change_keeps_the_metadata_and_tags_of_an_object(minio):
 
     with serve(minio) as served:
         for name, (_, headers) in objects.items():
-            for change in (("POST", f"/api/v1/touch?path=/s3/{name}"), ("PUT", file(name) + "&append=true", "+"),
-                           ("PUT", file(name) + "&offset=1", "x")):
+            for change in (
+                ("POST", f"/api/v1/touch?path=/s3/{name}"),
+                ("PUT", file(name) + "&append=true", "+"),
+                ("PUT", file(name) + "&offset=1", "x"),
+            ):
                 served.succeed(*change)
                 check(name, headers)
             served.succeed("PUT", file(name), "new", {"If-Match": "*"})
@@ -70,10 +85,14 @@ def test_a_file_does_not_hide_the_new_directory_of_another_program(minio, was_fi
             assert objects_below(minio, f"p/a/{name}") == {"/theirs": "kept"}
 
 
-@pytest.mark.parametrize("revoked, scans", [
-    ("/tree/p/d/7", 6000),
-    pytest.param("/tree/p/", 6000, marks=pytest.mark.full),
-    pytest.param("/tree/p/d/", 0, marks=pytest.mark.full)])
+@pytest.mark.parametrize(
+    "revoked, scans",
+    [
+        ("/tree/p/d/7", 6000),
+        pytest.param("/tree/p/", 6000, marks=pytest.mark.full),
+        pytest.param("/tree/p/d/", 0, marks=pytest.mark.full),
+    ],
+)
 def test_hits_end_when_only_listing_is_still_allowed(minio, revoked, scans):
     names, denied = [f"d/{number}" for number in range(12)], []
     put_objects(minio, {f"p/{name}": "text" for name in names})
@@ -115,7 +134,7 @@ def test_a_store_that_ignores_ranges_sends_a_file_once(minio, tmp_path):
             for served in (cached, uncached, uncached):
                 content = replace_file()
                 part = served.request("GET", file("large"), None, {"Range": f"bytes={9 * MIB}-{9 * MIB + 9}"})[2]
-                assert part == content[9 * MIB:][:10]
+                assert part == content[9 * MIB :][:10]
                 assert (served.request("GET", file("large"))[2] == content, len(downloads)) == (True, 1)
         printed = subprocess.check_output([BUILD / "ragfs", *cli(tmp_path, url, "p"), "cat", "/local/large"])
         assert (printed == content, len(downloads)) == (True, 2)
@@ -124,14 +143,16 @@ def test_a_store_that_ignores_ranges_sends_a_file_once(minio, tmp_path):
 def test_a_reply_with_other_bytes_is_neither_served_nor_cached(minio):
     content = random.randbytes(3 * MIB)
     # The status, the bytes that are sent for a request, the range that the reply names, and whether that is usable.
-    faults = {"later": (206, lambda first, last: (first + 1, last + 1), "sent", False),
-              "earlier": (206, lambda first, last: (0, last - first), "sent", False),
-              "short": (206, lambda first, last: (first, last - 1), "sent", False),
-              "truncated": (206, lambda first, last: (first + 1, last), "requested", False),
-              "mislabelled": (206, lambda first, last: (0, len(content) - 1), "requested", False),
-              "wider": (206, lambda first, last: (first - 5, last + 5), "sent", True),
-              "unnamed": (200, lambda first, last: (first, last), None, True),
-              "whole": (206, lambda first, last: (0, len(content) - 1), None, True)}
+    faults = {
+        "later": (206, lambda first, last: (first + 1, last + 1), "sent", False),
+        "earlier": (206, lambda first, last: (0, last - first), "sent", False),
+        "short": (206, lambda first, last: (first, last - 1), "sent", False),
+        "truncated": (206, lambda first, last: (first + 1, last), "requested", False),
+        "mislabelled": (206, lambda first, last: (0, len(content) - 1), "requested", False),
+        "wider": (206, lambda first, last: (first - 5, last + 5), "sent", True),
+        "unnamed": (200, lambda first, last: (first, last), None, True),
+        "whole": (206, lambda first, last: (0, len(content) - 1), None, True),
+    }
     active = {}
 
     def store(request):
@@ -145,7 +166,7 @@ def test_a_reply_with_other_bytes_is_neither_served_nor_cached(minio):
         if label:
             named = (first, last) if label == "sent" else requested
             headers["content-range"] = f"bytes {named[0]}-{named[1]}/{len(content)}"
-        return status, headers, content[first:last + 1]
+        return status, headers, content[first : last + 1]
 
     for name in faults:
         assert send(minio, Request("PUT", f"/tree/p/{name}", {}, {}, content))[0] == 200
@@ -153,7 +174,7 @@ def test_a_reply_with_other_bytes_is_neither_served_nor_cached(minio):
         for name, fault in faults.items():
             active[name] = fault
             status, _, body = served.request("GET", file(name), None, {"Range": f"bytes={2 * MIB}-{2 * MIB + 9}"})
-            assert (body == content[2 * MIB:][:10]) if fault[-1] else (status >= 500), (name, status)
+            assert (body == content[2 * MIB :][:10]) if fault[-1] else (status >= 500), (name, status)
             if name == "short":  # an append reads the whole object, and would store the part
                 assert served.request("PUT", file(name) + "&append=true", "+")[0] >= 500
             active.clear()

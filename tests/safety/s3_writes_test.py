@@ -21,8 +21,15 @@ pytestmark = pytest.mark.integration
 LOST = None
 EMPTY_OK = (200, {}, b"")
 SLOW_DOWN = (503, {}, b"<Error><Code>SlowDown</Code></Error>")
-BAD_REPLIES = (LOST, EMPTY_OK, SLOW_DOWN, (503, {}, b""), (429, {}, b""), (500, {}, b""),
-               (200, {}, b"<Error><Code>InternalError</Code></Error>"))
+BAD_REPLIES = (
+    LOST,
+    EMPTY_OK,
+    SLOW_DOWN,
+    (503, {}, b""),
+    (429, {}, b""),
+    (500, {}, b""),
+    (200, {}, b"<Error><Code>InternalError</Code></Error>"),
+)
 LARGE = "x" * (5 << 20) + "end"
 
 
@@ -122,19 +129,21 @@ def store(minio, monkeypatch):
 def test_each_request_is_applied_once_whatever_its_reply(store, redis, is_applied):
     # Each request has its own directory, because one that may be in transit keeps its paths locked.
     old = {"f": "old", "d/a": "a", "d/b": "b"}
-    steps = [("POST", "?delete", lambda at: client.remove(f"{at}/d&recursive=true"), {"d/a": None, "d/b": None}),
-             ("PUT", "/f?", lambda at: client.append(f"{at}/f", "+"), {"f": "old+"}),
-             ("PUT", "/f?", lambda at: client.write(f"{at}/f", "new"), {"f": "new"}),
-             ("PUT", "/f?", lambda at: client.write(f"{at}/f", "if", client.etag(f"{at}/f")), {"f": "if"}),
-             ("DELETE", "/f?", lambda at: client.remove(f"{at}/f"), {"f": None}),
-             ("PUT", "/g?", lambda at: client.append(f"{at}/g", "created"), {"g": "created"}),
-             ("PUT", "/g?", lambda at: client.rename(f"{at}/f", f"{at}/g"), {"f": None, "g": "old"}),
-             ("DELETE", "/f?", lambda at: client.rename(f"{at}/f", f"{at}/g"), {"f": None, "g": "old"})]
+    steps = [
+        ("POST", "?delete", lambda at: client.remove(f"{at}/d&recursive=true"), {"d/a": None, "d/b": None}),
+        ("PUT", "/f?", lambda at: client.append(f"{at}/f", "+"), {"f": "old+"}),
+        ("PUT", "/f?", lambda at: client.write(f"{at}/f", "new"), {"f": "new"}),
+        ("PUT", "/f?", lambda at: client.write(f"{at}/f", "if", client.etag(f"{at}/f")), {"f": "if"}),
+        ("DELETE", "/f?", lambda at: client.remove(f"{at}/f"), {"f": None}),
+        ("PUT", "/g?", lambda at: client.append(f"{at}/g", "created"), {"g": "created"}),
+        ("PUT", "/g?", lambda at: client.rename(f"{at}/f", f"{at}/g"), {"f": None, "g": "old"}),
+        ("DELETE", "/f?", lambda at: client.rename(f"{at}/f", f"{at}/g"), {"f": None, "g": "old"}),
+    ]
     # Without Redis, each retried request would delay its reply by 12 s.
     client = store.serve(cache=json.dumps({"coordination": {"redis": {"endpoints": [redis.url]}}}))
     cases = list(itertools.product(BAD_REPLIES, steps))
     if not FULL:  # every third case still has each reply and each step
-        cases = cases[stress_seed(1) % 3::3]
+        cases = cases[stress_seed(1) % 3 :: 3]
     for at, (reply, (method, part, call, changes)) in enumerate(cases):
         assert [client.write(f"{at}/{name}", text) for name, text in old.items()] == ["ok"] * 3
         store.fail(method, part, reply, is_applied)
@@ -145,11 +154,13 @@ def test_each_request_is_applied_once_whatever_its_reply(store, redis, is_applie
 def test_a_request_that_a_gateway_delivers_late_undoes_no_later_change(store, redis):
     cache = json.dumps({"coordination": {"redis": {"endpoints": [redis.url]}}})
     a, b = (store.serve(store.stack.enter_context(Host()), cache=cache, server="worker_threads: 32") for _ in range(2))
-    races = [("PUT", lambda at: a.append(f"{at}/f", "+"), lambda at: b.remove(f"{at}/f"), {}),
-             ("PUT", lambda at: a.write(f"{at}/f", "new"), lambda at: b.remove(f"{at}&recursive=true"), {}),
-             ("PUT", lambda at: a.append(f"{at}/f", "+"), lambda at: b.rename(f"{at}/f", f"{at}/g"), {"g": "old+"}),
-             ("PUT", lambda at: a.write(f"{at}/f", "v1"), lambda at: b.write(f"{at}/f", "v2"), {"f": "v2"}),
-             ("DELETE", lambda at: a.remove(f"{at}/f"), lambda at: b.write(f"{at}/f", "new"), {"f": "new"})]
+    races = [
+        ("PUT", lambda at: a.append(f"{at}/f", "+"), lambda at: b.remove(f"{at}/f"), {}),
+        ("PUT", lambda at: a.write(f"{at}/f", "new"), lambda at: b.remove(f"{at}&recursive=true"), {}),
+        ("PUT", lambda at: a.append(f"{at}/f", "+"), lambda at: b.rename(f"{at}/f", f"{at}/g"), {"g": "old+"}),
+        ("PUT", lambda at: a.write(f"{at}/f", "v1"), lambda at: b.write(f"{at}/f", "v2"), {"f": "v2"}),
+        ("DELETE", lambda at: a.remove(f"{at}/f"), lambda at: b.write(f"{at}/f", "new"), {"f": "new"}),
+    ]
     replies = [(503, {}, b"<p>No upstream"), (500, {}, b"<Error><Code>InternalError</Code></Error>"), LOST]
 
     def race(at, reply, method, first, second, expected):
@@ -253,10 +264,13 @@ def test_a_retry_does_not_undo_later_writes(store, tmp_path):
     assert first.write("f", "a") == "ok" and store.files() == {"f": "ab"}
 
     put_objects(store.direct, {"p/d/source": "copied"})
-    for method, part, command in (("PUT", "/d/f?", "write /local/d/f a"),
-                                  ("PUT", "/d/f?", "write --append /local/d/f a"),
-                                  ("PUT", "/d/f?", "cp /local/d/source /local/d/f"),
-                                  ("DELETE", "/d/f?", "rm /local/d/f"), ("POST", "?delete", "rm -r /local/d")):
+    for method, part, command in (
+        ("PUT", "/d/f?", "write /local/d/f a"),
+        ("PUT", "/d/f?", "write --append /local/d/f a"),
+        ("PUT", "/d/f?", "cp /local/d/source /local/d/f"),
+        ("DELETE", "/d/f?", "rm /local/d/f"),
+        ("POST", "?delete", "rm -r /local/d"),
+    ):
         store.fail(method, part, LOST, True, lambda: put_objects(store.direct, {"p/d/f": command}))
         assert "outcome unknown" in ragfs(*cli(tmp_path, store.url, "p"), *command.split()).stderr, command
         assert store.files()["d/f"] == command
@@ -273,8 +287,10 @@ def overlap(store: Store, method: str, part: str, first: tuple, second: tuple, s
 @pytest.mark.parametrize("hosts", ["one_host", "redis"])
 def test_races_with_a_delete_whose_condition_is_ignored(store, redis, hosts):
     cache = json.dumps({"coordination": {"redis": {"endpoints": [redis.url]}}})
-    a, b = (store.serve(store.stack.enter_context(Host()), cache=cache) if hosts == "redis" else store.serve()
-            for _ in range(2))
+    a, b = (
+        store.serve(store.stack.enter_context(Host()), cache=cache) if hosts == "redis" else store.serve()
+        for _ in range(2)
+    )
     assert a.write("f", "old") == "ok"
     etag = a.etag("f")
     assert overlap(store, "DELETE", "/f?", (a.remove, "f", etag), (b.write, "f", "new", etag)) == ["ok", "412"]
@@ -337,8 +353,10 @@ def test_hosts_without_a_common_lock_are_refused(store, tmp_path):
 
 
 def test_doctor_shows_the_conditions(store, tmp_path):
-    assert ("enforced: If-None-Match on PUT, If-Match on PUT, conditions on multipart uploads; ignored: If-Match on "
-            "PUT of a missing key, If-Match on DELETE, ETags in") in succeeds(*cli(tmp_path, store.url, "p"), "doctor")
+    assert (
+        "enforced: If-None-Match on PUT, If-Match on PUT, conditions on multipart uploads; ignored: If-Match on "
+        "PUT of a missing key, If-Match on DELETE, ETags in"
+    ) in succeeds(*cli(tmp_path, store.url, "p"), "doctor")
     store.ignores = lambda _: True
     assert "enforced: none" in succeeds(*cli(tmp_path, store.url, "p"), "doctor")
     assert store.files() == {}
@@ -353,6 +371,7 @@ def test_doctor_recommends_a_faster_lock_provider(store, tmp_path, provider):
 def test_a_release_never_deletes_the_lock_of_the_next_holder(store):
     plugin, parameters = new_s3_tree(store.url)
     with Node((plugin, {**parameters, "prefix": "p"})) as node:
+
         def lock(name: str) -> tuple[dict, str]:
             lease = node.call("pathlock_acquire_exact", {}, f"/local/{name}", 0.0)
             return lease, lease["lock_paths"][0].removeprefix("/local/")

@@ -37,8 +37,15 @@ def local(directory) -> str:
 
 
 def ragfs(*arguments, env=None, prefix=(), program=BUILD / "ragfs", **options) -> subprocess.CompletedProcess:
-    return subprocess.run([*prefix, program, *arguments], env=environment(env), capture_output=True, text=True,
-                          timeout=120, check=False, **options)
+    return subprocess.run(
+        [*prefix, program, *arguments],
+        env=environment(env),
+        capture_output=True,
+        text=True,
+        timeout=120,
+        check=False,
+        **options,
+    )
 
 
 class Server:
@@ -50,8 +57,9 @@ class Server:
         self.url = json.loads(line)["url"]
 
     def call(self, target: str, **options) -> str:
-        with urllib.request.urlopen(urllib.request.Request(f"{self.url}/api/v1/{target}", **options),
-                                    timeout=60) as reply:
+        with urllib.request.urlopen(
+            urllib.request.Request(f"{self.url}/api/v1/{target}", **options), timeout=60
+        ) as reply:
             return reply.read().decode()
 
     def read(self, path: str) -> str:
@@ -68,8 +76,10 @@ class Server:
 def serve(file: Path, env=None, prefix=(), **options):
     log = file.with_suffix(".log")
     command = [*prefix, BUILD / "ragfs", "-c", file, "--json", "serve", "--address", "127.0.0.1:0"]
-    with log.open("w") as errors, subprocess.Popen(command, env=environment(env), stdout=subprocess.PIPE,
-                                                   stderr=errors, **options) as process:
+    with (
+        log.open("w") as errors,
+        subprocess.Popen(command, env=environment(env), stdout=subprocess.PIPE, stderr=errors, **options) as process,
+    ):
         try:
             yield Server(process, log)
         finally:
@@ -127,8 +137,15 @@ def test_siblings_and_flock_users_are_not_disturbed(tmp_path, data):
 
 def test_revalidation_is_reported_everywhere_and_ends_by_itself(tmp_path, data):
     file = config(tmp_path / "server.yaml", local(data))
-    with subprocess.Popen([BUILD / "ragfs", "--root", data / "sub", "--json", "shell"], env=environment(NO_HOME),
-                          stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1) as writer:
+    with subprocess.Popen(
+        [BUILD / "ragfs", "--root", data / "sub", "--json", "shell"],
+        env=environment(NO_HOME),
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        text=True,
+        bufsize=1,
+    ) as writer:
+
         def write(text: str) -> None:
             writer.stdin.write(f"write /f {text}\n")
             assert "written" in writer.stdout.readline()
@@ -163,6 +180,7 @@ def test_a_second_server_has_hits_loses_no_append_and_takes_the_disk_over(tmp_pa
     with contextlib.ExitStack() as first_only:
         first = first_only.enter_context(serve(config(tmp_path / "first.yaml", local(data), cache)))
         with serve(config(tmp_path / "second.yaml", local(data), cache)) as second:
+
             def append(number: int) -> None:
                 (first, second)[number % 2].call("files?path=/log&append=true", method="PUT", data=b"%d " % number)
 
@@ -192,8 +210,14 @@ def disable_file_locks() -> None:
     """Installs a seccomp filter that fails fcntl(F_OFD_SETLK) with ENOLCK."""
     load, jump_if_equal, result = 0x20, 0x15, 0x06
     number = {"x86_64": 72, "aarch64": 25}[platform.machine()]
-    program = [(load, 0, 0, 0), (jump_if_equal, 0, 3, number), (load, 0, 0, 24),
-               (jump_if_equal, 0, 1, fcntl.F_OFD_SETLK), (result, 0, 0, 0x50000 | 37), (result, 0, 0, 0x7FFF0000)]
+    program = [
+        (load, 0, 0, 0),
+        (jump_if_equal, 0, 3, number),
+        (load, 0, 0, 24),
+        (jump_if_equal, 0, 1, fcntl.F_OFD_SETLK),
+        (result, 0, 0, 0x50000 | 37),
+        (result, 0, 0, 0x7FFF0000),
+    ]
     code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in program))
     libc = ctypes.CDLL(None)
     no_new_privileges, set_seccomp = 38, 22

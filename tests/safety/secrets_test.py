@@ -24,8 +24,15 @@ def cache(fields: str) -> str:
 
 
 def output_of(*arguments, succeeds: bool = False, **env: str) -> str:
-    result = subprocess.run([BUILD / "ragfs", *arguments], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-                            env={**os.environ, **KEYS, "PATH": "", **env}, timeout=60, check=False)
+    result = subprocess.run(
+        [BUILD / "ragfs", *arguments],
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        env={**os.environ, **KEYS, "PATH": "", **env},
+        timeout=60,
+        check=False,
+    )
     assert (result.returncode == 0) == succeeds and SECRET not in result.stdout, result.stdout
     return result.stdout
 
@@ -46,7 +53,7 @@ INVALID_FILES = {
     "open_string": '{"vlm": {"api_key": "hunter2\n}}',
     "after_string": '{"vlm": {"api_key": "hunter2" x}}',
     "ov_endpoint": '{"storage": {"agfs": {"backend": "s3", "s3": {"bucket": "abc", "region": "r", "access_key": "a",'
-                   '"secret_key": "hunter2", "endpoint": "http://me:hunter2@127.0.0.1:1"}}}}',
+    '"secret_key": "hunter2", "endpoint": "http://me:hunter2@127.0.0.1:1"}}}}',
 }
 
 
@@ -62,8 +69,10 @@ def test_secrets_in_the_environment_are_not_printed(tmp_path):
     assert "endpoint" in output_of(*bucket, AWS_ENDPOINT_URL="http://me:hunter2@127.0.0.1:1")
     output_of(*bucket, AWS_ENDPOINT_URL="http://s3.invalid", http_proxy="http://me:hunter2@proxy:port", no_proxy="")
     config = tmp_path / "conf"
-    config.write_text(mount("type: sqlfs, sql: {backend: mariadb, user: u, database: d, password_env: hunter2}") +
-                      "\nserver: {tokens_env: hunter2}")
+    config.write_text(
+        mount("type: sqlfs, sql: {backend: mariadb, user: u, database: d, password_env: hunter2}")
+        + "\nserver: {tokens_env: hunter2}"
+    )
     assert output_of("-c", config, "doctor").count("is not set") == 2
     config.write_text(cache("provider: mooncake, mooncake: {environment: [MC_REDIS_PASSWORD=hunter2, LEVEL=3]}"))
     assert "LEVEL=3" in output_of("-c", config, "config", "show", succeeds=True)
@@ -74,7 +83,9 @@ def test_the_value_of_an_unknown_option_is_not_printed():
 
 
 def test_exceptions_of_the_module_hold_no_secret():
-    output = run_python("-c", """
+    output = run_python(
+        "-c",
+        """
 from ragfs_python import RAGFSBindingClient as Client
 url = "://me:hunter2@127.0.0.1:1"
 redis = {"enabled": True, "provider": "redis", "redis": {"endpoints": ["redis" + url]}}
@@ -85,13 +96,21 @@ for call in (lambda: Client(None, config={"service_name": "s", "cache": redis}),
         call()
     except Exception as error:
         print("raised", error)
-""", **KEYS)
+""",
+        **KEYS,
+    )
     assert output.count("raised") == 3 and "service_name" not in output and SECRET not in output, output
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("login", ["password_env: WORD", "username: me, password_env: WORD",
-                                   "mode: sentinel, master_name: m, sentinel_password_env: WORD"])
+@pytest.mark.parametrize(
+    "login",
+    [
+        "password_env: WORD",
+        "username: me, password_env: WORD",
+        "mode: sentinel, master_name: m, sentinel_password_env: WORD",
+    ],
+)
 def test_a_password_that_redis_repeats_is_not_printed(tmp_path, login):
     with RedisServer(config='rename-command AUTH ""') as redis:
         assert SECRET in redis.cli("AUTH", SECRET)
@@ -117,8 +136,11 @@ def test_the_files_of_aws_are_not_served(tmp_path, minio):
         with Server(mounts=bucket + folder, environment=environment) as server:
             assert "AWS credentials" in server.start_error and "move it outside" in server.start_error
     with Server("allow_local_mounts: true", environment=environment) as server:
-        server.succeed("POST", "/api/v1/mount",
-                       {"fstype": "s3fs", "path": "/s3", "config": {"s3": {"bucket": "tree", "endpoint": minio}}})
+        server.succeed(
+            "POST",
+            "/api/v1/mount",
+            {"fstype": "s3fs", "path": "/s3", "config": {"s3": {"bucket": "tree", "endpoint": minio}}},
+        )
         added = {"fstype": "localfs", "path": "/home", "config": {"local_dir": f"{tmp_path}/home"}}
         assert server.json("POST", "/api/v1/mount", added)[0] == 400
         assert wait_until(lambda: "move it outside" in server.stderr())

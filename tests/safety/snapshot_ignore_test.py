@@ -27,9 +27,18 @@ def put(paths: list[str], text: str = "old") -> list:
 def test_restore_keeps_ignored_and_derived_files():
     excluded = ["k.env", "a/k.env", "build/out", *DERIVED]
     kept = ["a.md", "c/build", *SIMILAR_TO_DERIVED]
-    [result] = run_cases([[*put([".ovgitignore"], "*.env\nbuild/\n.ovgitignore\n"), *put(excluded + kept),
-                           ["commit", None], *put([*excluded, *kept, "n.env", "n.faiss", "n.md"], "new"),
-                           ["commit", None], ["restore", 0]]])
+    [result] = run_cases(
+        [
+            [
+                *put([".ovgitignore"], "*.env\nbuild/\n.ovgitignore\n"),
+                *put(excluded + kept),
+                ["commit", None],
+                *put([*excluded, *kept, "n.env", "n.faiss", "n.md"], "new"),
+                ["commit", None],
+                ["restore", 0],
+            ]
+        ]
+    )
     first, second = result["commits"]
     assert first["files"] == sorted([".ovgitignore", *kept])
     assert (first["ignored"], second["ignored"]) == (3, 4)
@@ -38,8 +47,15 @@ def test_restore_keeps_ignored_and_derived_files():
 
 
 def test_naming_an_excluded_file_does_not_commit_it():
-    [result] = run_cases([[*put([".ovgitignore"], "\ufeff*.env\r\n"), *put(["k.env", "v.faiss", "a.md"]),
-                           ["commit", ["k.env", "v.faiss", "a.md"]]]])
+    [result] = run_cases(
+        [
+            [
+                *put([".ovgitignore"], "\ufeff*.env\r\n"),
+                *put(["k.env", "v.faiss", "a.md"]),
+                ["commit", ["k.env", "v.faiss", "a.md"]],
+            ]
+        ]
+    )
     assert result["commits"] == [{"result": "created", "changed": 1, "ignored": 1, "files": ["a.md"]}]
 
 
@@ -61,8 +77,13 @@ def test_a_git_directory_is_committed_and_restored():
     assert result["files"] == dict.fromkeys(files, "old")
 
 
-@pytest.mark.parametrize("steps, error", [([["lock", "a"], ["restore", 0]], "/local/acme/a is locked"),
-                                          ([["restore", 0, {"dryrun": True}]], "unexpected keyword")])
+@pytest.mark.parametrize(
+    "steps, error",
+    [
+        ([["lock", "a"], ["restore", 0]], "/local/acme/a is locked"),
+        ([["restore", 0, {"dryrun": True}]], "unexpected keyword"),
+    ],
+)
 def test_a_rejected_restore_changes_nothing(steps, error):
     [result] = run_cases([[*put(["a"]), ["commit", None], *put(["a", "b"], "new"), ["commit", None], *steps]])
     assert error in result["restore_errors"][0]
@@ -79,12 +100,33 @@ def random_rule(generator: random.Random) -> str:
 @pytest.mark.slow
 def test_generated_rules_exclude_the_same_files_as_upstream():
     generator = random.Random(stress_seed(1))
-    files = ["k.env", "né", "[", "a/k.env", "a/b/a", "a/b/c/k.md", "b/a/b", "b/b", "ab/.ovgitignore",
-             "a/.path.ovlock.d/f", "b/.git/f", *DERIVED]
+    files = [
+        "k.env",
+        "né",
+        "[",
+        "a/k.env",
+        "a/b/a",
+        "a/b/c/k.md",
+        "b/a/b",
+        "b/b",
+        "ab/.ovgitignore",
+        "a/.path.ovlock.d/f",
+        "b/.git/f",
+        *DERIVED,
+    ]
     scopes = [None, None, ["a"], ["a/k.env", "b", "b/b"], ["gone.env"], []]
     texts = [f"{random_rule(generator)}\n{random_rule(generator)}" for _ in range(400 if FULL else 40)]
-    cases = [[*put(files), ["commit", None], *put([".ovgitignore"], text), *put(files, "new"),
-              ["commit", generator.choice(scopes)], ["restore", 0]] for text in texts + INVALID_RULES]
+    cases = [
+        [
+            *put(files),
+            ["commit", None],
+            *put([".ovgitignore"], text),
+            *put(files, "new"),
+            ["commit", generator.choice(scopes)],
+            ["restore", 0],
+        ]
+        for text in texts + INVALID_RULES
+    ]
     results = run_cases(cases)
     assert sum("error" not in result["commits"][1] for result in results) > len(texts) / 4
     for text, ours, expected in zip(texts + INVALID_RULES, results, run_cases(cases, upstream.directory())):

@@ -30,8 +30,14 @@ def run_case(steps: list) -> dict:
     work = Path(tempfile.mkdtemp())
     account = work / "root/acme"
     account.mkdir(parents=True)
-    git = {"enabled": True, "backend": "local", "default_branch": "main", "author_name": "A", "author_email": "a@b",
-           "local": {"base_dir": str(work / "store")}}
+    git = {
+        "enabled": True,
+        "backend": "local",
+        "default_branch": "main",
+        "author_name": "A",
+        "author_email": "a@b",
+        "local": {"base_dir": str(work / "store")},
+    }
     client = ragfs_python.RAGFSBindingClient(config={"service_name": "s", "git": git})
     client.mount("localfs", "/local", {"local_dir": str(account.parent)})
     commits, oids, restore_errors = [], [], []
@@ -54,8 +60,11 @@ def run_case(steps: list) -> dict:
             except Exception as error:  # the class is the result
                 result = {"error": type(error).__name__}
             commits.append({**result, "files": committed_files(work / "store/acme")})
-    files = {str(file.relative_to(account)): file.read_text(errors="replace")
-             for file in account.rglob("*") if file.is_file() and ".exact.ovlock" not in file.name}
+    files = {
+        str(file.relative_to(account)): file.read_text(errors="replace")
+        for file in account.rglob("*")
+        if file.is_file() and ".exact.ovlock" not in file.name
+    }
     return {"commits": commits, "files": files, "restore_errors": restore_errors}
 
 

@@ -50,7 +50,8 @@ def test_writes_resume_after_a_client_stops(database, step):
     trigger, *request = {
         "rename": (b"UPDATE files SET path", "POST", "/api/v1/rename?path=/s/f", '{"newPath": "/s/lost"}'),
         "sending": (middle, "PUT", f"{FILES}/f", LARGE),
-        "receiving": (b"length(data)", "PUT", f"{FILES}/f&append=true", b"lost")}[step]
+        "receiving": (b"length(data)", "PUT", f"{FILES}/f&append=true", b"lost"),
+    }[step]
     with serve(database, busy_timeout_ms=60_000) as other, serve(database, port=proxy.port) as stopped:
         content = bytes((5 << 20) - 10)
         assert other.request("PUT", f"{FILES}/f", content)[0] == 200
@@ -94,8 +95,12 @@ def assert_reports_failing_writes(server: Server) -> None:
 
 @pytest.mark.integration
 def test_health_shows_a_lock_of_another_program(postgresql):
-    with serve(postgresql) as server, subprocess.Popen(psql_command(postgresql), stdin=subprocess.PIPE,
-                                                       stdout=subprocess.PIPE, text=True, bufsize=1) as holder:
+    with (
+        serve(postgresql) as server,
+        subprocess.Popen(
+            psql_command(postgresql), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1
+        ) as holder,
+    ):
         holder.stdin.write("SELECT 1 FROM pg_advisory_lock(7261676673);\n")  # the tree lock
         assert holder.stdout.readline() == "1\n"
         assert_reports_failing_writes(server)

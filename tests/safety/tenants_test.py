@@ -42,8 +42,11 @@ ROUTES = {
         | POST ~/cache/on | POST ~/cache/off | POST ~/cache/flush | POST ~/cache/verify | POST ~/cache/purge""",
     "metrics": "GET /metrics | GET ~/metrics | GET ~/cache/stats | GET ~/status",
 }
-REQUIRED_SCOPE = {tuple(route.replace("~", "/api/v1").split()): scope
-         for scope, routes in ROUTES.items() for route in routes.split("|")}
+REQUIRED_SCOPE = {
+    tuple(route.replace("~", "/api/v1").split()): scope
+    for scope, routes in ROUTES.items()
+    for route in routes.split("|")
+}
 SECRET = b"classified"
 
 
@@ -87,20 +90,36 @@ def operations(server):
     found = {}
     for route, item in document["paths"].items():
         for method, operation in item.items():
-            parameters = [document["components"]["parameters"][param["$ref"].rsplit("/", 1)[1]]
-                          if "$ref" in param else param for param in operation.get("parameters", [])]
+            parameters = [
+                document["components"]["parameters"][param["$ref"].rsplit("/", 1)[1]] if "$ref" in param else param
+                for param in operation.get("parameters", [])
+            ]
             found[method.upper(), route] = {**operation, "parameters": parameters}
     return found
 
 
 def request_for(route, operation, path, handle=999):
     """Returns the target and body of a well-formed request for `path`. A new required argument raises KeyError."""
-    values = {"path": path, "paths": [path], "newPath": path + "2", "pattern": "class.*" if "grep" in route else "**",
-              "size": 0, "mode": 0o600, "data": "changed", "content": "changed", "recursive": True, "fstype": "memfs",
-              "library_path": "x", "directory": "x", "account": "x"}
-    query = "&".join(f"{param['name']}={str(values[param['name']]).replace('True', 'true')}"
-                     for param in operation["parameters"]
-                     if param["in"] == "query" and (param.get("required") or param["name"] == "recursive"))
+    values = {
+        "path": path,
+        "paths": [path],
+        "newPath": path + "2",
+        "pattern": "class.*" if "grep" in route else "**",
+        "size": 0,
+        "mode": 0o600,
+        "data": "changed",
+        "content": "changed",
+        "recursive": True,
+        "fstype": "memfs",
+        "library_path": "x",
+        "directory": "x",
+        "account": "x",
+    }
+    query = "&".join(
+        f"{param['name']}={str(values[param['name']]).replace('True', 'true')}"
+        for param in operation["parameters"]
+        if param["in"] == "query" and (param.get("required") or param["name"] == "recursive")
+    )
     schema = operation.get("requestBody", {}).get("content", {}).get("application/json", {}).get("schema")
     body = "changed" if "requestBody" in operation else None
     if schema:
@@ -110,8 +129,10 @@ def request_for(route, operation, path, handle=999):
 
 
 def snapshot(directory):
-    return {path: (path.stat().st_mode, path.stat().st_mtime_ns, path.is_file() and path.read_bytes())
-            for path in [directory, *directory.rglob("*")]}
+    return {
+        path: (path.stat().st_mode, path.stat().st_mtime_ns, path.is_file() and path.read_bytes())
+        for path in [directory, *directory.rglob("*")]
+    }
 
 
 def rename(server, source, target, token="tenant"):
@@ -149,8 +170,9 @@ def test_every_route_enforces_its_scope(read_only):
                     assert (status if status in (401, 403) else None) == expected, f"{name}: {verb} {route}: {status}"
 
 
-@pytest.mark.parametrize("cache", ["{}", "{prefetch: {enabled: true}}", "{enabled: false}"],
-                         ids=["cached", "prefetch", "uncached"])
+@pytest.mark.parametrize(
+    "cache", ["{}", "{prefetch: {enabled: true}}", "{enabled: false}"], ids=["cached", "prefetch", "uncached"]
+)
 def test_no_route_leaves_the_root(cache):
     with start(cache=cache) as server:
         for path in ("repo/inner/f", "repo/file", "a/b/link/f"):
@@ -160,8 +182,9 @@ def test_no_route_leaves_the_root(cache):
         before = snapshot(server.data / "other")
         directories = ["/local/other", "/local/acme/moved", "/local/acme/b/link", "/local/acme/absolute"]
         paths = [f"{directory}{rest}" for directory in directories for rest in ("/f", "/sub", "/new", "/new/new")]
-        routes = {key: operation for key, operation in operations(server).items()
-                  if REQUIRED_SCOPE[key] in ("read", "write")}
+        routes = {
+            key: operation for key, operation in operations(server).items() if REQUIRED_SCOPE[key] in ("read", "write")
+        }
         for path in (*paths, *directories, "/local/acme/moved-file", "/local", "/"):
             is_link_path = path.startswith("/local/acme") and path not in paths
             for (method, route), operation in routes.items():
@@ -180,8 +203,12 @@ def test_no_route_leaves_the_root(cache):
                 assert b"permission_denied" in reply or (is_link_path and status == 409), context
             if path in paths:
                 assert rename(server, "/local/acme/f", path) == 403, path
-        for key in (("POST", "/api/v1/grep"), ("GET", "/api/v1/tree"), ("GET", "/api/v1/glob"),
-                    ("GET", "/api/v1/abstracts")):
+        for key in (
+            ("POST", "/api/v1/grep"),
+            ("GET", "/api/v1/tree"),
+            ("GET", "/api/v1/glob"),
+            ("GET", "/api/v1/abstracts"),
+        ):
             target, body = request_for(key[1], routes[key], "/local/acme")
             status, _, reply = server.request(key[0], target, body, bearer("tenant"))
             assert status == 200 and SECRET not in reply, key
@@ -203,8 +230,10 @@ def test_handles_do_not_follow_a_link_that_appears_later(server):
     for (method, route), operation in sorted(routes.items(), reverse=True):  # DELETE comes last
         target, body = request_for(route, operation, "", opened[1]["handle_id"])
         assert server.request(method, target, body, bearer("operator"))[0] == 404, "a handle belongs to one token"
-        reply = server.raw(f"{method} {target} HTTP/1.0\r\nAuthorization: {bearer('tenant')['Authorization']}\r\n"
-                           f"Content-Length: {len(body or '')}\r\n\r\n{body or ''}".encode())
+        reply = server.raw(
+            f"{method} {target} HTTP/1.0\r\nAuthorization: {bearer('tenant')['Authorization']}\r\n"
+            f"Content-Length: {len(body or '')}\r\n\r\n{body or ''}".encode()
+        )
         assert reply.startswith(b"HTTP/1.1 ") and SECRET not in reply, route
     assert snapshot(server.data / "other") == before
 
@@ -254,8 +283,10 @@ def test_dequeuing_needs_the_write_scope(read_only, tmp_path):
         for (method, route), operation in sorted(operations(server).items(), reverse=True):
             for path in (dequeue, "/queue/jobs", "/") if REQUIRED_SCOPE[method, route] == "read" else ():
                 target, body = request_for(route, operation, path, handle)
-                server.raw(f"{method} {target} HTTP/1.0\r\nAuthorization: {bearer(name)['Authorization']}\r\n"
-                           f"Content-Length: {len(body or '')}\r\n\r\n{body or ''}".encode())
+                server.raw(
+                    f"{method} {target} HTTP/1.0\r\nAuthorization: {bearer(name)['Authorization']}\r\n"
+                    f"Content-Length: {len(body or '')}\r\n\r\n{body or ''}".encode()
+                )
                 assert read(server, "/queue/jobs/size", name) == b"1", f"{method} {target}"
         assert read(server, dequeue, name) == 403
         assert json.loads(read(server, "/queue/jobs/peek", name))["data"] == "job"
@@ -263,6 +294,7 @@ def test_dequeuing_needs_the_write_scope(read_only, tmp_path):
 
 def test_a_token_cannot_take_the_handles_of_others():
     with start(f"max_handles: {3 * len(TOKENS)}") as server:
+
         def open_handle(name, flags=0):
             return server.json("POST", f"/api/v1/handles/open?path=/local/acme/f&flags={flags}", headers=bearer(name))
 

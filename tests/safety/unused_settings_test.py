@@ -17,8 +17,9 @@ REDIS = "provider: redis, redis: "
 
 
 def ragfs(*arguments, stdin: str = "", prefix=()) -> subprocess.CompletedProcess:
-    return subprocess.run([*prefix, BUILD / "ragfs", *arguments], input=stdin, capture_output=True, text=True,
-                          timeout=120, check=False)
+    return subprocess.run(
+        [*prefix, BUILD / "ragfs", *arguments], input=stdin, capture_output=True, text=True, timeout=120, check=False
+    )
 
 
 def config(folder: Path, cache: str = "", mount: str = MEMFS) -> Path:
@@ -39,18 +40,27 @@ CACHE_KEYS = [
     ("prefetch", "prefetch: {concurrency: 1}", "prefetch: {concurrency: 1, enabled: true}"),
     ("warm_on_start", "warm_on_start: true, hot_keys: false", "warm_on_start: true"),
     ("warm_on_start", "warm_on_start: true, shared: true", "warm_on_start: true"),
-    ("coordination.redis", "coordination: {redis: {db: 1}}",
-     "coordination: {redis: {db: 1, endpoints: ['redis://h:1']}}"),
-    ("coordination.read_lease_ms", "coordination: {read_lease_ms: 5}",
-     "provider: redis, coordination: {read_lease_ms: 5}"),
+    (
+        "coordination.redis",
+        "coordination: {redis: {db: 1}}",
+        "coordination: {redis: {db: 1, endpoints: ['redis://h:1']}}",
+    ),
+    (
+        "coordination.read_lease_ms",
+        "coordination: {read_lease_ms: 5}",
+        "provider: redis, coordination: {read_lease_ms: 5}",
+    ),
     ("redis.master_name", REDIS + "{master_name: m}", REDIS + "{master_name: m, mode: sentinel}"),
     ("redis.hash_tag", REDIS + "{hash_tag: t}", REDIS + "{hash_tag: t, mode: cluster}"),
     ("dynamic", "dynamic: {library: p.so}", "provider: dynamic, default_ttl_seconds: 9, dynamic: {library: p.so}"),
     ("redis.username", REDIS + "{username: u}", REDIS + "{username: u, password_env: P}"),
     ("redis.tls_ca_file", REDIS + "{tls_ca_file: c}", REDIS + "{tls_ca_file: c, endpoints: ['rediss://h:1']}"),
     ("redis.wait_timeout_ms", REDIS + "{wait_timeout_ms: 1}", REDIS + "{wait_timeout_ms: 1, wait_aof: true}"),
-    ("yuanrong.port", "provider: yuanrong, yuanrong: {port: 1, etcd_address: 'h:1'}",
-     "provider: yuanrong, yuanrong: {cluster_name: c, etcd_address: 'h:1'}"),
+    (
+        "yuanrong.port",
+        "provider: yuanrong, yuanrong: {port: 1, etcd_address: 'h:1'}",
+        "provider: yuanrong, yuanrong: {cluster_name: c, etcd_address: 'h:1'}",
+    ),
 ]
 POSTGRES = "type: sqlfs, sql: {backend: postgresql, user: u, database: d, "
 MOUNT_KEYS = [
@@ -62,8 +72,11 @@ MOUNT_KEYS = [
     ("sql.tls", "type: sqlfs, sql: {tls: verify}", POSTGRES + "tls: verify}"),
     ("sql.ca_file", POSTGRES + "ca_file: c}", POSTGRES + "ca_file: c, tls: verify}"),
     ("queue.db_path", "type: queuefs, queue: {db_path: q, in_redis: true}", "type: queuefs, queue: {db_path: q}"),
-    ("s3.disable_ssl", "type: s3fs, s3: {bucket: b, disable_ssl: true, endpoint: 'https://h'}",
-     "type: s3fs, s3: {bucket: b, disable_ssl: true, endpoint: h}"),
+    (
+        "s3.disable_ssl",
+        "type: s3fs, s3: {bucket: b, disable_ssl: true, endpoint: 'https://h'}",
+        "type: s3fs, s3: {bucket: b, disable_ssl: true, endpoint: h}",
+    ),
 ]
 
 
@@ -112,8 +125,10 @@ def test_rfc_example_is_valid(tmp_path):
 
 
 def test_redis_keys_override_the_timeout_and_ttl_of_the_cache(tmp_path, redis):
-    overrides = (f"{REDIS}{{endpoints: ['{redis.url}'], connect_timeout_ms: 20000, command_timeout_ms: 20000, "
-                 "default_ttl_seconds: 500}")
+    overrides = (
+        f"{REDIS}{{endpoints: ['{redis.url}'], connect_timeout_ms: 20000, command_timeout_ms: 20000, "
+        "default_ttl_seconds: 500}"
+    )
     file = config(tmp_path, f"failure_mode: strict, operation_timeout_ms: 1, default_ttl_seconds: 9000, {overrides}")
     redis.succeed("CLIENT", "PAUSE", "300", "WRITE")
     result = ragfs("-c", file, "write", "/f", stdin="x")
@@ -147,18 +162,30 @@ def test_ov_conf_reports_unused_keys(tmp_path):
 
 def test_key_service_is_valid_but_never_means_plaintext(tmp_path):
     conf = tmp_path / "ov.conf"
-    conf.write_text(json.dumps({"storage": {"agfs": {"backend": "memory"}},
-                                "encryption": {"enabled": True, "provider": "volcengine_kms"}}))
+    conf.write_text(
+        json.dumps(
+            {"storage": {"agfs": {"backend": "memory"}}, "encryption": {"enabled": True, "provider": "volcengine_kms"}}
+        )
+    )
     for command, code in ((["config", "check"], 0), (["write", "/local/f"], CONFIG)):
         result = ragfs("-c", conf, *command)
         assert result.returncode == code and "only OpenViking can fetch the root key" in result.stderr, result.stderr
 
 
 def test_ineffective_flags_and_commands_are_rejected(tmp_path):
-    for line in ("ls --human", "ls -l --human --json", "ls -l --agent", "grep x --flat -L 2", "grep x -C 2 -A 1",
-                 "serve --address 127.0.0.1:0 --timeout 1", "serve --address 127.0.0.1:0 --bypass-cache",
-                 "tour --bypass-cache", "config check other.yaml", "stats --interval 2",
-                 "cache stats --durability none"):
+    for line in (
+        "ls --human",
+        "ls -l --human --json",
+        "ls -l --agent",
+        "grep x --flat -L 2",
+        "grep x -C 2 -A 1",
+        "serve --address 127.0.0.1:0 --timeout 1",
+        "serve --address 127.0.0.1:0 --bypass-cache",
+        "tour --bypass-cache",
+        "config check other.yaml",
+        "stats --interval 2",
+        "cache stats --durability none",
+    ):
         assert ragfs("--root", tmp_path, *line.split()).returncode == USAGE, line
     for line in ("off", "on", "flush", "invalidate /", "verify", "warm", "purge --account a"):
         result = ragfs("--root", tmp_path, "cache", *line.split())
@@ -169,12 +196,20 @@ def test_ineffective_flags_and_commands_are_rejected(tmp_path):
 
 def test_cache_commands_work_while_an_unreachable_process_uses_the_cache(tmp_path, redis):
     (tmp_path / "data").mkdir()
-    file = config(tmp_path, f"operation_timeout_ms: 10000, {REDIS}{{endpoints: ['{redis.url}']}}",
-                  "type: localfs, local_dir: data")
+    file = config(
+        tmp_path,
+        f"operation_timeout_ms: 10000, {REDIS}{{endpoints: ['{redis.url}']}}",
+        "type: localfs, local_dir: data",
+    )
     commands = (["flush"], ["invalidate", "/"], ["warm"], ["verify"], ["purge", "--account", "a"])
-    with subprocess.Popen([BUILD / "ragfs", "-c", file, "--json", "shell"], stdin=subprocess.PIPE,
-                          env={**os.environ, "XDG_RUNTIME_DIR": str(tmp_path)}, stdout=subprocess.PIPE, text=True,
-                          bufsize=1) as holder:
+    with subprocess.Popen(
+        [BUILD / "ragfs", "-c", file, "--json", "shell"],
+        stdin=subprocess.PIPE,
+        env={**os.environ, "XDG_RUNTIME_DIR": str(tmp_path)},
+        stdout=subprocess.PIPE,
+        text=True,
+        bufsize=1,
+    ) as holder:
         holder.stdin.write("stat /\n")
         assert holder.stdout.readline()
         for command in commands:
@@ -189,9 +224,16 @@ def test_script_fails_if_an_earlier_command_failed(tmp_path):
 def test_script_fails_even_if_its_output_is_a_terminal(tmp_path):
     controller, terminal = os.openpty()
     with open(controller, "rb"), open(terminal, "wb") as output:
-        result = subprocess.run([BUILD / "ragfs", "--root", tmp_path, "shell"], input="cat /missing\nls /\n", text=True,
-                                stdout=output, stderr=subprocess.PIPE, env={**os.environ, "TERM": "xterm"},
-                                timeout=120, check=False)
+        result = subprocess.run(
+            [BUILD / "ragfs", "--root", tmp_path, "shell"],
+            input="cat /missing\nls /\n",
+            text=True,
+            stdout=output,
+            stderr=subprocess.PIPE,
+            env={**os.environ, "TERM": "xterm"},
+            timeout=120,
+            check=False,
+        )
     assert result.returncode == 1 and "ragfs> " not in result.stderr
 
 
@@ -217,11 +259,19 @@ def test_explicit_limits_are_reported(tmp_path):
 
 
 def python(code: str, *arguments, ragfs_config: str = "") -> subprocess.CompletedProcess:
-    start = ("import sys, oracle; oracle.stand_in_for_openviking(); import ragfs_python\n"
-             "def client(**sections):\n"
-             "    return ragfs_python.RAGFSBindingClient(config={'service_name': 's', **sections})\n")
-    return subprocess.run([sys.executable, "-c", start + code, *arguments], capture_output=True, text=True,
-                          env={**os.environ, **worker_env(config=ragfs_config)}, timeout=120, check=False)
+    start = (
+        "import sys, oracle; oracle.stand_in_for_openviking(); import ragfs_python\n"
+        "def client(**sections):\n"
+        "    return ragfs_python.RAGFSBindingClient(config={'service_name': 's', **sections})\n"
+    )
+    return subprocess.run(
+        [sys.executable, "-c", start + code, *arguments],
+        capture_output=True,
+        text=True,
+        env={**os.environ, **worker_env(config=ragfs_config)},
+        timeout=120,
+        check=False,
+    )
 
 
 def test_listings_with_abstracts_have_no_hidden_limits(tmp_path):
@@ -233,9 +283,12 @@ def test_listings_with_abstracts_have_no_hidden_limits(tmp_path):
     entries = json.loads(ragfs("--root", tmp_path, "--json", "ls", "--agent", "/wide").stdout)["entries"]
     assert (len(entries), len(entries[0]["abstract"])) == (10_001, 100_000)
     assert ragfs("--root", tmp_path, "tree", "--agent", "/d").returncode == UNSUPPORTED
-    result = python("c = client(); c.mount('localfs', '/l', {'local_dir': sys.argv[1]})\n"
-                    "entries = c.list_with_abstracts('/l/wide'); print(len(entries), len(entries[0]['abstract']))\n"
-                    "c.list_with_abstracts('/l/d', levels=None)", tmp_path)
+    result = python(
+        "c = client(); c.mount('localfs', '/l', {'local_dir': sys.argv[1]})\n"
+        "entries = c.list_with_abstracts('/l/wide'); print(len(entries), len(entries[0]['abstract']))\n"
+        "c.list_with_abstracts('/l/d', levels=None)",
+        tmp_path,
+    )
     assert result.stdout == "10001 100000\n" and "more than 64 levels" in result.stderr
 
 
@@ -280,19 +333,39 @@ for _ in range(2):
     c.ls('/s', sort_order='desc')
 """)
     assert result.returncode == 0, result.stderr
-    for name in ("unknown_section", "log.rotation", "cache.redis has", "cache.bypass_prefixes", "redis.master_name",
-                 "git.s3.use_ssl", "git.author_name", "option db_path", "option cache_max_size", "option host",
-                 "git_config_path", "max_retries", "ctx['acount_id']", "ctx['bypass_cache']", "sort_order"):
+    for name in (
+        "unknown_section",
+        "log.rotation",
+        "cache.redis has",
+        "cache.bypass_prefixes",
+        "redis.master_name",
+        "git.s3.use_ssl",
+        "git.author_name",
+        "option db_path",
+        "option cache_max_size",
+        "option host",
+        "git_config_path",
+        "max_retries",
+        "ctx['acount_id']",
+        "ctx['bypass_cache']",
+        "sort_order",
+    ):
         assert result.stderr.count(name) == 1, (name, result.stderr)
 
 
 def test_python_rejects_options_that_it_cannot_honour():
     for code, ragfs_config, message in (
         ("client().mount('sqlfs', '/s', {'tls': 'verify'})", "", "'tls' is not supported"),
-        ("client(cache={'enabled': True, 'provider': 'embedded', 'embedded': {'dram_bytes': 2**23}})", "",
-         "RAGFS_CONFIG"),
-        ("client(git={'enabled': True, 'backend': 's3', 's3': {'bucket': 'b', 'region': 'r', 'cas_mode': 'other'}})",
-         "", "unsupported cas_mode"),
+        (
+            "client(cache={'enabled': True, 'provider': 'embedded', 'embedded': {'dram_bytes': 2**23}})",
+            "",
+            "RAGFS_CONFIG",
+        ),
+        (
+            "client(git={'enabled': True, 'backend': 's3', 's3': {'bucket': 'b', 'region': 'r', 'cas_mode': 'other'}})",
+            "",
+            "unsupported cas_mode",
+        ),
         ("client()", EMBEDDED + "      namespace: other\n", "differs from service_name"),
     ):
         result = python(code, ragfs_config=ragfs_config)
@@ -300,10 +373,12 @@ def test_python_rejects_options_that_it_cannot_honour():
 
 
 def test_ragfs_config_overrides_only_the_keys_it_sets():
-    code = ("c = client(cache={'bypass_prefixes': ['/m/secret']}); c.mount('memfs', '/m')\n"
-            "for path in ('/m/secret', '/m/plain'):\n"
-            "    c.write(path, b'x'); before = c.cache_stats()['hits']; c.read(path)\n"
-            "    print(c.cache_stats()['hits'] - before)")
+    code = (
+        "c = client(cache={'bypass_prefixes': ['/m/secret']}); c.mount('memfs', '/m')\n"
+        "for path in ('/m/secret', '/m/plain'):\n"
+        "    c.write(path, b'x'); before = c.cache_stats()['hits']; c.read(path)\n"
+        "    print(c.cache_stats()['hits'] - before)"
+    )
     assert python(code, ragfs_config=EMBEDDED).stdout.split() == ["0", "1"]
     result = python(code, ragfs_config="log: {level: error}\n")
     assert (result.stdout.split(), result.stderr) == (["0", "1"], "")

@@ -13,9 +13,11 @@ from support import FULL, stress_seed
 
 pytestmark = pytest.mark.integration
 
-SPELLINGS = [pytest.param("exfat", "Notes", "notes", id="case"),
-             pytest.param("exfat", "Ёж", "ёж", id="cyrillic_case", marks=pytest.mark.full),
-             pytest.param("loose", "caf\u00e9", "cafe\u0301", id="normalization")]
+SPELLINGS = [
+    pytest.param("exfat", "Notes", "notes", id="case"),
+    pytest.param("exfat", "Ёж", "ёж", id="cyrillic_case", marks=pytest.mark.full),
+    pytest.param("loose", "caf\u00e9", "cafe\u0301", id="normalization"),
+]
 
 
 @pytest.fixture
@@ -104,8 +106,11 @@ def test_colliding_names_in_one_batch_have_one_winner(disk):
     command((primary, disk), "backup", "verify", code=1)
 
 
-@pytest.mark.parametrize("disk, name", [("exfat", "what?"), ("exfat", "dir/a:b/file"), ("loose", "dir/etc."),
-                                        ("loose", "etc./file")], indirect=["disk"])
+@pytest.mark.parametrize(
+    "disk, name",
+    [("exfat", "what?"), ("exfat", "dir/a:b/file"), ("loose", "dir/etc."), ("loose", "etc./file")],
+    indirect=["disk"],
+)
 def test_unstorable_name_is_reported_and_the_rest_is_copied(disk, name):
     primary = Directory()
     for each in (name, "a", "dir/z"):
@@ -166,8 +171,13 @@ def test_random_changes_converge_without_a_comparison(disk):
         new = "/".join(["/local/top", *rng.choices(names, k=rng.randint(1, 3))])
         old = rng.choice(entries() or [new])
         respelled = old[:-1] + old[-1].swapcase()
-        process(*rng.choice([("store", new, rng.randbytes(8))] * 3 + [("mv", old, respelled)] * 2
-                            + [("mv", old, new), ("rm", old, True)]))
+        process(
+            *rng.choice(
+                [("store", new, rng.randbytes(8))] * 3
+                + [("mv", old, respelled)] * 2
+                + [("mv", old, new), ("rm", old, True)]
+            )
+        )
 
     with Process() as process:
         process.mount(primary, disk)

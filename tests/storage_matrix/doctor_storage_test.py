@@ -15,8 +15,18 @@ from roots import USAGE, ragfs, ragfs_json, serving
 from s3_deployed import DENIED, cli, endpoint, objects_below, send, session, use_keys
 from support import BUILD, wait_until
 
-TRIALS = ["create and remove", "overwrite", "concurrent read", "append", "rename", "conditions", "locks",
-          "paged listing", "large file", "names"]
+TRIALS = [
+    "create and remove",
+    "overwrite",
+    "concurrent read",
+    "append",
+    "rename",
+    "conditions",
+    "locks",
+    "paged listing",
+    "large file",
+    "names",
+]
 AT_RISK = 5  # exit code
 
 
@@ -30,8 +40,14 @@ def verdicts(*options, code: int = 0) -> dict[str, str]:
     report = ragfs_json(*options, "doctor", "--test-storage", code=code)
     print(json.dumps(report, indent=1))
     assert report["ok"] == (code == 0)
-    return {finding["subject"]: "FAIL" if not finding["ok"] else "warn" if finding["detail"].startswith("warning: ")
-            else "ok" for finding in report["findings"]}
+    return {
+        finding["subject"]: "FAIL"
+        if not finding["ok"]
+        else "warn"
+        if finding["detail"].startswith("warning: ")
+        else "ok"
+        for finding in report["findings"]
+    }
 
 
 def passed(*storages: str) -> dict[str, str]:
@@ -53,19 +69,28 @@ def paused_run(root: Path, *options):
 
 def test_passes_on_every_mount_and_backup_and_claims_nothing(tmp_path):
     backups = [{"name": "near", **local(tmp_path / "backup")}]
-    config = config_file(tmp_path, mounts=[
-        {"path": "/local", **local(tmp_path / "data"), "backups": backups},
-        {"path": "/sql", "type": "sqlfs", "sql": {"db_path": tmp_path / "tree.db"}},
-        {"path": "/memory", "type": "memfs"}, {"path": "/queue", "type": "queuefs"}])
-    assert verdicts("-c", config) == {**passed("mount /local", "backup /local:near", "mount /sql"),
-                                      "mount /memory": "ok", "mount /queue": "ok"}
+    config = config_file(
+        tmp_path,
+        mounts=[
+            {"path": "/local", **local(tmp_path / "data"), "backups": backups},
+            {"path": "/sql", "type": "sqlfs", "sql": {"db_path": tmp_path / "tree.db"}},
+            {"path": "/memory", "type": "memfs"},
+            {"path": "/queue", "type": "queuefs"},
+        ],
+    )
+    assert verdicts("-c", config) == {
+        **passed("mount /local", "backup /local:near", "mount /sql"),
+        "mount /memory": "ok",
+        "mount /queue": "ok",
+    }
     assert [*(tmp_path / "data").iterdir(), *(tmp_path / "backup").iterdir()] == []
 
 
 def test_needs_no_key_for_an_encrypted_workspace(tmp_path):
     (tmp_path / "viking").mkdir()
-    (tmp_path / "ov.conf").write_text(json.dumps({"storage": {"workspace": str(tmp_path)},
-                                                  "encryption": {"enabled": True, "provider": "vault"}}))
+    (tmp_path / "ov.conf").write_text(
+        json.dumps({"storage": {"workspace": str(tmp_path)}, "encryption": {"enabled": True, "provider": "vault"}})
+    )
     assert verdicts("-c", tmp_path / "ov.conf") == passed("mount /local")
 
 
@@ -89,8 +114,16 @@ def test_cleans_up_after_a_signal_and_after_a_killed_run_but_spares_a_running_on
 def test_running_server_neither_shows_nor_copies_the_scratch_directory(tmp_path, monkeypatch):
     data, backup = tmp_path / "data", tmp_path / "backup"
     monkeypatch.setenv("ROOT_KEY", "ab" * 32)
-    options = ["-c", config_file(tmp_path, encryption={"root_key_env": "ROOT_KEY"}, mounts=[
-        {"path": "/", **local(data), "backup_compare_ms": 1000, "backups": [{"name": "near", **local(backup)}]}])]
+    options = [
+        "-c",
+        config_file(
+            tmp_path,
+            encryption={"root_key_env": "ROOT_KEY"},
+            mounts=[
+                {"path": "/", **local(data), "backup_compare_ms": 1000, "backups": [{"name": "near", **local(backup)}]}
+            ],
+        ),
+    ]
     with serving(*options) as (_, request), paused_run(data, *options) as doctor:
         request("/api/v1/write?path=/during", {"data": "text"})
         assert [entry["name"] for entry in json.loads(request("/api/v1/directories?path=/"))["files"]] == ["during"]
@@ -148,8 +181,10 @@ def test_fails_on_a_store_that_loses_pages_and_damages_parts(tmp_path, minio, mo
     use_keys(monkeypatch)
     with endpoint(respond) as url:
         found = verdicts(*cli(tmp_path, url, "p", part_bytes="5MiB"), code=AT_RISK)
-    assert [subject for subject in found if found[subject] != "ok"] == ["mount /local: paged listing",
-                                                                        "mount /local: large file"]
+    assert [subject for subject in found if found[subject] != "ok"] == [
+        "mount /local: paged listing",
+        "mount /local: large file",
+    ]
     assert objects_below(minio, "") == {}
 
 
@@ -189,6 +224,8 @@ def test_limited_credentials(tmp_path, minio, monkeypatch):
     config = config_file(tmp_path, mounts=[{"path": "/", **prefix("p"), "backups": [{"name": "far", **prefix("b")}]}])
     assert verdicts("-c", config, code=4) == {"mount /": "warn", "backup /:far": "FAIL"}
     allow("s3:GetObject", "s3:ListBucket", "s3:PutObject")
-    assert verdicts(*cli(tmp_path, minio, "p"), code=AT_RISK) == {"mount /local: create and remove": "FAIL",
-                                                                  "mount /local: cleanup": "FAIL"}
+    assert verdicts(*cli(tmp_path, minio, "p"), code=AT_RISK) == {
+        "mount /local: create and remove": "FAIL",
+        "mount /local: cleanup": "FAIL",
+    }
     assert len(objects_below(minio, "")) < 10

@@ -4,20 +4,47 @@ import pytest
 
 from deployed import ragfs
 from git_checks import MAIN, scenario
-from harness.s3_deviations import (BY_TIME, CONDITIONS, LISTINGS, OBJECTS, READ_ONLY, Pages, answers, both, deviating,
-                                   edits_header, enforces_delete_condition, ignores, refuses_quotes,
-                                   reports_error_with_200)
+from harness.s3_deviations import (
+    BY_TIME,
+    CONDITIONS,
+    LISTINGS,
+    OBJECTS,
+    READ_ONLY,
+    Pages,
+    answers,
+    both,
+    deviating,
+    edits_header,
+    enforces_delete_condition,
+    ignores,
+    refuses_quotes,
+    reports_error_with_200,
+)
 from harness.s3_stores import running_store
-from harness.s3_workloads import (check_locks, check_mirror, check_random_operations, check_walks, command, exported,
-                                  new_prefix, serve)
+from harness.s3_workloads import (
+    check_locks,
+    check_mirror,
+    check_random_operations,
+    check_walks,
+    command,
+    exported,
+    new_prefix,
+    serve,
+)
 from s3_deployed import DENIED, Request, objects_below
 from support import FULL, rounds_until, stress_seed
 
 pytestmark = pytest.mark.integration
 
 DEVIATIONS = {**CONDITIONS, **LISTINGS, **OBJECTS}
-AFFECT_UPLOADS = {*CONDITIONS, "checksum_needed", "weak_etags", "etags_not_md5", "upload_reply_renamed",
-                  "multipart_rejected"}
+AFFECT_UPLOADS = {
+    *CONDITIONS,
+    "checksum_needed",
+    "weak_etags",
+    "etags_not_md5",
+    "upload_reply_renamed",
+    "multipart_rejected",
+}
 # In the order of writing, the first page is sorted, although it completes no directory.
 WALKED = [f"{directory}/{name}.md" for name in ("1", "é 2") for directory in ("a-b", "a", "b/c", *"cdefg")]
 READERS = {**LISTINGS, "read_only": both(READ_ONLY, Pages()), "read_only_order_by_time": both(READ_ONLY, BY_TIME)}
@@ -36,10 +63,16 @@ REFUSALS = {
     "prefix_ignored": (ignores("prefix"), "rm -r /a", "a key without this prefix"),
     "token_ignored": (both(ignores("continuation-token"), Pages()), "tree", "repeated a continuation token"),
     "etags_missing": (edits_header("etag", lambda _: None, ["GET", "HEAD"]), "write --append /a/1.md y", "no ETag"),
-    "copy_fails_with_200": (reports_error_with_200(lambda request: "x-amz-copy-source" in request.headers),
-                            "mv /a/1.md /moved", "InternalError"),
-    "batch_fails_with_200": (reports_error_with_200(lambda request: "delete" in request.query), "rm -r /a",
-                             "InternalError"),
+    "copy_fails_with_200": (
+        reports_error_with_200(lambda request: "x-amz-copy-source" in request.headers),
+        "mv /a/1.md /moved",
+        "InternalError",
+    ),
+    "batch_fails_with_200": (
+        reports_error_with_200(lambda request: "delete" in request.query),
+        "rm -r /a",
+        "InternalError",
+    ),
 }
 
 
@@ -174,8 +207,10 @@ def test_locks(store, name):
         check_locks(proxy, rounds=2)
 
 
-@pytest.mark.parametrize("name, role", [("ceph", "backup"), ("checksum_needed", "backup"),
-                                        ("order_by_time", "backup"), ("order_by_time", "primary")])
+@pytest.mark.parametrize(
+    "name, role",
+    [("ceph", "backup"), ("checksum_needed", "backup"), ("order_by_time", "backup"), ("order_by_time", "primary")],
+)
 def test_mirror(store, name, role):
     with deviating(store, DEVIATIONS[name]) as proxy:
         check_mirror(proxy, role, file_count=12)
@@ -185,8 +220,10 @@ def test_mirror(store, name, role):
 def test_snapshots(store, name, tmp_path):
     (tmp_path / "acme").mkdir()
     with deviating(store, DEVIATIONS[name]) as proxy:
-        git = {"backend": "s3", "s3": {"bucket": "tree", "region": "us-east-1", "endpoint": proxy.endpoint,
-                                       "prefix": new_prefix()}}
+        git = {
+            "backend": "s3",
+            "s3": {"bucket": "tree", "region": "us-east-1", "endpoint": proxy.endpoint, "prefix": new_prefix()},
+        }
         for message in ("creates the ref", "moves it"):
             (tmp_path / "acme/f").write_text(message)
             commit = {**MAIN, "message": message, "author_name": "N", "author_email": "n@e"}

@@ -15,8 +15,11 @@ pytestmark = pytest.mark.full
 STORES = ("ceph", "garage", "rclone")
 on_each_store = pytest.mark.parametrize("store", STORES, indirect=True)
 
-DIAGNOSES = {"ceph": "enforced: If-None-Match on PUT, If-Match on PUT (ETag without quotes)",
-             "garage": "enforced: none; ignored", "rclone": "enforced: none; ignored"}
+DIAGNOSES = {
+    "ceph": "enforced: If-None-Match on PUT, If-Match on PUT (ETag without quotes)",
+    "garage": "enforced: none; ignored",
+    "rclone": "enforced: none; ignored",
+}
 
 # The contract cases that need a feature which the store lacks; docs/reference/tested.md gives the consequences.
 NEED_EPOCH_RECORD = "*/BackendRestarts.*"  # they count the hits that send no request
@@ -38,8 +41,11 @@ def store(request):
 @pytest.mark.parametrize("store, excluded", EXCLUDED.items(), indirect=["store"], ids=EXCLUDED)
 def test_backend_contract(store, excluded):
     cases = f"*/s3fs-{':'.join(excluded)}"
-    output = run([BUILD / "tests/contract_test", f"--gtest_filter={cases}", "--gtest_brief=1"], timeout=3600,
-                 env={**store.variables(), "RAGFS_TEST_S3_BUCKET": "tree", "RAGFS_TEST_FULL": ""})
+    output = run(
+        [BUILD / "tests/contract_test", f"--gtest_filter={cases}", "--gtest_brief=1"],
+        timeout=3600,
+        env={**store.variables(), "RAGFS_TEST_S3_BUCKET": "tree", "RAGFS_TEST_FULL": ""},
+    )
     assert re.search(r"PASSED +\] [1-9]\d", output), output
 
 
@@ -60,8 +66,9 @@ def test_storage_test_finds_writes_in_place(store):
 
 
 # On a busy machine, rclone answers some parallel copies with 500, and RAGFS repeats them.
-@pytest.mark.parametrize("store, sends_500", [(name, name == "rclone") for name in STORES], indirect=["store"],
-                         ids=STORES)
+@pytest.mark.parametrize(
+    "store, sends_500", [(name, name == "rclone") for name in STORES], indirect=["store"], ids=STORES
+)
 def test_random_operations_match_a_model(store, sends_500):
     check_random_operations(store, stress_seed(1), rounds=10, allows_server_errors=sends_500)
 

@@ -26,8 +26,14 @@ ROUNDS = int(os.environ.get("RAGFS_TEST_ROUNDS", "30"))
 UNLOCKED = {"disable_auto_pathlock": "true"}
 CONTENTS = [bytes([65 + number]) * size for number, size in enumerate([10, 3000, 3000, 70_000, 500])]
 # Leaves time between the check of a condition and the change. On one CPU, another client rarely runs there.
-SLOW_NAME_CHANGES = ["strace", "--daemonize", "--follow-forks", "--output=/dev/null", "--trace=unlinkat,/^rename",
-                     "--inject=unlinkat,/^rename:delay_enter=100ms"]
+SLOW_NAME_CHANGES = [
+    "strace",
+    "--daemonize",
+    "--follow-forks",
+    "--output=/dev/null",
+    "--trace=unlinkat,/^rename",
+    "--inject=unlinkat,/^rename:delay_enter=100ms",
+]
 
 # The cases of the contract that a file system itself rules out.
 NOT_SUPPORTED = {
@@ -79,10 +85,12 @@ def test_commands_overwrite_a_file_that_programs_have_open(volume, tmp_path):
         (volume.first / "source").write_text(f"copied {number}")
         (volume.first / "moved").write_text(f"moved {number}")
         (tmp_path / "note").write_text(f"exported {number}")
-        for root, *command, text in [(volume.first, "write", "/note", "written", "written"),
-                                     (volume.first, "cp", "/source", "/note", "copied"),
-                                     (volume.first, "mv", "/moved", "/note", "moved"),
-                                     (tmp_path, "export", "/", volume.first, "exported")]:
+        for root, *command, text in [
+            (volume.first, "write", "/note", "written", "written"),
+            (volume.first, "cp", "/source", "/note", "copied"),
+            (volume.first, "mv", "/moved", "/note", "moved"),
+            (tmp_path, "export", "/", volume.first, "exported"),
+        ]:
             with (holder / "note").open():
                 ragfs(root, *command)
             assert file.read_text().startswith(text)
@@ -191,8 +199,9 @@ def add_messages(client, *messages: str) -> None:
     """Appends as OpenViking does: by a read and a write under the session's lock."""
     for message in messages:
         lease = client.pathlock_acquire_tree(None, "/local/session", 60)
-        client.write("/local/session/messages", client.read("/local/session/messages") + f"{message}\n".encode(),
-                     ctx=UNLOCKED)
+        client.write(
+            "/local/session/messages", client.read("/local/session/messages") + f"{message}\n".encode(), ctx=UNLOCKED
+        )
         client.pathlock_release(None, lease)
 
 
@@ -202,7 +211,7 @@ def test_two_clients_add_messages_under_locks(volume, clients):
     messages = [str(number) for number in range(3 * ROUNDS)]
     for number in range(ROUNDS):
         clients[number % 2](add_messages, messages[number])
-    for added in [client.start(add_messages, *messages[ROUNDS + i::2]) for i, client in enumerate(clients)]:
+    for added in [client.start(add_messages, *messages[ROUNDS + i :: 2]) for i, client in enumerate(clients)]:
         added.result(TIMEOUT_S)
     assert sorted((volume.server / "session/messages").read_text().split(), key=int) == messages
 
@@ -214,20 +223,32 @@ def two_servers(volume, locks: str, prefix=()):
         # The file locks of the other kinds stay on one client.
         second = volume.second if locks == "default" or volume.kind in ("nfs3", "nfs4", "smb") else volume.first
         pathlock = "" if locks == "default" else f"    pathlock: {{provider: {locks}}}\n"
-        yield [stack.enter_context(Server(mounts=f"      - {{path: /, type: localfs, local_dir: {folder}}}\n{pathlock}",
-                                          default_mounts=False, prefix=prefix)) for folder in (volume.first, second)]
+        yield [
+            stack.enter_context(
+                Server(
+                    mounts=f"      - {{path: /, type: localfs, local_dir: {folder}}}\n{pathlock}",
+                    default_mounts=False,
+                    prefix=prefix,
+                )
+            )
+            for folder in (volume.first, second)
+        ]
 
 
 @pytest.mark.parametrize("locks", ["default", "memory"])
 def test_two_servers_lose_no_conditional_write_or_append(volume, locks):
     (volume.first / "counter").touch()
     counter, log = "/api/v1/files?path=/counter", "/api/v1/files?path=/log&append=true"
-    with two_servers(volume, locks, SLOW_NAME_CHANGES if locks == "memory" else ()) as servers, \
-            ThreadPoolExecutor(2) as threads:
+    with (
+        two_servers(volume, locks, SLOW_NAME_CHANGES if locks == "memory" else ()) as servers,
+        ThreadPoolExecutor(2) as threads,
+    ):
         for number in range(1, ROUNDS + 1):
             conditions = [{"If-Match": server.request("GET", counter)[1]["ETag"]} for server in servers]
-            replies = [threads.submit(server.request, "PUT", counter, b"+" * number, condition)
-                       for server, condition in zip(servers, conditions)]
+            replies = [
+                threads.submit(server.request, "PUT", counter, b"+" * number, condition)
+                for server, condition in zip(servers, conditions)
+            ]
             assert sorted(reply.result()[0] for reply in replies) == [200, 412]
             list(threads.map(lambda server: server.succeed("PUT", log, b"+"), servers))
     assert (volume.server / "log").read_bytes() == b"+" * 2 * ROUNDS
@@ -350,8 +371,11 @@ def test_storage_test_passes_and_cleans_up(volume):
 
 def test_contract(volume):
     excluded = ":".join(f"*.{case}/*" for case, kinds in NOT_SUPPORTED.items() if volume.kind.startswith(kinds))
-    output = run([BUILD / "tests/contract_test", "--gtest_brief=1", f"--gtest_filter=*/localfs-{excluded}"],
-                 env={"RAGFS_TEST_LOCAL_DIR": str(volume.first), "RAGFS_TEST_VOLUME": volume.kind}, timeout=None)
+    output = run(
+        [BUILD / "tests/contract_test", "--gtest_brief=1", f"--gtest_filter=*/localfs-{excluded}"],
+        env={"RAGFS_TEST_LOCAL_DIR": str(volume.first), "RAGFS_TEST_VOLUME": volume.kind},
+        timeout=None,
+    )
     assert "[  PASSED  ] 0 tests" not in output
 
 

@@ -14,8 +14,18 @@ SHORT = "programs_have_open or full_disk or at_once or add_messages or life_cycl
 
 
 def run_cases(kinds: list[str], selection: str, rounds: int = 30, timeout_s: int = 3600) -> None:
-    command = ["env", f"RAGFS_TEST_VOLUMES={' '.join(kinds)}", f"RAGFS_TEST_ROUNDS={rounds}", sys.executable, "-m",
-               "pytest", "--verbose", Path(__file__).with_name("volume_cases.py"), "-k", selection]
+    command = [
+        "env",
+        f"RAGFS_TEST_VOLUMES={' '.join(kinds)}",
+        f"RAGFS_TEST_ROUNDS={rounds}",
+        sys.executable,
+        "-m",
+        "pytest",
+        "--verbose",
+        Path(__file__).with_name("volume_cases.py"),
+        "-k",
+        selection,
+    ]
     print(run_in_guest(command, timeout_s) if kinds[0] in GUEST_MOUNTS else run(command, timeout=timeout_s))
 
 

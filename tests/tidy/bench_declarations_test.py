@@ -70,7 +70,8 @@ def run_example(tmp_path):
         script.chmod(0o755)
     (tmp_path / "bench/bench_example.py").touch()
     (tmp_path / "bench/benchmarks.ini").write_text(
-        "[example]\npackages = a b\ntools = c\nbuild = d e, f g h\ncommand = echo result\noptions = --quick\n")
+        "[example]\npackages = a b\ntools = c\nbuild = d e, f g h\ncommand = echo result\noptions = --quick\n"
+    )
     runner = shutil.copy(ROOT / "bench/run", tmp_path / "bench")
     return lambda *arguments: subprocess.run([runner, *arguments], capture_output=True, text=True, check=False)
 

@@ -17,8 +17,11 @@ def test_page_is_generated():
 
 def test_each_value_of_the_chart_has_enough_samples():
     backends = json.loads(report.RESULTS.read_text())["benchmarks"]["openviking"]["result"]["rows"]
-    samples = {(backend, name): row["rounds"]["default_rounds"]
-               for backend, rows in backends.items() for name, row in rows.items()}
+    samples = {
+        (backend, name): row["rounds"]["default_rounds"]
+        for backend, rows in backends.items()
+        for name, row in rows.items()
+    }
     assert min(samples.values()) >= MIN_PLOTTED_ROUNDS, samples
 
 

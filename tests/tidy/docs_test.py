@@ -55,7 +55,7 @@ def test_mentioned_paths_exist():
         text = source.text(name)
         for match in mention.finditer(text):
             path = match.group(0)
-            is_suffix = re.match(r"[\w/.}-]", text[max(match.start() - 1, 0):match.start()])
+            is_suffix = re.match(r"[\w/.}-]", text[max(match.start() - 1, 0) : match.start()])
             # NAME is a placeholder, and docs/ is also a common directory name in sample data.
             is_sample = "NAME" in path or (path.startswith("docs/") and name.endswith(("_test.cc", "_test.py")))
             if not is_suffix and not is_sample and path not in known and f"{Path(name).parent}/{path}" not in known:
@@ -94,8 +94,9 @@ def test_runbook_has_every_health_result():
     reasons.update(re.findall(r'Reason = "([^"]+)"', source.text("ragfs/runtime/health/health_rules.h")))
     states = re.findall(r'case State::\w+: return "(\w+)"', source.text("ragfs/cache/provider.cc"))
     reasons.update(f"the disk is {state}" for state in states if state != "serving")
-    problems = re.findall(r'problems\.\w+_back\((?:fmt::format\()?"([^"]+)"',
-                          source.text("ragfs/server/routes/status.cc"))
+    problems = re.findall(
+        r'problems\.\w+_back\((?:fmt::format\()?"([^"]+)"', source.text("ragfs/server/routes/status.cc")
+    )
     reasons.update(problem.replace("{}", "N") for problem in problems)
     assert len(reasons) >= 18, f"the detector found only {reasons}"
     assert reasons - set(re.findall(r'\*\*"([^"]+)"\*\*', source.text("docs/operations/runbook.md"))) == set()
@@ -131,8 +132,12 @@ def listed_packages() -> set[str]:
 
 def installed_with(packages: set[str]) -> set[str]:
     """Returns the packages and their installed transitive dependencies."""
-    shown = subprocess.run(["dpkg-query", "-W", "-f", "${Package}\t${Provides}\t${Pre-Depends}, ${Depends}\n"],
-                           capture_output=True, text=True, check=True).stdout
+    shown = subprocess.run(
+        ["dpkg-query", "-W", "-f", "${Package}\t${Provides}\t${Pre-Depends}, ${Depends}\n"],
+        capture_output=True,
+        text=True,
+        check=True,
+    ).stdout
     needs, providers = {}, {}
     for line in shown.splitlines():
         package, provides, depends = line.split("\t")
@@ -170,14 +175,26 @@ def test_packages_provide_headers():
 
 def test_pages_exist():
     """The standard entry points of the repository exist."""
-    for name in ("README.md", "LICENSE", "CHANGELOG.md", "CONTRIBUTING.md", "ARCHITECTURE.md",
-                 "docs/internals/design.md",
-                 "docs/internals/formats.md", "packages/build.txt", "run", "test", ".ci/run"):
+    for name in (
+        "README.md",
+        "LICENSE",
+        "CHANGELOG.md",
+        "CONTRIBUTING.md",
+        "ARCHITECTURE.md",
+        "docs/internals/design.md",
+        "docs/internals/formats.md",
+        "packages/build.txt",
+        "run",
+        "test",
+        ".ci/run",
+    ):
         assert name in source.files(), f"{name} is missing"
 
 
-CASES_IN = {"_test.cc": re.compile(r"\bTEST(?:_[FP])?\(\s*Case((?:[A-F]\d\d)+)"),
-            "_test.py": re.compile(r"^def test_case_([a-f]\d\d)_", re.MULTILINE)}
+CASES_IN = {
+    "_test.cc": re.compile(r"\bTEST(?:_[FP])?\(\s*Case((?:[A-F]\d\d)+)"),
+    "_test.py": re.compile(r"^def test_case_([a-f]\d\d)_", re.MULTILINE),
+}
 
 
 def test_cases_page():

@@ -10,9 +10,21 @@ import source
 from support import BUILD
 
 CORE = ["ragfs/base", "ragfs/fs"]
-RUNTIME = [*CORE, "ragfs/backends", "ragfs/cache", "ragfs/clients", "ragfs/config", "ragfs/coordination",
-           "ragfs/encryption", "ragfs/json", "ragfs/locks", "ragfs/mirror", "ragfs/providers", "ragfs/runtime",
-           "ragfs/store"]
+RUNTIME = [
+    *CORE,
+    "ragfs/backends",
+    "ragfs/cache",
+    "ragfs/clients",
+    "ragfs/config",
+    "ragfs/coordination",
+    "ragfs/encryption",
+    "ragfs/json",
+    "ragfs/locks",
+    "ragfs/mirror",
+    "ragfs/providers",
+    "ragfs/runtime",
+    "ragfs/store",
+]
 # Component -> the folders that it may include, besides itself and the public headers. A file belongs to the longest
 # matching entry. "*" makes each subfolder a separate component, so that one backend cannot include another.
 MAY_INCLUDE = {
@@ -33,8 +45,14 @@ MAY_INCLUDE = {
     "ragfs/coordination/redis": [*CORE, "ragfs/coordination", "ragfs/clients/redis"],
     "ragfs/backends/*": [*CORE, "ragfs/clients", "ragfs/coordination", "ragfs/json", "ragfs/locks"],
     "ragfs/cache": [*CORE, "ragfs/cache", "ragfs/coordination", "ragfs/locks"],
-    "ragfs/cache/coherence": [*CORE, "ragfs/coordination", "ragfs/locks", "ragfs/cache/format", "ragfs/cache/stats",
-                              "ragfs/cache/tiers"],
+    "ragfs/cache/coherence": [
+        *CORE,
+        "ragfs/coordination",
+        "ragfs/locks",
+        "ragfs/cache/format",
+        "ragfs/cache/stats",
+        "ragfs/cache/tiers",
+    ],
     "ragfs/cache/format": CORE,
     "ragfs/cache/stats": [*CORE, "ragfs/cache/format"],
     "ragfs/cache/tiers": [*CORE, "ragfs/coordination", "ragfs/cache/format"],
@@ -106,11 +124,17 @@ def test_public_headers_need_only_the_standard_library():
     problems = []
     for name in source.headers():
         if name.startswith("include/"):
-            problems += [f"{name}: includes <{header}>"
-                         for header in re.findall(r"^#include <(.*[./].*)>", source.text(name), re.MULTILINE)
-                         if header not in ("stddef.h", "stdint.h")]
-            problems += [f"{name}: depends on the macro {macro}" for macro in
-                         re.findall(r"\b(?:NDEBUG|RAGFS_TEST_HOOKS|RAGFS_SANITIZED|RAGFS_WITH_\w+)", source.code(name))]
+            problems += [
+                f"{name}: includes <{header}>"
+                for header in re.findall(r"^#include <(.*[./].*)>", source.text(name), re.MULTILINE)
+                if header not in ("stddef.h", "stdint.h")
+            ]
+            problems += [
+                f"{name}: depends on the macro {macro}"
+                for macro in re.findall(
+                    r"\b(?:NDEBUG|RAGFS_TEST_HOOKS|RAGFS_SANITIZED|RAGFS_WITH_\w+)", source.code(name)
+                )
+            ]
     assert not problems, "\n".join(problems)
 
 
@@ -180,19 +204,30 @@ def file_local_names(text: str) -> set[str]:
     """Returns the functions, types and constants that are declared in anonymous namespaces."""
     names = set()
     for block in re.findall(r"^namespace \{\n(.*?)^\}  // namespace$", text, re.DOTALL | re.MULTILINE):
-        for pattern in (r"^[A-Za-z][^\n(=]*[ &*]([a-z_0-9]+)\(", r"^(?:class|struct|enum class) (\w+)[^;\n]*\{",
-                        r"^const(?:expr)? [^\n(={]*[ &*](k[A-Z]\w*)"):
+        for pattern in (
+            r"^[A-Za-z][^\n(=]*[ &*]([a-z_0-9]+)\(",
+            r"^(?:class|struct|enum class) (\w+)[^;\n]*\{",
+            r"^const(?:expr)? [^\n(={]*[ &*](k[A-Z]\w*)",
+        ):
             names.update(re.findall(pattern, block, re.MULTILINE))
     return names
 
 
 def test_only_the_setup_compares_backend_types():
     """Other code asks for a behaviour: FileSystemTraits, or StorageProfile before the backend is open."""
-    setup = ("ragfs/backends/", "ragfs/config/", "ragfs/runtime/setup/", "ragfs/cli/options/",
-             "ragfs/runtime/caching/log_sources.cc")
+    setup = (
+        "ragfs/backends/",
+        "ragfs/config/",
+        "ragfs/runtime/setup/",
+        "ragfs/cli/options/",
+        "ragfs/runtime/caching/log_sources.cc",
+    )
     comparison = re.compile(r'[!=]= "(local|mem|s3|sql|kv|queue|serverinfo)fs"')
-    found = [name for name in source.cpp()
-             if name.startswith("ragfs/") and not name.endswith("_test.cc") and comparison.search(source.text(name))]
+    found = [
+        name
+        for name in source.cpp()
+        if name.startswith("ragfs/") and not name.endswith("_test.cc") and comparison.search(source.text(name))
+    ]
     assert found, "the pattern matches nothing"
     assert [name for name in found if not name.startswith(setup)] == []
 

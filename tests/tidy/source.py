@@ -11,8 +11,9 @@ from support import ROOT
 @cache
 def files() -> list[str]:
     """Returns all tracked files and all new files that are not ignored, relative to the project root."""
-    done = subprocess.run(["git", "ls-files", "-co", "--exclude-standard"], cwd=ROOT, capture_output=True, text=True,
-                          check=True)
+    done = subprocess.run(
+        ["git", "ls-files", "-co", "--exclude-standard"], cwd=ROOT, capture_output=True, text=True, check=True
+    )
     return sorted(name for name in set(done.stdout.splitlines()) if (ROOT / name).is_file())
 
 
@@ -55,7 +56,8 @@ def lines(name: str) -> list[str]:
 
 TOKEN = re.compile(
     r"""//[^\n]*|/\*.*?\*/|R"(?P<mark>[^()\\ ]{0,16})\(.*?\)(?P=mark)"|"(?:\\.|[^"\\\n])*"|'(?:\\.|[^'\\\n])+'""",
-    re.DOTALL)
+    re.DOTALL,
+)
 DIGIT_SEPARATOR = re.compile(r"'(?<=[0-9a-fA-F]')(?=[0-9a-fA-F]{3})")
 
 
@@ -94,8 +96,11 @@ def includes(name: str) -> list[tuple[int, str]]:
     """Returns (line, path relative to the project root) for each #include "..." and each #include <ragfs/...>."""
     found = re.finditer(r'#include (?:"|<(?=ragfs/))([^">]+)[">]', text(name))
     root = "examples/" if name.startswith("examples/") else ""  # a separate project
-    return [(line_of(text(name), match.start()), ("include/" if match[1] in public_headers() else root) + match[1])
-            for match in found if match.start() == 0 or text(name)[match.start() - 1] == "\n"]
+    return [
+        (line_of(text(name), match.start()), ("include/" if match[1] in public_headers() else root) + match[1])
+        for match in found
+        if match.start() == 0 or text(name)[match.start() - 1] == "\n"
+    ]
 
 
 @cache

@@ -20,10 +20,18 @@ import pytest
 import source
 from support import BUILD, CLANG_BUILD, JOBS, build_with_clang, installed_tool, run
 
-CACHE = Path(os.environ.get("RAGFS_TIDY_CACHE")
-             or Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "ragfs-tidy")
-DISABLED_FOR_TESTS = ["clang-analyzer-*", "performance-*", "bugprone-narrowing-conversions",
-                      "bugprone-unused-return-value", "bugprone-string-constructor", "readability-function-size"]
+CACHE = Path(
+    os.environ.get("RAGFS_TIDY_CACHE")
+    or Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "ragfs-tidy"
+)
+DISABLED_FOR_TESTS = [
+    "clang-analyzer-*",
+    "performance-*",
+    "bugprone-narrowing-conversions",
+    "bugprone-unused-return-value",
+    "bugprone-string-constructor",
+    "readability-function-size",
+]
 
 
 @dataclass(frozen=True)
@@ -80,8 +88,15 @@ def run_cached(kind: str, checked: list[Unit], command, *also: str) -> None:
         marker = CACHE / f"{kind}-{digest.hexdigest()}"
         if marker.exists():
             return []
-        done = subprocess.run(words, cwd=source.ROOT, stdin=subprocess.DEVNULL, capture_output=True, text=True,
-                              errors="replace", check=False)
+        done = subprocess.run(
+            words,
+            cwd=source.ROOT,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            errors="replace",
+            check=False,
+        )
         if done.returncode != 0:
             lines = (done.stdout + done.stderr).splitlines()
             problems = [line for line in lines if re.search(r"(error|warning):", line)] or [unit.name, *lines[-8:]]
@@ -136,8 +151,16 @@ def test_clang_tidy():
             disabled = DISABLED_FOR_TESTS
         elif unit.sources[0].startswith("ragfs/server/"):
             disabled = ["clang-analyzer-*"]  # false positives in Boost.Asio
-        return ["clang-tidy-19", "--quiet", "--config-file=.clang-tidy", f"--header-filter=^{source.ROOT}/",
-                "--checks=" + ",".join(f"-{check}" for check in disabled), str(file), "--", *unit.flags]
+        return [
+            "clang-tidy-19",
+            "--quiet",
+            "--config-file=.clang-tidy",
+            f"--header-filter=^{source.ROOT}/",
+            "--checks=" + ",".join(f"-{check}" for check in disabled),
+            str(file),
+            "--",
+            *unit.flags,
+        ]
 
     run_cached("clang-tidy", units(), command, source.text(".clang-tidy"))
 
@@ -147,11 +170,15 @@ def test_clang_tidy():
 def test_thread_safety_analysis():
     """Only parses the product, which takes a fraction of the time of test_clang_build()."""
     build_with_clang(*(f"ragfs_profile_{name}" for name in ("hot", "warm", "cold")))
-    product = [unit for unit in configured_units() if not unit.name.startswith("tests.")
-               and unit.sources[0].startswith(("ragfs/", "openviking/", "python/"))]
+    product = [
+        unit
+        for unit in configured_units()
+        if not unit.name.startswith("tests.") and unit.sources[0].startswith(("ragfs/", "openviking/", "python/"))
+    ]
     assert sum(len(unit.sources) for unit in product) > 300
-    run_cached("thread-safety", product,
-               lambda unit: ["clang++-19", *unit.flags, "-fsyntax-only", str(unified_source(unit))])
+    run_cached(
+        "thread-safety", product, lambda unit: ["clang++-19", *unit.flags, "-fsyntax-only", str(unified_source(unit))]
+    )
 
 
 @pytest.mark.integration
@@ -174,8 +201,11 @@ def test_actionlint():
 @pytest.mark.integration
 def test_stubs_match_the_module(tmp_path):
     (tmp_path / "ragfs_python.pyi").write_text(source.text("python/stubs/ragfs_python-stubs/__init__.pyi"))
-    run([installed_tool("venv/bin/python3"), "-m", "mypy.stubtest", "--concise", "ragfs_python"], cwd=tmp_path,
-        env={"PYTHONPATH": BUILD / "python"})
+    run(
+        [installed_tool("venv/bin/python3"), "-m", "mypy.stubtest", "--concise", "ragfs_python"],
+        cwd=tmp_path,
+        env={"PYTHONPATH": BUILD / "python"},
+    )
 
 
 def test_scripts_are_executable():

@@ -55,15 +55,23 @@ class _Handler(BaseHTTPRequestHandler):
     def _embeddings(self, request: dict) -> dict:
         texts = request["input"] if isinstance(request["input"], list) else [request["input"]]
         dimension = OPENAI_DIMENSIONS.get(request["model"], DIMENSION)
-        return {"object": "list", "data": [{"object": "embedding", "index": index,
-                                            "embedding": embed(str(text), dimension)}
-                                           for index, text in enumerate(texts)]}
+        return {
+            "object": "list",
+            "data": [
+                {"object": "embedding", "index": index, "embedding": embed(str(text), dimension)}
+                for index, text in enumerate(texts)
+            ],
+        }
 
     def _completion(self, request: dict) -> dict:
         self.server.wait_while_stalled()
         message = {"role": "assistant", "content": answer(request)}
-        return {"id": "fake", "object": "chat.completion", "created": 0,
-                "choices": [{"index": 0, "finish_reason": "stop", "message": message}]}
+        return {
+            "id": "fake",
+            "object": "chat.completion",
+            "created": 0,
+            "choices": [{"index": 0, "finish_reason": "stop", "message": message}],
+        }
 
 
 class FakeModels(ThreadingHTTPServer):

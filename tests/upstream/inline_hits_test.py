@@ -37,15 +37,19 @@ def test_warm_requests_use_no_thread_and_see_writes(tmp_path):
     def thread_calls() -> list[str]:
         return [line for line in calls.read_text().splitlines() if "/resources/watched" in line]
 
-    with FakeModels() as models, Server(environment, tmp_path / "server", models.settings(),
-                                        THREAD_CALLS=str(calls)) as server:
+    with (
+        FakeModels() as models,
+        Server(environment, tmp_path / "server", models.settings(), THREAD_CALLS=str(calls)) as server,
+    ):
+
         def check(content: str) -> None:
             assert server.call("GET", "content/read", uri=note) == content
             assert server.call("GET", "fs/stat", uri=note)["size"] == len(content)
             assert "generated summary" in server.call("GET", "content/abstract", uri=FOLDER)
             for route in ("fs/ls", "fs/tree"):
                 assert [(node["uri"], node["size"]) for node in server.call("GET", route, uri=FOLDER)] == [
-                    (note, len(content))]
+                    (note, len(content))
+                ]
 
         server.start()
         for mode, content in (("create", "first"), ("replace", "the second")):

@@ -30,8 +30,21 @@ def shared_environment() -> Path:
         if not marker.exists() or marker.read_text() != digest:
             run([sys.executable, "-I", "-m", "venv", "--clear", folder])
             # Most of the files are never imported, so they are compiled on first use.
-            run([folder / "bin" / "python3", "-I", "-m", "pip", "install", "--quiet", "--no-deps", "--no-compile",
-                 "--requirement", REQUIREMENTS], timeout=3600)
+            run(
+                [
+                    folder / "bin" / "python3",
+                    "-I",
+                    "-m",
+                    "pip",
+                    "install",
+                    "--quiet",
+                    "--no-deps",
+                    "--no-compile",
+                    "--requirement",
+                    REQUIREMENTS,
+                ],
+                timeout=3600,
+            )
             marker.write_text(digest)
     return folder
 
@@ -44,9 +57,25 @@ def upstream_tests() -> Path:
         if not folder.exists():
             requirement = Path(staging, "requirement.txt")
             requirement.write_text(f"openviking=={VERSION} --hash=sha256:{SOURCE_SHA256}\n")
-            run([python, "-I", "-m", "pip", "download", "--quiet", "--no-deps", "--no-binary=:all:",
-                 "--no-build-isolation", "--require-hashes", "--requirement", requirement, "--dest", staging],
-                timeout=3600)
+            run(
+                [
+                    python,
+                    "-I",
+                    "-m",
+                    "pip",
+                    "download",
+                    "--quiet",
+                    "--no-deps",
+                    "--no-binary=:all:",
+                    "--no-build-isolation",
+                    "--require-hashes",
+                    "--requirement",
+                    requirement,
+                    "--dest",
+                    staging,
+                ],
+                timeout=3600,
+            )
             top = f"openviking-{VERSION}"
             with tarfile.open(Path(staging, f"{top}.tar.gz")) as archive:
                 wanted = (f"{top}/tests/", f"{top}/pyproject.toml")
@@ -101,9 +130,15 @@ class Environment:
 
     def variables(self, home: Path) -> dict[str, str]:
         """The complete environment of a process. It inherits no credentials, proxies or module paths."""
-        return {"PATH": f"{self.python.parent}:{os.defpath}", "HOME": str(home), "TMPDIR": tempfile.gettempdir(),
-                "LANG": "C.UTF-8", "PYTHONUNBUFFERED": "1", "AWS_EC2_METADATA_DISABLED": "true",
-                "LITELLM_LOCAL_MODEL_COST_MAP": "True"}
+        return {
+            "PATH": f"{self.python.parent}:{os.defpath}",
+            "HOME": str(home),
+            "TMPDIR": tempfile.gettempdir(),
+            "LANG": "C.UTF-8",
+            "PYTHONUNBUFFERED": "1",
+            "AWS_EC2_METADATA_DISABLED": "true",
+            "LITELLM_LOCAL_MODEL_COST_MAP": "True",
+        }
 
 
 if __name__ == "__main__":

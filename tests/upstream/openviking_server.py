@@ -20,9 +20,20 @@ TIMEOUT_S = 300
 
 def s3_storage(endpoint: str, key: str, secret: str, prefix: str = "openviking") -> dict:
     """The section `storage` of ov.conf for the bucket "tree" of a local S3 server."""
-    return {"agfs": {"backend": "s3", "s3": {"bucket": "tree", "region": "us-east-1", "endpoint": endpoint,
-                                             "prefix": prefix, "access_key": key, "secret_key": secret,
-                                             "use_ssl": False}}}
+    return {
+        "agfs": {
+            "backend": "s3",
+            "s3": {
+                "bucket": "tree",
+                "region": "us-east-1",
+                "endpoint": endpoint,
+                "prefix": prefix,
+                "access_key": key,
+                "secret_key": secret,
+                "use_ssl": False,
+            },
+        }
+    }
 
 
 def poll(probe, description: str):
@@ -40,13 +51,25 @@ class Api:
     def __init__(self, port: int, headers: dict[str, str] | None = None):
         self.port, self._headers = port, headers or {}
 
-    def request(self, method: str, path: str, body: dict | bytes | None = None, /, *,
-                content_type: str = "application/json", **query) -> tuple[int, bytes]:
+    def request(
+        self,
+        method: str,
+        path: str,
+        body: dict | bytes | None = None,
+        /,
+        *,
+        content_type: str = "application/json",
+        **query,
+    ) -> tuple[int, bytes]:
         """Returns the status and the body. A relative `path` is below /api/v1."""
         url = urllib.parse.urljoin("/api/v1/", f"{path}?{urllib.parse.urlencode(query)}")
         with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=TIMEOUT_S)) as connection:
-            connection.request(method, url, json.dumps(body) if isinstance(body, dict) else body,
-                               {"Content-Type": content_type, **self._headers})
+            connection.request(
+                method,
+                url,
+                json.dumps(body) if isinstance(body, dict) else body,
+                {"Content-Type": content_type, **self._headers},
+            )
             response = connection.getresponse()
             return response.status, response.read()
 
@@ -62,8 +85,11 @@ class Api:
         with zipfile.ZipFile(archive, "w") as packed:
             for name, text in files.items():
                 packed.writestr(name, text)
-        form = (b'--boundary\r\nContent-Disposition: form-data; name="file"; filename="files.zip"\r\n\r\n'
-                + archive.getvalue() + b"\r\n--boundary--\r\n")
+        form = (
+            b'--boundary\r\nContent-Disposition: form-data; name="file"; filename="files.zip"\r\n\r\n'
+            + archive.getvalue()
+            + b"\r\n--boundary--\r\n"
+        )
         upload = self.call("POST", "resources/temp_upload", form, content_type="multipart/form-data; boundary=boundary")
         return upload["temp_file_id"]
 
@@ -100,8 +126,9 @@ class Server(Api):
     `variables` are added to the environment.
     """
 
-    def __init__(self, environment: Environment, folder: Path, settings: dict, ragfs_config: str = "",
-                 **variables: str):
+    def __init__(
+        self, environment: Environment, folder: Path, settings: dict, ragfs_config: str = "", **variables: str
+    ):
         self._resources = contextlib.ExitStack()
         super().__init__(self._resources.enter_context(reserved_port()))
         self.environment, self.folder = environment, folder
@@ -111,8 +138,11 @@ class Server(Api):
         self._log = folder / "server.log"
         self._variables = {**environment.variables(home=folder), **variables}
         folder.mkdir(parents=True)
-        self.settings = {**settings, "server": {"host": "127.0.0.1", "port": self.port, **settings.get("server", {})},
-                         "storage": {"workspace": str(folder / "workspace"), **settings.get("storage", {})}}
+        self.settings = {
+            **settings,
+            "server": {"host": "127.0.0.1", "port": self.port, **settings.get("server", {})},
+            "storage": {"workspace": str(folder / "workspace"), **settings.get("storage", {})},
+        }
         if ragfs_config:
             (folder / "ragfs.yaml").write_text(ragfs_config)
             self._variables["RAGFS_CONFIG"] = str(folder / "ragfs.yaml")
@@ -130,13 +160,26 @@ class Server(Api):
     def start(self, *arguments: str, **variables: str) -> None:
         """Returns when the server is ready. Fails unless it has loaded exactly the environment's module."""
         (self.folder / "ov.conf").write_text(json.dumps(self.settings, indent=2))
-        command = [self.environment.python, *self.launcher, self.environment.server_program, "--config", "ov.conf",
-                   *arguments]
+        command = [
+            self.environment.python,
+            *self.launcher,
+            self.environment.server_program,
+            "--config",
+            "ov.conf",
+            *arguments,
+        ]
         if self.has_own_pids:
             command = [*NEW_PID_NAMESPACE, *command]
         with self._log.open("w") as log:
-            self.process = subprocess.Popen(command, env=self._variables | variables, cwd=self.folder,
-                                            stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
+            self.process = subprocess.Popen(
+                command,
+                env=self._variables | variables,
+                cwd=self.folder,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
+            )
         poll(self._is_ready, "the server to start")
         assert loaded_modules(self._pid()) == {self.environment.module}
 

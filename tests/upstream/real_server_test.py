@@ -155,8 +155,15 @@ def test_server_life_cycle(backend, cache, tmp_path, request):
     announcement = f"mount=/local backend={backend} {mode}"
     environment = Environment(tmp_path / "venv")
     environment.install_wheel()
-    with FakeModels() as models, Server(environment, tmp_path / "server", {**models.settings(), "storage": storage},
-                                        ragfs_config=EMBEDDED if cache == "cached" else NO_CACHE) as server:
+    with (
+        FakeModels() as models,
+        Server(
+            environment,
+            tmp_path / "server",
+            {**models.settings(), "storage": storage},
+            ragfs_config=EMBEDDED if cache == "cached" else NO_CACHE,
+        ) as server,
+    ):
         server.start()
         server.wait_for_queues()
         original = import_with_slow_model(server, models)

@@ -30,10 +30,12 @@ class Work:
         server.call("POST", "sessions", {"session_id": f"chat{number}"})
         server.call("POST", f"{self.session}/messages", {"role": "user", "content": self.text})
         self.tasks = {
-            "write": server.call("POST", "content/write",
-                                 {"uri": self.file, "content": self.text, "mode": "create"})["task_id"],
+            "write": server.call("POST", "content/write", {"uri": self.file, "content": self.text, "mode": "create"})[
+                "task_id"
+            ],
             "commit": server.call("POST", f"{self.session}/commit", {})["task_id"],
-            "import": server.start_import({"a.md": self.text, "b.md": self.text}, self.tree)}
+            "import": server.start_import({"a.md": self.text, "b.md": self.text}, self.tree),
+        }
 
     def stored_texts(self, kind: str) -> list[str]:
         if kind == "import":
@@ -63,8 +65,10 @@ def test_accepted_work_survives_restarts(backend, module, tmp_path, request):
     if module == "ours":
         environment.install()
     rng, accepted, failures = random.Random(stress_seed(1)), [], []
-    with FakeModels() as models, Server(environment, tmp_path / "server",
-                                        {**models.settings(), "storage": storage}) as server:
+    with (
+        FakeModels() as models,
+        Server(environment, tmp_path / "server", {**models.settings(), "storage": storage}) as server,
+    ):
         server.has_own_pids = True
         server.start()
         server.wait_for_queues()

@@ -32,8 +32,16 @@ class Deployment:
         self.models = stack.enter_context(FakeModels())
         port = stack.enter_context(reserved_port())
         self.vectors = f"http://127.0.0.1:{port}"
-        command = [self.environment.python, "-m", "uvicorn", "--port", str(port), "--log-level", "warning",
-                   "openviking.storage.vectordb.service.server_fastapi:app"]
+        command = [
+            self.environment.python,
+            "-m",
+            "uvicorn",
+            "--port",
+            str(port),
+            "--log-level",
+            "warning",
+            "openviking.storage.vectordb.service.server_fastapi:app",
+        ]
         process = stack.enter_context(subprocess.Popen(command, env=self.environment.variables(folder), cwd=folder))
         stack.callback(process.kill)
         poll(lambda: responds(f"{self.vectors}/health"), "the vector database")
@@ -41,9 +49,15 @@ class Deployment:
 
     def server(self, storage: dict, ragfs_config: str = "", **variables: str) -> Server:
         storage = {**storage, "vectordb": {"backend": "http", "url": self.vectors}}
-        return self.stack.enter_context(Server(self.environment, self.folder / f"server{next(self._numbers)}",
-                                               {**self.models.settings(), "storage": storage}, ragfs_config,
-                                               **variables))
+        return self.stack.enter_context(
+            Server(
+                self.environment,
+                self.folder / f"server{next(self._numbers)}",
+                {**self.models.settings(), "storage": storage},
+                ragfs_config,
+                **variables,
+            )
+        )
 
 
 @pytest.fixture
@@ -55,9 +69,11 @@ def deployment(tmp_path):
 def caching_processes(server: Server, mode: str) -> set[int]:
     """The processes on the server's tree that are in `mode`, and have had hits without a version check."""
     output = run([BUILD / "ragfs", "--config", server.folder / "ov.conf", "--json", "cache", "stats"])
-    return {stats["process"]["pid"] for stats in map(json.loads, output.splitlines())
-            if stats["coordination"]["/local"]["mode"] == mode
-            and stats["hits"] >= 10}
+    return {
+        stats["process"]["pid"]
+        for stats in map(json.loads, output.splitlines())
+        if stats["coordination"]["/local"]["mode"] == mode and stats["hits"] >= 10
+    }
 
 
 def stop(server: Server) -> None:

@@ -13,9 +13,13 @@ TEST_TIMEOUT_S = 120
 
 KEEP_REAL_FACTORY = ("openviking.utils.agfs_utils.create_agfs_client", "suite_plugin.unused_patch_target")
 USE_REAL_CLIENT = ("tests.utils.mock_agfs import MockLocalAGFS", "suite_plugin import real_client as MockLocalAGFS")
-WAIT_FOR_WORK = ("if task and task.status.value in",
-                 ("if task and not await tracker.has_work(task_id, account_id=task.account_id, user_id=task.user_id)"
-                  " and task.status.value in"))
+WAIT_FOR_WORK = (
+    "if task and task.status.value in",
+    (
+        "if task and not await tracker.has_work(task_id, account_id=task.account_id, user_id=task.user_id)"
+        " and task.status.value in"
+    ),
+)
 # (file below upstream's tests/, old text, new text). Both modules run the same edited tests.
 EDITS = [
     # These tests run on a mock of the module. With the edits, they run on the module itself.
@@ -26,8 +30,11 @@ EDITS = [
     # Concurrent runs would delete each other's files.
     ("agfs/test_fs_binding.py", '"/tmp/ov-test"', 'os.path.abspath("ov-test")'),
     # This test expects the result of a background task without waiting for it.
-    ("server/test_api_sessions.py", "pending_messages = [",
-     'await _wait_for_task(client, commit_resp.json()["result"]["task_id"]); pending_messages = ['),
+    (
+        "server/test_api_sessions.py",
+        "pending_messages = [",
+        'await _wait_for_task(client, commit_resp.json()["result"]["task_id"]); pending_messages = [',
+    ),
     # These read an archive's .done as soon as its task is completed, but OpenViking writes that file afterwards.
     ("session/test_session_commit.py", *WAIT_FOR_WORK),
     ("session/test_session_context.py", *WAIT_FOR_WORK),
@@ -62,16 +69,33 @@ def run_suite(environment: Environment, patterns: list[str], folder: Path, setti
     """
     copy_tests(folder)
     conf, report_file, log = folder / "ov.conf", folder / "report.json", folder / "pytest.log"
-    command = [environment.python, "-m", "pytest", "-p", "suite_plugin", f"--report-file={report_file}",
-               "--override-ini=addopts=", "--continue-on-collection-errors", "--tb=short", "--show-capture=no",
-               f"--timeout={TEST_TIMEOUT_S}", f"--basetemp={folder / 'tmp'}", *expand(patterns, folder)]
+    command = [
+        environment.python,
+        "-m",
+        "pytest",
+        "-p",
+        "suite_plugin",
+        f"--report-file={report_file}",
+        "--override-ini=addopts=",
+        "--continue-on-collection-errors",
+        "--tb=short",
+        "--show-capture=no",
+        f"--timeout={TEST_TIMEOUT_S}",
+        f"--basetemp={folder / 'tmp'}",
+        *expand(patterns, folder),
+    ]
     with FakeModels() as models, log.open("w") as output:
         conf.write_text(json.dumps({**models.settings(), **settings}))
         # OPENAI_BASE_URL serves the tests that write their own ov.conf. They would otherwise retry the real service.
-        variables = {**environment.variables(home=folder), "OPENVIKING_CONFIG_FILE": str(conf),
-                     "OPENAI_BASE_URL": models.url, "PYTHONPATH": f"{HERE}:{HERE.parent}"}
-        code = subprocess.run(command, env=variables, cwd=folder, stdin=subprocess.DEVNULL, stdout=output,
-                              stderr=output, check=False).returncode
+        variables = {
+            **environment.variables(home=folder),
+            "OPENVIKING_CONFIG_FILE": str(conf),
+            "OPENAI_BASE_URL": models.url,
+            "PYTHONPATH": f"{HERE}:{HERE.parent}",
+        }
+        code = subprocess.run(
+            command, env=variables, cwd=folder, stdin=subprocess.DEVNULL, stdout=output, stderr=output, check=False
+        ).returncode
     # pytest exits with 1 if a test failed. Any other code means that it crashed or did not run all tests.
     assert code in (0, 1) and report_file.exists(), f"pytest exited with {code}\n{log.read_text()[-8000:]}"
     report = json.loads(report_file.read_text())

@@ -30,36 +30,91 @@ class Suite:
 
 
 SUITES = {
-    "storage": Suite(min_passed=1230, min_mounting=80, patterns=[
-        "storage", "pyagfs", "transaction", "agfs/test_async_client.py", "agfs/test_fs_binding.py",
-        "misc/test_config_validation.py", "misc/test_pyagfs_loader.py",
-        "service/test_reindex_file_lock.py"]),  # storage/test_reindex_msg.py depends on the imports of this file
-    "snapshot": Suite(min_passed=123, min_mounting=68, patterns=[
-        "agfs/test_git_binding.py", "agfs/test_viking_fs_git.py", "client/test_git_versioning_http.py",
-        "server/test_api_snapshot.py", "server/test_compile_studio.py", "unit/test_create_agfs_client_git.py",
-        "unit/test_fs_service_git_forwarders.py", "unit/test_git_config.py", "unit/test_snapshot_*.py"]),
+    "storage": Suite(
+        min_passed=1230,
+        min_mounting=80,
+        patterns=[
+            "storage",
+            "pyagfs",
+            "transaction",
+            "agfs/test_async_client.py",
+            "agfs/test_fs_binding.py",
+            "misc/test_config_validation.py",
+            "misc/test_pyagfs_loader.py",
+            "service/test_reindex_file_lock.py",
+        ],
+    ),  # storage/test_reindex_msg.py depends on the imports of this file
+    "snapshot": Suite(
+        min_passed=123,
+        min_mounting=68,
+        patterns=[
+            "agfs/test_git_binding.py",
+            "agfs/test_viking_fs_git.py",
+            "client/test_git_versioning_http.py",
+            "server/test_api_snapshot.py",
+            "server/test_compile_studio.py",
+            "unit/test_create_agfs_client_git.py",
+            "unit/test_fs_service_git_forwarders.py",
+            "unit/test_git_config.py",
+            "unit/test_snapshot_*.py",
+        ],
+    ),
     "s3": Suite(min_passed=9, min_mounting=6, patterns=["agfs/test_*_s3.py"]),
-    "privacy": Suite(min_passed=195, min_mounting=60, patterns=[
-        "server/test_*privacy*.py", "unit/test_*privacy*.py", "unit/session/test_privacy.py"]),
-    "encryption": Suite(min_passed=61, min_mounting=8, patterns=[
-        "unit/crypto", "unit/service/test_core_encryption_startup.py", "integration/test_encryption_integration.py"]),
-    "session": Suite(min_passed=300, min_mounting=195, patterns=[
-        "session/test_*.py", "session/memory/test_account_template_locking.py", "test_session_*.py",
-        "server/test_api_session*.py"]),
-    "file_api": Suite(min_passed=165, min_mounting=85, patterns=[
-        "server/test_api_content*.py", "server/test_api_fs_*.py", "server/test_api_webdav.py",
-        "server/test_content_*.py", "server/test_filesystem_router.py"]),
+    "privacy": Suite(
+        min_passed=195,
+        min_mounting=60,
+        patterns=["server/test_*privacy*.py", "unit/test_*privacy*.py", "unit/session/test_privacy.py"],
+    ),
+    "encryption": Suite(
+        min_passed=61,
+        min_mounting=8,
+        patterns=[
+            "unit/crypto",
+            "unit/service/test_core_encryption_startup.py",
+            "integration/test_encryption_integration.py",
+        ],
+    ),
+    "session": Suite(
+        min_passed=300,
+        min_mounting=195,
+        patterns=[
+            "session/test_*.py",
+            "session/memory/test_account_template_locking.py",
+            "test_session_*.py",
+            "server/test_api_session*.py",
+        ],
+    ),
+    "file_api": Suite(
+        min_passed=165,
+        min_mounting=85,
+        patterns=[
+            "server/test_api_content*.py",
+            "server/test_api_fs_*.py",
+            "server/test_api_webdav.py",
+            "server/test_content_*.py",
+            "server/test_filesystem_router.py",
+        ],
+    ),
     "search": Suite(min_passed=80, min_mounting=80, patterns=["server/test_api_search.py"]),
 }
 # Files that affect the results on upstream's module.
-BASELINE_INPUTS = ("requirements.txt", "fake_models.py", "openviking_environment.py", "suite_plugin.py",
-                   "suite_runner.py")
+BASELINE_INPUTS = (
+    "requirements.txt",
+    "fake_models.py",
+    "openviking_environment.py",
+    "suite_plugin.py",
+    "suite_runner.py",
+)
 
 
 def baseline_file(name: str) -> Path:
     """The file that caches the suite's results on upstream's module."""
-    inputs = [sys.version, SUITES[name].patterns, inspect.getsource(settings_for),
-              *((HERE / file).read_text() for file in BASELINE_INPUTS)]
+    inputs = [
+        sys.version,
+        SUITES[name].patterns,
+        inspect.getsource(settings_for),
+        *((HERE / file).read_text() for file in BASELINE_INPUTS),
+    ]
     digest = hashlib.sha256(json.dumps(inputs).encode()).hexdigest()
     return ROOT / "build" / "openviking-baseline" / f"{name}-{digest[:16]}.json"
 
@@ -83,8 +138,10 @@ def check_counts(name: str, module: str, results: dict[str, dict]) -> None:
     """Prints the counts, and checks the suite's minimums."""
     counts = Counter(result["outcome"] for result in results.values())
     mounting = sum(results[test]["mounts"] > 0 for test in passed(results))
-    summary = (f"{name} on {module} module: {len(results)} tests, {counts['passed']} passed ({mounting} with mounts), "
-               f"{counts['failed']} failed, {counts['skipped']} skipped")
+    summary = (
+        f"{name} on {module} module: {len(results)} tests, {counts['passed']} passed ({mounting} with mounts), "
+        f"{counts['failed']} failed, {counts['skipped']} skipped"
+    )
     print(summary)
     errors = [f"{test}\n{result['error']}" for test, result in results.items() if "error" in result]
     enough = counts["passed"] >= SUITES[name].min_passed and mounting >= SUITES[name].min_mounting
@@ -100,8 +157,9 @@ def baseline(name: str, folder: Path, request) -> dict[str, dict]:
         else:
             environment = Environment(folder / "upstream-venv")
             environment.expose_bundled_module()
-            results = run_suite(environment, SUITES[name].patterns, folder / "upstream",
-                                settings_for(name, "upstream", request))
+            results = run_suite(
+                environment, SUITES[name].patterns, folder / "upstream", settings_for(name, "upstream", request)
+            )
         check_counts(name, "upstream's", results)
         file.parent.mkdir(exist_ok=True)
         file.write_text(json.dumps(results, indent=1))
@@ -114,7 +172,8 @@ def test_no_test_passes_only_on_upstream(name, tmp_path, request):
     environment = Environment(tmp_path / "our-venv")
     environment.install()
     results = run_suite(environment, SUITES[name].patterns, tmp_path / "ours", settings_for(name, "ours", request))
-    differences = [f"{test}\n{results.get(test, {}).get('error', 'did not run')}"
-                   for test in sorted(expected - passed(results))]
+    differences = [
+        f"{test}\n{results.get(test, {}).get('error', 'did not run')}" for test in sorted(expected - passed(results))
+    ]
     assert not differences, "\n\n".join([f"{len(differences)} tests pass only on upstream's module", *differences])
     check_counts(name, "our", results)

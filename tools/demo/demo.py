@@ -36,9 +36,11 @@ def show_reads(node: Node, files: Files, uncached: Node) -> tuple[int, int]:
     misses = round(node.read(files) * len(files))
     requests = node.backend_requests() - before
     errors = node.get("cache/stats")["counters"]["error"] - errors_before
-    print(f"   {node.name} reads {len(files)} files correctly, {misses} of them from the backend. "
-          f"Backend requests: {requests}; without a cache: {without_cache}"
-          + (f". Failed or slow provider calls: {errors}" if errors else ""))
+    print(
+        f"   {node.name} reads {len(files)} files correctly, {misses} of them from the backend. "
+        f"Backend requests: {requests}; without a cache: {without_cache}"
+        + (f". Failed or slow provider calls: {errors}" if errors else "")
+    )
     return misses, requests
 
 
@@ -128,8 +130,10 @@ def load(node: Node, files: Files):
             client.result()
         after = node.get("cache/stats")
         disk_hits = after["provider_metrics"]["disk_hits_total"] - before["provider_metrics"]["disk_hits_total"]
-        print(f"   {reads - first} correct reads, with {disk_hits} hits on the cache disks and "
-              f"{node.backend_requests() - requests} backend requests; without a cache, each read needs one")
+        print(
+            f"   {reads - first} correct reads, with {disk_hits} hits on the cache disks and "
+            f"{node.backend_requests() - requests} backend requests; without a cache, each read needs one"
+        )
         if disk_hits == 0:
             raise Failure("the cache disks serve no reads")
 
@@ -171,8 +175,11 @@ def show_fence(site: Site) -> None:
 
         print("\n3. The disk is replaced, without a restart.")
         show_command(node, "disk", "drain", broken.path)
-        for command in (["umount", broken.path], ["mkfs.xfs", "-qf", broken.device],
-                        ["mount", broken.device, broken.path]):
+        for command in (
+            ["umount", broken.path],
+            ["mkfs.xfs", "-qf", broken.device],
+            ["mount", broken.device, broken.path],
+        ):
             print("   $", *command)
             subprocess.run(command, check=True)
         show_command(node, "disk", "attach", broken.path)

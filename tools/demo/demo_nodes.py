@@ -41,8 +41,13 @@ class Site(contextlib.ExitStack):
         self.home, self.program = home, program
         self.mount = {"path": "/", "type": "sqlfs", "sql": {"db_path": str(home / "tree.db")}}
         self.token = secrets.token_hex()  # a server shows the causes of failures only to an operator
-        self.variables = {"PATH": os.environ["PATH"], "HOME": str(home), "XDG_RUNTIME_DIR": str(home),
-                          "RAGFS_TOKEN": self.token, "TOKENS": f"{self.token} scopes=read,write,admin,metrics"}
+        self.variables = {
+            "PATH": os.environ["PATH"],
+            "HOME": str(home),
+            "XDG_RUNTIME_DIR": str(home),
+            "RAGFS_TOKEN": self.token,
+            "TOKENS": f"{self.token} scopes=read,write,admin,metrics",
+        }
         self._folders = itertools.count()
 
     def port(self) -> int:
@@ -55,8 +60,9 @@ class Site(contextlib.ExitStack):
         return file
 
     def ragfs(self, *arguments) -> str:
-        done = subprocess.run([self.program, *arguments], env=self.variables, capture_output=True, text=True,
-                              timeout=120, check=False)
+        done = subprocess.run(
+            [self.program, *arguments], env=self.variables, capture_output=True, text=True, timeout=120, check=False
+        )
         if done.returncode != 0:
             raise Failure(f"ragfs {' '.join(map(str, arguments))} failed: {done.stdout}{done.stderr}")
         return done.stdout
@@ -87,9 +93,15 @@ class Service:
     def launch(self) -> None:
         with open(self.folder / "log", "ab") as log:
             # Like a daemon, it has its own session, which Ctrl-C does not reach. It ends if its parent is killed.
-            self.process = subprocess.Popen(["setpriv", "--pdeathsig", "KILL", *self.command], cwd=self.folder,
-                                            env=self.site.variables, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                                            start_new_session=True)
+            self.process = subprocess.Popen(
+                ["setpriv", "--pdeathsig", "KILL", *self.command],
+                cwd=self.folder,
+                env=self.site.variables,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
+            )
 
     def is_ready(self) -> bool:
         with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", self.port), 5):
