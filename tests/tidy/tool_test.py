@@ -183,7 +183,9 @@ def test_thread_safety_analysis():
 
 @pytest.mark.integration
 def test_ruff():
-    run([installed_tool("venv/bin/ruff"), "check", "--no-cache", *source.matching(".py", ".pyi")], cwd=source.ROOT)
+    ruff, files = installed_tool("venv/bin/ruff"), source.matching(".py", ".pyi")
+    run([ruff, "check", "--no-cache", *files], cwd=source.ROOT)
+    run([ruff, "format", "--no-cache", "--check", *files], cwd=source.ROOT)
 
 
 @pytest.mark.integration
