@@ -79,7 +79,7 @@ struct ResultFlags {
 // that makes the change sets it, and a layer that rewords the error must keep it.
 enum class Effect : uint8_t {
   none,
-  partial,   // a move or a recursive removal has completed some of its steps; repeating the call finishes it
+  partial,   // some steps of a move, a recursive removal or a write of several files; a repetition finishes it
   unknown,   // nothing, a part or all; read the path before repeating a call that is not idempotent
   complete,  // the whole change was made, and a later step failed; do not repeat the call
 };

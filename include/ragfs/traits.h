@@ -53,7 +53,7 @@ enum class ConditionSupport : uint8_t {
 // Properties on which the correctness of higher layers depends. The defaults promise nothing.
 struct StorageGuarantees {
   bool no_aliases = false;         // a file has only one path: there are no symlinks or hard links
-  bool atomic_mutations = false;   // a rename is one step, and the storage orders conflicting mutations
+  bool atomic_mutations = false;   // the storage orders conflicting mutations; only localfs may rename in steps
   bool stores_attributes = false;  // modes and given modification times are kept
   // The backend sets Error::effect. Otherwise the library reports Effect::unknown, unless the code is a refusal.
   bool reports_effects = false;
