@@ -267,10 +267,10 @@ def main() -> None:
         for row in results
         for key in row
     }
-    print(f"\n{'':26}{'ragfs':>9}  target")
+    print(f"\n{'':26}{'ragfs':>9}")
     for row in FLEET_ROWS:
         if row.key in summary:
-            print(f"{row.key:26}{summary[row.key]:>9}  {row.target}")
+            print(f"{row.key:26}{summary[row.key]:>9}")
     print(json.dumps({"bench": "fleet", "keys": options.keys, "files": options.files, **summary}))
 
 

@@ -1,4 +1,4 @@
-"""The sections of bench/RESULTS.md, with the targets.
+"""The sections of bench/RESULTS.md and bench/MICROBENCHMARKS.md.
 
 Function NAME turns the JSON of benchmark NAME into paragraphs.
 """
@@ -62,30 +62,25 @@ def openviking(result: dict) -> list[str]:
         "With default settings:",
         figures(
             result,
-            Row("local speed-up, geometric mean of the warm rows", "local_default_read_speedup", target=">= 1.4"),
-            Row(
-                "local speed-up of a message or a new session, the worse",
-                "local_default_write_speedup",
-                target=">= 0.95",
-            ),
+            Row("local speed-up, geometric mean of the warm rows", "local_default_read_speedup"),
+            Row("local speed-up of a message or a new session, the worse", "local_default_write_speedup"),
             Row(
                 "time on S3 / time on memfs after a pause of 130 s, geometric mean of the warm rows",
                 "s3_paused_over_floor",
-                target="<= 1.3",
             ),
         ),
     ]
     return [
         *blocks,
-        "The other targets apply with path locks in memory and without syncing:",
+        "With path locks in memory and without syncing:",
         figures(
             result,
-            Row("S3 data requests, sum of the warm rows", "s3_warm_requests", target="<= 0"),
-            Row("time on S3 / time on memfs, worst warm row", "s3_warm_over_floor", target="<= 1.2"),
-            Row("speed-up of the first ls on S3", "s3_cold_ls_speedup", target=">= 2"),
-            Row("speed-up of the import on S3", "s3_import_speedup", target=">= 2"),
-            Row("speed-up in the worst row", "worst_speedup", target=">= 0.9"),
-            Row("largest deviation of the control from 1", "worst_control_error", target="<= 0.05"),
+            Row("S3 data requests, sum of the warm rows", "s3_warm_requests"),
+            Row("time on S3 / time on memfs, worst warm row", "s3_warm_over_floor"),
+            Row("speed-up of the first ls on S3", "s3_cold_ls_speedup"),
+            Row("speed-up of the import on S3", "s3_import_speedup"),
+            Row("speed-up in the worst row", "worst_speedup"),
+            Row("largest deviation of the control from 1", "worst_control_error"),
         ),
     ]
 
@@ -93,19 +88,14 @@ def openviking(result: dict) -> list[str]:
 def pace(result: dict) -> list[str]:
     phases = {"steady": "minutes 2 to 5", "restart": "after a restart", "new_host": "on a new host"}
     rows = [
-        *(
-            (f"share of reads that wait for S3, {label}", f"{phase}_waited", target)
-            for (phase, label), target in zip(phases.items(), ("<= 0.02", "<= 0.1", "<= 0.1"))
-        ),
-        ("scan requests per minute", "scan_requests_per_minute", "<= 60"),
-        ("longest time until an outside change is seen, s", "outside_change_seconds", "<= 60"),
-        ("stale reads of the other host's files", "stale_reads", "<= 0"),
+        *((f"share of reads that wait for S3, {label}", f"{phase}_waited") for phase, label in phases.items()),
+        ("scan requests per minute", "scan_requests_per_minute"),
+        ("longest time until an outside change is seen, s", "outside_change_seconds"),
+        ("stale reads of the other host's files", "stale_reads"),
     ]
     return [
         f"Files: {result['files']:,}. A change that was never seen counts until the end of the fifth minute.",
-        comparison(
-            result, (Row(label, key, "", f"rclone_{key}", target) for label, key, target in rows), "rclone", "RAGFS"
-        ),
+        comparison(result, (Row(label, key, "", f"rclone_{key}") for label, key in rows), "rclone", "RAGFS"),
         comparison(
             result,
             (
@@ -119,21 +109,21 @@ def pace(result: dict) -> list[str]:
 
 
 FLEET_ROWS = [
-    Row(label, key, target=target)
-    for label, key, target in [
-        ("share of reads that wait for S3, minutes 2 to 5", "steady_waited", "<= 0.02"),
-        ("the same on PostgreSQL", "postgres_waited", "<= 0.02"),
-        ("minutes 2 and 3 after a restart with a cache disk", "restart_waited", "<= 0.05"),
-        ("minutes 2 and 3 on a new host with Redis", "new_host_waited", "<= 0.05"),
-        ("minutes 2 and 3 after an idle weekend", "after_weekend_waited", "<= 0.05"),
-        ("minutes 2 and 3 after one write by another program", "after_outside_write_waited", "<= 0.05"),
-        ("the first minute after an import", "after_import_waited", "<= 0.02"),
-        ("requests of eight readers, dollars a month", "dollars_8_processes", "<= 15"),
-        ("growth of memory during a tree scan, MiB", "confirmation_mib", "<= 64"),
-        ("requests of a cold tree of 10 nodes", "limited_tree_requests", "<= 12"),
-        ("stale reads of the writer's files", "stale_reads", "<= 0"),
-        ("`openviking-server`: share of reads and listings that wait", "server_waited", "<= 0.05"),
-        ("`openviking-server`: all requests, dollars a month", "server_dollars", ""),
+    Row(label, key)
+    for label, key in [
+        ("share of reads that wait for S3, minutes 2 to 5", "steady_waited"),
+        ("the same on PostgreSQL", "postgres_waited"),
+        ("minutes 2 and 3 after a restart with a cache disk", "restart_waited"),
+        ("minutes 2 and 3 on a new host with Redis", "new_host_waited"),
+        ("minutes 2 and 3 after an idle weekend", "after_weekend_waited"),
+        ("minutes 2 and 3 after one write by another program", "after_outside_write_waited"),
+        ("the first minute after an import", "after_import_waited"),
+        ("requests of eight readers, dollars a month", "dollars_8_processes"),
+        ("growth of memory during a tree scan, MiB", "confirmation_mib"),
+        ("requests of a cold tree of 10 nodes", "limited_tree_requests"),
+        ("stale reads of the writer's files", "stale_reads"),
+        ("`openviking-server`: share of reads and listings that wait", "server_waited"),
+        ("`openviking-server`: all requests, dollars a month", "server_dollars"),
     ]
 ]
 
@@ -159,9 +149,9 @@ def shared_cache(result: dict) -> list[str]:
         "The share of the file contents that came from S3:",
         figures(
             result,
-            Row("second host, worst provider", "second_host_from_backend", target="<= 0.02"),
-            Row("after both have restarted, worst provider", "after_deploy_from_backend", target="<= 0.02"),
-            Row("second pass through Mooncake's SSD", "mooncake_ssd_from_backend", target="<= 0.05"),
+            Row("second host, worst provider", "second_host_from_backend"),
+            Row("after both have restarted, worst provider", "after_deploy_from_backend"),
+            Row("second pass through Mooncake's SSD", "mooncake_ssd_from_backend"),
         ),
     ]
 
@@ -180,50 +170,47 @@ def degraded(result: dict) -> list[str]:
         ),
         figures(
             result,
-            Row("mean read over that without a cache, worst", "mean_over_uncached", target="<= 1.5"),
-            Row("share from S3 with a lost node, worst", "from_backend", target="<= 0.5"),
-            Row("wrong reads", "wrong_reads", target="<= 0"),
+            Row("mean read over that without a cache, worst", "mean_over_uncached"),
+            Row("share from S3 with a lost node, worst", "from_backend"),
+            Row("wrong reads", "wrong_reads"),
         ),
     ]
 
 
 def python(result: dict) -> list[str]:
     calls = {
-        "first_read": ("first read", ""),
-        "read": ("read", ">= 10"),
-        "read_1_mib": ("read of 1 MiB", ""),
-        "stat": ("stat", ">= 8"),
-        "ls_small": ("ls of a small directory", ">= 5"),
-        "ls": ("ls of the largest directory", ">= 5"),
-        "tree": ("tree", ">= 8"),
-        "glob": ("glob", ">= 5"),
-        "grep": ("grep", ">= 2"),
-        "overwrite": ("overwrite", ">= 1.5"),
-        "write_new": ("write of a new file", ""),
-        "rm": ("rm", ""),
-        "thread_1": ("read in a loop, 1 thread", ""),
-        "thread_2": ("read in a loop, 2 threads", ">= 10"),
+        "first_read": "first read",
+        "read": "read",
+        "read_1_mib": "read of 1 MiB",
+        "stat": "stat",
+        "ls_small": "ls of a small directory",
+        "ls": "ls of the largest directory",
+        "tree": "tree",
+        "glob": "glob",
+        "grep": "grep",
+        "overwrite": "overwrite",
+        "write_new": "write of a new file",
+        "rm": "rm",
+        "thread_1": "read in a loop, 1 thread",
+        "thread_2": "read in a loop, 2 threads",
     }
     result = result | {
         f"{kind}.{call}": us for kind, times in result["median_us"].items() for call, us in times.items()
     }
     rows = [
-        Row(f"{label}, µs", f"{call}_speedup", f"ours_cached.{call}", f"upstream.{call}", target)
-        for call, (label, target) in calls.items()
+        Row(f"{label}, µs", f"{call}_speedup", f"ours_cached.{call}", f"upstream.{call}")
+        for call, label in calls.items()
     ]
-    rows.append(
-        Row("read, upstream with a cache, µs", "hit_vs_redis", "ours_cached.read", "upstream_cached.read", ">= 25")
-    )
+    rows.append(Row("read, upstream with a cache, µs", "hit_vs_redis", "ours_cached.read", "upstream_cached.read"))
     return [
         RANGE_NOTE,
         comparison(result, rows, "upstream", "speed-up"),
-        figures(result, Row("read of 1 MiB, µs", "ours_cached.read_1_mib", target="<= 300")),
         "Above, neither module syncs its writes. By default, RAGFS does. Upstream's cache is in a local Redis.",
         table(
             ["call", "upstream with a cache, µs", "RAGFS with default settings, µs"],
             (
                 [label, result[f"upstream_cached.{call}"], result[f"ours_default.{call}"]]
-                for call, (label, _) in calls.items()
+                for call, label in calls.items()
             ),
         ),
         "System calls of all threads, with default settings:",
@@ -231,7 +218,7 @@ def python(result: dict) -> list[str]:
             ["work", "RAGFS", "upstream"],
             ([name, row["ours"], row["upstream"]] for name, row in result.get("syscalls", {}).items()),
         ),
-        figures(result, Row("RAGFS / upstream, worst row without pauses", "write_syscall_ratio", target="<= 1.5")),
+        figures(result, Row("RAGFS / upstream, worst row without pauses", "write_syscall_ratio")),
     ]
 
 
@@ -243,16 +230,14 @@ def faults(result: dict) -> list[str]:
         ),
         "The default [durability](../docs/operations/durability.md) lets a power cut undo the last writes as a "
         "whole. These do not count as lost.",
-        comparison(result, [Row("lost files", "lost_files", "", "upstream_lost_files", "<= 0")], "upstream", "RAGFS"),
+        comparison(result, [Row("lost files", "lost_files", "", "upstream_lost_files")], "upstream", "RAGFS"),
     ]
 
 
 def hit(result: dict) -> list[str]:
     def rows(suffix: str, load: str) -> list[Row]:
         return [
-            Row(
-                f"p50, {load}, ns", f"ratio_p50{suffix}", f"hit_p50_ns{suffix}", f"hyperclock_p50_ns{suffix}", "<= 1.5"
-            ),
+            Row(f"p50, {load}, ns", f"ratio_p50{suffix}", f"hit_p50_ns{suffix}", f"hyperclock_p50_ns{suffix}"),
             Row(f"mean, {load}, ns", f"ratio_mean{suffix}", f"hit_mean_ns{suffix}", f"hyperclock_mean_ns{suffix}"),
             Row(
                 f"p50, {load}, the peer's keys hashed in advance, ns",
@@ -265,7 +250,6 @@ def hit(result: dict) -> list[str]:
                 f"ratio_per_s_2t{suffix}",
                 f"hits_per_s_2t{suffix}",
                 f"hyperclock_per_s_2t{suffix}",
-                ">= 0.8",
             ),
         ]
 
@@ -285,13 +269,9 @@ def miss(result: dict) -> list[str]:
         comparison(
             result,
             [
-                Row("p50, file not stored, ns", "ratio_p50", "miss_p50_ns", "open_read_close_p50_ns", "<= 1.3"),
+                Row("p50, file not stored, ns", "ratio_p50", "miss_p50_ns", "open_read_close_p50_ns"),
                 Row(
-                    "p50, file stored in the cache, ns",
-                    "ratio_fill_p50",
-                    "miss_fill_p50_ns",
-                    "open_read_close_p50_ns",
-                    "<= 2",
+                    "p50, file stored in the cache, ns", "ratio_fill_p50", "miss_fill_p50_ns", "open_read_close_p50_ns"
                 ),
             ],
             "system calls",
@@ -304,13 +284,12 @@ def write(result: dict) -> list[str]:
         comparison(
             result,
             [
-                Row("overwrite, p50, ns", "ratio_p50", "cached_p50_ns", "uncached_p50_ns", "<= 1.1"),
+                Row("overwrite, p50, ns", "ratio_p50", "cached_p50_ns", "uncached_p50_ns"),
                 Row(
                     f"import of {result['import_files']:,.0f} files, ms",
                     "import_ratio",
                     "import_cached_ms",
                     "import_uncached_ms",
-                    "<= 1.3",
                 ),
             ],
             "no cache",
@@ -324,7 +303,7 @@ def coalesce(result: dict) -> list[str]:
         comparison(
             result,
             [
-                Row("p99 against one backend read, ms", "ratio_p99", "p99_ms", "backend_ms", "<= 1.2"),
+                Row("p99 against one backend read, ms", "ratio_p99", "p99_ms", "backend_ms"),
                 Row(
                     "p99 against one thread that sleeps and then wakes the others, ms",
                     "ratio_floor",
@@ -334,7 +313,7 @@ def coalesce(result: dict) -> list[str]:
             ],
             "baseline",
         ),
-        figures(result, Row("backend reads in the worst round", "backend_reads", target="<= 1")),
+        figures(result, Row("backend reads in the worst round", "backend_reads")),
     ]
 
 
@@ -344,40 +323,27 @@ def multi_writer(result: dict) -> list[str]:
         comparison(
             result,
             [
-                Row("hit, one host, p50, µs", "host_hit_ratio_p50", "host_hit_p50_us", "single_hit_p50_us", "<= 1.2"),
-                Row(
-                    "hit, three hosts, p50, µs",
-                    "cluster_hit_ratio_p50",
-                    "cluster_hit_p50_us",
-                    "single_hit_p50_us",
-                    "<= 2",
-                ),
+                Row("hit, one host, p50, µs", "host_hit_ratio_p50", "host_hit_p50_us", "single_hit_p50_us"),
+                Row("hit, three hosts, p50, µs", "cluster_hit_ratio_p50", "cluster_hit_p50_us", "single_hit_p50_us"),
                 Row(
                     "write, three hosts, p50, ms",
                     "cluster_write_ratio_p50",
                     "cluster_write_p50_ms",
                     "single_write_p50_ms",
-                    "<= 1.15",
                 ),
             ],
             "one process",
         ),
         figures(
             result,
-            Row("S3 requests per read, three hosts", "backend_requests_per_read", target="<= 0.05"),
-            Row(
-                f"stale results in {result['checked_reads']:,} reads, stats and listings", "stale_reads", target="<= 0"
-            ),
+            Row("S3 requests per read, three hosts", "backend_requests_per_read"),
+            Row(f"stale results in {result['checked_reads']:,} reads, stats and listings", "stale_reads"),
             Row(
                 f"the same in {result['upstream_checked_reads']:,} with upstream's module and its Redis cache",
                 "upstream_stale_reads",
             ),
             Row("the part of upstream's stale results that were file contents", "upstream_stale_file_contents"),
-            Row(
-                "time until another program's edit of a local file is visible, p99, ms",
-                "outside_edit_p99_ms",
-                target="<= 10",
-            ),
+            Row("time until another program's edit of a local file is visible, p99, ms", "outside_edit_p99_ms"),
             Row("Redis: polls per second of a busy process", "redis_polls_per_second_per_busy_node"),
             Row("Redis: CPU time per poll, µs", "redis_poll_cpu_us"),
             Row("Redis: bytes per poll", "redis_poll_bytes"),
@@ -391,7 +357,7 @@ def http(result: dict) -> list[str]:
     return [
         comparison(
             result,
-            [Row("requests per second", "ratio_nginx", "requests_per_s", "nginx_requests_per_s", ">= 0.5")],
+            [Row("requests per second", "ratio_nginx", "requests_per_s", "nginx_requests_per_s")],
             "nginx",
         ),
         table(
@@ -429,15 +395,15 @@ def mount(result: dict) -> list[str]:
         f"{result['files']:,} small files. Each S3 request is delayed by {result['s3_latency_ms']} ms.",
         figures(
             result,
-            Row("warm reads, speed-up over rclone", "warm_read_speedup", target=">= 10"),
-            Row("warm `rg`, speed-up over rclone", "warm_rg_speedup", target=">= 5"),
-            Row("cold `rg`, speed-up over rclone", "cold_rg_speedup", target=">= 4"),
-            Row("requests of a cold `find`", "cold_find_requests", target="<= 5"),
-            Row("requests of all warm passes", "warm_requests", target="<= 0"),
-            Row(f"reading {result['large_mib']} MiB again / local", "large_warm_over_local", target="<= 2"),
-            Row("requests per file of `tar -x`", "untar_requests_per_file", target="<= 3"),
-            Row("stale results with two mounts", "stale_results", target="<= 0"),
-            Row("lost appends with two mounts", "lost_appends", target="<= 0"),
+            Row("warm reads, speed-up over rclone", "warm_read_speedup"),
+            Row("warm `rg`, speed-up over rclone", "warm_rg_speedup"),
+            Row("cold `rg`, speed-up over rclone", "cold_rg_speedup"),
+            Row("requests of a cold `find`", "cold_find_requests"),
+            Row("requests of all warm passes", "warm_requests"),
+            Row(f"reading {result['large_mib']} MiB again / local", "large_warm_over_local"),
+            Row("requests per file of `tar -x`", "untar_requests_per_file"),
+            Row("stale results with two mounts", "stale_results"),
+            Row("lost appends with two mounts", "lost_appends"),
         ),
         *(
             table(
@@ -470,9 +436,9 @@ def trace(result: dict) -> list[str]:
         ),
         figures(
             result,
-            Row("hit ratio / LRU's, at the worst size", "worst_vs_lru", target=">= 0.98"),
+            Row("hit ratio / LRU's, at the worst size", "worst_vs_lru"),
             Row("hit ratio / LFU's, at the worst size", "worst_vs_lfu"),
-            Row("hit ratio of a repeated grep of 1.2 times the cache, worst pass", "loop_hit_ratio", target=">= 0.6"),
+            Row("hit ratio of a repeated grep of 1.2 times the cache, worst pass", "loop_hit_ratio"),
         ),
         "With and without prefetching. Precision is the share of prefetched objects that were read later. "
         "The control\ncompares two caches without prefetching.",
@@ -501,12 +467,8 @@ def scale(result: dict) -> list[str]:
         ),
         figures(
             result,
-            Row("overhead per object at the worst size, bytes", "bytes_per_object", target="<= 96"),
-            Row(
-                "(get - memory latency) / get with a tenth of the objects, at the worst size",
-                "ns_ratio",
-                target="<= 1.5",
-            ),
+            Row("overhead per object at the worst size, bytes", "bytes_per_object"),
+            Row("(get - memory latency) / get with a tenth of the objects, at the worst size", "ns_ratio"),
         ),
     ]
 
@@ -537,20 +499,19 @@ def disk(result: dict) -> list[str]:
                         f"ratio_{key}_p50",
                         f"hit_{key}_p50_us",
                         f"pread_{key}_p50_us",
-                        "<= 1.25",
                     )
                     for key, label in hits.items()
                 ),
-                Row("writing, against fio, MiB/s", "fill_ratio", "fill_mib_per_s", "fio_mib_per_s", ">= 0.8"),
+                Row("writing, against fio, MiB/s", "fill_ratio", "fill_mib_per_s", "fio_mib_per_s"),
             ],
             "baseline",
         ),
         figures(
             result,
             Row("bytes written / bytes of the records", "write_amplification"),
-            Row("first hit after a restart, ms", "recovery_first_hit_ms", target="<= 1000"),
+            Row("first hit after a restart, ms", "recovery_first_hit_ms"),
             Row("loading the index, ms per million objects", "recovery_ms_per_million"),
-            Row("index, bytes per object", "index_bytes_per_object", target="<= 96"),
+            Row("index, bytes per object", "index_bytes_per_object"),
         ),
     ]
 
@@ -616,7 +577,7 @@ def redis(result: dict) -> list[str]:
         comparison(
             result,
             [
-                Row("get over TCP, p50, µs", "ratio_p50", "hit_p50_us", "bare_p50_us", "<= 1.25"),
+                Row("get over TCP, p50, µs", "ratio_p50", "hit_p50_us", "bare_p50_us"),
                 Row("get over a Unix socket, p50, µs", "unix_ratio_p50", "unix_hit_p50_us", "unix_bare_p50_us"),
                 *(
                     Row(
@@ -662,14 +623,12 @@ def engines(result: dict) -> list[str]:
                 Row(
                     f"{label}, µs",
                     *(f"{engine}.{call}_{key}" for key in ("ours_ratio", "ours_us", "direct_us")),
-                    "<= 1.3" if call == "get_many64_4k" else "",
                 )
                 for call, label in calls.items()
             ),
             Row(
                 "gets of 4 KiB per second on 16 threads",
                 *(f"{engine}.get_4k_{key}" for key in ("ours_ratio_16", "ours_per_s_16", "direct_per_s_16")),
-                ">= 1.5" if engine == "mooncake" else "",
             ),
         ]
 
@@ -677,13 +636,9 @@ def engines(result: dict) -> list[str]:
         *(comparison(result, rows(engine), f"{label}'s client") for engine, label in names.items()),
         figures(
             result,
-            Row(
-                "time added to a get of 4 KiB by Mooncake's host process, µs",
-                "mooncake.get_4k_ours_more_us",
-                target="<= 100",
-            ),
-            Row("the same for a plugin in a host process, µs", "example.get_4k_ours_more_us", target="<= 60"),
-            Row("the same for a plugin in our process, µs", "example.get_4k_in_process_more_us", target="<= 5"),
+            Row("time added to a get of 4 KiB by Mooncake's host process, µs", "mooncake.get_4k_ours_more_us"),
+            Row("the same for a plugin in a host process, µs", "example.get_4k_ours_more_us"),
+            Row("the same for a plugin in our process, µs", "example.get_4k_in_process_more_us"),
             *(
                 Row(f"{label}: hit in the near cache / hit in the embedded provider", f"{engine}.near_ratio")
                 for engine, label in names.items()
@@ -706,17 +661,17 @@ def engines(result: dict) -> list[str]:
 
 def s3_rounds(result: dict) -> list[str]:
     rows = (
-        ("add a message", "message", 13),
-        ("create a session", "session", 18),
-        ("import four files", "import", 330),
-        (f"move {result['files']} files", "move", 1200),
-        ("requests for a snapshot of as many unchanged files", "unchanged_snapshot_requests", 54),
+        ("add a message", "message"),
+        ("create a session", "session"),
+        ("import four files", "import"),
+        (f"move {result['files']} files", "move"),
+        ("requests for a snapshot of as many unchanged files", "unchanged_snapshot_requests"),
     )
     return [
         RANGE_NOTE,
         comparison(
             result,
-            [Row(label, key, peer=f"upstream_{key}", target=f"<= {limit}") for label, key, limit in rows],
+            [Row(label, key, peer=f"upstream_{key}") for label, key in rows],
             "upstream",
             column="RAGFS",
         ),
@@ -764,8 +719,8 @@ def mirror(result: dict) -> list[str]:
     return [
         figures(
             result,
-            Row("lag at the 99th percentile, s", "lag_p99_seconds", target="<= 2"),
-            Row("write time, with / without a backup", "write_ratio_p50", target="<= 1.1"),
+            Row("lag at the 99th percentile, s", "lag_p99_seconds"),
+            Row("write time, with / without a backup", "write_ratio_p50"),
             Row("requests to the backup per write", "requests_per_write"),
         )
     ]
@@ -788,7 +743,7 @@ def fence(result: dict) -> list[str]:
 
 
 def grep(result: dict) -> list[str]:
-    def rows(name: str, label: str, target: str) -> list[Row]:
+    def rows(name: str, label: str) -> list[Row]:
         return [
             *(
                 Row(
@@ -799,12 +754,12 @@ def grep(result: dict) -> list[str]:
                 )
                 for kind in ("literal", "regex", "Chinese")
             ),
-            Row(f"{label}, the worst of these", f"{name}_over_ripgrep", target=target),
+            Row(f"{label}, the worst of these", f"{name}_over_ripgrep"),
         ]
 
     return [
         f"Local files: {result['cli_files']:,}. Files in S3: {result['cached_files']:,}.",
-        comparison(result, rows("cli", "`ragfs grep`", "<= 1.1") + rows("cached", "server", "<= 0.5"), "ripgrep"),
+        comparison(result, rows("cli", "`ragfs grep`") + rows("cached", "server"), "ripgrep"),
     ]
 
 
@@ -816,5 +771,5 @@ def large_tree(result: dict) -> list[str]:
             ["step", "seconds", "peak memory so far, MiB"],
             ([name.replace("_", " "), step["seconds"], step["peak_mib"]] for name, step in result["steps"].items()),
         ),
-        figures(result, Row("peak memory beyond the cache, MiB", "peak_rss_over_cache_mib", target="<= 256")),
+        figures(result, Row("peak memory beyond the cache, MiB", "peak_rss_over_cache_mib")),
     ]

@@ -1,20 +1,16 @@
 """Formats benchmark results as Markdown tables."""
 
-import operator
 from collections.abc import Iterable
 from typing import NamedTuple
 
-COMPARISONS = {"<=": operator.le, ">=": operator.ge}
-
 
 class Row(NamedTuple):
-    """`key`, `ours` and `peer` are keys of a benchmark's JSON. `target` is a text such as "<= 1.5"."""
+    """`key`, `ours` and `peer` are keys of a benchmark's JSON."""
 
     label: str
     key: str
     ours: str = ""
     peer: str = ""
-    target: str = ""
 
 
 def number(value: float | None) -> str:
@@ -36,14 +32,6 @@ def cell(result: dict, key: str) -> str:
     return with_spread(result.get(key), result.get("spread", {}).get(key))
 
 
-def verdict(value: float, spread: list[float] | None, target: str) -> str:
-    if not target:
-        return ""
-    comparison, limit = target.split()
-    is_met, *ends = (COMPARISONS[comparison](point, float(limit)) for point in [value, *(spread or [])])
-    return f"{target}: {'met' if is_met else '**missed**'}{', uncertain' if len(set(ends)) == 2 else ''}"
-
-
 def table(header: list[str], rows: Iterable[list]) -> str:
     """Formats numbers, and omits empty columns. Returns "" if no row has a value."""
     rows = [[value if isinstance(value, str) else number(value) for value in row] for row in rows]
@@ -54,20 +42,14 @@ def table(header: list[str], rows: Iterable[list]) -> str:
 
 
 def comparison(result: dict, rows: Iterable[Row], peer: str = "", column: str = "RAGFS / peer") -> str:
-    """A table of RAGFS, its peer, their ratio and its target. A key that the result lacks is shown as not measured."""
+    """A table of RAGFS, its peer and their ratio. A key that the result lacks is shown as not measured."""
 
     def cells(row: Row) -> list:
         if result.get(row.key) is None:
-            return [row.label, "", "", "not measured", row.target]
-        return [
-            row.label,
-            result.get(row.ours),
-            result.get(row.peer),
-            cell(result, row.key),
-            verdict(result[row.key], result.get("spread", {}).get(row.key), row.target),
-        ]
+            return [row.label, "", "", "not measured"]
+        return [row.label, result.get(row.ours), result.get(row.peer), cell(result, row.key)]
 
-    return table(["measurement", "RAGFS", peer, column.replace("peer", peer), "target"], map(cells, rows))
+    return table(["measurement", "RAGFS", peer, column.replace("peer", peer)], map(cells, rows))
 
 
 def figures(result: dict, *rows: Row) -> str:

@@ -1,4 +1,4 @@
-"""Runs every benchmark once, stores the results in bench/results.json, and generates bench/RESULTS.md from them."""
+"""Runs every benchmark once, stores the results in bench/results.json, and generates the pages from them."""
 
 import argparse
 import datetime
@@ -23,7 +23,7 @@ def git(*arguments: str) -> str:
 
 def commit() -> str:
     """The measured commit, with "-modified" if a tracked file other than the generated results has changed."""
-    outputs = [f":!{path.relative_to(report.ROOT)}" for path in (report.RESULTS, report.PAGE, report.CHART)]
+    outputs = [f":!{path.relative_to(report.ROOT)}" for path in (report.RESULTS, report.CHART, *report.INTRODUCTIONS)]
     is_modified = git("status", "--porcelain", "--untracked-files=no", "--", ".", *outputs)
     return (git("rev-parse", "--short=8", "HEAD") or "unknown") + ("-modified" if is_modified else "")
 

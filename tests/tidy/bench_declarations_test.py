@@ -16,7 +16,7 @@ import report_sections
 from declarations import BENCHMARKS
 
 REQUIRED = {"description", "packages", "build", "command"}
-OPTIONAL = {"tools", "options", "quick_minutes"}
+OPTIONAL = {"page", "tools", "options", "quick_minutes"}
 
 
 def builds(fields: dict) -> list[list[str]]:
