@@ -46,9 +46,23 @@ struct CreationHints {
   bool has_parent = false;  // the parent is a directory
 };
 
+// What the cache last knew about the target of a write. It may be outdated, so a backend may only use it as the
+// condition of a first attempt. If that condition fails, the write must go on as if the state were `unknown`.
+struct CachedTarget {
+  enum class State : uint8_t {
+    not_exclusive,  // other programs may write the storage, as in an upgrade period; also if there is no cache
+    unknown,        // in this state and the following ones, the mount is exclusive
+    absent,
+    file,
+  };
+  State state = State::not_exclusive;
+  std::string version = {};  // the FileMeta::version of a `file`, never empty
+};
+
 struct WriteOptions {
   VersionCondition condition = {};
   CreationHints hints = {};
+  CachedTarget cached = {};  // set by the library, for object stores only
 };
 
 // These only save work, so an implementation may ignore them.

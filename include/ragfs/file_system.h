@@ -183,6 +183,7 @@ struct WriteItem {
 
   PathView path;
   std::string_view data;
+  CreationHints hints = {};
 };
 
 // The contents of a file that may be too large for memory. Reading must be fast and repeatable, as from a local file,
@@ -201,6 +202,7 @@ struct CopyItem {
 
   PathView from;
   PathView to;
+  CreationHints hints = {};  // about `to`
 };
 
 // Receives the path of each file or directory below the root of a walk that is skipped for lack of permission. The path
