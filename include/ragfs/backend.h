@@ -60,14 +60,16 @@ struct BackendMetric {
 class EpochStore;
 class KeyLister;
 class LocalRoot;
+class ObjectLockSupport;
 
 // Features that only some kinds of storage have. Every member may be empty, and is valid as long as the backend. A
 // backend that wraps another one copies the members that also hold for itself.
 struct BackendServices {
-  // These three interfaces are internal to the library.
-  EpochStore* epoch_store = nullptr;  // keeps the caches of several hosts coherent
-  KeyLister* key_lister = nullptr;    // revalidates many cached files per request
-  LocalRoot* local_root = nullptr;    // the directory of this host that holds the data
+  // These four interfaces are internal to the library.
+  EpochStore* epoch_store = nullptr;          // keeps the caches of several hosts coherent
+  KeyLister* key_lister = nullptr;            // revalidates many cached files per request
+  LocalRoot* local_root = nullptr;            // the directory of this host that holds the data
+  ObjectLockSupport* object_locks = nullptr;  // saves requests for the lock files in an object store
 
   // See FileSystem::proves_content().
   std::function<bool(std::string_view version, std::string_view data)> proves_content = {};
