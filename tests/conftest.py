@@ -10,7 +10,6 @@ from database_servers import mariadb, mariadb_with_tls, postgresql  # noqa: F401
 from redis_server import RedisServer
 from s3_servers import minio, moto  # noqa: F401 (fixtures)
 
-LABEL_MARKERS = ("cargo", "integration", "full", "seeded", "serial", "slow", "smoke", "tsan", "wheel")
 # A plain ./test does not install these servers, but a developer's machine may have them.
 INTEGRATION_FIXTURES = {"mariadb", "mariadb_with_tls", "minio", "moto", "postgresql"}
 
@@ -23,6 +22,7 @@ def pytest_collection_finish(session):
     file = session.config.getoption("--ctest-file")
     if not file or session.testsfailed:
         return
+    markers = [line.partition(":")[0] for line in session.config.inicfg["markers"]]  # those of pyproject.toml
     lines = {}
     for item in session.items:
         folder = item.path.parent.name
@@ -30,7 +30,7 @@ def pytest_collection_finish(session):
         name = f"{folder}.{item.path.stem.removesuffix('_test')}.{case}"
         if name in lines:
             raise pytest.UsageError(f"{item.nodeid}: the CTest name {name} is already in use")
-        labels = [folder, *filter(item.get_closest_marker, LABEL_MARKERS)]
+        labels = [folder, *filter(item.get_closest_marker, markers)]
         if INTEGRATION_FIXTURES.intersection(item.fixturenames) and not {"integration", "full"}.intersection(labels):
             raise pytest.UsageError(f"{item.nodeid} uses a server that ./test does not install; mark it as integration")
         lines[name] = f'ragfs_pytest([=[{name}]=] [=[{item.nodeid}]=] "{";".join(labels)}")\n'

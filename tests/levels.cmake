@@ -13,16 +13,13 @@ set(integration
   "^faults[.](DiskFaults|Ext4Faults|CaseB05|CaseD|CaseE1)"
   "^redis[.].*(Cluster|Sentinel|Valkey|Failover|SlotsMove|RedisWait.*AppendOnly|CaseF(04|05|08|10|13))")
 
-# Cases of either kind that need nothing special, but repeat a quick case with other settings or at a larger size.
+# Cases that need nothing special, but repeat a quick case with other settings or at a larger size.
 set(integration_variants
   "^command_line[.]BadInput[.]Lists100000" "^contract[.]RedisTls/Provider(Faults|Values)"
   "^recovery[.]Settings/TwoProcesses.*/(first|both)_" "^redis[.]Near/RedisCoherence.*/WithoutNearTier"
   "^store[.]MemoryTier[.](ResidentMemoryStaysInBudgetWith|MillionsOfPuts)"
   "^mirror[.]MirrorLoss[.]" "^coherence[.]AllSettings/RandomizedCoherence.*/abandoned_calls"
-  "^locks[.]Stores/LockSimulation"
-  "^operations[.]bounded_memory[.]walks" "^packaging[.]engines_build"
-  "^python[.]long_lived[.]process[.]flat_memory"
-  "^safety[.]fork[.].*[.]sqlite_memory-" "^safety[.]path_locks[.].*[.-](redis|sqlite)$")
+  "^locks[.]Stores/LockSimulation")
 
 # Too slow for the first two levels.
 set(full "^mirror[.]MirrorLoss[.]FileThatGrows"
@@ -39,45 +36,6 @@ set(full "^mirror[.]MirrorLoss[.]FileThatGrows"
          "^mooncake_fence[.]MooncakeDiskFailure[.](Ext4Shutdown|RemovedDirectory|BadFiles|FenceOutlastsUnmount)"
          "^mooncake_fence[.]MooncakeDiskFailure[.](HostIsRestartedIf|KeysWrittenJustBefore|.*DoNotBlockTheSegment)"
          "^mooncake_fence[.]MooncakeDiskReplacement[.]Drain")
-
-# Slow pytest cases that repeat a case of a lower level on a second server, or with other settings.
-set(full_variants
-  "^deployment[.].*[.](versioning_at|directories_vanish_with_their_last_file_on)_seaweedfs"
-  "^fuse[.]programs[.](git[.]sqlite|tar[.]s3|rsync[.]s3|vim[.]sqlite)"
-  "^fuse[.]reference[.]mount_matches_a_local_directory[.]plain"
-  "^fuse[.]semantics[.](mkdir_has_one_winner|write_elsewhere_does_not_pass[a-z_]*)[.](sqlite|local)"
-  "^fuse[.]semantics[.]locks_and_bind_mounts[a-z_]*[.]local" "^fuse[.]uploads[.]second_sqlite[a-z_]*[.]delete"
-  "^fuse[.]failures[.]append_without[a-z_]*_rotation[.]empty"
-  "^mirror[.]convergence[.](backups_are_added|normal_exit|outage|restart|several_writing)[a-z_]*[.]encrypted"
-  "^mirror[.]convergence[.](kill|loss_of_the_writing_host)[.](local|s3)-"
-  "^mirror[.]convergence[.]((backups_are_added|outage)[a-z_]*[.]s3|(normal_exit|several_writing)[a-z_]*[.]local)-"
-  "^mirror[.]convergence[.](kill[.]encrypted_s3|loss_of_the_writing_host[.]encrypted_local)"
-  "^mirror[.]openviking_backups[.]takeover.*local-s3" "^deployment[.]s3_buckets[.]leading_slash.*seaweedfs"
-  "^multi_writer[.].*[.]hosts_that_share_an_engine[.]yuanrong"
-  "^multi_writer[.]races[.]minio[.](one_host|redis_without_conditions)"
-  "^python[.]stalls[.]silent_server[.]mariadb"
-  "^safety[.](fork|path_locks|stopped_writer)[.].*mariadb"
-  "^safety[.]path_locks[.]suspended_holder.*[.]below-upstream"
-  "^safety[.]stopped_writer[.].*pgbouncer-(sending|receiving)"
-  "^upstream[.]real_server[.].*(uncached|localfs)" "^upstream[.]restarts[.].*s3fs"
-  "^deployment[.]aws_credentials[.].*before_they_expire[.](container|process)"
-  "^docs[.]examples[.]openviking_page"
-  "^mirror[.]drills[.]large_loss.*(restore-local-s3|force-local-local)"
-  "^mirror[.]ownership[.]lost_primary.*(stopped-local-s3|running-s3-local|unreadable-local-s3)"
-  "^operations[.]import_export[.]mariadb"
-  "^python[.]fuzz[.].*embedded_cache" "^python[.]git_s3[.]a_commit_downloads.*local"
-  "^python[.]upstream_bugs[.][a-z]+[.]s[013]_"
-  "^safety[.]durability[.](none|encrypted|concurrent|a_|python|atomic|sqlite).*[.]xfs"
-  "^safety[.]fork[.].*(-uncached$|busy[.]sqlite_memory|(first|pool)-(postgresql|s3))"
-  "^safety[.]path_locks[.].*(-uncached|[.-]rm-s3|(rm|mv)-sqlite|ours-ours-s3|upstream-ours-s3)$"
-  "^safety[.]path_locks[.](upstream_is_excluded.*encrypted|held_and_parked.*sqlite|one_process_takes.*sqlite)"
-  "^safety[.]stopped_writer[.].*postgresql-sending")
-
-# Smoke tests that CI runs in only one of the two builds.
-set(only_release "^fuse[.]semantics[.](open_|changes_|last_|all_|exclusive_|readers_|directory_|modes_).*[.]s3$"
-                 "^fuse[.]reference[.]sqlite.*delete")
-set(only_asan "^fuse[.]semantics[.].*[.](sqlite|local)$" "^fuse[.]reference[.](mount_matches|sqlite.*wal)"
-              "^fuse[.]failures[.](append|chmod|close|copying|exclusive|last|old|removing|shutdown)_")
 
 # ./test deployment selects these in addition to tests/deployment.
 set(deployment "^contract[.].*/(seaweedfs|s3fs_versioned)")
@@ -217,18 +175,16 @@ endforeach()
 
 include(${BUILD_DIR}/tests/pytest_cases.cmake OPTIONAL)
 get_property(cases GLOBAL PROPERTY pytest_cases)
-ragfs_label(cases integration_variants integration)
-ragfs_label(cases full_variants full)
-ragfs_label(cases only_asan only_asan)
-if(SANITIZE)
-  ragfs_label(cases only_release full)
-endif()
 foreach(name ${cases})
   set(labels ${labels_${name}})
-  if(NOT SANITIZE AND "smoke" IN_LIST labels AND NOT "full" IN_LIST labels)
-    list(REMOVE_ITEM labels_${name} integration seeded)
-    if(NOT "only_asan" IN_LIST labels OR DEFINED ENV{RAGFS_TEST_FULL})
-      ragfs_add_pytest(${name}.release "${node_id_${name}}" "${labels_${name}};release" build/release)
+  list(FILTER labels EXCLUDE REGEX "^only_")
+  if(SANITIZE AND "only_release" IN_LIST labels_${name})
+    list(APPEND labels full)
+  elseif(NOT SANITIZE AND "smoke" IN_LIST labels AND NOT "full" IN_LIST labels)
+    if(NOT "only_asan" IN_LIST labels_${name} OR DEFINED ENV{RAGFS_TEST_FULL})
+      set(release_labels ${labels} release)
+      list(REMOVE_ITEM release_labels integration seeded)
+      ragfs_add_pytest(${name}.release "${node_id_${name}}" "${release_labels}" build/release)
     endif()
     list(TRANSFORM labels REPLACE "^integration$" full)  # CI runs these cases in the other builds
   endif()

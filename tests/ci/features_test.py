@@ -1,4 +1,4 @@
-"""Every feature of the README keeps an end-to-end test in CI, however tests/levels.cmake is thinned."""
+"""Every feature of the README keeps an end-to-end test in CI, whichever cases move to the level full."""
 
 import re
 import sys

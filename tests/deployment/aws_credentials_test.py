@@ -260,7 +260,10 @@ def test_every_source_signs_files_and_snapshots(minio, tmp_path, monkeypatch):
                 assert scenario("call", git, tmp_path / "root", "git_commit", COMMIT)["result"] == "created"
 
 
-@pytest.mark.parametrize("source", ["web", "container", "imds", "process"])
+@pytest.mark.parametrize(
+    "source",
+    ["web", pytest.param("container", marks=pytest.mark.full), "imds", pytest.param("process", marks=pytest.mark.full)],
+)
 def test_credentials_are_renewed_before_they_expire(source, tmp_path):
     """The issuer then fails until the credentials have expired, and recovers with a rotated token."""
     lifetime_s, expiry, used, late = 6, {}, [], []

@@ -137,12 +137,13 @@ def check_deleted_files_hide_nothing(store: str, tmp_path) -> None:
         assert len(succeeds(*cli(tmp_path, proxy, "gaps"), "ls", "/local/d").splitlines()) == len(kept)
 
 
+@pytest.mark.full
 def test_versioning_at_seaweedfs(seaweedfs, tmp_path):
     check_versioned_bucket(seaweedfs, tmp_path)
     check_deleted_files_hide_nothing(seaweedfs, tmp_path)
 
 
-@pytest.mark.parametrize("kind", ["minio", "seaweedfs"])
+@pytest.mark.parametrize("kind", ["minio", pytest.param("seaweedfs", marks=pytest.mark.full)])
 def test_leading_slash_at_a_store_that_does_not_keep_it(kind, request, tmp_path):
     store = request.getfixturevalue(kind)
     succeeds(*cli(tmp_path, store, "/p"), "write", "-p", "/local/d/f", "text")

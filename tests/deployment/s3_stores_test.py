@@ -463,6 +463,7 @@ def check_move_keeps_nested_markers(store: str, tmp_path: Path) -> None:
     assert too_early == [] and len(written) == len(markers) + 1
 
 
+@pytest.mark.full
 def test_directories_vanish_with_their_last_file_on_seaweedfs(seaweedfs, tmp_path):
     with endpoint(lambda request: send(seaweedfs, request)) as disguised:
         for prefix, url in (("direct", seaweedfs), ("proxied", disguised)):

@@ -43,7 +43,7 @@ def test_page(page, tmp_path):
     follow_after_setup(page, tmp_path, programs, PYTHONPATH=str(BUILD / "python"))
 
 
-@pytest.mark.integration
+@pytest.mark.full
 @pytest.mark.slow
 def test_openviking_page(tmp_path):
     environment = Environment(tmp_path / "venv")

@@ -33,6 +33,7 @@ def source(tmp_path):
     return top
 
 
+@pytest.mark.parametrize("root", ["s3", pytest.param("sqlite", marks=pytest.mark.full)], indirect=True)
 def test_git(root, mount, source):
     for command in (["init"], ["add", "."], ["commit", "-m", "first"]):
         git(source, *command)
@@ -57,6 +58,7 @@ def test_git(root, mount, source):
         assert (directory / "d1/e1/1.md").read_text() == "changed\n"
 
 
+@pytest.mark.parametrize("root", [pytest.param("s3", marks=pytest.mark.full), "sqlite"], indirect=True)
 def test_tar(root, mount, source, tmp_path):
     run(["tar", "-cf", tmp_path / "in.tar", "-C", source, "."])
     mounted = mount(root)
@@ -68,6 +70,7 @@ def test_tar(root, mount, source, tmp_path):
 
 
 @pytest.mark.parametrize("options", [[], ["--inplace", "--no-whole-file"]], ids=["rename", "in_place"])
+@pytest.mark.parametrize("root", [pytest.param("s3", marks=pytest.mark.full), "sqlite"], indirect=True)
 def test_rsync(root, mount, source, options):
     command = ["rsync", "--archive", "--delete", *options, f"{source}/", mount(root) / "copy"]
     run(command)
@@ -81,6 +84,7 @@ def test_rsync(root, mount, source, options):
 
 
 @pytest.mark.parametrize("backupcopy", ["yes", "no"], ids=["in_place", "rename"])
+@pytest.mark.parametrize("root", ["s3", pytest.param("sqlite", marks=pytest.mark.full)], indirect=True)
 def test_vim(root, mount, backupcopy):
     file = mount(root) / "notes.md"
     file.write_text("first draft\n")

@@ -110,7 +110,8 @@ class Comparison:
         (self.use_name if self.random.randrange(5) >= len(self.files) else self.use_descriptor)()
 
 
-@pytest.mark.parametrize("encrypted", [False, True], ids=["plain", "encrypted"])
+@pytest.mark.only_asan
+@pytest.mark.parametrize("encrypted", [pytest.param(False, marks=pytest.mark.full), True], ids=["plain", "encrypted"])
 def test_mount_matches_a_local_directory(tmp_path, s3, mount, staging, encrypted):
     agfs = {
         "mounts": [{"path": "/", "type": "s3fs", "s3": {"bucket": "tree", "prefix": "prefix"}}],
@@ -152,7 +153,10 @@ for row in itertools.count(writer, 3):
 """
 
 
-@pytest.mark.parametrize("journal", ["wal", "delete"])
+@pytest.mark.parametrize(
+    "journal",
+    [pytest.param("wal", marks=pytest.mark.only_asan), pytest.param("delete", marks=pytest.mark.only_release)],
+)
 def test_sqlite_loses_no_commit(tmp_path, s3, s3_root, mount, journal):
     def committed() -> set[int]:
         return set(map(int, (tmp_path / "commits").read_text().split()))

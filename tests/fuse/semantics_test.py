@@ -19,7 +19,14 @@ from support import rounds_until, run, wait_until
 pytestmark = [pytest.mark.integration, pytest.mark.smoke]
 
 LARGE_BYTES = 3 << 20  # not pinned in memory
-all_backends = pytest.mark.parametrize("root", ["s3", "sqlite", "local"], indirect=True)
+
+
+def on_backends(**marks):
+    """Runs a test on each named backend, with the given marks."""
+    return pytest.mark.parametrize("root", [pytest.param(name, marks=marks[name]) for name in marks], indirect=True)
+
+
+all_backends = on_backends(s3=pytest.mark.only_release, sqlite=pytest.mark.only_asan, local=pytest.mark.only_asan)
 
 
 @pytest.fixture
@@ -145,7 +152,7 @@ def test_exclusive_create_has_one_winner(a, b):
         assert sum(won) == 1 and paths[0].read_text() == str(paths[won.index(True)])
 
 
-@all_backends
+@on_backends(s3=(), sqlite=pytest.mark.full, local=pytest.mark.full)
 def test_mkdir_has_one_winner(a, b):
     def mkdir(path) -> bool:
         with contextlib.suppress(FileExistsError):
@@ -156,7 +163,7 @@ def test_mkdir_has_one_winner(a, b):
     assert [sum(in_parallel(mkdir, [a / name, b / name])) for name in map(str, range(24))] == [1] * 24
 
 
-@all_backends
+@on_backends(s3=(), sqlite=pytest.mark.only_asan, local=pytest.mark.full)
 def test_locks_and_bind_mounts_survive_changes(a, b):
     changes = [
         os.utime,
@@ -184,7 +191,7 @@ def test_locks_and_bind_mounts_survive_changes(a, b):
                     fcntl.flock(other, fcntl.LOCK_EX | fcntl.LOCK_NB)
 
 
-@all_backends
+@on_backends(s3=(), sqlite=pytest.mark.full, local=pytest.mark.full)
 def test_write_elsewhere_does_not_pass_for_an_own_rename(a, b):
     (a / "f").write_bytes(b"old")
     assert (a / "f").read_bytes() == b"old"
@@ -342,6 +349,7 @@ def test_inode_numbers(sqlite_root, mount):
     assert [entry.inode() == entry.stat().st_ino for entry in os.scandir(m / "e")] == [True, True]
 
 
+@on_backends(s3=(), sqlite=pytest.mark.only_asan)
 def test_locks_and_sqlite_within_one_mount(a):
     with open(a / "lock", "wb") as holder:
         fcntl.flock(holder, fcntl.LOCK_EX)

@@ -28,7 +28,7 @@ def m(s3, s3_root, mount, staging):
     return mount(s3_root, "--staging-dir", staging, env=s3.env)
 
 
-@pytest.mark.parametrize("journal", ["wal", "delete"])
+@pytest.mark.parametrize("journal", ["wal", pytest.param("delete", marks=pytest.mark.full)])
 def test_second_sqlite_connection_shares_the_files(m, s3, journal):
     def insert_elsewhere(row: int) -> None:
         script = f"import sqlite3; sqlite3.connect('db').executescript('INSERT INTO t VALUES ({row})')"

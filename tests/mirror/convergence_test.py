@@ -13,8 +13,10 @@ MUTATIONS = 30
 PERIODIC = {"backup_compare_ms": 1000}
 
 
-def on_pairs(*names: str):
-    return pytest.mark.parametrize("pair", names, indirect=True)
+def on_pairs(*names: str, full: tuple = ()):
+    """Runs a test on the pairs `names` in CI, and on the other pairs of `full` at that level."""
+    others = [pytest.param(name, marks=pytest.mark.full) for name in full if name not in names]
+    return pytest.mark.parametrize("pair", [*names, *others], indirect=True)
 
 
 @pytest.fixture
@@ -37,7 +39,7 @@ def kill_while_writing(process, pair, seed: int) -> None:
     process.kill()
 
 
-@on_pairs(*PAIRS, "encrypted_local-s3", "encrypted_s3-local")
+@on_pairs("s3-local", full=(*PAIRS, "encrypted_local-s3", "encrypted_s3-local"))
 def test_normal_exit_loses_nothing(pair, start, seed):
     process = filled(start(*pair), seed)
     process("mutate", seed + 1, MUTATIONS)
@@ -46,14 +48,14 @@ def test_normal_exit_loses_nothing(pair, start, seed):
     assert_converges(*pair)
 
 
-@on_pairs(*PAIRS)
+@on_pairs("encrypted_local-encrypted_s3", full=PAIRS)
 def test_kill(pair, start, seed):
     kill_while_writing(filled(start(*pair), seed), pair, seed + 1)
     start(*pair).wait_until_copied()
     assert_converges(*pair)
 
 
-@on_pairs(*PAIRS)
+@on_pairs("local-s3", full=PAIRS)
 def test_outage_of_the_backup(pair, start, seed):
     process = filled(start(*pair), seed)
     with pair[1].outage():
@@ -66,7 +68,7 @@ def test_outage_of_the_backup(pair, start, seed):
     assert process.metric("failing") == 0
 
 
-@on_pairs(*PAIRS)
+@on_pairs("encrypted_s3-encrypted_local", full=PAIRS)
 def test_loss_of_the_writing_host(pair, start, seed):
     with Host() as lost, Host() as surviving:
         writer = filled(start(*pair, host=lost), seed)
@@ -75,7 +77,7 @@ def test_loss_of_the_writing_host(pair, start, seed):
         assert_converges(*pair)
 
 
-@on_pairs(*PAIRS)
+@on_pairs("s3-local", full=PAIRS)
 def test_several_writing_processes_and_hosts(pair, start, seed):
     with Host() as other:
         writers = [start(*pair), start(*pair), start(*pair, host=other)]
@@ -88,7 +90,7 @@ def test_several_writing_processes_and_hosts(pair, start, seed):
         assert_converges(*pair)
 
 
-@on_pairs(*PAIRS)
+@on_pairs("local-s3", full=PAIRS)
 def test_backups_are_added_removed_and_emptied(pair, start, seed):
     (primary, first), second = pair, Directory()
     filled(start(primary, first), seed).stop()
@@ -125,7 +127,7 @@ def test_hung_backup_blocks_no_mount_write_or_other_backup(pair, start, seed):
     process.stop()
 
 
-@on_pairs(*PAIRS, "encrypted_local-s3", "encrypted_s3-local")
+@on_pairs("local-s3", "s3-local", full=(*PAIRS, "encrypted_local-s3", "encrypted_s3-local"))
 def test_restart_transfers_no_unchanged_file(pair, link, start):
     files = 40
     process = start(*pair)

@@ -24,9 +24,6 @@ def on_pairs(*names: str, full: tuple = ()):
     return pytest.mark.parametrize("pair", [*names, *longer], indirect=True)
 
 
-both_backups = on_pairs("local-local", "local-s3", full=("s3-s3",))
-
-
 def numbered(folder: str, count: int) -> dict[str, bytes]:
     return {f"acme/{folder}/{number}": f"{folder} {number}".encode() for number in range(count)}
 
@@ -55,7 +52,7 @@ def disk_at(path, *source):
         run(["umount", "--lazy", path])
 
 
-@both_backups
+@on_pairs("local-local", "local-s3", full=("s3-s3",))
 def test_old_host_cannot_change_a_promoted_backup(pair, start):
     live = pair[1]
     running = copied(start(*pair), {"acme/d/first": b"1", "acme/removed": b"secret"})
@@ -93,8 +90,18 @@ def test_old_host_cannot_change_a_promoted_backup(pair, start):
     assert promoted("read", "/local/acme/removed") == b"secret"
 
 
-@both_backups
-@pytest.mark.parametrize(("lost", "survivors", "remedy"), [(100, 0, "restore"), (200, 1, "force")])
+@pytest.mark.parametrize(
+    "lost, survivors, remedy, pair",
+    [
+        (100, 0, "restore", "local-local"),
+        pytest.param(100, 0, "restore", "local-s3", marks=pytest.mark.full),
+        pytest.param(100, 0, "restore", "s3-s3", marks=pytest.mark.full),
+        pytest.param(200, 1, "force", "local-local", marks=pytest.mark.full),
+        (200, 1, "force", "local-s3"),
+        pytest.param(200, 1, "force", "s3-s3", marks=pytest.mark.full),
+    ],
+    indirect=["pair"],
+)
 def test_large_loss_waits_for_an_operator(pair, start, lost, survivors, remedy):
     primary, backup = pair
     if backup.plugin == "s3fs" and not FULL:

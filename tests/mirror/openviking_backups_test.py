@@ -16,7 +16,9 @@ from s3_servers import KEY, SECRET
 pytestmark = pytest.mark.integration
 
 
-@pytest.mark.parametrize("pair", ["local-s3", "encrypted_local-encrypted_local"], indirect=True)
+@pytest.mark.parametrize(
+    "pair", [pytest.param("local-s3", marks=pytest.mark.full), "encrypted_local-encrypted_local"], indirect=True
+)
 def test_takeover_from_upstream_and_return(pair, start):
     def wake_upstream():  # its worker can miss the last changes for five minutes
         theirs("store", "/local/acme/resources/kept", b"old")

@@ -8,10 +8,9 @@ from mirrored import TIMEOUT_S, Directory, assert_converges, files_of
 from support import stress_seed, wait_until
 
 pytestmark = pytest.mark.integration
-both_directions = pytest.mark.parametrize("pair", ["local-s3", "s3-local"], indirect=True)
 
 
-@both_directions
+@pytest.mark.parametrize("pair", ["local-s3", "s3-local"], indirect=True)
 def test_unrelated_data_stays(pair, start):
     primary, backup = pair
     unrelated = {"photos/cat.jpg": b"cat", "notes.txt": b"notes"}
@@ -33,8 +32,18 @@ def test_unrelated_data_stays(pair, start):
     assert_converges(primary, backup, unrelated)
 
 
-@both_directions
-@pytest.mark.parametrize("loss", ["emptied_while_running", "emptied_while_stopped", "unreadable"])
+@pytest.mark.parametrize(
+    "loss, pair",
+    [
+        ("emptied_while_running", "local-s3"),
+        pytest.param("emptied_while_running", "s3-local", marks=pytest.mark.full),
+        pytest.param("emptied_while_stopped", "local-s3", marks=pytest.mark.full),
+        ("emptied_while_stopped", "s3-local"),
+        pytest.param("unreadable", "local-s3", marks=pytest.mark.full),
+        ("unreadable", "s3-local"),
+    ],
+    indirect=["pair"],
+)
 def test_lost_primary_leaves_the_backup(pair, start, loss):
     primary, backup = pair
     process = start(*pair, backup_compare_ms=1000)

@@ -72,8 +72,12 @@ def test_local_directory(stack, tmp_path):
 @pytest.mark.integration
 @pytest.mark.parametrize(
     "hosts, ignored",
-    [("one_host", ""), ("redis", ""), ("one_host", "if-"), ("redis", "if-")],
-    ids=["one_host", "redis", "one_host_without_conditions", "redis_without_conditions"],
+    [
+        pytest.param("one_host", "", id="one_host", marks=pytest.mark.full),
+        pytest.param("redis", "", id="redis"),
+        pytest.param("one_host", "if-", id="one_host_without_conditions", marks=pytest.mark.full),
+        pytest.param("redis", "if-", id="redis_without_conditions", marks=pytest.mark.full),
+    ],
 )
 def test_minio(minio, redis, monkeypatch, stack, hosts, ignored):
     use_keys(monkeypatch)

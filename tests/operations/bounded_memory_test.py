@@ -220,6 +220,7 @@ def test_grep_on_s3_keeps_its_order_across_batches(tmp_path, s3_root):
         assert [match["content"] for match in matches] == [name[-9:] for name in names]
 
 
+@pytest.mark.integration
 def test_walks_are_streamed(tmp_path):
     """Long paths make each result about 40 MiB with few files."""
     deep = "/".join(["d" * 250] * 7)

@@ -77,7 +77,7 @@ def test_postgresql(tmp_path, postgresql):
     check_round_trip(tmp_path, database_url("postgresql", postgresql))
 
 
-@pytest.mark.integration
+@pytest.mark.full
 def test_mariadb(tmp_path, mariadb):
     check_round_trip(tmp_path, database_url("mysql", mariadb))
 

@@ -3,7 +3,11 @@
 import os
 import subprocess
 
+import pytest
+
 from support import ROOT
+
+pytestmark = pytest.mark.integration
 
 
 def configure(folder, *options):

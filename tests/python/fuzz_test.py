@@ -70,7 +70,7 @@ def is_allowed(rules: list[dict], call: dict, actual: dict, has_moved: bool) -> 
     "config, locks, full_seed",
     [
         pytest.param(NO_CACHE, "memory", 679542526, id="no_cache", marks=pytest.mark.full),
-        pytest.param(EMBEDDED, "memory", 508894049, id="embedded_cache"),
+        pytest.param(EMBEDDED, "memory", 508894049, id="embedded_cache", marks=pytest.mark.full),
         pytest.param(EMBEDDED, "filesystem", 1460394955, id="default_locks"),
     ],
 )

@@ -79,7 +79,7 @@ def test_results_equal_upstreams(upstream_module, minio, minio_for_upstream, tmp
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("storage", ["s3", "local"])
+@pytest.mark.parametrize("storage", ["s3", pytest.param("local", marks=pytest.mark.full)])
 def test_a_commit_downloads_only_changed_files(storage, minio, tmp_path):
     git = in_s3(minio) if storage == "s3" else {"backend": "local", "local": {"base_dir": str(tmp_path)}}
 

@@ -8,7 +8,14 @@ from workers import EMBEDDED, run_python, run_script
 
 @pytest.mark.parametrize(
     "name",
-    ["exit_in_flight", "fork_in_flight", "flat_memory", "releases_gil", "collected_client", "bounded_lock_waiters"],
+    [
+        "exit_in_flight",
+        "fork_in_flight",
+        pytest.param("flat_memory", marks=pytest.mark.integration),
+        "releases_gil",
+        "collected_client",
+        "bounded_lock_waiters",
+    ],
 )
 def test_process(name):
     run_script("long_lived.py", name, config=EMBEDDED)

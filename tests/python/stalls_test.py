@@ -12,7 +12,7 @@ def run_scenario(name: str, argument, config: str = "") -> None:
     run_script("stalls_worker.py", name, json.dumps(argument), config=config)
 
 
-@pytest.fixture(params=["postgresql", "mariadb", "minio"])
+@pytest.fixture(params=["postgresql", pytest.param("mariadb", marks=pytest.mark.full), "minio"])
 def server(request):
     """The parameters of a mount, with the server's port."""
     started = request.getfixturevalue(request.param)

@@ -24,7 +24,7 @@ client = ragfs_python.RAGFSBindingClient()
 """
 
 
-@pytest.fixture(params=["xfs", "ext4"])
+@pytest.fixture(params=[pytest.param("xfs", marks=pytest.mark.full), "ext4"])
 def disk(request):
     with LoopDisk(request.param) as loop_disk:
         yield loop_disk
@@ -121,6 +121,7 @@ def lost_mutations(disk, *arguments):
 
 
 @pytest.mark.integration
+@pytest.mark.parametrize("disk", ["xfs", "ext4"], indirect=True)  # both in CI
 def test_every_acknowledged_mutation_survives_by_default(disk):
     assert lost_mutations(disk) == []
 

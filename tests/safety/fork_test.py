@@ -1,5 +1,6 @@
 """A child of fork() keeps working through an inherited client and does not disturb its parent."""
 
+import itertools
 import json
 from pathlib import Path
 
@@ -10,10 +11,15 @@ from support import installed_tool, reserved_port, run
 from workers import EMBEDDED, NO_CACHE, run_python
 
 HERE = Path(__file__).resolve().parent
-SERVERS = [pytest.param(name, marks=pytest.mark.integration) for name in ("postgresql", "mariadb", "s3")]
-PERSISTENT = ["localfs", "sqlite", *SERVERS]
-IN_MEMORY = ["memfs", "sqlite_memory"]
-CACHES = pytest.mark.parametrize("cached", [False, True], ids=["uncached", "cached"])
+SERVERS = [
+    pytest.param("postgresql", marks=pytest.mark.integration),
+    pytest.param("mariadb", marks=pytest.mark.full),
+    pytest.param("s3", marks=pytest.mark.integration),
+]
+MOUNTS = ["localfs", "sqlite", *SERVERS, "memfs"]
+CACHES = pytest.mark.parametrize(
+    "cached", [pytest.param(False, marks=pytest.mark.full), True], ids=["uncached", "cached"]
+)
 
 
 def scenario(name: str, *arguments, config: str = "") -> None:
@@ -132,7 +138,9 @@ def cache_config(cache: dict, **more) -> str:
 
 
 @CACHES
-@pytest.mark.parametrize("mount", PERSISTENT + IN_MEMORY, indirect=True)
+@pytest.mark.parametrize(
+    "mount", [*MOUNTS, pytest.param("sqlite_memory", marks=pytest.mark.integration)], indirect=True
+)
 def test_children_read_their_own_files(mount, cached):
     scenario("own_files", mount, cached, {}, config=EMBEDDED if cached else NO_CACHE)
 
@@ -143,13 +151,26 @@ def test_children_open_their_own_redis_connections(mount, redis_tls):
 
 
 @CACHES
-@pytest.mark.parametrize("mount", PERSISTENT + IN_MEMORY, indirect=True)
+@pytest.mark.parametrize("mount", [*MOUNTS, pytest.param("sqlite_memory", marks=pytest.mark.full)], indirect=True)
 def test_fork_while_threads_are_busy(mount, cached):
     scenario("busy_threads", mount, cached, {}, config=EMBEDDED if cached else NO_CACHE)
 
 
-@pytest.mark.parametrize("mount", PERSISTENT, indirect=True)
-@pytest.mark.parametrize("name", ["daemon", "parent_unmounts_first", "process_pool"])
+@pytest.mark.parametrize(
+    "name, mount",
+    [
+        *itertools.product(["daemon", "parent_unmounts_first", "process_pool"], ["localfs", "sqlite"]),
+        pytest.param("daemon", "postgresql", marks=pytest.mark.integration),
+        pytest.param("daemon", "mariadb", marks=pytest.mark.full),
+        pytest.param("daemon", "s3", marks=pytest.mark.integration),
+        *(
+            pytest.param(name, server, marks=pytest.mark.full)
+            for name in ("parent_unmounts_first", "process_pool")
+            for server in ("postgresql", "mariadb", "s3")
+        ),
+    ],
+    indirect=["mount"],
+)
 def test_writes_of_children_are_kept(mount, name):
     scenario(name, mount)
 

@@ -27,9 +27,12 @@ def integration(*values):
     return pytest.param(*values, marks=pytest.mark.integration)
 
 
-BACKENDS = ["localfs", "encrypted", "sqlite", integration("s3"), integration("postgresql"), integration("mariadb")]
-PAIRS = [("ours", "ours"), integration("ours", "upstream"), integration("upstream", "ours")]
-SHARED_PROVIDERS = pytest.mark.parametrize("store", ["localfs", "redis"], indirect=True)
+def full(*values):
+    return pytest.param(*values, marks=pytest.mark.full)
+
+
+BACKENDS = ["localfs", "encrypted", "sqlite", integration("s3"), integration("postgresql"), full("mariadb")]
+SHARED_PROVIDERS = pytest.mark.parametrize("store", ["localfs", integration("redis")], indirect=True)
 
 
 class Store:
@@ -153,7 +156,7 @@ def check_counter(peers: list, rounds: int = 6) -> None:
     assert int(peers[-1].read(counter, ctx={**ACCOUNT, "bypass_cache": "true"})) == rounds * len(peers)
 
 
-@pytest.mark.parametrize("config", [NO_CACHE, EMBEDDED], ids=["uncached", "cached"])
+@pytest.mark.parametrize("config", [full(NO_CACHE), EMBEDDED], ids=["uncached", "cached"])
 @pytest.mark.parametrize("store", BACKENDS, indirect=True)
 def test_default_provider_excludes_other_processes(store, config):
     peers = [store.start(config=config) for _ in range(3)]
@@ -163,8 +166,8 @@ def test_default_provider_excludes_other_processes(store, config):
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("config", [NO_CACHE, EMBEDDED], ids=["uncached", "cached"])
-@pytest.mark.parametrize("store", ["localfs", "encrypted", "s3"], indirect=True)
+@pytest.mark.parametrize("config", [full(NO_CACHE), EMBEDDED], ids=["uncached", "cached"])
+@pytest.mark.parametrize("store", ["localfs", full("encrypted"), "s3"], indirect=True)
 def test_upstream_is_excluded_in_both_directions(store, config):
     ours = store.start(config=config)
     if store.mount[0] == "s3fs":
@@ -208,8 +211,21 @@ def test_tree_lock_covers_the_mounts_below_it(store, top):
         holder.acquire(top, "tree")
 
 
-@pytest.mark.parametrize("store", ["localfs", "sqlite", integration("s3")], indirect=True)
-@pytest.mark.parametrize("how", ["rm", "rm_recursive", "mv"])
+@pytest.mark.parametrize(
+    "how, store",
+    [
+        ("rm", "localfs"),
+        full("rm", "sqlite"),
+        full("rm", "s3"),
+        ("rm_recursive", "localfs"),
+        integration("rm_recursive", "sqlite"),
+        integration("rm_recursive", "s3"),
+        ("mv", "localfs"),
+        full("mv", "sqlite"),
+        integration("mv", "s3"),
+    ],
+    indirect=["store"],
+)
 def test_lock_outlives_its_directory(store, how):
     holder, other = store.start(), store.start()
     lease = holder.acquire_exact_tree_batch(["/local/a/e"], [D])
@@ -272,7 +288,7 @@ def test_is_locked_counts_stale_locks_on_request(store):
     assert peer.is_locked(D, False)
 
 
-@pytest.mark.parametrize("store", ["localfs", "sqlite", integration("s3")], indirect=True)
+@pytest.mark.parametrize("store", ["localfs", full("sqlite"), integration("s3")], indirect=True)
 def test_one_process_takes_over_the_lock_of_a_killed_holder(store):
     paths = [f"/local/f{i}" for i in range(12)]
     holder, *peers = [store.start(lock_expire_secs=LONG_EXPIRE_S) for _ in range(4)]
@@ -290,7 +306,9 @@ def test_one_process_takes_over_the_lock_of_a_killed_holder(store):
 # --- renewal ---
 
 
-@pytest.mark.parametrize("store", ["memory", "localfs", "sqlite", "redis", integration("s3")], indirect=True)
+@pytest.mark.parametrize(
+    "store", ["memory", "localfs", full("sqlite"), integration("redis"), integration("s3")], indirect=True
+)
 def test_held_and_parked_leases_are_renewed_without_the_gil(store, tmp_path):
     in_memory = store.pathlock.get("provider") == "memory"
     expire_s = EXPIRE_S if in_memory else LONG_EXPIRE_S
@@ -320,8 +338,11 @@ def test_many_leases_are_renewed(store):
 
 
 @SHARED_PROVIDERS
-@pytest.mark.parametrize("module", ["ours", integration("upstream")])
-@pytest.mark.parametrize("path", [D, f"{D}/f"], ids=["same", "below"])
+@pytest.mark.parametrize(
+    "path, module",
+    [(D, "ours"), integration(D, "upstream"), (f"{D}/f", "ours"), full(f"{D}/f", "upstream")],
+    ids=["same-ours", "same-upstream", "below-ours", "below-upstream"],
+)
 def test_suspended_holder_cannot_write_after_a_takeover(store, module, path):
     holder, other = (store.start(name, lock_expire_secs=LONG_EXPIRE_S) for name in ("ours", module))
     holder.ensure_parent_dirs(f"{D}/f")
@@ -361,6 +382,7 @@ def test_close_ends_renewal_and_exit_releases(store):
     assert not other.is_locked("/local/a/e", False)
 
 
+@pytest.mark.integration
 @pytest.mark.parametrize("store", ["sqlite"], indirect=True)
 def test_http_handle_outlives_a_call_that_is_longer_than_its_lease(store):
     database = store.mount[1]["db_path"]
@@ -381,8 +403,21 @@ def test_http_handle_outlives_a_call_that_is_longer_than_its_lease(store):
 # --- handoff ---
 
 
-@pytest.mark.parametrize("store", ["localfs", "redis", integration("s3")], indirect=True)
-@pytest.mark.parametrize("first, second", PAIRS)
+@pytest.mark.parametrize(
+    "first, second, store",
+    [
+        ("ours", "ours", "localfs"),
+        integration("ours", "ours", "redis"),
+        full("ours", "ours", "s3"),
+        integration("ours", "upstream", "localfs"),
+        integration("ours", "upstream", "redis"),
+        integration("ours", "upstream", "s3"),
+        integration("upstream", "ours", "localfs"),
+        integration("upstream", "ours", "redis"),
+        full("upstream", "ours", "s3"),
+    ],
+    indirect=["store"],
+)
 def test_lease_is_handed_to_another_process(store, first, second):
     sender, receiver, other = store.start(first), store.start(second), store.start()
     other.ensure_parent_dirs(f"{D}/f")
@@ -450,7 +485,7 @@ def test_handoff_survives_a_restart_and_can_be_repeated(store):
     assert not second.is_locked(D, False)
 
 
-@pytest.mark.parametrize("store", ["memory", "localfs", "redis"], indirect=True)
+@pytest.mark.parametrize("store", ["memory", "localfs", integration("redis")], indirect=True)
 def test_adoption_errors_are_those_that_openviking_handles(store):
     peer = store.start()
     lease = peer.acquire(f"{D}/f", "exact")

@@ -33,7 +33,7 @@ def doctor(*arguments) -> subprocess.CompletedProcess:
     return subprocess.run([BUILD / "ragfs", "doctor", *arguments], capture_output=True, text=True, check=False)
 
 
-@pytest.fixture(params=["postgresql", "pgbouncer", "mariadb"])
+@pytest.fixture(params=["postgresql", "pgbouncer", pytest.param("mariadb", marks=pytest.mark.full)])
 def database(request, tmp_path):
     if request.param != "pgbouncer":
         yield request.getfixturevalue(request.param)
@@ -43,7 +43,21 @@ def database(request, tmp_path):
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("step", ["rename", "sending", "receiving"])
+@pytest.mark.parametrize(
+    "database, step",
+    [
+        ("postgresql", "rename"),
+        pytest.param("postgresql", "sending", marks=pytest.mark.full),
+        ("postgresql", "receiving"),
+        ("pgbouncer", "rename"),
+        pytest.param("pgbouncer", "sending", marks=pytest.mark.full),
+        pytest.param("pgbouncer", "receiving", marks=pytest.mark.full),
+        pytest.param("mariadb", "rename", marks=pytest.mark.full),
+        pytest.param("mariadb", "sending", marks=pytest.mark.full),
+        pytest.param("mariadb", "receiving", marks=pytest.mark.full),
+    ],
+    indirect=["database"],
+)
 def test_writes_resume_after_a_client_stops(database, step):
     proxy = StallingProxy(database["port"])
     middle = b"MIDDLE".hex().encode() if database["backend"] == "mariadb" else b"MIDDLE"
