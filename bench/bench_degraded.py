@@ -8,22 +8,17 @@ import json
 import os
 import signal
 import statistics
-import sys
 import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
 
-ROOT = Path(__file__).resolve().parents[1]
-os.environ.setdefault("RAGFS_BUILD_DIR", "build/release")
-sys.path += [str(ROOT / "tests" / folder) for folder in ("", "multi_writer", "../tools/demo")]
-
-from delayed_s3 import BUCKET, CREDENTIALS, LATENCY_MS, DelayedBucket  # noqa: E402
-from demo_nodes import Files, Node  # noqa: E402
-from engine_servers import private_network  # noqa: E402
-from harness.cache_clusters import CLUSTERS, new_site  # noqa: E402
-from paired import print_table, progress  # noqa: E402
+from delayed_s3 import BUCKET, CREDENTIALS, LATENCY_MS, DelayedBucket
+from harness.cache_clusters import CLUSTERS, new_site
+from harness.demo_nodes import Files, Node
+from harness.engine_servers import private_network
+from paired import print_table, progress
 
 CASES = [f"{provider}_{fault}" for provider in CLUSTERS for fault in ("killed", "stopped", "late")]
 READS_PER_S, REWRITTEN_FILES, RETURN_S = 10, 12, 10

@@ -10,14 +10,10 @@ import subprocess
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[1]
-BUILD = ROOT / os.environ.get("RAGFS_BUILD_DIR", "build/release")
-sys.path[:0] = [str(BUILD / "python"), str(ROOT / "tests"), str(ROOT / "tests/python")]
-
-import oracle  # noqa: E402
-from loop_disk import LoopDisk  # noqa: E402
+from harness import stand_in
+from harness.loop_disk import LoopDisk
+from harness.support import BUILD
 
 MODES = ("none", "atomic", "sync")
 THREADS = 16
@@ -26,8 +22,7 @@ DATA = b"x" * 4096
 
 def measure(disk: LoopDisk, mode: str, files: int) -> dict:
     """Returns (microseconds, flushes) per file for each workload."""
-    import ragfs_python
-
+    ragfs_python = stand_in.load_module(BUILD / "python")
     root = disk.path / "tree"
     shutil.rmtree(root, ignore_errors=True)
     (root / "d").mkdir(parents=True)
@@ -60,7 +55,6 @@ def main() -> None:
     if sys.argv[1:] not in ([], ["--quick"]) or os.geteuid() != 0:
         sys.exit(f"{__doc__}\nIt needs root for loop devices.")
     rounds, files = (3, 256) if sys.argv[1:] else (7, 1024)
-    oracle.stand_in_for_openviking()
     report = {}
     for file_system in ("xfs", "ext4"):
         with LoopDisk(file_system) as disk:

@@ -14,15 +14,11 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-ROOT = Path(__file__).resolve().parents[1]
-os.environ.setdefault("RAGFS_BUILD_DIR", "build/release")
-sys.path[:0] = [str(ROOT / "tests" / folder) for folder in ("", "mirror", "multi_writer", "python")]
-
-import upstream  # noqa: E402
-from loop_disk import LoopDisk  # noqa: E402
-from mirrored import Directory, Process  # noqa: E402
-from support import wait_until  # noqa: E402
-from workers import OURS  # noqa: E402
+from harness import upstream
+from harness.loop_disk import LoopDisk
+from harness.mirrored import Directory, Process
+from harness.support import wait_until
+from harness.workers import OURS
 
 NAMES = [f"acme/f{number}" for number in range(50)]
 OLD, NEW = b"an old message\n" * 1000, b"a newer and longer message\n" * 4000

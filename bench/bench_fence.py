@@ -13,15 +13,10 @@ import sys
 import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[1]
-os.environ.setdefault("RAGFS_BUILD_DIR", "build/release")
-sys.path[:0] = [str(ROOT / "tests"), str(ROOT / "tests/http")]
-
-from loop_disk import LoopDisk  # noqa: E402
-from ragfs_server import Server  # noqa: E402
-from support import BUILD, run  # noqa: E402
+from harness.loop_disk import LoopDisk
+from harness.server import Server
+from harness.support import BUILD, run
 
 CLIENTS = 4
 FILES = 2000

@@ -5,40 +5,27 @@
 import argparse
 import contextlib
 import json
-import os
 import random
 import re
 import signal
 import statistics
-import sys
 import tempfile
 import threading
 import time
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[1]
-os.environ.setdefault("RAGFS_BUILD_DIR", "build/release")
-sys.path += [str(ROOT / "tests" / folder) for folder in ("", "python", "multi_writer", "upstream")]
-
-from database_servers import serve_postgresql  # noqa: E402
-from fleet_server import real_server  # noqa: E402
-from fleet_storage import (  # noqa: E402
-    LATENCY_S,
-    PREFIX,
-    UNDELAYED_CLIENT,
-    Bucket,
-    DelayedDatabase,
-    dollars_per_month,
-    key_at,
-)
-from hosts import Host  # noqa: E402
-from nodes import UNLOCKED, Node, wait_for  # noqa: E402
-from paired import in_parallel, progress, ticks  # noqa: E402
-from redis_server import RedisServer  # noqa: E402
-from report_sections import FLEET_ROWS  # noqa: E402
-from s3_servers import put  # noqa: E402
-from synthetic_s3 import GENERATED  # noqa: E402
-from workers import worker_env  # noqa: E402
+from fleet_server import real_server
+from fleet_storage import LATENCY_S, PREFIX, UNDELAYED_CLIENT, Bucket, DelayedDatabase, dollars_per_month, key_at
+from harness.database_servers import serve_postgresql
+from harness.hosts import Host
+from harness.nodes import UNLOCKED, Node, wait_for
+from harness.redis_server import RedisServer
+from harness.s3_servers import put
+from harness.support import ROOT
+from harness.synthetic_s3 import GENERATED
+from harness.workers import worker_env
+from paired import in_parallel, progress, ticks
+from report_sections import FLEET_ROWS
 
 READ_INTERVAL_S, WRITE_INTERVAL_S = 0.5, 1
 REWRITTEN_FILES, WRITTEN_NAME = 10, "written.md"

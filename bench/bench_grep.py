@@ -4,24 +4,18 @@
 
 import argparse
 import json
-import os
 import random
 import shutil
 import signal
-import sys
 import tempfile
 import urllib.request
 from collections.abc import Callable
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[1]
-os.environ.setdefault("RAGFS_BUILD_DIR", "build/release")
-sys.path += [str(ROOT / "tests"), str(ROOT / "tests" / "python")]
-
-import paired  # noqa: E402
-from delayed_s3 import BUCKET, CREDENTIALS, DelayedBucket  # noqa: E402
-from s3_servers import responds  # noqa: E402
-from support import BUILD, ServerProcess, reserved_port, run  # noqa: E402
+import paired
+from delayed_s3 import BUCKET, CREDENTIALS, DelayedBucket
+from harness.s3_servers import responds
+from harness.support import BUILD, ServerProcess, reserved_port, run
 
 PATTERNS = {"literal": "deadline", "regex": r"(timeout|refused)\s+\w+\s\d+", "chinese": "缓存一致性"}
 MATCHING_LINE = "The deadline caused a timeout after 30 s. 检查缓存一致性。\n"  # in one file of 100

@@ -13,11 +13,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[1]
-os.environ.setdefault("RAGFS_BUILD_DIR", "build/release")
-sys.path[:0] = [str(ROOT / "tests"), str(ROOT / "tests/http")]
-
-from ragfs_server import Server  # noqa: E402
+from harness.server import Server
 
 MIB = 1 << 20
 CACHE_MIB = 16  # small, so that unused capacity cannot hide other memory

@@ -19,13 +19,10 @@ import time
 from pathlib import Path
 from types import SimpleNamespace
 
-ROOT = Path(__file__).resolve().parents[1]
-os.environ.setdefault("RAGFS_BUILD_DIR", "build/release")
-sys.path[:0] = [str(ROOT / "tests" / folder) for folder in ("", "mirror", "multi_writer", "python")]
-
-from delayed_s3 import BUCKET, LATENCY_MS, DelayedBucket  # noqa: E402
-from mirrored import Directory, Process  # noqa: E402
-from s3_servers import KEY, SECRET  # noqa: E402
+from delayed_s3 import BUCKET, LATENCY_MS, DelayedBucket
+from harness.mirrored import Directory, Process
+from harness.s3_servers import KEY, SECRET
+from harness.support import ROOT
 
 WRITES_PER_SECOND = 20
 FILES_PER_DIRECTORY = 5

@@ -9,21 +9,16 @@ import os
 import random
 import signal
 import statistics
-import sys
 import tempfile
 import time
 from collections import defaultdict
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[1]
-os.environ.setdefault("RAGFS_BUILD_DIR", "build/release")
-sys.path += [str(ROOT / "tests"), str(ROOT / "tests" / "fuse")]
-
-import paired  # noqa: E402
-from delayed_s3 import BUCKET, CREDENTIALS, LATENCY_MS, DelayedBucket  # noqa: E402
-from fuse_mount import detach, mounts_at  # noqa: E402
-from support import BUILD, ServerProcess, installed_tool, run  # noqa: E402
+import paired
+from delayed_s3 import BUCKET, CREDENTIALS, LATENCY_MS, DelayedBucket
+from harness.fuse_mount import detach, mounts_at
+from harness.support import BUILD, ServerProcess, installed_tool, run
 
 RCLONE = "rclone/bin/rclone"
 FILES_PER_DIRECTORY = 20

@@ -17,25 +17,21 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[1]
-os.environ.setdefault("RAGFS_BUILD_DIR", "build/release")
-os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
-sys.path[:0] = [str(ROOT / "tests" / folder) for folder in ("", "python", "multi_writer")]
+from harness import history, upstream
+from harness.hosts import Host, Link
+from harness.nodes import UNLOCKED, Node, Run, local_tree, new_s3_tree
+from harness.redis_server import RedisServer
+from harness.s3_servers import minio_process
+from harness.support import reserved_port
 
-import history  # noqa: E402
-import upstream  # noqa: E402
-from hosts import Host, Link  # noqa: E402
-from nodes import UNLOCKED, Node, Run, local_tree, new_s3_tree  # noqa: E402
-from redis_server import RedisServer  # noqa: E402
-from s3_servers import minio_process  # noqa: E402
-from support import reserved_port  # noqa: E402
+os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
 
 S3_DELAY_S = 0.015
 NODES = 3
 
 
 def timed(node: Node, function: str, *arguments):
-    return node.call("run", "timed_calls", function, *arguments)
+    return node.call("run", "harness.timed_calls", function, *arguments)
 
 
 def on_each(nodes: list[Node], function: str, *arguments) -> list:

@@ -4,23 +4,17 @@
 
 import argparse
 import json
-import os
 import random
 import signal
 import statistics
-import sys
 import tempfile
 import time
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[1]
-os.environ.setdefault("RAGFS_BUILD_DIR", "build/release")
-sys.path += [str(ROOT / "tests" / folder) for folder in ("", "python", "upstream")]
-
-from delayed_s3 import LATENCY_MS  # noqa: E402
-from openviking_rows import ROWS, WARM_TREE, Row, create_sessions  # noqa: E402
-from openviking_servers import VARIANTS, BenchServer, Servers  # noqa: E402
-from paired import MIN_PLOTTED_ROUNDS, Samples, in_parallel, measure, print_table, progress, take_turn  # noqa: E402
+from delayed_s3 import LATENCY_MS
+from openviking_rows import ROWS, WARM_TREE, Row, create_sessions
+from openviking_servers import VARIANTS, BenchServer, Servers
+from paired import MIN_PLOTTED_ROUNDS, Samples, in_parallel, measure, print_table, progress, take_turn
 
 # paired.py explains rows, rounds and the control. VARIANTS describes the servers; "floor" has no storage latency.
 # Each ratio is the time of the first server divided by the time of the second in the same round.

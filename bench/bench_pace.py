@@ -5,24 +5,18 @@
 import argparse
 import contextlib
 import json
-import os
 import random
 import signal
 import statistics
-import sys
 import tempfile
 import time
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[1]
-os.environ.setdefault("RAGFS_BUILD_DIR", "build/release")
-sys.path += [str(ROOT / "tests" / folder) for folder in ("", "python", "multi_writer")]
-
-import engine_servers  # noqa: E402
-from delayed_s3 import LATENCY_MS, DelayedBucket  # noqa: E402
-from pace_hosts import LISTING_PAGE_MS, PREFIX, FileServer, create_tree  # noqa: E402
-from paired import in_parallel, print_table, progress, ticks  # noqa: E402
-from redis_server import RedisServer  # noqa: E402
+from delayed_s3 import LATENCY_MS, DelayedBucket
+from harness import engine_servers
+from harness.redis_server import RedisServer
+from pace_hosts import LISTING_PAGE_MS, PREFIX, FileServer, create_tree
+from paired import in_parallel, print_table, progress, ticks
 
 READ_INTERVAL_S, WRITE_INTERVAL_S = 0.5, 1
 SETTLING_S, STEADY_S, AFTER_START_S = 60, 300, 120

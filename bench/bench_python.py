@@ -14,14 +14,10 @@ import time
 from collections import Counter
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[1]
-TESTS = ROOT / "tests" / "python"
-os.environ.setdefault("RAGFS_BUILD_DIR", "build/release")
-sys.path[:0] = [str(TESTS), str(TESTS.parent)]
-import upstream  # noqa: E402
-import write_syscalls  # noqa: E402
-from redis_server import RedisServer  # noqa: E402
-from workers import OURS  # noqa: E402
+from harness import stand_in, upstream, write_syscalls
+from harness.redis_server import RedisServer
+from harness.support import TESTS
+from harness.workers import OURS
 
 NO_SYNC = "python:\n  durability: none\n"  # upstream does not sync either
 PYTHON = "/usr/bin/python3"
@@ -43,9 +39,7 @@ def make_tree(root: Path, source: str | None) -> None:
 
 def measure(root: str, rounds: int) -> dict:
     """Runs in a child process with one module. Returns the median latency of each call in microseconds."""
-    import oracle
-
-    oracle.stand_in_for_openviking()
+    stand_in.install()
     import ragfs_python
 
     config = {"service_name": "bench"}

@@ -11,19 +11,14 @@ import random
 import re
 import signal
 import statistics
-import sys
 import tempfile
 import time
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[1]
-os.environ.setdefault("RAGFS_BUILD_DIR", "build/release")
-sys.path += [str(ROOT / "tests"), str(ROOT / "tests" / "python")]
-
-import paired  # noqa: E402
-from delayed_s3 import BUCKET, CREDENTIALS, LATENCY_MS, DelayedBucket, rclone_command  # noqa: E402
-from s3_servers import responds  # noqa: E402
-from support import BUILD, ServerProcess, reserved_port, run  # noqa: E402
+import paired
+from delayed_s3 import BUCKET, CREDENTIALS, LATENCY_MS, DelayedBucket, rclone_command
+from harness.s3_servers import responds
+from harness.support import BUILD, ServerProcess, reserved_port, run
 
 FILES = {**{f"f{number:02}.md": random.randbytes(4096) for number in range(20)}, "large.bin": random.randbytes(8 << 20)}
 CLIENTS = 16

@@ -5,26 +5,20 @@
 import argparse
 import contextlib
 import json
-import os
 import signal
 import statistics
-import sys
 import tempfile
 import time
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[1]
-os.environ.setdefault("RAGFS_BUILD_DIR", "build/release")
-sys.path += [str(ROOT / "tests" / folder) for folder in ("", "python", "upstream")]
-
-from bench_openviking import print_trace  # noqa: E402
-from delayed_s3 import KEY, SECRET, DelayedBucket, Request  # noqa: E402
-from fake_models import FakeModels  # noqa: E402
-from openviking_environment import Environment  # noqa: E402
-from openviking_rows import RESOURCES, add_message, create_session, import_files, page  # noqa: E402
-from openviking_server import s3_storage  # noqa: E402
-from openviking_servers import RESOURCES_PATH, BenchServer  # noqa: E402
-from paired import in_parallel, print_table, progress  # noqa: E402
+from bench_openviking import print_trace
+from delayed_s3 import KEY, SECRET, DelayedBucket, Request
+from harness.fake_models import FakeModels
+from harness.openviking_environment import Environment
+from harness.openviking_server import s3_storage
+from openviking_rows import RESOURCES, add_message, create_session, import_files, page
+from openviking_servers import RESOURCES_PATH, BenchServer
+from paired import in_parallel, print_table, progress
 
 LATENCY_MS = 40  # long enough that requests which are sent together also overlap on a busy machine
 FILES_PER_DIRECTORY = 25

@@ -4,29 +4,23 @@
 
 import argparse
 import json
-import os
 import signal
 import statistics
-import sys
 import tempfile
 import time
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[1]
-os.environ.setdefault("RAGFS_BUILD_DIR", "build/release")
-sys.path += [str(ROOT / "tests" / folder) for folder in ("", "python", "multi_writer", "upstream", "../tools/demo")]
-
-from delayed_s3 import BUCKET, CREDENTIALS, KEY, LATENCY_MS, SECRET, DelayedBucket  # noqa: E402
-from demo_engines import ENGINES, MooncakeMaster, Redis, installed_package  # noqa: E402
-from demo_nodes import Node, Site  # noqa: E402
-from engine_servers import private_network  # noqa: E402
-from fake_models import FakeModels  # noqa: E402
-from harness.cache_clusters import new_site  # noqa: E402
-from hosts import Host  # noqa: E402
-from openviking_environment import Environment  # noqa: E402
-from openviking_rows import RESOURCES, page  # noqa: E402
-from openviking_server import Server, s3_storage  # noqa: E402
-from paired import in_parallel, print_table, progress  # noqa: E402
+from delayed_s3 import BUCKET, CREDENTIALS, KEY, LATENCY_MS, SECRET, DelayedBucket
+from harness.cache_clusters import new_site
+from harness.demo_engines import ENGINES, MooncakeMaster, Redis, installed_package
+from harness.demo_nodes import Node, Site
+from harness.engine_servers import private_network
+from harness.fake_models import FakeModels
+from harness.hosts import Host
+from harness.openviking_environment import Environment
+from harness.openviking_server import Server, s3_storage
+from openviking_rows import RESOURCES, page
+from paired import in_parallel, print_table, progress
 
 PAGES = {f"d{directory:02}/p{number}.md": page(directory, number) for directory in range(20) for number in range(10)}
 SSD_FILES, SSD_FILE_BYTES, SSD_READ_INTERVAL_S = 600, 64 << 10, 0.2

@@ -7,15 +7,11 @@ import os
 import sys
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[1]
-os.environ.setdefault("RAGFS_BUILD_DIR", "build/release")
-sys.path[:0] = [str(ROOT / "tests"), str(ROOT / "tests/python")]
-
-import upstream  # noqa: E402
-from harness.module_process import ModuleProcess  # noqa: E402
-from harness.volumes import mounted_volume, run_in_guest  # noqa: E402
-from paired import measure, print_table  # noqa: E402
-from support import BUILD  # noqa: E402
+from harness import upstream
+from harness.module_process import ModuleProcess
+from harness.support import BUILD
+from harness.volumes import mounted_volume, run_in_guest
+from paired import measure, print_table
 
 FILES = 20  # in each round
 DATA = b"x" * 4096

@@ -11,8 +11,8 @@ import urllib.parse
 from dataclasses import dataclass
 from pathlib import Path
 
-from s3_servers import KEY, SECRET, minio_process
-from support import BUILD, reserved_port, run
+from harness.s3_servers import KEY, SECRET, minio_process
+from harness.support import BUILD, reserved_port, run
 
 LATENCY_MS = 15
 BUCKET = "tree"

@@ -7,13 +7,13 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from fake_models import FakeModels
 from fleet_storage import NAMES, PREFIX, SLOW_S, Bucket, dollars_per_month, key_at, usual_delay_s
-from openviking_environment import Environment
+from harness.fake_models import FakeModels
+from harness.openviking_environment import Environment
+from harness.openviking_server import Server, s3_storage
+from harness.synthetic_s3 import GENERATED, Request
 from openviking_rows import add_message, create_session, import_files
-from openviking_server import Server, s3_storage
 from paired import in_parallel, ticks
-from synthetic_s3 import GENERATED, Request
 
 READ_INTERVAL_S, MESSAGE_INTERVAL_S = 0.5, 5
 HOLD_S = 1.5

@@ -5,7 +5,7 @@ import contextlib
 import random
 import time
 
-from synthetic_s3 import PAGE_KEYS, LoopbackServer, Request, SyntheticS3
+from harness.synthetic_s3 import PAGE_KEYS, LoopbackServer, Request, SyntheticS3
 
 PREFIX = "openviking"
 NAMES = (".abstract.md", ".overview.md", "p0.md", "p1.md")

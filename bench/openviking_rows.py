@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from openviking_server import Api
+from harness.openviking_server import Api
 from paired import in_parallel
 
 RESOURCES = "viking://resources"

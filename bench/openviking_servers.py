@@ -8,12 +8,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from delayed_s3 import KEY, SECRET, DelayedBucket
-from fake_models import FakeModels
-from openviking_environment import Environment
+from harness.fake_models import FakeModels
+from harness.openviking_environment import Environment
+from harness.openviking_server import Server, poll, s3_storage
+from harness.redis_server import RedisServer
 from openviking_rows import write_tree
-from openviking_server import Server, poll, s3_storage
 from paired import in_parallel
-from redis_server import RedisServer
 
 RESOURCES_PATH = "default/resources"  # of viking://resources, relative to the mount
 LOCAL_RESOURCES = f"workspace/viking/{RESOURCES_PATH}"  # relative to a server's folder

@@ -9,10 +9,10 @@ import time
 from pathlib import Path
 
 from delayed_s3 import BUCKET, CREDENTIALS, LATENCY_MS, DelayedBucket, rclone_command
-from hosts import Host
+from harness.hosts import Host
+from harness.s3_servers import responds
+from harness.support import BUILD, ServerProcess, reserved_port
 from paired import in_parallel
-from s3_servers import responds
-from support import BUILD, ServerProcess, reserved_port
 
 PREFIX = "served"
 NAMES = [".abstract.md", ".overview.md", "p0.md", "p1.md", "p2.md"]

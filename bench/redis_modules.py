@@ -13,10 +13,8 @@ import tempfile
 import time
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[1]
-TESTS = ROOT / "tests" / "python"
-sys.path[:0] = [str(TESTS), str(TESTS.parent)]
-import upstream  # noqa: E402
+from harness import stand_in, upstream
+from harness.support import ROOT, TESTS
 
 PYTHON = "/usr/bin/python3"
 FILES = 500
@@ -26,9 +24,7 @@ NS_PER_US = 1000
 
 def measure(port: str, root: str) -> float:
     """Runs in a child process that loads one module. Returns the median latency of a cache hit in microseconds."""
-    import oracle
-
-    oracle.stand_in_for_openviking()
+    stand_in.install()
     import ragfs_python
 
     redis = {"endpoints": [f"redis://127.0.0.1:{port}"]}

@@ -168,7 +168,7 @@ def build_release(tests: list[dict]) -> None:
         python = wheel_test["command"][0]
         # Both steps take minutes on one core. If the installation fails, the first test repeats it and reports why.
         with subprocess.Popen(
-            [python, "tests/upstream/openviking_environment.py"],
+            [python, "tests/harness/openviking_environment.py"],
             stdout=sys.stderr,
             env=os.environ | {"PYTHONPATH": "tests"},
         ):

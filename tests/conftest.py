@@ -6,9 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from database_servers import mariadb, mariadb_with_tls, postgresql  # noqa: F401 (fixtures)
-from redis_server import RedisServer
-from s3_servers import minio, moto  # noqa: F401 (fixtures)
+from harness.database_servers import mariadb, mariadb_with_tls, postgresql  # noqa: F401 (fixtures)
+from harness.redis_server import RedisServer
+from harness.s3_servers import minio, minio_for_upstream, moto, s3_root  # noqa: F401 (fixtures)
+from harness.s3_stores import seaweedfs  # noqa: F401 (a fixture)
 
 # A plain ./test does not install these servers, but a developer's machine may have them.
 INTEGRATION_FIXTURES = {"mariadb", "mariadb_with_tls", "minio", "moto", "postgresql"}

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from support import BUILD, ROOT
+from harness.support import BUILD, ROOT
 
 sys.path.append(str(ROOT / "scripts"))
 import run_ctest

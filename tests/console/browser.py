@@ -6,7 +6,7 @@ import shutil
 import tempfile
 from pathlib import Path
 
-from support import reserved_port, wait_until
+from harness.support import reserved_port, wait_until
 
 TIMEOUT_S = 120
 FLAGS = (

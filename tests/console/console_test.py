@@ -10,8 +10,8 @@ from urllib.parse import quote
 import pytest
 
 from browser import DOWN, ENTER, HOME, LEFT, RIGHT, TAB, chromium
-from ragfs_server import Server
-from support import wait_for_file_events
+from harness.server import Server
+from harness.support import wait_for_file_events
 
 pytestmark = pytest.mark.integration
 

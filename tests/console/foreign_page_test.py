@@ -7,7 +7,7 @@ import threading
 import pytest
 
 from browser import chromium
-from ragfs_server import Server
+from harness.server import Server
 
 pytestmark = pytest.mark.integration
 

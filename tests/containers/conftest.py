@@ -4,8 +4,8 @@ import os
 
 import pytest
 
+from harness.support import ROOT, build_lock, run
 from podman_engine import Podman
-from support import ROOT, build_lock, run
 
 
 @pytest.fixture

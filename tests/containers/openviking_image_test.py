@@ -10,14 +10,14 @@ from pathlib import Path
 
 import pytest
 
-from chat import Chat
-from debian_system import APT, Debian
-from fake_models import FakeModels
-from openviking_environment import REQUIREMENTS, VERSION, loaded_modules
-from openviking_server import TIMEOUT_S, Api, poll
+from harness.chat import Chat
+from harness.debian_system import APT, Debian
+from harness.fake_models import FakeModels
+from harness.openviking_environment import REQUIREMENTS, VERSION, loaded_modules
+from harness.openviking_server import TIMEOUT_S, Api, poll
+from harness.s3_servers import KEY, SECRET, minio_process, responds
+from harness.support import ROOT, build_package, installed_tool, run
 from podman_engine import DEBIAN_IMAGE, documented_command, private_network
-from s3_servers import KEY, SECRET, minio_process, responds
-from support import ROOT, build_package, installed_tool, run
 
 pytestmark = [pytest.mark.full, pytest.mark.serial]
 

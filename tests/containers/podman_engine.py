@@ -10,8 +10,8 @@ import tempfile
 import threading
 from pathlib import Path
 
-from debian_system import Debian
-from support import ROOT, ServerProcess, installed_tool, run
+from harness.debian_system import Debian
+from harness.support import ROOT, ServerProcess, installed_tool, run
 
 CLONE_NEWNET = 0x40000000
 DEBIAN_IMAGE = "docker.io/library/debian:bookworm-slim"

@@ -8,10 +8,10 @@ import signal
 
 import pytest
 
+from harness.roots import make_tree, read_tree
+from harness.s3_servers import responds
+from harness.support import ROOT, build_package, installed_tool, run, wait_until
 from podman_engine import DEBIAN_IMAGE, documented_command, private_network
-from roots import make_tree, read_tree
-from s3_servers import responds
-from support import ROOT, build_package, installed_tool, run, wait_until
 
 pytestmark = pytest.mark.serial
 

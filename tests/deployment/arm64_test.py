@@ -8,7 +8,7 @@ import re
 
 import pytest
 
-from support import ROOT, run
+from harness.support import ROOT, run
 
 pytestmark = pytest.mark.full
 

@@ -12,10 +12,11 @@ from pathlib import Path
 
 import pytest
 
-from deployed import errors, ragfs, server, succeeds
-from git_checks import MAIN, scenario
-from s3_deployed import MEMORY_LOCKS, cli, endpoint, module_calls, objects_below, send, session, use_keys
-from support import installed_tool, run, wait_until
+from harness.deployed import errors, ragfs, server, succeeds
+from harness.git_checks import MAIN, scenario
+from harness.s3_deployed import MEMORY_LOCKS, cli, module_calls, objects_below, send, session, use_keys
+from harness.s3_proxy import endpoint
+from harness.support import installed_tool, run, wait_until
 
 pytestmark = pytest.mark.integration
 

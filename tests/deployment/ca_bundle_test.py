@@ -4,9 +4,10 @@ import os
 
 import pytest
 
-from roots import make_tree, ragfs
-from s3_deployed import DENIED, cli, endpoint, use_keys
-from support import reserved_port, run
+from harness.roots import make_tree, ragfs
+from harness.s3_deployed import cli, use_keys
+from harness.s3_proxy import DENIED, endpoint
+from harness.support import reserved_port, run
 
 pytestmark = [pytest.mark.integration, pytest.mark.skipif(os.getuid() != 0, reason="requires root")]
 

@@ -8,8 +8,8 @@ import struct
 
 import pytest
 
-import sandbox
-from deployed import (
+from harness import sandbox
+from harness.deployed import (
     GUARD_FILE,
     PERMISSION_DENIED,
     errors,
@@ -21,7 +21,7 @@ from deployed import (
     succeeds,
     write_files,
 )
-from support import run
+from harness.support import run
 
 pytestmark = pytest.mark.integration
 

@@ -8,9 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from ragfs_server import Server
-from s3_deployed import endpoint, put_objects, send, use_keys
-from support import wait_until
+from harness.s3_deployed import put_objects, send, use_keys
+from harness.s3_proxy import endpoint
+from harness.server import Server
+from harness.support import wait_until
 
 # 12 on two cores. The server has an event loop for each core, up to 8.
 MAX_IDLE_THREADS = 10 + min(os.cpu_count(), 8)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from support import BUILD, run
+from harness.support import BUILD, run
 
 
 @pytest.mark.integration

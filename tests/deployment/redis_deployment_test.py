@@ -8,8 +8,8 @@ import subprocess
 
 import pytest
 
-from deployed import config_file, errors, python_calls, server, succeeds, write_files
-from support import ROOT, reserved_port, wait_for_file_events, wait_until
+from harness.deployed import config_file, errors, python_calls, server, succeeds, write_files
+from harness.support import ROOT, reserved_port, wait_for_file_events, wait_until
 
 pytestmark = pytest.mark.integration
 

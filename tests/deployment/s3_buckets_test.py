@@ -7,12 +7,12 @@ import time
 
 import pytest
 
-from deployed import PERMISSION_DENIED, errors, ragfs, read_files, succeeds
-from ragfs_server import Server
-from s3_deployed import DENIED, Request, cli, endpoint, module_calls, objects_below, put_objects, send, use_keys
-from s3_stores_test import below, seaweedfs, without  # noqa: F401 (seaweedfs is a fixture)
-from s3_servers import KMS_KEY
-from support import FULL
+from harness.deployed import PERMISSION_DENIED, errors, ragfs, read_files, succeeds
+from harness.s3_deployed import below, cli, module_calls, objects_below, put_objects, send, use_keys, without
+from harness.s3_proxy import DENIED, Request, endpoint
+from harness.s3_servers import KMS_KEY
+from harness.server import Server
+from harness.support import FULL
 
 pytestmark = pytest.mark.integration
 

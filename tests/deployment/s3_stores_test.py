@@ -1,6 +1,5 @@
 """s3fs at stores that lack optional features, behind proxies, with few permissions, and after interruptions."""
 
-import contextlib
 import json
 import re
 import subprocess
@@ -9,24 +8,23 @@ from pathlib import Path
 
 import pytest
 
-from deployed import PERMISSION_DENIED, errors, ragfs, server, succeeds
-from git_checks import MAIN, scenario
-from s3_deployed import (
-    DENIED,
+from harness.deployed import PERMISSION_DENIED, errors, ragfs, server, succeeds
+from harness.git_checks import MAIN, scenario
+from harness.s3_deployed import (
     MEMORY_LOCKS,
-    NOT_IMPLEMENTED,
-    Request,
+    allow,
+    below,
     cli,
-    endpoint,
     module_calls,
     objects_below,
     put_objects,
     send,
     session,
     use_keys,
+    without,
 )
-from s3_servers import KEY, SECRET
-from support import installed_tool, reserved_port, wait_until
+from harness.s3_proxy import DENIED, NOT_IMPLEMENTED, endpoint
+from harness.support import reserved_port, wait_until
 
 pytestmark = pytest.mark.integration
 
@@ -36,22 +34,6 @@ TREE = {"a.md": "a", "d/b.md": "bb", "d/e/c.md": "ccc", "empty": ""}
 @pytest.fixture(autouse=True)
 def root_key(monkeypatch):
     use_keys(monkeypatch)
-
-
-def below(directory: str, files: dict = TREE) -> dict:
-    return {f"{directory}/{name}": text for name, text in files.items()}
-
-
-def without(store: str, headers: tuple, ignore: bool):
-    """Returns a proxy's handler for a store that rejects or ignores the given request headers."""
-
-    def respond(request):
-        if any(name in request.headers for name in headers) and not ignore:
-            return NOT_IMPLEMENTED
-        request.headers = {name: value for name, value in request.headers.items() if name not in headers}
-        return send(store, request)
-
-    return respond
 
 
 def test_stores_without_conditional_writes(minio, tmp_path):
@@ -107,7 +89,7 @@ def test_stores_without_other_optional_features(minio, tmp_path):
 
     large = "x" * (5 << 20) + "end"
     for prefix, ignore in (("rejects", False), ("ignores", True)):
-        put_objects(minio, below(f"{prefix}/from"))
+        put_objects(minio, below(f"{prefix}/from", TREE))
         with endpoint(lambda request, ignore=ignore: minimal(request, ignore)) as url:
             options = cli(tmp_path, url, prefix, part_bytes="5MiB")
             assert sorted(succeeds(*options, "ls", "/local/from").replace("/", "").split()) == ["a.md", "d", "empty"]
@@ -179,17 +161,8 @@ def test_proxies(minio, tmp_path):
         assert ragfs(*options, "rm", "/local/kept").returncode != 0
 
 
-def allow(actions: str, resource: str, **condition) -> dict:
-    return {
-        "Effect": "Allow",
-        "Action": [f"s3:{action}" for action in actions.split()],
-        "Resource": [f"arn:aws:s3:::{resource}"],
-        **({"Condition": condition} if condition else {}),
-    }
-
-
 def test_operations_need_only_their_own_permissions(minio, tmp_path, monkeypatch):
-    put_objects(minio, {**below("p/team"), "p/other/secret": "s"})
+    put_objects(minio, {**below("p/team", TREE), "p/other/secret": "s"})
     options = cli(tmp_path, minio, "p")
     listing = allow("ListBucket", "tree", StringLike={"s3:prefix": ["p/team/*"]})
 
@@ -223,7 +196,7 @@ def test_operations_need_only_their_own_permissions(minio, tmp_path, monkeypatch
         ["cp -r ~/d ~/copy", "mv ~/copy ~/moved", "rm -r ~/moved"],
         ["cat /local/other/secret", "mv ~/d /local/out"],
     )
-    assert objects_below(minio, "p/") == {**below("team"), "other/secret": "s"}
+    assert objects_below(minio, "p/") == {**below("team", TREE), "other/secret": "s"}
     assert not errors(module_calls(minio, "p/team", [["write", "/local/d/f", "x"], ["mv", "/local/d", "/local/e"]])[0])
 
     # Unlike MinIO, AWS denies access to a missing key if the permission to list has a condition.
@@ -255,7 +228,7 @@ def test_a_move_does_not_treat_an_unreadable_target_as_absent(minio, tmp_path):
 
 
 def test_expired_credentials_do_not_make_a_directory_missing(minio, tmp_path):
-    put_objects(minio, below("p"))
+    put_objects(minio, below("p", TREE))
     expired = (400, {}, b"<Error><Code>ExpiredToken</Code></Error>")
     with endpoint(lambda request: expired if request.query.get("prefix") == "p/d/" else send(minio, request)) as url:
         results, _ = module_calls(url, "p", [["read", "/local/d"]], MEMORY_LOCKS)
@@ -263,7 +236,7 @@ def test_expired_credentials_do_not_make_a_directory_missing(minio, tmp_path):
 
 
 def test_a_move_with_a_bad_copy_keeps_the_source(minio, tmp_path):
-    put_objects(minio, below("p/from"))
+    put_objects(minio, below("p/from", TREE))
 
     def store(request):
         response = send(minio, request)
@@ -277,7 +250,7 @@ def test_a_move_with_a_bad_copy_keeps_the_source(minio, tmp_path):
 
 
 def test_a_partial_target_is_not_a_finished_move(minio, tmp_path):
-    put_objects(minio, below("p/from"))
+    put_objects(minio, below("p/from", TREE))
 
     def store(request):  # denies one copy, and the rollback
         is_denied = request.path.endswith("/to/d/b.md") or request.method == "DELETE"
@@ -311,18 +284,18 @@ def test_repeating_an_interrupted_operation_finishes_it(minio, tmp_path):
     store = FailingStore(minio)
     with endpoint(store) as url:
         options = cli(tmp_path, url, "cli")
-        put_objects(minio, below("cli/from"))
+        put_objects(minio, below("cli/from", TREE))
         for command, again, matches, expected in (
-            ("mv from to", "", is_batch_delete, below("to")),
+            ("mv from to", "", is_batch_delete, below("to", TREE)),
             ("mv to/a.md to/z.md", "", lambda request: request.method == "DELETE", None),
-            ("mv to/z.md to/a.md", "", lambda request: request.method == "PUT", below("to")),
+            ("mv to/z.md to/a.md", "", lambda request: request.method == "PUT", below("to", TREE)),
             (
                 "cp -r to copy",
                 "-T",
                 lambda request: "/to/d/b.md" in request.headers.get("x-amz-copy-source", ""),
-                {**below("to"), **below("copy"), "copy/": ""},
+                {**below("to", TREE), **below("copy", TREE), "copy/": ""},
             ),
-            ("rm -r copy", "", lambda request: b"copy/</Key>" in request.body, below("to")),
+            ("rm -r copy", "", lambda request: b"copy/</Key>" in request.body, below("to", TREE)),
         ):
             verb, *words = command.split()
             arguments = [verb, *(word if word == "-r" else f"/local/{word}" for word in words)]
@@ -333,8 +306,11 @@ def test_repeating_an_interrupted_operation_finishes_it(minio, tmp_path):
             assert expected is None or objects_below(minio, "cli/") == expected, command
 
         for prefix, config in (("files", None), ("memory", MEMORY_LOCKS)):
-            put_objects(minio, below(f"{prefix}/from"))
-            for call, expected in ((["mv", "/local/from", "/local/to"], below("to")), (["rm", "/local/to", True], {})):
+            put_objects(minio, below(f"{prefix}/from", TREE))
+            for call, expected in (
+                (["mv", "/local/from", "/local/to"], below("to", TREE)),
+                (["rm", "/local/to", True], {}),
+            ):
                 store.matches = is_batch_delete
                 results, _ = module_calls(url, prefix, [call, call], config)
                 assert errors(results) == [results[1]], results
@@ -358,13 +334,13 @@ def test_only_the_same_move_is_resumed(minio, tmp_path):
             assert served.request("DELETE", f"/api/v1/files?path=/s3/{path}&recursive=true")[0] == 200
 
         def interrupt(name: str) -> None:
-            put_objects(minio, below(f"{name}/from"))
+            put_objects(minio, below(f"{name}/from", TREE))
             store.matches = is_batch_delete
             message = move(f"{name}/from", f"{name}/to")
             assert "permission denied" in message and "repeat the move" in message, message
 
         interrupt("a")
-        put_objects(minio, below("a/twin"))
+        put_objects(minio, below("a/twin", TREE))
         assert "not empty" in move("a/twin", "a/to") and "not empty" in move("a/from", "a/twin")
         put_objects(minio, {"a/to/a.md": "A", "a/to/theirs": "t", "a/from/added": "n"})
         assert "a/from/a.md differs from a/to/a.md" in move("a/from", "a/to")
@@ -377,53 +353,6 @@ def test_only_the_same_move_is_resumed(minio, tmp_path):
             remove(f"{name}/{replaced}")
             put_objects(minio, {f"{name}/{replaced}/unrelated": "u"})
             assert "not empty" in move(f"{name}/from", f"{name}/to")
-
-
-@pytest.fixture
-def seaweedfs(tmp_path):
-    """The endpoint of a SeaweedFS server with the bucket "tree"."""
-    with contextlib.ExitStack() as stack:
-        ports = {
-            name: stack.enter_context(reserved_port())
-            for service in ("master", "volume", "filer", "s3")
-            for name in (f"{service}.port", f"{service}.port.grpc")
-        }
-        process = stack.enter_context(
-            subprocess.Popen(
-                [
-                    installed_tool("servers/bin/weed"),
-                    "server",
-                    f"-dir={tmp_path}",
-                    "-ip=127.0.0.1",
-                    "-ip.bind=127.0.0.1",
-                    "-master.peers=none",
-                    "-master.telemetry=false",
-                    "-master.volumeSizeLimitMB=64",
-                    "-s3",
-                    "-s3.port.iceberg=0",
-                    *(f"-{name}={port}" for name, port in ports.items()),
-                ],
-                env={
-                    "HOME": tmp_path,
-                    "AWS_ACCESS_KEY_ID": KEY,
-                    "AWS_SECRET_ACCESS_KEY": SECRET,
-                    "WEED_MASTER_VOLUME_GROWTH_COPY_1": "1",
-                },
-            )
-        )
-        for name, port in ports.items():  # SeaweedFS ignores TMPDIR for its sockets
-            socket = Path(f"/tmp/seaweedfs-{name.replace('.port', '').replace('.', '-')}-{port}.sock")
-            stack.callback(socket.unlink, missing_ok=True)
-        stack.callback(process.kill)
-        url = f"http://127.0.0.1:{ports['s3.port']}"
-
-        def create_bucket() -> bool:
-            with contextlib.suppress(OSError):
-                return send(url, Request("PUT", "/tree", {}, {}))[0] == 200
-            return False
-
-        assert wait_until(create_bucket), "SeaweedFS did not start"
-        yield url
 
 
 def check_file_cannot_replace_leftover_directory(store: str, tmp_path: Path) -> None:

@@ -8,10 +8,10 @@ import subprocess
 
 import pytest
 
-from database_servers import database_server, pgbouncer, psql, psql_command
-from deployed import PERMISSION_DENIED, config_file, errors, python_calls, ragfs, server, succeeds
+from harness.database_servers import database_server, pgbouncer, psql, psql_command
+from harness.deployed import PERMISSION_DENIED, config_file, errors, python_calls, ragfs, server, succeeds
+from harness.support import reserved_port, run
 from mariadb_proxy import ResettingProxy
-from support import reserved_port, run
 
 pytestmark = pytest.mark.integration
 

@@ -5,9 +5,19 @@ import os
 
 import pytest
 
-import sandbox
-from deployed import config_file, errors, give_to_nobody, python_calls, ragfs, read_files, server, succeeds, write_files
-from support import BUILD, run
+from harness import sandbox
+from harness.deployed import (
+    config_file,
+    errors,
+    give_to_nobody,
+    python_calls,
+    ragfs,
+    read_files,
+    server,
+    succeeds,
+    write_files,
+)
+from harness.support import BUILD, run
 
 pytestmark = pytest.mark.integration
 

@@ -5,7 +5,7 @@ import os
 
 import pytest
 
-from deployed import (
+from harness.deployed import (
     PERMISSION_DENIED,
     config_file,
     errors,

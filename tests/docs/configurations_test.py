@@ -8,8 +8,8 @@ import re
 import subprocess
 from pathlib import Path
 
+from harness.support import BUILD, ROOT, run
 from pages import blocks
-from support import BUILD, ROOT, run
 
 OTHER_FILE = re.compile(r"# *(?!ragfs)[\w./-]*(?<!ragfs)\.ya?ml\b")
 OTHER_PROGRAMS = ("alerts", "compose", "demo", "prometheus")  # prefixes of YAML files that are not ours

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from openviking_environment import Environment
+from harness.openviking_environment import Environment
+from harness.support import BUILD, ROOT
 from pages import SETUP, follow
-from support import BUILD, ROOT
 
 GETTING_STARTED = ROOT / "docs" / "getting-started"
 # The first has its own test below. The second only builds and installs packages, which tests/packaging does.

@@ -15,9 +15,8 @@ import textwrap
 from pathlib import Path
 from typing import NamedTuple
 
-sys.path += [str(Path(__file__).parents[1]), str(Path(__file__).parents[1] / "upstream")]
-from fake_models import FakeModels
-from support import ROOT, reserved_port, run
+from harness.fake_models import FakeModels
+from harness.support import ROOT, reserved_port, run
 
 # Never run from a page: the first does not exit, and the second runs these tests. check_fresh_install.sh runs both.
 # The demos have their own tests.

@@ -6,7 +6,7 @@ from urllib.parse import unquote
 
 import pytest
 
-from support import ROOT, run
+from harness.support import ROOT, run
 
 
 @pytest.mark.integration

@@ -2,29 +2,23 @@
 
 import contextlib
 import itertools
-import os
 
 import pytest
 
-from faulty_s3 import FaultyS3
-from fuse_mount import Mount
-from s3_servers import KEY, SECRET
-from support import run
+from harness.fuse_mount import Mount
+from harness.s3_proxy import S3Proxy
+from harness.support import run
 
 
 @pytest.fixture
-def s3_root(minio, monkeypatch):
-    for name in [name for name in os.environ if name.startswith("AWS_") and name != "AWS_EC2_METADATA_DISABLED"]:
-        monkeypatch.delenv(name)
-    for name, value in (("ENDPOINT_URL", minio), ("ACCESS_KEY_ID", KEY), ("SECRET_ACCESS_KEY", SECRET)):
-        monkeypatch.setenv(f"AWS_{name}", value)
+def s3_root(s3_root):
     return "s3://tree/prefix"
 
 
 @pytest.fixture
 def s3(minio, s3_root):
-    """A FaultyS3. Give its `env` to the mount."""
-    with FaultyS3(minio) as proxy:
+    """A proxy that can fail. Give its `env` to the mount."""
+    with S3Proxy(minio) as proxy:
         yield proxy
 
 

@@ -9,10 +9,10 @@ import urllib.request
 
 import pytest
 
-from demo_nodes import Node, Site
+from harness.demo_nodes import Node, Site
 from harness.module_process import ModuleProcess
-from s3_servers import KEY, SECRET
-from support import BUILD, run
+from harness.s3_servers import KEY, SECRET
+from harness.support import BUILD, run
 
 pytestmark = pytest.mark.integration
 MIB = 1 << 20

@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from s3_servers import minio_process
-from support import reserved_port, run, wait_until
+from harness.s3_servers import minio_process
+from harness.support import reserved_port, run, wait_until
 
 pytestmark = [pytest.mark.integration, pytest.mark.smoke]
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from support import FULL, installed_tool, run, stress_seed
+from harness.support import FULL, installed_tool, run, stress_seed
 
 pytestmark = [pytest.mark.full, pytest.mark.cargo]
 

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from support import run, stress_seed, wait_until
+from harness.support import run, stress_seed, wait_until
 
 pytestmark = pytest.mark.integration
 

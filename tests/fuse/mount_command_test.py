@@ -13,9 +13,9 @@ from pathlib import Path
 
 import pytest
 
-from fuse_mount import TIMEOUT_S, Mount, detach, mounts_at
-from hosts import Host
-from support import BUILD, run, wait_until
+from harness.fuse_mount import TIMEOUT_S, Mount, detach, mounts_at
+from harness.hosts import Host
+from harness.support import BUILD, run, wait_until
 
 pytestmark = pytest.mark.integration
 

@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 
-from support import BUILD
+from harness.support import BUILD
 
 NOT_FOUND, USAGE, CONFIG, CONFLICT = 1, 2, 3, 8  # exit codes
 CASES = {

@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from support import wait_until
+from harness.support import wait_until
 
 pytestmark = [pytest.mark.integration, pytest.mark.smoke]
 

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from support import installed_tool
+from harness.support import installed_tool
 
 pytestmark = [pytest.mark.full, pytest.mark.cargo]
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from support import FULL, run
+from harness.support import FULL, run
 
 pytestmark = pytest.mark.integration
 

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from fuse_mount import TIMEOUT_S
-from support import FULL, rounds_until, stress_seed, wait_until
+from harness.fuse_mount import TIMEOUT_S
+from harness.support import FULL, rounds_until, stress_seed, wait_until
 
 pytestmark = [pytest.mark.integration, pytest.mark.smoke]
 

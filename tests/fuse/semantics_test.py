@@ -13,8 +13,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from hosts import Host
-from support import rounds_until, run, wait_until
+from harness.hosts import Host
+from harness.support import rounds_until, run, wait_until
 
 pytestmark = [pytest.mark.integration, pytest.mark.smoke]
 

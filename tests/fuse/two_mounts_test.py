@@ -15,12 +15,12 @@ from pathlib import Path
 
 import pytest
 
-import history
-from fuse_mount import TIMEOUT_S, Mount
-from hosts import Host
-from nodes import wait_for
-from support import FULL, rounds_until, stress_seed
-from workload import FILES, Workload
+from harness import history
+from harness.fuse_mount import TIMEOUT_S, Mount
+from harness.hosts import Host
+from harness.nodes import wait_for
+from harness.support import FULL, rounds_until, stress_seed
+from harness.workload import FILES, Workload
 
 pytestmark = [pytest.mark.integration, pytest.mark.serial]
 

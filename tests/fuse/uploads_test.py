@@ -15,10 +15,10 @@ from pathlib import Path
 
 import pytest
 
-from fuse_mount import TIMEOUT_S
-from lock_peer import Peer
-from support import run, wait_until
-from workers import OURS
+from harness.fuse_mount import TIMEOUT_S
+from harness.lock_peer import Peer
+from harness.support import run, wait_until
+from harness.workers import OURS
 
 pytestmark = pytest.mark.integration
 

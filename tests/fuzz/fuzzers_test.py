@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from support import CLANG_BUILD, FULL, ROOT, build_with_clang, run, stress_seed
+from harness.support import CLANG_BUILD, FULL, ROOT, build_with_clang, run, stress_seed
 
 HERE = Path(__file__).resolve().parent
 SECONDS = 200 if FULL else 20

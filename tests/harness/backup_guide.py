@@ -5,7 +5,7 @@ import re
 import subprocess
 from pathlib import Path
 
-from support import BUILD, ROOT
+from harness.support import BUILD, ROOT
 
 
 def run_block(heading: str, number: int, folder: Path, **variables: str) -> str:

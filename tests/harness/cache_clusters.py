@@ -11,10 +11,10 @@ import signal
 import tempfile
 from pathlib import Path
 
-from demo_engines import MASTER_FLAGS, MooncakeMaster, Redis, Worker, installed_package, start_etcd
-from demo_nodes import Node, Service, Site, wait_for
-from hosts import Host, Link
-from support import BUILD, installed_tool, run
+from harness.demo_engines import MASTER_FLAGS, MooncakeMaster, Redis, Worker, installed_package, start_etcd
+from harness.demo_nodes import Node, Service, Site, wait_for
+from harness.hosts import Host, Link
+from harness.support import BUILD, installed_tool, run
 
 
 @contextlib.contextmanager

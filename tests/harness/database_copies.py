@@ -6,8 +6,8 @@ import signal
 import subprocess
 from pathlib import Path
 
-from database_servers import Database, database_server, psql, psql_command
-from support import reserved_port, run, wait_until
+from harness.database_servers import Database, database_server, psql, psql_command
+from harness.support import reserved_port, run, wait_until
 
 
 class Postgresql:

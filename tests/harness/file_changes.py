@@ -2,7 +2,7 @@
 
 import contextlib
 
-from s3_servers import KEY, SECRET
+from harness.s3_servers import KEY, SECRET
 
 TOP = "/local/acme"
 # In this order, each one changes the result of observe().

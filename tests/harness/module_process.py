@@ -4,11 +4,11 @@ import contextlib
 import multiprocessing
 import os
 import signal
-import sys
 from concurrent.futures import Future, ProcessPoolExecutor
 from pathlib import Path
 
-from support import BUILD
+from harness import stand_in
+from harness.support import BUILD
 
 TIMEOUT_S = 300
 _client = None  # in the child
@@ -16,12 +16,7 @@ _client = None  # in the child
 
 def _mount(module: Path, plugin: str, parameters: dict, ov_conf: Path | None, sections: dict) -> None:
     global _client
-    import oracle
-
-    oracle.stand_in_for_openviking()
-    sys.path.insert(0, str(module))
-    import ragfs_python
-
+    ragfs_python = stand_in.load_module(module)
     _client = ragfs_python.RAGFSBindingClient(ov_conf and str(ov_conf), {"service_name": "test", **sections})
     _client.mount(plugin, "/local", parameters)
 

@@ -86,7 +86,7 @@ class LosesOverwrites(Passthrough):
 @contextlib.contextmanager
 def odd_disk(kind: type[Passthrough]):
     """Yields the mount point of a new, empty file system."""
-    from support import ServerProcess, run  # the file system's own process lacks the tests' search path
+    from harness.support import ServerProcess, run  # the file system's own process cannot import the harness
 
     with tempfile.TemporaryDirectory() as root, tempfile.TemporaryDirectory() as mount_point:
         command = [sys.executable, __file__, kind.__name__, root, mount_point]

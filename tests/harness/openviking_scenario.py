@@ -3,9 +3,9 @@
 import re
 from pathlib import Path
 
-from fake_models import FakeModels
-from openviking_environment import Environment
-from openviking_server import Server
+from harness.fake_models import FakeModels
+from harness.openviking_environment import Environment
+from harness.openviking_server import Server
 
 
 def use_and_restart(folder: Path, storage: dict) -> None:

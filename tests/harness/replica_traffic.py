@@ -5,7 +5,7 @@ import itertools
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
-from openviking_server import Api
+from harness.openviking_server import Api
 
 ROOT_KEY = "root-key-of-the-test"
 FOLDER = "viking://resources/notes"

@@ -1,4 +1,4 @@
-"""Handlers for the proxy of s3_deployed.endpoint(). Each breaks an assumption of docs/internals/s3-assumptions.md.
+"""Handlers for a proxy (s3_proxy.py). Each breaks an assumption of docs/internals/s3-assumptions.md.
 
 A deviation is a function of a request and of `forward`, which sends a request to a conforming store.
 """
@@ -10,8 +10,8 @@ import re
 import zlib
 from urllib.parse import unquote_plus
 
+from harness.s3_proxy import DENIED, NOT_IMPLEMENTED, Request, endpoint
 from harness.s3_stores import Store
-from s3_deployed import DENIED, NOT_IMPLEMENTED, Request, endpoint
 
 PAGE_ENTRIES = 6
 CONDITION_FAILED = (412, {}, b"<Error><Code>PreconditionFailed</Code></Error>")

@@ -1,6 +1,7 @@
 """Real S3 stores on loopback. Each is installed on its first use, and has the bucket "tree"."""
 
 import contextlib
+import subprocess
 import sysconfig
 import tempfile
 import uuid
@@ -9,9 +10,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import quote
 
-from s3_deployed import Request, send
-from s3_servers import KEY, SECRET, minio_process
-from support import ROOT, ServerProcess, installed_tool, reserved_port, run, wait_until
+import pytest
+
+from harness.s3_deployed import send
+from harness.s3_proxy import Request
+from harness.s3_servers import KEY, SECRET, minio_process
+from harness.support import ROOT, ServerProcess, installed_tool, reserved_port, run, wait_until
 
 CEPH_CONFIG = """[global]
 fsid = {fsid}
@@ -198,3 +202,50 @@ def running_store(name: str):
         status, _, body = store.send(Request("PUT", "/tree", {}, {}))
         assert status in (200, 409), body
         yield store
+
+
+@pytest.fixture
+def seaweedfs(tmp_path):
+    """The endpoint of a SeaweedFS server with the bucket "tree"."""
+    with contextlib.ExitStack() as stack:
+        ports = {
+            name: stack.enter_context(reserved_port())
+            for service in ("master", "volume", "filer", "s3")
+            for name in (f"{service}.port", f"{service}.port.grpc")
+        }
+        process = stack.enter_context(
+            subprocess.Popen(
+                [
+                    installed_tool("servers/bin/weed"),
+                    "server",
+                    f"-dir={tmp_path}",
+                    "-ip=127.0.0.1",
+                    "-ip.bind=127.0.0.1",
+                    "-master.peers=none",
+                    "-master.telemetry=false",
+                    "-master.volumeSizeLimitMB=64",
+                    "-s3",
+                    "-s3.port.iceberg=0",
+                    *(f"-{name}={port}" for name, port in ports.items()),
+                ],
+                env={
+                    "HOME": tmp_path,
+                    "AWS_ACCESS_KEY_ID": KEY,
+                    "AWS_SECRET_ACCESS_KEY": SECRET,
+                    "WEED_MASTER_VOLUME_GROWTH_COPY_1": "1",
+                },
+            )
+        )
+        for name, port in ports.items():  # SeaweedFS ignores TMPDIR for its sockets
+            socket = Path(f"/tmp/seaweedfs-{name.replace('.port', '').replace('.', '-')}-{port}.sock")
+            stack.callback(socket.unlink, missing_ok=True)
+        stack.callback(process.kill)
+        url = f"http://127.0.0.1:{ports['s3.port']}"
+
+        def create_bucket() -> bool:
+            with contextlib.suppress(OSError):
+                return send(url, Request("PUT", "/tree", {}, {}))[0] == 200
+            return False
+
+        assert wait_until(create_bucket), "SeaweedFS did not start"
+        yield url

@@ -8,11 +8,11 @@ import uuid
 from types import SimpleNamespace
 from urllib.parse import urlencode
 
-from deployed import server, succeeds, write_files
+from harness.deployed import server, succeeds, write_files
+from harness.lock_peer import Peer
+from harness.mirrored import Directory, Process, files_of
 from harness.s3_deviations import PAGE_ENTRIES
 from harness.s3_stores import Store
-from lock_peer import Peer
-from mirrored import Directory, Process, files_of
 
 NAMES = ("a", "a-b", "B", "é +%41")  # "a-b" sorts between "a" and "a/"
 LARGE = b"0123456789" * 550_000  # two parts

@@ -2,7 +2,8 @@
 
 import time
 
-from s3_deployed import Request, send
+from harness.s3_deployed import send
+from harness.s3_proxy import Request
 
 PERIOD_S = 900
 

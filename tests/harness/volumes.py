@@ -10,7 +10,7 @@ import tempfile
 from dataclasses import dataclass
 from pathlib import Path
 
-from support import ROOT, build_lock, installed_tool, run
+from harness.support import ROOT, build_lock, installed_tool, run
 
 SMB_OPTIONS = "nosharesock,ip={address},username=guest,password=x,iocharset=utf8"
 # The type, source and options of a mount. Each client has its own address, connection and kernel caches.
@@ -140,7 +140,11 @@ def run_in_guest(command: list, timeout_s: float) -> str:
     """
     run([ROOT / "scripts/install_test_tools.sh", "volumes"], timeout=None)
     packages = installed_tool("volumes")
-    variables = [f"{name}={value}" for name, value in os.environ.items() if name.startswith(("RAGFS_", "PYTEST_DIS"))]
+    variables = [
+        f"{name}={value}"
+        for name, value in os.environ.items()
+        if name.startswith(("RAGFS_", "PYTEST_DIS", "PYTHONPATH"))
+    ]
     command = ["env", "--chdir", ROOT, "TMPDIR=/run/tmp", "HOME=/run/tmp", "LANG=C.UTF-8", *variables, *command]
     with tempfile.TemporaryDirectory(prefix="ragfs-guest-") as name:
         work = Path(name)

@@ -5,8 +5,8 @@ import json
 
 import pytest
 
-from ragfs_server import Server, slow_search
-from support import overwrite_unnoticed, wait_until
+from harness.server import Server, slow_search
+from harness.support import overwrite_unnoticed, wait_until
 
 pytestmark = pytest.mark.smoke
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from ragfs_server import Server
+from harness.server import Server
 
 
 @pytest.fixture

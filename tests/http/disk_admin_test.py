@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from loop_disk import LoopDisk
-from ragfs_server import Server
-from support import BUILD, run, wait_until
+from harness.loop_disk import LoopDisk
+from harness.server import Server
+from harness.support import BUILD, run, wait_until
 
 TOKEN = "operator-token-0123456789"
 OPERATOR = {"Authorization": f"Bearer {TOKEN}"}

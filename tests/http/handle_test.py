@@ -5,8 +5,8 @@ import threading
 
 import pytest
 
-from ragfs_server import Server
-from support import rounds_until, wait_until
+from harness.server import Server
+from harness.support import rounds_until, wait_until
 
 pytestmark = pytest.mark.smoke
 

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from ragfs_server import HOST, Server, slow_search
-from support import FULL, wait_until
+from harness.server import HOST, Server, slow_search
+from harness.support import FULL, wait_until
 
 # Only a token with the admin or metrics scope sees the details of a problem.
 OPERATOR = {"Authorization": "Bearer operator-token-0123456789"}

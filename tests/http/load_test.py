@@ -15,8 +15,8 @@ import time
 
 import pytest
 
-from ragfs_server import HOST, Server, read_all, slow_search
-from support import FULL, stress_seed, wait_until
+from harness.server import HOST, Server, read_all, slow_search
+from harness.support import FULL, stress_seed, wait_until
 
 SEEDS = [
     b"GET /api/v1/files?path=/local/a HTTP/1.1\r\n" + HOST + b"\r\n",

@@ -6,8 +6,8 @@ import subprocess
 
 import pytest
 
-from ragfs_server import Server
-from support import FULL, installed_tool, stress_seed
+from harness.server import Server
+from harness.support import FULL, installed_tool, stress_seed
 
 pytestmark = pytest.mark.integration
 

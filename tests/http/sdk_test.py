@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from support import installed_tool
+from harness.support import installed_tool
 
 pytestmark = pytest.mark.integration
 

@@ -7,8 +7,8 @@ import time
 
 import pytest
 
-from ragfs_server import HOST, Server, read_all
-from support import wait_until
+from harness.server import HOST, Server, read_all
+from harness.support import wait_until
 
 pytestmark = pytest.mark.smoke
 

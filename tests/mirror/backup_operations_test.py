@@ -9,9 +9,9 @@ import subprocess
 
 import pytest
 
-from ragfs_server import Server
-from roots import make_tree, ragfs, ragfs_json, s3_root  # noqa: F401 (a fixture)
-from support import BUILD, run, wait_until
+from harness.roots import make_tree, ragfs, ragfs_json
+from harness.server import Server
+from harness.support import BUILD, run, wait_until
 
 
 def configure(folder, mount: dict, **agfs) -> tuple:

@@ -4,8 +4,8 @@ import shutil
 
 import pytest
 
-from mirrored import Directory, assert_converges, command, files_of
-from previous_release import build_previous_release
+from harness.mirrored import Directory, assert_converges, command, files_of
+from harness.previous_release import build_previous_release
 
 pytestmark = pytest.mark.full
 

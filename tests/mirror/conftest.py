@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from hosts import Link
-from mirrored import Directory, Prefix, Process, make_public
-from s3_servers import minio_process
-from support import reserved_port
-from workers import OURS
+from harness.hosts import Link
+from harness.mirrored import Directory, Prefix, Process, make_public
+from harness.s3_servers import minio_process
+from harness.support import reserved_port
+from harness.workers import OURS
 
 
 @pytest.fixture(scope="module")

@@ -2,9 +2,9 @@
 
 import pytest
 
-from hosts import Host
-from mirrored import TIMEOUT_S, Directory, assert_converges, command, files_of
-from support import stress_seed, wait_until
+from harness.hosts import Host
+from harness.mirrored import TIMEOUT_S, Directory, assert_converges, command, files_of
+from harness.support import stress_seed, wait_until
 
 pytestmark = pytest.mark.integration
 

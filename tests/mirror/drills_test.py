@@ -8,8 +8,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from mirrored import TIMEOUT_S, Directory, command, files_of
-from support import FULL, run, wait_until
+from harness.mirrored import TIMEOUT_S, Directory, command, files_of
+from harness.support import FULL, run, wait_until
 
 pytestmark = pytest.mark.integration
 

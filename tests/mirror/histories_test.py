@@ -8,9 +8,9 @@ from collections import defaultdict
 
 import pytest
 
-from hosts import Host
-from mirrored import TIMEOUT_S, Directory, Prefix, assert_converges, command, files_of
-from support import FULL, stress_seed, wait_until
+from harness.hosts import Host
+from harness.mirrored import TIMEOUT_S, Directory, Prefix, assert_converges, command, files_of
+from harness.support import FULL, stress_seed, wait_until
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 

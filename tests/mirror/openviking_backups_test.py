@@ -4,14 +4,14 @@ import json
 
 import pytest
 
-import upstream
-from fake_models import FakeModels
-from mirrored import assert_converges
-from openviking_environment import Environment
-from openviking_server import Server, s3_storage
-from real_server_test import GUIDE, PAGES, file_with, files_below
-from roots import ragfs_json
-from s3_servers import KEY, SECRET
+from harness import upstream
+from harness.fake_models import FakeModels
+from harness.mirrored import assert_converges
+from harness.openviking_environment import Environment
+from harness.openviking_guide import GUIDE, PAGES, file_with, files_below
+from harness.openviking_server import Server, s3_storage
+from harness.roots import ragfs_json
+from harness.s3_servers import KEY, SECRET
 
 pytestmark = pytest.mark.integration
 

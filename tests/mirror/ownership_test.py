@@ -4,8 +4,8 @@ import contextlib
 
 import pytest
 
-from mirrored import TIMEOUT_S, Directory, assert_converges, files_of
-from support import stress_seed, wait_until
+from harness.mirrored import TIMEOUT_S, Directory, assert_converges, files_of
+from harness.support import stress_seed, wait_until
 
 pytestmark = pytest.mark.integration
 

@@ -1,6 +1,6 @@
 """A process and its children of fork() copy their changes before they exit, even if nothing closes the client."""
 
-from workers import run_python
+from harness.workers import run_python
 
 WRITERS = """
 import ctypes, os, sys

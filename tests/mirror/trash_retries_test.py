@@ -4,9 +4,9 @@ import contextlib
 
 import pytest
 
-from mirrored import command, files_of
-from s3_deployed import objects_below, session
-from support import run
+from harness.mirrored import command, files_of
+from harness.s3_deployed import objects_below, session
+from harness.support import run
 
 pytestmark = pytest.mark.integration
 

@@ -4,7 +4,7 @@ import contextlib
 
 import pytest
 
-from database_servers import serve_mariadb
+from harness.database_servers import serve_mariadb
 
 
 @pytest.fixture

@@ -9,10 +9,11 @@ import uuid
 
 import pytest
 
-from nodes import UNLOCKED, Node, Run, new_s3_tree, wait_for
-from roots import serving
-from s3_deployed import DENIED, endpoint, put_objects, send, use_keys
-from support import FULL, stress_seed
+from harness.nodes import UNLOCKED, Node, Run, new_s3_tree, wait_for
+from harness.roots import serving
+from harness.s3_deployed import put_objects, send, use_keys
+from harness.s3_proxy import DENIED, endpoint
+from harness.support import FULL, stress_seed
 
 pytestmark = pytest.mark.integration
 REVALIDATE_S = 0.05

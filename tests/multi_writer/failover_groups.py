@@ -2,9 +2,9 @@
 
 import contextlib
 
-from nodes import wait_for
-from redis_server import RedisServer
-from support import reserved_port
+from harness.nodes import wait_for
+from harness.redis_server import RedisServer
+from harness.support import reserved_port
 
 FAST_SYNC = ("--repl-diskless-sync-delay", "0")
 

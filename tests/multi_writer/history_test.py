@@ -1,6 +1,6 @@
 """The oracle accepts every legal history and rejects each kind of stale read."""
 
-from history import ABSENT, ACKNOWLEDGED, BEGIN, LIST, PRESENT, READ, stale_reads
+from harness.history import ABSENT, ACKNOWLEDGED, BEGIN, LIST, PRESENT, READ, stale_reads
 
 
 def write(value: int, start: int, end: int | None = None) -> list[tuple]:

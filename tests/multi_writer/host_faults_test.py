@@ -10,13 +10,12 @@ from collections import Counter
 
 import pytest
 
-import engine_servers
-import history
 from failover_groups import ClusterGroup, SentinelGroup
-from hosts import Host
-from nodes import UNLOCKED, Node, Run, concurrently, new_s3_tree, port_of, summary
-from redis_server import RedisServer
-from support import FULL, stress_seed
+from harness import engine_servers, history
+from harness.hosts import Host
+from harness.nodes import UNLOCKED, Node, Run, concurrently, new_s3_tree, port_of, summary
+from harness.redis_server import RedisServer
+from harness.support import FULL, stress_seed
 
 pytestmark = [pytest.mark.integration, pytest.mark.serial]
 

@@ -16,10 +16,10 @@ from concurrent.futures import ThreadPoolExecutor
 from threading import Event, Lock
 from time import monotonic_ns
 
-import history
-from fuse_mount import Mount
-from history import ABSENT, ACKNOWLEDGED, BEGIN, LIST, PRESENT, READ, STAT
-from workload import is_move_without_lock
+from harness import history
+from harness.fuse_mount import Mount
+from harness.history import ABSENT, ACKNOWLEDGED, BEGIN, LIST, PRESENT, READ, STAT
+from harness.workload import is_move_without_lock
 
 ROOT = "/s3"
 NAMES = [".abstract.md", *(f"{number}.md" for number in range(7))]

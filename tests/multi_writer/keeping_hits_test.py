@@ -2,56 +2,22 @@
 
 import contextlib
 import json
-import os
-import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from git_s3_test import proxy
-from hosts import Host
-from nodes import wait_for
-from ragfs_server import Server
-from redis_server import RedisServer
-from s3_servers import KEY, SECRET
-from support import BUILD
+from harness.hosts import Host
+from harness.nodes import wait_for
+from harness.redis_server import RedisServer
+from harness.s3_proxy import S3Proxy
+from harness.served_prefix import RECORD, call, command, s3_mount, serve
+from harness.server import Server
 
 pytestmark = pytest.mark.integration
 
-RECORD = ".ragfs-s3-epoch"
 RECOVERY_S = 18  # allows for a slow machine; tests/redis/epoch_policy_test.cc checks the 10 s on a manual clock
-
-
-def s3_mount(endpoint: str, prefix: str = "p") -> dict:
-    return {
-        "path": "/t",
-        "type": "s3fs",
-        "s3": {
-            "bucket": "tree",
-            "endpoint": endpoint,
-            "prefix": prefix,
-            "access_key_id": KEY,
-            "secret_access_key_env": "SECRET",
-        },
-    }
-
-
-def command(folder, mount: dict, *arguments: str, data: str = "", **variables: str) -> str:
-    """Runs `ragfs` with one mount, and returns its standard error."""
-    config = folder / "command.yaml"
-    config.write_text("storage: " + json.dumps({"agfs": {"mounts": [mount]}}))
-    done = subprocess.run(
-        [BUILD / "ragfs", "-c", config, *arguments],
-        input=data,
-        capture_output=True,
-        text=True,
-        env={**os.environ, "SECRET": SECRET, **variables},
-        timeout=120,
-    )
-    assert done.returncode == 0, done.stderr
-    return done.stderr
 
 
 @pytest.fixture(params=["embedded", "redis"])
@@ -62,19 +28,6 @@ def provider(request):
         return
     with RedisServer() as redis:
         yield {"provider": "redis", "redis": {"endpoints": [redis.url]}, "coordination": {"read_lease_ms": 200}}
-
-
-def serve(mount: dict, redis: RedisServer | None = None, /, **cache) -> Server:
-    cache["prefetch"] = {"enabled": False}
-    if redis:
-        cache["coordination"] = {"redis": {"endpoints": [redis.url]}}
-    return Server(mounts=f"      - {json.dumps(mount)}\n", cache=json.dumps(cache), environment={"SECRET": SECRET})
-
-
-def call(server: Server, route: str, path: str, data: bytes | None = None, status: int = 200) -> bytes:
-    reply = server.request("GET" if data is None else "PUT", f"/api/v1/{route}?path=/t{path}", data)
-    assert reply[0] == status, reply
-    return reply[2]
 
 
 def coordination(server: Server) -> dict:
@@ -93,18 +46,18 @@ def wait_for_recovery(server: Server, mode: str, content: bytes, changes_before:
 
 
 @contextlib.contextmanager
-def recorded(endpoint: str, intercept=lambda _, forward: forward()):
+def recorded(endpoint: str, intercept=lambda request, forward: forward(request)):
     """Yields a proxy's endpoint and its requests, without the reads of the epoch record and recursive listings."""
     requests = []
 
     def record(request, forward):
-        is_recursive = "list-type" in request.path and "delimiter" not in request.path
-        if request.command != "GET" or not (RECORD in request.path or is_recursive):
-            requests.append(f"{request.command} {request.path}")
+        is_recursive = "list-type" in request.query and "delimiter" not in request.query
+        if request.method != "GET" or not (RECORD in request.path or is_recursive):
+            requests.append(f"{request.method} {request.target}")
         return intercept(request, forward)
 
-    with proxy(endpoint, record) as store:
-        yield store, requests
+    with S3Proxy(endpoint, record) as proxy:
+        yield proxy.url, requests
 
 
 def test_the_first_read_of_a_small_file_is_one_request(minio, tmp_path):
@@ -123,9 +76,9 @@ def test_the_first_read_of_a_small_file_is_one_request(minio, tmp_path):
 
 def test_a_write_elsewhere_does_not_cost_a_listing(minio, provider):
     def intercept(request, forward):
-        if request.command == "PUT" and "/p/a/" in request.path:
+        if request.method == "PUT" and "/p/a/" in request.path:
             call(server, "files", "/b/0", b"x")
-        return forward()
+        return forward(request)
 
     with recorded(minio, intercept) as (store, requests), serve(s3_mount(store), **provider) as server:
         for number in range(5):
@@ -139,16 +92,15 @@ def test_a_write_elsewhere_does_not_cost_a_listing(minio, provider):
 
 def test_a_directory_of_50000_entries_proves_absence(minio, provider):
     def intercept(request, forward):  # storing that many objects would take minutes
-        query = dict(part.partition("=")[::2] for part in request.path.partition("?")[2].split("&"))
-        if query.get("prefix") != "p%2Fbig%2F" or "delimiter" not in query:
-            return forward()
-        first = int(query.get("continuation-token", 0))
+        if request.query.get("prefix") != "p/big/" or "delimiter" not in request.query:
+            return forward(request)
+        first = int(request.query.get("continuation-token", 0))
         page = "".join(
             f"<CommonPrefixes><Prefix>p/big/{n:036}/</Prefix></CommonPrefixes>" for n in range(first, first + 1000)
         )
         more = f"<IsTruncated>true</IsTruncated><NextContinuationToken>{first + 1000}</NextContinuationToken>"
         page += more if first < 49_000 else "<IsTruncated>false</IsTruncated>"
-        return 200, [], f"<ListBucketResult>{page}</ListBucketResult>".encode()
+        return 200, {}, f"<ListBucketResult>{page}</ListBucketResult>".encode()
 
     with recorded(minio, intercept) as (store, requests), serve(s3_mount(store), **provider) as server:
 
@@ -178,14 +130,14 @@ def test_cached_reads_fail_soon_while_the_store_hangs(minio):
     responds = threading.Event()
     responds.set()
 
-    def intercept(_, forward):
+    def intercept(request, forward):
         if responds.is_set():
-            return forward()
+            return forward(request)
         responds.wait(120)
         return None
 
     targets = [f"/api/v1/{target}" for target in ("files?path=/t/d/f", "stat?path=/t/d/f", "directories?path=/t")]
-    with proxy(minio, intercept) as store, serve(s3_mount(store)) as server, ThreadPoolExecutor() as pool:
+    with S3Proxy(minio, intercept) as proxy, serve(s3_mount(proxy.url)) as server, ThreadPoolExecutor() as pool:
 
         def statuses() -> set:
             return set(pool.map(lambda target: server.request("GET", target)[0], targets))
@@ -208,17 +160,17 @@ def test_cached_reads_fail_soon_while_the_store_hangs(minio):
 def test_a_slow_store_fails_no_read(minio, tmp_path):
     delay_s = 0
 
-    def intercept(_, forward):
+    def intercept(request, forward):
         time.sleep(delay_s)
-        return forward()
+        return forward(request)
 
     targets = [("files", "/d/f"), ("stat", "/d/f"), ("directories", "/d")]
-    with proxy(minio, intercept) as store, serve(s3_mount(store)) as server, ThreadPoolExecutor() as pool:
+    with S3Proxy(minio, intercept) as proxy, serve(s3_mount(proxy.url)) as server, ThreadPoolExecutor() as pool:
         call(server, "files", "/d/f", b"x")
         for delay_s in (0, 3.5, 6):
             time.sleep(2.1)  # the epoch lease
             list(pool.map(lambda target: call(server, *target), targets))
-        command(tmp_path, s3_mount(store), "ls", "/t/d")
+        command(tmp_path, s3_mount(proxy.url), "ls", "/t/d")
 
 
 @pytest.mark.full

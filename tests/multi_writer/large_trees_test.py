@@ -7,12 +7,12 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from keeping_hits_test import call, s3_mount, serve
-from nodes import UNLOCKED, Node, new_s3_tree, wait_for
-from redis_server import RedisServer
-from s3_servers import put
-from support import FULL, stress_seed
-from synthetic_s3 import GENERATED, Request, SyntheticS3
+from harness.nodes import UNLOCKED, Node, new_s3_tree, wait_for
+from harness.redis_server import RedisServer
+from harness.s3_servers import put
+from harness.served_prefix import call, s3_mount, serve
+from harness.support import FULL, stress_seed
+from harness.synthetic_s3 import GENERATED, Request, SyntheticS3
 
 pytestmark = pytest.mark.integration
 

@@ -8,13 +8,13 @@ import re
 
 import pytest
 
-from git_s3_test import proxy
-from hosts import Host
-from nodes import Node, concurrently, local_tree, new_s3_tree, wait_for
-from ragfs_server import Server
-from redis_server import RedisServer
-from s3_servers import KEY, SECRET
-from support import FULL
+from harness.hosts import Host
+from harness.nodes import Node, concurrently, local_tree, new_s3_tree, wait_for
+from harness.redis_server import RedisServer
+from harness.s3_proxy import S3Proxy, empty_reply
+from harness.s3_servers import KEY, SECRET
+from harness.server import Server
+from harness.support import FULL
 
 pytestmark = [pytest.mark.integration, pytest.mark.serial]
 
@@ -138,16 +138,20 @@ def unwritable_record(endpoint: str, status: int) -> None:
     is_broken = True
 
     def intercept(request, forward):
-        return status if is_broken and request.command == "PUT" and ".ragfs-s3-epoch" in request.path else forward()
+        return (
+            empty_reply(status)
+            if is_broken and request.method == "PUT" and ".ragfs-s3-epoch" in request.path
+            else forward(request)
+        )
 
-    with proxy(endpoint, intercept) as store, contextlib.ExitStack() as stack:
+    with S3Proxy(endpoint, intercept) as proxy, contextlib.ExitStack() as stack:
         prefix = new_s3_tree(endpoint)[1]["prefix"]
-        first, second = Replica(stack, store, prefix), Replica(stack, store, prefix)
+        first, second = Replica(stack, proxy.url, prefix), Replica(stack, proxy.url, prefix)
         for writer, reader in [(first, second), (second, first)] * 2:
             data = writer.write()
             reader.check(data)
             reader.wait_for_mode(data, "revalidate", r"coordination\.single_host")
-        alone = Replica(stack, store, f"{prefix}-other", single_host=True)
+        alone = Replica(stack, proxy.url, f"{prefix}-other", single_host=True)
         alone.wait_for_mode(alone.write(), "host")
         if FULL:  # the next attempt comes after a minute
             second.server.stop()

@@ -6,9 +6,9 @@ import urllib.request
 
 import pytest
 
-from nodes import UNLOCKED, Node, Run, local_tree, new_s3_tree, summary, wait_for
-from s3_servers import KEY, SECRET
-from support import BUILD, FULL, run, stress_seed
+from harness.nodes import UNLOCKED, Node, Run, local_tree, new_s3_tree, summary, wait_for
+from harness.s3_servers import KEY, SECRET
+from harness.support import BUILD, FULL, run, stress_seed
 
 
 class Server:

@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-import upstream
-from hosts import Host
-from nodes import Node, local_tree, new_s3_tree, wait_for
-from s3_servers import minio_process
-from support import reserved_port, run
+from harness import upstream
+from harness.hosts import Host
+from harness.nodes import Node, local_tree, new_s3_tree, wait_for
+from harness.s3_servers import minio_process
+from harness.support import reserved_port, run
 
 REVALIDATE_S = 60
 EVENT_TIMEOUT_S = 40  # less than REVALIDATE_S, so only an inotify event can explain the change

@@ -7,7 +7,7 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
-from support import rounds_until
+from harness.support import rounds_until
 
 FIRST = "first;"
 KINDS = ("append", "append", "rename", "remove", "create", "write_if", "append_if", "remove_if")

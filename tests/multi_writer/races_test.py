@@ -8,11 +8,12 @@ from collections import Counter
 
 import pytest
 
-from hosts import Host, Link
+from harness.hosts import Host, Link
+from harness.s3_deployed import send, use_keys
+from harness.s3_proxy import endpoint
+from harness.server import Server
+from harness.support import FULL, stress_seed
 from races import FIRST, Call, is_linearizable, race
-from ragfs_server import Server
-from s3_deployed import endpoint, send, use_keys
-from support import FULL, stress_seed
 
 ROUNDS = 1_000 if FULL else 24
 

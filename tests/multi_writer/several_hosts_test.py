@@ -5,10 +5,10 @@ import functools
 
 import pytest
 
-import engine_servers
-from hosts import Host
-from nodes import UNLOCKED, Node, Run, concurrently, new_s3_tree, port_of, summary, wait_for
-from support import FULL, stress_seed
+from harness import engine_servers
+from harness.hosts import Host
+from harness.nodes import UNLOCKED, Node, Run, concurrently, new_s3_tree, port_of, summary, wait_for
+from harness.support import FULL, stress_seed
 
 pytestmark = [pytest.mark.integration, pytest.mark.serial]
 

@@ -17,14 +17,14 @@ from pathlib import Path
 
 import pytest
 
-from fuse_mount import Mount
-from hosts import Host, Link
+from harness.fuse_mount import Mount
+from harness.hosts import Host, Link
+from harness.mirrored import Prefix, files_of, make_public
+from harness.nodes import port_of
+from harness.s3_servers import KEY, SECRET
+from harness.server import Server
+from harness.support import FULL, stress_seed
 from http_workload import ROOT, Workload
-from mirrored import Prefix, files_of, make_public
-from nodes import port_of
-from ragfs_server import Server
-from s3_servers import KEY, SECRET
-from support import FULL, stress_seed
 
 pytestmark = [pytest.mark.full, pytest.mark.serial]
 

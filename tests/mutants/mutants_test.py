@@ -5,7 +5,7 @@ import re
 import pytest
 
 import apply
-from support import BUILD, JOBS, ROOT, run
+from harness.support import BUILD, JOBS, ROOT, run
 
 
 def test_patches_apply():

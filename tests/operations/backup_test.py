@@ -5,8 +5,8 @@ import re
 
 import pytest
 
-from roots import database_url, ragfs, s3_root, serving  # noqa: F401 (a fixture)
-from support import BUILD, ROOT, run
+from harness.roots import database_url, ragfs, serving
+from harness.support import BUILD, ROOT, run
 
 pytestmark = pytest.mark.integration
 

@@ -13,9 +13,9 @@ from subprocess import PIPE
 
 import pytest
 
-from ragfs_server import HOST, Server
-from roots import CONFLICT, make_tree, ragfs, ragfs_json, s3_root  # noqa: F401 (a fixture)
-from support import BUILD, rounds_until, wait_until
+from harness.roots import CONFLICT, make_tree, ragfs, ragfs_json
+from harness.server import HOST, Server
+from harness.support import BUILD, rounds_until, wait_until
 
 MIB = 1 << 20
 BLOCK = random.Random(1).randbytes(MIB + 1)  # parts of the file then differ from each other

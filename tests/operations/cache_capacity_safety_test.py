@@ -7,8 +7,8 @@ import random
 
 import pytest
 
-from roots import make_tree, ragfs, ragfs_json, serving
-from support import wait_until
+from harness.roots import make_tree, ragfs, ragfs_json, serving
+from harness.support import wait_until
 
 CACHE = 6  # an exit code
 FILES = 120  # more than the memory and the disk's queue hold together

@@ -3,54 +3,14 @@
 import json
 import os
 import subprocess
-import threading
 import time
 
 import pytest
 
-from recording_proxy import RecordingProxy
-from roots import make_tree, ragfs, ragfs_json, s3_root, serving  # noqa: F401 (a fixture)
-from support import BUILD, wait_until
+from harness.roots import make_tree, ragfs, ragfs_json, serving
+from harness.support import BUILD, wait_until
 
 pytestmark = pytest.mark.integration
-
-
-class RequestLog(list):
-    """Calls `hold` with each request's method and path before the proxy forwards it."""
-
-    hold = None
-
-    def append(self, request):
-        super().append(request)
-        if self.hold:
-            self.hold(*request[:2])
-
-    def of(self, method: str, suffix: str) -> list[str]:
-        return [path for sent, path, _ in list(self) if sent == method and path.endswith(suffix)]
-
-    def gather(self, suffix: str, count: int, latency_s: float = 0) -> threading.Event:
-        """Holds the GETs of such files until `count` of them are in flight, and then sets the event."""
-        self.clear()
-        gathered = threading.Event()
-
-        def hold(method, path):
-            time.sleep(latency_s)
-            if method == "GET" and path.endswith(suffix):
-                if len(self.of("GET", suffix)) >= count:
-                    gathered.set()
-                if not gathered.wait(20):
-                    self.hold = None
-
-        self.hold = hold
-        return gathered
-
-
-@pytest.fixture
-def sent(minio, s3_root, monkeypatch):
-    with RecordingProxy(minio) as proxy:
-        proxy.requests = RequestLog()
-        monkeypatch.setenv("AWS_ENDPOINT_URL", f"http://127.0.0.1:{proxy.port}")
-        yield proxy.requests
 
 
 def counter(request, name: str) -> int:

@@ -8,10 +8,10 @@ import uuid
 
 import pytest
 
-from prometheus_server import PrometheusServer, prometheus_tool
-from ragfs_server import Server
-from s3_servers import KEY, SECRET
-from support import BUILD, ROOT, run, wait_for_file_events, wait_until
+from harness.prometheus_server import PrometheusServer, prometheus_tool
+from harness.s3_servers import KEY, SECRET
+from harness.server import Server
+from harness.support import BUILD, ROOT, run, wait_for_file_events, wait_until
 
 pytestmark = pytest.mark.integration
 

@@ -9,9 +9,9 @@ import sys
 
 import pytest
 
-import roots
-from support import BUILD, run, wait_until
-from workers import worker_env
+from harness import roots
+from harness.support import BUILD, run, wait_until
+from harness.workers import worker_env
 
 
 @pytest.fixture

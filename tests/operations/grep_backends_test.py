@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from roots import database_url, make_tree, ragfs, s3_root, serving  # noqa: F401 (a fixture)
-from workers import run_python
+from harness.roots import database_url, make_tree, ragfs, serving
+from harness.workers import run_python
 
 TEXT = b"a needle\n"
 ALWAYS = [".abstract.md", "a.md", "d/.overview.md", "d/keep.log", "utf16.txt"]
@@ -92,8 +92,9 @@ def test_a_search_on_several_threads_keeps_its_order_and_sees_writes(tmp_path, m
 
 
 UPSTREAM_RULES = """
-import json, sys, oracle
-oracle.stand_in_for_openviking()
+import json, sys
+from harness import stand_in
+stand_in.install()
 import ragfs_python
 client = ragfs_python.RAGFSBindingClient(config={"service_name": "grep"})
 client.mount("localfs", "/local", {"local_dir": sys.argv[1]})

@@ -10,18 +10,8 @@ import subprocess
 
 import pytest
 
-from roots import (
-    CONFLICT,
-    PERMISSION,
-    USAGE,
-    database_url,
-    make_tree,
-    ragfs,
-    ragfs_json,
-    read_tree,
-    s3_root,  # noqa: F401
-)
-from support import BUILD, run, wait_until
+from harness.roots import CONFLICT, PERMISSION, USAGE, database_url, make_tree, ragfs, ragfs_json, read_tree
+from harness.support import BUILD, run, wait_until
 
 MIB = 1 << 20
 TREE = {

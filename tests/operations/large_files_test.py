@@ -10,10 +10,10 @@ import time
 
 import pytest
 
-from recording_proxy import RecordingProxy
-from roots import database_url, make_tree, ragfs, ragfs_json, s3_root  # noqa: F401 (a fixture)
-from s3_servers import KEY, SECRET
-from support import BUILD, run
+from harness.roots import database_url, make_tree, ragfs, ragfs_json
+from harness.s3_proxy import Recorded, S3Proxy
+from harness.s3_servers import KEY, SECRET
+from harness.support import BUILD, run
 
 pytestmark = pytest.mark.integration
 MIB = 1 << 20
@@ -40,14 +40,17 @@ def serve(*options):
 
 
 class Requests(list):
+    """A handler for the proxy. It records the requests for the large file."""
+
     ignores_headers = False
 
-    def append(self, request):
-        if request[1].endswith("/large"):
-            super().append(request)
+    def __call__(self, request, forward):
+        if request.path.endswith("/large"):
+            self.append(Recorded.of(request))
             if self.ignores_headers:  # the signature covers them, so the object must be public
-                for name in ("Range", "If-Match", "Authorization", "x-amz-content-sha256", "x-amz-date"):
-                    del request[2][name]
+                for name in ("range", "if-match", "authorization", "x-amz-content-sha256", "x-amz-date"):
+                    request.headers.pop(name, None)
+        return forward(request)
 
 
 @pytest.fixture
@@ -58,13 +61,13 @@ def source(tmp_path):
 @pytest.fixture
 def sent(minio, s3_root, source, monkeypatch):
     """The requests for the large file."""
-    with RecordingProxy(minio) as proxy:
-        proxy.requests = Requests()
-        monkeypatch.setenv("AWS_ENDPOINT_URL", f"http://127.0.0.1:{proxy.port}")
+    requests = Requests()
+    with S3Proxy(minio, requests) as proxy:
+        monkeypatch.setenv("AWS_ENDPOINT_URL", proxy.url)
         ragfs("--root", s3_root, "import", source, "/")
         time.sleep(2)  # the version of a younger file confirms nothing
-        proxy.requests.clear()
-        yield proxy.requests
+        requests.clear()
+        yield requests
 
 
 def check_reads(request):
@@ -81,7 +84,7 @@ def test_s3_requests(s3_root, sent):
         assert request(status=206, Range=f"bytes={9 * MIB}-{9 * MIB + 9}") == CONTENT[9 * MIB : 9 * MIB + 10]
         assert len(sent) == 1
         assert request() == CONTENT
-        assert len(sent) == 6 and all(headers["If-Match"] for _, _, headers in sent[1:])
+        assert len(sent) == 6 and all(headers.get("if-match") for _, _, headers in sent[1:])
         check_reads(request)
         assert len(sent) == 6
         assert request("/api/v1/files?path=/a/small", 206, Range="bytes=2-4") == b"234"

@@ -7,8 +7,8 @@ import subprocess
 
 import pytest
 
-from reloading import ReloadableServer, python_module, text_of
-from support import BUILD, wait_until
+from harness.reloading import ReloadableServer, python_module, text_of
+from harness.support import BUILD, wait_until
 
 TIME = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z"
 HOSTILE = "%22%0A2026-01-01T00:00:00.000Z%20error%20action=forged%FF%5C"

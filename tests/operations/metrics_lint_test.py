@@ -8,17 +8,17 @@ import time
 
 import pytest
 
-import engine_servers
-from prometheus_server import prometheus_tool
-from ragfs_server import Server
-from s3_servers import KEY, SECRET
-from support import BUILD, ROOT, reserved_port, run, wait_until
-from workers import run_python
+from harness import engine_servers
+from harness.prometheus_server import prometheus_tool
+from harness.s3_servers import KEY, SECRET
+from harness.server import Server
+from harness.support import BUILD, ROOT, reserved_port, run, wait_until
+from harness.workers import run_python
 
 # Prints the module's page. argv[1] is the port, and argv[2] a series that must have the value 1 first.
 MODULE = """
 import sys, urllib.request, ragfs_python
-from support import wait_until
+from harness.support import wait_until
 def page():
     return urllib.request.urlopen(f"http://127.0.0.1:{sys.argv[1]}/metrics", timeout=60).read().decode()
 client = ragfs_python.RAGFSBindingClient(config={"service_name": "n"})

@@ -9,12 +9,12 @@ import subprocess
 
 import pytest
 
-from loop_disk import LoopDisk
-from prometheus_server import prometheus_tool
-from ragfs_server import Server
-from s3_servers import KEY, SECRET, minio_process
-from support import BUILD, ROOT, reserved_port, run, wait_until
-from workers import run_script
+from harness.loop_disk import LoopDisk
+from harness.prometheus_server import prometheus_tool
+from harness.s3_servers import KEY, SECRET, minio_process
+from harness.server import Server
+from harness.support import BUILD, ROOT, reserved_port, run, wait_until
+from harness.workers import run_script
 
 TOKEN = "operator-token-0123456789"
 OPERATOR = {"Authorization": f"Bearer {TOKEN}"}

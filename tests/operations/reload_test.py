@@ -10,9 +10,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from ragfs_server import HOST, read_all
-from reloading import ReloadableServer, make_certificate, replace_file, text_of
-from support import BUILD, run, wait_until
+from harness.reloading import ReloadableServer, make_certificate, replace_file, text_of
+from harness.server import HOST, read_all
+from harness.support import BUILD, run, wait_until
 
 ALICE, BOB, CAROL = (f"{name}-token-0123456789" for name in ("alice", "bob", "carol"))
 STAT = "/api/v1/stat?path=/local"

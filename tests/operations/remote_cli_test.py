@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from ragfs_server import Server
-from roots import serving
-from support import BUILD, overwrite_unnoticed, run, wait_until
-from workers import EMBEDDED, NO_CACHE, worker_env
+from harness.roots import serving
+from harness.server import Server
+from harness.support import BUILD, overwrite_unnoticed, run, wait_until
+from harness.workers import EMBEDDED, NO_CACHE, worker_env
 
 NEGATIVE, PERMISSION, IO, NO_PROCESS, TIMEOUT = 1, 4, 5, 6, 7
 # The tests count hits, so no fill may time out, and no late prefetch may restore an entry.

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from roots import USAGE, database_url, make_tree, ragfs, ragfs_json, serving
-from support import reserved_port, run, wait_until
+from harness.roots import USAGE, database_url, make_tree, ragfs, ragfs_json, serving
+from harness.support import reserved_port, run, wait_until
 
 MIB = 1 << 20
 

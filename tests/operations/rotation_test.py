@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from reloading import ReloadableServer, make_certificate, python_module, replace_file, text_of
-from s3_servers import serving
-from support import BUILD, installed_tool, reserved_port, run, wait_until
+from harness.reloading import ReloadableServer, make_certificate, python_module, replace_file, text_of
+from harness.s3_servers import serving
+from harness.support import BUILD, installed_tool, reserved_port, run, wait_until
 
 FIND_VALUE = """for _, key in ipairs(redis.call('KEYS', ARGV[1])) do
   if string.find(redis.call('GET', key), ARGV[2], 1, true) then return 1 end

@@ -9,10 +9,10 @@ from urllib.parse import quote
 
 import pytest
 
-import engine_servers
-from recording_proxy import RecordingProxy
-from roots import make_tree, ragfs, s3_root, serving  # noqa: F401 (a fixture)
-from support import BUILD, run, wait_until
+from harness import engine_servers
+from harness.roots import make_tree, ragfs, serving
+from harness.s3_proxy import S3Proxy
+from harness.support import BUILD, run, wait_until
 
 pytestmark = pytest.mark.integration
 
@@ -25,8 +25,8 @@ FILES = {
 
 @pytest.fixture
 def sent(minio, s3_root, tmp_path, monkeypatch):
-    with RecordingProxy(minio) as proxy:
-        monkeypatch.setenv("AWS_ENDPOINT_URL", f"http://127.0.0.1:{proxy.port}")
+    with S3Proxy(minio) as proxy:
+        monkeypatch.setenv("AWS_ENDPOINT_URL", proxy.url)
         ragfs("--root", s3_root, "import", make_tree(tmp_path / "source", FILES), "/")
         proxy.requests.clear()
         yield proxy.requests
@@ -139,4 +139,4 @@ def test_the_python_module_has_only_hits_after_a_pause(sent, tmp_path):
     cold, paused, scan_requests = json.loads(run([sys.executable, "-c", MODULE_SCRIPT], env=environment))
     assert cold >= len(FILES) and paused == 0 and scan_requests > 0
     # mount() reads the first bytes of some files, to detect encryption.
-    assert file_requests(request for request in sent if "Range" not in request[2]) == ["GET"] * len(FILES)
+    assert file_requests(request for request in sent if "range" not in request.headers) == ["GET"] * len(FILES)

@@ -8,9 +8,8 @@ import threading
 
 import pytest
 
-from cold_reads_test import sent  # noqa: F401 (a fixture)
-from roots import USAGE, make_tree, ragfs, ragfs_json, s3_root, serving  # noqa: F401 (a fixture)
-from support import BUILD, NEW_PID_NAMESPACE, only_child, wait_until
+from harness.roots import USAGE, make_tree, ragfs, ragfs_json, serving
+from harness.support import BUILD, NEW_PID_NAMESPACE, only_child, wait_until
 
 CACHE = 6  # an exit code
 

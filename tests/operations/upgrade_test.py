@@ -13,11 +13,11 @@ from urllib.parse import quote, urlencode
 
 import pytest
 
-from previous_release import build_previous_release
-from recording_proxy import RecordingProxy
-from roots import make_tree, ragfs, s3_root  # noqa: F401 (a fixture)
-from support import BUILD, ROOT, run, wait_until
-from workers import OURS, run_python
+from harness.previous_release import build_previous_release
+from harness.roots import make_tree, ragfs
+from harness.s3_proxy import S3Proxy
+from harness.support import BUILD, ROOT, run, wait_until
+from harness.workers import OURS, run_python
 
 pytestmark = pytest.mark.full
 
@@ -143,12 +143,12 @@ def serve():
 
 @pytest.fixture
 def proxy(minio, s3_root):
-    with RecordingProxy(minio) as recording:
+    with S3Proxy(minio) as recording:
         yield recording
 
 
 def s3_mount(proxy, prefix: str) -> dict:
-    endpoint = f"http://127.0.0.1:{proxy.port}"
+    endpoint = proxy.url
     return {"type": "s3fs", "s3": {"bucket": "tree", "prefix": prefix, "endpoint": endpoint, "part_bytes": "5MiB"}}
 
 
@@ -211,7 +211,7 @@ def test_python_module_keeps_the_bucket_and_the_cache_disk(old, proxy, tmp_path)
         "embedded": {"disk": {"directories": [str(make_tree(tmp_path / "disk", {}))]}},
         "operation_timeout_ms": 5000,
     }
-    mount = {"bucket": "tree", "prefix": "team", "endpoint": f"http://127.0.0.1:{proxy.port}"}
+    mount = {"bucket": "tree", "prefix": "team", "endpoint": proxy.url}
     for start, module in enumerate([old.parent, OURS] * 2):
         proxy.requests.clear()
         run_python(

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from roots import database_url, make_tree, ragfs, serving
+from harness.roots import database_url, make_tree, ragfs, serving
 
 FILES = {f"d/{i}.md": f"written {i}".encode() for i in range(5)}
 

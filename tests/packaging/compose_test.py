@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from support import BUILD, ROOT, ServerProcess, installed_tool, reserved_port, run, wait_until
+from harness.support import BUILD, ROOT, ServerProcess, installed_tool, reserved_port, run, wait_until
 
 WEED_PORTS = [f"{service}.port{suffix}" for service in ("master", "volume", "filer", "s3") for suffix in ("", ".grpc")]
 

@@ -5,7 +5,8 @@ import shutil
 import subprocess
 
 import pytest
-from support import ROOT
+
+from harness.support import ROOT
 
 
 def test_cmake_lists_every_missing_library(tmp_path):

@@ -5,8 +5,8 @@ import shlex
 
 import pytest
 
-from install_test import Installation, run
-from support import BUILD, ROOT
+from harness.support import BUILD, ROOT
+from installation import Installation, run
 
 PUBLIC_HEADERS = sorted((ROOT / "include" / "ragfs").glob("*.h"))
 EMBED_OUTPUT = "Hello, RAGFS\nhello.md: 12 bytes\n"

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from support import ROOT
+from harness.support import ROOT
 
 pytestmark = pytest.mark.integration
 

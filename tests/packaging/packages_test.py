@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from debian_system import APT, Debian
-from support import ROOT, build_package, run
+from harness.debian_system import APT, Debian
+from harness.support import ROOT, build_package, run
 
 pytestmark = [pytest.mark.full, pytest.mark.serial, pytest.mark.skipif(os.getuid() != 0, reason="requires root")]
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from openviking_environment import REQUIREMENTS, VERSION, shared_environment, site_packages
-from support import ROOT, build_package, installed_tool, run
+from harness.openviking_environment import REQUIREMENTS, VERSION, shared_environment, site_packages
+from harness.support import ROOT, build_package, installed_tool, run
 
 INSTALL = "uv tool install openviking --with-executables-from 'ragfs-python[openviking] @ .'"
 UPGRADE = "uv tool upgrade openviking --reinstall-package ragfs-python"

@@ -12,12 +12,12 @@ from pathlib import Path
 
 import pytest
 
-from demo_engines import MASTER_FLAGS, WORKER_FLAGS, MooncakeMaster, Worker, installed_package, start_etcd
-from demo_nodes import Failure, Node, Site, wait_for
-from engine_servers import private_network, yuanrong
-from loop_disk import LoopDisk
-from openviking_environment import site_packages
-from support import BUILD, ROOT, build_lock, run
+from harness.demo_engines import MASTER_FLAGS, WORKER_FLAGS, MooncakeMaster, Worker, installed_package, start_etcd
+from harness.demo_nodes import Failure, Node, Site, wait_for
+from harness.engine_servers import private_network, yuanrong
+from harness.loop_disk import LoopDisk
+from harness.openviking_environment import site_packages
+from harness.support import BUILD, ROOT, build_lock, run
 
 pytestmark = pytest.mark.integration
 FILE_BYTES = 64 << 10

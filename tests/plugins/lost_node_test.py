@@ -8,10 +8,10 @@ import time
 
 import pytest
 
-from demo_nodes import Files, Node, Site, wait_for
-from engine_servers import private_network
 from harness.cache_clusters import CLUSTERS, MooncakeWithStandby, RedisCluster, YuanrongCluster, new_site, redis_cli
-from s3_servers import KEY, SECRET, minio_process
+from harness.demo_nodes import Files, Node, Site, wait_for
+from harness.engine_servers import private_network
+from harness.s3_servers import KEY, SECRET, minio_process
 
 pytestmark = pytest.mark.integration
 ENGINE_TIMEOUT_S = 0.5

@@ -5,7 +5,7 @@ import sys
 import threading
 import time
 
-from support import ROOT, wait_until
+from harness.support import ROOT, wait_until
 
 sys.path.append(str(ROOT / "plugins/mooncake"))
 Expiry = runpy.run_path(ROOT / "plugins/mooncake/mooncake_adapter.py")["Expiry"]

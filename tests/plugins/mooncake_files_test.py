@@ -7,7 +7,7 @@ import sys
 import types
 from pathlib import Path
 
-from support import ROOT
+from harness.support import ROOT
 
 SOURCE = ROOT / "plugins/mooncake/mooncake_disk.py"
 disk = types.SimpleNamespace(**runpy.run_path(SOURCE))

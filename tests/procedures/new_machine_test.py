@@ -8,12 +8,12 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from fake_models import FakeModels
 from harness.backup_guide import run_block
-from openviking_environment import Environment
-from openviking_server import Api, Server, poll, s3_storage
-from roots import ragfs
-from s3_servers import KEY, SECRET
+from harness.fake_models import FakeModels
+from harness.openviking_environment import Environment
+from harness.openviking_server import Api, Server, poll, s3_storage
+from harness.roots import ragfs
+from harness.s3_servers import KEY, SECRET
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 

@@ -12,12 +12,12 @@ from pathlib import Path
 
 import pytest
 
-from database_servers import psql
 from harness.backup_guide import run_block
-from hosts import Link
-from mirrored import Directory, Prefix, Process, command, files_of, make_public
-from s3_servers import minio_process
-from support import BUILD, reserved_port, run
+from harness.database_servers import psql
+from harness.hosts import Link
+from harness.mirrored import Directory, Prefix, Process, command, files_of, make_public
+from harness.s3_servers import minio_process
+from harness.support import BUILD, reserved_port, run
 
 pytestmark = pytest.mark.integration
 

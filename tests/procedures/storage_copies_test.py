@@ -11,15 +11,16 @@ import time
 
 import pytest
 
-from database_servers import pgbouncer, psql, serve_mariadb, serve_postgresql
-from deployed import config_file, ragfs, succeeds
 from harness.database_copies import Mariadb, Postgresql, running_copy
+from harness.database_servers import pgbouncer, psql, serve_mariadb, serve_postgresql
+from harness.deployed import config_file, ragfs, succeeds
 from harness.module_process import ModuleProcess
+from harness.redis_server import RedisServer
+from harness.s3_deployed import objects_below
+from harness.s3_proxy import Request
 from harness.s3_stores import running_store
-from ragfs_server import Server
-from redis_server import RedisServer
-from s3_deployed import Request, objects_below
-from support import reserved_port, wait_until
+from harness.server import Server
+from harness.support import reserved_port, wait_until
 
 pytestmark = pytest.mark.integration
 

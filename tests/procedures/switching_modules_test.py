@@ -9,14 +9,14 @@ import time
 
 import pytest
 
-from fake_models import FakeModels
+from harness.fake_models import FakeModels
+from harness.hosts import Host
+from harness.openviking_environment import Environment
+from harness.openviking_server import Server, poll, s3_storage
 from harness.replica_traffic import ROOT_KEY, Ledger, Traffic
+from harness.s3_servers import KEY, SECRET, responds
+from harness.support import BUILD, ROOT, reserved_port, run
 from harness.upgrade_clock import complete_period
-from hosts import Host
-from openviking_environment import Environment
-from openviking_server import Server, poll, s3_storage
-from s3_servers import KEY, SECRET, responds
-from support import BUILD, ROOT, reserved_port, run
 
 GUIDE = ROOT / "docs/guides/switching-modules.md"
 IN_PERIOD = "action=upgrade_period mount=/local remaining_s="

@@ -10,15 +10,16 @@ import urllib.request
 
 import pytest
 
-import upstream
+from harness import upstream
 from harness.file_changes import CHANGES, TOP, observe, s3_mount
+from harness.hosts import Host
 from harness.module_process import ModuleProcess
+from harness.openviking_server import s3_storage
+from harness.s3_deployed import send
+from harness.s3_proxy import endpoint
+from harness.s3_servers import KEY, SECRET
+from harness.support import BUILD, run, wait_until
 from harness.upgrade_clock import PERIOD_S, complete_period, is_period_complete, set_takeover_age
-from hosts import Host
-from openviking_server import s3_storage
-from s3_deployed import endpoint, send
-from s3_servers import KEY, SECRET
-from support import BUILD, run, wait_until
 
 pytestmark = pytest.mark.integration
 

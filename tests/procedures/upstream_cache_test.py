@@ -13,11 +13,12 @@ import urllib.request
 
 import pytest
 
-import upstream
+from harness import upstream
 from harness.file_changes import CHANGES, TOP, observe, s3_mount
 from harness.module_process import ModuleProcess
-from s3_deployed import endpoint, send
-from support import BUILD, run, wait_until
+from harness.s3_deployed import send
+from harness.s3_proxy import endpoint
+from harness.support import BUILD, run, wait_until
 
 pytestmark = pytest.mark.integration
 

@@ -7,8 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+from harness.redis_server import RedisServer
 from upstream_bugs_redis import READ_SCRIPT, Fixture
-from redis_server import RedisServer
 
 root = Path(sys.argv[1])
 

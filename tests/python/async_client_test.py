@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-import upstream
-from support import installed_tool, run
-from workers import EMBEDDED, HERE, NO_CACHE, run_script, worker_env
+from harness import upstream
+from harness.support import installed_tool, run
+from harness.workers import EMBEDDED, NO_CACHE, SCRIPTS, run_script, worker_env
 
 
 @pytest.mark.parametrize("scenario", ["plain", "encrypted", "fairness", "locks"])
@@ -32,7 +32,7 @@ def test_event_loop_does_not_wait_for_a_stalled_server(server, minio, redis):
 
 ADAPTER = """
 import json, logging, sys
-import upstream
+from harness import upstream
 upstream.stub_missing_imports()
 import openviking, ragfs_python
 from openviking.pyagfs import AsyncAGFSClient
@@ -54,7 +54,7 @@ def test_adapter_patches_only_a_known_version():
         env = {**worker_env(config=config), "RAGFS_INLINE_HITS": value}
         env["PYTHONPATH"] += f":{upstream.package()}"
         command = [installed_tool("venv/bin/python3"), "-c", ADAPTER, version, caller]
-        return tuple(json.loads(run(command, env=env, cwd=HERE)))
+        return tuple(json.loads(run(command, env=env, cwd=SCRIPTS)))
 
     server = "openviking.utils"
     assert start("1") == start("", caller=server) == (True, ["inline_hits=on openviking=0.5.2"])

@@ -10,10 +10,10 @@ import traceback
 import types
 from concurrent.futures import ThreadPoolExecutor
 
-import oracle
-from support import wait_for_file_events
+from harness import stand_in
+from harness.support import wait_for_file_events
 
-oracle.stand_in_for_openviking()
+stand_in.install()
 import ragfs_python  # noqa: E402
 from ragfs_asyncio import AsyncClient, _inline  # noqa: E402
 

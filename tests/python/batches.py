@@ -2,12 +2,12 @@
 
 import sys
 
-import oracle
+from harness import stand_in
 
-oracle.stand_in_for_openviking()
+stand_in.install()
 import ragfs_python  # noqa: E402
 
-NotFound = oracle.pyagfs().AGFSNotFoundError
+NotFound = stand_in.pyagfs().AGFSNotFoundError
 root = sys.argv[1]
 client = ragfs_python.RAGFSBindingClient(config={"service_name": "t"})
 client.mount("localfs", "/local", {"local_dir": root})

@@ -2,7 +2,7 @@
 
 import pytest
 
-import upstream
+from harness import upstream
 
 
 @pytest.fixture

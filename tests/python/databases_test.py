@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from redis_server import RedisServer
-from workers import HERE, OURS, run_python
+from harness.redis_server import RedisServer
+from harness.workers import OURS, SCRIPTS, run_python
 
 pytestmark = pytest.mark.integration
 
@@ -16,7 +16,7 @@ UNUSUAL_NAMES = ["with space", "100%", "under_score", "UNDER", "under", "中文 
 
 
 def call(module: Path, calls: list, **client) -> list:
-    output = run_python(HERE / "databases_worker.py", json.dumps(client), module=module, stdin=json.dumps(calls))
+    output = run_python(SCRIPTS / "databases_worker.py", json.dumps(client), module=module, stdin=json.dumps(calls))
     return json.loads(output)
 
 

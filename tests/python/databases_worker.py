@@ -10,9 +10,9 @@ import json
 import sys
 import time
 
-import oracle
+from harness import stand_in
 
-oracle.stand_in_for_openviking()
+stand_in.install()
 import ragfs_python  # noqa: E402
 
 TIMEOUT_S = 40

@@ -3,79 +3,12 @@
 The files are copied to where the wheel puts them. wheel_test.py does the same with pip and the real server.
 """
 
-import json
-import os
-import shutil
-import subprocess
-import venv
-from pathlib import Path
-
 import pytest
 
-import upstream
-from support import BUILD, installed_tool, run
-from workers import HERE, OURS
+from drop_in import CONFIG, Installation
+from harness.support import BUILD
 
 pytestmark = pytest.mark.integration
-
-CONFIG = 3  # an exit code
-
-# Opens the storage as openviking-server does, prints a file and replaces it with the argument.
-SERVER = f"""
-import json, logging, os, sys
-sys.path += {[str(HERE), str(HERE.parent)]}
-import upstream
-upstream.stub_missing_imports()
-from openviking.utils.agfs_utils import build_runtime_ragfs_binding_config, create_agfs_client
-from openviking_cli.utils.config import get_openviking_config
-client = create_agfs_client(build_runtime_ragfs_binding_config(get_openviking_config())[0])
-print("found", client.read("/local/a/f").decode())
-client.write("/local/a/f", sys.argv[1].encode())
-assert client.read("/local/a/f") == sys.argv[1].encode()
-client.close()
-"""
-
-
-class Installation:
-    """A virtual environment with OpenViking's package, an ov.conf, and a workspace that does not exist yet."""
-
-    def __init__(self, folder: Path, package: Path | None = None):
-        self.folder, self.bin, self.conf = folder, folder / "my venv" / "bin", folder / "ov.conf"
-        venv.create(self.bin.parent, symlinks=True)
-        (self.packages,) = self.bin.parent.glob("lib/python3*/site-packages")
-        (dependencies,) = installed_tool("venv").glob("lib/python3*/site-packages")
-        (self.packages / "openviking.pth").write_text(f"{package or upstream.package()}\n{dependencies}\n")
-        server = self.bin / "openviking-server"
-        server.write_text(f"#!/bin/sh\n'''exec' \"{self.bin}/python3\" \"$0\" \"$@\"\n' '''{SERVER}")  # as pip does
-        server.chmod(0o755)
-        shutil.copy(BUILD / "ragfs", self.bin)
-        self.configure()
-
-    def configure(self, agfs: dict | None = None, **sections) -> None:
-        storage = {"workspace": str(self.folder / "data"), "agfs": agfs or {}}
-        self.conf.write_text(json.dumps({"storage": storage, **sections}))
-
-    def install(self) -> Path:
-        self.module = Path(shutil.copy(next(OURS.glob("ragfs_python*.so")), self.packages))
-        return self.module
-
-    def serve(self, new_content: str) -> str:
-        return run(
-            [self.bin / "openviking-server", new_content],
-            cwd=self.folder,
-            env={"OPENVIKING_CONFIG_FILE": str(self.conf), "HOME": str(self.folder)},
-        )
-
-    def doctor(self, code: int = 0, program: Path | None = None, **env: str) -> str:
-        result = subprocess.run(
-            [program or self.bin / "ragfs", "doctor", "--config", self.conf],
-            capture_output=True,
-            text=True,
-            env={**os.environ, "HOME": str(self.folder), **env},
-            check=False,
-        )
-        assert result.returncode == code, result.stdout + result.stderr
-        return result.stdout
 
 
 @pytest.fixture

@@ -4,15 +4,15 @@ from pathlib import Path
 
 import pytest
 
-from support import stress_seed
-from workers import EMBEDDED, HERE, run_python
+from harness.support import stress_seed
+from harness.workers import EMBEDDED, SCRIPTS, run_python
 
 
 def write_then_read(root: Path, first: dict, second: dict) -> None:
     """Each side reads the files that the other wrote. The sides are options for run_python()."""
     for seed, (writer, reader) in enumerate(((first, second), (second, first)), start=stress_seed(1)):
-        assert run_python(HERE / "encryption_worker.py", root, "write", str(seed), **writer) == "done"
-        assert run_python(HERE / "encryption_worker.py", root, "read", str(seed), **reader) == "done"
+        assert run_python(SCRIPTS / "encryption_worker.py", root, "write", str(seed), **writer) == "done"
+        assert run_python(SCRIPTS / "encryption_worker.py", root, "read", str(seed), **reader) == "done"
     for path in root.rglob("*"):
         assert path.is_dir() or path.read_bytes().startswith(b"OVE1"), f"{path} is not encrypted"
 
@@ -29,8 +29,8 @@ def test_encrypted_files_are_compatible_with_upstream(upstream_module, tmp_path)
 
 CALLS = """
 import os, sys
-import oracle
-oracle.stand_in_for_openviking()
+from harness import stand_in
+stand_in.install()
 import ragfs_python
 root = sys.argv[1]
 KEY = {"root_key": bytes(range(32)), "provider_type": 1}

@@ -7,9 +7,9 @@ module can verify them.
 import random
 import sys
 
-import oracle
+from harness import stand_in
 
-oracle.stand_in_for_openviking()
+stand_in.install()
 import ragfs_python  # noqa: E402
 
 ROOT_KEY = bytes(range(32))

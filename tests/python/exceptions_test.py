@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-import upstream
-from s3_servers import KEY, SECRET
-from support import ROOT
-from workers import HERE, OURS, run_python
+from harness import upstream
+from harness.s3_servers import KEY, SECRET
+from harness.support import ROOT
+from harness.workers import OURS, SCRIPTS, run_python
 
 pytestmark = pytest.mark.integration
 
@@ -23,7 +23,7 @@ def exceptions_of(module: Path, folder: Path, endpoint: str) -> dict:
         "access_key_id": KEY,
         "secret_access_key": SECRET,
     }
-    return json.loads(run_python(HERE / "exceptions_worker.py", folder, json.dumps(s3), module=module))
+    return json.loads(run_python(SCRIPTS / "exceptions_worker.py", folder, json.dumps(s3), module=module))
 
 
 def test_storage_failures_match_upstream(upstream_module, minio, tmp_path):

@@ -10,9 +10,9 @@ import resource
 import sys
 from pathlib import Path
 
-import upstream
-from redis_server import RedisServer
-from support import wait_for_file_events
+from harness import upstream
+from harness.redis_server import RedisServer
+from harness.support import wait_for_file_events
 
 sys.path.append(str(upstream.package()))
 upstream.stub_missing_imports()

@@ -17,8 +17,8 @@ from pathlib import Path
 
 import pytest
 
-from support import FULL, run, stress_seed
-from workers import EMBEDDED, HERE, NO_CACHE, OURS, worker_env
+from harness.support import FULL, run, stress_seed
+from harness.workers import EMBEDDED, NO_CACHE, OURS, SCRIPTS, worker_env
 
 pytestmark = pytest.mark.integration
 
@@ -28,7 +28,7 @@ MIN_COMPARED = 0.85  # fraction of the calls
 
 def run_calls(work: Path, seed: int, locks: str, module: Path, config: str = "") -> list[dict]:
     output = run(
-        [sys.executable, HERE / "fuzz_worker.py", work, str(seed), str(CALLS), locks],
+        [sys.executable, SCRIPTS / "fuzz_worker.py", work, str(seed), str(CALLS), locks],
         env=worker_env(module, config),
         timeout=1800,
     )
@@ -75,7 +75,9 @@ def is_allowed(rules: list[dict], call: dict, actual: dict, has_moved: bool) -> 
     ],
 )
 def test_random_calls(config, locks, full_seed, upstream_module, tmp_path):
-    rules = [rule for rule in json.loads((HERE / "fuzz_allowed.json").read_text()) if rule.get("locks", locks) == locks]
+    rules = [
+        rule for rule in json.loads((SCRIPTS / "fuzz_allowed.json").read_text()) if rule.get("locks", locks) == locks
+    ]
     seed = full_seed if FULL else stress_seed(13)
     actual = run_calls(tmp_path / "ours", seed, locks, OURS, config)
     expected = run_calls(tmp_path / "upstream", seed, locks, upstream_module)

@@ -13,6 +13,7 @@ import sys
 from pathlib import Path
 
 import oracle
+from harness import stand_in
 
 ROUND_LENGTH = 100
 NAMES = ["a", "b", "c.md", "x y", "中文", ".hid", "d", "É", "e.txt", "a.md"]
@@ -285,7 +286,7 @@ def outcome(peer: Peer, call: tuple, work: str) -> dict:
 
 
 def main() -> None:
-    oracle.stand_in_for_openviking()
+    stand_in.install()
     import ragfs_python
 
     work, seed, count = Path(sys.argv[1]), int(sys.argv[2]), int(sys.argv[3])

@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from support import stress_seed
-from workers import OURS, run_python
+from harness.support import stress_seed
+from harness.workers import OURS, run_python
 
 WORKER = """
 import json, sys, time
-from git_client import RAGFSBindingClient
+from harness.git_client import RAGFSBindingClient
 client = RAGFSBindingClient()
 def diff(before, after, options={}):
     start = time.process_time()

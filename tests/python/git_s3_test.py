@@ -1,17 +1,12 @@
 """Snapshots in S3: upstream's layout and results, concurrent commits, and failing requests."""
 
-import contextlib
-import http.client
-import http.server
-import threading
-
 import pytest
 
-import git_checks
-from git_checks import MAIN, scenario
-from recording_proxy import RecordingProxy
-from s3_servers import KEY, SECRET
-from support import run
+from harness import git_checks
+from harness.git_checks import MAIN, scenario
+from harness.s3_proxy import S3Proxy, empty_reply
+from harness.s3_servers import KEY, SECRET
+from harness.support import run
 
 COMMIT = {**MAIN, "message": "m", "author_name": "N", "author_email": "n@e"}
 
@@ -28,47 +23,6 @@ def in_s3(endpoint: str, **settings) -> dict:
             **settings,
         },
     }
-
-
-@contextlib.contextmanager
-def proxy(endpoint: str, intercept):
-    """Yields the endpoint of a proxy. `intercept(request, forward)` returns a status, forward(), or None to hang up."""
-
-    class Handler(http.server.BaseHTTPRequestHandler):
-        def respond(self):
-            body = self.rfile.read(int(self.headers.get("content-length", 0)))
-
-            def forward():
-                with contextlib.closing(http.client.HTTPConnection(endpoint.removeprefix("http://"))) as server:
-                    server.request(self.command, self.path, body, dict(self.headers))
-                    response = server.getresponse()
-                    return response.status, response.getheaders(), response.read()
-
-            if reply := intercept(self, forward):
-                status, headers, data = (reply, [], b"") if isinstance(reply, int) else reply
-                self.send_response_only(status)
-                for name, value in headers:
-                    if name.lower() != "transfer-encoding":
-                        self.send_header(name, value)
-                self.send_header("Connection", "close")
-                self.end_headers()
-                self.wfile.write(data)
-
-        do_GET = do_HEAD = do_PUT = do_POST = do_DELETE = respond
-
-    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
-        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
-        try:
-            yield f"http://127.0.0.1:{server.server_port}"
-        finally:
-            server.shutdown()
-
-
-@pytest.fixture
-def minio_for_upstream(minio):
-    """Gives each request its own connection, because upstream fails when MinIO resets one after a rejected PUT."""
-    with proxy(minio, lambda _, forward: forward()) as endpoint:
-        yield endpoint
 
 
 @pytest.mark.full
@@ -109,11 +63,11 @@ def test_a_commit_downloads_only_changed_files(storage, minio, tmp_path):
         result = scenario("call", git, files, "git_commit", {**COMMIT, **changes})
         return result.get("changed", 0), sum(path.endswith(".md") for _, path, _ in recorder.requests)
 
-    with RecordingProxy(minio) as recorder:
+    with S3Proxy(minio) as recorder:
         files = {
             "bucket": "tree",
             "region": "us-east-1",
-            "endpoint": f"http://127.0.0.1:{recorder.port}",
+            "endpoint": recorder.url,
             "prefix": "files",
             "access_key_id": KEY,
             "secret_access_key": SECRET,
@@ -164,55 +118,55 @@ def test_races_and_failures_of_requests(minio, tmp_path):
         return [entry["message"] for entry in scenario("call", in_s3(minio), root, "git_log", MAIN)]
 
     def moves_branch(request) -> bool:
-        return request.command == "PUT" and request.path == "/tree/.ovgit/acme/refs/heads/main"
+        return request.method == "PUT" and request.target == "/tree/.ovgit/acme/refs/heads/main"
 
     for winner in ("creates", "moves"):
 
         def overtake(request, forward, winner=winner):
             if moves_branch(request):
                 commit(minio, winner)
-            return forward()
+            return forward(request)
 
-        with proxy(minio, overtake) as endpoint:
-            assert commit(endpoint, "loses").startswith("GitConcurrentCommitError")
+        with S3Proxy(minio, overtake) as proxy:
+            assert commit(proxy.url, "loses").startswith("GitConcurrentCommitError")
     assert history() == ["moves", "creates"]
 
     def lose_response(request, forward):
-        response = forward()
+        response = forward(request)
         return None if moves_branch(request) else response
 
-    with proxy(minio, lose_response) as endpoint:
-        assert commit(endpoint, "unanswered")["result"] == "created"
+    with S3Proxy(minio, lose_response) as proxy:
+        assert commit(proxy.url, "unanswered")["result"] == "created"
     for denied in (("GET", "/refs/"), ("GET", "/objects/"), ("PUT", "/objects/"), ("PUT", "/refs/")):
 
         def deny(request, forward, denied=denied):
-            return 403 if request.command == denied[0] and denied[1] in request.path else forward()
+            return empty_reply(403) if request.method == denied[0] and denied[1] in request.target else forward(request)
 
-        with proxy(minio, deny) as endpoint:
-            error = commit(endpoint, "denied")
+        with S3Proxy(minio, deny) as proxy:
+            error = commit(proxy.url, "denied")
             assert error.startswith("RuntimeError") and "check the credentials" in error, denied
 
-    def ignore_conditions(_, forward):
-        response = forward()
-        return 200 if response[0] == 412 else response
+    def ignore_conditions(request, forward):
+        response = forward(request)
+        return empty_reply(200) if response[0] == 412 else response
 
-    with proxy(minio, ignore_conditions) as endpoint:
-        assert "set git.backend to local" in commit(endpoint, "unprotected")
+    with S3Proxy(minio, ignore_conditions) as proxy:
+        assert "set git.backend to local" in commit(proxy.url, "unprotected")
     assert history() == ["unanswered", "moves", "creates"]
 
     applied = []
 
     def apply_and_overtake(request, forward):
         if not moves_branch(request):
-            return forward()
+            return forward(request)
         if applied:
-            return 403  # ends the retries
-        applied.append(forward())
+            return empty_reply(403)  # ends the retries
+        applied.append(forward(request))
         commit(minio, "follows")
         return None
 
-    with proxy(minio, apply_and_overtake) as endpoint:
-        assert commit(endpoint, "overtaken")["result"] == "created"
+    with S3Proxy(minio, apply_and_overtake) as proxy:
+        assert commit(proxy.url, "overtaken")["result"] == "created"
     assert history()[:3] == ["follows", "overtaken", "unanswered"]
 
 
@@ -227,7 +181,8 @@ def test_settings(minio, tmp_path):
     without_keys = in_s3(minio, access_key=None, secret_key=None)
     assert "ref not found" in log(without_keys, AWS_ACCESS_KEY_ID=KEY, AWS_SECRET_ACCESS_KEY=SECRET)
     requests = []
-    with proxy(minio, lambda request, _: requests.append(request) or 404) as endpoint:
-        log(in_s3(endpoint.replace("127.0.0.1", "localhost"), use_path_style=False, region="eu-west-9"))
+    with S3Proxy(minio, lambda request, _: requests.append(request) or empty_reply(404)) as proxy:
+        log(in_s3(proxy.url.replace("127.0.0.1", "localhost"), use_path_style=False, region="eu-west-9"))
     assert requests[0].headers["host"].startswith("tree.localhost:")
-    assert requests[0].path == "/.ovgit/acme/refs/heads/main" and "/eu-west-9/" in requests[0].headers["authorization"]
+    assert requests[0].target == "/.ovgit/acme/refs/heads/main"
+    assert "/eu-west-9/" in requests[0].headers["authorization"]

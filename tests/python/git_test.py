@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-import git_checks
-from git_checks import scenario
-from support import run
-from workers import OURS, run_python
+from harness import git_checks
+from harness.git_checks import scenario
+from harness.support import run
+from harness.workers import OURS, run_python
 
 
 def in_directory(store: Path) -> dict:
@@ -82,9 +82,9 @@ CONCURRENT_COMMIT = """
 import fcntl, os, sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-import oracle
-from support import wait_until
-oracle.stand_in_for_openviking()
+from harness import stand_in
+from harness.support import wait_until
+stand_in.install()
 import ragfs_python
 root, store = sys.argv[1:]
 client = ragfs_python.RAGFSBindingClient(config={"service_name": "s", "git": {
@@ -112,7 +112,7 @@ with ThreadPoolExecutor() as pool:
     branch.write_text(first)
     os.close(lock)
 assert waited, f"the commit did not wait for the lock: {third.exception()!r}"
-assert type(third.exception()) is oracle.pyagfs().GitConcurrentCommitError, repr(third.exception())
+assert type(third.exception()) is stand_in.pyagfs().GitConcurrentCommitError, repr(third.exception())
 assert branch.read_text() == first
 print("done")
 """

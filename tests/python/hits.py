@@ -3,9 +3,9 @@
 import os
 import sys
 
-import oracle
+from harness import stand_in
 
-oracle.stand_in_for_openviking()
+stand_in.install()
 import ragfs_python  # noqa: E402
 
 root = sys.argv[1]

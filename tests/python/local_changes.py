@@ -5,9 +5,9 @@ import shutil
 import tempfile
 from pathlib import Path
 
-import oracle
+from harness import stand_in
 
-oracle.stand_in_for_openviking()
+stand_in.install()
 import ragfs_python  # noqa: E402
 
 
@@ -65,7 +65,7 @@ def calls_follow_a_replaced_root(base: Path, replaced: str) -> None:
             try:
                 client.write("/local/lost", b"")
                 raise AssertionError("a write without a root directory succeeded")
-            except oracle.pyagfs().AGFSClientError as error:
+            except stand_in.pyagfs().AGFSClientError as error:
                 assert "was removed or moved" in str(error), error
         (base / ("next" if replaced == "link" else replaced.replace("parent", name))).rename(base / replaced)
         if int(name) % 2:

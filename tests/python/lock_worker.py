@@ -8,9 +8,9 @@ import json
 import sys
 import time
 
-import oracle
+from harness import stand_in
 
-oracle.stand_in_for_openviking()
+stand_in.install()
 import ragfs_python  # noqa: E402
 
 root, rounds, method, sections = sys.argv[1], int(sys.argv[2]), sys.argv[3], json.loads(sys.argv[4])

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from redis_server import RedisServer
-from support import FULL
-from workers import HERE, OURS, worker_env
+from harness.redis_server import RedisServer
+from harness.support import FULL
+from harness.workers import OURS, SCRIPTS, worker_env
 
 ROUNDS = 200 if FULL else 30
 EXPIRE_S = 2.0
@@ -30,7 +30,7 @@ def start(
             "provider": "redis",
             "redis": {"endpoints": [redis.url], "command_timeout_ms": 5000},
         }
-    arguments = [sys.executable, str(HERE / "lock_worker.py"), root, str(rounds), method, json.dumps(sections)]
+    arguments = [sys.executable, str(SCRIPTS / "lock_worker.py"), root, str(rounds), method, json.dumps(sections)]
     return subprocess.Popen(arguments, env=env, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
 
 

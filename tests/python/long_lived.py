@@ -9,10 +9,10 @@ import threading
 import time
 from pathlib import Path
 
-import oracle
-from support import wait_until
+from harness import stand_in
+from harness.support import wait_until
 
-oracle.stand_in_for_openviking()
+stand_in.install()
 import ragfs_python  # noqa: E402
 
 THREADS = 8

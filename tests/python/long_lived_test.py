@@ -2,8 +2,8 @@
 
 import pytest
 
-from support import reserved_port
-from workers import EMBEDDED, run_python, run_script
+from harness.support import reserved_port
+from harness.workers import EMBEDDED, run_python, run_script
 
 
 @pytest.mark.parametrize(
@@ -32,8 +32,9 @@ thread = threading.Thread(target=drop, daemon=True)
 thread.start()
 atexit.register(lambda: (thread.join(), print("done")))  # runs after the module's handler
 
-import asyncio, oracle
-oracle.stand_in_for_openviking()
+import asyncio
+from harness import stand_in
+stand_in.install()
 import ragfs_python
 clients = [ragfs_python.RAGFSBindingClient(config={"service_name": "s", "pathlock": {"provider": "memory"}})
            for _ in range(20)]

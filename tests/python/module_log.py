@@ -7,9 +7,9 @@ import os
 import sys
 from pathlib import Path
 
-import oracle
+from harness import stand_in
 
-oracle.stand_in_for_openviking()
+stand_in.install()
 import ragfs_python  # noqa: E402
 
 root = Path(sys.argv[1])

@@ -8,16 +8,15 @@ import ast
 import json
 from pathlib import Path
 
-
 import oracle
-from support import BUILD, ROOT, reserved_port
-from workers import EMBEDDED, HERE, run_python, run_script
+from harness.support import BUILD, ROOT, reserved_port
+from harness.workers import EMBEDDED, SCRIPTS, run_python, run_script
 
 MAX_ALLOWED = 60
 
 
 def rows_of(name: str) -> list[dict]:
-    return json.loads((HERE / name).read_text())
+    return json.loads((SCRIPTS / name).read_text())
 
 
 def redis_config(redis) -> str:
@@ -32,7 +31,7 @@ def redis_config(redis) -> str:
 
 def compare(work: Path, config: str = "") -> None:
     switch = "on" if config else "off"
-    actual = json.loads(run_python(HERE / "oracle.py", work / "w", config=config, RAGFS_CACHE=switch))
+    actual = json.loads(run_python(SCRIPTS / "oracle.py", work / "w", config=config, RAGFS_CACHE=switch))
     expected = rows_of("oracle_calls.json")
     assert len(actual) == len(expected)
     allowed = rows_of("upstream_bugs.json") + rows_of("allowed.json")
@@ -67,8 +66,9 @@ def test_allowed_differences_are_few_and_explained():
 
 
 NAMES = """
-import json, oracle
-oracle.stand_in_for_openviking()
+import json
+from harness import stand_in
+stand_in.install()
 import ragfs_python
 print(json.dumps([x for x in dir(ragfs_python.RAGFSBindingClient) if not x.startswith("_")]))
 """
@@ -106,8 +106,8 @@ def test_batch_methods():
 # Ignoring the provider would silently run without the cache that other processes share.
 UNUSABLE_LIBRARIES = """
 import sys
-import oracle
-oracle.stand_in_for_openviking()
+from harness import stand_in
+stand_in.install()
 import ragfs_python
 
 def expect_error(text, dynamic, enabled=True, **sections):
@@ -172,8 +172,8 @@ def test_provider_library_is_coherent_after_a_rollback_or_hang():
 # Prints the hits of four files, then the provider.
 MERGED_SETTINGS = """
 import sys
-import oracle
-oracle.stand_in_for_openviking()
+from harness import stand_in
+stand_in.install()
 import ragfs_python
 redis = {"endpoints": [sys.argv[1]], "password": sys.argv[2], "db": 3, "command_timeout_ms": 5000}
 client = ragfs_python.RAGFSBindingClient(config={"service_name": "s", "cache": {
@@ -212,8 +212,8 @@ def test_ragfs_config_is_merged_key_by_key(redis):
 
 IPV6_METRICS = """
 import socket, sys
-import oracle
-oracle.stand_in_for_openviking()
+from harness import stand_in
+stand_in.install()
 import ragfs_python
 try:
     client = ragfs_python.RAGFSBindingClient()
@@ -235,8 +235,8 @@ def test_ipv6_metrics_address_works_or_is_rejected():
 TEMPORARY_DATABASE = """
 import threading
 from concurrent.futures import ThreadPoolExecutor
-import oracle
-oracle.stand_in_for_openviking()
+from harness import stand_in
+stand_in.install()
 import ragfs_python
 THREADS, FILES = 4, 20
 client = ragfs_python.RAGFSBindingClient()
@@ -280,8 +280,8 @@ def test_shared_caches_see_each_others_writes():
 
 # Prints the provider of each client, or "none".
 DEFAULT_CACHE = """
-import oracle
-oracle.stand_in_for_openviking()
+from harness import stand_in
+stand_in.install()
 import ragfs_python
 OPENVIKING_DEFAULT = {"enabled": False, "runtime_enabled": False, "provider": "redis"}
 for sections in ({}, {"cache": OPENVIKING_DEFAULT}, {"cache": {"enabled": False}}):

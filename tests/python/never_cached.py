@@ -6,9 +6,9 @@ mount-relative path, so it cached the queue and always reported a size of 0.
 
 import sys
 
-import oracle
+from harness import stand_in
 
-oracle.stand_in_for_openviking()
+stand_in.install()
 import ragfs_python  # noqa: E402
 
 bypassed = sys.argv[2] == "bypassed"

@@ -11,14 +11,12 @@ import json
 import re
 import shutil
 import sys
-import types
 from pathlib import Path
 
+from harness import stand_in
+from harness.support import wait_for_file_events
+
 HERE = Path(__file__).resolve().parent
-AGFS_ERRORS = """Connection Timeout HTTP NotSupported NotFound AlreadyExists PermissionDenied InvalidPath NotADirectory
-IsADirectory DirectoryNotEmpty InvalidOperation ResourceExhausted Io Config MountPointNotFound MountPointExists
-Serialization Network Internal Plugin""".split()
-GIT_ERRORS = ["GitConcurrentCommitError", "GitRestoreWritebackPartialError"]
 MAX_BYTES_SHOWN = 600
 UUID = re.compile(r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}")
 WAITED = re.compile(r"after \d+ms")
@@ -38,29 +36,6 @@ TREE = {
     ".gitignore": b"*.log\n",
     "Z.md": b"zed needle\n",
 }
-
-
-def stand_in_for_openviking() -> None:
-    """Installs stubs of OpenViking's exception classes, so that the module can raise them without that package."""
-    modules = {
-        name: types.ModuleType(name)
-        for name in ("openviking", "openviking.storage", "openviking.storage.errors", "openviking.pyagfs")
-    }
-    pyagfs, errors = modules["openviking.pyagfs"], modules["openviking.storage.errors"]
-    errors.LockAcquisitionError = type("LockAcquisitionError", (Exception,), {})
-    base = type("AGFSClientError", (Exception,), {})
-    pyagfs.AGFSClientError = base
-    for name in [f"AGFS{kind}Error" for kind in AGFS_ERRORS] + GIT_ERRORS:
-        setattr(pyagfs, name, type(name, (base,), {}))
-    pyagfs.AGFSPathNotFoundError = type("AGFSPathNotFoundError", (pyagfs.AGFSNotFoundError,), {})
-    modules["openviking"].storage = modules["openviking.storage"]
-    modules["openviking"].pyagfs = pyagfs
-    modules["openviking.storage"].errors = errors
-    sys.modules.update(modules)
-
-
-def pyagfs():
-    return sys.modules["openviking.pyagfs"]
 
 
 def normalised_text(text: str, work: str) -> str:
@@ -115,8 +90,6 @@ class Names:
         return value
 
     def make_tree(self, path: str) -> str:
-        from support import wait_for_file_events  # the benchmarks import this module without it
-
         for name, data in TREE.items():
             file = Path(f"{self.work}/root{path[len('/local') :]}", name)
             file.parent.mkdir(parents=True, exist_ok=True)
@@ -210,7 +183,7 @@ if __name__ == "__main__":
     try:
         import openviking.pyagfs  # noqa: F401
     except ImportError:
-        stand_in_for_openviking()
+        stand_in.install()
     import ragfs_python
 
     lock_provider = sys.argv[2] if len(sys.argv) > 2 else "filesystem"

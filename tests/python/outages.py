@@ -8,14 +8,14 @@ import os
 import sys
 from pathlib import Path
 
-import oracle
-from recording_proxy import RecordingProxy
-from redis_server import RedisServer
-from s3_servers import KEY, SECRET, minio_process
-from support import reserved_port, wait_until
-from workers import config_file
+from harness import stand_in
+from harness.redis_server import RedisServer
+from harness.s3_proxy import S3Proxy
+from harness.s3_servers import KEY, SECRET, minio_process
+from harness.support import reserved_port, wait_until
+from harness.workers import config_file
 
-oracle.stand_in_for_openviking()
+stand_in.install()
 import ragfs_python  # noqa: E402
 
 root = Path(sys.argv[1])
@@ -55,7 +55,7 @@ with (
     reserved_port() as port,
     minio_process(root, port) as minio,
     RedisServer() as redis,
-    RecordingProxy(f"http://127.0.0.1:{port}") as proxy,
+    S3Proxy(f"http://127.0.0.1:{port}") as proxy,
 ):
     cache = f'{{provider: redis, operation_timeout_ms: 5000, redis: {{endpoints: ["{redis.url}"]}}}}'
     os.environ["RAGFS_CONFIG"] = config_file(f"storage: {{agfs: {{cache: {cache}}}}}")
@@ -72,7 +72,7 @@ with (
         {
             "bucket": "tree",
             "region": "us-east-1",
-            "endpoint": f"http://127.0.0.1:{proxy.port}",
+            "endpoint": proxy.url,
             "access_key_id": KEY,
             "secret_access_key": SECRET,
             "use_path_style": True,

@@ -5,8 +5,8 @@ import os
 import subprocess
 import sys
 
-from support import BUILD
-from workers import worker_env
+from harness.support import BUILD
+from harness.workers import worker_env
 
 OPEN_EACH = """
 import sys, ragfs_python

@@ -16,9 +16,9 @@ import traceback
 import typing
 from pathlib import Path
 
-import upstream
-from recording_proxy import RecordingProxy
-from support import wait_for_file_events
+from harness import upstream
+from harness.s3_proxy import S3Proxy
+from harness.support import wait_for_file_events
 
 WORK, SERVERS = Path(sys.argv[1]), json.loads(sys.argv[2])
 CONF = WORK / "ov.conf"
@@ -292,7 +292,7 @@ def s3_requests(folder):
         "auto_detect_content_type": True,
     }
     for prefix, options in (("one", {}), ("two", changed), ("three", {"directory_marker_mode": "none"})):
-        with RecordingProxy(SERVERS["s3"]) as proxy:
+        with S3Proxy(SERVERS["s3"]) as proxy:
             s3 = {**SERVERS["bucket"], "endpoint": f"127.0.0.1:{proxy.port}", "use_ssl": False, "prefix": prefix}
             with started(folder, backend="s3", s3={**s3, **options}, pathlock={"provider": "memory"}) as client:
                 client.mkdir("/local/d")
@@ -301,21 +301,21 @@ def s3_requests(folder):
                 client.rm("/local/d", recursive=True)
             puts = {path: headers for method, path, headers in proxy.requests if method == "PUT"}
             file = puts[f"/tree/{prefix}/d/" + ("!78@.json" if options is changed else "x!40.json")]
-            assert "/eu-west-1/s3/" in file["Authorization"]
-            assert (file["Content-Type"] == "application/json") == (options is changed)
+            assert "/eu-west-1/s3/" in file["authorization"]
+            assert (file.get("content-type") == "application/json") == (options is changed)
             marker = puts.get(f"/tree/{prefix}/d/")
-            assert (marker and marker["Content-Length"] != "0") == {"one": False, "two": True, "three": None}[prefix]
+            assert (marker and marker["content-length"] != "0") == {"one": False, "two": True, "three": None}[prefix]
             assert any(method == "POST" for method, _, _ in proxy.requests) == (options is not changed)
 
 
 @checks("agfs.s3.use_path_style", ours_only=True)  # upstream's module cannot resolve tree.localhost
 def s3_virtual_hosts(folder):
-    with RecordingProxy(SERVERS["s3"]) as proxy:
+    with S3Proxy(SERVERS["s3"]) as proxy:
         s3 = {**SERVERS["bucket"], "endpoint": f"http://localhost:{proxy.port}", "use_path_style": False}
         with started(folder, backend="s3", s3=s3) as client:
             client.write("/local/f", b"x")
             assert client.read("/local/f") == b"x"
-        assert {headers["Host"] for _, _, headers in proxy.requests} == {f"tree.localhost:{proxy.port}"}
+        assert {headers["host"] for _, _, headers in proxy.requests} == {f"tree.localhost:{proxy.port}"}
 
 
 @checks("encryption.provider")

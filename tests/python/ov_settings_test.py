@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-import upstream
-from s3_servers import KEY, SECRET
-from support import BUILD, installed_tool, reserved_port, run, wait_until
-from workers import HERE, OURS, worker_env
+from harness import upstream
+from harness.s3_servers import KEY, SECRET
+from harness.support import BUILD, installed_tool, reserved_port, run, wait_until
+from harness.workers import OURS, SCRIPTS, worker_env
 
 
 def redis_cli(port: int, *arguments: str) -> str:
@@ -91,6 +91,7 @@ def test_every_storage_setting_takes_effect(module, servers):
     env = worker_env(OURS if module == "ours" else package)
     env["PYTHONPATH"] += f":{package}"
     output = run(
-        [installed_tool("venv/bin/python3"), HERE / "ov_settings.py", tempfile.mkdtemp(), json.dumps(servers)], env=env
+        [installed_tool("venv/bin/python3"), SCRIPTS / "ov_settings.py", tempfile.mkdtemp(), json.dumps(servers)],
+        env=env,
     )
     assert output.splitlines()[-1] == f"{module} done", output

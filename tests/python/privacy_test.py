@@ -5,15 +5,15 @@ import sys
 
 import pytest
 
-from support import FULL, run, stress_seed
-from workers import HERE, OURS, run_python, worker_env
+from harness.support import FULL, run, stress_seed
+from harness.workers import OURS, SCRIPTS, run_python, worker_env
 
 TEXTS = 400_000 if FULL else 20_000
 
 
 @pytest.mark.integration
 def test_privacy_matches_upstream(upstream_module):
-    command = [sys.executable, HERE / "privacy_worker.py", str(stress_seed(default=7)), str(TEXTS)]
+    command = [sys.executable, SCRIPTS / "privacy_worker.py", str(stress_seed(default=7)), str(TEXTS)]
     actual, expected = (
         run(command, env=worker_env(module), timeout=1800).splitlines() for module in (OURS, upstream_module)
     )
@@ -29,8 +29,8 @@ def test_privacy_matches_upstream(upstream_module):
 
 
 CALLS = r"""
-import oracle
-oracle.stand_in_for_openviking()
+from harness import stand_in
+stand_in.install()
 import ragfs_python
 extract = ragfs_python.PrivacyExtractor().extract
 matcher = ragfs_python.PrivacyMatcher({"alice": ["{{ov_privacy:alice:name}}"]})

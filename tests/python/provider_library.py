@@ -6,11 +6,11 @@ Arguments: a directory, the path of libfake_provider.so. Prints "done". RAGFS_CO
 import os
 import sys
 
-import oracle
-from redis_server import RedisServer
-from support import wait_until
+from harness import stand_in
+from harness.redis_server import RedisServer
+from harness.support import wait_until
 
-oracle.stand_in_for_openviking()
+stand_in.install()
 import ragfs_python  # noqa: E402
 
 

@@ -6,15 +6,16 @@ from pathlib import Path
 
 import pytest
 
-from support import run
-from workers import OURS, worker_env
+from harness.support import run
+from harness.workers import OURS, worker_env
 
 pytestmark = pytest.mark.integration
 
 OPERATIONS = 900
 WORKLOAD = f"""
-import json, sys, oracle
-oracle.stand_in_for_openviking()
+import json, sys
+from harness import stand_in
+stand_in.install()
 import ragfs_python
 client = ragfs_python.RAGFSBindingClient(config={{"service_name": "s", "pathlock": {{"provider": "memory"}}}})
 client.mount("queuefs", "/queue", {{"backend": "sqlite", "db_path": sys.argv[1]}})

@@ -3,7 +3,7 @@
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
-from support import rounds_until
+from harness.support import rounds_until
 
 VERSIONS = 300
 

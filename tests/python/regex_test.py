@@ -6,15 +6,15 @@ import subprocess
 
 import pytest
 
-from ragfs_server import Server
-from support import BUILD, FULL, stress_seed
-from workers import OURS, run_python
+from harness.server import Server
+from harness.support import BUILD, FULL, stress_seed
+from harness.workers import OURS, run_python
 
 # Prints the numbers of the matching lines for each pattern, or the error.
 SEARCH = """
 import json, sys
-import oracle
-oracle.stand_in_for_openviking()
+from harness import stand_in
+stand_in.install()
 import ragfs_python
 client = ragfs_python.RAGFSBindingClient()
 client.mount("memfs", "/m", {})
@@ -23,7 +23,7 @@ client.write("/m/f", "".join(line + "\\n" for line in lines).encode())
 def search(pattern):
     try:
         return [match["line"] for match in client.grep("/m/f", pattern)["matches"]]
-    except oracle.pyagfs().AGFSInvalidOperationError as error:
+    except stand_in.pyagfs().AGFSInvalidOperationError as error:
         return str(error)
 print(json.dumps([search(pattern) for pattern in patterns]))
 """
@@ -199,8 +199,8 @@ def test_braces_in_ignore_rules_list_alternatives(tmp_path):
 
 SEARCHED_FILES = """
 import json, sys
-import oracle
-oracle.stand_in_for_openviking()
+from harness import stand_in
+stand_in.install()
 import ragfs_python
 client = ragfs_python.RAGFSBindingClient()
 client.mount("localfs", "/m", {"local_dir": sys.argv[1]})

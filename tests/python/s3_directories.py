@@ -6,9 +6,9 @@ Arguments: the parameters of the mount as JSON, and the path lock provider.
 import json
 import sys
 
-import oracle
+from harness import stand_in
 
-oracle.stand_in_for_openviking()
+stand_in.install()
 import ragfs_python  # noqa: E402
 
 client = ragfs_python.RAGFSBindingClient(config={"pathlock": {"provider": sys.argv[2]}, "service_name": "s3"})

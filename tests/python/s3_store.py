@@ -6,10 +6,11 @@ Arguments: "write" or "read", and the parameters of the mount as JSON. Prints th
 import json
 import sys
 
-import oracle
+from harness import stand_in
 
-oracle.stand_in_for_openviking()
+stand_in.install()
 import ragfs_python  # noqa: E402
+
 from s3_expected import FILES  # noqa: E402
 
 

@@ -6,14 +6,14 @@ from pathlib import Path
 import pytest
 
 import s3_expected
-from s3_servers import KEY, SECRET, put
-from workers import EMBEDDED, HERE, OURS, run_python
+from harness.s3_servers import KEY, SECRET, put
+from harness.workers import EMBEDDED, OURS, SCRIPTS, run_python
 
 pytestmark = pytest.mark.integration
 
 
 def call(verb: str, parameters: dict, module: Path) -> dict:
-    return json.loads(run_python(HERE / "s3_store.py", verb, json.dumps(parameters), module=module))
+    return json.loads(run_python(SCRIPTS / "s3_store.py", verb, json.dumps(parameters), module=module))
 
 
 def test_s3fs_is_compatible_with_upstream(upstream_module, minio):
@@ -46,7 +46,7 @@ def test_directories_outlast_their_files_as_in_upstream(upstream_module, minio, 
             "secret_access_key": SECRET,
             "use_path_style": True,
         }
-        return json.loads(run_python(HERE / "s3_directories.py", json.dumps(parameters), locks, **options))
+        return json.loads(run_python(SCRIPTS / "s3_directories.py", json.dumps(parameters), locks, **options))
 
     expected = directories("upstream", module=upstream_module)
     assert "write/a" in expected and "unlocked_write" not in expected
@@ -66,7 +66,7 @@ def test_locks_and_directory_checks_send_few_requests_after_a_write(minio):
             "use_path_style": True,
             **settings,
         }
-        return json.loads(run_python(HERE / "s3_write_requests.py", json.dumps(parameters), locks, config=EMBEDDED))
+        return json.loads(run_python(SCRIPTS / "s3_write_requests.py", json.dumps(parameters), locks, config=EMBEDDED))
 
     sent = {step: methods for step, methods in requests("memory", "memory").items() if methods}
     assert sent == {"write": ["GET", "PUT", "HEAD"], "mkdir creates": True}
@@ -98,4 +98,4 @@ def test_markers_with_bytes_and_files_beside_directories(moto):
         "secret_access_key": SECRET,
         "directory_marker_mode": "nonempty",
     }
-    assert run_python(HERE / "s3_markers.py", json.dumps(parameters)) == "done"
+    assert run_python(SCRIPTS / "s3_markers.py", json.dumps(parameters)) == "done"

@@ -6,19 +6,19 @@ Arguments: the parameters of the mount as JSON, and the path lock provider.
 import json
 import sys
 
-import oracle
-from recording_proxy import RecordingProxy
+from harness import stand_in
+from harness.s3_proxy import S3Proxy
 
-oracle.stand_in_for_openviking()
+stand_in.install()
 import ragfs_python  # noqa: E402
 
 DIRECTORY = "/local/sessions/s"
 FILE = f"{DIRECTORY}/messages.jsonl"
 parameters = json.loads(sys.argv[1])
 sent = {}
-with RecordingProxy(parameters["endpoint"]) as proxy:
+with S3Proxy(parameters["endpoint"]) as proxy:
     client = ragfs_python.RAGFSBindingClient(config={"pathlock": {"provider": sys.argv[2]}, "service_name": "s3"})
-    client.mount("s3fs", "/local", {**parameters, "endpoint": f"http://127.0.0.1:{proxy.port}"})
+    client.mount("s3fs", "/local", {**parameters, "endpoint": proxy.url})
     client.write(FILE, b"first")
 
     def lock(acquire, path):

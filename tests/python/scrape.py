@@ -5,9 +5,9 @@ import sys
 import urllib.error
 import urllib.request
 
-import oracle
+from harness import stand_in
 
-oracle.stand_in_for_openviking()
+stand_in.install()
 import ragfs_python  # noqa: E402
 
 root, port = sys.argv[1], int(sys.argv[2])

@@ -8,10 +8,10 @@ import os
 import subprocess
 import sys
 
-import oracle
-from support import wait_until
+from harness import stand_in
+from harness.support import wait_until
 
-oracle.stand_in_for_openviking()
+stand_in.install()
 import ragfs_python  # noqa: E402
 
 root, mode = sys.argv[1:3]

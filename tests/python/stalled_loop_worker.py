@@ -14,12 +14,12 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-import oracle
-from s3_servers import KEY, SECRET
-from stalling_proxy import StallingProxy
-from workers import config_file
+from harness import stand_in
+from harness.s3_servers import KEY, SECRET
+from harness.stalling_proxy import StallingProxy
+from harness.workers import config_file
 
-oracle.stand_in_for_openviking()
+stand_in.install()
 import ragfs_python  # noqa: E402
 from ragfs_asyncio import _inline  # noqa: E402
 
@@ -38,7 +38,7 @@ async def is_inline(client, name: str, path: str) -> bool:
     _inline._pacer().budget = 1  # a pause would count as a sleep
     try:
         return await _inline.try_inline(client, name, (path,), {}) is not None
-    except oracle.pyagfs().AGFSNotFoundError:
+    except stand_in.pyagfs().AGFSNotFoundError:
         return True
 
 
@@ -48,7 +48,7 @@ async def count_inline(client, mount: str) -> int:
 
 def read_all(client, mount: str) -> None:
     for name, path in CALLS:
-        with contextlib.suppress(oracle.pyagfs().AGFSNotFoundError):
+        with contextlib.suppress(stand_in.pyagfs().AGFSNotFoundError):
             getattr(client, name)(f"{mount}/{path}")
 
 

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from s3_servers import KEY, SECRET
-from workers import EMBEDDED, NO_CACHE, run_script
+from harness.s3_servers import KEY, SECRET
+from harness.workers import EMBEDDED, NO_CACHE, run_script
 
 
 def run_scenario(name: str, argument, config: str = "") -> None:

@@ -12,11 +12,11 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-import oracle
-from stalling_proxy import StallingProxy
-from support import wait_until
+from harness import stand_in
+from harness.stalling_proxy import StallingProxy
+from harness.support import wait_until
 
-oracle.stand_in_for_openviking()
+stand_in.install()
 import ragfs_python  # noqa: E402
 
 ROOT = sys.argv[1]
@@ -83,7 +83,7 @@ def expect_timeout(limit_s: float, call, *arguments, **keywords) -> None:
     start = clock.seconds
     try:
         result = call(*arguments, **keywords)
-    except oracle.pyagfs().AGFSClientError as error:
+    except stand_in.pyagfs().AGFSClientError as error:
         assert "timed out" in str(error), repr(error)
         assert clock.seconds - start < limit_s, f"{call.__name__} took {clock.seconds - start:.1f} s"
     else:
@@ -253,7 +253,7 @@ def interrupt_busy_sqlite(kind: str) -> None:
         expect_interrupt(client.write, "/m/q/enqueue", b"x")
         expect_interrupt(client.mount, kind, "/again", parameters)
         start, running_start = time.monotonic(), clock.seconds
-        with contextlib.suppress(oracle.pyagfs().AGFSTimeoutError):
+        with contextlib.suppress(stand_in.pyagfs().AGFSTimeoutError):
             raise AssertionError(impatient.mkdir("/m/other"))
         assert time.monotonic() - start >= 0.3 and clock.seconds - running_start < 3  # the default is 5 s
         # fork() holds the GIL while it waits for SQLite, and the main thread takes the GIL to run signal handlers.
@@ -300,7 +300,7 @@ def lose_the_reply_to_mkdir(port: int) -> None:
     proxy.cut_reply_to = b"second"
     client.mkdir("/queue/second")
     assert proxy.cut_reply_to is None
-    with contextlib.suppress(oracle.pyagfs().AGFSAlreadyExistsError):
+    with contextlib.suppress(stand_in.pyagfs().AGFSAlreadyExistsError):
         raise AssertionError(client.mkdir("/queue/second"))
 
 

@@ -9,15 +9,15 @@ import sys
 import threading
 import time
 
-import oracle
-from support import wait_until
+from harness import stand_in
+from harness.support import wait_until
 
-oracle.stand_in_for_openviking()
+stand_in.install()
 import ragfs_python  # noqa: E402
 
 THREADS, TASKS, FILES = 64, 16, 40
 ROOT, SECONDS, SEED = sys.argv[1], float(sys.argv[2]), int(sys.argv[3])
-EXPECTED_ERRORS = (oracle.pyagfs().AGFSClientError, sys.modules["openviking.storage.errors"].LockAcquisitionError)
+EXPECTED_ERRORS = (stand_in.pyagfs().AGFSClientError, sys.modules["openviking.storage.errors"].LockAcquisitionError)
 
 
 def new_client():

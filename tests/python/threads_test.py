@@ -4,8 +4,8 @@ import sys
 
 import pytest
 
-from support import FULL, ROOT, run, stress_seed
-from workers import EMBEDDED, HERE, worker_env
+from harness.support import FULL, ROOT, run, stress_seed
+from harness.workers import EMBEDDED, SCRIPTS, worker_env
 
 SECONDS = 60 if FULL else 20
 # glibc frees the thread-local storage of an exited thread when it reuses the stack. It synchronizes with the exit
@@ -28,7 +28,7 @@ def test_threads_under_tsan(tmp_path):
         "env",
         f"LD_PRELOAD={library}",
         sys.executable,
-        HERE / "threads.py",
+        SCRIPTS / "threads.py",
         tmp_path / "root",
         str(SECONDS),
         str(stress_seed(1)),

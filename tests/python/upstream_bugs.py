@@ -10,10 +10,10 @@ import signal
 import sys
 from pathlib import Path
 
-import oracle
 import races
+from harness import stand_in
 
-oracle.stand_in_for_openviking()
+stand_in.install()
 import ragfs_python  # noqa: E402
 
 MIB = 1 << 20
@@ -70,7 +70,7 @@ def h_remount(root: Path) -> None:
     s.client.mount("memfs", "/mem", {})
     try:
         raise AssertionError(s.client.read("/mem/f"))
-    except oracle.pyagfs().AGFSNotFoundError:
+    except stand_in.pyagfs().AGFSNotFoundError:
         pass
 
 
@@ -136,7 +136,7 @@ def l_overwrite_fails_half_way(root: Path) -> None:
     try:
         s.client.write("/local/f", b"n" * 10_000)
         raise AssertionError("a file above the size limit was written")
-    except oracle.pyagfs().AGFSClientError:
+    except stand_in.pyagfs().AGFSClientError:
         pass
     assert s.read_twice("/local/f") == b"old" and s.client.stat("/local/f")["size"] == 3
     assert (root / "local" / "f").read_bytes() == b"old"
@@ -188,7 +188,7 @@ def u_user_file_named_like_a_lock(root: Path) -> None:
         try:
             s.client.write(f"/local/{name}", b"x")
             raise AssertionError(f"{name} was written")
-        except oracle.pyagfs().AGFSInvalidOperationError:
+        except stand_in.pyagfs().AGFSInvalidOperationError:
             pass
     s.client.write("/local/f", b"x")
     assert s.names("/local") == ["f"]

@@ -11,12 +11,12 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import oracle
 import races
-from redis_server import RedisServer
-from support import wait_until
+from harness import stand_in
+from harness.redis_server import RedisServer
+from harness.support import wait_until
 
-oracle.stand_in_for_openviking()
+stand_in.install()
 import ragfs_python  # noqa: E402
 
 TIMEOUT_S = 60
@@ -46,7 +46,7 @@ class Fixture:
         def read(client):
             try:
                 return client.read(path)
-            except oracle.pyagfs().AGFSNotFoundError:
+            except stand_in.pyagfs().AGFSNotFoundError:
                 return None
 
         for name, client in (("first", self.client), ("second", self.second), ("new", self.new_client())):
@@ -105,8 +105,9 @@ def overwritten_during(root: Path, begin, end) -> None:
 
 
 READ_SCRIPT = """
-import sys, oracle
-oracle.stand_in_for_openviking()
+import sys
+from harness import stand_in
+stand_in.install()
 import ragfs_python
 client = ragfs_python.RAGFSBindingClient(config={"service_name": "findings"})
 client.mount("localfs", "/local", {"local_dir": sys.argv[1]})
@@ -242,7 +243,7 @@ def changed_during_a_fill(root: Path, change, expected: bytes | None) -> None:
             with ThreadPoolExecutor(1) as pool:
                 reader = pool.submit(s.client.read, "/local/d/f")
                 change(s)
-            is_missing = isinstance(reader.exception(), oracle.pyagfs().AGFSNotFoundError)
+            is_missing = isinstance(reader.exception(), stand_in.pyagfs().AGFSNotFoundError)
             assert (None if is_missing else reader.result()) in (b"old", expected)
             s.expect_content(expected)
             (root / "d").mkdir(exist_ok=True)

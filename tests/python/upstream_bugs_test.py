@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from workers import EMBEDDED, HERE, NO_CACHE, run_script
+from harness.workers import EMBEDDED, NO_CACHE, SCRIPTS, run_script
 
 # The IDs of the bugs. Two more bugs have no ID and are tested elsewhere: encryption with a cache (encryption_test.py),
 # and results that differ when the cache is on (module_test.py).
@@ -14,7 +14,7 @@ LEVEL_FULL = {"s0", "s1", "s3"}  # s2 and s4 are the same stress test with two c
 
 
 def cases_in(script: str) -> list[str]:
-    return re.findall(r"^def ([a-z]\d?_\w+)\(root: Path", (HERE / script).read_text(), re.MULTILINE)
+    return re.findall(r"^def ([a-z]\d?_\w+)\(root: Path", (SCRIPTS / script).read_text(), re.MULTILINE)
 
 
 def bug_id(case: str) -> str:

@@ -7,10 +7,10 @@ import sys
 
 import pytest
 
-import upstream
-from drop_in_test import CONFIG, Installation
-from support import ROOT, run
-from workers import EMBEDDED, HERE, config_file
+from drop_in import CONFIG, Installation
+from harness import upstream
+from harness.support import ROOT, TESTS, run
+from harness.workers import EMBEDDED, config_file
 
 pytestmark = pytest.mark.integration
 
@@ -72,7 +72,7 @@ def test_supported_release_needs_no_warning(tmp_path, version):
 def test_old_release_uses_its_own_module(tmp_path):
     installation = install(tmp_path, upstream.package("0.5.0"))
     # In this release, doctor's probe also reaches dependencies that are not installed.
-    stubs = f"{HERE}\n{HERE.parent}\nimport logging, upstream; upstream.stub_missing_imports()\n"
+    stubs = f"{TESTS}\nimport logging; from harness import upstream; upstream.stub_missing_imports()\n"
     (installation.packages / "stubs.pth").write_text(stubs)
     assert_unsupported(installation, "too old")
     (installation.packages / "z.pth").write_text("import ragfs_python\n")

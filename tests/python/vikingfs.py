@@ -12,7 +12,7 @@ import time
 import traceback
 from pathlib import Path
 
-import upstream
+from harness import upstream
 
 WORK, SETTINGS = Path(sys.argv[1]), json.loads(sys.argv[2])
 os.environ.update(HOME=str(WORK), OPENVIKING_CONFIG_FILE=str(WORK / "ov.conf"))

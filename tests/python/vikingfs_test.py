@@ -5,10 +5,10 @@ import tempfile
 
 import pytest
 
-import upstream
-from redis_server import RedisServer
-from support import BUILD, installed_tool, run
-from workers import EMBEDDED, HERE, OURS, worker_env
+from harness import upstream
+from harness.redis_server import RedisServer
+from harness.support import BUILD, installed_tool, run
+from harness.workers import EMBEDDED, OURS, SCRIPTS, worker_env
 
 pytestmark = pytest.mark.integration
 
@@ -29,7 +29,7 @@ def check_vikingfs(settings: dict, ours: bool, config: str = "") -> None:
     module = OURS if ours else package
     env = worker_env(module, config)
     env["PYTHONPATH"] += f":{package}"
-    command = [installed_tool("venv/bin/python3"), HERE / "vikingfs.py", tempfile.mkdtemp(), json.dumps(settings)]
+    command = [installed_tool("venv/bin/python3"), SCRIPTS / "vikingfs.py", tempfile.mkdtemp(), json.dumps(settings)]
     output = run(command, env=env)
     lines = output.splitlines()
     assert sum(line.startswith("ok ") for line in lines) == CHECKS, output

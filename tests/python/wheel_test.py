@@ -12,12 +12,12 @@ from pathlib import Path
 
 import pytest
 
-from engine_servers import mooncake, yuanrong
-from fake_models import FakeModels
-from openviking_environment import Environment
-from openviking_server import Server
-from support import ROOT, build_package, run
-from workers import OURS
+from harness.engine_servers import mooncake, yuanrong
+from harness.fake_models import FakeModels
+from harness.openviking_environment import Environment
+from harness.openviking_server import Server
+from harness.support import ROOT, build_package, run
+from harness.workers import OURS
 
 PRINT_PROVIDER = """
 import ragfs_python

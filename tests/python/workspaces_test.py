@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-import upstream
-from s3_servers import KEY, SECRET
-from workers import OURS, run_script
+from harness import upstream
+from harness.s3_servers import KEY, SECRET
+from harness.workers import OURS, run_script
 
 
 @pytest.fixture(params=["ours", pytest.param("upstream", marks=pytest.mark.integration)])

@@ -8,10 +8,10 @@ import sys
 import time
 from pathlib import Path
 
-import oracle
-from recording_proxy import RecordingProxy
+from harness import stand_in
+from harness.s3_proxy import S3Proxy
 
-oracle.stand_in_for_openviking()
+stand_in.install()
 import ragfs_python  # noqa: E402
 
 ROOT, CTX = Path(sys.argv[1]), {"account_id": "a"}
@@ -28,7 +28,7 @@ def mount(kind="localfs", key=None, **parameters):
 def assert_refused(reason, *arguments, **parameters):
     try:
         mount(*arguments, **parameters)
-    except oracle.pyagfs().AGFSConfigError as error:
+    except stand_in.pyagfs().AGFSConfigError as error:
         assert reason in str(error), error
     else:
         raise AssertionError("mounted")
@@ -106,7 +106,7 @@ def long_listing_ttl():
 
 
 def s3_parameters(s3):
-    with RecordingProxy(s3.pop("endpoint")) as proxy:
+    with S3Proxy(s3.pop("endpoint")) as proxy:
         client = mount(
             "s3fs",
             **s3,
@@ -119,7 +119,7 @@ def s3_parameters(s3):
         names = {"A.PDF": "application/pdf", "b.htm": "text/html", "c.doc": "application/msword", "é#!.css": "text/css"}
         for name in names:
             client.write(f"/local/d/{name}", b"x")
-        sent = {path: headers["Content-Type"] for method, path, headers in proxy.requests if method == "PUT"}
+        sent = {path: headers.get("content-type") for method, path, headers in proxy.requests if method == "PUT"}
         for name, kind in names.items():
             assert sent[f"/tree/d/{name.replace('#!', '!23!21')}"] == kind, name
         assert {entry["name"] for entry in client.ls("/local/d")} == set(names)

@@ -2,8 +2,8 @@
 
 import pytest
 
-import write_syscalls
-from workers import OURS
+from harness import write_syscalls
+from harness.workers import OURS
 
 pytestmark = pytest.mark.integration
 

@@ -9,9 +9,9 @@ import tempfile
 import time
 from pathlib import Path
 
-from engine_servers import engine_package, running
-from ragfs_server import Server
-from support import installed_tool, run, wait_until
+from harness.engine_servers import engine_package, running
+from harness.server import Server
+from harness.support import installed_tool, run, wait_until
 
 ADDRESS = "192.0.2.1"
 MASTER_PORT = 50051

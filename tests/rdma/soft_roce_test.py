@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from support import BUILD, ROOT, run
+from harness.support import BUILD, ROOT, run
 
 GUEST = ROOT / "build/guest"
 
@@ -34,7 +34,7 @@ def in_guest(command: list) -> list:
                             "/host",
                             "/usr/bin/env",
                             f"RAGFS_BUILD_DIR={BUILD}",
-                            f"PYTHONPATH={ROOT}/tests:{ROOT}/tests/http",
+                            f"PYTHONPATH={ROOT}/tests",
                             *command,
                         ],
                     )

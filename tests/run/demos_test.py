@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from support import BUILD, ROOT, run, wait_until
+from harness.support import BUILD, ROOT, run, wait_until
 
 pytestmark = pytest.mark.integration
 

@@ -15,8 +15,8 @@ from pathlib import Path
 
 import pytest
 
-from s3_servers import KEY, SECRET
-from support import BUILD, ROOT
+from harness.s3_servers import KEY, SECRET
+from harness.support import BUILD, ROOT
 
 PROGRAM = BUILD / "ragfs"
 TIMEOUT_S = 180

@@ -7,7 +7,7 @@ from unittest import mock
 
 import pytest
 
-from support import BUILD, ROOT, run
+from harness.support import BUILD, ROOT, run
 
 sys.path.append(str(ROOT / "scripts"))
 import run_ctest

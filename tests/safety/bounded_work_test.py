@@ -10,9 +10,9 @@ import subprocess
 
 import pytest
 
-from ragfs_server import HOST, Server, read_all, slow_search
-from support import BUILD, wait_until
-from workers import run_python
+from harness.server import HOST, Server, read_all, slow_search
+from harness.support import BUILD, wait_until
+from harness.workers import run_python
 
 ALICE, MALLORY = "alice-token-0123456789", "mallory-token-01234567"
 HOSTILE_PATTERN = "a" + "[ab]{1000}" * 8 + "[cd]"
@@ -292,8 +292,8 @@ def test_expensive_globs_and_ignore_files_are_bounded(tmp_path):
 
 PYTHON_GREP = """
 import resource, sys
-import oracle
-oracle.stand_in_for_openviking()
+from harness import stand_in
+stand_in.install()
 import ragfs_python
 resource.setrlimit(resource.RLIMIT_CPU, (20, 20))
 resource.setrlimit(resource.RLIMIT_DATA, (8 << 30, 8 << 30))

@@ -4,8 +4,8 @@ import subprocess
 
 import pytest
 
-from ragfs_server import HOST, Server
-from support import BUILD
+from harness.server import HOST, Server
+from harness.support import BUILD
 
 TOKEN = "valid-token-0123456789"
 OTHER = "other-token-0123456789"

@@ -6,8 +6,8 @@ import subprocess
 
 import pytest
 
-from ragfs_server import Server
-from support import BUILD, wait_until
+from harness.server import Server
+from harness.support import BUILD, wait_until
 
 QUEUE = "      - {path: /queue, type: queuefs}\n"
 TOKENS = "operator-token-0123456789 scopes=read,write,admin\ntenant-token-0123456789 root=/local/acme"

@@ -9,16 +9,17 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from loop_disk import LoopDisk
-from ragfs_server import Server
-from support import BUILD, run
-from workers import run_python
+from harness.loop_disk import LoopDisk
+from harness.server import Server
+from harness.support import BUILD, run
+from harness.workers import run_python
 
 OLD, NEW = b"old contents\n" * 40, b"NEW\n" * 50
 RAGFS = BUILD / "ragfs"
 CLIENT = """
-import os, sys, oracle
-oracle.stand_in_for_openviking()
+import os, sys
+from harness import stand_in
+stand_in.install()
 import ragfs_python
 client = ragfs_python.RAGFSBindingClient()
 """

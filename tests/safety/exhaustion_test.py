@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from ragfs_server import HOST, Server
+from harness.server import HOST, Server
 
 MIB = 1 << 20
 FILES = "/api/v1/files?path="

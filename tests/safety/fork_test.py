@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from s3_servers import KEY, SECRET
-from support import installed_tool, reserved_port, run
-from workers import EMBEDDED, NO_CACHE, run_python
+from harness.s3_servers import KEY, SECRET
+from harness.support import installed_tool, reserved_port, run
+from harness.workers import EMBEDDED, NO_CACHE, run_python
 
 HERE = Path(__file__).resolve().parent
 SERVERS = [

@@ -14,10 +14,10 @@ import threading
 import traceback
 from pathlib import Path
 
-import oracle
-from support import wait_until
+from harness import stand_in
+from harness.support import wait_until
 
-oracle.stand_in_for_openviking()
+stand_in.install()
 import ragfs_python  # noqa: E402
 
 TIMEOUT_S = 60

@@ -8,8 +8,8 @@ import time
 
 import pytest
 
-from ragfs_server import Server
-from support import BUILD, FULL
+from harness.server import Server
+from harness.support import BUILD, FULL
 
 pytestmark = pytest.mark.integration
 MIB = 1 << 20

@@ -9,8 +9,8 @@ from urllib.parse import urlencode
 
 import pytest
 
-from ragfs_server import HOST, Server
-from support import rounds_until
+from harness.server import HOST, Server
+from harness.support import rounds_until
 
 MOUNTS = (
     "      - {path: /sql, type: sqlfs, sql: {db_path: tree.db}}\n"

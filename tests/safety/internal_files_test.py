@@ -8,9 +8,9 @@ import time
 
 import pytest
 
-from lock_peer import Peer, PeerError
-from ragfs_server import Server
-from support import BUILD
+from harness.lock_peer import Peer, PeerError
+from harness.server import Server
+from harness.support import BUILD
 
 LOCK_FILES = "    pathlock: {provider: filesystem}\n"
 SQLITE = "      - {path: /sql, type: sqlfs, sql: {db_path: tree.db}}\n"

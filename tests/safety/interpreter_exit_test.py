@@ -2,7 +2,7 @@
 
 import pytest
 
-from workers import run_python
+from harness.workers import run_python
 
 pytestmark = pytest.mark.integration
 

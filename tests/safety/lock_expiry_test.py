@@ -9,11 +9,12 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from hosts import Link
-from lock_peer import lease_ctx
-from nodes import Node, new_s3_tree
-from s3_deployed import endpoint, send
-from support import wait_until
+from harness.hosts import Link
+from harness.lock_peer import lease_ctx
+from harness.nodes import Node, new_s3_tree
+from harness.s3_deployed import send
+from harness.s3_proxy import endpoint
+from harness.support import wait_until
 
 EXPIRE_S = 5  # a renewed lock outlasts a pause of two seconds
 FILE = "/local/a/f"

@@ -11,20 +11,12 @@ import time
 
 import pytest
 
-from lock_peer import TIMEOUT_S, Peer, PeerError, lease_ctx
-from path_locks_test import (
-    LONG_EXPIRE_S,
-    D,
-    Store,
-    check_counter,
-    check_exclusion,
-    raises_conflict,
-    raises_lease_lost,
-    store as store,
-)
-from s3_deployed import endpoint, send
-from s3_stores_test import without
-from support import run, wait_until
+from harness.lock_peer import TIMEOUT_S, Peer, PeerError, lease_ctx
+from harness.s3_deployed import send, without
+from harness.s3_proxy import endpoint
+from harness.support import run, wait_until
+from lock_stores import LONG_EXPIRE_S, D, Store, check_counter, check_exclusion, raises_conflict, raises_lease_lost
+from lock_stores import store as store
 
 pytestmark = pytest.mark.integration
 

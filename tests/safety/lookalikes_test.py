@@ -2,8 +2,17 @@
 
 import pytest
 
-from deployed import GUARD_FILE, PERMISSION_DENIED, errors, python_calls, ragfs, read_files, succeeds, write_files
-from s3_deployed import cli, objects_below, put_objects, use_keys
+from harness.deployed import (
+    GUARD_FILE,
+    PERMISSION_DENIED,
+    errors,
+    python_calls,
+    ragfs,
+    read_files,
+    succeeds,
+    write_files,
+)
+from harness.s3_deployed import cli, objects_below, put_objects, use_keys
 
 UNSUPPORTED = 9
 SEALED = "OVE1\1\1\0\x30\0\x0c\0\x0c" + "x" * 100

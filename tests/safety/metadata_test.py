@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 
-from ragfs_server import Server
-from support import BUILD, run
+from harness.server import Server
+from harness.support import BUILD, run
 
 ACCESS_ACL, DEFAULT_ACL = "system.posix_acl_access", "system.posix_acl_default"
 FS_IOC_GETFLAGS, FS_IOC_SETFLAGS, FS_NODUMP_FL = 0x80086601, 0x40086602, 0x40

@@ -6,8 +6,8 @@ import os
 
 import pytest
 
-from ragfs_server import Server
-from redis_server import RedisServer
+from harness.redis_server import RedisServer
+from harness.server import Server
 
 pytestmark = pytest.mark.integration
 FILE = "/api/v1/files?path=/local/f"

@@ -2,7 +2,7 @@
 
 import json
 
-from deployed import config_file, ragfs, read_files, succeeds, write_files
+from harness.deployed import config_file, ragfs, read_files, succeeds, write_files
 
 UNSUPPORTED = 9
 

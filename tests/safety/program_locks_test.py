@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from lock_peer import TIMEOUT_S, Peer, PeerError
-from ragfs_server import Server
-from support import BUILD, wait_until
+from harness.lock_peer import TIMEOUT_S, Peer, PeerError
+from harness.server import Server
+from harness.support import BUILD, wait_until
 
 D = "/local/a/d"
 PROVIDERS = pytest.mark.parametrize("provider", ["filesystem", "cache"])

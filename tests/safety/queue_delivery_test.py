@@ -6,10 +6,10 @@ import subprocess
 
 import pytest
 
-from ragfs_server import Server
-from stalling_proxy import StallingProxy
-from support import BUILD, run, wait_until
-from workers import run_python
+from harness.server import Server
+from harness.stalling_proxy import StallingProxy
+from harness.support import BUILD, run, wait_until
+from harness.workers import run_python
 
 
 class Consumer(Server):
@@ -118,7 +118,7 @@ def test_a_repeated_request_to_redis_is_applied_once(redis):
 LATE_RELEASE = """
 import socket, sys
 from ragfs_python import RAGFSBindingClient
-from stalling_proxy import StallingProxy
+from harness.stalling_proxy import StallingProxy
 
 def connect(port):
     cache = {"runtime_enabled": True, "provider": "redis", "redis": {"endpoints": [f"redis://127.0.0.1:{port}"]}}

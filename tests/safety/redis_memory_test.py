@@ -7,9 +7,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from deployed import config_file, ragfs, server, succeeds
-from redis_server import RedisServer
-from reloading import python_module
+from harness.deployed import config_file, ragfs, server, succeeds
+from harness.redis_server import RedisServer
+from harness.reloading import python_module
 
 pytestmark = pytest.mark.integration
 QUEUE = {"path": "/queue", "type": "queuefs", "queue": {"in_redis": True}}

@@ -6,12 +6,12 @@ from urllib.parse import quote
 
 import pytest
 
-from deployed import PERMISSION_DENIED, errors, ragfs, read_files, server, succeeds, write_files
-from s3_deployed import (
+from harness.deployed import PERMISSION_DENIED, errors, ragfs, read_files, server, succeeds, write_files
+from harness.s3_deployed import (
     MEMORY_LOCKS,
-    Request,
+    allow,
+    below,
     cli,
-    endpoint,
     module_calls,
     objects_below,
     put_objects,
@@ -19,8 +19,8 @@ from s3_deployed import (
     session,
     use_keys,
 )
-from s3_stores_test import allow, below, seaweedfs  # noqa: F401 (seaweedfs is a fixture)
-from s3_servers import KMS_KEY, put
+from harness.s3_proxy import Request, endpoint
+from harness.s3_servers import KMS_KEY, put
 
 pytestmark = pytest.mark.integration
 

@@ -10,11 +10,12 @@ from pathlib import Path
 
 import pytest
 
-import upstream
-from lock_peer import TIMEOUT_S, Peer, PeerError, lease_ctx
-from nodes import new_s3_tree
-from s3_deployed import Request, endpoint, objects_below, put_objects, send
-from workers import EMBEDDED, OURS
+from harness import upstream
+from harness.lock_peer import TIMEOUT_S, Peer, PeerError, lease_ctx
+from harness.nodes import new_s3_tree
+from harness.s3_deployed import objects_below, put_objects, send
+from harness.s3_proxy import Request, endpoint
+from harness.workers import EMBEDDED, OURS
 
 pytestmark = pytest.mark.integration
 

@@ -7,9 +7,10 @@ import subprocess
 
 import pytest
 
-from deployed import server
-from s3_deployed import DENIED, Request, cli, endpoint, objects_below, put_objects, send, use_keys
-from support import BUILD, wait_until
+from harness.deployed import server
+from harness.s3_deployed import cli, objects_below, put_objects, send, use_keys
+from harness.s3_proxy import DENIED, Request, endpoint
+from harness.support import BUILD, wait_until
 
 pytestmark = pytest.mark.integration
 MIB = 1 << 20

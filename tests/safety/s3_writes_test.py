@@ -10,11 +10,12 @@ from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
 
-from deployed import ragfs, server, succeeds
-from hosts import Host
-from nodes import Node, new_s3_tree
-from s3_deployed import DENIED, Request, cli, endpoint, objects_below, put_objects, send, use_keys
-from support import FULL, stress_seed, wait_until
+from harness.deployed import ragfs, server, succeeds
+from harness.hosts import Host
+from harness.nodes import Node, new_s3_tree
+from harness.s3_deployed import cli, objects_below, put_objects, send, use_keys
+from harness.s3_proxy import DENIED, Request, endpoint
+from harness.support import FULL, stress_seed, wait_until
 
 pytestmark = pytest.mark.integration
 

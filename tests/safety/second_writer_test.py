@@ -16,8 +16,8 @@ from pathlib import Path
 
 import pytest
 
-from s3_servers import KEY, SECRET
-from support import BUILD, wait_until
+from harness.s3_servers import KEY, SECRET
+from harness.support import BUILD, wait_until
 
 VALUES = itertools.count(100)  # as long as "old", so that the size does not reveal a change
 NO_HOME = {"HOME": None, "XDG_STATE_HOME": None}

@@ -5,11 +5,11 @@ import subprocess
 
 import pytest
 
-from ragfs_server import Server
-from redis_server import RedisServer
-from s3_deployed import endpoint
-from support import BUILD, wait_until
-from workers import run_python
+from harness.redis_server import RedisServer
+from harness.s3_proxy import endpoint
+from harness.server import Server
+from harness.support import BUILD, wait_until
+from harness.workers import run_python
 
 SECRET = "hunter2"
 KEYS = {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": SECRET}

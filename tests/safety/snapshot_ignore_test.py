@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-import upstream
-from support import FULL, stress_seed
-from workers import OURS, run_python
+from harness import upstream
+from harness.support import FULL, stress_seed
+from harness.workers import OURS, run_python
 
 DERIVED = ["v.faiss", "a/v.index", "embedding_cache/e", "a/embedding_cache/b/e", "a/.abstract.md", "temp/t"]
 SIMILAR_TO_DERIVED = ["v.faiss.md", "d.index/f", "b/embedding_cache", "my_embedding_cache/e", "a/temp/t"]

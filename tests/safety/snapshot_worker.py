@@ -10,9 +10,9 @@ import sys
 import tempfile
 from pathlib import Path
 
-import oracle
+from harness import stand_in
 
-oracle.stand_in_for_openviking()
+stand_in.install()
 import ragfs_python  # noqa: E402
 
 BRANCH = {"account": "acme", "branch": "main", "author_name": "N", "author_email": "n@e"}

@@ -9,10 +9,10 @@ import time
 
 import pytest
 
-from database_servers import pgbouncer, psql_command
-from ragfs_server import Server
-from stalling_proxy import StallingProxy
-from support import BUILD, wait_until
+from harness.database_servers import pgbouncer, psql_command
+from harness.server import Server
+from harness.stalling_proxy import StallingProxy
+from harness.support import BUILD, wait_until
 
 FILES = "/api/v1/files?path=/s"
 LARGE = b"x" * (1 << 20) + b"MIDDLE" * 9 + b"x" * (3 << 20)

@@ -7,8 +7,8 @@ import threading
 
 import pytest
 
-from ragfs_server import Server
-from support import rounds_until
+from harness.server import Server
+from harness.support import rounds_until
 
 # name: (attributes, the scopes that they grant)
 TOKENS = {

@@ -2,18 +2,21 @@
 
 import pytest
 
-from git_s3_test import proxy
-from keeping_hits_test import RECORD, command, s3_mount, serve
+from harness.s3_proxy import S3Proxy, empty_reply
+from harness.served_prefix import RECORD, command, s3_mount, serve
 
 pytestmark = pytest.mark.integration
 
 
 def test_credentials_that_cannot_read_the_epoch_record(minio, tmp_path):
-    with proxy(minio, lambda request, forward: 403 if RECORD in request.path else forward()) as store:
+    def deny_record(request, forward):
+        return empty_reply(403) if RECORD in request.path else forward(request)
+
+    with S3Proxy(minio, deny_record) as proxy:
         for arguments in (["write", "/t/f"], ["mkdir", "/t/d"], ["rm", "/t/f"]):
-            errors = command(tmp_path, s3_mount(store), *arguments, data="x")
+            errors = command(tmp_path, s3_mount(proxy.url), *arguments, data="x")
             assert errors.count("action=unannounced_writes") == 1 and "cannot be read" in errors
-        assert command(tmp_path, s3_mount(store), "ls", "/t") == ""
+        assert command(tmp_path, s3_mount(proxy.url), "ls", "/t") == ""
 
 
 def test_a_prefix_inside_another_tree(minio, tmp_path):

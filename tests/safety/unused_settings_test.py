@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from support import BUILD
-from workers import EMBEDDED, worker_env
+from harness.support import BUILD
+from harness.workers import EMBEDDED, worker_env
 
 USAGE, CONFIG, PERMISSION, UNSUPPORTED = 2, 3, 4, 9  # exit codes
 MEMFS = "type: memfs"
@@ -260,7 +260,7 @@ def test_explicit_limits_are_reported(tmp_path):
 
 def python(code: str, *arguments, ragfs_config: str = "") -> subprocess.CompletedProcess:
     start = (
-        "import sys, oracle; oracle.stand_in_for_openviking(); import ragfs_python\n"
+        "import sys; from harness import stand_in; stand_in.install(); import ragfs_python\n"
         "def client(**sections):\n"
         "    return ragfs_python.RAGFSBindingClient(config={'service_name': 's', **sections})\n"
     )

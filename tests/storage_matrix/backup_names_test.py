@@ -6,10 +6,10 @@ import random
 
 import pytest
 
+from harness.mirrored import Directory, Process, command, files_of
 from harness.odd_disks import LooseNames, odd_disk
+from harness.support import FULL, stress_seed
 from harness.volumes import exfat
-from mirrored import Directory, Process, command, files_of
-from support import FULL, stress_seed
 
 pytestmark = pytest.mark.integration
 

@@ -8,12 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from deployed import config_file
+from harness.deployed import config_file
 from harness.odd_disks import LosesOverwrites, odd_disk
+from harness.roots import USAGE, ragfs, ragfs_json, serving
+from harness.s3_deployed import cli, objects_below, send, session, use_keys
+from harness.s3_proxy import DENIED, endpoint
+from harness.support import BUILD, wait_until
 from harness.volumes import exfat
-from roots import USAGE, ragfs, ragfs_json, serving
-from s3_deployed import DENIED, cli, endpoint, objects_below, send, session, use_keys
-from support import BUILD, wait_until
 
 TRIALS = [
     "create and remove",

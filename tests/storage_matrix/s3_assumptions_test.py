@@ -2,8 +2,9 @@
 
 import pytest
 
-from deployed import ragfs
-from git_checks import MAIN, scenario
+from harness.deployed import ragfs
+from harness.git_checks import MAIN, scenario
+from harness.s3_deployed import objects_below
 from harness.s3_deviations import (
     BY_TIME,
     CONDITIONS,
@@ -20,6 +21,7 @@ from harness.s3_deviations import (
     refuses_quotes,
     reports_error_with_200,
 )
+from harness.s3_proxy import DENIED, Request
 from harness.s3_stores import running_store
 from harness.s3_workloads import (
     check_locks,
@@ -31,8 +33,7 @@ from harness.s3_workloads import (
     new_prefix,
     serve,
 )
-from s3_deployed import DENIED, Request, objects_below
-from support import FULL, rounds_until, stress_seed
+from harness.support import FULL, rounds_until, stress_seed
 
 pytestmark = pytest.mark.integration
 

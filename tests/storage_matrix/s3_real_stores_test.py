@@ -5,10 +5,10 @@ import re
 import pytest
 
 from harness.openviking_scenario import use_and_restart
+from harness.openviking_server import s3_storage
 from harness.s3_stores import running_store
 from harness.s3_workloads import check_locks, check_mirror, check_random_operations, check_walks, command, new_prefix
-from openviking_server import s3_storage
-from support import BUILD, run, stress_seed
+from harness.support import BUILD, run, stress_seed
 
 pytestmark = pytest.mark.full
 

@@ -14,13 +14,12 @@ from pathlib import Path
 
 import pytest
 
-import mirrored
-import upstream
+from harness import mirrored, upstream
 from harness.module_process import TIMEOUT_S, ModuleProcess
 from harness.openviking_scenario import use_and_restart
+from harness.server import Server
+from harness.support import BUILD, ROOT, run, stress_seed
 from harness.volumes import mounted_volume
-from ragfs_server import Server
-from support import BUILD, ROOT, run, stress_seed
 
 ROUNDS = int(os.environ.get("RAGFS_TEST_ROUNDS", "30"))
 UNLOCKED = {"disable_auto_pathlock": "true"}

@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-import upstream
+from harness import upstream
+from harness.openviking_environment import shared_environment
+from harness.support import run
 from harness.volumes import GUEST_MOUNTS, room_for_large_guest_processes, run_in_guest
-from openviking_environment import shared_environment
-from support import run
 
 SHORT = "programs_have_open or full_disk or at_once or add_messages or life_cycle or (mirror and backup)"
 

@@ -9,7 +9,7 @@ import sys
 import pytest
 
 import source
-from support import ROOT
+from harness.support import ROOT
 
 sys.path.append(str(ROOT / "bench"))
 import report_sections

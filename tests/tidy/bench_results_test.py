@@ -3,7 +3,7 @@
 import json
 import sys
 
-from support import ROOT
+from harness.support import ROOT
 
 sys.path.append(str(ROOT / "bench"))
 import report

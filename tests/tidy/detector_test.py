@@ -2,9 +2,9 @@
 
 import re
 
-import layout_test
+import banned
+import layers
 import source
-import text_test
 
 
 def test_detects_banned_words():
@@ -40,10 +40,10 @@ def test_detects_banned_words():
         "OneShotEvent e; start(e); e.wait_until(t);",
     ]
     for line in bad:
-        assert any(re.search(word, line) and re.search(pattern, line) for word, pattern, *_ in text_test.BANNED), line
+        assert any(re.search(word, line) and re.search(pattern, line) for word, pattern, *_ in banned.BANNED), line
     for line in good:
-        code = text_test.OWNED_NEW.sub("", line)
-        hits = [pattern for _, pattern, *_ in text_test.BANNED if re.search(pattern, code)]
+        code = banned.OWNED_NEW.sub("", line)
+        hits = [pattern for _, pattern, *_ in banned.BANNED if re.search(pattern, code)]
         assert hits == [], line
 
 
@@ -79,9 +79,9 @@ def test_detects_wrong_includes():
         ("python/a.cc", "openviking/client/b.h"),
     ]
     for name, included in wrong:
-        assert not layout_test.allowed(name, included), f"{name} must not include {included}"
+        assert not layers.allowed(name, included), f"{name} must not include {included}"
     for name, included in right:
-        assert layout_test.allowed(name, included), f"{name} may include {included}"
+        assert layers.allowed(name, included), f"{name} may include {included}"
 
 
 def test_detects_file_local_names():
@@ -94,7 +94,7 @@ Result<void> helper(int value) {}
 }  // namespace
 void exported() {}
 """
-    assert layout_test.file_local_names(example) == {"kLimit", "Slot", "helper"}
+    assert source.file_local_names(example) == {"kLimit", "Slot", "helper"}
 
 
 def test_blanks_comments_and_strings():

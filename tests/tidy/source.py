@@ -5,7 +5,7 @@ import subprocess
 from functools import cache
 from pathlib import Path
 
-from support import ROOT
+from harness.support import ROOT
 
 
 @cache
@@ -121,3 +121,16 @@ def compiled_by(entry: dict) -> list[str]:
     file = Path(entry["file"])
     paths = re.findall(r'#include "(.+)"', file.read_text()) if file.parent.name == "Unity" else [str(file)]
     return [path.removeprefix(f"{ROOT}/") for path in paths]
+
+
+def file_local_names(text: str) -> set[str]:
+    """Returns the functions, types and constants that are declared in anonymous namespaces."""
+    names = set()
+    for block in re.findall(r"^namespace \{\n(.*?)^\}  // namespace$", text, re.DOTALL | re.MULTILINE):
+        for pattern in (
+            r"^[A-Za-z][^\n(=]*[ &*]([a-z_0-9]+)\(",
+            r"^(?:class|struct|enum class) (\w+)[^;\n]*\{",
+            r"^const(?:expr)? [^\n(={]*[ &*](k[A-Z]\w*)",
+        ):
+            names.update(re.findall(pattern, block, re.MULTILINE))
+    return names

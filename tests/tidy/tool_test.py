@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 
 import source
-from support import BUILD, CLANG_BUILD, JOBS, build_with_clang, installed_tool, run
+from harness.support import BUILD, CLANG_BUILD, JOBS, build_with_clang, installed_tool, run
 
 CACHE = Path(
     os.environ.get("RAGFS_TIDY_CACHE")

@@ -4,9 +4,9 @@ import re
 
 import pytest
 
-from fake_models import FakeModels
-from openviking_environment import Environment, site_packages
-from openviking_server import Server
+from harness.fake_models import FakeModels
+from harness.openviking_environment import Environment, site_packages
+from harness.openviking_server import Server
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.wheel]
 

@@ -5,35 +5,18 @@ import time
 
 import pytest
 
-from fake_models import FakeModels
-from git_s3_test import minio_for_upstream  # noqa: F401 (a fixture)
-from openviking_environment import Environment
-from openviking_server import TIMEOUT_S, Api, Server, s3_storage
-from s3_servers import KEY, SECRET
-from workers import EMBEDDED, NO_CACHE
+from harness.fake_models import FakeModels
+from harness.openviking_environment import Environment
+from harness.openviking_guide import GUIDE, PAGES, file_with, files_below
+from harness.openviking_server import TIMEOUT_S, Api, Server, s3_storage
+from harness.s3_servers import KEY, SECRET
+from harness.workers import EMBEDDED, NO_CACHE
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.wheel]
 
 LOCK_EXPIRE_S = 30  # OpenViking's default
-GUIDE, LATE = "viking://resources/guide", "viking://resources/late"
-PAGES = {
-    "birds/heron.md": "# Heron\n\nThe heron wades through the marsh and spears fish.\n",
-    "birds/swift.md": "# Swift\n\nThe swift sleeps while flying above the clouds.\n",
-    "fish/鯉.md": "# Carp\n\nThe carp grows old in muddy ponds.\n",
-}
+LATE = "viking://resources/late"
 LATE_PAGES = {"otter.md": "# Otter\n\nThe otter cracks shells.\n", "seal.md": "# Seal\n\nThe seal dives under ice.\n"}
-
-
-def files_below(api: Api, uri: str) -> dict[str, str]:
-    """Maps the URI of each file to its content. Also checks that glob and tree agree."""
-    found = api.call("POST", "search/glob", {"uri": uri, "pattern": "**/*.md"})["matches"]
-    assert sorted(found) == sorted(node["uri"] for node in api.call("GET", "fs/tree", uri=uri) if not node["isDir"])
-    return {file: api.call("GET", "content/read", uri=file) for file in found}
-
-
-def file_with(files: dict[str, str], word: str) -> str:
-    (uri,) = (uri for uri, text in files.items() if word in text)
-    return uri
 
 
 def check_tree(api: Api, uri: str, files: dict[str, str]) -> None:

@@ -8,12 +8,12 @@ import time
 
 import pytest
 
-from fake_models import FakeModels
-from openviking_environment import Environment
-from openviking_server import TIMEOUT_S, Server, s3_storage
-from real_server_test import files_below
-from s3_servers import KEY, SECRET
-from support import FULL, stress_seed
+from harness.fake_models import FakeModels
+from harness.openviking_environment import Environment
+from harness.openviking_guide import files_below
+from harness.openviking_server import TIMEOUT_S, Server, s3_storage
+from harness.s3_servers import KEY, SECRET
+from harness.support import FULL, stress_seed
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 

@@ -8,13 +8,13 @@ import subprocess
 
 import pytest
 
-from chat import Chat
-from fake_models import FakeModels
-from hosts import Host
-from openviking_environment import Environment, site_packages
-from openviking_server import Server, poll, s3_storage
-from s3_servers import KEY, SECRET, responds
-from support import BUILD, reserved_port, run
+from harness.chat import Chat
+from harness.fake_models import FakeModels
+from harness.hosts import Host
+from harness.openviking_environment import Environment, site_packages
+from harness.openviking_server import Server, poll, s3_storage
+from harness.s3_servers import KEY, SECRET, responds
+from harness.support import BUILD, reserved_port, run
 
 pytestmark = pytest.mark.full
 

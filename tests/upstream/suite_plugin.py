@@ -14,7 +14,7 @@ from openviking.pyagfs import get_binding_client
 from openviking.utils.agfs_utils import RagfsBindingConfig, create_agfs_client
 from openviking_cli.utils.config.agfs_config import AGFSConfig
 
-from openviking_environment import loaded_modules
+from harness.openviking_environment import loaded_modules
 
 # suite_runner.py redirects upstream's patches of create_agfs_client to this name.
 unused_patch_target = None

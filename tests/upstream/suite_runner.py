@@ -5,8 +5,8 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from fake_models import FakeModels
-from openviking_environment import Environment, upstream_tests
+from harness.fake_models import FakeModels
+from harness.openviking_environment import Environment, upstream_tests
 
 HERE = Path(__file__).resolve().parent
 TEST_TIMEOUT_S = 120

@@ -10,12 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from git_s3_test import minio_for_upstream  # noqa: F401 (a fixture)
-from openviking_environment import Environment
-from openviking_server import s3_storage
-from s3_servers import KEY, SECRET
+from harness.openviking_environment import Environment
+from harness.openviking_server import s3_storage
+from harness.s3_servers import KEY, SECRET
+from harness.support import ROOT, build_lock
 from suite_runner import HERE, run_suite
-from support import ROOT, build_lock
 
 pytestmark = pytest.mark.full
 
@@ -100,8 +99,8 @@ SUITES = {
 # Files that affect the results on upstream's module.
 BASELINE_INPUTS = (
     "requirements.txt",
-    "fake_models.py",
-    "openviking_environment.py",
+    "../harness/fake_models.py",
+    "../harness/openviking_environment.py",
     "suite_plugin.py",
     "suite_runner.py",
 )

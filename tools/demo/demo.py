@@ -13,11 +13,9 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[2] / "tests"))
-
-from demo_engines import ENGINES
-from demo_nodes import Failure, Files, Node, Site, wait_for
-from loop_disk import LoopDisk
+from harness.demo_engines import ENGINES
+from harness.demo_nodes import Failure, Files, Node, Site, wait_for
+from harness.loop_disk import LoopDisk
 
 LIMIT_S = 105  # leaves time to clean up within two minutes
 FILES = 50

@@ -1,0 +1,34 @@
+"""Creates clients with snapshots, for the git_* tests. The module in PYTHONPATH is ours or upstream's."""
+
+import sys
+
+from harness import stand_in
+
+stand_in.install()
+sys.modules["openviking.pyagfs.exceptions"] = stand_in.pyagfs()
+from ragfs_python import RAGFSBindingClient  # noqa: E402
+
+MAIN = {"account": "acme", "branch": "main"}
+AUTHOR = {**MAIN, "author_name": "N", "author_email": "n@e"}
+
+
+def open_client(git: dict, files: str | dict):
+    """`git` selects the storage of the snapshots. `files` is a directory, or the parameters of an s3fs mount."""
+    client = RAGFSBindingClient(config={"service_name": "s", "git": {"enabled": True, **git}})
+    if isinstance(files, dict):
+        client.mount("s3fs", "/local", files)
+    else:
+        client.mount("localfs", "/local", {"local_dir": files})
+    return client
+
+
+def put(client, path: str, data: bytes = b"x") -> None:
+    client.write(f"/local/acme/{path}", data, ctx={"account_id": "acme"})
+
+
+def failure(call, **arguments) -> Exception:
+    try:
+        result = call(**arguments)
+    except Exception as error:  # the caller checks the class
+        return error
+    raise AssertionError(f"{arguments} returned {result}")

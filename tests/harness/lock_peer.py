@@ -1,0 +1,249 @@
+"""A helper process that holds one ragfs_python client (ours or upstream's) and executes calls sent by a test.
+
+Running this file starts the process. Tests start and control it through the Peer class.
+"""
+
+import asyncio
+import contextlib
+import ctypes
+import os
+import pickle
+import select
+import signal
+import subprocess
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from harness import stand_in
+from harness.support import NEW_PID_NAMESPACE, only_child, wait_until
+from harness.workers import OURS, worker_env
+
+TIMEOUT_S = 120.0
+
+
+class PeerError(Exception):
+    """An exception raised in the peer process. The text is "Class: message"."""
+
+
+class Peer:
+    """Forwards method calls to Scripts or to the client. `pathlock_*` methods omit the prefix and `ctx`."""
+
+    def __init__(self, mounts: dict, sections: dict, module=OURS, config: str = "", has_own_pids: bool = False):
+        command = [*(NEW_PID_NAMESPACE if has_own_pids else []), sys.executable, __file__]
+        self.process = subprocess.Popen(
+            command, env={**os.environ, **worker_env(module, config)}, stdin=subprocess.PIPE, stdout=subprocess.PIPE
+        )
+        self.send("open", mounts, sections)
+        try:
+            self.receive()
+        except PeerError:
+            self.exit()
+            raise
+        self.pid = only_child(self.process.pid) if has_own_pids else self.process.pid
+
+    def send(self, method: str, *arguments, **keywords) -> None:
+        pickle.dump((method, arguments, keywords), self.process.stdin)
+        self.process.stdin.flush()
+
+    def receive(self):
+        succeeded, value = pickle.load(self.process.stdout)
+        if not succeeded:
+            raise PeerError(value)
+        return value
+
+    def __getattr__(self, method: str):
+        def call(*arguments, **keywords):
+            self.send(method, *arguments, **keywords)
+            return self.receive()
+
+        return call
+
+    def suspend(self) -> None:
+        self.process.send_signal(signal.SIGSTOP)
+        os.waitpid(self.process.pid, os.WUNTRACED)
+
+    def resume(self) -> None:
+        self.process.send_signal(signal.SIGCONT)
+
+    def exit(self) -> int:
+        self.process.stdin.close()
+        return self.process.wait(TIMEOUT_S)
+
+    def kill(self) -> None:
+        if self.process.poll() is None:
+            os.kill(self.pid, signal.SIGKILL)
+        self.process.wait()
+
+
+def lease_ctx(lease: dict) -> dict:
+    """Returns the `ctx` argument for a call that runs under `lease`."""
+    return {"account_id": "a", "lease_ref": lease["lease_ref"]}
+
+
+class Scripts:
+    """Sequences of calls that run inside the peer."""
+
+    def open(self, mounts: dict, sections: dict) -> None:
+        stand_in.install()
+        import ragfs_python
+
+        self.client = ragfs_python.RAGFSBindingClient(config={"service_name": "t", **sections})
+        self.conflict = sys.modules["openviking.storage.errors"].LockAcquisitionError
+        for path, (plugin, parameters) in mounts.items():
+            self.client.mount(plugin, path, parameters)
+
+    def acquire(self, path: str, kind: str, timeout_s: float = 0.0) -> dict:
+        """Acquires a lock as OpenViking does."""
+
+        async def wait():
+            return await self.client.pathlock_acquire_batch_async({}, [{"path": path, "kind": kind}], timeout_s)
+
+        return asyncio.run(wait())
+
+    def try_acquire(self, paths: list, kind: str, delay_s: float = 0.0) -> dict | None:
+        time.sleep(max(delay_s, 0))
+        with contextlib.suppress(self.conflict):
+            return self.client.pathlock_acquire_batch({}, [{"path": path, "kind": kind} for path in paths])
+        return None
+
+    def acquire_in_tasks(self, paths: list) -> list:
+        """Acquires and releases each path in its own task. Returns the indexes in the order of the grants."""
+        granted = []
+
+        async def lock(index, path):
+            lease = await self.client.pathlock_acquire_batch_async({}, [{"path": path, "kind": "exact"}], TIMEOUT_S)
+            granted.append(index)
+            await asyncio.to_thread(self.client.pathlock_release, {}, lease)
+
+        async def lock_all():
+            await asyncio.gather(*(lock(*item) for item in enumerate(paths)))
+
+        asyncio.run(lock_all())
+        return granted
+
+    def adopt_in_threads(self, handoffs: list) -> list:
+        with ThreadPoolExecutor(len(handoffs)) as pool:
+            return list(pool.map(lambda handoff: self.client.pathlock_adopt({}, handoff), handoffs))
+
+    def increment(self, counter: str, path: str, kind: str, rounds: int) -> None:
+        for _ in range(rounds):
+            lease = self.acquire(path, kind, TIMEOUT_S)
+            number = int(self.client.read(counter, ctx={"account_id": "a"}))
+            time.sleep(0.002)
+            self.client.write(counter, b"%d" % (number + 1), ctx=lease_ctx(lease))
+            self.client.pathlock_release({}, lease)
+
+    def acquire_each(self, paths: list) -> dict:
+        leases = {}
+        for path in paths:
+            with contextlib.suppress(self.conflict):
+                leases[path] = self.client.pathlock_acquire_exact({}, path)
+        return leases
+
+    def write_while_waiting(self, path: str, tree: str, seconds: float) -> None:
+        async def both():
+            waiter = self.client.pathlock_acquire_batch_async({}, [{"path": tree, "kind": "tree"}], seconds)
+            while not waiter.done():
+                self.client.write(path, b"x")
+                await asyncio.sleep(0)
+            assert isinstance(waiter.exception(), self.conflict)
+
+        asyncio.run(both())
+
+    def hold_gil(self, fifo: str) -> None:
+        """Holds the GIL for as long as the test keeps `fifo` open."""
+        with open(fifo, "rb") as pipe:
+            assert ctypes.PyDLL(None).read(pipe.fileno(), ctypes.create_string_buffer(1), 1) == 0
+
+    def fork_children(self, lease: dict, count: int) -> None:
+        """Forks while other threads take locks. No child may be able to use the parent's lease."""
+        done, working = threading.Event(), set()
+
+        def churn(path):
+            while not done.is_set():
+                own = self.acquire(path, "exact", TIMEOUT_S)
+                assert self.client.pathlock_refresh({}, own) == "refreshed"
+                self.client.pathlock_release({}, own)
+                working.add(path)
+
+        pool = ThreadPoolExecutor(2)
+        churning = [pool.submit(churn, f"/local/a/busy{i}") for i in range(2)]
+        try:
+            assert wait_until(lambda: len(working) == 2)
+            for number in range(count):
+                if (child := os.fork()) == 0:
+                    signal.alarm(int(TIMEOUT_S))
+                    try:
+                        self.check_child(lease, f"/local/a/child{number}")
+                        os._exit(0)
+                    except BaseException:
+                        sys.excepthook(*sys.exc_info())
+                        os._exit(1)
+                assert os.waitpid(child, 0)[1] == 0
+        finally:
+            done.set()
+            pool.shutdown()
+            for future in churning:
+                future.result()
+
+    def check_child(self, lease: dict, path: str) -> None:
+        for call in (
+            lambda: self.client.pathlock_release({}, lease),
+            lambda: self.client.pathlock_refresh({}, lease),
+            lambda: self.client.write("/local/a/d/f", b"child", ctx=lease_ctx(lease)),
+        ):
+            try:
+                call()
+            except Exception as error:
+                assert lease["lease_ref"] in str(error), error
+            else:
+                raise AssertionError("the child used its parent's lease")
+        own = self.acquire(path, "exact")
+        assert own["owner_id"] != lease["owner_id"]
+        self.client.write(path, b"child", ctx=lease_ctx(own))
+        self.client.pathlock_release({}, own)
+        self.client.close()
+
+    def fork_holder(self, path: str) -> int:
+        """Returns the ID of a child that holds a lock until the test closes this process's input."""
+        ready, signal_ready = os.pipe()
+        if (child := os.fork()) == 0:
+            self.acquire(path, "exact")
+            os.write(signal_ready, b".")
+            hangup = select.poll()  # a read would take a part of the parent's next request
+            hangup.register(sys.stdin, select.POLLHUP)
+            hangup.poll()
+            os._exit(0)
+        os.close(signal_ready)
+        assert os.read(ready, 1) == b"."
+        return child
+
+    def fork_and_destroy_client(self) -> None:
+        if (child := os.fork()) == 0:
+            del self.client
+            sys.exit(0)
+        assert os.waitpid(child, 0)[1] == 0
+
+    def call(self, method: str, arguments: tuple, keywords: dict):
+        if hasattr(self, method):
+            return getattr(self, method)(*arguments, **keywords)
+        if hasattr(self.client, "pathlock_" + method):
+            return getattr(self.client, "pathlock_" + method)({}, *arguments, **keywords)
+        return getattr(self.client, method)(*arguments, **keywords)
+
+
+def main() -> None:
+    scripts = Scripts()
+    while sys.stdin.buffer.peek(1):
+        try:
+            result = True, scripts.call(*pickle.load(sys.stdin.buffer))
+        except Exception as error:
+            result = False, f"{type(error).__name__}: {error}"
+        pickle.dump(result, sys.stdout.buffer)
+        sys.stdout.buffer.flush()
+
+
+if __name__ == "__main__":
+    main()

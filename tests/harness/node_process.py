@@ -1,0 +1,62 @@
+"""A process with one client of ragfs_python. It runs the commands of a Node (nodes.py). Argument: a socket."""
+
+import importlib
+import os
+import sys
+from multiprocessing import reduction
+from multiprocessing.connection import Connection
+
+from harness import stand_in
+from harness.workload import Workload
+
+stand_in.install()
+import ragfs_python  # noqa: E402
+
+
+class Commands:
+    """A command is a method of this class, "workload.METHOD", or a method of the client."""
+
+    def __init__(self, connection: Connection):
+        self.connection, self.client, self.workload = connection, None, None
+
+    def open(self, options: dict, plugin: str, parameters: dict) -> None:
+        self.client = ragfs_python.RAGFSBindingClient(config=options)
+        self.client.mount(plugin, "/local", parameters)
+
+    def new_workload(self, *arguments) -> None:
+        self.workload = Workload(self.client, *arguments)
+
+    def run(self, module: str, function: str, *arguments):
+        return getattr(importlib.import_module(module), function)(self.client, *arguments)
+
+    def with_keywords(self, method: str, arguments: dict):
+        return getattr(self.client, method)(**arguments)
+
+    def chdir(self, directory: str) -> None:
+        os.chdir(directory)
+
+    def fork(self) -> int:
+        """The child keeps the client, and answers on the socket that follows this command."""
+        connection = Connection(reduction.recv_handle(self.connection))
+        if pid := os.fork():
+            connection.close()
+            return pid
+        self.connection.close()
+        self.connection = connection
+        return os.getpid()
+
+    def serve(self) -> None:
+        while True:
+            try:
+                name, arguments = self.connection.recv()
+            except EOFError:
+                return
+            owner = self.workload if "." in name else self if hasattr(self, name) else self.client
+            try:
+                reply = (getattr(owner, name.removeprefix("workload."))(*arguments), None)
+            except Exception as error:
+                reply = (None, f"{type(error).__name__}: {error}")
+            self.connection.send(reply)
+
+
+Commands(Connection(int(sys.argv[1]))).serve()

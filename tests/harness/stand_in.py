@@ -1,0 +1,41 @@
+"""Stands in for the package openviking in a process that loads ragfs_python."""
+
+import importlib
+import sys
+import types
+from pathlib import Path
+
+AGFS_ERRORS = """Connection Timeout HTTP NotSupported NotFound AlreadyExists PermissionDenied InvalidPath NotADirectory
+IsADirectory DirectoryNotEmpty InvalidOperation ResourceExhausted Io Config MountPointNotFound MountPointExists
+Serialization Network Internal Plugin""".split()
+GIT_ERRORS = ["GitConcurrentCommitError", "GitRestoreWritebackPartialError"]
+
+
+def install() -> None:
+    """Installs stubs of OpenViking's exception classes, so that the module can raise them without that package."""
+    modules = {
+        name: types.ModuleType(name)
+        for name in ("openviking", "openviking.storage", "openviking.storage.errors", "openviking.pyagfs")
+    }
+    pyagfs, errors = modules["openviking.pyagfs"], modules["openviking.storage.errors"]
+    errors.LockAcquisitionError = type("LockAcquisitionError", (Exception,), {})
+    base = type("AGFSClientError", (Exception,), {})
+    pyagfs.AGFSClientError = base
+    for name in [f"AGFS{kind}Error" for kind in AGFS_ERRORS] + GIT_ERRORS:
+        setattr(pyagfs, name, type(name, (base,), {}))
+    pyagfs.AGFSPathNotFoundError = type("AGFSPathNotFoundError", (pyagfs.AGFSNotFoundError,), {})
+    modules["openviking"].storage = modules["openviking.storage"]
+    modules["openviking"].pyagfs = pyagfs
+    modules["openviking.storage"].errors = errors
+    sys.modules.update(modules)
+
+
+def pyagfs():
+    return sys.modules["openviking.pyagfs"]
+
+
+def load_module(directory: Path) -> types.ModuleType:
+    """Imports the ragfs_python in `directory`, for a process whose PYTHONPATH does not select one."""
+    install()
+    sys.path.insert(0, str(directory))
+    return importlib.import_module("ragfs_python")
