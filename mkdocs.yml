@@ -45,6 +45,15 @@ nav:
       - reference/http.md
       - reference/python.md
       - reference/metrics.md
+      - reference/openviking.md
+      - reference/volumes.md
+      - reference/sql.md
+      - reference/cache-disks.md
+      - reference/redis.md
+      - reference/engines.md
+      - reference/coordination.md
+      - reference/console.md
+      - reference/cpp.md
       - reference/tested.md
       - reference/dependencies.md
   - Internals:

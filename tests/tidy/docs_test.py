@@ -43,6 +43,11 @@ def test_docs_links():
     assert not problems, "\n".join(problems)
 
 
+def test_index_links_every_page():
+    pages = {name.removeprefix("docs/") for name in source.matching(".md") if name.startswith("docs/")}
+    assert pages - set(re.findall(r"\]\(([^)#]+)", prose("docs/index.md"))) == {"index.md"}
+
+
 def test_mentioned_paths_exist():
     """Source paths that are mentioned in comments, scripts and documentation exist."""
     folders = "include/ragfs|ragfs|plugins|openviking|python|tools|tests|bench|examples|cmake|scripts|docs"
