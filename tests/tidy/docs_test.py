@@ -68,11 +68,11 @@ def test_mentioned_paths_exist():
     assert not problems, "\n".join(problems)
 
 
-CHANGE_KINDS = ["Added", "Changed", "Deprecated", "Removed", "Fixed", "Security"]
+CHANGE_KINDS = ["Breaking changes", "Added", "Changed", "Deprecated", "Removed", "Fixed", "Security"]
 
 
 def test_changelog():
-    """The changelog has the form of keepachangelog.com, with one line per change."""
+    """The changelog has the form of keepachangelog.com, with one line per change, and the breaking ones first."""
     title, *releases = re.split(r"^## ", source.text("CHANGELOG.md"), flags=re.M)
     assert title.startswith("# Changelog\n")
     assert releases and releases[0].startswith("[Unreleased]\n")
@@ -84,6 +84,7 @@ def test_changelog():
         for group in groups:
             for line in filter(None, group.splitlines()[1:]):
                 assert re.fullmatch(r"- .{9,180}", line), f"expected '- what changed', within 180 characters: {line}"
+                assert "**Breaking" not in line, f"move this under 'Breaking changes': {line}"
 
 
 def test_runbook_has_every_alert():
