@@ -3,12 +3,14 @@
 """Counts the rounds of S3 requests that openviking-server needs for its writes; see bench/README.md."""
 
 import argparse
+import bisect
 import contextlib
 import json
 import signal
 import statistics
 import tempfile
 import time
+from collections import Counter, defaultdict
 from pathlib import Path
 
 from bench_openviking import print_trace
@@ -16,6 +18,7 @@ from delayed_s3 import KEY, SECRET, DelayedBucket, Request
 from harness.fake_models import FakeModels
 from harness.openviking_environment import Environment
 from harness.openviking_server import s3_storage
+from harness.redis_server import RedisServer
 from openviking_rows import RESOURCES, add_message, create_session, import_files, page
 from openviking_servers import RESOURCES_PATH, BenchServer
 from paired import in_parallel, print_table, progress
@@ -23,16 +26,40 @@ from paired import in_parallel, print_table, progress
 LATENCY_MS = 40  # long enough that requests which are sent together also overlap on a busy machine
 FILES_PER_DIRECTORY = 25
 SNAPSHOT = "unchanged_snapshot_requests"
-TARGETS = {SNAPSHOT: 54, "message": 13, "session": 18, "import": 330, "move": 1200}
+# The key of each row has the server, unless that is "ours", and the operation.
+ROWS = [SNAPSHOT, *"message session import move memory_message memory_session memory_import redis_message".split()]
+LOCK_PROVIDERS = {"memory": "memory", "redis": "cache"}  # by server; the others have the default
 
 
-def count_rounds(requests: list[Request]) -> int:
-    """The length of the longest chain in which each request was sent after the reply to the previous one."""
-    rounds, reply_s = 0, 0.0
-    for request in sorted(requests, key=lambda request: request.reply_s):
-        if request.time_s >= reply_s:
-            rounds, reply_s = rounds + 1, request.reply_s
+def split_key(key: str) -> tuple[str, str]:
+    server, _, operation = key.partition("_")
+    return (server, operation) if server in LOCK_PROVIDERS else ("ours", key)
+
+
+def into_rounds(requests: list[Request]) -> list[list[Request]]:
+    """Puts each request in the round after the last one of which a reply had arrived when it was sent."""
+    rounds, first_replies_s = [], []
+    for request in sorted(requests, key=lambda request: request.time_s):
+        number = bisect.bisect_right(first_replies_s, request.time_s)
+        if number == len(rounds):
+            rounds.append([])
+            first_replies_s.append(request.reply_s)
+        rounds[number].append(request)
+        first_replies_s[number] = min(first_replies_s[number], request.reply_s)
     return rounds
+
+
+def changes_data(request: Request) -> bool:
+    return request.kind == "data" and request.text.startswith(("PUT ", "COPY ", "DELETE "))
+
+
+def print_rounds(title: str, rounds: list[list[Request]]) -> None:
+    lines, kinds = [], Counter()
+    for number, requests in enumerate(rounds, 1):
+        kinds[" + ".join(sorted({f"{request.kind} {request.text.split()[0]}" for request in requests}))] += 1
+        lines += [f"{number:5} {request.kind} {request.text[:200]}" for request in requests]
+    lines += [f"{count:5} rounds of {kind}" for kind, count in kinds.most_common()]
+    print("\n".join([f"== {title}: {len(rounds)} rounds", *lines]), flush=True)
 
 
 def write_files(root: Path, count: int) -> None:
@@ -43,27 +70,32 @@ def write_files(root: Path, count: int) -> None:
 
 
 class Subject:
-    """One server with its own prefix in `bucket`. `rounds` and `requests` have the samples of each row."""
+    """One server with its own prefix in `bucket`. `samples` has the S3 requests of each run of each operation."""
 
-    def __init__(self, name: str, work: Path, bucket: DelayedBucket, models: FakeModels, options):
-        self.name, self.rounds, self.requests = name, {}, {}
+    def __init__(self, name: str, work: Path, bucket: DelayedBucket, settings: dict, options):
+        self.name, self.samples = name, defaultdict(list)
         self._options, self._proxy = options, bucket.proxy()
         self._proxy.latency_ms = 0
+        self._repeats = 15 if not options.quick else 1 if name == "upstream" else 5
         environment = Environment(work / f"venv_{name}")
-        if name == "ours":
+        if name != "upstream":
             environment.install()
         storage = s3_storage(self._proxy.endpoint, KEY, SECRET, prefix=name)
+        if name in LOCK_PROVIDERS:
+            storage["agfs"]["pathlock"] = {"provider": LOCK_PROVIDERS[name]}
         git = {"s3": {"prefix": f"git-{name}"}}  # by default, the servers would share one repository
-        self.server = BenchServer(environment, work / name, {**models.settings(), "storage": storage, "git": git})
+        self.server = BenchServer(environment, work / name, {**settings, "storage": storage, "git": git})
         self.server.requests = self._proxy.requests
         for tree in ("kept", "source"):
             bucket.clone("template", f"{name}/{RESOURCES_PATH}/{tree}")
 
-    def run(self, rows: list[str]) -> None:
+    def start(self) -> None:
         self.server.start()
         self.server.wait_for_queues()
         if self._options.trace:
             self.server.command("trace", "calls")
+
+    def run(self, operations: list[str]) -> None:
         steps = {
             SNAPSHOT: self._snapshot,
             "message": self._message,
@@ -71,27 +103,35 @@ class Subject:
             "import": self._import,
             "move": self._move,
         }
-        for row in rows:
-            progress(f"{self.name}: {row}")
-            steps[row]()
+        for operation in operations:
+            progress(f"{self.name}: {operation}")
+            steps[operation]()
 
-    def _measure(self, row: str, work) -> None:
-        """Counts the requests that are sent and answered during work(), except for the polls of the epoch record."""
+    def counts(self, operation: str) -> list[int]:
+        """The rounds of each run. For the snapshot, these are the requests."""
+        return [len(sample if operation == SNAPSHOT else into_rounds(sample)) for sample in self.samples[operation]]
+
+    def median_run(self, operation: str) -> list[Request]:
+        counts = self.counts(operation)
+        return self.samples[operation][counts.index(statistics.median_high(counts))]
+
+    def _measure(self, operation: str, work) -> None:
+        """Keeps the requests that are sent and answered during work(), except for the polls of the epoch record."""
         self._proxy.latency_ms = self._options.latency_ms
         start_s = time.monotonic()
         if self._options.trace:
-            print_trace(f"{row} {self.name}", self.server, work)
+            print_trace(f"{operation} {self.name}", self.server, work)
         else:
             work()
         end_s = time.monotonic()
         self._proxy.latency_ms = 0
-        requests = [
-            request
-            for request in self._proxy.requests
-            if start_s <= request.time_s and request.reply_s <= end_s and request.kind != "epoch"
-        ]
-        self.rounds.setdefault(row, []).append(count_rounds(requests))
-        self.requests.setdefault(row, []).append(len(requests))
+        self.samples[operation].append(
+            [
+                request
+                for request in self._proxy.requests
+                if start_s <= request.time_s and request.reply_s <= end_s and request.kind != "epoch"
+            ]
+        )
 
     def _snapshot(self) -> None:
         def commit(expected: str) -> None:
@@ -105,12 +145,12 @@ class Subject:
     def _message(self) -> None:
         create_session(self.server, "chat")
         add_message(self.server, "chat")
-        for _ in range(5 if self._options.quick else 15):
+        for _ in range(self._repeats):
             self._measure("message", lambda: add_message(self.server, "chat"))
 
     def _session(self) -> None:
         create_session(self.server, "first")
-        for number in range(5 if self._options.quick else 15):
+        for number in range(self._repeats):
             self._measure("session", lambda: create_session(self.server, f"s{number}"))
 
     def _import(self) -> None:
@@ -127,62 +167,80 @@ class Subject:
         query = {"uri": uris["to_uri"], "pattern": "**/p*.md", "node_limit": 2 * self._options.files}
         assert len(self.server.call("POST", "search/glob", query)["matches"]) == self._options.files
 
-    def samples(self) -> dict[str, list[int]]:
-        return {row: self.requests[row] if row == SNAPSHOT else rounds for row, rounds in self.rounds.items()}
-
-
-def medians(samples: dict[str, list[int]]) -> dict[str, int]:
-    return {row: statistics.median_high(values) for row, values in samples.items()}
-
 
 def parse_options():
     parser = argparse.ArgumentParser(prog="bench/run s3_rounds", description=__doc__)
     parser.add_argument("--quick", action="store_true", help="fewer samples, and no import or move by upstream")
-    parser.add_argument("--rows", nargs="+", choices=list(TARGETS), default=list(TARGETS))
+    parser.add_argument("--rows", nargs="+", choices=ROWS, default=ROWS)
     parser.add_argument("--files", type=int, default=500, help="in the moved tree and in the snapshot")
     parser.add_argument("--latency-ms", type=int, default=LATENCY_MS, help="the delay of each request")
+    parser.add_argument("--show-rounds", action="store_true", help="run only our module; print each round's requests")
     parser.add_argument("--trace", action="store_true", help="run only our module; print its calls and S3 requests")
     return parser.parse_args()
+
+
+def plan(rows: list[str], options) -> dict[str, list[str]]:
+    """The operations of each server."""
+    operations = defaultdict(list)
+    for server, operation in map(split_key, rows):
+        operations[server].append(operation)
+        is_slow = options.quick and operation in ("import", "move")
+        if server == "ours" and not (options.trace or options.show_rounds or is_slow):
+            operations["upstream"].append(operation)
+    return operations
+
+
+def summarize(rows: list[str], subjects: dict[str, Subject], options) -> dict:
+    """Prints the table of rounds, and returns its part of the result."""
+    result, table = {"floor": {}, "requests": {}, "spread": {}}, {}
+    for key in rows:
+        server, operation = split_key(key)
+        counts, requests = subjects[server].counts(operation), subjects[server].median_run(operation)
+        if options.show_rounds:
+            print_rounds(key, into_rounds(requests))
+        result[key], result["spread"][key] = statistics.median_high(counts), [min(counts), max(counts)]
+        result["requests"][key] = len(requests)
+        if operation != SNAPSHOT:
+            result["floor"][key] = len(into_rounds(list(filter(changes_data, requests))))
+        if "upstream" in subjects and (theirs := subjects["upstream"].counts(key)):
+            result[f"upstream_{key}"] = statistics.median_high(theirs)
+        table[key.removeprefix("unchanged_")] = {
+            "ours": result[key],
+            "floor": result["floor"].get(key, ""),
+            "upstream": result.get(f"upstream_{key}", ""),
+            "our requests": len(requests),
+        }
+    print_table("median rounds", table)
+    return result
+
+
+def measure_rounds(rows: list[str], work: Path, bucket: DelayedBucket, models: FakeModels, options) -> dict:
+    operations, subjects = plan(rows, options), {}
+    write_files(work / "template", options.files if {SNAPSHOT, "move"} & {*rows} else 1)
+    bucket.upload(work / "template", "template")
+    with contextlib.ExitStack() as stack:
+        for name in operations:
+            settings = models.settings()
+            if name == "redis":  # the default timeout of 20 ms is too short for a busy host
+                parameters = {"endpoints": [stack.enter_context(RedisServer()).url], "command_timeout_ms": 1000}
+                settings["cache"] = {"provider": "redis", "params": parameters}
+            subjects[name] = Subject(name, work, bucket, settings, options)
+            stack.enter_context(subjects[name].server)
+        in_parallel(Subject.start, subjects.values())
+        in_parallel(lambda subject: subject.run(operations[subject.name]), subjects.values())
+    return summarize(rows, subjects, options)
 
 
 def main() -> None:
     options = parse_options()
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # stops the servers too
-    rows = {"ours": options.rows}
-    if not options.trace:
-        rows["upstream"] = [row for row in options.rows if not (options.quick and row in ("import", "move"))]
+    result = {"bench": "s3_rounds", "files": options.files}
     with contextlib.ExitStack() as stack:
         work = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         models, bucket = stack.enter_context(FakeModels()), stack.enter_context(DelayedBucket(work / "minio"))
-        write_files(work / "template", options.files)
-        bucket.upload(work / "template", "template")
-        subjects = {name: Subject(name, work, bucket, models, options) for name in rows}
-        for subject in subjects.values():
-            stack.enter_context(subject.server)
-        in_parallel(lambda subject: subject.run(rows[subject.name]), subjects.values())
-    ours = subjects["ours"].samples()
-    upstream = medians(subjects["upstream"].samples()) if "upstream" in subjects else {}
-    requests = medians(subjects["ours"].requests)
-    columns = {"ours": medians(ours), "target": TARGETS, "upstream": upstream, "our requests": requests}
-    print_table(
-        "median rounds",
-        {
-            row.removeprefix("unchanged_"): {name: values[row] for name, values in columns.items() if row in values}
-            for row in ours
-        },
-    )
-    print(
-        json.dumps(
-            {
-                "bench": "s3_rounds",
-                **medians(ours),
-                "files": options.files,
-                "requests": requests,
-                **{f"upstream_{row}": value for row, value in upstream.items()},
-                "spread": {row: [min(values), max(values)] for row, values in ours.items()},
-            }
-        )
-    )
+        if rows := [row for row in options.rows if row in ROWS]:
+            result |= measure_rounds(rows, work, bucket, models, options)
+    print(json.dumps(result))
 
 
 if __name__ == "__main__":
