@@ -60,8 +60,8 @@ def load(server: Server, seconds: float, event=lambda: None) -> dict:
 
 def measure(name: str, seconds: float) -> dict:
     with LoopDisk("xfs") as disk:
-        settings = f"directories: ['{disk.path}'], capacity_bytes: 256MiB, min_free_bytes: 0"
-        cache = f"{{provider: embedded, embedded: {{dram_bytes: 8MiB, disk: {{{settings}}}}}}}"
+        settings = {"directories": [disk.path], "capacity_bytes": "256MiB", "min_free_bytes": 0}
+        cache = {"provider": "embedded", "embedded": {"dram_bytes": "8MiB", "disk": settings}}
         with Server(arguments=["--durability", "none"], cache=cache) as server:
             assert server.url, server.start_error
             events = {

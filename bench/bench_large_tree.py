@@ -50,8 +50,8 @@ def expect(server: Server, count: int, marker: bytes, method: str, target: str, 
 
 
 def measure(files: int, upload_mib: int, clients: int) -> dict:
-    cache = f"{{provider: embedded, embedded: {{dram_bytes: {CACHE_MIB}MiB}}}}"
-    with Server("request_timeout_ms: 3600000", cache=cache) as server:
+    cache = {"provider": "embedded", "embedded": {"dram_bytes": f"{CACHE_MIB}MiB"}}
+    with Server({"request_timeout_ms": 3_600_000}, cache=cache) as server:
         assert server.url, server.start_error
         print(f"creating {files:,} files in {server.data}", file=sys.stderr, flush=True)
         make_files(server.data / "tree/wide", WIDE_FILES)

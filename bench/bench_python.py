@@ -15,11 +15,12 @@ from collections import Counter
 from pathlib import Path
 
 from harness import stand_in, upstream, write_syscalls
+from harness.config import write_config
 from harness.redis_server import RedisServer
 from harness.support import TESTS
 from harness.workers import OURS
 
-NO_SYNC = "python:\n  durability: none\n"  # upstream does not sync either
+NO_SYNC = {"python": {"durability": "none"}}  # upstream does not sync either
 PYTHON = "/usr/bin/python3"
 GENERATED_DIRECTORIES, GENERATED_FILES = 12, 300
 NS_PER_US = 1000
@@ -134,7 +135,7 @@ def main() -> None:
     ours, upstream_dir = OURS, upstream.directory()
     with tempfile.TemporaryDirectory() as work, RedisServer() as redis:
         config = Path(work, "ragfs.yaml")
-        config.write_text(NO_SYNC)
+        write_config(config, NO_SYNC)
         kinds = {
             "upstream": (upstream_dir, "", ""),
             "upstream_cached": (upstream_dir, "", redis.url),

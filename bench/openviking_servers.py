@@ -17,7 +17,7 @@ from paired import in_parallel
 
 RESOURCES_PATH = "default/resources"  # of viking://resources, relative to the mount
 LOCAL_RESOURCES = f"workspace/viking/{RESOURCES_PATH}"  # relative to a server's folder
-NO_SYNC = "python:\n  durability: none\n"
+NO_SYNC = {"python": {"durability": "none"}}
 
 
 @dataclass(frozen=True)
@@ -110,7 +110,7 @@ class Servers:
             self._environments[variant.ours],
             self._work / name,
             {**settings, "storage": {"agfs": agfs}},
-            NO_SYNC if variant.ours and not variant.defaults else "",
+            NO_SYNC if variant.ours and not variant.defaults else None,
         )
         if proxy:
             server.requests = proxy.requests

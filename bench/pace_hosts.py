@@ -2,13 +2,13 @@
 
 import contextlib
 import http.client
-import json
 import os
 import signal
 import time
 from pathlib import Path
 
 from delayed_s3 import BUCKET, CREDENTIALS, LATENCY_MS, DelayedBucket, rclone_command
+from harness.config import agfs_config, write_config
 from harness.hosts import Host
 from harness.s3_servers import responds
 from harness.support import BUILD, ServerProcess, reserved_port
@@ -56,7 +56,7 @@ class FileServer:
                 "type": "s3fs",
                 "s3": {"bucket": BUCKET, "prefix": PREFIX, "endpoint": bucket.endpoint},
             }
-            (home / "ragfs.yaml").write_text("storage: " + json.dumps({"agfs": {"mounts": [mount], "cache": cache}}))
+            write_config(home / "ragfs.yaml", agfs_config(mounts=[mount], cache=cache))
             command = [BUILD / "ragfs", "-c", home / "ragfs.yaml", "serve", "--address", address]
         else:
             command = rclone_command(self.proxy, PREFIX, address)

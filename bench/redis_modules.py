@@ -14,6 +14,7 @@ import time
 from pathlib import Path
 
 from harness import stand_in, upstream
+from harness.config import agfs_config, write_config
 from harness.support import ROOT, TESTS
 
 PYTHON = "/usr/bin/python3"
@@ -53,10 +54,16 @@ def run(module: Path, port: str, near_bytes: int | None) -> float:
         root.mkdir()
         if near_bytes is not None:
             config_file = Path(work, "ragfs.yaml")
-            config_file.write_text(
-                "storage:\n  agfs:\n    cache:\n      enabled: true\n      provider: redis\n"
-                f"      near_cache_bytes: {near_bytes}\n"
-                f"      redis: {{endpoints: ['redis://127.0.0.1:{port}']}}\n"
+            write_config(
+                config_file,
+                agfs_config(
+                    cache={
+                        "enabled": True,
+                        "provider": "redis",
+                        "near_cache_bytes": near_bytes,
+                        "redis": {"endpoints": [f"redis://127.0.0.1:{port}"]},
+                    }
+                ),
             )
             env["RAGFS_CONFIG"] = str(config_file)
         result = subprocess.run(

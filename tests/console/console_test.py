@@ -251,7 +251,7 @@ def open_hostile_files(browser, server, listener):
 
 def test_files_view():
     with (
-        Server(mounts="      - {path: /queue, type: queuefs}\n") as server,
+        Server(mounts=[{"path": "/queue", "type": "queuefs"}]) as server,
         chromium() as browser,
         socket.create_server(("127.0.0.1", 0)) as listener,
     ):
@@ -352,8 +352,8 @@ def watch_an_outage(browser, server, redis):
 
 
 def see_tiers(browser, disk):
-    cache = f"{{embedded: {{dram_bytes: 32MiB, disk: {{directories: [{disk}], capacity_bytes: 256MiB}}}}}}"
-    mirrored = "      - {path: /m, type: memfs, backups: [{name: b, type: memfs}]}\n"
+    cache = {"embedded": {"dram_bytes": "32MiB", "disk": {"directories": [disk], "capacity_bytes": "256MiB"}}}
+    mirrored = [{"path": "/m", "type": "memfs", "backups": [{"name": "b", "type": "memfs"}]}]
     with Server(cache=cache, mounts=mirrored) as server:
         browser.driver.get(server.url)
         browser.see("#components tr", "/m:b", "Backup", "Up to date")
@@ -367,8 +367,8 @@ def see_tiers(browser, disk):
 
 def test_login_and_status_view(redis, tmp_path):
     tokens = ";".join(f"{token(name)} {attributes}" for name, attributes in TOKENS.items())
-    cache = f"{{provider: redis, operation_timeout_ms: 5000, redis: {{endpoints: ['{redis.url}']}}}}"
-    with Server("tokens_env: TOKENS", environment={"TOKENS": tokens}, cache=cache) as server, chromium() as browser:
+    cache = {"provider": "redis", "operation_timeout_ms": 5000, "redis": {"endpoints": [redis.url]}}
+    with Server({"tokens_env": "TOKENS"}, environment={"TOKENS": tokens}, cache=cache) as server, chromium() as browser:
         write_files(server.data, {"acme/plan.md": "# Our plan", "other/secret.md": "classified"})
         act_as_tenant(browser, server)
         act_as_monitor(browser)

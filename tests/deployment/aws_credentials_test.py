@@ -12,7 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from harness.deployed import errors, ragfs, server, succeeds
+from harness.command import succeeds, try_ragfs
+from harness.config import s3_mount
+from harness.deployed import errors, server
 from harness.git_checks import MAIN, scenario
 from harness.s3_deployed import MEMORY_LOCKS, cli, module_calls, objects_below, send, session, use_keys
 from harness.s3_proxy import endpoint
@@ -208,7 +210,7 @@ def test_sources_are_tried_in_the_order_of_botocore(tmp_path):
         options = cli(tmp_path, store_url, "p")
         for expected, environment in cases:
             used.clear()
-            result = ragfs(*options, "ls", "/local", env=environment)
+            result = try_ragfs(*options, "ls", "/local", env=environment)
             assert set(used) == ({expected} if expected else set()), (environment, result.stderr)
             assert expected or re.search("no credentials for bucket tree|AWS profile", result.stderr), result.stderr
             assert "hidden" not in result.stderr and "first.token" not in result.stderr
@@ -239,7 +241,7 @@ def test_long_output_of_credential_process_is_an_error(tmp_path):
     output = issuer.file(json.dumps({"Version": 1, **keys_named("process")}) + " " * (1 << 20))
     with endpoint(lambda _: (200, {}, EMPTY_LISTING)) as url:
         profile = issuer.profile(f"credential_process = cat '{output}'")
-        result = ragfs(*cli(tmp_path, url, "p"), "ls", "/local", env=profile)
+        result = try_ragfs(*cli(tmp_path, url, "p"), "ls", "/local", env=profile)
     assert result.returncode != 0 and "printed more than 1 MiB" in result.stderr, result.stderr
 
 
@@ -292,7 +294,7 @@ def test_credentials_are_renewed_before_they_expire(source, tmp_path):
             f"exec 3<>/dev/tcp/127.0.0.1/{url.split(':')[2]}\nprintf 'GET / HTTP/1.0\\r\\n\\r\\n' >&3; tail -n 1 <&3"
         )
         environment = issuer.environments(url).get(source) or issuer.profile(f'credential_process = bash "{script}"')
-        mount = f"      - {{path: /s3, type: s3fs, s3: {{bucket: tree, endpoint: '{store_url}'}}}}\n"
+        mount = [s3_mount(store_url)]
         with server(mounts=mount, environment=environment) as served:
 
             def stat() -> tuple[int, bytes]:
@@ -329,9 +331,9 @@ def test_a_process_slower_than_every_request_renews_credentials(tmp_path):
     with (
         endpoint(store) as url,
         server(
-            server="request_timeout_ms: 500",
+            server={"request_timeout_ms": 500},
             environment=issuer.profile(f'credential_process = sh "{script}"'),
-            mounts=f"      - {{path: /s3, type: s3fs, s3: {{bucket: tree, endpoint: '{url}'}}}}\n",
+            mounts=[s3_mount(url)],
         ) as served,
     ):
 
@@ -401,7 +403,7 @@ def test_trust_settings_apply_to_every_interface(minio, tmp_path, monkeypatch):
             with monkeypatch.context() as patch:
                 for name, value in environment.items():
                     patch.setenv(name, str(value))
-                listed = ragfs(*cli(tmp_path, url, "p", **s3), "ls", "/local")
+                listed = try_ragfs(*cli(tmp_path, url, "p", **s3), "ls", "/local")
                 assert listed.returncode == 0 if trusted else "certificate" in listed.stderr, listed.stderr
                 mounted = module_calls(url, "p", [], MEMORY_LOCKS, **s3)[0]
                 assert not errors(mounted) if trusted else "certificate" in mounted[0]["message"], mounted
@@ -411,6 +413,6 @@ def test_trust_settings_apply_to_every_interface(minio, tmp_path, monkeypatch):
         monkeypatch.delenv("AWS_ACCESS_KEY_ID")
         issuer = Issuer(tmp_path, keys_named)
         web = issuer.environments(stack.enter_context(endpoint(issuer, pem)))["web"]
-        assert "certificate" in ragfs(*cli(tmp_path, url, "p"), "ls", "/local", env=web).stderr
+        assert "certificate" in try_ragfs(*cli(tmp_path, url, "p"), "ls", "/local", env=web).stderr
         succeeds(*cli(tmp_path, url, "p"), "write", "/local/f", "x", env={**web, "AWS_CA_BUNDLE": str(pem)})
     assert objects_below(minio, "p/")["f"] == "x"

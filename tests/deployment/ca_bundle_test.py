@@ -4,7 +4,8 @@ import os
 
 import pytest
 
-from harness.roots import make_tree, ragfs
+from harness.command import ragfs
+from harness.roots import make_tree
 from harness.s3_deployed import cli, use_keys
 from harness.s3_proxy import DENIED, endpoint
 from harness.support import reserved_port, run

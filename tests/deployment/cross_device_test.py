@@ -9,18 +9,9 @@ import struct
 import pytest
 
 from harness import sandbox
-from harness.deployed import (
-    GUARD_FILE,
-    PERMISSION_DENIED,
-    errors,
-    give_to_nobody,
-    python_calls,
-    ragfs,
-    read_files,
-    server,
-    succeeds,
-    write_files,
-)
+from harness.command import PERMISSION, succeeds, try_ragfs
+from harness.config import local_mount
+from harness.deployed import GUARD_FILE, errors, give_to_nobody, python_calls, read_files, server, write_files
 from harness.support import run
 
 pytestmark = pytest.mark.integration
@@ -89,9 +80,7 @@ def test_a_lower_directory_is_moved_in_every_interface(tmp_path):
         succeeds("--root", root, "mv", "/a", "/a2")
         results, _ = python_calls([["mount", "localfs", "/o", {"local_dir": root}], ["mv", "/o/b", "/o/b2"]])
         assert not errors(results)
-        with server(
-            cache="{provider: embedded}", mounts=f"      - {{path: /o, type: localfs, local_dir: {root}}}\n"
-        ) as http:
+        with server(cache={"provider": "embedded"}, mounts=[local_mount(root, "/o")]) as http:
             statuses = lambda: [http.request("GET", f"/api/v1/files?path=/o/{top}/f")[0] for top in ("c", "c2")]
             assert statuses() == [200, 404]
             assert http.json("POST", "/api/v1/rename?path=/o/c", {"newPath": "/o/c2"})[0] == 200
@@ -107,8 +96,8 @@ def test_a_move_that_cannot_finish_changes_nothing(tmp_path):
     os.chown(tmp_path / "lower/a/z/closed", 0, 0)
     (tmp_path / "lower/a/z/closed").chmod(0o700)
     with overlay(tmp_path) as root:
-        result = ragfs("--root", root, "mv", "/a", "/a2", restrictions=["nobody"])
-        assert result.returncode == PERMISSION_DENIED and "/a/z/closed" in result.stderr
+        result = try_ragfs("--root", root, "mv", "/a", "/a2", restrictions=["nobody"])
+        assert result.returncode == PERMISSION and "/a/z/closed" in result.stderr
         results, _ = python_calls([["mount", "localfs", "/o", {"local_dir": root}], ["mv", "/o/b", "/o/full"]])
         assert "not empty" in results[1]["message"]
         assert read_files(root) == read_files(tmp_path / "lower") and not (root / "a2").exists()
@@ -129,8 +118,8 @@ def test_a_move_between_bind_mounts_is_checked_first(tmp_path):
     write_files(tmp_path, {"a/f": "one", "b/inner/g": "two", "volume/other": "three"})
     os.mkfifo(tmp_path / "a/fifo")
     with bound(tmp_path / "volume") as volume, bound(tmp_path / "b/inner"):
-        assert "is not a regular file" in ragfs("--root", tmp_path, "mv", "/a", "/volume/a").stderr
-        assert "is a mount point" in ragfs("--root", tmp_path, "mv", "/b", "/volume/b").stderr
+        assert "is not a regular file" in try_ragfs("--root", tmp_path, "mv", "/a", "/volume/a").stderr
+        assert "is a mount point" in try_ragfs("--root", tmp_path, "mv", "/b", "/volume/b").stderr
         assert os.listdir(volume) == ["other"]
 
 
@@ -153,7 +142,7 @@ def test_repeating_an_interrupted_move_finishes_it(tmp_path, interface):
     def move(source: str) -> str:
         """Returns the error message, or "" on success."""
         if interface == "cli":
-            return ragfs("--root", tmp_path, "mv", source, "/volume/b").stderr
+            return try_ragfs("--root", tmp_path, "mv", source, "/volume/b").stderr
         results, _ = python_calls(
             [
                 ["mount", "localfs", "/o", {"local_dir": tmp_path}],

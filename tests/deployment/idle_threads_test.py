@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.config import local_mount, s3_mount
 from harness.s3_deployed import put_objects, send, use_keys
 from harness.s3_proxy import endpoint
 from harness.server import Server
@@ -46,9 +47,7 @@ def assert_becomes_idle(server: Server) -> None:
 
 
 def test_local_directory(tmp_path):
-    with Server(
-        mounts=f"      - {{path: /local, type: localfs, local_dir: {tmp_path}}}\n", default_mounts=False
-    ) as server:
+    with Server(mounts=[local_mount(tmp_path, "/local")], default_mounts=False) as server:
 
         def put(name: str) -> int:
             return server.request("PUT", f"/api/v1/files?path=/local/{name}", FILES[name])[0]
@@ -68,7 +67,7 @@ def test_s3_after_a_grep(minio, monkeypatch):
     use_keys(monkeypatch)
     put_objects(minio, {f"p/{name}": text for name, text in FILES.items()})
     with endpoint(distant_store) as url:
-        mount = f"      - {{path: /local, type: s3fs, s3: {{bucket: tree, endpoint: '{url}', prefix: p}}}}\n"
+        mount = [s3_mount(url, "/local", prefix="p")]
         with Server(mounts=mount, default_mounts=False) as server:
             grep(server)
             assert_becomes_idle(server)

@@ -8,7 +8,9 @@ import subprocess
 
 import pytest
 
-from harness.deployed import config_file, errors, python_calls, server, succeeds, write_files
+from harness.command import succeeds
+from harness.config import agfs_config, local_mount
+from harness.deployed import config_file, errors, python_calls, server, write_files
 from harness.support import ROOT, reserved_port, wait_for_file_events, wait_until
 
 pytestmark = pytest.mark.integration
@@ -52,7 +54,7 @@ def cache_section(url: str, **redis) -> dict:
 def cached_server(url: str, password: str = "", **redis):
     if password:
         redis["password_env"] = "REDIS_PASSWORD"
-    return server(cache=json.dumps(cache_section(url, **redis)), environment={"REDIS_PASSWORD": password})
+    return server(cache=cache_section(url, **redis), environment={"REDIS_PASSWORD": password})
 
 
 def get(http, name: str) -> bytes:
@@ -130,7 +132,7 @@ def test_queues_and_locks_work_through_a_proxy(tmp_path, redis):
     with twemproxy(tmp_path, redis) as url:
         check_queue_and_locks(url)
         assert redis.calls("hset") > 0
-        mounts = [{"path": "/", "type": "localfs", "local_dir": tmp_path}]
+        mounts = [local_mount(tmp_path, "/")]
         assert "proxies" in succeeds("-c", config_file(tmp_path, mounts=mounts, cache=cache_section(url)), "doctor")
 
 
@@ -178,7 +180,7 @@ def test_a_size_limit_affects_only_large_values(tmp_path, redis, monkeypatch, se
     monkeypatch.setenv("REDIS_PASSWORD", "pw")
     login = {"username": "app", "password_env": "REDIS_PASSWORD"} if access == "acl" else {}
     with twemproxy(tmp_path, redis) if access == "proxy" else contextlib.nullcontext(redis.url) as url:
-        config = "storage: " + json.dumps({"agfs": {"cache": {"enabled": True, **cache_section(url, **login)}}})
+        config = agfs_config(cache={"enabled": True, **cache_section(url, **login)})
         results, _ = python_calls(
             [
                 ["mount", "localfs", "/l", {"local_dir": tmp_path / "data"}],
@@ -206,11 +208,11 @@ def test_a_value_cannot_evict_the_whole_cache(redis):
 
 def test_the_limit_is_named(tmp_path, redis):
     redis.succeed("CONFIG", "SET", "proto-max-bulk-len", "1mb")
-    mounts = [{"path": "/", "type": "localfs", "local_dir": tmp_path}]
+    mounts = [local_mount(tmp_path, "/")]
     report = succeeds("-c", config_file(tmp_path, mounts=mounts, cache=cache_section(redis.url)), "doctor")
     assert "proto-max-bulk-len of 1048576" in report
-    queue = "      - {path: /q, type: queuefs, queue: {in_redis: true}}\n"
-    with server(cache=json.dumps(cache_section(redis.url)), mounts=queue) as http:
+    queue = [{"path": "/q", "type": "queuefs", "queue": {"in_redis": True}}]
+    with server(cache=cache_section(redis.url), mounts=queue) as http:
         assert http.request("POST", "/api/v1/directories?path=/q/jobs")[0] == 201
         enqueue = lambda size: http.json("PUT", "/api/v1/files?path=/q/jobs/enqueue", b"x" * size)
         status, reply = enqueue(MIB + 1)

@@ -7,7 +7,9 @@ import time
 
 import pytest
 
-from harness.deployed import PERMISSION_DENIED, errors, ragfs, read_files, succeeds
+from harness.command import PERMISSION, succeeds, try_ragfs
+from harness.config import s3_mount
+from harness.deployed import errors, read_files
 from harness.s3_deployed import below, cli, module_calls, objects_below, put_objects, send, use_keys, without
 from harness.s3_proxy import DENIED, Request, endpoint
 from harness.s3_servers import KMS_KEY
@@ -54,7 +56,7 @@ def test_endless_throttling_ends_in_an_error(minio, tmp_path):
             cli(tmp_path, url, "p", stall_timeout_ms=500, attempts=2),
         ):
             put_objects(minio, {"p/f": "x"})
-            assert ragfs(*options, "--json", "cat", "/local/f").returncode > 1
+            assert try_ragfs(*options, "--json", "cat", "/local/f").returncode > 1
 
 
 def check_versioned_bucket(store: str, tmp_path) -> None:
@@ -122,7 +124,7 @@ def check_deleted_files_hide_nothing(store: str, tmp_path) -> None:
             assert sorted(succeeds(*options, "ls", "/local/d").splitlines()) == sorted(
                 name.replace("sub/f", "sub/") for name in kept
             )
-            assert "not empty" in ragfs(*options, "rm", "/local/d").stderr
+            assert "not empty" in try_ragfs(*options, "rm", "/local/d").stderr
             results, _ = module_calls(url, "gaps", [["mv", "/local/other", "/local/d"]])
             assert "not empty" in results[-1]["message"].lower()
 
@@ -169,9 +171,9 @@ def test_parallel_moves_stay_within_the_descriptor_limit(minio, monkeypatch):
         return send(minio, request)
 
     with endpoint(store) as url:
-        mount = f"      - {{path: /s3, type: s3fs, s3: {{bucket: tree, endpoint: '{url}', prefix: p}}}}\n"
+        mount = [s3_mount(url, prefix="p")]
         with Server(
-            mounts=mount, server=f"worker_threads: {2 * moves}", prefix=["prlimit", f"--nofile={limit}"]
+            mounts=mount, server={"worker_threads": 2 * moves}, prefix=["prlimit", f"--nofile={limit}"]
         ) as served:
 
             def move(i: int) -> int:
@@ -208,10 +210,10 @@ def test_encryption_is_requested_for_every_new_object(minio, tmp_path, monkeypat
         assert "unencrypted" not in succeeds(*options, "doctor")
         assert not errors(module_calls(url, "p", [["write", "/local/m/f", "x"]], server_side_encryption="AES256")[0])
         assert denied == []
-        assert ragfs(*cli(tmp_path, url, "p"), "write", "/local/f", "x").returncode == PERMISSION_DENIED
+        assert try_ragfs(*cli(tmp_path, url, "p"), "write", "/local/f", "x").returncode == PERMISSION
         monkeypatch.setenv("RAGFS_S3_SERVER_SIDE_ENCRYPTION", "AES256")
         succeeds(*cli(tmp_path, url, "p"), "write", "/local/f", "x")
     for key, kind in (("e/large", "aws:kms"), ("m/f", "AES256"), ("f", "AES256")):
         assert send(minio, Request("HEAD", f"/tree/p/{key}", {}, {}))[1][SSE] == kind
     with endpoint(without(minio, (SSE,), ignore=True)) as url:
-        assert "unencrypted" in ragfs(*cli(tmp_path, url, "p"), "doctor").stdout
+        assert "unencrypted" in try_ragfs(*cli(tmp_path, url, "p"), "doctor").stdout

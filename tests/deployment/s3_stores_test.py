@@ -8,7 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from harness.deployed import PERMISSION_DENIED, errors, ragfs, server, succeeds
+from harness.command import PERMISSION, succeeds, try_ragfs
+from harness.config import s3_mount
+from harness.deployed import errors, server
 from harness.git_checks import MAIN, scenario
 from harness.s3_deployed import (
     MEMORY_LOCKS,
@@ -47,7 +49,7 @@ def test_stores_without_conditional_writes(minio, tmp_path):
             )
             assert not errors(results) and "atomic only among the processes" in log, (results, log)
             options = cli(tmp_path, url, prefix)
-            assert "exists" in ragfs(*options, "write", "--create-new", "/local/g", "lost").stderr
+            assert "exists" in try_ragfs(*options, "write", "--create-new", "/local/g", "lost").stderr
             succeeds(*options, "touch", "/local/g")
             succeeds(*options, "write", "--append", "/local/g", " two")
             assert "does not enforce conditional writes" in succeeds(*options, "doctor")
@@ -125,9 +127,9 @@ def test_proxies(minio, tmp_path):
         with subprocess.Popen(["tinyproxy", "-d", "-c", tmp_path / "proxy.conf"], stdout=subprocess.DEVNULL) as proxy:
             try:
                 options, anonymous = cli(tmp_path, minio, "p", "filesystem"), {"http_proxy": f"127.0.0.1:{port}"}
-                assert wait_until(lambda: "to http_proxy" in ragfs(*options, "ls", "/local", env=anonymous).stderr)
+                assert wait_until(lambda: "to http_proxy" in try_ragfs(*options, "ls", "/local", env=anonymous).stderr)
                 for variable in ("http_proxy", "HTTP_PROXY"):
-                    assert ragfs(*options, "ls", "/local", env={variable: f"127.0.0.1:{port}"}).returncode != 0
+                    assert try_ragfs(*options, "ls", "/local", env={variable: f"127.0.0.1:{port}"}).returncode != 0
                     for command in (
                         ["write", "/local/d/a b+c", "x"],
                         ["mv", "/local/d", "/local/e"],
@@ -135,7 +137,7 @@ def test_proxies(minio, tmp_path):
                         ["rm", "-r", "/local/e"],
                     ):
                         succeeds(*options, *command, env={variable: f"http://user:password@127.0.0.1:{port}"})
-                tunnel = ragfs(
+                tunnel = try_ragfs(
                     *cli(tmp_path, minio.replace("http", "https"), "p", attempts=1),
                     "--json",
                     "write",
@@ -157,8 +159,8 @@ def test_proxies(minio, tmp_path):
 
     with endpoint(gateway) as url:
         options = cli(tmp_path, url, "p")
-        assert "request size limit" in ragfs(*options, "write", "/local/large", "x" * 1001).stderr
-        assert ragfs(*options, "rm", "/local/kept").returncode != 0
+        assert "request size limit" in try_ragfs(*options, "write", "/local/large", "x" * 1001).stderr
+        assert try_ragfs(*options, "rm", "/local/kept").returncode != 0
 
 
 def test_operations_need_only_their_own_permissions(minio, tmp_path, monkeypatch):
@@ -171,8 +173,8 @@ def test_operations_need_only_their_own_permissions(minio, tmp_path, monkeypatch
         for command in allowed:
             succeeds(*options, *command.replace("~", "/local/team").split())
         for command in denied:
-            result = ragfs(*options, *command.replace("~", "/local/team").split())
-            assert result.returncode == PERMISSION_DENIED, (command, result.stderr)
+            result = try_ragfs(*options, *command.replace("~", "/local/team").split())
+            assert result.returncode == PERMISSION, (command, result.stderr)
 
     check(
         [allow("GetObject", "tree/p/*"), allow("ListBucket", "tree")],
@@ -245,7 +247,7 @@ def test_a_move_with_a_bad_copy_keeps_the_source(minio, tmp_path):
         return response
 
     with endpoint(store) as url:
-        assert "differs" in ragfs(*cli(tmp_path, url, "p"), "mv", "/local/from", "/local/to").stderr
+        assert "differs" in try_ragfs(*cli(tmp_path, url, "p"), "mv", "/local/from", "/local/to").stderr
     assert objects_below(minio, "p/from/") == TREE
 
 
@@ -257,10 +259,10 @@ def test_a_partial_target_is_not_a_finished_move(minio, tmp_path):
         return DENIED if is_denied else send(minio, request)
 
     with endpoint(store) as url:
-        assert ragfs(*cli(tmp_path, url, "p"), "mv", "/local/from", "/local/to").returncode == PERMISSION_DENIED
+        assert try_ragfs(*cli(tmp_path, url, "p"), "mv", "/local/from", "/local/to").returncode == PERMISSION
     assert any(name.startswith(".ragfs-s3-move") for name in objects_below(minio, "p/to/"))
     succeeds(*cli(tmp_path, minio, "p"), "rm", "-r", "/local/from")
-    assert "not found" in ragfs(*cli(tmp_path, minio, "p"), "mv", "/local/from", "/local/to").stderr
+    assert "not found" in try_ragfs(*cli(tmp_path, minio, "p"), "mv", "/local/from", "/local/to").stderr
 
 
 class FailingStore:
@@ -300,7 +302,7 @@ def test_repeating_an_interrupted_operation_finishes_it(minio, tmp_path):
             verb, *words = command.split()
             arguments = [verb, *(word if word == "-r" else f"/local/{word}" for word in words)]
             store.matches = matches
-            failed = ragfs(*options, *arguments)
+            failed = try_ragfs(*options, *arguments)
             assert failed.returncode != 0 and again in failed.stderr, command
             succeeds(*options, *arguments, *again.split())
             assert expected is None or objects_below(minio, "cli/") == expected, command
@@ -321,7 +323,7 @@ def test_only_the_same_move_is_resumed(minio, tmp_path):
     store = FailingStore(minio)
     with (
         endpoint(store) as url,
-        server(mounts=f"      - {{path: /s3, type: s3fs, s3: {{bucket: tree, endpoint: '{url}'}}}}\n") as served,
+        server(mounts=[s3_mount(url)]) as served,
     ):
 
         def move(source: str, target: str) -> str:
@@ -367,7 +369,7 @@ def check_file_cannot_replace_leftover_directory(store: str, tmp_path: Path) -> 
 
     with endpoint(emptied) as url:
         for command in (["write", "/local/gone", "file"], ["mv", "/local/kept", "/local/gone"]):
-            result = ragfs(*cli(tmp_path, url, "reuse"), *command)
+            result = try_ragfs(*cli(tmp_path, url, "reuse"), *command)
             assert result.returncode != 0 and "has yet to clean up" in result.stderr, (command, result.stderr)
     assert objects_below(store, "reuse/") == {"gone/f": "x", "kept": "k"}
 
@@ -399,8 +401,8 @@ def test_directories_vanish_with_their_last_file_on_seaweedfs(seaweedfs, tmp_pat
             put_objects(seaweedfs, {**{f"{prefix}/d/gone{i}/sub/f": "x" for i in range(6)}, f"{prefix}/d/kept": "k"})
             options = cli(tmp_path, url, prefix)
             succeeds(*options, "rm", "-r", *(f"/local/d/gone{i}" for i in range(5)))
-            mount = f"      - {{path: /s3, type: s3fs, s3: {{bucket: tree, endpoint: '{url}', prefix: {prefix}}}}}\n"
-            with server(mounts=mount, cache="{provider: embedded}") as served:
+            mount = [s3_mount(url, prefix=prefix)]
+            with server(mounts=mount, cache={"provider": "embedded"}) as served:
 
                 def names(served=served) -> set:
                     return {entry["name"] for entry in served.json("GET", "/api/v1/directories?path=/s3/d")[1]["files"]}
@@ -408,11 +410,11 @@ def test_directories_vanish_with_their_last_file_on_seaweedfs(seaweedfs, tmp_pat
                 assert names() == {"gone5", "kept"}
                 assert served.request("DELETE", "/api/v1/files?path=/s3/d/gone5/sub/f")[0] == 200
                 assert names() == {"kept"}
-            assert "not found" in ragfs(*options, "cat", "/local/d/gone0").stderr
-            assert "not a directory" in ragfs(*options, "write", "/local/d/kept/below", "x").stderr
-            assert "normalize_encoding_chars" in ragfs(*options, "write", "/local/d\\kept", "x").stderr
+            assert "not found" in try_ragfs(*options, "cat", "/local/d/gone0").stderr
+            assert "not a directory" in try_ragfs(*options, "write", "/local/d/kept/below", "x").stderr
+            assert "normalize_encoding_chars" in try_ragfs(*options, "write", "/local/d\\kept", "x").stderr
             # The store omits "kept" from a short listing without a delimiter, because empty directories precede it.
-            assert "not empty" in ragfs(*options, "rm", "/local/d").stderr
+            assert "not empty" in try_ragfs(*options, "rm", "/local/d").stderr
             succeeds(*options, "mv", "/local/d", "/local/e")
             assert objects_below(seaweedfs, f"{prefix}/e/") == {"kept": "k"}
     check_file_cannot_replace_leftover_directory(seaweedfs, tmp_path)

@@ -8,8 +8,9 @@ import subprocess
 
 import pytest
 
+from harness.command import PERMISSION, succeeds, try_ragfs
 from harness.database_servers import database_server, pgbouncer, psql, psql_command
-from harness.deployed import PERMISSION_DENIED, config_file, errors, python_calls, ragfs, server, succeeds
+from harness.deployed import config_file, errors, python_calls, server
 from harness.support import reserved_port, run
 from mariadb_proxy import ResettingProxy
 
@@ -21,7 +22,7 @@ def sqlfs(folder, sql: dict):
 
 
 def exercise_concurrently(sql: dict, top: str) -> None:
-    mount = f"      - {{path: /s, type: sqlfs, durability: none, sql: {sql}}}\n"
+    mount = [{"path": "/s", "type": "sqlfs", "durability": "none", "sql": sql}]
     with server(mounts=mount) as http, concurrent.futures.ThreadPoolExecutor(6) as threads:
 
         def work(number):
@@ -47,7 +48,7 @@ def test_every_pool_mode_of_pgbouncer_works(tmp_path, postgresql):
                 [["mount", "sqlfs", "/s", pooled], ["write", "/s/é", str(number)], ["read", "/s/é"]]
             )
             assert results[-1] == str(number), results
-            assert "no such database" in ragfs("-c", sqlfs(tmp_path, {**pooled, "database": "x"}), "ls").stderr
+            assert "no such database" in try_ragfs("-c", sqlfs(tmp_path, {**pooled, "database": "x"}), "ls").stderr
 
 
 def test_settings_apply_to_each_transaction_and_do_not_leak(tmp_path, postgresql):
@@ -61,7 +62,7 @@ def test_settings_apply_to_each_transaction_and_do_not_leak(tmp_path, postgresql
         ) as holder:
             holder.stdin.write("SELECT 1 FROM pg_advisory_lock(7261676673);\n")  # the tree lock
             assert holder.stdout.readline() == "1\n"
-            assert "lock timeout" in ragfs("-c", config, "write", "/f", "two").stderr
+            assert "lock timeout" in try_ragfs("-c", config, "write", "/f", "two").stderr
             assert succeeds("-c", config, "cat", "/f") == "one"
 
 
@@ -70,7 +71,7 @@ def check_privileges(folder, writer: dict, reader: dict) -> None:
     assert succeeds("-c", sqlfs(folder, writer), "shell", stdin=script) == "two"
     config = sqlfs(folder, reader)
     assert succeeds("-c", config, "shell", stdin="cat /f\ngrep one\n") == "one/f:1:one\n"
-    assert ragfs("-c", config, "write", "/f", "two").returncode == PERMISSION_DENIED
+    assert try_ragfs("-c", config, "write", "/f", "two").returncode == PERMISSION
     results, _ = python_calls([["mount", "sqlfs", "/s", reader], ["read", "/s/f"], ["write", "/s/f", "two"]])
     assert results[1] == "one" and errors(results) == [results[2]], results
 
@@ -86,7 +87,7 @@ def test_postgresql_users_need_no_ddl_rights(tmp_path, postgresql):
     check_privileges(tmp_path, {**postgresql, "user": "writer"}, {**postgresql, "user": "reader"})
     psql(postgresql, "ALTER USER writer SET default_transaction_read_only = on")  # as on a standby
     assert succeeds("-c", sqlfs(tmp_path, {**postgresql, "user": "writer"}), "cat", "/f") == "one"
-    message = ragfs("-c", sqlfs(tmp_path, {**postgresql, "user": "stranger"}), "ls").stderr
+    message = try_ragfs("-c", sqlfs(tmp_path, {**postgresql, "user": "stranger"}), "ls").stderr
     assert "permission denied" in message and "not created by sqlfs" not in message
 
 
@@ -174,7 +175,7 @@ def test_mariadb_needs_no_session_state(tmp_path):
             )
             assert other.stdout.readline() == "1\n"
             assert succeeds("-c", config, "cat", "/f") == "committed"
-            assert "not found" in ragfs("-c", config, "mkdir", "/ghost/d").stderr, "nor does a transaction see it"
+            assert "not found" in try_ragfs("-c", config, "mkdir", "/ghost/d").stderr, "nor does a transaction see it"
 
 
 def test_max_allowed_packet_affects_only_the_large_file(tmp_path):
@@ -192,7 +193,7 @@ def test_max_allowed_packet_affects_only_the_large_file(tmp_path):
         )
         assert errors(results) == [results[2]] and "max_allowed_packet of 1048576" in results[2]["message"]
         assert results[-2:] == ["small", "old"], "the other files of a batch are written"
-        mount = f"      - {{path: /s, type: sqlfs, durability: none, sql: {mariadb.sql}}}\n"
+        mount = [{"path": "/s", "type": "sqlfs", "durability": "none", "sql": mariadb.sql}]
         with server(mounts=mount) as http:
             status, reply = http.json("PUT", "/api/v1/files?path=/s/f", b"x" * (2 << 20))
             assert status == 413 and "max_allowed_packet" in reply["error"]
@@ -236,12 +237,12 @@ def test_mariadb_uses_tls_as_configured(tmp_path):
             before = handshakes()
             succeeds("-c", sqlfs(tmp_path, {**mariadb.sql, **sql}), "write", "/f", "x" * 100_000)
             assert (handshakes() - before > own) == encrypted, sql
-        assert "TLS" in ragfs("-c", sqlfs(tmp_path, {**mariadb.sql, "tls": "verify"}), "ls").stderr
+        assert "TLS" in try_ragfs("-c", sqlfs(tmp_path, {**mariadb.sql, "tls": "verify"}), "ls").stderr
 
 
 def test_mariadb_without_tls_is_rejected_if_tls_is_required(tmp_path):
     with mariadb_server(tmp_path, "--skip-ssl") as mariadb:
         succeeds("-c", sqlfs(tmp_path, mariadb.sql), "ls")
         for mode in ("require", "verify"):
-            result = ragfs("-c", sqlfs(tmp_path, {**mariadb.sql, "tls": mode}), "ls")
+            result = try_ragfs("-c", sqlfs(tmp_path, {**mariadb.sql, "tls": mode}), "ls")
             assert result.returncode != 0 and "does not support" in result.stderr, mode

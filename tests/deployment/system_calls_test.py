@@ -6,17 +6,9 @@ import os
 import pytest
 
 from harness import sandbox
-from harness.deployed import (
-    config_file,
-    errors,
-    give_to_nobody,
-    python_calls,
-    ragfs,
-    read_files,
-    server,
-    succeeds,
-    write_files,
-)
+from harness.command import succeeds, try_ragfs
+from harness.config import local_mount
+from harness.deployed import config_file, errors, give_to_nobody, python_calls, read_files, server, write_files
 from harness.support import BUILD, run
 
 pytestmark = pytest.mark.integration
@@ -71,7 +63,7 @@ def test_the_cli_needs_no_optional_call(tmp_path, error):
         "e/b/c": "new",
         **{f"more/{i}": "x" for i in range(20)},
     }
-    assert "permission denied" in ragfs("--root", data, "write", "/d/fixed", "x", **options).stderr
+    assert "permission denied" in try_ragfs("--root", data, "write", "/d/fixed", "x", **options).stderr
 
 
 @pytest.mark.parametrize("denied", [["RENAME_FLAGS=EPERM"], without_optional_calls("EPERM")], ids=["links", "nothing"])
@@ -123,7 +115,7 @@ def test_links_stay_confined_without_openat2(error):
         (home / "tokens").write_text("tenant-token-0123456789 account=acme root=/local/acme\n")
 
     token = {"Authorization": "Bearer tenant-token-0123456789"}
-    with server([f"openat2={error}"], server="tokens_file: tokens", before=prepare) as http:
+    with server([f"openat2={error}"], server={"tokens_file": "tokens"}, before=prepare) as http:
         assert http.request("GET", "/api/v1/files?path=/local/acme/inside/f", headers=token)[::2] == (200, b"own")
         for path in ("up/f", "up/missing", "out", "absolute/f", "back/f", "proc/f"):
             for method in ("GET", "PUT"):
@@ -145,9 +137,9 @@ def test_the_symlink_tests_of_localfs_pass_without_openat2(error):
 
 
 def test_a_process_without_statx_is_seen_as_a_writer():
-    with server(cache="{provider: embedded}") as http:
+    with server(cache={"provider": "embedded"}) as http:
         assert http.request("PUT", "/api/v1/files?path=/local/f", b"one")[0] == 200
-        second = ragfs("-c", http.config, "write", "/local/f", "two", restrictions=["statx=EPERM"])
+        second = try_ragfs("-c", http.config, "write", "/local/f", "two", restrictions=["statx=EPERM"])
         assert second.returncode == 0, second.stderr
         assert http.request("GET", "/api/v1/files?path=/local/f")[2] == b"two"
 
@@ -158,7 +150,7 @@ def test_missing_file_locks_are_reported(tmp_path):
     options = {"restrictions": ["OFD_LOCKS=EINVAL"]}
     config = config_file(
         tmp_path,
-        mounts=[{"path": "/", "type": "localfs", "local_dir": tmp_path / "data"}],
+        mounts=[local_mount(tmp_path / "data", "/")],
         cache={"provider": "embedded"},
     )
     assert succeeds("-c", config, "shell", stdin="write /f new\ncat /g\n", **options) == "new"
@@ -173,7 +165,7 @@ def test_the_disk_tier_needs_no_optional_call(tmp_path, error):
     (tmp_path / "disk").mkdir()
     config = config_file(
         tmp_path,
-        mounts=[{"path": "/", "type": "localfs", "local_dir": tmp_path / "data"}],
+        mounts=[local_mount(tmp_path / "data", "/")],
         cache={"provider": "embedded", "embedded": {"disk": {"directories": [tmp_path / "disk"]}}},
     )
     options = {"restrictions": [*without_optional_calls(error), "O_DIRECT=EINVAL"]}
@@ -199,7 +191,7 @@ def test_the_state_directory_is_optional(tmp_path, redis, home):
     write_files(tmp_path, {"data/f": "old"})
     config = config_file(
         tmp_path,
-        mounts=[{"path": "/", "type": "localfs", "local_dir": tmp_path / "data"}],
+        mounts=[local_mount(tmp_path / "data", "/")],
         cache={
             "provider": "redis",
             "namespace": "n",

@@ -5,18 +5,8 @@ import os
 
 import pytest
 
-from harness.deployed import (
-    PERMISSION_DENIED,
-    config_file,
-    errors,
-    give_to_nobody,
-    python_calls,
-    ragfs,
-    read_files,
-    server,
-    succeeds,
-    write_files,
-)
+from harness.command import PERMISSION, succeeds, try_ragfs
+from harness.deployed import config_file, errors, give_to_nobody, python_calls, read_files, server, write_files
 
 pytestmark = pytest.mark.integration
 
@@ -48,16 +38,16 @@ def test_the_cli_reports_skipped_paths(tmp_path, agfs):
             (["glob", "**/*.md", top], DIRECTORIES),
             (["grep", "needle", top], DIRECTORIES_AND_FILES),
         ):
-            result = ragfs("-c", config, "--json", *command, **NOBODY)
-            assert result.returncode == PERMISSION_DENIED and "/local/z/last.md" in result.stdout, command
+            result = try_ragfs("-c", config, "--json", *command, **NOBODY)
+            assert result.returncode == PERMISSION and "/local/z/last.md" in result.stdout, command
             messages = {json.loads(line)["error"]["message"] for line in result.stderr.splitlines()}
             assert {text for text in messages if text.endswith("skipped")} == {f"{path}: skipped" for path in skipped}
 
 
 def test_a_copy_reports_what_it_omits(tmp_path):
     make_volume(tmp_path)
-    result = ragfs("--root", tmp_path / "data", "cp", "-r", "/a", "/b", **NOBODY)
-    assert result.returncode == PERMISSION_DENIED and "/a/closed" in result.stderr and "/a/secret.md" in result.stderr
+    result = try_ragfs("--root", tmp_path / "data", "cp", "-r", "/a", "/b", **NOBODY)
+    assert result.returncode == PERMISSION and "/a/closed" in result.stderr and "/a/secret.md" in result.stderr
     assert os.listdir(tmp_path / "data/b") == ["open.md"]
 
 
@@ -66,8 +56,8 @@ def test_a_copy_keeps_a_directory_whose_only_child_is_unreadable(tmp_path):
     write_files(tmp_path / "data", {"z/parent/closed/f.md": "needle\n"})
     (tmp_path / "data/z/parent").chmod(0o755)
     (tmp_path / "data/z/parent/closed").chmod(0o700)
-    result = ragfs("--root", tmp_path / "data", "cp", "-r", "/z", "/b", **NOBODY)
-    assert result.returncode == PERMISSION_DENIED and os.listdir(tmp_path / "data/b/parent") == []
+    result = try_ragfs("--root", tmp_path / "data", "cp", "-r", "/z", "/b", **NOBODY)
+    assert result.returncode == PERMISSION and os.listdir(tmp_path / "data/b/parent") == []
 
 
 def test_http_reports_skipped_paths():
@@ -75,7 +65,7 @@ def test_http_reports_skipped_paths():
         assert reply["skipped_count"] == len(reply["skipped"])
         return [entry["path"] for entry in reply["skipped"]]
 
-    with server(before=make_volume, cache="{provider: embedded}", **NOBODY) as http:
+    with server(before=make_volume, cache={"provider": "embedded"}, **NOBODY) as http:
         for target in ("tree?path=/local", "glob?path=/local&pattern=**/*.md", "abstracts?path=/local&levels=5") * 2:
             status, reply = http.json("GET", f"/api/v1/{target}")
             assert status == 200 and sorted(skipped(reply)) == DIRECTORIES, target
@@ -115,7 +105,7 @@ def test_a_move_does_not_take_unreadable_for_absent(tmp_path):
     data = tmp_path / "data"
     before = read_files(data)
     for source, target in (("/a/closed/f.md", "/f"), ("/z/last.md", "/a/closed/f.md"), ("/z", "/a/closed")):
-        assert ragfs("--root", data, "mv", source, target, **NOBODY).returncode == PERMISSION_DENIED, source
+        assert try_ragfs("--root", data, "mv", source, target, **NOBODY).returncode == PERMISSION, source
     # The tree lock of /local/a cannot rule out that root holds a lock in /local/a/closed.
     moves = [
         ["mv", "/local/a/closed/f.md", "/local/f"],
@@ -149,11 +139,11 @@ def test_lost_and_found_prevents_neither_encryption_nor_tree_locks(tmp_path):
     (tmp_path / "data/backend_meta.json").unlink()  # it marks the storage as unencrypted
     succeeds("-c", config, "write", "/local/f", "needle", **NOBODY)
     assert b"needle" not in (tmp_path / "data/f").read_bytes()
-    result = ragfs("-c", config, "grep", "needle", "/local", **NOBODY)
+    result = try_ragfs("-c", config, "grep", "needle", "/local", **NOBODY)
     assert result.stdout == "/local/f:1:needle\n" and "/local/lost+found: skipped" in result.stderr
     # An unreadable guard file must not be taken for a missing one.
     (tmp_path / "data/backend_meta.json").chmod(0)
-    assert "backend_meta.json" in ragfs("-c", plain, "write", "/local/g", "plaintext", **NOBODY).stderr
+    assert "backend_meta.json" in try_ragfs("-c", plain, "write", "/local/g", "plaintext", **NOBODY).stderr
     assert not (tmp_path / "data/g").exists()
 
 
@@ -163,4 +153,4 @@ def test_a_read_only_sqlite_file_can_be_read(tmp_path):
     give_to_nobody(tmp_path)
     (tmp_path / "tree.db").chmod(0o444)
     assert succeeds("-c", config, "cat", "/f", **NOBODY) == "content"
-    assert ragfs("-c", config, "write", "/f", "x", **NOBODY).returncode == PERMISSION_DENIED
+    assert try_ragfs("-c", config, "write", "/f", "x", **NOBODY).returncode == PERMISSION

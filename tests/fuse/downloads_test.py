@@ -9,6 +9,7 @@ import urllib.request
 
 import pytest
 
+from harness.config import agfs_config, local_mount, write_config
 from harness.demo_nodes import Node, Site
 from harness.module_process import ModuleProcess
 from harness.s3_servers import KEY, SECRET
@@ -122,7 +123,7 @@ def test_first_download_after_an_outside_overwrite_is_whole(tmp_path, minio, s3_
 def test_shared_hit_needs_no_backend_request(tmp_path, redis, site, local_root, backend):
     site.mount = {
         "s3": site.mount,
-        "local": {"path": "/", "type": "localfs", "local_dir": local_root},
+        "local": local_mount(local_root, "/"),
         "sqlite": {"path": "/", "type": "sqlfs", "sql": {"db_path": f"{tmp_path}/db"}},
     }[backend]
     others = {
@@ -153,7 +154,7 @@ def test_mount_shares_hits_too(redis, s3, site, mount, encrypted):
         "cache": in_redis(redis),
         **({"encryption": {"root_key_env": "ROOT_KEY"}} if encrypted else {}),
     }
-    (site.home / "ragfs.yaml").write_text(f"storage: {json.dumps({'agfs': agfs})}")
+    write_config(site.home / "ragfs.yaml", agfs_config(**agfs))
     m = mount(["-c", site.home / "ragfs.yaml"], env={**s3.env, "ROOT_KEY": "ab" * 32})
     for name, text in ("small", "x"), ("large", "x" * 2 * MIB):
         run([*m.program, "write", f"/{name}"], stdin=text, env=m.env)

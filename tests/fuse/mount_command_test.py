@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.config import agfs_config, write_config
 from harness.fuse_mount import TIMEOUT_S, Mount, detach, mounts_at
 from harness.hosts import Host
 from harness.support import BUILD, run, wait_until
@@ -217,7 +218,7 @@ def test_missing_prerequisites_are_explained(sqlite_root, directory, host):
 def test_fstab(tmp_path, sqlite_root, directory, host, is_config):
     run([BUILD / "ragfs", "--root", sqlite_root, "write", "/a.md", "text"])
     config, fstab = tmp_path / "ragfs.yaml", tmp_path / "fstab"
-    config.write_text("storage: {agfs: {mounts: [{path: /, type: sqlfs, sql: {db_path: tree.db}}]}}")
+    write_config(config, agfs_config(mounts=[{"path": "/", "type": "sqlfs", "sql": {"db_path": "tree.db"}}]))
     target = str(directory).replace(" ", r"\040")
     fstab.write_text(
         f"{config if is_config else sqlite_root} {target} fuse.ragfs "

@@ -1,10 +1,8 @@
 """The errors that `ragfs mount` reports before it mounts. These tests need no /dev/fuse."""
 
-import subprocess
-
 import pytest
 
-from harness.support import BUILD
+from harness.command import try_ragfs
 
 NOT_FOUND, USAGE, CONFIG, CONFLICT = 1, 2, 3, 8  # exit codes
 CASES = {
@@ -33,8 +31,6 @@ def test_error_names_the_cause(tmp_path, arguments, code, message):
         (tmp_path / name).mkdir(parents=True)
     (tmp_path / "used/file").touch()
     (tmp_path / "link").symlink_to("tree/inner")
-    result = subprocess.run(
-        [BUILD / "ragfs", *arguments.split()], cwd=tmp_path, capture_output=True, text=True, timeout=120, check=False
-    )
+    result = try_ragfs(*arguments.split(), cwd=tmp_path)
     assert result.returncode == code and message in result.stderr, result
     assert not list((tmp_path / "empty").iterdir())

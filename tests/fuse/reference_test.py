@@ -3,7 +3,6 @@
 import contextlib
 import errno
 import fcntl
-import json
 import os
 import random
 import sqlite3
@@ -13,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.config import agfs_config, write_config
 from harness.fuse_mount import TIMEOUT_S
 from harness.support import FULL, rounds_until, stress_seed, wait_until
 
@@ -117,7 +117,7 @@ def test_mount_matches_a_local_directory(tmp_path, s3, mount, staging, encrypted
         "mounts": [{"path": "/", "type": "s3fs", "s3": {"bucket": "tree", "prefix": "prefix"}}],
         **({"encryption": {"root_key_env": "ROOT_KEY"}} if encrypted else {}),
     }
-    (tmp_path / "ragfs.yaml").write_text(f"storage: {json.dumps({'agfs': agfs})}")
+    write_config(tmp_path / "ragfs.yaml", agfs_config(**agfs))
     m = mount(["-c", tmp_path / "ragfs.yaml"], "--staging-dir", staging, env={**s3.env, "ROOT_KEY": "ab" * 32})
     comparison = Comparison(m.path, tmp_path / "model", s3, staging)
     for top in comparison.tops:

@@ -3,7 +3,6 @@
 import contextlib
 import errno
 import fcntl
-import json
 import mmap
 import os
 import shutil
@@ -13,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from harness.config import agfs_config, local_mount, write_config
 from harness.hosts import Host
 from harness.support import rounds_until, run, wait_until
 
@@ -390,9 +390,8 @@ def test_directory_without_a_marker_outlives_its_last_file(s3_root, mount):
 
 def test_several_backends_without_their_queues(tmp_path, local_root, mount):
     mounts = [{"path": f"/{name}", "type": f"{name}fs"} for name in ("kv", "mem", "queue")]
-    mounts.append({"path": "/sealed", "type": "localfs", "local_dir": local_root})
-    storage = {"agfs": {"mounts": mounts, "encryption": {"root_key_env": "ROOT_KEY"}}}
-    (tmp_path / "ragfs.yaml").write_text(f"storage: {json.dumps(storage)}")
+    mounts.append(local_mount(local_root, "/sealed"))
+    write_config(tmp_path / "ragfs.yaml", agfs_config(mounts=mounts, encryption={"root_key_env": "ROOT_KEY"}))
     m = mount(["-c", tmp_path / "ragfs.yaml"], env={"ROOT_KEY": "ab" * 32})
     assert os.listdir(m.path) == ["kv", "mem", "sealed"] and not (m / "queue").exists()
     for name in os.listdir(m.path):

@@ -4,7 +4,6 @@ import contextlib
 import errno
 import functools
 import itertools
-import json
 import os
 import random
 import shutil
@@ -16,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from harness import history
+from harness.config import agfs_config, write_config
 from harness.fuse_mount import TIMEOUT_S, Mount
 from harness.hosts import Host
 from harness.nodes import wait_for
@@ -57,7 +57,7 @@ def s3_config(folder: Path, redis_url: str) -> Path:
         "mounts": [{"path": "/", "type": "s3fs", "s3": {"bucket": "tree", "prefix": "prefix"}}],
         "cache": {"provider": "embedded", "coordination": {"redis": {"endpoints": [redis_url]}}},
     }
-    (folder / "ragfs.yaml").write_text(f"storage: {json.dumps({'agfs': agfs})}")
+    write_config(folder / "ragfs.yaml", agfs_config(**agfs))
     return folder / "ragfs.yaml"
 
 

@@ -15,10 +15,10 @@ from pathlib import Path
 
 import pytest
 
+from harness.config import agfs_config, local_mount, write_config
 from harness.fuse_mount import TIMEOUT_S
 from harness.lock_peer import Peer
 from harness.support import run, wait_until
-from harness.workers import OURS
 
 pytestmark = pytest.mark.integration
 
@@ -193,7 +193,7 @@ def test_write_waits_for_a_path_lock(tmp_path, mount):
     (tree / "d/f").write_text("old")
     (tmp_path / "ov.conf").write_text(json.dumps({"storage": {"workspace": str(tree.parent)}}))
     m = mount(["-c", tmp_path / "ov.conf"], "--read-write")
-    holder = Peer({"/local": ("localfs", {"local_dir": str(tree)})}, {}, OURS, "")
+    holder = Peer({"/local": ("localfs", {"local_dir": str(tree)})}, {})
     with holder.process, ThreadPoolExecutor(1) as pool:
         lease = holder.acquire("/local/d", "tree")
         shell = pool.submit(run, ["sh", "-c", "echo new > f"], cwd=m / "local/d")
@@ -209,7 +209,7 @@ def test_locked_file_does_not_delay_the_others_at_shutdown(tmp_path, mount):
         (tree / name).mkdir(parents=True)
     (tmp_path / "ov.conf").write_text(json.dumps({"storage": {"workspace": str(tree.parent)}}))
     m = mount(["-c", tmp_path / "ov.conf"], "--read-write")
-    holder = Peer({"/local": ("localfs", {"local_dir": str(tree)})}, {}, OURS, "")
+    holder = Peer({"/local": ("localfs", {"local_dir": str(tree)})}, {})
     with holder.process:
         lease = holder.acquire("/local/a", "tree")
         descriptors = [os.open(m / f"local/{name}/f", os.O_WRONLY | os.O_CREAT) for name in "ab"]
@@ -228,10 +228,10 @@ def test_locked_file_does_not_delay_the_others_at_shutdown(tmp_path, mount):
 @pytest.mark.full
 def test_encrypted_append_of_three_parts(tmp_path, local_root, mount):
     agfs = {
-        "mounts": [{"path": "/", "type": "localfs", "local_dir": local_root}],
+        "mounts": [local_mount(local_root, "/")],
         "encryption": {"root_key_env": "ROOT_KEY"},
     }
-    (tmp_path / "ragfs.yaml").write_text(f"storage: {json.dumps({'agfs': agfs})}")
+    write_config(tmp_path / "ragfs.yaml", agfs_config(**agfs))
     m = mount(["-c", tmp_path / "ragfs.yaml"], env={"ROOT_KEY": "ab" * 32})
     (m / "f").write_bytes(b"old")
     with open(m / "f", "ab") as file:

@@ -16,6 +16,7 @@ import subprocess
 import time
 from pathlib import Path
 
+from harness.config import agfs_config, write_config
 from harness.support import reserved_port
 
 Files = dict[str, bytes]  # the content of each path
@@ -55,8 +56,7 @@ class Site(contextlib.ExitStack):
 
     def config(self, name: str, mount: dict, cache: dict) -> Path:
         file = self.home / f"{name}.yaml"
-        storage = {"agfs": {"mounts": [mount], "cache": cache}}
-        file.write_text("server: {tokens_env: TOKENS}\nstorage: " + json.dumps(storage))
+        write_config(file, {"server": {"tokens_env": "TOKENS"}} | agfs_config(mounts=[mount], cache=cache))
         return file
 
     def ragfs(self, *arguments) -> str:

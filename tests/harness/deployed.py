@@ -1,4 +1,4 @@
-"""Runs the CLI, the HTTP server and the Python module with the restrictions of sandbox.py."""
+"""Runs the HTTP server and the Python module with the restrictions of sandbox.py."""
 
 import json
 import os
@@ -7,40 +7,19 @@ import sys
 from pathlib import Path
 
 from harness import sandbox
+from harness.config import agfs_config, write_config
 from harness.server import Server
-from harness.support import BUILD
 from harness.workers import worker_env
 
-PERMISSION_DENIED = 4  # an exit code
 GUARD_FILE = "backend_meta.json"  # created by every mount in Python
-
-
-def ragfs(*arguments, restrictions=(), stdin: str = "", env: dict | None = None) -> subprocess.CompletedProcess:
-    return subprocess.run(
-        [*sandbox.prefix(*restrictions), BUILD / "ragfs", *arguments],
-        input=stdin,
-        text=True,
-        capture_output=True,
-        timeout=120,
-        check=False,
-        env={**os.environ, **(env or {})},
-    )
-
-
-def succeeds(*arguments, **options) -> str:
-    result = ragfs(*arguments, **options)
-    assert result.returncode == 0, (arguments, result.stdout, result.stderr)
-    return result.stdout
 
 
 def config_file(folder: Path, **agfs) -> Path:
     """Writes a configuration with the given keys of storage.agfs."""
-    file = folder / f"config{len(list(folder.glob('config*')))}.yaml"
-    file.write_text("storage: " + json.dumps({"agfs": agfs}, default=str))
-    return file
+    return write_config(folder / f"config{len(list(folder.glob('config*')))}.yaml", agfs_config(**agfs))
 
 
-def python_calls(calls: list, restrictions=(), ragfs_config: str = "", **client) -> tuple[list, str]:
+def python_calls(calls: list, restrictions=(), ragfs_config: dict | None = None, **client) -> tuple[list, str]:
     """Returns the results of the calls, and the module's standard error."""
     result = subprocess.run(
         [sys.executable, Path(__file__).with_name("sandboxed_worker.py"), json.dumps([restrictions, client])],

@@ -30,7 +30,9 @@ class PeerError(Exception):
 class Peer:
     """Forwards method calls to Scripts or to the client. `pathlock_*` methods omit the prefix and `ctx`."""
 
-    def __init__(self, mounts: dict, sections: dict, module=OURS, config: str = "", has_own_pids: bool = False):
+    def __init__(
+        self, mounts: dict, sections: dict, module=OURS, config: dict | None = None, has_own_pids: bool = False
+    ):
         command = [*(NEW_PID_NAMESPACE if has_own_pids else []), sys.executable, __file__]
         self.process = subprocess.Popen(
             command, env={**os.environ, **worker_env(module, config)}, stdin=subprocess.PIPE, stdout=subprocess.PIPE

@@ -19,6 +19,7 @@ import uuid
 from pathlib import Path
 from xml.etree import ElementTree
 
+from harness.config import agfs_config, write_config
 from harness.hosts import Link
 from harness.s3_servers import KEY, SECRET
 from harness.support import BUILD, wait_until
@@ -240,7 +241,7 @@ def command(storages, *arguments, code: int | None = 0, launcher: tuple = ()) ->
     agfs = {"mounts": [mount], **({"encryption": {"root_key_env": "ROOT_KEY"}} if primary.encrypted else {})}
     variables = {"ROOT_KEY": ROOT_KEY.hex(), "AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET}
     with tempfile.NamedTemporaryFile("w", suffix=".yaml") as config:
-        print("storage:", json.dumps({"agfs": agfs}), file=config, flush=True)
+        write_config(Path(config.name), agfs_config(**agfs))
         done = subprocess.run(
             [*launcher, BUILD / "ragfs", "-c", config.name, *arguments],
             env=os.environ | variables,

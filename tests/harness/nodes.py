@@ -3,7 +3,6 @@
 import contextlib
 import copy
 import functools
-import json
 import os
 import signal
 import subprocess
@@ -17,6 +16,7 @@ from multiprocessing import Pipe, reduction
 from pathlib import Path
 
 from harness import history
+from harness.config import agfs_config
 from harness.hosts import Host
 from harness.s3_servers import KEY, SECRET
 from harness.workers import OURS, worker_env
@@ -84,7 +84,7 @@ class Node:
         **variables: str,
     ):
         self.tree, self.host, self._options = tree, host, {"service_name": "openviking", **(options or {})}
-        config = f"storage: {json.dumps({'agfs': {'cache': cache}})}\n" if cache else ""
+        config = agfs_config(cache=cache) if cache else None
         self._variables = {**os.environ, **worker_env(module, config), **(host.variables if host else {}), **variables}
         self._log = tempfile.NamedTemporaryFile("a+", errors="replace")
         self.start()

@@ -12,6 +12,7 @@ import urllib.parse
 import zipfile
 from pathlib import Path
 
+from harness.config import write_config
 from harness.openviking_environment import Environment, loaded_modules
 from harness.support import NEW_PID_NAMESPACE, only_child, reserved_port
 
@@ -122,12 +123,12 @@ class Server(Api):
     """One openviking-server. It can be started repeatedly, and is killed at the end of the `with` block.
 
     `folder` is created for its ov.conf, log and home directory, and for its workspace unless `settings` names one.
-    `settings` are the sections of ov.conf, which start() writes. `ragfs_config` is the text of a RAGFS_CONFIG file.
+    `settings` are the sections of ov.conf, which start() writes. `ragfs_config` is written to a RAGFS_CONFIG file.
     `variables` are added to the environment.
     """
 
     def __init__(
-        self, environment: Environment, folder: Path, settings: dict, ragfs_config: str = "", **variables: str
+        self, environment: Environment, folder: Path, settings: dict, ragfs_config: dict | None = None, **variables: str
     ):
         self._resources = contextlib.ExitStack()
         super().__init__(self._resources.enter_context(reserved_port()))
@@ -144,7 +145,7 @@ class Server(Api):
             "storage": {"workspace": str(folder / "workspace"), **settings.get("storage", {})},
         }
         if ragfs_config:
-            (folder / "ragfs.yaml").write_text(ragfs_config)
+            write_config(folder / "ragfs.yaml", ragfs_config)
             self._variables["RAGFS_CONFIG"] = str(folder / "ragfs.yaml")
 
     def __enter__(self):

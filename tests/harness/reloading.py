@@ -8,6 +8,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+from harness.config import write_config
 from harness.server import Server
 from harness.support import run, wait_until
 from harness.workers import worker_env
@@ -33,10 +34,9 @@ class ReloadableServer(Server):
         assert self.url, self.start_error
         return self
 
-    def edit(self, old: str, new: str) -> None:
-        text = self.config.read_text()
-        assert old in text
-        self.config.write_text(text.replace(old, new))
+    def save(self) -> None:
+        """Writes the changed `settings` to the configuration file."""
+        write_config(self.config, self.settings)
 
     def reload(self, log: Path | None = None) -> str:
         """Sends SIGHUP, waits for the outcome, and returns the new lines of the log."""
@@ -76,8 +76,8 @@ class Module:
 
 
 @contextlib.contextmanager
-def python_module(config: str = "", stderr=None, **environment: str):
-    """`config` is the text of the RAGFS_CONFIG file."""
+def python_module(config: dict | None = None, stderr=None, **environment: str):
+    """`config` is written to the RAGFS_CONFIG file."""
     with subprocess.Popen(
         [sys.executable, "-c", MODULE_PROGRAM],
         stdin=subprocess.PIPE,

@@ -1,52 +1,6 @@
-"""Runs the CLI on trees that --root names, and compares directories."""
+"""Directory trees as data, and the URLs that --root accepts."""
 
-import contextlib
-import json
-import subprocess
-import urllib.request
 from pathlib import Path
-
-from harness.support import BUILD
-
-USAGE, PERMISSION, CONFLICT = 2, 4, 8  # exit codes
-
-
-def ragfs(*arguments, code: int | None = 0, prefix=(), **options) -> subprocess.CompletedProcess:
-    """`code` is the expected exit code, or None for any."""
-    result = subprocess.run(
-        [*prefix, BUILD / "ragfs", *arguments],
-        capture_output=True,
-        text=True,
-        errors="backslashreplace",
-        timeout=300,
-        check=False,
-        **options,
-    )
-    assert code in (None, result.returncode), (arguments, result.returncode, result.stdout, result.stderr)
-    return result
-
-
-def ragfs_json(*arguments, **options):
-    return json.loads(ragfs("--json", *arguments, **options).stdout)
-
-
-@contextlib.contextmanager
-def serving(*options, stderr=None):
-    """Yields the process of `ragfs serve`, and a function that sends a request to it and returns the body."""
-    command = [BUILD / "ragfs", *options, "--json", "serve", "--address", "127.0.0.1:0"]
-    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=stderr) as process:
-        try:
-            url = json.loads(process.stdout.readline())["url"]
-
-            def request(target: str, body: dict | None = None) -> str:
-                data = None if body is None else json.dumps(body).encode()
-                message = urllib.request.Request(url + target, data, {"Content-Type": "application/json"})
-                with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(message, timeout=120) as reply:
-                    return reply.read().decode()
-
-            yield process, request
-        finally:
-            process.terminate()
 
 
 def make_tree(root: Path, entries: dict) -> Path:

@@ -8,7 +8,8 @@ import uuid
 from types import SimpleNamespace
 from urllib.parse import urlencode
 
-from harness.deployed import server, succeeds, write_files
+from harness.command import succeeds
+from harness.deployed import server, write_files
 from harness.lock_peer import Peer
 from harness.mirrored import Directory, Process, files_of
 from harness.s3_deviations import PAGE_ENTRIES
@@ -110,7 +111,7 @@ class ModelledTree:
 def serve(store: Store, prefix: str):
     """Returns a server with the prefix at /s3."""
     mount = {"path": "/s3", "type": "s3fs", "s3": {"bucket": "tree", "prefix": prefix, "part_bytes": "5MiB"}}
-    return server(mounts=f"      - {json.dumps(mount)}\n", default_mounts=False, environment=store.variables())
+    return server(mounts=[mount], default_mounts=False, environment=store.variables())
 
 
 def check_random_operations(

@@ -1,4 +1,4 @@
-"""Starts a private `ragfs serve` process for a test, with helpers for HTTP requests and raw sockets."""
+"""A private `ragfs serve` process, with helpers for HTTP requests and raw sockets."""
 
 import contextlib
 import http.client
@@ -10,59 +10,76 @@ import socket
 import ssl
 import subprocess
 import tempfile
+from collections.abc import Sequence
 from pathlib import Path
 
-from harness.support import BUILD, assert_no_sanitizer_report
+from harness.command import PROGRAM, changed_environment
+from harness.config import agfs_config, local_mount, write_config
+from harness.support import assert_no_sanitizer_report
 
 TIMEOUT_S = 20
+ADDRESS = "127.0.0.1:0"
+JSON_CONTENT = {"Content-Type": "application/json"}
 HOST = b"Host: localhost\r\n"
 
 
 class Server:
     """`ragfs serve` with a temporary directory at /local and a memfs at /memfs. Use it as a context manager.
 
-    `server`, `cache` and `mounts` are YAML for the configuration file. `before(home)` runs before the start.
-    `home_arguments` are command-line arguments in which HOME stands for the temporary directory.
-    `prefix` is a command that runs the server. Without `default_mounts`, it has only `mounts`.
+    `server` is that section of the configuration. `cache`, `mounts` and the keys in `agfs` belong to storage.agfs.
+    Without `default_mounts`, the server has only `mounts`. `tree` replaces the whole configuration with options, such
+    as ["--root", directory].
+
+    `before(home)` runs before the start. `home_arguments` are arguments of `serve` in which HOME stands for the
+    temporary directory. `prefix` is a command that runs the program. `options` are those of subprocess.Popen.
     If the server fails to start, `url` is empty and `start_error` holds its standard error.
     """
 
     def __init__(
         self,
-        server="",
+        server: dict | None = None,
         arguments=(),
-        environment=None,
-        cache="{}",
-        mounts="",
+        environment: dict | None = None,
+        *,
+        cache: dict | None = None,
+        mounts: Sequence[dict] = (),
+        agfs: dict | None = None,
+        default_mounts: bool = True,
+        tree: Sequence | None = None,
         before=None,
         home_arguments=(),
         prefix=(),
-        default_mounts=True,
+        program: Path = PROGRAM,
+        timeout_s: float = TIMEOUT_S,
+        **options,
     ):
+        assert not any(isinstance(part, str) for part in (server, cache, mounts)), "pass data instead of YAML"
+        self.timeout_s = timeout_s
         self.folder = tempfile.TemporaryDirectory(prefix="ragfs-http-")
         self.home = Path(self.folder.name)
         self.data = self.home / "data"
         self.data.mkdir()
         if before is not None:
             before(self.home)
-        self.config = self.home / "ragfs.yaml"
-        lines = "".join(f"  {line}\n" for line in ["address: 127.0.0.1:0", *server.splitlines()])
-        if default_mounts:
-            mounts = (
-                f"      - {{path: /local, type: localfs, local_dir: {self.data}}}\n"
-                f"      - {{path: /memfs, type: memfs}}\n{mounts}"
-            )
-        self.config.write_text(
-            f"storage:\n  agfs:\n    mounts:\n{mounts}    cache: {cache}\nserver:\n{lines}", errors="surrogateescape"
-        )
+        if tree is None:
+            if default_mounts:
+                mounts = [local_mount(self.data, "/local"), {"path": "/memfs", "type": "memfs"}, *mounts]
+            self.settings = agfs_config(mounts=mounts, cache=cache or {}, **(agfs or {}))
+            self.settings["server"] = {"address": ADDRESS, **(server or {})}
+            self.config = write_config(self.home / "ragfs.yaml", self.settings)
+            tree = ["-c", self.config]
+        else:
+            assert not (server or cache or mounts or agfs), "`tree` replaces the configuration"
+            arguments = ["--address", ADDRESS, *arguments]
         arguments = [*arguments, *(argument.replace("HOME", str(self.home)) for argument in home_arguments)]
         self.errors = open(self.home / "stderr", "w+b")
         self.process = subprocess.Popen(
-            [*prefix, BUILD / "ragfs", "-c", self.config, "--json", "serve", *arguments],
+            [*prefix, program, *tree, "--json", "serve", *arguments],
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=self.errors,
-            env={**os.environ, **(environment or {})},
+            env=changed_environment(environment),
+            **options,
         )
         first_line = self.process.stdout.readline()
         if not first_line:
@@ -74,6 +91,13 @@ class Server:
         self.url = json.loads(first_line)["url"]
         self.host, port = re.fullmatch(r"https?://(.*):(\d+)", self.url).groups()
         self.port = int(port)
+
+    @classmethod
+    def of(cls, *tree, **options):
+        """Starts a server on the tree that these options select. It must start, and its requests may be slow."""
+        server = cls(tree=tree, timeout_s=120, **options)
+        assert server.url, server.start_error
+        return server
 
     def __enter__(self):
         return self
@@ -94,7 +118,7 @@ class Server:
         if self.process.poll() is None:
             self.process.send_signal(signal_number)
         try:
-            return self.process.wait(TIMEOUT_S)
+            return self.process.wait(self.timeout_s)
         except subprocess.TimeoutExpired:
             self.process.kill()
             return self.process.wait()
@@ -107,9 +131,9 @@ class Server:
     def connection(self, context=None):
         if self.url.startswith("https"):
             return http.client.HTTPSConnection(
-                self.host, self.port, timeout=TIMEOUT_S, context=context or ssl._create_unverified_context()
+                self.host, self.port, timeout=self.timeout_s, context=context or ssl._create_unverified_context()
             )
-        return http.client.HTTPConnection(self.host, self.port, timeout=TIMEOUT_S)
+        return http.client.HTTPConnection(self.host, self.port, timeout=self.timeout_s)
 
     def request(self, method, target, body=None, headers=None):
         """Sends a request on a new connection and returns (status, headers, body)."""
@@ -126,13 +150,21 @@ class Server:
         status, _, text = self.request(method, target, json.dumps(body) if isinstance(body, dict) else body, headers)
         return status, json.loads(text)
 
-    def succeed(self, method, target, body=None, headers=None):
-        """Sends a request that must get a 2xx status. A dict `body` is sent as JSON."""
+    def succeed(self, method, target, body=None, headers=None) -> bytes:
+        """Sends a request that must get a 2xx status, and returns the reply's body. A dict `body` is sent as JSON."""
         status, _, text = self.request(method, target, json.dumps(body) if isinstance(body, dict) else body, headers)
         assert 200 <= status < 300, f"{method} {target}: {status} {text[:500]!r}"
+        return text
+
+    def fetch(self, target, body: dict | None = None) -> str:
+        """Like succeed(), with GET, or with POST if there is a body."""
+        return self.succeed("GET" if body is None else "POST", target, body, JSON_CONTENT).decode()
+
+    def cache_stats(self) -> dict:
+        return json.loads(self.fetch("/api/v1/cache/stats"))
 
     def socket(self):
-        sock = socket.create_connection((self.host, self.port), timeout=TIMEOUT_S)
+        sock = socket.create_connection((self.host, self.port), timeout=self.timeout_s)
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         return sock
 

@@ -7,27 +7,32 @@ import sys
 import tempfile
 from pathlib import Path
 
+from harness.config import agfs_config, write_config
 from harness.support import BUILD, TESTS, run
 
 SCRIPTS = TESTS / "python"
 OURS = BUILD / "python"
-EMBEDDED = "storage:\n  agfs:\n    cache:\n      enabled: true\n      provider: embedded\n"
-NO_CACHE = "storage:\n  agfs:\n    cache:\n      enabled: false\n"
 
 
-def config_file(text: str) -> str:
+def embedded_cache(**settings) -> dict:
+    return agfs_config(cache={"enabled": True, "provider": "embedded", **settings})
+
+
+EMBEDDED = embedded_cache()
+NO_CACHE = agfs_config(cache={"enabled": False})
+
+
+def config_file(config: dict) -> str:
     """Writes a configuration file below the test's TMPDIR and returns its path."""
-    file = Path(tempfile.mkdtemp(), "ragfs.yaml")
-    file.write_text(text)
-    return str(file)
+    return str(write_config(Path(tempfile.mkdtemp(), "ragfs.yaml"), config))
 
 
-def worker_env(module: Path = OURS, config: str = "") -> dict:
+def worker_env(module: Path = OURS, config: dict | None = None) -> dict:
     """Environment variables that select the module's directory and its configuration."""
     return {"PYTHONPATH": f"{module}:{TESTS}", **({"RAGFS_CONFIG": config_file(config)} if config else {})}
 
 
-def run_python(*arguments, module: Path = OURS, config: str = "", stdin: str = "", **env: str) -> str:
+def run_python(*arguments, module: Path = OURS, config: dict | None = None, stdin: str = "", **env: str) -> str:
     """Runs the interpreter, which must succeed, and returns its stripped output."""
     return run([sys.executable, *arguments], stdin=stdin, env={**worker_env(module, config), **env}).strip()
 

@@ -37,7 +37,7 @@ REDIS_QUEUE_MOUNT = {"fstype": "queuefs", "path": "/m", "config": {"queue": {"in
 
 
 def test_error_status_and_kind():
-    with Server("max_request_body_bytes: 64KiB") as server:
+    with Server({"max_request_body_bytes": "64KiB"}) as server:
         create_files(server)
         for method, target, body, status, kind in (
             ("GET", "/api/v1/files?path=/memfs/none", None, 404, "not_found"),
@@ -200,7 +200,7 @@ def test_many_paths_in_one_request(server):
 
 def test_full_queue_rejects_requests():
     """With one worker and one queue slot, further requests get 503 and have no effect."""
-    with Server("worker_threads: 1\nqueue_limit: 1") as server:
+    with Server({"worker_threads": 1, "queue_limit": 1}) as server:
         with concurrent.futures.ThreadPoolExecutor(16) as pool, slow_search(server) as search:
             searches = [pool.submit(server.request, "POST", "/api/v1/grep", json.dumps(search)) for _ in range(16)]
             assert wait_until(lambda: sum(not future.done() for future in searches) <= 2), "one runs and one is queued"
@@ -227,9 +227,9 @@ def test_tokens_from_a_file():
         (home / "others").write_text("other-token-0123456789\n")
 
     for key, arguments, token in (
-        ("tokens_file: tokens", (), "admin"),
-        ("", ("--tokens-file", "HOME/others"), "other"),
-        ("tokens_file: tokens", ("--tokens-file", "HOME/others"), "other"),
+        ({"tokens_file": "tokens"}, (), "admin"),
+        ({}, ("--tokens-file", "HOME/others"), "other"),
+        ({"tokens_file": "tokens"}, ("--tokens-file", "HOME/others"), "other"),
     ):
         with Server(key, before=tokens, home_arguments=arguments) as server:
             assert server.request("GET", "/api/v1/stat?path=/")[0] == 401, f"{key} {arguments}"
@@ -237,12 +237,12 @@ def test_tokens_from_a_file():
                 bearer = {"Authorization": f"Bearer {name}-token-0123456789"}
                 status = server.request("GET", "/api/v1/stat?path=/", headers=bearer)[0]
                 assert status == (200 if name == token else 401), f"{key} {arguments} {name}"
-    with Server("tokens_file: none") as server:
+    with Server({"tokens_file": "none"}) as server:
         assert "none" in server.start_error, f"a missing file prevents the start: {server.start_error}"
 
 
 def test_serverinfofs_rejects_mutations_as_read_only():
-    with Server(mounts="      - {path: /info, type: serverinfofs}\n") as server:
+    with Server(mounts=[{"path": "/info", "type": "serverinfofs"}]) as server:
         for method, route in (
             ("PUT", "files?path=/info/version"),
             ("DELETE", "files?path=/info/version"),

@@ -3,14 +3,15 @@
 import contextlib
 import json
 import os
-import subprocess
 from pathlib import Path
 
 import pytest
 
+from harness.command import try_ragfs
+from harness.config import agfs_config, write_config
 from harness.loop_disk import LoopDisk
 from harness.server import Server
-from harness.support import BUILD, run, wait_until
+from harness.support import run, wait_until
 
 TOKEN = "operator-token-0123456789"
 OPERATOR = {"Authorization": f"Bearer {TOKEN}"}
@@ -22,34 +23,22 @@ FILE_BYTES = 100_000  # together four times the memory
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="mounting a loop device requires root")
 
 
-def ragfs(*arguments, **environment):
-    return subprocess.run(
-        [BUILD / "ragfs", *arguments],
-        env={**os.environ, **environment},
-        capture_output=True,
-        stdin=subprocess.DEVNULL,
-        text=True,
-        timeout=100,
-        check=False,
-    )
-
-
 class DiskServer(Server):
     """A server with one cache disk."""
 
-    def __init__(self, directory, server="tokens_env: TOKENS"):
+    def __init__(self, directory, has_tokens=True):
         self.directory = str(directory)
-        disk = f"directories: ['{directory}'], capacity_bytes: 16MiB, min_free_bytes: 0"
+        disk = {"directories": [directory], "capacity_bytes": "16MiB", "min_free_bytes": 0}
         super().__init__(
-            server,
+            {"tokens_env": "TOKENS"} if has_tokens else {},
             ["--durability", "none"],
             {"TOKENS": TOKENS},
-            f"{{provider: embedded, embedded: {{dram_bytes: 1MiB, disk: {{{disk}}}}}}}",
+            cache={"provider": "embedded", "embedded": {"dram_bytes": "1MiB", "disk": disk}},
         )
         assert self.url, self.start_error
 
     def disk(self, *arguments):
-        return ragfs("disk", *arguments, RAGFS_SERVER=self.url, RAGFS_TOKEN=TOKEN)
+        return try_ragfs("disk", *arguments, env={"RAGFS_SERVER": self.url, "RAGFS_TOKEN": TOKEN})
 
     def must(self, *arguments):
         result = self.disk(*arguments, "--json")
@@ -146,12 +135,12 @@ def test_unmounted_disk_is_not_replaced_by_the_file_system_below(subdirectory):
 def test_doctor_fails_for_a_missing_disk_but_not_for_one_in_use(tmp_path):
     disk, config = tmp_path / "disk", tmp_path / "ragfs.yaml"
     cache = {"provider": "embedded", "embedded": {"disk": {"directories": [str(disk)]}}}
-    config.write_text("storage: " + json.dumps({"agfs": {"mounts": [{"path": "/", "type": "memfs"}], "cache": cache}}))
-    missing = ragfs("-c", config, "doctor")
+    write_config(config, agfs_config(mounts=[{"path": "/", "type": "memfs"}], cache=cache))
+    missing = try_ragfs("-c", config, "doctor")
     assert missing.returncode == CACHE and f"FAIL  cache disk {disk}: the disk is absent" in missing.stdout, missing
     disk.mkdir()
     with DiskServer(disk):
-        in_use = ragfs("-c", config, "doctor")
+        in_use = try_ragfs("-c", config, "doctor")
     assert in_use.returncode == 0 and "in use by another process" in in_use.stdout, in_use.stdout
 
 
@@ -176,7 +165,7 @@ def test_failed_disk_is_replaced_without_a_restart():
 
 
 def test_server_without_tokens_numbers_its_disks(tmp_path):
-    with DiskServer(tmp_path, server="") as server:
+    with DiskServer(tmp_path, has_tokens=False) as server:
         assert server.must("drain", "0")["disk"] == {
             "directory": "0",
             "state": "drained",
@@ -221,11 +210,14 @@ def test_tokens_and_tls(tmp_path):
     )
     token.write_text(f"{TOKEN}\n")
     with Server(
-        f"tokens_env: TOKENS\ntls_certificate_file: {certificate}\ntls_key_file: {key}", environment={"TOKENS": TOKENS}
+        {"tokens_env": "TOKENS", "tls_certificate_file": certificate, "tls_key_file": key},
+        environment={"TOKENS": TOKENS},
     ) as server:
 
         def disk_list(*arguments, trusted=str(certificate), **environment):
-            return ragfs("--server", server.url, "disk", "list", *arguments, SSL_CERT_FILE=trusted, **environment)
+            return try_ragfs(
+                "--server", server.url, "disk", "list", *arguments, env={"SSL_CERT_FILE": trusted, **environment}
+            )
 
         listed = disk_list("--token-file", token, RAGFS_TOKEN="overridden", https_proxy="http://127.0.0.1:1")
         assert listed.stdout == "the cache has no local disks\n", listed.stderr
@@ -242,16 +234,16 @@ def test_tokens_and_tls(tmp_path):
 def test_server_option_is_never_ignored(tmp_path):
     nobody = "http://127.0.0.1:1"
     for result, code, message in [
-        (ragfs("disk", "list"), USAGE, "no configuration found"),
-        (ragfs("--root", tmp_path, "disk", "attach", "/d"), 6, "no running process"),
-        (ragfs("--root", tmp_path, "disk", "list", RAGFS_SERVER=nobody), 6, "ignoring RAGFS_SERVER"),
-        (ragfs("--server", nobody, "disk", "drain", "/d"), IO, "`ragfs serve` is running"),
-        (ragfs("--server", "127.0.0.1:1", "disk", "list"), USAGE, "http://HOST:PORT"),
-        (ragfs("--server", nobody, "--root", tmp_path, "disk", "list"), USAGE, "--root has no effect"),
-        (ragfs("--server", nobody, "--root", tmp_path, "ls"), USAGE, "does not support --server"),
-        (ragfs("--token-file", "t", "--root", tmp_path, "ls"), USAGE, "--token-file has no effect"),
-        (ragfs("ls", RAGFS_SERVER=nobody), USAGE, "does not support RAGFS_SERVER"),
-        (ragfs("--root", tmp_path, "ls", RAGFS_SERVER=nobody), 0, "does not support RAGFS_SERVER"),
+        (try_ragfs("disk", "list"), USAGE, "no configuration found"),
+        (try_ragfs("--root", tmp_path, "disk", "attach", "/d"), 6, "no running process"),
+        (try_ragfs("--root", tmp_path, "disk", "list", env={"RAGFS_SERVER": nobody}), 6, "ignoring RAGFS_SERVER"),
+        (try_ragfs("--server", nobody, "disk", "drain", "/d"), IO, "`ragfs serve` is running"),
+        (try_ragfs("--server", "127.0.0.1:1", "disk", "list"), USAGE, "http://HOST:PORT"),
+        (try_ragfs("--server", nobody, "--root", tmp_path, "disk", "list"), USAGE, "--root has no effect"),
+        (try_ragfs("--server", nobody, "--root", tmp_path, "ls"), USAGE, "does not support --server"),
+        (try_ragfs("--token-file", "t", "--root", tmp_path, "ls"), USAGE, "--token-file has no effect"),
+        (try_ragfs("ls", env={"RAGFS_SERVER": nobody}), USAGE, "does not support RAGFS_SERVER"),
+        (try_ragfs("--root", tmp_path, "ls", env={"RAGFS_SERVER": nobody}), 0, "does not support RAGFS_SERVER"),
     ]:
         assert result.returncode == code and message in result.stderr, (result.args, result.stderr)
-    assert ragfs("version", RAGFS_SERVER=nobody).stderr == ""
+    assert try_ragfs("version", env={"RAGFS_SERVER": nobody}).stderr == ""

@@ -167,7 +167,7 @@ def test_write_never_reaches_a_swapped_file():
 
 
 def test_leases_expire():
-    with Server("max_handles: 3") as server:
+    with Server({"max_handles": 3}) as server:
         put(server, "/memfs/f")
         kept, short = open_handle(server, "/memfs/f", "&lease=4"), open_handle(server, "/memfs/f", "&lease=4")
         long = open_handle(server, "/memfs/f", "&lease=600")

@@ -16,7 +16,7 @@ from harness.support import FULL, wait_until
 # Only a token with the admin or metrics scope sees the details of a problem.
 OPERATOR = {"Authorization": "Bearer operator-token-0123456789"}
 WITH_TOKEN = {
-    "server": "tokens_env: TOKENS",
+    "server": {"tokens_env": "TOKENS"},
     "environment": {"TOKENS": "operator-token-0123456789 scopes=read,write,admin,metrics"},
 }
 
@@ -57,7 +57,7 @@ def test_reports_removed_directory():
 
 
 def test_reports_unreachable_provider(redis):
-    cache = f'{{provider: redis, operation_timeout_ms: 5000, redis: {{endpoints: ["{redis.url}"]}}}}'
+    cache = {"provider": "redis", "operation_timeout_ms": 5000, "redis": {"endpoints": [redis.url]}}
     with Server(cache=cache) as server:
         assert server.url, server.start_error
         server.succeed("PUT", "/api/v1/files?path=/local/a", b"x")
@@ -72,7 +72,7 @@ def test_reports_unreachable_provider(redis):
 
 
 def test_reports_full_redis(redis):
-    cache = f'{{provider: redis, operation_timeout_ms: 5000, redis: {{endpoints: ["{redis.url}"]}}}}'
+    cache = {"provider": "redis", "operation_timeout_ms": 5000, "redis": {"endpoints": [redis.url]}}
     with Server(cache=cache) as server:
         (server.data / "a").write_bytes(b"x")
         read = lambda: server.request("GET", "/api/v1/files?path=/local/a")[2] == b"x"
@@ -96,9 +96,8 @@ def test_reports_failed_cache_disk(tmp_path):
     subprocess.run(["mount", "-o", "loop", image, disk], check=True)
     try:
         (disk / "cache").mkdir()
-        sizes = "capacity_bytes: 8MiB, min_free_bytes: 0"
-        settings = f"directories: ['{disk}/cache'], {sizes}"
-        with Server(cache=f"{{provider: embedded, embedded: {{disk: {{{settings}}}}}}}", **WITH_TOKEN) as server:
+        settings = {"directories": [disk / "cache"], "capacity_bytes": "8MiB", "min_free_bytes": 0}
+        with Server(cache={"provider": "embedded", "embedded": {"disk": settings}}, **WITH_TOKEN) as server:
             assert server.url, server.start_error
             assert wait_until(lambda: is_healthy(server)), f"healthy at first: {health(server)}"
             subprocess.run(["xfs_io", "-x", "-c", "shutdown -f", disk], check=True)
@@ -120,7 +119,7 @@ def test_reports_failed_cache_disk(tmp_path):
 
 def test_reports_busy_workers():
     """One worker, and a second request that waits for it."""
-    with Server("worker_threads: 1\nqueue_limit: 200", cache="{enabled: false}") as server:
+    with Server({"worker_threads": 1, "queue_limit": 200}, cache={"enabled": False}) as server:
         with concurrent.futures.ThreadPoolExecutor(2) as pool, slow_search(server) as search:
             searches = [pool.submit(server.json, "POST", "/api/v1/grep", search) for _ in range(2)]
             assert wait_until(lambda: degraded_by(server, "workers are busy")), health(server)
@@ -155,7 +154,7 @@ def test_not_ready_after_sigterm(server):
 
 def test_access_log_path_is_relative_to_the_configuration():
     with Server(
-        "access_log: logs/access.jsonl", ["--log-format", "json"], before=lambda home: (home / "logs").mkdir()
+        {"access_log": "logs/access.jsonl"}, ["--log-format", "json"], before=lambda home: (home / "logs").mkdir()
     ) as server:
         assert server.start_error == ""
         for query in ("", "&token=secret"):

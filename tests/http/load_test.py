@@ -148,7 +148,7 @@ def many_descriptors():
 
 def p99_alone_and_under_load(seconds):
     """Returns the p99 latency of one client alone, and together with 1,000 idle connections and 50 slow readers."""
-    with Server("max_connections: 2000\nworker_threads: 8") as server:
+    with Server({"max_connections": 2000, "worker_threads": 8}) as server:
         server.succeed("PUT", "/api/v1/files?path=/local/small", b"x" * 4096)
         server.succeed("PUT", "/api/v1/files?path=/local/large", b"y" * (48 << 20))
         latencies(server, 1)
@@ -196,8 +196,8 @@ def test_idle_and_slow_clients_do_not_double_latency(many_descriptors):
 
 def test_streams_take_bounded_memory():
     # With this stall timeout, the first upload below never counts as slow, so it keeps its memory.
-    limits = "max_buffered_bytes: 64MiB\nmax_request_body_bytes: 64MiB\nstall_timeout_ms: 3600000"
-    with Server(limits, cache="{enabled: false}") as server:
+    limits = {"max_buffered_bytes": "64MiB", "max_request_body_bytes": "64MiB", "stall_timeout_ms": 3_600_000}
+    with Server(limits, cache={"enabled": False}) as server:
         size = 60 << 20
         piece = os.urandom(1 << 20)
         assert server.request("PUT", "/api/v1/files?path=/local/big", iter([piece] * 60))[0] == 200
@@ -288,7 +288,7 @@ def test_sigterm_under_load():
 
 @pytest.mark.smoke
 def test_sigterm_cancels_a_search_without_matches():
-    with Server("drain_timeout_ms: 100") as server, slow_search(server) as search, server.socket() as sock:
+    with Server({"drain_timeout_ms": 100}) as server, slow_search(server) as search, server.socket() as sock:
         body = json.dumps({**search, "stream": True}).encode()
         sock.sendall(b"POST /api/v1/grep HTTP/1.1\r\n" + HOST + b"Content-Length: %d\r\n\r\n" % len(body) + body)
         assert sock.recv(100).startswith(b"HTTP/1.1 200"), "the search has started"

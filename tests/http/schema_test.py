@@ -130,7 +130,7 @@ def test_with_paths_that_exist(server):
 
 def test_documented_authentication_is_enforced():
     """The server requires a token for every operation that the document marks as protected."""
-    with Server("tokens_env: TOKENS", environment={"TOKENS": f"{TOKEN} scopes=read,write,admin,metrics"}) as server:
+    with Server({"tokens_env": "TOKENS"}, environment={"TOKENS": f"{TOKEN} scopes=read,write,admin,metrics"}) as server:
         bearer = {"Authorization": f"Bearer {TOKEN}"}
         assert server.request("GET", "/openapi.json")[0] == 401, "the document itself needs a token"
         document = fetch_document(server, bearer)

@@ -88,7 +88,7 @@ def test_smuggling_is_rejected(server):
 
 
 def test_large_requests_are_rejected():
-    with Server("max_request_body_bytes: 64KiB\nmax_buffered_bytes: 1MiB") as server:
+    with Server({"max_request_body_bytes": "64KiB", "max_buffered_bytes": "1MiB"}) as server:
         get = b"GET /api/v1/stat?path=/local HTTP/1.1\r\n" + HOST
         assert status_of(server.raw(get + b"X: " + b"a" * 40000 + b"\r\n\r\n")) == 431, "one huge line"
         assert status_of(server.raw(get + b"A: b\r\n" * 150 + b"\r\n")) == 431, "many lines"
@@ -131,7 +131,7 @@ def test_ranges(server):
 
 
 def test_tokens(tmp_path):
-    settings = f"tokens_env: RAGFS_TOKENS\naccess_log: {tmp_path}/log"
+    settings = {"tokens_env": "RAGFS_TOKENS", "access_log": f"{tmp_path}/log"}
     with Server(settings, ["--log-format", "json"], environment={"RAGFS_TOKENS": TOKENS}) as server:
         (server.data / "acme").mkdir()
 
@@ -183,7 +183,7 @@ def test_tokens(tmp_path):
 
 def test_token_check_time_is_independent_of_the_guess():
     """Catches a comparison that exits early or takes a different path. It does not prove constant time."""
-    with Server(environment={"RAGFS_TOKENS": TOKENS}, server="tokens_env: RAGFS_TOKENS") as server:
+    with Server(environment={"RAGFS_TOKENS": TOKENS}, server={"tokens_env": "RAGFS_TOKENS"}) as server:
         guesses = {"near": "admin-token-012345678X", "far": "Xdmin-token-0123456789"}
         samples = {name: [] for name in guesses}
         connection = server.connection()
@@ -211,13 +211,15 @@ def test_other_origins(server):
 def test_addresses_and_tls():
     with Server(arguments=["--address", "0.0.0.0:0"]) as server:
         assert "--insecure" in server.start_error, server.start_error
-    with Server(arguments=["--address", "0.0.0.0:0"], environment={"TOKENS": TOKENS}, server="tokens_env: TOKENS") as s:
+    with Server(
+        arguments=["--address", "0.0.0.0:0"], environment={"TOKENS": TOKENS}, server={"tokens_env": "TOKENS"}
+    ) as s:
         assert "certificate" in s.start_error, "tokens alone are not enough: they would be sent in the clear"
     with Server(arguments=["--address", "0.0.0.0:0", "--insecure"]) as server:
         assert server.start_error == "", "--insecure allows it"
-    with Server(server="tokens_env: ABSENT_VARIABLE") as server:
+    with Server(server={"tokens_env": "ABSENT_VARIABLE"}) as server:
         assert "ABSENT_VARIABLE is not set" in server.start_error, "missing tokens must prevent the start"
-    with Server(environment={"TOKENS": "short"}, server="tokens_env: TOKENS") as server:
+    with Server(environment={"TOKENS": "short"}, server={"tokens_env": "TOKENS"}) as server:
         assert "shorter" in server.start_error and '"short"' not in server.start_error, "the token is not quoted"
     with Server() as keys:
         done = subprocess.run(
@@ -243,7 +245,11 @@ def test_addresses_and_tls():
             check=False,
         )
         assert done.returncode == 0, done.stderr
-        tls = f"tokens_env: TOKENS\ntls_certificate_file: {keys.home}/cert.pem\ntls_key_file: {keys.home}/key.pem"
+        tls = {
+            "tokens_env": "TOKENS",
+            "tls_certificate_file": f"{keys.home}/cert.pem",
+            "tls_key_file": f"{keys.home}/key.pem",
+        }
         with Server(tls, ["--address", "0.0.0.0:0"], {"TOKENS": TOKENS}) as server:
             assert server.url.startswith("https://"), f"{server.url} {server.start_error}"
             server.host = "127.0.0.1"
@@ -264,7 +270,7 @@ def test_slow_and_silent_clients():
         "stall_timeout_ms": b"PUT /api/v1/files?path=/local/x HTTP/1.1\r\n" + HOST + b"Content-Length: 2\r\n\r\na",
     }
     for short, data in sent.items():
-        limits = "\n".join(f"{name}: {300 if name == short else 3_600_000}" for name in sent)
+        limits = {name: 300 if name == short else 3_600_000 for name in sent}
         with Server(limits) as server, server.socket() as sock:
             sock.settimeout(9)  # below the shortest default, which would hide an ignored setting
             sock.sendall(data)
@@ -275,7 +281,7 @@ def test_slow_and_silent_clients():
 @pytest.mark.integration
 def test_unfinished_header():
     """Only the fixed limit of 10 s can close the connection, because the other timeouts are an hour."""
-    with Server("idle_timeout_ms: 3600000\nstall_timeout_ms: 3600000") as server, server.socket() as sock:
+    with Server({"idle_timeout_ms": 3_600_000, "stall_timeout_ms": 3_600_000}) as server, server.socket() as sock:
         sock.settimeout(60)
         sock.sendall(b"GET /api/v1/stat?pa")
         assert read_all(sock) == b"", "closed without a response"
@@ -283,7 +289,7 @@ def test_unfinished_header():
 
 
 def test_connection_limit():
-    with Server("max_connections: 20") as server:
+    with Server({"max_connections": 20}) as server:
         many = [server.socket() for _ in range(20)]
         assert status_of(server.raw(SMUGGLED)) == 200, "one more connection replaces an idle one"
         assert server.metric("ragfs_http_connections_evicted_total") >= 1

@@ -1,7 +1,6 @@
 """What an operator uses: `ragfs backup verify`, /health, and the procedures of docs/operations/backup.md."""
 
 import contextlib
-import json
 import os
 import shutil
 import sqlite3
@@ -9,13 +8,15 @@ import subprocess
 
 import pytest
 
-from harness.roots import make_tree, ragfs, ragfs_json
+from harness.command import ragfs, ragfs_json
+from harness.config import agfs_config, local_mount, write_config
+from harness.roots import make_tree
 from harness.server import Server
 from harness.support import BUILD, run, wait_until
 
 
 def configure(folder, mount: dict, **agfs) -> tuple:
-    (folder / "ragfs.yaml").write_text("storage: " + json.dumps({"agfs": {"mounts": [mount], **agfs}}))
+    write_config(folder / "ragfs.yaml", agfs_config(mounts=[mount], **agfs))
     return "--config", folder / "ragfs.yaml"
 
 
@@ -24,12 +25,7 @@ def config(tmp_path):
     make_tree(tmp_path, {"data/d/a": b"a", "data/d/b": b"b", "data/d/c": b"c", "copy/photos/cat": b"cat"})
     return configure(
         tmp_path,
-        {
-            "path": "/m",
-            "type": "localfs",
-            "local_dir": "data",
-            "backups": [{"name": "b", "type": "localfs", "local_dir": "copy"}],
-        },
+        local_mount("data", "/m", backups=[{"name": "b", "type": "localfs", "local_dir": "copy"}]),
     )
 
 
@@ -123,7 +119,7 @@ def test_overlap_through_another_endpoint_is_refused(tmp_path, minio, s3):
 def test_health_shows_lag_and_errors(link, s3):
     mount = {"path": "/m", "type": "memfs", "backups": [{"name": "b", "type": "s3fs", "s3": s3}]}
     link.cut()
-    with Server(mounts=f"      - {json.dumps(mount)}\n") as server:
+    with Server(mounts=[mount]) as server:
 
         def backup() -> dict:
             return next(each for each in server.json("GET", "/health")[1]["components"] if each["name"] == "/m:b")

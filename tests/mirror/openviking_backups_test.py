@@ -5,12 +5,12 @@ import json
 import pytest
 
 from harness import upstream
+from harness.command import ragfs_json
 from harness.fake_models import FakeModels
 from harness.mirrored import assert_converges
 from harness.openviking_environment import Environment
 from harness.openviking_guide import GUIDE, PAGES, file_with, files_below
 from harness.openviking_server import Server, s3_storage
-from harness.roots import ragfs_json
 from harness.s3_servers import KEY, SECRET
 
 pytestmark = pytest.mark.integration

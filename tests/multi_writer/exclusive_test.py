@@ -1,7 +1,6 @@
 """Exclusive mounts on real storage. tests/coherence/exclusive_test.cc has their longer timers."""
 
 import contextlib
-import json
 import sqlite3
 import threading
 import time
@@ -9,10 +8,11 @@ import uuid
 
 import pytest
 
+from harness.config import agfs_config, write_config
 from harness.nodes import UNLOCKED, Node, Run, new_s3_tree, wait_for
-from harness.roots import serving
 from harness.s3_deployed import put_objects, send, use_keys
 from harness.s3_proxy import DENIED, endpoint
+from harness.server import Server
 from harness.support import FULL, stress_seed
 
 pytestmark = pytest.mark.integration
@@ -25,10 +25,8 @@ def start(stack, tmp_path):
 
     def start_node(tree, cache=None, revalidate_s=REVALIDATE_S, **settings) -> Node:
         config = tmp_path / f"{uuid.uuid4()}.yaml"
-        config.write_text(
-            f"python: {{exclusive: true, revalidate_ms: {int(revalidate_s * 1000)}}}\n"
-            f"storage: {json.dumps({'agfs': {'cache': cache or {'provider': 'embedded'}}})}"
-        )
+        python = {"exclusive": True, "revalidate_ms": int(revalidate_s * 1000)}
+        write_config(config, {"python": python} | agfs_config(cache=cache or {"provider": "embedded"}))
         return stack.enter_context(Node(tree, RAGFS_CONFIG=str(config), **settings))
 
     return start_node
@@ -59,14 +57,14 @@ def test_defaults(minio, tmp_path, monkeypatch):
             node.call("mount", plugin, path, parameters | extra)
             assert node.call("cache_stats")["coordination"][path]["exclusive"] == expected, (path, plugin, extra)
             node.call("unmount", path)
-    for text in (
-        "python: {revalidate_ms: 70000}",
-        "python: {exclusive: false}",
-        "storage: {agfs: {cache: {shared: true}}}",
+    for config in (
+        {"python": {"revalidate_ms": 70000}},
+        {"python": {"exclusive": False}},
+        agfs_config(cache={"shared": True}),
     ):
-        (tmp_path / "module.yaml").write_text(text)
+        write_config(tmp_path / "module.yaml", config)
         with Node(sql, RAGFS_CONFIG=f"{tmp_path}/module.yaml") as node:
-            assert not node.coordination()["exclusive"], text
+            assert not node.coordination()["exclusive"], config
 
     use_keys(monkeypatch)
     monkeypatch.setenv("AWS_ENDPOINT_URL", minio)
@@ -77,8 +75,8 @@ def test_defaults(minio, tmp_path, monkeypatch):
         (database, True),
         (database, "--exclusive=false", False),
     ):
-        with serving("--root", *options) as (_, request):
-            assert json.loads(request("/api/v1/cache/stats"))["coordination"]["/"]["exclusive"] == expected, options
+        with Server.of("--root", *options) as server:
+            assert server.cache_stats()["coordination"]["/"]["exclusive"] == expected, options
 
 
 def test_a_read_does_not_wait_for_its_check_and_a_denial_ends_the_hits(minio, start):

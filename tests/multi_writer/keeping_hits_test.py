@@ -12,7 +12,7 @@ from harness.hosts import Host
 from harness.nodes import wait_for
 from harness.redis_server import RedisServer
 from harness.s3_proxy import S3Proxy
-from harness.served_prefix import RECORD, call, command, s3_mount, serve
+from harness.served_prefix import RECORD, call, command, prefix_mount, serve
 from harness.server import Server
 
 pytestmark = pytest.mark.integration
@@ -64,8 +64,8 @@ def test_the_first_read_of_a_small_file_is_one_request(minio, tmp_path):
     files = {"/a/small": "x", "/b/empty": "", "/c/limit": "y" * (1 << 20), "/d/large": "z" * ((1 << 20) + 2)}
     with recorded(minio) as (store, requests):
         for path, content in files.items():
-            command(tmp_path, s3_mount(store), "write", f"/t{path}", data=content)
-        with serve(s3_mount(store)) as server:
+            command(tmp_path, prefix_mount(store), "write", f"/t{path}", data=content)
+        with serve(prefix_mount(store)) as server:
             for path, content in files.items():
                 requests.clear()
                 assert [call(server, "files", path) for _ in range(2)] == [content.encode()] * 2
@@ -80,7 +80,7 @@ def test_a_write_elsewhere_does_not_cost_a_listing(minio, provider):
             call(server, "files", "/b/0", b"x")
         return forward(request)
 
-    with recorded(minio, intercept) as (store, requests), serve(s3_mount(store), **provider) as server:
+    with recorded(minio, intercept) as (store, requests), serve(prefix_mount(store), **provider) as server:
         for number in range(5):
             if number == 4:
                 time.sleep(1.5)  # the read lease ends
@@ -102,7 +102,7 @@ def test_a_directory_of_50000_entries_proves_absence(minio, provider):
         page += more if first < 49_000 else "<IsTruncated>false</IsTruncated>"
         return 200, {}, f"<ListBucketResult>{page}</ListBucketResult>".encode()
 
-    with recorded(minio, intercept) as (store, requests), serve(s3_mount(store), **provider) as server:
+    with recorded(minio, intercept) as (store, requests), serve(prefix_mount(store), **provider) as server:
 
         def is_listed() -> bool:  # misses start the listing in the background
             name = f"missing{time.monotonic_ns()}"
@@ -122,7 +122,7 @@ def test_a_directory_of_50000_entries_proves_absence(minio, provider):
 def test_a_command_that_only_reads_creates_nothing(minio, tmp_path):
     with recorded(minio) as (store, requests):
         for verb in ("ls", "tree", "stat"):
-            assert command(tmp_path, s3_mount(store, "mistyped"), verb, "/t") == ""
+            assert command(tmp_path, prefix_mount(store, "mistyped"), verb, "/t") == ""
         assert requests and all(request.startswith(("GET", "HEAD")) for request in requests)
 
 
@@ -137,7 +137,7 @@ def test_cached_reads_fail_soon_while_the_store_hangs(minio):
         return None
 
     targets = [f"/api/v1/{target}" for target in ("files?path=/t/d/f", "stat?path=/t/d/f", "directories?path=/t")]
-    with S3Proxy(minio, intercept) as proxy, serve(s3_mount(proxy.url)) as server, ThreadPoolExecutor() as pool:
+    with S3Proxy(minio, intercept) as proxy, serve(prefix_mount(proxy.url)) as server, ThreadPoolExecutor() as pool:
 
         def statuses() -> set:
             return set(pool.map(lambda target: server.request("GET", target)[0], targets))
@@ -165,25 +165,25 @@ def test_a_slow_store_fails_no_read(minio, tmp_path):
         return forward(request)
 
     targets = [("files", "/d/f"), ("stat", "/d/f"), ("directories", "/d")]
-    with S3Proxy(minio, intercept) as proxy, serve(s3_mount(proxy.url)) as server, ThreadPoolExecutor() as pool:
+    with S3Proxy(minio, intercept) as proxy, serve(prefix_mount(proxy.url)) as server, ThreadPoolExecutor() as pool:
         call(server, "files", "/d/f", b"x")
         for delay_s in (0, 3.5, 6):
             time.sleep(2.1)  # the epoch lease
             list(pool.map(lambda target: call(server, *target), targets))
-        command(tmp_path, s3_mount(proxy.url), "ls", "/t/d")
+        command(tmp_path, prefix_mount(proxy.url), "ls", "/t/d")
 
 
 @pytest.mark.full
 @pytest.mark.parametrize("cause", ["restart", "outage", "no Redis", "spelling"])
 def test_repeated_faults_do_not_delay_the_recovery(minio, tmp_path, cause):
-    with RedisServer() as redis, serve(s3_mount(minio), None if cause == "spelling" else redis) as server:
+    with RedisServer() as redis, serve(prefix_mount(minio), None if cause == "spelling" else redis) as server:
         for content in "0123":
             changes = coordination(server)["epoch_changes"]
             if cause == "spelling":
-                command(tmp_path, s3_mount(minio.replace("127.0.0.1", "localhost")), "write", "/t/f", data=content)
+                command(tmp_path, prefix_mount(minio.replace("127.0.0.1", "localhost")), "write", "/t/f", data=content)
             elif cause == "no Redis":
                 with Host() as host:
-                    host.call(command, tmp_path, s3_mount(minio), "write", "/t/f", data=content, **host.variables)
+                    host.call(command, tmp_path, prefix_mount(minio), "write", "/t/f", data=content, **host.variables)
                 call(server, "files", "/other", b"x")
             else:
                 call(server, "files", "/f", content.encode())

@@ -10,7 +10,7 @@ import pytest
 from harness.nodes import UNLOCKED, Node, new_s3_tree, wait_for
 from harness.redis_server import RedisServer
 from harness.s3_servers import put
-from harness.served_prefix import call, s3_mount, serve
+from harness.served_prefix import call, prefix_mount, serve
 from harness.support import FULL, stress_seed
 from harness.synthetic_s3 import GENERATED, Request, SyntheticS3
 
@@ -111,7 +111,7 @@ def test_a_later_page_of_a_glob_skips_the_earlier_directories():
 
 
 def test_the_limits_of_the_server_bound_the_requests():
-    with users_bucket() as s3, serve(s3_mount(s3.endpoint), **QUIET) as server:
+    with users_bucket() as s3, serve(prefix_mount(s3.endpoint), **QUIET) as server:
         for route, query in (("tree", "&node_limit=10"), ("glob", "/users/u100&pattern=**/*.md&page_size=100")):
             with at_most(4, s3):
                 assert json.loads(call(server, route, query))["truncated"]
@@ -274,7 +274,7 @@ def test_stats_use_a_rechecked_parent_at_once():
 
 
 def test_a_stat_waits_for_no_more_than_the_first_page_of_its_parent():
-    with sessions_bucket() as s3, serve(s3_mount(s3.endpoint), **QUIET) as server, ThreadPoolExecutor() as pool:
+    with sessions_bucket() as s3, serve(prefix_mount(s3.endpoint), **QUIET) as server, ThreadPoolExecutor() as pool:
         s3.holds = is_later_page
         listing = pool.submit(call, server, "directories", "/sessions")
         wait_for(lambda: any(map(s3.holds, s3.requests)), lambda: "no second page")
@@ -289,7 +289,7 @@ def test_a_stat_waits_for_no_more_than_the_first_page_of_its_parent():
 def test_readers_share_the_check_that_a_slow_mount_has_postponed():
     with sessions_bucket(1) as s3, ThreadPoolExecutor(16) as pool:
         s3.holds = lambda request: request.key == "p/backend_meta.json"
-        with serve(s3_mount(s3.endpoint), **QUIET) as server, at_most(4, s3):
+        with serve(prefix_mount(s3.endpoint), **QUIET) as server, at_most(4, s3):
             reads = [pool.submit(call, server, "files", "/sessions/s00000/chat.md") for _ in range(12)]
             wait_for(lambda: server.metric("ragfs_http_workers_busy") >= len(reads), server.stderr)
             s3.holds = lambda _: False
@@ -308,7 +308,7 @@ def test_cached_metadata_needs_no_worker():
         ("tree", "&level_limit=2", 200),
         *((route, f"/sessions/s0000{n}/none", 404) for n, route in enumerate(["stat", "directories", "files"], 1)),
     ]
-    with sessions_bucket(30) as s3, serve(s3_mount(s3.endpoint), **QUIET) as server, ThreadPoolExecutor(20) as pool:
+    with sessions_bucket(30) as s3, serve(prefix_mount(s3.endpoint), **QUIET) as server, ThreadPoolExecutor(20) as pool:
 
         def replies() -> list[bytes]:
             return [call(server, route, path, status=status) for route, path, status in calls]

@@ -40,9 +40,9 @@ class Replica:
         self.server = stack.enter_context(
             host.call(
                 Server,
-                mounts=f"      - {json.dumps({'path': '/tree', 'type': 's3fs', 's3': s3})}\n",
-                cache=json.dumps({"coordination": coordination} if coordination else {}),
-                server="tokens_env: TOKENS",
+                mounts=[{"path": "/tree", "type": "s3fs", "s3": s3}],
+                cache={"coordination": coordination} if coordination else {},
+                server={"tokens_env": "TOKENS"},
                 environment={"SECRET": SECRET, "TOKENS": f"{TOKEN} scopes=read,write,admin,metrics", **host.variables},
             )
         )

@@ -1,38 +1,23 @@
 """Servers, commands, Python workers and forked children share one tree on one host, without any configuration."""
 
 import json
-import subprocess
-import urllib.request
 
 import pytest
 
+from harness.command import succeeds
 from harness.nodes import UNLOCKED, Node, Run, local_tree, new_s3_tree, summary, wait_for
 from harness.s3_servers import KEY, SECRET
-from harness.support import BUILD, FULL, run, stress_seed
+from harness.server import Server
+from harness.support import FULL, stress_seed
+
+FILE = "/api/v1/files?path=/file"
 
 
-class Server:
-    """`ragfs --root ROOT serve`, which ends with `stack`."""
-
-    def __init__(self, stack, root: str):
-        command = [BUILD / "ragfs", "--root", root, "--json", "serve", "--address", "127.0.0.1:0"]
-        process = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE))
-        stack.callback(process.kill)
-        self.url = json.loads(process.stdout.readline())["url"]
-
-    def request(self, target: str, data: bytes | None = None) -> bytes:
-        request = urllib.request.Request(f"{self.url}/api/v1/{target}", data, method="GET" if data is None else "PUT")
-        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=120) as reply:
-            return reply.read()
-
-    def hits(self) -> int:
-        stats = json.loads(self.request("cache/stats"))
-        return stats["hits"]
-
+class CountingServer(Server):
     def is_hit(self, _path: str, expected: bytes) -> bool:
-        before = self.hits()
-        assert self.request("files?path=/file") == expected
-        return self.hits() > before
+        before = self.cache_stats()["hits"]
+        assert self.succeed("GET", FILE) == expected
+        return self.cache_stats()["hits"] > before
 
 
 @pytest.fixture(params=["local", "sqlite", pytest.param("s3", marks=pytest.mark.integration)])
@@ -51,7 +36,7 @@ def storage(request, tmp_path, monkeypatch) -> tuple[str, tuple]:
 
 def test_every_kind_of_process_writes_and_has_hits(storage, stack):
     root, tree = storage
-    servers = [Server(stack, root) for _ in range(2)]
+    servers = [stack.enter_context(CountingServer.of("--root", root)) for _ in range(2)]
     workers = [stack.enter_context(Node(tree)) for _ in range(2)]
     workers[0].call("write", "/local/file", b"first")
     workers[0].wait_for_hit("/local/file", b"first")
@@ -60,8 +45,8 @@ def test_every_kind_of_process_writes_and_has_hits(storage, stack):
     assert not uncached.call("cache_stats")["on"]
 
     writers = [
-        lambda data: run([BUILD / "ragfs", "--root", root, "write", "/file", data.decode()]),
-        *(lambda data, server=server: server.request("files?path=/file", data) for server in servers),
+        lambda data: succeeds("--root", root, "write", "/file", data.decode()),
+        *(lambda data, server=server: server.succeed("PUT", FILE, data) for server in servers),
         *(lambda data, node=node: node.call("write", "/local/file", data) for node in [*workers, uncached]),
     ]
     for number, write in enumerate(writers):
@@ -69,9 +54,9 @@ def test_every_kind_of_process_writes_and_has_hits(storage, stack):
         write(data)
         for reader in [*servers, *workers]:  # each read must return `data`, including the first
             wait_for(lambda: reader.is_hit("/local/file", data), lambda: f"no hit in {reader} after writer {number}")
-    assert run([BUILD / "ragfs", "--root", root, "cat", "/file"]) == data.decode()
+    assert succeeds("--root", root, "cat", "/file") == data.decode()
     assert [node.coordination()["mode"] for node in workers] == ["host"] * len(workers)
-    assert [json.loads(server.request("health"))["status"] for server in servers] == ["healthy"] * len(servers)
+    assert [json.loads(server.fetch("/api/v1/health"))["status"] for server in servers] == ["healthy"] * len(servers)
 
 
 @pytest.mark.seeded

@@ -1,7 +1,6 @@
 """Renames, removals, appends and conditional writes of one file, with replies that are lost or turned into errors."""
 
 import contextlib
-import json
 import random
 import socket
 from collections import Counter
@@ -37,8 +36,8 @@ class Faults:
 def check_races(stack, mount: dict, faults: Faults | None = None, redis=None) -> None:
     """With `redis`, each server has its own host."""
     options = {
-        "mounts": f"      - {json.dumps({'path': '/tree', **mount})}\n",
-        "cache": json.dumps({"coordination": {"redis": {"endpoints": [redis.url]}}} if redis else {}),
+        "mounts": [{"path": "/tree", **mount}],
+        "cache": {"coordination": {"redis": {"endpoints": [redis.url]}}} if redis else {},
     }
     servers = [
         stack.enter_context(stack.enter_context(Host()).call(Server, **options) if redis else Server(**options))

@@ -7,7 +7,6 @@ The test takes 30 minutes with RAGFS_TEST_FULL=1, and otherwise 40 seconds. RAGF
 
 import contextlib
 import itertools
-import json
 import os
 import signal
 import statistics
@@ -17,6 +16,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.config import agfs_config, write_config
 from harness.fuse_mount import Mount
 from harness.hosts import Host, Link
 from harness.mirrored import Prefix, files_of, make_public
@@ -100,7 +100,7 @@ class Deployment:
         """Uses the real host, so that all threads of the test see the mount."""
         (home / "disk").mkdir(parents=True)
         config = home / "ragfs.yaml"
-        config.write_text("storage: " + json.dumps({"agfs": {"mounts": [self._tree], "cache": self._cache | cache}}))
+        write_config(config, agfs_config(mounts=[self._tree], cache=self._cache | cache))
         return self._stack.enter_context(Mount(["-c", config], home / "mount", env=ENVIRONMENT))
 
     def start_server(self, **cache) -> Server:
@@ -108,8 +108,8 @@ class Deployment:
         server = self._stack.enter_context(
             host.call(
                 Server,
-                mounts=f"      - {json.dumps(self._tree)}\n",
-                cache=json.dumps(self._cache | cache),
+                mounts=[self._tree],
+                cache=self._cache | cache,
                 environment=host.variables | ENVIRONMENT,
                 before=lambda home: (home / "disk").mkdir(),
             )

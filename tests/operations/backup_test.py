@@ -5,7 +5,9 @@ import re
 
 import pytest
 
-from harness.roots import database_url, ragfs, serving
+from harness.command import ragfs
+from harness.roots import database_url
+from harness.server import Server
 from harness.support import BUILD, ROOT, run
 
 pytestmark = pytest.mark.integration
@@ -23,22 +25,22 @@ def check_procedure(heading: str, folder, root: str, restored_root: str = "", re
 
     ragfs("--root", root, "mkdir", "/empty")
     ragfs("--root", root, "write", "/a.md", CONTENT)
-    with serving("--root", root, *cache) as (_, request):
+    with Server.of("--root", root, *cache) as server:
         run(["sh", "-ec", backup], cwd=folder)
         ragfs("--root", root, "write", "/a.md", CONTENT.replace("old", "new"))
         ragfs("--root", root, "write", "/later.md", "x")
-        assert "new" in request("/api/v1/files?path=/a.md")
+        assert "new" in server.fetch("/api/v1/files?path=/a.md")
     assert any((folder / "cache").glob("*.data"))
     run(["sh", "-ec", restore], cwd=folder)
-    with serving("--root", restored_root or root, *cache) as (_, request):
-        assert request("/api/v1/files?path=/a.md") == CONTENT
-        assert {entry["name"] for entry in json.loads(request("/api/v1/directories?path=/"))["files"]} == {
+    with Server.of("--root", restored_root or root, *cache) as server:
+        assert server.fetch("/api/v1/files?path=/a.md") == CONTENT
+        assert {entry["name"] for entry in json.loads(server.fetch("/api/v1/directories?path=/"))["files"]} == {
             "a.md",
             "empty",
         }
         assert ragfs("--root", restored_root or root, "cache", "flush").stdout
         if heading != "Local directory":  # there, the mode depends on the machine's inotify limits
-            assert json.loads(request("/health"))["components"][0]["coordination"] == "host"
+            assert json.loads(server.fetch("/health"))["components"][0]["coordination"] == "host"
 
 
 def test_local_directory(tmp_path):

@@ -13,7 +13,9 @@ from subprocess import PIPE
 
 import pytest
 
-from harness.roots import CONFLICT, make_tree, ragfs, ragfs_json
+from harness.command import CONFLICT, ragfs, ragfs_json
+from harness.config import agfs_config, local_mount, write_config
+from harness.roots import make_tree
 from harness.server import HOST, Server
 from harness.support import BUILD, rounds_until, wait_until
 
@@ -67,7 +69,7 @@ def peak_mib(*arguments, output: Path, blocks: int = 0) -> int:
 
 
 def test_uploads_are_streamed():
-    with Server("max_request_body_bytes: 1MiB", arguments=["--durability", "none"]) as server:
+    with Server({"max_request_body_bytes": "1MiB"}, arguments=["--durability", "none"]) as server:
         before = server.peak_memory_bytes()
         status, headers, _ = server.request("PUT", FILE, [BLOCK] * 80, {"Content-Length": 80 * len(BLOCK)})
         assert status == 200 and file_md5(server.data / "f") == md5(80)
@@ -92,7 +94,7 @@ def test_uploads_are_streamed():
 
 
 def test_unfinished_uploads_lock_and_change_nothing():
-    limits = "max_request_body_bytes: 1MiB\nmax_spooled_bytes: 16MiB\nstall_timeout_ms: 3600000"
+    limits = {"max_request_body_bytes": "1MiB", "max_spooled_bytes": "16MiB", "stall_timeout_ms": 3_600_000}
     with Server(limits) as server:
         with begin_upload(server, 12 * MIB + 1, 0) as sock:
             assert sock.recv(100).startswith(b"HTTP/1.1 413")
@@ -109,7 +111,7 @@ def test_unfinished_uploads_lock_and_change_nothing():
 
 
 def test_without_a_temporary_directory_only_large_uploads_fail():
-    with Server("max_request_body_bytes: 1MiB", environment={"TMPDIR": "/proc/missing"}) as server:
+    with Server({"max_request_body_bytes": "1MiB"}, environment={"TMPDIR": "/proc/missing"}) as server:
         make_tree(server.data, {"f": b"old", **{f"d/{number:0200}": b"" for number in range(4000)}})
         assert server.request("PUT", FILE, BLOCK * 2)[0] == 500 and (server.data / "f").read_bytes() == b"old"
         assert wait_until(lambda: "TMPDIR" in server.stderr())
@@ -160,8 +162,8 @@ def test_cat_fails_instead_of_mixing_versions(tmp_path):
 
 def two_mounts(folder: Path) -> list:
     """Returns the CLI's options for the mounts /a and /b, which are directories of `folder`."""
-    mounts = [{"path": f"/{name}", "type": "localfs", "local_dir": str(make_tree(folder / name, {}))} for name in "ab"]
-    (folder / "config.yaml").write_text("storage: " + json.dumps({"agfs": {"mounts": mounts}}))
+    mounts = [local_mount(make_tree(folder / name, {}), f"/{name}") for name in "ab"]
+    write_config(folder / "config.yaml", agfs_config(mounts=mounts))
     return ["-c", folder / "config.yaml", "--durability", "none"]
 
 
@@ -215,7 +217,7 @@ def test_grep_on_s3_keeps_its_order_across_batches(tmp_path, s3_root):
     for cached_grep in (True, False):
         s3 = {"bucket": "tree", "prefix": "some/prefix"}
         mount = {"path": "/", "type": "s3fs", "s3": s3, "cached_grep": cached_grep}
-        (tmp_path / "config.yaml").write_text("storage: " + json.dumps({"agfs": {"mounts": [mount]}}))
+        write_config(tmp_path / "config.yaml", agfs_config(mounts=[mount]))
         matches = ragfs_json("-c", tmp_path / "config.yaml", "grep", "[0-9]")["matches"]
         assert [match["content"] for match in matches] == [name[-9:] for name in names]
 
@@ -225,7 +227,7 @@ def test_walks_are_streamed(tmp_path):
     """Long paths make each result about 40 MiB with few files."""
     deep = "/".join(["d" * 250] * 7)
     names = [f"{deep}/{directory:02}/{number:03}" for directory in range(24) for number in range(500)]
-    with Server(cache="{provider: embedded, embedded: {dram_bytes: 2MiB}}") as server:
+    with Server(cache={"provider": "embedded", "embedded": {"dram_bytes": "2MiB"}}) as server:
         make_tree(server.data, dict.fromkeys(names, b"needle\n"))
         before = server.peak_memory_bytes()
         tree = server.json("GET", "/api/v1/tree?path=/local&node_limit=2000000")[1]

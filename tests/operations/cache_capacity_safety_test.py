@@ -7,7 +7,10 @@ import random
 
 import pytest
 
-from harness.roots import make_tree, ragfs, ragfs_json, serving
+from harness.command import ragfs, ragfs_json
+from harness.config import agfs_config, local_mount, write_config
+from harness.roots import make_tree
+from harness.server import Server
 from harness.support import wait_until
 
 CACHE = 6  # an exit code
@@ -22,8 +25,8 @@ def configure(tmp_path, disk_bytes: str = "") -> list:
     embedded = {"dram_bytes": "16MiB"}
     if disk_bytes:
         embedded["disk"] = {"directories": [str(make_tree(tmp_path / "disk", {}))], "capacity_bytes": disk_bytes}
-    agfs = {"mounts": [{"path": "/", "type": "localfs", "local_dir": "tree"}], "cache": {"embedded": embedded}}
-    (tmp_path / "ragfs.yaml").write_text("storage: " + json.dumps({"agfs": agfs}))
+    agfs = {"mounts": [local_mount("tree", "/")], "cache": {"embedded": embedded}}
+    write_config(tmp_path / "ragfs.yaml", agfs_config(**agfs))
     return ["-c", tmp_path / "ragfs.yaml"]
 
 
@@ -36,7 +39,7 @@ def test_warm_stores_every_file_on_the_disk(tmp_path):
 
 def test_warm_reports_files_that_do_not_fit_into_memory(tmp_path):
     options = configure(tmp_path)
-    with serving(*options):
+    with Server.of(*options):
         assert FILES - 19 <= ragfs_json(*options, "cache", "warm", "/", code=CACHE)["missing"] < FILES
         assert "did not stay in the cache" in ragfs(*options, "cache", "warm", "/", code=CACHE).stderr
 
@@ -51,7 +54,7 @@ def test_default_cache_works_in_little_address_space(tmp_path):
     sizes = [round(1.3**exponent) for exponent in range(53)]  # up to 0.8 MiB
     tree = make_tree(tmp_path / "tree", {f"{size}.md": bytes(size) for size in sizes})
     output = ragfs(
-        "--json", "--root", tree, "shell", input="cache warm /\ncache warm /\n", prefix=["prlimit", f"--as={4 << 30}"]
+        "--json", "--root", tree, "shell", stdin="cache warm /\ncache warm /\n", prefix=["prlimit", f"--as={4 << 30}"]
     ).stdout
     assert json.loads(output.splitlines()[-1])["cached"] == len(set(sizes))
 
@@ -69,6 +72,6 @@ def test_an_idle_disk_shrinks_to_a_lower_capacity(tmp_path):
     options = ["--root", tmp_path / "tree", "--cache-dir", tmp_path / "disk", "--cache-size"]
     ragfs(*options, "256MiB", "cache", "warm", "/")
     assert used_bytes() > 100 << 20
-    with serving(*options, "64MiB"):
+    with Server.of(*options, "64MiB"):
         assert wait_until(lambda: used_bytes() <= 64 << 20, 30)
     assert used_bytes() > 1 << 20

@@ -7,14 +7,17 @@ import time
 
 import pytest
 
-from harness.roots import make_tree, ragfs, ragfs_json, serving
+from harness.command import ragfs, ragfs_json
+from harness.config import agfs_config, local_mount, write_config
+from harness.roots import make_tree
+from harness.server import Server
 from harness.support import BUILD, wait_until
 
 pytestmark = pytest.mark.integration
 
 
-def counter(request, name: str) -> int:
-    return json.loads(request("/api/v1/cache/stats"))["counters"][name]
+def counter(server, name: str) -> int:
+    return server.cache_stats()["counters"][name]
 
 
 def test_ls_and_tree_prefetch_abstracts_concurrently(s3_root, sent, tmp_path):
@@ -30,34 +33,34 @@ def test_ls_and_tree_prefetch_abstracts_concurrently(s3_root, sent, tmp_path):
     sent.clear()
     ragfs("--root", s3_root, "ls", "/ls")
     assert not sent.of("GET", ".md"), "a single command does not prefetch"
-    with serving("--root", s3_root) as (_, request):
+    with Server.of("--root", s3_root) as server:
         for route, directory in (("directories", "ls"), ("tree", "tree")):
-            filled, names = counter(request, "prefetch_filled"), abstracts[directory]
+            filled, names = counter(server, "prefetch_filled"), abstracts[directory]
             gathered = sent.gather(".abstract.md", len(names))
-            request(f"/api/v1/{route}?path=/{directory}")
+            server.fetch(f"/api/v1/{route}?path=/{directory}")
             assert gathered.wait(60), sent
-            assert wait_until(lambda: counter(request, "prefetch_filled") == filled + len(names))
+            assert wait_until(lambda: counter(server, "prefetch_filled") == filled + len(names))
             for name in names:
-                assert request(f"/api/v1/files?path=/{name}") == name
+                assert server.fetch(f"/api/v1/files?path=/{name}") == name
             assert sorted(sent.of("GET", ".md")) == sorted(f"/tree/some/prefix/{name}" for name in names)
         sent.clear()
-        assert request("/api/v1/files?path=/tree/page.md") == "page"
+        assert server.fetch("/api/v1/files?path=/tree/page.md") == "page"
         assert [path for _, path, _ in sent if not path.endswith(("epoch", "health"))] == [
             "/tree/some/prefix/tree/page.md"
         ], "a listed file costs one GET"
-    with serving("--root", source) as (_, request):
-        request("/api/v1/directories?path=/ls")
-        assert counter(request, "prefetch_triggered") == 0, "a local directory is not prefetched"
+    with Server.of("--root", source) as server:
+        server.fetch("/api/v1/directories?path=/ls")
+        assert counter(server, "prefetch_triggered") == 0, "a local directory is not prefetched"
 
 
 def test_grep_and_warm_adapt_to_the_latency(s3_root, sent, tmp_path):
     tree = {f"{top}/d{i % 4}/{i}.md": b"needle\n" for top in ("grep", "warm") for i in range(40)}
     ragfs("--root", s3_root, "import", make_tree(tmp_path / "source", tree), "/")
-    with serving("--root", s3_root) as (_, request):
+    with Server.of("--root", s3_root) as server:
         sent.gather(".md", 40, latency_s=0.02)
-        request("/api/v1/stat?path=/grep")
+        server.fetch("/api/v1/stat?path=/grep")
         gathered = sent.gather(".md", 40, latency_s=0.02)
-        found = json.loads(request("/api/v1/grep", {"path": "/grep", "pattern": "needle", "recursive": True}))
+        found = json.loads(server.fetch("/api/v1/grep", {"path": "/grep", "pattern": "needle", "recursive": True}))
         assert len(found["matches"]) == 40 and gathered.is_set()
         assert len([path for _, path, _ in sent if not path.endswith((".md", "epoch", "health"))]) == 1, "one listing"
 
@@ -78,7 +81,7 @@ def test_grep_and_warm_adapt_to_the_latency(s3_root, sent, tmp_path):
         assert "40 files: 0 already cached, 40 read (280 B)" in printed and gathered.is_set()
         sent.hold = None
         sent.clear()
-        assert request("/api/v1/files?path=/warm/d3/39.md") == "needle\n" and not sent.of("GET", ".md")
+        assert server.fetch("/api/v1/files?path=/warm/d3/39.md") == "needle\n" and not sent.of("GET", ".md")
 
 
 def is_listing(path: str) -> bool:
@@ -94,15 +97,15 @@ def test_warm_visits_each_file_of_several_mounts_once(s3_root, sent, tmp_path):
     mounts = [
         {"path": "/m/s3", "type": "s3fs", "s3": s3},
         {"path": "/m/queue", "type": "queuefs"},
-        {"path": "/m/local", "type": "localfs", "local_dir": "source"},
+        local_mount("source", "/m/local"),
     ]
     config = tmp_path / "ragfs.yaml"
-    config.write_text("storage: " + json.dumps({"agfs": {"mounts": mounts, "cache": {"max_file_size_bytes": 4096}}}))
-    with serving("-c", config) as (_, request):
+    write_config(config, agfs_config(mounts=mounts, cache={"max_file_size_bytes": 4096}))
+    with Server.of("-c", config) as server:
         # A step lasts 0.5 s after its first listing, or as long as that took. Each listing is slower than that.
         began = time.monotonic()
         sent.hold = lambda _method, path: time.sleep(is_listing(path) * (0.6 + time.monotonic() - began))
-        step = json.loads(request("/api/v1/cache/warm", {"path": "/m/s3", "load": "listings"}))
+        step = json.loads(server.fetch("/api/v1/cache/warm", {"path": "/m/s3", "load": "listings"}))
         assert step["next_token"] and 0 < step["keys"] < len(names) and not sent.of("GET", ".md")
         sent.hold = lambda _method, path: time.sleep(is_listing(path) * 0.6)
         ragfs("-c", config, "cache", "flush")
@@ -126,11 +129,11 @@ def test_written_and_large_files_need_few_requests(s3_root, sent, tmp_path):
     sent.hold = None
     sent.clear()
     assert ragfs(*options, "cat", "/large.txt").stdout == large and len(sent.of("GET", "large.txt")) == 2
-    with serving(*options) as (_, request):
+    with Server.of(*options) as server:
         for name, content in {**files, "single.md": b"single"}.items():
-            assert request(f"/api/v1/files?path=/{name}") == content.decode()
+            assert server.fetch(f"/api/v1/files?path=/{name}") == content.decode()
         assert not sent.of("GET", ".md"), "the disk tier has the files that earlier processes wrote"
         sent.clear()
-        assert request("/api/v1/files?path=/large.txt") == large
+        assert server.fetch("/api/v1/files?path=/large.txt") == large
         # The blocks that `cat` stored are read again if the file was only seconds old.
         assert len(sent.of("GET", "large.txt")) <= 2 and len(sent.of("HEAD", "large.txt")) <= 1

@@ -8,6 +8,7 @@ import uuid
 
 import pytest
 
+from harness.command import succeeds
 from harness.prometheus_server import PrometheusServer, prometheus_tool
 from harness.s3_servers import KEY, SECRET
 from harness.server import Server
@@ -60,10 +61,8 @@ def test_dashboard_and_rules_fit_real_servers(tmp_path, redis, minio):
     }
     mount = {"path": "/s3", "type": "s3fs", "s3": s3, "backups": [{"name": "b", "type": "memfs"}]}
     with (
-        Server(
-            cache=json.dumps(on_disk), environment={"SECRET": SECRET}, mounts=f"      - {json.dumps(mount)}\n"
-        ) as first,
-        Server(cache=json.dumps(in_redis)) as second,
+        Server(cache=on_disk, environment={"SECRET": SECRET}, mounts=[mount]) as first,
+        Server(cache=in_redis) as second,
         PrometheusServer(f"127.0.0.1:{first.port}", f"127.0.0.1:{second.port}") as prometheus,
     ):
         assert wait_until(lambda: len(prometheus.query("ragfs_build_info")) == 2)
@@ -124,4 +123,4 @@ def test_service_is_valid_and_hardened(tmp_path):
 
     (tmp_path / "data").mkdir()
     (tmp_path / "ragfs.yaml").write_text((DEPLOY / "ragfs.yaml").read_text().replace("/var/lib/ragfs", str(tmp_path)))
-    run([BUILD / "ragfs", "--config", tmp_path / "ragfs.yaml", "config", "check"])
+    succeeds("--config", tmp_path / "ragfs.yaml", "config", "check")

@@ -10,36 +10,27 @@ import sys
 import pytest
 
 from harness import roots
+from harness.command import ragfs, try_ragfs
+from harness.config import agfs_config, config_text, local_mount, write_config
+from harness.server import Server
 from harness.support import BUILD, run, wait_until
 from harness.workers import worker_env
 
 
 @pytest.fixture
-def ragfs(tmp_path):
+def configured(tmp_path):
     """Runs a command with a configuration that serves tmp_path/tree."""
     (tmp_path / "tree").mkdir()
 
     def run_command(command, cache=None, prefix=(), agfs=None, **sections):
-        agfs = {"mounts": [{"path": "/", "type": "localfs", "local_dir": "tree"}], "cache": cache or {}, **(agfs or {})}
-        config = tmp_path / "ragfs.yaml"
-        config.write_text(
-            "".join(
-                f"{name}: {json.dumps(section)}\n" for name, section in {"storage": {"agfs": agfs}, **sections}.items()
-            )
-        )
-        return subprocess.run(
-            [*prefix, BUILD / "ragfs", "-c", config, *command.split()],
-            capture_output=True,
-            text=True,
-            stdin=subprocess.DEVNULL,
-            timeout=100,
-            check=False,
-        )
+        agfs = {"mounts": [local_mount("tree", "/")], "cache": cache or {}, **(agfs or {})}
+        config = write_config(tmp_path / "ragfs.yaml", agfs_config(**agfs) | sections)
+        return try_ragfs("-c", config, *command.split(), prefix=prefix)
 
     return run_command
 
 
-def test_fails_whenever_serve_does_not_start(ragfs, tmp_path):
+def test_fails_whenever_serve_does_not_start(configured, tmp_path):
     for name in ("a", "b"):
         run(
             [
@@ -70,7 +61,7 @@ def test_fails_whenever_serve_does_not_start(ragfs, tmp_path):
         "tls_certificate_file": "a.pem",
         "tls_key_file": "a.key",
     }
-    assert ragfs("doctor", server=valid).returncode == 0
+    assert configured("doctor", server=valid).returncode == 0
     with socket.create_server(("127.0.0.1", 0)) as other:
         for key, sections in (
             ("tokens_file", {"server": {**valid, "tokens_file": "missing"}}),
@@ -86,7 +77,7 @@ def test_fails_whenever_serve_does_not_start(ragfs, tmp_path):
             ("log.file", {"log": {"file": "missing/log"}}),
             ("root_key_file", {"agfs": {"encryption": {"root_key_file": "missing"}}}),
         ):
-            serve, doctor = ragfs("serve", **sections), ragfs("doctor", **sections)
+            serve, doctor = configured("serve", **sections), configured("doctor", **sections)
             assert serve.returncode != 0 and key in serve.stderr, serve
             assert doctor.returncode == serve.returncode and key in doctor.stdout.partition("FAIL")[2], doctor
             assert "remove the existing path" not in serve.stderr
@@ -99,22 +90,24 @@ def test_fails_whenever_serve_does_not_start(ragfs, tmp_path):
         ("tokens_file", "tree/tokens", 3),
         ("tls_certificate_file", "missing", 0),
     ):
-        check = ragfs("config check", server={**valid, key: file})
+        check = configured("config check", server={**valid, key: file})
         assert check.returncode == code and key in check.stderr, check
-    check = ragfs("config check", server=valid)
+    check = configured("config check", server=valid)
     assert (check.returncode, check.stderr) == (0, "")
 
 
 def test_a_configuration_may_come_from_a_slow_pipe(tmp_path):
-    config = "storage: {agfs: {mounts: [{path: /, type: memfs}]}}"
+    config = config_text(agfs_config(mounts=[{"path": "/", "type": "memfs"}]))
     run(["sh", "-c", '(sleep 1; echo "$1") | "$0" -c /dev/stdin doctor', BUILD / "ragfs", config], cwd=tmp_path)
 
 
-def test_a_cache_directory_in_the_tree_is_rejected(ragfs, tmp_path):
+def test_a_cache_directory_in_the_tree_is_rejected(configured, tmp_path):
     (tmp_path / "tree/cache").mkdir()
     (tmp_path / "link").symlink_to("tree/cache")
     for command in ("doctor", "serve", "ls"):
-        result = ragfs(command, {"embedded": {"disk": {"directories": ["link"]}}}, server={"address": "127.0.0.1:0"})
+        result = configured(
+            command, {"embedded": {"disk": {"directories": ["link"]}}}, server={"address": "127.0.0.1:0"}
+        )
         assert result.returncode == 3 and "is inside the served directory" in result.stdout + result.stderr, result
     cache = {"embedded": {"disk": {"directories": [f"{tmp_path}/link"]}}}
     module = subprocess.run(
@@ -124,7 +117,7 @@ def test_a_cache_directory_in_the_tree_is_rejected(ragfs, tmp_path):
             "import ragfs_python as r; r.RAGFSBindingClient().mount('localfs', '/l', "
             f"{{'local_dir': '{tmp_path}/tree'}})",
         ],
-        env={**os.environ, **worker_env(config="storage: " + json.dumps({"agfs": {"cache": cache}}))},
+        env={**os.environ, **worker_env(config=agfs_config(cache=cache))},
         capture_output=True,
         text=True,
         check=False,
@@ -135,49 +128,49 @@ def test_a_cache_directory_in_the_tree_is_rejected(ragfs, tmp_path):
 
 def test_fails_for_a_removed_cache_directory(tmp_path):
     tree = ("--root", roots.make_tree(tmp_path / "tree", {str(i): bytes(20_000) for i in range(100)}))
-    with roots.serving(*tree, "--cache-dir", tmp_path / "cache", "--cache-size", "1MiB") as (_, request):
+    with Server.of(*tree, "--cache-dir", tmp_path / "cache", "--cache-size", "1MiB") as server:
         shutil.rmtree(tmp_path / "cache")
 
         def is_noticed():
             for i in range(200):  # an object is written to the disk if it is read twice and then evicted
-                request(f"/api/v1/files?path=/{i // 2}")
-            return json.loads(request("/health"))["status"] == "degraded"
+                server.fetch(f"/api/v1/files?path=/{i // 2}")
+            return json.loads(server.fetch("/health"))["status"] == "degraded"
 
         assert wait_until(is_noticed)
-        assert "directory removed" in roots.ragfs(*tree, "doctor", code=6).stdout
+        assert "directory removed" in ragfs(*tree, "doctor", code=6).stdout
         (tmp_path / "cache").mkdir()
-        roots.ragfs(*tree, "disk", "attach", tmp_path / "cache")
-        roots.ragfs(*tree, "doctor")
+        ragfs(*tree, "disk", "attach", tmp_path / "cache")
+        ragfs(*tree, "doctor")
 
 
 def test_leaves_the_cache_of_a_server_alone(tmp_path, redis):
     options = ("--root", roots.make_tree(tmp_path / "tree", {"f": b"content"}), "--cache", redis.url)
-    with roots.serving(*options) as (_, request):
-        assert wait_until(lambda: request("/api/v1/files?path=/f") and redis.cli("keys", "*:file:*"))
+    with Server.of(*options) as server:
+        assert wait_until(lambda: server.fetch("/api/v1/files?path=/f") and redis.cli("keys", "*:file:*"))
         [key] = redis.cli("keys", "*:file:*").split()
-        assert "stored and read back" in roots.ragfs(*options, "doctor").stdout
+        assert "stored and read back" in ragfs(*options, "doctor").stdout
         assert "content" in redis.cli("--no-raw", "get", key)
 
 
-def test_fails_for_a_cache_larger_than_memory(ragfs, redis):
+def test_fails_for_a_cache_larger_than_memory(configured, redis):
     size = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") + (1 << 30)
     for key, cache in (
         ("dram_bytes", {"embedded": {"dram_bytes": size}}),
         ("near_cache_bytes", {"provider": "redis", "redis": {"endpoints": [redis.url]}, "near_cache_bytes": size}),
     ):
-        doctor = ragfs("doctor", cache)
+        doctor = configured("doctor", cache)
         assert doctor.returncode == 3 and "FAIL  cache memory" in doctor.stdout and key in doctor.stdout, doctor
 
 
 @pytest.mark.integration
 @pytest.mark.skipif(os.geteuid() != 0, reason="a mount namespace requires root")
-def test_fails_for_a_cache_larger_than_the_cgroup(ragfs):
+def test_fails_for_a_cache_larger_than_the_cgroup(configured):
     """The limit files are on a private tmpfs, because a container may not create cgroups."""
     script = (
         "mount -t tmpfs none /sys/fs/cgroup && cd /sys/fs/cgroup && mkdir memory && "
         'echo 134217728 | tee memory.max > memory/memory.limit_in_bytes && exec "$@"'
     )
     limited = ["unshare", "--mount", "sh", "-c", script, "sh"]
-    doctor = ragfs("doctor", {"embedded": {"dram_bytes": "256MiB"}}, limited)
+    doctor = configured("doctor", {"embedded": {"dram_bytes": "256MiB"}}, limited)
     assert doctor.returncode == 3 and "allows only 128" in doctor.stdout, doctor
-    assert ragfs("doctor", {}, limited).returncode == 0, "the default size fits the limit"
+    assert configured("doctor", {}, limited).returncode == 0, "the default size fits the limit"

@@ -4,7 +4,10 @@ import json
 
 import pytest
 
-from harness.roots import database_url, make_tree, ragfs, serving
+from harness.command import ragfs
+from harness.config import agfs_config, write_config
+from harness.roots import database_url, make_tree
+from harness.server import Server
 from harness.workers import run_python
 
 TEXT = b"a needle\n"
@@ -30,14 +33,14 @@ def check_searches(source, *options):
     """Imports TREE and runs every case in one process, so that most of them find a warm cache."""
     flags = [" ".join("--" + name.replace("_", "-") for name in case) for case in CASES]
     script = [f"import {source} /", *(f"grep needle {text}" for text in flags), "grep needle /.env"]
-    lines = ragfs(*options, "--json", "shell", input="\n".join(script)).stdout.splitlines()
+    lines = ragfs(*options, "--json", "shell", stdin="\n".join(script)).stdout.splitlines()
     found = [[(match["path"], match["content"]) for match in json.loads(line)["matches"]] for line in lines[1:]]
     expected = [*CASES.values(), [".env"]]
     assert found == [[("/" + name, "a needle") for name in sorted(names)] for names in expected], options
 
 
 def configured(folder, mount: dict, **agfs) -> list:
-    (folder / "ragfs.yaml").write_text("storage: " + json.dumps({"agfs": {"mounts": [{"path": "/", **mount}], **agfs}}))
+    write_config(folder / "ragfs.yaml", agfs_config(mounts=[{"path": "/", **mount}], **agfs))
     return ["-c", folder / "ragfs.yaml"]
 
 
@@ -51,10 +54,10 @@ def test_local_backends(tmp_path, monkeypatch):
     check_searches(source, *configured(tmp_path, {"type": "memfs", "cached_grep": True}))
     check_searches(source, *configured(tmp_path, {"type": "memfs"}, encryption={"root_key_env": "ROOT_KEY"}))
     for root in (tmp_path / "local", f"sqlite:{tmp_path}/tree.db"):
-        with serving("--root", root) as (_, request):
+        with Server.of("--root", root) as server:
             for case, names in CASES.items():
                 body = {"path": "/", "pattern": "needle", "recursive": True, **dict.fromkeys(case, True)}
-                matches = json.loads(request("/api/v1/grep", body))["matches"]
+                matches = json.loads(server.fetch("/api/v1/grep", body))["matches"]
                 assert [match["file"] for match in matches] == ["/" + name for name in sorted(names)]
 
 
@@ -64,15 +67,15 @@ def test_cached_grep_applies_to_an_encrypted_mount(tmp_path, monkeypatch, settin
     mount = {"type": "localfs", "local_dir": str(make_tree(tmp_path / "local", {})), **settings}
     options = configured(tmp_path, mount, encryption={"root_key_env": "ROOT_KEY"})
     ragfs(*options, "import", make_tree(tmp_path / "source", {"a.md": TEXT}), "/")
-    with serving(*options) as (_, request):
+    with Server.of(*options) as server:
 
         def hits() -> int:
-            return json.loads(request("/api/v1/cache/stats"))["counters"]["file_hit"]
+            return server.cache_stats()["counters"]["file_hit"]
 
         body = {"path": "/", "pattern": "needle", "recursive": True}
-        assert len(json.loads(request("/api/v1/grep", body))["matches"]) == 1
+        assert len(json.loads(server.fetch("/api/v1/grep", body))["matches"]) == 1
         before = hits()
-        request("/api/v1/grep", body)
+        server.fetch("/api/v1/grep", body)
         assert (hits() > before) == fills
 
 
@@ -84,11 +87,12 @@ def test_a_search_on_several_threads_keeps_its_order_and_sees_writes(tmp_path, m
     options = configured(tmp_path, mount, **agfs)
     ragfs(*options, "import", make_tree(tmp_path / "source", {name[1:]: TEXT for name in names}), "/")
     assert ragfs(*options, "grep", "needle").stdout.splitlines() == [f"{name}:1:a needle" for name in names]
-    with serving(*options) as (_, request):
+    with Server.of(*options) as server:
         for limit in (1000, 1000, 450):
             body = {"path": "/", "pattern": "needle", "recursive": True, "limit": limit}
-            assert [match["file"] for match in json.loads(request("/api/v1/grep", body))["matches"]] == names[:limit]
-            ragfs(*options, "write", names.pop(400), input="hay")
+            matches = json.loads(server.fetch("/api/v1/grep", body))["matches"]
+            assert [match["file"] for match in matches] == names[:limit]
+            ragfs(*options, "write", names.pop(400), stdin="hay")
 
 
 UPSTREAM_RULES = """

@@ -1,7 +1,6 @@
 """`ragfs import` and `ragfs export`: round trips, resuming, and hostile or unreadable input."""
 
 import contextlib
-import json
 import os
 import random
 import signal
@@ -10,7 +9,9 @@ import subprocess
 
 import pytest
 
-from harness.roots import CONFLICT, PERMISSION, USAGE, database_url, make_tree, ragfs, ragfs_json, read_tree
+from harness.command import CONFLICT, PERMISSION, USAGE, ragfs, ragfs_json
+from harness.config import agfs_config, local_mount, write_config
+from harness.roots import database_url, make_tree, read_tree
 from harness.support import BUILD, run, wait_until
 
 MIB = 1 << 20
@@ -73,8 +74,15 @@ def test_mariadb(tmp_path, mariadb):
 
 
 def test_export_rejects_a_missing_sqlite_file_of_the_configuration(tmp_path):
-    (tmp_path / "ragfs.yaml").write_text("""storage: {agfs: {mounts: [
-        {path: /memory, type: sqlfs}, {path: /sql, type: sqlfs, sql: {db_path: tree.db}}]}}""")
+    write_config(
+        tmp_path / "ragfs.yaml",
+        agfs_config(
+            mounts=[
+                {"path": "/memory", "type": "sqlfs"},
+                {"path": "/sql", "type": "sqlfs", "sql": {"db_path": "tree.db"}},
+            ]
+        ),
+    )
     assert "tree.db" in ragfs("export", "/sql", "backup", cwd=tmp_path, code=1).stderr
     assert os.listdir(tmp_path) == ["ragfs.yaml"]
     ragfs("write", "/sql/a", "content", cwd=tmp_path)
@@ -91,9 +99,9 @@ def test_encrypted_mount_keeps_its_own_guard_file(tmp_path, monkeypatch, mount, 
     make_tree(tmp_path, {"tree": None, "source/m/backend_meta.json": b"", "source/m/sub/backend_meta.json": b""})
     agfs = {
         "encryption": {"root_key_env": "ROOT_KEY"},
-        "mounts": [{"path": mount, "type": "localfs", "local_dir": "tree"}],
+        "mounts": [local_mount("tree", mount)],
     }
-    (tmp_path / "ragfs.yaml").write_text("storage: " + json.dumps({"agfs": agfs}))
+    write_config(tmp_path / "ragfs.yaml", agfs_config(**agfs))
     assert counts("import", source, target, cwd=tmp_path) == (1, 0, 1, 0)
     assert (tmp_path / "tree/sub/backend_meta.json").exists()
     (tmp_path / "source/m/backend_meta.json").write_text("a user's data")
@@ -181,10 +189,10 @@ def test_export_keeps_modes_and_times_and_dequeues_nothing(tmp_path):
     (tree / "private").chmod(0o700)
     (tree / "private/script").chmod(0o4700)
     os.utime(tree / "private/script", ns=(0, 1_000_000_123))
-    mounts = [{"path": "/local", "type": "localfs", "local_dir": str(tree)}, {"path": "/queue", "type": "queuefs"}]
-    (tmp_path / "ragfs.yaml").write_text("storage: " + json.dumps({"agfs": {"mounts": mounts}}))
+    mounts = [local_mount(tree, "/local"), {"path": "/queue", "type": "queuefs"}]
+    write_config(tmp_path / "ragfs.yaml", agfs_config(mounts=mounts))
     script = "mkdir /queue/jobs\nwrite /queue/jobs/enqueue job\nexport / target\ncat /queue/jobs/size"
-    result = ragfs("shell", input=script, cwd=tmp_path)
+    result = ragfs("shell", stdin=script, cwd=tmp_path)
     assert result.stdout.split()[-1] == "1" and "/queue: ignored" in result.stderr
     exported = tmp_path / "target/local/private/script"
     assert (exported.stat().st_mode & 0o7777, exported.stat().st_mtime_ns) == (0o700, 1_000_000_123)
@@ -205,7 +213,7 @@ def test_progress_bar_on_a_terminal(tmp_path):
         return b"[            ] importing 0 of 2 (0%)" in shown
 
     mount = {"path": "/", "type": "sqlfs", "sql": {"db_path": "tree.db", "busy_timeout_ms": 300_000}}
-    (tmp_path / "ragfs.yaml").write_text("storage: " + json.dumps({"agfs": {"mounts": [mount]}}))
+    write_config(tmp_path / "ragfs.yaml", agfs_config(mounts=[mount]))
     with open(controller, "rb"), open(terminal, "wb"), contextlib.closing(sqlite3.connect(tmp_path / "tree.db")) as db:
         with subprocess.Popen(
             [BUILD / "ragfs", "shell"],

@@ -1,7 +1,6 @@
 """Large files in S3 and SQL are cached in blocks, with default settings."""
 
 import contextlib
-import http.client
 import json
 import os
 import random
@@ -10,9 +9,12 @@ import time
 
 import pytest
 
-from harness.roots import database_url, make_tree, ragfs, ragfs_json
+from harness.command import ragfs, ragfs_json
+from harness.config import agfs_config, write_config
+from harness.roots import database_url, make_tree
 from harness.s3_proxy import Recorded, S3Proxy
 from harness.s3_servers import KEY, SECRET
+from harness.server import Server
 from harness.support import BUILD, run
 
 pytestmark = pytest.mark.integration
@@ -24,11 +26,7 @@ FILE = "/api/v1/files?path=/a/large"
 @contextlib.contextmanager
 def serve(*options):
     """Yields a function that sends a request and returns the body of its response."""
-    command = [BUILD / "ragfs", *options, "--json", "serve", "--address", "127.0.0.1:0"]
-    with subprocess.Popen(command, stdout=subprocess.PIPE) as process, contextlib.ExitStack() as stack:
-        stack.callback(process.terminate)
-        address = json.loads(process.stdout.readline())["url"].removeprefix("http://")
-        connection = stack.enter_context(contextlib.closing(http.client.HTTPConnection(address, timeout=120)))
+    with Server.of(*options) as server, contextlib.closing(server.connection()) as connection:
 
         def request(target=FILE, status=200, **headers) -> bytes:
             connection.request("GET", target, headers={name.replace("_", "-"): text for name, text in headers.items()})
@@ -90,7 +88,7 @@ def test_s3_requests(s3_root, sent):
         assert request("/api/v1/files?path=/a/small", 206, Range="bytes=2-4") == b"234"
         request("/api/v1/files?path=/a/empty", 416, Range="bytes=0-4")
         request("/api/v1/files?path=/a/missing", 404, Range="bytes=0-4")
-        ragfs("--root", s3_root, "write", "/a/large", input="x" * 2 * MIB)
+        ragfs("--root", s3_root, "write", "/a/large", stdin="x" * 2 * MIB)
         assert request() == b"x" * 2 * MIB
 
 
@@ -132,9 +130,7 @@ def test_blocks_survive_a_restart(s3_root, sent, store, redis, tmp_path):
     }
     s3 = {"bucket": "tree", "prefix": "some/prefix", "endpoint": os.environ["AWS_ENDPOINT_URL"]}
     config = tmp_path / "ragfs.yaml"
-    config.write_text(
-        "storage: " + json.dumps({"agfs": {"mounts": [{"path": "/", "type": "s3fs", "s3": s3}], "cache": cache}})
-    )
+    write_config(config, agfs_config(mounts=[{"path": "/", "type": "s3fs", "s3": s3}], cache=cache))
     options = ["--root", s3_root, "--cache-dir", tmp_path / "cache"] if store == "disk" else ["-c", config]
     assert subprocess.check_output([BUILD / "ragfs", *options, "cat", "/a/large"]) == CONTENT
     sent.clear()

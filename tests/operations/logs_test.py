@@ -3,12 +3,12 @@
 import json
 import re
 import shlex
-import subprocess
 
 import pytest
 
+from harness.command import try_ragfs
 from harness.reloading import ReloadableServer, python_module, text_of
-from harness.support import BUILD, wait_until
+from harness.support import wait_until
 
 TIME = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z"
 HOSTILE = "%22%0A2026-01-01T00:00:00.000Z%20error%20action=forged%FF%5C"
@@ -33,7 +33,7 @@ def records(text: str, form: str) -> list[dict]:
 def test_server_logs(form):
     arguments = ["--access-log", "-", *(["--log-format", "json"] if form == "json" else [])]
     few_files = ["sh", "-c", 'ulimit -n 1024; exec "$@"', "sh"]  # causes a warning at the start
-    tiny = "      - {path: /tiny, type: memfs, capacity_bytes: 4096}\n"
+    tiny = [{"path": "/tiny", "type": "memfs", "capacity_bytes": 4096}]
     with ReloadableServer(arguments=arguments, mounts=tiny, prefix=few_files) as server:
         assert server.request("GET", f"/api/v1/stat?path=/memfs/{HOSTILE}")[0] == 404
         status, _, reply = server.request("PUT", f"/api/v1/files?path=/tiny/{HOSTILE}", b"x" * 5000)
@@ -79,7 +79,7 @@ def test_every_5xx_is_logged_or_counted():
 def test_python_module_log(tmp_path, form):
     with (
         open(tmp_path / "stderr", "w") as stderr,
-        python_module("log: {format: json}" if form == "json" else "", stderr) as module,
+        python_module({"log": {"format": "json"}} if form == "json" else None, stderr) as module,
     ):
         module.mount("memfs", "/m", {"unknown_option": 1})
     [line] = [line for line in records(text_of(tmp_path / "stderr"), form) if "unknown_option" in line["line"]]
@@ -87,7 +87,5 @@ def test_python_module_log(tmp_path, form):
 
 
 def test_errors_of_commands_stay_plain(tmp_path):
-    result = subprocess.run(
-        [BUILD / "ragfs", "--root", tmp_path, "cat", "/none"], capture_output=True, text=True, check=False
-    )
+    result = try_ragfs("--root", tmp_path, "cat", "/none")
     assert result.stderr.startswith("ragfs: cat: not found: /none\n")

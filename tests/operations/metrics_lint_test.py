@@ -9,6 +9,7 @@ import time
 import pytest
 
 from harness import engine_servers
+from harness.config import agfs_config
 from harness.prometheus_server import prometheus_tool
 from harness.s3_servers import KEY, SECRET
 from harness.server import Server
@@ -75,14 +76,14 @@ def check_provider(cache: dict, sections: set[str], absent=frozenset(), **server
     ready = "ragfs_mounts" if cache["provider"] == "disabled" else "ragfs_cache_active"
     if cache["provider"] != "disabled":
         cache = {"enabled": True, "namespace": "n", "operation_timeout_ms": 20_000, **cache}
-    with Server(cache=json.dumps(cache), **server_options) as server:
+    with Server(cache=cache, **server_options) as server:
         assert server.url, server.start_error
         assert wait_until(lambda: server.metric(ready))
         assert server.request("PUT", "/api/v1/files?path=/local/f", b"x")[0] == 200
         assert [server.request("GET", f"/api/v1/files?path=/local/{name}")[0] for name in "fg"] == [200, 404]
         pages = [server.request("GET", "/metrics")[2].decode()]
     with reserved_port() as port:
-        config = f"storage: {json.dumps({'agfs': {'cache': cache}})}\npython: {{metrics_listen: '127.0.0.1:{port}'}}\n"
+        config = agfs_config(cache=cache) | {"python": {"metrics_listen": f"127.0.0.1:{port}"}}
         pages.append(run_python("-c", MODULE, str(port), ready, config=config) + "\n")
     exported = set()
     for page in pages:
@@ -135,7 +136,7 @@ def test_embedded_with_s3(minio):
     check_provider(
         {"provider": "embedded"},
         {*CACHE_SECTIONS, "Memory tier", "Files in S3"},
-        mounts=f"      - {json.dumps({'path': '/s3', 'type': 's3fs', 's3': s3})}\n",
+        mounts=[{"path": "/s3", "type": "s3fs", "s3": s3}],
         environment={"SECRET": SECRET},
     )
 
@@ -177,7 +178,7 @@ def test_yuanrong(tmp_path):
 def test_unusual_mount_paths_keep_the_page_valid():
     # The surrogates become single bytes that are not UTF-8.
     paths = ("/\udcff", "/\udcfe", '/"\\é')
-    with Server(mounts="".join(f"      - {{path: '{path}', type: memfs}}\n" for path in paths)) as server:
+    with Server(mounts=[{"path": path, "type": "memfs"} for path in paths]) as server:
         assert server.url, server.start_error
         page = server.request("GET", "/metrics")[2].decode()
     run([prometheus_tool("promtool"), "check", "metrics"], stdin=page)

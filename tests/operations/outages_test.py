@@ -5,15 +5,15 @@ import os
 import re
 import shutil
 import signal
-import subprocess
 
 import pytest
 
+from harness.command import try_ragfs
 from harness.loop_disk import LoopDisk
 from harness.prometheus_server import prometheus_tool
 from harness.s3_servers import KEY, SECRET, minio_process
 from harness.server import Server
-from harness.support import BUILD, ROOT, reserved_port, run, wait_until
+from harness.support import ROOT, reserved_port, run, wait_until
 from harness.workers import run_script
 
 TOKEN = "operator-token-0123456789"
@@ -30,7 +30,7 @@ class WatchedServer(Server):
     """A server with tokens, of whose mounts only those in `keep` remain."""
 
     def __init__(self, keep, **options):
-        super().__init__("tokens_env: TOKENS\nallow_local_mounts: true", environment=ENVIRONMENT, **options)
+        super().__init__({"tokens_env": "TOKENS", "allow_local_mounts": True}, environment=ENVIRONMENT, **options)
         assert self.url, self.start_error
         for path in {"/local", "/memfs"} - set(keep):
             self.post("unmount", path=path)
@@ -60,13 +60,7 @@ class WatchedServer(Server):
         return [line for line in self.stderr().splitlines() if text in line]
 
     def doctor(self):
-        result = subprocess.run(
-            [BUILD / "ragfs", "-c", self.config, "--json", "doctor"],
-            capture_output=True,
-            env={**os.environ, **ENVIRONMENT},
-            timeout=100,
-            check=False,
-        )
+        result = try_ragfs("-c", self.config, "--json", "doctor", env=ENVIRONMENT)
         failures = [finding for finding in json.loads(result.stdout)["findings"] if not finding["ok"]]
         assert (result.returncode != 0) == bool(failures), result
         return failures
@@ -141,7 +135,7 @@ def expect_outage(server, kind, name, stop, start, *, mount, cause, hint):
 
 def redis_cache(redis):
     # With the default timeout of 20 ms, a busy machine would open the circuit breaker.
-    return f'{{provider: redis, operation_timeout_ms: 5000, redis: {{endpoints: ["{redis.url}"]}}}}'
+    return {"provider": "redis", "operation_timeout_ms": 5000, "redis": {"endpoints": [redis.url]}}
 
 
 @pytest.mark.integration
@@ -154,7 +148,7 @@ def test_s3(tmp_path):
             "secret_access_key_env": "S3_SECRET",
             "attempts": 1,
         }
-        with WatchedServer([], mounts=f"      - {json.dumps({'path': '/s3', 'type': 's3fs', 's3': s3})}\n") as server:
+        with WatchedServer([], mounts=[{"path": "/s3", "type": "s3fs", "s3": s3}]) as server:
             expect_outage(
                 server, "mount", "/s3", minio.stop, minio.start, mount="/s3", cause=f"127.0.0.1:{port}", hint="S3 store"
             )
@@ -167,7 +161,7 @@ def test_database(backend, request):
     if backend == "mariadb":
         database.process.stop_signal = signal.SIGTERM  # a new data directory does not survive SIGKILL
     mount = {"path": "/db", "type": "sqlfs", "sql": database}
-    with WatchedServer([], mounts=f"      - {json.dumps(mount)}\n") as server:
+    with WatchedServer([], mounts=[mount]) as server:
         expect_outage(
             server,
             "mount",
@@ -222,7 +216,7 @@ def test_cache_disk():
     with LoopDisk("xfs") as disk:
         directory = str(disk.path)
         settings = {"directories": [directory], "capacity_bytes": "8MiB", "min_free_bytes": 0}
-        with WatchedServer(["/local"], cache=json.dumps({"embedded": {"disk": settings}})) as server:
+        with WatchedServer(["/local"], cache={"embedded": {"disk": settings}}) as server:
 
             def fail_disk():
                 disk.cut_power()
@@ -247,9 +241,10 @@ def test_cache_disk():
 
 def test_hanging_mount_does_not_hide_the_others(redis):
     """The queue and the path locks are in a Redis server that accepts connections but does not respond."""
-    cache = f'{{provider: embedded, operation_timeout_ms: 60000, redis: {{endpoints: ["{redis.url}"]}}}}'
-    mounts = "      - {path: /queue, type: queuefs, queue: {in_redis: true}}\n    pathlock: {provider: cache}\n"
-    with WatchedServer(["/local", "/memfs"], cache=cache, mounts=mounts) as server:
+    cache = {"provider": "embedded", "operation_timeout_ms": 60000, "redis": {"endpoints": [redis.url]}}
+    mounts = [{"path": "/queue", "type": "queuefs", "queue": {"in_redis": True}}]
+    locks = {"pathlock": {"provider": "cache"}}
+    with WatchedServer(["/local", "/memfs"], cache=cache, mounts=mounts, agfs=locks) as server:
         redis.suspend()
         server.data.rmdir()
         down = dict.fromkeys(["/queue", "/local", "pathlock"], "down")
@@ -260,7 +255,7 @@ def test_hanging_mount_does_not_hide_the_others(redis):
 
 
 def test_strict_mode_is_not_ready_without_its_provider(redis):
-    with WatchedServer(["/local"], cache="{failure_mode: strict, " + redis_cache(redis)[1:]) as server:
+    with WatchedServer(["/local"], cache={"failure_mode": "strict", **redis_cache(redis)}) as server:
         redis.kill()
         assert wait_until(lambda: server.request("GET", "/ready")[0] == 503), server.health()
         assert server.unwell() == {"/local": "down", "redis": "down"} and not server.use("/local")

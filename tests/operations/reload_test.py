@@ -10,9 +10,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from harness.command import succeeds
 from harness.reloading import ReloadableServer, make_certificate, replace_file, text_of
 from harness.server import HOST, read_all
-from harness.support import BUILD, run, wait_until
+from harness.support import wait_until
 
 ALICE, BOB, CAROL = (f"{name}-token-0123456789" for name in ("alice", "bob", "carol"))
 STAT = "/api/v1/stat?path=/local"
@@ -47,7 +48,7 @@ def begin_upload(server, token: str, path: str):
 def test_a_revoked_token_loses_its_connections_and_handles(tmp_path):
     tokens = tmp_path / "tokens"
     tokens.write_text(tokens_text(ALICE, BOB))
-    with ReloadableServer(f"tokens_file: {tokens}\nstall_timeout_ms: 600000") as server:
+    with ReloadableServer({"tokens_file": tokens, "stall_timeout_ms": 600_000}) as server:
         (server.data / "f").write_text("contents")
         connection = server.connection()
         opened = {
@@ -81,10 +82,12 @@ def test_no_request_fails_while_certificates_and_tokens_change(tmp_path):
     certificate, key = make_certificate(tmp_path / "server")
     tokens = tmp_path / "tokens"
     tokens.write_text(tokens_text(ALICE))
-    settings = (
-        f"tokens_file: {tokens}\ntls_certificate_file: {certificate}\ntls_key_file: {key}\n"
-        f"access_log: {tmp_path}/access"
-    )
+    settings = {
+        "tokens_file": tokens,
+        "tls_certificate_file": certificate,
+        "tls_key_file": key,
+        "access_log": f"{tmp_path}/access",
+    }
     done = threading.Event()
     statuses = []
 
@@ -124,18 +127,20 @@ def test_an_invalid_file_keeps_all_old_settings(tmp_path):
     tokens = tmp_path / "tokens"
     tokens.write_text(tokens_text(ALICE))
     log = tmp_path / "log"
-    settings = f"tokens_file: {tokens}\ntls_certificate_file: {certificate}\ntls_key_file: {key}\nread_only: false"
+    settings = {"tokens_file": tokens, "tls_certificate_file": certificate, "tls_key_file": key, "read_only": False}
     with ReloadableServer(settings) as server:
-        server.config.write_text(server.config.read_text() + f"log: {{file: {log}}}\n")
+        server.settings["log"] = {"file": log}
+        server.save()
         assert "changed=log.file" in server.reload(log)
-        server.edit("read_only: false", "read_only: true")
-        server.edit("log: {", "log: {format: json, ")
+        server.settings["server"]["read_only"] = True
+        server.settings["log"]["format"] = "json"
+        server.save()
         tokens.write_text(tokens_text(BOB))
         config = server.config.read_text()
         for file, text, reason in (
             (server.config, config + "servre: {}\n", "servre"),
             (server.config, "", "empty"),
-            (server.config, config.replace("server:\n", "server:\n  access_log: none/x\n"), "server.access_log"),
+            (server.config, config.replace("server: {", "server: {access_log: none/x, "), "server.access_log"),
             (server.config, config.replace(str(log), f"{tmp_path}/none/x"), "log.file"),
             (tokens, tokens_text(BOB, "short"), "line 2"),
             (tokens, "", "contains no token"),
@@ -165,11 +170,14 @@ def test_each_changed_setting_is_applied_or_named(tmp_path):
     tokens.write_text(f"{ALICE} scopes=read,write,admin\n")
     (tmp_path / "more").mkdir()
     mount = {"fstype": "localfs", "path": "/more", "config": {"local_dir": str(tmp_path / "more")}}
-    with ReloadableServer(f"tokens_file: {tokens}") as server:
+    with ReloadableServer({"tokens_file": tokens}) as server:
         assert server.json("POST", "/api/v1/mount", mount, bearer(ALICE))[0] == 403
-        server.edit(f"tokens_file: {tokens}", "worker_threads: 3\n  allow_local_mounts: true")
-        server.edit("cache: {}", "cache: {max_file_size_bytes: 1000}")
-        server.edit("type: memfs", "type: memfs, cache: false")
+        settings, agfs = server.settings["server"], server.settings["storage"]["agfs"]
+        del settings["tokens_file"]
+        settings.update(worker_threads=3, allow_local_mounts=True)
+        agfs["cache"] = {"max_file_size_bytes": 1000}
+        agfs["mounts"][1]["cache"] = False
+        server.save()
         for changed in ("server.allow_local_mounts", "none"):
             lines = server.reload()
             assert f"action=reloaded changed={changed}\n" in lines
@@ -180,12 +188,14 @@ def test_each_changed_setting_is_applied_or_named(tmp_path):
         assert server.request("GET", STAT)[0] == 401, "a reload never turns authentication off"
         assert server.json("POST", "/api/v1/mount", mount, bearer(ALICE))[0] == 200
 
-        server.edit("    cache:", "      - {path: /new, type: memfs}\n    cache:")
-        server.edit("worker_threads: 3", "idle_timeout_ms: 10")
+        agfs["mounts"].append({"path": "/new", "type": "memfs"})
+        del settings["worker_threads"]
+        settings["idle_timeout_ms"] = 10
+        server.save()
         assert "keys=storage.agfs.mounts," in server.reload()
         with server.socket() as idle:
             assert idle.recv(1) == b""
-    reference = run([BUILD / "ragfs", "config", "keys"]).splitlines()
+    reference = succeeds("config", "keys").splitlines()
     for key, how in (("idle_timeout_ms", "SIGHUP"), ("worker_threads", "restart")):
         assert any(line.startswith(f"| `{key}` ") and f"| {how} |" in line for line in reference)
 
@@ -199,7 +209,7 @@ def test_sighup_during_the_start_and_the_shutdown(tmp_path):
             pipe.write(tokens_text(ALICE))
 
     threading.Thread(target=interrupt_the_start, daemon=True).start()
-    settings = f"tokens_file: {tmp_path}/tokens\ndrain_timeout_ms: 600000\nstall_timeout_ms: 600000"
+    settings = {"tokens_file": f"{tmp_path}/tokens", "drain_timeout_ms": 600_000, "stall_timeout_ms": 600_000}
     with ReloadableServer(settings, prefix=["sh", "-c", f'echo $$ > {tmp_path}/pid; exec "$@"', "sh"]) as server:
         assert wait_until(lambda: "action=reloaded" in server.stderr()), "a pipe is not read again"
         with contextlib.closing(begin_upload(server, ALICE, "/local/f")) as upload:
@@ -223,14 +233,18 @@ def test_sighup_during_the_start_and_the_shutdown(tmp_path):
     ids=["write", "spooled", "rename", "unmount"],
 )
 def test_read_only_applies_to_a_request_whose_body_is_arriving(target, body):
-    with ReloadableServer("read_only: false\nmax_request_body_bytes: 1048576") as server, server.socket() as client:
+    with (
+        ReloadableServer({"read_only": False, "max_request_body_bytes": 1_048_576}) as server,
+        server.socket() as client,
+    ):
         assert server.write("/local/f", "old")
         client.sendall(
             f"{target} HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\n"
             f"Content-Length: {len(body)}\r\n\r\n".encode()
         )
         assert client.recv(1000).startswith(b"HTTP/1.1 100")
-        server.edit("read_only: false", "read_only: true")
+        server.settings["server"]["read_only"] = True
+        server.save()
         server.reload()
         client.sendall(body)
         assert client.recv(1000).startswith(b"HTTP/1.1 403") and server.read("/local/f") == "old"

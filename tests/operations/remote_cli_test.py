@@ -13,17 +13,17 @@ from pathlib import Path
 
 import pytest
 
-from harness.roots import serving
+from harness.command import ragfs, succeeds, try_ragfs
+from harness.config import agfs_config, config_text, local_mount, write_config
 from harness.server import Server
-from harness.support import BUILD, overwrite_unnoticed, run, wait_until
-from harness.workers import EMBEDDED, NO_CACHE, worker_env
+from harness.support import BUILD, overwrite_unnoticed, wait_until
+from harness.workers import NO_CACHE, embedded_cache, worker_env
 
 NEGATIVE, PERMISSION, IO, NO_PROCESS, TIMEOUT = 1, 4, 5, 6, 7
 # The tests count hits, so no fill may time out, and no late prefetch may restore an entry.
-EXACT = "operation_timeout_ms: 20000, prefetch: {enabled: false}"
-MEMORY = f"{{{EXACT}}}"
-DISK = f"{{embedded: {{disk: {{directories: [disk], capacity_bytes: 8MiB, min_free_bytes: 0}}}}, {EXACT}}}"
-MODULE_CACHE = f"{EMBEDDED}      operation_timeout_ms: 20000\n"
+MEMORY = {"operation_timeout_ms": 20_000, "prefetch": {"enabled": False}}
+DISK = {"embedded": {"disk": {"directories": ["disk"], "capacity_bytes": "8MiB", "min_free_bytes": 0}}, **MEMORY}
+MODULE_CACHE = embedded_cache(operation_timeout_ms=20_000)
 EDITED = "THE SECRET OF ACME"
 # Evaluates each line of standard input, and prints the result.
 MODULE = """
@@ -43,22 +43,9 @@ for line in sys.stdin:
 """
 
 
-def ragfs(*arguments, **environment) -> subprocess.CompletedProcess:
-    return subprocess.run(
-        [BUILD / "ragfs", *arguments],
-        env={**os.environ, **environment},
-        stdin=subprocess.DEVNULL,
-        capture_output=True,
-        text=True,
-        timeout=120,
-        check=False,
-    )
-
-
 def replies(*arguments, code=0, **environment) -> list[dict]:
     """Returns the reply of each process."""
-    result = ragfs("--json", *arguments, **environment)
-    assert result.returncode == code, result.stdout + result.stderr
+    result = ragfs("--json", *arguments, code=code, env=environment)
     return [json.loads(line) for line in result.stdout.splitlines()]
 
 
@@ -83,7 +70,7 @@ def read(server: Server, path: str, headers=None) -> str:
 
 
 @contextlib.contextmanager
-def python_module(config: str = MODULE_CACHE):
+def python_module(config: dict = MODULE_CACHE):
     """Yields the process, with the function `run`, which evaluates an expression in it."""
     with subprocess.Popen(
         [sys.executable, "-c", MODULE],
@@ -122,7 +109,7 @@ def test_cache_commands_reach_the_server_of_a_directory(tmp_path):
             return reply(*cache, "stats")["hits"] > before
 
         assert [is_hit("acme"), is_hit("acme"), is_hit("other")] == [False, True, False]
-        text = ragfs(*cache, "stats").stdout
+        text = try_ragfs(*cache, "stats").stdout
         assert f"process {server.process.pid} (ragfs serve)" in text and "% (1 of " in text
         assert [key["path"] for key in reply(*cache, "top", "/acme")["keys"]] == ["/acme/f"]
         assert reply("-c", server.config, "cache", "top", "/local/acme")["keys"][0]["path"] == "/local/acme/f"
@@ -145,13 +132,13 @@ def test_cache_commands_reach_the_server_of_a_directory(tmp_path):
         assert reply(*cache, "warm")["read"] >= 1
         assert is_hit("acme") and read(server, "/local/acme/f") == text
 
-        elsewhere = ragfs("--root", server.home / "disk", "cache", "stats")
+        elsewhere = try_ragfs("--root", server.home / "disk", "cache", "stats")
         assert elsewhere.returncode == NO_PROCESS and f"(ragfs serve) serves {server.data}" in elsewhere.stderr
         assert server.stop() == 0 and list(registry().iterdir()) == []
         for command in ("cache stats", "cache flush", "cache verify", "disk list", "stats", "stats --watch"):
-            result = ragfs("--root", server.data, *command.split())
+            result = try_ragfs("--root", server.data, *command.split())
             assert (result.returncode, result.stdout) == (NO_PROCESS, "") and "no running process" in result.stderr
-        assert ragfs("--root", server.data, "doctor").returncode == 0
+        assert try_ragfs("--root", server.data, "doctor").returncode == 0
 
 
 def test_purge_and_disk_commands_need_no_downtime():
@@ -169,7 +156,7 @@ def test_purge_and_disk_commands_need_no_downtime():
         for account in ("acme", "other"):
             server.succeed("POST", "/api/v1/cache/warm", {"path": f"/local/{account}", "load": "subtree"})
             assert wait_until(lambda account=account: is_on_disk(account))
-        assert "not a path" in ragfs(*tree, "cache", "purge", "--account", "/acme").stderr
+        assert "not a path" in try_ragfs(*tree, "cache", "purge", "--account", "/acme").stderr
         assert reply(*tree, "cache", "purge", "--account", "acme")["erased"] >= 1
         assert not is_on_disk("acme") and read(server, "/local/acme/f") == "the secret of acme"
 
@@ -181,7 +168,10 @@ def test_purge_and_disk_commands_need_no_downtime():
             ("disk", "drained"),
         ]
         # Only the running process knows that the disk is drained, because --root names no disk.
-        assert f"process {server.process.pid}: cache disk {disk['directory']}: warning" in ragfs(*tree, "doctor").stdout
+        assert (
+            f"process {server.process.pid}: cache disk {disk['directory']}: warning"
+            in try_ragfs(*tree, "doctor").stdout
+        )
         assert reply(*tree, "disk", "attach", disk["directory"])["state"] == "serving"
         assert server.home.name not in json.dumps(server.json("GET", "/api/v1/status")[1])
 
@@ -189,7 +179,7 @@ def test_purge_and_disk_commands_need_no_downtime():
 def test_doctor_leaves_the_cache_to_the_server(tmp_path, redis):
     make_tree(tmp_path)
     agfs = {
-        "mounts": [{"path": "/", "type": "localfs", "local_dir": str(tmp_path / "data"), "revalidate_ms": 1000}],
+        "mounts": [local_mount(tmp_path / "data", "/", revalidate_ms=1000)],
         "cache": {
             "provider": "redis",
             "namespace": "n",
@@ -197,18 +187,18 @@ def test_doctor_leaves_the_cache_to_the_server(tmp_path, redis):
             "redis": {"endpoints": [redis.url]},
         },
     }
-    config = "storage: " + json.dumps({"agfs": agfs})
-    (tmp_path / "ragfs.yaml").write_text(config)
+    config = agfs_config(**agfs)
+    write_config(tmp_path / "ragfs.yaml", config)
     tree = ("-c", tmp_path / "ragfs.yaml")
-    with serving(*tree) as (_, request):
-        assert wait_until(lambda: request("/api/v1/files?path=/acme/f") and redis.cli("keys", "*:file:*"))
+    with Server.of(*tree) as server:
+        assert wait_until(lambda: server.fetch("/api/v1/files?path=/acme/f") and redis.cli("keys", "*:file:*"))
         [key] = redis.cli("keys", "*:file:*").split()
         for options in (tree, ("--root", tmp_path / "data", "--cache", redis.url)):
-            assert "cache provider redis" in ragfs(*options, "doctor").stdout
+            assert "cache provider redis" in try_ragfs(*options, "doctor").stdout
         assert "the secret of acme" in redis.cli("--no-raw", "get", key)
     # Without a process, a command needs the configuration twice, although a pipe can be read only once.
     for command in (["cache", "flush"], ["doctor"]):
-        run([BUILD / "ragfs", "-c", "/dev/stdin", *command], stdin=config)
+        succeeds("-c", "/dev/stdin", *command, stdin=config_text(config))
 
 
 def test_watch_shows_each_interval():
@@ -232,7 +222,7 @@ def test_watch_shows_each_interval():
         with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as watch:
             assert watch.stdout.readline().split()[:5] == ["TIME", "PID", "REQ/S", "ERR/S", "HITS"]
             assert watch.stdout.readline().split()[1] == str(server.process.pid)
-            assert "hit ratio   9" in ragfs("--root", server.data, "stats").stdout
+            assert "hit ratio   9" in try_ragfs("--root", server.data, "stats").stdout
             server.stop()
             assert watch.communicate(timeout=60)[1] and watch.returncode != 0
 
@@ -242,7 +232,7 @@ def test_python_module_is_found_by_its_mounts(tmp_path):
     tree = ("--root", tmp_path / "data")
     with python_module() as module:
         module.run("'started'")
-        assert ragfs(*tree, "cache", "stats").returncode == NO_PROCESS
+        assert try_ragfs(*tree, "cache", "stats").returncode == NO_PROCESS
         mount(module, tmp_path / "data")
         module.run("len([client.read('/local/acme/f') for _ in range(2000)])")
         stats = reply(*tree, "stats")
@@ -251,7 +241,7 @@ def test_python_module_is_found_by_its_mounts(tmp_path):
         overwrite_unnoticed(tmp_path / "data/acme/f", EDITED.encode())
         reply(*tree, "cache", "invalidate", "/acme/f")
         assert module.run("client.read('/local/acme/f')") == repr(EDITED.encode())
-        assert f"process {module.pid}: mount /local" in ragfs(*tree, "doctor").stdout
+        assert f"process {module.pid}: mount /local" in try_ragfs(*tree, "doctor").stdout
 
         # A child of fork() neither changes nor removes its parent's entry, and does not keep the socket alive.
         assert module.run("in_child(lambda: (client.unmount('/local'), client.close()))") == "0"
@@ -259,14 +249,14 @@ def test_python_module_is_found_by_its_mounts(tmp_path):
         module.run("idle_child()")
         module.kill()
         module.wait()
-        assert wait_until(lambda: ragfs(*tree, "cache", "stats").returncode == NO_PROCESS)
+        assert wait_until(lambda: try_ragfs(*tree, "cache", "stats").returncode == NO_PROCESS)
         assert list(registry().iterdir()) == []
 
 
 def test_several_processes_are_each_reported(tmp_path):
     make_tree(tmp_path)
     tree = ("--root", tmp_path / "data")
-    shared = f"{MODULE_CACHE}      shared: true\n"
+    shared = embedded_cache(operation_timeout_ms=20_000, shared=True)
     with (
         python_module(shared) as first,
         python_module(shared) as second,
@@ -284,25 +274,25 @@ def test_several_processes_are_each_reported(tmp_path):
             second.pid,
             uncached.pid,
         }
-        purged = ragfs(*tree, "cache", "purge", "--account", "acme")
+        purged = try_ragfs(*tree, "cache", "purge", "--account", "acme")
         assert purged.returncode == 0 and purged.stdout.count("1 object of acme erased") == 2, purged.stdout
         assert f"skipped process {uncached.pid}" in purged.stderr
 
         # The wait for a stopped process ends, and the process does not run the command when it continues.
         stopped = ("--root", tmp_path / "disk")
         for command in (["cache", "off"], ["doctor"]):
-            result = ragfs(*stopped, "--timeout", "0.2", *command)
+            result = try_ragfs(*stopped, "--timeout", "0.2", *command)
             assert result.returncode == TIMEOUT and "does not respond" in result.stdout + result.stderr
         unrelated.send_signal(signal.SIGCONT)
         assert reply(*stopped, "cache", "stats")["on"]
         unrelated.run("client.close()")
-        assert ragfs(*stopped, "cache", "stats").returncode == NO_PROCESS
+        assert try_ragfs(*stopped, "cache", "stats").returncode == NO_PROCESS
 
 
 def test_server_option_needs_a_token_with_the_scope():
     tokens = {scope: f"{scope}-token-0123456789" for scope in ("read", "metrics", "admin")}
     lines = ";".join(f"{token} scopes={scope}" for scope, token in tokens.items())
-    with Server("tokens_env: TOKENS", before=make_tree, cache=MEMORY, environment={"TOKENS": lines}) as server:
+    with Server({"tokens_env": "TOKENS"}, before=make_tree, cache=MEMORY, environment={"TOKENS": lines}) as server:
 
         def remote(scope: str) -> dict:
             return {"RAGFS_SERVER": server.url, "RAGFS_TOKEN": tokens[scope], "XDG_RUNTIME_DIR": ""}
@@ -313,17 +303,17 @@ def test_server_option_needs_a_token_with_the_scope():
         assert stats["hits"] == 1 and reply("stats", **remote("metrics"))["hit_ratio"] == stats["hit_rate"]
         assert reply("cache", "top", "/local/acme", **remote("admin"))["keys"][0]["path"] == "/local/acme/f"
         assert reply("cache", "verify", **remote("admin"))["objects"] == 1
-        assert ragfs("cache", "purge", "--account", "acme", **remote("metrics")).returncode == PERMISSION
+        assert try_ragfs("cache", "purge", "--account", "acme", env=remote("metrics")).returncode == PERMISSION
         assert reply("cache", "purge", "--account", "acme", **remote("admin")) == {"erased": 1}
         for command in ("off", "on", "flush", "warm", "invalidate /local"):
             reply("cache", *command.split(), **remote("admin"))
         for command in ("stats", "doctor"):
-            assert ragfs(command, **remote("read")).returncode == PERMISSION
-        assert wait_until(lambda: ragfs("doctor", **remote("metrics")).returncode == 0)
+            assert try_ragfs(command, env=remote("read")).returncode == PERMISSION
+        assert wait_until(lambda: try_ragfs("doctor", env=remote("metrics")).returncode == 0)
         shutil.rmtree(server.data)
-        assert wait_until(lambda: "FAIL  mount /local" in ragfs("doctor", **remote("metrics")).stdout)
+        assert wait_until(lambda: "FAIL  mount /local" in try_ragfs("doctor", env=remote("metrics")).stdout)
         server.stop()
-        assert ragfs("doctor", **remote("metrics")).returncode == IO
+        assert try_ragfs("doctor", env=remote("metrics")).returncode == IO
 
 
 def test_socket_is_private_and_survives_accidents(tmp_path, monkeypatch):
@@ -346,13 +336,13 @@ def test_socket_is_private_and_survives_accidents(tmp_path, monkeypatch):
         # At logout the directory disappears, and the server moves to /tmp, where a command without the variable looks.
         monkeypatch.chdir(tmp_path)
         runtime.rename(tmp_path / "removed")
-        assert wait_until(lambda: ragfs(*command, XDG_RUNTIME_DIR="").returncode == 0)
+        assert wait_until(lambda: try_ragfs(*command, env={"XDG_RUNTIME_DIR": ""}).returncode == 0)
 
     # A directory in which another user could have placed files is used by neither side.
     registry().mkdir(parents=True)
     with Server() as server:
         registry().chmod(0o777)
-        assert ragfs("-c", server.config, "cache", "stats").returncode == NO_PROCESS
+        assert try_ragfs("-c", server.config, "cache", "stats").returncode == NO_PROCESS
         with Server() as second:
             assert len(list(registry().iterdir())) == 2 and reply("-c", second.config, "cache", "stats")["on"]
 

@@ -5,7 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from harness.roots import USAGE, database_url, make_tree, ragfs, ragfs_json, serving
+from harness.command import USAGE, ragfs, ragfs_json
+from harness.config import agfs_config, write_config
+from harness.roots import database_url, make_tree
+from harness.server import Server
 from harness.support import reserved_port, run, wait_until
 
 MIB = 1 << 20
@@ -48,7 +51,7 @@ def test_options_become_settings(tmp_path, monkeypatch):
 
 
 def test_conflicts_and_mistakes_are_errors_without_the_password(tmp_path):
-    (tmp_path / "ragfs.yaml").write_text("storage: {agfs: {mounts: [{path: /, type: memfs}]}}")
+    write_config(tmp_path / "ragfs.yaml", agfs_config(mounts=[{"path": "/", "type": "memfs"}]))
     for line, message in {
         "--cache redis://:hunter2@h ls": "--root",
         "--cache-size 1GiB -c ragfs.yaml ls": "--root",
@@ -83,7 +86,7 @@ def test_conflicts_and_mistakes_are_errors_without_the_password(tmp_path):
         result = ragfs(*line.split(), cwd=tmp_path, code=USAGE)
         assert message in result.stderr and "hunter2" not in result.stdout + result.stderr, (line, result.stderr)
     script = "ls --cache=redis://:hunter2@h\nls --cache-size 1GiB\nls --root=mysql://u:hunter2@h/db"
-    errors = ragfs("shell", cwd=tmp_path, input=script, code=USAGE).stderr
+    errors = ragfs("shell", cwd=tmp_path, stdin=script, code=USAGE).stderr
     assert errors.count("before `shell`") == 3 and "hunter2" not in errors
     with reserved_port() as port:
         for root in (f"postgres://u:hunter2@127.0.0.1:{port}/db", f"mysql://u@127.0.0.1:{port}/db?password=hunter2"):
@@ -112,8 +115,8 @@ def test_mistyped_sqlite_file(tmp_path):
 @pytest.mark.integration
 def test_database_on_another_port_is_another_tree(postgresql):
     root = database_url("postgres", postgresql)
-    with serving("--root", root) as (server, _), reserved_port() as port:
-        assert ragfs_json("--root", root, "stats")["process"]["pid"] == server.pid
+    with Server.of("--root", root) as server, reserved_port() as port:
+        assert ragfs_json("--root", root, "stats")["process"]["pid"] == server.process.pid
         ragfs("--root", database_url("postgres", {**postgresql, "port": port}), "cache", "off", code=6)
 
 
@@ -121,18 +124,20 @@ def test_server_caches_in_redis_and_hides_its_password(tmp_path, redis):
     redis.require_password("hunter2/@")
     tree = make_tree(tmp_path / "tree", {"f": b"content"})
     url = f"redis://:hunter2%2F@@127.0.0.1:{redis.port}/2"
-    with open(tmp_path / "log", "wb") as log, serving("--root", tree, "--cache", url, stderr=log) as (server, request):
+    with Server.of("--root", tree, "--cache", url) as server:
 
         def is_cached():
-            assert request("/api/v1/files?path=/f") == "content"
+            assert server.fetch("/api/v1/files?path=/f") == "content"
             return ":file:" in redis.cli("-n", "2", "keys", "*")
 
         assert wait_until(is_cached)
-        shown = [request(target) for target in ("/health", "/metrics", "/api/v1/mounts", "/api/v1/cache/stats")]
-        shown.append(Path(f"/proc/{server.pid}/cmdline").read_text())
+        shown = [server.fetch(target) for target in ("/health", "/metrics", "/api/v1/mounts", "/api/v1/cache/stats")]
+        shown.append(Path(f"/proc/{server.process.pid}/cmdline").read_text())
+        server.stop()
+        shown.append(server.stderr())
     wrong = ragfs("--root", tree, "--cache", url.replace("%2F", "x"), "doctor", code=None)
     assert wrong.returncode != 0
-    assert "hunter2" not in "".join([*shown, (tmp_path / "log").read_text(), wrong.stdout, wrong.stderr])
+    assert "hunter2" not in "".join([*shown, wrong.stdout, wrong.stderr])
 
 
 def test_redis_with_tls(tmp_path, monkeypatch):
@@ -197,7 +202,7 @@ def test_postgresql_password(tmp_path, postgresql, monkeypatch):
     results = [ragfs("--root", wrong, command, code=None) for command in ("ls", "doctor")]
     results += [ragfs("--root", root, *command) for command in (["write", "/f", "text"], ["doctor"], ["tour"])]
     assert "hunter2" not in "".join(result.stdout + result.stderr for result in results)
-    with serving("--root", root) as (_, request):
-        assert "hunter2" not in request("/api/v1/mounts") + request("/health")
+    with Server.of("--root", root) as server:
+        assert "hunter2" not in server.fetch("/api/v1/mounts") + server.fetch("/health")
     monkeypatch.setenv("PGPASSWORD", "hunter2:/@")
     assert ragfs("--root", ragfs_json("--root", root, "tour")["source"], "cat", "/f").stdout == "text"

@@ -1,16 +1,17 @@
 """Secrets that come from files can be replaced while the server and the Python module run."""
 
 import contextlib
-import json
 import re
 import subprocess
 from pathlib import Path
 
 import pytest
 
+from harness.command import try_ragfs
+from harness.config import agfs_config
 from harness.reloading import ReloadableServer, make_certificate, python_module, replace_file, text_of
 from harness.s3_servers import serving
-from harness.support import BUILD, installed_tool, reserved_port, run, wait_until
+from harness.support import installed_tool, reserved_port, run, wait_until
 
 FIND_VALUE = """for _, key in ipairs(redis.call('KEYS', ARGV[1])) do
   if string.find(redis.call('GET', key), ARGV[2], 1, true) then return 1 end
@@ -43,23 +44,21 @@ def test_redis_password_and_certificates(redis, tmp_path):
         )
         redis.cli("CLIENT", "KILL", "TYPE", "normal")
 
-    def cache(namespace: str) -> str:
-        return json.dumps(
-            {
-                "enabled": True,
-                "provider": "redis",
-                "operation_timeout_ms": 10000,
-                "redis": {
-                    "endpoints": [f"rediss://127.0.0.1:{port}"],
-                    "key_prefix": namespace,
-                    "connect_timeout_ms": 10000,
-                    "password_file": str(password),
-                    "tls_ca_file": f"{tmp_path}/redis.crt",
-                    "tls_cert_file": f"{tmp_path}/client.crt",
-                    "tls_key_file": f"{tmp_path}/client.key",
-                },
-            }
-        )
+    def cache(namespace: str) -> dict:
+        return {
+            "enabled": True,
+            "provider": "redis",
+            "operation_timeout_ms": 10000,
+            "redis": {
+                "endpoints": [f"rediss://127.0.0.1:{port}"],
+                "key_prefix": namespace,
+                "connect_timeout_ms": 10000,
+                "password_file": str(password),
+                "tls_ca_file": f"{tmp_path}/redis.crt",
+                "tls_cert_file": f"{tmp_path}/client.crt",
+                "tls_key_file": f"{tmp_path}/client.key",
+            },
+        }
 
     def stores_in_redis(client, namespace: str, name: str) -> bool:
         assert client.write(f"/local/{name}", name) and client.read(f"/local/{name}") == name
@@ -70,7 +69,7 @@ def test_redis_password_and_certificates(redis, tmp_path):
         rotate("first")
         server = stack.enter_context(ReloadableServer(cache=cache("server")))
         module = stack.enter_context(
-            python_module(f"storage: {{agfs: {{cache: {cache('module')}}}}}", XDG_STATE_HOME=f"{tmp_path}/state")
+            python_module(agfs_config(cache=cache("module")), XDG_STATE_HOME=f"{tmp_path}/state")
         )
         (tmp_path / "data").mkdir()
         module.mount("localfs", "/local", {"local_dir": f"{tmp_path}/data"})
@@ -113,8 +112,8 @@ def test_postgresql_password(postgresql, tmp_path):
     execute("CREATE ROLE app LOGIN SUPERUSER PASSWORD 'first'", "SELECT pg_reload_conf()")
     password = tmp_path / "password"
     password.write_text("first")
-    sql = json.dumps({**postgresql, "user": "app", "password_file": str(password)})
-    with ReloadableServer(mounts=f"      - {{path: /db, type: sqlfs, sql: {sql}}}\n") as server:
+    sql = {**postgresql, "user": "app", "password_file": str(password)}
+    with ReloadableServer(mounts=[{"path": "/db", "type": "sqlfs", "sql": sql}]) as server:
         assert server.write("/db/f", "one")
         execute(
             "ALTER ROLE app PASSWORD 'second'",
@@ -155,10 +154,8 @@ def test_s3_secret_key_and_credentials_file(tmp_path):
         port = stack.enter_context(reserved_port())
         bucket = {"bucket": "tree", "endpoint": f"http://127.0.0.1:{port}"}
         with store_with("first-secret"):
-            s3 = json.dumps(
-                {**bucket, "prefix": "a", "access_key_id": "user", "secret_access_key_file": f"{tmp_path}/secret"}
-            )
-            server = stack.enter_context(ReloadableServer(mounts=f"      - {{path: /s3, type: s3fs, s3: {s3}}}\n"))
+            s3 = {**bucket, "prefix": "a", "access_key_id": "user", "secret_access_key_file": f"{tmp_path}/secret"}
+            server = stack.enter_context(ReloadableServer(mounts=[{"path": "/s3", "type": "s3fs", "s3": s3}]))
             module = stack.enter_context(python_module(AWS_SHARED_CREDENTIALS_FILE=f"{tmp_path}/credentials"))
             module.mount("s3fs", "/s3", {**bucket, "prefix": "b"})
             assert server.write("/s3/f", "one") and module.write("/s3/f", "one")
@@ -171,19 +168,17 @@ def test_root_keys_can_be_added_but_never_removed(tmp_path):
     first, second, third = (digit * 64 + "\n" for digit in "123")
     keys, log = tmp_path / "keys", tmp_path / "log"
     keys.write_text(first)
-    encryption = f"encryption: {{root_key_file: {keys}}}"
+    encryption = {"encryption": {"root_key_file": keys}}
 
     def cat(key_text: str, path: str) -> subprocess.CompletedProcess:
         """Reads a file in a new process, which has only the given keys."""
         (tmp_path / "other-keys").write_text(key_text)
         (tmp_path / "other.yaml").write_text(server.config.read_text().replace(str(keys), "other-keys"))
-        return subprocess.run(
-            [BUILD / "ragfs", "-c", tmp_path / "other.yaml", "cat", path], capture_output=True, text=True, check=False
-        )
+        return try_ragfs("-c", tmp_path / "other.yaml", "cat", path)
 
     with (
-        ReloadableServer(cache=f"{{enabled: false}}\n    {encryption}") as server,
-        python_module(f"storage: {{agfs: {{{encryption}}}}}\nlog: {{file: {log}}}") as module,
+        ReloadableServer(cache={"enabled": False}, agfs=encryption) as server,
+        python_module(agfs_config(**encryption) | {"log": {"file": log}}) as module,
     ):
         module.mount("localfs", "/local", {"local_dir": str(server.data)})
         assert server.write("/local/one", "1")

@@ -10,8 +10,11 @@ from urllib.parse import quote
 import pytest
 
 from harness import engine_servers
-from harness.roots import make_tree, ragfs, serving
+from harness.command import ragfs
+from harness.config import agfs_config, write_config
+from harness.roots import make_tree
 from harness.s3_proxy import S3Proxy
+from harness.server import Server
 from harness.support import BUILD, run, wait_until
 
 pytestmark = pytest.mark.integration
@@ -35,21 +38,17 @@ def sent(minio, s3_root, tmp_path, monkeypatch):
 def configured(tmp_path, cache: dict, **mount) -> list:
     s3 = {"bucket": "tree", "prefix": "some/prefix", "endpoint": os.environ["AWS_ENDPOINT_URL"]}
     agfs = {"mounts": [{"path": "/", "type": "s3fs", "s3": s3, **mount}], "cache": cache}
-    (tmp_path / "ragfs.yaml").write_text("storage: " + json.dumps({"agfs": agfs}))
+    write_config(tmp_path / "ragfs.yaml", agfs_config(**agfs))
     return ["-c", tmp_path / "ragfs.yaml"]
 
 
-def read(request, names) -> None:
+def read(server, names) -> None:
     for name in names:
-        assert request(f"/api/v1/files?path=/{quote(name)}") == FILES[name].decode()
+        assert server.fetch(f"/api/v1/files?path=/{quote(name)}") == FILES[name].decode()
 
 
-def stats(request) -> dict:
-    return json.loads(request("/api/v1/cache/stats"))
-
-
-def is_healthy(request) -> bool:
-    return all(component["state"] == "ok" for component in json.loads(request("/api/v1/health"))["components"])
+def is_healthy(server) -> bool:
+    return all(component["state"] == "ok" for component in json.loads(server.fetch("/api/v1/health"))["components"])
 
 
 def file_requests(sent) -> list[str]:
@@ -70,26 +69,27 @@ def cache(request, tmp_path):
 def test_a_new_process_confirms_the_tree_with_one_listing(sent, cache, tmp_path):
     options = configured(tmp_path, {**cache, "operation_timeout_ms": 5000})
     with contextlib.ExitStack() as first:
-        _, request = first.enter_context(serving(*options))
-        assert wait_until(lambda: is_healthy(request))
-        read(request, FILES)
+        earlier = first.enter_context(Server.of(*options))
+        assert wait_until(lambda: is_healthy(earlier))
+        read(earlier, FILES)
         if "embedded" in cache:  # otherwise it stays, because Mooncake keeps the entries in its clients
             first.close()
-        with serving(*options) as (_, request):
-            assert wait_until(lambda: is_healthy(request))  # until an engine has responded, reads bypass it
+        with Server.of(*options) as server:
+            assert wait_until(lambda: is_healthy(server))  # until an engine has responded, reads bypass it
             names = iter(FILES)
             sent.clear()
-            read(request, [next(names)])
-            assert stats(request)["hits"] == 0 and stats(request)["misses"] == 1, "the read waited for S3"
-            while stats(request)["counters"]["file_hit"] == 0:  # each further read needs a HEAD until the scan is done
+            read(server, [next(names)])
+            assert server.cache_stats()["hits"] == 0 and server.cache_stats()["misses"] == 1, "the read waited for S3"
+            # Each further read needs a HEAD until the scan is done.
+            while server.cache_stats()["counters"]["file_hit"] == 0:
                 time.sleep(0.5)
-                read(request, [next(names)])
+                read(server, [next(names)])
             time.sleep(0.5)
             assert set(file_requests(sent)) == {"HEAD"}
             sent.clear()
-            read(request, FILES)
+            read(server, FILES)
             assert file_requests(sent) == []
-            counters = stats(request)["counters"]
+            counters = server.cache_stats()["counters"]
             assert counters["scan_requests"] == 1
             assert counters["fill"] == (0 if "embedded" in cache else counters["revalidated"])
 
@@ -100,16 +100,16 @@ def test_short_commands_and_a_budget_of_zero_do_not_scan(sent, cache, tmp_path):
     ragfs(*configured(tmp_path, cache), "cat", *paths)
     sent.clear()
     ragfs(*configured(tmp_path, cache), "cat", *paths)
-    with serving(*configured(tmp_path, {**cache, "scan_requests_per_minute": 0})) as (_, request):
-        read(request, FILES)
-        assert stats(request)["hits"] == 0 and stats(request)["counters"]["scan_requests"] == 0
+    with Server.of(*configured(tmp_path, {**cache, "scan_requests_per_minute": 0})) as server:
+        read(server, FILES)
+        assert server.cache_stats()["hits"] == 0 and server.cache_stats()["counters"]["scan_requests"] == 0
     assert "GET" not in file_requests(sent) and len(file_requests(sent)) == 2 * len(FILES)
 
 
 def test_stats_and_doctor_name_the_setting(sent, tmp_path):
     options = configured(tmp_path, {"scan_requests_per_minute": 1}, revalidate_ms=200)
-    with serving(*options) as (_, request):
-        read(request, FILES)
+    with Server.of(*options) as server:
+        read(server, FILES)
         for command in ("stats", "doctor"):
             assert wait_until(lambda: "raise cache.scan_requests_per_minute" in ragfs(*options, command).stdout)
         assert wait_until(lambda: "exclusive: true" in ragfs(*options, "doctor").stdout)
@@ -134,7 +134,7 @@ print(json.dumps([cold, misses_of_a_walk(), client.cache_stats()["counters"]["sc
 
 
 def test_the_python_module_has_only_hits_after_a_pause(sent, tmp_path):
-    (tmp_path / "module.yaml").write_text("python: {revalidate_ms: 8000}")
+    write_config(tmp_path / "module.yaml", {"python": {"revalidate_ms": 8000}})
     environment = {**os.environ, "RAGFS_CONFIG": str(tmp_path / "module.yaml"), "PYTHONPATH": str(BUILD / "python")}
     cold, paused, scan_requests = json.loads(run([sys.executable, "-c", MODULE_SCRIPT], env=environment))
     assert cold >= len(FILES) and paused == 0 and scan_requests > 0

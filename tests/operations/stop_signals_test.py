@@ -8,7 +8,9 @@ import threading
 
 import pytest
 
-from harness.roots import USAGE, make_tree, ragfs, ragfs_json, serving
+from harness.command import USAGE, ragfs, ragfs_json
+from harness.roots import make_tree
+from harness.server import Server
 from harness.support import BUILD, NEW_PID_NAMESPACE, only_child, wait_until
 
 CACHE = 6  # an exit code
@@ -102,7 +104,7 @@ def test_warm_keeps_its_progress(s3_root, sent, tmp_path):
 
 def test_warm_refuses_to_do_nothing(tmp_path):
     cache = ["--root", make_tree(tmp_path / "tree", {"f": b"x"}), "cache"]
-    with serving(*cache[:2]):
+    with Server.of(*cache[:2]):
         for command in ("warm", "verify", "top", "invalidate"):
             assert "must not be empty" in ragfs(*cache, command, "", code=USAGE).stderr
         ragfs(*cache, "off")

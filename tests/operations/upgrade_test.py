@@ -4,18 +4,18 @@ import contextlib
 import json
 import os
 import re
-import subprocess
 import time
-import urllib.error
-import urllib.request
 from pathlib import Path
 from urllib.parse import quote, urlencode
 
 import pytest
 
+from harness.command import ragfs
+from harness.config import agfs_config, s3_mount, write_config
 from harness.previous_release import build_previous_release
-from harness.roots import make_tree, ragfs
+from harness.roots import make_tree
 from harness.s3_proxy import S3Proxy
+from harness.server import JSON_CONTENT, Server
 from harness.support import BUILD, ROOT, run, wait_until
 from harness.workers import OURS, run_python
 
@@ -46,28 +46,22 @@ def old() -> Path:
     return build_previous_release()
 
 
-class Server:
-    """A running `ragfs serve`. Its mutations update `tree`: the content of each file, or None for a directory."""
+class TreeServer(Server):
+    """Its mutations update `tree`: the content of each file, or None for a directory."""
 
-    def __init__(self, process: subprocess.Popen, tree: dict):
-        self.process, self.tree = process, tree
-        self.url = json.loads(process.stdout.readline())["url"]
-        self.opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    tree: dict
 
     def call(self, method: str, route: str, body: bytes | None = None, **query) -> bytes:
-        url = f"{self.url}/api/v1/{route}?{urlencode(query, quote_via=quote)}"
-        request = urllib.request.Request(url, body, {"Content-Type": "application/json"}, method=method)
-        with self.opener.open(request, timeout=120) as reply:
-            return reply.read()
+        return self.succeed(method, f"/api/v1/{route}?{urlencode(query, quote_via=quote)}", body, JSON_CONTENT)
 
-    def metric(self, name: str) -> float:
+    def sample(self, name: str) -> float:
         return float(re.search(rf"^ragfs_{name}\b.* (\S+)$", self.call("GET", "metrics").decode(), re.MULTILINE)[1])
 
     def reads_from_cache(self) -> float:
-        return self.metric("cache_file_hit_total") + self.metric("cache_revalidated_total")
+        return self.sample("cache_file_hit_total") + self.sample("cache_revalidated_total")
 
     def mode(self) -> str:
-        return json.loads(self.call("GET", "cache/stats"))["coordination"]["/"]["mode"]
+        return self.cache_stats()["coordination"]["/"]["mode"]
 
     def read(self, path: str) -> bytes:
         return self.call("GET", "files", path=path)
@@ -110,8 +104,7 @@ class Server:
         files = {path: len(content) for path, content in self.tree.items() if content is not None}
         self.check_files(files)
         [moved] = [path for path in files if path.startswith("/moving")]
-        with pytest.raises(urllib.error.HTTPError, match="404"):
-            self.read(moved[:-1])
+        assert self.request("GET", f"/api/v1/files?path={moved[:-1]}")[0] == 404
         listed = self.sizes_below("/")
         listed.pop("/backend_meta.json", None)
         assert listed == dict.fromkeys(self.tree) | files
@@ -128,15 +121,10 @@ def serve():
 
     @contextlib.contextmanager
     def serving(program: Path, config: Path):
-        command = [program, "-c", config, "--json", "serve", "--address", "127.0.0.1:0"]
-        with subprocess.Popen(command, stdout=subprocess.PIPE) as process:
-            try:
-                yield Server(process, tree)
-                if process.returncode is None:
-                    process.terminate()
-                    assert process.wait(120) == 0
-            finally:
-                process.kill()
+        with TreeServer.of("-c", config, program=program) as server:
+            server.tree = tree
+            yield server
+            assert server.process.returncode is not None or server.stop() == 0
 
     return serving
 
@@ -147,14 +135,12 @@ def proxy(minio, s3_root):
         yield recording
 
 
-def s3_mount(proxy, prefix: str) -> dict:
-    endpoint = proxy.url
-    return {"type": "s3fs", "s3": {"bucket": "tree", "prefix": prefix, "endpoint": endpoint, "part_bytes": "5MiB"}}
+def bucket(proxy, prefix: str) -> dict:
+    return s3_mount(proxy, "/", prefix=prefix, part_bytes="5MiB")
 
 
-def write_config(file: Path, mount: dict, **sections) -> Path:
-    file.write_text("storage: " + json.dumps({"agfs": {"mounts": [{"path": "/", **mount}], **sections}}))
-    return file
+def write_mount(file: Path, mount: dict, **sections) -> Path:
+    return write_config(file, agfs_config(mounts=[{"path": "/", **mount}], **sections))
 
 
 @pytest.mark.parametrize("stop", ["stopped", "killed"])
@@ -164,7 +150,7 @@ def test_upgrade_and_rollback_keep_the_files_and_the_cache_disk(old, serve, stor
     if storage.startswith("s3"):
         proxy = request.getfixturevalue("proxy")
         sent = proxy.requests
-        mount = s3_mount(proxy, {"s3": "", "s3-slash-prefix": "/team/", "s3-encrypted": "some/prefix"}[storage])
+        mount = bucket(proxy, {"s3": "", "s3-slash-prefix": "/team/", "s3-encrypted": "some/prefix"}[storage])
     elif storage == "sqlite":
         mount = {"type": "sqlfs", "sql": {"db_path": "files.db", "max_file_bytes": "8MiB"}}
     else:
@@ -175,8 +161,8 @@ def test_upgrade_and_rollback_keep_the_files_and_the_cache_disk(old, serve, stor
         sections["encryption"] = {"root_key_file": "root.key"}
     embedded = {"dram_bytes": "1MiB", "disk": {"directories": [str(make_tree(tmp_path / "disk", {}))]}}
     cache = {"embedded": embedded, "operation_timeout_ms": 5000}
-    config = write_config(tmp_path / "ragfs.yaml", mount, cache=cache, **sections)
-    uncached = write_config(tmp_path / "uncached.yaml", mount, cache={"enabled": False}, **sections)
+    config = write_mount(tmp_path / "ragfs.yaml", mount, cache=cache, **sections)
+    uncached = write_mount(tmp_path / "uncached.yaml", mount, cache={"enabled": False}, **sections)
     reusable = len(UNCHANGED) if stop == "stopped" else len(UNCHANGED) // 2  # a kill loses the memory tier
 
     for start, program in enumerate([old, NEW, old, NEW]):
@@ -190,17 +176,17 @@ def test_upgrade_and_rollback_keep_the_files_and_the_cache_disk(old, serve, stor
             else:
                 sent.clear()
                 server.check_files(UNCHANGED)
-                assert server.metric("store_disk_hits_total") >= reusable
+                assert server.sample("store_disk_hits_total") >= reusable
                 assert server.reads_from_cache() >= reusable
                 downloads = {path for method, path, _ in list(sent) if method == "GET" and path.endswith(".bin")}
                 assert len(downloads) <= len(UNCHANGED) - reusable
                 server.check_tree()
                 server.change_tree()
             server.check_tree()
-            assert server.metric("store_disk_corrupt_records_total") == 0
-            assert server.metric("store_disk_quarantined_buckets_total") == 0
+            assert server.sample("store_disk_corrupt_records_total") == 0
+            assert server.sample("store_disk_quarantined_buckets_total") == 0
             if stop == "killed":
-                assert wait_until(lambda: server.metric("store_disk_queue_objects") == 0)
+                assert wait_until(lambda: server.sample("store_disk_queue_objects") == 0)
                 server.kill()
         with serve(program, uncached) as server:  # makes entries on the disk stale
             server.change_tree()
@@ -220,7 +206,7 @@ def test_python_module_keeps_the_bucket_and_the_cache_disk(old, proxy, tmp_path)
             str(start),
             json.dumps(mount),
             module=module,
-            config="storage: " + json.dumps({"agfs": {"cache": cache}}),
+            config=agfs_config(cache=cache),
         )
         downloads = [path for method, path, _ in list(proxy.requests) if method == "GET" and path.endswith(".bin")]
         assert start == 0 or downloads == []
@@ -231,21 +217,21 @@ def test_each_version_reads_the_writes_of_the_other_at_once(old, serve, mode, pr
     cache = {"operation_timeout_ms": 5000}
     if mode == "redis":
         cache |= {"provider": "redis", "redis": {"endpoints": [request.getfixturevalue("redis").url]}}
-    config = write_config(tmp_path / "ragfs.yaml", s3_mount(proxy, "team"), cache=cache)
+    config = write_mount(tmp_path / "ragfs.yaml", bucket(proxy, "team"), cache=cache)
     with serve(old, config) as first:
         first.create_tree()
         with serve(NEW, config) as second:
             for writer, reader in [(first, second), (second, first)] * 2:
                 reader.check_tree()
-                hits = reader.metric("cache_file_hit_total")
+                hits = reader.sample("cache_file_hit_total")
                 writer.change_tree()
                 reader.check_tree()
-                assert reader.metric("cache_file_hit_total") - hits >= len(UNCHANGED) // 2
+                assert reader.sample("cache_file_hit_total") - hits >= len(UNCHANGED) // 2
             assert first.mode() == second.mode() == mode
 
 
 def test_an_sqlite_queue_keeps_its_messages(old, serve, tmp_path):
-    config = write_config(tmp_path / "ragfs.yaml", {"type": "queuefs", "queue": {"db_path": "queue.db"}})
+    config = write_mount(tmp_path / "ragfs.yaml", {"type": "queuefs", "queue": {"db_path": "queue.db"}})
     with serve(old, config) as server:
         server.write("/jobs", None)
         for number in range(4):

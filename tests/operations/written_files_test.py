@@ -1,6 +1,5 @@
 """After a clean restart, the disk tier serves the files that an earlier process wrote. cold_reads_test.py covers S3."""
 
-import json
 import os
 import tempfile
 import time
@@ -8,17 +7,19 @@ from pathlib import Path
 
 import pytest
 
-from harness.roots import database_url, make_tree, ragfs, serving
+from harness.command import ragfs
+from harness.roots import database_url, make_tree
+from harness.server import Server
 
 FILES = {f"d/{i}.md": f"written {i}".encode() for i in range(5)}
 
 
 def reused_and_read(options: list, files: dict) -> tuple[int, int]:
     """Reads `files` in a new server. Returns the number of reused entries, and the bytes read from the backend."""
-    with serving(*options) as (_, request):
+    with Server.of(*options) as server:
         for name, content in files.items():
-            assert request(f"/api/v1/files?path=/{name}") == content.decode()
-        counters = json.loads(request("/api/v1/cache/stats"))["counters"]
+            assert server.fetch(f"/api/v1/files?path=/{name}") == content.decode()
+        counters = server.cache_stats()["counters"]
         return counters["revalidated"], counters["bytes_from_backend"]
 
 

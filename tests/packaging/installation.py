@@ -1,10 +1,10 @@
 """An installation of RAGFS in a temporary prefix."""
 
-import json
 import os
 import re
 import subprocess
 
+from harness.config import agfs_config, write_config
 from harness.support import ROOT
 
 MEMFS = {"path": "/", "type": "memfs"}
@@ -61,10 +61,7 @@ class Installation:
         ]
 
     def config(self, mount=MEMFS, cache=None, **sections):
-        file = self.folder / "ragfs.yaml"
-        sections["storage"] = {"agfs": {"mounts": [mount], "cache": cache or {}}}
-        file.write_text("".join(f"{name}: {json.dumps(value)}\n" for name, value in sections.items()))
-        return file
+        return write_config(self.folder / "ragfs.yaml", sections | agfs_config(mounts=[mount], cache=cache or {}))
 
     def install_example_plugin(self):
         """Installs the example plugin under the name of another. Returns the cache section that selects it."""

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.config import agfs_config, write_config
 from harness.demo_engines import MASTER_FLAGS, WORKER_FLAGS, MooncakeMaster, Worker, installed_package, start_etcd
 from harness.demo_nodes import Failure, Node, Site, wait_for
 from harness.engine_servers import private_network, yuanrong
@@ -298,7 +299,7 @@ def test_files_of_the_wheel_find_both_engines(site, tmp_path):
     def check(cache: dict) -> None:
         assert "stored and read back" in site.ragfs("-c", site.config("program", site.mount, cache), "doctor")
         config = tmp_path / "module.yaml"
-        config.write_text("storage: " + json.dumps({"agfs": {"cache": cache | {"failure_mode": "strict"}}}))
+        write_config(config, agfs_config(cache=cache | {"failure_mode": "strict"}))
         code = (
             "import ragfs_python; client = ragfs_python.RAGFSBindingClient(); client.mount('memfs', '/m', {});"
             "print(client.cache_stats()['provider'], end='')"

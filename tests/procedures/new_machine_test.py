@@ -9,10 +9,10 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from harness.backup_guide import run_block
+from harness.command import ragfs
 from harness.fake_models import FakeModels
 from harness.openviking_environment import Environment
 from harness.openviking_server import Api, Server, poll, s3_storage
-from harness.roots import ragfs
 from harness.s3_servers import KEY, SECRET
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]

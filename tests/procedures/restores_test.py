@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from harness.backup_guide import run_block
+from harness.config import agfs_config, write_config
 from harness.database_servers import psql
 from harness.hosts import Link
 from harness.mirrored import Directory, Prefix, Process, command, files_of, make_public
@@ -148,7 +149,7 @@ def test_trial_of_the_guide_leaves_a_backup_without_a_record(new, tmp_path):
         **primary.settings,
         "backups": [{"name": backup.name, "type": "localfs", **backup.settings}],
     }
-    (tmp_path / "trial.yaml").write_text("storage: " + json.dumps({"agfs": {"mounts": [mount]}}))
+    write_config(tmp_path / "trial.yaml", agfs_config(mounts=[mount]))
     assert "1 file (11 B), 0 differences" in run_block("Trying a restore", 0, tmp_path)
     command(trial, "write", "/local/acme/new", "test")
     assert backup.stored() == {"acme/file": b"by upstream"}
@@ -244,7 +245,7 @@ def test_persistent_mount_without_a_backup_fails_the_restore(new, tmp_path, plug
         },
     ]
     config = tmp_path / "ragfs.yaml"
-    config.write_text("storage: " + json.dumps({"agfs": {"mounts": mounts}}))
+    write_config(config, agfs_config(mounts=mounts))
     assert subprocess.run([BUILD / "ragfs", "-c", config, "backup", "restore", path], check=False).returncode == code
     assert restored.get("kept") == b"secret kept"
 

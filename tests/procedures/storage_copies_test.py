@@ -1,7 +1,6 @@
 """A process reads what its own storage holds: never the files of a copy, nor writes that the storage has lost."""
 
 import contextlib
-import json
 import os
 import re
 import shutil
@@ -11,9 +10,10 @@ import time
 
 import pytest
 
+from harness.command import succeeds, try_ragfs
 from harness.database_copies import Mariadb, Postgresql, running_copy
 from harness.database_servers import pgbouncer, psql, serve_mariadb, serve_postgresql
-from harness.deployed import config_file, ragfs, succeeds
+from harness.deployed import config_file
 from harness.module_process import ModuleProcess
 from harness.redis_server import RedisServer
 from harness.s3_deployed import objects_below
@@ -36,9 +36,9 @@ class Node(Server):
 
     def __init__(self, mount: dict, cache: dict | None = None, **options):
         super().__init__(
-            mounts=f"      - {json.dumps({'path': '/', **mount}, default=str)}\n",
+            mounts=[{"path": "/", **mount}],
             default_mounts=False,
-            cache=json.dumps(cache or {}, default=str),
+            cache=cache or {},
             **options,
         )
         assert self.url, self.start_error
@@ -141,7 +141,7 @@ def test_one_process_refuses_a_second_copy(production, tmp_path):
         with running_copy(production) as copy:
             module("write", "/local/f", b"new")
             mounts = [{"path": "/a", **sqlfs(production.database)}, {"path": "/b", **sqlfs(copy)}]
-            result = ragfs("-c", config_file(tmp_path, mounts=mounts), "cat", "/b/f", "/a/f")
+            result = try_ragfs("-c", config_file(tmp_path, mounts=mounts), "cat", "/b/f", "/a/f")
             assert result.returncode != 0 and "another copy of this database" in result.stderr, result
             for call in (("mount", "sqlfs", "/copy", copy), (mount_in_another_client, copy)):
                 with pytest.raises(RuntimeError, match="another copy of this database"):
@@ -165,7 +165,7 @@ def test_copy_can_be_the_backup_of_its_original(production, tmp_path):
 
     original = production.database
     succeeds("-c", config_of(original), "write", "/f", "old")
-    result = ragfs("-c", config_of(original, {**original, "host": "127.1"}), "backup", "verify", "--repair")
+    result = try_ragfs("-c", config_of(original, {**original, "host": "127.1"}), "backup", "verify", "--repair")
     assert result.returncode != 0 and "the backup is the storage of its primary" in result.stderr, result
     with running_copy(production) as copy:
         succeeds("-c", config_of(original, copy), "backup", "verify", "--repair")
@@ -272,7 +272,7 @@ def test_database_is_recreated_from_a_template_behind_a_pooler(production, tmp_p
             "/saved": sqlfs(production.database, database="saved"),
         }
         config = config_file(tmp_path, mounts=[{"path": path, **mount} for path, mount in databases.items()])
-        assert ragfs("-c", config, "cat", "/saved/f0", "/direct/f0", "/pooled/f0").stdout == "oldnewnew"
+        assert try_ragfs("-c", config, "cat", "/saved/f0", "/direct/f0", "/pooled/f0").stdout == "oldnewnew"
         production.load(b"DROP DATABASE postgres WITH (FORCE); CREATE DATABASE postgres TEMPLATE saved", "template1")
         time.sleep(EPOCH_LEASE_S)
         with Node(sqlfs(production.database)) as later:

@@ -11,6 +11,7 @@ import urllib.request
 import pytest
 
 from harness import upstream
+from harness.config import agfs_config, write_config
 from harness.file_changes import CHANGES, TOP, observe, s3_mount
 from harness.hosts import Host
 from harness.module_process import ModuleProcess
@@ -151,7 +152,7 @@ def test_others_neither_have_nor_start_the_period(old, start, tmp_path, monkeypa
         with start(**settings) as other:
             assert not other(is_in_period) and other(status)["exclusive"], settings
     run([BUILD / "ragfs", "--config", tmp_path / "ov.conf", "touch", f"{TOP}/b"])
-    (tmp_path / "ragfs.yaml").write_text("python: {exclusive: true}")
+    write_config(tmp_path / "ragfs.yaml", {"python": {"exclusive": True}})
     monkeypatch.setenv("RAGFS_CONFIG", str(tmp_path / "ragfs.yaml"))
     with start() as other:
         assert not other(is_in_period)
@@ -162,7 +163,7 @@ def test_others_neither_have_nor_start_the_period(old, start, tmp_path, monkeypa
 
 
 def test_ragfs_serve_takes_shared_from_the_modules_file(old, start, tmp_path, monkeypatch):
-    (tmp_path / "ragfs.yaml").write_text("storage: {agfs: {cache: {shared: true}}}")
+    write_config(tmp_path / "ragfs.yaml", agfs_config(cache={"shared": True}))
     monkeypatch.setenv("RAGFS_CONFIG", str(tmp_path / "ragfs.yaml"))
     command = [BUILD / "ragfs", "--config", tmp_path / "ov.conf", "serve", "--address", "127.0.0.1:0"]
     with start(), subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as server:

@@ -50,7 +50,9 @@ print(json.dumps([AsyncAGFSClient.run is not original, messages]))
 
 @pytest.mark.integration
 def test_adapter_patches_only_a_known_version():
-    def start(value: str, version: str = "0.5.2", config: str = "", caller: str = "__main__") -> tuple[bool, list]:
+    def start(
+        value: str, version: str = "0.5.2", config: dict | None = None, caller: str = "__main__"
+    ) -> tuple[bool, list]:
         env = {**worker_env(config=config), "RAGFS_INLINE_HITS": value}
         env["PYTHONPATH"] += f":{upstream.package()}"
         command = [installed_tool("venv/bin/python3"), "-c", ADAPTER, version, caller]

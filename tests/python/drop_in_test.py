@@ -6,6 +6,7 @@ The files are copied to where the wheel puts them. wheel_test.py does the same w
 import pytest
 
 from drop_in import CONFIG, Installation
+from harness.config import agfs_config, write_config
 from harness.support import BUILD
 
 pytestmark = pytest.mark.integration
@@ -71,5 +72,5 @@ def test_doctor_lists_unsupported_settings_and_checks_the_others(installation, r
     installation.configure({"cachefs": {"backend": "cache"}}, cache=cache)
     assert "cache provider dynamic: works" in installation.doctor()
     overlay = installation.folder / "ragfs.yaml"
-    overlay.write_text("storage: {agfs: {cache: {provider: embedded}}}")
+    write_config(overlay, agfs_config(cache={"provider": "embedded"}))
     assert "cache provider embedded: works" in installation.doctor(RAGFS_CONFIG=str(overlay))

@@ -26,7 +26,7 @@ CALLS = int(os.environ.get("RAGFS_FUZZ_CALLS", "200000" if FULL else "5000"))
 MIN_COMPARED = 0.85  # fraction of the calls
 
 
-def run_calls(work: Path, seed: int, locks: str, module: Path, config: str = "") -> list[dict]:
+def run_calls(work: Path, seed: int, locks: str, module: Path, config: dict | None = None) -> list[dict]:
     output = run(
         [sys.executable, SCRIPTS / "fuzz_worker.py", work, str(seed), str(CALLS), locks],
         env=worker_env(module, config),

@@ -58,4 +58,4 @@ def test_writes_after_close_are_visible():
 
 def test_serves_prometheus_metrics():
     with reserved_port() as port:
-        run_script("scrape.py", str(port), config=f"{EMBEDDED}python:\n  metrics_listen: 127.0.0.1:{port}\n")
+        run_script("scrape.py", str(port), config=EMBEDDED | {"python": {"metrics_listen": f"127.0.0.1:{port}"}})

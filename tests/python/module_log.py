@@ -8,6 +8,7 @@ import sys
 from pathlib import Path
 
 from harness import stand_in
+from harness.config import write_config
 
 stand_in.install()
 import ragfs_python  # noqa: E402
@@ -36,7 +37,7 @@ expect_error(TypeError, "cannot be cast as 'str'", level=5)
 expect_error(RuntimeError, "failed to open Rust tracing log file: ", level="INFO", output="/proc/none/x.log")
 
 # A log file in RAGFS_CONFIG takes precedence.
-(root / "own.yaml").write_text(f"log: {{file: {root}/own.log}}\n")
+write_config(root / "own.yaml", {"log": {"file": f"{root}/own.log"}})
 child = os.fork()
 if child == 0:
     os.environ["RAGFS_CONFIG"] = str(root / "own.yaml")

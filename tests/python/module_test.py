@@ -9,8 +9,9 @@ import json
 from pathlib import Path
 
 import oracle
+from harness.config import agfs_config
 from harness.support import BUILD, ROOT, reserved_port
-from harness.workers import EMBEDDED, SCRIPTS, run_python, run_script
+from harness.workers import EMBEDDED, SCRIPTS, embedded_cache, run_python, run_script
 
 MAX_ALLOWED = 60
 
@@ -19,17 +20,12 @@ def rows_of(name: str) -> list[dict]:
     return json.loads((SCRIPTS / name).read_text())
 
 
-def redis_config(redis) -> str:
-    return (
-        EMBEDDED.replace("embedded", "redis")
-        + f"""\
-      operation_timeout_ms: 5000
-      redis: {{endpoints: ["{redis.url}"]}}
-"""
-    )
+def redis_config(redis, **settings) -> dict:
+    cache = {"enabled": True, "provider": "redis", "operation_timeout_ms": 5000, "redis": {"endpoints": [redis.url]}}
+    return agfs_config(cache=cache | settings)
 
 
-def compare(work: Path, config: str = "") -> None:
+def compare(work: Path, config: dict | None = None) -> None:
     switch = "on" if config else "off"
     actual = json.loads(run_python(SCRIPTS / "oracle.py", work / "w", config=config, RAGFS_CACHE=switch))
     expected = rows_of("oracle_calls.json")
@@ -54,7 +50,7 @@ def test_oracle_with_embedded_cache(tmp_path):
 
 
 def test_oracle_with_redis_cache(redis, tmp_path):
-    compare(tmp_path, redis_config(redis) + "      near_cache_bytes: 0\n")  # every hit must come from Redis
+    compare(tmp_path, redis_config(redis, near_cache_bytes=0))  # every hit must come from Redis
     assert redis.calls("get") > 50, "the cache was not in Redis"
 
 
@@ -86,12 +82,12 @@ def test_hits_are_counted_once_and_never_stale():
 
 
 def test_case_a01_queue_and_server_info_are_never_cached():
-    for prefixes in ("", "      bypass_prefixes: [/queue, /local/tmp]\n"):
-        run_script("never_cached.py", "bypassed" if prefixes else "", config=EMBEDDED + prefixes)
+    for prefixes in ({}, {"bypass_prefixes": ["/queue", "/local/tmp"]}):
+        run_script("never_cached.py", "bypassed" if prefixes else "", config=embedded_cache(**prefixes))
 
 
 def test_first_client_configures_the_log_and_rotation_works():
-    run_script("module_log.py", config="log:\n  slow_operation_ms: 1\n")
+    run_script("module_log.py", config={"log": {"slow_operation_ms": 1}})
 
 
 def test_cache_configured_in_ov_conf(redis):
@@ -165,7 +161,7 @@ def test_provider_library_is_coherent_after_a_rollback_or_hang():
     run_script(
         "provider_library.py",
         BUILD / "libfake_provider.so",
-        config="storage: {agfs: {cache: {near_cache_bytes: 0, operation_timeout_ms: 200}}}",
+        config=agfs_config(cache={"near_cache_bytes": 0, "operation_timeout_ms": 200}),
     )
 
 
@@ -191,10 +187,10 @@ print(client.cache_stats()["provider"])
 def test_ragfs_config_is_merged_key_by_key(redis):
     redis.require_password("secret")
     for cache, password, expected in (
-        ("bypass_prefixes: [/local/b]", "secret", "0 0 1 0 redis"),
-        ("max_file_size_bytes: 11, redis: {db: 4, default_ttl_seconds: 500}", "secret", "0 1 1 1 redis"),
-        ("redis: {password_env: PASSWORD}", "wrong", "0 1 1 0 redis"),
-        ("provider: embedded", "secret", "0 1 1 0 embedded"),
+        ({"bypass_prefixes": ["/local/b"]}, "secret", "0 0 1 0 redis"),
+        ({"max_file_size_bytes": 11, "redis": {"db": 4, "default_ttl_seconds": 500}}, "secret", "0 1 1 1 redis"),
+        ({"redis": {"password_env": "PASSWORD"}}, "wrong", "0 1 1 0 redis"),
+        ({"provider": "embedded"}, "secret", "0 1 1 0 embedded"),
     ):
         output = run_python(
             "-c",
@@ -202,7 +198,7 @@ def test_ragfs_config_is_merged_key_by_key(redis):
             redis.url,
             password,
             PASSWORD="secret",
-            config=f"storage: {{agfs: {{cache: {{{cache}}}}}}}",
+            config=agfs_config(cache=cache),
         )
         assert " ".join(output.split()) == expected, cache
     key = redis.cli("-n", "4", "KEYS", "*:file:*").split()[0]
@@ -227,7 +223,7 @@ print("done")
 def test_ipv6_metrics_address_works_or_is_rejected():
     for host in ("::1", "::"):
         with reserved_port() as port:
-            config = f"python: {{metrics_listen: '[{host}]:{port}'}}"
+            config = {"python": {"metrics_listen": f"[{host}]:{port}"}}
             assert run_python("-c", IPV6_METRICS, str(port), config=config) == "done"
 
 
@@ -275,7 +271,7 @@ def test_processes_share_a_tree_with_a_redis_cache(redis):
 
 
 def test_shared_caches_see_each_others_writes():
-    run_script("several_processes.py", "revalidate", config=EMBEDDED + "      shared: true\n")
+    run_script("several_processes.py", "revalidate", config=embedded_cache(shared=True))
 
 
 # Prints the provider of each client, or "none".
@@ -297,5 +293,5 @@ for sections in ({}, {"cache": OPENVIKING_DEFAULT}, {"cache": {"enabled": False}
 def test_the_cache_is_on_unless_it_is_turned_off():
     assert run_python("-c", DEFAULT_CACHE).split() == ["embedded", "embedded", "none"]
     assert run_python("-c", DEFAULT_CACHE, RAGFS_CACHE="off", config=EMBEDDED).split() == ["none"] * 3
-    assert run_python("-c", DEFAULT_CACHE, config="storage: {agfs: {cache: {enabled: false}}}").split() == ["none"] * 3
+    assert run_python("-c", DEFAULT_CACHE, config=agfs_config(cache={"enabled": False})).split() == ["none"] * 3
     assert "on or off is expected" in run_python("-c", DEFAULT_CACHE, RAGFS_CACHE="redis")

@@ -9,6 +9,7 @@ import sys
 from pathlib import Path
 
 from harness import stand_in
+from harness.config import agfs_config
 from harness.redis_server import RedisServer
 from harness.s3_proxy import S3Proxy
 from harness.s3_servers import KEY, SECRET, minio_process
@@ -57,8 +58,8 @@ with (
     RedisServer() as redis,
     S3Proxy(f"http://127.0.0.1:{port}") as proxy,
 ):
-    cache = f'{{provider: redis, operation_timeout_ms: 5000, redis: {{endpoints: ["{redis.url}"]}}}}'
-    os.environ["RAGFS_CONFIG"] = config_file(f"storage: {{agfs: {{cache: {cache}}}}}")
+    cache = {"provider": "redis", "operation_timeout_ms": 5000, "redis": {"endpoints": [redis.url]}}
+    os.environ["RAGFS_CONFIG"] = config_file(agfs_config(cache=cache))
     client = ragfs_python.RAGFSBindingClient(
         config={
             "service_name": "t",

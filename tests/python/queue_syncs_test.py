@@ -26,7 +26,7 @@ for _ in range({OPERATIONS // 3}):
 """
 
 
-def count_syncs(module: Path, config: str = "") -> int:
+def count_syncs(module: Path, config: dict | None = None) -> int:
     folder = Path(tempfile.mkdtemp())
     run(
         [
@@ -51,4 +51,4 @@ def test_queue_follows_the_durability_setting(upstream_module):
     by_default, in_upstream = count_syncs(OURS), count_syncs(upstream_module)
     print(f"syncs for {OPERATIONS} operations: {by_default}; upstream: {in_upstream}")
     assert 0 < by_default <= in_upstream + 5
-    assert count_syncs(OURS, "python: {durability: sync}") >= OPERATIONS
+    assert count_syncs(OURS, {"python": {"durability": "sync"}}) >= OPERATIONS

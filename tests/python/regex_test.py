@@ -6,8 +6,9 @@ import subprocess
 
 import pytest
 
+from harness.command import try_ragfs
 from harness.server import Server
-from harness.support import BUILD, FULL, stress_seed
+from harness.support import FULL, stress_seed
 from harness.workers import OURS, run_python
 
 # Prints the numbers of the matching lines for each pattern, or the error.
@@ -101,9 +102,7 @@ def search(lines, patterns, module=OURS):
 
 
 def grep(root, *arguments):
-    return subprocess.run(
-        [BUILD / "ragfs", "--root", root, "grep", *arguments], capture_output=True, text=True, check=False
-    )
+    return try_ragfs("--root", root, "grep", *arguments)
 
 
 class Generator(random.Random):

@@ -15,6 +15,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from harness import stand_in
+from harness.config import agfs_config
 from harness.s3_servers import KEY, SECRET
 from harness.stalling_proxy import StallingProxy
 from harness.workers import config_file
@@ -115,9 +116,9 @@ async def disk(threads: ThreadPoolExecutor) -> None:
 
 async def server(threads: ThreadPoolExecutor) -> None:
     s3, redis = (StallingProxy(int(port)) for port in PORTS)
-    endpoints = f"redis: {{endpoints: ['redis://127.0.0.1:{redis.port}']}}"
-    cache = {"s3": "", "redis_log": f"coordination: {{{endpoints}}}", "redis_cache": f"provider: redis, {endpoints}"}
-    os.environ["RAGFS_CONFIG"] = config_file(f"storage: {{agfs: {{cache: {{{cache[STALLED]}}}}}}}")
+    endpoints = {"redis": {"endpoints": [f"redis://127.0.0.1:{redis.port}"]}}
+    cache = {"s3": {}, "redis_log": {"coordination": endpoints}, "redis_cache": {"provider": "redis", **endpoints}}
+    os.environ["RAGFS_CONFIG"] = config_file(agfs_config(cache=cache[STALLED]))
     client = ragfs_python.RAGFSBindingClient(config={"service_name": "t"})
     client.mount(
         "s3fs",

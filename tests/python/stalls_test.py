@@ -8,7 +8,7 @@ from harness.s3_servers import KEY, SECRET
 from harness.workers import EMBEDDED, NO_CACHE, run_script
 
 
-def run_scenario(name: str, argument, config: str = "") -> None:
+def run_scenario(name: str, argument, config: dict | None = None) -> None:
     run_script("stalls_worker.py", name, json.dumps(argument), config=config)
 
 

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import races
 from harness import stand_in
+from harness.config import agfs_config, write_config
 from harness.redis_server import RedisServer
 from harness.support import wait_until
 
@@ -20,9 +21,6 @@ stand_in.install()
 import ragfs_python  # noqa: E402
 
 TIMEOUT_S = 60
-CONFIG = """storage: {{agfs: {{cache: {{provider: redis, near_cache_bytes: 0, operation_timeout_ms: {timeout_ms},
-  state_dir: {state}, redis: {{endpoints: ["{url}"]}}}}}}}}
-"""
 
 
 class Fixture:
@@ -30,7 +28,14 @@ class Fixture:
 
     def __init__(self, root: Path, server: RedisServer, timeout_ms: int = 5_000):
         config = root.with_name("findings.yaml")
-        config.write_text(CONFIG.format(url=server.url, timeout_ms=timeout_ms, state=root.with_name("state")))
+        cache = {
+            "provider": "redis",
+            "near_cache_bytes": 0,
+            "operation_timeout_ms": timeout_ms,
+            "state_dir": root.with_name("state"),
+            "redis": {"endpoints": [server.url]},
+        }
+        write_config(config, agfs_config(cache=cache))
         os.environ["RAGFS_CONFIG"] = str(config)  # read when a client is created
         self.root, self.server = root, server
         self.client, self.second = self.new_client(), self.new_client()

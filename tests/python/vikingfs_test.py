@@ -24,7 +24,7 @@ def redis_settings(server: RedisServer) -> dict:
     }
 
 
-def check_vikingfs(settings: dict, ours: bool, config: str = "") -> None:
+def check_vikingfs(settings: dict, ours: bool, config: dict | None = None) -> None:
     package = upstream.package()
     module = OURS if ours else package
     env = worker_env(module, config)

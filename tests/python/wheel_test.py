@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.config import agfs_config, write_config
 from harness.engine_servers import mooncake, yuanrong
 from harness.fake_models import FakeModels
 from harness.openviking_environment import Environment
@@ -99,10 +100,10 @@ def test_module_and_program_of_the_wheel_use_both_engines(tmp_path):
                 "cache": cache
                 | {"failure_mode": "strict", "operation_timeout_ms": 60_000, name: cache[name] | settings}
             }
-            config.write_text(f"storage: {json.dumps({'agfs': agfs})}")
+            write_config(config, agfs_config(**agfs))
             assert run([programs / "python3", "-I", "-c", PRINT_PROVIDER], env={"RAGFS_CONFIG": config}) == f"{name}\n"
             agfs["mounts"] = [{"path": "/", "type": "memfs"}]
-            config.write_text(f"storage: {json.dumps({'agfs': agfs})}")
+            write_config(config, agfs_config(**agfs))
             assert "stored and read back" in run([programs / "ragfs", "--config", config, "doctor"])
 
 

@@ -9,6 +9,7 @@ import time
 from pathlib import Path
 
 from harness import stand_in
+from harness.config import write_config
 from harness.s3_proxy import S3Proxy
 
 stand_in.install()
@@ -94,7 +95,7 @@ def cache_parameters():
 
 
 def long_listing_ttl():
-    (ROOT / "ragfs.yaml").write_text("python: {revalidate_ms: 200}")
+    write_config(ROOT / "ragfs.yaml", {"python": {"revalidate_ms": 200}})
     os.environ["RAGFS_CONFIG"] = str(ROOT / "ragfs.yaml")
     client = mount("sqlfs", db_path=str(ROOT / "db"), cache_ttl_seconds=3600)
     client.write("/local/f", b"old")

@@ -9,6 +9,7 @@ import tempfile
 import time
 from pathlib import Path
 
+from harness.config import local_mount
 from harness.engine_servers import engine_package, running
 from harness.server import Server
 from harness.support import installed_tool, run, wait_until
@@ -76,8 +77,8 @@ def connected_server(protocol: str, data: Path, segment_bytes: int):
             **({"device_name": "rxe0"} if protocol == "rdma" else {}),
         },
     }
-    mounts = f"      - {{path: /, type: localfs, local_dir: {data}}}\n"
-    with Server(cache=json.dumps(cache), mounts=mounts, default_mounts=False) as server:
+    mounts = [local_mount(data, "/")]
+    with Server(cache=cache, mounts=mounts, default_mounts=False) as server:
         try:
             assert server.url and eventually(lambda: is_connected(server))
             print(f"{protocol}: connected with a segment of {segment_bytes} bytes")

@@ -6,26 +6,26 @@ import os
 import random
 import resource
 import select
-import subprocess
 
 import pytest
 
+from harness.command import try_ragfs
 from harness.server import HOST, Server, read_all, slow_search
-from harness.support import BUILD, wait_until
+from harness.support import wait_until
 from harness.workers import run_python
 
 ALICE, MALLORY = "alice-token-0123456789", "mallory-token-01234567"
 HOSTILE_PATTERN = "a" + "[ab]{1000}" * 8 + "[cd]"
 MIB = 1 << 20
-NO_TIMEOUTS = "\n".join(f"{name}_timeout_ms: 3600000" for name in ("idle", "stall", "request"))
+NO_TIMEOUTS = {f"{name}_timeout_ms": 3_600_000 for name in ("idle", "stall", "request")}
 
 
-def start(tokens, settings=""):
-    settings += "\ndrain_timeout_ms: 100"
+def start(tokens, **settings):
+    settings["drain_timeout_ms"] = 100
     if not tokens:
         return Server(settings)
     tokens = f"{ALICE} scopes=read,write,metrics\n{MALLORY} scopes=read,write"
-    return Server(f"tokens_env: TOKENS\n{settings}", environment={"TOKENS": tokens})
+    return Server({"tokens_env": "TOKENS", **settings}, environment={"TOKENS": tokens})
 
 
 def request_head(method, target, length=0, token=MALLORY):
@@ -79,7 +79,7 @@ def random_line(size):
 
 
 def test_requests_are_rejected_before_their_body_arrives(connect):
-    with Server("tokens_env: TOKENS", environment={"TOKENS": f"{MALLORY} root=/local/mallory"}) as server:
+    with Server({"tokens_env": "TOKENS"}, environment={"TOKENS": f"{MALLORY} root=/local/mallory"}) as server:
         for request, status in (
             (request_head("GET", "/health", 64 * MIB, "none"), 400),
             (request_head("PUT", "/api/v1/files?path=/local/mallory/f", 64 * MIB, "none"), 401),
@@ -96,7 +96,7 @@ def test_requests_are_rejected_before_their_body_arrives(connect):
 @pytest.mark.parametrize("tokens", [False, True])
 @pytest.mark.parametrize("uploads, size", [(4, 2 * MIB), (64, MIB // 8)])
 def test_unfinished_uploads_do_not_block_writes(connect, tokens, uploads, size):
-    with start(tokens, "max_request_body_bytes: 2MiB\nmax_buffered_bytes: 8MiB") as server:
+    with start(tokens, max_request_body_bytes="2MiB", max_buffered_bytes="8MiB") as server:
         for _ in range(uploads):
             connect(server, request_head("PUT", "/api/v1/files?path=/local/f", size) + b"x" * (size - 1))
         assert tokens or wait_until(lambda: metric(server, "buffered_bytes") == uploads * (size - 1))
@@ -107,7 +107,7 @@ def test_unfinished_uploads_do_not_block_writes(connect, tokens, uploads, size):
 
 
 def test_a_trickled_body_is_dropped(connect):
-    with Server("stall_timeout_ms: 1000") as server:
+    with Server({"stall_timeout_ms": 1000}) as server:
         sock = connect(server, request_head("PUT", "/api/v1/files?path=/local/f", MIB))
         for _ in range(200):
             if select.select([sock], [], [], 0.1)[0]:
@@ -120,7 +120,7 @@ def test_a_trickled_body_is_dropped(connect):
 
 
 def test_unread_responses_take_bounded_memory(connect):
-    with start(False, "max_request_body_bytes: 16MiB\nmax_buffered_bytes: 32MiB") as server:
+    with start(False, max_request_body_bytes="16MiB", max_buffered_bytes="32MiB") as server:
         (server.data / "f").write_bytes((b"x" * MIB + b"\n") * 10)
         for _ in range(6):
             assert connect(server, grep_request({"path": "/local/f", "pattern": "x"})).recv(1) == b"H"
@@ -140,7 +140,7 @@ ATTACKS = {
 @pytest.mark.parametrize("tokens", [False, True])
 @pytest.mark.parametrize("attack", ATTACKS)
 def test_waiting_connections_do_not_lock_out_a_client(connect, tokens, attack):
-    with start(tokens, f"max_connections: 16\n{NO_TIMEOUTS}") as server:
+    with start(tokens, max_connections=16, **NO_TIMEOUTS) as server:
         with open(server.data / "large", "wb") as large:
             large.truncate(256 * MIB)
         for _ in range(40):
@@ -155,7 +155,7 @@ def test_waiting_connections_do_not_lock_out_a_client(connect, tokens, attack):
 
 
 def test_anonymous_connections_do_not_displace_an_authenticated_one(connect):
-    with start(True, f"max_connections: 16\n{NO_TIMEOUTS}") as server:
+    with start(True, max_connections=16, **NO_TIMEOUTS) as server:
         request = request_head("GET", "/api/v1/version", token=ALICE)
         alice = connect(server, request)
         assert alice.recv(1000).startswith(b"HTTP/1.1 200")
@@ -166,26 +166,18 @@ def test_anonymous_connections_do_not_displace_an_authenticated_one(connect):
 
 
 def test_idle_connections_do_not_use_up_file_descriptors(connect):
-    with Server(NO_TIMEOUTS) as template:
-        template.stop()
-        limit = lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (256, 256))
-        with subprocess.Popen(
-            [BUILD / "ragfs", "-c", template.config, "--json", "serve"], stdout=subprocess.PIPE, preexec_fn=limit
-        ) as process:
-            try:
-                template.port = int(json.loads(process.stdout.readline())["url"].rsplit(":", 1)[1])
-                for _ in range(300):
-                    connect(template)
-                assert template.request("PUT", "/api/v1/files?path=/local/f", b"x")[0] == 200
-                assert_room_was_made_by_eviction(template)
-            finally:
-                process.kill()
+    limit = lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (256, 256))
+    with Server(NO_TIMEOUTS, preexec_fn=limit) as server:
+        for _ in range(300):
+            connect(server)
+        assert server.request("PUT", "/api/v1/files?path=/local/f", b"x")[0] == 200
+        assert_room_was_made_by_eviction(server)
 
 
 @pytest.mark.parametrize("tokens", [False, True])
 @pytest.mark.parametrize("stream", [False, True])
 def test_searches_leave_workers_for_others_and_end_on_sigterm(connect, tokens, stream):
-    with start(tokens, "worker_threads: 4\nqueue_limit: 16") as server:
+    with start(tokens, worker_threads=4, queue_limit=16) as server:
         with slow_search(server) as search:
             searches = [connect(server, grep_request({**search, "stream": stream})) for _ in range(30)]
             assert select.select(searches, [], [], 20)[0], "the server has started to serve or reject them"
@@ -205,7 +197,7 @@ def test_a_search_ends_when_its_client_disconnects():
 
 
 def test_scans_obey_the_deadline():
-    with Server("request_timeout_ms: 300") as server, slow_search(server) as search:
+    with Server({"request_timeout_ms": 300}) as server, slow_search(server) as search:
         with open(server.data / "sparse", "wb") as sparse:
             sparse.truncate(1 << 40)
         assert server.json("POST", "/api/v1/digest", {"path": "/local/sparse"})[0] == 504
@@ -219,7 +211,7 @@ def test_sigterm_ends_a_server_whose_worker_is_blocked(tmp_path):
     os.mkfifo(tmp_path / "log")
     with (
         open(os.open(tmp_path / "log", os.O_RDONLY | os.O_NONBLOCK)),
-        Server(f"access_log: {tmp_path}/log\ndrain_timeout_ms: 100") as server,
+        Server({"access_log": f"{tmp_path}/log", "drain_timeout_ms": 100}) as server,
     ):
         for _ in range(100):
             server.request("GET", "/api/v1/stat?path=/memfs" + "/name" * 600)
@@ -229,13 +221,7 @@ def test_sigterm_ends_a_server_whose_worker_is_blocked(tmp_path):
 
 def cli(root, *arguments):
     """Runs the program with a limit of 10 CPU seconds, which does not depend on the load of the machine."""
-    return subprocess.run(
-        [BUILD / "ragfs", "--root", root, *arguments],
-        capture_output=True,
-        text=True,
-        check=False,
-        preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_CPU, (10, 10)),
-    )
+    return try_ragfs("--root", root, *arguments, preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_CPU, (10, 10)))
 
 
 @pytest.mark.parametrize(

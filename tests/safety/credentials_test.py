@@ -13,11 +13,11 @@ OTHER = "other-token-0123456789"
 
 def with_file(content):
     data = content if isinstance(content, bytes) else content.encode()
-    return Server("tokens_file: tokens", before=lambda home: (home / "tokens").write_bytes(data))
+    return Server({"tokens_file": "tokens"}, before=lambda home: (home / "tokens").write_bytes(data))
 
 
 def with_variable(content):
-    return Server("tokens_env: TOKENS", environment={"TOKENS": content})
+    return Server({"tokens_env": "TOKENS"}, environment={"TOKENS": content})
 
 
 def status(server, token):
@@ -106,10 +106,11 @@ def test_authorization_header_is_parsed_strictly():
 
 def test_password_file_must_hold_one_line(redis):
     redis.require_password("s3cret #;")
-    cache = (
-        f'{{provider: redis, operation_timeout_ms: 20000, redis: {{endpoints: ["{redis.url}"], '
-        "connect_timeout_ms: 20000, password_file: password}}"
-    )
+    cache = {
+        "provider": "redis",
+        "operation_timeout_ms": 20000,
+        "redis": {"endpoints": [redis.url], "connect_timeout_ms": 20000, "password_file": "password"},
+    }
     for content, reason in (
         (b"s3cret #;\n", ""),
         (b"\xef\xbb\xbfs3cret #;\r\n", ""),

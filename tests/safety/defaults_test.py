@@ -2,20 +2,21 @@
 
 import json
 import shutil
-import subprocess
 
 import pytest
 
+from harness.command import try_ragfs
+from harness.config import agfs_config, local_mount, write_config
 from harness.server import Server
-from harness.support import BUILD, wait_until
+from harness.support import wait_until
 
-QUEUE = "      - {path: /queue, type: queuefs}\n"
+QUEUE = [{"path": "/queue", "type": "queuefs"}]
 TOKENS = "operator-token-0123456789 scopes=read,write,admin\ntenant-token-0123456789 root=/local/acme"
 OPERATOR = {"Authorization": "Bearer operator-token-0123456789"}
 TENANT = {"Authorization": "Bearer tenant-token-0123456789"}
 
 
-@pytest.mark.parametrize("settings, arguments", [("read_only: true", []), ("", ["--read-only"])], ids=["key", "flag"])
+@pytest.mark.parametrize("settings, arguments", [({"read_only": True}, []), ({}, ["--read-only"])], ids=["key", "flag"])
 def test_read_only_server_without_tokens_rejects_writes(settings, arguments):
     with Server(settings, arguments, before=lambda home: (home / "data/a").write_text("a")) as server:
         for method, target, body in (
@@ -87,10 +88,7 @@ def test_rm_of_a_root_needs_force(tmp_path):
     data = tmp_path / "data"
     data.mkdir()
     config = tmp_path / "ragfs.yaml"
-    config.write_text("storage: {agfs: {mounts: [{path: /a/local, type: localfs, local_dir: data}]}}\n")
-
-    def ragfs(*arguments, stdin=""):
-        return subprocess.run([BUILD / "ragfs", *arguments], input=stdin, capture_output=True, text=True, check=False)
+    write_config(config, agfs_config(mounts=[local_mount("data", "/a/local")]))
 
     for tree, roots in (
         (["--root", data], ["/", "//", "/.", ".", "./", ""]),
@@ -98,16 +96,16 @@ def test_rm_of_a_root_needs_force(tmp_path):
     ):
         (data / "file").write_text("kept")
         for root in roots:
-            for result in (ragfs(*tree, "rm", "-r", root), ragfs(*tree, "shell", stdin=f"rm -r '{root}'\n")):
+            for result in (try_ragfs(*tree, "rm", "-r", root), try_ragfs(*tree, "shell", stdin=f"rm -r '{root}'\n")):
                 assert result.returncode == 2 and "--force" in result.stderr, (root, result.stderr)
-        assert ragfs(*tree, "rm", "-r", "/a", "/file/..").returncode > 0
+        assert try_ragfs(*tree, "rm", "-r", "/a", "/file/..").returncode > 0
         assert (data / "file").read_text() == "kept"
-        assert ragfs(*tree, "rm", "-r", "--force", roots[-1]).returncode == 0
+        assert try_ragfs(*tree, "rm", "-r", "--force", roots[-1]).returncode == 0
         assert list(data.iterdir()) == []
 
 
 def test_delete_of_a_root_needs_force():
-    with Server("tokens_env: TOKENS", environment={"TOKENS": TOKENS}) as server:
+    with Server({"tokens_env": "TOKENS"}, environment={"TOKENS": TOKENS}) as server:
         for headers, roots in ((TENANT, ["/local/acme", "local/acme/."]), (OPERATOR, ["/", "/local", "//local/"])):
             (server.data / "acme").mkdir()
             (server.data / "acme/file").write_text("kept")
@@ -161,12 +159,12 @@ def test_replies_hide_host_paths(tokens):
         (home / "data/acme").mkdir()
         (home / "data/acme/a").write_text("a")
 
-    disk = "directories: [cache], capacity_bytes: 8MiB, min_free_bytes: 0"
+    disk = {"directories": ["cache"], "capacity_bytes": "8MiB", "min_free_bytes": 0}
     with Server(
-        "tokens_env: TOKENS" * tokens,
+        {"tokens_env": "TOKENS"} if tokens else {},
         environment={"TOKENS": TOKENS},
         before=prepare,
-        cache=f"{{provider: embedded, embedded: {{disk: {{{disk}}}}}}}",
+        cache={"provider": "embedded", "embedded": {"disk": disk}},
     ) as server:
         callers = [{}, TENANT] if tokens else [{}]
         assert [server.home.name in replies(server, headers) for headers in callers] == [False] * len(callers)
@@ -183,9 +181,10 @@ def test_replies_hide_host_paths(tokens):
 
 @pytest.mark.parametrize("tokens", [False, True], ids=["tokenless", "tokens"])
 def test_replies_hide_server_addresses(tokens, redis):
-    cache = f'{{provider: redis, redis: {{endpoints: ["{redis.url}"]}}}}'
+    cache = {"provider": "redis", "redis": {"endpoints": [redis.url]}}
     address = redis.url.removeprefix("redis://")
-    settings = "request_timeout_ms: 1000\n" + "tokens_env: TOKENS" * tokens  # a flush retries until the timeout
+    settings = {"request_timeout_ms": 1000}  # a flush retries until the timeout
+    settings |= {"tokens_env": "TOKENS"} if tokens else {}
     with Server(settings, environment={"TOKENS": TOKENS}, cache=cache) as server:
         (server.data / "acme").mkdir()
         redis.kill()

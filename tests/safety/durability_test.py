@@ -4,14 +4,15 @@ import json
 import os
 import shutil
 import signal
-import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from harness.command import succeeds, try_ragfs
+from harness.config import agfs_config, local_mount, write_config
 from harness.loop_disk import LoopDisk
 from harness.server import Server
-from harness.support import BUILD, run
+from harness.support import BUILD
 from harness.workers import run_python
 
 OLD, NEW = b"old contents\n" * 40, b"NEW\n" * 50
@@ -51,10 +52,8 @@ def snapshot(root):
 
 
 def serve(mount, *arguments, encrypted=False):
-    keys = "    encryption: {root_key_env: ROOT_KEY}\n" if encrypted else ""
-    server = Server(
-        mounts=f"      - {{path: /d, {mount}}}\n{keys}", arguments=arguments, environment={"ROOT_KEY": "ab" * 32}
-    )
+    keys = {"encryption": {"root_key_env": "ROOT_KEY"}} if encrypted else {}
+    server = Server(mounts=[mount], agfs=keys, arguments=arguments, environment={"ROOT_KEY": "ab" * 32})
     assert server.url, server.start_error
     return server
 
@@ -107,14 +106,14 @@ def lost_mutations(disk, *arguments):
     lost = []
     for name, mutate in HTTP_MUTATIONS.items():
         root = fresh_tree(disk)
-        with serve(f"type: localfs, local_dir: {root}", *arguments) as server:
+        with serve(local_mount(root, "/d"), *arguments) as server:
             mutate(server)
             acknowledged = snapshot(root)
             crash(disk, server)
         lost += [name] * (snapshot(root) != acknowledged)
     for command in CLI_MUTATIONS:
         root = fresh_tree(disk)
-        run([RAGFS, "--root", root, *arguments, *command])
+        succeeds("--root", root, *arguments, *command)
         acknowledged = snapshot(root)
         crash(disk)
         lost += [" ".join(command)] * (snapshot(root) != acknowledged)
@@ -137,7 +136,7 @@ def test_encrypted_mutations_survive(disk):
     for name in ("overwrite", "create", "append", "truncate"):
         root = disk.path / name
         root.mkdir()
-        with serve(f"type: localfs, local_dir: {root}", encrypted=True) as server:
+        with serve(local_mount(root, "/d"), encrypted=True) as server:
             call(server, "POST", "/directories?path=/d/a")
             call(server, "PUT", "/files?path=/d/a/f", OLD)
             HTTP_MUTATIONS[name](server)
@@ -149,7 +148,7 @@ def test_encrypted_mutations_survive(disk):
 @pytest.mark.integration
 def test_concurrent_writes_survive(disk):
     root = fresh_tree(disk)
-    with serve(f"type: localfs, local_dir: {root}") as server, ThreadPoolExecutor(8) as pool:
+    with serve(local_mount(root, "/d")) as server, ThreadPoolExecutor(8) as pool:
         list(pool.map(lambda n: call(server, "PUT", f"/files?path=/d/a/{n}", NEW), range(64)))
         crash(disk, server)
     assert [(root / f"a/{n}").read_bytes() for n in range(64)] == [NEW] * 64
@@ -159,7 +158,7 @@ def test_concurrent_writes_survive(disk):
 def test_a_recursive_copy_shares_syncs_and_survives(disk):
     root = fresh_tree(disk, [f"from/{n // 3}/{n}" for n in range(300)])
     flushes = disk.flushes()
-    run([RAGFS, "--root", root, "cp", "-r", "/from", "/to"])
+    succeeds("--root", root, "cp", "-r", "/from", "/to")
     assert 0 < disk.flushes() - flushes < 100
     acknowledged = snapshot(root)
     crash(disk)
@@ -194,7 +193,7 @@ def test_python_leaves_old_or_new_contents_by_default(disk):
 def test_atomic_covers_a_rename_over_a_file(disk):
     root = fresh_tree(disk)
     (root / "staged").write_bytes(NEW)
-    run([RAGFS, "--root", root, "--durability", "atomic", "mv", "/staged", "/a/f"])
+    succeeds("--root", root, "--durability", "atomic", "mv", "/staged", "/a/f")
     with open(disk.path / "unrelated", "wb") as unrelated:
         os.fsync(unrelated.fileno())
     crash(disk)
@@ -203,7 +202,7 @@ def test_atomic_covers_a_rename_over_a_file(disk):
 
 @pytest.mark.integration
 @pytest.mark.parametrize(
-    "options, config", [({"durability": "sync"}, ""), ({}, "python: {durability: sync}\n")], ids=["mount", "file"]
+    "options, config", [({"durability": "sync"}, None), ({}, {"python": {"durability": "sync"}})], ids=["mount", "file"]
 )
 def test_python_can_sync(disk, options, config):
     root = fresh_tree(disk)
@@ -221,12 +220,12 @@ client.write("/local/x/y/f", {NEW})
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize(
-    "mount", ["type: localfs, local_dir: DIR", "type: sqlfs, sql: {db_path: DIR/db}"], ids=["localfs", "sqlite"]
-)
-def test_a_handle_is_synced_in_every_mode(disk, mount):
+@pytest.mark.parametrize("backend", ["localfs", "sqlite"])
+def test_a_handle_is_synced_in_every_mode(disk, backend):
     for durability in ("atomic", "none"):
-        mount_config = mount.replace("DIR", str(fresh_tree(disk)))
+        root = fresh_tree(disk)
+        sqlite = {"path": "/d", "type": "sqlfs", "sql": {"db_path": f"{root}/db"}}
+        mount_config = sqlite if backend == "sqlite" else local_mount(root, "/d")
         with serve(mount_config, "--durability", durability) as server:
             call(server, "POST", "/directories?path=/d/new")
             handle = open_handle(server, "/d/new/f", 1 | 16)
@@ -239,13 +238,13 @@ def test_a_handle_is_synced_in_every_mode(disk, mount):
 
 @pytest.mark.integration
 @pytest.mark.parametrize(
-    "mount, written, read",
-    [("type: sqlfs, sql", "f", "f"), ("type: queuefs, queue", "enqueue", "peek")],
+    "kind, section, written, read",
+    [("sqlfs", "sql", "f", "f"), ("queuefs", "queue", "enqueue", "peek")],
     ids=["sqlfs", "queuefs"],
 )
-def test_sqlite_follows_the_setting(disk, mount, written, read):
+def test_sqlite_follows_the_setting(disk, kind, section, written, read):
     for arguments, survives in (((), True), (("--durability", "none"), False)):
-        mount_config = f"{mount}: {{db_path: {fresh_tree(disk)}/db}}"
+        mount_config = {"path": "/d", "type": kind, section: {"db_path": f"{fresh_tree(disk)}/db"}}
         with serve(mount_config, *arguments) as server:
             call(server, "POST", "/directories?path=/d/q")
             disk.sync()
@@ -258,13 +257,13 @@ def test_sqlite_follows_the_setting(disk, mount, written, read):
 def test_memory_mounts_reject_a_guarantee(tmp_path):
     config = tmp_path / "ragfs.yaml"
     for mount, flag in (
-        ("memfs, durability: sync", []),
-        ("sqlfs, durability: atomic", []),
-        ("queuefs, durability: sync", []),
-        ("kvfs", ["--durability", "sync"]),
+        ({"type": "memfs", "durability": "sync"}, []),
+        ({"type": "sqlfs", "durability": "atomic"}, []),
+        ({"type": "queuefs", "durability": "sync"}, []),
+        ({"type": "kvfs"}, ["--durability", "sync"]),
     ):
-        config.write_text(f"storage: {{agfs: {{mounts: [{{path: /, type: {mount}}}]}}}}")
-        result = subprocess.run([RAGFS, "-c", config, *flag, "ls"], capture_output=True, text=True, check=False)
+        write_config(config, agfs_config(mounts=[{"path": "/", **mount}]))
+        result = try_ragfs("-c", config, *flag, "ls")
         assert result.returncode != 0 and "in memory" in result.stderr, result
     with Server() as server:
         for durability, accepted in (("sync", False), ("fast", False), ("none", True)):

@@ -2,24 +2,24 @@
 
 import concurrent.futures
 import contextlib
-import json
 
 import pytest
 
+from harness.config import local_mount
 from harness.server import HOST, Server
 
 MIB = 1 << 20
 FILES = "/api/v1/files?path="
-ENCRYPTED = "    encryption: {root_key_env: KEY}\n"
+ENCRYPTED = {"encryption": {"root_key_env": "KEY"}}
 
 
-def serve(mounts: str = "", cache: str = "{}") -> Server:
+def serve(*mounts: dict, **options) -> Server:
     """The limits are 1/8 of the defaults. malloc returns large blocks at once, as it does for those of 32 MiB."""
     server = Server(
-        "max_buffered_bytes: 32MiB\nmax_request_body_bytes: 8MiB\ndrain_timeout_ms: 100",
+        {"max_buffered_bytes": "32MiB", "max_request_body_bytes": "8MiB", "drain_timeout_ms": 100},
         mounts=mounts,
-        cache=cache,
         environment={"KEY": "a" * 64, "MALLOC_MMAP_THRESHOLD_": str(MIB)},
+        **options,
     )
     assert server.url, server.start_error
     return server
@@ -40,7 +40,7 @@ def in_parallel(call) -> set:
 @pytest.mark.parametrize("kind", ["memfs", "kvfs"])
 def test_moves_cannot_build_a_tree_of_any_depth(kind):
     deep = "/d" * 2000
-    with serve(f"      - {{path: /m, type: {kind}}}\n", cache="{enabled: false}") as server:
+    with serve({"path": "/m", "type": kind}, cache={"enabled": False}) as server:
         for top in "ab":
             assert server.json("POST", "/api/v1/context", {"path": f"/m/{top}{deep}", "content": "x"})[0] == 200
         status, reply = server.json("POST", "/api/v1/rename?path=/m/a", {"newPath": f"/m/b{deep}/a"})
@@ -50,12 +50,12 @@ def test_moves_cannot_build_a_tree_of_any_depth(kind):
 
 
 @pytest.mark.parametrize(
-    "mounts",
-    ["      - {path: /m, type: memfs}\n" + ENCRYPTED, "      - {path: /m, type: sqlfs, sql: {max_file_bytes: 1GiB}}\n"],
+    "mount, agfs",
+    [({"type": "memfs"}, ENCRYPTED), ({"type": "sqlfs", "sql": {"max_file_bytes": "1GiB"}}, {})],
     ids=["encrypted", "sqlfs"],
 )
-def test_partial_writes_cannot_grow_a_file_beyond_the_budget(mounts):
-    with serve(mounts) as server:
+def test_partial_writes_cannot_grow_a_file_beyond_the_budget(mount, agfs):
+    with serve({"path": "/m", **mount}, agfs=agfs) as server:
         assert server.request("PUT", f"{FILES}/m/f", b"")[0] == 200
         replies = [server.json("PUT", f"{FILES}/m/f&offset={mib * MIB - 1}", b"x") for mib in (8, 16, 24)]
         assert replies[0][0] == 200 and replies[-1][0] != 200
@@ -66,7 +66,7 @@ def test_partial_writes_cannot_grow_a_file_beyond_the_budget(mounts):
 
 
 def test_parallel_requests_for_encrypted_files_share_the_budget(tmp_path):
-    with serve(f"      - {{path: /m, type: localfs, local_dir: {tmp_path}, durability: none}}\n{ENCRYPTED}") as server:
+    with serve(local_mount(tmp_path, "/m", durability="none"), agfs=ENCRYPTED) as server:
 
         def path(number):
             return f"/m/a/{number}"
@@ -90,9 +90,9 @@ def test_parallel_requests_for_encrypted_files_share_the_budget(tmp_path):
                 assert in_parallel(lambda number: call(number)[0]) == {200}
 
 
-@pytest.mark.parametrize("mounts", ["", ENCRYPTED], ids=["memfs", "encrypted"])
-def test_stalled_downloads_do_not_keep_a_file_each(mounts):
-    with serve(mounts) as server, contextlib.ExitStack() as sockets, growing_by_less_than(server, 100):
+@pytest.mark.parametrize("agfs", [{}, ENCRYPTED], ids=["memfs", "encrypted"])
+def test_stalled_downloads_do_not_keep_a_file_each(agfs):
+    with serve(agfs=agfs) as server, contextlib.ExitStack() as sockets, growing_by_less_than(server, 100):
         for _ in range(20):
             assert server.request("POST", "/api/v1/touch?path=/memfs/f")[0] == 200
             for size in (0, 8 * MIB):
@@ -106,7 +106,7 @@ def test_stalled_downloads_do_not_keep_a_file_each(mounts):
 def test_listing_a_queue_is_bounded(request, store):
     queue = {"memory": {}, "sqlite": {"db_path": "queue.db"}, "redis": {"in_redis": True}}[store]
     cache = {"redis": {"endpoints": [request.getfixturevalue("redis").url]}} if store == "redis" else {}
-    with serve(f"      - {{path: /q, type: queuefs, queue: {json.dumps(queue)}}}\n", json.dumps(cache)) as server:
+    with serve({"path": "/q", "type": "queuefs", "queue": queue}, cache=cache) as server:
         assert server.request("POST", "/api/v1/directories?path=/q/a")[0] == 201
         with growing_by_less_than(server, 48):
             assert server.request("PUT", f"{FILES}/q/a/enqueue", bytes(2 * MIB + 1))[0] == 413

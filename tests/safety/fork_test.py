@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.config import agfs_config
 from harness.s3_servers import KEY, SECRET
 from harness.support import installed_tool, reserved_port, run
 from harness.workers import EMBEDDED, NO_CACHE, run_python
@@ -22,7 +23,7 @@ CACHES = pytest.mark.parametrize(
 )
 
 
-def scenario(name: str, *arguments, config: str = "") -> None:
+def scenario(name: str, *arguments, config: dict | None = None) -> None:
     assert run_python(HERE / "fork_worker.py", name, json.dumps(arguments), config=config) == "done"
 
 
@@ -132,9 +133,8 @@ exec unshare -rn sh -c 'ip link set lo up
     return {"provider": "mooncake", "operation_timeout_ms": 30_000, "mooncake": mooncake}, str(pids)
 
 
-def cache_config(cache: dict, **more) -> str:
-    sections = {"storage": {"agfs": {"cache": {"enabled": True, **cache}}}, **more}
-    return "".join(f"{name}: {json.dumps(section)}\n" for name, section in sections.items())
+def cache_config(cache: dict, **sections) -> dict:
+    return agfs_config(cache={"enabled": True, **cache}) | sections
 
 
 @CACHES

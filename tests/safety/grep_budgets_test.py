@@ -8,6 +8,7 @@ import time
 
 import pytest
 
+from harness.command import try_ragfs
 from harness.server import Server
 from harness.support import BUILD, FULL
 
@@ -63,13 +64,7 @@ def test_short_lines_count_against_the_cpu_budget(tmp_path):
 
     def run(alternatives) -> tuple[str, float]:
         before = os.times().children_user
-        result = subprocess.run(
-            [BUILD / "ragfs", "--root", tmp_path, "grep", "|".join(alternatives), "/f"],
-            capture_output=True,
-            text=True,
-            timeout=120,
-            check=False,
-        )
+        result = try_ragfs("--root", tmp_path, "grep", "|".join(alternatives), "/f")
         return result.stderr, os.times().children_user - before
 
     errors, cpu_s = run(

@@ -9,13 +9,15 @@ from urllib.parse import urlencode
 
 import pytest
 
+from harness.config import local_mount
 from harness.server import HOST, Server
 from harness.support import rounds_until
 
-MOUNTS = (
-    "      - {path: /sql, type: sqlfs, sql: {db_path: tree.db}}\n"
-    "      - {path: /kv, type: kvfs}\n      - {path: /queue, type: queuefs}\n"
-)
+MOUNTS = [
+    {"path": "/sql", "type": "sqlfs", "sql": {"db_path": "tree.db"}},
+    {"path": "/kv", "type": "kvfs"},
+    {"path": "/queue", "type": "queuefs"},
+]
 ROOTS = ("/local", "/memfs", "/sql", "/kv")
 LARGE = (1 << 20) + 1  # tagged by version, not by content
 
@@ -125,7 +127,7 @@ def test_exactly_one_concurrent_conditional_write_wins(server, root):
 
 
 def test_conditional_writes_through_two_servers_lose_no_update(tmp_path):
-    mounts = f"      - {{path: /shared, type: localfs, local_dir: {tmp_path}}}\n"
+    mounts = [local_mount(tmp_path, "/shared")]
     (tmp_path / "n").write_bytes(b"0")
 
     def increment(server):
@@ -138,8 +140,8 @@ def test_conditional_writes_through_two_servers_lose_no_update(tmp_path):
         return wins
 
     with (
-        Server(mounts=mounts, cache="{enabled: false}") as first,
-        Server(mounts=mounts, cache="{enabled: false}") as second,
+        Server(mounts=mounts, cache={"enabled": False}) as first,
+        Server(mounts=mounts, cache={"enabled": False}) as second,
     ):
         with concurrent.futures.ThreadPoolExecutor(4) as pool:
             wins = sum(pool.map(increment, [first, second] * 2))

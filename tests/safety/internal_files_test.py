@@ -8,12 +8,13 @@ import time
 
 import pytest
 
+from harness.config import local_mount
 from harness.lock_peer import Peer, PeerError
 from harness.server import Server
 from harness.support import BUILD
 
-LOCK_FILES = "    pathlock: {provider: filesystem}\n"
-SQLITE = "      - {path: /sql, type: sqlfs, sql: {db_path: tree.db}}\n"
+LOCK_FILES = {"pathlock": {"provider": "filesystem"}}
+SQLITE = {"path": "/sql", "type": "sqlfs", "sql": {"db_path": "tree.db"}}
 RESERVED = [".path.ovlock", ".exact.ovlock.f.0", ".path.ovlock/f", "backend_meta.json", "backend_meta.json/f"]
 
 
@@ -28,7 +29,7 @@ def server():
             (home / "data" / name).write_text("old")
             os.utime(home / "data" / name, (1, 1))  # as a lock file, it would be stale
 
-    with Server("tokens_file: tokens", before=prepare, mounts=SQLITE + LOCK_FILES) as started:
+    with Server({"tokens_file": "tokens"}, before=prepare, mounts=[SQLITE], agfs=LOCK_FILES) as started:
         yield started
 
 
@@ -154,7 +155,7 @@ def test_of_two_servers_with_one_tag_one_succeeds(append):
     with (
         Server() as first,
         concurrent.futures.ThreadPoolExecutor() as pool,
-        Server(mounts=f"      - {{path: /same, type: localfs, local_dir: {first.data}}}\n") as second,
+        Server(mounts=[local_mount(first.data, "/same")]) as second,
     ):
         for number in range(30):
             tag = {"If-Match": first.request("PUT", "/api/v1/files?path=/local/f", b"%d" % number)[1]["ETag"]}

@@ -11,6 +11,7 @@ import time
 
 import pytest
 
+from harness.config import agfs_config
 from harness.lock_peer import TIMEOUT_S, Peer, PeerError, lease_ctx
 from harness.s3_deployed import send, without
 from harness.s3_proxy import endpoint
@@ -350,7 +351,7 @@ def test_a_store_without_conditions_grants_no_lock_without_its_log(store, minio)
     with endpoint(without(minio, ("if-none-match", "if-match"), True)) as url:
         store.mount[1]["endpoint"] = url
         store.start().write("/local/f", b"x")  # the first mount of a bucket needs a lock too
-        config = "storage: {agfs: {cache: {coordination: {redis: {endpoints: ['redis://127.0.0.1:1']}}}}}"
+        config = agfs_config(cache={"coordination": {"redis": {"endpoints": ["redis://127.0.0.1:1"]}}})
         peer = store.start(config=config)
         with pytest.raises(PeerError, match="working cache.coordination.redis"):
             peer.acquire("/local/f", "exact")

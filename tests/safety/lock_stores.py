@@ -47,7 +47,12 @@ class Store:
             self.sections["cache"] = {"runtime_enabled": True, "provider": "redis", "redis": redis}
 
     def start(
-        self, module: str = "ours", config: str = "", mounts: dict | None = None, has_own_pids: bool = False, **pathlock
+        self,
+        module: str = "ours",
+        config: dict | None = None,
+        mounts: dict | None = None,
+        has_own_pids: bool = False,
+        **pathlock,
     ) -> Peer:
         pathlock = {**self.pathlock, **pathlock}
         peer = Peer(

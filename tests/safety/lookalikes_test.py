@@ -2,16 +2,8 @@
 
 import pytest
 
-from harness.deployed import (
-    GUARD_FILE,
-    PERMISSION_DENIED,
-    errors,
-    python_calls,
-    ragfs,
-    read_files,
-    succeeds,
-    write_files,
-)
+from harness.command import PERMISSION, succeeds, try_ragfs
+from harness.deployed import GUARD_FILE, errors, python_calls, read_files, write_files
 from harness.s3_deployed import cli, objects_below, put_objects, use_keys
 
 UNSUPPORTED = 9
@@ -38,7 +30,7 @@ def check_copies(options, out):
     succeeds(*options, "export", "/local/d", out)
     assert read_files(out) == FOREIGN
     for command in (["cp", "-r", "/local/d"], ["import", out]):
-        result = ragfs(*options, *command, f"/local/{command[0]}")
+        result = try_ragfs(*options, *command, f"/local/{command[0]}")
         assert result.returncode == UNSUPPORTED and result.stderr.count("reserves this name") == 3, result
         assert succeeds(*options, "cat", f"/local/{command[0]}/ok") == "1"
 
@@ -58,9 +50,9 @@ def test_reserved_names_in_a_bucket(minio, tmp_path, monkeypatch):
         put_objects(minio, {f"p/{number}/{key}": "data", f"p/{number}/.ragfs-s3-move-0123456789abcdef": "started\n"})
         path = f"/local/{number}"
         for command in (["export", path, tmp_path / str(number)], ["cp", "-r", path, f"{path}copy"]):
-            result = ragfs(*options, *command)
-            assert result.returncode == PERMISSION_DENIED and key.split("/")[0] in result.stderr, result
+            result = try_ragfs(*options, *command)
+            assert result.returncode == PERMISSION and key.split("/")[0] in result.stderr, result
             assert "0123456789abcdef" not in result.stderr
-        assert ragfs(*options, "rm", path).returncode != 0
+        assert try_ragfs(*options, "rm", path).returncode != 0
         succeeds(*options, "mv", path, f"{path}moved")
         assert objects_below(minio, f"p/{number}moved/") == {key: "data"}

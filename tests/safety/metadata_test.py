@@ -12,6 +12,8 @@ from pathlib import Path
 
 import pytest
 
+from harness.command import succeeds
+from harness.config import agfs_config, local_mount, write_config
 from harness.server import Server
 from harness.support import BUILD, run
 
@@ -150,16 +152,14 @@ def test_writes_clear_set_id_bits(root, linked):
         os.link(root / "f", root / "link")
     for command in (*OVERWRITES.values(), ["write", "--append", "/f", "x"], ["write", "--offset", "1", "/f", "x"]):
         (root / "f").chmod(0o6755)
-        run([BUILD / "ragfs", "--root", root, *command])
+        succeeds("--root", root, *command)
         assert mode(root / "f") == 0o755, command
 
 
 def test_an_encrypted_rewrite_preserves_metadata(root):
     (root / "sealed").mkdir()
     config = root / "ragfs.yaml"
-    config.write_text(
-        "storage: {agfs: {mounts: [{path: /, type: localfs, local_dir: sealed}], encryption: {root_key_env: KEY}}}"
-    )
+    write_config(config, agfs_config(mounts=[local_mount("sealed", "/")], encryption={"root_key_env": "KEY"}))
     command, env = [BUILD / "ragfs", "-c", config], {"KEY": "ab" * 32}
     run([*command, "write", "/f", "one"], env=env)
     os.setxattr(root / "sealed/f", ACCESS_ACL, acl(0))
@@ -193,7 +193,7 @@ def test_readers_never_see_a_partial_rewrite():
 
 
 def test_modes_are_applied_or_rejected():
-    with Server(mounts="      - {path: /kv, type: kvfs}\n      - {path: /queue, type: queuefs}\n") as server:
+    with Server(mounts=[{"path": "/kv", "type": "kvfs"}, {"path": "/queue", "type": "queuefs"}]) as server:
 
         def chmod(path, bits):
             return server.json("POST", f"/api/v1/chmod?path={path}", {"mode": bits})[0]

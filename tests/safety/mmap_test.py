@@ -1,6 +1,5 @@
 """A write through mmap is visible once the file is closed, even if it has not changed the file's times."""
 
-import json
 import mmap
 import os
 
@@ -41,7 +40,7 @@ def test_a_closed_mapping_is_not_stale(author):
 def test_a_closed_mapping_is_not_stale_if_its_entry_cannot_be_deleted():
     with RedisServer() as redis:
         cache = {"provider": "redis", "operation_timeout_ms": 5000, "redis": {"endpoints": [redis.url]}}
-        with Server(cache=json.dumps(cache)) as server:
+        with Server(cache=cache) as server:
             server.succeed("PUT", FILE, "000")
             redis.succeed("ACL", "SETUSER", "default", "-del", "-unlink")
             check_write_that_keeps_the_version(server)

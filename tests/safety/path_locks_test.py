@@ -261,7 +261,7 @@ def test_close_ends_renewal_and_exit_releases(store):
 @pytest.mark.parametrize("store", ["sqlite"], indirect=True)
 def test_http_handle_outlives_a_call_that_is_longer_than_its_lease(store):
     database = store.mount[1]["db_path"]
-    mount = f"      - {{path: /sql, type: sqlfs, sql: {{db_path: {database}, busy_timeout_ms: 60000}}}}\n"
+    mount = [{"path": "/sql", "type": "sqlfs", "sql": {"db_path": database, "busy_timeout_ms": 60000}}]
     with Server(mounts=mount) as server:
         assert not server.start_error
         _, opened = server.json("POST", "/api/v1/handles/open?path=/sql/f&flags=18&lease=4")

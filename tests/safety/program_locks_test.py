@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.config import agfs_config, write_config
 from harness.lock_peer import TIMEOUT_S, Peer, PeerError
 from harness.server import Server
 from harness.support import BUILD, wait_until
@@ -44,7 +45,7 @@ class Setup:
     def program(self, folder: Path, **mount) -> list:
         """Writes a configuration file and returns the command prefix that uses it."""
         agfs = {"mounts": [{"path": "/local", **mount}], "cache": self.cache, "pathlock": self.pathlock}
-        (folder / "ragfs.yaml").write_text(f"storage:\n  agfs: {json.dumps(agfs)}\n")
+        write_config(folder / "ragfs.yaml", agfs_config(**agfs))
         return [BUILD / "ragfs", "-c", folder / "ragfs.yaml"]
 
 
@@ -80,8 +81,8 @@ def test_command_line_respects_a_lease(tmp_path, provider, request):
 @PROVIDERS
 def test_server_respects_a_lease(provider, request):
     setup = Setup(provider, request)
-    locks = f"    pathlock: {json.dumps(setup.pathlock)}\n"
-    with Server(cache=json.dumps(setup.cache), mounts=locks) as server:
+    locks = {"pathlock": setup.pathlock}
+    with Server(cache=setup.cache, agfs=locks) as server:
         assert not server.start_error
         with setup.peer("localfs", local_dir=str(server.data)) as peer:
             peer.write(f"{D}/f", b"old")
@@ -97,8 +98,8 @@ def test_server_respects_a_lease(provider, request):
 
 @pytest.mark.parametrize("files", [1, 12])
 def test_requests_that_wait_for_a_lock_leave_the_workers_to_others(request, files):
-    locks = "    pathlock: {provider: filesystem, lock_timeout_secs: 300}\n"
-    with Server("worker_threads: 2", mounts=locks) as server, contextlib.ExitStack() as stack:
+    locks = {"pathlock": {"provider": "filesystem", "lock_timeout_secs": 300}}
+    with Server({"worker_threads": 2}, agfs=locks) as server, contextlib.ExitStack() as stack:
         assert not server.start_error
         peer = stack.enter_context(Setup("filesystem", request).peer("localfs", local_dir=str(server.data)))
         lease = peer.acquire(D, "tree")
@@ -114,8 +115,8 @@ def test_requests_that_wait_for_a_lock_leave_the_workers_to_others(request, file
 def test_lease_respects_a_write_in_progress(tmp_path, request):
     """The write acquires its lock in Redis and then blocks on a database that the test has locked."""
     setup, database = Setup("cache", request), tmp_path / "tree.db"
-    mount = f"      - {{path: /sql, type: sqlfs, sql: {{db_path: {database}, busy_timeout_ms: 60000}}}}\n"
-    with Server(cache=json.dumps(setup.cache), mounts=f"{mount}    pathlock: {json.dumps(setup.pathlock)}\n") as server:
+    mount = {"path": "/sql", "type": "sqlfs", "sql": {"db_path": database, "busy_timeout_ms": 60000}}
+    with Server(cache=setup.cache, mounts=[mount], agfs={"pathlock": setup.pathlock}) as server:
         assert not server.start_error
         with (
             setup.peer("memfs") as peer,
@@ -135,8 +136,8 @@ def test_lease_respects_a_write_in_progress(tmp_path, request):
 def test_lease_respects_the_lock_file_of_a_rename(tmp_path, request):
     """The rename creates the lock file of its source. That of its target is in a database that the test has locked."""
     setup, database = Setup("filesystem", request), tmp_path / "tree.db"
-    mount = f"      - {{path: /sql, type: sqlfs, sql: {{db_path: {database}, busy_timeout_ms: 60000}}}}\n"
-    with Server(cache=json.dumps(setup.cache), mounts=f"{mount}    pathlock: {json.dumps(setup.pathlock)}\n") as server:
+    mount = {"path": "/sql", "type": "sqlfs", "sql": {"db_path": database, "busy_timeout_ms": 60000}}
+    with Server(cache=setup.cache, mounts=[mount], agfs={"pathlock": setup.pathlock}) as server:
         assert not server.start_error
         with (
             setup.peer("localfs", local_dir=str(server.data)) as peer,

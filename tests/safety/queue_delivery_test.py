@@ -19,9 +19,7 @@ class Consumer(Server):
         queue, cache = {"db_path": str(store)}, {}
         if isinstance(store, int):
             queue, cache = {"in_redis": True}, {"redis": {"endpoints": [f"redis://127.0.0.1:{store}"]}}
-        super().__init__(
-            mounts=f"      - {{path: /q, type: queuefs, queue: {json.dumps(queue)}}}\n", cache=json.dumps(cache)
-        )
+        super().__init__(mounts=[{"path": "/q", "type": "queuefs", "queue": queue}], cache=cache)
         assert self.url, self.start_error
         self.create()
 

@@ -7,7 +7,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from harness.deployed import config_file, ragfs, server, succeeds
+from harness.command import succeeds, try_ragfs
+from harness.config import local_mount
+from harness.deployed import config_file, server
 from harness.redis_server import RedisServer
 from harness.reloading import python_module
 
@@ -29,7 +31,7 @@ def cache_in(redis: RedisServer) -> dict:
 
 
 def serve(redis: RedisServer, *mounts: dict):
-    return server(cache=json.dumps(cache_in(redis)), mounts="".join(f"      - {json.dumps(one)}\n" for one in mounts))
+    return server(cache=cache_in(redis), mounts=mounts)
 
 
 def make_files(folder) -> list[str]:
@@ -138,7 +140,7 @@ def test_single_commands_leave_room_for_the_queues_of_others(sign, tmp_path):
         with serve(redis, QUEUE) as queues:
             queues.succeed("POST", "/api/v1/directories?path=/queue/q")
         redis.succeed(*{"statistics": ["FLUSHALL"], "keys": ["CONFIG", "RESETSTAT"]}[sign])
-        mount = {"path": "/local", "type": "localfs", "local_dir": tmp_path / "data"}
+        mount = local_mount(tmp_path / "data", "/local")
         config = config_file(tmp_path, cache=cache_in(redis), mounts=[mount])
         for number in range(16):
             (tmp_path / f"data/{number}").write_text("x" * 600_000)
@@ -150,7 +152,7 @@ def test_single_commands_leave_room_for_the_queues_of_others(sign, tmp_path):
 def test_a_cache_without_queues_or_locks_uses_all_memory():
     with (
         limited_redis("allkeys-lfu") as redis,
-        server(server="allow_local_mounts: true", cache=json.dumps(cache_in(redis))) as served,
+        server(server={"allow_local_mounts": True}, cache=cache_in(redis)) as served,
     ):
         for path in make_files(served.data):
             served.succeed("GET", f"/api/v1/files?path={path}")
@@ -171,6 +173,6 @@ def test_doctor_knows_where_openviking_keeps_its_queues(files, queues, tmp_path)
                 }
             )
         )
-        report = ragfs("-c", tmp_path / "ov.conf", "doctor").stdout
+        report = try_ragfs("-c", tmp_path / "ov.conf", "doctor").stdout
         assert files == "local" or "stored and read back" in report, report
         assert ("use noeviction" in report) == (queues == "cache"), report

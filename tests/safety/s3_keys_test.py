@@ -6,7 +6,9 @@ from urllib.parse import quote
 
 import pytest
 
-from harness.deployed import PERMISSION_DENIED, errors, ragfs, read_files, server, succeeds, write_files
+from harness.command import PERMISSION, succeeds, try_ragfs
+from harness.config import s3_mount
+from harness.deployed import errors, read_files, server, write_files
 from harness.s3_deployed import (
     MEMORY_LOCKS,
     allow,
@@ -36,10 +38,6 @@ def root_key(monkeypatch):
     use_keys(monkeypatch)
 
 
-def s3_mount(url: str, path: str = "/s3") -> str:
-    return f"      - {{path: {path}, type: s3fs, s3: {{bucket: tree, endpoint: '{url}', prefix: p}}}}\n"
-
-
 def test_keys_of_other_programs_are_listed_read_and_copied(minio, tmp_path):
     put_objects(minio, below("p/d", OBJECTS))
     options = cli(tmp_path, minio, "p")
@@ -49,8 +47,8 @@ def test_keys_of_other_programs_are_listed_read_and_copied(minio, tmp_path):
         succeeds(*options, "export", f"/local/{name}", tmp_path / name)
         assert read_files(tmp_path / name) == FILES
     assert succeeds(*options, "cat", *(f"/local/m@ved/{name}" for name in FILES)) == "".join(FILES.values())
-    for cache in ("{enabled: false}", "{provider: embedded}"):
-        with server(mounts=s3_mount(minio), cache=cache) as served:
+    for cache in ({"enabled": False}, {"provider": "embedded"}):
+        with server(mounts=[s3_mount(minio, prefix="p")], cache=cache) as served:
             for directory in ("@types", "", ""):
                 query = {"path": f"/s3/m@ved/{directory}", "pattern": "text", "recursive": True}
                 found = [match["content"] for match in served.json("POST", "/api/v1/grep", query)[1]["matches"]]
@@ -73,7 +71,7 @@ def test_keys_of_other_programs_are_changed_in_place(minio, tmp_path):
         "write ~/@types/a+b x",
         "rm ~/@types/a+b",
     ):
-        assert ragfs(*options, *command.replace("~", "/local").split()).returncode == 8, command
+        assert try_ragfs(*options, *command.replace("~", "/local").split()).returncode == 8, command
     assert objects_below(minio, "p/") == {**OBJECTS, "C++.md": "newer", "50%.md": "newer", "@types/node.md": "imported"}
     results, _ = module_calls(
         minio,
@@ -109,8 +107,8 @@ def test_keys_without_a_path_are_reported(moto, tmp_path):
             ["grep", "text", f"/local/{name}"],
             ["cp", "-r", f"/local/{name}", f"/local/{name}2"],
         ):
-            result = ragfs(*options, *command)
-            assert result.returncode == PERMISSION_DENIED and "ragfs-s3-unreadable-" in result.stderr, result
+            result = try_ragfs(*options, *command)
+            assert result.returncode == PERMISSION and "ragfs-s3-unreadable-" in result.stderr, result
         assert read_files(tmp_path / name)["ok"] == "text ok"
     succeeds(*options, "mv", "/local/twice/a+b", "/local/twice/first")
     assert succeeds(*options, "cat", "/local/twice/first", "/local/twice/a+b") == "text a!2Bbtext a+b"
@@ -132,13 +130,13 @@ def test_a_file_and_a_directory_never_get_one_name(minio, tmp_path):
         "mv ~/src ~/f/a",
         "cp -r ~/src ~/f/a",
     ):
-        assert ragfs(*options, *command.replace("~", "/local").split()).returncode == 8, command
-    assert "reserve" in ragfs(*options, "write", "/local/n__XLDIR__", "x").stderr
+        assert try_ragfs(*options, *command.replace("~", "/local").split()).returncode == 8, command
+    assert "reserve" in try_ragfs(*options, "write", "/local/n__XLDIR__", "x").stderr
     for config in (None, MEMORY_LOCKS):
         writes = [["write", path, "x"] for path in ("/local/d", "/local/f/x", "/local/f/a/b")]
         results, _ = module_calls(minio, "p", [*writes, ["ls", "/local"], *writes], config)
         assert len(errors(results)) == 2 * len(writes), results
-    assert ragfs(*options, "cp", "-r", "-T", "/local/many", "/local").returncode == 8
+    assert try_ragfs(*options, "cp", "-r", "-T", "/local/many", "/local").returncode == 8
     assert objects_below(minio, "p/") == {**files, **dict.fromkeys("bceg", "m"), "backend_meta.json": ""}
 
 
@@ -182,7 +180,7 @@ def test_tenants_stay_apart_at_a_store_that_is_not_recognized(seaweedfs, tmp_pat
     for respond in (lambda request: send(seaweedfs, request), as_minio):
         with (
             endpoint(respond) as url,
-            server(mounts=s3_mount(url, "/l"), server=f"tokens_file: {tmp_path}/tokens") as served,
+            server(mounts=[s3_mount(url, "/l", prefix="p")], server={"tokens_file": f"{tmp_path}/tokens"}) as served,
         ):
             for path in ("/l/a/..\\b\\secret", "/l/a/d\\..\\..\\b/secret", "/l/a/d\\f", "/l/a/\\own"):
                 for method, target, body in (

@@ -1,6 +1,5 @@
 """Other programs, administrators and proxies also act on a bucket. None of them makes s3fs lose or leak data."""
 
-import json
 import random
 import re
 import subprocess
@@ -24,8 +23,8 @@ def keys(monkeypatch):
 def serve(store: str, settings: dict | None = None, **mount):
     s3 = {"bucket": "tree", "endpoint": store, "prefix": "p", "part_bytes": "5MiB"}
     return server(
-        mounts=f"      - {json.dumps({'path': '/s3', 'type': 's3fs', 's3': s3, **mount})}\n",
-        cache=json.dumps(settings or {}),
+        mounts=[{"path": "/s3", "type": "s3fs", "s3": s3, **mount}],
+        cache=settings or {},
     )
 
 

@@ -10,7 +10,9 @@ from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
 
-from harness.deployed import ragfs, server, succeeds
+from harness.command import succeeds, try_ragfs
+from harness.config import s3_mount
+from harness.deployed import server
 from harness.hosts import Host
 from harness.nodes import Node, new_s3_tree
 from harness.s3_deployed import cli, objects_below, put_objects, send, use_keys
@@ -82,8 +84,7 @@ class Store:
             released.set()
 
     def serve(self, host: Host | None = None, **options) -> "Client":
-        s3 = {"bucket": "tree", "endpoint": self.url, "prefix": "p", "part_bytes": "5MiB", "attempts": 2}
-        options["mounts"] = f"      - {json.dumps({'path': '/s3', 'type': 's3fs', 's3': s3})}\n"
+        options["mounts"] = [s3_mount(self.url, prefix="p", part_bytes="5MiB", attempts=2)]
         return Client(self.stack.enter_context(host.call(server, **options) if host else server(**options)))
 
     def files(self) -> dict:
@@ -141,7 +142,7 @@ def test_each_request_is_applied_once_whatever_its_reply(store, redis, is_applie
         ("DELETE", "/f?", lambda at: client.rename(f"{at}/f", f"{at}/g"), {"f": None, "g": "old"}),
     ]
     # Without Redis, each retried request would delay its reply by 12 s.
-    client = store.serve(cache=json.dumps({"coordination": {"redis": {"endpoints": [redis.url]}}}))
+    client = store.serve(cache={"coordination": {"redis": {"endpoints": [redis.url]}}})
     cases = list(itertools.product(BAD_REPLIES, steps))
     if not FULL:  # every third case still has each reply and each step
         cases = cases[stress_seed(1) % 3 :: 3]
@@ -153,8 +154,10 @@ def test_each_request_is_applied_once_whatever_its_reply(store, redis, is_applie
 
 
 def test_a_request_that_a_gateway_delivers_late_undoes_no_later_change(store, redis):
-    cache = json.dumps({"coordination": {"redis": {"endpoints": [redis.url]}}})
-    a, b = (store.serve(store.stack.enter_context(Host()), cache=cache, server="worker_threads: 32") for _ in range(2))
+    cache = {"coordination": {"redis": {"endpoints": [redis.url]}}}
+    a, b = (
+        store.serve(store.stack.enter_context(Host()), cache=cache, server={"worker_threads": 32}) for _ in range(2)
+    )
     races = [
         ("PUT", lambda at: a.append(f"{at}/f", "+"), lambda at: b.remove(f"{at}/f"), {}),
         ("PUT", lambda at: a.write(f"{at}/f", "new"), lambda at: b.remove(f"{at}&recursive=true"), {}),
@@ -232,7 +235,7 @@ def test_an_upload_needs_proof_and_is_aborted_without_it(store):
     store.fail("POST", "/f?uploadId", EMPTY_OK, is_applied=True)
     assert client.write("f", LARGE) == "ok" and store.files() == {"f": LARGE}
 
-    impatient = store.serve(server="request_timeout_ms: 5000")
+    impatient = store.serve(server={"request_timeout_ms": 5000})
     with store.holding("PUT", "/f?partNumber", impatient.write, "f", LARGE) as writing:
         assert store.has_uploads()
         assert writing.result() != "ok" and not store.has_uploads()
@@ -250,7 +253,9 @@ def test_each_interface_says_what_an_error_has_changed(store, tmp_path):
     assert '"effect":"partial"' in half_done and "repeat the move" in half_done
 
     store.fail("DELETE", "/f?", DENIED, is_applied=False)
-    error = json.loads(ragfs(*cli(tmp_path, store.url, "p"), "--json", "mv", "/local/f", "/local/h").stderr)["error"]
+    error = json.loads(try_ragfs(*cli(tmp_path, store.url, "p"), "--json", "mv", "/local/f", "/local/h").stderr)[
+        "error"
+    ]
     assert error["effect"] == "partial" and "repeat the move" in error["message"]
     assert client.rename("f", "g") == "ok" and store.files() == {"g": "old", "h": "old"}
 
@@ -273,7 +278,7 @@ def test_a_retry_does_not_undo_later_writes(store, tmp_path):
         ("POST", "?delete", "rm -r /local/d"),
     ):
         store.fail(method, part, LOST, True, lambda: put_objects(store.direct, {"p/d/f": command}))
-        assert "outcome unknown" in ragfs(*cli(tmp_path, store.url, "p"), *command.split()).stderr, command
+        assert "outcome unknown" in try_ragfs(*cli(tmp_path, store.url, "p"), *command.split()).stderr, command
         assert store.files()["d/f"] == command
 
 
@@ -287,7 +292,7 @@ def overlap(store: Store, method: str, part: str, first: tuple, second: tuple, s
 
 @pytest.mark.parametrize("hosts", ["one_host", "redis"])
 def test_races_with_a_delete_whose_condition_is_ignored(store, redis, hosts):
-    cache = json.dumps({"coordination": {"redis": {"endpoints": [redis.url]}}})
+    cache = {"coordination": {"redis": {"endpoints": [redis.url]}}}
     a, b = (
         store.serve(store.stack.enter_context(Host()), cache=cache) if hosts == "redis" else store.serve()
         for _ in range(2)
@@ -316,7 +321,7 @@ def test_appends_on_a_store_that_ignores_their_condition(store, method, old):
 
 
 def test_conditions_on_appends_and_large_files_hold_across_servers(store):
-    a, b = store.serve(server="max_request_body_bytes: 1048576"), store.serve()
+    a, b = store.serve(server={"max_request_body_bytes": 1 << 20}), store.serve()
     for method, part, write, text in (("PUT", "/f?", a.append, "+"), ("POST", "/f?uploadId", a.write, LARGE)):
         assert a.write("f", "old") == "ok"
         with store.holding(method, part, write, "f", text, a.etag("f")) as writing:

@@ -11,79 +11,41 @@ import platform
 import shutil
 import struct
 import subprocess
-import urllib.request
 from pathlib import Path
 
 import pytest
 
+from harness.command import changed_environment, try_ragfs
+from harness.config import agfs_config, local_mount, s3_mount, write_config
 from harness.s3_servers import KEY, SECRET
+from harness.server import Server
 from harness.support import BUILD, wait_until
 
 VALUES = itertools.count(100)  # as long as "old", so that the size does not reveal a change
 NO_HOME = {"HOME": None, "XDG_STATE_HOME": None}
 
 
-def environment(changes: dict | None) -> dict:
-    return {name: value for name, value in {**os.environ, **(changes or {})}.items() if value is not None}
+def config(file: Path, mount: dict, cache: dict | None = None) -> Path:
+    return write_config(file, agfs_config(mounts=[mount], cache=cache or {}))
 
 
-def config(file: Path, mount: str, cache: str = "{}") -> Path:
-    file.write_text(f"storage: {{agfs: {{mounts: [{{path: /, {mount}}}], cache: {cache}}}}}\n")
-    return file
+def local(directory, **settings) -> dict:
+    return local_mount(directory, "/", **settings)
 
 
-def local(directory) -> str:
-    return f"type: localfs, local_dir: '{directory}'"
-
-
-def ragfs(*arguments, env=None, prefix=(), program=BUILD / "ragfs", **options) -> subprocess.CompletedProcess:
-    return subprocess.run(
-        [*prefix, program, *arguments],
-        env=environment(env),
-        capture_output=True,
-        text=True,
-        timeout=120,
-        check=False,
-        **options,
-    )
-
-
-class Server:
-    def __init__(self, process: subprocess.Popen, log: Path):
-        self.pid = process.pid
-        self.log = log
-        line = process.stdout.readline()
-        assert line, log.read_text()
-        self.url = json.loads(line)["url"]
-
-    def call(self, target: str, **options) -> str:
-        with urllib.request.urlopen(
-            urllib.request.Request(f"{self.url}/api/v1/{target}", **options), timeout=60
-        ) as reply:
-            return reply.read().decode()
+class RootServer(Server):
+    def call(self, target: str, method: str = "GET", data: bytes | None = None) -> str:
+        return self.succeed(method, f"/api/v1/{target}", data).decode()
 
     def read(self, path: str) -> str:
         return self.call(f"files?path={path}")
 
-    def stats(self) -> dict:
-        return json.loads(self.call("cache/stats"))
-
     def mode(self) -> str:
-        return self.stats()["coordination"]["/"]["mode"]
+        return self.cache_stats()["coordination"]["/"]["mode"]
 
 
-@contextlib.contextmanager
-def serve(file: Path, env=None, prefix=(), **options):
-    log = file.with_suffix(".log")
-    command = [*prefix, BUILD / "ragfs", "-c", file, "--json", "serve", "--address", "127.0.0.1:0"]
-    with (
-        log.open("w") as errors,
-        subprocess.Popen(command, env=environment(env), stdout=subprocess.PIPE, stderr=errors, **options) as process,
-    ):
-        try:
-            yield Server(process, log)
-        finally:
-            process.terminate()
+def serve(file: Path, env: dict | None = None, **options) -> RootServer:
+    return RootServer.of("-c", file, environment=env, **options)
 
 
 @pytest.fixture
@@ -93,11 +55,11 @@ def data(tmp_path) -> Path:
     return tmp_path / "data"
 
 
-def assert_seen(server: Server, *selection, path: str = "/sub/f", served: str = "/sub/f", **options) -> None:
+def assert_seen(server: RootServer, *selection, path: str = "/sub/f", served: str = "/sub/f", **options) -> None:
     """Writes `path` with a command, while the server has the file cached."""
     assert server.read(served) == server.read(served)
     text = str(next(VALUES))
-    result = ragfs(*selection, "write", path, text, **options)
+    result = try_ragfs(*selection, "write", path, text, **options)
     assert result.returncode == 0, result.stderr
     assert server.read(served) == text
 
@@ -107,12 +69,12 @@ def test_writers_share_the_log_whatever_their_settings(tmp_path, data):
     with serve(config(tmp_path / "server.yaml", local(data)), NO_HOME) as server:
         for env in (None, NO_HOME, {"XDG_STATE_HOME": "/proc/none"}):
             assert_seen(server, "--root", data, env=env)
-        for cache in ("{state_dir: own}", "{namespace: other}", "{enabled: false}", "{shared: true}"):
+        for cache in ({"state_dir": "own"}, {"namespace": "other"}, {"enabled": False}, {"shared": True}):
             assert_seen(server, "-c", config(tmp_path / "writer.yaml", local(data), cache))
-        assert_seen(server, "-c", config(tmp_path / "writer.yaml", local(data) + ", cache: false"))
+        assert_seen(server, "-c", config(tmp_path / "writer.yaml", local(data, cache=False)))
         assert_seen(server, "--root", tmp_path / "link")
-        assert server.mode() == "host" and server.stats()["hits"] > 0
-        assert "mode=revalidate" not in server.log.read_text()
+        assert server.mode() == "host" and server.cache_stats()["hits"] > 0
+        assert "mode=revalidate" not in server.stderr()
         assert sorted(path.name for path in data.rglob("*")) == ["f", "sub"]
 
 
@@ -128,9 +90,9 @@ def test_siblings_and_flock_users_are_not_disturbed(tmp_path, data):
     fcntl.flock(directories[0], fcntl.LOCK_EX)
     with serve(config(tmp_path / "server.yaml", local(data))) as server:
         fcntl.flock(directories[1], fcntl.LOCK_EX | fcntl.LOCK_NB)
-        assert ragfs("--root", tmp_path / "sibling", "write", "/f", "new").returncode == 0
+        assert try_ragfs("--root", tmp_path / "sibling", "write", "/f", "new").returncode == 0
         assert_seen(server, "--root", data)
-        assert "mode=revalidate" not in server.log.read_text()
+        assert "mode=revalidate" not in server.stderr()
     for directory in directories:
         os.close(directory)
 
@@ -139,7 +101,7 @@ def test_revalidation_is_reported_everywhere_and_ends_by_itself(tmp_path, data):
     file = config(tmp_path / "server.yaml", local(data))
     with subprocess.Popen(
         [BUILD / "ragfs", "--root", data / "sub", "--json", "shell"],
-        env=environment(NO_HOME),
+        env=changed_environment(NO_HOME),
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         text=True,
@@ -155,26 +117,26 @@ def test_revalidation_is_reported_everywhere_and_ends_by_itself(tmp_path, data):
             assert server.read("/sub/f") == "one"
             write("two")
             assert server.read("/sub/f") == "two"
-            assert "/: every cache hit is revalidated: " in server.log.read_text()
+            assert "/: every cache hit is revalidated: " in server.stderr()
             health = json.loads(server.call("health"))
             assert (health["status"], health["components"][0]["coordination"]) == ("degraded", "revalidate")
             metrics = server.call("metrics")
             assert 'ragfs_cache_coordination_mode{mount="/",mode="revalidate"} 1' in metrics
             assert 'ragfs_cache_coordination_degraded{mount="/"} 1' in metrics
             for command in (["stats"], ["cache", "stats"]):
-                assert "mode        revalidate for /: " in ragfs("-c", file, *command).stdout
-            doctor = ragfs("-c", file, "doctor").stdout
+                assert "mode        revalidate for /: " in try_ragfs("-c", file, *command).stdout
+            doctor = try_ragfs("-c", file, "doctor").stdout
             assert "warning: every cache hit is revalidated: " in doctor and "all checks passed" not in doctor
             writer.stdin.close()
-            assert wait_until(lambda: "info action=coordination mount=/ mode=host" in server.log.read_text())
+            assert wait_until(lambda: "info action=coordination mount=/ mode=host" in server.stderr())
             assert json.loads(server.call("health"))["status"] == "healthy"
 
 
 def test_a_second_server_has_hits_loses_no_append_and_takes_the_disk_over(tmp_path, data):
     (tmp_path / "disk").mkdir()
-    cache = "{embedded: {disk: {directories: [disk]}}}"
+    cache = {"embedded": {"disk": {"directories": ["disk"]}}}
 
-    def disk_state(server: Server) -> str:
+    def disk_state(server: RootServer) -> str:
         return json.loads(server.call("disks"))["disks"][0]["state"]
 
     with contextlib.ExitStack() as first_only:
@@ -188,7 +150,7 @@ def test_a_second_server_has_hits_loses_no_append_and_takes_the_disk_over(tmp_pa
                 list(pool.map(append, range(40)))
             for server in (first, second):
                 assert sorted(map(int, server.read("/log").split())) == list(range(40))
-                assert wait_until(lambda: server.read("/log") and server.stats()["hits"] > 0)
+                assert wait_until(lambda: server.read("/log") and server.cache_stats()["hits"] > 0)
                 assert json.loads(server.call("health"))["status"] == "healthy"
             assert (disk_state(first), disk_state(second)) == ("serving", "absent")
             metrics = second.call("metrics").splitlines()
@@ -199,8 +161,8 @@ def test_a_second_server_has_hits_loses_no_append_and_takes_the_disk_over(tmp_pa
 
 
 def test_an_edit_by_another_program_needs_no_revalidation_interval(tmp_path, data):
-    with serve(config(tmp_path / "server.yaml", local(data) + ", revalidate_ms: 86400000")) as server:
-        assert wait_until(lambda: server.read("/sub/f") and server.stats()["hits"] > 0)
+    with serve(config(tmp_path / "server.yaml", local(data, revalidate_ms=86_400_000))) as server:
+        assert wait_until(lambda: server.read("/sub/f") and server.cache_stats()["hits"] > 0)
         (data / "sub" / "f").write_text("new")
         assert wait_until(lambda: server.read("/sub/f") == "new")
         assert server.mode() == "host"
@@ -229,24 +191,24 @@ def test_server_revalidates_if_it_cannot_lock(tmp_path, data):
     with serve(config(tmp_path / "server.yaml", local(data)), preexec_fn=disable_file_locks) as server:
         for text in ("one", "two"):
             server.read("/sub/f")
-            assert ragfs("--root", data, "write", "/sub/f", text).returncode == 0
+            assert try_ragfs("--root", data, "write", "/sub/f", text).returncode == 0
             assert server.read("/sub/f") == text
-        assert "every cache hit is revalidated" in server.log.read_text() and server.mode() == "revalidate"
+        assert "every cache hit is revalidated" in server.stderr() and server.mode() == "revalidate"
 
 
 def test_restart_notices_a_writer_with_another_state_directory(tmp_path, data):
     (tmp_path / "disk").mkdir()
     os.utime(data / "sub" / "f", (0, 0))
-    file = config(tmp_path / "server.yaml", local(data), "{embedded: {disk: {directories: [disk]}}}")
-    assert ragfs("-c", file, "cat", "/sub/f").stdout == "old"
-    stats = ragfs("-c", file, "--json", "shell", input="cat /sub/f\ncache stats").stdout.splitlines()[-1]
+    file = config(tmp_path / "server.yaml", local(data), {"embedded": {"disk": {"directories": ["disk"]}}})
+    assert try_ragfs("-c", file, "cat", "/sub/f").stdout == "old"
+    stats = try_ragfs("-c", file, "--json", "shell", stdin="cat /sub/f\ncache stats").stdout.splitlines()[-1]
     assert json.loads(stats)["counters"]["stale_epoch"] == 1, "the file was not found on the disk"
-    assert ragfs("--root", data, "write", "/sub/f", "new", env=NO_HOME).returncode == 0
-    assert ragfs("-c", file, "cat", "/sub/f").stdout == "new"
+    assert try_ragfs("--root", data, "write", "/sub/f", "new", env=NO_HOME).returncode == 0
+    assert try_ragfs("-c", file, "cat", "/sub/f").stdout == "new"
 
 
 def check_remote_backend(file: Path, env: dict) -> None:
-    assert ragfs("-c", file, "write", "/f", "old", env=env).returncode == 0
+    assert try_ragfs("-c", file, "write", "/f", "old", env=env).returncode == 0
     with serve(file, env) as server:
         assert server.read("/f") == "old"
         assert_seen(server, "-c", file, path="/f", served="/f", env={**env, **NO_HOME})
@@ -254,12 +216,14 @@ def check_remote_backend(file: Path, env: dict) -> None:
 
 
 def test_sqlite_is_shared_without_a_home(tmp_path):
-    check_remote_backend(config(tmp_path / "server.yaml", "type: sqlfs, sql: {db_path: files.db}"), {})
+    check_remote_backend(
+        config(tmp_path / "server.yaml", {"path": "/", "type": "sqlfs", "sql": {"db_path": "files.db"}}), {}
+    )
 
 
 @pytest.mark.integration
 def test_s3_is_shared_without_a_home(tmp_path, minio):
-    file = config(tmp_path / "server.yaml", f"type: s3fs, s3: {{bucket: tree, endpoint: '{minio}'}}")
+    file = config(tmp_path / "server.yaml", s3_mount(minio, "/"))
     check_remote_backend(file, {"AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET})
 
 

@@ -5,6 +5,7 @@ import subprocess
 
 import pytest
 
+from harness.config import local_mount, s3_mount
 from harness.redis_server import RedisServer
 from harness.s3_proxy import endpoint
 from harness.server import Server
@@ -128,14 +129,13 @@ def test_a_token_that_s3_repeats_is_not_printed():
 
 @pytest.mark.integration
 def test_the_files_of_aws_are_not_served(tmp_path, minio):
-    bucket = f"      - {{path: /s3, type: s3fs, s3: {{bucket: tree, endpoint: '{minio}'}}}}\n"
-    folder = f"      - {{path: /home, type: localfs, local_dir: {tmp_path}/home}}\n"
+    mounts = [s3_mount(minio), local_mount(tmp_path / "home", "/home")]
     (tmp_path / "home").mkdir()
     for variable in ("HOME", "AWS_SHARED_CREDENTIALS_FILE", "AWS_CONFIG_FILE", "AWS_WEB_IDENTITY_TOKEN_FILE"):
         environment = {**KEYS, variable: f"{tmp_path}/home/secret"}
-        with Server(mounts=bucket + folder, environment=environment) as server:
+        with Server(mounts=mounts, environment=environment) as server:
             assert "AWS credentials" in server.start_error and "move it outside" in server.start_error
-    with Server("allow_local_mounts: true", environment=environment) as server:
+    with Server({"allow_local_mounts": True}, environment=environment) as server:
         server.succeed(
             "POST",
             "/api/v1/mount",

@@ -1,7 +1,6 @@
 """A client that stops inside a transaction does not block the others, and health reports failing writes."""
 
 import contextlib
-import json
 import signal
 import sqlite3
 import subprocess
@@ -9,10 +8,11 @@ import time
 
 import pytest
 
+from harness.command import try_ragfs
 from harness.database_servers import pgbouncer, psql_command
 from harness.server import Server
 from harness.stalling_proxy import StallingProxy
-from harness.support import BUILD, wait_until
+from harness.support import wait_until
 
 FILES = "/api/v1/files?path=/s"
 LARGE = b"x" * (1 << 20) + b"MIDDLE" * 9 + b"x" * (3 << 20)
@@ -20,7 +20,7 @@ LARGE = b"x" * (1 << 20) + b"MIDDLE" * 9 + b"x" * (3 << 20)
 
 def serve(sql: dict, **changes) -> Server:
     sql = {**sql, **changes, **({"tls": "off"} if "port" in sql else {})}
-    server = Server(mounts=f"      - {{path: /s, type: sqlfs, durability: none, sql: {json.dumps(sql)}}}\n")
+    server = Server(mounts=[{"path": "/s", "type": "sqlfs", "durability": "none", "sql": sql}])
     assert server.url, server.start_error
     return server
 
@@ -30,7 +30,7 @@ def problems(server: Server) -> str:
 
 
 def doctor(*arguments) -> subprocess.CompletedProcess:
-    return subprocess.run([BUILD / "ragfs", "doctor", *arguments], capture_output=True, text=True, check=False)
+    return try_ragfs("doctor", *arguments)
 
 
 @pytest.fixture(params=["postgresql", "pgbouncer", pytest.param("mariadb", marks=pytest.mark.full)])
@@ -133,8 +133,8 @@ def test_health_shows_a_locked_sqlite_file(tmp_path):
 
 
 def test_health_shows_storage_that_rejects_writes(redis):
-    mounts = "      - {path: /s, type: queuefs, queue: {in_redis: true}}\n"
-    with Server(mounts=mounts, cache=f'{{redis: {{endpoints: ["{redis.url}"]}}}}') as server:
+    mounts = [{"path": "/s", "type": "queuefs", "queue": {"in_redis": True}}]
+    with Server(mounts=mounts, cache={"redis": {"endpoints": [redis.url]}}) as server:
         assert server.request("POST", "/api/v1/directories?path=/s/q")[0] == 201
         redis.succeed("CONFIG", "SET", "maxmemory", "1")
         for _ in range(3):

@@ -7,6 +7,7 @@ import threading
 
 import pytest
 
+from harness.config import local_mount
 from harness.server import Server
 from harness.support import rounds_until
 
@@ -72,9 +73,9 @@ def make_tree(home):
     (home / "deep/link").symlink_to("f")
 
 
-def start(settings="", cache="{}"):
-    mounts = "      - {path: /queue, type: queuefs}\n      - {path: /deep/mount, type: localfs, local_dir: deep}\n"
-    return Server(f"tokens_file: tokens\n{settings}", before=make_tree, mounts=mounts, cache=cache)
+def start(cache=None, **settings):
+    mounts = [{"path": "/queue", "type": "queuefs"}, local_mount("deep", "/deep/mount")]
+    return Server({"tokens_file": "tokens", **settings}, before=make_tree, mounts=mounts, cache=cache)
 
 
 @pytest.fixture
@@ -150,7 +151,7 @@ def test_the_table_lists_every_route(server):
 
 @pytest.mark.parametrize("read_only", [False, True], ids=["writable", "read_only"])
 def test_every_route_enforces_its_scope(read_only):
-    with start(f"read_only: {str(read_only).lower()}") as server:
+    with start(read_only=read_only) as server:
         for (method, route), operation in operations(server).items():
             needed = REQUIRED_SCOPE[method, route]
             target, body = request_for(route, operation, "/local/acme/missing/file")
@@ -171,7 +172,7 @@ def test_every_route_enforces_its_scope(read_only):
 
 
 @pytest.mark.parametrize(
-    "cache", ["{}", "{prefetch: {enabled: true}}", "{enabled: false}"], ids=["cached", "prefetch", "uncached"]
+    "cache", [{}, {"prefetch": {"enabled": True}}, {"enabled": False}], ids=["cached", "prefetch", "uncached"]
 )
 def test_no_route_leaves_the_root(cache):
     with start(cache=cache) as server:
@@ -264,9 +265,9 @@ def test_swapping_a_link_during_requests_does_not_escape_the_root(server):
 
 @pytest.mark.parametrize("read_only", [False, True], ids=["scope", "server"])
 def test_dequeuing_needs_the_write_scope(read_only, tmp_path):
-    mounts = f"      - {{path: /queue, type: queuefs, queue: {{db_path: {tmp_path}/queue.db}}}}\n"
+    mounts = [{"path": "/queue", "type": "queuefs", "queue": {"db_path": f"{tmp_path}/queue.db"}}]
     dequeue, operator = "/queue/jobs/dequeue", bearer("operator")
-    with Server("tokens_file: tokens", before=make_tree, mounts=mounts) as server:
+    with Server({"tokens_file": "tokens"}, before=make_tree, mounts=mounts) as server:
         assert server.request("POST", "/api/v1/directories?path=/queue/jobs", headers=operator)[0] == 201
         for job in (b"first", b"second"):
             assert server.request("PUT", "/api/v1/files?path=/queue/jobs/enqueue", job, operator)[0] == 200
@@ -278,7 +279,7 @@ def test_dequeuing_needs_the_write_scope(read_only, tmp_path):
         assert server.request("PUT", "/api/v1/files?path=/queue/jobs/clear", b"", operator)[0] == 200
         assert server.request("PUT", "/api/v1/files?path=/queue/jobs/enqueue", b"job", operator)[0] == 200
     name = "operator" if read_only else "reader"
-    with Server("tokens_file: tokens", ["--read-only"] * read_only, before=make_tree, mounts=mounts) as server:
+    with Server({"tokens_file": "tokens"}, ["--read-only"] * read_only, before=make_tree, mounts=mounts) as server:
         handle = server.json("POST", f"/api/v1/handles/open?path={dequeue}", headers=bearer(name))[1]["handle_id"]
         for (method, route), operation in sorted(operations(server).items(), reverse=True):
             for path in (dequeue, "/queue/jobs", "/") if REQUIRED_SCOPE[method, route] == "read" else ():
@@ -293,7 +294,7 @@ def test_dequeuing_needs_the_write_scope(read_only, tmp_path):
 
 
 def test_a_token_cannot_take_the_handles_of_others():
-    with start(f"max_handles: {3 * len(TOKENS)}") as server:
+    with start(max_handles=3 * len(TOKENS)) as server:
 
         def open_handle(name, flags=0):
             return server.json("POST", f"/api/v1/handles/open?path=/local/acme/f&flags={flags}", headers=bearer(name))

@@ -8,18 +8,13 @@ from pathlib import Path
 
 import pytest
 
+from harness.command import try_ragfs
 from harness.support import BUILD
-from harness.workers import EMBEDDED, worker_env
+from harness.workers import EMBEDDED, embedded_cache, worker_env
 
 USAGE, CONFIG, PERMISSION, UNSUPPORTED = 2, 3, 4, 9  # exit codes
 MEMFS = "type: memfs"
 REDIS = "provider: redis, redis: "
-
-
-def ragfs(*arguments, stdin: str = "", prefix=()) -> subprocess.CompletedProcess:
-    return subprocess.run(
-        [*prefix, BUILD / "ragfs", *arguments], input=stdin, capture_output=True, text=True, timeout=120, check=False
-    )
 
 
 def config(folder: Path, cache: str = "", mount: str = MEMFS) -> Path:
@@ -83,12 +78,12 @@ MOUNT_KEYS = [
 @pytest.mark.parametrize("section, rows", [("cache", CACHE_KEYS), ("mount", MOUNT_KEYS)], ids=["cache", "mount"])
 def test_unused_keys_are_rejected(tmp_path, section, rows):
     for key, unused, used in rows:
-        result = ragfs("-c", config(tmp_path, **{section: unused}), "ls")
+        result = try_ragfs("-c", config(tmp_path, **{section: unused}), "ls")
         assert result.returncode == CONFIG and f".{key}: has no effect" in result.stderr, (unused, result.stderr)
-        shown = ragfs("-c", config(tmp_path, **{section: used}), "config", "show")
+        shown = try_ragfs("-c", config(tmp_path, **{section: used}), "config", "show")
         assert shown.returncode == 0, shown.stderr
         (tmp_path / "shown.yaml").write_text(shown.stdout)
-        assert ragfs("-c", tmp_path / "shown.yaml", "config", "show").stdout == shown.stdout
+        assert try_ragfs("-c", tmp_path / "shown.yaml", "config", "show").stdout == shown.stdout
 
 
 # The settings of OpenViking's cache RFC. Like its example, this has no mounts.
@@ -119,9 +114,9 @@ storage:
 def test_rfc_example_is_valid(tmp_path):
     (tmp_path / "rfc.yaml").write_text(RFC_EXAMPLE)
     for arguments in (["config", "check", tmp_path / "rfc.yaml"], ["-c", tmp_path / "rfc.yaml", "config", "check"]):
-        result = ragfs(*arguments)
+        result = try_ragfs(*arguments)
         assert result.returncode == 0 and "only the Python module can use this file" in result.stderr, result.stderr
-    assert ragfs("-c", tmp_path / "rfc.yaml", "ls").returncode == CONFIG
+    assert try_ragfs("-c", tmp_path / "rfc.yaml", "ls").returncode == CONFIG
 
 
 def test_redis_keys_override_the_timeout_and_ttl_of_the_cache(tmp_path, redis):
@@ -131,19 +126,21 @@ def test_redis_keys_override_the_timeout_and_ttl_of_the_cache(tmp_path, redis):
     )
     file = config(tmp_path, f"failure_mode: strict, operation_timeout_ms: 1, default_ttl_seconds: 9000, {overrides}")
     redis.succeed("CLIENT", "PAUSE", "300", "WRITE")
-    result = ragfs("-c", file, "write", "/f", stdin="x")
+    result = try_ragfs("-c", file, "write", "/f", stdin="x")
     assert result.returncode == 0, result.stderr
     assert 0 < int(redis.cli("TTL", redis.cli("KEYS", "*:file:*"))) <= 500
 
 
 def test_queues_may_use_the_redis_section(tmp_path):
     file = config(tmp_path, "redis: {db: 1}", "type: queuefs, queue: {in_redis: true}")
-    result = ragfs("config", "check", file)
+    result = try_ragfs("config", "check", file)
     assert (result.returncode, result.stderr) == (0, "")
 
 
 def test_keys_of_a_disabled_cache_cause_one_warning(tmp_path):
-    result = ragfs("-c", config(tmp_path, "enabled: false, embedded: {dram_bytes: 8MiB}"), "shell", stdin="ls\nls\n")
+    result = try_ragfs(
+        "-c", config(tmp_path, "enabled: false, embedded: {dram_bytes: 8MiB}"), "shell", stdin="ls\nls\n"
+    )
     assert result.returncode == 0
     assert result.stderr.count("cache.embedded: has no effect while the cache is off") == 1
 
@@ -151,7 +148,7 @@ def test_keys_of_a_disabled_cache_cause_one_warning(tmp_path):
 def test_ov_conf_reports_unused_keys(tmp_path):
     def check(**agfs) -> subprocess.CompletedProcess:
         (tmp_path / "ov.conf").write_text(json.dumps({"storage": {"agfs": agfs}}))
-        return ragfs("config", "check", tmp_path / "ov.conf")
+        return try_ragfs("config", "check", tmp_path / "ov.conf")
 
     result = check(timeout=10, backups=None, cachefs={"max_file_size_bytes": 5})
     assert result.returncode == 0 and "has no effect" not in result.stderr
@@ -168,7 +165,7 @@ def test_key_service_is_valid_but_never_means_plaintext(tmp_path):
         )
     )
     for command, code in ((["config", "check"], 0), (["write", "/local/f"], CONFIG)):
-        result = ragfs("-c", conf, *command)
+        result = try_ragfs("-c", conf, *command)
         assert result.returncode == code and "only OpenViking can fetch the root key" in result.stderr, result.stderr
 
 
@@ -186,12 +183,12 @@ def test_ineffective_flags_and_commands_are_rejected(tmp_path):
         "stats --interval 2",
         "cache stats --durability none",
     ):
-        assert ragfs("--root", tmp_path, *line.split()).returncode == USAGE, line
+        assert try_ragfs("--root", tmp_path, *line.split()).returncode == USAGE, line
     for line in ("off", "on", "flush", "invalidate /", "verify", "warm", "purge --account a"):
-        result = ragfs("--root", tmp_path, "cache", *line.split())
+        result = try_ragfs("--root", tmp_path, "cache", *line.split())
         assert result.returncode != 0 and "no running process" in result.stderr, line
     for arguments in (["write", "/f", "--from", ""], ["serve", "--tokens-file", ""], ["ls", "--root", ""]):
-        assert "must not be empty" in ragfs("-c", config(tmp_path), *arguments).stderr
+        assert "must not be empty" in try_ragfs("-c", config(tmp_path), *arguments).stderr
 
 
 def test_cache_commands_work_while_an_unreachable_process_uses_the_cache(tmp_path, redis):
@@ -213,12 +210,12 @@ def test_cache_commands_work_while_an_unreachable_process_uses_the_cache(tmp_pat
         holder.stdin.write("stat /\n")
         assert holder.stdout.readline()
         for command in commands:
-            result = ragfs("-c", file, "cache", *command)
+            result = try_ragfs("-c", file, "cache", *command)
             assert result.returncode == 0, (command, result.stderr)
 
 
 def test_script_fails_if_an_earlier_command_failed(tmp_path):
-    assert ragfs("--root", tmp_path, "shell", stdin="mv /missing /b\nls\n").returncode == 1
+    assert try_ragfs("--root", tmp_path, "shell", stdin="mv /missing /b\nls\n").returncode == 1
 
 
 def test_script_fails_even_if_its_output_is_a_terminal(tmp_path):
@@ -243,7 +240,7 @@ def test_grep_reports_unreadable_paths(tmp_path):
         (tmp_path / name).write_text("x\n")
         (tmp_path / name).chmod(mode)
     prefix = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"] if os.getuid() == 0 else []
-    result = ragfs("--root", tmp_path, "grep", "x", prefix=prefix)
+    result = try_ragfs("--root", tmp_path, "grep", "x", prefix=prefix)
     assert (result.returncode, result.stdout) == (PERMISSION, "/open:1:x\n")
     assert "/closed" in result.stderr and "/secret" in result.stderr
 
@@ -252,13 +249,13 @@ def test_explicit_limits_are_reported(tmp_path):
     for name in "ab":
         (tmp_path / name).write_text("x\n")
     for command in (["tree"], ["tree", "--agent"], ["grep", "x"]):
-        assert "--limit" in ragfs("--root", tmp_path, *command, "--limit", "1").stderr
-        assert ragfs("--root", tmp_path, *command, "--limit", "3").stderr == ""
+        assert "--limit" in try_ragfs("--root", tmp_path, *command, "--limit", "1").stderr
+        assert try_ragfs("--root", tmp_path, *command, "--limit", "3").stderr == ""
     for limit, more in (("1", True), ("2", False)):
-        assert json.loads(ragfs("--root", tmp_path, "--json", "tree", "--limit", limit).stdout)["more"] == more
+        assert json.loads(try_ragfs("--root", tmp_path, "--json", "tree", "--limit", limit).stdout)["more"] == more
 
 
-def python(code: str, *arguments, ragfs_config: str = "") -> subprocess.CompletedProcess:
+def python(code: str, *arguments, ragfs_config: dict | None = None) -> subprocess.CompletedProcess:
     start = (
         "import sys; from harness import stand_in; stand_in.install(); import ragfs_python\n"
         "def client(**sections):\n"
@@ -280,9 +277,9 @@ def test_listings_with_abstracts_have_no_hidden_limits(tmp_path):
     for number in range(10_000):
         os.link(tmp_path / "wide" / "a" / ".abstract.md", tmp_path / "wide" / f"f{number}")
     (tmp_path / ("d/" * 66)).mkdir(parents=True)
-    entries = json.loads(ragfs("--root", tmp_path, "--json", "ls", "--agent", "/wide").stdout)["entries"]
+    entries = json.loads(try_ragfs("--root", tmp_path, "--json", "ls", "--agent", "/wide").stdout)["entries"]
     assert (len(entries), len(entries[0]["abstract"])) == (10_001, 100_000)
-    assert ragfs("--root", tmp_path, "tree", "--agent", "/d").returncode == UNSUPPORTED
+    assert try_ragfs("--root", tmp_path, "tree", "--agent", "/d").returncode == UNSUPPORTED
     result = python(
         "c = client(); c.mount('localfs', '/l', {'local_dir': sys.argv[1]})\n"
         "entries = c.list_with_abstracts('/l/wide'); print(len(entries), len(entries[0]['abstract']))\n"
@@ -309,7 +306,7 @@ c.ls('/local', sort_order='asc')
 """
 
 
-@pytest.mark.parametrize("ragfs_config", ["", EMBEDDED], ids=["alone", "with_cache"])
+@pytest.mark.parametrize("ragfs_config", [None, EMBEDDED], ids=["alone", "with_cache"])
 def test_openviking_defaults_cause_no_warning(tmp_path, ragfs_config):
     result = python(OPENVIKING_DEFAULTS, tmp_path, ragfs_config=ragfs_config)
     assert result.returncode == 0 and "effect" not in result.stderr and "ignore" not in result.stderr, result.stderr
@@ -355,18 +352,18 @@ for _ in range(2):
 
 def test_python_rejects_options_that_it_cannot_honour():
     for code, ragfs_config, message in (
-        ("client().mount('sqlfs', '/s', {'tls': 'verify'})", "", "'tls' is not supported"),
+        ("client().mount('sqlfs', '/s', {'tls': 'verify'})", None, "'tls' is not supported"),
         (
             "client(cache={'enabled': True, 'provider': 'embedded', 'embedded': {'dram_bytes': 2**23}})",
-            "",
+            None,
             "RAGFS_CONFIG",
         ),
         (
             "client(git={'enabled': True, 'backend': 's3', 's3': {'bucket': 'b', 'region': 'r', 'cas_mode': 'other'}})",
-            "",
+            None,
             "unsupported cas_mode",
         ),
-        ("client()", EMBEDDED + "      namespace: other\n", "differs from service_name"),
+        ("client()", embedded_cache(namespace="other"), "differs from service_name"),
     ):
         result = python(code, ragfs_config=ragfs_config)
         assert result.returncode == 1 and message in result.stderr, result.stderr
@@ -380,5 +377,5 @@ def test_ragfs_config_overrides_only_the_keys_it_sets():
         "    print(c.cache_stats()['hits'] - before)"
     )
     assert python(code, ragfs_config=EMBEDDED).stdout.split() == ["0", "1"]
-    result = python(code, ragfs_config="log: {level: error}\n")
+    result = python(code, ragfs_config={"log": {"level": "error"}})
     assert (result.stdout.split(), result.stderr) == (["0", "1"], "")

@@ -8,11 +8,12 @@ from pathlib import Path
 
 import pytest
 
+from harness.command import USAGE, ragfs, ragfs_json
 from harness.deployed import config_file
 from harness.odd_disks import LosesOverwrites, odd_disk
-from harness.roots import USAGE, ragfs, ragfs_json, serving
 from harness.s3_deployed import cli, objects_below, send, session, use_keys
 from harness.s3_proxy import DENIED, endpoint
+from harness.server import Server
 from harness.support import BUILD, wait_until
 from harness.volumes import exfat
 
@@ -125,16 +126,18 @@ def test_running_server_neither_shows_nor_copies_the_scratch_directory(tmp_path,
             ],
         ),
     ]
-    with serving(*options) as (_, request), paused_run(data, *options) as doctor:
-        request("/api/v1/write?path=/during", {"data": "text"})
-        assert [entry["name"] for entry in json.loads(request("/api/v1/directories?path=/"))["files"]] == ["during"]
+    with Server.of(*options) as server, paused_run(data, *options) as doctor:
+        server.fetch("/api/v1/write?path=/during", {"data": "text"})
+        assert [entry["name"] for entry in json.loads(server.fetch("/api/v1/directories?path=/"))["files"]] == [
+            "during"
+        ]
         ragfs(*options, "backup", "verify", "--repair")
         assert not list(backup.rglob("doctor-*"))
         doctor.send_signal(signal.SIGCONT)
         assert doctor.stdout.read().endswith(b"all checks passed\n")
-        request("/api/v1/write?path=/after", {"data": "text"})
+        server.fetch("/api/v1/write?path=/after", {"data": "text"})
         assert wait_until((backup / "after").exists)
-        assert json.loads(request("/api/v1/health"))["status"] == "healthy"
+        assert json.loads(server.fetch("/api/v1/health"))["status"] == "healthy"
     ragfs(*options, "backup", "verify")
     assert not list(tmp_path.rglob("doctor-*")) and not (backup / ".ragfs-trash").exists()
 

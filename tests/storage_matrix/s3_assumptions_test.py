@@ -2,7 +2,7 @@
 
 import pytest
 
-from harness.deployed import ragfs
+from harness.command import try_ragfs
 from harness.git_checks import MAIN, scenario
 from harness.s3_deployed import objects_below
 from harness.s3_deviations import (
@@ -109,7 +109,7 @@ def test_walks_find_every_file(store, filled, name):
 def test_unsafe_operation_fails_and_changes_nothing(store, filled, name):
     deviation, arguments, message = REFUSALS[name]
     with deviating(store, deviation) as proxy:
-        result = ragfs("--root", f"s3://tree/{filled}", *arguments.split(), env=proxy.variables())
+        result = try_ragfs("--root", f"s3://tree/{filled}", *arguments.split(), env=proxy.variables())
     assert result.returncode != 0 and message in result.stderr, result
     assert exported(store, filled) == dict.fromkeys(WALKED, "x")
 
@@ -139,7 +139,7 @@ def move_with_refused_delete(store, deviation, before_delete, probes_fail: bool)
         return forward(request)
 
     with deviating(store, both(interfere, deviation)) as proxy:
-        result = ragfs("--root", f"s3://tree/{prefix}", "mv", "/a", "/b", env=proxy.variables())
+        result = try_ragfs("--root", f"s3://tree/{prefix}", "mv", "/a", "/b", env=proxy.variables())
     assert probes
     return result.returncode, result.stderr, exported(store, prefix)
 

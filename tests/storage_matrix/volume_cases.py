@@ -15,6 +15,8 @@ from pathlib import Path
 import pytest
 
 from harness import mirrored, upstream
+from harness.command import succeeds
+from harness.config import local_mount
 from harness.module_process import TIMEOUT_S, ModuleProcess
 from harness.openviking_scenario import use_and_restart
 from harness.server import Server
@@ -66,10 +68,6 @@ def clients(volume):
         yield first, second
 
 
-def ragfs(directory: Path, *arguments) -> str:
-    return run([BUILD / "ragfs", "--root", directory, *arguments])
-
-
 def next_server_tick() -> None:
     """An NFS 3 client notices a change of a directory by its time, which the server's clock rounds to 10 ms."""
     time.sleep(0.02)
@@ -77,8 +75,8 @@ def next_server_tick() -> None:
 
 def test_commands_overwrite_a_file_that_programs_have_open(volume, tmp_path):
     file = volume.server / "note"
-    ragfs(volume.first, "write", "/note", "the first text")
-    ragfs(volume.first, "write", "/note", "second")
+    succeeds("--root", volume.first, "write", "/note", "the first text")
+    succeeds("--root", volume.first, "write", "/note", "second")
     assert file.read_text() == "second"
     for number, holder in enumerate([volume.first, volume.second]):
         (volume.first / "source").write_text(f"copied {number}")
@@ -91,7 +89,7 @@ def test_commands_overwrite_a_file_that_programs_have_open(volume, tmp_path):
             (tmp_path, "export", "/", volume.first, "exported"),
         ]:
             with (holder / "note").open():
-                ragfs(root, *command)
+                succeeds("--root", root, *command)
             assert file.read_text().startswith(text)
 
 
@@ -221,11 +219,12 @@ def two_servers(volume, locks: str, prefix=()):
     with contextlib.ExitStack() as stack:
         # The file locks of the other kinds stay on one client.
         second = volume.second if locks == "default" or volume.kind in ("nfs3", "nfs4", "smb") else volume.first
-        pathlock = "" if locks == "default" else f"    pathlock: {{provider: {locks}}}\n"
+        pathlock = {} if locks == "default" else {"pathlock": {"provider": locks}}
         yield [
             stack.enter_context(
                 Server(
-                    mounts=f"      - {{path: /, type: localfs, local_dir: {folder}}}\n{pathlock}",
+                    mounts=[local_mount(folder, "/")],
+                    agfs=pathlock,
                     default_mounts=False,
                     prefix=prefix,
                 )
@@ -346,7 +345,7 @@ def test_mirror(volume, role):
 
 def test_doctor_and_run_explain_the_missing_cache(volume):
     (volume.first / "note").write_text("text")
-    assert "a cache would gain nothing" in ragfs(volume.first, "doctor")
+    assert "a cache would gain nothing" in succeeds("--root", volume.first, "doctor")
     output = run([ROOT / "run", "--exit", volume.first], env={"RAGFS_PROGRAM": str(BUILD / "ragfs")})
     assert "a cache would gain nothing" in output
 
@@ -364,7 +363,7 @@ def test_volume_that_is_mounted_below_a_cached_directory(volume, tmp_path):
 
 
 def test_storage_test_passes_and_cleans_up(volume):
-    ragfs(volume.first, "doctor", "--test-storage")
+    succeeds("--root", volume.first, "doctor", "--test-storage")
     assert list(volume.server.iterdir()) == []
 
 

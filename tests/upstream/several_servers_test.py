@@ -9,6 +9,7 @@ import subprocess
 import pytest
 
 from harness.chat import Chat
+from harness.config import agfs_config
 from harness.fake_models import FakeModels
 from harness.hosts import Host
 from harness.openviking_environment import Environment, site_packages
@@ -47,7 +48,7 @@ class Deployment:
         poll(lambda: responds(f"{self.vectors}/health"), "the vector database")
         self._numbers = itertools.count()
 
-    def server(self, storage: dict, ragfs_config: str = "", **variables: str) -> Server:
+    def server(self, storage: dict, ragfs_config: dict | None = None, **variables: str) -> Server:
         storage = {**storage, "vectordb": {"backend": "http", "url": self.vectors}}
         return self.stack.enter_context(
             Server(
@@ -121,7 +122,7 @@ def test_rolling_restart_on_a_local_directory(deployment):
 
 @pytest.mark.serial
 def test_two_hosts_on_one_bucket_and_their_rolling_restart(minio, redis, deployment):
-    config = f"storage: {{agfs: {{cache: {{coordination: {{redis: {{endpoints: ['{redis.url}']}}}}}}}}}}\n"
+    config = agfs_config(cache={"coordination": {"redis": {"endpoints": [redis.url]}}})
 
     def start_on(host: Host) -> Server:
         server = deployment.server(s3_storage(minio, KEY, SECRET), config)
