@@ -1,14 +1,11 @@
 """Every feature of the README keeps an end-to-end test in CI, whichever cases move to the level full."""
 
 import re
-import sys
 
 import pytest
 
-from harness.support import BUILD, ROOT
-
-sys.path.append(str(ROOT / "scripts"))
 import run_ctest
+from harness.support import BUILD
 
 pytestmark = pytest.mark.integration
 

@@ -1,1 +1,1 @@
-"""Servers, storage and fault injection that the tests share."""
+"""Servers, storage and fault injection that tests, benchmarks and demos share. CONTRIBUTING.md has a guide."""

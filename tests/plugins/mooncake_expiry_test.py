@@ -1,13 +1,11 @@
 """Tests the order of puts and background erases in the Mooncake host. Needs no store."""
 
 import runpy
-import sys
 import threading
 import time
 
 from harness.support import ROOT, wait_until
 
-sys.path.append(str(ROOT / "plugins/mooncake"))
 Expiry = runpy.run_path(ROOT / "plugins/mooncake/mooncake_adapter.py")["Expiry"]
 
 

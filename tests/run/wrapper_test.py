@@ -7,10 +7,8 @@ from unittest import mock
 
 import pytest
 
-from harness.support import BUILD, ROOT, run
-
-sys.path.append(str(ROOT / "scripts"))
 import run_ctest
+from harness.support import BUILD, run
 
 
 @pytest.fixture

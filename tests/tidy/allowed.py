@@ -108,3 +108,16 @@ SLEEPS = {
 
 # Writing to std::cout or std::cerr outside ragfs/cli.
 CONSOLE: dict[str, str] = {}
+
+# Python code that changes the search path of modules.
+SEARCH_PATH = {
+    "tests/harness/stand_in.py": "selects our module or upstream's in a running process",
+    "tests/python/drop_in.py": "its server runs without PYTHONPATH, as an installed one does",
+    "tests/python/exceptions_worker.py": "imports the downloaded package of OpenViking",
+}
+
+# Python code that writes configurations as YAML text.
+YAML_TEXT = {
+    "tests/safety/secrets_test.py": "checks the messages about invalid text",
+    "tests/safety/unused_settings_test.py": "checks the messages about each key, and the RFC's example",
+}

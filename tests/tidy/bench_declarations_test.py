@@ -4,16 +4,13 @@ import json
 import re
 import shutil
 import subprocess
-import sys
 
 import pytest
 
-import source
-from harness.support import ROOT
-
-sys.path.append(str(ROOT / "bench"))
 import report_sections
+import source
 from declarations import BENCHMARKS
+from harness.support import ROOT
 
 REQUIRED = {"description", "packages", "build", "command"}
 OPTIONAL = {"page", "tools", "options", "quick_minutes"}

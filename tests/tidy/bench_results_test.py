@@ -1,11 +1,7 @@
 """bench/RESULTS.md and bench/MICROBENCHMARKS.md are generated from bench/results.json."""
 
 import json
-import sys
 
-from harness.support import ROOT
-
-sys.path.append(str(ROOT / "bench"))
 import report
 from paired import MIN_PLOTTED_ROUNDS
 
