@@ -125,6 +125,11 @@ class Node:
         assert child._reply("fork") == child.pid
         return child
 
+    def exit(self) -> None:
+        """Lets the process end normally, and waits for that."""
+        self._connection.close()
+        assert self._process.wait(TIMEOUT_S) == 0, self.log()
+
     def kill(self) -> None:
         if not self._connection.closed:
             os.kill(self.pid, signal.SIGKILL)
