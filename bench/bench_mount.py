@@ -21,6 +21,7 @@ from harness.fuse_mount import detach, mounts_at
 from harness.support import BUILD, ServerProcess, installed_tool, run
 
 RCLONE = "rclone/bin/rclone"
+RAGFS_OPTIONS = {"ragfs": [], "exclusive": ["--exclusive"]}
 FILES_PER_DIRECTORY = 20
 FILE_BYTES = 1024
 UNTAR_FILES = 100
@@ -37,8 +38,9 @@ def make_files(top: Path, count: int) -> list[str]:
 
 
 def mount_command(name: str, endpoint: str, prefix: str, path: Path) -> list:
-    if name == "ragfs":
-        return [f"AWS_ENDPOINT_URL={endpoint}", BUILD / "ragfs", "--root", f"s3://{BUCKET}/{prefix}", "mount", path]
+    if name in RAGFS_OPTIONS:
+        options = ["--root", f"s3://{BUCKET}/{prefix}", *RAGFS_OPTIONS[name]]
+        return [f"AWS_ENDPOINT_URL={endpoint}", BUILD / "ragfs", *options, "mount", path]
     if name == "rclone":
         return [
             installed_tool(RCLONE),
@@ -161,7 +163,7 @@ class Benchmark:
             self._bucket.upload(self._work / prefix, prefix)
             with self._mounted(name, prefix) as mount:
                 self._measure("untar", name, mount, lambda top: run(["tar", "-xf", archive, "-C", top]))
-                if name == "ragfs":  # the files must be stored when tar returns; rclone uploads them later
+                if name in RAGFS_OPTIONS:  # the files must be stored when tar returns; rclone uploads them later
                     with self._mounted(name, prefix) as (other, _):
                         run(["diff", "-r", source, other / source.name])
 
@@ -213,6 +215,7 @@ def summarize(seconds: dict, requests: dict) -> dict:
         "cold_find_requests": max(requests["cold_find"]["ragfs"]),
         "warm_requests": sum(sum(cells["ragfs"]) for row, cells in requests.items() if "warm" in row),
         "untar_requests_per_file": requests["untar"]["ragfs"][0] / UNTAR_FILES,
+        "exclusive_untar_requests_per_file": requests["untar"]["exclusive"][0] / UNTAR_FILES,
         "ms": medians(seconds, 1000),
         "requests": medians(requests, 1),
     }
@@ -229,7 +232,7 @@ def main() -> None:
         benchmark = Benchmark(Path(work), bucket, options.files, options.large_mib << 20)
         for number in range(1 if options.quick else 5):
             benchmark.measure_reads(with_s3fs=number == 0 and not options.quick)
-        benchmark.measure_untar(["ragfs", "rclone", "local", *([] if options.quick else ["s3fs"])])
+        benchmark.measure_untar([*RAGFS_OPTIONS, "rclone", "local", *([] if options.quick else ["s3fs"])])
         result = {**benchmark.count_errors(), **summarize(benchmark.seconds, benchmark.requests)}
     paired.print_table(f"Milliseconds for {options.files} files, S3 with {LATENCY_MS} ms", result["ms"])
     paired.print_table("S3 requests; rclone uploads after tar has returned", result["requests"])

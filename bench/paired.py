@@ -121,7 +121,7 @@ def progress(text: str) -> None:
 def print_table(title: str, rows: dict[str, dict]) -> None:
     widths = {
         column: max(len(column), *(len(str(cells.get(column, ""))) for cells in rows.values())) + 2
-        for column in next(iter(rows.values()))
+        for column in dict.fromkeys(column for cells in rows.values() for column in cells)
     }
     print(f"\n{title}\n{'':22}" + "".join(column.rjust(width) for column, width in widths.items()))
     for name, cells in rows.items():
