@@ -1,228 +1,33 @@
-"""Runs random calls and prints one JSON line with the result of each, and the state that it leaves.
+"""Makes the same random calls on our module and on upstream's, and prints each difference that is not permitted.
 
-Arguments: directory, seed, number of calls, lock provider.
+Arguments: work directory, directory of upstream's module, lock provider, seed, first call, number of calls.
+The last line of the output is the number of compared calls.
 
-The calls depend only on the seed, never on a result. Each round of ROUND_LENGTH calls starts with two new clients on
-empty mounts, so that one difference does not affect all later calls.
+Each round of ROUND_LENGTH calls starts on empty mounts. Each batch of BATCH_LENGTH calls has new clients and its own
+seed, so it can be repeated alone.
 """
 
+import contextlib
+import importlib.machinery
+import importlib.util
 import json
-import random
+import os
 import shutil
 import sys
 from pathlib import Path
 
 import oracle
+from fuzz_calls import NAMES, RELEASE, Call, CallGenerator
+from fuzz_rules import DATA_MOUNTS, DIRECTORY, Lock, defects_of, is_allowed, is_below, locks_of, mount_of, paths_of
 from harness import stand_in
 
-ROUND_LENGTH = 100
-NAMES = ["a", "b", "c.md", "x y", "中文", ".hid", "d", "É", "e.txt", "a.md"]
-BAD_PATHS = [
-    "",
-    "/",
-    "//",
-    ".",
-    "/nomount/x",
-    "/local/../x",
-    "/local2/../b",
-    "/local//a",
-    " /local/a ",
-    "local/a",
-    "/local/a/",
-    "/local/" + "n" * 256,
-    "/local/\0",
-    "/\ud800",
-    None,
-    5,
-    b"/local/a",
-    "/mem",
-    "/local",
-    "/queue",
-    "/serverinfo/nope",
-]
-DATA = [
-    b"",
-    b"x",
-    b"one needle\ntwo\n",
-    b"needle\r\nNeedle",
-    b"\0bin needle",
-    b"z" * 5000,
-    bytearray(b"ba"),
-    memoryview(b"mv"),
-    [1, 2, 3],
-    "text",
-    None,
-    [256],
-    [-1],
-    5,
-    "中文 needle\n".encode(),
-    b"\xff\xfe needle",
-]
-PATTERNS = ["needle", "^one", "NEEDLE", ".", "", "(", "n.*e", "[", "中", "\\bneedle\\b", None]
-GLOBS = ["*", "**", "*.md", "**/*.md", "a/*", "?", "[ab]", "[", "", "**/a", "{a,b}", "/a", "a**"]
-ROOTS = ("/local", "/local2", "/mem")
-CONTROL_FILES = ["enqueue", "dequeue", "peek", "size", "messages", "clear", "ack", "status"]
-CONTEXTS = [
-    None,
-    {},
-    {"disable_auto_pathlock": "true"},
-    {"account_id": "x"},
-    {"bypass_cache": "true"},
-    {"lease_ref": "none"},
-    {"k": 1},
-    5,
-]
-
-
-class CallGenerator:
-    def __init__(self, rng: random.Random):
-        self.rng = rng
-
-    def path(self, mounts: tuple = ("/local", "/mem", "/local", "/local2")) -> object:
-        if self.rng.random() < 0.08:
-            return self.rng.choice(BAD_PATHS)
-        depth = self.rng.choice([0, 1, 1, 1, 2, 2, 3])
-        return "/".join([self.rng.choice(mounts), *(self.rng.choice(NAMES) for _ in range(depth))])
-
-    def ctx(self) -> dict:
-        return {"ctx": self.rng.choice(CONTEXTS)} if self.rng.random() < 0.2 else {}
-
-    def pick(self, **choices) -> dict:
-        """Picks a random subset of the keyword arguments, each with one of its candidate values."""
-        return {key: self.rng.choice(values) for key, values in choices.items() if self.rng.random() < 0.3}
-
-    def queue_call(self) -> tuple:
-        queue = self.rng.choice(["/queue", "/queue/q", "/queue/q", "/queue/q/r", "/queue/none"])
-        path = f"{queue}/{self.rng.choice(CONTROL_FILES)}"
-        return self.rng.choice(
-            [
-                ("write", [path, self.rng.choice([b"m", b"", b"\xff", "é".encode()])], {}),
-                ("read", [path], {}),
-                ("stat", [path], {}),
-                ("ls", [queue], {}),
-                ("mkdir", [queue], {}),
-                ("rm", [queue, True], {}),
-                ("rm", [path], {}),
-                ("create", [path], {}),
-                ("mv", [path, path], {}),
-                ("read", [queue], {}),
-            ]
-        )
-
-    def lock_call(self) -> tuple:
-        path, seconds = self.path(("/local",)), self.rng.choice([0.0, 0.0, 0.0, -1, "x"])
-        kind = self.rng.choice(["exact", "tree", "bogus"])
-        return self.rng.choice(
-            [
-                ("pathlock_acquire_exact", [{}, path, seconds], {}),
-                ("pathlock_acquire_tree", [{}, path, seconds], {}),
-                ("pathlock_acquire_batch", [{}, [{"path": path, "kind": kind}]], {}),
-                ("pathlock_acquire_exact_batch", [{}, [path, self.path(("/local",))]], {}),
-                ("pathlock_is_locked", [{}, path], {}),
-                ("RELEASE", [], {}),
-                ("RELEASE", [], {}),
-                ("RELEASE", [], {}),
-            ]
-        )
-
-    def file_call(self) -> tuple:
-        path, other, ctx = self.path(), self.path(), self.ctx()
-        # queuefs has no modes. Upstream ignores one there, and RAGFS rejects it.
-        modes = ["755", "755" if "queue" in str(path) else "700", "9", "", "0755", "x", 5, "40000000000"]
-        return self.rng.choice(
-            [
-                (
-                    "read",
-                    [path],
-                    {**self.pick(offset=[0, 1, 5, -1, 10**6, 2**63, "x"], size=[-1, 0, 1, 3, 10**6]), **ctx},
-                ),
-                ("read", [path], ctx),
-                ("cat", [path], ctx),
-                ("write", [path, self.rng.choice(DATA)], ctx),
-                ("write", [path, self.rng.choice(DATA[:6])], ctx),
-                ("create", [path], ctx),
-                ("touch", [path], ctx),
-                ("mkdir", [path], {**self.pick(mode=modes), **ctx}),
-                ("mkdir", [path], ctx),
-                ("ensure_parent_dirs", [path], ctx),
-                ("rm", [path], {**self.pick(recursive=[True, False, 1]), **ctx}),
-                ("stat", [path], ctx),
-                ("stat", [path], {}),
-                ("mv", [path, other], ctx),
-                ("copy_within_mount", [path, other], ctx),
-                ("chmod", [path, self.rng.choice([0o755, 0o700, -1, 2**40, "x"])], ctx),
-                (
-                    "ls",
-                    [path],
-                    {
-                        **self.pick(
-                            offset=[0, 1, 50, -1],
-                            limit=[1, 2, 0, -1, None],
-                            sort_by=["name", "size"],
-                            sort_order=["asc", "desc", "up"],
-                        ),
-                        **ctx,
-                    },
-                ),
-                ("ls", [path], ctx),
-                (
-                    "tree_directory",
-                    [path],
-                    {
-                        **self.pick(
-                            show_hidden=[True, False],
-                            node_limit=[0, 1, 3, None, -1],
-                            level_limit=[0, 1, 2, None],
-                            offset=[0, 2],
-                            sort_by=["name"],
-                            sort_order=["desc", "asc"],
-                            directories_only=[True],
-                        ),
-                        **ctx,
-                    },
-                ),
-                (
-                    "glob_directory",
-                    [path, self.rng.choice(GLOBS)],
-                    self.pick(
-                        show_hidden=[True],
-                        page_size=[1, 2, 0, -1, None],
-                        level_limit=[0, 1, 2],
-                        continuation_token=["", "1", "x", None],
-                    ),
-                ),
-                (
-                    "grep",
-                    [path, self.rng.choice(PATTERNS)],
-                    self.pick(
-                        recursive=[True, True, False],
-                        case_insensitive=[True],
-                        level_limit=[0, 1, 2],
-                        before_context=[0, 1, -1],
-                        after_context=[1, 2],
-                        exclude_path=["/local/a", "/mem/a", "zz"],
-                    ),
-                ),
-                ("get_capabilities", [], {}),
-                ("mounts", [], {}),
-                ("digest", [path], {}),
-                ("list_plugins", [], {}),
-                ("read", ["/serverinfo/version" if self.rng.random() < 0.1 else "/serverinfo"], {}),
-                ("bogus", [path], {}),
-                ("read", [], {}),
-                ("stat", [path, None, 1], {}),
-            ]
-        )
-
-    def next(self) -> tuple:
-        draw = self.rng.random()
-        if draw < 0.08:
-            return self.queue_call()
-        return self.lock_call() if draw < 0.16 else self.file_call()
+ROUND_LENGTH, BATCH_LENGTH = 100, 1000
+MUTATIONS = ("write", "create", "touch", "mkdir", "ensure_parent_dirs", "rm", "mv", "copy_within_mount")
+UNLOCKED = {"disable_auto_pathlock": "true"}
 
 
 class Peer:
-    """One client with its mounts, and the leases that it has taken."""
+    """One client with its mounts."""
 
     def __init__(self, module, root: Path, lock_provider: str):
         self.client = module.RAGFSBindingClient(
@@ -232,76 +37,202 @@ class Peer:
                 "pathlock": {"provider": lock_provider},
             }
         )
-        for name in ("one", "two"):
-            (root / name).mkdir(parents=True)
-        self.client.mount("localfs", "/local", {"local_dir": str(root / "one")})
-        self.client.mount("localfs", "/local2", {"local_dir": str(root / "two")})
+        self.root = str(root)
+        for mount in ("/local", "/local2"):
+            os.makedirs(self.root + mount)
+            self.client.mount("localfs", mount, {"local_dir": self.root + mount})
         self.client.mount("memfs", "/mem", {})
         self.client.mount("queuefs", "/queue", {"backend": "sqlite", "db_path": str(root / "queue.db")})
         self.client.mount("serverinfofs", "/serverinfo", {"version": "1.0.0"})
-        self.root, self.leases = root, []
 
-    def state(self) -> list:
-        """The files and the held locks. Lock files, and the temporary files of writes, are left out."""
-        local = [
-            (str(path.relative_to(self.root)), path.is_dir() or path.stat().st_size)
-            for path in self.root.glob("*/**/*")
-            if ".ovlock" not in path.name and ".ragfs" not in path.name
-        ]
-        memory = [
-            (entry["path"], entry["info"]["isDir"] or entry["info"]["size"])
-            for entry in self.client.tree_directory("/mem", show_hidden=True)
-            if ".ovlock" not in entry["path"]
-        ]
-        return [sorted(local + memory), [lease["lock_paths"] for lease in self.leases]]
-
-    def call(self, name: str, args: list, keywords: dict):
-        if name == "RELEASE":
-            return self.client.pathlock_release({}, self.leases.pop(0)) if self.leases else None
-        if (name == "rm" and args[0] in ROOTS) or (name == "mv" and args[0] == "/mem"):
-            return "skipped"  # upstream would remove the mount's own directory, which breaks all later calls
-        if name in ("rm", "mv", "copy_within_mount"):
-            # Upstream creates the directories of a lock file even if the call fails.
-            for path in args[:2]:
-                if isinstance(path, str) and path.startswith(("/local/", "/local2/", "/mem/")) and ".." not in path:
-                    try:
-                        self.client.ensure_parent_dirs(path)
-                    except Exception:
-                        pass
-        value = getattr(self.client, name)(*args, **keywords)
-        if name.startswith("pathlock_acquire"):
-            self.leases.append(value)
-        return value
-
-
-def outcome(peer: Peer, call: tuple, work: str) -> dict:
-    try:
-        return {"ok": oracle.normalised(peer.call(*call), work)}
-    except Exception as error:
+    def run(self, call: Call) -> object:
+        """Returns the result or the exception."""
         try:
-            text = oracle.normalised_text(str(error), work)
-        except UnicodeError:
-            text = ""
-        return {"error": type(error).__name__, "message": text}
+            return getattr(self.client, call.method)(*call.args, **call.keywords)
+        except Exception as error:
+            return error.with_traceback(None)  # a traceback would keep the client alive
+
+    def describe(self, result: object) -> str:
+        if isinstance(result, TypeError):
+            return "TypeError"  # the message comes from the binding library
+        if isinstance(result, Exception):
+            return f"{type(result).__name__}: {oracle.normalised_text(str(result), self.root)}"
+        return f"ok {json.dumps(oracle.normalised(result, self.root), default=str)}"
+
+    def tree(self, mount: str) -> dict:
+        """Maps each path of the mount to its size or DIRECTORY. Leaves out lock files and temporary files."""
+        found = {mount: DIRECTORY}
+        if mount == "/mem":
+            for entry in self.client.tree_directory(mount, show_hidden=True):
+                found[entry["path"]] = DIRECTORY if entry["info"]["isDir"] else entry["info"]["size"]
+            return found
+        pending = [mount]
+        for directory in pending:
+            for entry in os.scandir(self.root + directory):
+                if entry.name.startswith(".ragfs") or ".ovlock" in entry.name:
+                    continue
+                path = f"{directory}/{entry.name}"
+                found[path] = DIRECTORY if entry.is_dir() else entry.stat().st_size
+                if entry.is_dir():
+                    pending.append(path)
+        return found
+
+
+class Pair:
+    """A client of each module. Both have the same files and locks, until `has_diverged`."""
+
+    def __init__(self, modules: list, work: Path, name: str, lock_provider: str):
+        self.ours, self.upstream = (Peer(module, work / side / name, lock_provider) for side, module in modules)
+        self.lock_provider = lock_provider
+        self.tree = dict.fromkeys(DATA_MOUNTS, DIRECTORY)
+        self.lock_sets = []  # (ours, upstream's, their locks), oldest first
+        self.has_diverged = False
+
+    def check(self, call: Call, label: str) -> None:
+        """Makes the call on both clients, and prints any difference that is not permitted."""
+        tree, locks = self.tree, self._held_locks()
+        if difference := self._compare(call):
+            print(f"{label}: {call}", difference, f"before: {tree} {locks}", sep="\n  ", flush=True)
+
+    def calls_to_empty(self) -> list[Call]:
+        """The calls that release all locks, and remove all files and queues."""
+        paths = [f"{mount}/{name}" for mount in DATA_MOUNTS for name in NAMES]
+        return [
+            *[Call(RELEASE, [])] * len(self.lock_sets),
+            *(
+                Call("rm", [path, self.tree[path] == DIRECTORY], {"ctx": UNLOCKED})
+                for path in paths
+                if path in self.tree
+            ),
+            *(Call("rm", [queue, True]) for queue in ("/queue/q", "/queue/none")),
+        ]
+
+    def _held_locks(self) -> list[Lock]:
+        return [lock for *_, locks in self.lock_sets for lock in locks]
+
+    def _compare(self, call: Call) -> str | None:
+        if call.method == RELEASE:
+            return self._release_oldest()
+        if call.method in ("rm", "mv") and call.args[0] in (DATA_MOUNTS if call.method == "rm" else ["/mem"]):
+            return None  # upstream would remove the mount's own directory, which breaks all later calls
+        mine, theirs = self.ours.run(call), self.upstream.run(call)
+        is_equal = mine == theirs or self.ours.describe(mine) == self.upstream.describe(theirs)
+        if not is_equal:
+            ours, upstream = self.ours.describe(mine), self.upstream.describe(theirs)
+            defects = defects_of(call, self.tree, self._held_locks())
+            if not is_allowed(call, upstream, ours, defects, self.lock_provider):
+                self.has_diverged = True
+                return f"defects: {defects}\n  ours: {ours}\n  upstream: {upstream}"
+            if "into itself" in defects and upstream.startswith("ok "):
+                self.has_diverged = True  # upstream's memfs now has entries that no listing shows
+                return None
+        if call.method.startswith("pathlock_acquire"):
+            self._keep_lock_sets(call, mine, theirs, is_equal)
+        elif call.method not in MUTATIONS:
+            return None
+        if call.method in ("rm", "mv") and self.lock_provider == "filesystem" and not isinstance(theirs, Exception):
+            self._repair_upstream_locks(call)
+        return self._compare_trees(call, is_equal, [isinstance(result, Exception) for result in (mine, theirs)])
+
+    def _keep_lock_sets(self, call: Call, mine: object, theirs: object, is_equal: bool) -> None:
+        """Keeps the lock sets if both clients have acquired the same one, and otherwise releases them."""
+        if is_equal and not isinstance(mine, Exception):
+            self.lock_sets.append((mine, theirs, locks_of(call, self.tree)))
+            return
+        for peer, result in ((self.ours, mine), (self.upstream, theirs)):
+            if not isinstance(result, Exception):
+                peer.client.pathlock_release({}, result)
+
+    def _release_oldest(self) -> str | None:
+        if not self.lock_sets:
+            return None
+        ours, upstream = (
+            peer.describe(peer.run(Call("pathlock_release", [{}, lock_set])))
+            for peer, lock_set in zip((self.ours, self.upstream), self.lock_sets.pop(0))
+        )
+        return None if ours == upstream else f"ours: {ours}\n  upstream: {upstream}"
+
+    def _repair_upstream_locks(self, call: Call) -> None:
+        """Upstream moves and removes lock files with their directory. Undoes the effects on that directory only.
+
+        A moved lock file would lock the new path, so it is deleted. A lock set that has lost a file is released.
+        """
+        source, target = paths_of(call)[0], paths_of(call)[-1]
+        if call.method == "mv" and source == target:
+            return
+        for lock_set in list(self.lock_sets):
+            mine, theirs, _ = lock_set
+            if any(is_below(file, source) for file in theirs["lock_paths"]):
+                self.lock_sets.remove(lock_set)
+                self.ours.client.pathlock_release({}, mine)
+                with contextlib.suppress(Exception):
+                    self.upstream.client.pathlock_release({}, theirs)
+        if call.method == "mv" and self.tree.get(source) == DIRECTORY:
+            if target.startswith("/mem"):
+                self.upstream.run(Call("rm", [f"{target}/.path.ovlock"], {"ctx": UNLOCKED}))
+            for file in list(Path(self.upstream.root + target).rglob("*.ovlock*")):
+                file.unlink()
+
+    def _compare_trees(self, call: Call, is_equal: bool, has_failed: list[bool]) -> str | None:
+        """Compares the mounts that the call names. They may differ if it has failed in only one module."""
+        paths = paths_of(call)
+        for mount in sorted({*map(mount_of, paths)}.intersection(DATA_MOUNTS)):
+            mine, theirs = self.ours.tree(mount), self.upstream.tree(mount)
+            if mine != theirs and (any(has_failed) or not is_equal):
+                # A lock creates its directory, and the modules stop at different points of a failing call.
+                for path, kind in sorted(mine.items() ^ theirs.items(), key=lambda item: item[0]):
+                    if kind == DIRECTORY and path not in self.tree and any(is_below(f"{p}/", path) for p in paths):
+                        (self.upstream if path in mine else self.ours).run(Call("mkdir", [path]))
+                mine, theirs = self.ours.tree(mount), self.upstream.tree(mount)
+            if mine != theirs:
+                self.has_diverged = True
+                if has_failed[0] == has_failed[1]:
+                    return f"ours: {mine.items() - theirs.items()}\n  upstream: {theirs.items() - mine.items()}"
+            self.tree = {path: size for path, size in self.tree.items() if mount_of(path) != mount} | mine
+        return None
+
+
+def load_module(directory: str):
+    """Loads a second module with the name of ours."""
+    spec = importlib.machinery.PathFinder.find_spec("ragfs_python", [directory])
+    del sys.modules["ragfs_python"]
+    module = importlib.util.module_from_spec(spec)
+    spec.loader.exec_module(module)
+    return module
+
+
+def run_batch(modules: list, work: Path, lock_provider: str, seed: int, first: int) -> int:
+    """Returns the number of compared calls."""
+    calls, compared = CallGenerator(seed * 1_000_003 + first), 0
+    pairs = {}
+    for start in range(first, first + BATCH_LENGTH, ROUND_LENGTH):
+        for name in ("left", "right"):  # two clients of one module must not affect each other
+            if name in pairs and not pairs[name].has_diverged:
+                for call in pairs[name].calls_to_empty():
+                    pairs[name].check(call, f"before call {start}")
+            if name not in pairs or pairs[name].has_diverged:
+                pairs[name] = Pair(modules, work / str(start), name, lock_provider)
+        for number in range(start, start + ROUND_LENGTH):
+            call, pair = calls.next(), pairs[calls.rng.choice(("left", "right"))]
+            if not pair.has_diverged:
+                compared += 1
+                pair.check(call, f"call {number}")
+    return compared
 
 
 def main() -> None:
     stand_in.install()
     import ragfs_python
 
-    work, seed, count = Path(sys.argv[1]), int(sys.argv[2]), int(sys.argv[3])
-    peers = []
-    for number in range(count):
-        if number % ROUND_LENGTH == 0:
-            calls = CallGenerator(random.Random(seed * 1_000_003 + number))
-            peers.clear()
-            shutil.rmtree(work / "s", ignore_errors=True)
-            peers = [Peer(ragfs_python, work / "s" / name, sys.argv[4]) for name in ("left", "right")]
-        call, which = calls.next(), calls.rng.randrange(2)
-        line = {"n": number, "call": f"{which} {call[0]}(*{call[1]!r}, **{call[2]!r})"[:400], "name": call[0]}
-        line["result"] = outcome(peers[which], call, str(work))
-        line |= {"client": f"{number // ROUND_LENGTH}.{which}", "state": peers[which].state()}
-        print(json.dumps(line, default=str), flush=True)
+    work, upstream, lock_provider = Path(sys.argv[1]), sys.argv[2], sys.argv[3]
+    seed, first, count = map(int, sys.argv[4:])
+    modules = [("ours", ragfs_python), ("upstream", load_module(upstream))]
+    assert [hasattr(module.RAGFSBindingClient, "cache_stats") for _, module in modules] == [True, False]
+    compared = 0
+    for start in range(first, first + count, BATCH_LENGTH):
+        compared += run_batch(modules, work, lock_provider, seed, start)
+        shutil.rmtree(work)
+    print(compared)
 
 
 if __name__ == "__main__":
