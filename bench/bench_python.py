@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-# Compares the latencies of our Python module and upstream's for the same calls on the same tree, in alternating runs.
+# Compares the latencies of our Python module and upstream's for the same calls on the same tree, in rotating order.
 """Usage: bench/run python [--quick] [DIRECTORY]. The default is a generated tree. Prints medians in microseconds."""
 
 import json
@@ -11,7 +11,7 @@ import sys
 import tempfile
 import threading
 import time
-from collections import Counter
+from collections import Counter, deque
 from pathlib import Path
 
 from harness import stand_in, upstream, write_syscalls
@@ -143,8 +143,11 @@ def main() -> None:
             "ours_cached": (ours, str(config), ""),
         }
         results = {kind: [] for kind in kinds}
+        order = deque(kinds)
         for number in range(3 if quick else 5):
-            for kind, (module, file, redis_url) in kinds.items():
+            order.rotate()  # a run can be affected by its predecessor, for example by the write-back of its files
+            for kind in order:
+                module, file, redis_url = kinds[kind]
                 root = Path(work, f"{kind}{number}")
                 make_tree(root, source)
                 results[kind].append(run(module, str(root), 1 if quick else 3, file, redis_url))
