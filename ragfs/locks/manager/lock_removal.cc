@@ -3,6 +3,7 @@
 
 #include <algorithm>
 
+#include "ragfs/base/interrupt.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/fs/names.h"
