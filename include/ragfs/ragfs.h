@@ -45,7 +45,8 @@ class Ragfs {
   std::vector<std::string> warnings() const;
 
   // Waits until `deadline` for background work and records a clean shutdown, so that a persistent cache is still
-  // valid at the next start. Later calls do nothing.
+  // valid at the next start. Later calls do nothing. After a recent S3 request without a reply, it then waits for up to
+  // 12 s more, so that the request cannot undo a write of the next process.
   // Errors: those of the provider or the state directory. No file data is lost, but the next start may be cold.
   Result<void> close(Deadline deadline);
 

@@ -4,6 +4,7 @@
 
 #include "ragfs/base/random.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/base/sleep.h"
 #include "ragfs/coordination/intent_lock.h"
 #include "ragfs/coordination/lease_renewer.h"
 #include "ragfs/coordination/mutation_announcer.h"
@@ -60,7 +61,11 @@ Coordinator::Coordinator(std::unique_ptr<LogSource> source, CoordinatorOptions o
 }
 
 Coordinator::~Coordinator() {
-  if (parts_->abandoned) (void)parts_.release();  // its thread does not exist here, and its mutexes may be locked
+  if (parts_->abandoned) {
+    (void)parts_.release();  // its thread does not exist here, and its mutexes may be locked
+    return;
+  }
+  if (const Deadline end = deferred_wait_end(); !end.expired()) sleep_interruptibly(end);
 }
 
 bool Coordinator::is_current() const noexcept { return parts_->follower.is_current(); }
@@ -113,6 +118,8 @@ Result<Coordinator::Intent> Coordinator::begin(std::vector<ObjectId> objects, st
 std::unique_ptr<IntentLock> Coordinator::lock_of(Intent& intent, LockedObjects objects) {
   return std::make_unique<IntentLock>(parts_->announcer, *intent.state_, std::move(objects));
 }
+
+Deadline Coordinator::deferred_wait_end() const { return parts_->announcer.deferred_wait().end(); }
 
 Result<Coordinator::Committed> Coordinator::commit(Intent intent, std::span<const ObjectId> discovered,
                                                    int64_t may_land_for_ms, int64_t timeout_ms) {

@@ -18,6 +18,7 @@
 #include "ragfs/base/result_macros.h"
 #include "ragfs/base/sleep.h"
 #include "ragfs/coordination/mutation_announcer.h"
+#include "ragfs/coordination/ring.h"
 
 namespace ragfs {
 namespace {
@@ -27,6 +28,15 @@ constexpr int64_t kIntentUsableMs = IntentLock::kExpiryMs - 2'000;  // leaves ti
 constexpr int64_t kDrainMs = 1'000;
 constexpr int64_t kMaxLockWaitMs = 30'000;
 constexpr int kMaxLockPollMs = 25;
+constexpr size_t kMaxForbiddenStates = 64;
+// A full ring drops the intents that expire first, which are the kept locks.
+constexpr size_t kMaxOpenIntentsToDefer = Ring::kSlots / 2;
+
+ObjectId forbidding_object(uint64_t state) { return mix64(state) & ~ObjectId{1}; }
+
+std::unexpected<Error> still_locked() {
+  return fail_client_safe(ErrorCode::lock_conflict, "another process is still changing this path; try again");
+}
 
 // The objects that stand for exclusive locks of `subtrees`. No cache entry depends on them.
 std::vector<ObjectId> exclusive_objects(std::vector<ObjectId> subtrees) {
@@ -44,9 +54,10 @@ IntentLock::IntentLock(MutationAnnouncer& announcer, Coordinator::Intent::State&
       changed_(intent.entry.objects),
       exclusive_(exclusive_objects(std::move(objects.subtrees))),
       blocking_(exclusive_objects(objects.enclosing)),
-      overlapping_(std::move(objects.entries)) {
+      overlapping_(std::move(objects.entries)),
+      only_lock_files_(objects.only_lock_files) {
   // A large batch names a subtree instead of its files. It changes no lock file, and must not delay their renewal.
-  if (!objects.only_lock_files) {
+  if (!only_lock_files_) {
     overlapping_.insert(overlapping_.end(), objects.enclosing.begin(), objects.enclosing.end());
   }
   overlapping_.insert(overlapping_.end(), blocking_.begin(), blocking_.end());
@@ -80,18 +91,59 @@ void IntentLock::lose() {
   if (!is_lost()) enter(has_exclusive_intent() ? State::lost_exclusive : State::lost_shared);
 }
 
-Deadline IntentLock::guard_late_requests() {
+template <typename Visit>
+bool IntentLock::visit_open_intents(const Visit& visit) const {
+  if (!intent_.reply.gap) return announcer_.follower().visit_open_intents(*intent_.session, visit);
+  for (const LogEntry& open : intent_.reply.entries) visit(open.id, open.objects);
+  return true;
+}
+
+void IntentLock::forbid(uint64_t state) {
+  RAGFS_DCHECK(kept_ != Kept::no);
+  if (forbidden_.size() == kMaxForbiddenStates) return keep_until_expiry(Kept::exclusive);
+  forbidden_.push_back(forbidding_object(state));
+}
+
+bool IntentLock::is_forbidden(uint64_t state) const {
+  if (log() == nullptr) return false;
+  // After a change of the epoch, confirm() takes the lock again.
+  const std::optional<std::vector<uint64_t>> holders = holders_of({forbidding_object(state)});
+  return holders && !holders->empty();
+}
+
+// The intent stays open meanwhile. That causes no deadlock, because a kept lock waits for nothing.
+Result<void> IntentLock::wait_until_allowed(uint64_t state, Deadline deadline) {
+  for (int attempt = 0; is_forbidden(state); ++attempt) {
+    if (caller_gave_up(deadline)) return still_locked();
+    RAGFS_RETURN_IF_ERROR(renew());
+    (void)poll(attempt);  // without a reply, holders_of() lets the kept lock expire
+  }
+  return {};
+}
+
+bool IntentLock::can_defer_wait() const {
+  if (backend_wait_ != Wait::deferred || intent_.session->grant.log == nullptr) return false;
+  size_t open_intents = 0;
+  const bool is_same_epoch = visit_open_intents([&](uint64_t, const std::vector<ObjectId>&) { ++open_intents; });
+  return is_same_epoch && open_intents < kMaxOpenIntentsToDefer && has_common_log();
+}
+
+Deadline IntentLock::guard_late_requests(Wait wait) {
   const Deadline at_once = Deadline::at_ns(0);
   if (kept_ == Kept::no) return at_once;
   if (is_lost()) return Deadline::in_ms(kExpiryMs);
   LogEntry kept = intent_.entry;
   kept.id = announcer_.follower().next_id();
   kept.ttl_ms = kExpiryMs;
-  if (kept_ == Kept::exclusive && !has_exclusive_intent()) announcer_.add_objects(kept.objects, exclusive_);
-  const bool is_kept = exchange(&kept).has_value();
+  if (!has_exclusive_intent()) announcer_.add_objects(kept.objects, kept_ == Kept::exclusive ? exclusive_ : forbidden_);
+  const Deadline expiry = Deadline::in_ms(kExpiryMs);
+  if (!exchange(&kept)) return expiry;
+  if (intent_.session->grant.mode == CoordinationMode::redis) return at_once;
+
   // A ring ends with the last process of its host, and other hosts do not see it.
-  const bool outlives_process = is_kept && intent_.session->grant.mode == CoordinationMode::redis;
-  return outlives_process ? at_once : Deadline::in_ms(kExpiryMs);
+  if (wait == Wait::by_caller || !can_defer_wait()) return expiry;
+  announcer_.deferred_wait().extend(intent_.session->grant.epoch, expiry);
+  return at_once;
 }
 
 InvalidationLog* IntentLock::log() const {
@@ -138,11 +190,7 @@ std::optional<std::vector<uint64_t>> IntentLock::holders_of(const std::vector<Ob
     if (id == intent_.entry.id || std::ranges::none_of(named, is_wanted)) return;
     if (std::ranges::find(named, kLateCallObject) == named.end()) holders.push_back(id);
   };
-  if (intent_.reply.gap) {
-    for (const LogEntry& open : intent_.reply.entries) visit(open.id, open.objects);
-  } else if (!announcer_.follower().visit_open_intents(*intent_.session, visit)) {
-    return std::nullopt;
-  }
+  if (!visit_open_intents(visit)) return std::nullopt;
   std::erase_if(holders, [&](uint64_t id) { return announcer_.ms_since_first_seen(id) >= kExpiryMs; });
   return holders;
 }
@@ -175,21 +223,32 @@ void IntentLock::wait_for(const std::vector<uint64_t>& blockers, Deadline deadli
   }
 }
 
+Result<void> IntentLock::finish_deferred_wait(Deadline deadline) {
+  const Deadline end = announcer_.deferred_wait().end_in(intent_.session->grant.epoch);
+  if (only_lock_files_ || end.expired()) return {};
+  close(intent_.entry.id);
+  while (!end.expired() && !caller_gave_up(deadline)) sleep_interruptibly(Deadline::earlier(end, deadline));
+  if (end.expired()) return reopen(deadline);
+  lose();
+  return still_locked();
+}
+
 Result<void> IntentLock::acquire(Deadline deadline) {
   RAGFS_DCHECK(state_ == State::shared || state_ == State::exclusive_in_log);
   deadline = Deadline::earlier(deadline, Deadline::in_ms(kMaxLockWaitMs));
-  while (log() != nullptr) {
+  while (true) {
+    RAGFS_RETURN_IF_ERROR(finish_deferred_wait(deadline));
+    if (log() == nullptr) return {};
     const std::optional<std::vector<uint64_t>> blockers = find_blockers(deadline);
-    if (blockers && blockers->empty()) break;
+    if (blockers && blockers->empty()) return {};
     close(intent_.entry.id);
     if (blockers) wait_for(*blockers, deadline);
     if (caller_gave_up(deadline)) {
       lose();
-      return fail_client_safe(ErrorCode::lock_conflict, "another process is still changing this path; try again");
+      return still_locked();
     }
     RAGFS_RETURN_IF_ERROR(reopen(deadline));
   }
-  return {};
 }
 
 bool IntentLock::has_common_log() const {

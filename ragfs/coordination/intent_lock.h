@@ -49,6 +49,11 @@ class IntentLock {
 
   // How the lock outlasts its mutation, from the weakest to the strongest.
   enum class Kept : uint8_t { no, as_held, exclusive };
+  // Who waits for the expiry of a lock that is kept in a ring.
+  enum class Wait : uint8_t {
+    by_caller,
+    deferred,  // only if the ring is lost (deferred_wait.h); for a backend whose writers are all expected to use it
+  };
 
   // See Coordinator::lock_of().
   IntentLock(MutationAnnouncer& announcer, Coordinator::Intent::State& intent, LockedObjects objects);
@@ -74,9 +79,17 @@ class IntentLock {
   Result<void> confirm(Deadline deadline);
   // For a request that may still be in transit: the lock outlasts the mutation by kExpiryMs.
   void keep_until_expiry(Kept how = Kept::as_held) { kept_ = std::max(kept_, how); }
+  // Follows keep_until_expiry() for a request that applies only in one state of the backend, which `state` identifies.
+  void forbid(uint64_t state);
+  // Follows keep_until_expiry() if the backend may ignore the conditions of requests.
+  void refuse_deferred_wait() { backend_wait_ = Wait::by_caller; }
+  // Whether the kept lock of another mutation forbids `state`. Sends no request.
+  bool is_forbidden(uint64_t state) const;
+  // Must precede a request that could restore `state`. Errors: lock_conflict at the deadline; those of renew().
+  Result<void> wait_until_allowed(uint64_t state, Deadline deadline);
   // Must be called once, after the last request. Leaves the lock that keep_until_expiry() has asked for. Returns the
   // time from which the mutation may be acknowledged. That is the lock's expiry if a later writer could miss the lock.
-  Deadline guard_late_requests();
+  Deadline guard_late_requests(Wait wait);
 
  private:
   enum class State : uint8_t {
@@ -107,6 +120,10 @@ class IntentLock {
   bool close(uint64_t id) const;
   // Appends the intent again with a new ID, in the current epoch.
   Result<void> reopen(Deadline deadline);
+  // Calls `visit(id, objects)` for each open intent, as of the last reply or later. Returns false instead if the epoch
+  // has changed.
+  template <typename Visit>
+  bool visit_open_intents(const Visit& visit) const;
   // Returns the unexpired intents of other mutations that name one of `objects`, as of the last reply or later.
   // Returns nullopt if the epoch has changed.
   std::optional<std::vector<uint64_t>> holders_of(const std::vector<ObjectId>& objects) const;
@@ -115,6 +132,10 @@ class IntentLock {
   // Returns the intents for which this mutation must give way, or nullopt if the log cannot tell.
   std::optional<std::vector<uint64_t>> find_blockers(Deadline deadline);
   void wait_for(const std::vector<uint64_t>& blockers, Deadline deadline);
+  // Waits, without the lock, for this process's late requests from an earlier epoch. Errors: as acquire().
+  Result<void> finish_deferred_wait(Deadline deadline);
+  // Whether the lock that has just been kept in a ring can replace the caller's wait.
+  bool can_defer_wait() const;
   int64_t age_ms() const;
 
   MutationAnnouncer& announcer_;
@@ -123,9 +144,12 @@ class IntentLock {
   const std::vector<ObjectId> exclusive_;  // those that it has in addition while it is exclusive
   const std::vector<ObjectId> blocking_;   // sorted; named by the exclusive intents that cover this one
   std::vector<ObjectId> overlapping_;      // sorted; named by all intents that overlap this one
+  const bool only_lock_files_;
   State state_ = State::shared;
   OnLoss on_loss_ = OnLoss::take_again;
   Kept kept_ = Kept::no;
+  std::vector<ObjectId> forbidden_;     // the further objects of the kept intent; bounded
+  Wait backend_wait_ = Wait::deferred;  // the most that the backend allows
 };
 
 }  // namespace ragfs

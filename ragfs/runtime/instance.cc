@@ -288,6 +288,7 @@ Result<void> Instance::close(Deadline deadline) {
   Result<void> closed = cache() == nullptr ? Result<void>() : cache()->close(deadline);
   if (upstream_cache_ != nullptr) upstream_cache_->finish();
   Mirror::close(mirrors());
+  if (cache() != nullptr) cache()->wait_for_late_requests();
   return closed;
 }
 

@@ -123,7 +123,7 @@ class Instance {
   UpstreamCache* upstream_cache() const { return upstream_cache_.get(); }
 
   // Finishes the cache's pending work within the deadline and closes the cache. Final and idempotent.
-  // Then waits for the backups, for as long as Mirror::close() does.
+  // Then waits for the backups, for as long as Mirror::close() does, and for CacheLayer::wait_for_late_requests().
   Result<void> close(Deadline deadline);
 
  private:

@@ -163,6 +163,7 @@ def test_a_request_that_a_gateway_delivers_late_undoes_no_later_change(store, re
         ("PUT", lambda at: a.write(f"{at}/f", "new"), lambda at: b.remove(f"{at}&recursive=true"), {}),
         ("PUT", lambda at: a.append(f"{at}/f", "+"), lambda at: b.rename(f"{at}/f", f"{at}/g"), {"g": "old+"}),
         ("PUT", lambda at: a.write(f"{at}/f", "v1"), lambda at: b.write(f"{at}/f", "v2"), {"f": "v2"}),
+        ("PUT", lambda at: a.append(f"{at}/f", "+"), lambda at: b.write(f"{at}/f", "old"), {"f": "old"}),
         ("DELETE", lambda at: a.remove(f"{at}/f"), lambda at: b.write(f"{at}/f", "new"), {"f": "new"}),
     ]
     replies = [(503, {}, b"<p>No upstream"), (500, {}, b"<Error><Code>InternalError</Code></Error>"), LOST]

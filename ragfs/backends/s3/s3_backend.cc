@@ -176,7 +176,7 @@ R S3Backend::mutate(const Context& ctx, const std::vector<PathLockRequest>& requ
 Result<WriteResult> S3Backend::write(const Context& ctx, PathView path, std::string_view data, uint64_t offset,
                                      WriteFlag flag, const WriteOptions& options) {
   return mutate<Result<WriteResult>>(ctx, {{path, PathLockKind::exact}}, options.condition, [&](TrackedCall& call) {
-    return writer_.write(call, path, data, offset, flag, options.hints);
+    return writer_.write(call, path, data, offset, flag, options);
   });
 }
 
@@ -186,7 +186,7 @@ Result<WriteResult> S3Backend::write_from(const Context& ctx, PathView path, con
   if (source.size > bucket_.config().part_bytes && !lacks_parts()) {
     auto written = mutate<Result<WriteResult>>(
         ctx, {{path, PathLockKind::exact}}, options.condition,
-        [&](TrackedCall& call) { return writer_.write_whole(call, path, {.source = &source}, flag, options.hints); });
+        [&](TrackedCall& call) { return writer_.write_whole(call, path, {.source = &source}, flag, options); });
     // The attempt may have shown that the store has no multipart uploads.
     if (written || !lacks_parts()) return written;
   }

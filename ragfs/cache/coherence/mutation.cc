@@ -70,7 +70,7 @@ void Mutation::discover(PathView directory) {
 void Mutation::commit(Outcome outcome) {
   RAGFS_DCHECK(step_ == Step::begun);
   RAGFS_PAUSE_POINT("mutation.before_commit");
-  if (intent_lock_ != nullptr) settled_ = intent_lock_->guard_late_requests();
+  if (intent_lock_ != nullptr) settled_ = intent_lock_->guard_late_requests(outcome.late_request_wait);
   intent_lock_.reset();
   const int64_t may_land_for_ms = outcome.may_apply_late ? plan_.traits().guarantees.late_apply_bound_ms : 0;
   const int64_t timeout_ms = outcome.succeeded ? kCommitTimeoutMs : kFailedCommitTimeoutMs;

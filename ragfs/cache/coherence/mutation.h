@@ -32,6 +32,7 @@ class Mutation {
     // The call timed out, and the backend may still apply it. The objects then keep an open intent for the backend's
     // FileSystemTraits::late_apply_bound_ms.
     bool may_apply_late = false;
+    IntentLock::Wait late_request_wait = IntentLock::Wait::by_caller;  // see wait_for_late_requests()
   };
 
   Mutation(MutationGate& gate, CacheWriter& writer, MutationPlan plan)

@@ -113,7 +113,7 @@ class WritePath::Write {
     Result<void> finished = mutation_.publish(values, ctx_.deadline);
 
     // Step 5: outwait a request that may be in transit.
-    if (finished) finished = wait_for_late_requests(outcome);
+    if (finished && needs_late_request_wait(outcome)) finished = mutation_.wait_for_late_requests(ctx_.deadline);
     if (!finished) {
       fail_successes(result, finished.error());
       return result;
@@ -197,13 +197,15 @@ class WritePath::Write {
       if (outcome.aliased) mutation_.discover(writes_.real_directory(ctx_, change.path));
       if (writes_.read_ahead_ != nullptr) writes_.read_ahead_->on_change(change.path);
     }
-    mutation_.commit({.succeeded = outcome.succeeded, .may_apply_late = outcome.may_apply_late});
+    const bool defers = needs_late_request_wait(outcome) && writes_.mount_.ages().is_exclusive();
+    mutation_.commit({.succeeded = outcome.succeeded,
+                      .may_apply_late = outcome.may_apply_late,
+                      .late_request_wait = defers ? IntentLock::Wait::deferred : IntentLock::Wait::by_caller});
   }
 
-  Result<void> wait_for_late_requests(const BackendOutcome& outcome) {
-    if (!outcome.succeeded || !outcome.may_apply_late) return {};
-    if (is_lock_file_) return {};  // its token could expire during the wait
-    return mutation_.wait_for_late_requests(ctx_.deadline);
+  // The token of a lock file could expire during the wait.
+  bool needs_late_request_wait(const BackendOutcome& outcome) const {
+    return outcome.succeeded && outcome.may_apply_late && !is_lock_file_;
   }
 
   template <typename R>

@@ -11,6 +11,7 @@
 #include "ragfs/base/log_value.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/base/sleep.h"
 #include "ragfs/cache/coherence/invalidation_worker.h"
 #include "ragfs/fs/backend_file_system.h"
 #include "ragfs/runtime/caching/cached_mount.h"
@@ -591,6 +592,23 @@ Result<void> CacheLayer::close(Deadline deadline) {
   for (const Mount& mount : mounts()) mount.file_system->stop_caching(prefetch);
   RAGFS_PAUSE_POINT("close.prefetch_stopped");
   return process->leave(deadline);
+}
+
+void CacheLayer::wait_for_late_requests() const {
+  std::shared_ptr<ProcessCache> process;
+  {
+    const MutexLock lock(process_mutex_);
+    process = process_;
+  }
+  if (process == nullptr) return;  // a child of fork() that has made no call
+  for (const std::shared_ptr<BackendDomain>& backend : process->domain().backends().attached()) {
+    const Deadline end = backend->coordinator->deferred_wait_end();
+    if (end.expired()) continue;
+    log_->write(LogLevel::warn, fmt::format("waiting {} s before closing, because a request that got no reply from "
+                                            "the storage may still arrive and undo a later write",
+                                            end.remaining_ns() / kNsPerSec + 1));
+    sleep_interruptibly(end);
+  }
 }
 
 }  // namespace ragfs

@@ -9,6 +9,7 @@
 #include "ragfs/backends/s3/features/request_adapter.h"
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/clients/s3/signature.h"
 #include "ragfs/coordination/intent_lock.h"
 
 namespace ragfs::s3 {
@@ -20,6 +21,7 @@ constexpr std::string_view kCommonLockAdvice =
 
 // One surprise proves nothing: another client may have deleted the object, or a retry may have met its first attempt.
 constexpr int kProbeRounds = 2;
+constexpr std::string_view kProbeContent = "probe";
 
 class ConditionProbe {
  public:
@@ -166,12 +168,21 @@ class ConditionProbe {
 
   Result<S3Response> put(Pairs headers, Pairs query = {}) {
     headers.emplace_back("content-type", "application/octet-stream");
+    const bool is_part = !query.empty();
     Result<S3Response> response =
-        send({.method = "PUT", .query = std::move(query), .headers = std::move(headers), .body = "probe"});
+        send({.method = "PUT", .query = std::move(query), .headers = std::move(headers), .body = kProbeContent});
     if (!response || !response->ok()) return response;
     was_created_ = true;
     written_etag_ = without_quotes(response->http.header("etag"));
+    if (!is_part && !written_etag_.empty()) classify_etag();
     return response;
+  }
+
+  // Each PUT of a probe has the same content.
+  void classify_etag() {
+    if (first_etag_.empty()) first_etag_ = written_etag_;
+    const bool is_unique = written_etag_ != first_etag_;
+    if (is_unique || written_etag_ == md5_hex(kProbeContent)) endpoint_.features.has_md5_or_unique_etags = true;
   }
 
   Result<S3Response> upload(const Pairs& condition) {
@@ -201,6 +212,7 @@ class ConditionProbe {
   const bool is_permanent_;
   Object object_ = is_permanent_ ? Object::unknown : Object::absent;
   std::string written_etag_;
+  std::string first_etag_;
   bool was_created_ = false;
 };
 

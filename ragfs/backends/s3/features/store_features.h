@@ -74,6 +74,8 @@ class StoreFeatures {
   std::atomic<bool> is_versioned{false};                    // a response has shown that the bucket has versions
   std::atomic<Answer> reveals_versioning{Answer::unknown};  // no: GetBucketVersioning is denied
   std::atomic<bool> ignores_encryption{false};              // the response to a PUT did not confirm the encryption
+  // condition_probe.h has seen that an ETag is the MD5 of the content, or differs for each write, as with SSE-KMS.
+  std::atomic<bool> has_md5_or_unique_etags{false};
   // The results of key_probe.h.
   std::atomic<Answer> sorts_keys{Answer::unknown};
   std::atomic<int64_t> order_probe_pause_ms{0};  // after the last failure to determine sorts_keys

@@ -76,23 +76,33 @@ Result<void> judge_conflict(const Bucket& bucket, const Context& ctx, const std:
 
 using ConflictErrors = std::map<std::string, Error>;  // by key
 
-// Checks all `candidates` concurrently. A check that is denied counts as passed.
-ConflictErrors find_conflicts(const Bucket& bucket, const Context& ctx, std::set<std::string> candidates) {
-  drop_unlisted_keys(bucket, ctx, candidates);
-  const std::vector<std::string> keys(candidates.begin(), candidates.end());
+// Lists each prefix among `keys`, and sends a HEAD for each other key, all concurrently.
+std::vector<Result<S3Response>> send_checks(const Bucket& bucket, const Context& ctx,
+                                            const std::vector<std::string>& keys) {
   std::vector<Result<S3Response>> responses(keys.size());
   const auto make_request = [&](size_t i) {
     return keys[i].ends_with('/') ? bucket.first_objects_request(keys[i], 1) : Bucket::head_request(keys[i]);
   };
   bucket.send_all(ctx, keys.size(), make_request,
                   [&](size_t i, Result<S3Response> response) { responses[i] = std::move(response); });
-  // judge_conflict() may send requests, so it must not run while send_all() holds a RequestGroup.
+  return responses;
+}
+
+// A check that is denied counts as passed. This may send requests, so it must not run while send_all() does.
+ConflictErrors judge_conflicts(const Bucket& bucket, const Context& ctx, const std::vector<std::string>& keys,
+                               std::vector<Result<S3Response>> responses) {
   ConflictErrors errors;
   for (size_t i = 0; i < keys.size(); ++i) {
     const Result<void> verdict = judge_conflict(bucket, ctx, keys[i], std::move(responses[i]));
     if (!verdict && !is_denied(verdict)) errors.emplace(keys[i], verdict.error());
   }
   return errors;
+}
+
+ConflictErrors find_conflicts(const Bucket& bucket, const Context& ctx, std::set<std::string> candidates) {
+  drop_unlisted_keys(bucket, ctx, candidates);
+  const std::vector<std::string> keys(candidates.begin(), candidates.end());
+  return judge_conflicts(bucket, ctx, keys, send_checks(bucket, ctx, keys));
 }
 
 // Returns the first error among the `candidates` of `path`.
@@ -222,6 +232,18 @@ Result<std::vector<std::string>> KeyLookup::conflicts_of(const Context& ctx, Pat
     for (const std::string& prefix : above) keys.push_back(prefix.substr(0, prefix.size() - 1));
   }
   return keys;
+}
+
+Result<std::optional<ObjectMeta>> KeyLookup::check_new_and_head(const Context& ctx, PathView path,
+                                                                const std::string& key, CreationHints hints) const {
+  RAGFS_ASSIGN_OR_RETURN(std::vector<std::string> keys, conflicts_of(ctx, path, NewEntry::file, hints));
+  keys.push_back(key);
+  std::vector<Result<S3Response>> responses = send_checks(bucket_, ctx, keys);
+  const Result<std::optional<ObjectMeta>> object = bucket_.parse_head(std::move(responses.back()));
+  keys.pop_back();
+  RAGFS_RETURN_IF_ERROR(first_conflict(path, keys, judge_conflicts(bucket_, ctx, keys, std::move(responses))));
+  if (is_denied(object)) return std::nullopt;
+  return object;
 }
 
 std::vector<Result<void>> KeyLookup::check_new(const Context& ctx, std::span<const PathView> paths, NewEntry entry,

@@ -52,6 +52,10 @@ class KeyLookup {
   Result<void> check_new(const Context& ctx, PathView path, NewEntry entry, CreationHints hints = {}) const {
     return check_new(ctx, std::span(&path, 1), entry, hints).front();
   }
+  // Also sends a HEAD for `key`, the result of key_to_write(), in the same round trip. Returns nullopt if the object is
+  // missing or the HEAD is denied.
+  Result<std::optional<ObjectMeta>> check_new_and_head(const Context& ctx, PathView path, const std::string& key,
+                                                       CreationHints hints) const;
 
  private:
   // The checks that one path needs: prefixes that must have no keys, and keys that must not be files.

@@ -129,8 +129,9 @@ Bucket::PutResult ObjectWriter::put_if_unchanged(TrackedCall& call, PathView pat
 }
 
 Result<WriteResult> ObjectWriter::write(TrackedCall& call, PathView path, std::string_view data, uint64_t offset,
-                                        WriteFlag flag, CreationHints hints) const {
-  if (flag != WriteFlag::none && flag != WriteFlag::append) return write_whole(call, path, {.data = data}, flag, hints);
+                                        WriteFlag flag, const WriteOptions& options) const {
+  const bool is_whole = flag != WriteFlag::none && flag != WriteFlag::append;
+  if (is_whole) return write_whole(call, path, {.data = data}, flag, options);
   Result<WriteResult> written = rewrite(call, path, [&](std::string_view old) {
     return patched(path, old, data, flag == WriteFlag::append ? old.size() : offset);
   });
@@ -139,17 +140,22 @@ Result<WriteResult> ObjectWriter::write(TrackedCall& call, PathView path, std::s
 }
 
 Result<WriteResult> ObjectWriter::write_whole(TrackedCall& call, PathView path, Bucket::Put put, WriteFlag flag,
-                                              CreationHints hints) const {
+                                              const WriteOptions& options) const {
   const bool only_new = flag == WriteFlag::create_new;
   if (path.is_root()) return fail_at(only_new ? ErrorCode::already_exists : ErrorCode::is_a_directory, path);
   RAGFS_ASSIGN_OR_RETURN(put.key, keys_.key_to_write(call.ctx, path));
   put.options = put_options(path);
-  if (only_new) return put_new(call, path, std::move(put), hints);
+  if (only_new) return put_new(call, path, std::move(put), options.hints);
 
+  if (can_put_over_known_state(call, put, options.cached)) {
+    RAGFS_ASSIGN_OR_RETURN(const PutOutcome written, put_over_known_state(call, path, put, flag, options));
+    if (written.is_stored()) return result_of(put.size(), written.meta);
+    return write_whole(call, path, std::move(put), flag, WriteOptions());  // the hints may be outdated too
+  }
   if (flag == WriteFlag::truncate) {  // requires an existing file, but a PUT would create one
     RAGFS_RETURN_IF_ERROR(reader_.head(call.ctx, path));
   } else {
-    RAGFS_RETURN_IF_ERROR(keys_.check_new(call.ctx, path, KeyLookup::NewEntry::file, hints));
+    RAGFS_RETURN_IF_ERROR(keys_.check_new(call.ctx, path, KeyLookup::NewEntry::file, options.hints));
   }
   if (call.condition.is_set()) return put_over_expected_version(call, path, put);
   return send_put(call, path, put);
@@ -174,6 +180,42 @@ Result<WriteResult> ObjectWriter::put_over_expected_version(TrackedCall& call, P
   RAGFS_ASSIGN_OR_RETURN(const PutOutcome written, replace_object(bucket_, call, path, put, *old));
   if (!written.is_stored()) return unexpected_version(path);
   return result_of(put.size(), written.meta);
+}
+
+bool ObjectWriter::can_put_over_known_state(const TrackedCall& call, const Bucket::Put& put,
+                                            const CachedTarget& cached) const {
+  if (cached.state == CachedTarget::State::not_exclusive || call.condition.is_set()) return false;
+  if (!put.options.may_drop_condition) return false;  // a lock file
+  // A late copy cannot complete a multipart upload again.
+  if (put.source != nullptr || put.size() > bucket_.config().part_bytes) return false;
+  return supports_put_conditions(bucket_, call.ctx, put.key).value_or(false);
+}
+
+Result<std::string> ObjectWriter::check_and_find_etag(const Context& ctx, PathView path, const std::string& key,
+                                                      WriteFlag flag, const WriteOptions& options) const {
+  if (flag == WriteFlag::truncate) {
+    RAGFS_ASSIGN_OR_RETURN(const ObjectMeta old, reader_.head(ctx, path));
+    return old.etag;
+  }
+  if (options.cached.state == CachedTarget::State::unknown) {
+    RAGFS_ASSIGN_OR_RETURN(const std::optional<ObjectMeta> old,
+                           keys_.check_new_and_head(ctx, path, key, options.hints));
+    return old ? old->etag : "";
+  }
+  RAGFS_RETURN_IF_ERROR(keys_.check_new(ctx, path, KeyLookup::NewEntry::file, options.hints));
+  return std::string(ObjectMeta::etag_in(options.cached.version));
+}
+
+Bucket::PutResult ObjectWriter::put_over_known_state(TrackedCall& call, PathView path, Bucket::Put put, WriteFlag flag,
+                                                     const WriteOptions& options) const {
+  RAGFS_ASSIGN_OR_RETURN(put.options.only_if_etag, check_and_find_etag(call.ctx, path, put.key, flag, options));
+  put.options.only_new = put.options.only_if_etag.empty();
+  put.options.is_overwrite = true;
+  const Bucket::PutResult written = std::move(bucket_.put_many(call, {std::move(put)}).front());
+  // AWS answers If-Match with 404 if the key is missing, and with 403 if the caller may not read it.
+  const bool is_missing = !written && written.error().code == ErrorCode::not_found;
+  if (is_missing || is_denied(written)) return PutOutcome{Precondition::failed};
+  return written;
 }
 
 Result<WriteResult> ObjectWriter::send_put(TrackedCall& call, PathView path, const Bucket::Put& put) const {
@@ -232,7 +274,7 @@ Result<void> ObjectWriter::truncate(TrackedCall& call, PathView path, uint64_t s
 }
 
 Result<void> ObjectWriter::touch(TrackedCall& call, PathView path) const {
-  const Result<WriteResult> created = write(call, path, "", 0, WriteFlag::create_new, CreationHints());
+  const Result<WriteResult> created = write(call, path, "", 0, WriteFlag::create_new, WriteOptions());
   if (created || created.error().code != ErrorCode::already_exists) return drop_value(created);
   // Rewrite the object, because some stores keep the modification time when an object is copied onto itself.
   const Result<WriteResult> written =

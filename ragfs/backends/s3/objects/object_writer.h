@@ -19,10 +19,10 @@ class ObjectWriter {
 
   // Writes a whole file: the `data` or `source` of `put`.
   Result<WriteResult> write_whole(TrackedCall& call, PathView path, Bucket::Put put, WriteFlag flag,
-                                  CreationHints hints) const;
+                                  const WriteOptions& options) const;
   // As in FileSystem. All paths of a batch must pass KeyCodec::has_file_key().
   Result<WriteResult> write(TrackedCall& call, PathView path, std::string_view data, uint64_t offset, WriteFlag flag,
-                            CreationHints hints) const;
+                            const WriteOptions& options) const;
   std::vector<Result<WriteResult>> write_many(TrackedCall& call, std::span<const WriteItem> items) const;
   Result<bool> compare_and_write(TrackedCall& call, PathView path, std::string_view expected,
                                  std::string_view replacement) const;
@@ -31,10 +31,20 @@ class ObjectWriter {
   Result<void> mkdir(TrackedCall& call, PathView path, CreationHints hints) const;
 
  private:
-  // The cases of write_whole(): WriteFlag::create_new, a write with call.condition, and any other write.
+  // The cases of write_whole(): WriteFlag::create_new, a write with call.condition, a write to an exclusive mount, and
+  // any other write.
   Result<WriteResult> put_new(TrackedCall& call, PathView path, Bucket::Put put, CreationHints hints) const;
   Result<WriteResult> put_over_expected_version(TrackedCall& call, PathView path, const Bucket::Put& put) const;
+  // Gives the PUT a condition on the present ETag or absence, only so that a late copy of the request fails.
+  // Precondition::failed means that the write must be repeated without `options`.
+  Bucket::PutResult put_over_known_state(TrackedCall& call, PathView path, Bucket::Put put, WriteFlag flag,
+                                         const WriteOptions& options) const;
   Result<WriteResult> send_put(TrackedCall& call, PathView path, const Bucket::Put& put) const;
+  // Whether put_over_known_state() applies. The first call may probe the store.
+  bool can_put_over_known_state(const TrackedCall& call, const Bucket::Put& put, const CachedTarget& cached) const;
+  // Runs the checks before a write, and returns the ETag that `key` is believed to have, or "" if it is missing.
+  Result<std::string> check_and_find_etag(const Context& ctx, PathView path, const std::string& key, WriteFlag flag,
+                                          const WriteOptions& options) const;
 
   // Creates a directory in one round trip, if the hints and the store allow that.
   Result<Bucket::MarkerPut> try_mkdir_without_probe(TrackedCall& call, PathView path, CreationHints hints) const;

@@ -5,6 +5,7 @@
 #include <charconv>
 
 #include "ragfs/backends/s3/features/hierarchy.h"
+#include "ragfs/backends/s3/requests/late_requests.h"
 #include "ragfs/backends/s3/requests/object_headers.h"
 #include "ragfs/base/result_macros.h"
 
@@ -29,6 +30,13 @@ FileMeta ObjectMeta::file_meta() const {
   // that every kind of response gives the same version.
   if (exact && !etag.empty()) meta.version = fmt::format("{}-{}-{}", etag, size, mtime_ns / 1'000'000'000);
   return meta;
+}
+
+std::string_view ObjectMeta::etag_in(std::string_view version) {
+  const size_t before_time = version.rfind('-');
+  if (before_time == std::string_view::npos) return "";
+  const size_t before_size = version.substr(0, before_time).rfind('-');
+  return before_size == std::string_view::npos ? "" : version.substr(0, before_size);
 }
 
 S3Request Bucket::head_request(std::string key) { return {.method = "HEAD", .key = std::move(key)}; }
@@ -111,6 +119,9 @@ std::vector<Result<void>> Bucket::prepare_copies(TrackedCall& call, std::vector<
     if (!copies[i].kept_headers) unknown.push_back(i);
   }
   std::vector<Result<void>> results = prepare_keys(*this, call, targets);
+  for (size_t i = 0; i < copies.size(); ++i) {
+    if (results[i]) results[i] = wait_for_late_replacement(call.ctx, targets[i], /*content=*/std::nullopt);
+  }
   const auto on_head = [&](size_t n, Result<S3Response> response) {
     Copy& item = copies[unknown[n]];
     const Result<std::optional<ObjectMeta>> source = parse_head(std::move(response));

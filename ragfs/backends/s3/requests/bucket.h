@@ -40,6 +40,8 @@ struct ObjectMeta {
   std::string write_ids;  // comma-separated, see kWriteIdHeader; empty if another program wrote it
   bool exact = true;      // false if the store has not reported mtime_ns or size, so that they are estimates
   FileMeta file_meta() const;
+  // The ETag in the FileMeta::version of file_meta(), or "" for any other text.
+  static std::string_view etag_in(std::string_view version);
 
   std::string key = {};                    // set by the lookup of a path (key_lookup.h)
   std::optional<Pairs> kept_headers = {};  // headers_to_keep(); a listing does not have them
@@ -58,6 +60,8 @@ struct PutOptions {
   // If false, no HEAD reads the modification time back after the PUT, even with S3Config::confirm_writes.
   bool confirm = true;
   Pairs kept_headers = {};  // of the object that is copied or partly rewritten
+  // The write may replace any version. It has a condition only so that a late copy of its request fails.
+  bool is_overwrite = false;
   bool is_conditional() const { return only_new || !only_if_etag.empty(); }
 };
 

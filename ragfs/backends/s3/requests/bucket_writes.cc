@@ -11,6 +11,7 @@
 #include "ragfs/backends/s3/features/condition_probe.h"
 #include "ragfs/backends/s3/features/hierarchy.h"
 #include "ragfs/backends/s3/requests/bucket.h"
+#include "ragfs/backends/s3/requests/late_requests.h"
 #include "ragfs/backends/s3/requests/object_headers.h"
 #include "ragfs/backends/s3/requests/outcome_checks.h"
 #include "ragfs/base/encoding.h"
@@ -204,6 +205,9 @@ std::vector<Result<void>> Bucket::prepare_puts(TrackedCall& call, const std::vec
   // On a hierarchical store, rejects conflicts between files and directories and deletes leftover directories.
   std::vector<Result<void>> results = prepare_keys(*this, call, keys);
   for (size_t i = 0; i < puts.size(); ++i) {
+    const bool in_parts = puts[i].source != nullptr || puts[i].size() > config().part_bytes;
+    const auto content = in_parts ? std::nullopt : std::optional(puts[i].data);
+    if (results[i]) results[i] = wait_for_late_replacement(call.ctx, keys[i], content);
     if (!results[i] || !puts[i].options.is_conditional() || puts[i].options.may_drop_condition) continue;
     const Result<bool> supported = supports_put_conditions(*this, call.ctx, keys[i]);
     if (!supported) {

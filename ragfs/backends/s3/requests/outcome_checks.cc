@@ -108,7 +108,7 @@ CheckedOutcome outcome_of_creation(const KeyState& state, const PutOptions& opti
   return changed_since(state.key());  // the newer object may have replaced ours
 }
 
-// For a write without a condition whose ID the object does not have.
+// For a write that may replace any version, and whose ID the object does not have.
 CheckedOutcome outcome_of_overwrite(const KeyState& state, const std::function<std::string()>& expected_etag,
                                     RequestGroup& group, const Attempts& attempts) {
   if (!state.exists() || state.precedes(attempts, group)) return NotApplied();
@@ -160,7 +160,7 @@ Result<bool> has_undeleted(const Bucket& bucket, std::span<const ListedObject> o
 
 std::string new_write_ids(const PutOptions& options) {
   std::string ids = fmt::format("{:014x}.{:012x}", Clock::system().wall_ns() / 1000, random_u64() >> 16);
-  if (!options.only_if_etag.empty()) ids += "," + inherited_ids(options);
+  if (!options.only_if_etag.empty() && !options.is_overwrite) ids += "," + inherited_ids(options);
   return ids.substr(0, kMaxWriteIdsBytes);
 }
 
@@ -179,9 +179,11 @@ OutcomeCheck write_check(const Bucket& bucket, std::string key, const PutOptions
 
     // Without our ID, the write was either not applied or has been overwritten.
     if (attempts.were_rejected()) return NotApplied();
-    if (!options.only_if_etag.empty()) return outcome_of_replacement(key, options, current);
+    if (options.is_overwrite || !options.is_conditional()) {
+      return outcome_of_overwrite(state, expected_etag, group, attempts);
+    }
     if (options.only_new) return outcome_of_creation(state, options, group, attempts);
-    return outcome_of_overwrite(state, expected_etag, group, attempts);
+    return outcome_of_replacement(key, options, current);
   };
 }
 

@@ -11,6 +11,7 @@
 #include "ragfs/backends/s3/features/key_probe.h"
 #include "ragfs/backends/s3/features/request_adapter.h"
 #include "ragfs/backends/s3/keys/key_codec.h"
+#include "ragfs/backends/s3/requests/late_requests.h"
 #include "ragfs/backends/s3/requests/object_headers.h"
 #include "ragfs/backends/s3/requests/pending_request.h"
 #include "ragfs/base/backoff.h"
@@ -59,12 +60,6 @@ void add_checksum(S3Request& request) {
   if (has_name(request.headers, "content-md5")) return;
   std::string md5 = md5_base64(request.body);
   if (!md5.empty()) request.headers.emplace_back("content-md5", std::move(md5));  // FIPS mode has no MD5
-}
-
-// Whether a late arrival would replace the content that a later write has stored. Parts and markers replace none.
-bool overwrites_any_version(const S3Request& request) {
-  const bool puts_file = request.method == "PUT" && request.query.empty() && !request.key.ends_with('/');
-  return puts_file && !has_name(request.headers, "if-match") && !has_name(request.headers, "if-none-match");
 }
 
 // A store may quote the token that it rejects.
@@ -428,8 +423,7 @@ void RequestGroup::report_unknown_outcome(const PendingRequest& pending, Result<
   if (pending.doubt() == PendingRequest::Doubt::none) return;
   if (flags_ != nullptr) flags_->may_apply_late = true;
   if (pending.doubt() == PendingRequest::Doubt::may_be_in_transit && locks_.intent != nullptr) {
-    using enum IntentLock::Kept;
-    locks_.intent->keep_until_expiry(overwrites_any_version(pending.request) ? exclusive : as_held);
+    keep_lock_for_late_request(pending.request, endpoint_->features, *locks_.intent);
   }
   // After a rejection, an earlier attempt may still be applied, unless its condition or its object is gone too.
   if (result) {
