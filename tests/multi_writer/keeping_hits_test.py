@@ -52,7 +52,7 @@ def recorded(endpoint: str, intercept=lambda request, forward: forward(request))
 
     def record(request, forward):
         is_recursive = "list-type" in request.query and "delimiter" not in request.query
-        if request.method != "GET" or not (RECORD in request.path or is_recursive):
+        if request.method != "GET" or not (RECORD in request.target or is_recursive):
             requests.append(f"{request.method} {request.target}")
         return intercept(request, forward)
 

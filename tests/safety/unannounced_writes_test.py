@@ -10,7 +10,7 @@ pytestmark = pytest.mark.integration
 
 def test_credentials_that_cannot_read_the_epoch_record(minio, tmp_path):
     def deny_record(request, forward):
-        return empty_reply(403) if RECORD in request.path else forward(request)
+        return empty_reply(403) if RECORD in request.target else forward(request)
 
     with S3Proxy(minio, deny_record) as proxy:
         for arguments in (["write", "/t/f"], ["mkdir", "/t/d"], ["rm", "/t/f"]):
