@@ -222,5 +222,5 @@ def test_a_change_after_an_outside_change_is_stored(store, minio):
 def test_an_old_entry_neither_refuses_nor_skips_a_change(store, minio):
     histories = [*OUTSIDE_CHANGES, "mkdir x; outside x/; mkdir x"]  # a recent entry does answer mkdir
     histories = [re.sub("(outside [^;]*;)", r"\1 pause;", history) for history in histories]
-    config = config_file(f"python: {{exclusive: true, revalidate_ms: {REVALIDATE_MS}}}")
+    config = config_file({"python": {"exclusive": True, "revalidate_ms": REVALIDATE_MS}})
     check_all(histories, minio, store == "all_conditions", RAGFS_CONFIG=config)
