@@ -15,6 +15,7 @@ from pathlib import Path
 
 from bench_openviking import print_trace
 from delayed_s3 import KEY, SECRET, DelayedBucket, Request
+from fault_rows import FAULT_ROWS, measure_faults
 from harness.fake_models import FakeModels
 from harness.openviking_environment import Environment
 from harness.openviking_server import s3_storage
@@ -171,7 +172,7 @@ class Subject:
 def parse_options():
     parser = argparse.ArgumentParser(prog="bench/run s3_rounds", description=__doc__)
     parser.add_argument("--quick", action="store_true", help="fewer samples, and no import or move by upstream")
-    parser.add_argument("--rows", nargs="+", choices=ROWS, default=ROWS)
+    parser.add_argument("--rows", nargs="+", choices=[*ROWS, *FAULT_ROWS], default=[*ROWS, *FAULT_ROWS])
     parser.add_argument("--files", type=int, default=500, help="in the moved tree and in the snapshot")
     parser.add_argument("--latency-ms", type=int, default=LATENCY_MS, help="the delay of each request")
     parser.add_argument("--show-rounds", action="store_true", help="run only our module; print each round's requests")
@@ -240,6 +241,8 @@ def main() -> None:
         models, bucket = stack.enter_context(FakeModels()), stack.enter_context(DelayedBucket(work / "minio"))
         if rows := [row for row in options.rows if row in ROWS]:
             result |= measure_rounds(rows, work, bucket, models, options)
+        if rows := [row for row in options.rows if row in FAULT_ROWS]:
+            result |= measure_faults(rows, work / "faults", bucket.endpoint, models, options.quick)
     print(json.dumps(result))
 
 

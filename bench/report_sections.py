@@ -389,7 +389,7 @@ def rclone(result: dict) -> list[str]:
 
 
 def mount(result: dict) -> list[str]:
-    names = {"ragfs": "RAGFS", "rclone": "rclone", "s3fs": "s3fs", "local": "local disk"}
+    names = {"ragfs": "RAGFS", "exclusive": "`--exclusive`", "rclone": "rclone", "s3fs": "s3fs", "local": "local disk"}
     return [
         f"The peer is rclone {result['rclone']}, which uploads after `tar` has returned. The tree has "
         f"{result['files']:,} small files. Each S3 request is delayed by {result['s3_latency_ms']} ms.",
@@ -402,6 +402,7 @@ def mount(result: dict) -> list[str]:
             Row("requests of all warm passes", "warm_requests"),
             Row(f"reading {result['large_mib']} MiB again / local", "large_warm_over_local"),
             Row("requests per file of `tar -x`", "untar_requests_per_file"),
+            Row("the same with `--exclusive`", "exclusive_untar_requests_per_file"),
             Row("stale results with two mounts", "stale_results"),
             Row("lost appends with two mounts", "lost_appends"),
         ),
@@ -660,20 +661,46 @@ def engines(result: dict) -> list[str]:
 
 
 def s3_rounds(result: dict) -> list[str]:
-    rows = (
-        ("add a message", "message"),
-        ("create a session", "session"),
-        ("import four files", "import"),
-        (f"move {result['files']} files", "move"),
-        ("requests for a snapshot of as many unchanged files", "unchanged_snapshot_requests"),
-    )
+    rows = {
+        "message": "add a message",
+        "session": "create a session",
+        "import": "import four files",
+        "move": f"move {result['files']} files",
+        "unchanged_snapshot_requests": "requests for a snapshot of as many unchanged files",
+        "memory_message": "add a message, with locks in memory",
+        "memory_session": "create a session, with locks in memory",
+        "memory_import": "import four files, with locks in memory",
+        "redis_message": "add a message, with locks in Redis",
+    }
+    chats = {
+        "upstream_chat": "upstream on MinIO",
+        "minio_chat": "RAGFS on MinIO",
+        "chat": "RAGFS, all conditions enforced",
+    }
+    counts = {
+        "sent": "messages",
+        "faults": "failed S3 requests",
+        "refused": "refused",
+        "lost": "lost",
+        "doubled": "doubled",
+    }
     return [
-        RANGE_NOTE,
-        comparison(
+        f"The floor counts only the requests that store, copy or delete OpenViking's files. {RANGE_NOTE}",
+        table(
+            ["rounds", "upstream", "RAGFS", "floor"],
+            (
+                [label, result.get(f"upstream_{key}"), cell(result, key), result.get("floor", {}).get(key)]
+                for key, label in rows.items()
+            ),
+        ),
+        figures(
             result,
-            [Row(label, key, peer=f"upstream_{key}") for label, key in rows],
-            "upstream",
-            column="RAGFS",
+            Row("slowest message after one failed request, all conditions enforced, s", "fault_stall_s"),
+            Row("the same on MinIO, which ignores the condition of a DELETE, s", "minio_fault_stall_s"),
+        ),
+        table(
+            ["16 sessions, 0.5 % of S3 requests fail", *counts.values()],
+            ([label, *map(result.get(key, {}).get, counts)] for key, label in chats.items()),
         ),
     ]
 
