@@ -28,13 +28,17 @@ function(ragfs_group_needs group)
 endfunction()
 
 add_custom_target(quick_tests)
+add_custom_target(core_tests)
 
-# ragfs_test(NAME [INTEGRATION] FOLDERS ... [SOURCES ...] [DEPS ...] [RUNS ...])
-# Builds the program NAME_test from SOURCES and each *_test.cc in or below FOLDERS. NAME is the CTest label of its
-# cases. RUNS names the programs that the tests start. INTEGRATION means that no case is quick, so that a plain ./test
-# need not build the program.
+# ragfs_test(NAME FOLDERS ... [SOURCES ...] [DEPS ...] [RUNS ...] [LABELS ...])
+# Builds the program NAME_test from SOURCES and each *_test.cc in or below FOLDERS. RUNS names the programs that
+# the tests start. NAME and LABELS are CTest labels of all cases:
+#   integration  No case is quick, so a plain ./test need not build the program.
+#   core         ./test --integration also runs the cases under ASan and TSan.
+#   batched      The cases leave the process as they found it, so ./test runs those of one suite together.
+#   slow         The cases start first, each in its own process.
 function(ragfs_test name)
-  cmake_parse_arguments(ARG "INTEGRATION" "" "FOLDERS;SOURCES;DEPS;RUNS" ${ARGN})
+  cmake_parse_arguments(ARG "" "" "FOLDERS;SOURCES;DEPS;RUNS;LABELS" ${ARGN})
   list(TRANSFORM ARG_FOLDERS REPLACE ".+" "${PROJECT_SOURCE_DIR}/\\0/*_test.cc")
   file(GLOB_RECURSE tests CONFIGURE_DEPENDS ${ARG_FOLDERS})
   list(FILTER tests EXCLUDE REGEX "yuanrong_sdk_test")  # added below if the SDK is installed
@@ -47,21 +51,23 @@ function(ragfs_test name)
   set_target_properties(${name}_test PROPERTIES CROSSCOMPILING_EMULATOR "${test_launcher}")
   gtest_discover_tests(${name}_test TEST_PREFIX ${name}. NO_PRETTY_VALUES NO_PRETTY_TYPES DISCOVERY_TIMEOUT 120)
   set(test_programs ${test_programs} ${name} PARENT_SCOPE)
+  set(set_program_labels "${set_program_labels}set(LABELS_${name} ${ARG_LABELS})\n" PARENT_SCOPE)
   ragfs_group_needs(${name} ${name}_test)
-  if(ARG_INTEGRATION)
-    set(integration_programs ${integration_programs} ${name} PARENT_SCOPE)
-  else()
+  if(NOT "integration" IN_LIST ARG_LABELS)
     add_dependencies(quick_tests ${name}_test)
+  endif()
+  if("core" IN_LIST ARG_LABELS)
+    add_dependencies(core_tests ${name}_test)
   endif()
 endfunction()
 
 ragfs_test(base FOLDERS ragfs/base tests/support/hooks)
-ragfs_test(fs FOLDERS ragfs/fs DEPS ragfs_locks ragfs_backends)
+ragfs_test(fs FOLDERS ragfs/fs DEPS ragfs_locks ragfs_backends LABELS batched)
 ragfs_test(locks FOLDERS ragfs/locks tests/locks DEPS ragfs_runtime ragfs_stress ragfs_test_servers)
-ragfs_test(coordination FOLDERS ragfs/coordination DEPS ragfs_coordination)
+ragfs_test(coordination FOLDERS ragfs/coordination DEPS ragfs_coordination LABELS core)
 ragfs_test(backends FOLDERS ragfs/backends ragfs/clients ragfs/encryption DEPS ragfs_runtime)
-ragfs_test(cache FOLDERS ragfs/cache tests/support/rules DEPS ragfs_cache)
-ragfs_test(store FOLDERS ragfs/store DEPS ragfs_store)
+ragfs_test(cache FOLDERS ragfs/cache tests/support/rules DEPS ragfs_cache LABELS core batched)
+ragfs_test(store FOLDERS ragfs/store DEPS ragfs_store LABELS core)
 ragfs_test(providers FOLDERS ragfs/providers plugins/host tests/engine_host tests/support/scripted
            DEPS ragfs_scripted_provider ragfs_test_servers RUNS ragfs-engine-host)
 ragfs_test(config FOLDERS ragfs/config ragfs/json ragfs/runtime DEPS ragfs_runtime RUNS ragfs-engine-host)
@@ -71,24 +77,25 @@ ragfs_test(python FOLDERS openviking/client openviking/snapshots DEPS ragfs_open
 ragfs_library(model tests/model PROFILE hot DEPS ragfs_rule_catalog)
 ragfs_test(model FOLDERS tests/model DEPS ragfs_model)
 ragfs_test(cases FOLDERS tests/cases DEPS ragfs_runtime ragfs_stress)
-ragfs_test(coherence FOLDERS tests/coherence DEPS ragfs_stress)
+ragfs_test(coherence FOLDERS tests/coherence DEPS ragfs_stress LABELS core batched)
 ragfs_test(command_line FOLDERS tests/command_line DEPS ragfs_cli ragfs_test_servers
            RUNS ragfs ragfs-stress ragfs-engine-host)
 ragfs_test(contract FOLDERS tests/contract DEPS ragfs_stress ragfs_test_servers
-           RUNS ragfs-engine-host fake_provider)
-ragfs_test(engines INTEGRATION FOLDERS tests/plugins SOURCES plugins/real_engine_checks.cc redis/outage_run.cc
-           DEPS ragfs_stress ragfs_test_servers RUNS ragfs-engine-host)
+           RUNS ragfs-engine-host fake_provider LABELS batched)
+ragfs_test(engines FOLDERS tests/plugins SOURCES plugins/real_engine_checks.cc redis/outage_run.cc
+           DEPS ragfs_stress ragfs_test_servers RUNS ragfs-engine-host LABELS integration)
 ragfs_test(faults FOLDERS tests/faults SOURCES faults/fault_disk.cc DEPS ragfs_providers ragfs_backends)
 if(RAGFS_HAVE_FUSE)
-  ragfs_test(fuse FOLDERS tests/fuse DEPS ragfs_fuse)
+  ragfs_test(fuse FOLDERS tests/fuse DEPS ragfs_fuse LABELS batched)
 endif()
-ragfs_test(mirror FOLDERS ragfs/mirror tests/mirror DEPS ragfs_runtime)
-ragfs_test(mooncake_fence INTEGRATION FOLDERS tests/mooncake_fence SOURCES faults/fault_disk.cc
-           DEPS ragfs_test_servers RUNS ragfs)
+ragfs_test(mirror FOLDERS ragfs/mirror tests/mirror DEPS ragfs_runtime LABELS batched)
+ragfs_test(mooncake_fence FOLDERS tests/mooncake_fence SOURCES faults/fault_disk.cc
+           DEPS ragfs_test_servers RUNS ragfs LABELS integration slow)
 ragfs_test(recovery FOLDERS tests/recovery DEPS ragfs_stress ragfs_test_servers RUNS ragfs)
 ragfs_test(redis FOLDERS tests/redis SOURCES redis/outage_run.cc DEPS ragfs_stress ragfs_test_servers)
-ragfs_test(s3 INTEGRATION FOLDERS tests/s3 DEPS ragfs_stress ragfs_test_servers)
-ragfs_test(sql INTEGRATION FOLDERS tests/sql DEPS ragfs_openviking_client ragfs_stress ragfs_test_servers)
+ragfs_test(s3 FOLDERS tests/s3 DEPS ragfs_stress ragfs_test_servers LABELS integration batched)
+ragfs_test(sql FOLDERS tests/sql DEPS ragfs_openviking_client ragfs_stress ragfs_test_servers
+           LABELS integration batched)
 
 if(TARGET yuanrong_sdk)
   # This test needs only the SDK's headers.
@@ -114,9 +121,6 @@ target_link_libraries(test_mooncake_store PUBLIC ragfs_providers)
 ragfs_use_profile(test_mooncake_store warm)
 ragfs_engine_plugin(mooncake_tested ../plugins/mooncake/mooncake_engine.cc)
 target_link_libraries(ragfs_engine_mooncake_tested PRIVATE test_mooncake_store)
-
-add_custom_target(core_tests)
-add_dependencies(core_tests cache_test coherence_test coordination_test store_test)
 
 # pytest lists its cases at build time, like the GoogleTest programs.
 get_directory_property(Python_EXECUTABLE DIRECTORY ${PROJECT_SOURCE_DIR}/python DEFINITION Python_EXECUTABLE)

@@ -321,7 +321,7 @@ class ConflictChecker {
   size_t max_active_ RAGFS_GUARDED_BY(mutex_) = 0;
 };
 
-TEST(PathLockTable, RandomBatchesOfManyThreadsNeverConflict) {
+TEST(PathLockTable, RandomBatchesOfManyThreadsNeverConflict_SEEDED) {
   constexpr std::array<std::string_view, 10> kPaths = {"/",      "/a", "/a/b", "/a/b/c", "/a/bc",
                                                        "/a/b/d", "/x", "/x/y", "/x/y/z", "/ab"};
   PathLockTable table;

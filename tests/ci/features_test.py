@@ -42,7 +42,7 @@ FEATURES = {
     "outside changes of S3 and SQL": r"multi_writer\.outside_changes\.changes_in_s3_and_sql",
     "exclusive mounts": r"multi_writer\.exclusive\.an_outside_change",
     "shared: true": r"recovery\.Settings/TwoProcesses\..*_shared",
-    "a failover of the cache": r"redis\.Near/RedisCoherence\.Failover",
+    "a failover of the cache": r"redis\.Near\w*/RedisCoherence\.Failover",
     "hits after a pause": r"operations\.scans\..*only_hits_after_a_pause",
     "hits after a restart": r"operations\.scans\.a_new_process_confirms",
     "the fence of a cache disk": r"http\.disk_admin\.failed_disk_is_replaced",

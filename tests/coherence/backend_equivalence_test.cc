@@ -94,7 +94,7 @@ class MatchesBackendAfter : public CachedStack {
                                            "/a/moved", "/a/moved/f.md"};
 };
 
-TEST_P(MatchesBackendAfter, EveryKindOfMutation) {
+TEST_P(MatchesBackendAfter, EveryKindOfMutation_TSANFULL) {
   for (const Step& step : steps()) {
     open_stack({}, {});
     fill_backend();
@@ -105,7 +105,7 @@ TEST_P(MatchesBackendAfter, EveryKindOfMutation) {
 }
 
 // The mutation takes effect but returns an error.
-TEST_P(MatchesBackendAfter, EveryKindOfMutationWhoseResponseIsLost) {
+TEST_P(MatchesBackendAfter, EveryKindOfMutationWhoseResponseIsLost_TSANFULL) {
   for (const Step& step : steps()) {
     open_stack({}, {});
     fill_backend();

@@ -166,7 +166,7 @@ class ImplicitAncestors : public HookedFixture, public ::testing::WithParamInter
   }
 };
 
-TEST_P(ImplicitAncestors, CachedResultsAreInvalidated) {
+TEST_P(ImplicitAncestors, CachedResultsAreInvalidated_TSANFULL) {
   for (const bool near_tier : {false, true}) {
     reopen(near_tier);
     expect_fresh_reads("before the mutation");
@@ -174,7 +174,7 @@ TEST_P(ImplicitAncestors, CachedResultsAreInvalidated) {
   }
 }
 
-TEST_P(ImplicitAncestors, OlderFlightsAreNotJoined) {
+TEST_P(ImplicitAncestors, OlderFlightsAreNotJoined_TSANFULL) {
   for (const bool near_tier : {false, true}) {
     for (const char* path : kProbedPaths) {
       for (const bool lists : {false, true}) {
@@ -193,7 +193,7 @@ TEST_P(ImplicitAncestors, OlderFlightsAreNotJoined) {
 }
 
 INSTANTIATE_TEST_SUITE_P(Hierarchical, ImplicitAncestors, ::testing::ValuesIn(kHierarchicalMutators), name_of);
-INSTANTIATE_TEST_SUITE_P(Flat, ImplicitAncestors, ::testing::ValuesIn(kFlatMutators), name_of);
+INSTANTIATE_TEST_SUITE_P(Flat_ASANFULL, ImplicitAncestors, ::testing::ValuesIn(kFlatMutators), name_of);
 
 class LateAncestors : public ImplicitAncestors {};
 

@@ -134,7 +134,7 @@ TEST_F(CachePolicyTest, SizeLimitsApplyToFillsWritesAndListings) {
 }
 
 // One account imports and rereads many files. Another account's working set must stay cached.
-TEST(AccountShare, ImportDoesNotEvictOtherAccounts) {
+TEST(AccountShare, ImportDoesNotEvictOtherAccounts_TSANFULL) {
   const auto hit_rate_of_other_account = [](uint32_t share_percent) {
     auto backend = std::shared_ptr<FileSystem>(as_file_system(MemBackend::open({})).value());
     auto provider = std::shared_ptr<CacheProvider>(

@@ -8,6 +8,7 @@
 
 #include <algorithm>
 #include <cstdlib>
+#include <map>
 #include <ostream>
 #include <string>
 #include <vector>
@@ -39,7 +40,7 @@ std::string script_of(const StressReport& report) {
 
 class RandomizedCoherence : public ::testing::TestWithParam<StressSetting> {};
 
-TEST_P(RandomizedCoherence, EveryResultMatchesTheBackend) {
+TEST_P(RandomizedCoherence, EveryResultMatchesTheBackend_SLOW) {
   StressConfig config;
   config.seed = seed_of_run();
   config.operations = operations_per_setting();
@@ -64,12 +65,42 @@ TEST_P(RandomizedCoherence, EveryResultMatchesTheBackend) {
   fmt::print("{}\n", report->text());
 }
 
-INSTANTIATE_TEST_SUITE_P(AllSettings, RandomizedCoherence, ::testing::ValuesIn(standard_settings()),
-                         [](const auto& info) {
-                           std::string name = info.param.name;
-                           std::ranges::replace(name, '-', '_');
-                           return name;
-                         });
+// Many settings run the same code, so CI runs most of them under at most one sanitizer.
+std::string name_with_tags(const ::testing::TestParamInfo<StressSetting>& info) {
+  static const std::map<std::string, std::string> kTags = {
+      {"abandoned-calls", "_INTEGRATION"},
+      {"embedded", "_ASANFULL"},
+      {"embedded-disk", "_ASANFULL"},
+      {"far-backend", "_ASANFULL_TSANFULL"},
+      {"in-process-faulty", "_TSANFULL"},
+      {"in-process-quiet", "_ASANFULL_TSANFULL"},
+      {"near-tier", "_ASANFULL"},
+      {"negative-entries", "_TSANFULL"},
+      {"prefetching", "_ASANFULL_TSANFULL"},
+      {"prefetching-near-tier", "_ASANFULL"},
+      {"provider-faults-alone", "_TSANFULL"},
+      {"remote-like", "_ASANFULL"},
+      {"restarts", "_ASANFULL"},
+      {"restarts-disk", "_TSANFULL"},
+      {"resurrecting", "_TSANFULL"},
+      {"revalidating", "_ASANFULL_TSANFULL"},
+      {"revalidating-by-listings", "_ASANFULL"},
+      {"small-near-tier", "_ASANFULL_TSANFULL"},
+      {"small-tables", "_TSANFULL"},
+      {"sqlfs", "_ASANFULL_TSANFULL"},
+      {"three-nodes", "_ASANFULL"},
+      {"three-nodes-in-blocks", "_ASANFULL_TSANFULL"},
+      {"three-nodes-with-gaps", "_ASANFULL_TSANFULL"},
+      {"three-nodes-with-gaps-in-blocks", "_TSANFULL"},
+      {"two-mounts-strict", "_TSANFULL"},
+  };
+  std::string name = info.param.name;
+  if (const auto tags = kTags.find(name); tags != kTags.end()) name += tags->second;
+  std::ranges::replace(name, '-', '_');
+  return name;
+}
+
+INSTANTIATE_TEST_SUITE_P(AllSettings, RandomizedCoherence, ::testing::ValuesIn(standard_settings()), name_with_tags);
 
 struct WithoutRule {
   Rule rule;
@@ -81,7 +112,7 @@ void PrintTo(const WithoutRule& without, std::ostream* out) { *out << rule_info(
 class RandomizedCoherenceWithoutARule : public ::testing::TestWithParam<WithoutRule> {};
 
 // The other rules need interleavings that are too rare for this test; scripts_test.cc covers them.
-TEST_P(RandomizedCoherenceWithoutARule, FindsAViolationAndAShortScript) {
+TEST_P(RandomizedCoherenceWithoutARule, FindsAViolationAndAShortScript_SLOW_ASANFULL_TSANFULL) {
   const RuleSwitch off(GetParam().rule);
   StressConfig config;
   config.seed = kFixedSeed;
@@ -119,8 +150,8 @@ std::vector<WithoutRule> rules_with_long_searches() {
   return rules;
 }
 
-INSTANTIATE_TEST_SUITE_P(Full, RandomizedCoherenceWithoutARule, ::testing::ValuesIn(rules_with_long_searches()),
-                         name_of_rule_case);
+INSTANTIATE_TEST_SUITE_P(MoreRules_FULL, RandomizedCoherenceWithoutARule,
+                         ::testing::ValuesIn(rules_with_long_searches()), name_of_rule_case);
 #endif
 
 }  // namespace

@@ -112,7 +112,7 @@ TEST(Scripts, RegressionsPass) {
 }
 
 // One short search for each of RAGFS_STRESS_SEEDS consecutive seeds.
-TEST(RandomScripts, FindNothingFromManySeeds) {
+TEST(RandomScripts, FindNothingFromManySeeds_SEEDED_ASANFULL_TSANFULL) {
   uint64_t seeds =
       std::getenv("RAGFS_TEST_FULL") != nullptr && std::getenv("RAGFS_TEST_SANITIZER") == nullptr ? 2'000 : 5;
   if (const char* given = std::getenv("RAGFS_STRESS_SEEDS")) seeds = std::strtoull(given, nullptr, 10);
@@ -134,7 +134,7 @@ TEST(RandomScripts, FindNothingFromManySeeds) {
   fmt::print("{} seeds, {} scripts\n", seeds, scripts);
 }
 
-TEST(RandomScripts, FindNothingWhileAllRulesHold) {
+TEST(RandomScripts, FindNothingWhileAllRulesHold_TSANFULL) {
   SearchConfig config;
   config.seed = seed_of_run();
   const bool sanitized = std::getenv("RAGFS_TEST_SANITIZER") != nullptr;
@@ -150,7 +150,7 @@ TEST(RandomScripts, FindNothingWhileAllRulesHold) {
 
 class RandomScriptsWithoutARule : public ::testing::TestWithParam<NamedScript> {};
 
-TEST_P(RandomScriptsWithoutARule, FindAViolationAndMinimizeIt) {
+TEST_P(RandomScriptsWithoutARule, FindAViolationAndMinimizeIt_ASANFULL_TSANFULL) {
   const Rule rule = *find_rule(GetParam().name);
   std::optional<RuleSwitch> off(rule);
   SearchConfig config;

@@ -152,12 +152,12 @@ class CachedTraversal : public HookedFixture {
   int writes = 0;
 };
 
-TEST_F(CachedTraversal, MatchesLocalfs) {
+TEST_F(CachedTraversal, MatchesLocalfs_ASANFULL_TSANFULL) {
   open_over_directory(cached_grep_config());
   run_random_rounds();
 }
 
-TEST_F(CachedTraversal, MatchesLocalfsWithTheEmbeddedProvider) {
+TEST_F(CachedTraversal, MatchesLocalfsWithTheEmbeddedProvider_TSANFULL) {
   open_over_directory({}, *EmbeddedProvider::create({}));
   run_random_rounds();
 }
@@ -175,13 +175,13 @@ TEST_F(CachedTraversal, LocalGrepUsesHitsButDoesNotFill) {
   EXPECT_EQ(std::ranges::count(grep_text(*cached, path_of("/d"), {.pattern = "needle", .recursive = true}), '\n'), 2);
 }
 
-TEST_F(CachedTraversal, MatchesMemfs) {
+TEST_F(CachedTraversal, MatchesMemfs_ASANFULL_TSANFULL) {
   open_hooked({}, cached_grep_config());
   run_random_rounds();
 }
 
 // With recursive_listing, misses are fetched as multi-directory listings and batches of files.
-TEST_F(CachedTraversal, MatchesABackendWithRecursiveListing) {
+TEST_F(CachedTraversal, MatchesABackendWithRecursiveListing_TSANFULL) {
   open_hooked({}, {});
   hooked->mutable_traits().costs = {.call = CallCost::round_trip, .lists_subtrees = true};
   open_over({}, cached_grep_config());
@@ -209,7 +209,7 @@ TEST_F(CachedTraversal, SeesAMutationDuringARecursiveListing) {
   EXPECT_EQ(hooked->calls("read_dirs_below"), 0U) << "the other listings were cached";
 }
 
-TEST_F(CachedTraversal, MatchesTheBackendForSymlinksAndUnreadableFiles) {
+TEST_F(CachedTraversal, MatchesTheBackendForSymlinksAndUnreadableFiles_TSANFULL) {
   open_over_directory(cached_grep_config());
   ASSERT_TRUE(cached->ensure_parent_dirs(ctx, path_of("/d/sub/x"), kDefaultDirMode));
   for (const char* file : {"/d/a.md", "/d/sub/b.md"}) ASSERT_TRUE(write(file, "needle\n"));

@@ -41,7 +41,7 @@ TEST_F(BadInput, UnreadableDirectoryIsPermissionDenied) {
   EXPECT_EQ(dir_.read("denied/f.md"), "secret\n");
 }
 
-TEST_F(BadInput, FullDiskFailsWriteAndKeepsOldContent) {
+TEST_F(BadInput, FullDiskFailsWriteAndKeepsOldContent_INTEGRATION) {
   if (::mount("tmpfs", dir_.path().c_str(), "tmpfs", 0, "size=256k,mode=0755") != 0) {
     GTEST_SKIP() << "a small file system cannot be mounted here (needs root)";
   }
@@ -138,7 +138,7 @@ TEST_F(BadInput, ReadsRangeOfLargeSparseFile) {
   EXPECT_EQ(ragfs({"stat", "/sparse.bin"}).code, 0);
 }
 
-TEST_F(BadInput, Lists100000EntriesColdAndWarm) {
+TEST_F(BadInput, Lists100000EntriesColdAndWarm_INTEGRATION) {
   host::create_directory(dir_.file("many"));
   const int dir_fd = ::open(dir_.file("many").c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   ASSERT_GE(dir_fd, 0);

@@ -25,7 +25,7 @@ class EnginesDoctorCommand : public CommandLineTest {
   }
 };
 
-TEST_F(EnginesDoctorCommand, ReportsYuanrongVersionOrFailure) {
+TEST_F(EnginesDoctorCommand, ReportsYuanrongVersionOrFailure_INTEGRATION_NOTSAN) {
   if (const std::string reason = engine_test::missing_plugin("yuanrong"); !reason.empty()) GTEST_SKIP() << reason;
   engine_test::YuanrongWorker worker;
   const std::string section = fmt::format("yuanrong: {{port: {}, connect_timeout_ms: 500}}", worker.port());
@@ -38,7 +38,7 @@ TEST_F(EnginesDoctorCommand, ReportsYuanrongVersionOrFailure) {
   expect_output_contains(unreachable, {"FAIL  cache provider yuanrong", "the worker cannot be reached"});
 }
 
-TEST_F(EnginesDoctorCommand, ReportsMooncakeVersionOrFailure) {
+TEST_F(EnginesDoctorCommand, ReportsMooncakeVersionOrFailure_FULL) {
   engine_test::MooncakeCluster cluster;
   const std::string start = "mooncake: {python: '" + cluster.python() + "', global_segment_size: ";
   // This host takes longer to start than a server waits for it.

@@ -23,7 +23,7 @@ class S3DoctorCommand : public CommandLineTest {
   }
 };
 
-TEST_F(S3DoctorCommand, ReportsBucketCredentialAndConnectionErrors) {
+TEST_F(S3DoctorCommand, ReportsBucketCredentialAndConnectionErrors_INTEGRATION) {
   const S3Server& server = S3Server::shared();
   const std::string endpoint = server.endpoint();
   const char* const bucket = S3Server::kBucket;
@@ -48,7 +48,7 @@ TEST_F(S3DoctorCommand, ReportsBucketCredentialAndConnectionErrors) {
   }
 }
 
-TEST_F(S3DoctorCommand, WarnsAboutClockSkew) {
+TEST_F(S3DoctorCommand, WarnsAboutClockSkew_INTEGRATION) {
   proxy_test::HttpProxy proxy(S3Server::shared().port());
   proxy.set_handler([](const proxy_test::ProxyRequest& request) {
     constexpr const char* kEmpty = "<ListBucketResult><IsTruncated>false</IsTruncated></ListBucketResult>";

@@ -82,7 +82,7 @@ TEST_F(StressTool, RunsOnProviderForGivenDuration) {
   EXPECT_TRUE(contains(outcome.out, "setting embedded seed")) << outcome.out;
 }
 
-TEST_F(StressTool, RunsOnMountedBackendsAndCleansUp) {
+TEST_F(StressTool, RunsOnMountedBackendsAndCleansUp_INTEGRATION) {
   const auto proxy = s3_test::S3Server::shared().hierarchical_proxy();
   s3::S3Config store = s3_test::S3Server::shared().fresh_config();
   store.endpoint = proxy->endpoint();

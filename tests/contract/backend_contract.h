@@ -57,7 +57,7 @@ struct BackendHarness {
 };
 
 struct BackendCase {
-  std::string name;
+  std::string name;  // with the tag of its test level
   std::function<BackendHarness()> make;
   bool keeps_modes = false;   // stat reports the modes set by chmod and mkdir
   bool sparse_files = false;  // holes take no space, so tests can create files of 4 GiB
@@ -153,18 +153,18 @@ inline std::vector<BackendCase> all_backends() {
       {.name = "example",
        .make = [] { return BackendHarness{.fs = as_file_system(std::make_unique<example::MapBackend>())}; }},
       local_case(),
-      s3_case("s3fs", s3_test::S3Server::Kind::minio),
-      s3_case("s3fs_versioned", s3_test::S3Server::Kind::minio, /*is_versioned=*/true),
-      s3_case("seaweedfs", s3_test::S3Server::Kind::seaweedfs),
-      s3_case("seaweedfs_versioned", s3_test::S3Server::Kind::seaweedfs, /*is_versioned=*/true),
+      s3_case("s3fs_INTEGRATION", s3_test::S3Server::Kind::minio),
+      s3_case("s3fs_versioned_FULL", s3_test::S3Server::Kind::minio, /*is_versioned=*/true),
+      s3_case("seaweedfs_FULL", s3_test::S3Server::Kind::seaweedfs),
+      s3_case("seaweedfs_versioned_FULL", s3_test::S3Server::Kind::seaweedfs, /*is_versioned=*/true),
       {.name = "encrypted", .make = make_encrypted_harness, .keeps_modes = true, .sparse_files = false},
       {.name = "sqlite",
        .make = make_sqlite_harness,
        .keeps_modes = true,
        .too_large_error = "invalid_operation",
        .utf8_names = true},
-      sql_server_case("postgresql", SqlConfig::Database::postgresql),
-      sql_server_case("mariadb", SqlConfig::Database::mariadb),
+      sql_server_case("postgresql_INTEGRATION", SqlConfig::Database::postgresql),
+      sql_server_case("mariadb_INTEGRATION", SqlConfig::Database::mariadb),
   };
 }
 

@@ -55,7 +55,10 @@ class CaseA08 : public BackendContract {
     }
   }
 };
-RAGFS_BACKEND_INSTANCES(CaseA08);
+// S3 takes several requests for each file.
+INSTANTIATE_TEST_SUITE_P(Backends, CaseA08, ::testing::ValuesIn(all_backends()), [](const auto& info) {
+  return info.param.name == "s3fs_INTEGRATION" ? info.param.name + "_FULL" : info.param.name;
+});
 
 // Reported: a move worked from a listing that was limited to 1,000 entries and lost the rest.
 TEST_P(CaseA08, LargeDirectoriesAreMovedCopiedAndRemovedCompletely) {

@@ -17,13 +17,13 @@ class BackendCoherence : public ::testing::TestWithParam<BackendCase> {};
 std::vector<BackendCase> coherence_backends() {
   std::vector<BackendCase> chosen = all_backends();
   std::erase_if(chosen, [](const BackendCase& backend) {
-    return backend.name != "localfs" && backend.name != "postgresql" && backend.name != "mariadb";
+    return backend.name != "localfs" && !backend.name.starts_with("postgresql") && !backend.name.starts_with("mariadb");
   });
   return chosen;
 }
 INSTANTIATE_TEST_SUITE_P(Backends, BackendCoherence, ::testing::ValuesIn(coherence_backends()), backend_name);
 
-TEST_P(BackendCoherence, ReadsAreNeverStale) {
+TEST_P(BackendCoherence, ReadsAreNeverStale_SEEDED) {
   const BackendHarness harness = GetParam().make();
   const auto backend = [&]() -> Result<std::shared_ptr<FileSystem>> { return harness.fs; };
   const stress::StressSetting setting =

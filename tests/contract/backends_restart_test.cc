@@ -80,10 +80,10 @@ struct StoreCase {
   Store (*open)(const std::string& dir);
 };
 constexpr StoreCase kStores[] = {{"localfs", local_store},
-                                 {"s3fs", s3_store},
+                                 {"s3fs_INTEGRATION", s3_store},
                                  {"sqlite", sqlite_store},
-                                 {"postgresql", server_store<Database::postgresql>},
-                                 {"mariadb", server_store<Database::mariadb>}};
+                                 {"postgresql_INTEGRATION", server_store<Database::postgresql>},
+                                 {"mariadb_INTEGRATION", server_store<Database::mariadb>}};
 
 class BackendRestarts : public ::testing::TestWithParam<StoreCase> {
  protected:

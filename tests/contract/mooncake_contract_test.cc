@@ -39,11 +39,15 @@ ProviderCase mooncake(std::string name, bool library) {
           .faults = {EngineFault::gone, EngineFault::hangs}};
 }
 
-RAGFS_PROVIDER_CONTRACT(Mooncake, mooncake("mooncake", false));
-INSTANTIATE_TEST_SUITE_P(MooncakeLibrary, ProviderValues, ::testing::Values(mooncake("mooncake_library", true)),
-                         case_name);
-INSTANTIATE_TEST_SUITE_P(MooncakeLibrary, ProviderBatches, ::testing::Values(mooncake("mooncake_library", true)),
-                         case_name);
+ProviderCase mooncake_case() { return mooncake("mooncake", false); }
+RAGFS_PROVIDER_BASICS(Mooncake_INTEGRATION, mooncake_case());
+RAGFS_PROVIDER_SUITE(Mooncake_INTEGRATION, ProviderBatches, mooncake_case());
+RAGFS_PROVIDER_SUITE(Mooncake_INTEGRATION, ProviderValues, mooncake_case());
+RAGFS_PROVIDER_SUITE(Mooncake_INTEGRATION, ProviderCapabilitiesContract, mooncake_case());
+RAGFS_PROVIDER_SUITE(Mooncake_FULL, ProviderLoad, mooncake_case());
+
+RAGFS_PROVIDER_SUITE(MooncakeLibrary_INTEGRATION, ProviderValues, mooncake("mooncake_library", true));
+RAGFS_PROVIDER_SUITE(MooncakeLibrary_INTEGRATION, ProviderBatches, mooncake("mooncake_library", true));
 
 }  // namespace
 }  // namespace ragfs::contract

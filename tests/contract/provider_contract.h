@@ -144,11 +144,17 @@ inline std::string fault_case_name(const ::testing::TestParamInfo<FaultCase>& in
 }  // namespace ragfs::contract
 
 // Instantiates every suite for one provider. Use it in one source file, inside namespace ragfs::contract.
-#define RAGFS_PROVIDER_CONTRACT(Name, the_case)                                                         \
-  INSTANTIATE_TEST_SUITE_P(Name, ProviderValues, ::testing::Values(the_case), case_name);               \
-  INSTANTIATE_TEST_SUITE_P(Name, ProviderBatches, ::testing::Values(the_case), case_name);              \
-  INSTANTIATE_TEST_SUITE_P(Name, ProviderCapabilitiesContract, ::testing::Values(the_case), case_name); \
-  INSTANTIATE_TEST_SUITE_P(Name, ProviderLoad, ::testing::Values(the_case), case_name);                 \
-  INSTANTIATE_TEST_SUITE_P(Name, CaseB04, ::testing::Values(the_case), case_name);                      \
-  INSTANTIATE_TEST_SUITE_P(Name, ProviderUnderTheCache, ::testing::Values(the_case), case_name);        \
+#define RAGFS_PROVIDER_CONTRACT(Name, the_case)                       \
+  RAGFS_PROVIDER_BASICS(Name, the_case);                              \
+  RAGFS_PROVIDER_SUITE(Name, ProviderBatches, the_case);              \
+  RAGFS_PROVIDER_SUITE(Name, ProviderValues, the_case);               \
+  RAGFS_PROVIDER_SUITE(Name, ProviderCapabilitiesContract, the_case); \
+  RAGFS_PROVIDER_SUITE(Name, ProviderLoad, the_case)
+
+// The parts of the contract, for a provider whose longer suites have a higher test level.
+#define RAGFS_PROVIDER_SUITE(Name, Suite, the_case) \
+  INSTANTIATE_TEST_SUITE_P(Name, Suite, ::testing::Values(the_case), case_name)
+#define RAGFS_PROVIDER_BASICS(Name, the_case)                  \
+  RAGFS_PROVIDER_SUITE(Name, CaseB04, the_case);               \
+  RAGFS_PROVIDER_SUITE(Name, ProviderUnderTheCache, the_case); \
   INSTANTIATE_TEST_SUITE_P(Name, ProviderFaults, ::testing::ValuesIn(fault_cases(the_case)), fault_case_name)

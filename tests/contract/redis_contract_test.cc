@@ -90,12 +90,31 @@ ProviderCase cluster(std::string name, bool tls) {
 
 RAGFS_PROVIDER_CONTRACT(Redis, standalone("redis", /*tls=*/false, /*unix_socket=*/false));
 RAGFS_PROVIDER_CONTRACT(RedisUnix, standalone("redis_unix", /*tls=*/false, /*unix_socket=*/true));
-RAGFS_PROVIDER_CONTRACT(RedisTls, standalone("redis_tls", /*tls=*/true, /*unix_socket=*/false));
-RAGFS_PROVIDER_CONTRACT(Valkey, standalone("valkey", /*tls=*/false, /*unix_socket=*/false, /*valkey=*/true));
-RAGFS_PROVIDER_CONTRACT(RedisSentinel, behind_sentinels("redis_sentinel", /*tls=*/false));
-RAGFS_PROVIDER_CONTRACT(RedisSentinelTls, behind_sentinels("redis_sentinel_tls", /*tls=*/true));
-RAGFS_PROVIDER_CONTRACT(RedisCluster, cluster("redis_cluster", /*tls=*/false));
-RAGFS_PROVIDER_CONTRACT(RedisClusterTls, cluster("redis_cluster_tls", /*tls=*/true));
+RAGFS_PROVIDER_CONTRACT(Valkey_INTEGRATION,
+                        standalone("valkey", /*tls=*/false, /*unix_socket=*/false, /*valkey=*/true));
+RAGFS_PROVIDER_CONTRACT(RedisSentinel_INTEGRATION, behind_sentinels("redis_sentinel", /*tls=*/false));
+RAGFS_PROVIDER_CONTRACT(RedisCluster_INTEGRATION, cluster("redis_cluster", /*tls=*/false));
+
+ProviderCase standalone_tls() { return standalone("redis_tls", /*tls=*/true, /*unix_socket=*/false); }
+RAGFS_PROVIDER_BASICS(RedisTls_INTEGRATION, standalone_tls());
+RAGFS_PROVIDER_SUITE(RedisTls, ProviderBatches, standalone_tls());
+RAGFS_PROVIDER_SUITE(RedisTls_INTEGRATION, ProviderValues, standalone_tls());
+RAGFS_PROVIDER_SUITE(RedisTls_FULL, ProviderCapabilitiesContract, standalone_tls());
+RAGFS_PROVIDER_SUITE(RedisTls_FULL, ProviderLoad, standalone_tls());
+
+ProviderCase sentinel_tls() { return behind_sentinels("redis_sentinel_tls", /*tls=*/true); }
+RAGFS_PROVIDER_BASICS(RedisSentinelTls_INTEGRATION, sentinel_tls());
+RAGFS_PROVIDER_SUITE(RedisSentinelTls_FULL, ProviderBatches, sentinel_tls());
+RAGFS_PROVIDER_SUITE(RedisSentinelTls_FULL, ProviderValues, sentinel_tls());
+RAGFS_PROVIDER_SUITE(RedisSentinelTls_FULL, ProviderCapabilitiesContract, sentinel_tls());
+RAGFS_PROVIDER_SUITE(RedisSentinelTls_FULL, ProviderLoad, sentinel_tls());
+
+ProviderCase cluster_tls() { return cluster("redis_cluster_tls", /*tls=*/true); }
+RAGFS_PROVIDER_BASICS(RedisClusterTls_INTEGRATION, cluster_tls());
+RAGFS_PROVIDER_SUITE(RedisClusterTls_FULL, ProviderBatches, cluster_tls());
+RAGFS_PROVIDER_SUITE(RedisClusterTls_FULL, ProviderValues, cluster_tls());
+RAGFS_PROVIDER_SUITE(RedisClusterTls_FULL, ProviderCapabilitiesContract, cluster_tls());
+RAGFS_PROVIDER_SUITE(RedisClusterTls_FULL, ProviderLoad, cluster_tls());
 
 }  // namespace
 }  // namespace ragfs::contract

@@ -38,8 +38,21 @@ ProviderCase yuanrong(std::string name, bool in_process) {
           .misses_during_atomic_put = true};
 }
 
-RAGFS_PROVIDER_CONTRACT(Yuanrong, yuanrong("yuanrong", false));
-RAGFS_PROVIDER_CONTRACT(YuanrongInProcess, yuanrong("yuanrong_in_process", true));
+// The SDK crashes under ThreadSanitizer, so that build has no plugin for it.
+ProviderCase in_engine_host() { return yuanrong("yuanrong_NOTSAN", false); }
+RAGFS_PROVIDER_BASICS(Yuanrong_INTEGRATION, in_engine_host());
+RAGFS_PROVIDER_SUITE(Yuanrong_INTEGRATION, ProviderBatches, in_engine_host());
+RAGFS_PROVIDER_SUITE(Yuanrong_INTEGRATION, ProviderValues, in_engine_host());
+RAGFS_PROVIDER_SUITE(Yuanrong_FULL, ProviderCapabilitiesContract, in_engine_host());
+RAGFS_PROVIDER_SUITE(Yuanrong_FULL, ProviderLoad, in_engine_host());
+
+// Inside our process, the SDK needs RTLD_DEEPBIND to keep its RE2 apart from ours. AddressSanitizer forbids that flag.
+ProviderCase inside_process() { return yuanrong("yuanrong_in_process_NOASAN_NOTSAN", true); }
+RAGFS_PROVIDER_BASICS(YuanrongInProcess_INTEGRATION, inside_process());
+RAGFS_PROVIDER_SUITE(YuanrongInProcess_INTEGRATION, ProviderBatches, inside_process());
+RAGFS_PROVIDER_SUITE(YuanrongInProcess_FULL, ProviderValues, inside_process());
+RAGFS_PROVIDER_SUITE(YuanrongInProcess_FULL, ProviderCapabilitiesContract, inside_process());
+RAGFS_PROVIDER_SUITE(YuanrongInProcess_FULL, ProviderLoad, inside_process());
 
 }  // namespace
 }  // namespace ragfs::contract

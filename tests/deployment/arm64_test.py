@@ -16,8 +16,8 @@ EXCLUDED = [
     # QEMU 7.2 fails an assertion of its own when the child of a multi-threaded process starts a thread.
     "CoordinatorOnHostTest.AChildOfForkJoinsAsANewNode",
     # These bound the resident memory, which here includes the emulator's. Emulating their puts is also very slow.
-    "MemoryTier.MillionsOfPutsOfMixedSizesStayInTheBudget",
-    "MemoryTier.ResidentMemoryStaysInBudgetWithChangingSizesAndPins",
+    "MemoryTier.MillionsOfPutsOfMixedSizesStayInTheBudget*",
+    "MemoryTier.ResidentMemoryStaysInBudgetWithChangingSizesAndPins*",
 ]
 
 

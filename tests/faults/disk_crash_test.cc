@@ -258,7 +258,7 @@ TEST_F(CaseC16, KilledAtEveryStepOfACompaction) {
   }
 }
 
-TEST_F(DiskCrash, KilledAtRandomMoments) {
+TEST_F(DiskCrash, KilledAtRandomMoments_SEEDED) {
   const int rounds = std::getenv("RAGFS_TEST_FULL") != nullptr ? 1'000 : 40;
   std::mt19937_64 random(seed_of_run());
   for (int round = 0; round < rounds || values_checked_ == 0; ++round) {

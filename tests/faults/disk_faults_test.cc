@@ -20,7 +20,7 @@ namespace ragfs::faults {
 namespace {
 
 // After the fence, memory keeps serving, every key can be overwritten, and the file system can be unmounted.
-TEST_F(DiskFaults, XfsShutdownFencesAtTheFirstFailingCall) {
+TEST_F(DiskFaults, XfsShutdownFencesAtTheFirstFailingCall_INTEGRATION_SERIAL) {
   NEEDS_DISK({});
   start(config());
   put_many("k", 1'200);
@@ -54,7 +54,7 @@ TEST_F(DiskFaults, XfsShutdownFencesAtTheFirstFailingCall) {
 }
 
 // A fence discards the objects that are queued or being written, so each key can be overwritten and evicted at once.
-TEST_F(DiskFaults, FenceLeavesNoKeyPinned) {
+TEST_F(DiskFaults, FenceLeavesNoKeyPinned_INTEGRATION) {
   NEEDS_DISK({});
   constexpr int kKeys = 1'200;
   start(config());
@@ -83,7 +83,7 @@ TEST_F(DiskFaults, FenceLeavesNoKeyPinned) {
 }
 
 // The device fails while there are no reads.
-TEST_F(DiskFaults, DeadDeviceIsFencedByWritesAlone) {
+TEST_F(DiskFaults, DeadDeviceIsFencedByWritesAlone_INTEGRATION_SERIAL) {
   NEEDS_DISK({.can_die = true});
   start(config());
   put_many("k");
@@ -124,7 +124,7 @@ std::set<uint64_t> unreadable_objects(std::filesystem::path data) {
 
 // Part of one data file is unreadable on a healthy file system. Exactly the affected objects miss, and the checks never
 // call syncfs.
-TEST_F(DiskFaults, BadBlocksCauseMissesButNoFence) {
+TEST_F(DiskFaults, BadBlocksCauseMissesButNoFence_INTEGRATION) {
   NEEDS_DISK({});
   SecondTierConfig options = config();
   options.flush_ms = 60'000;  // full buckets
@@ -160,7 +160,7 @@ TEST_F(DiskFaults, BadBlocksCauseMissesButNoFence) {
 }
 
 // Each of these puts needs a tombstone, which cannot be written. The disk is not suspended within the test.
-TEST_F(DiskFaults, OverwritesDoNotWaitForAFrozenFileSystem) {
+TEST_F(DiskFaults, OverwritesDoNotWaitForAFrozenFileSystem_INTEGRATION) {
   NEEDS_DISK({});
   start(config(), PosixFiles::system());
   put_many("k");
@@ -175,7 +175,7 @@ TEST_F(DiskFaults, OverwritesDoNotWaitForAFrozenFileSystem) {
 }
 
 // Only the writer blocks on a frozen file system.
-TEST_F(DiskFaults, FrozenFileSystemIsSuspendedUntilThawed) {
+TEST_F(DiskFaults, FrozenFileSystemIsSuspendedUntilThawed_INTEGRATION) {
   NEEDS_DISK({});
   start(watchdog_config());
   put_many("k");

@@ -17,7 +17,7 @@ using CaseD41 = DiskFaults;
 using CaseE19 = DiskFaults;
 
 // Another program fills the file system. Buckets are evicted and writes are dropped, but no wrong data is served.
-TEST_F(CaseE19, FullFileSystemDoesNotFence) {
+TEST_F(CaseE19, FullFileSystemDoesNotFence_INTEGRATION) {
   NEEDS_DISK({.file_system = "tmpfs", .size_bytes = 24 << 20});
   SecondTierConfig options = config();
   options.disks[0].min_free_bytes = 0;
@@ -42,7 +42,7 @@ TEST_F(CaseE19, FullFileSystemDoesNotFence) {
 }
 
 // Each directory's capacity exceeds the disk, so eviction must follow the actual free space.
-TEST_F(CaseB05, TwoDirectoriesOnOneDiskShareTheFreeSpace) {
+TEST_F(CaseB05, TwoDirectoriesOnOneDiskShareTheFreeSpace_INTEGRATION) {
   NEEDS_DISK({.file_system = "ext4", .size_bytes = 64 << 20});
   SecondTierConfig options = config();
   options.disks[0].min_free_bytes = 8 << 20;
@@ -65,7 +65,7 @@ TEST_F(CaseB05, TwoDirectoriesOnOneDiskShareTheFreeSpace) {
 }
 
 // Blocks reserved for root do not count as free, even when the process runs as root.
-TEST_F(CaseD41, ReservedBlocksAreNotUsed) {
+TEST_F(CaseD41, ReservedBlocksAreNotUsed_INTEGRATION) {
   NEEDS_DISK({.file_system = "ext4", .mkfs_options = "-m 30", .size_bytes = 64 << 20});
   SecondTierConfig options = config();
   options.disks[0].capacity_bytes = uint64_t{1} << 30;
@@ -80,7 +80,7 @@ TEST_F(CaseD41, ReservedBlocksAreNotUsed) {
 }
 
 // A real EDQUOT is handled like a full disk, although the file system reports free space.
-TEST_F(CaseD40, ExceededQuotaDoesNotFence) {
+TEST_F(CaseD40, ExceededQuotaDoesNotFence_INTEGRATION) {
   NEEDS_DISK({.file_system = "btrfs"});
   const std::string limited = disk_->mount_point() + "/limited";
   std::string output;
@@ -109,7 +109,7 @@ TEST_F(CaseD40, ExceededQuotaDoesNotFence) {
 }
 
 // Memory evicts much faster than the disk can write. The disk stays in service and serves its objects.
-TEST_F(CaseD02, SlowDiskDropsObjectsButIsNotFenced) {
+TEST_F(CaseD02, SlowDiskDropsObjectsButIsNotFenced_INTEGRATION) {
   NEEDS_DISK({.file_system = "ext4", .size_bytes = 128 << 20, .write_delay_ms = 5});
   SecondTierConfig options = config();
   options.disks[0].capacity_bytes = 96 << 20;

@@ -53,7 +53,7 @@ class Ext4Faults : public DiskFaults {
 };
 
 // fstat() still succeeds, so only the probe can detect the shutdown.
-TEST_F(Ext4Faults, ShutdownIsDetectedByTheProbe) {
+TEST_F(Ext4Faults, ShutdownIsDetectedByTheProbe_INTEGRATION) {
   NEEDS_DISK({.file_system = "ext4"});
   start(config());
   put_many("k");
@@ -65,7 +65,7 @@ TEST_F(Ext4Faults, ShutdownIsDetectedByTheProbe) {
   expect_memory_still_serves();
 }
 
-TEST_F(Ext4Faults, DeadDeviceIsFencedByWritesAlone) {
+TEST_F(Ext4Faults, DeadDeviceIsFencedByWritesAlone_INTEGRATION) {
   NEEDS_DISK({.file_system = "ext4", .can_die = true});
   start(config());
   put_many("k");
@@ -75,7 +75,7 @@ TEST_F(Ext4Faults, DeadDeviceIsFencedByWritesAlone) {
   expect_memory_still_serves();
 }
 
-TEST_F(Ext4Faults, ReadOnlyRemountFencesAtTheNextWrite) {
+TEST_F(Ext4Faults, ReadOnlyRemountFencesAtTheNextWrite_INTEGRATION) {
   NEEDS_DISK({.file_system = "ext4", .mount_options = "-o errors=remount-ro"});
   start(config());
   put_many("k");
@@ -87,7 +87,7 @@ TEST_F(Ext4Faults, ReadOnlyRemountFencesAtTheNextWrite) {
 }
 
 // The device stops responding. Reads return by their deadline, and the number of blocked threads is bounded.
-TEST_F(DiskFaults, HungDeviceIsSuspendedUntilItResumes) {
+TEST_F(DiskFaults, HungDeviceIsSuspendedUntilItResumes_INTEGRATION) {
   NEEDS_DISK({.can_hang = true});
   start(watchdog_config(), PosixFiles::system());
   put_many("k");
@@ -131,7 +131,7 @@ TEST_F(DiskFaults, HungDeviceIsSuspendedUntilItResumes) {
 }
 
 // The device acknowledges writes but drops them. All calls succeed, but no wrong data is served.
-TEST_F(DiskFaults, DroppedWritesAreDetectedByTheProbe) {
+TEST_F(DiskFaults, DroppedWritesAreDetectedByTheProbe_INTEGRATION) {
   NEEDS_DISK({.can_drop = true});
   start(config(), PosixFiles::system());
   put_many("k");
@@ -152,7 +152,7 @@ TEST_F(DiskFaults, DroppedWritesAreDetectedByTheProbe) {
 }
 
 // With each kind of unusable directory, the store starts, serves from memory and reports the reason.
-TEST_F(DiskFaults, StartsWithEveryKindOfUnusableDirectory) {
+TEST_F(DiskFaults, StartsWithEveryKindOfUnusableDirectory_INTEGRATION) {
   NEEDS_DISK({});
   const std::string good = disk_->directory();
   const auto expect_memory_only = [&](const std::string& directory, const std::string& reason) {
@@ -192,7 +192,7 @@ TEST_F(DiskFaults, StartsWithEveryKindOfUnusableDirectory) {
 }
 
 // A disk that hangs at startup is skipped. A later start uses it once it responds again.
-TEST_F(DiskFaults, StartsWithAHungDisk) {
+TEST_F(DiskFaults, StartsWithAHungDisk_INTEGRATION) {
   NEEDS_DISK({});
   start(config());
   put_many("k");
@@ -217,7 +217,7 @@ TEST_F(DiskFaults, StartsWithAHungDisk) {
 }
 
 // Memory hits do not slow down during or after a disk failure. Measured in alternation with a store on a healthy disk.
-TEST_F(DiskFaults, MemoryLatencyIsUnaffectedByDiskFailure) {
+TEST_F(DiskFaults, MemoryLatencyIsUnaffectedByDiskFailure_INTEGRATION_SERIAL) {
   NEEDS_DISK({});
   start(config());
   SecondTierConfig healthy = config();

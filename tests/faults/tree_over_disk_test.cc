@@ -87,7 +87,7 @@ using CaseD23D38 = TreeOverDisk;
 using CaseE14 = TreeOverDisk;
 
 // 1 %, 10 % and then all of the system calls on the disk fail with EIO.
-TEST_F(CaseD01E17, IoErrorsAtAnyRateAreMisses) {
+TEST_F(CaseD01E17, IoErrorsAtAnyRateAreMisses_INTEGRATION) {
   NEEDS_DISK({.file_system = "tmpfs"});
   for (const int nth : {100, 10, 1}) {
     SecondTierConfig options = config();
@@ -113,7 +113,7 @@ TEST_F(CaseD01E17, IoErrorsAtAnyRateAreMisses) {
 }
 
 // The capacity far exceeds the file system's size, and another program fills the file system completely.
-TEST_F(CaseD23D38, FullDiskDoesNotAffectReadsAndWrites) {
+TEST_F(CaseD23D38, FullDiskDoesNotAffectReadsAndWrites_INTEGRATION) {
   NEEDS_DISK({.file_system = "tmpfs", .size_bytes = 12 << 20});
   SecondTierConfig options = config();
   options.disks[0].capacity_bytes = uint64_t{50} << 30;
@@ -131,7 +131,7 @@ TEST_F(CaseD23D38, FullDiskDoesNotAffectReadsAndWrites) {
   EXPECT_FALSE(second().shards()[0]->disk()->fence().fenced());
 }
 
-TEST_F(CaseE14, InaccessibleCacheDirectoryDoesNotAffectReadsAndWrites) {
+TEST_F(CaseE14, InaccessibleCacheDirectoryDoesNotAffectReadsAndWrites_INTEGRATION) {
   NEEDS_DISK({.file_system = "tmpfs"});
   const std::string directory = disk_->directory();
   files_.add(Fault("openat", EACCES).on(directory).times(-1));

@@ -286,7 +286,7 @@ class ReferenceModel : public MountTest {
   std::string history_;
 };
 
-TEST_P(ReferenceModel, MatchesALocalDirectory) {
+TEST_P(ReferenceModel, MatchesALocalDirectory_SEEDED) {
   const uint64_t steps = run_length(400, 30'000);
   for (uint64_t i = 0; i < steps || storage_->lost_replies < 10; ++i) {
     step();

@@ -114,7 +114,7 @@ TEST_P(LockSimulation, OnlyOneOfSeveralCompareAndSwapsSucceeds) {
   });
 }
 
-INSTANTIATE_TEST_SUITE_P(Stores, LockSimulation, testing::Bool(),
+INSTANTIATE_TEST_SUITE_P(Stores_INTEGRATION, LockSimulation, testing::Bool(),
                          [](const auto& store) { return store.param ? "with_conditions" : "without_conditions"; });
 
 }  // namespace

@@ -29,7 +29,7 @@ TEST_F(Mirroring, CommandCopiesOnlyItsOwnChangesBeforeItExits) {
   EXPECT_EQ(host_stat(backup / "c/b/new").st_mode & 0777, 0600U);
 }
 
-TEST_F(Mirroring, RacingWritersConvergeWithoutAComparison) {
+TEST_F(Mirroring, RacingWritersConvergeWithoutAComparison_SEEDED) {
   const auto mutate = [&](uint64_t seed) {
     std::mt19937 random(seed);
     const auto any_path = [&] {

@@ -71,12 +71,12 @@ class MirrorLoss : public Mirroring {
   }
 };
 
-TEST_F(MirrorLoss, TenFilesAreRemoved) { EXPECT_FALSE(holds_after_losing(10, 1)); }
-TEST_F(MirrorLoss, ATenthIsRemoved) { EXPECT_FALSE(holds_after_losing(11, 99)); }
-TEST_F(MirrorLoss, MoreThanATenthIsHeld) { EXPECT_TRUE(holds_after_losing(11, 98)); }
-TEST_F(MirrorLoss, MoreThanAThousandFilesAreHeld) { EXPECT_TRUE(holds_after_losing(1'001, 9'100)); }
+TEST_F(MirrorLoss, TenFilesAreRemoved_INTEGRATION) { EXPECT_FALSE(holds_after_losing(10, 1)); }
+TEST_F(MirrorLoss, ATenthIsRemoved_INTEGRATION) { EXPECT_FALSE(holds_after_losing(11, 99)); }
+TEST_F(MirrorLoss, MoreThanATenthIsHeld_INTEGRATION) { EXPECT_TRUE(holds_after_losing(11, 98)); }
+TEST_F(MirrorLoss, MoreThanAThousandFilesAreHeld_INTEGRATION) { EXPECT_TRUE(holds_after_losing(1'001, 9'100)); }
 
-TEST_F(MirrorLoss, OnlyAnOverwriteThroughRagfsIsFinal) {
+TEST_F(MirrorLoss, OnlyAnOverwriteThroughRagfsIsFinal_INTEGRATION) {
   plant(root, {{"written", "1"}, {"outside", "2"}, {"touched", "3"}, {"again", "4"}, {"d/again", "5"}, {"kind", "6"}});
   ASSERT_EQ(repair(), "ok");
   plant(root, {{"outside", "x"}, {"touched", "x"}});
@@ -97,7 +97,7 @@ TEST_F(MirrorLoss, OnlyAnOverwriteThroughRagfsIsFinal) {
   EXPECT_EQ(trash(), (Contents{"2", "3", "4", "5", "6"}));
 }
 
-TEST_F(MirrorLoss, AppendToADamagedFileKeepsItsCopy) {
+TEST_F(MirrorLoss, AppendToADamagedFileKeepsItsCopy_INTEGRATION) {
   ASSERT_TRUE(store(*command(), "/log", "1"));
   ASSERT_TRUE(command()->fs().write(ctx, P("/log"), "2", 0, WriteFlag::append));
   plant(root, {{"log", "xx"}});
@@ -105,7 +105,7 @@ TEST_F(MirrorLoss, AppendToADamagedFileKeepsItsCopy) {
   EXPECT_EQ(trash(), Contents{"12"});
 }
 
-TEST_F(MirrorLoss, NewFileOfAnotherProcessDoesNotMakeARemovalFinal) {
+TEST_F(MirrorLoss, NewFileOfAnotherProcessDoesNotMakeARemovalFinal_INTEGRATION) {
   ASSERT_TRUE(store(*command(), "/d/f", "removed"));
   const auto remover = command();
   mirror_of(*remover).begin_restore(ctx);  // pauses its copying
@@ -115,7 +115,7 @@ TEST_F(MirrorLoss, NewFileOfAnotherProcessDoesNotMakeARemovalFinal) {
   EXPECT_TRUE(mirror_of(*remover).end_restore(ctx));
 }
 
-TEST_F(MirrorLoss, TrashExpiresButNotDuringAHold) {
+TEST_F(MirrorLoss, TrashExpiresButNotDuringAHold_INTEGRATION) {
   ASSERT_TRUE(holds_after_losing(11, 1));
   plant_trash({6, 8});
   ASSERT_EQ(repair(), "invalid_operation");
@@ -131,14 +131,14 @@ TEST_F(MirrorLoss, TrashExpiresButNotDuringAHold) {
   EXPECT_EQ(trash(), Contents());
 }
 
-TEST_F(MirrorLoss, FirstOverwriteOfAHeldCopyIsKept) {
+TEST_F(MirrorLoss, FirstOverwriteOfAHeldCopyIsKept_INTEGRATION) {
   ASSERT_TRUE(holds_after_losing(11, 1));
   for (const char* text : {"first", "second"}) ASSERT_TRUE(store(*command(), "/lost/0", text));
   EXPECT_EQ(host_read(backup / "lost/0"), "second");
   EXPECT_TRUE(trash().contains("x"));
 }
 
-TEST_F(MirrorLoss, OldOrRejectedRemovalExplainsNoLaterLoss) {
+TEST_F(MirrorLoss, OldOrRejectedRemovalExplainsNoLaterLoss_INTEGRATION) {
   ASSERT_TRUE(store(*command(), "/lost/f", "1"));
   ASSERT_TRUE(command()->fs().remove_all(ctx, P("/lost")));
   ASSERT_FALSE(command()->fs().remove_all(ctx, P("/lost")));
@@ -146,7 +146,7 @@ TEST_F(MirrorLoss, OldOrRejectedRemovalExplainsNoLaterLoss) {
   EXPECT_TRUE(holds_after_losing(11, 1));
 }
 
-TEST_F(MirrorLoss, RemovalThatIsRetiredDuringAComparisonIsNoLoss) {
+TEST_F(MirrorLoss, RemovalThatIsRetiredDuringAComparisonIsNoLoss_INTEGRATION) {
   plant_copies("kept", 1);
   for (const int count : {3, 20}) {  // too few for a hold, and enough
     plant_copies("d", count);
@@ -170,7 +170,7 @@ TEST_F(MirrorLoss, RemovalThatIsRetiredDuringAComparisonIsNoLoss) {
   }
 }
 
-TEST_F(MirrorLoss, LostFileThatCannotBeLookedUpDoesNotKeepTheOthers) {
+TEST_F(MirrorLoss, LostFileThatCannotBeLookedUpDoesNotKeepTheOthers_INTEGRATION) {
   for (const char* dir : {"kept", "lost", "denied"}) plant_copies(dir, 1);
   ASSERT_EQ(repair(), "ok");
   for (const char* file : {"lost/0", "denied/0"}) host::remove(root / file);
@@ -188,7 +188,7 @@ TEST_F(MirrorLoss, LostFileThatCannotBeLookedUpDoesNotKeepTheOthers) {
   EXPECT_EQ(files_in(backup), HostFiles({{"kept/0", "x"}, {"denied/0", "x"}}));
 }
 
-TEST_F(MirrorLoss, RenameExplainsOnlyTheFilesThatArrive) {
+TEST_F(MirrorLoss, RenameExplainsOnlyTheFilesThatArrive_INTEGRATION) {
   for (const char* dir : {"d/lost", "d/removed", "d/kept"}) plant_copies(dir, 11);
   ASSERT_EQ(repair(), "ok");
   host::remove_all(root / "d/lost");
@@ -202,7 +202,7 @@ TEST_F(MirrorLoss, RenameExplainsOnlyTheFilesThatArrive) {
   EXPECT_EQ(files_in(backup / "d").size(), 11U);
 }
 
-TEST_F(MirrorLoss, DirectoryThatBecomesASymlinkIsLost) {
+TEST_F(MirrorLoss, DirectoryThatBecomesASymlinkIsLost_INTEGRATION) {
   plant_copies("d", 11);
   ASSERT_EQ(repair(), "ok");
   host::rename(root / "d", base / "elsewhere");
@@ -212,7 +212,7 @@ TEST_F(MirrorLoss, DirectoryThatBecomesASymlinkIsLost) {
   EXPECT_EQ(trash().size(), 11U);
 }
 
-TEST_F(MirrorLoss, EmptyingTheRootIsNoLoss) {
+TEST_F(MirrorLoss, EmptyingTheRootIsNoLoss_INTEGRATION) {
   plant_copies("d", 20);
   ASSERT_EQ(repair(), "ok");
   ASSERT_TRUE(command()->table().remove_all(ctx, PathView()));
@@ -220,7 +220,7 @@ TEST_F(MirrorLoss, EmptyingTheRootIsNoLoss) {
   EXPECT_EQ(repair(), "ok");
 }
 
-TEST_F(MirrorLoss, FileThatGrowsDuringEveryAttemptIsCopied) {
+TEST_F(MirrorLoss, FileThatGrowsDuringEveryAttemptIsCopied_FULL) {
   const std::string start(33 << 20, 'a');
   plant(root, {{"log", start}});
   const auto instance = command();
@@ -235,7 +235,7 @@ TEST_F(MirrorLoss, FileThatGrowsDuringEveryAttemptIsCopied) {
   EXPECT_TRUE(trash().empty());
 }
 
-TEST_F(MirrorLoss, CopyThatHasBegunIsNotWrittenAfterAPromotion) {
+TEST_F(MirrorLoss, CopyThatHasBegunIsNotWrittenAfterAPromotion_INTEGRATION) {
   ASSERT_EQ(repair(), "ok");
   const auto old_primary = command();
   const auto pause = PausePoints::arm("mirror.read");
@@ -247,7 +247,7 @@ TEST_F(MirrorLoss, CopyThatHasBegunIsNotWrittenAfterAPromotion) {
   EXPECT_EQ(host_read(backup / "f"), "new primary");
 }
 
-TEST_F(MirrorLoss, OnlyTheFirstOfTwoClonesContinues) {
+TEST_F(MirrorLoss, OnlyTheFirstOfTwoClonesContinues_INTEGRATION) {
   ASSERT_TRUE(store(*command(), "/f", "1"));
   host::copy(root, base / "clone", host::copy_options::recursive);
   ASSERT_TRUE(store(*command(), "/f", "2"));
@@ -259,7 +259,7 @@ TEST_F(MirrorLoss, OnlyTheFirstOfTwoClonesContinues) {
   EXPECT_EQ(host_read(backup / "f"), "3");
 }
 
-TEST_F(MirrorLoss, TakesOverABackupOfRelease03) {
+TEST_F(MirrorLoss, TakesOverABackupOfRelease03_INTEGRATION) {
   const RecordFile record{.numbers = {hash64("id\n")}, .texts = {"+/d"}};
   plant(root, {{"ragfs-mirror.id", "id\n"}, {"d/f", "new"}});
   plant(backup, {{".ragfs-mirror.owned", record.encode("ragfs-mirror 1")}, {"d/f", "old"}, {"d/removed", "x"}});

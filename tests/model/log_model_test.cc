@@ -69,7 +69,7 @@ TEST_P(LogScenario, ServesFromTheCacheAndIsNeverStale) {
 }
 
 INSTANTIATE_TEST_SUITE_P(Quick, LogScenario, testing::ValuesIn(scenarios_of_level(false)), kByName);
-INSTANTIATE_TEST_SUITE_P(Full, LogScenario, testing::ValuesIn(scenarios_of_level(true)), kByName);
+INSTANTIATE_TEST_SUITE_P(Large_FULL, LogScenario, testing::ValuesIn(scenarios_of_level(true)), kByName);
 
 class LogRule : public testing::TestWithParam<Experiment> {};
 

@@ -12,7 +12,7 @@ namespace {
 
 using MooncakeDiskReplacement = MooncakeFence;
 
-TEST_F(MooncakeDiskReplacement, DrainsAndAttaches) {
+TEST_F(MooncakeDiskReplacement, DrainsAndAttaches_FULL) {
   ASSERT_NO_FATAL_FAILURE(start_with_objects());
   const std::string directory = disk_->directory();
   EXPECT_EQ(owner_->drain_disk("/other", 0, soon()).error().code, ErrorCode::not_found);
@@ -59,7 +59,7 @@ TEST_F(MooncakeDiskReplacement, DrainsAndAttaches) {
   EXPECT_EQ(state(), State::fenced);
 }
 
-TEST_F(MooncakeDiskReplacement, DrainLastsAcrossRestarts) {
+TEST_F(MooncakeDiskReplacement, DrainLastsAcrossRestarts_FULL) {
   ASSERT_NO_FATAL_FAILURE(make_disk());
   start_owner();
   ASSERT_TRUE(owner_->drain_disk(disk_->directory(), 0, soon()));

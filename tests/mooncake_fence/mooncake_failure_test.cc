@@ -66,12 +66,12 @@ TEST_F(MooncakeDiskFailure, DeadDeviceIsFenced) {
 }
 
 // ext4 still answers stat() after a shutdown.
-TEST_F(MooncakeDiskFailure, Ext4ShutdownIsFenced) {
+TEST_F(MooncakeDiskFailure, Ext4ShutdownIsFenced_FULL) {
   ASSERT_NO_FATAL_FAILURE(start_with_objects({.file_system = "ext4"}));
   expect_fence(*peer_, [&] { EXPECT_TRUE(disk_->shut_down()); });
 }
 
-TEST_F(MooncakeDiskFailure, RemovedDirectoryIsFenced) {
+TEST_F(MooncakeDiskFailure, RemovedDirectoryIsFenced_FULL) {
   ASSERT_NO_FATAL_FAILURE(start_with_objects());
   expect_fence(*peer_, [&] { std::filesystem::rename(disk_->directory(), disk_->directory() + ".moved"); });
 }
@@ -90,7 +90,7 @@ TEST_F(MooncakeDiskFailure, HungDeviceIsFenced) {
   EXPECT_TRUE(eventually([&] { return disk_->unmount(); }));
 }
 
-TEST_F(MooncakeDiskFailure, BadFilesCauseNoFence) {
+TEST_F(MooncakeDiskFailure, BadFilesCauseNoFence_FULL) {
   ASSERT_NO_FATAL_FAILURE(start_with_objects());
   const std::vector<std::filesystem::path> files = object_files("old");
   ASSERT_EQ(files.size(), on_disk_.size());
@@ -108,7 +108,7 @@ TEST_F(MooncakeDiskFailure, BadFilesCauseNoFence) {
   EXPECT_EQ(hits(*peer_, on_disk_, '2'), on_disk_);
 }
 
-TEST_F(MooncakeDiskFailure, FenceOutlastsUnmountTimeoutAndHostRestart) {
+TEST_F(MooncakeDiskFailure, FenceOutlastsUnmountTimeoutAndHostRestart_FULL) {
   ASSERT_NO_FATAL_FAILURE(start_with_objects());
   cluster_.pause();
   ASSERT_TRUE(disk_->shut_down());
@@ -130,7 +130,7 @@ TEST_F(MooncakeDiskFailure, FenceOutlastsUnmountTimeoutAndHostRestart) {
   EXPECT_EQ(state(), State::fenced);
 }
 
-TEST_F(MooncakeDiskFailure, HostIsRestartedIfUnmountIsNeverConfirmed) {
+TEST_F(MooncakeDiskFailure, HostIsRestartedIfUnmountIsNeverConfirmed_FULL) {
   ASSERT_NO_FATAL_FAILURE(make_disk());
   start_owner(1, /*timeout_ms=*/3'000);
   cluster_.pause();
@@ -141,7 +141,7 @@ TEST_F(MooncakeDiskFailure, HostIsRestartedIfUnmountIsNeverConfirmed) {
   EXPECT_EQ(state(), State::fenced);
 }
 
-TEST_F(MooncakeDiskFailure, KeysWrittenJustBeforeTheFenceStayWritable) {
+TEST_F(MooncakeDiskFailure, KeysWrittenJustBeforeTheFenceStayWritable_FULL) {
   ASSERT_NO_FATAL_FAILURE(make_disk());
   start_owner(kNeverS);
   start_peer();
@@ -167,7 +167,7 @@ TEST_F(MooncakeDiskFailure, KeysWrittenJustBeforeTheFenceStayWritable) {
   EXPECT_EQ(metric(*owner_, "host_starts_total"), 1);
 }
 
-TEST_F(MooncakeDiskFailure, OwnQueuedObjectsDoNotBlockTheSegment) {
+TEST_F(MooncakeDiskFailure, OwnQueuedObjectsDoNotBlockTheSegment_FULL) {
   ASSERT_NO_FATAL_FAILURE(make_disk());
   start_owner(kNeverS);
   ASSERT_NO_FATAL_FAILURE(fence_with_queued(*owner_, kFillsSegment, kLargeBytes));
@@ -177,7 +177,7 @@ TEST_F(MooncakeDiskFailure, OwnQueuedObjectsDoNotBlockTheSegment) {
   EXPECT_EQ(metric(*owner_, "host_starts_total"), 1);
 }
 
-TEST_F(MooncakeDiskFailure, QueuedObjectsOfAnotherClientDoNotBlockTheSegment) {
+TEST_F(MooncakeDiskFailure, QueuedObjectsOfAnotherClientDoNotBlockTheSegment_FULL) {
   ASSERT_NO_FATAL_FAILURE(make_disk());
   start_owner(kNeverS);
   peer_ = connect(cluster_.config(/*segment_bytes=*/0));

@@ -101,7 +101,7 @@ class MooncakeWithSsd {
   std::vector<CacheKey> markers_;
 };
 
-TEST_P(MooncakeCoherence, SegmentOwnerIsKilledWithItsSsd) {
+TEST_P(MooncakeCoherence, SegmentOwnerIsKilledWithItsSsd_FULL) {
   MooncakeWithSsd store;
   run(
       store.provider(),
@@ -164,7 +164,7 @@ TEST_P(MooncakeCoherence, SegmentIsFullOfLeasedObjects) {
 }
 
 INSTANTIATE_TEST_SUITE_P(Near, MooncakeCoherence, ::testing::Bool(),
-                         [](const auto& info) { return info.param ? "WithNearTier" : "WithoutNearTier"; });
+                         [](const auto& info) { return info.param ? "WithNearTier_FULL" : "WithoutNearTier"; });
 
 }  // namespace
 }  // namespace ragfs::engine_test

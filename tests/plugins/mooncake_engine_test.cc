@@ -44,7 +44,7 @@ TEST(Mooncake, BypassesCacheUntilEngineStarts) {
 
 // All other tests use peer-to-peer metadata. The master serves the HTTP variant, and an openYuanrong worker provides an
 // etcd-compatible server.
-TEST(Mooncake, SupportsHttpAndEtcdMetadata) {
+TEST(Mooncake, SupportsHttpAndEtcdMetadata_NOTSAN) {
   if (const std::string why = missing_plugin("yuanrong"); !why.empty()) GTEST_SKIP() << "no etcd server: " << why;
   const MooncakeCluster cluster;
   const YuanrongWorker worker({.runner = cluster.inside({})});

@@ -33,7 +33,7 @@ class YuanrongCluster : public ::testing::Test {
   std::unique_ptr<YuanrongWorker> second_;
 };
 
-TEST_F(YuanrongCluster, ConfirmedWritesAreVisibleOnOtherWorker) {
+TEST_F(YuanrongCluster, ConfirmedWritesAreVisibleOnOtherWorker_NOTSAN) {
   const std::array<std::shared_ptr<EngineProvider>, 2> sides = {connect_to(*first_), connect_to(*second_)};
   const auto text = [](EngineProvider& side, const CacheKey& key) {
     const GetResult got = side.get(key, soon());
@@ -55,7 +55,7 @@ TEST_F(YuanrongCluster, ConfirmedWritesAreVisibleOnOtherWorker) {
 using YuanrongClusterCoherence = YuanrongCluster;
 
 // The provider switches to the other worker, which holds some of the objects.
-TEST_F(YuanrongClusterCoherence, FailsOverWhenWorkerIsKilled) {
+TEST_F(YuanrongClusterCoherence, FailsOverWhenWorkerIsKilled_FULL_NOTSAN) {
   YuanrongSection section;
   section.port = second_->port();
   section.other_workers = {first_->address()};

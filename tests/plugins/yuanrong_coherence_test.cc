@@ -61,7 +61,7 @@ TEST_P(YuanrongCoherence, WorkerIsKilledAndStartsEmpty) {
   });
 }
 
-TEST_P(YuanrongCoherence, HostIsKilled) {
+TEST_P(YuanrongCoherence, HostIsKilled_FULL) {
   const int times = repeated(2, 5);
   run([&](Stack& stack) {
     for (int i = 0; i < times; ++i) {
@@ -71,7 +71,7 @@ TEST_P(YuanrongCoherence, HostIsKilled) {
 }
 
 // Unrelated values evict all cached objects.
-TEST_P(YuanrongCoherence, WorkerIsFull) {
+TEST_P(YuanrongCoherence, WorkerIsFull_FULL) {
   run([&](Stack&) {
     const std::string value(1 << 20, 'x');
     int stored = 0;
@@ -82,8 +82,8 @@ TEST_P(YuanrongCoherence, WorkerIsFull) {
   });
 }
 
-INSTANTIATE_TEST_SUITE_P(Near, YuanrongCoherence, ::testing::Bool(),
-                         [](const auto& info) { return info.param ? "WithNearTier" : "WithoutNearTier"; });
+INSTANTIATE_TEST_SUITE_P(Near_NOTSAN, YuanrongCoherence, ::testing::Bool(),
+                         [](const auto& info) { return info.param ? "WithNearTier_FULL" : "WithoutNearTier"; });
 
 }  // namespace
 }  // namespace ragfs::engine_test

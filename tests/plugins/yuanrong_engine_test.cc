@@ -29,40 +29,40 @@ using CaseC08 = Yuanrong;
 using CaseC11 = Yuanrong;
 using CaseC13 = Yuanrong;
 
-TEST_F(Yuanrong, NeverReturnsTornValues) {
+TEST_F(Yuanrong, NeverReturnsTornValues_NOTSAN) {
   const YuanrongWorker worker;
   const engine::EngineConfig config = worker.config();
   expect_no_torn_reads(*open(config), *open(config));
 }
 
-TEST_F(Yuanrong, SuspendedWorkerCausesBoundedDelay) {
+TEST_F(Yuanrong, SuspendedWorkerCausesBoundedDelay_NOTSAN) {
   YuanrongWorker worker;
   expect_bounded_delay(open(worker.config()), [&] { worker.pause(); });
 }
 
-TEST_F(Yuanrong, DeadWorkerCausesBoundedDelay) {
+TEST_F(Yuanrong, DeadWorkerCausesBoundedDelay_NOTSAN) {
   YuanrongWorker worker;
   expect_bounded_delay(open(worker.config()), [&] { worker.kill(); });
 }
 
-TEST_F(Yuanrong, LargeBatchesAreSplit) {
+TEST_F(Yuanrong, LargeBatchesAreSplit_NOTSAN) {
   const YuanrongWorker worker;
   expect_large_batches(*open(worker.config()));
 }
 
-TEST_F(Yuanrong, BypassesCacheUntilEngineStarts) {
+TEST_F(Yuanrong, BypassesCacheUntilEngineStarts_NOTSAN) {
   YuanrongWorker worker;
   worker.kill();
   expect_late_connection("yuanrong", fmt::format("yuanrong: {{port: {}, connect_timeout_ms: 500}}", worker.port()),
                          [&] { worker.start(); });
 }
 
-TEST_F(Yuanrong, AcceptsKeysOf255Characters) {
+TEST_F(Yuanrong, AcceptsKeysOf255Characters_NOTSAN) {
   const YuanrongWorker worker;
   expect_long_keys(worker.config());
 }
 
-TEST_F(Yuanrong, ConnectsWhenWorkerStarts) {
+TEST_F(Yuanrong, ConnectsWhenWorkerStarts_NOTSAN) {
   YuanrongWorker worker;
   worker.kill();
   engine::EngineConfig config = worker.config();
@@ -75,7 +75,7 @@ TEST_F(Yuanrong, ConnectsWhenWorkerStarts) {
   EXPECT_TRUE(provider->put(CacheKey("file:a"), {"", "v"}, {}, soon()));
 }
 
-TEST_F(Yuanrong, FindsWorkerByServiceDiscovery) {
+TEST_F(Yuanrong, FindsWorkerByServiceDiscovery_NOTSAN) {
   const YuanrongWorker worker;
   YuanrongSection section;
   section.port = 1;  // unused port
@@ -86,7 +86,7 @@ TEST_F(Yuanrong, FindsWorkerByServiceDiscovery) {
   ASSERT_TRUE(provider->put(CacheKey("file:a"), {"", "v"}, {}, soon()));
 }
 
-TEST_F(Yuanrong, RequiresCorrectSecretKey) {
+TEST_F(Yuanrong, RequiresCorrectSecretKey_NOTSAN) {
   const YuanrongWorker worker({.flags = {"--system_access_key=ragfs", "--system_secret_key=right-secret"}});
   const auto put_result = [&](const std::string& secret) {
     YuanrongSection section;
@@ -104,7 +104,7 @@ TEST_F(Yuanrong, RequiresCorrectSecretKey) {
 }
 
 // C07: the client always tried the same dead worker first.
-TEST_F(CaseC07, UsesNextWorkerWhenFirstIsDead) {
+TEST_F(CaseC07, UsesNextWorkerWhenFirstIsDead_NOTSAN) {
   YuanrongWorker first;
   const YuanrongWorker second;
   YuanrongSection section;
@@ -124,7 +124,7 @@ TEST_F(CaseC07, UsesNextWorkerWhenFirstIsDead) {
 }
 
 // C08: the client chose shared memory although it was inaccessible, and most gets timed out.
-TEST_F(CaseC08, FallsBackToSocketWithoutSharedMemory) {
+TEST_F(CaseC08, FallsBackToSocketWithoutSharedMemory_NOTSAN) {
   const YuanrongWorker worker;
   engine::EngineConfig config = worker.config();
   // Run the host in a mount namespace that hides the worker's socket directory.
@@ -141,7 +141,7 @@ TEST_F(CaseC08, FallsBackToSocketWithoutSharedMemory) {
 }
 
 // C11: a failed transfer freed a buffer that its retry still used.
-TEST_F(CaseC11, HostSurvivesWorkerCrashDuringLargeReads) {
+TEST_F(CaseC11, HostSurvivesWorkerCrashDuringLargeReads_NOTSAN) {
   YuanrongWorker worker;
   const auto provider = open(worker.config());
   const std::string value(4 << 20, 'v');
@@ -166,7 +166,7 @@ TEST_F(CaseC11, HostSurvivesWorkerCrashDuringLargeReads) {
 }
 
 // C13: the client kept reading the old shared memory of a worker that had restarted.
-TEST_F(CaseC13, NoStaleReadAfterQuickRestart) {
+TEST_F(CaseC13, NoStaleReadAfterQuickRestart_NOTSAN) {
   YuanrongWorker worker;
   const auto provider = open(worker.config());
   for (int round = 0; round < redis_test::repeated(2, 3); ++round) {

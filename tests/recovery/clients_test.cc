@@ -97,7 +97,7 @@ TEST_F(Clients, RemountedDirectorySeesWritesMadeThroughItsParent) {
   EXPECT_EQ(inner_reads(), "new");
 }
 
-TEST_F(Clients, ChildOfAnUncachedProcessAnnouncesItsWrites) {
+TEST_F(Clients, ChildOfAnUncachedProcessAnnouncesItsWrites_NOTSAN) {
   Child reader([&](Child& self) {  // fork before any thread starts
     auto caching = open(config());
     const bool cached = caching && hits_eventually(*caching, "/f") && hits_eventually(*caching, "/g");
@@ -201,16 +201,18 @@ TEST_P(TwoProcesses, SeeEachOthersWritesAtTheNextRead) {
 }
 
 INSTANTIATE_TEST_SUITE_P(Settings, TwoProcesses,
-                         ::testing::Values(PeerPair{"defaults", {}, {}}, PeerPair{"first_uncached", kUncachedPeer, {}},
+                         ::testing::Values(PeerPair{"defaults", {}, {}},
+                                           PeerPair{"first_uncached_INTEGRATION", kUncachedPeer, {}},
                                            PeerPair{"second_uncached", {}, kUncachedPeer},
-                                           PeerPair{"both_uncached", kUncachedPeer, kUncachedPeer},
-                                           PeerPair{"both_shared", kSharedPeer, kSharedPeer},
+                                           PeerPair{"both_uncached_INTEGRATION", kUncachedPeer, kUncachedPeer},
+                                           PeerPair{"both_shared_INTEGRATION", kSharedPeer, kSharedPeer},
                                            PeerPair{"second_shared", {}, kSharedPeer},
-                                           PeerPair{"first_nested", {.nested = true}, {}},
+                                           PeerPair{"first_nested_INTEGRATION", {.nested = true}, {}},
                                            PeerPair{"second_nested", {}, {.nested = true}}),
                          [](const auto& info) { return std::string(info.param.name); });
 
-TEST_F(Clients, ChildOfForkReadsWritesAndHasHits) {
+// ThreadSanitizer cannot start threads in the child of a process that has several.
+TEST_F(Clients, ChildOfForkReadsWritesAndHasHits_NOTSAN) {
   auto instance = open(config());
   ASSERT_TRUE(instance);
   EXPECT_TRUE(hits_eventually(*instance, "/f"));

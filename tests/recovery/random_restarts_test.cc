@@ -138,7 +138,7 @@ class RandomRestarts : public InstanceFixture, public ::testing::WithParamInterf
   std::optional<redis_test::RedisServer> redis;
 };
 
-TEST_P(RandomRestarts, EveryReadMatchesTheBackend) {
+TEST_P(RandomRestarts, EveryReadMatchesTheBackend_SEEDED) {
   const int runs = std::getenv("RAGFS_TEST_FULL") != nullptr ? 1'000 : 60;
   constexpr int kSteps = 150;
   int meaningful_runs = 0;

@@ -113,7 +113,7 @@ class OpenAndClose : public InstanceFixture {
   }
 };
 
-TEST_F(OpenAndClose, RepeatedlyLeaksNothing) { expect_no_leaks(config(), 1'000); }
+TEST_F(OpenAndClose, RepeatedlyLeaksNothing_FULL) { expect_no_leaks(config(), 1'000); }
 
 TEST_F(OpenAndClose, MountingAndUnmountingMemfsLeaksNothing) {
   auto instance = open(config());

@@ -19,7 +19,7 @@ RedisConfig config_of(const ClusterGroup& group) {
 
 int slot_of(int i) { return redis::key_slot("t:" + std::string(key_of(i).text())); }
 
-TEST(RedisCluster, RoutesBatchesWithoutRedirects) {
+TEST(RedisCluster, RoutesBatchesWithoutRedirects_INTEGRATION) {
   const ClusterGroup group(false, 3);
   const auto provider = provider_for(config_of(group));
   constexpr int kCount = 200;
@@ -40,7 +40,7 @@ TEST(RedisCluster, RoutesBatchesWithoutRedirects) {
   EXPECT_EQ(rejected.error().code, ErrorCode::not_supported);
 }
 
-TEST(CaseF10, BatchEraseSpansSlots) {
+TEST(CaseF10, BatchEraseSpansSlots_INTEGRATION) {
   const ClusterGroup group(false, 3);
   const auto provider = provider_for(config_of(group));
   const std::vector<CacheKey> keys = {CacheKey("file:n:a:1"), CacheKey("dir:n:a:2"), CacheKey("dir:n:a:3")};
@@ -49,7 +49,7 @@ TEST(CaseF10, BatchEraseSpansSlots) {
   for (const auto& gone : provider->get_many(keys, soon())) EXPECT_EQ(describe(gone), "(absent)");
 }
 
-TEST(RedisCluster, AHashTagKeepsAllKeysTogetherForAtomicPuts) {
+TEST(RedisCluster, AHashTagKeepsAllKeysTogetherForAtomicPuts_INTEGRATION) {
   const ClusterGroup group(false, 3);
   RedisConfig config = config_of(group);
   config.hash_tag = "one";
@@ -60,7 +60,7 @@ TEST(RedisCluster, AHashTagKeepsAllKeysTogetherForAtomicPuts) {
 }
 
 // Many threads share one connection per node while slots migrate (cases F05 and F08 in docs/internals/cases.md).
-TEST(CaseF05, SlotMigrationUnderLoadCausesNoErrors) {
+TEST(CaseF05, SlotMigrationUnderLoadCausesNoErrors_INTEGRATION) {
   ClusterGroup group(false, 3);
   RedisConfig config = config_of(group);
   config.pool_size = 1;
@@ -95,7 +95,7 @@ TEST(CaseF05, SlotMigrationUnderLoadCausesNoErrors) {
 
 class CaseF08 : public ::testing::TestWithParam<int> {};
 
-TEST_P(CaseF08, RedirectsDoNotDeadlockASmallPool) {
+TEST_P(CaseF08, RedirectsDoNotDeadlockASmallPool_INTEGRATION) {
   ClusterGroup group(false, 3);
   RedisConfig config = config_of(group);
   config.pool_size = GetParam();
@@ -121,7 +121,7 @@ TEST_P(CaseF08, RedirectsDoNotDeadlockASmallPool) {
 INSTANTIATE_TEST_SUITE_P(PoolSizes, CaseF08, ::testing::Values(1, 2));
 
 // The key has already migrated, but its slot still belongs to the old node.
-TEST(RedisCluster, FollowsAskDuringAMigration) {
+TEST(RedisCluster, FollowsAskDuringAMigration_INTEGRATION) {
   ClusterGroup group(false, 3);
   const auto provider = provider_for(config_of(group));
   ASSERT_TRUE(put(*provider, 1));
@@ -140,7 +140,7 @@ TEST(RedisCluster, FollowsAskDuringAMigration) {
 }
 
 // During a migration only one of the transaction's keys exists on the old node, which replies TRYAGAIN.
-TEST(RedisCluster, TransactionFailsUntilTheMigrationEnds) {
+TEST(RedisCluster, TransactionFailsUntilTheMigrationEnds_INTEGRATION) {
   ClusterGroup group(false, 3);
   RedisConfig config = config_of(group);
   config.hash_tag = "one";
@@ -162,7 +162,7 @@ TEST(RedisCluster, TransactionFailsUntilTheMigrationEnds) {
 }
 
 // The first two seeds are unreachable. With pool_size 1, the slot map must be read on a separate connection.
-TEST(RedisCluster, ReadsTheSlotMapFromAnyReachableSeed) {
+TEST(RedisCluster, ReadsTheSlotMapFromAnyReachableSeed_INTEGRATION) {
   ClusterGroup group(false, 3);
   RedisConfig config = config_of(group);
   config.pool_size = 1;
@@ -181,7 +181,7 @@ TEST(RedisCluster, ReadsTheSlotMapFromAnyReachableSeed) {
   }));
 }
 
-TEST(RedisCluster, FindsTheNewOwnerAfterAFailover) {
+TEST(RedisCluster, FindsTheNewOwnerAfterAFailover_INTEGRATION) {
   ClusterGroup group;
   const auto provider = provider_for(config_of(group));
   ASSERT_TRUE(put(*provider, 1));

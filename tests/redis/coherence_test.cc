@@ -75,7 +75,7 @@ TEST_P(RedisCoherence, ServerIsKilledAndReplaysItsAppendOnlyFile) {
 }
 
 // The replica is paused while deletes are issued, and is then promoted. The old primary returns and is demoted.
-TEST_P(RedisCoherence, FailoverToAReplicaThatMissedDeletes) {
+TEST_P(RedisCoherence, FailoverToAReplicaThatMissedDeletes_INTEGRATION) {
   SentinelGroup group;
   RedisConfig config = config_for(group.endpoints()[0], kShortConnectMs);
   config.mode = redis::Mode::sentinel;
@@ -95,7 +95,12 @@ TEST_P(RedisCoherence, FailoverToAReplicaThatMissedDeletes) {
   });
 }
 
-TEST_P(RedisCoherence, SlotsMoveUnderLoad) {
+class RedisClusterCoherence : public RedisCoherence {};
+INSTANTIATE_TEST_SUITE_P(Near_SEEDED, RedisClusterCoherence, ::testing::Bool(), [](const auto& info) {
+  return info.param ? "WithNearTier_INTEGRATION" : "WithoutNearTier_FULL";
+});
+
+TEST_P(RedisClusterCoherence, SlotsMoveUnderLoad) {
   ClusterGroup group(false, 3);
   RedisConfig config = config_for(group.endpoints()[0], kShortConnectMs);
   config.mode = redis::Mode::cluster;
@@ -160,8 +165,8 @@ TEST_P(RedisCoherence, ConnectionsAreKilled) {
   });
 }
 
-INSTANTIATE_TEST_SUITE_P(Near, RedisCoherence, ::testing::Bool(),
-                         [](const auto& info) { return info.param ? "WithNearTier" : "WithoutNearTier"; });
+INSTANTIATE_TEST_SUITE_P(Near_SEEDED, RedisCoherence, ::testing::Bool(),
+                         [](const auto& info) { return info.param ? "WithNearTier" : "WithoutNearTier_INTEGRATION"; });
 
 }  // namespace
 }  // namespace ragfs::redis_test

@@ -58,7 +58,7 @@ TEST(RedisProtocol, AcceptsAPasswordThatTheServerDoesNotNeed) {
   expect_basic_commands_work(RedisServer(), {"", "unused"});
 }
 
-TEST(RedisProtocol, WorksWithValkey) {
+TEST(RedisProtocol, WorksWithValkey_INTEGRATION) {
   RedisServer::Options options;
   options.program = valkey_server();
   expect_basic_commands_work(RedisServer(options));
@@ -168,7 +168,7 @@ TEST(RedisWait, WriteFailsWithTooFewReplicas) {
   EXPECT_NE(unconfirmed.error().message.find("0 of 1 replicas"), std::string::npos) << unconfirmed.error().message;
 }
 
-TEST(RedisWait, AWriteIsConfirmedWhenItIsInTheAppendOnlyFile) {
+TEST(RedisWait, AWriteIsConfirmedWhenItIsInTheAppendOnlyFile_INTEGRATION) {
   RedisServer::Options options;
   options.program = valkey_server();
   options.arguments = {"--appendonly", "yes", "--appendfsync", "always"};

@@ -72,7 +72,7 @@ std::string call(QueueStore& store, uint32_t kind, const std::string& queue, con
   }
 }
 
-TEST_F(RedisQueueTest, MatchesTheInMemoryStore) {
+TEST_F(RedisQueueTest, MatchesTheInMemoryStore_SEEDED) {
   const auto in_redis = store();
   const auto in_memory = make_memory_queue_store({});
   const uint64_t seed = seed_of_run();
@@ -192,7 +192,7 @@ TEST_F(RedisQueueTest, RedeliversAfterTheVisibilityTimeout) {
   expect_redelivery_after_timeout(std::move(config), server_);
 }
 
-TEST(RedisQueueCluster, RedeliversAfterTheVisibilityTimeout) {
+TEST(RedisQueueCluster, RedeliversAfterTheVisibilityTimeout_INTEGRATION) {
   redis_test::ClusterGroup group(false, 3);
   RedisConfig config;
   config.connect_timeout_ms = 20'000;

@@ -119,7 +119,7 @@ void check_log_faults(const std::string& program) {
 }
 
 TEST(RedisInvalidationLog, KeepsEntriesInOrderAndNoticesEveryLoss) { check_log_faults("redis-server"); }
-TEST(ValkeyInvalidationLog, KeepsEntriesInOrderAndNoticesEveryLoss) { check_log_faults(valkey_server()); }
+TEST(ValkeyInvalidationLog, KeepsEntriesInOrderAndNoticesEveryLoss_INTEGRATION) { check_log_faults(valkey_server()); }
 
 TEST(RedisInvalidationLog, IsBoundedAndNeedsFewPermissions) {
   const RedisServer server;
@@ -154,7 +154,7 @@ TEST(RedisInvalidationLog, ASilentServerTimesOutWithoutADeadline) {
   server.resume();  // the client's destructor waits for its connection attempt
 }
 
-TEST(RedisInvalidationLog, ASentinelFailoverLosesTheLogAlthoughTheReplicaHasItsKeys) {
+TEST(RedisInvalidationLog, ASentinelFailoverLosesTheLogAlthoughTheReplicaHasItsKeys_INTEGRATION) {
   SentinelGroup group;
   const RedisConfig config = log_config(redis::Mode::sentinel, group.endpoints());
   check_log_entries(config);
@@ -168,7 +168,7 @@ TEST(RedisInvalidationLog, ASentinelFailoverLosesTheLogAlthoughTheReplicaHasItsK
   check_log_is_lost(*log, config);
 }
 
-TEST(RedisInvalidationLog, ASlotMigrationInAClusterLosesTheLog) {
+TEST(RedisInvalidationLog, ASlotMigrationInAClusterLosesTheLog_INTEGRATION) {
   ClusterGroup group(/*tls=*/false, ClusterGroup::kPrimaries);
   const RedisConfig config = log_config(redis::Mode::cluster, group.endpoints());
   check_log_entries(config);

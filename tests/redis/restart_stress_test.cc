@@ -11,7 +11,7 @@
 namespace ragfs::redis_test {
 namespace {
 
-TEST(RedisRestartStress, ReadsAreNeverStale) {
+TEST(RedisRestartStress, ReadsAreNeverStale_SEEDED) {
   const RedisServer server;
   stress::StressSetting setting = *stress::find_setting("restarts");
   setting.name = "restarts-redis";

@@ -14,7 +14,7 @@ RedisConfig config_of(const SentinelGroup& group) {
   return config;
 }
 
-TEST(RedisSentinel, FindsThePrimaryAndReportsAnUnknownName) {
+TEST(RedisSentinel, FindsThePrimaryAndReportsAnUnknownName_INTEGRATION) {
   const SentinelGroup group;
   RedisConfig config = config_of(group);
   const auto provider = provider_for(config);
@@ -28,7 +28,7 @@ TEST(RedisSentinel, FindsThePrimaryAndReportsAnUnknownName) {
 }
 
 // The promoted replica may have missed the last delete, so the deleted key can reappear.
-TEST(CaseF13, FailoverToALaggingReplicaChangesTheIdentity) {
+TEST(CaseF13, FailoverToALaggingReplicaChangesTheIdentity_INTEGRATION) {
   SentinelGroup group;
   const auto provider = provider_for(config_of(group));
   ASSERT_TRUE(put(*provider, 1));
@@ -46,7 +46,7 @@ TEST(CaseF13, FailoverToALaggingReplicaChangesTheIdentity) {
 }
 
 // In a manual failover, the old primary stays up and becomes a replica.
-TEST(RedisSentinel, SwitchesAwayFromADemotedPrimary) {
+TEST(RedisSentinel, SwitchesAwayFromADemotedPrimary_INTEGRATION) {
   SentinelGroup group;
   const auto provider = provider_for(config_of(group));
   ASSERT_TRUE(put(*provider, 1));
@@ -58,7 +58,7 @@ TEST(RedisSentinel, SwitchesAwayFromADemotedPrimary) {
   EXPECT_NE(provider->stats().read(redis::Event::identity_changes), before);
 }
 
-TEST(CaseF04, RecoversWhenThePrimaryIsKilledAndRestarted) {
+TEST(CaseF04, RecoversWhenThePrimaryIsKilledAndRestarted_INTEGRATION) {
   SentinelGroup group;
   const auto provider = provider_for(config_of(group));
   ASSERT_TRUE(put(*provider, 1));

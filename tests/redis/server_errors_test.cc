@@ -38,7 +38,7 @@ TEST(CaseF16, ServerIsUnavailableWhileLoading) {
   EXPECT_EQ(describe(provider->get(key_of(1), soon())), value_of(1));
 }
 
-TEST(CaseF16, AClusterWithoutAnOwnerForASlotIsUnavailable) {
+TEST(CaseF16, AClusterWithoutAnOwnerForASlotIsUnavailable_INTEGRATION) {
   ClusterGroup group(false, 3);
   RedisConfig config = config_for(group.endpoints()[0], kShortConnectMs);
   config.mode = redis::Mode::cluster;

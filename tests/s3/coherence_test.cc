@@ -39,7 +39,7 @@ INSTANTIATE_TEST_SUITE_P(Settings, S3Coherence, ::testing::Values("embedded", "i
                          [](const auto& info) {
                            std::string name = info.param;
                            std::ranges::replace(name, '-', '_');
-                           return name;
+                           return name == "in_process_faulty" ? name : name + "_FULL";
                          });
 
 }  // namespace

@@ -40,7 +40,7 @@ def store(request):
 
 @pytest.mark.parametrize("store, excluded", EXCLUDED.items(), indirect=["store"], ids=EXCLUDED)
 def test_backend_contract(store, excluded):
-    cases = f"*/s3fs-{':'.join(excluded)}"
+    cases = f"*/s3fs_INTEGRATION*-{':'.join(excluded)}"
     output = run(
         [BUILD / "tests/contract_test", f"--gtest_filter={cases}", "--gtest_brief=1"],
         timeout=3600,

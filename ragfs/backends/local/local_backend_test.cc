@@ -106,7 +106,7 @@ int run_unprivileged(Body body) {
   return WEXITSTATUS(status);
 }
 
-TEST_F(LocalBackendTest, EnforcesHostPermissions) {
+TEST_F(LocalBackendTest, EnforcesHostPermissions_INTEGRATION) {
   if (::geteuid() != 0) GTEST_SKIP() << "needs root to become another user";
   ASSERT_EQ(::chmod(base.c_str(), 0755), 0);
   ASSERT_EQ(::chmod(root.c_str(), 0777), 0);

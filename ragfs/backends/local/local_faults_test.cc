@@ -274,7 +274,7 @@ TEST_F(LocalFaults, FullDiskKeepsOldContent) {
   EXPECT_EQ(host_names(root / "d"), (std::set<std::string>{"f", "g"}));
 }
 
-TEST_F(CaseD40LocalFullDisk, RealFullDiskKeepsOldContent) {
+TEST_F(CaseD40LocalFullDisk, RealFullDiskKeepsOldContent_INTEGRATION) {
   const host::path small = base / "small";
   host::create_directory(small);
   if (::mount("tmpfs", small.c_str(), "tmpfs", 0, "size=256k") != 0) GTEST_SKIP() << "mounting a tmpfs needs root";

@@ -26,7 +26,7 @@ class PathResolver : public LocalTestTree {
   PosixFiles& real = PosixFiles::system();
 };
 
-TEST_F(PathResolver, AgreesWithTheKernel) {
+TEST_F(PathResolver, AgreesWithTheKernel_SEEDED) {
   std::mt19937 random(seed_of_run());
   const auto random_path = [&](size_t choices) {
     constexpr const char* kNames[] = {"d", "d", "f", "x", "y", "z", "missing", "..", "..", "."};

@@ -12,7 +12,7 @@
 namespace ragfs {
 namespace {
 
-TEST(LineFilter, NeverRulesOutAMatch) {
+TEST(LineFilter, NeverRulesOutAMatch_SEEDED) {
   std::mt19937 random(seed_of_run());
   const auto pick = [&](const std::vector<const char*>& items) { return items[random() % items.size()]; };
   const Context ctx;

@@ -34,7 +34,7 @@ std::vector<std::string> search_text(const std::string& pattern, const LineSearc
 }
 
 // The added alternative never matches, but it has no characters, so the LineFilter can skip no line.
-TEST(LineSearch, LiteralSearchAgreesWithRegexSearch) {
+TEST(LineSearch, LiteralSearchAgreesWithRegexSearch_SEEDED) {
   std::mt19937 random(seed_of_run());
   const std::vector<std::string> fragments = {"ne", "needle", "\n",   "\r\n",     "\n\n",
                                               " ",  "\xFF",   "中文", "neneedle", "\xEF\xBF\xBD"};

@@ -12,7 +12,7 @@ namespace {
 
 using Blocks = std::vector<Arena::Block>;
 
-TEST(EngineArena, BlocksDoNotOverlapAndCoalesceOnRelease) {
+TEST(EngineArena, BlocksDoNotOverlapAndCoalesceOnRelease_SEEDED) {
   const auto arena = Arena::create(1 << 20).value();
   std::minstd_rand random(seed_of_run());
   std::map<uint64_t, Blocks> held;  // keyed by the offset of the first block

@@ -29,7 +29,7 @@ size_t resident_bytes() {
   return (resident - shared) * static_cast<size_t>(::sysconf(_SC_PAGESIZE));
 }
 
-TEST(MemoryTier, ResidentMemoryStaysInBudgetWithChangingSizesAndPins) {
+TEST(MemoryTier, ResidentMemoryStaysInBudgetWithChangingSizesAndPins_INTEGRATION_ASANFULL_TSANFULL) {
   constexpr size_t kCapacity = kRssIsAccurate ? 64 << 20 : 16 << 20;
   const size_t before = resident_bytes();
   auto tier = make_tier({.capacity_bytes = kCapacity});
@@ -63,7 +63,7 @@ TEST(MemoryTier, ResidentMemoryStaysInBudgetWithChangingSizesAndPins) {
 }
 
 // A long run with the size distribution of an agent's file tree: mostly small files and a few large ones.
-TEST(MemoryTier, MillionsOfPutsOfMixedSizesStayInTheBudget) {
+TEST(MemoryTier, MillionsOfPutsOfMixedSizesStayInTheBudget_INTEGRATION) {
   if (!kRssIsAccurate) return;  // under sanitizers, the previous test checks the tier's own accounting
   constexpr size_t kCapacity = 256 << 20;
   const size_t puts = std::getenv("RAGFS_TEST_FULL") != nullptr ? 10'000'000 : 1'000'000;

@@ -160,7 +160,7 @@ TEST(CaseC10, NewestObjectsOfABurstAreKept) {
   EXPECT_EQ(found, 500);
 }
 
-TEST(MemoryTier, AScanDoesNotFlushTheWorkingSet) {
+TEST(MemoryTier, AScanDoesNotFlushTheWorkingSet_TSANFULL) {
   auto tier = make_tier({.capacity_bytes = 16 << 20});
   for (int i = 0; i < 8000; ++i) ASSERT_TRUE(put(*tier, fmt::format("hot{}", i), std::string(1000, 'h')));
   for (int round = 0; round < 3; ++round) {
@@ -175,7 +175,7 @@ TEST(MemoryTier, AScanDoesNotFlushTheWorkingSet) {
 // An owner is a tenant, and its share is the part of a full tier that it may use. Here the owner of "a:1" is "a".
 uint64_t owner_before_colon(std::string_view key) { return hash64(key.substr(0, key.find(':'))); }
 
-TEST(MemoryTier, OwnerAboveItsShareEvictsItsOwnObjectsWhenFull) {
+TEST(MemoryTier, OwnerAboveItsShareEvictsItsOwnObjectsWhenFull_TSANFULL) {
   auto tier = make_tier({.capacity_bytes = 16 << 20, .owner_of = owner_before_colon, .owner_share_percent = 50});
   const std::string value(1000, 'v');
   const auto count = [&](const char* owner, int objects) {
@@ -202,7 +202,7 @@ TEST(MemoryTier, OwnerAboveItsShareEvictsItsOwnObjectsWhenFull) {
   EXPECT_GT(tier->stats().share_evictions, 50'000U);
 }
 
-TEST(MemoryTier, OwnerAboveItsShareSkipsTheBlocksOfOthersQuickly) {
+TEST(MemoryTier, OwnerAboveItsShareSkipsTheBlocksOfOthersQuickly_TSANFULL) {
   static uint64_t examined_keys;
   const auto counting_owner = [](std::string_view key) {
     ++examined_keys;
@@ -339,7 +339,7 @@ TEST(MemoryTier, EraseIfErasesConcurrentlyRelocatedObjects) {
   EXPECT_EQ(left, 0);
 }
 
-TEST(MemoryTier, SparseSlabsAreDrainedByRelocation) {
+TEST(MemoryTier, SparseSlabsAreDrainedByRelocation_TSANFULL) {
   auto tier = make_tier({.capacity_bytes = 32 << 20});
   // Every tenth small object is hot, so no slab (block of the heap) is empty when the large objects arrive.
   for (int i = 0; i < 100'000; ++i) ASSERT_TRUE(put(*tier, fmt::format("s{}", i), value_of(i, 100)));
@@ -494,7 +494,7 @@ TEST(MemoryTier, ConcurrentUseKeepsValuesIntact) {
 }
 
 // Without eviction, every result must match that of a std::map.
-TEST(MemoryTier, BehavesLikeAMapWithoutEviction) {
+TEST(MemoryTier, BehavesLikeAMapWithoutEviction_TSANFULL) {
   auto tier = make_tier();
   std::map<std::string, std::string> model;
   std::mt19937_64 random(seed_of_run());

@@ -56,7 +56,7 @@ TEST_P(Eviction, ImportThatReadsEachObjectOnceKeepsTheWorkingSet) {
   EXPECT_GE(pass("hot", 0.6), 0.98);
 }
 
-INSTANTIATE_TEST_SUITE_P(Share, Eviction, ::testing::Values(100, 50));
+INSTANTIATE_TEST_SUITE_P(Share_TSANFULL, Eviction, ::testing::Values(100, 50));
 
 }  // namespace
 }  // namespace ragfs
