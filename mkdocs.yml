@@ -6,6 +6,7 @@ theme: {name: readthedocs, highlightjs: false}  # highlight.js would be loaded f
 hooks: [scripts/mkdocs_links.py]
 nav:
   - Overview: index.md
+  - limits.md
   - Getting started:
       - getting-started/install.md
       - getting-started/first-steps.md
@@ -13,6 +14,7 @@ nav:
       - getting-started/packages.md
       - getting-started/building.md
   - Guides:
+      - guides/production.md
       - guides/openviking.md
       - guides/switching-modules.md
       - guides/openviking-containers.md

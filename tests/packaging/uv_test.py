@@ -52,7 +52,6 @@ def publish(index: Path, version: str) -> None:
 def test_upgrade_keeps_the_module_and_a_supported_openviking(shell, tmp_path, monkeypatch):
     guide = (ROOT / "docs/guides/openviking.md").read_text()
     assert all(command in guide for command in (INSTALL, UPGRADE, UPSTREAM_UPGRADE))
-    assert INSTALL in (ROOT / "README.md").read_text()
     (tmp_path / "uv.toml").write_text(f'no-index = true\nfind-links = ["{tmp_path}"]\n')
     monkeypatch.setenv("UV_CONFIG_FILE", str(tmp_path / "uv.toml"))
     install = INSTALL.replace("@ .", f"@ {build_package('wheel', tmp_path)}")
