@@ -299,7 +299,7 @@ FlaggedResult<void> BackendFileSystem::replace(const Context& ctx, PathView from
 
 Result<WriteResult> BackendFileSystem::copy(const Context& ctx, PathView from, PathView to) {
   const CopyItem item(from, to);
-  return run(Operation::copy, from, [&] { return std::move(backend_->copy_many(ctx, {&item, 1}).at(0)); });
+  return std::move(copy_many(ctx, {&item, 1}).front());
 }
 
 // Batches.
@@ -330,6 +330,9 @@ std::vector<Result<WriteResult>> BackendFileSystem::write_many(const Context& ct
 }
 
 std::vector<Result<WriteResult>> BackendFileSystem::copy_many(const Context& ctx, std::span<const CopyItem> items) {
+  if (items.size() == 1) {  // unlike a batch, it is reported if it is slow
+    return {run(Operation::copy, items[0].from, [&] { return std::move(backend_->copy_many(ctx, items).at(0)); })};
+  }
   return run_batch(Operation::copy, items.size(), [&] { return backend_->copy_many(ctx, items); });
 }
 

@@ -259,7 +259,7 @@ std::vector<Result<WriteResult>> S3Backend::copy_many(const Context& ctx, std::s
   if (items.size() == 1 || !std::ranges::all_of(items, is_valid) || !are_independent(items)) {
     std::vector<Result<WriteResult>> results;
     for (const CopyItem& item : items) {
-      const auto copy = [&](TrackedCall& call) { return mover_.copy(call, item.from, item.to); };
+      const auto copy = [&](TrackedCall& call) { return mover_.copy(call, item); };
       results.push_back(
           mutate<Result<WriteResult>>(ctx, {{item.from, PathLockKind::shared}, {item.to, PathLockKind::exact}}, copy));
     }

@@ -45,6 +45,7 @@ Result<void> Mutation::lock(Deadline deadline) {
 
 Result<void> Mutation::begin(bool stores_values, Deadline deadline) {
   RAGFS_DCHECK(step_ == Step::locked);
+  RAGFS_PAUSE_POINT("mutation.before_intent");
   RAGFS_ASSIGN_OR_RETURN(
       Coordinator::Intent intent,
       plan_.backend().coordinator->begin(plan_.log_objects(),

@@ -70,12 +70,12 @@ Validity KnownDirectories::validity_of(PathView path) {
   return found ? found->validity : Validity::due;
 }
 
-bool KnownDirectories::is_expected(PathView path) {
+Validity KnownDirectories::expectation_of(PathView path) {
   Shard& shard = shard_of(path);
   const MutexLock lock(shard.mutex);
   const auto found = shard.entries.find(path.text());
-  return found != shard.entries.end() && mount_.ages().is_recent(found->second.time_ns) &&
-         is_valid(path, found->second);
+  if (found == shard.entries.end() || !is_valid(path, found->second)) return Validity::due;
+  return mount_.ages().is_recent(found->second.time_ns) ? Validity::valid : Validity::old;
 }
 
 void KnownDirectories::add(PathView path, const FileInfo& info, Stamp stamp, int64_t time_ns) {
@@ -105,7 +105,9 @@ void KnownDirectories::on_written(PathView path, Stamp commit, int64_t began_ns)
   }
   const PathView parent = path.parent();
   if (parent.is_root() || !mount_.serves(parent) || !mount_.cache_path(parent).is_current()) return;
-  if (is_lock_file_name(path.name()) || is_expected(parent)) return;  // the backend does not check a lock's parent
+  if (is_lock_file_name(path.name())) return;  // the backend does not check a lock's parent
+  // An entry that has answered the check keeps its age.
+  if (expectation_of(parent) <= mount_.oldest_for_writes()) return;
   Shard& shard = shard_of(parent);
   const MutexLock lock(shard.mutex);
   if (shard.entries.size() >= kMaxEntriesPerShard) shard.entries.clear();

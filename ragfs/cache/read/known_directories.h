@@ -44,9 +44,9 @@ class KnownDirectories {
   std::optional<FileInfo> find(PathView path);
   // Of the entry that find() would use; `due` if there is none.
   Validity validity_of(PathView path);
-  // True for a recent entry, and for the parent of a written file. That is only a hint (CreationHints::has_parent),
+  // Like validity_of(), but also knows the parent of a written file. That is only a hint (CreationHints::has_parent),
   // because the store may also have a file of that name.
-  bool is_expected(PathView path);
+  Validity expectation_of(PathView path);
 
   // A backend read that started at `stamp` and `time_ns` (DomainClock::now_ns()) has found the directory `path`.
   void add(PathView path, const FileInfo& info, Stamp stamp, int64_t time_ns);
@@ -64,7 +64,7 @@ class KnownDirectories {
     int64_t time_ns;
     Path known_path;
     Stamp known_path_stamp;
-    bool is_hint = false;  // only for is_expected()
+    bool is_hint = false;  // only for expectation_of()
   };
   struct Found {
     FileInfo info;

@@ -76,9 +76,10 @@ ListingUpdate::ListingUpdate(MountState& mount, CoherenceDomain& domain, PathVie
     (void)mount.cache_path(path).make_current(Deadline::in_ms(kListingPollTimeoutMs));
   }
   before_ = log_.now();
+  found_.stamp = before_;
   if (collect()) return;
   before_ = Stamp();
-  absent_at_ns_.reset();
+  found_.absent_at_ns.reset();
 }
 
 bool ListingUpdate::collect() {
@@ -95,7 +96,7 @@ bool ListingUpdate::collect() {
 bool ListingUpdate::collect_parent_of(PathView child) {
   const PathView dir = child.parent();
   if (!mount_.serves(dir)) {
-    absent_at_ns_.reset();
+    found_.absent_at_ns.reset();
     return true;
   }
   const std::optional<CacheHit> hit = domain_.reader().try_lookup(mount_.cache_path(dir), ObjectKind::listing);
@@ -103,7 +104,7 @@ bool ListingUpdate::collect_parent_of(PathView child) {
   const std::optional<ListingView> view = is_usable ? ListingView::parse(hit->envelope.payload) : std::nullopt;
   if (!view) {
     // If a listing further up showed that `dir` is missing, the mutation creates it with `child` as its only entry.
-    if (absent_at_ns_) listings_.push_back({dir, child, {}, {}, *absent_at_ns_});
+    if (found_.absent_at_ns) listings_.push_back({dir, child, {}, {}, *found_.absent_at_ns});
     return true;
   }
 
@@ -114,10 +115,10 @@ bool ListingUpdate::collect_parent_of(PathView child) {
 
   // The deepest cached listing decides, so these replace the findings from further up.
   const int64_t time_ns = hit->envelope.info.filled_at_ns;
-  is_recent_ = !hit->is_old();
-  had_parent_ = is_target || (entry && child == path_.parent());
-  was_file_ = is_file;
-  absent_at_ns_ = entry ? std::nullopt : std::optional(time_ns);
+  found_.old_listing = hit->is_old() ? std::optional(dir) : std::nullopt;
+  found_.has_parent = is_target || (entry && child == path_.parent());
+  found_.kind = entry && is_target ? std::optional(entry->kind) : std::nullopt;
+  found_.absent_at_ns = entry ? std::nullopt : std::optional(time_ns);
 
   const bool is_dropped = !entry && (view->size() + 1) % kDropEveryEntries == 0;
   if (!is_dropped) listings_.push_back({dir, child, hit, entry, time_ns});
@@ -187,7 +188,8 @@ void ListingUpdate::on_written(const Context& ctx, const FileMeta& meta, Stamp c
 void ListingUpdate::on_mkdir(const Context& ctx, Stamp commit, int64_t began_ns) {
   if (!store_ancestors(ctx, object_store_directory(path_), commit) || !was_alone_in(path_)) return;
   // With CreationHints::is_absent, the backend has not looked for keys below the path.
-  store_updated_listing(ctx, domain_, mount_, mount_.cache_path(path_), {commit, absent_at_ns_.value_or(began_ns)}, {});
+  store_updated_listing(ctx, domain_, mount_, mount_.cache_path(path_),
+                        {commit, found_.absent_at_ns.value_or(began_ns)}, {});
 }
 
 void ListingUpdate::on_lock_file(const Context& ctx, Stamp commit, bool exists) {

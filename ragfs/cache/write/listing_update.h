@@ -23,14 +23,19 @@ namespace ragfs {
 
 class ListingUpdate {
  public:
+  // What the deepest cached listing above the path shows.
+  struct Findings {
+    std::optional<Stamp> stamp;           // at which it was valid; empty if no listing was looked up
+    std::optional<PathView> old_listing;  // its directory, if it is old
+    std::optional<int64_t> absent_at_ns;  // its time, if it lacks the path or one of its ancestors
+    std::optional<FileKind> kind;         // if it has the path itself
+    bool has_parent = false;              // the parent is a directory
+  };
+
   // Call with the mutation's locks, before its intent. May poll the log. The arguments must outlive this object.
   ListingUpdate(MountState& mount, CoherenceDomain& domain, PathView path);
 
-  // True if recent listings showed that the path did not exist.
-  bool was_absent() const { return is_recent_ && absent_at_ns_.has_value(); }
-  // True if they showed that the path was a file, or that its parent was a directory.
-  bool was_file() const { return is_recent_ && was_file_; }
-  bool had_parent() const { return is_recent_ && had_parent_; }
+  const Findings& findings() const { return found_; }
 
   // These two follow Mutation::publish() after a success. `commit` must come from Mutation::undisturbed_commit().
   void on_written(const Context& ctx, const FileMeta& meta, Stamp commit);
@@ -66,12 +71,9 @@ class ListingUpdate {
   CoherenceDomain& domain_;
   const PathView path_;
   const LogView& log_;
-  Stamp before_;                         // all of `listings_` were valid at this stamp; empty if they are of no use
-  std::vector<Listing> listings_;        // from the root downward
-  std::optional<int64_t> absent_at_ns_;  // the time of the listing that lacked the path or one of its ancestors
-  bool is_recent_ = false;               // the deepest cached listing is, so the mutation may rely on it
-  bool was_file_ = false;
-  bool had_parent_ = false;
+  Stamp before_;                   // all of `listings_` were valid at this stamp; empty if they are of no use
+  std::vector<Listing> listings_;  // from the root downward
+  Findings found_;
 };
 
 }  // namespace ragfs

@@ -6,10 +6,12 @@
 #include <type_traits>
 #include <utility>
 
+#include "ragfs/base/drop_value.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/cache/prefetch/read_ahead.h"
 #include "ragfs/cache/write/listing_update.h"
+#include "ragfs/cache/write/write_hints.h"
 #include "ragfs/fs/lock_expiry.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/preparation.h"
@@ -120,18 +122,26 @@ class WritePath::Write {
     }
 
     if (listings_ && results.front().has_value() && outcome.is_cacheable()) update_listings(results.front(), began_ns);
+    for (const WriteHints& one : hints_) one.check_old_listing();
     return result;
   }
 
-  // For the backend call: `hints`, with what the cache knew about the path before the intent.
-  CreationHints hinted(CreationHints hints) const {
-    hints.is_absent = was_absent_;
-    hints.has_parent = had_parent_;
+  // For the backend call: the argument, with what the cache knows about the changed paths.
+  CreationHints hinted(CreationHints given, size_t change = 0) const {
+    CreationHints hints = change < hints_.size() ? hints_[change].hints() : CreationHints();
+    hints.is_not_directory |= given.is_not_directory;
     return hints;
   }
   WriteOptions hinted(WriteOptions options) const {
     options.hints = hinted(options.hints);
+    options.cached = hints_.empty() ? CachedTarget() : hints_.front().target(options.condition);
     return options;
+  }
+  template <typename Item>
+  std::vector<Item> hinted(std::span<const Item> given) const {
+    std::vector<Item> items(given.begin(), given.end());
+    for (size_t i = 0; i < items.size(); ++i) items[i].hints = hinted(items[i].hints, i);
+    return items;
   }
 
   template <typename Call>
@@ -173,22 +183,23 @@ class WritePath::Write {
     is_lock_file_ = changes.size() == 1 && is_lock_file_name(changes.front().path.name());
     if (adds_entry || (is_lock_file_ && writes_.directories_.uses_known_paths())) {
       listings_.emplace(writes_.mount_, writes_.domain_, changes.front().path);
-      if (adds_entry && !ctx_.bypass.cache) collect_hints(changes.front().path);
     }
+    if (adds_entry) add_hints(changes.front().path, *listings_);
+    if (proves_existence && changes.size() > 1 && writes_.mount_.answers_write_checks()) add_batch_hints(changes);
     const bool has_content = std::ranges::any_of(changes, [](const Change& one) { return one.content.has_value(); });
     return mutation_.begin(has_content || proves_existence || listings_.has_value(), deadline);
   }
 
-  void collect_hints(PathView target) {
-    const auto is_cached_file = [&] {
-      if (!writes_.mount_.serves(target)) return false;
-      const std::optional<CacheHit> hit =
-          writes_.domain_.reader().try_lookup(writes_.mount_.cache_path(target), ObjectKind::file);
-      return hit && !hit->is_old();
-    };
-    was_absent_ = listings_->was_absent();
-    const bool was_file = listings_->was_file() || (!was_absent_ && is_cached_file());
-    had_parent_ = was_file || listings_->had_parent() || writes_.directories_.is_expected(target.parent());
+  void add_hints(PathView path, const ListingUpdate& listings) {
+    hints_.emplace_back(ctx_, writes_.mount_, writes_.domain_.reader(), writes_.directories_, path,
+                        listings.findings());
+  }
+
+  void add_batch_hints(std::span<const Change> changes) {
+    for (const Change& change : changes) {
+      if (!writes_.mount_.cache_path(change.path).is_current()) return;  // each item could wait for the log
+      add_hints(change.path, ListingUpdate(writes_.mount_, writes_.domain_, change.path));
+    }
   }
 
   void commit_changes(std::span<const Change> changes, const BackendOutcome& outcome) {
@@ -257,14 +268,19 @@ class WritePath::Write {
   const Context& ctx_;
   Mutation mutation_;
   std::optional<ListingUpdate> listings_;  // for one file write, mkdir or lock file in an object store
+  std::vector<WriteHints> hints_;          // of the first changes
   bool is_lock_file_ = false;
-  bool was_absent_ = false;
-  bool had_parent_ = false;
 };
 
 // --- Operations on one path ---
 
 FlaggedResult<void> WritePath::create(const Context& ctx, PathView path) {
+  if (directories_.uses_known_paths()) {  // only a write takes hints
+    const Result<WriteResult> written = write(ctx, path, "", 0, WriteFlag::create_new, {});
+    FlaggedResult<void> created = drop_value(written);
+    add_flags(created, flags_of(written));
+    return created;
+  }
   return Write(*this, ctx, plan_file(path)).run(path, [&](const Context& locked) {
     return backend_.create(locked, path);
   });
@@ -400,8 +416,12 @@ FlaggedResult<void> WritePath::replace(const Context& ctx, PathView from, PathVi
 Result<WriteResult> WritePath::copy(const Context& ctx, PathView from, PathView to) {
   MutationPlan plan = new_plan();
   plan_copy(from, to, plan);
-  return Write(*this, ctx, std::move(plan)).run(to, [&](const Context& locked) {
-    return backend_.copy(locked, from, to);
+  Write write(*this, ctx, std::move(plan));
+  return write.run(to, [&](const Context& locked) -> Result<WriteResult> {
+    if (!mount_.answers_write_checks() || !directories_.uses_known_paths()) return backend_.copy(locked, from, to);
+    CopyItem item(from, to);  // only a batch takes hints
+    item.hints = write.hinted(item.hints);
+    return std::move(backend_.copy_many(locked, {&item, 1}).front());
   });
 }
 
@@ -414,9 +434,8 @@ std::vector<Result<WriteResult>> WritePath::write_many(const Context& ctx, std::
     plan.affect_file(item.path);
   }
   plan.declare_no_removal();
-  return Write(*this, ctx, std::move(plan)).run(changes, [&](const Context& locked) {
-    return backend_.write_many(locked, items);
-  });
+  Write write(*this, ctx, std::move(plan));
+  return write.run(changes, [&](const Context& locked) { return backend_.write_many(locked, write.hinted(items)); });
 }
 
 std::vector<Result<WriteResult>> WritePath::copy_many(const Context& ctx, std::span<const CopyItem> items) {
@@ -426,9 +445,8 @@ std::vector<Result<WriteResult>> WritePath::copy_many(const Context& ctx, std::s
     changes.push_back({item.to});
     plan_copy(item.from, item.to, plan);
   }
-  return Write(*this, ctx, std::move(plan)).run(changes, [&](const Context& locked) {
-    return backend_.copy_many(locked, items);
-  });
+  Write write(*this, ctx, std::move(plan));
+  return write.run(changes, [&](const Context& locked) { return backend_.copy_many(locked, write.hinted(items)); });
 }
 
 // --- Plans ---

@@ -7,6 +7,7 @@
 #include <set>
 
 #include "ragfs/backends/s3/features/key_probe.h"
+#include "ragfs/base/check.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/fs/names.h"
 
@@ -247,11 +248,12 @@ Result<std::optional<ObjectMeta>> KeyLookup::check_new_and_head(const Context& c
 }
 
 std::vector<Result<void>> KeyLookup::check_new(const Context& ctx, std::span<const PathView> paths, NewEntry entry,
-                                               CreationHints hints) const {
+                                               std::span<const CreationHints> hints) const {
+  RAGFS_DCHECK(hints.size() == paths.size());
   std::vector<Result<std::vector<std::string>>> conflicts;
   std::set<std::string> distinct;
-  for (const PathView path : paths) {
-    conflicts.push_back(conflicts_of(ctx, path, entry, hints));
+  for (size_t i = 0; i < paths.size(); ++i) {
+    conflicts.push_back(conflicts_of(ctx, paths[i], entry, hints[i]));
     if (conflicts.back()) distinct.insert(conflicts.back()->begin(), conflicts.back()->end());
   }
   const ConflictErrors errors = find_conflicts(bucket_, ctx, std::move(distinct));

@@ -45,12 +45,13 @@ class KeyLookup {
     directory,    // the caller knows that the path is not a file
   };
   // Call before creating `paths`. A flat store accepts a file and a directory of one name, but then one hides the
-  // other. Usually takes one round trip, or none with `hints`. A check that is denied is omitted.
+  // other. Usually takes one round trip, or none with `hints`, which has one element per path.
+  // A check that is denied is omitted.
   // Errors: is_a_directory; not_a_directory (an ancestor is a file); invalid_path (the store would not list the key).
   std::vector<Result<void>> check_new(const Context& ctx, std::span<const PathView> paths, NewEntry entry,
-                                      CreationHints hints = {}) const;
+                                      std::span<const CreationHints> hints) const;
   Result<void> check_new(const Context& ctx, PathView path, NewEntry entry, CreationHints hints = {}) const {
-    return check_new(ctx, std::span(&path, 1), entry, hints).front();
+    return check_new(ctx, std::span(&path, 1), entry, std::span(&hints, 1)).front();
   }
   // Also sends a HEAD for `key`, the result of key_to_write(), in the same round trip. Returns nullopt if the object is
   // missing or the HEAD is denied.

@@ -28,18 +28,18 @@ Result<Precondition> remove_copied_source(const Bucket& bucket, TrackedCall& cal
 }  // namespace
 
 Result<WriteResult> ObjectMover::copy_object(TrackedCall& call, PathView to, const ObjectMeta& source,
-                                             KeyLookup::NewEntry entry) const {
-  RAGFS_RETURN_IF_ERROR(keys_.check_new(call.ctx, to, entry));
+                                             KeyLookup::NewEntry entry, CreationHints hints) const {
+  RAGFS_RETURN_IF_ERROR(keys_.check_new(call.ctx, to, entry, hints));
   RAGFS_ASSIGN_OR_RETURN(const std::string to_key, keys_.key_to_write(call.ctx, to));
   const Bucket::Copy copy{source.key, to_key, source.size, source.etag, source.kept_headers};
   return copy_result(bucket_.copy(call, {copy}, Bucket::OnFailure::stop).front());
 }
 
-Result<WriteResult> ObjectMover::copy(TrackedCall& call, PathView from, PathView to) const {
-  const Result<ObjectMeta> source = reader_.head(call.ctx, from);
-  if (!source || from == to) return copy_result(source);
-  if (to.is_root()) return fail_at(ErrorCode::is_a_directory, to);
-  return copy_object(call, to, *source, KeyLookup::NewEntry::file);
+Result<WriteResult> ObjectMover::copy(TrackedCall& call, const CopyItem& item) const {
+  const Result<ObjectMeta> source = reader_.head(call.ctx, item.from);
+  if (!source || item.from == item.to) return copy_result(source);
+  if (item.to.is_root()) return fail_at(ErrorCode::is_a_directory, item.to);
+  return copy_object(call, item.to, *source, KeyLookup::NewEntry::file, item.hints);
 }
 
 // Checks all sources and targets, then copies in parallel. A missing or empty source may be a directory or have another
@@ -50,8 +50,12 @@ std::vector<Result<WriteResult>> ObjectMover::copy_many(TrackedCall& call, std::
       call.ctx, items.size(), [&](size_t i) { return Bucket::head_request(*codec_.file_key(items[i].from)); },
       [&](size_t i, Result<S3Response> response) { sources[i] = bucket_.parse_head(std::move(response)); });
   std::vector<PathView> targets;
-  for (const CopyItem& item : items) targets.push_back(item.to);
-  const std::vector<Result<void>> free = keys_.check_new(call.ctx, targets, KeyLookup::NewEntry::file);
+  std::vector<CreationHints> hints;
+  for (const CopyItem& item : items) {
+    targets.push_back(item.to);
+    hints.push_back(item.hints);
+  }
+  const std::vector<Result<void>> free = keys_.check_new(call.ctx, targets, KeyLookup::NewEntry::file, hints);
   const std::vector<Result<std::string>> keys = keys_.keys_to_write(call.ctx, targets);
   std::vector<size_t> batched;
   std::vector<Bucket::Copy> batch;
@@ -65,7 +69,7 @@ std::vector<Result<WriteResult>> ObjectMover::copy_many(TrackedCall& call, std::
       batch.push_back(
           {*codec_.file_key(items[i].from), *keys[i], (*source)->size, (*source)->etag, (*source)->kept_headers});
     } else {
-      results[i] = copy(call, items[i].from, items[i].to);
+      results[i] = copy(call, items[i]);
     }
   }
   const std::vector<Result<ObjectMeta>> copied = bucket_.copy(call, batch, Bucket::OnFailure::keep_going);

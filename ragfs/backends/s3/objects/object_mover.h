@@ -15,7 +15,7 @@ class ObjectMover {
   // The arguments must outlive this object.
   ObjectMover(const Bucket& bucket, const KeyCodec& codec) : bucket_(bucket), codec_(codec) {}
 
-  Result<WriteResult> copy(TrackedCall& call, PathView from, PathView to) const;
+  Result<WriteResult> copy(TrackedCall& call, const CopyItem& item) const;
   // The items must be independent, and all their paths must pass KeyCodec::has_file_key().
   std::vector<Result<WriteResult>> copy_many(TrackedCall& call, std::span<const CopyItem> items) const;
   Result<void> rename(TrackedCall& call, PathView from, PathView to, RenameSource allowed) const;
@@ -23,8 +23,8 @@ class ObjectMover {
   Result<bool> is_unfinished_move(const Context& ctx, PathView from, PathView to) const;
 
  private:
-  Result<WriteResult> copy_object(TrackedCall& call, PathView to, const ObjectMeta& source,
-                                  KeyLookup::NewEntry entry) const;
+  Result<WriteResult> copy_object(TrackedCall& call, PathView to, const ObjectMeta& source, KeyLookup::NewEntry entry,
+                                  CreationHints hints = {}) const;
   // The cases of rename(). They check the target, and then call move_file() or move_directory().
   Result<void> rename_file(TrackedCall& call, PathView from, PathView to, const PathState& source) const;
   Result<void> rename_directory(TrackedCall& call, PathView from, PathView to, const PathState& source) const;

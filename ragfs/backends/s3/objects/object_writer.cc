@@ -157,7 +157,7 @@ Result<WriteResult> ObjectWriter::write_whole(TrackedCall& call, PathView path, 
   } else {
     RAGFS_RETURN_IF_ERROR(keys_.check_new(call.ctx, path, KeyLookup::NewEntry::file, options.hints));
   }
-  if (call.condition.is_set()) return put_over_expected_version(call, path, put);
+  if (call.condition.is_set()) return put_over_expected_version(call, path, put, options.cached);
   return send_put(call, path, put);
 }
 
@@ -172,8 +172,15 @@ Result<WriteResult> ObjectWriter::put_new(TrackedCall& call, PathView path, Buck
   return directory_as_existing(path, send_put(call, path, put));
 }
 
-Result<WriteResult> ObjectWriter::put_over_expected_version(TrackedCall& call, PathView path,
-                                                            const Bucket::Put& put) const {
+Result<WriteResult> ObjectWriter::put_over_expected_version(TrackedCall& call, PathView path, const Bucket::Put& put,
+                                                            const CachedTarget& cached) const {
+  // For a write with a condition, the cache names a version only if its log shows that this is still the current one.
+  const std::optional<ObjectMeta> created = created_.take(put.key);
+  if (created && cached.state == CachedTarget::State::file && cached.version == created->file_meta().version &&
+      call.condition.matches(cached.version)) {
+    RAGFS_ASSIGN_OR_RETURN(const PutOutcome written, replace_object(bucket_, call, path, put, *created));
+    if (written.is_stored()) return result_of(put.size(), written.meta);
+  }
   RAGFS_ASSIGN_OR_RETURN(std::optional<ObjectMeta> old, bucket_.head(call.ctx, put.key));
   if (!old) return unexpected_version(path);
   drop_content_encoding(*old);
@@ -221,13 +228,18 @@ Bucket::PutResult ObjectWriter::put_over_known_state(TrackedCall& call, PathView
 Result<WriteResult> ObjectWriter::send_put(TrackedCall& call, PathView path, const Bucket::Put& put) const {
   RAGFS_ASSIGN_OR_RETURN(const PutOutcome written, std::move(bucket_.put_many(call, {put}).front()));
   if (!written.is_stored()) return fail_at(ErrorCode::already_exists, path);  // If-None-Match has failed
+  if (put.options.only_new && put.size() == 0) created_.add(put.key, written.meta);
   return result_of(put.size(), written.meta);
 }
 
 std::vector<Result<WriteResult>> ObjectWriter::write_many(TrackedCall& call, std::span<const WriteItem> items) const {
   std::vector<PathView> paths;
-  for (const WriteItem& item : items) paths.push_back(item.path);
-  const std::vector<Result<void>> free = keys_.check_new(call.ctx, paths, KeyLookup::NewEntry::file);
+  std::vector<CreationHints> hints;
+  for (const WriteItem& item : items) {
+    paths.push_back(item.path);
+    hints.push_back(item.hints);
+  }
+  const std::vector<Result<void>> free = keys_.check_new(call.ctx, paths, KeyLookup::NewEntry::file, hints);
   const std::vector<Result<std::string>> keys = keys_.keys_to_write(call.ctx, paths);
   std::vector<Result<WriteResult>> results(items.size());
   std::vector<Bucket::Put> puts;

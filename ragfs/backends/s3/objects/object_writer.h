@@ -5,6 +5,7 @@
 // Thread-safety: may be called from any thread. The caller holds the locks of the paths (s3_backend.h).
 #pragma once
 
+#include "ragfs/backends/s3/objects/created_objects.h"
 #include "ragfs/backends/s3/objects/object_reader.h"
 
 namespace ragfs::s3 {
@@ -34,7 +35,8 @@ class ObjectWriter {
   // The cases of write_whole(): WriteFlag::create_new, a write with call.condition, a write to an exclusive mount, and
   // any other write.
   Result<WriteResult> put_new(TrackedCall& call, PathView path, Bucket::Put put, CreationHints hints) const;
-  Result<WriteResult> put_over_expected_version(TrackedCall& call, PathView path, const Bucket::Put& put) const;
+  Result<WriteResult> put_over_expected_version(TrackedCall& call, PathView path, const Bucket::Put& put,
+                                                const CachedTarget& cached) const;
   // Gives the PUT a condition on the present ETag or absence, only so that a late copy of the request fails.
   // Precondition::failed means that the write must be repeated without `options`.
   Bucket::PutResult put_over_known_state(TrackedCall& call, PathView path, Bucket::Put put, WriteFlag flag,
@@ -65,6 +67,7 @@ class ObjectWriter {
   const KeyLookup keys_{bucket_, codec_};
   const PathProber prober_{bucket_, codec_};
   const ObjectReader reader_{bucket_, codec_};
+  mutable CreatedObjects created_;
 };
 
 }  // namespace ragfs::s3

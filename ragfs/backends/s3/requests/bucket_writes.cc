@@ -264,7 +264,11 @@ void Bucket::send_small(TrackedCall& call, const std::vector<Put>& puts, std::sp
   std::vector<int64_t> sent_ns(indexes.size());
   const auto make_request = [&](size_t n) {
     sent_ns[n] = times.earliest_ns(Clock::system().monotonic_ns());
-    return single_put_request(*this, puts[indexes[n]]);
+    S3Request request = single_put_request(*this, puts[indexes[n]]);
+    for (const auto& [name, value] : request.headers) {
+      if (name == kWriteIdHeader) sent[indexes[n]].meta.write_ids = value;
+    }
+    return request;
   };
   const auto on_response = [&](size_t n, Result<S3Response> response) -> Result<void> {
     SentWrite& write = sent[indexes[n]];

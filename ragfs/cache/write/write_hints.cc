@@ -1,0 +1,75 @@
+#include "ragfs/cache/write/write_hints.h"
+
+#include <string>
+
+namespace ragfs {
+namespace {
+
+constexpr int64_t kHintPollTimeoutMs = 100;
+
+// Also returns an entry that needs revalidation. A hint is not worth a request to the backend or a remote provider.
+std::optional<CacheHit> peek_target(MountState& mount, CacheReader& reader, PathView path) {
+  if (!mount.serves(path) || mount.identity()->coordinator->needs_epoch_lease()) return std::nullopt;
+  return reader.peek(mount.cache_path(path), ObjectKind::file, Reach::memory, Deadline::in_ms(kHintPollTimeoutMs));
+}
+
+}  // namespace
+
+WriteHints::WriteHints(const Context& ctx, MountState& mount, CacheReader& reader, KnownDirectories& directories,
+                       PathView path, const ListingUpdate::Findings& listed)
+    : mount_(mount), path_(path), before_(listed.stamp.value_or(mount.cache_path(path).view().now())) {
+  const bool is_exclusive = mount.ages().is_exclusive();
+  if (is_exclusive) target_.state = CachedTarget::State::unknown;
+  if (ctx.bypass.cache) return;
+
+  const bool is_absent = listed.absent_at_ns && mount.serves(path) &&
+                         mount.backend().traits().guarantees.listings_prove_absence &&
+                         mount.trusts_absence(path, *listed.absent_at_ns);
+  const std::optional<CacheHit> file = is_absent ? std::nullopt : peek_target(mount, reader, path);
+  if (is_exclusive && is_absent) target_.state = CachedTarget::State::absent;
+  if (is_exclusive && file && !file->envelope.info.version.empty()) {
+    target_ = {CachedTarget::State::file, std::string(file->envelope.info.version)};
+    is_version_recent_ = file->validity == Validity::valid;
+  }
+
+  const bool answers_checks = mount.answers_write_checks();
+  const Validity max_age = mount.oldest_for_writes();
+  const bool uses_listing = answers_checks || !listed.old_listing;
+  const bool is_file = listed.kind != FileKind::directory &&
+                       ((uses_listing && listed.kind == FileKind::file) || (file && file->validity <= max_age));
+  hints_.is_absent = uses_listing && is_absent;
+  hints_.is_not_directory = answers_checks && (is_file || is_absent);
+  hints_.has_parent = is_file || (uses_listing && listed.has_parent) ||
+                      (!path.is_root() && directories.expectation_of(path.parent()) <= max_age);
+  if (answers_checks) old_listing_ = listed.old_listing;
+}
+
+// The intent of this mutation names the path's file entry and the listings above it, so these records prove nothing.
+CreationHints WriteHints::hints() const {
+  const CachePath target = mount_.cache_path(path_);
+  if (target.check_subtrees(before_) != Validity::valid) return {};
+  CreationHints hints = hints_;
+  // Each mutation that could make the path a directory names its listing. So does our own mkdir, which is still open.
+  if (target.check_own(ObjectKind::listing, before_) != Validity::valid) hints.is_not_directory = false;
+  if (!target.view().shows_no_change(mount_.identity()->object_id(path_, ObjectKind::listing), before_)) {
+    hints.is_absent = false;
+  }
+  for (PathView dir = path_.parent(); hints.has_parent && !dir.is_root(); dir = dir.parent()) {
+    hints.has_parent = mount_.cache_path(dir).check_own(ObjectKind::file, before_) == Validity::valid;
+  }
+  return hints;
+}
+
+CachedTarget WriteHints::target(const VersionCondition& condition) const {
+  if (target_.state != CachedTarget::State::file || !condition.is_set()) return target_;
+  const CachePath target = mount_.cache_path(path_);
+  const bool is_current = is_version_recent_ && target.check_subtrees(before_) == Validity::valid &&
+                          target.view().shows_no_change(mount_.identity()->object_id(path_, ObjectKind::file), before_);
+  return is_current ? target_ : CachedTarget{CachedTarget::State::unknown};
+}
+
+void WriteHints::check_old_listing() const {
+  if (old_listing_) mount_.check_later(*old_listing_, ObjectKind::listing);
+}
+
+}  // namespace ragfs
