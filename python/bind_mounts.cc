@@ -19,7 +19,6 @@ using py::arg;
 // Writes an informational line to OpenViking's log, even at its default level WARNING. Does nothing if the application
 // has no log handler.
 void announce(const std::string& line) {
-  if (line.empty()) return;
   const py::object logging = import_module("logging");
   const py::object logger = call_python(logging.attr("getLogger"), "openviking.ragfs_python");
   if (!py::bool_(call_python(logger.attr("hasHandlers")))) return;
@@ -308,7 +307,9 @@ void bind_mount_calls(ClientClass& type) {
         const std::string name(text_of(fstype, "fstype"));
         const std::string path_text(text_of(path, "path"));
         const nlohmann::json parameters = parameters_of(config);
-        announce(value_or_throw(without_gil([&] { return self.client->mounts().mount(name, path_text, parameters); })));
+        const auto lines =
+            value_or_throw(without_gil([&] { return self.client->mounts().mount(name, path_text, parameters); }));
+        for (const std::string& line : lines) announce(line);
         return message_dict(fmt::format("mounted {} at {}", name, path_text));
       },
       arg("fstype"), arg("path"), arg("config") = py::none());

@@ -20,6 +20,7 @@
 #include "ragfs/fs/backend_file_system.h"
 #include "ragfs/runtime/caching/cached_mount.h"
 #include "ragfs/runtime/setup/factories.h"
+#include "ragfs/runtime/setup/lock_advice.h"
 
 namespace ragfs::openviking {
 namespace {
@@ -148,7 +149,7 @@ Result<OpenedMount> ClientMounts::open(MountConfig& config, const nlohmann::json
                      .is_added_after_start = true};
 }
 
-ClientResult<std::string> ClientMounts::attach(OpenedMount& mount) {
+ClientResult<ClientMounts::LogLines> ClientMounts::attach(OpenedMount& mount) {
   std::vector<std::string> warnings;
   if (auto started = instance_.start_cache(mount, warnings); !started) {
     return provider_init_error(started.error().text());
@@ -177,18 +178,22 @@ ClientResult<std::string> ClientMounts::attach(OpenedMount& mount) {
   // An idle client sends no requests to remote storage, unless its metrics are scraped.
   const bool is_scraped = !instance_.config().python.metrics_listen.empty();
   instance_.health().start(is_scraped ? HealthMonitor::Polling::periodic : HealthMonitor::Polling::after_failure);
-  if (mount.backend->traits().is_control()) return "";
+  if (mount.backend->traits().is_control()) return LogLines();
   if (const auto& backend_warnings = mount.backend->services().warnings) {
     for (const std::string& warning : backend_warnings()) warn(fmt::format("{}: {}", mount.config.path, warning));
   }
   const CacheReport cache = instance_.cache_report();
-  return fmt::format("module=ragfs-python/{} mount={} backend={} provider={} consistency={}", RAGFS_VERSION,
-                     mount.config.path, mount.config.type, mount.uses_cache ? cache.provider : "none",
-                     consistency_mode(cache, mount.config.path));
+  LogLines lines = {fmt::format("module=ragfs-python/{} mount={} backend={} provider={} consistency={}", RAGFS_VERSION,
+                                mount.config.path, mount.config.type, mount.uses_cache ? cache.provider : "none",
+                                consistency_mode(cache, mount.config.path))};
+  if (const auto advice = lock_provider_advice(instance_.config(), storage_profile(mount.config))) {
+    lines.push_back(fmt::format("{}: {}", mount.config.path, advice->line()));
+  }
+  return lines;
 }
 
-ClientResult<std::string> ClientMounts::mount(const std::string& type, const std::string& path,
-                                              const nlohmann::json& parameters) {
+ClientResult<ClientMounts::LogLines> ClientMounts::mount(const std::string& type, const std::string& path,
+                                                         const nlohmann::json& parameters) {
   const std::string_view text = trim_path(path);
   if (has_dot_dot(text)) return fail_with("AGFSInvalidPathError", fmt::format("invalid path: {}", text));
   const auto mount_path = Path::parse(text);

@@ -26,9 +26,10 @@ class ClientMounts {
   // `instance` and `options` must outlive this object. `changed` is called after each mount and unmount.
   ClientMounts(Instance& instance, const Options& options, std::function<void()> changed);
 
-  // `parameters` must be an object. Returns a line for the log that names the module, the cache provider and the
-  // consistency mode, or "" for a control backend.
-  ClientResult<std::string> mount(const std::string& type, const std::string& path, const nlohmann::json& parameters);
+  using LogLines = std::vector<std::string>;
+  // `parameters` must be an object. Returns a line that names the module, the cache provider and the consistency mode,
+  // and any advice on path locks. A control backend has no lines.
+  ClientResult<LogLines> mount(const std::string& type, const std::string& path, const nlohmann::json& parameters);
   ClientResult<void> unmount(const std::string& path);
   // Path and type of each mount, sorted by path.
   std::vector<std::pair<std::string, std::string>> list() const;
@@ -44,7 +45,7 @@ class ClientMounts {
   // Completes `config` from `parameters` and opens its backend.
   Result<OpenedMount> open(MountConfig& config, const nlohmann::json& parameters) const;
   // Starts the cache if necessary, adds the mount to the Instance and logs its warnings. Returns the same as mount().
-  ClientResult<std::string> attach(OpenedMount& mount);
+  ClientResult<LogLines> attach(OpenedMount& mount);
 
   Instance& instance_;
   const Options& options_;

@@ -5,6 +5,7 @@
 
 #include "ragfs/base/log.h"
 #include "ragfs/base/log_value.h"
+#include "ragfs/runtime/setup/lock_advice.h"
 
 namespace ragfs::cli {
 
@@ -50,6 +51,10 @@ void log_startup(const Instance& instance, bool read_only) {
   for (const std::string& warning : instance.warnings()) log.write(LogLevel::warn, warning);
   if (!read_only) {
     for (const std::string& warning : instance.backend_warnings()) log.write(LogLevel::warn, warning);
+    for (const MountStatus& mount : instance.mounts()) {
+      const auto advice = lock_provider_advice(instance.config(), mount.storage);
+      if (advice) log.write(LogLevel::info, fmt::format("{}: {}", mount.path, advice->line()));
+    }
   }
   for (const CacheMountReport& mount : instance.cache_report().mounts) {
     if (!mount.coordination) continue;

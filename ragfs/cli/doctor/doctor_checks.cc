@@ -23,6 +23,7 @@
 #include "ragfs/runtime/health/health_probe.h"
 #include "ragfs/runtime/health/health_rules.h"
 #include "ragfs/runtime/setup/factories.h"
+#include "ragfs/runtime/setup/lock_advice.h"
 #include "ragfs/runtime/setup/private_files.h"
 #include "ragfs/server/http_server.h"
 
@@ -238,14 +239,11 @@ void check_storage_conditions(Instance& instance, std::vector<Finding>& findings
 
 // Only the operator knows how many processes use the storage, so this is advice and no warning.
 void recommend_lock_provider(Instance& instance, std::vector<Finding>& findings) {
-  const auto is_remote = [](const MountStatus& mount) { return mount.storage.may_span_hosts; };
-  if (instance.config().pathlock.provider != "filesystem" || std::ranges::none_of(instance.mounts(), is_remote)) return;
-  const std::string advice =
-      instance.config().cache.coordination_redis() != nullptr
-          ? "set pathlock.provider to cache, which keeps the locks in Redis"
-          : "set pathlock.provider to memory if only one process writes, or else to cache (Redis)";
-  findings.push_back({"path locks", "lock files add at least 4 round trips to each write on remote storage",
-                      "for faster writes, " + advice + "; stop all processes first, because they must agree"});
+  for (const MountStatus& mount : instance.mounts()) {
+    if (const auto advice = lock_provider_advice(instance.config(), mount.storage)) {
+      return findings.push_back({"path locks", advice->cost, advice->action});
+    }
+  }
 }
 
 void check_instance(Instance& instance, std::vector<Finding>& findings) {

@@ -1,0 +1,25 @@
+// Advice on a faster provider of path locks, for `ragfs doctor` and the start-up log.
+//
+// Only the operator knows how many processes use the storage, and all of them must agree. RAGFS therefore never
+// changes the provider itself.
+// Thread-safety: no shared state.
+#pragma once
+
+#include <optional>
+#include <string>
+
+#include "ragfs/runtime/setup/storage_profile.h"
+
+namespace ragfs {
+
+struct LockAdvice {
+  std::string cost;    // of the present provider
+  std::string action;  // names the fitting provider and its gain
+
+  std::string line() const { return cost + "; " + action; }
+};
+
+// Returns nothing unless `config` keeps lock files in remote `storage`.
+std::optional<LockAdvice> lock_provider_advice(const Config& config, const StorageProfile& storage);
+
+}  // namespace ragfs
