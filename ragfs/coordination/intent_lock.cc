@@ -46,6 +46,11 @@ std::vector<ObjectId> exclusive_objects(std::vector<ObjectId> subtrees) {
   return subtrees;
 }
 
+std::unexpected<Error> lock_lost() {
+  return fail_client_safe(ErrorCode::lock_conflict,
+                          "the operation was stopped, because it has lost the lock that excludes other writers");
+}
+
 }  // namespace
 
 IntentLock::IntentLock(MutationAnnouncer& announcer, Coordinator::Intent::State& intent, LockedObjects objects)
@@ -259,6 +264,7 @@ bool IntentLock::has_common_log() const {
 }
 
 Result<Excluded> IntentLock::make_exclusive(Deadline deadline) {
+  if (is_lost() && on_loss_ == OnLoss::stop) return lock_lost();
   if (may_enter(State::exclusive_in_log)) {
     enter(State::exclusive_in_log);
     close(intent_.entry.id);
@@ -281,8 +287,7 @@ Result<void> IntentLock::renew() {
     if (!close(old_id) || !appended || boot_clock().monotonic_ns() >= usable_until_ns) lose();
   }
   if (!is_lost() || on_loss_ == OnLoss::take_again) return {};
-  return fail_client_safe(ErrorCode::lock_conflict,
-                          "the operation was stopped, because it has lost the lock that excludes other writers");
+  return lock_lost();
 }
 
 Result<void> IntentLock::confirm(Deadline deadline) {

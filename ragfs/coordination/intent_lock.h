@@ -4,7 +4,7 @@
 // that is not atomic there, such as a rename in S3. docs/internals/s3-writes.md explains the protocol.
 //
 //   from                         to                cause
-//   shared, lost_shared          exclusive_in_log  make_exclusive() begins
+//   shared, lost_shared          exclusive_in_log  make_exclusive() begins; a lost lock must not be required
 //   exclusive_in_log             exclusive         it has the lock, and finds no writer with another log
 //   shared                       lost_shared       a missed renewal, a new epoch, or the deadline during a wait
 //   exclusive_in_log, exclusive  lost_exclusive    the same
@@ -66,7 +66,7 @@ class IntentLock {
   // Errors: lock_conflict at the deadline, or after 30 s; those of Coordinator::begin().
   Result<void> acquire(Deadline deadline);
   // Also waits for all other mutations at or below the paths, and keeps new ones waiting. The shared lock may be
-  // released meanwhile. Errors: as acquire().
+  // released meanwhile. Errors: those of renew() and acquire().
   Result<Excluded> make_exclusive(Deadline deadline);
   bool is_exclusive() const { return state_ == State::exclusive; }
   // Declares that the mutation depends on what it has read under the lock, so that it must stop if the lock is lost.
