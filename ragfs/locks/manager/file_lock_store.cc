@@ -25,7 +25,7 @@ constexpr int kBatchRaceAttempts = 3;  // these take longer than the rollback of
 }  // namespace
 
 FileLockStore::GrantKey FileLockStore::key_of(const LockRequest& request, const std::string& owner) {
-  return {owner, request.path, request.tree, request.lock_path};
+  return {owner, request.grant_id, request.path, request.tree, request.lock_path};
 }
 
 void FileLockStore::reset_hints(Requests& requests) const {
@@ -86,9 +86,16 @@ LockOutcome FileLockStore::acquire(const Requests& requests, const std::string& 
   }
   std::vector<References> granted(requests.size());
   for (size_t i = 0; i < references.size(); ++i) granted[request_of[i]].push_back(std::move(references[i]));
-  const MutexLock lock(mutex_);
-  for (size_t i = 0; i < requests.size(); ++i) grants_.emplace(key_of(requests[i], owner), std::move(granted[i]));
+  add_grants(requests, owner, std::move(granted));
   return outcome;
+}
+
+void FileLockStore::add_grants(const Requests& requests, const std::string& owner, std::vector<References> granted) {
+  const MutexLock lock(mutex_);
+  for (size_t i = 0; i < requests.size(); ++i) {
+    RAGFS_DCHECK(!grants_.contains(key_of(requests[i], owner)));
+    grants_.emplace(key_of(requests[i], owner), std::move(granted[i]));
+  }
 }
 
 template <typename WriteToken>
@@ -347,12 +354,8 @@ FileLockStore::References FileLockStore::references_of(const Requests& requests,
   References all;
   const MutexLock lock(mutex_);
   for (const LockRequest& request : requests) {
-    // Equal grants of one owner share their files, so the oldest represents all of them. If it has lost its files, a
-    // later grant has new ones, but the lock counts as lost until the oldest grant is released.
-    const GrantKey key = key_of(request, owner);
-    const auto grant = grants_.lower_bound(key);
-    if (grant == grants_.end() || grant->first != key) continue;
-    all.insert(all.end(), grant->second.begin(), grant->second.end());
+    const auto grant = grants_.find(key_of(request, owner));
+    if (grant != grants_.end()) all.insert(all.end(), grant->second.begin(), grant->second.end());
   }
   return all;
 }
@@ -393,9 +396,8 @@ int64_t FileLockStore::renewed_at_ns(const Requests& requests, const std::string
   int64_t oldest_ns = INT64_MAX;
   const MutexLock lock(mutex_);
   for (const LockRequest& request : requests) {
-    const GrantKey key = key_of(request, owner);
-    const auto grant = grants_.lower_bound(key);  // the oldest, as in references_of()
-    if (grant == grants_.end() || grant->first != key) return 0;
+    const auto grant = grants_.find(key_of(request, owner));
+    if (grant == grants_.end()) return 0;
     for (const Reference& reference : grant->second) oldest_ns = std::min(oldest_ns, reference.file->renewed_ns());
   }
   return oldest_ns;
@@ -530,13 +532,15 @@ Result<std::optional<FileLockStore::Requests>> FileLockStore::adopt(const LockHa
     return std::nullopt;
   }
   Requests requests;
-  const MutexLock lock(mutex_);
+  std::vector<References> granted;
   for (const std::string& lock_path : handoff.lock_paths) {
     auto offer = offers.extract(lock_path);
     if (!offer) continue;  // named twice
-    grants_.emplace(key_of(offer.mapped().request, handoff.owner_id), std::move(offer.mapped().adopted));
     requests.push_back(std::move(offer.mapped().request));
+    granted.push_back(std::move(offer.mapped().adopted));
   }
+  begin_grant(requests);
+  add_grants(requests, handoff.owner_id, std::move(granted));
   return requests;
 }
 

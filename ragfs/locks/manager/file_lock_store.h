@@ -128,7 +128,7 @@ class FileLockStore final : public LockStore {
     no_place_yet,  // no directory or no room; the file stays displaced, and the next renewal tries again
     taken_by_other,
   };
-  using GrantKey = std::tuple<std::string, std::string, bool, std::string>;  // owner and the fields of the request
+  using GrantKey = std::tuple<std::string, uint64_t, std::string, bool, std::string>;  // owner and request
 
   static GrantKey key_of(const LockRequest& request, const std::string& owner);
   // Resets the hints of `requests` to what this store knows: a directory exists if it contains a held lock file.
@@ -147,10 +147,11 @@ class FileLockStore final : public LockStore {
   Result<FilePtr> add_reference(const LockTarget& target, const std::string& owner, const WriteToken& write_token);
   // Drops a reference. The last one removes the lock file, unless `parked` leaves it for another process to adopt.
   void detach(const Reference& reference, bool parked);
+  // `granted` has one element per request.
+  void add_grants(const Requests& requests, const std::string& owner, std::vector<References> granted);
   // Erases one grant per request and detaches its references.
   void end_grants(const Requests& requests, const std::string& owner, bool parked);
-  // Returns the lock files of `requests`. If `owner` has several grants of one request, they normally share their
-  // files, so only the oldest grant is used.
+  // Returns the lock files of `requests`.
   References references_of(const Requests& requests, const std::string& owner) const;
   // Returns `held` if `test` does for all those files. In an object store, the calls run in parallel.
   Result<LockStatus> all_files(const Requests& requests, const std::string& owner,
@@ -204,7 +205,7 @@ class FileLockStore final : public LockStore {
   CondVar idle_;  // a File is no longer busy
   // Both are bounded by the locks that LockManager has granted.
   std::map<std::pair<std::string, std::string>, FilePtr> files_ RAGFS_GUARDED_BY(mutex_);  // by name and owner
-  std::multimap<GrantKey, References> grants_ RAGFS_GUARDED_BY(mutex_);  // the files of each granted request
+  std::map<GrantKey, References> grants_ RAGFS_GUARDED_BY(mutex_);  // the files of each granted request
   RenewalQueue renewals_;
 };
 

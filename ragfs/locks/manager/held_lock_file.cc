@@ -114,7 +114,7 @@ void HeldLockFile::drop_reference(bool tree) {
 }
 
 void HeldLockFile::park_reference() {
-  // This can exceed references_, because the oldest grant stands for all equal ones; see references_of().
+  RAGFS_DCHECK(parked_references_ < references_);
   ++parked_references_;
 }
 

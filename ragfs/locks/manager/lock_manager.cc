@@ -144,6 +144,7 @@ LockOutcome LockManager::attempt(std::vector<LockRequest>& requests, const std::
       return std::nullopt;
     }
   }
+  store_->begin_grant(requests);
   // Probe before held_.add(). While another process holds the lock, each poll would otherwise put the locks into held_
   // for the duration of its I/O, and other threads would conflict with locks that are never granted.
   const LockOutcome found = store_->probe(requests, owner);

@@ -24,6 +24,7 @@ struct LockRequest {
   std::string lock_path;     // name of a lock set's lock file; "" for an automatic lock (file_lock_store.h)
   bool make_parents = true;  // false: fail with not_found instead of creating the directory of the lock file
   LockHints hints = {};      // set by the LockStore
+  uint64_t grant_id = 0;     // see LockStore::begin_grant()
 
   bool is_lock_set() const { return !lock_path.empty(); }
 };

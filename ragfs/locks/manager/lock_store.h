@@ -7,6 +7,7 @@
 // Thread-safety: all methods may be called from any thread. A child of fork() must not use or destroy the object.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -28,6 +29,13 @@ class LockStore {
   };
 
   virtual ~LockStore() = default;
+
+  // Gives the requests of one acquisition an ID, which tells them apart from equal requests of the same owner. An
+  // earlier grant that is lost thus stays lost, and a later one does not count as lost. adopt() calls it itself.
+  void begin_grant(Requests& requests) {
+    const uint64_t id = ++last_grant_id_;
+    for (LockRequest& request : requests) request.grant_id = id;
+  }
 
   // Called before acquire(): returns a conflict that is visible without creating a token. LockManager polls a busy
   // lock with it, because for acquire() it must first add the locks to its table, where they block other threads.
@@ -75,6 +83,9 @@ class LockStore {
   // Errors: as acquire(); invalid_argument if `handoff.covered` lists a lock that the
   // tokens do not provide, such as a tree lock where the token is for an exact lock.
   virtual Result<std::optional<Requests>> adopt(const LockHandoff& handoff) = 0;
+
+ private:
+  std::atomic<uint64_t> last_grant_id_{0};
 };
 
 }  // namespace ragfs

@@ -5,7 +5,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "ragfs/base/check.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/clock.h"
 
@@ -238,7 +237,7 @@ LockOutcome RedisLockStore::acquire(const Requests& requests, const std::string&
   if (*found) return found;
   const MutexLock lock(mutex_);
   for (const LockRequest& request : requests) {
-    Held& held = attach(request.path, owner, start_ns);
+    Held& held = attach(request, owner, start_ns);
     held.tree = held.tree || request.tree;
     held.token.clear();  // the script rewrote the token and does not return it
   }
@@ -250,12 +249,17 @@ RedisLockStore::Held* RedisLockStore::find(const std::string& path, const std::s
   return at != held_.end() && at->second.owner == owner ? &at->second : nullptr;
 }
 
-RedisLockStore::Held& RedisLockStore::attach(const std::string& path, const std::string& owner, int64_t start_ns) {
-  Held& held = held_[path];
+RedisLockStore::Held* RedisLockStore::find_granted(const LockRequest& request, const std::string& owner) {
+  Held* const held = find(request.path, owner);
+  return held != nullptr && held->grants.contains(request.grant_id) ? held : nullptr;
+}
+
+RedisLockStore::Held& RedisLockStore::attach(const LockRequest& request, const std::string& owner, int64_t start_ns) {
+  Held& held = held_[request.path];
   if (held.owner != owner) held = Held{.owner = owner};
-  ++held.count;
+  held.grants.insert(request.grant_id);
   held.renewed_ns = start_ns;
-  (void)forget_release(path, owner);
+  (void)forget_release(request.path, owner);
   return held;
 }
 
@@ -263,11 +267,11 @@ std::vector<std::string> RedisLockStore::detach(const Requests& requests, const 
   std::vector<std::string> unused;
   const MutexLock lock(mutex_);
   for (const LockRequest& request : requests) {
-    Held* const held = find(request.path, owner);
+    Held* const held = find_granted(request, owner);
     if (held == nullptr || (parked && held->parked == 0)) continue;
-    RAGFS_DCHECK(held->count > 0);
     if (parked) --held->parked;
-    if (--held->count > 0) continue;
+    held->grants.erase(request.grant_id);
+    if (!held->grants.empty()) continue;
     held_.erase(request.path);
     unused.push_back(request.path);
   }
@@ -366,8 +370,8 @@ Result<void> RedisLockStore::renew_batch(std::span<const Renewal> batch, std::st
     // An earlier reply that reported a stale token may have been lost, so the local time counts too.
     const bool is_overdue = !token.empty() && before[i].renewed_ns < Clock::system().wall_ns() - expire_ms_ * kNsPerMs;
     const bool was_stale = results.items[2 * i + 1].integer == 1 || is_overdue;
-    // Upstream may have taken a conflicting lock without removing the stale token.
-    if (was_stale && drop_if_contested(batch[i], before[i].tree)) token.clear();
+    // After an error, the token is given up too. It then expires.
+    if (was_stale && !is_free(drop_if_contested({{batch[i].path, before[i].tree, {}}}, batch[i].owner))) token.clear();
     record_renewal(batch[i], before[i], std::move(token), start_ns);
   }
   return {};
@@ -380,17 +384,17 @@ std::vector<RedisLockStore::BeforeRenewal> RedisLockStore::states_before(std::sp
     const Held* const held = find(batch[i].path, batch[i].owner);
     if (held == nullptr) continue;
     // Upstream adopts a token without changing its owner, so any change to a parked token is an adoption.
-    if (held->parked == held->count) states[i].expected = held->token;
+    if (held->parked == held->grants.size()) states[i].expected = held->token;
     states[i].tree = held->tree;
     states[i].renewed_ns = held->renewed_ns;
   }
   return states;
 }
 
-bool RedisLockStore::drop_if_contested(const Renewal& renewal, bool tree) {
-  if (is_free(run_acquire({{renewal.path, tree, {}}}, renewal.owner, "check"))) return false;
-  (void)drop({renewal.path}, renewal.owner, 0);
-  return true;
+LockOutcome RedisLockStore::drop_if_contested(const Requests& requests, const std::string& owner) {
+  LockOutcome conflict = run_acquire(requests, owner, "check");
+  if (conflict && *conflict) (void)drop(paths_of(requests), owner, 0);  // after a failure, they expire again
+  return conflict;
 }
 
 void RedisLockStore::record_renewal(const Renewal& renewal, const BeforeRenewal& before, std::string token,
@@ -438,8 +442,8 @@ std::vector<RedisLockStore::Renewal> RedisLockStore::tokens_with_users(const Req
   std::vector<Renewal> tokens;
   const MutexLock lock(mutex_);
   for (const LockRequest& request : requests) {
-    const Held* const held = find(request.path, owner);
-    if (held != nullptr && held->count == held->parked + users) tokens.push_back({request.path, owner});
+    const Held* const held = find_granted(request, owner);
+    if (held != nullptr && held->grants.size() == held->parked + users) tokens.push_back({request.path, owner});
   }
   return tokens;
 }
@@ -457,7 +461,7 @@ LockStore::Parked RedisLockStore::park(const Requests& requests, const std::stri
     // LockManager parks the lock set even if the renewal failed, and later calls resume() or stop_renewing().
     const MutexLock lock(mutex_);
     for (const LockRequest& request : requests) {
-      if (Held* const held = find(request.path, owner)) ++held->parked;
+      if (Held* const held = find_granted(request, owner)) ++held->parked;
     }
   }
   if (is_shared) finish_parking(requests, owner);
@@ -469,7 +473,7 @@ Result<LockStatus> RedisLockStore::resume(const Requests& requests, const std::s
   if (held != LockStatus::held) return held;
   const MutexLock lock(mutex_);
   for (const LockRequest& request : requests) {
-    if (Held* const token = find(request.path, owner); token != nullptr && token->parked > 0) --token->parked;
+    if (Held* const token = find_granted(request, owner); token != nullptr && token->parked > 0) --token->parked;
   }
   return LockStatus::held;
 }
@@ -479,7 +483,7 @@ int64_t RedisLockStore::renewed_at_ns(const Requests& requests, const std::strin
   const MutexLock lock(mutex_);
   for (const LockRequest& request : requests) {
     const auto at = held_.find(request.path);
-    if (at == held_.end() || at->second.owner != owner) return 0;
+    if (at == held_.end() || at->second.owner != owner || !at->second.grants.contains(request.grant_id)) return 0;
     oldest_ns = std::min(oldest_ns, at->second.renewed_ns);
   }
   return oldest_ns;
@@ -526,15 +530,11 @@ Result<std::optional<RedisLockStore::Requests>> RedisLockStore::adopt(const Lock
   const int64_t start_ns = Clock::system().wall_ns();
   auto adopted = run_adopt(handoff, "adopt");
   if (!adopted || !*adopted) return adopted;
-  // A token may have been stale. Upstream can then have taken a conflicting lock without removing it.
-  const LockOutcome conflict = run_acquire(**adopted, handoff.owner_id, "check");
-  RAGFS_RETURN_IF_ERROR(conflict);
-  if (conflict->has_value()) {
-    (void)drop(handoff.lock_paths, handoff.owner_id, 0);  // after a failure, they expire again
-    return std::nullopt;
-  }
+  RAGFS_ASSIGN_OR_RETURN(const auto conflict, drop_if_contested(**adopted, handoff.owner_id));
+  if (conflict) return std::nullopt;
+  begin_grant(**adopted);
   const MutexLock lock(mutex_);
-  for (const LockRequest& request : **adopted) attach(request.path, handoff.owner_id, start_ns).tree = request.tree;
+  for (const LockRequest& request : **adopted) attach(request, handoff.owner_id, start_ns).tree = request.tree;
   return adopted;
 }
 

@@ -19,6 +19,7 @@
 #include <deque>
 #include <map>
 #include <memory>
+#include <set>
 #include <span>
 #include <string>
 #include <string_view>
@@ -55,11 +56,11 @@ class RedisLockStore final : public LockStore {
  private:
   struct Held {
     std::string owner;
-    uint32_t count = 0;      // references: acquisitions by `owner` that are not yet released
-    bool tree = false;       // kind T, which locks the subtree; otherwise kind E (exact)
-    int64_t renewed_ns = 0;  // wall clock before the last successful renewal
-    uint32_t parked = 0;     // the part of `count` that waits for adoption
-    std::string token;       // as last written; "" = unknown
+    std::set<uint64_t> grants;  // references: the LockRequest::grant_id of those that are not yet released
+    bool tree = false;          // kind T, which locks the subtree; otherwise kind E (exact)
+    int64_t renewed_ns = 0;     // wall clock before the last successful renewal
+    uint32_t parked = 0;        // the number of references that wait for adoption
+    std::string token;          // as last written; "" = unknown
   };
   struct Renewal {
     std::string path;
@@ -87,8 +88,9 @@ class RedisLockStore final : public LockStore {
   // Renews tokens in one script and forgets those that are lost. `mode` is "renew", "park" or "resume".
   Result<void> renew_batch(std::span<const Renewal> batch, std::string_view mode);
   std::vector<BeforeRenewal> states_before(std::span<const Renewal> batch);
-  // Removes a renewed token from Redis unless it is certain to have no conflict. Returns whether the lock is given up.
-  bool drop_if_contested(const Renewal& renewal, bool tree);
+  // For tokens that were renewed although they may have been stale: upstream can have taken a conflicting lock without
+  // removing them. Removes them if there is such a lock, and returns it.
+  LockOutcome drop_if_contested(const Requests& requests, const std::string& owner);
   // Updates held_ after a renewal that began at `start_ns`. `token` is the new token, or "" if it is lost.
   void record_renewal(const Renewal& renewal, const BeforeRenewal& before, std::string token, int64_t start_ns);
   // Renews the tokens of one owner. The result is `held` only if all of them are.
@@ -98,11 +100,13 @@ class RedisLockStore final : public LockStore {
   // Offers the tokens that have only parked references left.
   void finish_parking(const Requests& requests, const std::string& owner);
   // Adds a reference to a token that Redis confirmed after `start_ns`.
-  Held& attach(const std::string& path, const std::string& owner, int64_t start_ns) RAGFS_REQUIRES(mutex_);
+  Held& attach(const LockRequest& request, const std::string& owner, int64_t start_ns) RAGFS_REQUIRES(mutex_);
   // Drops one reference to each token, and returns the paths of the tokens that have none left. With `parked`, drops
   // only parked references.
   std::vector<std::string> detach(const Requests& requests, const std::string& owner, bool parked);
   Held* find(const std::string& path, const std::string& owner) RAGFS_REQUIRES(mutex_);
+  // Returns nullptr if the token that was granted to `request` is lost, even if the owner has a newer one.
+  Held* find_granted(const LockRequest& request, const std::string& owner) RAGFS_REQUIRES(mutex_);
   // Removes the tokens of `owner` that are at least `min_age_ms` old, so that a retried release keeps a token that the
   // owner has acquired since. Returns false if Redis is unreachable.
   bool drop(const std::vector<std::string>& paths, const std::string& owner, int64_t min_age_ms);
