@@ -138,6 +138,7 @@ S3Backend::S3Backend(std::unique_ptr<Endpoint> endpoint)
 
   services_.epoch_store = &epoch_;
   services_.key_lister = &pager_;
+  services_.object_locks = this;
   services_.proves_content = etag_proves_content;
   services_.is_unfinished_move = std::bind_front(&ObjectMover::is_unfinished_move, &mover_);
   services_.warnings = [this] { return store_warnings(bucket_); };
@@ -145,6 +146,15 @@ S3Backend::S3Backend(std::unique_ptr<Endpoint> endpoint)
     return bucket_.endpoint().has_responded ? describe_conditions(bucket_, ctx) : Result<std::string>();
   };
 }
+
+Result<std::optional<FileKind>> S3Backend::kind_of(const Context& ctx, PathView path) const {
+  if (path.is_root()) return FileKind::directory;
+  RAGFS_ASSIGN_OR_RETURN(const PathState state, PathProber(bucket_, codec_).probe(ctx, path));
+  if (state.is_absent()) return std::nullopt;
+  return state.is_dir() ? FileKind::directory : FileKind::file;
+}
+
+bool S3Backend::enforces_removal_condition() const { return bucket_.endpoint().features.deletes_only_named_content(); }
 
 bool S3Backend::have_file_keys(std::span<const PathView> paths) const {
   return std::ranges::all_of(paths, [this](PathView path) { return codec_.has_file_key(path); });

@@ -21,11 +21,12 @@
 #include "ragfs/backends/s3/objects/object_mover.h"
 #include "ragfs/backends/s3/objects/object_remover.h"
 #include "ragfs/backends/s3/objects/object_writer.h"
+#include "ragfs/locks/manager/object_lock_support.h"
 #include "ragfs/locks/path_lock_table.h"
 
 namespace ragfs::s3 {
 
-class S3Backend final : public Backend {
+class S3Backend final : public Backend, private ObjectLockSupport {
  public:
   // Contacts the store only if the prefix starts with a slash (key_probe.h).
   // Errors: config (invalid settings, or no credentials found); those of these requests.
@@ -71,6 +72,9 @@ class S3Backend final : public Backend {
 
  private:
   explicit S3Backend(std::unique_ptr<Endpoint> endpoint);
+
+  Result<std::optional<FileKind>> kind_of(const Context& ctx, PathView path) const override;
+  bool enforces_removal_condition() const override;
 
   // Returns `body(call)`, which runs while `requests` are locked. The result has the flags of all its S3 requests, such
   // as an unknown outcome.

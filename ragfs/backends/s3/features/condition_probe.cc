@@ -182,7 +182,9 @@ class ConditionProbe {
   void classify_etag() {
     if (first_etag_.empty()) first_etag_ = written_etag_;
     const bool is_unique = written_etag_ != first_etag_;
-    if (is_unique || written_etag_ == md5_hex(kProbeContent)) endpoint_.features.has_md5_or_unique_etags = true;
+    const bool is_md5 = written_etag_ == md5_hex(kProbeContent);
+    endpoint_.features.etag_is_md5 = is_md5;
+    if (is_unique || is_md5) endpoint_.features.has_md5_or_unique_etags = true;
   }
 
   Result<S3Response> upload(const Pairs& condition) {
@@ -273,6 +275,13 @@ std::unexpected<Error> refuse_unsafe(std::string_view request) {
 
 Result<bool> supports_put_conditions(const Bucket& bucket, const Context& ctx, std::string_view key) {
   return enforces(bucket, ctx, {StoreFeature::create_condition, StoreFeature::replace_condition}, key);
+}
+
+void probe_delete_condition(const Bucket& bucket, const Context& ctx, std::string_view key) {
+  std::atomic<bool>& probed = bucket.endpoint().features.delete_condition_probed;
+  if (probed.exchange(true)) return;
+  const Result<bool> enforced = enforces(bucket, ctx, {StoreFeature::delete_condition}, key);
+  if (!enforced && !is_denied(enforced)) probed = false;
 }
 
 Result<Support> support_of(Endpoint& endpoint, RequestGroup& group, StoreFeature condition, std::string_view key) {

@@ -17,6 +17,10 @@ namespace ragfs::s3 {
 // Errors: those of a PUT, such as permission_denied; the answer is then still unknown.
 Result<bool> supports_put_conditions(const Bucket& bucket, const Context& ctx, std::string_view key = "");
 
+// Finds out whether If-Match on DELETE is enforced, unless that is known or another thread is finding it out. After a
+// failure it stays unknown, and a denied probe is not repeated.
+void probe_delete_condition(const Bucket& bucket, const Context& ctx, std::string_view key);
+
 // Returns how the store treats `condition`, after a probe if that is not known. It stays unknown if the probe is
 // denied.
 Result<Support> support_of(Endpoint& endpoint, RequestGroup& group, StoreFeature condition, std::string_view key);

@@ -66,6 +66,10 @@ class StoreFeatures {
   }
   // True once condition_probe.h has seen the condition work. Until then, the store may be ignoring it.
   bool enforces(StoreFeature condition) const { return is_known(condition) && !lacks(condition); }
+  // Whether a DELETE with If-Match is known to spare any other content, however late it arrives.
+  bool deletes_only_named_content() const {
+    return enforces(StoreFeature::delete_condition) && has_md5_or_unique_etags;
+  }
 
   std::atomic<Namespace> key_namespace{Namespace::unknown};
   // A write has tried to determine key_namespace. That fails while the mount has no directory.
@@ -76,6 +80,8 @@ class StoreFeatures {
   std::atomic<bool> ignores_encryption{false};              // the response to a PUT did not confirm the encryption
   // condition_probe.h has seen that an ETag is the MD5 of the content, or differs for each write, as with SSE-KMS.
   std::atomic<bool> has_md5_or_unique_etags{false};
+  std::atomic<bool> delete_condition_probed{false};  // probe_delete_condition() is running, or need not run again
+  std::atomic<bool> etag_is_md5{false};              // as the last probe found; not so with some kinds of encryption
   // The results of key_probe.h.
   std::atomic<Answer> sorts_keys{Answer::unknown};
   std::atomic<int64_t> order_probe_pause_ms{0};  // after the last failure to determine sorts_keys

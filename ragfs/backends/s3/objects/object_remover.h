@@ -15,10 +15,14 @@ class ObjectRemover {
   // As in FileSystem.
   Result<void> remove(TrackedCall& call, PathView path) const;
   Result<void> remove_all(TrackedCall& call, PathView path) const;
+  // May also return true for a lock file that was already missing.
   Result<bool> compare_and_remove(TrackedCall& call, PathView path, std::string_view expected) const;
 
  private:
   using Objects = std::vector<ListedObject>;
+
+  // The ETag of the lock file `path` if it contains `token`; "" if a DELETE cannot rely on that.
+  std::string etag_of_token(PathView path, std::string_view token) const;
 
   // The next two return objects that are deleted with an empty directory. Errors: directory_not_empty.
   // Internal objects (kReservedPrefix), such as those left by an interrupted move. Listings do not show them.

@@ -35,6 +35,7 @@ Result<void> allow_lock_file_fallback(const Bucket& bucket, const Context& ctx, 
   if (put.options.may_drop_condition || ctx.locks.intent == nullptr) return {};
   const Result<bool> is_enforced = supports_put_conditions(bucket, ctx, put.key);
   if (is_enforced) put.options.may_drop_condition = !*is_enforced;
+  if (is_enforced.value_or(false)) probe_delete_condition(bucket, ctx, put.key);  // for the release of the lock
   return drop_value(is_enforced);
 }
 

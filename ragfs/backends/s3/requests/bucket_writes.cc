@@ -352,7 +352,11 @@ Result<Precondition> Bucket::remove(TrackedCall& call, const std::string& key, c
   RAGFS_ASSIGN_OR_RETURN(RequestGroup group, RequestGroup::begin(*endpoint_, call));
   const ListedObject object{.key = key, .etag = only_if_etag};
   S3Request request = delete_request(key, only_if_etag);
-  request.check_outcome = delete_check(*this, {&object, 1});
+  // No two tokens are equal, so such a DELETE cannot remove the lock file of the next holder.
+  request.is_repeatable = is_lock_file_name(std::string_view(key).substr(key.rfind('/') + 1)) &&
+                          !only_if_etag.empty() && endpoint_->features.deletes_only_named_content();
+  const auto send_again = [](RequestGroup&, const Attempts&) -> CheckedOutcome { return NotApplied(); };
+  request.check_outcome = request.is_repeatable ? OutcomeCheck(send_again) : delete_check(*this, {&object, 1});
   const Result<S3Response> response = group.run(std::move(request));
   if (response && response->status == 412) return Precondition::failed;
   RAGFS_RETURN_IF_ERROR(check_delete(response, key));

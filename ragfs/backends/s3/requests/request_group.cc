@@ -421,6 +421,8 @@ void RequestGroup::check_outcome(PendingRequest& pending) {
 void RequestGroup::report_unknown_outcome(const PendingRequest& pending, Result<S3Response>& result) {
   if (!changes_objects(pending.request) || pending.request.is_probe) return;  // a probe changes no path of the call
   if (pending.doubt() == PendingRequest::Doubt::none) return;
+  if (pending.request.is_repeatable && result && (result->ok() || result->status == 404 || result->status == 412))
+    return;
   if (flags_ != nullptr) flags_->may_apply_late = true;
   if (pending.doubt() == PendingRequest::Doubt::may_be_in_transit && locks_.intent != nullptr) {
     keep_lock_for_late_request(pending.request, endpoint_->features, *locks_.intent);

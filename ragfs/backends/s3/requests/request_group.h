@@ -97,6 +97,8 @@ struct S3Request {
   bool conditions_are_optional = false;
   OutcomeCheck check_outcome = {};  // empty if the request may be applied any number of times
   bool is_probe = false;            // tests the store, so it starts no other probe and keeps its condition as it is
+  // Its condition can never become true again, so an earlier attempt is harmless once a later one has been answered.
+  bool is_repeatable = false;
 };
 
 struct S3Response {
