@@ -217,6 +217,8 @@ void FileLockStore::detach(const Reference& reference, bool parked) {
   }
   const bool may_exist = file.state() == LockFileState::in_place || file.state() == LockFileState::displaced;
   if (may_exist && !parked) (void)io_.remove(file.name, file.stored);
+  // A late copy of the creation has the first token, and not the one that was released.
+  if (!parked && file.first_token().time_ns != file.stored.time_ns) io_.retire(file.name, file.first_token());
   forget(file);
   drop_guard(file);
 }
@@ -348,6 +350,11 @@ void FileLockStore::renew_all(const Cancellation& stop) {
     renewals_.add({io_.mount_of(file->name).text(), file.get(), renew_file});
   }
   renewals_.wait(Deadline::in_ms(io_.expire_ms() / 6));  // half of the time until the next round
+}
+
+void FileLockStore::cancel_renewals() {
+  renewals_.stop();
+  io_.stop_watching();
 }
 
 FileLockStore::References FileLockStore::references_of(const Requests& requests, const std::string& owner) const {

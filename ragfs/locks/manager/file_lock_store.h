@@ -69,7 +69,7 @@ class FileLockStore final : public LockStore {
   LockOutcome find_holder(const Requests& requests) override;
   uint64_t stale_removed() const override { return io_.stale_removed(); }
   void renew_all(const Cancellation& stop) override;
-  void cancel_renewals() override { renewals_.stop(); }
+  void cancel_renewals() override;
   LockStatus renew(const Requests& requests, const std::string& owner) override;
   Result<LockStatus> verify(const Requests& requests, const std::string& owner) override;
   int64_t renewed_at_ns(const Requests& requests, const std::string& owner) const override;

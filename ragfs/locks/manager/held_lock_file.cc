@@ -22,7 +22,7 @@ bool HeldLockFile::may_be_missing() const {
 
 void HeldLockFile::on_first_token(LockToken token) {
   RAGFS_DCHECK(state_ == LockFileState::acquiring);
-  stored = std::move(token);
+  stored = first_token_ = std::move(token);
   confirmed_ns_ = stored.time_ns;
 }
 

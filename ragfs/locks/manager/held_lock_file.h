@@ -74,6 +74,7 @@ class HeldLockFile {
   // Releases the substitute. The guard stays until the last reference goes, because a write may be in transit.
   void on_ended();
 
+  const LockToken& first_token() const { return first_token_; }
   bool is_being_removed() const { return removals_ > 0; }
   bool has_substitute() const { return substitute_ != nullptr; }
 
@@ -126,6 +127,7 @@ class HeldLockFile {
   std::atomic<int64_t> confirmed_ns_{0};
   std::atomic<int64_t> displaced_renewal_ns_{0};
   std::atomic<int64_t> inherited_ns_{0};
+  LockToken first_token_;
   uint32_t references_ = 0;
   uint32_t tree_references_ = 0;
   uint32_t parked_references_ = 0;

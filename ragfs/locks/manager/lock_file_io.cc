@@ -27,7 +27,6 @@ constexpr int64_t kEmptyFileExpiryMs = 2'000;
 constexpr int64_t kMaxClockSkewMs = 3'600'000;
 // Pages of one recursive listing. Directories beyond them are listed one by one.
 constexpr size_t kMaxListingPages = 1'000;
-constexpr size_t kMaxAbandonedTokens = 4'096;
 // The default of S3Config::max_parallel. A larger batch would take several round trips.
 constexpr size_t kLockFilesPerBatch = 16;
 
@@ -125,6 +124,15 @@ std::shared_ptr<KernelLocks> LockFileIo::Location::kernel_locks() const {
   return local != nullptr ? local->kernel_locks() : nullptr;
 }
 
+const ObjectLockSupport* LockFileIo::Location::object_locks() const {
+  const auto* const storage = dynamic_cast<const BackendFileSystem*>(backend.get());
+  return storage != nullptr ? storage->backend().services().object_locks : nullptr;
+}
+
+bool LockFileIo::Location::enforces_removal_condition() const {
+  return kernel_locks() != nullptr || (object_locks() != nullptr && object_locks()->enforces_removal_condition());
+}
+
 std::optional<LockFileIo::Location> LockFileIo::locate(std::string_view text) const {
   auto path = Path::parse(text);
   if (!path) return std::nullopt;
@@ -219,12 +227,12 @@ bool LockFileIo::is_link(std::string_view path) const {
 // other's new token. A conditional write first selects the one process that may delete.
 bool LockFileIo::remove_stale(const Location& file, std::string_view text, bool tree) {
   RAGFS_PAUSE_POINT("lock_files.stale");
-  if (file.kernel_locks() != nullptr) {
-    // A local disk enforces the condition, and may have no room for another token.
+  if (file.enforces_removal_condition()) {
+    // Another token would refuse the concurrent searches, and a local disk may have no room for it.
     Result<bool> removed = false;
     for (int attempt = 0; attempt < kMaxLockFileAttempts; ++attempt) {
       pause_before_retry(attempt);
-      removed = file.backend->compare_and_remove(Context(), file.within(), text);
+      removed = file.writer().compare_and_remove(Context(), file.within(), text);
       if (removed || removed.error().code != ErrorCode::would_block) break;
     }
     if (!removed.value_or(false)) {
@@ -242,29 +250,26 @@ bool LockFileIo::remove_stale(const Location& file, std::string_view text, bool 
   return true;
 }
 
-void LockFileIo::abandon_token(const std::string& file, const std::string& owner) {
-  const int64_t now_ns = Clock::system().wall_ns();
-  const MutexLock lock(mutex_);
-  std::erase_if(abandoned_, [&](const auto& entry) { return entry.second < now_ns - expire_ms_ * kNsPerMs; });
-  if (abandoned_.size() < kMaxAbandonedTokens) abandoned_[{file, owner}] = now_ns;
+void LockFileIo::remove_if_abandoned(const std::string& file) {
+  const auto location = locate(file);
+  const std::optional<LockToken> token = read(file).value_or(std::nullopt);
+  if (!location || !token || !abandoned_.contains(file, *token)) return;
+  (void)remove_stale(*location, lock_token_text(*token), token->tree);
 }
 
-void LockFileIo::remember_release(const std::string& file, const LockToken& token) {
-  const MutexLock lock(mutex_);
-  if (released_.size() == kMaxAbandonedTokens) released_.pop_front();
-  released_.emplace_back(file, token);
+void LockFileIo::abandon_token(const std::string& file, const std::string& owner) {
+  abandoned_.add_owner(file, owner);
+  if (has_high_latency(file)) abandoned_.watch(file);
+}
+
+void LockFileIo::retire(const std::string& file, const LockToken& token) {
+  if (has_high_latency(file)) abandoned_.add(file, token);
 }
 
 bool LockFileIo::is_abandoned(const std::string& file, const LockToken& token) {
   // The token of a dead adopter stays, because its job is delivered again.
   if (token.suffix().starts_with(kHolderMark) && holder_of(file, token) == HolderState::exited) return true;
-  const MutexLock lock(mutex_);
-  // Only the same time counts. An earlier one may come from an adopter of this owner whose clock is behind.
-  for (const auto& [name, released] : released_) {
-    if (released.time_ns == token.time_ns && released.owner == token.owner && name == file) return true;
-  }
-  const auto at = abandoned_.find({file, token.owner});
-  return at != abandoned_.end() && token.time_ns <= at->second;
+  return abandoned_.contains(file, token);
 }
 
 LockConflict LockFileIo::conflict_with(const std::string& file, const LockToken& token) const {
@@ -469,15 +474,16 @@ Result<void> LockFileIo::create(const std::string& file, const LockToken& token,
   for (int attempt = 1;; ++attempt) {
     const auto written =
         location->writer().write(ctx, location->within(), lock_token_text(token), 0, WriteFlag::create_new);
+    if (flags_of(written).may_apply_late && has_high_latency(file)) abandoned_.watch(file);
     if (written) return {};
     const ErrorCode code = written.error().code;
     if (code == ErrorCode::timeout || code == ErrorCode::network) {
       // The write may have been applied although its reply was lost, or may still be applied. A backend that is still
       // silent would make the caller wait for a second timeout.
-      if (code == ErrorCode::network || responds_soon(*location->backend, location->within())) {
-        (void)remove(file, token);
-      }
-      abandon_token(file, token.owner);
+      const bool responds = code == ErrorCode::network || responds_soon(*location->backend, location->within());
+      if (!responds || remove(file, token)) abandon_token(file, token.owner);  // a failed remove() decides that itself
+    } else if (written.error().flags.may_apply_late) {
+      retire(file, token);  // a retry was refused, but the first attempt may still find the name free
     }
     if (!is_absence(written.error().code) || !make_parents || attempt == kMaxLockFileAttempts) {
       return std::unexpected(preparation_error(written.error()));
@@ -559,12 +565,14 @@ Result<LockFileIo::Update> LockFileIo::remove_token(const std::string& file, Loc
 
 Result<LockFileIo::Update> LockFileIo::remove(const std::string& file, LockToken stored) {
   Result<Update> removed = remove_token(file, stored);
-  if (removed && *removed == Update::done && has_high_latency(file)) remember_release(file, stored);
-  // A DELETE that is still in transit could remove the next holder's file from an object store. The token must expire.
   const auto location = removed ? std::nullopt : locate(file);
-  if (location && !(removed.error().flags.may_apply_late && location->backend->traits().has_implicit_directories())) {
-    abandon_token(file, stored.owner);
-  }
+  if (removed) retire(file, stored);
+  if (!location) return removed;
+  // A DELETE that is still in transit could remove the next holder's file from an object store. The token must expire.
+  const bool must_expire = removed.error().flags.may_apply_late &&
+                           location->backend->traits().has_implicit_directories() &&
+                           !location->enforces_removal_condition();
+  if (!must_expire) abandon_token(file, stored.owner);
   return removed;
 }
 

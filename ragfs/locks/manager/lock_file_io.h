@@ -6,18 +6,13 @@
 // All paths are absolute paths of the mount table. FileLockStore, not this class, remembers which locks are held.
 // A tree lock covers a path and everything below it. An exact lock covers the path alone.
 //
-// A lock file holds a token (lock_token.h). The token is stale if it has not been renewed for `expire_ms`, or if this
-// object has abandoned it. A token is abandoned when remove() fails, or when create() has an unknown outcome. Its file
-// may then exist although no lock is held, so this process may delete the file without waiting for it to expire.
-// It is also stale if KernelLocks prove that the process that acquired it has exited, or if this object has
-// already removed it from an object store, where a late PUT can bring it back.
+// A lock file holds a token (lock_token.h). The token is stale if it has not been renewed for `expire_ms`, if this
+// object has abandoned it (abandoned_tokens.h), or if KernelLocks prove that the process that acquired it has exited.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
 #include <atomic>
 #include <cstdint>
-#include <deque>
-#include <map>
 #include <memory>
 #include <optional>
 #include <span>
@@ -26,11 +21,12 @@
 #include <utility>
 #include <vector>
 
-#include "ragfs/base/sync.h"
 #include "ragfs/fs/mount_table.h"
+#include "ragfs/locks/manager/abandoned_tokens.h"
 #include "ragfs/locks/manager/kernel_locks.h"
 #include "ragfs/locks/manager/lock_request.h"
 #include "ragfs/locks/manager/lock_token.h"
+#include "ragfs/locks/manager/object_lock_support.h"
 
 namespace ragfs {
 
@@ -113,6 +109,10 @@ class LockFileIo {
                          const Cancellation* stop) const;
   // Removes the file if it still belongs to the owner of `stored`.
   Result<Update> remove(const std::string& file, LockToken stored);
+  // Declares that `token` holds no lock of `file` any more, and is stale if a late PUT brings it back.
+  void retire(const std::string& file, const LockToken& token);
+  // Ends the background removal of abandoned tokens permanently.
+  void stop_watching() { abandoned_.stop(); }
 
  private:
   struct Location {
@@ -126,6 +126,9 @@ class LockFileIo {
     FileSystem& writer() const;
     Result<bool> compare_and_write(const Context& ctx, std::string_view expected, const LockToken& next) const;
     std::shared_ptr<KernelLocks> kernel_locks() const;
+    const ObjectLockSupport* object_locks() const;  // or nullptr
+    // Whether compare_and_remove() is known never to remove another token.
+    bool enforces_removal_condition() const;
   };
   // Why a compare-and-swap had no effect. After `transient`, it must be retried, possibly with a new stored token.
   enum class Mismatch : uint8_t { transient, missing, foreign };
@@ -152,11 +155,11 @@ class LockFileIo {
   LockConflict conflict_with(const std::string& file, const LockToken& token) const;
   Result<std::vector<Candidate>> lock_files_below(const std::string& dir) const;
   // Removes the lock file if it still contains `text`. Returns false if it has changed or an error occurred.
-  // First replaces `text` with a temporary token, so that only one process deletes. `tree` is the kind of that token.
+  // Unless the storage enforces that condition, first replaces `text` with a temporary token of the kind `tree`.
   bool remove_stale(const Location& file, std::string_view text, bool tree);
+  void remove_if_abandoned(const std::string& file);
   // Marks all tokens that `owner` has written to `file` so far as stale.
   void abandon_token(const std::string& file, const std::string& owner);
-  void remember_release(const std::string& file, const LockToken& token);
   // Whether the token is stale at any age.
   bool is_abandoned(const std::string& file, const LockToken& token);
   // The I/O of remove(). Sets `stored` to the last token that the file was known to contain.
@@ -171,11 +174,7 @@ class LockFileIo {
   const std::shared_ptr<MountTable> backends_;
   const int64_t expire_ms_;
   std::atomic<uint64_t> stale_removed_{0};
-  Mutex mutex_;
-  // By file and owner: the wall clock time of abandon_token(). Bounded; a token without an entry expires as usual.
-  std::map<std::pair<std::string, std::string>, int64_t> abandoned_ RAGFS_GUARDED_BY(mutex_);
-  // The latest files and tokens that were removed from object stores. Bounded likewise.
-  std::deque<std::pair<std::string, LockToken>> released_ RAGFS_GUARDED_BY(mutex_);
+  AbandonedTokens abandoned_{expire_ms_, [this](const std::string& file) { remove_if_abandoned(file); }};
 };
 
 // The maximum number of attempts of an operation on a lock file that another process is changing.

@@ -1,0 +1,60 @@
+#include "ragfs/locks/manager/abandoned_tokens.h"
+
+#include <vector>
+
+#include "ragfs/clock.h"
+
+namespace ragfs {
+namespace {
+
+constexpr int64_t kWatchDurationMs = 12'000;  // as long as an IntentLock is kept for a late request
+constexpr int64_t kWatchIntervalMs = 500;
+
+}  // namespace
+
+void AbandonedTokens::add_owner(const std::string& file, const std::string& owner) {
+  const int64_t now_ns = Clock::system().wall_ns();
+  const MutexLock lock(mutex_);
+  std::erase_if(owners_, [&](const auto& entry) { return entry.second < now_ns - expire_ms_ * kNsPerMs; });
+  if (owners_.size() < kMaxEntries) owners_[{file, owner}] = now_ns;
+}
+
+void AbandonedTokens::add(const std::string& file, const LockToken& token) {
+  const MutexLock lock(mutex_);
+  if (tokens_.size() == kMaxEntries) tokens_.pop_front();
+  tokens_.emplace_back(file, token);
+}
+
+bool AbandonedTokens::contains(const std::string& file, const LockToken& token) const {
+  const MutexLock lock(mutex_);
+  // Only the same time counts. An earlier one may come from an adopter of this owner whose clock is behind.
+  for (const auto& [name, known] : tokens_) {
+    if (known.time_ns == token.time_ns && known.owner == token.owner && name == file) return true;
+  }
+  const auto at = owners_.find({file, token.owner});
+  return at != owners_.end() && token.time_ns <= at->second;
+}
+
+void AbandonedTokens::watch(const std::string& file) {
+  {
+    const MutexLock lock(mutex_);
+    if (watched_.size() < kMaxEntries) watched_[file] = Deadline::in_ms(kWatchDurationMs);
+  }
+  (void)task_.wake_at(Deadline::in_ms(kWatchIntervalMs));  // without the task, the token expires
+}
+
+Deadline AbandonedTokens::check_watched() {
+  std::vector<std::string> files;
+  {
+    const MutexLock lock(mutex_);
+    for (const auto& [file, until] : watched_) files.push_back(file);
+    std::erase_if(watched_, [](const auto& entry) { return entry.second.expired(); });
+  }
+  for (const std::string& file : files) {
+    if (!task_.stopping()) remove_if_abandoned_(file);
+  }
+  const MutexLock lock(mutex_);
+  return watched_.empty() ? Deadline::never() : Deadline::in_ms(kWatchIntervalMs);
+}
+
+}  // namespace ragfs

@@ -1,0 +1,56 @@
+// AbandonedTokens: the tokens of this process that may be in a lock file although they hold no lock.
+//
+// A failed release leaves such a token, and so does a creation with an unknown outcome. In an object store, a late PUT
+// can also restore a file after its release. This process may remove these files at once, but others must wait until
+// they expire. A background task therefore looks for them for as long as a late request is expected.
+// Bounds: each table has kMaxEntries. A token without an entry expires as usual.
+// Thread-safety: all methods may be called from any thread.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <deque>
+#include <functional>
+#include <map>
+#include <string>
+#include <utility>
+
+#include "ragfs/base/periodic_task.h"
+#include "ragfs/base/sync.h"
+#include "ragfs/locks/manager/lock_token.h"
+
+namespace ragfs {
+
+class AbandonedTokens {
+ public:
+  // The task calls `remove_if_abandoned` with the name of a lock file.
+  AbandonedTokens(int64_t expire_ms, std::function<void(const std::string&)> remove_if_abandoned)
+      : expire_ms_(expire_ms), remove_if_abandoned_(std::move(remove_if_abandoned)) {}
+
+  // Adds all tokens that `owner` has written to `file` so far.
+  void add_owner(const std::string& file, const std::string& owner);
+  // Adds one token that has been removed or replaced.
+  void add(const std::string& file, const LockToken& token);
+  bool contains(const std::string& file, const LockToken& token) const;
+
+  // Makes the task look at `file`, after a request for it whose outcome is in doubt.
+  void watch(const std::string& file);
+  // Ends the task permanently, and waits for it.
+  void stop() { task_.stop(); }
+
+ private:
+  static constexpr size_t kMaxEntries = 4'096;
+
+  Deadline check_watched();
+
+  const int64_t expire_ms_;
+  const std::function<void(const std::string&)> remove_if_abandoned_;
+  mutable Mutex mutex_;
+  // By file and owner: the wall clock time of add_owner().
+  std::map<std::pair<std::string, std::string>, int64_t> owners_ RAGFS_GUARDED_BY(mutex_);
+  std::deque<std::pair<std::string, LockToken>> tokens_ RAGFS_GUARDED_BY(mutex_);  // the oldest first
+  std::map<std::string, Deadline> watched_ RAGFS_GUARDED_BY(mutex_);
+  PeriodicTask task_{"ragfs-locks", [this] { return check_watched(); }};
+};
+
+}  // namespace ragfs
