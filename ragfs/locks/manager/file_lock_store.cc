@@ -45,8 +45,8 @@ LockOutcome FileLockStore::probe(Requests& requests, const std::string& owner) {
   return planner_.probe(requests, owner);
 }
 
-LockOutcome FileLockStore::create_and_confirm(std::vector<LockTarget>& targets, const std::string& owner,
-                                              size_t threads, References& references) {
+LockOutcome FileLockStore::create_all(std::vector<LockTarget>& targets, const std::string& owner, size_t threads,
+                                      References& references) {
   RAGFS_RETURN_IF_ERROR(planner_.make_directories(targets, threads));
   const auto create_one = [&](size_t i) -> LockOutcome {
     if (references[i].file != nullptr) return std::nullopt;
@@ -65,10 +65,11 @@ LockOutcome FileLockStore::create_and_confirm(std::vector<LockTarget>& targets, 
     outcome = io_.find_at_or_above(targets, owner, StaleTokens::remove);  // a file may be stale, or already released
     if (is_free(outcome) || (outcome && left > 1)) outcome = run_until_conflict(targets.size(), threads, create_one);
   }
-  return is_free(outcome) ? planner_.confirm(targets, owner, threads) : outcome;
+  return outcome;
 }
 
-LockOutcome FileLockStore::acquire(const Requests& requests, const std::string& owner) {
+LockOutcome FileLockStore::acquire_and_read(const Requests& requests, const std::string& owner,
+                                            const std::function<void()>& read_ahead) {
   std::vector<LockTarget> targets;
   std::vector<size_t> request_of;  // for each target
   for (size_t i = 0; i < requests.size(); ++i) {
@@ -78,7 +79,8 @@ LockOutcome FileLockStore::acquire(const Requests& requests, const std::string& 
   }
   const size_t threads = planner_.threads_for(requests);
   References references(targets.size());
-  const LockOutcome outcome = create_and_confirm(targets, owner, threads, references);
+  LockOutcome outcome = create_all(targets, owner, threads, references);
+  if (is_free(outcome)) outcome = planner_.confirm(targets, owner, threads, read_ahead);
   if (!is_free(outcome)) {
     std::erase_if(references, [](const Reference& reference) { return reference.file == nullptr; });
     run_lock_steps(references.size(), threads, [&](size_t i) { detach(references[i], /*parked=*/false); });

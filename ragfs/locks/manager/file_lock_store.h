@@ -63,7 +63,11 @@ class FileLockStore final : public LockStore {
 
   LockOutcome probe(Requests& requests, const std::string& owner) override;
   // Also returns the backend's error if the lock file cannot be created.
-  LockOutcome acquire(const Requests& requests, const std::string& owner) override;
+  LockOutcome acquire(const Requests& requests, const std::string& owner) override {
+    return acquire_and_read(requests, owner, {});
+  }
+  LockOutcome acquire_and_read(const Requests& requests, const std::string& owner,
+                               const std::function<void()>& read_ahead) override;
   void release(const Requests& requests, const std::string& owner) override;
   Result<bool> is_locked(const std::string& path, bool ignore_stale) override;
   LockOutcome find_holder(const Requests& requests) override;
@@ -133,10 +137,10 @@ class FileLockStore final : public LockStore {
   static GrantKey key_of(const LockRequest& request, const std::string& owner);
   // Resets the hints of `requests` to what this store knows: a directory exists if it contains a held lock file.
   void reset_hints(Requests& requests) const;
-  // Creates the files of `targets` and searches for conflicts. Sets an element of `references` for each file that it
-  // has attached, even if it fails.
-  LockOutcome create_and_confirm(std::vector<LockTarget>& targets, const std::string& owner, size_t threads,
-                                 References& references);
+  // Creates the files of `targets`. Sets an element of `references` for each file that it has attached, even if it
+  // fails.
+  LockOutcome create_all(std::vector<LockTarget>& targets, const std::string& owner, size_t threads,
+                         References& references);
   // Adds a reference to the owner's file, and creates the file if necessary. Returns nullptr if it belongs to another
   // owner.
   Result<FilePtr> attach(const LockTarget& target, const std::string& owner);

@@ -146,6 +146,14 @@ Result<std::optional<FileKind>> LockFileIo::kind_of(std::string_view path, bool 
   const auto location = locate(path);
   if (!location) return std::nullopt;
   const Context ctx;
+  if (const ObjectLockSupport* const objects = location->object_locks()) {
+    // The cache only selects the cheaper way to ask.
+    const std::optional<FileInfo> cached = location->writer().try_stat(ctx, location->within());
+    if (!cached || cached->is_dir()) {
+      const auto kind = objects->kind_of(ctx, location->within());
+      return kind ? kind : lock_io_error(kind.error());
+    }
+  }
   const auto info = location->backend->stat(ctx, location->within());
   // stat() follows links, and backends have no lstat(). The path may be a link if it is aliased, or if stat() failed,
   // as it does for a link that loops or leaves the mount. The last component is a link if the parent resolves, but the

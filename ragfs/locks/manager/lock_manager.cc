@@ -126,13 +126,18 @@ Result<std::string> LockManager::owner_of(std::string_view owner_lock_set) {
 
 LockSetRef LockManager::open_lock_set(const std::vector<LockRequest>& requests, const std::string& owner,
                                       std::vector<std::string> adoptions) {
-  if (on_lock_set_) on_lock_set_(requests);
   LockSetRef ref = borrowed_ref(random_uuid(), owner, requests);
   ref.ownership_ref = random_uuid();
   const MutexLock lock(mutex_);
   lock_sets_[ref.lease_ref] = {
       .owner_id = owner, .ownership_ref = ref.ownership_ref, .requests = requests, .adoptions = std::move(adoptions)};
   return ref;
+}
+
+LockSetRef LockManager::open_adopted(const std::vector<LockRequest>& requests, const std::string& owner,
+                                     std::vector<std::string> adoptions) {
+  if (store_ != nullptr && on_lock_set_) on_lock_set_(requests);
+  return open_lock_set(requests, owner, std::move(adoptions));
 }
 
 LockOutcome LockManager::attempt(std::vector<LockRequest>& requests, const std::string& owner) {
@@ -158,7 +163,9 @@ LockOutcome LockManager::take_tokens(const std::vector<LockRequest>& requests, c
     if (auto blocked = held_.conflict(requests, owner)) return blocked;
     held_.add(requests, owner);
   }
-  auto found = store_->acquire(requests, owner);
+  const bool is_observed = on_lock_set_ && std::ranges::any_of(requests, &LockRequest::is_lock_set);
+  auto found = is_observed ? store_->acquire_and_read(requests, owner, [&] { on_lock_set_(requests); })
+                           : store_->acquire(requests, owner);
   if (found && !*found) return std::nullopt;
   // Not counted in changes_: that would make polling waiters wake each other continuously.
   const MutexLock lock(mutex_);
@@ -476,7 +483,7 @@ Result<LockSetRef> LockManager::adopt_local(const std::string& lease_ref, const 
     if (resumed == LockStatus::held) held_.add(source.requests, source.owner_id);
     drop_lock_set(lease_ref);
   }
-  if (resumed == LockStatus::held) return open_lock_set(source.requests, source.owner_id, source.adoptions);
+  if (resumed == LockStatus::held) return open_adopted(source.requests, source.owner_id, source.adoptions);
   store_->stop_renewing(source.requests, source.owner_id);
   return adopt_remote(handoff);  // the process that adopted it may have parked it again
 }
@@ -495,7 +502,7 @@ Result<LockSetRef> LockManager::adopt_remote(const LockHandoff& handoff) {
     const MutexLock lock(mutex_);
     held_.add(**adopted, handoff.owner_id);
   }
-  return open_lock_set(**adopted, handoff.owner_id, {handoff.lease_ref});
+  return open_adopted(**adopted, handoff.owner_id, {handoff.lease_ref});
 }
 
 Result<LockManager::Hold> LockManager::check_covers(std::string_view lease_ref,

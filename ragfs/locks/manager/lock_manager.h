@@ -73,7 +73,8 @@ class LockManager {
   static constexpr size_t kMaxLockSets = 65'536;
   static constexpr size_t kMaxConflicts = 256;
 
-  // Called with the locks of a new lock set before it is returned. No mutex is held.
+  // Called with the locks of a new lock set before it is returned, if there is a store. No mutex is held. An
+  // acquisition calls it as the `read_ahead` of LockStore::acquire_and_read().
   using LockSetObserver = std::function<void(const std::vector<LockRequest>&)>;
 
   // `store` must outlive the object; with nullptr, other processes are not excluded. Tokens expire after `expire_ms`.
@@ -218,6 +219,9 @@ class LockManager {
   // Registers a new lock set for locks that are already in held_.
   LockSetRef open_lock_set(const std::vector<LockRequest>& requests, const std::string& owner,
                            std::vector<std::string> adoptions = {}) RAGFS_EXCLUDES(mutex_);
+  // The same for locks that were adopted.
+  LockSetRef open_adopted(const std::vector<LockRequest>& requests, const std::string& owner,
+                          std::vector<std::string> adoptions) RAGFS_EXCLUDES(mutex_);
   // Returns nullptr if the lock set is unknown, parked or busy.
   LockSet* find_usable(std::string_view lease_ref) RAGFS_REQUIRES(mutex_);
   Result<LockSet*> find_owned(std::string_view lease_ref, std::string_view ownership_ref) RAGFS_REQUIRES(mutex_);

@@ -131,7 +131,8 @@ Result<void> LockPlanner::make_directories(std::span<const LockTarget> targets, 
   return {};
 }
 
-LockOutcome LockPlanner::confirm(std::span<const LockTarget> targets, std::string_view owner, size_t threads) const {
+LockOutcome LockPlanner::confirm(std::span<const LockTarget> targets, std::string_view owner, size_t threads,
+                                 const std::function<void()>& read_ahead) const {
   std::vector<const LockTarget*> trees;
   for (const LockTarget& target : targets) {
     if (target.tree) trees.push_back(&target);
@@ -140,8 +141,14 @@ LockOutcome LockPlanner::confirm(std::span<const LockTarget> targets, std::strin
     return i == 0 ? io_.find_at_or_above(targets, owner, LockFileIo::StaleTokens::remove)
                   : io_.find_below(trees[i - 1]->path, owner);
   });
-  // The search misses a tree lock whose file was just removed with its tree. Our files were then removed too.
-  return is_free(found) ? io_.check_created(targets, owner) : found;
+  if (!is_free(found)) return found;
+  // The search misses a tree lock whose file was just removed with its tree. Our files were removed before that one.
+  // If they still exist, the lock has therefore been held since the end of the search, and reads need not wait.
+  return run_until_conflict(read_ahead ? 2 : 1, threads, [&](size_t i) {
+    if (i == 0) return io_.check_created(targets, owner);
+    read_ahead();
+    return LockOutcome();
+  });
 }
 
 // For a lock set, the error has upstream's message. For an automatic lock, it is the backend's error, because the

@@ -10,6 +10,7 @@
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
+#include <functional>
 #include <span>
 #include <string>
 #include <string_view>
@@ -37,7 +38,9 @@ class LockPlanner {
   // lock file makes the directories above it appear. Errors: also those of creation_error().
   Result<void> make_directories(std::span<const LockTarget> targets, size_t threads) const;
   // Searches for the conflicts of `targets`, whose files have been created. Then checks that these still exist.
-  LockOutcome confirm(std::span<const LockTarget> targets, std::string_view owner, size_t threads) const;
+  // `read_ahead`, if set, runs together with that check.
+  LockOutcome confirm(std::span<const LockTarget> targets, std::string_view owner, size_t threads,
+                      const std::function<void()>& read_ahead = {}) const;
 
   // Returns the error to report if the backend fails to create the file of `target`.
   static Error creation_error(const Error& error, const LockTarget& target);

@@ -9,6 +9,7 @@
 
 #include <atomic>
 #include <cstdint>
+#include <functional>
 #include <optional>
 #include <string>
 #include <vector>
@@ -45,6 +46,14 @@ class LockStore {
   // Takes all locks, or takes none and returns a conflict. Tokens of the same owner are reference-counted.
   // Errors: internal `lock I/O error: ...`.
   virtual LockOutcome acquire(const Requests& requests, const std::string& owner) = 0;
+  // Like acquire(). If it succeeds, `read_ahead` has run after the last change by any previous holder. It may run on
+  // another thread, at the same time as the last request. It may therefore have run after a failure too.
+  virtual LockOutcome acquire_and_read(const Requests& requests, const std::string& owner,
+                                       const std::function<void()>& read_ahead) {
+    LockOutcome outcome = acquire(requests, owner);
+    if (is_free(outcome)) read_ahead();
+    return outcome;
+  }
   // Releases the locks of one acquire() or adopt(). A token that cannot be removed expires.
   virtual void release(const Requests& requests, const std::string& owner) = 0;
   // Whether a lock of `path` alone, without its subtree, would conflict with a token. With `ignore_stale`, stale tokens
