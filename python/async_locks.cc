@@ -152,8 +152,8 @@ py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::
       deliver(client, future, std::unexpected(granted.error()));
       return future;
     }
-    if (*granted) {
-      deliver(client, future, **granted);
+    if (const auto* const lock_set = std::get_if<LockSetRef>(&*granted)) {
+      deliver(client, future, *lock_set);
       return future;
     }
     if (timeout_ms == 0) {
@@ -164,7 +164,7 @@ py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::
   const bool may_be_free = manager_.has_store() && !manager_.has_local_conflict(requests, owner_lock_set);
   Queue arrival{.requests = std::move(requests), .owner_lock_set = owner_lock_set};
   arrival.waiters.push_back(
-      {timeout_ms, Clock::system().monotonic_ns(), Deadline::in_ms(timeout_ms), loop.ptr(), future.ptr()});
+      {timeout_ms, Clock::system().monotonic_ns(), LockTimeout(timeout_ms), loop.ptr(), future.ptr()});
   const char* refusal = nullptr;
   {
     const MutexLock lock(mutex_);
@@ -231,7 +231,7 @@ void AsyncLocks::run_attempts() {
     }
     const Queue& queue = attempt.queue->second;
     attempt.start_ns = Clock::system().monotonic_ns();
-    attempt.granted = manager_.try_acquire(queue.requests, queue.owner_lock_set);
+    attempt.result = manager_.try_acquire(queue.requests, queue.owner_lock_set);
     report(attempt);
   }
 }
@@ -240,7 +240,7 @@ void AsyncLocks::report(const Attempt& attempt) {
   std::list<Waiter> served;
   {
     const MutexLock lock(mutex_);
-    if (!is_scheduling_ && !stopping_ && attempt.granted && *attempt.granted) {
+    if (!is_scheduling_ && !stopping_ && attempt.granted() != nullptr) {
       served.swap(attempt.queue->second.waiters);
       queues_.erase(attempt.queue);
     } else {
@@ -248,23 +248,24 @@ void AsyncLocks::report(const Attempt& attempt) {
       if (!is_scheduling_) is_scheduling_ = scheduler_.wake().has_value();  // fails only after stop()
     }
   }
-  if (!served.empty()) return complete(served.front(), **attempt.granted);
+  if (!served.empty()) return complete(served.front(), *attempt.granted());
   manager_.wake();
 }
 
 void AsyncLocks::finish(const Attempt& attempt) {
   Queue& queue = attempt.queue->second;
-  const auto& granted = attempt.granted;
+  const auto& result = attempt.result;
   queue.is_attempting = false;
   queue.poll_ns = 0;
-  if (granted && *granted) {
-    complete(queue.waiters.front(), **granted);
+  if (attempt.granted() != nullptr) {
+    complete(queue.waiters.front(), *attempt.granted());
     queue.waiters.pop_front();
   } else {
     // The conflict or error applies to all waiters that arrived before the attempt.
     queue.waiters.remove_if([&](Waiter& waiter) {
-      if (waiter.arrival_ns > attempt.start_ns || (granted && !waiter.deadline.expired())) return false;
-      const Error error = granted ? manager_.report_timeout(queue.requests, waiter.timeout_ms) : granted.error();
+      if (result) waiter.timeout.on_conflict(std::get<LockConflict>(*result));
+      if (waiter.arrival_ns > attempt.start_ns || (result && !waiter.timeout.deadline().expired())) return false;
+      const Error error = result ? manager_.report_timeout(queue.requests, waiter.timeout_ms) : result.error();
       complete(waiter, std::unexpected(error));
       return true;
     });
@@ -277,7 +278,7 @@ void AsyncLocks::finish(const Attempt& attempt) {
 
 int64_t AsyncLocks::due_ns(Queue& queue) {
   Deadline deadline;
-  for (const Waiter& waiter : queue.waiters) deadline = Deadline::earlier(deadline, waiter.deadline);
+  for (const Waiter& waiter : queue.waiters) deadline = Deadline::earlier(deadline, waiter.timeout.deadline());
   if (manager_.has_local_conflict(queue.requests, queue.owner_lock_set)) {
     queue.poll_ns = 0;  // the release makes the queue due at once
     return deadline.at_monotonic_ns();

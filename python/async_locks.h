@@ -60,7 +60,7 @@ class AsyncLocks {
   struct Waiter {
     int64_t timeout_ms = 0;
     int64_t arrival_ns = 0;  // monotonic
-    Deadline deadline;
+    LockTimeout timeout;
     PyObject* loop = nullptr;    // owned; accessed only with the GIL
     PyObject* future = nullptr;  // owned; accessed only with the GIL
   };
@@ -75,7 +75,9 @@ class AsyncLocks {
   struct Attempt {
     Queues::iterator queue;
     int64_t start_ns = 0;  // monotonic
-    Result<std::optional<LockSetRef>> granted;
+    Result<LockManager::Attempted> result;
+
+    const LockSetRef* granted() const { return result ? std::get_if<LockSetRef>(&*result) : nullptr; }
   };
 
   bool is_stopping();

@@ -43,6 +43,7 @@ ClientResult<std::unique_ptr<Client>> Client::open(Options options) {
   auto instance = Instance::create(std::move(config), options.keys, options.has_redis() ? &*options.runtime : nullptr,
                                    module_log());
   if (!instance) return provider_init_error(instance.error().text());
+  (*instance)->locks().wait_for_orphans();
   if (options.runtime && options.runtime->enabled) {
     Result<void> opened = (*instance)->open_upstream_cache(*options.runtime);
     if (opened) opened = (*instance)->upstream_cache()->invalidate();  // the previous run may have failed to

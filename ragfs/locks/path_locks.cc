@@ -4,6 +4,7 @@
 #include <utility>
 #include <vector>
 
+#include "ragfs/base/check.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/clock.h"
 #include "ragfs/locks/manager/lock_wait.h"
@@ -22,10 +23,10 @@ std::vector<LockRequest> to_lock_requests(std::span<const PathLockRequest> reque
 
 }  // namespace
 
-PathLocks::State::State(const PathLocksConfig& config)
+PathLocks::State::State(const PathLocksConfig& config, int64_t started_ns)
     : store(config.make_store ? config.make_store() : nullptr),
       files(dynamic_cast<FileLockStore*>(store.get())),
-      manager(config.expire_ms, store.get(), config.on_lock_set) {}
+      manager(config.expire_ms, store.get(), config.on_lock_set, started_ns) {}
 
 PathLocks::PathLocks(PathLocksConfig config)
     : config_(std::move(config)), fork_guard_([this] {
@@ -35,6 +36,11 @@ PathLocks::PathLocks(PathLocksConfig config)
       }) {}
 
 PathLocks::~PathLocks() { shut_down(); }
+
+void PathLocks::wait_for_orphans() {
+  RAGFS_DCHECK(state_.load() == nullptr);
+  started_ns_ = Clock::system().wall_ns();
+}
 
 PathLocks::State& PathLocks::state() {
   State* current = state_.load();
@@ -47,7 +53,7 @@ PathLocks::State& PathLocks::state() {
     const PathLockRequest everything{PathView(), PathLockKind::subtree};
     drained = queue_.acquire({&everything, 1}, Deadline::never());
   }
-  auto created = std::make_unique<State>(config_);
+  auto created = std::make_unique<State>(config_, started_ns_);
   // If another thread has published its state first, `created` is discarded.
   return state_.compare_exchange_strong(current, created.get()) ? *created.release() : *current;
 }

@@ -39,6 +39,10 @@ class PathLocks {
   explicit PathLocks(PathLocksConfig config = {});
   ~PathLocks();
 
+  // Declares that this process may resume the jobs of one that was killed before now. Its acquisitions then wait for
+  // that process's tokens (lock_timeout.h). Must precede the first lock.
+  void wait_for_orphans();
+
   // The first call in a process waits for the Guards that bypassed the LockManager; the caller must not own one.
   LockManager& manager() { return state().manager; }
   // Returns nullptr unless the provider is `filesystem`.
@@ -72,7 +76,7 @@ class PathLocks {
 
  private:
   struct State {
-    explicit State(const PathLocksConfig& config);
+    State(const PathLocksConfig& config, int64_t started_ns);
     const std::unique_ptr<LockStore> store;
     FileLockStore* const files;  // `store`, if it has that type
     LockManager manager;
@@ -80,6 +84,7 @@ class PathLocks {
   State& state();
 
   const PathLocksConfig config_;
+  int64_t started_ns_ = 0;  // see LockManager
   PathLockTable queue_;
   std::atomic<State*> state_{nullptr};  // owned; created on first use in each process
   const ForkGuard fork_guard_;

@@ -58,7 +58,7 @@ class Work:
 
 
 @pytest.mark.parametrize("module", ["ours", pytest.param("upstream", marks=pytest.mark.full)])
-@pytest.mark.parametrize("backend", ["localfs", pytest.param("s3fs", marks=pytest.mark.full)])
+@pytest.mark.parametrize("backend", ["localfs", "s3fs"])
 def test_accepted_work_survives_restarts(backend, module, tmp_path, request):
     storage = s3_storage(request.getfixturevalue("minio"), KEY, SECRET) if backend == "s3fs" else {}
     environment = Environment(tmp_path / "venv")
@@ -73,11 +73,8 @@ def test_accepted_work_survives_restarts(backend, module, tmp_path, request):
         server.start()
         server.wait_for_queues()
         for number in range(RESTARTS):
-            how = signal.SIGTERM if number % 2 else signal.SIGKILL
-            # With stalled models, a kill is certain to find a job that holds its lock. On S3, a kill during a commit's
-            # last writes can fail it (docs/internals/locks.md), so only the full level kills at any moment there.
-            stalls = number == 0 or (backend == "s3fs" and how == signal.SIGKILL and not FULL)
-            with models.stalled() if stalls else contextlib.nullcontext() as waiting:
+            # The first kill is certain to find a job that holds its lock.
+            with models.stalled() if number == 0 else contextlib.nullcontext() as waiting:
                 try:
                     accepted.append(Work(server, number))
                 except AssertionError as error:
@@ -87,7 +84,7 @@ def test_accepted_work_survives_restarts(backend, module, tmp_path, request):
                     failures.append(f"refused: {error}")
                 assert waiting is None or waiting.wait(TIMEOUT_S)
                 time.sleep(rng.uniform(0, 1.5))
-                server.end_with(how)
+                server.end_with(signal.SIGTERM if number % 2 else signal.SIGKILL)
             print(*(line for line in server.log().splitlines() if "ERROR" in line), sep="\n")
             server.start()
         failures += [failure for work in accepted for failure in work.failures()]

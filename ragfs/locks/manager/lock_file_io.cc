@@ -285,7 +285,8 @@ LockConflict LockFileIo::conflict_with(const std::string& file, const LockToken&
           .owner = std::string(token.owner_id()),
           .tree = token.tree,
           .renewed_ns = token.time_ns,
-          .is_running = holder_of(file, token) == HolderState::running};
+          .is_running = holder_of(file, token) == HolderState::running,
+          .has_kernel_locks = kernel_locks(file) != nullptr};
 }
 
 bool LockFileIo::dismiss_stale(const Location& file, std::string_view text, bool tree, StaleTokens stale) {

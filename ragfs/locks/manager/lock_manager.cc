@@ -10,6 +10,7 @@
 #include "ragfs/base/interrupt.h"
 #include "ragfs/base/random.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/clock.h"
 #include "ragfs/locks/manager/adoption.h"
 #include "ragfs/locks/manager/lock_store.h"
 #include "ragfs/locks/manager/lock_wait.h"
@@ -152,8 +153,16 @@ LockOutcome LockManager::attempt(std::vector<LockRequest>& requests, const std::
   store_->begin_grant(requests);
   // Probe before held_.add(). While another process holds the lock, each poll would otherwise put the locks into held_
   // for the duration of its I/O, and other threads would conflict with locks that are never granted.
-  const LockOutcome found = store_->probe(requests, owner);
-  return is_free(found) ? take_tokens(requests, owner) : found;
+  LockOutcome found = store_->probe(requests, owner);
+  if (is_free(found)) found = take_tokens(requests, owner);
+  if (found && *found) (*found)->may_be_orphan = may_be_orphan(**found);
+  return found;
+}
+
+bool LockManager::may_be_orphan(const LockConflict& conflict) const {
+  if (conflict.is_running || conflict.has_kernel_locks || conflict.renewed_ns >= started_ns_) return false;
+  constexpr int64_t kRemovalMs = 5'000;  // an expired token is still a conflict while another waiter removes it
+  return conflict.renewed_ns >= Clock::system().wall_ns() - (expire_ms_ + kRemovalMs) * kNsPerMs;
 }
 
 LockOutcome LockManager::take_tokens(const std::vector<LockRequest>& requests, const std::string& owner) {
@@ -176,12 +185,14 @@ LockOutcome LockManager::take_tokens(const std::vector<LockRequest>& requests, c
 
 // Of the threads that wait for one lock of another process, only the one that has put it into polled_ polls often. The
 // others follow when it stops. They would otherwise use up the connections that the rest of this process needs.
-LockOutcome LockManager::retry_until(Deadline deadline, std::vector<LockRequest>& requests, const std::string& owner,
+LockOutcome LockManager::retry_until(LockTimeout timeout, std::vector<LockRequest>& requests, const std::string& owner,
                                      LockOutcome outcome, uint64_t seen) {
   const LockWait waiting;
   Backoff backoff(kMinPollIntervalMs, kMaxPollIntervalMs);  // its jitter separates processes that block each other
   std::optional<std::string> polled;
   for (;; outcome = attempt(requests, owner)) {
+    if (outcome && *outcome) timeout.on_conflict(**outcome);
+    const Deadline deadline = timeout.deadline();
     const bool is_done = !outcome || is_free(outcome) || deadline.expired() || is_interrupted();
     const MutexLock lock(mutex_);
     if (is_done) {
@@ -238,10 +249,12 @@ bool LockManager::wait_once(Deadline deadline) {
 }
 
 Result<void> LockManager::obtain(std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms) {
-  const Deadline deadline = Deadline::in_ms(timeout_ms);
+  const LockTimeout timeout(timeout_ms);
   const uint64_t seen = store_ == nullptr ? 0 : changes();
   LockOutcome outcome = attempt(requests, owner);
-  if (outcome && *outcome && timeout_ms > 0) outcome = retry_until(deadline, requests, owner, outcome, seen);
+  if (outcome && *outcome && (timeout_ms > 0 || (*outcome)->may_be_orphan)) {
+    outcome = retry_until(timeout, requests, owner, outcome, seen);
+  }
   RAGFS_RETURN_IF_ERROR(outcome);
   if (!*outcome) return {};
   const MutexLock lock(mutex_);
@@ -265,8 +278,8 @@ Result<LockSetRef> LockManager::acquire(std::vector<LockRequest> requests, int64
   return std::unexpected(lock_timeout_error(timeout_ms));
 }
 
-Result<std::optional<LockSetRef>> LockManager::try_acquire(const std::vector<LockRequest>& requests,
-                                                           std::string_view owner_lock_set) {
+Result<LockManager::Attempted> LockManager::try_acquire(const std::vector<LockRequest>& requests,
+                                                        std::string_view owner_lock_set) {
   std::vector<LockRequest> unique_requests = deduplicated(requests);
   Result<std::string> owner;
   {
@@ -276,8 +289,8 @@ Result<std::optional<LockSetRef>> LockManager::try_acquire(const std::vector<Loc
   }
   const LockOutcome blocked = attempt(unique_requests, *owner);
   RAGFS_RETURN_IF_ERROR(blocked);
-  if (*blocked) return std::optional<LockSetRef>();
-  return std::optional<LockSetRef>(open_lock_set(unique_requests, *owner));
+  if (*blocked) return **blocked;
+  return open_lock_set(unique_requests, *owner);
 }
 
 bool LockManager::has_local_conflict(const std::vector<LockRequest>& requests, std::string_view owner_lock_set) {

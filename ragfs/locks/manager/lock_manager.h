@@ -35,6 +35,7 @@
 #include <string>
 #include <string_view>
 #include <unordered_map>
+#include <variant>
 #include <vector>
 
 #include "ragfs/base/periodic_task.h"
@@ -43,6 +44,7 @@
 #include "ragfs/error.h"
 #include "ragfs/fs/lock_expiry.h"
 #include "ragfs/locks/manager/lock_request.h"
+#include "ragfs/locks/manager/lock_timeout.h"
 #include "ragfs/locks/manager/owner_lock_table.h"
 
 namespace ragfs {
@@ -78,8 +80,10 @@ class LockManager {
   using LockSetObserver = std::function<void(const std::vector<LockRequest>&)>;
 
   // `store` must outlive the object; with nullptr, other processes are not excluded. Tokens expire after `expire_ms`.
-  explicit LockManager(int64_t expire_ms, LockStore* store = nullptr, LockSetObserver on_lock_set = {})
-      : expire_ms_(expire_ms), store_(store), on_lock_set_(std::move(on_lock_set)) {}
+  // Acquisitions wait for the tokens from before the wall clock time `started_ns` (lock_timeout.h); 0 = for none.
+  explicit LockManager(int64_t expire_ms, LockStore* store = nullptr, LockSetObserver on_lock_set = {},
+                       int64_t started_ns = 0)
+      : expire_ms_(expire_ms), started_ns_(started_ns), store_(store), on_lock_set_(std::move(on_lock_set)) {}
   // Releases all lock sets. The tokens of parked lock sets remain, so that another process can adopt them.
   ~LockManager();
   LockManager(const LockManager&) = delete;
@@ -88,9 +92,9 @@ class LockManager {
   // Waits up to `timeout_ms` (0 = one attempt). `owner_lock_set` is the lease_ref of a lock set to join, "" for a new
   // owner. Errors: lock_conflict `lock acquire timed out after Nms`; invalid_argument; would_block past kMaxLockSets.
   Result<LockSetRef> acquire(std::vector<LockRequest> requests, int64_t timeout_ms, std::string_view owner_lock_set);
-  // Like acquire(), but returns nothing on a conflict. The conflict is not counted, because the caller will retry.
-  Result<std::optional<LockSetRef>> try_acquire(const std::vector<LockRequest>& requests,
-                                                std::string_view owner_lock_set);
+  // One attempt of acquire(). A conflict is not counted, because the caller will retry.
+  using Attempted = std::variant<LockSetRef, LockConflict>;
+  Result<Attempted> try_acquire(const std::vector<LockRequest>& requests, std::string_view owner_lock_set);
   // Whether another owner in this process holds a conflicting lock.
   bool has_local_conflict(const std::vector<LockRequest>& requests, std::string_view owner_lock_set);
   // Counts a conflict and returns the error for a caller that stops retrying try_acquire().
@@ -185,10 +189,11 @@ class LockManager {
   Result<void> obtain(std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms);
   // One attempt of obtain().
   LockOutcome attempt(std::vector<LockRequest>& requests, const std::string& owner);
+  bool may_be_orphan(const LockConflict& conflict) const;
   // The part of an attempt that follows the probe. Requires store_.
   LockOutcome take_tokens(const std::vector<LockRequest>& requests, const std::string& owner);
   // Repeats an attempt whose result was the conflict `outcome`. `seen` is the value of changes_ before that attempt.
-  LockOutcome retry_until(Deadline deadline, std::vector<LockRequest>& requests, const std::string& owner,
+  LockOutcome retry_until(LockTimeout timeout, std::vector<LockRequest>& requests, const std::string& owner,
                           LockOutcome outcome, uint64_t seen);
   // Removes this thread's entry `polled`, if any, from polled_, so that another waiter takes over.
   void stop_polling(std::optional<std::string>& polled) RAGFS_REQUIRES(mutex_);
@@ -235,6 +240,7 @@ class LockManager {
   };
 
   const int64_t expire_ms_;
+  const int64_t started_ns_;
   LockStore* const store_;
   const LockSetObserver on_lock_set_;
   std::atomic<uint64_t> next_operation_{1};

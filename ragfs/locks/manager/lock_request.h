@@ -34,8 +34,11 @@ struct LockConflict {
   std::string lock_path;
   std::string owner;  // "" if unknown
   bool tree = false;
-  int64_t renewed_ns = 0;   // the time in its token; 0 if unknown
-  bool is_running = false;  // its holder is known to be running
+  int64_t renewed_ns = 0;         // the time in its token; 0 if unknown
+  bool is_running = false;        // its holder is known to be running
+  bool has_kernel_locks = false;  // its storage would prove that its holder has exited
+  // Its token has not been renewed since before this process started, and is not long expired. Set by LockManager.
+  bool may_be_orphan = false;
 };
 
 // The result of an attempt or of a search: no conflict, a conflict, or an error.
