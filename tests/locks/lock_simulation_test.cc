@@ -24,6 +24,14 @@
 namespace ragfs {
 namespace {
 
+constexpr int64_t kTokenLifetimeMs = 30'000;
+
+LockRequest of_lock_set(const std::string& path, bool tree) { return {path, tree, lock_set_file_path(path, tree)}; }
+
+bool overlap(const LockRequest& a, const LockRequest& b) {
+  return a.path == b.path || (a.tree && is_descendant(b.path, a.path)) || (b.tree && is_descendant(a.path, b.path));
+}
+
 // One process, with the bucket mounted at /m.
 struct SimulatedProcess {
   SimulatedProcess(BucketState& bucket, const std::shared_ptr<stress::SharedLog>& log) {
@@ -41,24 +49,25 @@ struct SimulatedProcess {
 
   const std::shared_ptr<MountTable> table = std::make_shared<MountTable>();
   const std::shared_ptr<MountTable> backends = std::make_shared<MountTable>();
-  PathLocks locks{{.make_store = [this] { return std::make_unique<FileLockStore>(table, backends, 30'000); }}};
+  std::function<void()> read_ahead = [] {};
+  PathLocks locks{{.expire_ms = kTokenLifetimeMs,
+                   .make_store = [this] { return std::make_unique<FileLockStore>(table, backends, kTokenLifetimeMs); },
+                   .on_lock_set = [this](const std::vector<LockRequest>&) { read_ahead(); }}};
 };
 
-// The parameter says whether the store enforces the conditions of a PUT.
-class LockSimulation : public testing::TestWithParam<bool> {
+class LockSimulation : public testing::TestWithParam<EnforcedConditions> {
  protected:
   // Runs `work` in three processes at once, in many rounds with a new bucket each.
   void simulate(int rounds_per_seed, const std::function<void(SimulatedProcess&, int)>& work) {
     const uint64_t first_seed = seed_of_run();
     const uint64_t seeds = run_length(10, 200);
-    bucket_.enforces_put_conditions = GetParam();
-    constexpr uint64_t kRegressionSeed = 1706650534;  // a renewal after the removal finds a contender's file
-    for (uint64_t run = 0; run <= seeds; ++run) {
-      const uint64_t seed = run < seeds ? first_seed + run : kRegressionSeed;
+    bucket_.conditions = GetParam();
+    for (uint64_t seed = first_seed; seed < first_seed + seeds; ++seed) {
       const DeterministicScheduler scheduler(seed);
       const auto log = std::make_shared<stress::SharedLog>();
       SimulatedProcess processes[] = {{bucket_, log}, {bucket_, log}, {bucket_, log}};
       for (int round = 0; round < rounds_per_seed; ++round) {
+        bucket_.in_transit.clear();
         bucket_.objects = {{"/a/d/f", "0"}, {"/a/e", "0"}};
         if (one_in(4)) bucket_.objects["/a/d/.path.ovlock"] = "expired:1:T";
         winners_ = 0;
@@ -77,9 +86,7 @@ class LockSimulation : public testing::TestWithParam<bool> {
     auto hold = process.locks.manager().hold({lock}, /*timeout_ms=*/0);
     if (!hold) return;
     for (const LockRequest& other : held_) {
-      const bool overlaps = lock.path == other.path || (lock.tree && is_descendant(other.path, lock.path)) ||
-                            (other.tree && is_descendant(lock.path, other.path));
-      EXPECT_FALSE(overlaps) << lock.path << " was granted while " << other.path << " was locked";
+      EXPECT_FALSE(overlap(lock, other)) << lock.path << " was granted while " << other.path << " was locked";
     }
     const auto entry = held_.insert(held_.end(), lock);
     const Context ctx;
@@ -114,8 +121,142 @@ TEST_P(LockSimulation, OnlyOneOfSeveralCompareAndSwapsSucceeds) {
   });
 }
 
-INSTANTIATE_TEST_SUITE_P(Stores_INTEGRATION, LockSimulation, testing::Bool(),
-                         [](const auto& store) { return store.param ? "with_conditions" : "without_conditions"; });
+// The processes take turns for longer than any request is delayed, and one of them removes the tree.
+TEST_P(LockSimulation, ALockSetExcludesOthersFromTheTimeOfItsReadAhead) {
+  const LockRequest locks[] = {of_lock_set("/m/a/d/f", false), of_lock_set("/m/a/d", true), of_lock_set("/m/a", true)};
+  uint64_t changes = 0;
+  simulate(/*rounds_per_seed=*/3, [&](SimulatedProcess& process, int number) {
+    LockManager& manager = process.locks.manager();
+    for (int turn = 0; turn < 20; ++turn) {
+      sleep_until(Deadline::in_ms(static_cast<int64_t>(random_u64() % 600)));
+      const LockRequest& lock = locks[random_u64() % std::size(locks)];
+      std::optional<uint64_t> seen;
+      process.read_ahead = [&] { seen = changes; };
+      const Result<LockSetRef> lock_set = manager.acquire({lock}, /*timeout_ms=*/0, "");
+      if (!lock_set) continue;
+      EXPECT_EQ(seen, changes);
+      EXPECT_TRUE(held_.empty()) << lock.path << " was granted while " << held_.front().path << " was locked";
+      const auto entry = held_.insert(held_.end(), lock);
+      if (auto hold = manager.check_covers(lock_set->lease_ref, {lock})) {
+        const Context ctx;
+        if (number == 0 && lock.path == "/m/a/d" && one_in(4)) {
+          (void)process.locks.remove(*process.table, hold->bound(ctx), *Path::parse(lock.path), /*recursive=*/true);
+        } else {
+          sleep_until(Deadline::in_ms(static_cast<int64_t>(random_u64() % 300)));
+        }
+        ++changes;
+        ++successes_;
+      }
+      held_.erase(entry);
+      EXPECT_TRUE(manager.release(lock_set->lease_ref, lock_set->ownership_ref));
+    }
+  });
+  EXPECT_GT(bucket_.arrived_late, 0U);
+}
+
+constexpr const char* kStoreNames[] = {"without_conditions", "with_put_conditions", "with_all_conditions"};
+INSTANTIATE_TEST_SUITE_P(Stores_INTEGRATION, LockSimulation,
+                         testing::Values(EnforcedConditions::none, EnforcedConditions::of_puts,
+                                         EnforcedConditions::all),
+                         [](const auto& store) { return kStoreNames[std::to_underlying(store.param)]; });
+
+// Takes and renews the locks of a session's message, and releases them. Returns the time in milliseconds.
+int64_t lock_like_a_message(SimulatedProcess& process, int64_t timeout_ms) {
+  LockManager& manager = process.locks.manager();
+  const int64_t start_ns = Clock::system().monotonic_ns();
+  const auto outer = manager.acquire({of_lock_set("/m/a/d", false)}, timeout_ms, "");
+  EXPECT_TRUE(outer);
+  if (!outer) return 0;
+  const auto inner =
+      manager.acquire({of_lock_set("/m/a/d/f", false), of_lock_set("/m/a/d/g", false)}, timeout_ms, outer->lease_ref);
+  EXPECT_TRUE(inner);
+  if (!inner) return 0;
+  EXPECT_TRUE(manager.check_covers(inner->lease_ref, {{"/m/a/d/f", false}}));
+  EXPECT_EQ(manager.refresh(outer->lease_ref, outer->ownership_ref), LockStatus::held);
+  for (const LockSetRef& lock_set : {*inner, *outer}) {
+    EXPECT_TRUE(manager.release(lock_set.lease_ref, lock_set.ownership_ref));
+  }
+  return (Clock::system().monotonic_ns() - start_ns) / kNsPerMs;
+}
+
+TEST(LockSimulationOfOneFault, StallsNoProcessIfTheStoreEnforcesAllConditions_INTEGRATION) {
+  constexpr int64_t kMaxStallMs = 2'000;
+  const uint64_t first_seed = seed_of_run();
+  uint64_t arrived_late = 0;
+  for (uint64_t seed = first_seed; seed < first_seed + run_length(4, 50); ++seed) {
+    for (uint64_t fault = 1, requests = 1; fault <= requests; ++fault) {
+      const DeterministicScheduler scheduler(seed * 1'000 + fault);
+      BucketState bucket{.conditions = EnforcedConditions::all, .only_fault = fault, .objects = {{"/a/d/f", "0"}}};
+      const auto log = std::make_shared<stress::SharedLog>();
+      SimulatedProcess first(bucket, log);
+      SimulatedProcess second(bucket, log);
+      (void)lock_like_a_message(first, /*timeout_ms=*/0);
+      requests = bucket.requests;
+      // The process of the fault never waits. Another one waits until the first has noticed a late PUT.
+      for (int next = 0; next < 4; ++next) {
+        const int64_t took_ms =
+            seed % 2 == 0 ? lock_like_a_message(first, 0) : lock_like_a_message(second, kMaxStallMs);
+        EXPECT_LT(took_ms, kMaxStallMs);
+        sleep_until(Deadline::in_ms(3'000));
+      }
+      ASSERT_FALSE(HasFailure()) << "request " << fault << ", RAGFS_STRESS_SEED=" << seed;
+      arrived_late += bucket.arrived_late;
+    }
+  }
+  EXPECT_GT(arrived_late, 0U);
+}
+
+class LockSimulationOfARestart : public testing::Test {
+ protected:
+  // Returns how long `process` needs for a lock without a timeout, and whether it gets it.
+  static std::pair<int64_t, bool> try_lock(SimulatedProcess& process) {
+    const int64_t start_ns = Clock::system().monotonic_ns();
+    const auto hold = process.locks.manager().hold({{"/m/a/f", false}}, /*timeout_ms=*/0);
+    return {(Clock::system().monotonic_ns() - start_ns) / kNsPerMs, hold.has_value()};
+  }
+  void leave_token() {
+    bucket_.objects["/a/.path.ovlock"] = lock_token_text({"dead", Clock::system().wall_ns(), true});
+  }
+
+  const DeterministicScheduler scheduler_{seed_of_run()};
+  BucketState bucket_{.only_fault = 0, .objects = {{"/a/f", "0"}}};
+  const std::shared_ptr<stress::SharedLog> log_ = std::make_shared<stress::SharedLog>();
+  SimulatedProcess restarted_{bucket_, log_};
+};
+
+TEST_F(LockSimulationOfARestart, AllWaitersGetTheLockOfAKilledProcessWhenItExpires) {
+  leave_token();
+  restarted_.locks.wait_for_orphans();
+  std::vector<Thread> jobs;
+  for (int i = 0; i < 4; ++i) {
+    jobs.emplace_back("job", [&] {
+      const auto [took_ms, is_granted] = try_lock(restarted_);
+      EXPECT_TRUE(is_granted);
+      EXPECT_GE(took_ms, kTokenLifetimeMs - 100);
+      EXPECT_LT(took_ms, kTokenLifetimeMs + 2'000);
+    });
+  }
+}
+
+TEST_F(LockSimulationOfARestart, ATokenFromAfterTheStartFailsAtOnce) {
+  restarted_.locks.wait_for_orphans();
+  leave_token();
+  const auto [took_ms, is_granted] = try_lock(restarted_);
+  EXPECT_FALSE(is_granted);
+  EXPECT_LT(took_ms, 100);
+}
+
+TEST_F(LockSimulationOfARestart, TheWaitEndsWhenTheHolderRenewsItsToken) {
+  SimulatedProcess running(bucket_, log_);
+  const auto hold = running.locks.manager().hold({{"/m/a", true}}, /*timeout_ms=*/0);
+  ASSERT_TRUE(hold);
+  restarted_.locks.wait_for_orphans();
+  for (const int64_t limit_ms : {kTokenLifetimeMs / 3 + 1'000, int64_t{100}}) {
+    const auto [took_ms, is_granted] = try_lock(restarted_);
+    EXPECT_FALSE(is_granted);
+    EXPECT_LT(took_ms, limit_ms);
+  }
+}
 
 }  // namespace
 }  // namespace ragfs

@@ -98,6 +98,21 @@ def test_an_adoption_waits_until_the_token_is_renewed_or_expires(store):
     new.write(F, b"new", ctx=lease_ctx(lease))
 
 
+@pytest.mark.parametrize("store", ["s3", "redis", pytest.param("sqlite", marks=pytest.mark.full)], indirect=True)
+def test_a_restarted_process_waits_for_the_locks_of_the_killed_one(store):
+    old, running = container(store, LONG_EXPIRE_S), container(store, LONG_EXPIRE_S)
+    running.acquire("/local/in_use", "exact")
+    old.acquire_exact_batch([F, f"{D}/g"])
+    old.kill()
+    writer, locker = container(store, LONG_EXPIRE_S), container(store, LONG_EXPIRE_S)
+    writer.send("write", F, b"x")
+    locker.send("acquire", f"{D}/g", "exact")  # through the event loop
+    writer.receive()
+    locker.receive()
+    with raises_conflict():
+        writer.write("/local/in_use", b"x")
+
+
 def test_an_adoption_fails_only_if_the_locks_are_free_or_in_use(store):
     theirs, ours = (store.start(name, lock_expire_secs=LONG_EXPIRE_S) for name in ("upstream", "ours"))
     handoff = hand_off(theirs, theirs.acquire(D, "tree"))

@@ -2,6 +2,7 @@
 
 import collections
 import contextlib
+import itertools
 import os
 import re
 import threading
@@ -279,6 +280,75 @@ def test_a_lock_file_that_a_late_put_restores_does_not_block_its_creator(tree):
     assert send(tree.minio, held[0])[0] == 200 and tree.lock_files()
     tree.ours.write(F, b"2")
     assert tree.lock_files() == []
+
+
+class EnforcedDeletes:
+    """A value for Tree.before. It tests If-Match on DELETE, as AWS does, and passes lock requests to `on_lock`."""
+
+    def __init__(self, minio: str):
+        self.minio, self.on_lock, self._changing = minio, self.apply, threading.Lock()
+
+    def __call__(self, request):
+        return self.on_lock(request) if "ovlock" in request.path else self.apply(request)
+
+    def apply(self, request):
+        with self._changing:
+            if request.method == "DELETE" and "if-match" in request.headers:
+                status, headers, _ = send(self.minio, Request("HEAD", request.path, {}, {}))
+                if status == 200 and headers["etag"] != request.headers["if-match"]:
+                    return 412, {}, b"<Error><Code>PreconditionFailed</Code></Error>"
+            return send(self.minio, request)
+
+
+@pytest.fixture
+def enforcing(tree):
+    """Replaces the process of `tree` by one that has found the condition enforced."""
+    tree.before = store = EnforcedDeletes(tree.minio)
+    tree.ours = tree.start(OURS, endpoint=tree.stack.enter_context(endpoint(store)))
+    tree.ours.write(F, b"old")
+    return store
+
+
+def test_a_release_is_one_request_if_its_condition_is_enforced(tree, enforcing):
+    lease, sent = tree.ours.acquire(F, "exact"), []
+    enforcing.on_lock = lambda request: sent.append(request.method) or enforcing.apply(request)
+    tree.ours.release(lease)
+    assert sent == ["DELETE"] and tree.lock_files() == []
+
+    lease = tree.ours.acquire(F, "exact")
+    [file] = tree.lock_files()
+    put_objects(tree.minio, {f"p/{file}": f"next:{time.time_ns()}:E"})
+    tree.ours.release(lease)
+    assert tree.lock_files() == [file]
+
+
+@pytest.mark.parametrize("method", ["PUT", "DELETE"])
+def test_one_failed_lock_request_blocks_no_process_if_all_conditions_are_enforced(tree, enforcing, method):
+    other = tree.start(OURS, endpoint=tree.minio)
+    for reply, is_applied in itertools.product([(500, {}, b""), None], [False, True]):
+        failed = []
+
+        def fail_once(request, reply=reply, is_applied=is_applied, failed=failed):
+            if request.method != method or failed:
+                return enforcing.apply(request)
+            failed.append(request)
+            if is_applied:
+                enforcing.apply(request)
+            return reply
+
+        enforcing.on_lock = fail_once
+        lease = tree.ours.acquire(F, "exact")
+        tree.ours.refresh(lease)  # the released token is not the first one
+        tree.ours.release(lease)
+        assert failed and tree.lock_files() == []
+
+        # The request arrives while the next process holds the lock, and again afterwards.
+        lease = other.acquire(F, "exact")
+        assert enforcing.apply(failed[0])[0] == 412
+        other.release(lease)
+        enforcing.apply(failed[0])
+        other.release(other.acquire(F, "exact", TIMEOUT_S))  # a token lasts 600 s
+        tree.ours.write(F, b"new")
 
 
 def test_a_write_sends_the_requests_that_the_architecture_page_lists(tree):

@@ -3,7 +3,10 @@
 import contextlib
 import itertools
 import json
+import os
 import signal
+import subprocess
+import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor, wait
@@ -18,6 +21,7 @@ from harness.nodes import Node, new_s3_tree
 from harness.s3_deployed import cli, objects_below, put_objects, send, use_keys
 from harness.s3_proxy import DENIED, Request, endpoint
 from harness.support import FULL, stress_seed, wait_until
+from harness.workers import worker_env
 
 pytestmark = pytest.mark.integration
 
@@ -373,6 +377,20 @@ def test_doctor_shows_the_conditions(store, tmp_path):
 def test_doctor_recommends_a_faster_lock_provider(store, tmp_path, provider):
     report = succeeds(*cli(tmp_path, store.url, "p", provider), "doctor")
     assert ("set pathlock.provider to memory if only one process writes" in report) == (provider == "filesystem")
+
+
+@pytest.mark.parametrize("provider", ["filesystem", "memory"])
+def test_the_start_up_log_recommends_a_faster_lock_provider(store, tmp_path, provider):
+    program = f"""
+import logging, ragfs_python
+logging.basicConfig()
+client = ragfs_python.RAGFSBindingClient(config={{"service_name": "t", "pathlock": {{"provider": "{provider}"}}}})
+client.mount("s3fs", "/local", {new_s3_tree(store.url)[1]!r})
+client.mount("localfs", "/disk", {{"local_dir": "{tmp_path}"}})
+"""
+    environment = {**os.environ, **worker_env()}
+    log = subprocess.run([sys.executable, "-c", program], env=environment, capture_output=True, check=True).stderr
+    assert log.count(b"set pathlock.provider to memory if only one process writes") == (provider == "filesystem")
 
 
 def test_a_release_never_deletes_the_lock_of_the_next_holder(store):

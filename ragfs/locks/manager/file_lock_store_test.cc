@@ -222,6 +222,20 @@ TEST_F(FileLockStoreTest, LockSetIsLostAfterTakeover) {
   EXPECT_EQ(our_table_->read(Context(), path(requested[0].lock_path), 0, 0)->str(), theirs);
 }
 
+TEST_F(FileLockStoreTest, LostLockSetStaysApartFromALaterOneOfItsOwner) {
+  LockManager manager(kExpireMs, &ours_);
+  const std::vector<LockRequest> locks = {{"/local/f", false, sidecar_lock_path("/local/f")}};
+  const auto lost = manager.acquire(locks, 0, "");
+  ASSERT_TRUE(lost && mem_->remove(Context(), in_mount(lost->lock_paths.front())));
+  ASSERT_EQ(manager.refresh(lost->lease_ref, lost->ownership_ref), LockStatus::lost);
+  const auto later = manager.acquire(locks, 0, lost->lease_ref);
+  ASSERT_TRUE(later);
+  EXPECT_TRUE(manager.check_covers(later->lease_ref, locks));
+  EXPECT_FALSE(manager.check_covers(lost->lease_ref, locks));
+  ASSERT_TRUE(manager.release(later->lease_ref, later->ownership_ref));
+  EXPECT_FALSE(manager.check_covers(lost->lease_ref, locks));
+}
+
 TEST_F(FileLockStoreTest, MissingLockFileIsLostUnlessHolderRemovedIt) {
   const std::vector<LockRequest> tree = {request("/local/d", true)};
   ASSERT_FALSE((*ours_.acquire(tree, "us")).has_value());
