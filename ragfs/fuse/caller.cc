@@ -52,7 +52,14 @@ int exit_status_of(pid_t thread) {
 
 // SIGPIPE is the normal end of a program in a pipeline, as in `tee f | head`.
 ProcessState state_after(int exit_status) {
-  return WIFSIGNALED(exit_status) && WTERMSIG(exit_status) != SIGPIPE ? ProcessState::killed : ProcessState::exiting;
+  if (!WIFSIGNALED(exit_status)) return ProcessState::exiting;
+  switch (WTERMSIG(exit_status)) {
+    case SIGPIPE: return ProcessState::exiting;
+    case SIGTERM:
+    case SIGINT:
+    case SIGHUP: return ProcessState::terminated;
+    default: return ProcessState::killed;
+  }
 }
 
 // Two mounts of one tree have the same inode numbers. A line starts with "ID PARENT MAJOR:MINOR".
@@ -95,14 +102,17 @@ Process process_of(pid_t thread) {
           .state = is_exiting ? state_after(exit_status_of(thread)) : ProcessState::running};
 }
 
-bool has_file_open(pid_t thread, dev_t device, uint64_t inode_number) {
+OpenCopies open_copies_of(pid_t thread, dev_t device, uint64_t inode_number) {
   constexpr int kMaxDescriptors = 256;
+  OpenCopies found = OpenCopies::none_known;
   std::error_code error;
   std::filesystem::directory_iterator it(fmt::format("/proc/{}/fdinfo", thread), error);
   for (int i = 0; i < kMaxDescriptors && !error && it != std::filesystem::end(it); ++i, it.increment(error)) {
-    if (can_write_file(thread, read_proc(it->path()), device, inode_number)) return true;
+    if (!can_write_file(thread, read_proc(it->path()), device, inode_number)) continue;
+    if (it->path().filename() != "2") return OpenCopies::other;
+    found = OpenCopies::only_standard_error;
   }
-  return false;
+  return found;
 }
 
 bool is_redirected_to(pid_t thread, dev_t device, uint64_t inode_number) {

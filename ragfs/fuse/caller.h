@@ -22,8 +22,9 @@ FatalSignal fatal_signal_of(pid_t thread);
 
 enum class ProcessState : uint8_t {
   running,
-  exiting,  // the kernel is closing its files, and discards the errors
-  killed,   // the same, because of a signal
+  exiting,     // the kernel is closing its files, and discards the errors
+  terminated,  // the same, because of SIGTERM, SIGINT or SIGHUP, with which a parent may end it on purpose
+  killed,      // the same, because of another signal
 };
 
 struct Process {
@@ -33,8 +34,10 @@ struct Process {
 };
 Process process_of(pid_t thread);
 
-// Whether `thread` is known to have a descriptor that can write the file. Only its first 256 descriptors are examined.
-bool has_file_open(pid_t thread, dev_t device, uint64_t inode_number);
+// The descriptors of a process that can write a file.
+enum class OpenCopies : uint8_t { none_known, only_standard_error, other };
+// Only the first 256 descriptors of `thread` are examined.
+OpenCopies open_copies_of(pid_t thread, dev_t device, uint64_t inode_number);
 // Whether its standard output is such a descriptor.
 bool is_redirected_to(pid_t thread, dev_t device, uint64_t inode_number);
 

@@ -61,6 +61,10 @@ bool File::has_pending_changes() const {
   return needs_upload(state_) || (!is_final(state_) && (pending_.mode || pending_.mtime_ns));
 }
 
+bool File::only_adds_data() const {
+  return state_ == FileState::appended || (needs_upload(state_) && unchanged_bytes_ >= stored_.info().size);
+}
+
 bool File::is_in_doubt() const {
   return stored_.expects_change() || stored_.expects_upload() || appender_.is_in_doubt();
 }
@@ -458,7 +462,7 @@ Error File::refuse_incomplete(PathView path, FlushCause cause) {
 
 // Appends and edits in place are uploaded, because logs and databases rely on them after a crash.
 void File::on_killed_writer(PathView path) {
-  if (state_ != FileState::replaced || stored_.info().size == 0 || descriptors_.writer_count() > 1 || gap_) return;
+  if (!replaces_stored_data() || descriptors_.writer_count() > 1 || gap_) return;
   on_failed_upload(path, {ErrorCode::stale_handle, "its writer was killed, so the new content may be incomplete"});
 }
 

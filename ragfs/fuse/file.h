@@ -32,7 +32,7 @@ struct FileServices {
 enum class FlushCause : uint8_t {
   close,     // if Writers cannot tell, that of a copy, after which the program goes on writing
   sync,      // a program asks for the contents as they are
-  implicit,  // no writer asks: a timer, a rename, RELEASE or the end of the mount
+  implicit,  // more may follow: an early close, a timer, a rename, RELEASE or the end of the mount
 };
 
 enum class PathLeadsTo : uint8_t { this_file, another_or_none };
@@ -62,6 +62,12 @@ class File {
   bool has_pending_changes() const;
   // Whether the last upload has failed, so that the data is kept in the staging directory.
   bool has_failed() const { return contents_.is_kept(); }
+  // Whether flush() is likely to return an error.
+  bool is_failing() const { return has_failed() || gap_ || state_ == FileState::conflicted; }
+  // Whether there is data to upload, and that upload would keep every stored byte.
+  bool only_adds_data() const;
+  // Whether the next upload would discard stored data that a program has truncated.
+  bool replaces_stored_data() const { return state_ == FileState::replaced && stored_.info().size > 0; }
   bool is_in_use() const { return descriptors_.any() || descriptors_.has_reservations() || has_pending_changes(); }
   // Whether the path is known to lead to another writer's file, or to none.
   bool has_lost_path() const { return stored_.state() == StoredFile::State::superseded && !claims_path(state_); }
@@ -96,7 +102,7 @@ class File {
   Result<void> flush(PathView path, FlushCause cause, Deadline deadline);
   // Keeps and reports the changes, as after an upload that has failed with `error`.
   void on_failed_upload(PathView path, const Error& error);
-  // Precedes the flush() of a killed process. Half a replacement of stored data is kept instead of uploaded.
+  // Precedes the flush() that follows a kill. Half a replacement of stored data is kept instead of uploaded.
   void on_killed_writer(PathView path);
   // Gives up the changes of a closed file whose kept data the user has removed.
   void drop_if_abandoned(PathView path);

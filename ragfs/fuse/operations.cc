@@ -170,8 +170,8 @@ Result<void> Operations::resize(NodeId id, uint64_t size, Caller caller) {
   return node.file->resize(node.path, size);
 }
 
-Result<void> Operations::flush(const LockedNode& node, FlushCause cause, Caller caller) {
-  RAGFS_RETURN_IF_ERROR(node.file->flush(node.path, cause, tree_.retry_deadline()));
+Result<void> Operations::flush(const LockedNode& node, FlushCause cause, Caller caller, Deadline deadline) {
+  RAGFS_RETURN_IF_ERROR(node.file->flush(node.path, cause, deadline));
   // As on a local disk, each writer learns of the failure, whichever upload has met it.
   if (writers_.acknowledge(node.inode_number, caller.writer, node.file->status().unknown_appends) == 0) return {};
   return fail(ErrorCode::io, fmt::format("{}: the outcome of an append is unknown; search the log for append_unknown",
@@ -184,13 +184,18 @@ Result<void> Operations::close(NodeId id, Caller caller) {
   if (kind == CloseKind::copy) return {};
   RAGFS_ASSIGN_OR_RETURN(const LockedNode node, resolver_.lock_between_appends(id, caller.thread));
   if (kind == CloseKind::killed) node.file->on_killed_writer(node.path);
-  return flush(node, FlushCause::close, caller);
+  if (kind != CloseKind::early) return flush(node, FlushCause::close, caller, tree_.retry_deadline());
+
+  // One attempt, so that each command of a script does not wait out the same outage.
+  if (node.file->is_failing()) return flush(node, FlushCause::implicit, caller, Deadline::at_ns(0));
+  if (!node.file->only_adds_data() || !writers_.admit_early_upload(node.inode_number, caller.writer)) return {};
+  return flush(node, FlushCause::implicit, caller, tree_.retry_deadline());
 }
 
 Result<void> Operations::sync(NodeId id, Caller caller) {
   RAGFS_ASSIGN_OR_RETURN(const LockedNode node, resolver_.lock_between_appends(id, caller.thread));
   if (node.file) {
-    RAGFS_RETURN_IF_ERROR(flush(node, FlushCause::sync, caller));
+    RAGFS_RETURN_IF_ERROR(flush(node, FlushCause::sync, caller, tree_.retry_deadline()));
   }
   const bool is_durable = tree_.traits(node.path).guarantees.durability == Durability::sync;
   if (node.is_unlinked || is_durable) return {};

@@ -49,7 +49,7 @@ class Operations {
   Result<void> sync(NodeId id, Caller caller);
 
  private:
-  Result<void> flush(const LockedNode& node, FlushCause cause, Caller caller);
+  Result<void> flush(const LockedNode& node, FlushCause cause, Caller caller, Deadline deadline);
   Result<Descriptor> open_locked(const Node& node, int flags, pid_t thread);
   bool stores_directory_attributes(const Node& node) const;
 

@@ -99,7 +99,8 @@ void WriteBack::upload(NodeId id) {
   update(*node);
 }
 
-// Each upload sends the whole file, so uploads during a long copy would make its cost quadratic.
+// Each upload sends the whole file, so uploads during a long copy would make its cost quadratic. They would also
+// replace the old content with a part of the new one. A slowly growing file may be a log, and must not wait.
 bool WriteBack::is_being_copied(const Node& node) const {
   constexpr uint64_t kMinFileBytes = 64 << 20;
   constexpr uint64_t kMinGrowthBytes = 4 << 20;
@@ -107,11 +108,13 @@ bool WriteBack::is_being_copied(const Node& node) const {
   const uint64_t size = status.shown.size;
   const bool rewrites_file = tree_.traits(node.path).costs.partial_write == PartialWrite::rewrites_file;
   if (status.state == FileState::appended && !rewrites_file) return false;
-  if (size >= 2 * status.stored.size) return false;  // an upload at each doubling keeps the cost linear
+  // An upload at each doubling keeps the cost linear.
+  const bool is_cheap = size <= kMinFileBytes || size >= 2 * status.stored.size;
+  if (is_cheap && !node.file->replaces_stored_data()) return false;
   const MutexLock lock(mutex_);
   const auto found = entries_.find(node.id);
   if (found == entries_.end() || found->second.is_closed) return false;
-  return size > kMinFileBytes && size > found->second.size + kMinGrowthBytes;
+  return size > found->second.size + kMinGrowthBytes;
 }
 
 size_t WriteBack::drain() {

@@ -44,6 +44,7 @@ void Writers::on_change(uint64_t inode, Caller caller) {
   writer.responsible.insert(process);
   writer.sole_author = writer.sole_author.value_or(process) == process ? process : kUnknownProcess;
   writer.known_thread = caller.thread;
+  writer.ends_with_kill = false;
 }
 
 void Writers::on_mapped_change(uint64_t inode) {
@@ -59,6 +60,7 @@ CloseKind Writers::on_close(uint64_t inode, Caller caller) {
   pid_t opener = kUnknownProcess;
   bool is_only_writer = false;
   bool is_sole_author = false;
+  bool may_be_early = false;
   {
     const MutexLock lock(mutex_);
     const Writer& writer = get(inode, caller.writer);
@@ -66,6 +68,7 @@ CloseKind Writers::on_close(uint64_t inode, Caller caller) {
     opener = writer.opener;
     is_only_writer = by_inode_[inode].size() == 1;
     is_sole_author = writer.sole_author == closer.id;
+    may_be_early = closer.state == ProcessState::running && !writer.responsible.empty();
     // An opener that changes nothing, such as `touch`, must not upload the unfinished file of another writer.
     const bool opener_uploads =
         writer.responsible.empty() && (is_only_writer || (writer.flags & (O_CREAT | O_TRUNC)) != 0);
@@ -73,24 +76,39 @@ CloseKind Writers::on_close(uint64_t inode, Caller caller) {
     if (!is_responsible) return CloseKind::copy;
   }
   // With several writers, the remaining descriptor may belong to another one.
-  if (is_only_writer && has_file_open(caller.thread, device_, inode)) return CloseKind::copy;
+  const OpenCopies copies = is_only_writer ? open_copies_of(caller.thread, device_, inode) : OpenCopies::none_known;
+  if (copies == OpenCopies::other || (copies == OpenCopies::only_standard_error && !is_sole_author)) {
+    return may_be_early ? CloseKind::early : CloseKind::copy;
+  }
   const bool is_passed_on = pass_to_ancestor(inode, caller.writer, closer, opener);
-  const bool reports_for_opener = is_passed_on && is_sole_author && closer.state == ProcessState::running &&
-                                  is_redirected_to(opener, device_, inode);
+  const bool is_command = is_passed_on && may_be_early && is_redirected_to(opener, device_, inode);
 
   const MutexLock lock(mutex_);
   Writer& writer = get(inode, caller.writer);
   writer.responsible.erase(closer.id);
   writer.known_thread = -1;
-  if (is_passed_on && !reports_for_opener) return CloseKind::copy;
-  if (closer.state != ProcessState::killed) return CloseKind::finished;
-  return writer.responsible.empty() ? CloseKind::killed : CloseKind::copy;
+  if (is_sole_author) writer.sole_author = kUnknownProcess;
+  if (closer.state == ProcessState::killed) writer.ends_with_kill = true;
+  if (is_command) return is_sole_author ? CloseKind::finished : CloseKind::early;
+  if (is_passed_on) return CloseKind::copy;
+  if (!writer.ends_with_kill && closer.state != ProcessState::terminated) return CloseKind::finished;
+  if (writer.responsible.empty()) return CloseKind::killed;
+  return closer.state == ProcessState::running ? CloseKind::early : CloseKind::copy;
+}
+
+bool Writers::admit_early_upload(uint64_t inode, WriterId id) {
+  constexpr uint32_t kMaxEarlyUploads = 8;
+  const MutexLock lock(mutex_);
+  uint32_t& uploads = get(inode, id).early_uploads;
+  if (uploads == kMaxEarlyUploads) return false;
+  ++uploads;
+  return true;
 }
 
 bool Writers::pass_to_ancestor(uint64_t inode, WriterId id, Process process, pid_t opener) {
   constexpr int kMaxAncestors = 8;
   for (int i = 0; i < kMaxAncestors && process.id != opener && process.parent != kUnknownProcess; ++i) {
-    if (!has_file_open(process.parent, device_, inode)) {
+    if (!has_file_open(process.parent, inode)) {
       process = process_of(process.parent);
       continue;
     }
@@ -99,7 +117,7 @@ bool Writers::pass_to_ancestor(uint64_t inode, WriterId id, Process process, pid
       if (!get(inode, id).responsible.insert(process.parent).second) return true;
     }
     // It may have closed the file just before it became responsible.
-    if (has_file_open(process.parent, device_, inode)) return true;
+    if (has_file_open(process.parent, inode)) return true;
     const MutexLock lock(mutex_);
     get(inode, id).responsible.erase(process.parent);
   }

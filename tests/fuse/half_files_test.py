@@ -1,4 +1,4 @@
-"""The storage never gets half a file through a copy of a descriptor, a failed write or a kill.
+"""The storage never loses its content to half a file through a copy of a descriptor, a failed write or a kill.
 
 The tree is a local directory, so that a test sees the storage without starting a process.
 """
@@ -10,6 +10,7 @@ import random
 import signal
 import subprocess
 import sys
+import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -36,7 +37,7 @@ def on_thread(function, *arguments):
         return pool.submit(function, *arguments).result()
 
 
-def test_only_fsync_and_the_last_close_upload(m, stored):
+def test_only_fsync_and_the_last_close_replace_stored_data(m, stored):
     generator = random.Random(stress_seed(1))
 
     def call(function, *arguments):
@@ -46,6 +47,7 @@ def test_only_fsync_and_the_last_close_upload(m, stored):
         flags = generator.choice([os.O_WRONLY | os.O_TRUNC, os.O_RDWR | os.O_TRUNC, os.O_WRONLY | os.O_APPEND])
         expected = stored.read_bytes()
         written = b"" if flags & os.O_TRUNC else expected
+        may_grow = written == expected  # by an early close
         copies = [call(os.open, m / "f", flags)]
         steps = generator.choices(["write", "dup", "close", "child", "writing child", "fsync", "read"], k=8)
         print(flags, steps)
@@ -59,6 +61,8 @@ def test_only_fsync_and_the_last_close_upload(m, stored):
                 case "close":
                     copies.remove(copy)
                     call(os.close, copy)
+                    if may_grow and stored.read_bytes() == written:
+                        expected = written
                 case "child":
                     subprocess.run(["true"], close_fds=generator.random() < 0.5, check=True)
                 case "writing child":
@@ -66,7 +70,7 @@ def test_only_fsync_and_the_last_close_upload(m, stored):
                     written += data
                 case "fsync":
                     call(os.fsync, copy)
-                    expected = written
+                    expected, may_grow = written, True
                 case "read":
                     assert (m / "f").read_bytes() == written
             assert stored.read_bytes() == (expected if copies else written)
@@ -79,7 +83,7 @@ def test_only_fsync_and_the_last_close_upload(m, stored):
 def test_commands_that_share_a_log_do_not_each_upload_it(m, stored, shell, script):
     run([shell, "-c", script % "for i in $(seq 100); do head -c 9999 /dev/zero; echo; : > /dev/null; done"], cwd=m.path)
     assert stored.stat().st_size == 1_000_000
-    assert m.json("stats")["fuse"]["ragfs_fuse_uploads_total"] <= 4  # 2, and one more every 15 s
+    assert m.json("stats")["fuse"]["ragfs_fuse_uploads_total"] <= 12  # 10, and one more every 15 s
 
 
 @pytest.mark.parametrize("shell", ["dash", "bash"])
@@ -105,10 +109,16 @@ def test_redirected_command_reports_a_failed_upload(m, stored, shell):
         assert program.returncode == 7, command
 
 
-@pytest.mark.parametrize("first, seen", [("printf", "old"), ("env printf", "a")])
-def test_later_commands_of_a_group_do_not_upload(m, stored, first, seen):
+@pytest.mark.parametrize("first, seen", [("printf", "old"), ("env printf", "ab")])
+def test_later_commands_of_a_group_upload_only_if_that_replaces_nothing(m, stored, first, seen):
     run(["sh", "-c", f"{{ {first} a; env printf b; cat $0; }} > f", stored], cwd=m.path)
     assert stored.read_text() == "ab" + seen
+
+
+def test_messages_to_a_redirected_standard_error_do_not_each_upload_it(m, stored):
+    run(["sh", "-c", "exec 2> f; for i in $(seq 100); do echo >&2; done"], cwd=m.path)
+    assert stored.stat().st_size == 100
+    assert m.json("stats")["fuse"]["ragfs_fuse_uploads_total"] <= 12
 
 
 def test_last_process_gets_the_result_of_the_upload(m, stored):
@@ -146,6 +156,34 @@ def test_killed_writer_replaces_nothing(m, stored, staging, number):
         assert subprocess.run(["sh", "-c", script], cwd=m.path, check=False).returncode == -number
         assert stored.with_name(name).read_text() == (m / name).read_text() == expected
     assert [kept.read_text() for kept in staging.glob("unsaved-*")] == ["half"]
+
+
+@pytest.mark.parametrize(
+    "script, expected",
+    [
+        ("{ sh -c 'printf half; kill -KILL $$'; true; } > f", "old"),
+        ("timeout 100 sh -c 'ulimit -c 0; printf half; kill -SEGV $$' > f; true", "old"),
+        ("{ sh -c 'printf half; kill -KILL $$'; printf +; } > f", "half+"),
+        ("{ printf all; sh -c 'kill -KILL $$'; true; } > f", "all"),
+        ("{ sh -c 'printf all; kill -TERM $$'; true; } > f", "all"),  # as in `timeout 5 tail -f log > f`
+    ],
+)
+def test_parent_does_not_store_the_half_file_of_a_killed_child(m, stored, staging, script, expected):
+    run(["sh", "-c", script], cwd=m.path)
+    assert stored.read_text() == (m / "f").read_text() == expected
+    assert [kept.read_text() for kept in staging.glob("unsaved-*")] == (["half"] if expected == "old" else [])
+
+
+@pytest.mark.full
+def test_timer_uploads_a_log_but_not_a_copy_in_progress(m, stored):
+    (m / "log").write_text("old")
+    with open(m / "f", "wb", 0) as copy, open(m / "log", "wb", 0) as log:
+        copy.write(bytes(5 << 20))
+        log.write(b"line")
+        assert wait_until(lambda: stored.with_name("log").read_text() == "line", 30)
+        time.sleep(1)  # both files were due together
+        assert stored.read_bytes() == b"old"
+    assert stored.stat().st_size == 5 << 20
 
 
 def test_failed_write_replaces_nothing(small_staging, m, stored, staging):

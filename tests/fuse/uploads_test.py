@@ -66,6 +66,32 @@ def test_rename_uploads_first_or_fails(m, s3):
     assert m.ragfs("cat", "/f") == "new\n"
 
 
+@pytest.mark.parametrize("shell", ["dash", "bash"])
+def test_command_gets_the_upload_error_although_it_does_not_close_last(m, s3, shell):
+    """`pause` returns when the storage has begun to refuse uploads."""
+    python = f"{sys.executable} -c 'import os; os.write(1, bytes(1)); %s; os.close(1)'"
+    scripts = [
+        "{ env echo; pause; env echo; } > $0",
+        "{ echo; pause; env echo; } > $0.new",
+        "{ echo; pause; env echo; } >> $0",
+        "{ pause; for i in $(seq 20); do env echo; done; } > $0",
+        "exec 3> $0.new; pause; env echo >&3",
+        f"pause; {python % 'os.dup(1)'} >> $0",
+        f"pause; {python % 'pass'} > $0 2>&1",
+    ]
+    for name in range(len(scripts)):
+        (m / str(name)).write_text("old")
+    programs = []
+    for name, script in enumerate(scripts):
+        arguments = [shell, "-c", f"pause() {{ env echo >&2; read go; }}; {script} || exit 7", str(name)]
+        programs.append(subprocess.Popen(arguments, cwd=m.path, stdin=subprocess.PIPE, stderr=subprocess.PIPE))
+        programs[-1].stderr.readline()
+    with s3.failing("deny", only_puts=True):
+        for program in programs:
+            program.communicate(b"\n", TIMEOUT_S)
+    assert [script for script, program in zip(scripts, programs) if program.returncode != 7] == []
+
+
 def test_close_outlasts_an_outage_and_harmless_signals(m, s3):
     script = """if True:
         import os, signal, sys
