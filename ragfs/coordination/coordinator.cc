@@ -137,6 +137,10 @@ void Coordinator::report_outside_change(std::vector<ObjectId> objects, Deadline 
   parts_->follower.report_change();
 }
 
+void Coordinator::defer_outside_change(std::vector<ObjectId> covering, Stamp stamp) {
+  parts_->follower.defer_outside_change(std::move(covering), stamp);
+}
+
 void Coordinator::suspect(std::span<const ObjectId> objects) {
   parts_->follower.suspect(objects, LeaseRenewer::kMarkRingTimeoutMs);
   parts_->follower.report_change();

@@ -132,6 +132,10 @@ class Coordinator {
   // the log fails, it is appended later, and this node serves no hit until then. A commit without an intent follows,
   // for nodes of version 0.4. This node takes no writer's presence lock, and never changes the epoch.
   void report_outside_change(std::vector<ObjectId> objects, Deadline deadline);
+  // For an entry with `stamp` that the backend has just contradicted while the log is unreachable. When the log answers
+  // again, and shows no change of the `covering` objects since then, the mark of report_outside_change() is appended.
+  // Does nothing if the log could not show every mutation, for example without an epoch lease. Sends no request.
+  void defer_outside_change(std::vector<ObjectId> covering, Stamp stamp);
   // Includes the reports of all nodes.
   OutsideChangeHistory& outside_changes();
   // Reports that `objects` may have changed outside the log. Appends a mark, so that this node revalidates their older

@@ -13,6 +13,7 @@ namespace ragfs {
 namespace {
 
 constexpr size_t kMaxRecentRings = 8;
+constexpr size_t kMaxDifferences = 64;  // one that no mutation explains is enough
 // Only a request to the log expires an intent. Readers of a ring therefore poll this often while one is open.
 constexpr int64_t kOpenIntentPollNs = 10 * kNsPerMs;
 
@@ -199,6 +200,7 @@ Result<LogReply> LogFollower::exchange(const LogSession& session, const LogEntry
   if (entry == nullptr) ++reported_.polls;
   if (session_.get() != &session) return reply;
   if (options_.caches) apply(*reply);
+  judge_differences(sent_ns);
   synchronized_at_ns_ = std::max(synchronized_at_ns_, sent_ns);
   if (!log_is_lost_ && !problems_.log.empty()) set_problem(problems_.log, "");
   publish();
@@ -276,6 +278,29 @@ void LogFollower::renew_presence_lease(const LogSession& session) {
 void LogFollower::request_floor(FloorCause cause) {
   if (floors_required_ == floors_raised_) floor_cause_ = floors_raised_ == 0 ? FloorCause::start : cause;
   ++floors_required_;
+}
+
+void LogFollower::defer_outside_change(std::vector<ObjectId> covering, Stamp stamp) {
+  const int64_t now_ns = clock_.monotonic_ns();
+  const MutexLock lock(mutex_);
+  if (problems_.log.empty() || &problems_.first() != &problems_.log || floors_raised_ != floors_required_) return;
+  // Otherwise a writer with another log may be the cause.
+  const bool has_leases = now_ns < std::min(session_->epoch_lease_until_ns.load(), presence_until_ns_);
+  if (!has_leases || now_ns < epoch_is_new_until_ns_ || differences_.size() == kMaxDifferences) return;
+  differences_.push_back({std::move(covering), stamp, now_ns});
+}
+
+void LogFollower::judge_differences(int64_t sent_ns) {
+  bool is_unexplained = false;
+  std::erase_if(differences_, [&](const Difference& difference) {
+    if (difference.seen_ns > sent_ns) return false;  // the reply may lack the intent
+    const auto is_unchanged = [&](ObjectId object) { return view_.check(object, difference.stamp) == Validity::valid; };
+    is_unexplained = is_unexplained || std::ranges::all_of(difference.covering, is_unchanged);
+    return true;
+  });
+  if (!is_unexplained) return;
+  request_floor(FloorCause::outside_change);
+  outside_change_request_ = floors_required_;
 }
 
 void LogFollower::count_floor_rise(FloorCause cause) {

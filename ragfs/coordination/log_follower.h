@@ -111,6 +111,8 @@ class LogFollower {
   // For `outside_change`, that raises the floors of all nodes.
   void require_new_floor(FloorCause cause);
   bool needs_new_floor() const;
+  // As the method of Coordinator.
+  void defer_outside_change(std::vector<ObjectId> covering, Stamp stamp);
   // Appends a mark and raises the floor to it. Returns false if the log failed.
   bool raise_floor(const LogSession& session, int64_t ring_timeout_ms, Deadline deadline);
   void suspect(std::span<const ObjectId> objects, int64_t ring_timeout_ms);
@@ -141,6 +143,13 @@ class LogFollower {
     StartupPhase startup_of_first() const;
   };
 
+  // See defer_outside_change().
+  struct Difference {
+    std::vector<ObjectId> covering;
+    Stamp stamp;
+    int64_t seen_ns;
+  };
+
   bool is_at_head() const noexcept {
     const std::atomic<uint64_t>* const head = shared_head_.load(std::memory_order_acquire);
     return head == nullptr || head->load(std::memory_order_acquire) == view_.position() ||
@@ -151,6 +160,8 @@ class LogFollower {
   // Call before the view loses track of its open intents.
   void abandon_open_intents() RAGFS_REQUIRES(mutex_);
   void request_floor(FloorCause cause) RAGFS_REQUIRES(mutex_);
+  // The view must include the reply to a request that was sent at `sent_ns`.
+  void judge_differences(int64_t sent_ns) RAGFS_REQUIRES(mutex_);
   void count_floor_rise(FloorCause cause) RAGFS_REQUIRES(mutex_);
   void report_floor_rises();
   // Returns whether the mark has taken effect in the current view.
@@ -193,6 +204,7 @@ class LogFollower {
   uint64_t outside_change_request_ RAGFS_GUARDED_BY(mutex_) = 0;         // floors_required_ after the last such cause
   FloorCause floor_cause_ RAGFS_GUARDED_BY(mutex_) = FloorCause::start;  // of the first request that is not satisfied
   FloorRises unreported_rises_ RAGFS_GUARDED_BY(mutex_) = {};
+  std::vector<Difference> differences_ RAGFS_GUARDED_BY(mutex_);
   int64_t epoch_is_new_until_ns_ RAGFS_GUARDED_BY(mutex_) = INT64_MIN;
   int64_t missed_writes_until_ns_ RAGFS_GUARDED_BY(mutex_) = INT64_MIN;
   bool log_is_lost_ RAGFS_GUARDED_BY(mutex_) = false;

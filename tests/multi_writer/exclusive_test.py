@@ -136,6 +136,39 @@ def test_an_outside_change_reaches_all_nodes(backend, request, start, tmp_path):
     assert other.content("/local/keys") == b"end"
 
 
+@pytest.mark.parametrize("is_outside", [True, False])
+def test_a_difference_that_is_seen_without_the_log_is_judged_when_it_returns(is_outside, minio, redis, start):
+    tree = new_s3_tree(minio)
+    redis.succeed("ACL", "SETUSER", "finder", "on", ">secret", "~*", "&*", "+@all")
+    finder, other = (
+        start(tree, {"coordination": {"redis": {"endpoints": [redis.url], **user}}}, 3600, PASSWORD="secret")
+        for user in ({"username": "finder", "password_env": "PASSWORD"}, {})
+    )
+    paths = ("/local/first", "/local/second")
+    for path in paths:
+        other.call("write", path, b"old")
+        for node in finder, other:
+            node.wait_for_hit(path, b"old")
+
+    def wait_for_mode(mode: str) -> None:
+        wait_for(lambda: finder.names("/local") and finder.coordination()["mode"] == mode, finder.log)
+
+    redis.succeed("ACL", "SETUSER", "finder", "-@all")
+    wait_for_mode("revalidate")
+    if is_outside:
+        put_objects(minio, {f"{tree[1]['prefix']}/{name}": "new" for name in ("first", "second")})
+    else:
+        other.call("write", paths[0], b"new")
+    assert finder.content(paths[0]) == b"new"
+    redis.succeed("ACL", "SETUSER", "finder", "+@all")
+    wait_for_mode("redis")
+    assert finder.content(paths[0]) == b"new"
+    other.call("write", "/local/third", b"")  # reads the log
+    for node in finder, other:
+        assert node.content(paths[1]) == (b"new" if is_outside else b"old")
+        assert node.coordination()["floor_rises"].get("outside_change", 0) == is_outside
+
+
 @pytest.mark.parametrize("backend", ["s3", pytest.param("postgresql", marks=pytest.mark.full)])
 def test_ragfs_writers_cause_no_stale_read_and_no_warning(backend, request, redis, start):
     tree = (

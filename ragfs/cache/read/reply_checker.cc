@@ -134,7 +134,11 @@ Result<Revalidation> ReplyChecker::revalidate(const Context& ctx, const CachePat
   const Reply reply = reply_of(start.stamp, version);
   if (domain_.fills().renew(ctx, mount_, target, entry, reply.version_hash, start)) return Revalidation::renewed;
   if (reply.finding == Finding::nothing) return std::unexpected(version.error());
-  if (target.check_entry(ObjectKind::file, start.stamp) != Validity::valid) return Revalidation::rejected;
+  if (target.check_entry(ObjectKind::file, start.stamp) != Validity::valid) {
+    const bool has_other_version = reply.version_hash != 0 && reply.version_hash != hash64(entry.envelope.info.version);
+    if (has_other_version || reply.finding == Finding::absent) outside_.defer(target, entry);
+    return Revalidation::rejected;
+  }
   Objects stale;
   compare_file(ctx, target, reply, entry, stale);
   compare_ancestors(ctx, target, reply, stale);

@@ -6,6 +6,18 @@
 #include "ragfs/fs/reserved_paths.h"
 
 namespace ragfs {
+namespace {
+
+// The objects of which a mutation of the file `target` names at least one.
+std::vector<ObjectId> covering_objects(const CachePath& target) {
+  std::vector<ObjectId> objects = {target.backend->object_id(target.path, ObjectKind::file)};
+  for (PathView above = target.path;; above = above.parent()) {
+    objects.push_back(target.backend->object_id(above, ObjectKind::subtree));
+    if (above.is_root()) return objects;
+  }
+}
+
+}  // namespace
 
 bool OutsideChanges::on_event(PathView path, bool is_directory, bool renamed_into_place) {
   constexpr int64_t kPollTimeoutMs = 100;
@@ -32,9 +44,12 @@ std::vector<Path> OutsideChanges::unexplained(const CachePath& target, const Cac
   if (changed.empty()) return {};
   // A read lease may hide a mutation that has changed the backend, but has not returned yet.
   deadline = Deadline::earlier(deadline, Deadline::in_ms(kLeaseMs));
-  if (!mount_.identity()->coordinator->learn_all_intents(deadline)) return {};
-  // Either the entry or the reply may be the older one.
   const EnvelopeInfo& info = entry.envelope.info;
+  if (!mount_.identity()->coordinator->learn_all_intents(deadline)) {
+    if (info.kind == ObjectKind::file) defer(target, entry);
+    return {};
+  }
+  // Either the entry or the reply may be the older one.
   for (const Stamp stamp : {stamp_of(info), start}) {
     if (target.check_entry(info.kind, stamp) == Validity::valid) continue;
     // A mutation inside a subdirectory explains only that child.
@@ -75,12 +90,17 @@ void OutsideChanges::prolong_suspension(const CachePath& target, const CacheHit&
   Coordinator& log = *mount_.identity()->coordinator;
   if (!log.learn_all_intents(Deadline::earlier(deadline, Deadline::in_ms(kLeaseMs)))) return;
   const Stamp stamp = stamp_of(entry.envelope.info);
-  if (!log.view().shows_no_change(target.backend->object_id(target.path, ObjectKind::file), stamp)) return;
-  for (PathView above = target.path;; above = above.parent()) {
-    if (!log.view().shows_no_change(target.backend->object_id(above, ObjectKind::subtree), stamp)) return;
-    if (above.is_root()) break;
+  for (const ObjectId object : covering_objects(target)) {
+    if (!log.view().shows_no_change(object, stamp)) return;
   }
   if (target.check_entry(ObjectKind::file, stamp) != Validity::open_intent) suspend();
+}
+
+void OutsideChanges::defer(const CachePath& target, const CacheHit& entry) const {
+  const EnvelopeInfo& info = entry.envelope.info;
+  if (!mount_.ages().is_meant_exclusive() || is_own_file(target.path)) return;
+  if (mount_.ages().may_have_late_write(target.path, info.filled_at_ns)) return;
+  mount_.identity()->coordinator->defer_outside_change(covering_objects(target), stamp_of(info));
 }
 
 void OutsideChanges::compare_page(const ReadStart& tree_scan, const KeyPage& page) const {

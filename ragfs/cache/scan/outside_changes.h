@@ -44,6 +44,8 @@ class OutsideChanges {
   // For a file that differs from its unconfirmed `entry`. An earlier report may have covered that change, so it is not
   // reported again. Unless a mutation explains it, it prolongs a running suspension of this node.
   void prolong_suspension(const CachePath& target, const CacheHit& entry, Deadline deadline);
+  // For a file that differs from its `entry` while the log cannot be polled. The log decides when it returns.
+  void defer(const CachePath& target, const CacheHit& entry) const;
   // Reports to all nodes if another program has written a file of `page` since `tree_scan`, which must have been
   // complete. If the log cannot tell who has written it, that only suspends this node.
   void compare_page(const ReadStart& tree_scan, const KeyPage& page) const;
