@@ -132,14 +132,7 @@ Result<Instance*> Session::instance(const std::function<void(Config&)>& prepare)
   if (!config.is_long_running && !config.cache.prefetch.enabled) config.cache.prefetch.enabled = false;
   config.cache.waits_for_engine = waits_for_engine_;
   if (prepare) prepare(config);
-  auto opened = Instance::open(config, mirror_start_);
-  if (!opened) {
-    constexpr std::string_view kMountKey = "storage.agfs.mounts[0]";  // a user of --root has written no such key
-    std::string& message = opened.error().message;
-    if (!options_.root.empty() && message.starts_with(kMountKey)) message.replace(0, kMountKey.size(), "--root");
-    return std::unexpected(opened.error());
-  }
-  instance_ = std::move(*opened);
+  RAGFS_ASSIGN_OR_RETURN(instance_, Instance::open(config, mirror_start_));
   return instance_.get();
 }
 

@@ -365,8 +365,8 @@ std::string Config::place(const std::string& field_path) const {
   for (;;) {
     const auto found = places.find(prefix);
     if (found != places.end()) {
-      const std::string& shown = found->second.shown;
-      return fmt::format("{}:{}: {}{}", source, found->second.line, shown, field_path.substr(prefix.size()));
+      const std::string shown = found->second.shown + field_path.substr(prefix.size());
+      return source.empty() ? shown : fmt::format("{}:{}: {}", source, found->second.line, shown);
     }
     const size_t dot = prefix.find_last_of(".[");
     if (dot == std::string::npos) break;

@@ -13,7 +13,6 @@ MESSAGE_TEXT = {
     "ragfs/base/log.cc": "converts a log line to JSON",
     "ragfs/cli/admin/admin_target.cc": "avoids printing the endpoint twice",
     "ragfs/cli/commands/command_support.cc": "avoids printing the path twice",
-    "ragfs/cli/session.cc": "rewords a configuration key as the option that set it",
     "ragfs/clients/redis/redis_client.cc": "the text is Redis's",
     "ragfs/clients/redis/value_limit.cc": "the text is Redis's",
     "ragfs/clients/sql/postgres_connection.cc": "libpq has no code for a failed connection",

@@ -203,6 +203,7 @@ Result<Config> root_config(const std::string& root, const CacheOptions& cache) {
     return invalid_option("--cache: " + used.error().message);
   }
   RAGFS_RETURN_IF_ERROR(config.validate());
+  config.places["storage.agfs.mounts[0]"].shown = "--root";  // the user has written no such key
   return config;
 }
 
