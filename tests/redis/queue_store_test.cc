@@ -158,6 +158,24 @@ TEST_F(RedisQueueTest, RequeuesAMessageWhoseReplyWasLost) {
       << "the first message was received and must not be requeued";
 }
 
+// A script fails at a key of the wrong type, and Redis keeps the changes that it has made before.
+TEST_F(RedisQueueTest, ErrorSaysWhatItHasChanged) {
+  const auto queues = store();
+  for (const char* name : {"q", "q/broken"}) ASSERT_TRUE(queues->create(name));
+  ASSERT_TRUE(queues->push("q", {"id", "m", 0}));
+  server_.cli({"SET", "{s}:ov:queue:q:msg:id", "no JSON"});
+  server_.cli({"SET", "{s}:ov:queue:q/broken:pending", "no list"});
+  const auto effect_of = [](const auto& result) { return result ? "ok" : effect_name(result.error().effect); };
+
+  EXPECT_EQ(effect_of(queues->take("missing")), "none");
+  EXPECT_EQ(effect_of(queues->take("q")), "unknown");
+  EXPECT_EQ(queues->status("q").value().pending, 0U);
+  EXPECT_EQ(effect_of(queues->take("q/broken")), "unknown");
+  EXPECT_EQ(effect_of(queues->push("q/broken", {random_uuid(), "m", 0})), "unknown");
+  EXPECT_EQ(effect_of(queues->remove("q")), "partial");
+  EXPECT_FALSE(queues->exists("q").value());
+}
+
 // `server` must own the queue's keys. The test backdates the delivery time instead of waiting for the timeout.
 void expect_redelivery_after_timeout(RedisConfig config, const redis_test::RedisServer& server) {
   const std::string processing = "{s}:ov:queue:q:processing";

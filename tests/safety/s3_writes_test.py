@@ -265,6 +265,31 @@ def test_each_interface_says_what_an_error_has_changed(store, tmp_path):
     assert client.rename("f", "g") == "ok" and store.files() == {"g": "old", "h": "old"}
 
 
+def test_a_context_write_has_the_effect_of_all_its_files(store):
+    client = store.serve()
+    body = json.dumps({"path": "/s3/d", "content": "c", "abstract": "a"})
+    for denied, effect, stored in (
+        (["content", ".abstract"], None, {}),
+        (["content"], "partial", {"d/.abstract.md": "a"}),
+    ):
+        for name in denied:
+            store.fail("PUT", f"/d/{name}.md?", DENIED, is_applied=False)
+        status, _, reply = client.served.request("POST", "/api/v1/context", body)
+        assert (status, json.loads(reply).get("effect")) == (403, effect)
+        assert {name: text for name, text in store.files().items() if text} == stored
+
+
+def test_a_lock_file_with_an_unknown_outcome_is_no_effect_of_the_write(store):
+    node = store.stack.enter_context(Node(tree := new_s3_tree(store.url)))
+    node.call("write", "/local/d/f", b"old")
+    for _ in range(20):  # more than the attempts of one request
+        store.fail("PUT", ".ovlock", (500, {}, b""), is_applied=False)
+    with pytest.raises(RuntimeError, match="500") as raised:
+        node.call("write", "/local/d/f", b"new")
+    assert "outcome unknown" not in str(raised.value)
+    assert objects_below(store.direct, tree[1]["prefix"] + "/")["d/f"] == "old"
+
+
 def test_a_retry_does_not_undo_later_writes(store, tmp_path):
     first, second = store.serve(), store.serve()
     for later, result in ((16, "ok"), (40, "outcome unknown")):

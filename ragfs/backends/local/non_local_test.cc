@@ -88,6 +88,29 @@ TEST_F(NonLocal, FailedMoveOnSmbKeepsBothFiles) {
   EXPECT_EQ(get("/source"), "new");
 }
 
+// Unlike EIO, the injected errno does not by itself make the effect unknown.
+TEST_F(NonLocal, FailedMoveOnSmbIsPartialIfItsTargetIsGone) {
+  open_as(SMB2_SUPER_MAGIC);
+  host_write(root / "source", "new");
+  const auto effect_of_move = [&](const char* from, const char* to, const Fault& fault) {
+    files.clear();
+    files.add(fault);
+    const Result<void> moved = fs->rename(ctx, P(from), P(to));
+    files.clear();
+    return moved ? "ok" : effect_name(moved.error().effect);
+  };
+  EXPECT_EQ(effect_of_move("/source", "/f", Fault("renameat2", ENOSPC).after(1)), "none");
+  EXPECT_EQ(get("/f"), "old content");
+  EXPECT_EQ(effect_of_move("/source", "/f", Fault("renameat2", ENOSPC).after(1).times(-1)), "partial");
+  EXPECT_FALSE(std::filesystem::exists(root / "f")) << "it could not be moved back";
+
+  for (const char* name : {"from", "to"}) std::filesystem::create_directory(root / name);
+  EXPECT_EQ(effect_of_move("/from", "/to", Fault("renameat2", ENOSPC)), "partial");
+  EXPECT_FALSE(std::filesystem::exists(root / "to"));
+  EXPECT_EQ(effect_of_move("/from", "/to", Fault("renameat2", ENOSPC)), "none");
+  EXPECT_EQ(kind(fs->rename(ctx, P("/from"), P("/to"))), "ok");
+}
+
 TEST_F(NonLocal, StaleHandleIsRetriedAndNeverMeansNotFound) {
   open_as(NFS_SUPER_MAGIC);
   files.add(Fault("pread", ESTALE).times(3));
