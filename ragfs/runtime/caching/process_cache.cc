@@ -54,13 +54,13 @@ bool wants_cache(const CacheConfig& cache) { return cache.enabled && cache.provi
 
 bool is_engine(const CacheConfig& cache) { return cache.provider == "mooncake" || cache.provider == "yuanrong"; }
 
-// A single command must not spend seconds on a node that hangs, and that may hold none of its keys.
+// A single command must not spend seconds on a Redis server that hangs. It gains little from the cache.
 int64_t start_timeout_ms(const Config& config) {
   const CacheConfig& cache = config.cache;
   constexpr int64_t kRoundTrips = 5;  // connecting, TLS, authentication, the slot map and the check itself
-  const bool is_cluster = cache.provider == "redis" && cache.redis.mode == "cluster";
-  if (!is_cluster || config.is_long_running || cache.failure_mode == "strict") return kStartTimeoutMs;
-  return std::min(kStartTimeoutMs, kRoundTrips * cache.effective_operation_timeout_ms());
+  constexpr int64_t kMinMs = 250;     // a healthy server on a busy machine must keep its hits
+  if (cache.provider != "redis" || config.is_long_running || cache.failure_mode == "strict") return kStartTimeoutMs;
+  return std::clamp(kRoundTrips * cache.effective_operation_timeout_ms(), kMinMs, kStartTimeoutMs);
 }
 
 CoherenceConfig coherence_config(const CacheConfig& cache) {
