@@ -49,11 +49,13 @@ nav:
       - reference/metrics.md
       - reference/openviking.md
       - reference/volumes.md
+      - reference/s3.md
       - reference/sql.md
       - reference/cache-disks.md
       - reference/redis.md
       - reference/engines.md
       - reference/coordination.md
+      - reference/mount.md
       - reference/console.md
       - reference/cpp.md
       - reference/tested.md
