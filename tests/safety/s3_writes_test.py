@@ -284,9 +284,8 @@ def test_a_lock_file_with_an_unknown_outcome_is_no_effect_of_the_write(store):
     node.call("write", "/local/d/f", b"old")
     for _ in range(20):  # more than the attempts of one request
         store.fail("PUT", ".ovlock", (500, {}, b""), is_applied=False)
-    with pytest.raises(RuntimeError, match="500") as raised:
+    with pytest.raises(RuntimeError, match="(?s)^(?!.*outcome unknown).*500"):
         node.call("write", "/local/d/f", b"new")
-    assert "outcome unknown" not in str(raised.value)
     assert objects_below(store.direct, tree[1]["prefix"] + "/")["d/f"] == "old"
 
 
