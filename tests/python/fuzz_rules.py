@@ -141,18 +141,21 @@ def errors_for(defects: list[str]) -> str:
     return f"(?:{'|'.join(DEFECTS[name] for name in defects)}).*"
 
 
-def is_allowed(call: Call, upstream: str, ours: str, defects: list[str], lock_provider: str) -> bool:
+def is_allowed(call: Call, upstream: str, ours: str, defects: list[str], held: list[Lock], lock_provider: str) -> bool:
     """Whether the results, each "ok JSON" or "CLASS: MESSAGE", may differ.
 
     A call that is invalid in two ways must fail in both modules, but ours may report either defect. Any other
     difference needs a rule of fuzz_allowed.json, which has patterns for the method, the call and both results.
     `locks` restricts a rule to a lock provider. Each pattern of `defects` must match a defect of the call.
+    `lock_below` requires a held lock at or below the call's path.
     `ours` may refer to a group of `upstream`, and "{defect}" stands for the errors that report the matched defects.
     """
     if len(defects) >= 2 and not upstream.startswith("ok ") and re.fullmatch(errors_for(defects), ours, re.DOTALL):
         return True
     for rule in RULES:
         if not re.fullmatch(rule["method"], call.method) or rule.get("locks", lock_provider) != lock_provider:
+            continue
+        if rule.get("lock_below") and not any(is_below(f"{lock.path}/", paths_of(call)[0]) for lock in held):
             continue
         matched = [[name for name in defects if re.fullmatch(pattern, name)] for pattern in rule.get("defects", [])]
         if not all(matched) or not re.search(rule.get("call", ""), str(call)):

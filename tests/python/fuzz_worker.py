@@ -120,7 +120,7 @@ class Pair:
         if not is_equal:
             ours, upstream = self.ours.describe(mine), self.upstream.describe(theirs)
             defects = defects_of(call, self.tree, self._held_locks())
-            if not is_allowed(call, upstream, ours, defects, self.lock_provider):
+            if not is_allowed(call, upstream, ours, defects, self._held_locks(), self.lock_provider):
                 self.has_diverged = True
                 return f"defects: {defects}\n  ours: {ours}\n  upstream: {upstream}"
             if "into itself" in defects and upstream.startswith("ok "):
