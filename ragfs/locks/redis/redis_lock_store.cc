@@ -442,7 +442,7 @@ std::vector<RedisLockStore::Renewal> RedisLockStore::tokens_with_users(const Req
   std::vector<Renewal> tokens;
   const MutexLock lock(mutex_);
   for (const LockRequest& request : requests) {
-    const Held* const held = find_granted(request, owner);
+    const Held* const held = find(request.path, owner);  // the grant may just have been released
     if (held != nullptr && held->grants.size() == held->parked + users) tokens.push_back({request.path, owner});
   }
   return tokens;
