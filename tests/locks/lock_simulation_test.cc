@@ -224,7 +224,7 @@ class LockSimulationOfARestart : public testing::Test {
   SimulatedProcess restarted_{bucket_, log_};
 };
 
-TEST_F(LockSimulationOfARestart, AllWaitersGetTheLockOfAKilledProcessWhenItExpires) {
+TEST_F(LockSimulationOfARestart, AllWaitersGetTheLockOfAKilledProcessWhenItExpires_SEEDED) {
   leave_token();
   restarted_.locks.wait_for_orphans();
   std::vector<Thread> jobs;
@@ -238,7 +238,7 @@ TEST_F(LockSimulationOfARestart, AllWaitersGetTheLockOfAKilledProcessWhenItExpir
   }
 }
 
-TEST_F(LockSimulationOfARestart, ATokenFromAfterTheStartFailsAtOnce) {
+TEST_F(LockSimulationOfARestart, ATokenFromAfterTheStartFailsAtOnce_SEEDED) {
   restarted_.locks.wait_for_orphans();
   leave_token();
   const auto [took_ms, is_granted] = try_lock(restarted_);
@@ -246,7 +246,7 @@ TEST_F(LockSimulationOfARestart, ATokenFromAfterTheStartFailsAtOnce) {
   EXPECT_LT(took_ms, 100);
 }
 
-TEST_F(LockSimulationOfARestart, TheWaitEndsWhenTheHolderRenewsItsToken) {
+TEST_F(LockSimulationOfARestart, TheWaitEndsWhenTheHolderRenewsItsToken_SEEDED) {
   SimulatedProcess running(bucket_, log_);
   const auto hold = running.locks.manager().hold({{"/m/a", true}}, /*timeout_ms=*/0);
   ASSERT_TRUE(hold);
