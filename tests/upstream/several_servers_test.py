@@ -17,7 +17,7 @@ from harness.openviking_server import Server, poll, s3_storage
 from harness.s3_servers import KEY, SECRET, responds
 from harness.support import BUILD, reserved_port, run
 
-pytestmark = pytest.mark.full
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 # uvicorn kills a worker that misses a ping for 5 s, which happens on a busy machine.
 NO_PINGS = "import uvicorn.supervisors.multiprocess as m; m.Process.is_alive = lambda p, **_: p.process.is_alive()\n"
@@ -82,6 +82,7 @@ def stop(server: Server) -> None:
     assert re.findall(r".*\bERROR\b.*", server.log()) == []
 
 
+@pytest.mark.full
 def test_four_workers(deployment):
     (site_packages(deployment.environment.folder) / "without_pings.pth").write_text(NO_PINGS)
     server = deployment.server({})
@@ -120,6 +121,7 @@ def test_rolling_restart_on_a_local_directory(deployment):
     stop(chat.servers[0])
 
 
+@pytest.mark.full
 @pytest.mark.serial
 def test_two_hosts_on_one_bucket_and_their_rolling_restart(minio, redis, deployment):
     config = agfs_config(cache={"coordination": {"redis": {"endpoints": [redis.url]}}})
