@@ -96,7 +96,7 @@ void prepare_clients_for_exit() {
       const Instance& instance = client->client->instance();
       if (UpstreamCache* const upstream = instance.upstream_cache()) upstream->finish();
       Mirror::close(instance.mirrors());
-      if (const CacheLayer* const cache = instance.cache()) cache->wait_for_late_requests();
+      instance.wait_for_late_requests();
     }
   });
 }

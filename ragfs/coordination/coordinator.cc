@@ -4,7 +4,6 @@
 
 #include "ragfs/base/random.h"
 #include "ragfs/base/result_macros.h"
-#include "ragfs/base/sleep.h"
 #include "ragfs/coordination/intent_lock.h"
 #include "ragfs/coordination/lease_renewer.h"
 #include "ragfs/coordination/mutation_announcer.h"
@@ -61,11 +60,7 @@ Coordinator::Coordinator(std::unique_ptr<LogSource> source, CoordinatorOptions o
 }
 
 Coordinator::~Coordinator() {
-  if (parts_->abandoned) {
-    (void)parts_.release();  // its thread does not exist here, and its mutexes may be locked
-    return;
-  }
-  if (const Deadline end = deferred_wait_end(); !end.expired()) sleep_interruptibly(end);
+  if (parts_->abandoned) (void)parts_.release();  // its thread does not exist here, and its mutexes may be locked
 }
 
 bool Coordinator::is_current() const noexcept { return parts_->follower.is_current(); }

@@ -69,7 +69,6 @@ class Coordinator {
   // Joins the log. Never fails: after an error, the mode is `revalidate`. Without a source, it uses a private ring and
   // starts no thread; that serves memfs, tests and tools.
   Coordinator(std::unique_ptr<LogSource> source, CoordinatorOptions options);
-  // Waits until deferred_wait_end(), unless the thread is interrupted.
   ~Coordinator();
 
   // Whether view() may be used for a read that has already started. Takes no lock and makes no system call.
@@ -114,7 +113,8 @@ class Coordinator {
   Result<Intent> begin(std::vector<ObjectId> objects, std::vector<ObjectId> covering, Deadline deadline);
   // Returns the lock that `intent` stands for (intent_lock.h). It has yet to be acquired.
   std::unique_ptr<IntentLock> lock_of(Intent& intent, LockedObjects objects);
-  // The process must not exit before this time, which is at most 12 s away (deferred_wait.h).
+  // This object must not be destroyed, nor the process exit, before this time, which is at most 12 s away
+  // (deferred_wait.h).
   Deadline deferred_wait_end() const;
 
   struct Committed {

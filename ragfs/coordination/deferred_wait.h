@@ -17,7 +17,7 @@ class DeferredWait {
   // `epoch`: the one whose log has the kept lock.
   void extend(uint64_t epoch, Deadline end) {
     const MutexLock lock(mutex_);
-    if (epoch != epoch_) end_in_own_epoch_ = end_;
+    if (epoch != epoch_) end_of_earlier_epochs_ = end_;
     epoch_ = epoch;
     if (end.at_monotonic_ns() > end_.at_monotonic_ns()) end_ = end;
   }
@@ -30,14 +30,14 @@ class DeferredWait {
   // Considers only the requests that the log of `epoch` does not guard.
   Deadline end_in(uint64_t epoch) const {
     const MutexLock lock(mutex_);
-    return epoch == epoch_ ? end_in_own_epoch_ : end_;
+    return epoch == epoch_ ? end_of_earlier_epochs_ : end_;
   }
 
  private:
   mutable Mutex mutex_;
   uint64_t epoch_ RAGFS_GUARDED_BY(mutex_) = 0;  // of the last extend()
   Deadline end_ RAGFS_GUARDED_BY(mutex_) = Deadline::at_ns(0);
-  Deadline end_in_own_epoch_ RAGFS_GUARDED_BY(mutex_) = Deadline::at_ns(0);
+  Deadline end_of_earlier_epochs_ RAGFS_GUARDED_BY(mutex_) = Deadline::at_ns(0);
 };
 
 }  // namespace ragfs

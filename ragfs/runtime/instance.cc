@@ -201,7 +201,9 @@ Result<void> Instance::mount(const MountConfig& config) {
 
 Result<void> Instance::unmount(PathView path) {
   RAGFS_ASSIGN_OR_RETURN(const std::shared_ptr<CachedMount> removed, mounts_.remove(path));
-  if (removed != nullptr) cache()->remove(*removed);
+  if (removed == nullptr) return {};
+  cache()->remove(*removed);
+  wait_for_late_requests();  // while `removed` keeps its log
   return {};
 }
 
@@ -279,6 +281,7 @@ Instance::~Instance() {
   locks_->shut_down();  // before the cache closes, because lock files may be removed through it
   (void)close(Deadline::in_ms(kTimeoutMs));
   Mirror::stop(mirrors());
+  wait_for_late_requests();  // of the writes after an earlier close()
 }
 
 Result<void> Instance::close(Deadline deadline) {
@@ -288,8 +291,12 @@ Result<void> Instance::close(Deadline deadline) {
   Result<void> closed = cache() == nullptr ? Result<void>() : cache()->close(deadline);
   if (upstream_cache_ != nullptr) upstream_cache_->finish();
   Mirror::close(mirrors());
-  if (cache() != nullptr) cache()->wait_for_late_requests();
+  wait_for_late_requests();
   return closed;
+}
+
+void Instance::wait_for_late_requests() const {
+  if (cache() != nullptr) cache()->wait_for_late_requests();
 }
 
 }  // namespace ragfs

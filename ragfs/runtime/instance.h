@@ -123,8 +123,10 @@ class Instance {
   UpstreamCache* upstream_cache() const { return upstream_cache_.get(); }
 
   // Finishes the cache's pending work within the deadline and closes the cache. Final and idempotent.
-  // Then waits for the backups, for as long as Mirror::close() does, and for CacheLayer::wait_for_late_requests().
+  // Then waits for the backups, for as long as Mirror::close() does, and for late requests.
   Result<void> close(Deadline deadline);
+  // For an exit without close(). See CacheLayer::wait_for_late_requests().
+  void wait_for_late_requests() const;
 
  private:
   Instance(Config config, std::shared_ptr<const KeyRing> keys, std::shared_ptr<redis::RedisClient> redis,

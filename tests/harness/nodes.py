@@ -137,11 +137,6 @@ class Node:
             if self._process:
                 self._process.wait()
 
-    def stop(self) -> None:
-        """Lets the interpreter exit normally."""
-        self._connection.close()
-        assert self._process.wait(TIMEOUT_S) == 0
-
     @contextlib.contextmanager
     def stopped(self):
         os.kill(self.pid, signal.SIGSTOP)

@@ -230,7 +230,7 @@ def test_a_process_that_leaves_the_log_waits(minio):
         return leave
 
     def exit_without_close(gateway, node):
-        node.stop()
+        node.exit()
         return gateway.node()
 
     def change_epoch(gateway, node):

@@ -50,7 +50,6 @@ SLEEPS = {
     "ragfs/cli/commands/tour.cc": "polls until all directories are watched",
     "ragfs/clients/s3/credential_process.cc": "polls for the exit of a child process",
     "ragfs/clients/sql/sqlite_connection.cc": "backoff while the database is locked",
-    "ragfs/coordination/coordinator.cc": "waits until a late request can no longer be applied",
     "ragfs/coordination/epoch/record_log_source.cc": "waits until the epoch leases of other processes have ended",
     "ragfs/coordination/intent_lock.cc": "polls the log for the commit of another process",
     "ragfs/coordination/mutation_announcer.cc": "waits until leases have ended; backoff while the log is down",

@@ -58,13 +58,15 @@ void fit_descriptor_limit(ServerConfig& config, Log& log) {
 
 // A thread that is blocked in a backend cannot be cancelled, so the process exits without it. The effect on data and
 // cache is that of a crash, which both tolerate.
-void stop_or_exit(server::HttpServer& server, int64_t drain_timeout_ms, Console& console, Log& log) {
+void stop_or_exit(server::HttpServer& server, const Instance& instance, int64_t drain_timeout_ms, Console& console) {
+  Log& log = *instance.log();
   constexpr int64_t kCancelMarginMs = 1'000;
   OneShotEvent stopped;
   Thread watchdog;  // if it cannot be started, the shutdown has no time limit
   (void)watchdog.start("ragfs-shutdown", [&] {
     if (stopped.wait_until(Deadline::in_ms(drain_timeout_ms + kCancelMarginMs))) return;
     log.write(LogLevel::warn, "some requests could not be cancelled at server.drain_timeout_ms; exiting without them");
+    instance.wait_for_late_requests();
     std::_Exit(static_cast<int>(console.finish(ExitCode::ok)));
   });
   const bool drained = server.stop(Deadline::in_ms(drain_timeout_ms));
@@ -116,7 +118,7 @@ ExitCode run_serve(Session& session, const ServeOptions& options) {
   const sigset_t stop_signals = signal_set({SIGTERM, SIGINT});
   pthread_sigmask(SIG_UNBLOCK, &stop_signals, nullptr);
   log.write(LogLevel::info, fmt::format("action=server_stopping signal={}", signal_number == SIGINT ? "INT" : "TERM"));
-  stop_or_exit(**server, reloader.config().server.drain_timeout_ms, console, log);
+  stop_or_exit(**server, **instance, reloader.config().server.drain_timeout_ms, console);
   return ExitCode::ok;
 }
 

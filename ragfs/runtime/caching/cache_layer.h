@@ -165,7 +165,7 @@ class CacheLayer {
   // Errors: not_supported if the provider cannot scan; timeout and those of the provider, which may leave some entries.
   Result<uint64_t> purge(std::string_view account, Deadline deadline = Deadline::never());
   Result<void> close(Deadline deadline);
-  // Must precede the exit of the process. Waits up to 12 s; see Coordinator::deferred_wait_end().
+  // Must precede an exit and the end of a mount. Waits up to 12 s; see Coordinator::deferred_wait_end().
   void wait_for_late_requests() const;
 
  private:

@@ -11,6 +11,7 @@ namespace ragfs::s3 {
 namespace {
 
 // The states of the store that IntentLock::forbid() names: a key has this ETag, or one that the writer cannot predict.
+// The second is forbidden together with the first, so it also tells a writer whether it must compute its ETag.
 uint64_t state_with_etag(std::string_view key, std::string_view etag) { return hash64(etag, hash64(key)); }
 uint64_t state_with_any_etag(std::string_view key) { return state_with_etag(key, ""); }
 
@@ -29,7 +30,7 @@ void keep_lock_for_late_request(const S3Request& request, const StoreFeatures& f
 
   const auto if_match = std::ranges::find(request.headers, "if-match", &Pairs::value_type::first);
   if (if_match == request.headers.end()) return lock.keep_until_expiry(exclusive);
-  if (!request.conditions_are_optional) return;  // a lock file, whose tokens never repeat
+  if (!request.conditions_are_optional) return;  // with an IntentLock, only a lock file; tokens never repeat
   if (!features.has_md5_or_unique_etags) return lock.keep_until_expiry(exclusive);
 
   const std::string_view etag = without_quotes(if_match->second);
