@@ -25,12 +25,18 @@ void AbandonedTokens::add(const std::string& file, const LockToken& token) {
   tokens_.emplace_back(file, token);
 }
 
-bool AbandonedTokens::contains(const std::string& file, const LockToken& token) const {
+bool AbandonedTokens::contains_exactly(const std::string& file, const LockToken& token) const {
   const MutexLock lock(mutex_);
   // Only the same time counts. An earlier one may come from an adopter of this owner whose clock is behind.
   for (const auto& [name, known] : tokens_) {
     if (known.time_ns == token.time_ns && known.owner == token.owner && name == file) return true;
   }
+  return false;
+}
+
+bool AbandonedTokens::contains(const std::string& file, const LockToken& token) const {
+  if (contains_exactly(file, token)) return true;
+  const MutexLock lock(mutex_);
   const auto at = owners_.find({file, token.owner});
   return at != owners_.end() && token.time_ns <= at->second;
 }

@@ -32,6 +32,8 @@ class AbandonedTokens {
   // Adds one token that has been removed or replaced.
   void add(const std::string& file, const LockToken& token);
   bool contains(const std::string& file, const LockToken& token) const;
+  // Ignores add_owner(), which also matches a new token of that owner if the clock was set back.
+  bool contains_exactly(const std::string& file, const LockToken& token) const;
 
   // Makes the task look at `file`, after a request for it whose outcome is in doubt.
   void watch(const std::string& file);

@@ -110,11 +110,11 @@ FileSystem& LockFileIo::Location::writer() const {
   return static_cast<StatsFileSystem&>(*mount.file_system).inner();
 }
 
-Result<bool> LockFileIo::Location::compare_and_write(const Context& ctx, std::string_view expected,
-                                                     const LockToken& next) const {
+FlaggedResult<bool> LockFileIo::Location::compare_and_write(const Context& ctx, std::string_view expected,
+                                                            const LockToken& next) const {
   const std::string text = lock_token_text(next);
-  const Result<bool> swapped = backend->compare_and_write(ctx, within(), expected, text);
-  if (swapped || swapped.error().code != ErrorCode::not_supported) return swapped;
+  const FlaggedResult<bool> swapped = backend->compare_and_write(ctx, within(), expected, text);
+  if (swapped.has_value() || swapped.error().code != ErrorCode::not_supported) return swapped;
   // A store without conditional writes needs the IntentLock that the cache provides.
   return writer().compare_and_write(ctx, within(), expected, text);
 }
@@ -261,13 +261,18 @@ bool LockFileIo::remove_stale(const Location& file, std::string_view text, bool 
 void LockFileIo::remove_if_abandoned(const std::string& file) {
   const auto location = locate(file);
   const std::optional<LockToken> token = read(file).value_or(std::nullopt);
-  if (!location || !token || !abandoned_.contains(file, *token)) return;
+  if (!location || !token || !abandoned_.contains_exactly(file, *token)) return;
   (void)remove_stale(*location, lock_token_text(*token), token->tree);
 }
 
-void LockFileIo::abandon_token(const std::string& file, const std::string& owner) {
-  abandoned_.add_owner(file, owner);
+void LockFileIo::watch(const std::string& file) {
   if (has_high_latency(file)) abandoned_.watch(file);
+}
+
+void LockFileIo::abandon_token(const std::string& file, const LockToken& token) {
+  abandoned_.add_owner(file, token.owner);
+  retire(file, token);
+  watch(file);
 }
 
 void LockFileIo::retire(const std::string& file, const LockToken& token) {
@@ -480,21 +485,23 @@ Result<void> LockFileIo::create(const std::string& file, const LockToken& token,
   const Context ctx;
   // An object store accepts a write below a missing directory, so it needs make_markers() beforehand. Other backends
   // reject the write, and the loop then creates the parents.
+  bool may_arrive_late = false;
   for (int attempt = 1;; ++attempt) {
     const auto written =
         location->writer().write(ctx, location->within(), lock_token_text(token), 0, WriteFlag::create_new);
-    if (flags_of(written).may_apply_late && has_high_latency(file)) abandoned_.watch(file);
+    may_arrive_late |= flags_of(written).may_apply_late;
+    if (may_arrive_late) watch(file);
     if (written) return {};
     const ErrorCode code = written.error().code;
     if (code == ErrorCode::timeout || code == ErrorCode::network) {
       // The write may have been applied although its reply was lost, or may still be applied. A backend that is still
       // silent would make the caller wait for a second timeout.
       const bool responds = code == ErrorCode::network || responds_soon(*location->backend, location->within());
-      if (!responds || remove(file, token)) abandon_token(file, token.owner);  // a failed remove() decides that itself
-    } else if (written.error().flags.may_apply_late) {
-      retire(file, token);  // a retry was refused, but the first attempt may still find the name free
+      if (!responds || remove(file, token)) abandon_token(file, token);  // a failed remove() decides that itself
+      return std::unexpected(preparation_error(written.error()));
     }
     if (!is_absence(written.error().code) || !make_parents || attempt == kMaxLockFileAttempts) {
+      if (may_arrive_late) retire(file, token);  // a retry was refused, but an earlier attempt may find the name free
       return std::unexpected(preparation_error(written.error()));
     }
     // Use the mount table, so that the cache sees the new directories. Another process may remove them again.
@@ -523,15 +530,16 @@ Result<LockFileIo::Mismatch> LockFileIo::resolve_mismatch(const Context& ctx, co
 }
 
 Result<LockFileIo::Update> LockFileIo::replace(const std::string& file, LockToken& stored, const LockToken& next,
-                                               bool exact, const Cancellation* stop) const {
+                                               bool exact, const Cancellation* stop) {
   const auto location = locate(file);
   if (!location) return Update::missing;
   Context ctx;
   ctx.cancellation = stop;
   for (int attempt = 0; attempt < kMaxLockFileAttempts && !ctx.should_stop(); ++attempt) {
     pause_before_retry(attempt);
-    RAGFS_ASSIGN_OR_RETURN(const bool swapped,
-                           took_effect(location->compare_and_write(ctx, lock_token_text(stored), next)));
+    const FlaggedResult<bool> reply = location->compare_and_write(ctx, lock_token_text(stored), next);
+    if (flags_of(reply).may_apply_late) watch(file);  // MinIO would apply it even after the release
+    RAGFS_ASSIGN_OR_RETURN(const bool swapped, took_effect(reply));
     if (swapped) {
       stored = next;
       return Update::done;
@@ -543,13 +551,13 @@ Result<LockFileIo::Update> LockFileIo::replace(const std::string& file, LockToke
   return lock_io_error({ErrorCode::would_block, file});
 }
 
-Result<LockFileIo::Update> LockFileIo::renew_if_half_expired(const std::string& file, LockToken& stored) const {
+Result<LockFileIo::Update> LockFileIo::renew_if_half_expired(const std::string& file, LockToken& stored) {
   if (!usable_until(stored.time_ns, expire_ms_ / 2).expired()) return Update::done;
   const LockToken renewed{stored.owner, Clock::system().wall_ns(), stored.tree};
   return replace(file, stored, renewed, /*exact=*/false, /*stop=*/nullptr);
 }
 
-Result<LockFileIo::Update> LockFileIo::remove_token(const std::string& file, LockToken& stored) const {
+Result<LockFileIo::Update> LockFileIo::remove_token(const std::string& file, LockToken& stored) {
   const auto location = locate(file);
   if (!location) return Update::missing;
   Context ctx;
@@ -581,7 +589,7 @@ Result<LockFileIo::Update> LockFileIo::remove(const std::string& file, LockToken
   const bool must_expire = removed.error().flags.may_apply_late &&
                            location->backend->traits().has_implicit_directories() &&
                            !location->enforces_removal_condition();
-  if (!must_expire) abandon_token(file, stored.owner);
+  if (!must_expire) abandon_token(file, stored);
   return removed;
 }
 

@@ -106,7 +106,7 @@ class LockFileIo {
   // belong to the new holder. Replacing it would let both processes consider the lock theirs.
   // `stop` is a cancellation flag or nullptr. Once it is true, the call stops retrying and returns an error.
   Result<Update> replace(const std::string& file, LockToken& stored, const LockToken& next, bool exact,
-                         const Cancellation* stop) const;
+                         const Cancellation* stop);
   // Removes the file if it still belongs to the owner of `stored`.
   Result<Update> remove(const std::string& file, LockToken stored);
   // Declares that `token` holds no lock of `file` any more, and is stale if a late PUT brings it back.
@@ -124,7 +124,7 @@ class LockFileIo {
     // Returns the file system that creates and removes lock files: `backend`, or, if its directories are implicit, the
     // layer below the mount's StatsFileSystem, which includes the cache.
     FileSystem& writer() const;
-    Result<bool> compare_and_write(const Context& ctx, std::string_view expected, const LockToken& next) const;
+    FlaggedResult<bool> compare_and_write(const Context& ctx, std::string_view expected, const LockToken& next) const;
     std::shared_ptr<KernelLocks> kernel_locks() const;
     const ObjectLockSupport* object_locks() const;  // or nullptr
     // Whether compare_and_remove() is known never to remove another token.
@@ -158,13 +158,15 @@ class LockFileIo {
   // Unless the storage enforces that condition, first replaces `text` with a temporary token of the kind `tree`.
   bool remove_stale(const Location& file, std::string_view text, bool tree);
   void remove_if_abandoned(const std::string& file);
-  // Marks all tokens that `owner` has written to `file` so far as stale.
-  void abandon_token(const std::string& file, const std::string& owner);
+  // After a request for `file` whose outcome is in doubt. Does nothing on a local disk.
+  void watch(const std::string& file);
+  // Marks `token`, and all others that its owner has written to `file` so far, as stale.
+  void abandon_token(const std::string& file, const LockToken& token);
   // Whether the token is stale at any age.
   bool is_abandoned(const std::string& file, const LockToken& token);
   // The I/O of remove(). Sets `stored` to the last token that the file was known to contain.
-  Result<Update> remove_token(const std::string& file, LockToken& stored) const;
-  Result<Update> renew_if_half_expired(const std::string& file, LockToken& stored) const;
+  Result<Update> remove_token(const std::string& file, LockToken& stored);
+  Result<Update> renew_if_half_expired(const std::string& file, LockToken& stored);
   // Reads the file after a compare-and-swap of `stored` had no effect. A token of `next_owner` is ours too.
   // `exact`: see replace().
   static Result<Mismatch> resolve_mismatch(const Context& ctx, const Location& file, LockToken& stored,

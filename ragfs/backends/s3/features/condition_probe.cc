@@ -181,10 +181,11 @@ class ConditionProbe {
   // Each PUT of a probe has the same content.
   void classify_etag() {
     if (first_etag_.empty()) first_etag_ = written_etag_;
-    const bool is_unique = written_etag_ != first_etag_;
-    const bool is_md5 = written_etag_ == md5_hex(kProbeContent);
-    endpoint_.features.etag_is_md5 = is_md5;
-    if (is_unique || is_md5) endpoint_.features.has_md5_or_unique_etags = true;
+    if (written_etag_ == md5_hex(kProbeContent)) {
+      endpoint_.features.etag_kind = EtagKind::md5;
+    } else if (written_etag_ != first_etag_) {
+      endpoint_.features.etag_kind = EtagKind::unique;
+    }
   }
 
   Result<S3Response> upload(const Pairs& condition) {

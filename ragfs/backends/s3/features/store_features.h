@@ -37,6 +37,13 @@ enum class Namespace : uint8_t {
 
 enum class Answer : uint8_t { unknown, yes, no };
 
+// How the store computes the ETag of a single PUT.
+enum class EtagKind : uint8_t {
+  unknown,  // also if it is some other function of the content
+  md5,
+  unique,  // differs for each write, as with SSE-KMS
+};
+
 template <typename Enum>
 void set_if_unknown(std::atomic<Enum>& answer, Enum found) {
   Enum unknown = Enum::unknown;
@@ -68,7 +75,7 @@ class StoreFeatures {
   bool enforces(StoreFeature condition) const { return is_known(condition) && !lacks(condition); }
   // Whether a DELETE with If-Match is known to spare any other content, however late it arrives.
   bool deletes_only_named_content() const {
-    return enforces(StoreFeature::delete_condition) && has_md5_or_unique_etags;
+    return enforces(StoreFeature::delete_condition) && etag_kind != EtagKind::unknown;
   }
 
   std::atomic<Namespace> key_namespace{Namespace::unknown};
@@ -78,10 +85,9 @@ class StoreFeatures {
   std::atomic<bool> is_versioned{false};                    // a response has shown that the bucket has versions
   std::atomic<Answer> reveals_versioning{Answer::unknown};  // no: GetBucketVersioning is denied
   std::atomic<bool> ignores_encryption{false};              // the response to a PUT did not confirm the encryption
-  // condition_probe.h has seen that an ETag is the MD5 of the content, or differs for each write, as with SSE-KMS.
-  std::atomic<bool> has_md5_or_unique_etags{false};
+  // The results of condition_probe.h.
+  std::atomic<EtagKind> etag_kind{EtagKind::unknown};
   std::atomic<bool> delete_condition_probed{false};  // probe_delete_condition() is running, or need not run again
-  std::atomic<bool> etag_is_md5{false};              // as the last probe found; not so with some kinds of encryption
   // The results of key_probe.h.
   std::atomic<Answer> sorts_keys{Answer::unknown};
   std::atomic<int64_t> order_probe_pause_ms{0};  // after the last failure to determine sorts_keys

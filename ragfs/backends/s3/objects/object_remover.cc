@@ -124,7 +124,7 @@ Result<ObjectRemover::Objects> ObjectRemover::list_with_file(const Context& ctx,
 
 std::string ObjectRemover::etag_of_token(PathView path, std::string_view token) const {
   const StoreFeatures& features = bucket_.endpoint().features;
-  if (!features.deletes_only_named_content() || !features.etag_is_md5) return "";
+  if (!features.deletes_only_named_content() || features.etag_kind != EtagKind::md5) return "";
   // Only a read tells which spelling an escaped path has.
   return codec_.has_file_key(path) && !codec_.is_escaped(path) ? md5_hex(token) : "";
 }

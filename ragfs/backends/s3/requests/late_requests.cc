@@ -31,7 +31,7 @@ void keep_lock_for_late_request(const S3Request& request, const StoreFeatures& f
   const auto if_match = std::ranges::find(request.headers, "if-match", &Pairs::value_type::first);
   if (if_match == request.headers.end()) return lock.keep_until_expiry(exclusive);
   if (!request.conditions_are_optional) return;  // with an IntentLock, only a lock file; tokens never repeat
-  if (!features.has_md5_or_unique_etags) return lock.keep_until_expiry(exclusive);
+  if (features.etag_kind == EtagKind::unknown) return lock.keep_until_expiry(exclusive);
 
   const std::string_view etag = without_quotes(if_match->second);
   if (etag == md5_hex(request.body)) return;  // it replaces only its own content
