@@ -95,9 +95,15 @@ def test_a_read_does_not_wait_for_its_check_and_a_denial_ends_the_hits(minio, st
         put_objects(minio, {f"{tree[1]['prefix']}/file": "text"})
         node = start(tree)
         wait_for(lambda: node.content("/local/file") and checking.is_set(), node.log)
-        assert node.content("/local/file") == b"text" and count(node, "background_check") == 0
+        assert node.is_hit("/local/file", b"text")  # a read that has waited counts as a miss
         released.set()
-        wait_for(lambda: count(node, "background_check"), node.log)
+
+        def is_refused() -> bool:
+            with contextlib.suppress(RuntimeError):
+                return not node.content("/local/file")
+            return True
+
+        wait_for(is_refused, node.log)
         with pytest.raises(RuntimeError, match="(?i)denied"):
             node.content("/local/file")
         assert node.coordination()["exclusive"]
