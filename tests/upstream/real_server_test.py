@@ -131,7 +131,7 @@ def check_log(server: Server, announcements: list[str], after_kill: bool = False
 
 
 @pytest.mark.parametrize("cache", [pytest.param("uncached", marks=pytest.mark.full), "cached"])
-@pytest.mark.parametrize("backend", [pytest.param("localfs", marks=pytest.mark.full), "s3fs"])
+@pytest.mark.parametrize("backend", ["localfs", "s3fs"])
 def test_server_life_cycle(backend, cache, tmp_path, request):
     storage = s3_storage(request.getfixturevalue("minio"), KEY, SECRET) if backend == "s3fs" else {}
     mode = "provider=embedded consistency=host" if cache == "cached" else "provider=none consistency=uncached"
