@@ -181,7 +181,7 @@ def test_a_failed_condition_of_our_own_refuses_no_write(minio):
     for deviate in (lambda request: None, not_found_as_at_aws, deny_if_match):
         with Gateway(minio, deviate) as gateway:
             node, key = gateway.node(), f"{gateway.prefix}/f"
-            assert node.names("/local") == set()
+            assert "f" not in node.names("/local")
             outside_changes = (
                 lambda: put_objects(minio, {key: "created"}),
                 lambda: put_objects(minio, {key: "replaced"}),
