@@ -287,6 +287,7 @@ void LogFollower::defer_outside_change(std::vector<ObjectId> covering, Stamp sta
   // Otherwise a writer with another log may be the cause.
   const bool has_leases = now_ns < std::min(session_->epoch_lease_until_ns.load(), presence_until_ns_);
   if (!has_leases || now_ns < epoch_is_new_until_ns_ || differences_.size() == kMaxDifferences) return;
+  if (std::ranges::find(differences_, covering, &Difference::covering) != differences_.end()) return;
   differences_.push_back({std::move(covering), stamp, now_ns});
 }
 
