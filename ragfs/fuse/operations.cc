@@ -172,6 +172,7 @@ Result<void> Operations::resize(NodeId id, uint64_t size, Caller caller) {
 
 Result<void> Operations::flush(const LockedNode& node, FlushCause cause, Caller caller, Deadline deadline) {
   RAGFS_RETURN_IF_ERROR(node.file->flush(node.path, cause, deadline));
+  if (cause == FlushCause::implicit) return {};  // dup2() would discard the error, and the last close would lack it
   // As on a local disk, each writer learns of the failure, whichever upload has met it.
   if (writers_.acknowledge(node.inode_number, caller.writer, node.file->status().unknown_appends) == 0) return {};
   return fail(ErrorCode::io, fmt::format("{}: the outcome of an append is unknown; search the log for append_unknown",

@@ -114,6 +114,7 @@ bool WriteBack::is_being_copied(const Node& node) const {
   const MutexLock lock(mutex_);
   const auto found = entries_.find(node.id);
   if (found == entries_.end() || found->second.is_closed) return false;
+  if (is_cheap && found->second.old_content_until.expired()) return false;
   return size > found->second.size + kMinGrowthBytes;
 }
 

@@ -35,12 +35,14 @@ class WriteBack {
   Result<void> check_backlog() const;
 
  private:
-  static constexpr int64_t kIntervalMs = 15'000;  // half of the promised 30 s is left for the upload
+  static constexpr int64_t kIntervalMs = 15'000;         // half of the promised 30 s is left for the upload
+  static constexpr int64_t kMaxReplacementMs = 300'000;  // after that, a file that grows fast may be a busy log
   static constexpr size_t kMaxThreads = 16;
 
   struct Entry {
-    Deadline due;       // never() while it is queued or being uploaded
-    uint64_t size = 0;  // at the start of the interval
+    Deadline due;                                                     // never() while it is queued or being uploaded
+    uint64_t size = 0;                                                // at the start of the interval
+    Deadline old_content_until = Deadline::in_ms(kMaxReplacementMs);  // see is_being_copied()
     bool is_closed = false;
     Backoff retries{/*first_ms=*/1'000, /*max_ms=*/kIntervalMs};
   };
