@@ -34,8 +34,7 @@ class LockStore {
   // Gives the requests of one acquisition an ID, which tells them apart from equal requests of the same owner. An
   // earlier grant that is lost thus stays lost, and a later one does not count as lost. adopt() calls it itself.
   void begin_grant(Requests& requests) {
-    const uint64_t id = ++last_grant_id_;
-    for (LockRequest& request : requests) request.grant_id = id;
+    for (LockRequest& request : requests) request.grant_id = ++last_grant_id_;  // a batch may repeat a path
   }
 
   // Called before acquire(): returns a conflict that is visible without creating a token. LockManager polls a busy
