@@ -5,9 +5,10 @@ namespace ragfs {
 std::optional<LockAdvice> lock_provider_advice(const Config& config, const StorageProfile& storage) {
   if (config.pathlock.provider != "filesystem" || !storage.may_span_hosts) return std::nullopt;
   const std::string choice =
-      config.cache.coordination_redis() != nullptr
+      config.cache.provider == "redis"
           ? "set pathlock.provider to cache, which keeps the locks in Redis (it needs noeviction and persistence)"
-          : "set pathlock.provider to memory if only one process writes, or else to cache (Redis)";
+          : "set pathlock.provider to memory if only one process writes (so not with several workers), or else set "
+            "cache.provider to redis and pathlock.provider to cache (Redis then needs noeviction and persistence)";
   return LockAdvice{.cost = "lock files add 5 or 6 round trips to each write on remote storage",
                     .action = "to save them, " + choice + "; stop all processes first, because they must agree"};
 }
