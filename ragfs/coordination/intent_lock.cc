@@ -140,7 +140,9 @@ Deadline IntentLock::guard_late_requests(Wait wait) {
   LogEntry kept = intent_.entry;
   kept.id = announcer_.follower().next_id();
   kept.ttl_ms = kExpiryMs;
-  if (!has_exclusive_intent()) announcer_.add_objects(kept.objects, kept_ == Kept::exclusive ? exclusive_ : forbidden_);
+  const bool is_kept_exclusive = kept_ == Kept::exclusive || (kept_ == Kept::as_held && has_exclusive_intent());
+  kept.objects = changed_;
+  announcer_.add_objects(kept.objects, is_kept_exclusive ? exclusive_ : forbidden_);
   const Deadline expiry = Deadline::in_ms(kExpiryMs);
   if (!exchange(&kept)) return expiry;
   if (intent_.session->grant.mode == CoordinationMode::redis) return at_once;

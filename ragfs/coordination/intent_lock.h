@@ -48,7 +48,7 @@ class IntentLock {
   static constexpr ObjectId kLateCallObject = 2;
 
   // How the lock outlasts its mutation, from the weakest to the strongest.
-  enum class Kept : uint8_t { no, as_held, exclusive };
+  enum class Kept : uint8_t { no, shared, as_held, exclusive };
   // Who waits for the expiry of a lock that is kept in a ring.
   enum class Wait : uint8_t {
     by_caller,

@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor, wait
 import pytest
 
 from harness.hosts import Host
-from harness.nodes import UNLOCKED, Node, concurrently, new_s3_tree
+from harness.nodes import UNLOCKED, Node, concurrently, new_s3_tree, wait_for
 from harness.s3_deployed import objects_below, put_objects, send
 from harness.s3_proxy import DENIED, Request, S3Proxy, empty_reply
 from harness.support import FULL, stress_seed
@@ -121,6 +121,26 @@ def test_the_next_write_does_not_wait(minio):
         "listed": (list_only, empty_reply(502)),
     }
     each(scenario, cases)
+
+
+def test_a_write_does_not_wait_for_the_marker_of_its_directory(minio):
+    failed = []
+
+    def fail_one_marker(request):
+        request.headers.pop("if-none-match", None)  # so that mkdir takes an exclusive lock, as on SeaweedFS
+        if request.method == "PUT" and request.path.endswith("/d/") and not failed:
+            failed.append(request)
+            return empty_reply(500)
+
+    with Gateway(minio, fail_one_marker) as gateway:
+        first, second = gateway.node(), gateway.node()
+        with ThreadPoolExecutor(1) as pool:
+            started = time.monotonic()
+            creating = pool.submit(first.call, "mkdir", "/local/d")
+            wait_for(lambda: failed, first.log)
+            write("", "/local/d/f")(second)
+            assert time.monotonic() - started < KEPT_S
+        creating.result()
 
 
 def test_a_mutation_that_could_be_undone_waits(minio):

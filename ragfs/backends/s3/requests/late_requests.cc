@@ -24,7 +24,8 @@ bool puts_file(const S3Request& request) {
 
 void keep_lock_for_late_request(const S3Request& request, const StoreFeatures& features, IntentLock& lock) {
   using enum IntentLock::Kept;
-  lock.keep_until_expiry(as_held);
+  const bool puts_marker = request.method == "PUT" && request.key.ends_with('/');
+  lock.keep_until_expiry(puts_marker ? shared : as_held);
   if (!features.enforces(StoreFeature::replace_condition)) lock.refuse_deferred_wait();
   if (!puts_file(request) || has_name(request.headers, "if-none-match")) return;
 

@@ -4,6 +4,7 @@
 //
 //   late request             it would apply                      so these wait
 //   PUT with If-None-Match   after the key is deleted            removals and moves
+//   PUT of a marker          after the directory is removed      the same
 //   PUT with If-Match        once the key has that ETag again    those, and writes that could restore the ETag
 //   other PUT, copy          always                              all mutations
 //   DELETE                   always (it has an exclusive lock)   all mutations
