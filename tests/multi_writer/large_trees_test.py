@@ -180,7 +180,7 @@ def test_a_retried_put_leaves_the_listings_above_its_directory_cached():
 
         s3.loses_reply = is_first_put
         writer.call("write", "/local/sessions/s00007/retried", b"x")
-        assert len(attempts) == 2
+        assert len(attempts) == 3  # this store keeps no write ID, so the retry fails its condition
         for client in (reader, writer):
             expected = client.names("/local"), client.names("/local/sessions")
             with at_most(0, s3):
