@@ -266,7 +266,9 @@ void LockFileIo::remove_if_abandoned(const std::string& file) {
 }
 
 void LockFileIo::watch(const std::string& file) {
-  if (has_high_latency(file)) abandoned_.watch(file);
+  // Elsewhere a removal first claims the file, and that token would refuse this process's own next lock.
+  const auto location = locate(file);
+  if (location && location->object_locks() != nullptr && location->enforces_removal_condition()) abandoned_.watch(file);
 }
 
 void LockFileIo::abandon_token(const std::string& file, const LockToken& token) {
@@ -538,7 +540,7 @@ Result<LockFileIo::Update> LockFileIo::replace(const std::string& file, LockToke
   for (int attempt = 0; attempt < kMaxLockFileAttempts && !ctx.should_stop(); ++attempt) {
     pause_before_retry(attempt);
     const FlaggedResult<bool> reply = location->compare_and_write(ctx, lock_token_text(stored), next);
-    if (flags_of(reply).may_apply_late) watch(file);  // MinIO would apply it even after the release
+    if (flags_of(reply).may_apply_late) watch(file);  // some stores would apply it even after the release
     RAGFS_ASSIGN_OR_RETURN(const bool swapped, took_effect(reply));
     if (swapped) {
       stored = next;
