@@ -155,7 +155,7 @@ def test_leading_slash_at_a_store_that_does_not_keep_it(kind, request, tmp_path)
 
 
 def test_parallel_moves_stay_within_the_descriptor_limit(minio, monkeypatch):
-    monkeypatch.setattr("ragfs_server.TIMEOUT_S", 120)  # each move lasts about as long as all of them
+    timeout_s = 120  # each move lasts about as long as all of them
     moves, limit = (64, 1024) if FULL else (16, 256)  # without a bound, each move takes 18 descriptors
     files = {f"{move}/{i}": "x" for move in range(moves) for i in range(16)}
     put_objects(minio, below("p/from", files))
@@ -173,7 +173,10 @@ def test_parallel_moves_stay_within_the_descriptor_limit(minio, monkeypatch):
     with endpoint(store) as url:
         mount = [s3_mount(url, prefix="p")]
         with Server(
-            mounts=mount, server={"worker_threads": 2 * moves}, prefix=["prlimit", f"--nofile={limit}"]
+            timeout_s=timeout_s,
+            mounts=mount,
+            server={"worker_threads": 2 * moves},
+            prefix=["prlimit", f"--nofile={limit}"],
         ) as served:
 
             def move(i: int) -> int:

@@ -137,7 +137,7 @@ def test_a_write_does_not_wait_for_the_marker_of_its_directory(minio):
         with ThreadPoolExecutor(1) as pool:
             started = time.monotonic()
             creating = pool.submit(first.call, "mkdir", "/local/d")
-            wait_for(lambda: failed, first.log)
+            wait_for(lambda: failed and "d/" in objects_below(minio, f"{gateway.prefix}/"), first.log)
             write("", "/local/d/f")(second)
             assert time.monotonic() - started < KEPT_S
         creating.result()
