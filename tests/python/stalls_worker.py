@@ -115,6 +115,7 @@ class Proxied:
 def interrupt_every_call(server: dict) -> None:
     mount = Proxied(server)
     client = mount.client
+    client.cache_invalidate("/m")  # its listing would answer these calls
     mount.interrupt(client.read, "/m/missing")
     mount.interrupt(client.ls, "/m")
     mount.interrupt(client.grep, "/m", "x", True)
