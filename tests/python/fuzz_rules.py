@@ -5,6 +5,7 @@ import re
 from pathlib import Path
 from typing import NamedTuple
 
+import oracle
 from fuzz_calls import Call
 
 RULES = json.loads(Path(__file__).with_name("fuzz_allowed.json").read_text())
@@ -40,8 +41,20 @@ class Lock(NamedTuple):
         )
 
 
+class State(NamedTuple):
+    """The state of both clients before a call."""
+
+    tree: dict
+    held: list[Lock]
+    lock_provider: str
+
+
 def is_below(path: str, ancestor: str) -> bool:
     return path.startswith(ancestor.rstrip("/") + "/")
+
+
+def is_empty_directory(path: str, tree: dict) -> bool:
+    return tree.get(path) == DIRECTORY and not any(is_below(other, path) for other in tree)
 
 
 def mount_of(path: str) -> str:
@@ -81,6 +94,13 @@ def locks_of(call: Call, tree: dict) -> list[Lock]:
     return []
 
 
+def can_replace(source: str, target: str, tree: dict) -> bool:
+    """Whether `mv` may replace the existing target. memfs replaces nothing."""
+    if source == target or mount_of(target) == "/mem":
+        return source == target
+    return is_empty_directory(target, tree) if tree.get(source) == DIRECTORY else tree[target] != DIRECTORY
+
+
 def path_defect(call: Call, index: int, tree: dict) -> str | None:
     """The defect of the call's path argument number `index`, if it has one."""
     text = path_arguments(call)[index]
@@ -103,7 +123,7 @@ def path_defect(call: Call, index: int, tree: dict) -> str | None:
     if path not in tree:
         return None if is_target and (locks_of(call, tree) or path.rpartition("/")[0] in tree) else "missing"
     if call.method == "mv":
-        return "wrong kind" if is_target else None
+        return "wrong kind" if is_target and not can_replace(*paths_of(call), tree) else None
     if call.method in ("ls", "tree_directory", "glob_directory"):
         return None if tree[path] == DIRECTORY else "wrong kind"
     needs_file = call.method in ("read", "cat", "write", "create", "touch", "copy_within_mount", "rm")
@@ -141,26 +161,87 @@ def errors_for(defects: list[str]) -> str:
     return f"(?:{'|'.join(DEFECTS[name] for name in defects)}).*"
 
 
-def is_allowed(call: Call, upstream: str, ours: str, defects: list[str], held: list[Lock], lock_provider: str) -> bool:
-    """Whether the results, each "ok JSON" or "CLASS: MESSAGE", may differ.
+def describe(call: Call, result: object, root: str) -> str:
+    """Returns "ok VALUE" or "CLASS: MESSAGE", without the times, UUIDs and directories that always differ."""
+    if isinstance(result, TypeError):
+        return "TypeError"  # the message comes from the binding library
+    if isinstance(result, Exception):
+        return f"{type(result).__name__}: {oracle.normalised_text(str(result), root)}"
+    if isinstance(result, bytes) and mount_of(paths_of(call)[0]) not in CONTROL_MOUNTS:
+        return f"ok {result!r}"  # the oracle would show only the length of a large file
+    return f"ok {json.dumps(oracle.normalised(result, root), default=str)}"
+
+
+def finds_same_entries(call: Call, upstream: str, ours: str, only_ours: set) -> bool:
+    """Whether our glob has a full first page, and all its pages have upstream's entries.
+
+    `only_ours` has the relative path and `is_dir` of each further entry that ours must find.
+    """
+    theirs, mine = (json.loads(result.removeprefix("ok ")) for result in (upstream, ours))
+    found = mine["entries"] + mine["later_entries"]
+    common = [entry for entry in found if (entry["rel_path"], entry["is_dir"]) not in only_ours]
+    return (
+        mine["entries"] == found[: call.keywords.get("page_size")]
+        and common == theirs["entries"] + theirs["later_entries"]
+        and len(found) == len(common) + len(only_ours)
+    )
+
+
+def meets(condition: str | None, call: Call, upstream: str, ours: str, state: State) -> bool:
+    """Checks the `if` of a rule, which says what no pattern can."""
+    paths = paths_of(call)
+    match condition:
+        case None:
+            return True
+        case "empty directory":
+            return is_empty_directory(paths[-1], state.tree)
+        case "same entries, and a lock below":
+            is_lock_below = any(is_below(f"{lock.path}/", paths[0]) for lock in state.held)
+            return is_lock_below and finds_same_entries(call, upstream, ours, set())
+        case "same entries, and a non-ASCII character":
+            below = {path.removeprefix(f"{paths[0]}/"): size for path, size in state.tree.items()}
+            names = {(name, size == DIRECTORY) for name, size in below.items() if len(name) == 1 and not name.isascii()}
+            return bool(names) and finds_same_entries(call, upstream, ours, names)
+    raise ValueError(f"unknown condition: {condition}")
+
+
+def is_allowed(call: Call, upstream: str, ours: str, state: State) -> bool:
+    """Whether the results, as describe() returns them, may differ.
 
     A call that is invalid in two ways must fail in both modules, but ours may report either defect. Any other
     difference needs a rule of fuzz_allowed.json, which has patterns for the method, the call and both results.
-    `locks` restricts a rule to a lock provider. Each pattern of `defects` must match a defect of the call.
-    `lock_below` requires a held lock at or below the call's path.
+    `locks` restricts a rule to a lock provider. Each pattern of `defects` must match a defect of the call, and the call
+    must not have the defect `without`. `if` names a condition of meets().
     `ours` may refer to a group of `upstream`, and "{defect}" stands for the errors that report the matched defects.
     """
-    if len(defects) >= 2 and not upstream.startswith("ok ") and re.fullmatch(errors_for(defects), ours, re.DOTALL):
-        return True
+    defects = defects_of(call, state.tree, state.held)
+    is_wrongly_locked = upstream.startswith("LockAcquisitionError") and "locked" not in defects
+    if len(defects) >= 2 and not upstream.startswith("ok ") and not is_wrongly_locked:
+        if re.fullmatch(errors_for(defects), ours, re.DOTALL):
+            return True
     for rule in RULES:
-        if not re.fullmatch(rule["method"], call.method) or rule.get("locks", lock_provider) != lock_provider:
+        if not re.fullmatch(rule["method"], call.method) or not re.search(rule.get("call", ""), str(call)):
             continue
-        if rule.get("lock_below") and not any(is_below(f"{lock.path}/", paths_of(call)[0]) for lock in held):
+        if rule.get("locks", state.lock_provider) != state.lock_provider or rule.get("without") in defects:
             continue
         matched = [[name for name in defects if re.fullmatch(pattern, name)] for pattern in rule.get("defects", [])]
-        if not all(matched) or not re.search(rule.get("call", ""), str(call)):
-            continue
         own = rule["ours"].replace("{defect}", errors_for(sum(matched, [])))
-        if re.fullmatch(f"(?:{rule['upstream']})\n(?:{own})", f"{upstream}\n{ours}", re.DOTALL):
-            return True
+        if all(matched) and re.fullmatch(f"(?:{rule['upstream']})\n(?:{own})", f"{upstream}\n{ours}", re.DOTALL):
+            if meets(rule.get("if"), call, upstream, ours, state):
+                return True
     return False
+
+
+def has_expected_effect(call: Call, has_failed: bool, before: dict, after: dict) -> bool:
+    """Checks our tree without upstream's, for a call that has failed in only one module."""
+    paths, expected = paths_of(call), dict(before)
+    if not has_failed and call.method in ("rm", "mv"):
+        removed = {path: expected.pop(path) for path in before if is_below(f"{path}/", paths[0])}
+        if call.method == "mv":
+            expected |= {paths[1] + path.removeprefix(paths[0]): size for path, size in removed.items()}
+    elif not has_failed and paths[-1] in after:
+        expected[paths[-1]] = after[paths[-1]]
+    # A lock creates the directory of its lock file, which stays even if the call fails.
+    locked = [f"{path}/" if has_failed else path for path in paths]
+    created = {path: DIRECTORY for path in after if any(is_below(other, path) for other in locked)}
+    return after == created | expected

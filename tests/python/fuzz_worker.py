@@ -10,15 +10,26 @@ seed, so it can be repeated alone.
 import contextlib
 import importlib.machinery
 import importlib.util
-import json
 import os
 import shutil
 import sys
 from pathlib import Path
 
-import oracle
 from fuzz_calls import NAMES, RELEASE, Call, CallGenerator
-from fuzz_rules import DATA_MOUNTS, DIRECTORY, Lock, defects_of, is_allowed, is_below, locks_of, mount_of, paths_of
+from fuzz_rules import (
+    DATA_MOUNTS,
+    DIRECTORY,
+    Lock,
+    State,
+    defects_of,
+    describe,
+    has_expected_effect,
+    is_allowed,
+    is_below,
+    locks_of,
+    mount_of,
+    paths_of,
+)
 from harness import stand_in
 
 ROUND_LENGTH, BATCH_LENGTH = 100, 1000
@@ -48,16 +59,21 @@ class Peer:
     def run(self, call: Call) -> object:
         """Returns the result or the exception."""
         try:
-            return getattr(self.client, call.method)(*call.args, **call.keywords)
+            result = getattr(self.client, call.method)(*call.args, **call.keywords)
+            if call.method == "glob_directory":
+                result["later_entries"] = self._later_entries(call, result["next_token"])
+            return result
         except Exception as error:
             return error.with_traceback(None)  # a traceback would keep the client alive
 
-    def describe(self, result: object) -> str:
-        if isinstance(result, TypeError):
-            return "TypeError"  # the message comes from the binding library
-        if isinstance(result, Exception):
-            return f"{type(result).__name__}: {oracle.normalised_text(str(result), self.root)}"
-        return f"ok {json.dumps(oracle.normalised(result, self.root), default=str)}"
+    def _later_entries(self, call: Call, token: str | None) -> list:
+        """Reads the remaining pages of a glob. Tokens cannot be compared, but the entries that they lead to can."""
+        entries = []
+        while token is not None:
+            page = self.client.glob_directory(*call.args, **call.keywords | {"continuation_token": token})
+            entries += page["entries"]
+            token = page["next_token"]
+        return entries
 
     def tree(self, mount: str) -> dict:
         """Maps each path of the mount to its size or DIRECTORY. Leaves out lock files and temporary files."""
@@ -116,11 +132,13 @@ class Pair:
         if call.method in ("rm", "mv") and call.args[0] in (DATA_MOUNTS if call.method == "rm" else ["/mem"]):
             return None  # upstream would remove the mount's own directory, which breaks all later calls
         mine, theirs = self.ours.run(call), self.upstream.run(call)
-        is_equal = mine == theirs or self.ours.describe(mine) == self.upstream.describe(theirs)
+        is_equal = mine == theirs
         if not is_equal:
-            ours, upstream = self.ours.describe(mine), self.upstream.describe(theirs)
+            ours, upstream = describe(call, mine, self.ours.root), describe(call, theirs, self.upstream.root)
+            is_equal = ours == upstream
+        if not is_equal:
             defects = defects_of(call, self.tree, self._held_locks())
-            if not is_allowed(call, upstream, ours, defects, self._held_locks(), self.lock_provider):
+            if not is_allowed(call, upstream, ours, State(self.tree, self._held_locks(), self.lock_provider)):
                 self.has_diverged = True
                 return f"defects: {defects}\n  ours: {ours}\n  upstream: {upstream}"
             if "into itself" in defects and upstream.startswith("ok "):
@@ -146,9 +164,9 @@ class Pair:
     def _release_oldest(self) -> str | None:
         if not self.lock_sets:
             return None
+        calls = [Call("pathlock_release", [{}, lock_set]) for lock_set in self.lock_sets.pop(0)[:2]]
         ours, upstream = (
-            peer.describe(peer.run(Call("pathlock_release", [{}, lock_set])))
-            for peer, lock_set in zip((self.ours, self.upstream), self.lock_sets.pop(0))
+            describe(call, peer.run(call), peer.root) for peer, call in zip((self.ours, self.upstream), calls)
         )
         return None if ours == upstream else f"ours: {ours}\n  upstream: {upstream}"
 
@@ -174,7 +192,7 @@ class Pair:
                 file.unlink()
 
     def _compare_trees(self, call: Call, is_equal: bool, has_failed: list[bool]) -> str | None:
-        """Compares the mounts that the call names. They may differ if it has failed in only one module."""
+        """Compares the mounts that the call names. If it has failed in only one module, checks ours alone."""
         paths = paths_of(call)
         for mount in sorted({*map(mount_of, paths)}.intersection(DATA_MOUNTS)):
             mine, theirs = self.ours.tree(mount), self.upstream.tree(mount)
@@ -188,6 +206,9 @@ class Pair:
                 self.has_diverged = True
                 if has_failed[0] == has_failed[1]:
                     return f"ours: {mine.items() - theirs.items()}\n  upstream: {theirs.items() - mine.items()}"
+                before = {path: size for path, size in self.tree.items() if mount_of(path) == mount}
+                if not has_expected_effect(call, has_failed[0], before, mine):
+                    return f"ours has wrongly changed: {mine.items() ^ before.items()}"
             self.tree = {path: size for path, size in self.tree.items() if mount_of(path) != mount} | mine
         return None
 
