@@ -159,6 +159,7 @@ class CachedFileSystem final : public FileSystem {
   // Turns serving and filling on or off. Mutations are logged either way.
   void set_enabled(bool enabled) { mount_.set_enabled(enabled); }
   bool enabled() const { return mount_.enabled(); }
+  void on_unmounted() { mount_.on_unmounted(); }
 
   BackendDomain& identity() const { return *mount_.identity(); }
   Coordinator& coordinator() const { return *identity().coordinator; }

@@ -67,6 +67,10 @@ class MountState {
   // several cache keys, and a mutation would invalidate only one of them.
   bool is_cacheable() const { return cacheable_; }
 
+  // Calls that are still running then do their own wait for late requests (deferred_wait.h).
+  void on_unmounted() { is_unmounted_.store(true); }
+  bool is_unmounted() const { return is_unmounted_.load(); }
+
   void set_enabled(bool enabled) { enabled_.store(enabled); }
   bool enabled() const { return enabled_.load(std::memory_order_relaxed); }
   bool uses_cache() const { return enabled() && cacheable_; }
@@ -142,6 +146,7 @@ class MountState {
   const MountPolicy policy_;
   const BlockConfig blocks_;
   std::atomic<bool> enabled_;
+  std::atomic<bool> is_unmounted_{false};
   ScanListener* scanner_ = nullptr;
   BackgroundChecker* checker_ = nullptr;
   mutable Confirmations confirmations_;

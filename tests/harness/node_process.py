@@ -3,6 +3,7 @@
 import importlib
 import os
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from multiprocessing import reduction
 from multiprocessing.connection import Connection
 
@@ -17,7 +18,7 @@ class Commands:
     """A command is a method of this class, "workload.METHOD", or a method of the client."""
 
     def __init__(self, connection: Connection):
-        self.connection, self.client, self.workload = connection, None, None
+        self.connection, self.client, self.workload, self.running = connection, None, None, None
 
     def open(self, options: dict, plugin: str, parameters: dict) -> None:
         self.client = ragfs_python.RAGFSBindingClient(config=options)
@@ -31,6 +32,13 @@ class Commands:
 
     def with_keywords(self, method: str, arguments: dict):
         return getattr(self.client, method)(**arguments)
+
+    def in_thread(self, method: str, *arguments) -> None:
+        """Starts a call of the client, whose result join() returns."""
+        self.running = ThreadPoolExecutor(1).submit(getattr(self.client, method), *arguments)
+
+    def join(self):
+        return self.running.result()
 
     def chdir(self, directory: str) -> None:
         os.chdir(directory)

@@ -8,6 +8,7 @@
 #include "ragfs/base/one_shot_event.h"
 #include "ragfs/clients/redis/redis_client.h"
 #include "ragfs/coordination/redis/redis_log.h"
+#include "ragfs/fs/names.h"
 #include "ragfs/providers/embedded/embedded_provider.h"
 #include "tests/redis/redis_server.h"
 #include "tests/s3/two_nodes_fixture.h"
@@ -31,6 +32,7 @@ class S3ListingUpdates : public S3TwoNodes {
     sort_entries(*entries);
     std::string text;
     for (const FileInfo& e : *entries) {
+      if (&node == fs.get() && is_lock_file_name(e.name)) continue;  // only the bare backend lists them
       text += fmt::format("{} {} {} {} {} {}\n", e.name, e.is_dir(), e.size, e.mode, e.mtime_ns, e.version_hash);
     }
     return text;
@@ -99,8 +101,7 @@ TEST_F(S3ListingUpdates, SurviveALockFileUnlessADirectoryDependsOnIt) {
   EXPECT_EQ(compare({"/", "/a", "/a/d"}), 0U);
 
   lock("/a/new/d");
-  compare({"/", "/a", "/a/new"});
-  EXPECT_EQ(describe(*ours, "/a/new/d"), "");
+  EXPECT_EQ(compare({"/", "/a", "/a/new", "/a/new/d"}), 0U);
   unlock("/a/new/d");
   EXPECT_EQ(compare({"/"}), 0U);
   compare({"/a", "/a/new", "/a/new/d"});
@@ -157,12 +158,15 @@ class S3ListingUpdatesByLog : public S3ListingUpdates, public ::testing::WithPar
     std::mt19937 random(seed);
     const size_t dir = random() % kDirs.size();
     const std::string other = fmt::format("{}/other{}", kDirs[dir], random() % 2);
-    switch (random() % 8) {
+    const std::string lock_file = fmt::format("{}/.exact.ovlock.{}", other, writer);
+    switch (random() % 10) {
       case 0: (void)node.mkdir(ctx, P(other), kDefaultDirMode); break;
       case 1: (void)node.remove_all(ctx, P(other)); break;
       case 2:
       case 3:
       case 4: grow_file(node, writer, dir); break;
+      case 5: (void)node.write(ctx, P(lock_file), "x", 0, WriteFlag::create_new); break;
+      case 6: (void)node.compare_and_remove(ctx, P(lock_file), "x"); break;
       default: break;
     }
     expect_acknowledged_sizes(node, dir);
@@ -202,7 +206,7 @@ TEST_P(S3ListingUpdatesByLog, RandomConcurrentWritersSeeEveryAcknowledgedWrite) 
       writers.push_back(std::async(std::launch::async, [this, writer, seed] { run_random_step(writer, seed); }));
     }
     for (std::future<void>& writer : writers) writer.get();
-    for (const char* dir : {"/", "/r", "/r/a", "/r/a/b"}) {
+    for (const char* dir : {"/", "/r", "/r/other0", "/r/a", "/r/a/other1", "/r/a/b"}) {
       const std::string expected = describe(*fs, dir);
       ASSERT_EQ(describe(*ours, dir), expected) << dir << " in round " << round;
       ASSERT_EQ(describe(*theirs, dir), expected) << dir << " in round " << round;

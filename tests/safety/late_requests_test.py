@@ -266,6 +266,27 @@ def test_a_process_that_leaves_the_log_waits(minio):
     each(scenario, cases)
 
 
+def test_a_write_that_outlives_its_mount_waits_itself(minio):
+    is_sent, is_unmounted = threading.Event(), threading.Event()
+
+    def stall_until_unmounted(request):
+        if request.method == "PUT" and request.body == b"new":
+            is_sent.set()
+            assert is_unmounted.wait(60)
+
+    def write_during_unmount():
+        node.call("in_thread", "write", FILE, b"new")
+        assert is_sent.wait(60)
+        node.call("unmount", "/local")
+        is_unmounted.set()
+        node.call("join")
+
+    with Gateway(minio, stall_until_unmounted) as gateway:
+        node = gateway.node()
+        write("old")(node)
+        assert gateway.hold(write_during_unmount) > KEPT_S
+
+
 def test_a_kill_or_another_log_loses_no_later_content(minio):
     """Removals and the old content are not protected then; see docs/internals/s3-writes.md."""
 

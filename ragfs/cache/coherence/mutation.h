@@ -64,6 +64,10 @@ class Mutation {
   Result<void> publish(std::span<const NewValue> values, Deadline deadline);
   // After commit(): waits up to 12 s, until no unanswered request can undo a later mutation. Errors: timeout.
   Result<void> wait_for_late_requests(Deadline deadline) const;
+  // Makes that wait last at least until `end`.
+  void extend_wait(Deadline end) {
+    if (end.at_monotonic_ns() > settled_.at_monotonic_ns()) settled_ = end;
+  }
 
  private:
   enum class Step : uint8_t { planned, locked, begun, committed, published };

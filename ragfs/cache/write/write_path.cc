@@ -115,7 +115,7 @@ class WritePath::Write {
     Result<void> finished = mutation_.publish(values, ctx_.deadline);
 
     // Step 5: outwait a request that may be in transit.
-    if (finished && needs_late_request_wait(outcome)) finished = mutation_.wait_for_late_requests(ctx_.deadline);
+    if (finished && needs_late_request_wait(outcome)) finished = wait_for_late_requests();
     if (!finished) {
       fail_successes(result, finished.error());
       return result;
@@ -214,6 +214,13 @@ class WritePath::Write {
                       .late_request_wait = defers ? IntentLock::Wait::deferred : IntentLock::Wait::by_caller});
   }
 
+  // unmount() marks the mount and then reads the deferred wait. A mutation does the opposite, so one of them waits.
+  Result<void> wait_for_late_requests() {
+    if (writes_.mount_.is_unmounted())
+      mutation_.extend_wait(writes_.mount_.identity()->coordinator->deferred_wait_end());
+    return mutation_.wait_for_late_requests(ctx_.deadline);
+  }
+
   // The token of a lock file could expire during the wait.
   bool needs_late_request_wait(const BackendOutcome& outcome) const {
     return outcome.succeeded && outcome.may_apply_late && !is_lock_file_;
@@ -238,11 +245,11 @@ class WritePath::Write {
   void update_listings([[maybe_unused]] const R& result, [[maybe_unused]] int64_t began_ns) {
     const std::optional<Stamp> commit = mutation_.undisturbed_commit();
     if (!commit) return;
-    constexpr bool kWroteFile = std::same_as<R, Result<WriteResult>>;
-    if (is_lock_file_) return listings_->on_lock_file(ctx_, *commit, /*exists=*/kWroteFile);
-    if constexpr (kWroteFile) {
+    if constexpr (std::same_as<R, Result<WriteResult>>) {
+      if (is_lock_file_) return listings_->on_lock_file_written(ctx_, *commit);
       listings_->on_written(ctx_, result->meta, *commit);
     } else {
+      if (is_lock_file_) return listings_->on_lock_file_removed(ctx_, *commit);
       listings_->on_mkdir(ctx_, *commit, began_ns);
     }
   }

@@ -366,6 +366,7 @@ void CacheLayer::remove(const CachedMount& wrapped) {
   const auto found = std::ranges::find_if(before, is_it);
   if (found == before.end()) return;
   const std::shared_ptr<CachedFileSystem> cache = found->file_system->cache();
+  cache->on_unmounted();
   const ForkSafeLock lock(mutex_);
   if (std::erase_if(mounts_, is_it) == 0) return;
   removed_counts_.resize(kCacheCounterCount);
