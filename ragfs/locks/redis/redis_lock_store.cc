@@ -227,6 +227,10 @@ LockOutcome RedisLockStore::acquire(const Requests& requests, const std::string&
     return fail(ErrorCode::invalid_argument,
                 "a tree lock in Redis must be below '/local': lock '/local/<account>' or a path below it");
   }
+  // The script would replace a lost token of this owner, and its earlier grants would then count as held.
+  if (const std::vector<Renewal> own = held_tokens(requests, owner); !own.empty()) {
+    RAGFS_RETURN_IF_ERROR(renew_batch(own, "renew"));
+  }
   const int64_t start_ns = Clock::system().wall_ns();
   auto found = run_acquire(requests, owner, "acquire");
   while (found && *found && finish_release(**found)) found = run_acquire(requests, owner, "acquire");
@@ -242,6 +246,15 @@ LockOutcome RedisLockStore::acquire(const Requests& requests, const std::string&
     held.token.clear();  // the script rewrote the token and does not return it
   }
   return found;
+}
+
+std::vector<RedisLockStore::Renewal> RedisLockStore::held_tokens(const Requests& requests, const std::string& owner) {
+  std::vector<Renewal> tokens;
+  const MutexLock lock(mutex_);
+  for (const LockRequest& request : requests) {
+    if (find(request.path, owner) != nullptr) tokens.push_back({request.path, owner});
+  }
+  return tokens;
 }
 
 RedisLockStore::Held* RedisLockStore::find(const std::string& path, const std::string& owner) {

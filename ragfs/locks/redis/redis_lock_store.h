@@ -104,6 +104,7 @@ class RedisLockStore final : public LockStore {
   // Drops one reference to each token, and returns the paths of the tokens that have none left. With `parked`, drops
   // only parked references.
   std::vector<std::string> detach(const Requests& requests, const std::string& owner, bool parked);
+  std::vector<Renewal> held_tokens(const Requests& requests, const std::string& owner);
   Held* find(const std::string& path, const std::string& owner) RAGFS_REQUIRES(mutex_);
   // Returns nullptr if the token that was granted to `request` is lost, even if the owner has a newer one.
   Held* find_granted(const LockRequest& request, const std::string& owner) RAGFS_REQUIRES(mutex_);

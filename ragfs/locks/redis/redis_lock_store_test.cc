@@ -87,6 +87,16 @@ TEST_F(RedisLockStoreTest, LostLockSetIsReportedAndCoversNothing) {
       << "the release removed another owner's token";
 }
 
+TEST_F(RedisLockStoreTest, LostLockSetStaysApartFromALaterOneOfItsOwner) {
+  LockManager manager(kHashExpireMs, &ours_);
+  const std::vector<LockRequest> locks = {{"/local/a/f", false, "/local/a/f"}};
+  const LockSetRef lost = manager.acquire(locks, 0, "").value();
+  server_.cli({"DEL", kHash});  // no renewal has noticed this yet
+  const LockSetRef later = manager.acquire(locks, 0, lost.lease_ref).value();
+  EXPECT_TRUE(manager.check_covers(later.lease_ref, locks));
+  EXPECT_FALSE(manager.check_covers(lost.lease_ref, locks));
+}
+
 TEST_F(RedisLockStoreTest, AnotherProcessAdoptsOnce) {
   LockManager manager(kHashExpireMs, &ours_);
   LockManager other(kHashExpireMs, &theirs_);
