@@ -282,6 +282,22 @@ def test_a_lock_file_that_a_late_put_restores_does_not_block_its_creator(tree):
     assert tree.lock_files() == []
 
 
+@pytest.mark.parametrize("ending", ["renewed again", "removed"])
+def test_a_lock_file_that_a_late_renewal_restores_does_not_block_its_creator(tree, ending):
+    """MinIO ignores If-Match for a missing key."""
+    lease, puts = tree.ours.acquire(D, "tree"), []
+    tree.before = lambda request: puts.append(request) if is_lock(request, "PUT") else None
+    tree.ours.refresh(lease)
+    [renewal] = puts
+    if ending == "removed":
+        tree.ours.rm(D, True, ctx=lease_ctx(lease))
+    else:
+        tree.ours.refresh(lease)
+    tree.ours.release(lease)
+    assert send(tree.minio, renewal)[0] == 200
+    tree.ours.release(tree.ours.acquire(D, "tree"))
+
+
 class EnforcedDeletes:
     """A value for Tree.before. It tests If-Match on DELETE, as AWS does, and passes lock requests to `on_lock`."""
 

@@ -1,5 +1,6 @@
 #include "ragfs/locks/manager/abandoned_tokens.h"
 
+#include <algorithm>
 #include <vector>
 
 #include "ragfs/clock.h"
@@ -9,6 +10,11 @@ namespace {
 
 constexpr int64_t kWatchDurationMs = 12'000;  // as long as an IntentLock is kept for a late request
 constexpr int64_t kWatchIntervalMs = 500;
+
+// Only the same time counts. An earlier one may come from an adopter of this owner whose clock is behind.
+bool is_entry_of(const std::pair<std::string, LockToken>& entry, const std::string& file, const LockToken& token) {
+  return entry.second.time_ns == token.time_ns && entry.second.owner == token.owner && entry.first == file;
+}
 
 }  // namespace
 
@@ -21,17 +27,14 @@ void AbandonedTokens::add_owner(const std::string& file, const std::string& owne
 
 void AbandonedTokens::add(const std::string& file, const LockToken& token) {
   const MutexLock lock(mutex_);
+  if (!tokens_.empty() && is_entry_of(tokens_.back(), file, token)) return;
   if (tokens_.size() == kMaxEntries) tokens_.pop_front();
   tokens_.emplace_back(file, token);
 }
 
 bool AbandonedTokens::contains_exactly(const std::string& file, const LockToken& token) const {
   const MutexLock lock(mutex_);
-  // Only the same time counts. An earlier one may come from an adopter of this owner whose clock is behind.
-  for (const auto& [name, known] : tokens_) {
-    if (known.time_ns == token.time_ns && known.owner == token.owner && name == file) return true;
-  }
-  return false;
+  return std::ranges::any_of(tokens_, [&](const auto& entry) { return is_entry_of(entry, file, token); });
 }
 
 bool AbandonedTokens::contains(const std::string& file, const LockToken& token) const {

@@ -2,7 +2,8 @@
 //
 // A failed release leaves such a token, and so does a creation with an unknown outcome. In an object store, a late PUT
 // can also restore a file after its release. This process may remove these files at once, but others must wait until
-// they expire. A background task therefore looks for them for as long as a late request is expected.
+// they expire. Where a DELETE can have a condition, a background task therefore looks for them for as long as a late
+// request is expected.
 // Bounds: each table has kMaxEntries. A token without an entry expires as usual.
 // Thread-safety: all methods may be called from any thread.
 #pragma once

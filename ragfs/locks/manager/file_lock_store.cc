@@ -218,9 +218,11 @@ void FileLockStore::detach(const Reference& reference, bool parked) {
     return;
   }
   const bool may_exist = file.state() == LockFileState::in_place || file.state() == LockFileState::displaced;
-  if (may_exist && !parked) (void)io_.remove(file.name, file.stored);
-  // A late copy of the creation has the first token, and not the one that was released.
-  if (!parked && file.first_token().time_ns != file.stored.time_ns) io_.retire(file.name, file.first_token());
+  bool is_removed = file.state() == LockFileState::deleted;
+  if (may_exist && !parked) is_removed = io_.remove(file.name, file.stored).has_value();
+  if (is_removed && !parked) {
+    for (const LockToken& token : file.recent_tokens()) io_.retire(file.name, token);
+  }
   forget(file);
   drop_guard(file);
 }
@@ -299,8 +301,8 @@ Result<LockStatus> FileLockStore::rewrite(File& file, const std::string& token_o
     return LockStatus::held;
   }
 
-  file.on_rewrite_begun();
   const LockToken next{token_owner, Clock::system().wall_ns(), file.needs_tree_token()};
+  file.on_rewrite_begun(next);
   // Upstream adopts a token without changing its owner, so any change to an offered token counts as an adoption.
   RAGFS_ASSIGN_OR_RETURN(const Update updated,
                          io_.replace(file.name, file.stored, next, /*exact=*/file.is_offered(), stop));

@@ -22,7 +22,8 @@ bool HeldLockFile::may_be_missing() const {
 
 void HeldLockFile::on_first_token(LockToken token) {
   RAGFS_DCHECK(state_ == LockFileState::acquiring);
-  stored = first_token_ = std::move(token);
+  stored = std::move(token);
+  recent_tokens_.push_back(stored);
   confirmed_ns_ = stored.time_ns;
 }
 
@@ -69,8 +70,10 @@ void HeldLockFile::on_rewrite_skipped(int64_t start_ns) {
   displaced_renewal_ns_ = start_ns;
 }
 
-void HeldLockFile::on_rewrite_begun() {
+void HeldLockFile::on_rewrite_begun(const LockToken& next) {
   RAGFS_DCHECK(access != Access::idle && !has_ended() && !is_being_removed());
+  if (recent_tokens_.size() == kMaxRecentTokens) recent_tokens_.erase(recent_tokens_.begin());
+  recent_tokens_.push_back(next);
   if (state_ == LockFileState::deleted) state_ = LockFileState::displaced;
 }
 

@@ -29,6 +29,7 @@
 #include <cstdint>
 #include <memory>
 #include <string>
+#include <vector>
 
 #include "ragfs/locks/manager/file_lock_store.h"
 
@@ -68,13 +69,14 @@ class HeldLockFile {
   void on_deleted();
   // A renewal has skipped the file, because of a removal.
   void on_rewrite_skipped(int64_t start_ns);
-  void on_rewrite_begun();
+  void on_rewrite_begun(const LockToken& next);
   // A renewal has found a displaced file missing. That begins a gap.
   void on_found_missing(int64_t start_ns);
   // Releases the substitute. The guard stays until the last reference goes, because a write may be in transit.
   void on_ended();
 
-  const LockToken& first_token() const { return first_token_; }
+  // The last tokens that were sent to the file, whatever the result. A late request can still store one of them.
+  const std::vector<LockToken>& recent_tokens() const { return recent_tokens_; }
   bool is_being_removed() const { return removals_ > 0; }
   bool has_substitute() const { return substitute_ != nullptr; }
 
@@ -123,11 +125,13 @@ class HeldLockFile {
   std::atomic<Access> access{Access::busy};
 
  private:
+  static constexpr size_t kMaxRecentTokens = 32;
+
   std::atomic<LockFileState> state_{LockFileState::acquiring};
   std::atomic<int64_t> confirmed_ns_{0};
   std::atomic<int64_t> displaced_renewal_ns_{0};
   std::atomic<int64_t> inherited_ns_{0};
-  LockToken first_token_;
+  std::vector<LockToken> recent_tokens_;
   uint32_t references_ = 0;
   uint32_t tree_references_ = 0;
   uint32_t parked_references_ = 0;

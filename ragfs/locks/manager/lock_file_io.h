@@ -158,7 +158,7 @@ class LockFileIo {
   // Unless the storage enforces that condition, first replaces `text` with a temporary token of the kind `tree`.
   bool remove_stale(const Location& file, std::string_view text, bool tree);
   void remove_if_abandoned(const std::string& file);
-  // After a request for `file` whose outcome is in doubt. Does nothing on a local disk.
+  // After a request for `file` whose outcome is in doubt. Needs an object store with a conditional DELETE.
   void watch(const std::string& file);
   // Marks `token`, and all others that its owner has written to `file` so far, as stale.
   void abandon_token(const std::string& file, const LockToken& token);

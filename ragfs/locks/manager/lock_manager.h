@@ -89,8 +89,9 @@ class LockManager {
   LockManager(const LockManager&) = delete;
   LockManager& operator=(const LockManager&) = delete;
 
-  // Waits up to `timeout_ms` (0 = one attempt). `owner_lock_set` is the lease_ref of a lock set to join, "" for a new
-  // owner. Errors: lock_conflict `lock acquire timed out after Nms`; invalid_argument; would_block past kMaxLockSets.
+  // Waits up to `timeout_ms`, and after a restart also for the locks of a dead process (docs/internals/locks.md).
+  // `owner_lock_set` is the lease_ref of a lock set to join, "" for a new owner.
+  // Errors: lock_conflict `lock acquire timed out after Nms`; invalid_argument; would_block past kMaxLockSets.
   Result<LockSetRef> acquire(std::vector<LockRequest> requests, int64_t timeout_ms, std::string_view owner_lock_set);
   // One attempt of acquire(). A conflict is not counted, because the caller will retry.
   using Attempted = std::variant<LockSetRef, LockConflict>;
