@@ -13,7 +13,7 @@ namespace ragfs {
 namespace {
 
 constexpr size_t kMaxRecentRings = 8;
-constexpr size_t kMaxDifferences = 64;  // one that no mutation explains is enough
+constexpr size_t kMaxDifferences = 64;  // further ones are left to the next check of their entries
 // Only a request to the log expires an intent. Readers of a ring therefore poll this often while one is open.
 constexpr int64_t kOpenIntentPollNs = 10 * kNsPerMs;
 

@@ -1,4 +1,4 @@
-// validate_entry(): the one predicate that decides whether a cache entry may be served (docs/internals/consistency.md).
+// validate_entry(): adds the rules for an entry's age to the verdict of the log (docs/internals/consistency.md).
 //
 // Thread-safety: pure functions; they may be called from any thread.
 #pragma once

@@ -44,7 +44,8 @@ WriteHints::WriteHints(const Context& ctx, MountState& mount, CacheReader& reade
   if (answers_checks) old_listing_ = listed.old_listing;
 }
 
-// The intent of this mutation names the path's file entry and the listings above it, so these records prove nothing.
+// The intent of this mutation has changed the records of the path's file entry and of the listings above it. The facts
+// are therefore compared with other records, which each conflicting mutation changes too.
 CreationHints WriteHints::hints() const {
   const CachePath target = mount_.cache_path(path_);
   if (target.check_subtrees(before_) != Validity::valid) return {};

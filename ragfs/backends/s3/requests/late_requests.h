@@ -4,10 +4,10 @@
 //
 //   late request             it would apply                      so these wait
 //   PUT with If-None-Match   after the key is deleted            removals and moves
-//   PUT of a marker          after the directory is removed      the same
+//   PUT of a marker          while the directory is missing      the same
 //   PUT with If-Match        once the key has that ETag again    those, and writes that could restore the ETag
 //   other PUT, copy          always                              all mutations
-//   DELETE                   always (it has an exclusive lock)   all mutations
+//   DELETE                   always                              all mutations, except for a lock file
 //
 // Thread-safety: may be called from any thread.
 #pragma once
