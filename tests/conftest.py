@@ -12,7 +12,7 @@ from harness.s3_servers import minio, minio_for_upstream, moto, s3_root  # noqa:
 from harness.s3_stores import seaweedfs  # noqa: F401 (a fixture)
 
 # A plain ./test does not install these servers, but a developer's machine may have them.
-INTEGRATION_FIXTURES = {"mariadb", "mariadb_with_tls", "minio", "moto", "postgresql"}
+INTEGRATION_FIXTURES = {"mariadb", "mariadb_with_tls", "minio", "moto", "postgresql", "seaweedfs"}
 
 
 def pytest_addoption(parser):
