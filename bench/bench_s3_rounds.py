@@ -14,8 +14,9 @@ from collections import Counter, defaultdict
 from pathlib import Path
 
 from bench_openviking import print_trace
-from delayed_s3 import KEY, SECRET, DelayedBucket, Request
+from delayed_s3 import KEY, SECRET, DelayedBucket
 from fault_rows import FAULT_ROWS, measure_faults
+from harness.delaying_proxy import Request
 from harness.fake_models import FakeModels
 from harness.openviking_environment import Environment
 from harness.openviking_server import s3_storage

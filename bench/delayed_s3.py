@@ -3,14 +3,11 @@
 import asyncio
 import contextlib
 import os
-import re
 import shutil
 import threading
-import time
-import urllib.parse
-from dataclasses import dataclass
 from pathlib import Path
 
+from harness.delaying_proxy import DelayingProxy
 from harness.s3_servers import KEY, SECRET, minio_process
 from harness.support import BUILD, reserved_port, run
 
@@ -23,80 +20,6 @@ CREDENTIALS = {
     "AWS_REGION": "us-east-1",
     "AWS_EC2_METADATA_DISABLED": "true",
 }
-
-
-@dataclass
-class Request:
-    time_s: float  # of time.monotonic()
-    kind: str  # "epoch", "lock" or "data"
-    text: str  # such as "LIST prefix/directory/"
-    reply_s: float = float("inf")  # when its reply began
-
-
-def describe(head: bytes, body: bytes) -> Request:
-    method, target = head.decode().split()[:2]
-    url = urllib.parse.urlsplit(target)
-    query = dict(urllib.parse.parse_qsl(url.query, keep_blank_values=True))
-    key = urllib.parse.unquote(url.path).removeprefix(f"/{BUCKET}").removeprefix("/")
-    if "list-type" in query:
-        method, key = "LIST" if query.get("delimiter") else "LIST-RECURSIVE", query.get("prefix", "")
-    elif "delete" in query:
-        method, key = "DELETE", " ".join(re.findall("<Key>(.*?)</Key>", body.decode()))
-    elif b"\nx-amz-copy-source:" in head.lower():
-        method = "COPY"
-    is_lock = key and all(".ovlock" in name for name in key.split())
-    kind = "epoch" if key.endswith(".ragfs-s3-epoch") else "lock" if is_lock else "data"
-    return Request(time.monotonic(), kind, f"{method} {key}")
-
-
-class DelayingProxy:
-    """Serves one client on `endpoint`. `requests` may be read from any thread.
-
-    It keeps connections open and needs no thread for each, so it adds little time besides the delay.
-    A listing takes `listing_page_ms` longer for each 1,000 keys.
-    """
-
-    def __init__(self, server_port: int, loop: asyncio.AbstractEventLoop, listing_page_ms: int):
-        self.requests: list[Request] = []
-        self.latency_ms = LATENCY_MS
-        self.last_reply_s = 0.0  # of time.monotonic()
-        self._server_port, self._key_delay_s = server_port, listing_page_ms / 1000 / 1000
-        self._relays = set()  # the event loop keeps only weak references to tasks
-        listening = asyncio.start_server(self._relay, "127.0.0.1", 0, backlog=1024)
-        self._listener = asyncio.run_coroutine_threadsafe(listening, loop).result()
-        self.endpoint = f"http://127.0.0.1:{self._listener.sockets[0].getsockname()[1]}"
-
-    async def _relay(self, from_client, to_client) -> None:
-        self._relays.add(asyncio.current_task())
-        from_server, to_server = await asyncio.open_connection("127.0.0.1", self._server_port)
-        unanswered = []
-        await asyncio.gather(
-            self._pass_requests(from_client, to_server, unanswered),
-            self._pass_replies(from_server, to_client, unanswered),
-        )
-        self._relays.remove(asyncio.current_task())
-
-    async def _pass_requests(self, reader, writer, unanswered: list[Request]) -> None:
-        with contextlib.closing(writer), contextlib.suppress(OSError, asyncio.IncompleteReadError):
-            while True:
-                head = await reader.readuntil(b"\r\n\r\n")
-                length = re.search(rb"(?i)\ncontent-length: *(\d+)", head)
-                body = await reader.readexactly(int(length[1])) if length else b""
-                self.requests.append(describe(head, body))
-                unanswered.append(self.requests[-1])
-                await asyncio.sleep(self.latency_ms / 1000)
-                writer.write(head + body)
-
-    async def _pass_replies(self, reader, writer, unanswered: list[Request]) -> None:
-        with contextlib.closing(writer), contextlib.suppress(OSError):
-            while data := await reader.read(1 << 18):
-                if self._key_delay_s and (keys := data.count(b"</Key>") + data.count(b"</CommonPrefixes>")):
-                    await asyncio.sleep(keys * self._key_delay_s)
-                self.last_reply_s = time.monotonic()
-                if unanswered:
-                    unanswered.pop().reply_s = self.last_reply_s
-                writer.write(data)
-                await writer.drain()
 
 
 def rclone_command(proxy: DelayingProxy, directory: str, address: str) -> list[str]:
@@ -142,7 +65,7 @@ class DelayedBucket:
         self._resources.close()
 
     def proxy(self, listing_page_ms: int = 0) -> DelayingProxy:
-        return DelayingProxy(self._port, self._loop, listing_page_ms)
+        return DelayingProxy(self._port, self._loop, LATENCY_MS, listing_page_ms)
 
     def set_object(self, key: str, data: bytes | None) -> None:
         """Stores or deletes an object without RAGFS and without the delay."""
