@@ -8,14 +8,13 @@ import random
 import shutil
 import signal
 import tempfile
-import urllib.request
 from collections.abc import Callable
 from pathlib import Path
 
 import paired
 from delayed_s3 import BUCKET, CREDENTIALS, DelayedBucket
-from harness.s3_servers import responds
-from harness.support import BUILD, ServerProcess, reserved_port, run
+from harness.server import Server
+from harness.support import BUILD, run
 
 PATTERNS = {"literal": "deadline", "regex": r"(timeout|refused)\s+\w+\s\d+", "chinese": "缓存一致性"}
 MATCHING_LINE = "The deadline caused a timeout after 30 s. 检查缓存一致性。\n"  # in one file of 100
@@ -69,31 +68,18 @@ def compare(name: str, search: Callable[[str], list[str]], tree: Path, rounds: i
 
 
 def compare_server(work: Path, rounds: int) -> dict:
-    with DelayedBucket(work / "minio") as bucket, reserved_port() as port:
+    with DelayedBucket(work / "minio") as bucket:
         bucket.upload(work / "part", "part")
         for part in (work / "tree").iterdir():
             bucket.clone("part", f"served/{part.name}")
         variables = {**CREDENTIALS, "HOME": work, "AWS_ENDPOINT_URL": bucket.endpoint}
-        command = [
-            "env",
-            "-i",
-            *(f"{name}={value}" for name, value in variables.items()),
-            BUILD / "ragfs",
-            "--root",
-            f"s3://{BUCKET}/served",
-            "serve",
-            "--address",
-            f"127.0.0.1:{port}",
-        ]
-        api = f"http://127.0.0.1:{port}/api/v1"
+        clean_environment = ["env", "-i", *(f"{name}={value}" for name, value in variables.items())]
+        with Server.of("--root", f"s3://{BUCKET}/served", prefix=clean_environment) as server:
 
-        def search(pattern: str, path: str = "/") -> list[str]:
-            body = json.dumps({"path": path, "pattern": pattern, "recursive": True}).encode()
-            request = urllib.request.Request(f"{api}/grep", body, {"Content-Type": "application/json"})
-            with urllib.request.urlopen(request) as response:
-                return ["{file}:{line}:{content}".format(**match) for match in json.load(response)["matches"]]
+            def search(pattern: str, path: str = "/") -> list[str]:
+                reply = server.fetch("/api/v1/grep", {"path": path, "pattern": pattern, "recursive": True})
+                return ["{file}:{line}:{content}".format(**match) for match in json.loads(reply)["matches"]]
 
-        with ServerProcess(command, lambda: responds(f"{api}/health"), signal.SIGTERM):
             paired.progress("filling the cache")
             for part in (work / "tree").iterdir():  # one request for all could exceed the server's timeout
                 search(PATTERNS["literal"], f"/{part.name}")
