@@ -25,6 +25,7 @@ def ragfs(
     prefix=(),
     restrictions=(),
     program: Path = PROGRAM,
+    timeout_s: float = 300,
     **options,
 ) -> subprocess.CompletedProcess:
     """Checks that the exit code is `code`, unless that is None. Both outputs are text.
@@ -38,7 +39,7 @@ def ragfs(
         capture_output=True,
         text=True,
         errors="backslashreplace",
-        timeout=300,
+        timeout=timeout_s,
         check=False,
         **{"input" if isinstance(stdin, str) else "stdin": stdin},
         **options,

@@ -19,10 +19,11 @@ import uuid
 from pathlib import Path
 from xml.etree import ElementTree
 
+from harness.command import ragfs
 from harness.config import agfs_config, write_config
 from harness.hosts import Link
 from harness.s3_servers import KEY, SECRET
-from harness.support import BUILD, wait_until
+from harness.support import wait_until
 from harness.workers import OURS, worker_env
 
 ROOT_KEY = bytes(range(32))
@@ -230,7 +231,7 @@ class Prefix(Storage):
 
 
 def command(storages, *arguments, code: int | None = 0, launcher: tuple = ()) -> str:
-    """Runs `ragfs` on the first of `storages`, with the others as its backups. Returns both outputs."""
+    """Runs `ragfs` on the first of `storages`, with the others as its backups. Returns stderr, then stdout."""
     primary, *backups = storages
     mount = {"path": "/local", "type": primary.plugin, **primary.settings}
     for backup in backups:
@@ -242,18 +243,8 @@ def command(storages, *arguments, code: int | None = 0, launcher: tuple = ()) ->
     variables = {"ROOT_KEY": ROOT_KEY.hex(), "AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET}
     with tempfile.NamedTemporaryFile("w", suffix=".yaml") as config:
         write_config(Path(config.name), agfs_config(**agfs))
-        done = subprocess.run(
-            [*launcher, BUILD / "ragfs", "-c", config.name, *arguments],
-            env=os.environ | variables,
-            text=True,
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            timeout=TIMEOUT_S,
-            check=False,
-        )
-    assert code in (None, done.returncode), (arguments, done.returncode, done.stdout)
-    return done.stdout
+        done = ragfs("-c", config.name, *arguments, code=code, env=variables, prefix=launcher, timeout_s=TIMEOUT_S)
+    return done.stderr + done.stdout
 
 
 def make_public(endpoint: str) -> None:

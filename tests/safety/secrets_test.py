@@ -1,15 +1,13 @@
 """No command prints a secret, even if it is in the wrong place or next to a syntax error."""
 
-import os
-import subprocess
-
 import pytest
 
+from harness.command import try_ragfs
 from harness.config import local_mount, s3_mount
 from harness.redis_server import RedisServer
 from harness.s3_proxy import endpoint
 from harness.server import Server
-from harness.support import BUILD, wait_until
+from harness.support import wait_until
 from harness.workers import run_python
 
 SECRET = "hunter2"
@@ -25,17 +23,10 @@ def cache(fields: str) -> str:
 
 
 def output_of(*arguments, succeeds: bool = False, **env: str) -> str:
-    result = subprocess.run(
-        [BUILD / "ragfs", *arguments],
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        text=True,
-        env={**os.environ, **KEYS, "PATH": "", **env},
-        timeout=60,
-        check=False,
-    )
-    assert (result.returncode == 0) == succeeds and SECRET not in result.stdout, result.stdout
-    return result.stdout
+    result = try_ragfs(*arguments, env={**KEYS, "PATH": "", **env})
+    output = result.stderr + result.stdout
+    assert (result.returncode == 0) == succeeds and SECRET not in output, output
+    return output
 
 
 INVALID_FILES = {
