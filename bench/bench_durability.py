@@ -12,6 +12,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from harness import stand_in
+from harness.command import PROGRAM
 from harness.loop_disk import LoopDisk
 from harness.support import BUILD
 
@@ -46,7 +47,7 @@ def measure(disk: LoopDisk, mode: str, files: int) -> dict:
         shares = [range(first, files, THREADS) for first in range(THREADS)]
         results["concurrent"] = timed(lambda: list(pool.map(overwrite, shares)))
     client.close()
-    copy = [BUILD / "ragfs", "--root", root, "--durability", mode, "cp", "-r", "/d", "/copy"]
+    copy = [PROGRAM, "--root", root, "--durability", mode, "cp", "-r", "/d", "/copy"]
     results["batched"] = timed(lambda: subprocess.run(copy, check=True))
     return results
 

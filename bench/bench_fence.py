@@ -14,9 +14,10 @@ import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+from harness.command import PROGRAM
 from harness.loop_disk import LoopDisk
 from harness.server import Server
-from harness.support import BUILD, run
+from harness.support import run
 
 CLIENTS = 4
 FILES = 2000
@@ -67,7 +68,7 @@ def measure(name: str, seconds: float) -> dict:
             events = {
                 "shutdown": disk.cut_power,
                 "freeze": lambda: run(["fsfreeze", "--freeze", disk.path]),
-                "drain": lambda: run([BUILD / "ragfs", "--server", server.url, "disk", "drain", disk.path]),
+                "drain": lambda: run([PROGRAM, "--server", server.url, "disk", "drain", disk.path]),
             }
             connection = server.connection()
             for number in range(FILES):

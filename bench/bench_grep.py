@@ -13,8 +13,9 @@ from pathlib import Path
 
 import paired
 from delayed_s3 import BUCKET, CREDENTIALS, DelayedBucket
+from harness.command import PROGRAM
 from harness.server import Server
-from harness.support import BUILD, run
+from harness.support import run
 
 PATTERNS = {"literal": "deadline", "regex": r"(timeout|refused)\s+\w+\s\d+", "chinese": "缓存一致性"}
 MATCHING_LINE = "The deadline caused a timeout after 30 s. 检查缓存一致性。\n"  # in one file of 100
@@ -107,9 +108,7 @@ def main() -> None:
         add_parts(range(parts // 5))
         cached = compare_server(work, 3 * rounds)
         add_parts(range(parts // 5, parts))
-        cli = compare(
-            "cli", lambda pattern: run([BUILD / "ragfs", "--root", tree, "grep", pattern]).splitlines(), tree, rounds
-        )
+        cli = compare("cli", lambda pattern: run([PROGRAM, "--root", tree, "grep", pattern]).splitlines(), tree, rounds)
     print(
         json.dumps(
             {

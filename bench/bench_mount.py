@@ -17,8 +17,9 @@ from pathlib import Path
 
 import paired
 from delayed_s3 import BUCKET, CREDENTIALS, LATENCY_MS, DelayedBucket
+from harness.command import PROGRAM
 from harness.fuse_mount import detach, mounts_at
-from harness.support import BUILD, ServerProcess, installed_tool, run
+from harness.support import ServerProcess, installed_tool, run
 
 RCLONE = "rclone/bin/rclone"
 RAGFS_OPTIONS = {"ragfs": [], "exclusive": ["--exclusive"]}
@@ -40,7 +41,7 @@ def make_files(top: Path, count: int) -> list[str]:
 def mount_command(name: str, endpoint: str, prefix: str, path: Path) -> list:
     if name in RAGFS_OPTIONS:
         options = ["--root", f"s3://{BUCKET}/{prefix}", *RAGFS_OPTIONS[name]]
-        return [f"AWS_ENDPOINT_URL={endpoint}", BUILD / "ragfs", *options, "mount", path]
+        return [f"AWS_ENDPOINT_URL={endpoint}", PROGRAM, *options, "mount", path]
     if name == "rclone":
         return [
             installed_tool(RCLONE),

@@ -17,8 +17,9 @@ from pathlib import Path
 
 import paired
 from delayed_s3 import BUCKET, CREDENTIALS, LATENCY_MS, DelayedBucket, rclone_command
+from harness.command import PROGRAM
 from harness.s3_servers import responds
-from harness.support import BUILD, ServerProcess, reserved_port, run
+from harness.support import ServerProcess, reserved_port, run
 
 FILES = {**{f"f{number:02}.md": random.randbytes(4096) for number in range(20)}, "large.bin": random.randbytes(8 << 20)}
 CLIENTS = 16
@@ -53,7 +54,7 @@ class FileServer:
         if is_ragfs:
             command = [
                 f"AWS_ENDPOINT_URL={proxy.endpoint}",
-                BUILD / "ragfs",
+                PROGRAM,
                 "--root",
                 f"s3://{BUCKET}/{prefix}",
                 *(["--cache-dir", home / "cache"] if has_disk else []),

@@ -7,9 +7,10 @@ import shutil
 import threading
 from pathlib import Path
 
+from harness.command import PROGRAM
 from harness.delaying_proxy import DelayingProxy
 from harness.s3_servers import KEY, SECRET, minio_process
-from harness.support import BUILD, reserved_port, run
+from harness.support import reserved_port, run
 
 LATENCY_MS = 15
 BUCKET = "tree"
@@ -90,7 +91,7 @@ class DelayedBucket:
         markers = [f"/{directory}/{path.relative_to(folder)}" for path in sorted(folder.rglob("*")) if path.is_dir()]
         for command in (["mkdir", f"/{directory}", *markers], ["import", folder, f"/{directory}"]):
             run(
-                [BUILD / "ragfs", "--root", f"s3://{BUCKET}", *command],
+                [PROGRAM, "--root", f"s3://{BUCKET}", *command],
                 env={**CREDENTIALS, "AWS_ENDPOINT_URL": self.endpoint},
             )
         self.set_object(".ragfs-s3-epoch", None)  # the servers would warn that their prefixes are inside another tree

@@ -8,10 +8,11 @@ import time
 from pathlib import Path
 
 from delayed_s3 import BUCKET, CREDENTIALS, LATENCY_MS, DelayedBucket, rclone_command
+from harness.command import PROGRAM
 from harness.config import agfs_config, write_config
 from harness.hosts import Host
 from harness.s3_servers import responds
-from harness.support import BUILD, ServerProcess, reserved_port
+from harness.support import ServerProcess, reserved_port
 from paired import in_parallel
 
 PREFIX = "served"
@@ -57,7 +58,7 @@ class FileServer:
                 "s3": {"bucket": BUCKET, "prefix": PREFIX, "endpoint": bucket.endpoint},
             }
             write_config(home / "ragfs.yaml", agfs_config(mounts=[mount], cache=cache))
-            command = [BUILD / "ragfs", "-c", home / "ragfs.yaml", "serve", "--address", address]
+            command = [PROGRAM, "-c", home / "ragfs.yaml", "serve", "--address", address]
         else:
             command = rclone_command(self.proxy, PREFIX, address)
         command = [

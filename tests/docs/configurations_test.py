@@ -8,6 +8,7 @@ import re
 import subprocess
 from pathlib import Path
 
+from harness.command import PROGRAM
 from harness.support import BUILD, ROOT, run
 from pages import blocks
 
@@ -47,7 +48,7 @@ def problem_of(file: Path, text: str) -> str:
     # The check opens a provider library, so a fake replaces the one that the reader is told to install.
     file.write_text(re.sub(r"/opt/[\w/]+\.so", str(BUILD / "libfake_provider.so"), text))
     result = subprocess.run(
-        [BUILD / "ragfs", "config", "check", file.name],
+        [PROGRAM, "config", "check", file.name],
         cwd=file.parent,
         capture_output=True,
         text=True,

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.command import PROGRAM
 from harness.openviking_environment import Environment
 from harness.support import BUILD, ROOT
 from pages import SETUP, follow
@@ -20,7 +21,7 @@ def follow_after_setup(page: Path, home: Path, programs: Path, **variables: str)
     """Provides the results of the SETUP commands from the existing build, and runs all other commands."""
     (home / "build").mkdir()
     (home / "build" / "release").symlink_to(BUILD)
-    (programs / "ragfs").symlink_to(BUILD / "ragfs")
+    (programs / "ragfs").symlink_to(PROGRAM)
     follow(
         page,
         home,

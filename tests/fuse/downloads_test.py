@@ -9,11 +9,12 @@ import urllib.request
 
 import pytest
 
+from harness.command import PROGRAM
 from harness.config import agfs_config, local_mount, write_config
 from harness.demo_nodes import Node, Site
 from harness.module_process import ModuleProcess
 from harness.s3_servers import KEY, SECRET
-from harness.support import BUILD, run
+from harness.support import run
 
 pytestmark = pytest.mark.integration
 MIB = 1 << 20
@@ -21,7 +22,7 @@ MIB = 1 << 20
 
 @pytest.fixture
 def site(tmp_path, s3_root):
-    with Site(tmp_path, BUILD / "ragfs") as made:
+    with Site(tmp_path, PROGRAM) as made:
         made.variables = {**os.environ, "TOKENS": made.variables["TOKENS"], "RAGFS_TOKEN": made.token}
         made.mount = {"path": "/", "type": "s3fs", "s3": {"bucket": "tree", "prefix": "prefix"}}
         yield made
@@ -96,7 +97,7 @@ def test_first_download_after_an_outside_overwrite_is_whole(tmp_path, minio, s3_
     node = Node(site, "node", in_redis(redis) if provider == "redis" else {}).ready()
     m = mount(["-c", node.config], env=site.variables)
     tree = ["-c", node.config] if provider == "redis" else ["--root", s3_root, "--cache-dir", tmp_path / "cache"]
-    cat = [BUILD / "ragfs", *tree, "cat", "/cli"]
+    cat = [PROGRAM, *tree, "cat", "/cli"]
 
     for name, download in DOWNLOADS.items():
         send(node, f"files?path=/{name}&size={8 * MIB}")

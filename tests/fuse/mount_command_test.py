@@ -13,10 +13,11 @@ from pathlib import Path
 
 import pytest
 
+from harness.command import PROGRAM
 from harness.config import agfs_config, write_config
 from harness.fuse_mount import TIMEOUT_S, Mount, detach, mounts_at
 from harness.hosts import Host
-from harness.support import BUILD, run, wait_until
+from harness.support import run, wait_until
 
 pytestmark = pytest.mark.integration
 
@@ -58,7 +59,7 @@ def host(tmp_path):
     def prepare():
         for path in (tmp_path / "dev", "/usr/local/bin"):
             run(["mount", "-t", "tmpfs", "tmpfs", path])
-        shutil.copy(BUILD / "ragfs", "/usr/local/bin")
+        shutil.copy(PROGRAM, "/usr/local/bin")
         os.mknod(tmp_path / "dev/fuse", stat.S_IFCHR, os.stat("/dev/fuse").st_rdev)
         os.chmod(tmp_path / "dev/fuse", 0o666)
         run(["mount", "--bind", tmp_path / "dev/fuse", "/dev/fuse"])
@@ -99,8 +100,8 @@ def test_owner_and_modes(tmp_path, root, directory):
     for path in (tmp_path, tmp_path.parent):
         path.chmod(0o755)
     options = f"rw,allow_other,uid={NOBODY},gid=7,file_mode=0750,dir_mode=710"
-    run([BUILD / "ragfs", root, directory, "-o", options])  # as from fstab
-    with ending(json.loads(run([BUILD / "ragfs", "--json", "--root", root, "stats"]))["process"]["pid"]):
+    run([PROGRAM, root, directory, "-o", options])  # as from fstab
+    with ending(json.loads(run([PROGRAM, "--json", "--root", root, "stats"]))["process"]["pid"]):
         script = "umask 22; mkdir d; echo 'echo ran' > f; chmod 700 f; ./f; stat -c %u:%g:%a d f"
         modes = ["710", "750"] if root.startswith("s3:") else ["755", "700"]
         output = run([*AS_NOBODY, "sh", "-ec", script], cwd=directory)
@@ -119,7 +120,7 @@ def test_only_a_dead_mount_is_replaced(sqlite_root, directory):
 
 
 def test_background_returns_when_ready_and_logs_to_a_file(tmp_path, directory):
-    command = [BUILD / "ragfs", "--json", "--root", "sqlite:a,b.db", "mount", "--background", f"{directory.name}/"]
+    command = [PROGRAM, "--json", "--root", "sqlite:a,b.db", "mount", "--background", f"{directory.name}/"]
     started = json.loads(run(command, cwd=tmp_path))
     assert started["directory"] == str(directory) and mounts_at(directory)[0][:3:2] == ["sqlite:a,b.db", "fuse.ragfs"]
     log = Path(started["log_file"])
@@ -130,13 +131,13 @@ def test_background_returns_when_ready_and_logs_to_a_file(tmp_path, directory):
     with ending(started["pid"]):
         run(["umount", directory])
     assert "action=fuse_unmounted" in log.read_text()
-    assert run([BUILD / "ragfs", "--root", f"sqlite:{tmp_path}/a,b.db", "cat", "/a.md"]) == "text"
+    assert run([PROGRAM, "--root", f"sqlite:{tmp_path}/a,b.db", "cat", "/a.md"]) == "text"
 
 
 def test_background_reports_unusable_storage(s3_root, directory):
     options = ["mount", "--background", directory]
-    assert "bucket" in error_of([BUILD / "ragfs", "--root", "s3://absent", *options]).lower()
-    assert "Signature" in error_of([BUILD / "ragfs", "--root", s3_root, *options], AWS_SECRET_ACCESS_KEY="wrong")
+    assert "bucket" in error_of([PROGRAM, "--root", "s3://absent", *options]).lower()
+    assert "Signature" in error_of([PROGRAM, "--root", s3_root, *options], AWS_SECRET_ACCESS_KEY="wrong")
     assert not mounts_at(directory)
 
 
@@ -216,7 +217,7 @@ def test_missing_prerequisites_are_explained(sqlite_root, directory, host):
 
 @pytest.mark.parametrize("is_config", [False, True], ids=["url", "config"])
 def test_fstab(tmp_path, sqlite_root, directory, host, is_config):
-    run([BUILD / "ragfs", "--root", sqlite_root, "write", "/a.md", "text"])
+    run([PROGRAM, "--root", sqlite_root, "write", "/a.md", "text"])
     config, fstab = tmp_path / "ragfs.yaml", tmp_path / "fstab"
     write_config(config, agfs_config(mounts=[{"path": "/", "type": "sqlfs", "sql": {"db_path": "tree.db"}}]))
     target = str(directory).replace(" ", r"\040")
@@ -230,7 +231,7 @@ def test_fstab(tmp_path, sqlite_root, directory, host, is_config):
         [fields] = host.call(mounts_at, directory)
         assert {"ro", "noexec", "noatime", "allow_other", "nosuid", "nodev"} <= set(fields[3].split(","))
         assert host.call((directory / "a.md").read_text) == "text"
-        with ending(json.loads(run([BUILD / "ragfs", "--json", "-c", config, "stats"]))["process"]["pid"]):
+        with ending(json.loads(run([PROGRAM, "--json", "-c", config, "stats"]))["process"]["pid"]):
             host.call(run, ["umount", directory])
     finally:
         host.call(detach, directory)

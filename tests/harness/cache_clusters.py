@@ -11,15 +11,16 @@ import signal
 import tempfile
 from pathlib import Path
 
+from harness.command import PROGRAM
 from harness.demo_engines import MASTER_FLAGS, MooncakeMaster, Redis, Worker, installed_package, start_etcd
 from harness.demo_nodes import Node, Service, Site, wait_for
 from harness.hosts import Host, Link
-from harness.support import BUILD, installed_tool, run
+from harness.support import installed_tool, run
 
 
 @contextlib.contextmanager
 def new_site():
-    with tempfile.TemporaryDirectory() as home, Site(Path(home), BUILD / "ragfs") as site:
+    with tempfile.TemporaryDirectory() as home, Site(Path(home), PROGRAM) as site:
         yield site
 
 

@@ -6,7 +6,8 @@ import signal
 import subprocess
 from pathlib import Path
 
-from harness.support import BUILD, assert_no_sanitizer_report
+from harness.command import PROGRAM
+from harness.support import assert_no_sanitizer_report
 
 TIMEOUT_S = 120
 
@@ -30,7 +31,7 @@ class Mount:
     """
 
     def __init__(self, tree, path: Path, options=(), prefix=(), env=None):
-        self.program = [*prefix, BUILD / "ragfs", *(tree if isinstance(tree, list) else ["--root", tree])]
+        self.program = [*prefix, PROGRAM, *(tree if isinstance(tree, list) else ["--root", tree])]
         self.path, self.options, self.env = path, options, {**os.environ, **(env or {})}
         self.log_file = path.with_name(f"{path.name}.log")
         path.mkdir(exist_ok=True)

@@ -8,11 +8,11 @@ import subprocess
 
 import pytest
 
-from harness.command import ragfs, ragfs_json
+from harness.command import PROGRAM, ragfs, ragfs_json
 from harness.config import agfs_config, local_mount, write_config
 from harness.roots import make_tree
 from harness.server import Server
-from harness.support import BUILD, run, wait_until
+from harness.support import run, wait_until
 
 
 def configure(folder, mount: dict, **agfs) -> tuple:
@@ -63,7 +63,7 @@ def test_copy_of_an_exclusive_mount_has_an_outside_change_at_once(tmp_path, comm
     if command.startswith("backup"):
         mount["backups"] = [{"name": "b", "type": "localfs", "local_dir": "copy"}]
     with subprocess.Popen(
-        [BUILD / "ragfs", *configure(tmp_path, mount), "shell"],
+        [PROGRAM, *configure(tmp_path, mount), "shell"],
         cwd=tmp_path,
         text=True,
         stdin=subprocess.PIPE,

@@ -5,10 +5,10 @@ import re
 
 import pytest
 
-from harness.command import ragfs
+from harness.command import PROGRAM, ragfs
 from harness.roots import database_url
 from harness.server import Server
-from harness.support import BUILD, ROOT, run
+from harness.support import ROOT, run
 
 pytestmark = pytest.mark.integration
 
@@ -18,7 +18,7 @@ CONTENT = "\\ 'old' \u00e9"  # a dump must quote it
 def check_procedure(heading: str, folder, root: str, restored_root: str = "", replacements: dict | None = None):
     """The section's first shell block is the backup, and its second one the restore."""
     section = (ROOT / "docs/operations/backup.md").read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
-    for old, new in {"\nragfs ": f"\n{BUILD}/ragfs ", **(replacements or {})}.items():
+    for old, new in {"\nragfs ": f"\n{PROGRAM} ", **(replacements or {})}.items():
         section = section.replace(old, new)
     backup, restore = re.findall(r"```sh\n(.*?)```", section, re.S)[:2]
     cache = ("--cache-dir", folder / "cache", "--cache-size", "16MiB")

@@ -13,11 +13,11 @@ from subprocess import PIPE
 
 import pytest
 
-from harness.command import CONFLICT, ragfs, ragfs_json
+from harness.command import CONFLICT, PROGRAM, ragfs, ragfs_json
 from harness.config import agfs_config, local_mount, write_config
 from harness.roots import make_tree
 from harness.server import HOST, Server
-from harness.support import BUILD, rounds_until, wait_until
+from harness.support import rounds_until, wait_until
 
 MIB = 1 << 20
 BLOCK = random.Random(1).randbytes(MIB + 1)  # parts of the file then differ from each other
@@ -59,7 +59,7 @@ def peak_mib(*arguments, output: Path, blocks: int = 0) -> int:
         "import resource, subprocess, sys; subprocess.run(sys.argv[1:], check=True); "
         "print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss, file=sys.stderr)"
     )
-    command = ["/usr/bin/python3", "-S", "-c", wrapper, BUILD / "ragfs", *arguments]
+    command = ["/usr/bin/python3", "-S", "-c", wrapper, PROGRAM, *arguments]
     with open(output, "wb") as out, subprocess.Popen(command, stdin=PIPE, stdout=out, stderr=PIPE) as process:
         for _ in range(blocks):
             process.stdin.write(BLOCK)
@@ -153,7 +153,7 @@ def test_cli_streams_s3_objects(tmp_path, s3_root):
 
 def test_cat_fails_instead_of_mixing_versions(tmp_path):
     (tmp_path / "f").write_bytes(b"a" * 20 * MIB)
-    with subprocess.Popen([BUILD / "ragfs", "--root", tmp_path, "cat", "/f"], stdout=PIPE, stderr=PIPE) as process:
+    with subprocess.Popen([PROGRAM, "--root", tmp_path, "cat", "/f"], stdout=PIPE, stderr=PIPE) as process:
         assert process.stdout.read(1) == b"a"
         (tmp_path / "f").write_bytes(b"b" * 21 * MIB)
         output, errors = process.communicate(timeout=300)

@@ -7,11 +7,11 @@ import time
 
 import pytest
 
-from harness.command import ragfs, ragfs_json
+from harness.command import PROGRAM, ragfs, ragfs_json
 from harness.config import agfs_config, local_mount, write_config
 from harness.roots import make_tree
 from harness.server import Server
-from harness.support import BUILD, wait_until
+from harness.support import wait_until
 
 pytestmark = pytest.mark.integration
 
@@ -68,7 +68,7 @@ def test_grep_and_warm_adapt_to_the_latency(s3_root, sent, tmp_path):
         controller, terminal = os.openpty()
         with open(controller, "rb", buffering=0) as shown, open(terminal, "wb"):
             printed = subprocess.check_output(
-                [BUILD / "ragfs", "--root", s3_root, "cache", "warm", "/warm"],
+                [PROGRAM, "--root", s3_root, "cache", "warm", "/warm"],
                 text=True,
                 stderr=terminal,
                 env={**os.environ, "TERM": "xterm"},

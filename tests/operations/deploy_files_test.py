@@ -8,11 +8,11 @@ import uuid
 
 import pytest
 
-from harness.command import succeeds
+from harness.command import PROGRAM, succeeds
 from harness.prometheus_server import PrometheusServer, prometheus_tool
 from harness.s3_servers import KEY, SECRET
 from harness.server import Server
-from harness.support import BUILD, ROOT, run, wait_for_file_events, wait_until
+from harness.support import ROOT, run, wait_for_file_events, wait_until
 
 pytestmark = pytest.mark.integration
 
@@ -106,7 +106,7 @@ def test_dashboard_and_rules_fit_real_servers(tmp_path, redis, minio):
 def test_service_is_valid_and_hardened(tmp_path):
     text = (DEPLOY / "ragfs.service").read_text()
     unit = tmp_path / "ragfs.service"
-    unit.write_text(re.sub(r"^(Exec\w+)=ragfs ", rf"\1={BUILD}/ragfs ", text, flags=re.MULTILINE))
+    unit.write_text(re.sub(r"^(Exec\w+)=ragfs ", rf"\1={PROGRAM} ", text, flags=re.MULTILINE))
     # An unknown key is only a warning.
     verified = subprocess.run(
         ["systemd-analyze", "verify", "--man=no", "--recursive-errors=no", unit],

@@ -10,10 +10,10 @@ import sys
 import pytest
 
 from harness import roots
-from harness.command import ragfs, try_ragfs
+from harness.command import PROGRAM, ragfs, try_ragfs
 from harness.config import agfs_config, config_text, local_mount, write_config
 from harness.server import Server
-from harness.support import BUILD, run, wait_until
+from harness.support import run, wait_until
 from harness.workers import worker_env
 
 
@@ -98,7 +98,7 @@ def test_fails_whenever_serve_does_not_start(configured, tmp_path):
 
 def test_a_configuration_may_come_from_a_slow_pipe(tmp_path):
     config = config_text(agfs_config(mounts=[{"path": "/", "type": "memfs"}]))
-    run(["sh", "-c", '(sleep 1; echo "$1") | "$0" -c /dev/stdin doctor', BUILD / "ragfs", config], cwd=tmp_path)
+    run(["sh", "-c", '(sleep 1; echo "$1") | "$0" -c /dev/stdin doctor', PROGRAM, config], cwd=tmp_path)
 
 
 def test_a_cache_directory_in_the_tree_is_rejected(configured, tmp_path):

@@ -9,10 +9,10 @@ import subprocess
 
 import pytest
 
-from harness.command import CONFLICT, PERMISSION, USAGE, ragfs, ragfs_json
+from harness.command import CONFLICT, PERMISSION, PROGRAM, USAGE, ragfs, ragfs_json
 from harness.config import agfs_config, local_mount, write_config
 from harness.roots import database_url, make_tree, read_tree
-from harness.support import BUILD, run, wait_until
+from harness.support import run, wait_until
 
 MIB = 1 << 20
 TREE = {
@@ -113,7 +113,7 @@ def test_resumes_after_being_killed_within_a_file(tmp_path):
     tree, target = make_tree(tmp_path / "tree", {}), tmp_path / "target"
     for command, output in ((("import", source), tree), (("export", "/", target), target)):
         # Like SIGKILL, SIGXFSZ ends the process without any cleanup. It arrives in the middle of "b".
-        limited = ["prlimit", f"--fsize={5 * MIB}", "--core=0", BUILD / "ragfs", "--root", tree, *command, "-j", "1"]
+        limited = ["prlimit", f"--fsize={5 * MIB}", "--core=0", PROGRAM, "--root", tree, *command, "-j", "1"]
         with subprocess.Popen(limited) as killed:
             assert os.waitid(os.P_PID, killed.pid, os.WEXITED | os.WNOWAIT).si_status == signal.SIGXFSZ  # a zombie
             partial, finished = sorted(output.iterdir())
@@ -216,7 +216,7 @@ def test_progress_bar_on_a_terminal(tmp_path):
     write_config(tmp_path / "ragfs.yaml", agfs_config(mounts=[mount]))
     with open(controller, "rb"), open(terminal, "wb"), contextlib.closing(sqlite3.connect(tmp_path / "tree.db")) as db:
         with subprocess.Popen(
-            [BUILD / "ragfs", "shell"],
+            [PROGRAM, "shell"],
             cwd=tmp_path,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,

@@ -9,13 +9,13 @@ import time
 
 import pytest
 
-from harness.command import ragfs, ragfs_json
+from harness.command import PROGRAM, ragfs, ragfs_json
 from harness.config import agfs_config, write_config
 from harness.roots import database_url, make_tree
 from harness.s3_proxy import Recorded, S3Proxy
 from harness.s3_servers import KEY, SECRET
 from harness.server import Server
-from harness.support import BUILD, run
+from harness.support import run
 
 pytestmark = pytest.mark.integration
 MIB = 1 << 20
@@ -132,7 +132,7 @@ def test_blocks_survive_a_restart(s3_root, sent, store, redis, tmp_path):
     config = tmp_path / "ragfs.yaml"
     write_config(config, agfs_config(mounts=[{"path": "/", "type": "s3fs", "s3": s3}], cache=cache))
     options = ["--root", s3_root, "--cache-dir", tmp_path / "cache"] if store == "disk" else ["-c", config]
-    assert subprocess.check_output([BUILD / "ragfs", *options, "cat", "/a/large"]) == CONTENT
+    assert subprocess.check_output([PROGRAM, *options, "cat", "/a/large"]) == CONTENT
     sent.clear()
     with serve(*options) as request:
         assert request() == CONTENT

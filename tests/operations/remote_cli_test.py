@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from harness.command import ragfs, succeeds, try_ragfs
+from harness.command import PROGRAM, ragfs, succeeds, try_ragfs
 from harness.config import agfs_config, config_text, local_mount, write_config
 from harness.server import Server
-from harness.support import BUILD, overwrite_unnoticed, wait_until
+from harness.support import overwrite_unnoticed, wait_until
 from harness.workers import NO_CACHE, embedded_cache, worker_env
 
 NEGATIVE, PERMISSION, IO, NO_PROCESS, TIMEOUT = 1, 4, 5, 6, 7
@@ -203,7 +203,7 @@ def test_doctor_leaves_the_cache_to_the_server(tmp_path, redis):
 
 def test_watch_shows_each_interval():
     with Server(before=make_tree, cache=MEMORY) as server:
-        command = [BUILD / "ragfs", "--root", server.data, "stats", "--watch", "--interval", "0.1"]
+        command = [PROGRAM, "--root", server.data, "stats", "--watch", "--interval", "0.1"]
         with subprocess.Popen([*command, "--json"], stdout=subprocess.PIPE, text=True) as watch:
             rows = (json.loads(line) for line in watch.stdout)
             assert next(rows)["hit_ratio"] is None

@@ -8,17 +8,17 @@ import threading
 
 import pytest
 
-from harness.command import USAGE, ragfs, ragfs_json
+from harness.command import PROGRAM, USAGE, ragfs, ragfs_json
 from harness.roots import make_tree
 from harness.server import Server
-from harness.support import BUILD, NEW_PID_NAMESPACE, only_child, wait_until
+from harness.support import NEW_PID_NAMESPACE, only_child, wait_until
 
 CACHE = 6  # an exit code
 
 
 def stop(arguments: list, is_busy, number: int) -> str:
     """Sends the signal once `is_busy()` is true. Returns standard error."""
-    command = ["env", "--default-signal", BUILD / "ragfs", *arguments]  # a background job ignores SIGINT
+    command = ["env", "--default-signal", PROGRAM, *arguments]  # a background job ignores SIGINT
     with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as process:
         try:
             assert wait_until(lambda: is_busy() or process.poll() is not None, 120)
@@ -58,7 +58,7 @@ def test_no_temporary_file_stays(tmp_path):
 def test_first_process_of_a_container_reports_the_signal(tmp_path):
     source, target = make_tree(tmp_path / "source", {"big": b""}), make_tree(tmp_path / "target", {})
     os.truncate(source / "big", 16 << 30)
-    with subprocess.Popen([*NEW_PID_NAMESPACE, BUILD / "ragfs", "--root", target, "import", source]) as namespace:
+    with subprocess.Popen([*NEW_PID_NAMESPACE, PROGRAM, "--root", target, "import", source]) as namespace:
         try:
             assert wait_until(lambda: any(target.glob(".ragfs-tmp-*")))
             os.kill(only_child(namespace.pid), signal.SIGTERM)

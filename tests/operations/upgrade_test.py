@@ -10,18 +10,18 @@ from urllib.parse import quote, urlencode
 
 import pytest
 
-from harness.command import ragfs
+from harness.command import PROGRAM, ragfs
 from harness.config import agfs_config, s3_mount, write_config
 from harness.previous_release import build_previous_release
 from harness.roots import make_tree
 from harness.s3_proxy import S3Proxy
 from harness.server import JSON_CONTENT, Server
-from harness.support import BUILD, ROOT, run, wait_until
+from harness.support import ROOT, run, wait_until
 from harness.workers import OURS, run_python
 
 pytestmark = pytest.mark.full
 
-NEW = BUILD / "ragfs"
+NEW = PROGRAM
 INVALID_CONFIG = 3  # exit code
 CHINESE = "/\u8d44\u6599/\u8bf4\u660e.md"
 CHANGING = ["/docs/.abstract.md", "/docs/C++ 100%?.md", CHINESE, "/large"]

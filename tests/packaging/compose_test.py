@@ -14,7 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from harness.support import BUILD, ROOT, ServerProcess, installed_tool, reserved_port, run, wait_until
+from harness.command import PROGRAM
+from harness.support import ROOT, ServerProcess, installed_tool, reserved_port, run, wait_until
 
 WEED_PORTS = [f"{service}.port{suffix}" for service in ("master", "volume", "filer", "s3") for suffix in ("", ".grpc")]
 
@@ -96,9 +97,7 @@ class Example:
         config = self.folder / f"{service}.yaml"
         config.write_text(self.localize(service, (self.folder / self.compose["configs"]["ragfs"]["file"]).read_text()))
         self.stack.enter_context(
-            ServerProcess(
-                [BUILD / "ragfs", "--config", config, "serve"], lambda: listens(self.ports[service]), signal.SIGTERM
-            )
+            ServerProcess([PROGRAM, "--config", config, "serve"], lambda: listens(self.ports[service]), signal.SIGTERM)
         )
 
     def request(self, service: str, route: str, body: bytes | None = None, token: str | None = None) -> bytes:

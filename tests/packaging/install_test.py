@@ -8,6 +8,7 @@ import sys
 
 import pytest
 
+from harness.command import PROGRAM
 from harness.support import BUILD, ROOT
 from installation import Installation, run
 
@@ -61,7 +62,7 @@ def test_installed_build_works(tmp_path):
             assert forbidden not in libraries, binary
         assert binary == installed.program or "libfuse" not in libraries, binary
     assert not re.search("ragfs::stress::|ScriptedProvider", run("nm", "-C", installed.program))
-    assert run(installed.program, "version") == run(BUILD / "ragfs", "version")
+    assert run(installed.program, "version") == run(PROGRAM, "version")
     assert "hello" in run(installed.program, "-c", installed.config(), "shell", stdin="write /a hello\ncat /a\n")
     installed.check_plugin_host()
 

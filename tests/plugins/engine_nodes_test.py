@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.command import PROGRAM
 from harness.config import agfs_config, write_config
 from harness.demo_engines import MASTER_FLAGS, WORKER_FLAGS, MooncakeMaster, Worker, installed_package, start_etcd
 from harness.demo_nodes import Failure, Node, Site, wait_for
@@ -26,7 +27,7 @@ FILE_BYTES = 64 << 10
 
 @pytest.fixture
 def site():
-    with private_network(), tempfile.TemporaryDirectory() as home, Site(Path(home), BUILD / "ragfs") as started:
+    with private_network(), tempfile.TemporaryDirectory() as home, Site(Path(home), PROGRAM) as started:
         run(
             ["ip", "-batch", "-"],
             stdin="link add v0 type veth peer name v1\naddress add 10.0.0.1/24 dev v0\n"
@@ -294,7 +295,7 @@ def test_files_of_the_wheel_find_both_engines(site, tmp_path):
     packages = site_packages(environment)
     with build_lock("openviking-install"):
         run(["cmake", "--install", BUILD, "--component", "python", "--prefix", packages])
-    site.program = shutil.copy(BUILD / "ragfs", environment / "bin")
+    site.program = shutil.copy(PROGRAM, environment / "bin")
 
     def check(cache: dict) -> None:
         assert "stored and read back" in site.ragfs("-c", site.config("program", site.mount, cache), "doctor")

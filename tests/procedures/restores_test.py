@@ -13,12 +13,13 @@ from pathlib import Path
 import pytest
 
 from harness.backup_guide import run_block
+from harness.command import PROGRAM
 from harness.config import agfs_config, write_config
 from harness.database_servers import psql
 from harness.hosts import Link
 from harness.mirrored import Directory, Prefix, Process, command, files_of, make_public
 from harness.s3_servers import minio_process
-from harness.support import BUILD, reserved_port, run
+from harness.support import reserved_port, run
 
 pytestmark = pytest.mark.integration
 
@@ -246,7 +247,7 @@ def test_persistent_mount_without_a_backup_fails_the_restore(new, tmp_path, plug
     ]
     config = tmp_path / "ragfs.yaml"
     write_config(config, agfs_config(mounts=mounts))
-    assert subprocess.run([BUILD / "ragfs", "-c", config, "backup", "restore", path], check=False).returncode == code
+    assert subprocess.run([PROGRAM, "-c", config, "backup", "restore", path], check=False).returncode == code
     assert restored.get("kept") == b"secret kept"
 
 

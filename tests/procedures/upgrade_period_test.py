@@ -11,6 +11,7 @@ import urllib.request
 import pytest
 
 from harness import upstream
+from harness.command import PROGRAM
 from harness.config import agfs_config, write_config
 from harness.file_changes import CHANGES, TOP, observe, s3_mount
 from harness.hosts import Host
@@ -19,7 +20,7 @@ from harness.openviking_server import s3_storage
 from harness.s3_deployed import send
 from harness.s3_proxy import endpoint
 from harness.s3_servers import KEY, SECRET
-from harness.support import BUILD, run, wait_until
+from harness.support import run, wait_until
 from harness.upgrade_clock import PERIOD_S, complete_period, is_period_complete, set_takeover_age
 
 pytestmark = pytest.mark.integration
@@ -151,7 +152,7 @@ def test_others_neither_have_nor_start_the_period(old, start, tmp_path, monkeypa
     for settings in ({"storage": {}}, {"sections": {}}, {"exclusive": True}):
         with start(**settings) as other:
             assert not other(is_in_period) and other(status)["exclusive"], settings
-    run([BUILD / "ragfs", "--config", tmp_path / "ov.conf", "touch", f"{TOP}/b"])
+    run([PROGRAM, "--config", tmp_path / "ov.conf", "touch", f"{TOP}/b"])
     write_config(tmp_path / "ragfs.yaml", {"python": {"exclusive": True}})
     monkeypatch.setenv("RAGFS_CONFIG", str(tmp_path / "ragfs.yaml"))
     with start() as other:
@@ -165,7 +166,7 @@ def test_others_neither_have_nor_start_the_period(old, start, tmp_path, monkeypa
 def test_ragfs_serve_takes_shared_from_the_modules_file(old, start, tmp_path, monkeypatch):
     write_config(tmp_path / "ragfs.yaml", agfs_config(cache={"shared": True}))
     monkeypatch.setenv("RAGFS_CONFIG", str(tmp_path / "ragfs.yaml"))
-    command = [BUILD / "ragfs", "--config", tmp_path / "ov.conf", "serve", "--address", "127.0.0.1:0"]
+    command = [PROGRAM, "--config", tmp_path / "ov.conf", "serve", "--address", "127.0.0.1:0"]
     with start(), subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as server:
         try:
             url = f"{server.stdout.readline().split()[-1]}/api/v1/files?path={TOP}/a"

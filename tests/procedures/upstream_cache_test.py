@@ -14,6 +14,7 @@ import urllib.request
 import pytest
 
 from harness import upstream
+from harness.command import PROGRAM
 from harness.file_changes import CHANGES, TOP, observe, s3_mount
 from harness.module_process import ModuleProcess
 from harness.s3_deployed import send
@@ -32,7 +33,7 @@ class Tree(contextlib.ExitStack):
         super().__init__()
         self.conf, self.files = folder / "ov.conf", folder / "viking"
         self.mount = "localfs", {"local_dir": str(self.files)}
-        self.cli = [BUILD / "ragfs", "--config", self.conf]
+        self.cli = [PROGRAM, "--config", self.conf]
         (self.files / "acme").mkdir(parents=True)
         (self.files / "acme/a").write_text("old")
         params = {

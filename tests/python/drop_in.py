@@ -8,7 +8,8 @@ import venv
 from pathlib import Path
 
 from harness import upstream
-from harness.support import BUILD, TESTS, installed_tool, run
+from harness.command import PROGRAM
+from harness.support import TESTS, installed_tool, run
 from harness.workers import OURS
 
 CONFIG = 3  # an exit code
@@ -40,7 +41,7 @@ class Installation:
         server = self.bin / "openviking-server"
         server.write_text(f"#!/bin/sh\n'''exec' \"{self.bin}/python3\" \"$0\" \"$@\"\n' '''{SERVER}")  # as pip does
         server.chmod(0o755)
-        shutil.copy(BUILD / "ragfs", self.bin)
+        shutil.copy(PROGRAM, self.bin)
         self.configure()
 
     def configure(self, agfs: dict | None = None, **sections) -> None:

@@ -6,6 +6,7 @@ The files are copied to where the wheel puts them. wheel_test.py does the same w
 import pytest
 
 from drop_in import CONFIG, Installation
+from harness.command import PROGRAM
 from harness.config import agfs_config, write_config
 from harness.support import BUILD
 
@@ -41,11 +42,11 @@ def test_each_module_reads_what_the_other_wrote_despite_the_cache(installation, 
 def test_doctor_names_the_module(installation):
     assert "will load its own module; to replace it, run" in installation.doctor()
     module = installation.install()
-    for output in (installation.doctor(), installation.doctor(program=BUILD / "ragfs", PATH=str(installation.bin))):
+    for output in (installation.doctor(), installation.doctor(program=PROGRAM, PATH=str(installation.bin))):
         assert "OpenViking 0.5.2" in output and f"from {module}" in output and "warning" not in output, output
         assert "storage: not checked, because OpenViking will create" in output
     assert not (installation.folder / "data").exists()
-    assert "module: warning: unknown" in installation.doctor(program=BUILD / "ragfs", PATH="/nonexistent")
+    assert "module: warning: unknown" in installation.doctor(program=PROGRAM, PATH="/nonexistent")
     module.write_bytes(b"not a library")
     assert "FAIL  module: " in installation.doctor(CONFIG)
 

@@ -5,7 +5,7 @@ import os
 import subprocess
 import sys
 
-from harness.support import BUILD
+from harness.command import PROGRAM
 from harness.workers import worker_env
 
 OPEN_EACH = """
@@ -69,7 +69,7 @@ def test_config_check_and_the_module_agree(tmp_path):
     module = run(sys.executable, "-c", OPEN_EACH, *files)
     assert module.returncode == 0, module.stderr
     for (file, text), accepted in zip(files.items(), module.stdout.split(), strict=True):
-        check = run(BUILD / "ragfs", "config", "check", file)
+        check = run(PROGRAM, "config", "check", file)
         assert (check.returncode == 0) == (accepted == "True") == (text in VALID), (text, check.stderr)
         if text in VALID:
             assert check.stderr.count(f"{file}:1:") == module.stderr.count(f"{file}:1:"), (check.stderr, module.stderr)

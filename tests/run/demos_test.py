@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from harness.support import BUILD, ROOT, run, wait_until
+from harness.command import PROGRAM
+from harness.support import ROOT, run, wait_until
 
 pytestmark = pytest.mark.integration
 
@@ -17,7 +18,7 @@ pytestmark = pytest.mark.integration
 def variables():
     """Afterwards, no file, process or loop device of the demo may be left."""
     with tempfile.TemporaryDirectory() as folder:
-        yield {"RAGFS_SKIP_INSTALL": "1", "RAGFS_PROGRAM": str(BUILD / "ragfs"), "TMPDIR": folder}
+        yield {"RAGFS_SKIP_INSTALL": "1", "RAGFS_PROGRAM": str(PROGRAM), "TMPDIR": folder}
 
         def is_of_demo(process: Path) -> bool:
             with contextlib.suppress(OSError):
@@ -38,7 +39,7 @@ def test_demo(name, variables):
 
 def test_wrong_result_fails_the_demo(variables, tmp_path):
     program = tmp_path / "ragfs"
-    program.write_text(f'#!/bin/sh\n[ "$3" = import ] && echo wrong > "$4/7.md"\nexec "{BUILD}/ragfs" "$@"\n')
+    program.write_text(f'#!/bin/sh\n[ "$3" = import ] && echo wrong > "$4/7.md"\nexec "{PROGRAM}" "$@"\n')
     program.chmod(0o755)
     done = subprocess.run(
         [ROOT / "run", "--demo", "redis"],

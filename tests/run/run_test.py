@@ -15,10 +15,10 @@ from pathlib import Path
 
 import pytest
 
+from harness.command import PROGRAM
 from harness.s3_servers import KEY, SECRET
-from harness.support import BUILD, ROOT
+from harness.support import ROOT
 
-PROGRAM = BUILD / "ragfs"
 TIMEOUT_S = 180
 
 

@@ -4,8 +4,8 @@ import subprocess
 
 import pytest
 
+from harness.command import PROGRAM
 from harness.server import HOST, Server
-from harness.support import BUILD
 
 TOKEN = "valid-token-0123456789"
 OTHER = "other-token-0123456789"
@@ -123,5 +123,5 @@ def test_password_file_must_hold_one_line(redis):
                 assert not server.url and reason in server.start_error and "s3cret" not in server.start_error, content
                 continue
             server.stop()
-            doctor = subprocess.run([BUILD / "ragfs", "-c", server.config, "doctor"], capture_output=True, check=False)
+            doctor = subprocess.run([PROGRAM, "-c", server.config, "doctor"], capture_output=True, check=False)
             assert doctor.returncode == 0, (content, doctor.stdout)

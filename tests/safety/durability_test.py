@@ -12,11 +12,9 @@ from harness.command import succeeds, try_ragfs
 from harness.config import agfs_config, local_mount, write_config
 from harness.loop_disk import LoopDisk
 from harness.server import Server
-from harness.support import BUILD
 from harness.workers import run_python
 
 OLD, NEW = b"old contents\n" * 40, b"NEW\n" * 50
-RAGFS = BUILD / "ragfs"
 CLIENT = """
 import os, sys
 from harness import stand_in

@@ -8,9 +8,9 @@ import time
 
 import pytest
 
-from harness.command import try_ragfs
+from harness.command import PROGRAM, try_ragfs
 from harness.server import Server
-from harness.support import BUILD, FULL
+from harness.support import FULL
 
 pytestmark = pytest.mark.integration
 MIB = 1 << 20
@@ -31,7 +31,7 @@ def test_escaping_does_not_multiply_the_memory_of_a_line():
         assert server.peak_memory_bytes() < limit_bytes
 
         with subprocess.Popen(
-            [BUILD / "ragfs", "--json", "--root", server.data, "grep", "x", "/f"], stdout=subprocess.PIPE
+            [PROGRAM, "--json", "--root", server.data, "grep", "x", "/f"], stdout=subprocess.PIPE
         ) as command:
             assert b"\\u0001" in command.stdout.read(MIB)
             with open(f"/proc/{command.pid}/status") as status:
@@ -77,7 +77,7 @@ def test_short_lines_count_against_the_cpu_budget(tmp_path):
 def test_the_timeout_ends_the_output_of_a_long_line(tmp_path):
     (tmp_path / "f").write_text("x" + "\1" * MIB)
     with subprocess.Popen(
-        [BUILD / "ragfs", "--json", "--timeout", "2", "--root", tmp_path, "grep", "x", "/f"], stdout=subprocess.PIPE
+        [PROGRAM, "--json", "--timeout", "2", "--root", tmp_path, "grep", "x", "/f"], stdout=subprocess.PIPE
     ) as command:
         command.stdout.read(1)
         time.sleep(2)  # the timeout passes while the pipe is full

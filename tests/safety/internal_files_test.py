@@ -8,10 +8,10 @@ import time
 
 import pytest
 
+from harness.command import PROGRAM
 from harness.config import local_mount
 from harness.lock_peer import Peer, PeerError
 from harness.server import Server
-from harness.support import BUILD
 
 LOCK_FILES = {"pathlock": {"provider": "filesystem"}}
 SQLITE = {"path": "/sql", "type": "sqlfs", "sql": {"db_path": "tree.db"}}
@@ -68,7 +68,7 @@ def test_the_module_and_the_command_line_cannot_either(peer, tmp_path):
         with pytest.raises(PeerError, match="reserved"):
             peer.write(f"/local/{name}", b"OVE1")
         for command in (["write", f"/{name}", "OVE1"], ["cp", "/f", f"/{name}"], ["mv", "/f", f"/{name}"]):
-            result = subprocess.run([BUILD / "ragfs", "--root", tmp_path, *command], capture_output=True, check=False)
+            result = subprocess.run([PROGRAM, "--root", tmp_path, *command], capture_output=True, check=False)
             assert result.returncode != 0, command
     assert {file.name: file.read_text() for file in tmp_path.iterdir()} == {"f": "OVE1", "backend_meta.json": ""}
 

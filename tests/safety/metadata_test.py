@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from harness.command import succeeds
+from harness.command import PROGRAM, succeeds
 from harness.config import agfs_config, local_mount, write_config
 from harness.server import Server
-from harness.support import BUILD, run
+from harness.support import run
 
 ACCESS_ACL, DEFAULT_ACL = "system.posix_acl_access", "system.posix_acl_default"
 FS_IOC_GETFLAGS, FS_IOC_SETFLAGS, FS_NODUMP_FL = 0x80086601, 0x40086602, 0x40
@@ -57,7 +57,7 @@ def overwrite(request, root):
 
     def check(user=None):
         before, inode = metadata(root / "f"), (root / "f").stat().st_ino
-        program = BUILD / "ragfs" if user is None else shutil.copy(BUILD / "ragfs", root.parent)
+        program = PROGRAM if user is None else shutil.copy(PROGRAM, root.parent)
         subprocess.run(
             [program, "--root", root, *OVERWRITES[request.param]],
             user=user,
@@ -160,7 +160,7 @@ def test_an_encrypted_rewrite_preserves_metadata(root):
     (root / "sealed").mkdir()
     config = root / "ragfs.yaml"
     write_config(config, agfs_config(mounts=[local_mount("sealed", "/")], encryption={"root_key_env": "KEY"}))
-    command, env = [BUILD / "ragfs", "-c", config], {"KEY": "ab" * 32}
+    command, env = [PROGRAM, "-c", config], {"KEY": "ab" * 32}
     run([*command, "write", "/f", "one"], env=env)
     os.setxattr(root / "sealed/f", ACCESS_ACL, acl(0))
     os.link(root / "sealed/f", root / "sealed/link")

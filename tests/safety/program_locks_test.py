@@ -8,10 +8,11 @@ from pathlib import Path
 
 import pytest
 
+from harness.command import PROGRAM
 from harness.config import agfs_config, write_config
 from harness.lock_peer import TIMEOUT_S, Peer, PeerError
 from harness.server import Server
-from harness.support import BUILD, wait_until
+from harness.support import wait_until
 
 D = "/local/a/d"
 PROVIDERS = pytest.mark.parametrize("provider", ["filesystem", "cache"])
@@ -46,7 +47,7 @@ class Setup:
         """Writes a configuration file and returns the command prefix that uses it."""
         agfs = {"mounts": [{"path": "/local", **mount}], "cache": self.cache, "pathlock": self.pathlock}
         write_config(folder / "ragfs.yaml", agfs_config(**agfs))
-        return [BUILD / "ragfs", "-c", folder / "ragfs.yaml"]
+        return [PROGRAM, "-c", folder / "ragfs.yaml"]
 
 
 def run(*arguments) -> subprocess.CompletedProcess:
@@ -160,7 +161,7 @@ def test_command_line_uses_the_default_locks_of_openviking(tmp_path, request):
     conf = tmp_path / "ov.conf"
     storage = {"workspace": str(tmp_path), "agfs": {"pathlock": {"lock_timeout_secs": 0}}}
     conf.write_text(json.dumps({"storage": storage}))
-    write = [BUILD / "ragfs", "-c", conf, "write", f"{D}/f"]
+    write = [PROGRAM, "-c", conf, "write", f"{D}/f"]
     with Setup("filesystem", request).peer("localfs", local_dir=str(tmp_path / "viking")) as peer:
         peer.write(f"{D}/f", b"old")
         lease = peer.acquire(D, "tree")

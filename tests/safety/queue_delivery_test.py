@@ -6,9 +6,10 @@ import subprocess
 
 import pytest
 
+from harness.command import PROGRAM
 from harness.server import Server
 from harness.stalling_proxy import StallingProxy
-from harness.support import BUILD, run, wait_until
+from harness.support import run, wait_until
 from harness.workers import run_python
 
 
@@ -47,7 +48,7 @@ def test_a_second_command_can_acknowledge(store):
     with Consumer(store) as server:
         assert server.write("enqueue", "one") == server.write("enqueue", "two") == 200
         server.stop()
-        ragfs = [BUILD / "ragfs", "-c", server.config]
+        ragfs = [PROGRAM, "-c", server.config]
         message = json.loads(run([*ragfs, "cat", "/q/jobs/dequeue"]))
         assert wait_until(lambda: run([*ragfs, "cat", "/q/jobs/size"]) == "2"), "its consumer has ended"
         acknowledge = [*ragfs, "write", "/q/jobs/ack", message["id"]]

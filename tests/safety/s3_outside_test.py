@@ -6,10 +6,11 @@ import subprocess
 
 import pytest
 
+from harness.command import PROGRAM
 from harness.deployed import server
 from harness.s3_deployed import cli, objects_below, put_objects, send, use_keys
 from harness.s3_proxy import DENIED, Request, endpoint
-from harness.support import BUILD, wait_until
+from harness.support import wait_until
 
 pytestmark = pytest.mark.integration
 MIB = 1 << 20
@@ -138,7 +139,7 @@ def test_a_store_that_ignores_ranges_sends_a_file_once(minio, tmp_path):
                 part = served.request("GET", file("large"), None, {"Range": f"bytes={9 * MIB}-{9 * MIB + 9}"})[2]
                 assert part == content[9 * MIB :][:10]
                 assert (served.request("GET", file("large"))[2] == content, len(downloads)) == (True, 1)
-        printed = subprocess.check_output([BUILD / "ragfs", *cli(tmp_path, url, "p"), "cat", "/local/large"])
+        printed = subprocess.check_output([PROGRAM, *cli(tmp_path, url, "p"), "cat", "/local/large"])
         assert (printed == content, len(downloads)) == (True, 2)
 
 

@@ -15,11 +15,11 @@ from pathlib import Path
 
 import pytest
 
-from harness.command import changed_environment, try_ragfs
+from harness.command import PROGRAM, changed_environment, try_ragfs
 from harness.config import agfs_config, local_mount, s3_mount, write_config
 from harness.s3_servers import KEY, SECRET
 from harness.server import Server
-from harness.support import BUILD, wait_until
+from harness.support import wait_until
 
 VALUES = itertools.count(100)  # as long as "old", so that the size does not reveal a change
 NO_HOME = {"HOME": None, "XDG_STATE_HOME": None}
@@ -100,7 +100,7 @@ def test_siblings_and_flock_users_are_not_disturbed(tmp_path, data):
 def test_revalidation_is_reported_everywhere_and_ends_by_itself(tmp_path, data):
     file = config(tmp_path / "server.yaml", local(data))
     with subprocess.Popen(
-        [BUILD / "ragfs", "--root", data / "sub", "--json", "shell"],
+        [PROGRAM, "--root", data / "sub", "--json", "shell"],
         env=changed_environment(NO_HOME),
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
@@ -229,7 +229,7 @@ def test_s3_is_shared_without_a_home(tmp_path, minio):
 
 @pytest.mark.integration
 def test_another_user_is_seen_below_an_unreadable_directory(tmp_path, data):
-    program = shutil.copy(BUILD / "ragfs", tmp_path)
+    program = shutil.copy(PROGRAM, tmp_path)
     for path in (tmp_path.parent, tmp_path, data):
         path.chmod(0o711)
     for path in (data / "sub", data / "sub" / "f"):

@@ -8,8 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.command import try_ragfs
-from harness.support import BUILD
+from harness.command import PROGRAM, try_ragfs
 from harness.workers import EMBEDDED, embedded_cache, worker_env
 
 USAGE, CONFIG, PERMISSION, UNSUPPORTED = 2, 3, 4, 9  # exit codes
@@ -200,7 +199,7 @@ def test_cache_commands_work_while_an_unreachable_process_uses_the_cache(tmp_pat
     )
     commands = (["flush"], ["invalidate", "/"], ["warm"], ["verify"], ["purge", "--account", "a"])
     with subprocess.Popen(
-        [BUILD / "ragfs", "-c", file, "--json", "shell"],
+        [PROGRAM, "-c", file, "--json", "shell"],
         stdin=subprocess.PIPE,
         env={**os.environ, "XDG_RUNTIME_DIR": str(tmp_path)},
         stdout=subprocess.PIPE,
@@ -222,7 +221,7 @@ def test_script_fails_even_if_its_output_is_a_terminal(tmp_path):
     controller, terminal = os.openpty()
     with open(controller, "rb"), open(terminal, "wb") as output:
         result = subprocess.run(
-            [BUILD / "ragfs", "--root", tmp_path, "shell"],
+            [PROGRAM, "--root", tmp_path, "shell"],
             input="cat /missing\nls /\n",
             text=True,
             stdout=output,

@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from harness.command import USAGE, ragfs, ragfs_json
+from harness.command import PROGRAM, USAGE, ragfs, ragfs_json
 from harness.deployed import config_file
 from harness.odd_disks import LosesOverwrites, odd_disk
 from harness.s3_deployed import cli, objects_below, send, session, use_keys
 from harness.s3_proxy import DENIED, endpoint
 from harness.server import Server
-from harness.support import BUILD, wait_until
+from harness.support import wait_until
 from harness.volumes import exfat
 
 TRIALS = [
@@ -59,7 +59,7 @@ def passed(*storages: str) -> dict[str, str]:
 @contextlib.contextmanager
 def paused_run(root: Path, *options):
     """Yields a process that is stopped while it has files in the directory `root`."""
-    with subprocess.Popen([BUILD / "ragfs", *options, "doctor", "--test-storage"], stdout=subprocess.PIPE) as process:
+    with subprocess.Popen([PROGRAM, *options, "doctor", "--test-storage"], stdout=subprocess.PIPE) as process:
         try:
             assert b"create and remove" in process.stdout.readline()
             process.send_signal(signal.SIGSTOP)

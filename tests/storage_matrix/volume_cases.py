@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from harness import mirrored, upstream
-from harness.command import succeeds
+from harness.command import PROGRAM, succeeds
 from harness.config import local_mount
 from harness.module_process import TIMEOUT_S, ModuleProcess
 from harness.openviking_scenario import use_and_restart
@@ -346,7 +346,7 @@ def test_mirror(volume, role):
 def test_doctor_and_run_explain_the_missing_cache(volume):
     (volume.first / "note").write_text("text")
     assert "a cache would gain nothing" in succeeds("--root", volume.first, "doctor")
-    output = run([ROOT / "run", "--exit", volume.first], env={"RAGFS_PROGRAM": str(BUILD / "ragfs")})
+    output = run([ROOT / "run", "--exit", volume.first], env={"RAGFS_PROGRAM": str(PROGRAM)})
     assert "a cache would gain nothing" in output
 
 

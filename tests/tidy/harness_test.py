@@ -42,6 +42,12 @@ RULES = {
         "use harness.command",
         {"tests/harness/command.py": "is that command"},
     ),
+    "program_path": (
+        r'\bBUILD( / "|\}/)ragfs[" ]',
+        '[BUILD / "ragfs", "ls"]',
+        "use ragfs() or PROGRAM of harness.command",
+        {"tests/harness/command.py": "defines that constant"},
+    ),
     "own_proxy": (
         r"\bdo_(PUT|DELETE)\b",
         "do_GET = do_PUT = forward",

@@ -9,13 +9,14 @@ import subprocess
 import pytest
 
 from harness.chat import Chat
+from harness.command import PROGRAM
 from harness.config import agfs_config
 from harness.fake_models import FakeModels
 from harness.hosts import Host
 from harness.openviking_environment import Environment, site_packages
 from harness.openviking_server import Server, poll, s3_storage
 from harness.s3_servers import KEY, SECRET, responds
-from harness.support import BUILD, reserved_port, run
+from harness.support import reserved_port, run
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
@@ -69,7 +70,7 @@ def deployment(tmp_path):
 
 def caching_processes(server: Server, mode: str) -> set[int]:
     """The processes on the server's tree that are in `mode`, and have had hits without a version check."""
-    output = run([BUILD / "ragfs", "--config", server.folder / "ov.conf", "--json", "cache", "stats"])
+    output = run([PROGRAM, "--config", server.folder / "ov.conf", "--json", "cache", "stats"])
     return {
         stats["process"]["pid"]
         for stats in map(json.loads, output.splitlines())
