@@ -145,8 +145,10 @@ def main() -> None:
         results = {kind: [] for kind in kinds}
         order = deque(kinds)
         for number in range(3 if quick else 5):
-            order.rotate()  # a run can be affected by its predecessor, for example by the write-back of its files
-            for kind in order:
+            order.rotate()
+            # A run can be affected by its predecessor, for example by the write-back of its files. Rotation alone
+            # would keep the predecessors.
+            for kind in reversed(order) if number % 2 else order:
                 module, file, redis_url = kinds[kind]
                 root = Path(work, f"{kind}{number}")
                 make_tree(root, source)
