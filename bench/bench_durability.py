@@ -77,4 +77,5 @@ def main() -> None:
     print(json.dumps({"files": files, "rounds": rounds, "threads": THREADS, "results": report}))
 
 
-main()
+if __name__ == "__main__":
+    main()

@@ -77,4 +77,5 @@ def main() -> None:
     print(json.dumps({"rounds": rounds, "results": rows}))
 
 
-main()
+if __name__ == "__main__":
+    main()
