@@ -85,7 +85,7 @@ ListingUpdate::ListingUpdate(MountState& mount, CoherenceDomain& domain, PathVie
 bool ListingUpdate::collect() {
   for (size_t depth = 1; depth <= path_.depth(); ++depth) {
     const PathView child = PathView::from_normal(path_.text().substr(0, path_.prefix_bytes(depth)));
-    // Listings omit internal names. Only the mutation of a lock file is handled, by on_lock_file_*().
+    // Listings omit internal names. Only the mutation of a lock file is handled, by on_lock_file().
     const bool is_own_lock_file = child == path_ && is_lock_file_name(child.name());
     if (is_internal_name(child.name()) && !is_own_lock_file) return false;
     if (!collect_parent_of(child)) return false;
@@ -151,30 +151,25 @@ void ListingUpdate::restamp(const Context& ctx, const Listing& listing, Stamp co
   store_near_listing(domain_, dir, {commit, listing.time_ns}, old.meta(), old.envelope.payload);
 }
 
-bool ListingUpdate::store_ancestors(const Context& ctx, const std::optional<FileInfo>& entry, Stamp commit) {
+bool ListingUpdate::store_ancestors(const Context& ctx, const FileInfo& entry, Stamp commit) {
   if (!may_store(commit)) return false;
-  if (entry && !listings_.empty() && listings_.back().child == path_) {
+  if (!listings_.empty() && listings_.back().child == path_) {
     // The store may now have both a file and a directory of this name.
     const std::optional<FileInfo>& old = listings_.back().old_entry;
-    if (old && old->kind != entry->kind) return false;
+    if (old && old->kind != entry.kind) return false;
   }
   for (const Listing& listing : listings_) {
     if (!was_alone_in(listing.dir)) continue;
     RAGFS_PAUSE_POINT("listing_update.before_store");
-    std::optional<FileInfo> added;
-    if (listing.child == path_) {
-      added = entry;
-    } else if (!listing.old_entry) {
-      added = object_store_directory(listing.child);
-    }
-    if (listing.cached && !added) {
+    const CachePath dir = mount_.cache_path(listing.dir);
+    if (listing.old_entry && listing.child != path_) {
       restamp(ctx, listing, commit);
       continue;
     }
     std::vector<FileInfo> entries;
     if (listing.cached) entries = ListingView::parse(listing.cached->envelope.payload)->entries();
-    if (added) insert_sorted(entries, *std::move(added));
-    store_updated_listing(ctx, domain_, mount_, mount_.cache_path(listing.dir), {commit, listing.time_ns}, entries);
+    insert_sorted(entries, listing.child == path_ ? entry : object_store_directory(listing.child));
+    store_updated_listing(ctx, domain_, mount_, dir, {commit, listing.time_ns}, entries);
   }
   return true;
 }
@@ -197,13 +192,9 @@ void ListingUpdate::on_mkdir(const Context& ctx, Stamp commit, int64_t began_ns)
                         {commit, found_.absent_at_ns.value_or(began_ns)}, {});
 }
 
-void ListingUpdate::on_lock_file_written(const Context& ctx, Stamp commit) {
-  (void)store_ancestors(ctx, std::nullopt, commit);
-}
-
-void ListingUpdate::on_lock_file_removed(const Context& ctx, Stamp commit) {
+void ListingUpdate::on_lock_file(const Context& ctx, Stamp commit, bool exists) {
   if (!may_store(commit)) return;
-  bool child_exists = false;  // a key is known to remain at or below `listing.child`
+  bool child_exists = exists;  // a key is known to remain at or below `listing.child`
   for (const Listing& listing : listings_ | std::views::reverse) {
     if (!listing.cached) continue;
     if (!was_alone_in(listing.dir)) return;

@@ -8,9 +8,8 @@
 // would then trust the new stamp. Only this process's memory is used, because the lookups must not block.
 // Removals are not covered: they may also remove ancestors or uncover hidden keys.
 //
-// A lock file is not listed, so it changes a listing only if a directory appears or disappears with it. Its write adds
-// those directories, and its removal keeps the listings that are known to be unaffected. Otherwise a write's own lock
-// would discard the listings just before the write.
+// A lock file is not listed, so it changes a listing only if a directory appears or disappears with it. The listings
+// that are known to be unaffected are kept. Otherwise a write's own lock would discard them just before the write.
 // Thread-safety: belongs to one thread.
 #pragma once
 
@@ -38,13 +37,12 @@ class ListingUpdate {
 
   const Findings& findings() const { return found_; }
 
-  // These follow Mutation::publish() after a success. `commit` must come from Mutation::undisturbed_commit().
+  // These two follow Mutation::publish() after a success. `commit` must come from Mutation::undisturbed_commit().
   void on_written(const Context& ctx, const FileMeta& meta, Stamp commit);
   // Also stores the empty listing of the new directory. `began_ns`: DomainClock::now_ns() before the backend call.
   void on_mkdir(const Context& ctx, Stamp commit, int64_t began_ns);
-  void on_lock_file_written(const Context& ctx, Stamp commit);
-  // Also for any other mutation after which the lock file may be missing.
-  void on_lock_file_removed(const Context& ctx, Stamp commit);
+  // Replaces these two after any mutation of a lock file. `exists`: the mutation has certainly left the file in place.
+  void on_lock_file(const Context& ctx, Stamp commit, bool exists);
 
  private:
   struct Listing {
@@ -66,9 +64,8 @@ class ListingUpdate {
   void restamp(const Context& ctx, const Listing& listing, Stamp commit);
   // True if only this mutation has changed the listing of `dir` since the constructor.
   bool was_alone_in(PathView dir) const;
-  // Returns false, and stores nothing, if the listings may be outdated. `entry` describes the path, unless that is not
-  // listed.
-  bool store_ancestors(const Context& ctx, const std::optional<FileInfo>& entry, Stamp commit);
+  // Returns false, and stores nothing, if the listings may be outdated. `entry` describes the path.
+  bool store_ancestors(const Context& ctx, const FileInfo& entry, Stamp commit);
 
   MountState& mount_;
   CoherenceDomain& domain_;

@@ -245,11 +245,11 @@ class WritePath::Write {
   void update_listings([[maybe_unused]] const R& result, [[maybe_unused]] int64_t began_ns) {
     const std::optional<Stamp> commit = mutation_.undisturbed_commit();
     if (!commit) return;
-    if constexpr (std::same_as<R, Result<WriteResult>>) {
-      if (is_lock_file_) return listings_->on_lock_file_written(ctx_, *commit);
+    constexpr bool kWroteFile = std::same_as<R, Result<WriteResult>>;
+    if (is_lock_file_) return listings_->on_lock_file(ctx_, *commit, /*exists=*/kWroteFile);
+    if constexpr (kWroteFile) {
       listings_->on_written(ctx_, result->meta, *commit);
     } else {
-      if (is_lock_file_) return listings_->on_lock_file_removed(ctx_, *commit);
       listings_->on_mkdir(ctx_, *commit, began_ns);
     }
   }
