@@ -18,8 +18,10 @@ RUN --mount=from=build,source=/source/build/packages,target=/packages \
     apt-get update \
  && DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends /packages/*.deb ca-certificates curl \
  && rm -rf /var/lib/apt/lists/*
+# The container may run with any user ID, as on OpenShift. A new volume inherits this mode.
+RUN rmdir /var/lib/ragfs/data && chmod 1777 /var/lib/ragfs
 COPY --chmod=755 deploy/entrypoint.sh /entrypoint.sh
-ENV RAGFS_CONFIG=/etc/ragfs/ragfs.yaml
+ENV RAGFS_CONFIG=/etc/ragfs/ragfs.yaml HOME=/var/lib/ragfs
 USER 10001:10001
 VOLUME /var/lib/ragfs
 EXPOSE 8080

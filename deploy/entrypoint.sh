@@ -1,7 +1,9 @@
 #!/bin/sh
-# The entry point of deploy/Dockerfile. Unlike a named volume, a bind mount or a Kubernetes volume starts empty.
+# The entry point of deploy/Dockerfile. The volume starts empty, so that its data belongs to the container's user.
 data=/var/lib/ragfs/data
-if [ "${1:-}" = serve ] && grep -qs "$data" "$RAGFS_CONFIG" && ! mkdir -p "$data"; then
-  echo "ragfs: make the volume /var/lib/ragfs writable for user $(id -u), or run with --user as its owner" >&2
+if [ ! -d "$data" ] && grep -qs "$data" "$RAGFS_CONFIG" && ! mkdir -m 750 "$data" 2> /dev/null; then
+  if [ "${1:-}" = serve ]; then
+    echo "ragfs: make the volume /var/lib/ragfs writable for user $(id -u), or run with --user as its owner" >&2
+  fi
 fi
 exec ragfs "$@"

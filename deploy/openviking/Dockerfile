@@ -1,11 +1,19 @@
 # OpenViking's image with RAGFS (docs/guides/openviking-containers.md). Build it at the top of the repository:
-#   scripts/build_packages.sh 3.13
-#   docker build --file deploy/openviking/Dockerfile --tag openviking-ragfs build/packages
+#   docker build --file deploy/openviking/Dockerfile --tag openviking-ragfs .
 ARG OPENVIKING_IMAGE=ghcr.io/volcengine/openviking:v0.5.2
+
+# Compiling in the same image gives a wheel for its Python and its glibc.
+FROM ${OPENVIKING_IMAGE} AS build
+WORKDIR /source
+COPY packages packages
+COPY scripts/install_packages.sh scripts/
+RUN scripts/install_packages.sh build python packaging
+COPY . .
+RUN PYTHON=/app/.venv/bin/python scripts/build_packages.sh wheel
 
 FROM ${OPENVIKING_IMAGE}
 # uv has created /app/.venv without pip, so this is the system's pip.
-RUN --mount=target=/packages \
+RUN --mount=from=build,source=/source/build/packages,target=/packages \
     pip --python /app/.venv/bin/python install --no-cache-dir --no-index --find-links /packages ragfs-python
 # OpenViking would use its own module if ours could not be loaded or did not support this version.
 RUN python -I -c "import sys; from openviking.pyagfs import RAGFSBindingClient as used; \

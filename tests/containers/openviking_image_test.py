@@ -16,7 +16,7 @@ from harness.fake_models import FakeModels
 from harness.openviking_environment import REQUIREMENTS, VERSION, loaded_modules
 from harness.openviking_server import TIMEOUT_S, Api, poll
 from harness.s3_servers import KEY, SECRET, minio_process, responds
-from harness.support import ROOT, build_package, installed_tool, run
+from harness.support import ROOT, installed_tool, run
 from podman_engine import DEBIAN_IMAGE, documented_command, private_network
 
 pytestmark = [pytest.mark.full, pytest.mark.serial]
@@ -39,11 +39,13 @@ def create_system(folder: Path) -> Debian:
     system = Debian(folder, "trixie")
     system.sh(f"{APT} update; {APT} install curl python3-pip fuse3")
     (system.root / "tools").mkdir()
-    # A mirror of PyPI may have a private CA.
-    for file in (installed_tool("venv/bin/uv"), REQUIREMENTS, "/etc/ssl/certs/ca-certificates.crt"):
+    for file in (installed_tool("venv/bin/uv"), REQUIREMENTS):
         shutil.copy(file, system.root / "tools")
+    # A mirror of PyPI may have a private CA.
+    shutil.copy("/etc/ssl/certs/ca-certificates.crt", system.root / "etc/pypi.crt")
+    (system.root / "etc/pip.conf").write_text("[global]\ncert = /etc/pypi.crt\n")
     system.sh(
-        "cd /tools; export SSL_CERT_FILE=/tools/ca-certificates.crt UV_CACHE_DIR=/tools/cache;"
+        "cd /tools; export SSL_CERT_FILE=/etc/pypi.crt UV_CACHE_DIR=/tools/cache;"
         " ./uv venv --python /usr/bin/python3.13 /app/.venv;"
         f" ./uv pip install --python /app/.venv --constraint requirements.txt openviking=={VERSION};"
         " rm -r /tools"
@@ -53,7 +55,7 @@ def create_system(folder: Path) -> Debian:
 
 
 @pytest.fixture
-def image(podman, tmp_path) -> str:
+def image(podman) -> str:
     dockerfile = (RECIPE / "Dockerfile").read_text().replace("\\\n", "")
     base = re.search(r"OPENVIKING_IMAGE=(\S+)", dockerfile)[1]
     assert base.endswith(f"openviking:v{VERSION}")
@@ -61,8 +63,8 @@ def image(podman, tmp_path) -> str:
     podman.build_stand_in(base, BASE_IMAGE)
     check = dockerfile.rpartition("\nRUN ")[2].strip()
     assert "does not load RAGFS" in podman(*RUN, base, "sh", "-c", f"! {check} 2>&1")
-    build_package("3.13", tmp_path)
     podman.build_as_documented(GUIDE)
+    assert podman(*RUN, "openviking-ragfs", "sh", "-c", "command -v c++ || true") == ""
     podman("tag", "localhost/openviking-ragfs", "docker.io/library/openviking-ragfs")  # as Docker names it
     return "openviking-ragfs"
 

@@ -69,6 +69,9 @@ class Podman:
     def state(self, container: str) -> dict:
         return json.loads(self("container", "inspect", container))[0]["State"]
 
+    def log(self, container: str) -> str:
+        return subprocess.check_output([*self.command, "logs", container], stderr=subprocess.STDOUT, text=True)
+
     def stop(self, container: str) -> int:
         """Returns the exit code."""
         self("stop", "--time=120", container)

@@ -26,8 +26,8 @@ NOTE = f"{URL}/api/v1/files?path=/note.md"
 def check_server_is_healthy_stops_and_keeps_its_volume(podman, tmp_path) -> None:
     assert "index.md" in podman(*RUN, *documented_command(PAGE, "docker run")[2:])
 
-    def start(volume="data") -> str:
-        container = podman(*RUN, "--detach", f"--volume={volume}:/var/lib/ragfs", "ragfs")
+    def start(volume="data", *options: str) -> str:
+        container = podman(*RUN, *options, "--detach", f"--volume={volume}:/var/lib/ragfs", "ragfs")
         assert wait_until(lambda: podman.succeeds("healthcheck", "run", container))
         return container
 
@@ -39,6 +39,15 @@ def check_server_is_healthy_stops_and_keeps_its_volume(podman, tmp_path) -> None
     assert podman.stop(first) == 0
     podman("rm", first)
     assert podman("exec", start(), *CURL, NOTE) == "kept"
+
+    for user, group in ((1000660000, 0), (1234, 1234)):  # as on OpenShift, and as with --user "$(id -u):$(id -g)"
+        other = start(f"data{user}", f"--user={user}:{group}", "--passwd=false", "--read-only", "--cap-drop=ALL")
+        podman("exec", other, *CURL, "--request", "PUT", "--data-binary", "mine", NOTE)
+        assert podman("exec", other, "stat", "--format=%u", "/var/lib/ragfs/data/note.md") == str(user)
+        podman("exec", other, "ragfs", "doctor")
+        assert "hits" in podman("exec", other, "ragfs", "cache", "stats")
+        assert podman.stop(other) == 0
+        assert "WARN" not in podman.log(other)
 
     (empty := tmp_path / "empty").mkdir()
     with pytest.raises(AssertionError, match=f"writable for user {USER}"):
