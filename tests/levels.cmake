@@ -32,6 +32,8 @@ function(ragfs_set_properties name labels build_dir)
   set(timeout_s 600)
   if("full" IN_LIST labels OR DEFINED ENV{RAGFS_TEST_FULL})
     set(timeout_s 14400)
+  elseif("slow" IN_LIST labels)
+    set(timeout_s 1800)
   endif()
   set_tests_properties(${name} PROPERTIES LABELS "${labels}" ENVIRONMENT "${environment};RAGFS_BUILD_DIR=${build_dir}"
                        TIMEOUT ${timeout_s} WORKING_DIRECTORY ${SOURCE_DIR})
