@@ -25,7 +25,7 @@ from openviking_rows import RESOURCES, add_message, create_session, import_files
 from openviking_servers import RESOURCES_PATH, BenchServer
 from paired import in_parallel, print_table, progress
 
-LATENCY_MS = 100  # long enough that requests which are sent together also overlap on a busy machine
+LATENCY_MS = 40  # long enough that requests which are sent together also overlap on a busy machine
 FILES_PER_DIRECTORY = 25
 SNAPSHOT = "unchanged_snapshot_requests"
 # The key of each row has the server, unless that is "ours", and the operation.
