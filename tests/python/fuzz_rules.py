@@ -210,8 +210,8 @@ def is_allowed(call: Call, upstream: str, ours: str, state: State) -> bool:
 
     A call that is invalid in two ways must fail in both modules, but ours may report either defect. Any other
     difference needs a rule of fuzz_allowed.json, which has patterns for the method, the call and both results.
-    `locks` restricts a rule to a lock provider. Each pattern of `defects` must match a defect of the call, and the call
-    must not have the defect `without`. `if` names a condition of meets().
+    `locks` restricts a rule to a lock provider. Each pattern of `defects` must match a defect of the call, and the
+    pattern `without` must match none. `if` names a condition of meets().
     `ours` may refer to a group of `upstream`, and "{defect}" stands for the errors that report the matched defects.
     """
     defects = defects_of(call, state.tree, state.held)
@@ -222,7 +222,9 @@ def is_allowed(call: Call, upstream: str, ours: str, state: State) -> bool:
     for rule in RULES:
         if not re.fullmatch(rule["method"], call.method) or not re.search(rule.get("call", ""), str(call)):
             continue
-        if rule.get("locks", state.lock_provider) != state.lock_provider or rule.get("without") in defects:
+        if rule.get("locks", state.lock_provider) != state.lock_provider:
+            continue
+        if any(re.fullmatch(rule.get("without", ""), name) for name in defects):
             continue
         matched = [[name for name in defects if re.fullmatch(pattern, name)] for pattern in rule.get("defects", [])]
         own = rule["ours"].replace("{defect}", errors_for(sum(matched, [])))
@@ -239,8 +241,8 @@ def has_expected_effect(call: Call, has_failed: bool, before: dict, after: dict)
         removed = {path: expected.pop(path) for path in before if is_below(f"{path}/", paths[0])}
         if call.method == "mv":
             expected |= {paths[1] + path.removeprefix(paths[0]): size for path, size in removed.items()}
-    elif not has_failed and paths[-1] in after:
-        expected[paths[-1]] = after[paths[-1]]
+    elif not has_failed and (paths[-1] in after or call.method in ("write", "create", "touch", "mkdir")):
+        expected[paths[-1]] = after.get(paths[-1])
     # A lock creates the directory of its lock file, which stays even if the call fails.
     locked = [f"{path}/" if has_failed else path for path in paths]
     created = {path: DIRECTORY for path in after if any(is_below(other, path) for other in locked)}

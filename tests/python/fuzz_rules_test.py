@@ -38,12 +38,28 @@ def test_our_tree_is_checked_if_only_one_module_fails():
     assert not has_expected_effect(move, False, before, {"/local/e": DIRECTORY, "/local/e/a": 1})
     assert has_expected_effect(move, True, before, before)
     assert not has_expected_effect(move, True, before, {"/local/b": 2})
+    for call in (move, Call("rm", ["/local/b"]), Call("write", ["/local/new", b"x"])):
+        assert not has_expected_effect(call, False, before, before)
+
+
+def test_a_lock_outside_the_mounts_does_not_excuse_the_rest_of_its_batch():
+    call = Call("pathlock_acquire_exact_batch", [{}, ["/nomount/x", "/local/a"]])
+    upstream, granted = "AGFSInternalError: lock I/O error: no mount", 'ok {"lease_ref": "UUID"}'
+    assert allows(call, upstream, granted)
+    assert not allows(call, upstream, granted, locked="/local/a")
+
+
+def test_a_directory_that_is_moved_into_itself_is_not_missing():
+    call = Call("mv", ["/mem/full", "/mem/full/x"])
+    assert allows(call, RENAMED, "AGFSInvalidOperationError: invalid operation: /full cannot be moved into itself")
+    assert not allows(call, RENAMED, NOT_FOUND)
 
 
 def test_a_path_with_spaces_obeys_locks():
     call = Call("write", [" /local/a ", b"x"])
     upstream = "AGFSInternalError: lock I/O error: failed to create lock token at  /local/a /.path.ovlock"
     assert allows(call, upstream, WRITTEN)
+    assert not allows(call, upstream, WRITTEN, tree=TREE | {"/local/a": DIRECTORY})
     assert not allows(call, upstream, TIMED_OUT)
     assert not allows(call, upstream, NOT_FOUND)
     assert allows(call, upstream, TIMED_OUT, locked="/local/a")

@@ -143,7 +143,7 @@ class Pair:
                 return f"defects: {defects}\n  ours: {ours}\n  upstream: {upstream}"
             if "into itself" in defects and upstream.startswith("ok "):
                 self.has_diverged = True  # upstream's memfs now has entries that no listing shows
-                return None
+                return self._check_our_tree(call, mount_of(paths_of(call)[0]), has_failed=True)
         if call.method.startswith("pathlock_acquire"):
             self._keep_lock_sets(call, mine, theirs, is_equal)
         elif call.method not in MUTATIONS:
@@ -202,15 +202,22 @@ class Pair:
                     if kind == DIRECTORY and path not in self.tree and any(is_below(f"{p}/", path) for p in paths):
                         (self.upstream if path in mine else self.ours).run(Call("mkdir", [path]))
                 mine, theirs = self.ours.tree(mount), self.upstream.tree(mount)
-            if mine != theirs:
-                self.has_diverged = True
-                if has_failed[0] == has_failed[1]:
-                    return f"ours: {mine.items() - theirs.items()}\n  upstream: {theirs.items() - mine.items()}"
-                before = {path: size for path, size in self.tree.items() if mount_of(path) == mount}
-                if not has_expected_effect(call, has_failed[0], before, mine):
-                    return f"ours has wrongly changed: {mine.items() ^ before.items()}"
+            self.has_diverged |= mine != theirs
+            if has_failed[0] != has_failed[1]:
+                if difference := self._check_our_tree(call, mount, has_failed[0]):
+                    return difference
+            elif mine != theirs:
+                return f"ours: {mine.items() - theirs.items()}\n  upstream: {theirs.items() - mine.items()}"
             self.tree = {path: size for path, size in self.tree.items() if mount_of(path) != mount} | mine
         return None
+
+    def _check_our_tree(self, call: Call, mount: str, has_failed: bool) -> str | None:
+        before = {path: size for path, size in self.tree.items() if mount_of(path) == mount}
+        after = self.ours.tree(mount)
+        if has_expected_effect(call, has_failed, before, after):
+            return None
+        self.has_diverged = True
+        return f"ours has the wrong effect: {after.items() ^ before.items()}"
 
 
 def load_module(directory: str):
