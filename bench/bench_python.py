@@ -11,7 +11,7 @@ import sys
 import tempfile
 import threading
 import time
-from collections import Counter, deque
+from collections import Counter
 from pathlib import Path
 
 from harness import stand_in, upstream, write_syscalls
@@ -25,6 +25,9 @@ PYTHON = "/usr/bin/python3"
 GENERATED_DIRECTORIES, GENERATED_FILES = 12, 300
 NS_PER_US = 1000
 THROUGHPUT_SECONDS = 0.3
+# The first row of a balanced Latin square (Williams, 1949). In four rounds, each variant has each position and each
+# predecessor once. A predecessor can affect a run, for example by the write-back of its files.
+BALANCED_ORDER = (0, 1, 3, 2)
 
 
 def make_tree(root: Path, source: str | None) -> None:
@@ -143,12 +146,9 @@ def main() -> None:
             "ours_cached": (ours, str(config), ""),
         }
         results = {kind: [] for kind in kinds}
-        order = deque(kinds)
-        for number in range(3 if quick else 5):
-            order.rotate()
-            # A run can be affected by its predecessor, for example by the write-back of its files. Rotation alone
-            # would keep the predecessors.
-            for kind in reversed(order) if number % 2 else order:
+        for number in range(len(kinds) * (1 if quick else 2)):
+            for offset in BALANCED_ORDER:
+                kind = list(kinds)[(number + offset) % len(kinds)]
                 module, file, redis_url = kinds[kind]
                 root = Path(work, f"{kind}{number}")
                 make_tree(root, source)
