@@ -16,7 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import paired
-from delayed_s3 import BUCKET, CREDENTIALS, LATENCY_MS, DelayedBucket
+from delayed_s3 import BUCKET, CREDENTIALS, LATENCY_MS, DelayedBucket, clean_environment
 from harness.command import PROGRAM
 from harness.fuse_mount import detach, mounts_at
 from harness.support import ServerProcess, installed_tool, run
@@ -92,14 +92,7 @@ class Benchmark:
         proxy = self._proxies[name]
         with tempfile.TemporaryDirectory(dir=self._work) as home:
             path = Path(tempfile.mkdtemp(dir=self._work))
-            variables = [f"{key}={value}" for key, value in {**CREDENTIALS, "HOME": home}.items()]
-            command = [
-                "env",
-                "-i",
-                f"PATH={os.environ['PATH']}",
-                *variables,
-                *mount_command(name, proxy.endpoint, prefix, path),
-            ]
+            command = [*clean_environment(home), *mount_command(name, proxy.endpoint, prefix, path)]
             try:
                 with ServerProcess(command, lambda: mounts_at(path), signal.SIGTERM):
                     path.stat()  # waits until the mount responds

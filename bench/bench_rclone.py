@@ -16,7 +16,7 @@ import time
 from pathlib import Path
 
 import paired
-from delayed_s3 import BUCKET, CREDENTIALS, LATENCY_MS, DelayedBucket, rclone_command
+from delayed_s3 import BUCKET, LATENCY_MS, DelayedBucket, clean_environment, rclone_command
 from harness.command import PROGRAM
 from harness.s3_servers import responds
 from harness.support import ServerProcess, reserved_port, run
@@ -65,10 +65,9 @@ class FileServer:
         else:
             command = rclone_command(proxy, prefix, f"127.0.0.1:{port}")
         home.mkdir()
-        variables = [f"{name}={value}" for name, value in {**CREDENTIALS, "HOME": home}.items()]
         stack.enter_context(
             ServerProcess(
-                ["env", "-i", f"PATH={os.environ['PATH']}", *variables, *command],
+                [*clean_environment(home), *command],
                 lambda: responds(self.url + self.target("", "")),
                 signal.SIGTERM,
             )

@@ -23,6 +23,12 @@ CREDENTIALS = {
 }
 
 
+def clean_environment(home: Path | str, **more: str) -> list[str]:
+    """A launcher that hides the user's settings from a program, and gives it the bucket's credentials."""
+    variables = {"PATH": os.environ["PATH"], **CREDENTIALS, **more, "HOME": home}
+    return ["env", "-i", *(f"{name}={value}" for name, value in variables.items())]
+
+
 def rclone_command(proxy: DelayingProxy, directory: str, address: str) -> list[str]:
     return [
         "rclone",

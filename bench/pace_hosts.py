@@ -2,12 +2,11 @@
 
 import contextlib
 import http.client
-import os
 import signal
 import time
 from pathlib import Path
 
-from delayed_s3 import BUCKET, CREDENTIALS, LATENCY_MS, DelayedBucket, rclone_command
+from delayed_s3 import BUCKET, LATENCY_MS, DelayedBucket, clean_environment, rclone_command
 from harness.command import PROGRAM
 from harness.config import agfs_config, write_config
 from harness.hosts import Host
@@ -48,7 +47,7 @@ class FileServer:
         self.proxy, self._port = bucket.proxy(LISTING_PAGE_MS), stack.enter_context(reserved_port())
         self._is_ragfs, self._host = cache is not None, stack.enter_context(Host())
         home.mkdir()
-        address, variables = f"127.0.0.1:{self._port}", {**CREDENTIALS, **self._host.variables, "HOME": home}
+        address, variables = f"127.0.0.1:{self._port}", dict(self._host.variables)
         if self._is_ragfs:
             # All hosts must name the same endpoint, so each reaches it through its own forward proxy.
             variables["http_proxy"] = self.proxy.endpoint
@@ -61,13 +60,7 @@ class FileServer:
             command = [PROGRAM, "-c", home / "ragfs.yaml", "serve", "--address", address]
         else:
             command = rclone_command(self.proxy, PREFIX, address)
-        command = [
-            "env",
-            "-i",
-            f"PATH={os.environ['PATH']}",
-            *(f"{name}={value}" for name, value in variables.items()),
-            *command,
-        ]
+        command = [*clean_environment(home, **variables), *command]
         url = f"http://{address}/{'ready' if self._is_ragfs else ''}"
         self._server = ServerProcess(command, lambda: responds(url), signal.SIGTERM)
         self.start()

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from harness.backup_guide import run_block
-from harness.command import PROGRAM
+from harness.command import ragfs
 from harness.config import agfs_config, write_config
 from harness.database_servers import psql
 from harness.hosts import Link
@@ -247,7 +247,7 @@ def test_persistent_mount_without_a_backup_fails_the_restore(new, tmp_path, plug
     ]
     config = tmp_path / "ragfs.yaml"
     write_config(config, agfs_config(mounts=mounts))
-    assert subprocess.run([PROGRAM, "-c", config, "backup", "restore", path], check=False).returncode == code
+    ragfs("-c", config, "backup", "restore", path, code=code)
     assert restored.get("kept") == b"secret kept"
 
 

@@ -1,10 +1,9 @@
 """Malformed credentials stop the server or fail authentication. They never grant access."""
 
-import subprocess
 
 import pytest
 
-from harness.command import PROGRAM
+from harness.command import try_ragfs
 from harness.server import HOST, Server
 
 TOKEN = "valid-token-0123456789"
@@ -123,5 +122,5 @@ def test_password_file_must_hold_one_line(redis):
                 assert not server.url and reason in server.start_error and "s3cret" not in server.start_error, content
                 continue
             server.stop()
-            doctor = subprocess.run([PROGRAM, "-c", server.config, "doctor"], capture_output=True, check=False)
+            doctor = try_ragfs("-c", server.config, "doctor")
             assert doctor.returncode == 0, (content, doctor.stdout)

@@ -3,12 +3,11 @@
 import concurrent.futures
 import fcntl
 import os
-import subprocess
 import time
 
 import pytest
 
-from harness.command import PROGRAM
+from harness.command import try_ragfs
 from harness.config import local_mount
 from harness.lock_peer import Peer, PeerError
 from harness.server import Server
@@ -68,8 +67,7 @@ def test_the_module_and_the_command_line_cannot_either(peer, tmp_path):
         with pytest.raises(PeerError, match="reserved"):
             peer.write(f"/local/{name}", b"OVE1")
         for command in (["write", f"/{name}", "OVE1"], ["cp", "/f", f"/{name}"], ["mv", "/f", f"/{name}"]):
-            result = subprocess.run([PROGRAM, "--root", tmp_path, *command], capture_output=True, check=False)
-            assert result.returncode != 0, command
+            assert try_ragfs("--root", tmp_path, *command).returncode != 0, command
     assert {file.name: file.read_text() for file in tmp_path.iterdir()} == {"f": "OVE1", "backend_meta.json": ""}
 
 
