@@ -84,10 +84,11 @@ if(RAGFS_HAVE_SERVER)
   ragfs_embed_text(ragfs_server ragfs/server/openapi.yaml ragfs/server/dispatch/openapi.h ragfs::server::openapi_yaml)
   include(cmake/Console.cmake)
 endif()
-ragfs_library(fuse ragfs/fuse FEATURE FUSE DEPS ragfs_runtime PkgConfig::FUSE)
 ragfs_library(cli "ragfs/cli;ragfs/cli/*" PROFILE cold DEPS ragfs_runtime PkgConfig::CLI11)
 ragfs_only_with(SERVER ragfs_cli SOURCES ragfs/cli/commands/serve.cc ragfs/cli/admin/server_client.cc
                 DEPS ragfs_server PkgConfig::CURL)
+# This small library follows its user, because Ninja compiles in this order, and cli would run alone at the end.
+ragfs_library(fuse ragfs/fuse FEATURE FUSE DEPS ragfs_runtime PkgConfig::FUSE)
 ragfs_only_with(FUSE ragfs_cli SOURCES ragfs/cli/mount/mount.cc DEPS ragfs_fuse)
 
 add_executable(ragfs ragfs/cli/main.cc)
