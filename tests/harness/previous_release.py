@@ -6,9 +6,9 @@ from pathlib import Path
 
 from harness.support import JOBS, ROOT, build_lock, run
 
-VERSION = "0.3.0"
-COMMIT = "b6d81569bd729aaf91683bcf9ba2750d1049c82c"
-UNUSED_FEATURES = ("CONSOLE", "GIT", "MARIADB", "POSTGRES")
+VERSION = "0.4.0"
+COMMIT = "341edae39b90faa6dad002537057dfcf5b3aa529"
+UNUSED_FEATURES = ("CONSOLE", "GIT")
 
 
 def build_previous_release() -> Path:

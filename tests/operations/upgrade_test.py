@@ -5,6 +5,7 @@ import json
 import os
 import re
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from urllib.parse import quote, urlencode
 
@@ -228,6 +229,44 @@ def test_each_version_reads_the_writes_of_the_other_at_once(old, serve, mode, pr
                 reader.check_tree()
                 assert reader.sample("cache_file_hit_total") - hits >= len(UNCHANGED) // 2
             assert first.mode() == second.mode() == mode
+
+
+@pytest.mark.parametrize("storage", ["local", "s3", "sqlite", "postgresql", "mariadb"])
+def test_a_rolling_upgrade_loses_no_write_and_ends_with_hits(old, serve, storage, tmp_path, request):
+    if storage == "local":
+        mount = {"type": "localfs", "local_dir": make_tree(tmp_path / "files", {})}
+    elif storage == "s3":
+        mount = bucket(request.getfixturevalue("proxy"), "team")
+    else:
+        sql = {"db_path": "files.db"} if storage == "sqlite" else request.getfixturevalue(storage)
+        mount = {"type": "sqlfs", "sql": sql | {"max_file_bytes": "8MiB"}}
+    config = write_mount(tmp_path / "ragfs.yaml", mount)
+
+    def append_lines(server: TreeServer, name: str) -> list[bytes]:
+        lines = [f"{name} {number}\n".encode() for number in range(30)]
+        for line in lines:
+            server.call("PUT", "files", line, path="/lines", append="true")
+        return lines
+
+    with serve(old, config) as first:
+        first.create_tree()
+        first.write("/lines", b"")
+        with serve(NEW, config) as second, ThreadPoolExecutor(2) as pool:
+            for writer, reader in [(first, second), (second, first)] * 2:
+                reader.check_tree()
+                writer.change_tree()
+                reader.check_tree()
+            old_lines, new_lines = pool.map(append_lines, (first, second), ("old", "new"))
+            second.tree["/lines"] = first.read("/lines")
+            assert sorted(second.tree["/lines"].splitlines(keepends=True)) == sorted(old_lines + new_lines)
+            assert first.stop() == 0
+
+            def has_hits() -> bool:
+                hits = second.sample("cache_file_hit_total")
+                second.check_tree()
+                return second.mode() == "host" and second.sample("cache_file_hit_total") - hits >= len(UNCHANGED)
+
+            assert wait_until(has_hits, 120)
 
 
 def test_an_sqlite_queue_keeps_its_messages(old, serve, tmp_path):
