@@ -100,7 +100,7 @@ class Pair:
     def __init__(self, modules: list, work: Path, name: str, lock_provider: str):
         self.ours, self.upstream = (Peer(module, work / side / name, lock_provider) for side, module in modules)
         self.lock_provider = lock_provider
-        self.tree = dict.fromkeys(DATA_MOUNTS, DIRECTORY)
+        self.tree = {path: size for mount in DATA_MOUNTS for path, size in self.ours.tree(mount).items()}
         self.lock_sets = []  # (ours, upstream's, their locks), oldest first
         self.has_diverged = False
 
