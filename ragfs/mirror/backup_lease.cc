@@ -19,7 +19,8 @@ std::unexpected<Error> refuse_primary(std::string_view problem) {
       ErrorCode::invalid_operation,
       fmt::format("the primary {}, so nothing is copied; to replace the backup's primary, run `ragfs backup restore / "
                   "--no-trash` and then `ragfs backup take-over`, which needs every copy unchanged in the primary; "
-                  "`ragfs backup verify --repair --force` instead moves the copies that differ to the trash",
+                  "`ragfs backup verify --repair --force` instead moves the copies that differ to the trash; "
+                  "in a trial restore, leave the backup as it is",
                   problem));
 }
 

@@ -251,6 +251,14 @@ def test_persistent_mount_without_a_backup_fails_the_restore(new, tmp_path, plug
     assert restored.get("kept") == b"secret kept"
 
 
+def test_restore_as_another_user_warns(new):
+    primary, _ = pair = filled(new("local"), new("local"))
+    assert "belongs to user" not in command(pair, *RESTORE)
+    os.chown(primary.path, STRANGER, STRANGER)
+    for options in (["--dry-run"], []):
+        assert f"belongs to user {STRANGER}" in command(pair, *RESTORE, *options)
+
+
 # --- Clocks ---
 
 

@@ -1,6 +1,5 @@
 """Malformed credentials stop the server or fail authentication. They never grant access."""
 
-
 import pytest
 
 from harness.command import try_ragfs

@@ -1,6 +1,7 @@
 // The `backup` commands: verify, restore, take-over and empty-trash.
 #include <fmt/format.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <array>
@@ -277,6 +278,7 @@ class RestoreReport {
       RAGFS_RETURN_IF_ERROR(check_complete(*sources.front(), *trees.backup->raw, root));
       if (is_new_tree)
         RAGFS_RETURN_IF_ERROR(restrict_tree(sources.front()->options().primary_host_path, *trees.backup));
+      warn_of_other_owner(sources.front()->options().primary_host_path);
     }
     const PrivateUmask private_umask;
     return restore_files(context_, trees, root, options_, [&](const RestoredPath& item) { print(mount, item); });
@@ -300,6 +302,16 @@ class RestoreReport {
   void report_incomplete(const std::string& reason) {
     is_incomplete_ = true;
     console_.warn(kBackupRestore, "incomplete: " + reason);
+  }
+
+  // A backup keeps no owners. This is no error, because the server may run as this user too.
+  void warn_of_other_owner(const std::string& root) {
+    struct stat status = {};
+    if (::stat(root.c_str(), &status) != 0 || !S_ISDIR(status.st_mode)) return;
+    if (status.st_uid == ::geteuid() || status.st_uid == 0) return;
+    console_.warn(kBackupRestore, fmt::format("{} belongs to user {}, who may be unable to change the restored files; "
+                                              "restore as that user, or change their owner with chown afterwards",
+                                              root, status.st_uid));
   }
 
   // Closes the directory or file `root` to other users, if `backup` may bring private files into it.
