@@ -102,7 +102,7 @@ class Deployment:
                 server.environment = environment
             else:
                 self.shell(server, "\n".join(commands))
-        assignments, arguments = start.split("openviking-server --config ov.conf")
+        assignments, arguments = start.removeprefix("exec ").split("openviking-server --config ov.conf")
         variables = dict(word.split("=") for word in assignments.split())
         self._hosts[server].call(server.start, *arguments.split(), **variables)
 
