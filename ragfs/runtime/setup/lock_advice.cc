@@ -6,12 +6,13 @@ std::optional<LockAdvice> lock_provider_advice(const Config& config, const Stora
   if (config.pathlock.provider != "filesystem" || !storage.may_span_hosts) return std::nullopt;
   const std::string choice =
       config.cache.provider == "redis"
-          ? "set pathlock.provider to cache, which keeps the locks in Redis (it must be the cache.provider of the same "
-            "file, and needs noeviction and persistence)"
+          ? "set pathlock.provider to cache, which keeps the locks in Redis (it needs noeviction and persistence)"
           : "set pathlock.provider to memory if only one process writes (so not with several workers), or else set "
             "cache.provider to redis and pathlock.provider to cache (Redis then needs noeviction and persistence)";
   return LockAdvice{.cost = "lock files add 5 or 6 round trips to each write on remote storage",
-                    .action = "to save them, " + choice + "; stop all processes first, because they must agree"};
+                    .action = "to save them, " + choice +
+                              "; stop all processes first, because they must agree; with OpenViking, locks can use "
+                              "only the Redis of ov.conf"};
 }
 
 }  // namespace ragfs
