@@ -62,11 +62,15 @@ def run_commands(server: Server, heading: str) -> None:
         ragfs(*shlex.split(line)[1:], cwd=server.folder, env=VARIABLES | {"RAGFS_CONFIG": "ragfs.yaml"})
 
 
-@pytest.mark.full
+@pytest.mark.slow
+@pytest.mark.integration
 @pytest.mark.parametrize(
     "heading",
-    ["A server on a disk", "A server on S3", "Replicas with a shared cache"],
-    ids=["disk", "s3", "replicas"],
+    [
+        pytest.param("A server on a disk", id="disk", marks=pytest.mark.full),
+        pytest.param("A server on S3", id="s3", marks=pytest.mark.full),
+        pytest.param("Replicas with a shared cache", id="replicas"),
+    ],
 )
 def test_restore_and_go_back(server):
     api = Api(server.port, GATEWAY_HEADERS) if "root_api_key" in server.settings["server"] else server
