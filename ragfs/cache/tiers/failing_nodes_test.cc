@@ -23,7 +23,7 @@ class TwoNodeProvider final : public CacheProvider {
   std::string_view name() const override { return "fake"; }
   const ProviderCapabilities& capabilities() const override { return capabilities_; }
   std::string node_of(const CacheKey& key) const override {
-    return std::string(key.text().substr(0, names_nodes * 4U));
+    return std::string(key.text().substr(0, names_nodes ? 4 : 0));
   }
   GetResult get(const CacheKey& key, Deadline deadline) override {
     if (const Result<void> done = erase(key, deadline); !done) return std::unexpected(done.error());

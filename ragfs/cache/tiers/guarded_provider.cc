@@ -27,6 +27,7 @@ const Error* first_failure(const std::vector<R>& results) {
   return found == results.end() ? nullptr : &found->error();
 }
 
+// NOLINTNEXTLINE(bugprone-return-const-ref-from-parameter): every argument is an element of a batch
 const CacheKey& key_of_item(const CacheKey& key) { return key; }
 const CacheKey& key_of_item(const PutItem& item) { return item.key; }
 

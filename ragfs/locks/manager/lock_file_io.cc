@@ -113,7 +113,7 @@ FileSystem& LockFileIo::Location::writer() const {
 FlaggedResult<bool> LockFileIo::Location::compare_and_write(const Context& ctx, std::string_view expected,
                                                             const LockToken& next) const {
   const std::string text = lock_token_text(next);
-  const FlaggedResult<bool> swapped = backend->compare_and_write(ctx, within(), expected, text);
+  FlaggedResult<bool> swapped = backend->compare_and_write(ctx, within(), expected, text);
   if (swapped.has_value() || swapped.error().code != ErrorCode::not_supported) return swapped;
   // A store without conditional writes needs the IntentLock that the cache provides.
   return writer().compare_and_write(ctx, within(), expected, text);
