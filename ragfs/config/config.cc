@@ -90,7 +90,8 @@ class Validator {
   void check_mounts() {
     if (config_.mounts.empty() && !config_.mounts_come_later) {
       add_problem(kMountsKey,
-                  "is empty; add at least one mount, such as [{path: /, type: localfs, local_dir: ./data}]");
+                  "is empty; add at least one mount, such as [{path: /, type: localfs, local_dir: ./data}]. "
+                  "For the files of OpenViking, use --config ov.conf");
     }
     std::vector<std::string> locations;
     for (size_t i = 0; i < config_.mounts.size(); ++i) {
