@@ -6,6 +6,7 @@ import shlex
 
 import pytest
 
+from harness.backup_guide import run_block
 from harness.command import ragfs, try_ragfs
 from harness.fake_models import FakeModels
 from harness.openviking_environment import Environment
@@ -62,6 +63,11 @@ def run_commands(server: Server, heading: str) -> None:
         ragfs(*shlex.split(line)[1:], cwd=server.folder, env=VARIABLES | {"RAGFS_CONFIG": "ragfs.yaml"})
 
 
+def try_restore(server: Server) -> None:
+    run_block("Trying a restore", 1, server.folder, RAGFS_CONFIG="ragfs.yaml", **VARIABLES)
+    assert (server.folder / "trial/viking/default/resources/hello.md").read_text() == "Hello"
+
+
 @pytest.mark.slow
 @pytest.mark.integration
 @pytest.mark.parametrize(
@@ -84,6 +90,7 @@ def test_restore_and_go_back(server):
     run_commands(server, "Restore a backup")
 
     run_commands(server, "Go back")
+    try_restore(server)
     server.environment.uninstall()
     with_backups = server.settings["storage"]["agfs"]
     without_backups = {key: value for key, value in with_backups.items() if key != "backups"}
