@@ -82,9 +82,13 @@ inline BackendHarness make_local_harness() {
           .fs = as_file_system(LocalBackend::open({.root_dir = dir->path(), .durability = Durability::none})).value()};
 }
 
-inline BackendCase local_case() {
+inline std::string_view volume_kind() {
   const char* const volume = std::getenv("RAGFS_TEST_VOLUME");
-  const std::string_view kind = volume != nullptr ? volume : "";
+  return volume != nullptr ? volume : "";
+}
+
+inline BackendCase local_case() {
+  const std::string_view kind = volume_kind();
   const bool is_posix = !kind.starts_with("smb") && kind != "exfat";
   return {.name = "localfs",
           .make = make_local_harness,
