@@ -382,7 +382,8 @@ void Simulation::verify_after_drain() {
 }
 
 void Simulation::verify_after_checks() {
-  scheduler_.advance_ns(2 * kScriptAgeMs * kNsPerMs);
+  // Waiting lets a check from before an edit finish. While it runs, a read of its path starts no other.
+  (void)scheduler_.wait_for(this, scheduler_.monotonic_ns() + 2 * kScriptAgeMs * kNsPerMs);
   verify_all_paths();
   (void)scheduler_.wait_for(this, scheduler_.monotonic_ns() + kScriptAgeMs / 2 * kNsPerMs);
   oracle_.expire_old_versions();
