@@ -29,6 +29,8 @@ RATIOS = [
     Ratio("python", "upstream", "Python on a disk: new file", "write_new_speedup"),
     Ratio("volumes", "upstream", "Python on NFS 4: repeated read", "results/nfs4.read/over_upstream", is_time=True),
     Ratio("volumes", "upstream", "Python on SMB: repeated read", "results/smb.read/over_upstream", is_time=True),
+    Ratio("volumes", "upstream", "Python on SMB: stat", "results/smb.stat/over_upstream", is_time=True),
+    Ratio("degraded", "no cache", "S3 reads with a failing cache; the worst case", "mean_over_uncached", is_time=True),
     Ratio("pace", "rclone", "S3 reads at a user's pace", "steady_speedup"),
     Ratio("pace", "rclone", "the same, after a restart", "restart_speedup"),
     Ratio("rclone", "rclone", "large S3 files, cached; the worst case", "large_warm_speedup"),
