@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.hosts import Link
+from harness.hosts import Host, Link
 from harness.mirrored import Directory, Prefix, Process, make_public
 from harness.s3_servers import minio_process
 from harness.support import reserved_port
@@ -37,8 +37,18 @@ def pair(request, minio, link):
 
 
 @pytest.fixture
-def start():
-    """A function that starts a Process and mounts a primary with its backups."""
+def new_host():
+    """A function that creates a Host for `start`."""
+    with contextlib.ExitStack() as hosts:
+        yield lambda: hosts.enter_context(Host())
+
+
+@pytest.fixture
+def start(new_host):
+    """A function that starts a Process and mounts a primary with its backups.
+
+    It depends on `new_host` so that the processes stop before their hosts' directories are deleted.
+    """
     with contextlib.ExitStack() as processes:
 
         def start_process(primary, *backups, module=OURS, host=None, **parameters) -> Process:

@@ -2,7 +2,6 @@
 
 import pytest
 
-from harness.hosts import Host
 from harness.mirrored import TIMEOUT_S, Directory, assert_converges, command, files_of
 from harness.support import stress_seed, wait_until
 
@@ -69,25 +68,23 @@ def test_outage_of_the_backup(pair, start, seed):
 
 
 @on_pairs("encrypted_s3-encrypted_local", full=PAIRS)
-def test_loss_of_the_writing_host(pair, start, seed):
-    with Host() as lost, Host() as surviving:
-        writer = filled(start(*pair, host=lost), seed)
-        start(*pair, host=surviving, **PERIODIC).wait_until_copied()
-        kill_while_writing(writer, pair, seed + 1)
-        assert_converges(*pair)
+def test_loss_of_the_writing_host(pair, start, new_host, seed):
+    writer = filled(start(*pair, host=new_host()), seed)
+    start(*pair, host=new_host(), **PERIODIC).wait_until_copied()
+    kill_while_writing(writer, pair, seed + 1)
+    assert_converges(*pair)
 
 
 @on_pairs("s3-local", full=PAIRS)
-def test_several_writing_processes_and_hosts(pair, start, seed):
-    with Host() as other:
-        writers = [start(*pair), start(*pair), start(*pair, host=other)]
-        for number, writer in enumerate(writers):
-            writer.send("mutate", seed + number, MUTATIONS // 3, 1.0)
-        for writer in writers:
-            writer.receive()
-        for writer in writers:
-            writer.wait_until_copied()
-        assert_converges(*pair)
+def test_several_writing_processes_and_hosts(pair, start, new_host, seed):
+    writers = [start(*pair), start(*pair), start(*pair, host=new_host())]
+    for number, writer in enumerate(writers):
+        writer.send("mutate", seed + number, MUTATIONS // 3, 1.0)
+    for writer in writers:
+        writer.receive()
+    for writer in writers:
+        writer.wait_until_copied()
+    assert_converges(*pair)
 
 
 @on_pairs("local-s3", full=PAIRS)

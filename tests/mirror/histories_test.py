@@ -8,7 +8,6 @@ from collections import defaultdict
 
 import pytest
 
-from harness.hosts import Host
 from harness.mirrored import TIMEOUT_S, Directory, Prefix, assert_converges, command, files_of
 from harness.support import FULL, stress_seed, wait_until
 
@@ -195,26 +194,26 @@ def test_no_copied_content_becomes_unrecoverable(pair, start, minio, link):
 
 
 @pytest.mark.parametrize("pair", ["local-s3", pytest.param("s3-local", marks=pytest.mark.full)], indirect=True)
-def test_changes_through_ragfs_raise_no_alarm(pair, start):
+def test_changes_through_ragfs_raise_no_alarm(pair, start, new_host):
     primary, backup = pair
     rng = random.Random(stress_seed(1))
     writer = Writer(rng)
-    with Host() as first, Host() as second, Host() as third:
-        hosts = {host: start(*pair, host=host, **PERIODIC) for host in (first, second, third)}
-        faults = list(itertools.product([False, True], repeat=2)) * 10 if FULL else [(False, True), (True, True)]
-        for has_outage, is_killed in rng.sample(faults, len(faults)):
-            for folder, process in zip("abc", hosts.values(), strict=True):
-                writer.write(process, folder, 12)
-            for process in hosts.values():
-                process.wait_until_healthy()
-            with contextlib.ExitStack() as outage:
-                with hosts[first].paused(), hosts[second].paused(), hosts[third].paused():
-                    outage.enter_context(backup.outage() if has_outage else contextlib.nullcontext())
-                for host in rng.sample(list(hosts), 2):
-                    writer.change(hosts[host], primary)
-                    if is_killed:
-                        hosts[host].kill()
-                        hosts[host] = start(*pair, host=host, **PERIODIC)
-            assert_converges(*pair)
+    first, second, third = new_host(), new_host(), new_host()
+    hosts = {host: start(*pair, host=host, **PERIODIC) for host in (first, second, third)}
+    faults = list(itertools.product([False, True], repeat=2)) * 10 if FULL else [(False, True), (True, True)]
+    for has_outage, is_killed in rng.sample(faults, len(faults)):
+        for folder, process in zip("abc", hosts.values(), strict=True):
+            writer.write(process, folder, 12)
         for process in hosts.values():
             process.wait_until_healthy()
+        with contextlib.ExitStack() as outage:
+            with hosts[first].paused(), hosts[second].paused(), hosts[third].paused():
+                outage.enter_context(backup.outage() if has_outage else contextlib.nullcontext())
+            for host in rng.sample(list(hosts), 2):
+                writer.change(hosts[host], primary)
+                if is_killed:
+                    hosts[host].kill()
+                    hosts[host] = start(*pair, host=host, **PERIODIC)
+        assert_converges(*pair)
+    for process in hosts.values():
+        process.wait_until_healthy()
