@@ -23,6 +23,7 @@ constexpr int64_t kFlushStallMs = 5'000;
 constexpr int64_t kFlushLimitMs = 60'000;
 constexpr int64_t kFlushPollMs = 100;
 constexpr int64_t kStopLimitMs = 2'000;
+constexpr int kMaxRepairPasses = 5;  // a busy primary never settles
 
 }  // namespace
 
@@ -168,6 +169,30 @@ Result<void> Mirror::compare_trees(Round& round, const ComparisonOptions& option
   return compared;
 }
 
+// A removal can cause new differences in an object store: a directory disappears with its last object, and an object
+// can hide a directory of its name. The copying task must not get that work while a repair runs. It lacks the repair's
+// authority, and would take the copies that are not removed yet for a loss.
+Result<void> Mirror::compare_until_settled(const Round& round, ComparisonOptions options) {
+  for (int passes = 1;; ++passes) {
+    ChangeSet remaining;
+    const auto enqueue = [&](PathView path, Change change) {
+      // A growing log never settles, and each pass would put another copy of it into the trash.
+      if (change.cause == ChangeCause::appended) return round.enqueue(path, change);
+      remaining.add(path, change);
+    };
+    Round pass{round.trees, round.lease, removals_, round.authority, enqueue};
+    const uint64_t removed_before = counters_.removed;
+    const Result<void> compared = compare_trees(pass, options);
+    const bool is_settled = remaining.empty() && counters_.removed == removed_before;
+    if (!compared || is_settled || passes == kMaxRepairPasses) {
+      for (const auto& [path, change] : remaining.paths()) round.enqueue(PathView::from_normal(path), change);
+      return compared ? pass.first_failure : compared;
+    }
+    options.on_file = {};
+    if (pass.failed.empty()) options.read_all = false;
+  }
+}
+
 Result<void> Mirror::apply_changes(Round& round, ChangeSet& changes, const Removals& ended) {
   Reconciler reconciler(round);
   RAGFS_RETURN_IF_ERROR(reconciler.apply(changes));
@@ -204,7 +229,8 @@ Result<void> Mirror::verify(const Context& ctx, const BackupVerifySinks& sinks) 
 }
 
 Result<void> Mirror::repair(const Context& ctx, Authority authority, const ComparisonOptions& options) {
-  const RoundResult done = run_round(ctx, authority, [&](Round& round) { return compare_trees(round, options); });
+  const RoundResult done =
+      run_round(ctx, authority, [&](Round& round) { return compare_until_settled(round, options); });
   RAGFS_RETURN_IF_ERROR(done.result);
   return check(ctx);
 }

@@ -114,6 +114,8 @@ class Mirror {
   RoundResult run_round(const Context& ctx, Authority authority, const std::function<Result<void>(Round&)>& body);
   Result<StoredTree> open_for_round(const Context& ctx, Authority authority);
   Result<void> compare_trees(Round& round, const ComparisonOptions& options);
+  // Repeats compare_trees() under the lease of `round` until nothing is left to do. Returns the last result.
+  Result<void> compare_until_settled(const Round& round, ComparisonOptions options);
   Result<void> repair(const Context& ctx, Authority authority, const ComparisonOptions& options);
   // Leaves the paths that have failed in `changes`. `ended` are the records whose paths are all queued.
   Result<void> apply_changes(Round& round, ChangeSet& changes, const Removals& ended);

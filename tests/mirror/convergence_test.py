@@ -1,5 +1,8 @@
 """After random mutations under each fault, a backup has the same files as its primary."""
 
+import random
+import shutil
+
 import pytest
 
 from harness.mirrored import TIMEOUT_S, Directory, assert_converges, command, files_of
@@ -156,3 +159,48 @@ def test_file_and_directory_of_one_name_do_not_stay_in_s3(pair, start):
     backup.put("acme/directory", b"late")
     start(*pair).wait_until_copied()
     assert_converges(*pair)
+
+
+@on_pairs("local-s3")
+def test_repair_keeps_a_directory_that_only_its_last_object_implied(pair):
+    primary, backup = pair
+    primary.put("acme/kept", b"1")
+    command(pair, "backup", "verify", "--repair")
+    (primary.path / "acme/outer/inner").mkdir(parents=True)
+    backup.put("acme/outer/inner/surplus", b"1")
+    assert ", 0 differences" in command(pair, "backup", "verify", "--repair")
+
+
+@on_pairs("local-s3")
+def test_forced_repair_of_several_batches_begins_no_hold(pair):
+    primary, backup = pair
+    primary.put("acme/kept", b"1")
+    command(pair, "backup", "verify", "--repair")
+    for number in range(600):
+        backup.put(f"acme/surplus/{number}", b"1")
+    assert "backup_held" not in command(pair, "backup", "verify", "--repair", "--force")
+    assert files_of(backup) == files_of(primary)
+
+
+def change_from_outside(storage, rng: random.Random) -> None:
+    """Removes whatever is in the way of a random file, and may then write it."""
+    name = "/".join(["acme", str(rng.randrange(10)), *rng.choices("ab", k=rng.randint(0, 2))])
+    for other in storage.names():
+        if f"{name}/".startswith(f"{other}/") or other.startswith(f"{name}/"):
+            storage.delete(other)
+    if rng.random() < 0.6:
+        if storage.plugin == "localfs" and (storage.path / name).is_dir():
+            shutil.rmtree(storage.path / name)
+        storage.put(name, rng.randbytes(4))
+
+
+@on_pairs("local-s3", full=("s3-local", "s3-s3", "local-local"))
+def test_one_repair_removes_every_difference(pair, seed):
+    rng = random.Random(seed)
+    pair[0].put("acme/kept", b"1")
+    command(pair, "backup", "verify", "--repair")
+    for _ in range(4):
+        for storage in rng.choices(pair, k=60):
+            change_from_outside(storage, rng)
+        assert ", 0 differences" in command(pair, "backup", "verify", "--repair", "--force")
+        assert files_of(pair[1]) == files_of(pair[0])

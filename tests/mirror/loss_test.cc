@@ -235,6 +235,18 @@ TEST_F(MirrorLoss, FileThatGrowsDuringEveryAttemptIsCopied_FULL) {
   EXPECT_TRUE(trash().empty());
 }
 
+TEST_F(MirrorLoss, FileThatGrowsDuringARepairLeavesNoTrash_INTEGRATION) {
+  plant(root, {{"log", "a"}});
+  const auto pause = PausePoints::arm("mirror.read");
+  std::jthread repairing([&] { EXPECT_EQ(repair(), "ok"); });
+  EXPECT_TRUE(pause->wait_for_arrival());
+  std::ofstream(root / "log", std::ios::app) << 'b';
+  pause->release();
+  repairing.join();
+  EXPECT_EQ(host_read(backup / "log"), "ab");
+  EXPECT_TRUE(trash().empty());
+}
+
 TEST_F(MirrorLoss, CopyThatHasBegunIsNotWrittenAfterAPromotion_INTEGRATION) {
   ASSERT_EQ(repair(), "ok");
   const auto old_primary = command();
