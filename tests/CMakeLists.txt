@@ -105,6 +105,8 @@ if(TARGET yuanrong_sdk)
 endif()
 
 add_library(large_pages MODULE deployment/large_pages.cc)
+# For warnings and clang-tidy. The harness compiles its own copy, because benchmarks use it without a test build.
+add_library(guest_xstate OBJECT harness/guest_xstate.cc)
 
 ragfs_engine_plugin(slow plugins/fakes/slow_engine.cc)
 

@@ -149,6 +149,8 @@ def run_in_guest(command: list, timeout_s: float) -> str:
     with tempfile.TemporaryDirectory(prefix="ragfs-guest-") as name:
         work = Path(name)
         (work / "command").write_text(shlex.join(map(str, ["timeout", "--signal=INT", timeout_s, *command])))
+        source, preload = Path(__file__).with_name("guest_xstate.cc"), work / "guest_xstate.so"
+        run(["c++", "-O2", "-shared", "-fPIC", "-Wl,-z,now", source, "-o", preload])
         with _mounted(["mount", "-t", "tmpfs", "-o", "size=5G", "none"], work / "memory") as memory:
             console = run(
                 [
@@ -166,7 +168,7 @@ def run_in_guest(command: list, timeout_s: float) -> str:
                     f"WORK={work}",
                     f"BUILD={packages.parent}",
                 ],
-                env={"TMPDIR": str(memory)},
+                env={"TMPDIR": str(memory), "LD_PRELOAD": str(preload)},
                 timeout=timeout_s + 120,
             )
         assert (work / "status").exists(), f"the guest did not finish its command\n{console}"
