@@ -150,7 +150,12 @@ TEST_F(CaseE14, InaccessibleCacheDirectoryDoesNotAffectReadsAndWrites_INTEGRATIO
   exercise("without permission");
   files_.clear();
   EXPECT_FALSE(second().shards()[0]->disk()->fence().fenced());
-  fs::remove_all(directory);
+  // The running tier can create a file between the listing and the rmdir.
+  ASSERT_TRUE(wait_until([&] {
+    std::error_code error;
+    fs::remove_all(directory, error);
+    return !error;
+  }));
   exercise("removed");
   provider_->close(Deadline::in_ms(10'000)).value();
 }
