@@ -43,7 +43,9 @@ endif()
 find_program(RAGFS_CCACHE ccache NO_CACHE)
 if(RAGFS_CCACHE AND PROJECT_IS_TOP_LEVEL AND NOT CMAKE_CXX_COMPILER_LAUNCHER)
   set(CMAKE_CXX_COMPILER_LAUNCHER env CCACHE_SLOPPINESS=pch_defines,time_macros,include_file_mtime,include_file_ctime
-      ${RAGFS_CCACHE})
+      CCACHE_BASEDIR=${PROJECT_SOURCE_DIR} ${RAGFS_CCACHE})
+  # With relative paths in the commands and in __FILE__, several checkouts share their cached objects.
+  add_compile_options(-ffile-prefix-map=${PROJECT_SOURCE_DIR}=.)
   add_compile_options("$<$<CXX_COMPILER_ID:Clang>:SHELL:-Xclang -fno-pch-timestamp>")
 endif()
 
