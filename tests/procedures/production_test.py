@@ -3,6 +3,7 @@
 import json
 import re
 import shlex
+import subprocess
 
 import pytest
 
@@ -20,9 +21,9 @@ VARIABLES = {"S3_ACCESS_KEY": KEY, "S3_SECRET_KEY": SECRET, "ROOT_API_KEY": "roo
 GATEWAY_HEADERS = {"X-API-Key": "root-key", "X-OpenViking-Account": "default", "X-OpenViking-User": "default"}
 
 
-def first_block(heading: str, language: str) -> str:
+def block(heading: str, language: str, number: int = 0) -> str:
     section = GUIDE.read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
-    return re.search(rf"```{language}\n(.*?)```", section, re.S)[1]
+    return re.findall(rf"```{language}\n(.*?)```", section, re.S)[number]
 
 
 @pytest.fixture
@@ -42,7 +43,7 @@ def server(heading, tmp_path, minio, redis):
         replacements[path] = str(directory)
     pattern = re.compile("|".join(map(re.escape, replacements)))
     ov_conf, ragfs_yaml = (
-        pattern.sub(lambda found: replacements[found[0]], first_block(heading, kind)) for kind in ("json", "yaml")
+        pattern.sub(lambda found: replacements[found[0]], block(heading, kind)) for kind in ("json", "yaml")
     )
     settings = json.loads(ov_conf)
     del settings["server"]["host"], settings["server"]["port"]
@@ -59,8 +60,22 @@ def server(heading, tmp_path, minio, redis):
 
 
 def run_commands(server: Server, heading: str) -> None:
-    for line in first_block(heading, "sh").splitlines():
+    for line in block(heading, "sh").splitlines():
         ragfs(*shlex.split(line)[1:], cwd=server.folder, env=VARIABLES | {"RAGFS_CONFIG": "ragfs.yaml"})
+
+
+def run_curl(server: Server, heading: str, headers: dict[str, str]) -> str:
+    """Runs the second shell block of a section, which must print no error. Returns its output."""
+    options = shlex.join(["--no-progress-meter", *(f"-H{name}: {value}" for name, value in headers.items())])
+    script = block(heading, "sh", 1).replace(":1933", f":{server.port}").replace("curl ", f"curl {options} ")
+    done = subprocess.run(["sh", "-ec", script], capture_output=True, text=True, timeout=600, check=False)
+    assert (done.returncode, done.stderr) == (0, ""), done.stdout
+    return done.stdout
+
+
+def is_found(api: Api) -> bool:
+    found = api.call("POST", "search/find", {"query": "Hello", "limit": 20})["resources"]
+    return NOTE in [resource["uri"] for resource in found]
 
 
 def try_restore(server: Server) -> None:
@@ -79,15 +94,22 @@ def try_restore(server: Server) -> None:
     ],
 )
 def test_restore_and_go_back(server):
-    api = Api(server.port, GATEWAY_HEADERS) if "root_api_key" in server.settings["server"] else server
+    headers = GATEWAY_HEADERS if "root_api_key" in server.settings["server"] else {}
+    api = Api(server.port, headers)
     server.start(RAGFS_CONFIG="ragfs.yaml")
     api.call("POST", "content/write", {"uri": NOTE, "content": "Hello", "mode": "create", "wait": True})
+    assert re.fullmatch(r"[0-9.]+ s\n", run_curl(server, "Confirm the gain", headers))
     verify = ("--config", "ov.conf", "backup", "verify")
     poll(lambda: try_ragfs(*verify, cwd=server.folder, env=VARIABLES).returncode == 0, "the backup")
     api.call("DELETE", "fs", uri=NOTE)
     assert api.request("GET", "content/read", uri=NOTE)[0] == 404
     server.stop()
     run_commands(server, "Restore a backup")
+    server.start(RAGFS_CONFIG="ragfs.yaml")
+    assert not is_found(api)
+    run_curl(server, "Restore a backup", headers)
+    assert is_found(api)
+    server.stop()
 
     run_commands(server, "Go back")
     try_restore(server)
