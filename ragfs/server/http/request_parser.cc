@@ -3,6 +3,7 @@
 #include <boost/asio/buffer.hpp>
 #include <boost/beast/http/basic_parser.hpp>
 #include <boost/beast/http/error.hpp>
+#include <boost/version.hpp>
 #include <optional>
 
 namespace ragfs::server {
@@ -11,6 +12,18 @@ namespace {
 namespace http = boost::beast::http;
 using boost::beast::string_view;
 using boost::system::error_code;
+
+// A chunk header stays in the caller's buffer until its line ends. Older versions of Beast do not limit it, and newer
+// ones report a line of 4 to 8 KiB as malformed, depending on how it arrives.
+constexpr size_t kMaxChunkHeaderBytes = 4096;
+constexpr const char* kChunkHeaderTooLarge = "a chunk header or trailer is too large";
+
+// Whether Beast has stopped with `ec` at too long a line. `unparsed` may start with the CRLF of the previous chunk.
+bool exceeds_chunk_header_limit(const error_code& ec, std::string_view unparsed) {
+  if (unparsed.size() <= kMaxChunkHeaderBytes) return false;
+  if (ec == http::error::need_more) return true;
+  return ec == http::error::bad_chunk_extension && unparsed.find('\n', 2) > kMaxChunkHeaderBytes;
+}
 
 std::string lower(string_view text) {
   std::string out(text.data(), text.size());
@@ -37,13 +50,14 @@ class RequestParser::Beast final : public http::basic_parser<true> {
 
   HttpRequest request;
   std::optional<ParseError> parse_error;
-  uint32_t max_header_bytes() const { return limits_.header_bytes; }
 
  private:
   void reject(error_code& ec, unsigned status, std::string message) {
     if (!parse_error) parse_error = ParseError{status, std::move(message)};
     ec = http::error::bad_value;
   }
+
+  void reject_trailer(error_code& ec) { reject(ec, 400, "trailer fields are not supported"); }
 
   void on_request_impl(http::verb, string_view method, string_view target, int version, error_code& ec) override {
     request.method.assign(method.data(), method.size());
@@ -57,7 +71,7 @@ class RequestParser::Beast final : public http::basic_parser<true> {
   void on_response_impl(int, string_view, int, error_code&) override {}
 
   void on_field_impl(http::field, string_view name, string_view value, error_code& ec) override {
-    if (is_header_done()) return reject(ec, 400, "trailer fields are not supported");
+    if (is_header_done()) return reject_trailer(ec);  // before Boost 1.90
     if (request.headers.size() >= limits_.header_count) return reject(ec, 431, "too many header lines");
     for (const char c : value) {
       if (static_cast<unsigned char>(c) < 0x20 && c != '\t') return reject(ec, 400, "a header contains a control byte");
@@ -75,6 +89,10 @@ class RequestParser::Beast final : public http::basic_parser<true> {
       request.expects_continue = request.http11;
     }
   }
+
+#if BOOST_VERSION >= 109000
+  void on_trailer_field_impl(http::field, string_view, string_view, error_code& ec) override { reject_trailer(ec); }
+#endif
 
   void on_header_impl(error_code& ec) override {
     if (host_count_ > 1) return reject(ec, 400, "more than one Host");
@@ -95,7 +113,9 @@ class RequestParser::Beast final : public http::basic_parser<true> {
     return body.size();
   }
 
-  void on_chunk_header_impl(std::uint64_t, string_view, error_code&) override {}
+  void on_chunk_header_impl(std::uint64_t, string_view extensions, error_code& ec) override {
+    if (extensions.size() > kMaxChunkHeaderBytes) reject(ec, 431, kChunkHeaderTooLarge);
+  }
 
   size_t on_chunk_body_impl(std::uint64_t, string_view body, error_code& ec) override { return on_body_impl(body, ec); }
 
@@ -116,16 +136,15 @@ size_t RequestParser::feed(std::string_view bytes) {
     error_code ec;
     const size_t n = beast_->put(boost::asio::const_buffer(bytes.data() + used, bytes.size() - used), ec);
     used += n;
+    if (header_done() && exceeds_chunk_header_limit(ec, bytes.substr(used))) {
+      beast_->parse_error = ParseError{431, kChunkHeaderTooLarge};
+    }
     if (ec == http::error::need_more) break;
     if (ec) {
       if (!beast_->parse_error) beast_->parse_error = to_parse_error(ec);
       break;
     }
     if (n == 0) break;
-  }
-  // Beast does not limit chunk extensions and trailers, which stay in the caller's buffer until their line ends.
-  if (header_done() && !done() && bytes.size() - used > beast_->max_header_bytes()) {
-    beast_->parse_error = ParseError{431, "a chunk header or trailer is too large"};
   }
   return used;
 }
