@@ -95,7 +95,8 @@ class CommandLine {
         ->type_name("URL");
     app_.add_option("--token-file", options.token_file, "file with the token for --server (default: $RAGFS_TOKEN)")
         ->type_name("FILE");
-    app_.add_flag("--json", options.json, "print results and errors as JSON");
+    // CLI11 normally stores values after some of its checks, whose errors must be JSON too.
+    app_.add_flag("--json", options.json, "print results and errors as JSON")->trigger_on_parse();
     app_.add_flag("--no-color", options.no_color, "disable colors, like the NO_COLOR variable");
     app_.add_option("--timeout", options.timeout_s, "time limit of a command in seconds; 0 means no limit")
         ->type_name("SECONDS")
