@@ -2,7 +2,7 @@
 # Without the libraries no file is embedded, and the server explains to a browser what is missing.
 
 find_file(RAGFS_CHART_JS chart.min.js PATH_SUFFIXES share/javascript/chart.js DOC "Chart.js 3, as a UMD bundle")
-find_file(RAGFS_MARKED_JS marked.umd.min.js PATH_SUFFIXES share/javascript/marked DOC "marked 4, as a UMD bundle")
+find_file(RAGFS_MARKED_JS marked.umd.min.js PATH_SUFFIXES share/javascript/marked DOC "marked 4+, as a UMD bundle")
 set(console_found FALSE)
 if(EXISTS "${RAGFS_CHART_JS}" AND EXISTS "${RAGFS_MARKED_JS}")
   set(console_found TRUE)

@@ -23,7 +23,9 @@ Read the **gauge** & `a < b` &copy; [twice](../notes/log.txt), then go to [the e
 |---|--:|
 | Brest | 7 m |
 
-- [x] calibrate
+- [x] calibrate `` `&amp;` `` as [logged]
+
+[logged]: ../notes/log.txt
 
 ## The end
 """
@@ -88,6 +90,11 @@ def browse(browser, server):
     browser.see(".markdown h1", "Tide guide")
     browser.see(".markdown p", "Read the gauge & a < b © twice")
     browser.see(".markdown td.right", "7 m")
+    # The versions of marked differ in their tokens for check boxes, code and link definitions.
+    assert browser.evaluate("document.querySelector('.markdown').textContent").endswith(
+        "7 mcalibrate `&amp;` as loggedThe end"
+    )
+    assert browser.evaluate("document.querySelectorAll('.markdown input:checked').length") == 1
     browser.click(".markdown a", "twice")
     browser.see(".source", "the Gauge (north) broke")
     browser.driver.back()

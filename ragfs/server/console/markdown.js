@@ -45,7 +45,7 @@ function parse(text, signal) {
   });
 }
 
-// marked escapes the text of its tokens. The parser gets one character reference at a time, so it never sees a tag.
+// The text of a token can have character references. The parser gets one at a time, so it never sees a tag.
 const references = new Map(Object.entries({"&amp;": "&", "&lt;": "<", "&gt;": ">", "&quot;": '"', "&#39;": "'"}));
 const decoder = document.createElement("textarea");
 const decode = (text) => text.replace(/&#?\w+;/g, (reference) => {
@@ -53,6 +53,14 @@ const decode = (text) => text.replace(/&#?\w+;/g, (reference) => {
   decoder.innerHTML = reference;
   return decoder.value;
 });
+
+// CommonMark's rule for a code span. Only marked before version 15 escapes the token's text, so this uses its source.
+function codeOf(source) {
+  const fence = source.search(/[^`]/);
+  const code = source.slice(fence, -fence).replaceAll("\n", " ");
+  const isPadded = code.startsWith(" ") && code.endsWith(" ") && /[^ ]/.test(code);
+  return isPadded ? code.slice(1, -1) : code;
+}
 
 const TAGS = {paragraph: "p", blockquote: "blockquote", strong: "strong", em: "em", del: "del", hr: "hr", br: "br"};
 
@@ -77,11 +85,13 @@ class Renderer {
     const checkbox = (item) => item.task && h("input", {type: "checkbox", disabled: true, checked: item.checked});
     switch (token.type) {
       case "space": return null;
+      case "def": return null;  // its links have the address
+      case "checkbox": return null;  // drawn with its list item, because marked 4 has no such token
       case "text": return token.tokens ? inner() : decode(token.text);
       case "escape": return decode(token.text);
       case "heading": return h(`h${token.depth}`, {}, inner());
       case "code": return h("pre", {}, h("code", {}, token.text));
-      case "codespan": return h("code", {}, decode(token.text));
+      case "codespan": return h("code", {}, codeOf(token.raw));
       case "link": return this.#link(token.href, inner());
       case "image": return this.#link(token.href, h("span", {class: "image"}, `Image: ${decode(token.text)}`));
       case "html": return h("inLink" in token ? "code" : "pre", {}, token.raw.trimEnd());  // an inline tag has inLink
