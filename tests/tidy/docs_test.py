@@ -1,5 +1,6 @@
 """Rules about documentation: links, paths, the changelog and the package lists."""
 
+import fnmatch
 import re
 import shutil
 import subprocess
@@ -113,9 +114,9 @@ def package_lists() -> list[str]:
 
 
 def alternatives(line: str) -> list[str]:
-    """The package names on a line of the form `a` or `a | b`, with an optional comment."""
+    """The package names on a line of the form `a` or `a (>= 1) | b*`, with an optional comment."""
     entry = line.partition("#")[0].strip()
-    return [name.strip() for name in entry.split("|")] if entry else []
+    return [re.sub(r" \(>= [\d.]+\)$", "", name.strip()) for name in entry.split("|")] if entry else []
 
 
 def test_packages():
@@ -126,7 +127,7 @@ def test_packages():
             packages = alternatives(line)
             assert not packages or previous <= packages, f"{name}:{number}: not sorted"
             for package in packages:
-                assert re.fullmatch(r"[a-z0-9][a-z0-9+.-]+", package), f"{name}:{number}: invalid package name"
+                assert re.fullmatch(r"[a-z0-9][a-z0-9+.*-]+", package), f"{name}:{number}: invalid package name"
                 assert package not in seen, f"{name}:{number}: {package} is listed twice"
                 seen.add(package)
             previous = packages
@@ -150,7 +151,7 @@ def installed_with(packages: set[str]) -> set[str]:
         needs[package] = re.findall(r"(?:^|[,|])\s*([a-z0-9][a-z0-9+.-]+)", depends)
         for name in [package, *re.findall(r"(?:^|,)\s*([a-z0-9][a-z0-9+.-]+)", provides)]:
             providers.setdefault(name, set()).add(package)
-    found, new = set(), set(packages)
+    found, new = set(), {name for pattern in packages for name in fnmatch.filter(needs, pattern)}
     while new:
         found |= new
         new = {real for package in new for need in needs.get(package, []) for real in providers.get(need, ())} - found
