@@ -10,13 +10,19 @@ import re
 import shutil
 import subprocess
 from collections import defaultdict
+from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 from xml.etree import ElementTree
 
+from ctest_progress import Progress
+
 MAX_BATCH_CASES = 40  # they share one timeout
-MAX_REPEATED_LINES = 25  # of the output of a failed batch
 FILTER = "--gtest_filter="
+# CTest's lines, such as " 7/90 Test #12: a.B.c .....***Failed    0.25 sec".
+RESULT_LINE = re.compile(r" *\d+/\d+ Test +#\d+: (?P<name>\S+) [. *]*(?P<status>\w+).*?(?P<seconds>[\d.]+) sec$")
+START_LINE = re.compile(r" *Start +\d+: |Test project ")
+SUMMARY_LINE = re.compile(r"\d+% tests passed")
 
 
 def is_pytest(test: dict) -> bool:
@@ -32,13 +38,11 @@ def outcomes(report: Path) -> dict[str, str]:
     """Maps the name of each case in a JUnit report to "passed", "failed" or "skipped"."""
     found = {}
     for case in ElementTree.parse(report).iter("testcase") if report.exists() else []:
-        skipped = case.find("skipped")
-        # CTest also reports a program that it cannot start as skipped.
-        is_missing = case.get("status") == "notrun" and (skipped is None or "SKIP_" not in skipped.get("message"))
-        if is_missing or case.get("status") == "fail" or {"failure", "error"} & {child.tag for child in case}:
+        tags = {child.tag for child in case}
+        if tags & {"failure", "error"} or case.get("status") == "notrun":
             outcome = "failed"
         else:
-            outcome = "passed" if skipped is None else "skipped"
+            outcome = "skipped" if "skipped" in tags else "passed"
         found[case.get("name")] = outcome
     return found
 
@@ -120,6 +124,27 @@ def mount_isolation(tests: list[dict]) -> list[str]:
     return launcher if is_permitted else []
 
 
+def follow(output: Iterable[str], batches: list[Batch], progress: Progress) -> dict[str, str]:
+    """Reads all of CTest's output, and returns the result of each case that has ended. Prints only the failures."""
+    pending = {batch.name: batch for batch in batches}
+    results = {}
+    in_summary = False
+    for line in output:
+        ended = RESULT_LINE.match(line)
+        if ended and ended["name"] in pending:
+            of_process = {"Passed": "passed", "Skipped": "skipped"}.get(ended["status"], "failed")
+            of_cases = pending.pop(ended["name"]).results(of_process)
+            results |= of_cases
+            progress.record(of_cases, float(ended["seconds"]))
+            if of_process == "failed":
+                progress.print(line.strip())  # its output follows
+        elif not pending and SUMMARY_LINE.match(line):
+            in_summary = True
+        elif not in_summary and not START_LINE.match(line):
+            progress.print(line.rstrip())
+    return results
+
+
 def run_tests(build: Path, tests: list[dict]) -> dict[str, str]:
     """Maps the name of each test to "passed", "failed" or "skipped". A test without a result has failed."""
     folder = build.resolve() / "batches"
@@ -130,34 +155,14 @@ def run_tests(build: Path, tests: list[dict]) -> dict[str, str]:
     (folder / "CTestTestfile.cmake").write_text("".join(batch.registration(launcher) for batch in batches))
     # More jobs than cores, because many tests wait for a server.
     jobs = os.environ.get("CTEST_PARALLEL_LEVEL") or str(len(os.sched_getaffinity(0)) + 2)
-    subprocess.run(
-        [
-            "ctest",
-            "--progress",
-            "--output-on-failure",
-            "--no-label-summary",
-            "--parallel",
-            jobs,
-            "--output-junit",
-            "junit.xml",
-        ],
+    with subprocess.Popen(
+        ["ctest", "--output-on-failure", "--parallel", jobs, "--output-junit", "junit.xml"],
         cwd=folder,
+        env=os.environ | {"CLICOLOR_FORCE": "0"},
         stdin=subprocess.DEVNULL,
-        check=False,
-    )
-    processes = outcomes(folder / "junit.xml")
-    results = {}
-    for batch in batches:
-        results |= batch.results(processes.get(batch.name, "failed"))
-    return results
-
-
-def failed_outputs(build: Path) -> list[str]:
-    """The name and the last lines of each batch that failed in the latest run_tests()."""
-    report = build / "batches" / "junit.xml"
-    cases = ElementTree.parse(report).iter("testcase") if report.exists() else []
-    return [
-        "\n".join([f"--- {case.get('name')}", *case.findtext("system-out", "").splitlines()[-MAX_REPEATED_LINES:]])
-        for case in cases
-        if case.get("status") == "fail"
-    ]
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        errors="replace",
+    ) as ctest:
+        results = follow(ctest.stdout, batches, Progress([test["name"] for test in tests]))
+    return {test["name"]: results.get(test["name"], "failed") for test in tests}

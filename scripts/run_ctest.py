@@ -10,10 +10,14 @@ import shlex
 import signal
 import subprocess
 import sys
+import time
+from collections import Counter
+from collections.abc import Container
 from dataclasses import dataclass
 from pathlib import Path
 
-from ctest_batches import failed_outputs, run_tests
+from ctest_batches import run_tests
+from ctest_progress import describe_counts
 
 HELP = """\
 levels:
@@ -41,7 +45,7 @@ examples:
   ./test --list redis    names only
 
 environment:
-  CI=true                a skipped test counts as failed
+  CI=true                a skipped test counts as failed, and a compiler warning is an error
   CTEST_PARALLEL_LEVEL   number of parallel tests
   RAGFS_BUILD_JOBS       number of parallel compilers
   RAGFS_SKIP_INSTALL=1   install nothing
@@ -52,14 +56,18 @@ MAX_SEED = 2**31 - 1
 
 @dataclass(frozen=True)
 class Stage:
-    """The tests of one CMake preset that have any of `labels`. `targets` build them."""
+    """The tests of one CMake preset that have any of `labels`, and all of `required`. `targets` build them."""
 
     preset: str
     labels: tuple[str, ...]
     targets: tuple[str, ...] = ("all",)
+    required: frozenset[str] = frozenset()
 
 
-QUICK = [Stage("debug", ("quick",), ("quick_tests",))]
+QUICK = [
+    Stage("debug", ("quick",), ("core_tests",), required=frozenset({"core"})),  # first, because it compiles sooner
+    Stage("debug", ("quick",), ("quick_tests",)),
+]
 INTEGRATION = [
     Stage("debug", ("integration", "release", "seeded")),
     Stage("asan", ("core", "smoke"), ("core_tests", "smoke_tests")),
@@ -234,9 +242,9 @@ def repeat_command(stage: Stage, test: dict) -> str:
     return shlex.join([*variables, "./test", *part, test["name"] + "$"])
 
 
-def run_stage(stage: Stage, options: argparse.Namespace) -> tuple[dict[str, str], list[str]]:
-    """Returns the result of each test by its name, and the commands that repeat the failed ones."""
-    tests = prepare(stage, options)
+def run_stage(stage: Stage, options: argparse.Namespace, done: Container[str]) -> tuple[dict[str, str], list[str]]:
+    """Runs the tests that are not `done`. Returns the results by name, and the commands that repeat the failures."""
+    tests = [test for test in prepare(stage, options) if stage.required <= test["labels"] and test["name"] not in done]
     if options.list:
         return {test["name"]: "listed" for test in tests}, []
     results = run_tests(Path("build", stage.preset), tests) if tests else {}
@@ -247,14 +255,14 @@ def run_stage(stage: Stage, options: argparse.Namespace) -> tuple[dict[str, str]
 
 def summarize(results: dict[str, str], repeat_commands: list[str], allow_skips: bool) -> int:
     """Prints the tests that did not pass and the summary line. Returns the exit code."""
-    counts = {"passed": 0, "failed": 0, "skipped": 0}
+    counts = Counter()
     for name, result in results.items():
         if result != "passed":
             print(f"{result}: {name}")
         counts["failed" if result == "skipped" and not allow_skips else result] += 1
     if repeat_commands:
         print("To repeat a failure:", *repeat_commands, sep="\n  ")
-    print(", ".join(f"{count} {result}" for result, count in counts.items() if count or result != "skipped"))
+    print(describe_counts(counts))
     return 1 if counts["failed"] else 0
 
 
@@ -262,7 +270,8 @@ def main() -> int:
     options = parse_arguments(sys.argv[1:])
     if options.full:
         os.environ["RAGFS_TEST_FULL"] = "1"
-    results, repeat_commands, earlier_failures = {}, [], []
+    started = time.monotonic()
+    results, repeat_commands = {}, []
     try:
         run_script("install_packages", "build", "python", "test")
         if options.integration or options.full:
@@ -275,12 +284,10 @@ def main() -> int:
                 # Installations and servers leave a core idle for much of the time.
                 if later_stages and options.integration and not options.patterns:
                     background.enter_context(building_in_background(later_stages))
-                stage_results, commands = run_stage(stage, options)
+                stage_results, commands = run_stage(stage, options, results if stage.preset == "debug" else ())
             prefix = "" if stage.preset == "debug" else f"{stage.preset} "
             results |= {prefix + name: result for name, result in stage_results.items()}
             repeat_commands += commands
-            if commands and later_stages:
-                earlier_failures += failed_outputs(Path("build", stage.preset))
     except subprocess.CalledProcessError as error:
         results[" ".join(error.cmd)] = "failed"
     if not results:
@@ -292,8 +299,7 @@ def main() -> int:
             else:
                 print(f"failed: {name}", file=sys.stderr)
         return 1 if "failed" in results.values() else 0
-    for output in earlier_failures:  # again, because thousands of lines have followed
-        print(output)
+    print(f"Building and testing took {time.monotonic() - started:.0f} s.")
     return summarize(results, repeat_commands, allow_skips=os.environ.get("CI", "").lower() not in ("1", "true"))
 
 

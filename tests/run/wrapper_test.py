@@ -1,6 +1,7 @@
 """Checks with a small CTest project that ./test selects and counts tests correctly."""
 
 import os
+import re
 import shlex
 import sys
 from unittest import mock
@@ -80,6 +81,25 @@ def test_closing_line(run_wrapper, pattern, ci, line, code):
     assert (actual_code, lines[-1]) == (code, line)
 
 
+def test_core_runs_first_and_only_failures_are_shown(build, run_wrapper):
+    (build / "CTestTestfile.cmake").write_text("""
+        add_test(a.Passes echo noise)
+        add_test(a.Fails sh -c "seq 1000; false")
+        add_test(b.PassesOnce mkdir ran)
+        set_tests_properties(a.Passes a.Fails PROPERTIES LABELS quick)
+        set_tests_properties(b.PassesOnce PROPERTIES LABELS "quick;core")
+    """)
+    _, lines = run_wrapper()
+    text = "\n".join(lines)
+    assert re.findall(r"^  (\w) +[\d.]+ s +(.*)", text, re.MULTILINE) == [
+        ("b", "1 passed, 0 failed"),
+        ("a", "1 passed, 1 failed"),
+    ]
+    assert "\n".join(map(str, range(1, 1001))) in text
+    assert not re.search("noise|Passes|\033", text)
+    assert lines[-1] == "2 passed, 1 failed"
+
+
 def test_only_the_selected_groups_are_built(build):
     def targets(*patterns):
         return run_ctest.needed_targets(build, run_ctest.ALL_LEVELS[0], patterns)
@@ -96,9 +116,8 @@ def test_integration_seed_follows_the_commit_and_can_be_repeated(build, run_wrap
     """)
 
     def seed_of(*argv, **variables) -> str:
-        line, *repeats = [line for line in run_wrapper(*argv, **variables)[1] if line.startswith("seed ")]
-        assert repeats == ([line] if "--integration" in argv else [])  # a failure is shown again after the last stage
-        return line.removeprefix("seed ")
+        [line] = [line for line in run_wrapper(*argv, **variables)[1] if line.startswith("seed")]
+        return line.removeprefix("seed").strip()
 
     def commit() -> None:
         run(
