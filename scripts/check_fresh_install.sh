@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Usage: sudo scripts/check_fresh_install.sh [SUITE...]
 #
-# Follows the README as a new user. For each Debian suite (default: bookworm and trixie) it creates a minimal root and
-# clones HEAD into it. A normal user who may use sudo then runs ./run --exit, the examples of the README and of the
+# Follows the README as a new user. For each Debian suite (default: bookworm, trixie, forky) it creates a minimal root
+# and clones HEAD into it. A normal user who may use sudo then runs ./run --exit, the examples of the README and of the
 # getting-started pages, and ./test. The examples install OpenViking and start it on our module, with fake models.
 # The root has no compiler cache and no loop devices. Prints wall and CPU times; logs go to build/fresh-install/.
 # Needs debootstrap and PyPI. DEBIAN_MIRROR and PIP_INDEX_URL override the default mirrors.
@@ -12,7 +12,7 @@ if [ "$(id -u)" != 0 ] || ! command -v debootstrap > /dev/null; then
   echo "check_fresh_install: run this as root, with debootstrap installed" >&2
   exit 2
 fi
-[ $# -gt 0 ] || set -- bookworm trixie
+[ $# -gt 0 ] || set -- bookworm trixie forky
 logs=build/fresh-install
 mkdir -p "$logs"
 scratch=$(mktemp -d /var/tmp/ragfs-fresh-XXXXXX)

@@ -1,4 +1,4 @@
-# Runs the commands of CONTRIBUTING.md: .ci/run for each change, and ./test --full every night.
+# Runs the commands of CONTRIBUTING.md: .ci/run for each change, and ./test --full and Debian testing every night.
 name: CI
 
 on:
@@ -64,3 +64,25 @@ jobs:
         with:
           name: coverage
           path: build/coverage
+
+  # The newest compiler, libraries and Python. They change daily, so no pull request depends on this job.
+  debian-testing:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    container:
+      image: debian:testing
+      options: --privileged --init --volume /dev:/dev
+    steps:
+      - run: |
+          apt-get update
+          apt-get install --yes --no-install-recommends ca-certificates git
+          git config --system safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/checkout@v4
+      - run: ./run --exit
+      - run: ./test
+      - run: python3 -m venv .venv && .venv/bin/pip install . && .venv/bin/python3 -c 'import ragfs_python'
+      # The console and the mount. That system lacks some packages of the other integration tests.
+      - run: |
+          apt-get install --yes --no-install-recommends chromium chromium-driver python3-selenium sqlite3
+          RAGFS_SKIP_INSTALL=1 ./test console. 'fuse.semantics.*[.]sqlite$'

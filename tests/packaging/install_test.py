@@ -148,7 +148,7 @@ def test_build_without_optional_features(tmp_path):
         "-DCMAKE_BUILD_TYPE=None",
         "-DCMAKE_CXX_FLAGS=-O0",
         "-DCMAKE_UNITY_BUILD_BATCH_SIZE=0",
-        "-DRAGFS_DEVELOPER=ON",
+        "-DCMAKE_COMPILE_WARNING_AS_ERROR=ON",
         "-DCMAKE_INSTALL_LIBDIR=lib/multiarch",
         f"-DPython_EXECUTABLE={sys.executable}",
         *(f"-DRAGFS_WITH_{name.upper()}=OFF" for name in [*FEATURES, "yuanrong"]),
