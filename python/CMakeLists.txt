@@ -15,7 +15,7 @@ if(NOT Python_FOUND OR NOT pybind11_FOUND)
 endif()
 
 pybind11_add_module(ragfs_python MODULE async_locks.cc bind_batches.cc bind_files.cc bind_git.cc bind_listings.cc
-                    bind_locks.cc bind_mounts.cc bind_privacy.cc convert.cc direct_read.cc module.cc version_check.cc)
+                    bind_locks.cc bind_mounts.cc bind_privacy.cc convert.cc module.cc version_check.cc)
 ragfs_embed_text(ragfs_python python/version_check.py python/version_check.h ragfs::python::version_check_source)
 # The privacy rules must classify characters as Python's `re` does, so they use the interpreter's Unicode tables.
 ragfs_library(openviking_privacy openviking/privacy DEPS ragfs_base Python::Module)

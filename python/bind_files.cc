@@ -4,7 +4,6 @@
 #include <utility>
 
 #include "python/bind.h"
-#include "python/direct_read.h"
 #include "python/skipped.h"
 
 namespace ragfs::python {
@@ -251,11 +250,11 @@ void bind_moves(ClientClass& type) {
 void bind_files(ClientClass& type) {
   const py::none none;
   for (const auto& [name, function] :
-       {std::pair("_read", &read<Blocking::allowed>), std::pair("_try_read", &read<Blocking::never>)}) {
+       {std::pair("read", &read<Blocking::allowed>), std::pair("cat", &read<Blocking::allowed>),
+        std::pair("_try_read", &read<Blocking::never>)}) {
     type.def(name, function, arg("path"), arg("offset") = 0, arg("size") = -1, arg("stream") = false,
              arg("ctx") = none);
   }
-  bind_direct_read(type);  // defines read() and cat(), which fall back to _read
   type.def("stat", &stat<Blocking::allowed>, arg("path"), arg("ctx") = none);
   type.def("_try_stat", &stat<Blocking::never>, arg("path"), arg("ctx") = none);
   type.def("glob_directory", glob, arg("path"), arg("pattern"), arg("show_hidden") = false, arg("page_size") = none,

@@ -60,8 +60,8 @@ def accepts_calls(member, signature: str) -> bool:
     """Whether our function or class takes every call that `signature` allows, with the same defaults."""
     function = member.__init__ if isinstance(member, type) else member
     # pybind11 puts the signature into the docstring, with annotations that need not be valid Python.
-    text = getattr(function, "__text_signature__", None) or re.search(r"\(.*\)", function.__doc__)[0]
-    our_order, ours = parameters(re.sub(r"\$|: [^,=)]+", "", text))
+    text = re.search(r"\(.*\)", function.__doc__)[0]
+    our_order, ours = parameters(re.sub(r": [^,=)]+", "", text))
     their_order, theirs = parameters(signature)
     # PyO3 shows a default that is not a plain literal as an ellipsis.
     return (
