@@ -12,6 +12,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from harness import stand_in
+from harness.call_context import ctx_of
 from harness.command import PROGRAM
 from harness.loop_disk import LoopDisk
 from harness.support import BUILD
@@ -19,6 +20,7 @@ from harness.support import BUILD
 MODES = ("none", "atomic", "sync")
 THREADS = 16
 DATA = b"x" * 4096
+CTX = ctx_of("/local/d", disable_auto_pathlock="true")
 
 
 def measure(disk: LoopDisk, mode: str, files: int) -> dict:
@@ -38,7 +40,7 @@ def measure(disk: LoopDisk, mode: str, files: int) -> dict:
 
     def overwrite(numbers) -> None:
         for number in numbers:
-            client.write(f"/local/d/{number}", DATA, ctx={"disable_auto_pathlock": "true"})
+            client.write(f"/local/d/{number}", DATA, ctx=CTX)
 
     client = ragfs_python.RAGFSBindingClient()
     client.mount("localfs", "/local", {"local_dir": str(root), "durability": mode})

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from harness import upstream
+from harness.call_context import ctx_of
 from harness.loop_disk import LoopDisk
 from harness.mirrored import Directory, Process
 from harness.support import wait_until
@@ -41,7 +42,7 @@ def content_of(file: Path) -> bytes | None:
 
 def try_write(process: Process, name: str, data: bytes) -> bool:
     try:
-        process("write", f"/local/{name}", data)
+        process("with_context", "write", f"/local/{name}", data)
     except RuntimeError:
         return False
     return True
@@ -54,7 +55,7 @@ def mounted(module: Path, root: Path) -> Iterator[Process]:
     with Process(module=module) as process:
         process("mount", "localfs", "/local", {"local_dir": str(root)})
         for name in NAMES:
-            process("write", f"/local/{name}", OLD)
+            process("with_context", "write", f"/local/{name}", OLD)
         yield process
 
 
@@ -65,7 +66,7 @@ def cut_power(module: Path, file_system: str, commits_journal: bool) -> tuple[in
         with mounted(module, disk.path / "tree") as process:
             disk.sync()
             for name in before:
-                process("write", f"/local/{name}", NEW)
+                process("with_context", "write", f"/local/{name}", NEW)
             if commits_journal:
                 with open(disk.path / "of another program", "wb") as file:
                     os.fsync(file)
@@ -116,7 +117,7 @@ def killed_lock_holder(module: Path) -> Iterator[Figure]:
     root = Path(tempfile.mkdtemp())
     with mounted(module, root) as survivor:
         with mounted(module, root) as holder:
-            holder("pathlock_acquire_tree", {}, "/local/acme")
+            holder("pathlock_acquire_tree", ctx_of("/local/acme"), "/local/acme")
             assert not try_write(survivor, NAMES[0], NEW), "the lock excludes nothing"
         start_s = time.monotonic()
         assert wait_until(lambda: try_write(survivor, NAMES[0], NEW), 600)

@@ -109,7 +109,7 @@ class Fleet:
         for number, _ in enumerate(ticks(WRITE_INTERVAL_S, seconds)):
             neighbour = random.choice(self.paths[:REWRITTEN_FILES] if number % 2 else self.paths)
             path, data = f"{neighbour.rpartition('/')[0]}/{WRITTEN_NAME}", b"%020d" % time.monotonic_ns()
-            writer.call("write", path, data)
+            writer.call("with_context", "write", path, data)
             self.stale_reads += random.choice(readers).run("timed_read", path)[0] != data
 
 
@@ -173,7 +173,7 @@ def after_weekend(stack: contextlib.ExitStack, _work: Path, options) -> dict:
     fleet = Fleet(stack, options, Bucket(options.keys))
     cache = {"provider": "redis", "redis": {"endpoints": [stack.enter_context(RedisServer()).url]}}
     reader = fleet.start("reader", cache=cache)
-    reader.call("write", f"/local/{WRITTEN_NAME}", b"starts the epoch")
+    reader.call("with_context", "write", f"/local/{WRITTEN_NAME}", b"starts the epoch")
     reader.wait_for_hit(path_at(0), GENERATED.data)
     writer = fleet.start("writer", cache=cache)
     floor_rises = reader.coordination()["floor_rises"]
@@ -206,7 +206,7 @@ def limited_tree(stack: contextlib.ExitStack, _work: Path, options) -> dict:
     fleet = Fleet(stack, options, Bucket(options.keys))
     reader = fleet.start("reader")
     start_s = time.monotonic()
-    assert len(reader.call("tree_directory", "/local", False, 10)) == 10
+    assert len(reader.call("with_context", "tree_directory", "/local", False, 10)) == 10
     time.sleep(3)  # the prefetches that the call has started count too
     return {
         "limited_tree_requests": sum(

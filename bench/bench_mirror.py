@@ -34,7 +34,7 @@ def write_paced(process: Process, label: str, seconds: int) -> dict[str, tuple[f
     for number in range(seconds * WRITES_PER_SECOND):
         name = f"acme/resources/{label}/{number // FILES_PER_DIRECTORY}/{number}.md"
         if number % FILES_PER_DIRECTORY == 0:
-            process("ensure_parent_dirs", f"/local/{name}")
+            process("with_context", "ensure_parent_dirs", f"/local/{name}")
         time.sleep(max(0, start_s + (number + 1) / WRITES_PER_SECOND - time.monotonic()))
         times[name] = process("timed_write", f"/local/{name}", os.urandom(4096))
     return times

@@ -15,6 +15,7 @@ from collections import Counter
 from pathlib import Path
 
 from harness import stand_in, upstream, write_syscalls
+from harness.call_context import ctx_of
 from harness.config import write_config
 from harness.redis_server import RedisServer
 from harness.support import TESTS
@@ -60,21 +61,24 @@ def measure(root: str, rounds: int) -> dict:
     sizes = Counter(path.rsplit("/", 1)[0] for path in files)
     largest, top = max(sizes, key=sizes.get), min(sizes, key=len).rsplit("/", 1)[0]  # `top` contains only directories
 
-    def timed(call, arguments) -> float:
+    def timed(call, paths: list[str]) -> float:
         times = []
-        for argument in arguments:
+        for path in paths:
+            ctx = ctx_of(path)
             start_ns = time.perf_counter_ns()
-            call(argument)
+            call(path, ctx=ctx)
             times.append(time.perf_counter_ns() - start_ns)
         return round(statistics.median(times) / NS_PER_US, 2)
 
     def reads_per_second(threads: int) -> float:
+        calls = [(path, ctx_of(path)) for path in files[:100]]
+
         def work(counts: list[int]) -> None:
             end = time.monotonic() + THROUGHPUT_SECONDS
             done = 0
             while time.monotonic() < end:
-                for path in files[:100]:
-                    client.read(path)
+                for path, ctx in calls:
+                    client.read(path, ctx=ctx)
                 done += 100
             counts.append(done)
 
@@ -86,8 +90,17 @@ def measure(root: str, rounds: int) -> dict:
             worker.join()
         return sum(counts) / THROUGHPUT_SECONDS
 
-    client.write("/local/one_mib", b"x" * (1 << 20))
-    client.read("/local/one_mib")
+    def glob(path: str, ctx: dict) -> None:
+        client.glob_directory(path, "**/*.md", page_size=100, ctx=ctx)
+
+    def grep(path: str, ctx: dict) -> None:
+        client.grep(path=path, pattern="rare words", recursive=True, ctx=ctx)
+
+    def write(path: str, ctx: dict) -> None:
+        client.write(path, b"new words\n" * 50, ctx=ctx)
+
+    client.write("/local/one_mib", b"x" * (1 << 20), ctx=ctx_of("/local/one_mib"))
+    client.read("/local/one_mib", ctx=ctx_of("/local/one_mib"))
     new = [f"{largest}/new{number}.md" for number in range(200 * rounds)]
     return {
         "first_read": timed(client.read, files),  # a miss if there is a cache
@@ -97,10 +110,10 @@ def measure(root: str, rounds: int) -> dict:
         "ls": timed(client.ls, [largest] * 20 * rounds),
         "ls_small": timed(client.ls, [top] * 500 * rounds),
         "tree": timed(client.tree_directory, ["/local"] * 3 * rounds),
-        "glob": timed(lambda p: client.glob_directory(p, "**/*.md", page_size=100), ["/local"] * 3 * rounds),
-        "grep": timed(lambda p: client.grep(path=p, pattern="rare words", recursive=True), ["/local"] * 2 * rounds),
-        "overwrite": timed(lambda p: client.write(p, b"new words\n" * 50), files[: 200 * rounds]),
-        "write_new": timed(lambda p: client.write(p, b"new words\n" * 50), new),
+        "glob": timed(glob, ["/local"] * 3 * rounds),
+        "grep": timed(grep, ["/local"] * 2 * rounds),
+        "overwrite": timed(write, files[: 200 * rounds]),
+        "write_new": timed(write, new),
         "rm": timed(client.rm, new),
         # Microseconds per read, so that lower is better here too.
         "thread_1": round(1e6 / reads_per_second(1), 2),

@@ -8,6 +8,7 @@ import sys
 from pathlib import Path
 
 from harness import upstream
+from harness.call_context import ctx_of
 from harness.module_process import ModuleProcess
 from harness.support import BUILD
 from harness.volumes import mounted_volume, run_in_guest
@@ -15,13 +16,14 @@ from paired import measure, print_table
 
 FILES = 20  # in each round
 DATA = b"x" * 4096
+CTX = ctx_of("/local/account")
 # Each row uses the files that the rows above it have used.
 ROWS = {
-    "first_read": lambda client, path: client.read(path),
-    "read": lambda client, path: client.read(path),
-    "stat": lambda client, path: client.stat(path),
-    "ls": lambda client, path: client.ls(os.path.dirname(path)),
-    "write": lambda client, path: client.write(path, DATA),
+    "first_read": lambda client, path: client.read(path, ctx=CTX),
+    "read": lambda client, path: client.read(path, ctx=CTX),
+    "stat": lambda client, path: client.stat(path, ctx=CTX),
+    "ls": lambda client, path: client.ls(os.path.dirname(path), ctx=CTX),
+    "write": lambda client, path: client.write(path, DATA, ctx=CTX),
 }
 
 

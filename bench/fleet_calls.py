@@ -3,17 +3,19 @@
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+from harness.call_context import WithContext
+
 READ_THREADS, WRITE_THREADS = 16, 5
 
 
 def timed_read(client, path: str) -> tuple[bytes, float, float]:
     start_s = time.monotonic()
-    return client.read(path), start_s, time.monotonic()
+    return WithContext(client).read(path), start_s, time.monotonic()
 
 
 def read_all(client, paths: list[str]) -> set[bytes]:
     with ThreadPoolExecutor(READ_THREADS) as pool:
-        return set(pool.map(client.read, paths))
+        return set(pool.map(WithContext(client).read, paths))
 
 
 def write_all(client, paths: list[str], data: bytes) -> None:
@@ -21,8 +23,8 @@ def write_all(client, paths: list[str], data: bytes) -> None:
 
     def write(part: int) -> None:
         for path in paths[len(paths) * part // WRITE_THREADS : len(paths) * (part + 1) // WRITE_THREADS]:
-            client.ensure_parent_dirs(path)
-            client.write(path, data)
+            WithContext(client).ensure_parent_dirs(path)
+            WithContext(client).write(path, data)
 
     with ThreadPoolExecutor(WRITE_THREADS) as pool:
         list(pool.map(write, range(WRITE_THREADS)))

@@ -14,6 +14,7 @@ import time
 from pathlib import Path
 
 from harness import stand_in, upstream
+from harness.call_context import ctx_of
 from harness.config import agfs_config, write_config
 from harness.support import ROOT, TESTS
 
@@ -36,11 +37,12 @@ def measure(port: str, root: str) -> float:
         Path(root, f"f{number}.md").write_bytes(b"x" * VALUE_BYTES)
     files = [f"/local/f{number}.md" for number in range(FILES)]
     for path in files * 2:
-        client.read(path)
+        client.read(path, ctx=ctx_of(path))
     times = []
     for path in files * 4:
+        ctx = ctx_of(path)
         start = time.perf_counter_ns()
-        client.read(path)
+        client.read(path, ctx=ctx)
         times.append(time.perf_counter_ns() - start)
     return statistics.median(times) / NS_PER_US
 

@@ -8,6 +8,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from harness import stand_in
+from harness.call_context import WithContext, ctx_of
 
 stand_in.install()
 import ragfs_python  # noqa: E402
@@ -53,8 +54,12 @@ def mutate(seed: int, count: int, locked_share: float = 0.2) -> None:
     store(f"/local/_system/{seed}", b"the tree is never empty")
 
 
+def with_context(method: str, *arguments):
+    return getattr(WithContext(client), method)(*arguments)
+
+
 def store(path: str, data: bytes) -> None:
-    ctx = {"account_id": path.split("/")[2], "disable_auto_pathlock": "true"}
+    ctx = ctx_of(path, disable_auto_pathlock="true")
     client.ensure_parent_dirs(path, ctx=ctx)
     client.write(path, data, ctx=ctx)
 
@@ -66,7 +71,7 @@ def overwrite_in_parallel(paths: list[str], contents: list[bytes], count: int) -
         written = 0
         while written < count:
             with contextlib.suppress(sys.modules["openviking.storage.errors"].LockAcquisitionError):
-                client.write(random.choice(paths), content)
+                WithContext(client).write(random.choice(paths), content)
                 written += 1
 
     with ThreadPoolExecutor(len(contents)) as threads:
@@ -74,8 +79,9 @@ def overwrite_in_parallel(paths: list[str], contents: list[bytes], count: int) -
 
 
 def timed_write(path: str, data: bytes) -> tuple[float, float]:
+    ctx = ctx_of(path)
     start_s = time.monotonic()
-    client.write(path, data)
+    client.write(path, data, ctx=ctx)
     return start_s, time.monotonic()
 
 

@@ -8,6 +8,7 @@ from multiprocessing import reduction
 from multiprocessing.connection import Connection
 
 from harness import stand_in
+from harness.call_context import WithContext
 from harness.workload import Workload
 
 stand_in.install()
@@ -25,10 +26,13 @@ class Commands:
         self.client.mount(plugin, "/local", parameters)
 
     def new_workload(self, *arguments) -> None:
-        self.workload = Workload(self.client, *arguments)
+        self.workload = Workload(WithContext(self.client), *arguments)
 
     def run(self, module: str, function: str, *arguments):
         return getattr(importlib.import_module(module), function)(self.client, *arguments)
+
+    def with_context(self, method: str, *arguments):
+        return getattr(WithContext(self.client), method)(*arguments)
 
     def with_keywords(self, method: str, arguments: dict):
         return getattr(self.client, method)(**arguments)

@@ -12,11 +12,13 @@ from pathlib import Path
 from typing import NamedTuple
 
 from harness import stand_in
+from harness.call_context import ctx_of
 from harness.support import run
 from harness.workers import worker_env
 
 SESSION = "/local/default/user/default/sessions/s"  # each ancestor adds to the cost of a lock
 FILES = [f"{SESSION}/messages.jsonl", f"{SESSION}/.meta.json"]
+CTX = ctx_of(SESSION)
 CONTENT = b"some words\n" * 50
 MARK = "/syscall-mark"
 PAUSE_S = 0.07  # lets our watcher become idle
@@ -25,24 +27,24 @@ SPACED = "overwrite after a pause"
 
 def add_message(client, _number: int) -> None:
     """Takes the locks that OpenViking takes for a message."""
-    session = client.pathlock_acquire_exact({}, SESSION)
-    files = client.pathlock_acquire_exact_batch({}, FILES, 0.0, session)
+    session = client.pathlock_acquire_exact(CTX, SESSION)
+    files = client.pathlock_acquire_exact_batch(CTX, FILES, 0.0, session)
     for path in FILES:
-        assert client.read(path) == CONTENT
+        assert client.read(path, ctx=CTX) == CONTENT
     for path in FILES:
-        client.write(path, CONTENT, ctx={"lease_ref": files["lease_ref"]})
-    client.pathlock_release({}, files)
-    client.pathlock_release({}, session)
+        client.write(path, CONTENT, ctx=ctx_of(path, lease_ref=files["lease_ref"]))
+    client.pathlock_release(CTX, files)
+    client.pathlock_release(CTX, session)
 
 
 def overwrite_after_pause(client, _number: int) -> None:
     time.sleep(PAUSE_S)
-    client.write(FILES[0], CONTENT)
+    client.write(FILES[0], CONTENT, ctx=CTX)
 
 
 WORK = {
-    "new file": lambda client, number: client.write(f"{SESSION}/new{number}", CONTENT),
-    "overwrite": lambda client, _number: client.write(FILES[0], CONTENT),
+    "new file": lambda client, number: client.write(f"{SESSION}/new{number}", CONTENT, ctx=CTX),
+    "overwrite": lambda client, _number: client.write(FILES[0], CONTENT, ctx=CTX),
     "a lease, two reads and two writes": add_message,
     SPACED: overwrite_after_pause,
 }
@@ -90,7 +92,7 @@ def work(root: str, repetitions: int) -> None:
     client = ragfs_python.RAGFSBindingClient(config={"service_name": "syscalls"})
     client.mount("localfs", "/local", {"local_dir": root})
     for path in FILES:
-        client.write(path, CONTENT)
+        client.write(path, CONTENT, ctx=CTX)
     add_message(client, 0)  # starts the threads
     for step in WORK.values():
         os.access(MARK, os.F_OK)
