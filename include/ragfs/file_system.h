@@ -427,8 +427,6 @@ class FileSystem {
   // traits().costs.lists_subtrees is set. Errors: as read_dir().
   virtual FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
                                                                        const ListingRange& range);
-  // Batch form of exists(), built on stat_many().
-  std::vector<Result<bool>> exists_many(const Context& ctx, std::span<const PathView> paths);
   // Writes each item with WriteFlag::create and returns one result per item, in order. A failure does not stop the
   // other items. Not atomic: readers may see some items before others.
   // Errors: as write(); invalid_operation for all items if a path is repeated.

@@ -216,19 +216,6 @@ FlaggedResult<std::vector<DirectoryListing>> FileSystem::read_dirs_below(const C
   return std::vector<DirectoryListing>();
 }
 
-std::vector<Result<bool>> FileSystem::exists_many(const Context& ctx, std::span<const PathView> paths) {
-  std::vector<Result<bool>> results;
-  results.reserve(paths.size());
-  for (Result<FileInfo>& info : stat_many(ctx, paths)) {
-    if (info || is_absence(info.error().code)) {
-      results.emplace_back(info.has_value());
-    } else {
-      results.push_back(std::unexpected(std::move(info.error())));
-    }
-  }
-  return results;
-}
-
 std::vector<Result<WriteResult>> FileSystem::write_many(const Context& ctx, std::span<const WriteItem> items) {
   if (auto distinct = check_distinct(items); !distinct) {
     return {items.size(), Result<WriteResult>(std::unexpected(distinct.error()))};

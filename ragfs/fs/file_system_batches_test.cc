@@ -104,8 +104,6 @@ TEST_F(Wrappers, StatManyMatchesStat) {
     }
   }
   EXPECT_EQ(first->batches, 1);
-  const auto existence = top->exists_many(ctx, paths);
-  for (size_t i = 0; i < paths.size(); ++i) EXPECT_EQ(*existence[i], *top->exists(ctx, paths[i])) << texts[i];
 }
 
 TEST_F(Wrappers, ReadDirManyMatchesReadDir) {

@@ -128,18 +128,17 @@ TEST_F(Batches, StatManyUsesTheListingInOneRoundTrip) {
   EXPECT_EQ(hooked->calls("stat"), paths.size()) << "only this test's own stat calls";
 }
 
-TEST_F(Batches, ExistsManyUsesTheListing) {
+TEST_F(Batches, StatManyFindsAnAbsenceInTheListing) {
   use_remote_provider();
   put_in_backend("/d/here", "1");
   ASSERT_EQ(list("/d"), "here");
   const std::vector<Path> paths = {path_of("/d/here"), path_of("/d/none"), path_of("/other/none")};
   hooked->forget_calls();
   provider->reset_counters();
-  const auto exists = cached->exists_many(ctx, views(paths));
-  ASSERT_TRUE(exists[0] && exists[1] && exists[2]);
-  EXPECT_TRUE(*exists[0]);
-  EXPECT_FALSE(*exists[1]);
-  EXPECT_FALSE(*exists[2]);
+  const auto infos = cached->stat_many(ctx, views(paths));
+  EXPECT_TRUE(infos[0]);
+  EXPECT_EQ(kind_of(infos[1]), "not_found");
+  EXPECT_EQ(kind_of(infos[2]), "not_found");
   const bool proves = backend->traits().guarantees.listings_prove_absence;
   EXPECT_EQ(hooked->calls("stat"), proves ? 1U : 2U);
   EXPECT_EQ(provider_reads(), 1U);
