@@ -6,8 +6,8 @@ from pathlib import Path
 
 from harness.support import JOBS, ROOT, build_lock, run
 
-VERSION = "0.4.0"
-COMMIT = "341edae39b90faa6dad002537057dfcf5b3aa529"
+VERSION = "0.5.0"
+COMMIT = "345e57c8d220370664b4e4b3408ac8a411242522"
 UNUSED_FEATURES = ("CONSOLE", "GIT")
 
 

@@ -306,4 +306,4 @@ def test_changed_settings_are_documented_and_removed_ones_are_errors(old, tmp_pa
             text = f"{{{name[:-2]}: [{text}]}}" if name.endswith("[]") else f"{{{name}: {text}}}"
         (tmp_path / "ragfs.yaml").write_text("---\n" + text)
         errors = ragfs("config", "check", tmp_path / "ragfs.yaml", code=INVALID_CONFIG).stderr
-        assert re.search(re.escape(key.replace("[]", "[0]")) + ".*removed", errors), errors
+        assert key.replace("[]", "[0]") + ": unknown key" in errors, errors
