@@ -88,11 +88,6 @@ inline std::string key_path_in(const std::string& path, const std::string& name)
   return path.empty() ? name : path + "." + name;
 }
 
-// Returns the entry of Section::rejected_keys for a setting that an earlier release had.
-inline std::pair<std::string, std::string> removed_key(const std::string& key) {
-  return {key, "was removed and is no longer configurable; delete the key"};
-}
-
 // Returns the entry of Section::rejected_keys for a secret that must be given as `key`_env or `key`_file.
 inline std::pair<std::string, std::string> rejected_secret(const std::string& key) {
   return {key, "secrets are not allowed in this file; use " + key + "_env or " + key + "_file"};

@@ -89,7 +89,7 @@ const Section& mount_fields() {
               .help("How long each backup keeps removed and replaced copies in its trash. 0 erases them at once.")
               .range(0, kMaxTrashDays, "days"),
       },
-      {removed_key("cached_walks")}};
+      {}};
   return spec;
 }
 
@@ -129,7 +129,7 @@ const Section& prefetch_fields() {
               .help("Maximum number of bytes prefetched per second.")
               .range(4096, kTiB),
       },
-      {removed_key("busy_reads_per_second"), removed_key("queue_limit")}};
+      {}};
   return spec;
 }
 
@@ -153,8 +153,7 @@ const Section& disk_fields() {
           field("direct_io", &DiskSection::direct_io)
               .help("Bypass the page cache if the file system supports direct I/O."),
       },
-      {removed_key("admission"), removed_key("promote_hits"), removed_key("queue_bytes"), removed_key("flush_ms"),
-       removed_key("read_threads"), removed_key("bucket_bytes")}};
+      {}};
   return spec;
 }
 
@@ -172,7 +171,7 @@ const Section& embedded_fields() {
               .range(1, 100),
           section("disk", &EmbeddedSection::disk, disk_fields()),
       },
-      {removed_key("max_object_bytes"), removed_key("shards"), removed_key("max_objects")}};
+      {}};
   return spec;
 }
 
@@ -246,10 +245,8 @@ std::vector<Field> redis_main_fields() {
 
 const Section& redis_fields() {
   static const Section spec = [] {
-    Section s{"Provider `redis`.",
-              redis_main_fields(),
-              {rejected_secret("password"), rejected_secret("sentinel_password"), removed_key("max_batch_keys"),
-               removed_key("max_batch_bytes")}};
+    Section s{
+        "Provider `redis`.", redis_main_fields(), {rejected_secret("password"), rejected_secret("sentinel_password")}};
     for (Field& f : redis_tls_fields()) s.fields.push_back(std::move(f));
     return s;
   }();
@@ -379,8 +376,6 @@ const Section& cache_fields() {
     s.fields.push_back(section("mooncake", &CacheConfig::mooncake, mooncake_fields()));
     s.fields.push_back(section("yuanrong", &CacheConfig::yuanrong, yuanrong_fields()));
     s.fields.push_back(section("dynamic", &CacheConfig::dynamic, dynamic_fields()));
-    s.rejected_keys = {removed_key("inherited"), removed_key("verify_dram"), removed_key("verify_sample"),
-                       removed_key("write_admission")};
     return s;
   }();
   return spec;

@@ -334,23 +334,6 @@ TEST(ConfigKeys, RejectsInvalidValueWithLocationAndAllowedValues) {
   }
 }
 
-TEST(ConfigKeys, ExplainsRemovedKey) {
-  std::vector<std::string> paths = {"server.max_header_bytes", "server.header_timeout_ms",
-                                    "storage.agfs.mounts[0].s3.confirm_writes"};
-  for (const std::string key :
-       {"inherited", "verify_dram", "write_admission", "prefetch.busy_reads_per_second", "embedded.shards",
-        "embedded.max_object_bytes", "embedded.disk.admission", "embedded.disk.promote_hits", "embedded.disk.flush_ms",
-        "embedded.disk.queue_bytes", "embedded.disk.read_threads", "embedded.disk.bucket_bytes", "embedded.max_objects",
-        "prefetch.queue_limit", "redis.max_batch_keys", "redis.max_batch_bytes"}) {
-    paths.push_back("storage.agfs.cache." + key);
-  }
-  for (const std::string& path : paths) {
-    const auto config = parse_config(make_document({.path = path}, "1"), "t.yaml");
-    ASSERT_FALSE(config) << path;
-    EXPECT_TRUE(config.error().message.contains(path + ": was removed")) << config.error().message;
-  }
-}
-
 TEST(ConfigKeys, RejectsMisspelledKeyWithSuggestion) {
   for (const Row& row : rows()) {
     Row misspelled = row;

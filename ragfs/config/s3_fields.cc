@@ -70,8 +70,7 @@ const Section& s3_fields() {  // NOLINT(readability-function-size): one table
       },
       // Rejected keys, each with its error message.
       {rejected_secret("secret_access_key"),
-       {"session_token", "secrets are not allowed in this file; use session_token_env"},
-       removed_key("confirm_writes")}};
+       {"session_token", "secrets are not allowed in this file; use session_token_env"}}};
   return spec;
 }
 

@@ -88,7 +88,7 @@ const Section& server_fields() {
             .help("Allow POST /mount to expose any directory, bucket or database that this machine can reach."),
     };
     for (Field& f : server_limit_fields()) s.fields.push_back(std::move(f));
-    s.rejected_keys = {rejected_secret("tokens"), removed_key("max_header_bytes"), removed_key("header_timeout_ms")};
+    s.rejected_keys = {rejected_secret("tokens")};
     return s;
   }();
   return spec;

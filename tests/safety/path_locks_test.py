@@ -399,6 +399,6 @@ def test_child_renews_only_its_own_lease(store):
 # --- settings ---
 
 
-def test_removed_option_is_rejected(store):
+def test_unknown_option_is_rejected(store):
     with pytest.raises(PeerError, match="unsupported pathlock field: shared"):
         store.start(shared=True)
