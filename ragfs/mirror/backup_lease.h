@@ -63,7 +63,7 @@ class BackupLease {
   enum class State : uint8_t { not_acquired, acquired, generation_raised };  // only advances
   enum class Standing : uint8_t {
     current,
-    unpaired,       // a new backup, or one of release 0.3 or of upstream
+    unpaired,       // a new backup, or one of upstream
     other_storage,  // the primary knows a backup of this name, but the storage has no record
     other_primary,  // the record names another primary
     rolled_back,    // the primary's generation is behind

@@ -10,11 +10,9 @@ namespace ragfs {
 namespace {
 
 constexpr std::string_view kOwnershipFormat = "ragfs-mirror 2";
-constexpr std::string_view kOldOwnershipFormat = "ragfs-mirror 1";  // its header has only the primary's ID
 
-Result<BackupHeader> decode_backup_header(const std::vector<uint64_t>& numbers, bool is_old) {
-  if (numbers.size() != (is_old ? 1 : 7)) return fail_damaged_record();
-  if (is_old) return BackupHeader{.primary_id = numbers[0]};
+Result<BackupHeader> decode_backup_header(const std::vector<uint64_t>& numbers) {
+  if (numbers.size() != 7) return fail_damaged_record();
   if (numbers[3] > static_cast<uint64_t>(BackupRole::promoted)) return fail_damaged_record();
   return BackupHeader{.primary_id = numbers[0],
                       .backup_id = numbers[1],
@@ -36,10 +34,9 @@ std::string OwnershipRecord::encode() const {
 }
 
 Result<OwnershipRecord> OwnershipRecord::decode(std::string_view bytes) {
-  const bool is_old = bytes.starts_with(kOldOwnershipFormat);
-  RAGFS_ASSIGN_OR_RETURN(const auto file, RecordFile::decode(bytes, is_old ? kOldOwnershipFormat : kOwnershipFormat));
+  RAGFS_ASSIGN_OR_RETURN(const auto file, RecordFile::decode(bytes, kOwnershipFormat));
   OwnershipRecord record;
-  RAGFS_ASSIGN_OR_RETURN(record.header, decode_backup_header(file.numbers, is_old));
+  RAGFS_ASSIGN_OR_RETURN(record.header, decode_backup_header(file.numbers));
   for (const std::string_view rule : file.texts) {
     if (!rule.starts_with('+') && !rule.starts_with('-')) return fail_damaged_record();
     RAGFS_ASSIGN_OR_RETURN(const Path path, decode_path(rule.substr(1)));

@@ -25,12 +25,12 @@ enum class BackupRole : uint8_t {
 // Times are since 1970-01-01 UTC.
 struct BackupHeader {
   uint64_t primary_id = 0;  // 0 if there is no record, and after a promotion
-  uint64_t backup_id = 0;   // random; also 0 in a record of release 0.3
+  uint64_t backup_id = 0;   // random; 0 if primary_id is 0
   uint64_t generation = 0;  // see BackupLease
   BackupRole role = BackupRole::backup;
   int64_t held_at_ns = 0;        // when a large loss was found; 0 = no hold
   uint64_t lost_files = 0;       // of that loss
-  int64_t taken_over_at_ns = 0;  // older copies were written by another program or release
+  int64_t taken_over_at_ns = 0;  // older copies were written by another program
   friend bool operator==(const BackupHeader&, const BackupHeader&) = default;
 };
 

@@ -66,7 +66,7 @@ Result<RecordFile> RecordFile::decode(std::string_view bytes, std::string_view f
 }
 
 std::unexpected<Error> fail_damaged_record() {
-  return fail(ErrorCode::invalid_data, "is damaged, or was written by a later release");
+  return fail(ErrorCode::invalid_data, "is damaged, or has an unsupported version");
 }
 
 Result<Path> decode_path(std::string_view text) {

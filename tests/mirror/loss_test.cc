@@ -271,13 +271,13 @@ TEST_F(MirrorLoss, OnlyTheFirstOfTwoClonesContinues_INTEGRATION) {
   EXPECT_EQ(host_read(backup / "f"), "3");
 }
 
-TEST_F(MirrorLoss, TakesOverABackupOfRelease03_INTEGRATION) {
+TEST_F(MirrorLoss, LeavesABackupOfAnUnsupportedVersionUnchanged_INTEGRATION) {
   const RecordFile record{.numbers = {hash64("id\n")}, .texts = {"+/d"}};
   plant(root, {{"ragfs-mirror.id", "id\n"}, {"d/f", "new"}});
   plant(backup, {{".ragfs-mirror.owned", record.encode("ragfs-mirror 1")}, {"d/f", "old"}, {"d/removed", "x"}});
-  ASSERT_TRUE(catches_up(*server()));
-  EXPECT_EQ(files_in(backup), files_in(root));
-  EXPECT_EQ(trash(), (Contents{"old", "x"}));
+  EXPECT_TRUE(reports(*server(), "has an unsupported version"));
+  EXPECT_EQ(host_read(backup / "d/f"), "old");
+  EXPECT_EQ(host_read(backup / "d/removed"), "x");
 }
 
 }  // namespace
