@@ -151,7 +151,7 @@ struct OwnerRecord {
   uint32_t magic = 0;
   uint32_t version = 0;
   Hash128 store;              // random ID, assigned when the directory is first used
-  Hash128 incarnation;        // random ID; changes after an unclean shutdown, which may have lost tombstones
+  Hash128 unused{};           // may have any value
   uint64_t start_number = 0;  // number of runs so far; forms the high bits of this run's generations
   uint64_t boot_hash = 0;     // hash of the kernel's boot ID; recovery does not use it
   uint32_t clean = 0;         // 1 after a clean shutdown

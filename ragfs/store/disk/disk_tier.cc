@@ -168,13 +168,13 @@ void DiskTier::close(Deadline deadline) {
   reclaimer_->stop();
   const bool log_durable = tombstones_->close(deadline);
   if (fence_.fenced()) return;
-  // A clean directory keeps its incarnation, which tells the next run that no delete was lost. An interrupted recovery
+  // A shutdown is clean if no delete was lost. Otherwise the next run tests the disk. An interrupted recovery
   // counts as unclean only as a precaution: erase() logs a tombstone for every delete during recovery.
   const bool clean = log_durable && tombstones_->failures() == 0 && !was_recovering;
   RAGFS_PAUSE_POINT("disk.before_clean");
   if (!clean) {
-    store_log(events_.log, fmt::format("action=disk_closed_unclean dir={} - the next start begins a new incarnation",
-                                       config_.directory));
+    store_log(events_.log,
+              fmt::format("action=disk_closed_unclean dir={} - the next start tests the disk", config_.directory));
     return;
   }
   if (auto marked = directory_.mark_clean(io_); !marked) {

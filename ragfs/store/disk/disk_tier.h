@@ -85,8 +85,6 @@ class DiskTier {
   // Returns false if recovery is still running at the deadline.
   bool wait_recovered(Deadline deadline) { return status_.wait_recovered(deadline); }
   DiskIndex& index() { return *index_; }
-  // The directory's ID and incarnation. Unrelated to the owners (accounts) of the memory tier.
-  const OwnerRecord& owner() const { return directory_.owner(); }
   // True if the previous run shut down cleanly.
   bool was_clean() const { return directory_.was_clean(); }
   DiskFence& fence() { return fence_; }

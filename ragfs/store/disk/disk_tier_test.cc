@@ -87,13 +87,11 @@ TEST_F(DiskTierTest, FilesAreAccessibleOnlyToTheOwner) {
   EXPECT_GE(files, 4);
 }
 
-TEST_F(DiskTierTest, CleanRestartKeepsObjectsAndIncarnation) {
+TEST_F(DiskTierTest, CleanRestartKeepsObjects) {
   start();
   ASSERT_TRUE(write({record("a", "1"), record("b", "2")}).has_value());
-  const Hash128 incarnation = tier_->owner().incarnation;
   restart();
   EXPECT_TRUE(tier_->was_clean());
-  EXPECT_EQ(tier_->owner().incarnation, incarnation);
   EXPECT_EQ(read("a"), "1");
   EXPECT_EQ(read("b"), "2");
 }
@@ -482,9 +480,8 @@ TEST_F(CaseE22, DirectoryCannotBeOpenedTwice) {
   EXPECT_NE(second.error().text().find("in use by another process"), std::string::npos);
 }
 
-TEST_F(DiskTierTest, UncleanShutdownChangesTheIncarnation) {
+TEST_F(DiskTierTest, UncleanShutdownIsDetectedAndKeepsObjects) {
   start();
-  const Hash128 incarnation = tier_->owner().incarnation;
   ASSERT_TRUE(write({record("a", "1")}).has_value());
   const std::string backup = directory_ + "_crash";
   std::filesystem::copy(directory_, backup);  // the state that kill -9 would leave
@@ -492,7 +489,7 @@ TEST_F(DiskTierTest, UncleanShutdownChangesTheIncarnation) {
   std::filesystem::remove_all(directory_);
   std::filesystem::rename(backup, directory_);
   start();
-  EXPECT_FALSE(tier_->owner().incarnation == incarnation);
+  EXPECT_FALSE(tier_->was_clean());
   EXPECT_EQ(read("a"), "1");
 }
 

@@ -72,22 +72,16 @@ Result<OwnedDirectory> OwnedDirectory::open(DiskIo& io, const std::string& path)
     opened.owner_ = *owner;
   } else {
     opened.owner_.store = random_id();
-    opened.owner_.incarnation = random_id();
-    opened.owner_.clean = 1;  // a new directory has no tombstones to lose
+    opened.owner_.clean = 1;  // no earlier run can have failed
   }
   opened.was_clean_ = opened.owner_.clean == 1;
   opened.owner_.boot_hash = boot_hash();  // informational; recovery does not use it
   opened.owner_.clean = 0;
   ++opened.owner_.start_number;  // puts the generations of this run above those of earlier runs
-  // An unclean shutdown may have lost tombstones.
-  if (!opened.was_clean_) opened.owner_.incarnation = random_id();
   return opened;
 }
 
-void OwnedDirectory::disown_contents() {
-  owner_.store = random_id();
-  owner_.incarnation = random_id();
-}
+void OwnedDirectory::disown_contents() { owner_.store = random_id(); }
 
 // Unlocks explicitly: a child that was just forked may not have closed its copy of the descriptor yet.
 void OwnedDirectory::release(DiskIo& io) {

@@ -1,11 +1,9 @@
 // OwnedDirectory: holds the exclusive lock on a cache directory and maintains its owner record.
 //
-// The lock keeps other processes out. The owner record (the file OWNER) holds the directory's IDs and shows whether the
+// The lock keeps other processes out. The owner record (the file OWNER) holds the directory's ID and shows whether the
 // previous run shut down cleanly. A non-empty directory without an owner record is rejected and left unchanged.
 //
-// There are two random IDs (OwnerRecord). `store` ties buckets and tombstones to this directory. `incarnation` changes
-// whenever tombstones may have been lost, as after an unclean shutdown. Only version 0.2.0 reads it, and relies on it
-// after a downgrade.
+// The random ID (OwnerRecord::store) ties buckets and tombstones to this directory.
 //
 // Thread-safety: one thread at a time.
 #pragma once
@@ -30,7 +28,7 @@ class OwnedDirectory {
   // Durably marks the directory as in use. May be retried after an error. Errors: full, read_only, io.
   Result<void> begin_run(DiskIo& io) { return write(io); }
 
-  // Gives the directory new IDs. Once begin_run() has stored them, no run accepts its present buckets and tombstones.
+  // Gives the directory a new ID. Once begin_run() has stored it, no run accepts its present buckets and tombstones.
   void disown_contents();
 
   const OwnerRecord& owner() const { return owner_; }
