@@ -223,10 +223,6 @@ def prepare_files(directory: str, limit_s: float = READ_LIMIT_S) -> None:
 
     These are the damaged ones, since Mooncake does not sync its files, and those that cannot be read within `limit_s`.
     """
-    for bucket in Path(directory).glob("*.bucket"):  # of RAGFS 0.3; no purge or eviction would ever delete them
-        if bucket.stem.isdigit():
-            bucket.with_suffix(".meta").unlink(missing_ok=True)
-            bucket.unlink(missing_ok=True)
     deadline = time.monotonic() + limit_s
     for file in object_files(directory):
         if time.monotonic() >= deadline or not is_intact(file):

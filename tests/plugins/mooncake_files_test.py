@@ -31,12 +31,10 @@ def test_purge_deletes_torn_files_and_notices_a_wrong_namespace(tmp_path):
     assert disk.has_only_other_namespaces(tmp_path, ["file:m:a:", "dir:m:a:"])
 
 
-def test_start_deletes_old_buckets_and_what_it_cannot_read_in_time(tmp_path):
+def test_start_deletes_files_that_it_cannot_read_in_time(tmp_path):
     file = store(tmp_path, "file:n:a:1")
-    for name in ("17.bucket", "17.meta", "notes.meta"):
-        (tmp_path / name).touch()
     disk.prepare_files(tmp_path)
-    assert file.exists() and [path.name for path in tmp_path.glob("*.*")] == ["notes.meta"]
+    assert file.exists()
     disk.prepare_files(tmp_path, limit_s=0)
     assert not file.exists()
 
