@@ -43,7 +43,7 @@ struct LogEntry {
   uint64_t position = 0;  // only in replies; increasing, but not consecutive
 };
 
-// A mark with this object makes every node raise its floor. For version 0.4, it is an ordinary mark of another node.
+// A mark with this object makes every node raise its floor.
 inline constexpr ObjectId kOutsideChangeObject = 10;
 inline bool reports_outside_change(const LogEntry& entry) {
   return entry.kind == LogEntryKind::mark && !entry.objects.empty() && entry.objects.back() == kOutsideChangeObject;

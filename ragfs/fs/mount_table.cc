@@ -67,7 +67,7 @@ bool is_reserved(const MountTable& table, PathView path, bool leaves_empty = fal
   return is_reserved_path(within) && !(leaves_empty && is_guard_path(within));
 }
 
-// Other reserved paths may be removed, because an earlier version or another program may have created them.
+// Other reserved paths may be removed, because another program may have created them.
 bool is_lock_file(MountTable& table, const Context& ctx, PathView path) {
   if (!is_lock_file_name(path.name())) return false;
   const Result<FileInfo> info = table.stat(ctx, path);

@@ -16,7 +16,7 @@ namespace {
 constexpr std::string_view kAttributeFormat = "ragfs-attributes 1";
 constexpr uint64_t kHasModeFlag = 0x1000;
 constexpr uint64_t kPlaintextFlag = 0x2000;
-// A retry folder is stored as the mode of a path that no file has, which earlier releases keep and ignore.
+// A retry folder is stored as the mode of a path that no file has.
 constexpr std::string_view kRetryKeyPrefix = "/.ragfs-mirror/retry-";
 
 std::string retry_key_of(PathView path) { return fmt::format("{}{:016x}", kRetryKeyPrefix, hash64(path.text())); }

@@ -211,8 +211,8 @@ TEST_F(ExclusiveNodes, OnlyAnotherProgramProlongsASuspension) {
   EXPECT_TRUE(cached->is_exclusive());
 }
 
-TEST_F(ExclusiveNodes, OneOutsideWriteAMinuteCausesFewerStaleReadsThanInVersion04) {
-  constexpr size_t kStaleReadsOf04 = 235;  // the mean of eight seeds
+TEST_F(ExclusiveNodes, OneOutsideWriteAMinuteCausesFewStaleReads) {
+  constexpr size_t kMaxStaleReads = 235;  // of 14,400
   std::vector<std::string> stored(20, "old");
   create_tree(stored.size());
   const auto other = join();
@@ -228,7 +228,7 @@ TEST_F(ExclusiveNodes, OneOutsideWriteAMinuteCausesFewerStaleReadsThanInVersion0
     }
   }
   EXPECT_GT(stale, 0U);
-  EXPECT_LT(stale, kStaleReadsOf04);
+  EXPECT_LT(stale, kMaxStaleReads);
 }
 
 }  // namespace

@@ -349,7 +349,7 @@ def test_backup_and_restored_tree_are_private(new, primary_kind, kind):
     _, backup = pair = filled(primary, new(kind))
     assert not readable(backup) and not readable(backup, os.getgid())
 
-    backup.path.chmod(0o755)  # as release 0.4.0 has left it
+    backup.path.chmod(0o755)
     assert "admits users" in command(pair, *VERIFY, code=1) and "admits users" in command(pair, "doctor", code=None)
     restored = new(kind)
     command((restored, backup), *RESTORE)

@@ -138,8 +138,8 @@ def leading_slash(s3, step):
         old.mv("/local/d", "/local/e", ctx=CTX)
         assert [entry["name"] for entry in old.ls("/local/e")] == ["f"]
         mount("s3fs", **s3, prefix="/new").write("/local/f", b"ours", ctx=CTX)
-        mount("s3fs", **s3, prefix="trimmed").write("/local/f", b"0.2.0", ctx=CTX)
-        assert mount("s3fs", **s3, prefix="/trimmed").read("/local/f") == b"0.2.0"
+        mount("s3fs", **s3, prefix="trimmed").write("/local/f", b"no slash", ctx=CTX)
+        assert mount("s3fs", **s3, prefix="/trimmed").read("/local/f") == b"no slash"
     else:
         assert old.read("/local/e/f") == b"theirs"
         assert mount("s3fs", **s3, prefix="/new").read("/local/f") == b"ours"

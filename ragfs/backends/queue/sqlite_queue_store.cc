@@ -3,7 +3,7 @@
 // Crash recovery: a delivered message has the random ID of its consumer in the column `consumer`, which upstream
 // ignores. A consumer locks the byte of `queue.db.lock` at that offset, and the kernel releases the lock when the
 // process ends. Any other process then makes the consumer's messages pending again. Messages without a consumer come
-// from upstream or version 0.2.0, and are recovered when the file is opened, as upstream does.
+// from upstream, and are recovered when the file is opened, as upstream does.
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <unistd.h>

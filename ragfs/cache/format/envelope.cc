@@ -15,7 +15,7 @@ static_assert(std::endian::native == std::endian::little, "the format is little-
 constexpr uint32_t kMagic = 0x31464752;  // "RGF1"
 constexpr uint8_t kFormatVersion = 2;    // readers reject other versions; increment it when Header changes
 
-// Values of Header::kind besides those of ObjectKind. Older readers reject them, and so never take a part for a file.
+// Values of Header::kind besides those of ObjectKind.
 constexpr uint8_t kAttributesKind = 4;
 constexpr uint8_t kBlockKind = 5;
 

@@ -13,7 +13,7 @@ namespace ragfs {
 namespace {
 
 constexpr std::array<std::string_view, 3> kLogKindNames = {"none", "host", "redis"};
-constexpr uint32_t kChallengedBit = 256;  // in FAILURES, where version 0.2.0 accepts it
+constexpr uint32_t kChallengedBit = 256;  // in FAILURES
 
 std::string_view take_record_field(std::string_view& rest) {
   const std::string_view field = rest.substr(0, rest.find(' '));
