@@ -72,8 +72,6 @@ ragfs_library(providers ragfs/providers/* PROFILE hot DEPS ragfs_cache ragfs_kv_
 ragfs_only_with(REDIS ragfs_providers SOURCES ragfs/providers/redis/*.cc)
 
 ragfs_library(config ragfs/config PROFILE cold DEPS ragfs_json ragfs_kv_clients PkgConfig::YAML)
-# The hot libraries come last. GCC 12 crashes at link time (add_symbol_to_partition_1) if it takes one variant of an
-# inline destructor from an ordinary object, and the other from an object with link-time optimization.
 ragfs_library(runtime "ragfs/backends/serverinfo;ragfs/runtime;ragfs/runtime/*"
               DEPS ragfs_config ragfs_databases ragfs_s3 ragfs_mirror ragfs_encryption ragfs_backends ragfs_providers
                    PkgConfig::PROMETHEUS)

@@ -1,9 +1,6 @@
 # Every bench_NAME.cc becomes the program bench_NAME; bench/run builds and runs it. New files need no edit here.
 find_package(RocksDB REQUIRED)  # its HyperClockCache is the baseline for cache hits
 set(CMAKE_UNITY_BUILD OFF)
-if(CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
-  set(CMAKE_INTERPROCEDURAL_OPTIMIZATION_RELEASE ON)
-endif()
 
 add_library(ragfs_bench_support STATIC support.cc policies.cc agent_workload.cc)
 target_link_libraries(ragfs_bench_support PUBLIC ragfs_base PkgConfig::JSON)

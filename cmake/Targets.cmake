@@ -70,13 +70,6 @@ function(ragfs_library name folders)
                              ${PROJECT_BINARY_DIR}/generated)
   target_link_libraries(ragfs_${name} PUBLIC ${ARG_DEPS})
   ragfs_use_profile(ragfs_${name} ${ARG_PROFILE})
-  if(ARG_PROFILE STREQUAL "hot" AND CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
-    # A hit calls a dozen small functions in several libraries.
-    set_target_properties(ragfs_${name} PROPERTIES INTERPROCEDURAL_OPTIMIZATION_RELEASE ON)
-    # At link time, GCC 12 warns about the unreachable short-string branch of std::string's copy constructor.
-    target_link_options(ragfs_${name} INTERFACE
-                        "$<$<CONFIG:Release>:-flto=auto;-Wno-stringop-overflow;-Wno-stringop-overread>")
-  endif()
 endfunction()
 
 # ragfs_only_with(FEATURE TARGET [SOURCES ...] [DEPS ...])

@@ -14,6 +14,7 @@ if(NOT Python_FOUND OR NOT pybind11_FOUND)
   return()
 endif()
 
+set(CMAKE_INTERPROCEDURAL_OPTIMIZATION OFF)  # pybind11 would turn it on
 pybind11_add_module(ragfs_python MODULE async_locks.cc bind_batches.cc bind_files.cc bind_git.cc bind_listings.cc
                     bind_locks.cc bind_mounts.cc bind_privacy.cc convert.cc module.cc version_check.cc)
 ragfs_embed_text(ragfs_python python/version_check.py python/version_check.h ragfs::python::version_check_source)
