@@ -8,7 +8,7 @@ import pytest
 
 from harness.database_servers import mariadb, mariadb_with_tls, postgresql  # noqa: F401 (fixtures)
 from harness.redis_server import RedisServer
-from harness.s3_servers import minio, minio_for_upstream, moto, s3_root  # noqa: F401 (fixtures)
+from harness.s3_servers import minio, minio_for_upstream, minio_of_session, moto, s3_root  # noqa: F401 (fixtures)
 from harness.s3_stores import seaweedfs  # noqa: F401 (a fixture)
 
 # A plain ./test does not install these servers, but a developer's machine may have them.

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.shared_minio import minio  # noqa: F401 (a fixture)
 from harness.support import FULL, run
 
 pytestmark = pytest.mark.integration

@@ -1,4 +1,4 @@
-"""Fixtures that start S3 servers. Each test gets its own, because the endpoint selects the host's invalidation log."""
+"""Fixtures that start S3 servers. Most tests get their own, as the endpoint selects the host's invalidation log."""
 
 import contextlib
 import os
@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from harness.s3_proxy import S3Proxy
-from harness.support import ServerProcess, installed_tool, reserved_port
+from harness.support import ServerProcess, installed_tool, reserved_port, server_directory
 
 KEY, SECRET = "testaccesskey", "testsecretkey"
 KMS_KEY = "test-key"
@@ -49,11 +49,24 @@ def minio_process(home: Path, port: int) -> ServerProcess:
     return ServerProcess(command, lambda: responds(f"http://127.0.0.1:{port}/minio/health/cluster"))
 
 
-@pytest.fixture
-def minio(tmp_path):
-    """The endpoint of a minio_process()."""
-    with reserved_port() as port, minio_process(tmp_path, port):
+@contextlib.contextmanager
+def running_minio():
+    """Yields the endpoint of a minio_process()."""
+    with server_directory() as home, reserved_port() as port, minio_process(Path(home), port):
         yield f"http://127.0.0.1:{port}"
+
+
+@pytest.fixture
+def minio():
+    with running_minio() as endpoint:
+        yield endpoint
+
+
+@pytest.fixture(scope="session")
+def minio_of_session():
+    """See shared_minio.py."""
+    with running_minio() as endpoint:
+        yield endpoint
 
 
 @pytest.fixture

@@ -3,7 +3,6 @@
 import contextlib
 import subprocess
 import sysconfig
-import tempfile
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
@@ -15,7 +14,7 @@ import pytest
 from harness.s3_deployed import send
 from harness.s3_proxy import Request
 from harness.s3_servers import KEY, SECRET, minio_process
-from harness.support import ROOT, ServerProcess, installed_tool, reserved_port, run, wait_until
+from harness.support import ROOT, ServerProcess, installed_tool, reserved_port, run, server_directory, wait_until
 
 CEPH_CONFIG = """[global]
 fsid = {fsid}
@@ -197,7 +196,7 @@ _STARTERS = {"ceph": _start_ceph, "garage": _start_garage, "minio": _start_minio
 @contextlib.contextmanager
 def running_store(name: str):
     """Yields a Store."""
-    with tempfile.TemporaryDirectory() as home, reserved_port() as port, contextlib.ExitStack() as stack:
+    with server_directory() as home, reserved_port() as port, contextlib.ExitStack() as stack:
         store = _STARTERS[name](stack, Path(home), port)
         status, _, body = store.send(Request("PUT", "/tree", {}, {}))
         assert status in (200, 409), body

@@ -142,6 +142,12 @@ class ServerProcess:
         self.process.wait()
 
 
+def server_directory() -> tempfile.TemporaryDirectory:
+    """For the data of a test server. It is in memory if there is room, which halves the time of MinIO's writes."""
+    has_room = not FULL and shutil.disk_usage("/dev/shm").free >= 4 << 30
+    return tempfile.TemporaryDirectory(prefix="test-server-", dir="/dev/shm" if has_room else "/tmp")
+
+
 @contextlib.contextmanager
 def reserved_port():
     """Yields a loopback port that the kernel assigns to no other test. A server with SO_REUSEADDR can listen on it."""

@@ -1,24 +1,21 @@
 """Fixtures for the tests of backups."""
 
 import contextlib
-import tempfile
-from pathlib import Path
 
 import pytest
 
 from harness.hosts import Host, Link
 from harness.mirrored import Directory, Prefix, Process, make_public
-from harness.s3_servers import minio_process
-from harness.support import reserved_port
+from harness.s3_servers import running_minio
 from harness.workers import OURS
 
 
 @pytest.fixture(scope="module")
 def minio():
     """The tests can share a server, because each has its own link and prefixes."""
-    with tempfile.TemporaryDirectory() as home, reserved_port() as port, minio_process(Path(home), port):
-        make_public(f"http://127.0.0.1:{port}")
-        yield f"http://127.0.0.1:{port}"
+    with running_minio() as endpoint:
+        make_public(endpoint)
+        yield endpoint
 
 
 @pytest.fixture

@@ -13,6 +13,7 @@ from harness.nodes import UNLOCKED, Node, Run, new_s3_tree, wait_for
 from harness.s3_deployed import put_objects, send, use_keys
 from harness.s3_proxy import DENIED, endpoint
 from harness.server import Server
+from harness.shared_minio import minio  # noqa: F401 (a fixture)
 from harness.support import FULL, stress_seed
 
 pytestmark = pytest.mark.integration

@@ -14,6 +14,7 @@ from harness.redis_server import RedisServer
 from harness.s3_proxy import S3Proxy
 from harness.served_prefix import RECORD, call, command, prefix_mount, serve
 from harness.server import Server
+from harness.shared_minio import minio  # noqa: F401 (a fixture)
 
 pytestmark = pytest.mark.integration
 

@@ -11,6 +11,7 @@ from harness.command import PROGRAM, ragfs, ragfs_json
 from harness.config import agfs_config, local_mount, write_config
 from harness.roots import make_tree
 from harness.server import Server
+from harness.shared_minio import minio  # noqa: F401 (a fixture)
 from harness.support import wait_until
 
 pytestmark = pytest.mark.integration

@@ -18,8 +18,8 @@ from harness.config import agfs_config, write_config
 from harness.database_servers import psql
 from harness.hosts import Link
 from harness.mirrored import Directory, Prefix, Process, command, files_of, make_public
-from harness.s3_servers import minio_process
-from harness.support import reserved_port, run
+from harness.s3_servers import running_minio
+from harness.support import run
 
 pytestmark = pytest.mark.integration
 
@@ -62,14 +62,9 @@ class Postgres:
 
 @pytest.fixture(scope="module")
 def bucket():
-    with (
-        tempfile.TemporaryDirectory(dir="/tmp") as home,
-        reserved_port() as port,
-        minio_process(Path(home), port),
-        Link(port) as link,
-    ):
-        make_public(f"http://127.0.0.1:{port}")
-        yield f"http://127.0.0.1:{port}", link
+    with running_minio() as endpoint, Link(int(endpoint.rpartition(":")[2])) as link:
+        make_public(endpoint)
+        yield endpoint, link
 
 
 @pytest.fixture

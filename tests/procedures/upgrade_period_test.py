@@ -20,6 +20,7 @@ from harness.openviking_server import s3_storage
 from harness.s3_deployed import send
 from harness.s3_proxy import endpoint
 from harness.s3_servers import KEY, SECRET
+from harness.shared_minio import minio  # noqa: F401 (a fixture)
 from harness.support import run, wait_until
 from harness.upgrade_clock import PERIOD_S, complete_period, is_period_complete, set_takeover_age
 

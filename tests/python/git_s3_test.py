@@ -6,6 +6,7 @@ from harness import git_checks
 from harness.git_checks import MAIN, scenario
 from harness.s3_proxy import S3Proxy, empty_reply
 from harness.s3_servers import KEY, SECRET
+from harness.shared_minio import minio  # noqa: F401 (a fixture)
 from harness.support import run
 
 COMMIT = {**MAIN, "message": "m", "author_name": "N", "author_email": "n@e"}

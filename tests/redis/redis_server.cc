@@ -62,8 +62,8 @@ bool reserve_port(int port) {
 
 }  // namespace
 
-TempDir::TempDir() {
-  std::string pattern = (std::filesystem::temp_directory_path() / "ragfs_redis_XXXXXX").string();
+TempDir::TempDir(const std::filesystem::path& parent) {
+  std::string pattern = (parent / "ragfs_redis_XXXXXX").string();
   path_ = ::mkdtemp(pattern.data());
 }
 

@@ -62,9 +62,17 @@ std::string object_key(const std::string& target) {
 // tests/storage_matrix runs the contract on its own stores, which the AWS variables describe.
 const char* external_bucket() { return std::getenv("RAGFS_TEST_S3_BUCKET"); }
 
+// The data is in memory if there is room, which halves the time of MinIO's writes.
+std::filesystem::path s3_data_parent() {
+  constexpr uintmax_t kMinFreeBytes = uintmax_t{4} << 30;
+  const bool is_long_run = std::getenv("RAGFS_TEST_FULL") != nullptr;
+  if (!is_long_run && std::filesystem::space("/dev/shm").available >= kMinFreeBytes) return "/dev/shm";
+  return std::filesystem::temp_directory_path();
+}
+
 }  // namespace
 
-S3Server::S3Server(Kind kind) : kind_(kind), port_(redis_test::free_port()) {
+S3Server::S3Server(Kind kind) : kind_(kind), dir_(s3_data_parent()), port_(redis_test::free_port()) {
   if (external_bucket() != nullptr) return;
   std::filesystem::create_directory(dir_ / "data");
   std::vector<std::string> arguments = command();

@@ -16,6 +16,7 @@ from harness.lock_peer import TIMEOUT_S, Peer, PeerError, lease_ctx
 from harness.nodes import new_s3_tree
 from harness.s3_deployed import objects_below, put_objects, send
 from harness.s3_proxy import Request, endpoint
+from harness.shared_minio import minio  # noqa: F401 (a fixture)
 from harness.workers import EMBEDDED, OURS
 
 pytestmark = pytest.mark.integration

@@ -10,6 +10,7 @@ from harness.command import PROGRAM
 from harness.deployed import server
 from harness.s3_deployed import cli, objects_below, put_objects, send, use_keys
 from harness.s3_proxy import DENIED, Request, endpoint
+from harness.shared_minio import minio  # noqa: F401 (a fixture)
 from harness.support import wait_until
 
 pytestmark = pytest.mark.integration
