@@ -154,7 +154,7 @@ def run_tests(build: Path, tests: list[dict]) -> dict[str, str]:
     launcher = mount_isolation(tests)
     (folder / "CTestTestfile.cmake").write_text("".join(batch.registration(launcher) for batch in batches))
     # More jobs than cores, because many tests wait for a server.
-    jobs = os.environ.get("CTEST_PARALLEL_LEVEL") or str(len(os.sched_getaffinity(0)) + 2)
+    jobs = os.environ.get("CTEST_PARALLEL_LEVEL") or str(len(os.sched_getaffinity(0)) + 3)
     with subprocess.Popen(
         ["ctest", "--output-on-failure", "--parallel", jobs, "--output-junit", "junit.xml"],
         cwd=folder,

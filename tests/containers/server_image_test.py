@@ -13,8 +13,6 @@ from harness.s3_servers import responds
 from harness.support import ROOT, build_package, installed_tool, run, wait_until
 from podman_engine import DEBIAN_IMAGE, documented_command, private_network
 
-pytestmark = pytest.mark.serial
-
 PAGE = "docs/getting-started/packages.md"
 USER = 10001
 RUN = ["run", "--pull=never", "--network=none"]
@@ -60,6 +58,7 @@ def check_server_is_healthy_stops_and_keeps_its_volume(podman, tmp_path) -> None
 
 
 @pytest.mark.integration
+@pytest.mark.slow
 @pytest.mark.wheel  # so ./test has compiled the release libraries
 def test_server_from_a_ready_package(podman, tmp_path):
     """This machine's package replaces the stage that compiles."""
@@ -73,12 +72,14 @@ def test_server_from_a_ready_package(podman, tmp_path):
 
 
 @pytest.mark.full
+@pytest.mark.serial
 def test_server_from_source(podman, tmp_path):
     podman.build_as_documented(PAGE)
     check_server_is_healthy_stops_and_keeps_its_volume(podman, tmp_path)
 
 
 @pytest.mark.full
+@pytest.mark.serial
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL], ids=["stopped", "killed"])
 def test_import_completes_after_a_restart(podman, tmp_path, number):
     podman.build_as_documented(PAGE)
@@ -111,6 +112,7 @@ def test_import_completes_after_a_restart(podman, tmp_path, number):
 
 
 @pytest.mark.full
+@pytest.mark.serial
 def test_demonstration_of_the_readme(podman):
     file = ROOT / documented_command("README.md", "docker compose --file")[3]
     podman.build_services(file)
@@ -126,6 +128,7 @@ def test_demonstration_of_the_readme(podman):
 
 
 @pytest.mark.full
+@pytest.mark.serial
 def test_two_servers_with_compose(podman, tmp_path):
     folder = shutil.copytree(ROOT / "deploy/compose", tmp_path / "compose", ignore=shutil.ignore_patterns("secrets"))
     podman.build_services(ROOT / "deploy/compose/compose.yaml")

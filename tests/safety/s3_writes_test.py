@@ -298,17 +298,25 @@ def test_a_retry_does_not_undo_later_writes(store, tmp_path):
     store.fail("PUT", "/f?", SLOW_DOWN, True, lambda: second.append("f", "b"))
     assert first.write("f", "a") == "ok" and store.files() == {"f": "ab"}
 
-    put_objects(store.direct, {"p/d/source": "copied"})
-    for method, part, command in (
-        ("PUT", "/d/f?", "write /local/d/f a"),
-        ("PUT", "/d/f?", "write --append /local/d/f a"),
-        ("PUT", "/d/f?", "cp /local/d/source /local/d/f"),
-        ("DELETE", "/d/f?", "rm /local/d/f"),
-        ("POST", "?delete", "rm -r /local/d"),
-    ):
-        store.fail(method, part, LOST, True, lambda: put_objects(store.direct, {"p/d/f": command}))
-        assert "outcome unknown" in try_ragfs(*cli(tmp_path, store.url, "p"), *command.split()).stderr, command
-        assert store.files()["d/f"] == command
+    put_objects(store.direct, {f"p/{name}/source": "copied" for name in "abcde"})
+    put_objects(store.direct, {f"p/{name}/f": "old" for name in "bcde"})
+    options = cli(tmp_path, store.url, "p")
+
+    def check(directory: str, method: str, part: str, command: str) -> None:
+        store.fail(method, part, LOST, True, lambda: put_objects(store.direct, {f"p/{directory}/f": command}))
+        assert "outcome unknown" in try_ragfs(*options, *command.split()).stderr, command
+        assert objects_below(store.direct, f"p/{directory}/")["f"] == command
+
+    # Together, because a command does not exit while its request could still arrive.
+    checks = [
+        store.in_background(check, "a", "PUT", "/a/f?", "write /local/a/f a"),
+        store.in_background(check, "b", "PUT", "/b/f?", "write --append /local/b/f a"),
+        store.in_background(check, "c", "PUT", "/c/f?", "cp /local/c/source /local/c/f"),
+        store.in_background(check, "d", "DELETE", "/d/f?", "rm /local/d/f"),
+        store.in_background(check, "e", "POST", "?delete", "rm -r /local/e"),
+    ]
+    for running in checks:
+        running.result()
 
 
 def overlap(store: Store, method: str, part: str, first: tuple, second: tuple, seconds: float = 0.5) -> list[str]:
