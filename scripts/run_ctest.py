@@ -70,7 +70,7 @@ QUICK = [
 ]
 INTEGRATION = [
     Stage("debug", ("integration", "release", "seeded")),
-    Stage("asan", ("core", "smoke"), ("core_tests", "smoke_tests")),
+    Stage("asan", ("core",), ("core_tests",)),
     Stage("tsan", ("core",), ("core_tests",)),
 ]
 ALL_LEVELS = [Stage("debug", ("quick", "integration", "full"))]

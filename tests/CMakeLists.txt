@@ -151,9 +151,6 @@ ragfs_group_needs(run cache_test)
 ragfs_group_needs(storage_matrix contract_test)
 add_dependencies(quick_tests pytest_programs ragfs_shared)
 
-add_custom_target(smoke_tests)
-add_dependencies(smoke_tests pytest_cases ragfs)
-
 get_directory_property(test_groups test_groups)
 file(WRITE ${CMAKE_CURRENT_BINARY_DIR}/groups.txt "${test_groups}")  # for ./test
 

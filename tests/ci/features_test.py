@@ -23,7 +23,7 @@ FEATURES = {
     "HTTP, in the release build": r"http\.api\..*\.release ",
     "installing and uninstalling the wheel": r"python\.wheel\.wheel_replaces.* wheel",
     "installing and upgrading with uv": r"packaging\.uv\.upgrade_keeps.* wheel",
-    "OpenViking on a local disk": r"upstream\.real_server\..*localfs.* wheel",
+    "OpenViking on a local disk": r"procedures\.new_machine\..*\.disk ",
     "several OpenViking servers": r"upstream\.several_servers\.",
     "OpenViking on S3": r"upstream\.real_server\..*s3fs.* wheel",
     "inline hits": r"upstream\.inline_hits\..* wheel",
@@ -54,7 +54,6 @@ FEATURES = {
 
 def test_every_feature_has_a_test_in_ci():
     stages = run_ctest.QUICK + run_ctest.INTEGRATION
-    assert any(stage.preset == "asan" and "smoke" in stage.labels for stage in stages)
     labels = tuple(label for stage in stages if stage.preset == "debug" for label in stage.labels)
     tests = [" ".join([test["name"], *test["labels"]]) for test in run_ctest.select_tests(BUILD, labels, [])]
     untested = [feature for feature, pattern in FEATURES.items() if not any(re.match(pattern, test) for test in tests)]

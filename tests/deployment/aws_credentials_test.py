@@ -16,6 +16,7 @@ from harness.command import succeeds, try_ragfs
 from harness.config import s3_mount
 from harness.deployed import errors, server
 from harness.git_checks import MAIN, scenario
+from harness.levels import full
 from harness.s3_deployed import MEMORY_LOCKS, cli, module_calls, objects_below, send, session, use_keys
 from harness.s3_proxy import endpoint
 from harness.support import installed_tool, run, wait_until
@@ -265,7 +266,7 @@ def test_every_source_signs_files_and_snapshots(minio, tmp_path, monkeypatch):
 
 @pytest.mark.parametrize(
     "source",
-    ["web", pytest.param("container", marks=pytest.mark.full), "imds", pytest.param("process", marks=pytest.mark.full)],
+    ["web", full("container"), full("imds"), full("process")],
 )
 def test_credentials_are_renewed_before_they_expire(source, tmp_path):
     """The issuer then fails until the credentials have expired, and recovers with a rotated token."""

@@ -80,7 +80,7 @@ def test_failure_that_a_shell_misses_shows_until_the_data_is_removed(m, failing_
     assert "uploads have failed" not in m.ragfs("doctor", code=None)
 
 
-@pytest.mark.only_asan
+@pytest.mark.only_debug
 @pytest.mark.parametrize("mode, expected", [("wb", b"N"), ("r+b", b"Nld"), ("ab", b"oldN")])
 def test_close_repeats_a_failed_fsync(m, failing_writes, staging, mode, expected):
     with open(m / "f", mode, 0) as file, failing_writes():
@@ -93,7 +93,7 @@ def test_close_repeats_a_failed_fsync(m, failing_writes, staging, mode, expected
     assert wait_until(lambda: not os.listdir(staging))
 
 
-@pytest.mark.only_asan
+@pytest.mark.only_debug
 @pytest.mark.parametrize("old, other", [(b"", b""), (b"old", b""), (b"old", b"+")], ids=["new", "stored", "shared"])
 def test_append_without_a_response_is_not_repeated(s3, s3_root, mount, old, other):
     a, b = (mount(s3_root, env=s3.env) for _ in range(2))
@@ -111,7 +111,7 @@ def test_append_without_a_response_is_not_repeated(s3, s3_root, mount, old, othe
     assert raised.value.errno == errno.EIO and "action=append_unknown path=/f " in a.log()
 
 
-@pytest.mark.only_asan
+@pytest.mark.only_debug
 @pytest.mark.parametrize("fails", [False, True])
 def test_shutdown_saves_mapped_changes(m, failing_writes, fails):
     data = b"new" * 1_000_000
@@ -180,7 +180,7 @@ def test_kill_leaves_only_flushed_states(root, mount, staging):
     assert not list(staging.glob("*-clean"))
 
 
-@pytest.mark.only_asan
+@pytest.mark.only_debug
 def test_copying_a_kept_file_during_the_retries_is_harmless(m, failing_writes):
     with failing_writes():
         with pytest.raises(OSError):
@@ -190,7 +190,7 @@ def test_copying_a_kept_file_during_the_retries_is_harmless(m, failing_writes):
     assert wait_until(lambda: m.ragfs("cat", "/f") == "new")
 
 
-@pytest.mark.only_asan
+@pytest.mark.only_debug
 def test_removing_the_kept_data_of_an_open_file_is_reported(m, failing_writes):
     with open(m / "f", "wb", 0) as file, failing_writes():
         file.write(b"new")
@@ -207,7 +207,7 @@ def rotate(other) -> None:
     (other / "f").write_bytes(b"successor")
 
 
-@pytest.mark.only_asan
+@pytest.mark.only_debug
 def test_old_descriptor_leaves_the_successor_alone(m, sqlite_root, mount):
     other = mount(sqlite_root)
     for change in lambda fd: os.open(f"/proc/self/fd/{fd}", os.O_WRONLY | os.O_TRUNC), lambda fd: os.chmod(fd, 0o777):
@@ -221,7 +221,7 @@ def test_old_descriptor_leaves_the_successor_alone(m, sqlite_root, mount):
         assert raised.value.errno == errno.ESTALE and (other / "f").stat() == before
 
 
-@pytest.mark.only_asan
+@pytest.mark.only_debug
 def test_last_of_overlapping_replacements_wins(m, sqlite_root, mount):
     other = mount(sqlite_root)
     with open(m / "f", "wb", 0) as last:
@@ -231,7 +231,7 @@ def test_last_of_overlapping_replacements_wins(m, sqlite_root, mount):
     assert (other / "f").read_bytes() == b"3"
 
 
-@pytest.mark.only_asan
+@pytest.mark.only_debug
 def test_exclusive_file_does_not_overwrite_its_successor(m, sqlite_root, mount):
     other = mount(sqlite_root)
     (m / "f").unlink()
@@ -241,7 +241,7 @@ def test_exclusive_file_does_not_overwrite_its_successor(m, sqlite_root, mount):
     assert raised.value.errno == errno.ESTALE and (other / "f").read_bytes() == b"successor"
 
 
-@pytest.mark.only_asan
+@pytest.mark.only_debug
 def test_removing_the_successor_keeps_the_changes_of_a_rotated_file(m, sqlite_root, mount):
     other = mount(sqlite_root)
     with pytest.raises(OSError) as raised, open(m / "f", "r+b", 0) as file:
@@ -251,7 +251,7 @@ def test_removing_the_successor_keeps_the_changes_of_a_rotated_file(m, sqlite_ro
     assert raised.value.errno == errno.ESTALE and kept_file(m).read_bytes() == b"new"
 
 
-@pytest.mark.only_asan
+@pytest.mark.only_debug
 @pytest.mark.parametrize("old", [pytest.param(b"", marks=pytest.mark.full), b"old"], ids=["empty", "stored"])
 def test_append_without_a_response_is_not_repeated_after_a_rotation(s3, s3_root, mount, old):
     a, b = (mount(s3_root, env=s3.env) for _ in range(2))
@@ -265,7 +265,7 @@ def test_append_without_a_response_is_not_repeated_after_a_rotation(s3, s3_root,
     assert [(b / name).read_bytes() for name in ("f.1", "f")] == [old + b"1", b"successor"]
 
 
-@pytest.mark.only_asan
+@pytest.mark.only_debug
 def test_chmod_elsewhere_keeps_the_lock_of_a_large_file(m, sqlite_root, mount):
     other = mount(sqlite_root)
     (other / "f").write_bytes(bytes(2 << 20))
@@ -276,7 +276,7 @@ def test_chmod_elsewhere_keeps_the_lock_of_a_large_file(m, sqlite_root, mount):
             fcntl.flock(second, fcntl.LOCK_EX | fcntl.LOCK_NB)
 
 
-@pytest.mark.only_asan
+@pytest.mark.only_debug
 def test_shutdown_reports_mapped_changes_that_it_cannot_reach(m, sqlite_root, mount):
     other = mount(sqlite_root)
     with open(m / "f", "r+b", 0) as file:

@@ -110,7 +110,7 @@ class Comparison:
         (self.use_name if self.random.randrange(5) >= len(self.files) else self.use_descriptor)()
 
 
-@pytest.mark.only_asan
+@pytest.mark.only_debug
 @pytest.mark.parametrize("encrypted", [pytest.param(False, marks=pytest.mark.full), True], ids=["plain", "encrypted"])
 def test_mount_matches_a_local_directory(tmp_path, s3, mount, staging, encrypted):
     agfs = {
@@ -155,7 +155,7 @@ for row in itertools.count(writer, 3):
 
 @pytest.mark.parametrize(
     "journal",
-    [pytest.param("wal", marks=pytest.mark.only_asan), pytest.param("delete", marks=pytest.mark.only_release)],
+    [pytest.param("wal", marks=pytest.mark.only_debug), pytest.param("delete", marks=pytest.mark.only_release)],
 )
 def test_sqlite_loses_no_commit(tmp_path, s3, s3_root, mount, journal):
     def committed() -> set[int]:

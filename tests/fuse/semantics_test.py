@@ -14,6 +14,7 @@ import pytest
 
 from harness.config import agfs_config, local_mount, write_config
 from harness.hosts import Host
+from harness.shared_minio import minio  # noqa: F401 (a fixture)
 from harness.support import rounds_until, run, wait_until
 
 pytestmark = [pytest.mark.integration, pytest.mark.smoke]
@@ -26,7 +27,7 @@ def on_backends(**marks):
     return pytest.mark.parametrize("root", [pytest.param(name, marks=marks[name]) for name in marks], indirect=True)
 
 
-all_backends = on_backends(s3=pytest.mark.only_release, sqlite=pytest.mark.only_asan, local=pytest.mark.only_asan)
+all_backends = on_backends(s3=pytest.mark.only_release, sqlite=pytest.mark.only_debug, local=pytest.mark.only_debug)
 
 
 @pytest.fixture
@@ -163,7 +164,7 @@ def test_mkdir_has_one_winner(a, b):
     assert [sum(in_parallel(mkdir, [a / name, b / name])) for name in map(str, range(24))] == [1] * 24
 
 
-@on_backends(s3=(), sqlite=pytest.mark.only_asan, local=pytest.mark.full)
+@on_backends(s3=(), sqlite=pytest.mark.only_debug, local=pytest.mark.full)
 def test_locks_and_bind_mounts_survive_changes(a, b):
     changes = [
         os.utime,
@@ -349,7 +350,7 @@ def test_inode_numbers(sqlite_root, mount):
     assert [entry.inode() == entry.stat().st_ino for entry in os.scandir(m / "e")] == [True, True]
 
 
-@on_backends(s3=(), sqlite=pytest.mark.only_asan)
+@on_backends(s3=(), sqlite=pytest.mark.only_debug)
 def test_locks_and_sqlite_within_one_mount(a):
     with open(a / "lock", "wb") as holder:
         fcntl.flock(holder, fcntl.LOCK_EX)

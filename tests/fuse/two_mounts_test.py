@@ -18,6 +18,7 @@ from harness import history
 from harness.config import agfs_config, write_config
 from harness.fuse_mount import TIMEOUT_S, Mount
 from harness.hosts import Host
+from harness.levels import full
 from harness.nodes import wait_for
 from harness.support import FULL, rounds_until, stress_seed
 from harness.workload import FILES, Workload
@@ -105,7 +106,9 @@ def test_no_stale_read_and_no_lost_write(root, redis, tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("root", "uses_redis"), [("s3", True), ("s3", False), ("sqlite", False), ("local", False)], indirect=["root"]
+    ("root", "uses_redis"),
+    [("s3", True), full("s3", False), full("sqlite", False), ("local", False)],
+    indirect=["root"],
 )
 def test_calls_that_race_with_removals_succeed_or_find_nothing(root, uses_redis, redis, mount, tmp_path):
     """`d` is only ever a directory, and `f` a file. A local disk would give no other error than ENOENT."""

@@ -52,7 +52,7 @@ def disk_at(path, *source):
         run(["umount", "--lazy", path])
 
 
-@on_pairs("local-local", "local-s3", full=("s3-s3",))
+@on_pairs("local-s3", full=("local-local", "s3-s3"))
 def test_old_host_cannot_change_a_promoted_backup(pair, start):
     live = pair[1]
     running = copied(start(*pair), {"acme/d/first": b"1", "acme/removed": b"secret"})
@@ -145,7 +145,7 @@ def test_unmounted_disk_inside_the_primary(pair, start):
         command(pair, *REPAIR)
 
 
-@on_pairs("local-local", "local-s3")
+@on_pairs("local-local", full=("local-s3",))
 def test_older_dump_is_refused(pair, start, tmp_path):
     settings = {"backend": "sqlite", "db_path": str(tmp_path / "tree.db")}
     pair[0] = SimpleNamespace(plugin="sqlfs", encrypted=False, parameters=settings, settings={"sql": settings})

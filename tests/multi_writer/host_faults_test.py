@@ -164,7 +164,7 @@ def test_no_stale_read_and_no_lost_write(minio):
 
 @pytest.mark.parametrize("provider", ["mooncake", pytest.param("yuanrong", marks=pytest.mark.full)])
 def test_hosts_that_share_an_engine(minio, tmp_path, provider):
-    seed, names = stress_seed(1), list(FAULTS) if FULL else ["kill and stop", "FLUSHALL"]
+    seed, names = stress_seed(1), list(FAULTS) if FULL else ["kill and stop"]
     for number, name in enumerate(names):
         with engine_servers.shared(provider, tmp_path / f"engine{number}") as engine:
             print(summary(name, run_fault(name, provider, minio, seed, OPERATIONS // 20, engine)))

@@ -11,6 +11,7 @@ import pytest
 
 from harness.command import PROGRAM, ragfs, ragfs_json
 from harness.config import agfs_config, write_config
+from harness.levels import full
 from harness.roots import database_url, make_tree
 from harness.s3_proxy import Recorded, S3Proxy
 from harness.s3_servers import KEY, SECRET
@@ -120,7 +121,7 @@ def test_store_that_ignores_ranges_and_conditions(minio, s3_root, sent):
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("store", ["disk", "redis", "shared"])
+@pytest.mark.parametrize("store", ["disk", full("redis"), "shared"])
 def test_blocks_survive_a_restart(s3_root, sent, store, redis, tmp_path):
     cache = {
         "provider": "redis",

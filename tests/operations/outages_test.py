@@ -9,6 +9,7 @@ import signal
 import pytest
 
 from harness.command import try_ragfs
+from harness.levels import full
 from harness.loop_disk import LoopDisk
 from harness.prometheus_server import prometheus_tool
 from harness.s3_servers import KEY, SECRET, minio_process
@@ -155,7 +156,7 @@ def test_s3(tmp_path):
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("backend", ["postgresql", "mariadb"])
+@pytest.mark.parametrize("backend", ["postgresql", full("mariadb")])
 def test_database(backend, request):
     database = request.getfixturevalue(backend)
     if backend == "mariadb":

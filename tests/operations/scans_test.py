@@ -12,6 +12,7 @@ import pytest
 from harness import engine_servers
 from harness.command import ragfs
 from harness.config import agfs_config, write_config
+from harness.levels import full
 from harness.roots import make_tree
 from harness.s3_proxy import S3Proxy
 from harness.server import Server
@@ -55,7 +56,7 @@ def file_requests(sent) -> list[str]:
     return [method for method, path, _ in list(sent) if path.endswith((".md", "/0", "\u6587"))]
 
 
-@pytest.fixture(params=["disk", "redis", "mooncake", "yuanrong"])
+@pytest.fixture(params=["disk", "redis", full("mooncake"), full("yuanrong")])
 def cache(request, tmp_path):
     if request.param == "disk":
         yield {"embedded": {"disk": {"directories": [str(make_tree(tmp_path / "disk", {}))]}}}

@@ -11,14 +11,11 @@ import pytest
 from harness.cache_clusters import CLUSTERS, MooncakeWithStandby, RedisCluster, YuanrongCluster, new_site, redis_cli
 from harness.demo_nodes import Files, Node, Site, wait_for
 from harness.engine_servers import private_network
+from harness.levels import full
 from harness.s3_servers import KEY, SECRET, minio_process
 
 pytestmark = pytest.mark.integration
 ENGINE_TIMEOUT_S = 0.5
-
-
-def full(*values):
-    return pytest.param(*values, marks=pytest.mark.full)
 
 
 @pytest.fixture

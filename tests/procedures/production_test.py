@@ -13,7 +13,7 @@ from harness.fake_models import FakeModels
 from harness.openviking_environment import Environment
 from harness.openviking_server import Api, Server, poll
 from harness.s3_servers import KEY, SECRET
-from harness.support import ROOT
+from harness.support import FULL, ROOT
 
 GUIDE = ROOT / "docs/guides/production.md"
 NOTE = "viking://resources/hello.md"
@@ -116,7 +116,8 @@ def test_restore_and_go_back(server):
     server.environment.uninstall()
     with_backups = server.settings["storage"]["agfs"]
     without_backups = {key: value for key, value in with_backups.items() if key != "backups"}
-    for agfs in (without_backups, with_backups):  # an operator may forget to remove them
+    variants = [without_backups, with_backups] if FULL else [without_backups]  # an operator may forget to remove them
+    for agfs in variants:
         server.settings["storage"]["agfs"] = agfs
         server.start(RAGFS_CONFIG="ragfs.yaml")
         assert api.call("GET", "content/read", uri=NOTE) == "Hello"

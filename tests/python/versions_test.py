@@ -9,6 +9,7 @@ import pytest
 
 from drop_in import CONFIG, Installation
 from harness import upstream
+from harness.levels import full
 from harness.support import ROOT, TESTS, run
 from harness.workers import EMBEDDED, config_file
 
@@ -63,7 +64,7 @@ def assert_unsupported(installation, reason):
     assert error in installation.doctor(CONFIG, RAGFS_CONFIG=settings)
 
 
-@pytest.mark.parametrize("version", ["0.5.1", "0.5.1.1"])
+@pytest.mark.parametrize("version", ["0.5.1", full("0.5.1.1")])
 def test_supported_release_needs_no_warning(tmp_path, version):
     output = serve(install(tmp_path, upstream.package(version)))
     assert "found zero" in output and OUR_LINE in output and output.count("ragfs-python") == 1, output
@@ -90,8 +91,8 @@ def test_newer_release_with_the_same_interface_gets_a_warning(tmp_path):
 @pytest.mark.parametrize(
     "old, new",
     [
-        (b"copy_within_mount", b"copy_across_mount"),
-        (b"directories_only=", b"directories_last="),
+        full(b"copy_within_mount", b"copy_across_mount"),
+        full(b"directories_only=", b"directories_last="),
         (b"after_context=0", b"after_context=2"),
     ],
 )

@@ -118,7 +118,8 @@ TEST_P(CaseF08, RedirectsDoNotDeadlockASmallPool_INTEGRATION) {
   EXPECT_EQ(errors, 0);
 }
 
-INSTANTIATE_TEST_SUITE_P(PoolSizes, CaseF08, ::testing::Values(1, 2));
+INSTANTIATE_TEST_SUITE_P(PoolSizes, CaseF08, ::testing::Values(1));
+INSTANTIATE_TEST_SUITE_P(PoolSizes_FULL, CaseF08, ::testing::Values(2));
 
 // The key has already migrated, but its slot still belongs to the old node.
 TEST(RedisCluster, FollowsAskDuringAMigration_INTEGRATION) {

@@ -166,7 +166,7 @@ TEST_P(RedisCoherence, ConnectionsAreKilled) {
 }
 
 INSTANTIATE_TEST_SUITE_P(Near_SEEDED, RedisCoherence, ::testing::Bool(),
-                         [](const auto& info) { return info.param ? "WithNearTier" : "WithoutNearTier_INTEGRATION"; });
+                         [](const auto& info) { return info.param ? "WithNearTier" : "WithoutNearTier_FULL"; });
 
 }  // namespace
 }  // namespace ragfs::redis_test

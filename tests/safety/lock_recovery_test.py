@@ -12,6 +12,7 @@ import time
 import pytest
 
 from harness.config import agfs_config
+from harness.levels import full
 from harness.lock_peer import TIMEOUT_S, Peer, PeerError, lease_ctx
 from harness.s3_deployed import send, without
 from harness.s3_proxy import endpoint
@@ -84,7 +85,7 @@ def test_parent_and_child_of_a_fork_exit_separately(store):
     os.kill(second, signal.SIGKILL)
 
 
-@pytest.mark.parametrize("store", ["s3", "redis", pytest.param("sqlite", marks=pytest.mark.full)], indirect=True)
+@pytest.mark.parametrize("store", ["s3", "redis", full("sqlite")], indirect=True)
 def test_an_adoption_waits_until_the_token_is_renewed_or_expires(store):
     old = container(store, LONG_EXPIRE_S)
     handoff = hand_off(old, old.acquire(D, "tree"))
@@ -98,7 +99,7 @@ def test_an_adoption_waits_until_the_token_is_renewed_or_expires(store):
     new.write(F, b"new", ctx=lease_ctx(lease))
 
 
-@pytest.mark.parametrize("store", ["s3", "redis", pytest.param("sqlite", marks=pytest.mark.full)], indirect=True)
+@pytest.mark.parametrize("store", ["s3", full("redis"), full("sqlite")], indirect=True)
 def test_a_restarted_process_waits_for_the_locks_of_the_killed_one(store):
     old, running = container(store, LONG_EXPIRE_S), container(store, LONG_EXPIRE_S)
     running.acquire("/local/in_use", "exact")
@@ -133,7 +134,7 @@ def test_an_adoption_fails_only_if_the_locks_are_free_or_in_use(store):
         ("localfs", "ours"),
         ("localfs", "upstream"),
         ("redis", "ours"),
-        pytest.param("sqlite", "ours", marks=pytest.mark.full),
+        full("sqlite", "ours"),
     ],
     indirect=["store"],
 )
@@ -211,7 +212,7 @@ def test_a_surviving_worker_takes_over_nested_locks_and_the_guard(store, minio):
 @pytest.mark.parametrize("store", ["s3"], indirect=True)
 @pytest.mark.parametrize(
     "hanging_locks, healthy",
-    [(1, "/local/z"), pytest.param(70, "/z/f", marks=pytest.mark.full)],
+    [(1, "/local/z"), full(70, "/z/f")],
     ids=["same_mount", "other_mount"],
 )
 def test_a_hanging_renewal_delays_no_other(store, minio, hanging_locks, healthy):
@@ -257,7 +258,7 @@ def fill(store: Store, content: bytes = b"x") -> None:
             (store.root / f"filler{number}").write_bytes(content)
 
 
-@pytest.mark.parametrize("content", [b"x", pytest.param(b"", marks=pytest.mark.full)], ids=["blocks", "inodes"])
+@pytest.mark.parametrize("content", [b"x", full(b"")], ids=["blocks", "inodes"])
 def test_a_full_disk_can_be_emptied_under_locks(small_disk, content):
     killed = small_disk.start()
     for path in (F, "/local/b/f", "/local/c/f", "/local/stale/f"):
@@ -339,7 +340,7 @@ def test_a_readers_lock_of_the_root_blocks_nothing(store):
 
 
 @pytest.mark.parametrize("store", ["s3"], indirect=True)
-@pytest.mark.parametrize("ignore", [True, pytest.param(False, marks=pytest.mark.full)], ids=["ignored", "rejected"])
+@pytest.mark.parametrize("ignore", [True, full(False)], ids=["ignored", "rejected"])
 def test_a_store_without_conditions_excludes_the_processes_of_a_host(store, minio, ignore):
     forward = without(minio, ("if-none-match", "if-match"), ignore)
 

@@ -9,6 +9,7 @@ import time
 
 import pytest
 
+from harness.levels import full, integration
 from harness.lock_peer import TIMEOUT_S, PeerError, lease_ctx
 from harness.server import Server
 from harness.support import wait_for_file_events, wait_until
@@ -17,15 +18,6 @@ from lock_stores import LONG_EXPIRE_S, D, Store, check_counter, check_exclusion,
 from lock_stores import store as store
 
 EXPIRE_S = 1.0
-
-
-def integration(*values):
-    return pytest.param(*values, marks=pytest.mark.integration)
-
-
-def full(*values):
-    return pytest.param(*values, marks=pytest.mark.full)
-
 
 BACKENDS = ["localfs", "encrypted", "sqlite", integration("s3"), integration("postgresql"), full("mariadb")]
 SHARED_PROVIDERS = pytest.mark.parametrize("store", ["localfs", integration("redis")], indirect=True)
@@ -202,7 +194,7 @@ def test_held_and_parked_leases_are_renewed_without_the_gil(store, tmp_path):
     holder.write("/local/a/parked/f", b"x", ctx=lease_ctx(holder.adopt(handoff)))
 
 
-@SHARED_PROVIDERS
+@pytest.mark.parametrize("store", ["localfs", full("redis")], indirect=True)
 def test_many_leases_are_renewed(store):
     paths = [f"/local/a/{i // 50}/{i}" for i in range(500)]
     holder, other = store.start(lock_expire_secs=LONG_EXPIRE_S), store.start(lock_expire_secs=LONG_EXPIRE_S)
@@ -314,8 +306,11 @@ def test_lease_is_handed_to_another_process(store, first, second):
     other.write("/local/a/中 f", b"y")
 
 
-@SHARED_PROVIDERS
-@pytest.mark.parametrize("module", ["ours", integration("upstream")])
+@pytest.mark.parametrize(
+    "module, store",
+    [("ours", "localfs"), integration("ours", "redis"), integration("upstream", "localfs"), full("upstream", "redis")],
+    indirect=["store"],
+)
 def test_sender_does_not_renew_for_a_killed_adopter(store, module):
     sender, receiver = (store.start(name, lock_expire_secs=LONG_EXPIRE_S) for name in ("ours", module))
     lease = sender.acquire(D, "tree")

@@ -10,6 +10,7 @@ import pytest
 
 from harness.command import try_ragfs
 from harness.database_servers import pgbouncer, psql_command
+from harness.levels import full
 from harness.server import Server
 from harness.stalling_proxy import StallingProxy
 from harness.support import wait_until
@@ -33,7 +34,7 @@ def doctor(*arguments) -> subprocess.CompletedProcess:
     return try_ragfs("doctor", *arguments)
 
 
-@pytest.fixture(params=["postgresql", "pgbouncer", pytest.param("mariadb", marks=pytest.mark.full)])
+@pytest.fixture(params=["postgresql", "pgbouncer", full("mariadb")])
 def database(request, tmp_path):
     if request.param != "pgbouncer":
         yield request.getfixturevalue(request.param)
@@ -46,15 +47,15 @@ def database(request, tmp_path):
 @pytest.mark.parametrize(
     "database, step",
     [
-        ("postgresql", "rename"),
-        pytest.param("postgresql", "sending", marks=pytest.mark.full),
+        full("postgresql", "rename"),
+        full("postgresql", "sending"),
         ("postgresql", "receiving"),
         ("pgbouncer", "rename"),
-        pytest.param("pgbouncer", "sending", marks=pytest.mark.full),
-        pytest.param("pgbouncer", "receiving", marks=pytest.mark.full),
-        pytest.param("mariadb", "rename", marks=pytest.mark.full),
-        pytest.param("mariadb", "sending", marks=pytest.mark.full),
-        pytest.param("mariadb", "receiving", marks=pytest.mark.full),
+        full("pgbouncer", "sending"),
+        full("pgbouncer", "receiving"),
+        full("mariadb", "rename"),
+        full("mariadb", "sending"),
+        full("mariadb", "receiving"),
     ],
     indirect=["database"],
 )

@@ -4,6 +4,7 @@ import pytest
 
 from harness.command import try_ragfs
 from harness.git_checks import MAIN, scenario
+from harness.levels import full
 from harness.s3_deployed import objects_below
 from harness.s3_deviations import (
     BY_TIME,
@@ -92,7 +93,8 @@ def filled(store) -> str:
     return prefix
 
 
-@pytest.mark.parametrize("name", DEVIATIONS)
+# In CI, test_walks_find_every_file() covers the listings.
+@pytest.mark.parametrize("name", [*CONDITIONS, *map(full, LISTINGS), *OBJECTS])
 def test_random_operations_match_a_model(store, name):
     with deviating(store, DEVIATIONS[name]) as proxy:
         check_random_operations(proxy, stress_seed(1), 10 if FULL else 1, with_large_file=name in AFFECT_UPLOADS)

@@ -17,7 +17,7 @@ from harness.support import FULL, stress_seed
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
-RESTARTS = 20 if FULL else 3
+RESTARTS = 20 if FULL else 2  # one for each signal
 
 
 class Work:
