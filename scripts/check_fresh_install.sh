@@ -5,6 +5,7 @@
 # and clones HEAD into it. A normal user who may use sudo then runs ./run --exit, the examples of the README and of the
 # getting-started pages, and ./test. The examples install OpenViking and start it on our module, with fake models.
 # The root has no compiler cache and no loop devices. Prints wall and CPU times; logs go to build/fresh-install/.
+# Unlike a user, it sets CI=true, so that a skipped test or a compiler warning also fails the check.
 # Needs debootstrap and PyPI. DEBIAN_MIRROR and PIP_INDEX_URL override the default mirrors.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."

@@ -11,8 +11,7 @@ import signal
 import subprocess
 import sys
 import time
-from collections import Counter
-from collections.abc import Container
+from collections import Counter, defaultdict
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -242,7 +241,7 @@ def repeat_command(stage: Stage, test: dict) -> str:
     return shlex.join([*variables, "./test", *part, test["name"] + "$"])
 
 
-def run_stage(stage: Stage, options: argparse.Namespace, done: Container[str]) -> tuple[dict[str, str], list[str]]:
+def run_stage(stage: Stage, options: argparse.Namespace, done: set[str]) -> tuple[dict[str, str], list[str]]:
     """Runs the tests that are not `done`. Returns the results by name, and the commands that repeat the failures."""
     tests = [test for test in prepare(stage, options) if stage.required <= test["labels"] and test["name"] not in done]
     if options.list:
@@ -271,7 +270,7 @@ def main() -> int:
     if options.full:
         os.environ["RAGFS_TEST_FULL"] = "1"
     started = time.monotonic()
-    results, repeat_commands = {}, []
+    results, repeat_commands, done_by_preset = {}, [], defaultdict(set)
     try:
         run_script("install_packages", "build", "python", "test")
         if options.integration or options.full:
@@ -284,7 +283,8 @@ def main() -> int:
                 # Installations and servers leave a core idle for much of the time.
                 if later_stages and options.integration and not options.patterns:
                     background.enter_context(building_in_background(later_stages))
-                stage_results, commands = run_stage(stage, options, results if stage.preset == "debug" else ())
+                stage_results, commands = run_stage(stage, options, done_by_preset[stage.preset])
+            done_by_preset[stage.preset].update(stage_results)
             prefix = "" if stage.preset == "debug" else f"{stage.preset} "
             results |= {prefix + name: result for name, result in stage_results.items()}
             repeat_commands += commands

@@ -23,7 +23,7 @@ FEATURES = {
     "HTTP, in the release build": r"http\.api\..*\.release ",
     "installing and uninstalling the wheel": r"python\.wheel\.wheel_replaces.* wheel",
     "installing and upgrading with uv": r"packaging\.uv\.upgrade_keeps.* wheel",
-    "OpenViking on a local disk": r"procedures\.new_machine\..*\.disk ",
+    "OpenViking on a local disk": r"upstream\.real_server\..*localfs.* wheel",
     "several OpenViking servers": r"upstream\.several_servers\.",
     "OpenViking on S3": r"upstream\.real_server\..*s3fs.* wheel",
     "inline hits": r"upstream\.inline_hits\..* wheel",

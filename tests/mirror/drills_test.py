@@ -52,7 +52,7 @@ def disk_at(path, *source):
         run(["umount", "--lazy", path])
 
 
-@on_pairs("local-s3", full=("local-local", "s3-s3"))
+@on_pairs("local-local", "local-s3", full=("s3-s3",))
 def test_old_host_cannot_change_a_promoted_backup(pair, start):
     live = pair[1]
     running = copied(start(*pair), {"acme/d/first": b"1", "acme/removed": b"secret"})

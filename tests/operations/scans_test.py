@@ -56,7 +56,7 @@ def file_requests(sent) -> list[str]:
     return [method for method, path, _ in list(sent) if path.endswith((".md", "/0", "\u6587"))]
 
 
-@pytest.fixture(params=["disk", "redis", full("mooncake"), full("yuanrong")])
+@pytest.fixture(params=["disk", "redis", "mooncake", full("yuanrong")])
 def cache(request, tmp_path):
     if request.param == "disk":
         yield {"embedded": {"disk": {"directories": [str(make_tree(tmp_path / "disk", {}))]}}}

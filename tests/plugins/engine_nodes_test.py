@@ -17,7 +17,6 @@ from harness.config import agfs_config, write_config
 from harness.demo_engines import MASTER_FLAGS, WORKER_FLAGS, MooncakeMaster, Worker, installed_package, start_etcd
 from harness.demo_nodes import Failure, Node, Site, wait_for
 from harness.engine_servers import private_network, yuanrong
-from harness.levels import full
 from harness.loop_disk import LoopDisk
 from harness.openviking_environment import site_packages
 from harness.support import BUILD, ROOT, build_lock, run
@@ -161,7 +160,7 @@ def test_one_purge_deletes_the_files_of_all_nodes_or_names_the_rest(site):
     ("options", "too_small", "reason"),
     [
         ("size=268m", "size=200m", "less than 260 MiB free"),
-        full("size=1g,nr_inodes=600", "", "fewer than 60 free inodes"),
+        ("size=1g,nr_inodes=600", "", "fewer than 60 free inodes"),
     ],
     ids=["bytes", "inodes"],
 )

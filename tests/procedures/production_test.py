@@ -116,7 +116,7 @@ def test_restore_and_go_back(server):
     server.environment.uninstall()
     with_backups = server.settings["storage"]["agfs"]
     without_backups = {key: value for key, value in with_backups.items() if key != "backups"}
-    variants = [without_backups, with_backups] if FULL else [without_backups]  # an operator may forget to remove them
+    variants = [without_backups, with_backups] if FULL else [with_backups]  # an operator may forget to remove them
     for agfs in variants:
         server.settings["storage"]["agfs"] = agfs
         server.start(RAGFS_CONFIG="ragfs.yaml")

@@ -91,8 +91,8 @@ def test_newer_release_with_the_same_interface_gets_a_warning(tmp_path):
 @pytest.mark.parametrize(
     "old, new",
     [
-        full(b"copy_within_mount", b"copy_across_mount"),
-        full(b"directories_only=", b"directories_last="),
+        (b"copy_within_mount", b"copy_across_mount"),
+        (b"directories_only=", b"directories_last="),
         (b"after_context=0", b"after_context=2"),
     ],
 )

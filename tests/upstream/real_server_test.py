@@ -6,7 +6,6 @@ import time
 import pytest
 
 from harness.fake_models import FakeModels
-from harness.levels import full
 from harness.openviking_environment import Environment
 from harness.openviking_guide import GUIDE, PAGES, file_with, files_below
 from harness.openviking_server import TIMEOUT_S, Api, Server, s3_storage
@@ -131,8 +130,8 @@ def check_log(server: Server, announcements: list[str], after_kill: bool = False
     assert exceptions <= ({"LockAcquisitionError"} if after_kill else set())
 
 
-@pytest.mark.parametrize("cache", [full("uncached"), "cached"])
-@pytest.mark.parametrize("backend", [full("localfs"), "s3fs"])
+@pytest.mark.parametrize("cache", [pytest.param("uncached", marks=pytest.mark.full), "cached"])
+@pytest.mark.parametrize("backend", ["localfs", "s3fs"])
 def test_server_life_cycle(backend, cache, tmp_path, request):
     storage = s3_storage(request.getfixturevalue("minio"), KEY, SECRET) if backend == "s3fs" else {}
     mode = "provider=embedded consistency=host" if cache == "cached" else "provider=none consistency=uncached"
