@@ -51,6 +51,12 @@ class RequestParser::Beast final : public http::basic_parser<true> {
   HttpRequest request;
   std::optional<ParseError> parse_error;
 
+  // The fewest bytes that put() may get. Boost 1.81 fails an assertion if an empty chunked body arrives in pieces.
+  size_t min_input_bytes() const {
+    constexpr std::string_view kShortestChunkedBody = "0\r\n\r\n";
+    return is_header_done() && chunked() && !has_chunk_ ? kShortestChunkedBody.size() : 1;
+  }
+
  private:
   void reject(error_code& ec, unsigned status, std::string message) {
     if (!parse_error) parse_error = ParseError{status, std::move(message)};
@@ -114,6 +120,7 @@ class RequestParser::Beast final : public http::basic_parser<true> {
   }
 
   void on_chunk_header_impl(std::uint64_t, string_view extensions, error_code& ec) override {
+    has_chunk_ = true;
     if (extensions.size() > kMaxChunkHeaderBytes) reject(ec, 431, kChunkHeaderTooLarge);
   }
 
@@ -125,6 +132,7 @@ class RequestParser::Beast final : public http::basic_parser<true> {
   int content_length_count_ = 0;
   int host_count_ = 0;
   int transfer_encoding_count_ = 0;
+  bool has_chunk_ = false;
 };
 
 RequestParser::RequestParser(const RequestLimits& limits) : beast_(std::make_unique<Beast>(limits)) {}
@@ -132,7 +140,7 @@ RequestParser::~RequestParser() = default;
 
 size_t RequestParser::feed(std::string_view bytes) {
   size_t used = 0;
-  while (used < bytes.size() && !beast_->is_done() && !beast_->parse_error) {
+  while (bytes.size() - used >= beast_->min_input_bytes() && !beast_->is_done() && !beast_->parse_error) {
     error_code ec;
     const size_t n = beast_->put(boost::asio::const_buffer(bytes.data() + used, bytes.size() - used), ec);
     used += n;

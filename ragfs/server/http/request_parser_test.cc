@@ -32,6 +32,8 @@ void expect_status_of_chunks(const std::string& chunks, unsigned status) {
   }
 }
 
+TEST(RequestParser, AcceptsTheLastChunk) { expect_status_of_chunks("0\r\n\r\n", kRequestAccepted); }
+
 TEST(RequestParser, AcceptsLargeChunksAndShortExtensions) {
   expect_status_of_chunks("8000\r\n" + std::string(0x8000, 'x') + "\r\n0\r\n\r\n", kRequestAccepted);
   expect_status_of_chunks("1;" + std::string(4000, 'e') + "\r\nx\r\n0\r\n\r\n", kRequestAccepted);
