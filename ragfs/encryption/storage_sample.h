@@ -14,7 +14,7 @@ struct StorageSample {
 };
 
 // Classifies the first `max_files` files. Omits those that are empty or may not be read, and OpenViking's task records,
-// which older releases did not encrypt.
+// which its older releases did not encrypt.
 // Errors: those of `storage`.
 Result<StorageSample> sample_storage(FileSystem& storage, size_t max_files);
 

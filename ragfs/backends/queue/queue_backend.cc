@@ -78,7 +78,7 @@ bool append_json(const QueueMessage& message, uint64_t max_bytes, std::string& o
     rest.remove_prefix(size);
   }
   const double timestamp_secs = static_cast<double>(message.timestamp_ns) / static_cast<double>(kNsPerSec);
-  // Messages of old releases have no time.
+  // Messages of old releases of OpenViking have no time.
   out += message.timestamp_ns <= 0 ? "\"}" : fmt::format("\",\"timestamp\":{}}}", dump(Json(timestamp_secs)));
   return out.size() <= max_bytes;
 }
