@@ -130,6 +130,7 @@ file(GLOB_RECURSE pytest_inputs CONFIGURE_DEPENDS *.py *_fuzz.cc)
 set(pytest_cases ${CMAKE_CURRENT_BINARY_DIR}/pytest_cases.cmake)
 add_custom_command(OUTPUT ${pytest_cases} DEPENDS ${pytest_inputs} WORKING_DIRECTORY ${PROJECT_SOURCE_DIR}
                    COMMAND ${Python_EXECUTABLE} -m pytest --collect-only -qq --ctest-file=${pytest_cases} tests
+                           > ${pytest_cases}.log || sh -c [[cat "$0" && false]] ${pytest_cases}.log
                    VERBATIM)
 add_custom_target(pytest_cases ALL DEPENDS ${pytest_cases})
 
