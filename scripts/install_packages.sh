@@ -28,10 +28,14 @@ first_match() {
   return 1
 }
 
-# Prints the package to install for a line. If apt offers none, that is the first name, which apt then reports.
+# Prints the package to install for a line. apt itself resolves a plain name, which may be a virtual package.
 choose_package() {
-  if [[ $1 == *'|'* ]] && first_match "$1" "$offered"; then return; fi
-  echo "${1%% *}"
+  if [[ $1 != *' '* ]]; then
+    echo "$1"
+  elif ! first_match "$1" "$offered"; then
+    echo "apt offers no package for '$1'. Install it by hand, and set RAGFS_SKIP_INSTALL=1." >&2
+    return 1
+  fi
 }
 
 wanted=$(sed -e '/^#/d' -e '/^$/d' "${@/%/.txt}" | sort -u)
@@ -57,7 +61,7 @@ echo "Installing them with apt-get ..."
 "${apt[@]}" -q update < /dev/null || true
 offered=$(apt-cache dumpavail | awk '/^Package: / {name = $2} /^Version: / {print name, $2}')
 packages=()
-for line in "${missing[@]}"; do packages+=("$(choose_package "$line")"); done
+for line in "${missing[@]}"; do packages+=("$(choose_package "$line")") || exit 1; done
 if ! "${apt[@]}" install --no-install-recommends --no-remove "${packages[@]}" < /dev/null; then
   echo "apt-get could not install the packages (see above). Install them by hand," \
     "or set RAGFS_SKIP_INSTALL=1 to build with what is installed." >&2

@@ -20,16 +20,8 @@ def records(versions: dict[str, str], fields: str) -> str:
     )
 
 
-@pytest.mark.parametrize(
-    "offered, installed, expected",
-    [
-        pytest.param(DEBIAN_12, [], ["libboost1.81-dev"], id="old_default"),
-        pytest.param(DEBIAN_12, ["libboost-dev", "libboost1.74-dev"], ["libboost1.81-dev"], id="old_installed"),
-        pytest.param(FUTURE, [], ["libboost-dev"], id="new_default"),
-        pytest.param(FUTURE, ["libboost1.100-dev"], [], id="other_installed"),
-    ],
-)
-def test_chooses_boost(tmp_path, offered, installed, expected):
+def install_boost(tmp_path, offered: dict[str, str], installed: list[str]) -> list[str]:
+    """Returns the packages that apt would install."""
     [line] = [line for line in (ROOT / "packages/build.txt").read_text().splitlines() if line.startswith("libboost")]
     settings = {
         **dict.fromkeys(["Dir::Etc", "Dir::State", "Dir::Cache", "Dir::Log"], tmp_path),
@@ -58,4 +50,22 @@ def test_chooses_boost(tmp_path, offered, installed, expected):
             "RAGFS_SKIP_INSTALL": "",
         },
     )
-    assert [line.split()[1] for line in output.splitlines() if line.startswith("Inst ")] == expected
+    return [line.split()[1] for line in output.splitlines() if line.startswith("Inst ")]
+
+
+@pytest.mark.parametrize(
+    "offered, installed, expected",
+    [
+        pytest.param(DEBIAN_12, [], ["libboost1.81-dev"], id="old_default"),
+        pytest.param(DEBIAN_12, ["libboost-dev", "libboost1.74-dev"], ["libboost1.81-dev"], id="old_installed"),
+        pytest.param(FUTURE, [], ["libboost-dev"], id="new_default"),
+        pytest.param(FUTURE, ["libboost1.100-dev"], [], id="other_installed"),
+    ],
+)
+def test_chooses_boost(tmp_path, offered, installed, expected):
+    assert install_boost(tmp_path, offered, installed) == expected
+
+
+def test_reports_that_every_boost_is_too_old(tmp_path):
+    with pytest.raises(AssertionError, match=r"exited with 1\n(?s:.*)apt offers no package for 'libboost-dev \(>= "):
+        install_boost(tmp_path, {"libboost-dev": "1.74.0.3", "libboost1.74-dev": "1.74.0+ds1-21"}, [])
