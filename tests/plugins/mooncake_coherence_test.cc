@@ -149,7 +149,7 @@ void fill_up(CacheProvider& provider, bool leased) {
   EXPECT_GT(stored, 0);
 }
 
-TEST_P(MooncakeCoherence, SegmentIsFull_FULL) {
+TEST_P(MooncakeCoherence, SegmentIsFull) {
   const MooncakeCluster cluster;
   const auto provider = connected_provider(cluster.config());
   run(provider, [&](Stack&) { fill_up(*provider, false); });

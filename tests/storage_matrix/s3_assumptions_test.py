@@ -93,8 +93,13 @@ def filled(store) -> str:
     return prefix
 
 
-# In CI, test_walks_find_every_file() covers the listings.
-@pytest.mark.parametrize("name", [*CONDITIONS, *map(full, LISTINGS), *OBJECTS])
+# In CI, test_walks_find_every_file() reads through all the others. These two could mislead a removal or a move.
+LISTINGS_IN_CI = ("delimiter_ignored", "order_by_hash")
+
+
+@pytest.mark.parametrize(
+    "name", [*CONDITIONS, *(name if name in LISTINGS_IN_CI else full(name) for name in LISTINGS), *OBJECTS]
+)
 def test_random_operations_match_a_model(store, name):
     with deviating(store, DEVIATIONS[name]) as proxy:
         check_random_operations(proxy, stress_seed(1), 10 if FULL else 1, with_large_file=name in AFFECT_UPLOADS)
