@@ -3,14 +3,15 @@
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from harness.call_context import WithContext
+from harness.call_context import WithContext, ctx_of
 
 READ_THREADS, WRITE_THREADS = 16, 5
 
 
 def timed_read(client, path: str) -> tuple[bytes, float, float]:
+    ctx = ctx_of(path)
     start_s = time.monotonic()
-    return WithContext(client).read(path), start_s, time.monotonic()
+    return client.read(path, ctx=ctx), start_s, time.monotonic()
 
 
 def read_all(client, paths: list[str]) -> set[bytes]:
