@@ -130,7 +130,7 @@ class Coordinator {
 
   // Tells all nodes that another program has changed `objects`, and possibly more. A mark raises every node's floor; if
   // the log fails, it is appended later, and this node serves no hit until then. A commit without an intent follows,
-  // so that no node takes the same change for a new one.
+  // so that other nodes do not count this change again.
   // This node takes no writer's presence lock, and never changes the epoch.
   void report_outside_change(std::vector<ObjectId> objects, Deadline deadline);
   // For an entry with `stamp` that the backend has just contradicted while the log is unreachable. When the log answers

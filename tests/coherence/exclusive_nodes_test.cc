@@ -212,7 +212,7 @@ TEST_F(ExclusiveNodes, OnlyAnotherProgramProlongsASuspension) {
 }
 
 TEST_F(ExclusiveNodes, OneOutsideWriteAMinuteCausesFewStaleReads) {
-  constexpr size_t kMaxStaleReads = 235;  // of 14,400
+  constexpr size_t kMaxStaleReads = 235;  // of 14,400; a simpler policy had this mean over eight seeds
   std::vector<std::string> stored(20, "old");
   create_tree(stored.size());
   const auto other = join();

@@ -1,4 +1,4 @@
-// The parser's verdict depends neither on the version of Beast nor on how the network splits a request.
+// Each request must get one verdict with every version of Beast, however the network splits it.
 #include "ragfs/server/http/request_parser.h"
 
 #include <gtest/gtest.h>

@@ -168,8 +168,8 @@ void DiskTier::close(Deadline deadline) {
   reclaimer_->stop();
   const bool log_durable = tombstones_->close(deadline);
   if (fence_.fenced()) return;
-  // A shutdown is clean if no delete was lost. Otherwise the next run tests the disk. An interrupted recovery
-  // counts as unclean only as a precaution: erase() logs a tombstone for every delete during recovery.
+  // After an unclean shutdown, the next run tests the disk. A failed write of a tombstone suggests a bad disk. An
+  // interrupted recovery counts only as a precaution.
   const bool clean = log_durable && tombstones_->failures() == 0 && !was_recovering;
   RAGFS_PAUSE_POINT("disk.before_clean");
   if (!clean) {

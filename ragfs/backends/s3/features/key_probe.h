@@ -42,7 +42,8 @@ Result<bool> keeps_markers(const Bucket& bucket, const Context& ctx, std::string
 bool sorts_keys(const Bucket& bucket, const Context& ctx);
 
 // Whether a mount whose prefix starts with a slash must keep it in its keys, as upstream does. It must not if the store
-// removes or rejects the slash, or if only the prefix without it has objects, as after a denied probe.
+// removes or rejects the slash, or if only the prefix without it has objects. A mount whose probe was denied
+// writes those.
 // Errors: those of the requests. A guess could hide the mount's files.
 Result<bool> keeps_leading_slash(const Bucket& bucket, const Context& ctx);
 
