@@ -158,7 +158,7 @@ def run_tests(build: Path, tests: list[dict]) -> dict[str, str]:
     with subprocess.Popen(
         ["ctest", "--output-on-failure", "--parallel", jobs, "--output-junit", "junit.xml"],
         cwd=folder,
-        env=os.environ | {"CLICOLOR_FORCE": "0"},
+        env={name: value for name, value in os.environ.items() if name != "CLICOLOR_FORCE"},  # follow() parses text
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
