@@ -1,5 +1,5 @@
 #!/bin/sh
-# Process 1 of the User-mode Linux guest of volumes.py. It serves /srv over NFS and SMB, and runs $WORK/command.
+# Process 1 of the User-mode Linux guest of volumes.py. It serves /run/export over NFS and SMB, and runs $WORK/command.
 #
 # The guest sees the host's files, and can write only $WORK and $BUILD. $BUILD/volumes holds the unpacked servers.
 set -eu
@@ -23,14 +23,15 @@ modprobe -qd /run -a overlay nfsd nfsv3 nfsv4 cifs nls_utf8 cmac hmac md5 sha512
 mount -t overlay -o "lowerdir=$BUILD/volumes/usr:/usr" none /usr
 { cat /etc/passwd; printf '%s:x:65534:65534::/:/bin/false\n' _rpc statd; } > /run/passwd
 mount --bind /run/passwd /etc/passwd
-mount /dev/ubda /srv
+mkdir /run/export  # no directory of the host, because it could contain the checkout
+mount /dev/ubda /run/export
 
 mkdir /var/lib/nfs/sm /var/lib/nfs/sm.bak
 touch /var/lib/nfs/etab /var/lib/nfs/rmtab
 mount -t nfsd none /proc/fs/nfsd
 rpcbind
 rpc.statd --no-notify
-exportfs -i -o rw,async,no_root_squash,fsid=0,no_subtree_check 127.0.0.0/8:/srv
+exportfs -i -o rw,async,no_root_squash,fsid=0,no_subtree_check 127.0.0.0/8:/run/export
 rpc.mountd
 rpc.nfsd --grace-time 10 4
 echo Y > /proc/fs/nfsd/v4_end_grace
@@ -40,7 +41,7 @@ cat > /run/smb.conf << 'END'
 [global]
 map to guest = bad user
 [share]
-path = /srv
+path = /run/export
 guest ok = yes
 read only = no
 force user = root

@@ -15,7 +15,7 @@ from harness.support import ROOT, build_lock, installed_tool, run
 SMB_OPTIONS = "nosharesock,ip={address},username=guest,password=x,iocharset=utf8"
 # The type, source and options of a mount. Each client has its own address, connection and kernel caches.
 GUEST_MOUNTS = {
-    "nfs3": ("nfs", "{address}:/srv", "vers=3,nosharecache,proto=tcp,addr={address}"),
+    "nfs3": ("nfs", "{address}:/run/export", "vers=3,nosharecache,proto=tcp,addr={address}"),
     "nfs4": ("nfs", "{address}:/", "vers=4.{client},nosharecache,proto=tcp,addr={address},clientaddr={address}"),
     "smb": ("cifs", "//{address}/share", SMB_OPTIONS),
     # Without closetimeo=0, open() can return a file that the other client has removed.
@@ -112,7 +112,7 @@ def mounted_volume(kind: str):
             server = mounts.enter_context(exfat(folder))
             yield Volume(kind, server, server, server)
             return
-        server = Path("/srv")
+        server = Path("/run/export")
         if kind not in GUEST_MOUNTS:
             image = _new_image(folder / "ext4.img", "ext4", 2 << 30)
             server = mounts.enter_context(_mounted(["mount", "-o", "loop", image], folder / "server"))
