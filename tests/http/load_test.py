@@ -16,7 +16,7 @@ import time
 import pytest
 
 from harness.server import HOST, Server, read_all, slow_search
-from harness.support import FULL, stress_seed, wait_until
+from harness.support import FULL, rounds_until, stress_seed, wait_until
 
 SEEDS = [
     b"GET /api/v1/files?path=/local/a HTTP/1.1\r\n" + HOST + b"\r\n",
@@ -81,7 +81,7 @@ def test_malformed_requests():
     """Each request gets a response or a closed connection. The server neither crashes nor leaks."""
     count = 10_000 if FULL else 4_000
     with Server() as server:
-        seed = stress_seed(20260101)
+        seed, answers = stress_seed(20260101), []
 
         def send_batch(batch):
             source, bad = random.Random(seed + batch), []
@@ -94,17 +94,23 @@ def test_malformed_requests():
                     except OSError:
                         pass
                     response = read_all(sock)
+                answers.append(response[: len(b"HTTP/1.1 2")])
                 if response and not response.startswith(b"HTTP/1.1 "):
                     bad.append((data, response[:80]))
                 if response.startswith(b"HTTP/1.1 500"):
                     bad.append((data, response[-300:]))
             return bad
 
+        def has_enough_of_each_answer() -> bool:
+            return min(answers.count(b"HTTP/1.1 2"), answers.count(b"HTTP/1.1 4")) > count / 200
+
         with concurrent.futures.ThreadPoolExecutor(8) as pool:
             send_batch(99)  # warm-up, to exclude one-time allocations
             before, files = server.memory_bytes(), server.open_files()
             for bad in pool.map(send_batch, range(20)):
                 assert bad == []
+        for batch in rounds_until(has_enough_of_each_answer):  # few requests stay valid, and the seed decides how many
+            assert send_batch(100 + batch) == []
         assert server.alive(), f"the server crashed: {server.stderr()[-2000:]}"
         for kind in ("2xx", "4xx"):
             assert server.metric(f'ragfs_http_responses_total{{class="{kind}"}}') > count / 200, kind
