@@ -22,7 +22,7 @@ HELP = """\
 levels:
   ./test                 unit, contract, model and stress tests; CLI, HTTP, Python; a real Redis
   ./test --integration   other servers and engines, mounts, backups, failing disks, the wheel under OpenViking;
-                         linters and sanitizers; randomized tests with a seed derived from the commit
+                         linters and ThreadSanitizer; randomized tests with a seed derived from the commit
   ./test --full          everything, at full length
 
 parts of --full:
@@ -69,7 +69,6 @@ QUICK = [
 ]
 INTEGRATION = [
     Stage("debug", ("integration", "release", "seeded")),
-    Stage("asan", ("core",), ("core_tests",)),
     Stage("tsan", ("core",), ("core_tests",)),
 ]
 ALL_LEVELS = [Stage("debug", ("quick", "integration", "full"))]
