@@ -130,9 +130,8 @@ def check_log(server: Server, announcements: list[str], after_kill: bool = False
     assert exceptions <= ({"LockAcquisitionError"} if after_kill else set())
 
 
-# In CI, restarts_test.py and the procedures run the real server on S3.
 @pytest.mark.parametrize("cache", [pytest.param("uncached", marks=pytest.mark.full), "cached"])
-@pytest.mark.parametrize("backend", ["localfs", pytest.param("s3fs", marks=pytest.mark.full)])
+@pytest.mark.parametrize("backend", ["localfs", "s3fs"])
 def test_server_life_cycle(backend, cache, tmp_path, request):
     storage = s3_storage(request.getfixturevalue("minio"), KEY, SECRET) if backend == "s3fs" else {}
     mode = "provider=embedded consistency=host" if cache == "cached" else "provider=none consistency=uncached"
