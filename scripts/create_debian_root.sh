@@ -13,8 +13,9 @@ shift 2
 
 # shellcheck disable=SC2016 # apt expands it
 mirror=${DEBIAN_MIRROR:-$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | sed -n 1p)}
+# All suites share the script of sid, but debootstrap knows only the names that existed at its release.
 unshare --mount debootstrap --variant=minbase --include="sudo$(IFS=,; echo "${*:+,$*}")" "$suite" "$root" \
-  ${mirror:+"$mirror"}
+  "${mirror:-http://deb.debian.org/debian}" sid
 cp /etc/hosts "$root/etc/hosts"
 # As in a container image: packages start no services.
 printf '#!/bin/sh\nexit 101\n' | install /dev/stdin "$root/usr/sbin/policy-rc.d"
