@@ -45,6 +45,8 @@ def shared_environment() -> Path:
                 ],
                 timeout=3600,
             )
+            # Feishu's SDK imports its 10,000 modules here, which is 40 % of a server's start. No test calls Feishu.
+            (site_packages(folder) / "lark_oapi/__init__.py").write_text("")
             marker.write_text(digest)
     return folder
 
