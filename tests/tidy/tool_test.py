@@ -165,8 +165,7 @@ def test_clang_tidy():
     run_cached("clang-tidy", units(), command, source.text(".clang-tidy"))
 
 
-@pytest.mark.integration
-@pytest.mark.slow
+@pytest.mark.full
 def test_thread_safety_analysis():
     """Only parses the product, which takes a fraction of the time of test_clang_build()."""
     build_with_clang(*(f"ragfs_profile_{name}" for name in ("hot", "warm", "cold")))
