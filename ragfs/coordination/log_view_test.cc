@@ -92,7 +92,7 @@ TEST_F(LogViewTest, AnEvictionCostsARevalidationButHidesNoChange) {
   EXPECT_EQ(check(kFile, 11), valid);
 }
 
-TEST_F(LogViewTest, AnImportLeavesOtherEntriesValidAndNoChangeIsEverForgotten) {
+TEST_F(LogViewTest, AnImportLeavesOtherEntriesValidAndNoChangeIsEverForgotten_TSANFULL) {
   const auto file = [](uint64_t n) { return mix64(n + 1) & ~ObjectId{1}; };
   const auto change = [&](uint64_t from, uint64_t to) {
     for (std::vector<ObjectId> objects; from < to; ++from) {

@@ -177,7 +177,7 @@ TEST_F(BlockReads, ProviderMayLimitDamageOrLoseValues) {
   EXPECT_TRUE(stream(3 * kSegment) == content);
 }
 
-TEST_F(BlockReads, StreamDoesNotEvictSmallFiles) {
+TEST_F(BlockReads, StreamDoesNotEvictSmallFiles_TSANFULL) {
   EmbeddedConfig memory;
   memory.dram_bytes = 16 << 20;
   cached.reset();

@@ -211,7 +211,7 @@ TEST_F(ExclusiveNodes, OnlyAnotherProgramProlongsASuspension) {
   EXPECT_TRUE(cached->is_exclusive());
 }
 
-TEST_F(ExclusiveNodes, OneOutsideWriteAMinuteCausesFewStaleReads) {
+TEST_F(ExclusiveNodes, OneOutsideWriteAMinuteCausesFewStaleReads_TSANFULL) {
   constexpr size_t kMaxStaleReads = 235;  // of 14,400; a simpler policy had this mean over eight seeds
   std::vector<std::string> stored(20, "old");
   create_tree(stored.size());

@@ -193,7 +193,7 @@ TEST_P(ImplicitAncestors, OlderFlightsAreNotJoined_TSANFULL) {
 }
 
 INSTANTIATE_TEST_SUITE_P(Hierarchical, ImplicitAncestors, ::testing::ValuesIn(kHierarchicalMutators), name_of);
-INSTANTIATE_TEST_SUITE_P(Flat_ASANFULL, ImplicitAncestors, ::testing::ValuesIn(kFlatMutators), name_of);
+INSTANTIATE_TEST_SUITE_P(Flat, ImplicitAncestors, ::testing::ValuesIn(kFlatMutators), name_of);
 
 class LateAncestors : public ImplicitAncestors {};
 

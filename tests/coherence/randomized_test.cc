@@ -8,8 +8,8 @@
 
 #include <algorithm>
 #include <cstdlib>
-#include <map>
 #include <ostream>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -65,37 +65,13 @@ TEST_P(RandomizedCoherence, EveryResultMatchesTheBackend_SLOW) {
   fmt::print("{}\n", report->text());
 }
 
-// Many settings run the same code, so CI runs most of them under at most one sanitizer.
+// Many settings run the same code, so CI runs only a few under ThreadSanitizer.
 std::string name_with_tags(const ::testing::TestParamInfo<StressSetting>& info) {
-  static const std::map<std::string, std::string> kTags = {
-      {"abandoned-calls", "_INTEGRATION"},
-      {"embedded", "_ASANFULL"},
-      {"embedded-disk", "_ASANFULL"},
-      {"far-backend", "_ASANFULL_TSANFULL"},
-      {"in-process-faulty", "_TSANFULL"},
-      {"in-process-quiet", "_ASANFULL_TSANFULL"},
-      {"near-tier", "_ASANFULL"},
-      {"negative-entries", "_TSANFULL"},
-      {"prefetching", "_ASANFULL_TSANFULL"},
-      {"prefetching-near-tier", "_ASANFULL"},
-      {"provider-faults-alone", "_TSANFULL"},
-      {"remote-like", "_ASANFULL"},
-      {"restarts", "_ASANFULL"},
-      {"restarts-disk", "_TSANFULL"},
-      {"resurrecting", "_TSANFULL"},
-      {"revalidating", "_ASANFULL_TSANFULL"},
-      {"revalidating-by-listings", "_ASANFULL"},
-      {"small-near-tier", "_ASANFULL_TSANFULL"},
-      {"small-tables", "_TSANFULL"},
-      {"sqlfs", "_ASANFULL_TSANFULL"},
-      {"three-nodes", "_ASANFULL"},
-      {"three-nodes-in-blocks", "_ASANFULL_TSANFULL"},
-      {"three-nodes-with-gaps", "_ASANFULL_TSANFULL"},
-      {"three-nodes-with-gaps-in-blocks", "_TSANFULL"},
-      {"two-mounts-strict", "_TSANFULL"},
-  };
+  static const std::set<std::string> kSanitized = {"abandoned-calls", "embedded-disk", "prefetching-near-tier",
+                                                   "restarts", "three-nodes"};
   std::string name = info.param.name;
-  if (const auto tags = kTags.find(name); tags != kTags.end()) name += tags->second;
+  if (name == "abandoned-calls") name += "_INTEGRATION";
+  if (!kSanitized.contains(info.param.name)) name += "_TSANFULL";
   std::ranges::replace(name, '-', '_');
   return name;
 }
@@ -112,7 +88,7 @@ void PrintTo(const WithoutRule& without, std::ostream* out) { *out << rule_info(
 class RandomizedCoherenceWithoutARule : public ::testing::TestWithParam<WithoutRule> {};
 
 // The other rules need interleavings that are too rare for this test; scripts_test.cc covers them.
-TEST_P(RandomizedCoherenceWithoutARule, FindsAViolationAndAShortScript_SLOW_ASANFULL_TSANFULL) {
+TEST_P(RandomizedCoherenceWithoutARule, FindsAViolationAndAShortScript_SLOW_TSANFULL) {
   const RuleSwitch off(GetParam().rule);
   StressConfig config;
   config.seed = kFixedSeed;

@@ -17,7 +17,7 @@
 namespace ragfs::stress {
 namespace {
 
-TEST(RestartStressWithoutARule, SomeRunSeesAStaleRead_ASANFULL_TSANFULL) {
+TEST(RestartStressWithoutARule, SomeRunSeesAStaleRead_TSANFULL) {
   const RuleSwitch off(Rule::kEntryEpoch);
   StressConfig config;
   config.seed = kFixedSeed;

@@ -95,7 +95,7 @@ TEST(Scripts, ParseErrorNamesTheLine) {
   EXPECT_FALSE(Script::parse(""));
 }
 
-TEST(Scripts, AreDeterministic) {
+TEST(Scripts, AreDeterministic_TSANFULL) {
   for (const Script& script : parsed_scripts()) {
     const SimulationReport first = simulate(script).value();
     const SimulationReport second = simulate(script).value();
@@ -112,7 +112,7 @@ TEST(Scripts, RegressionsPass) {
 }
 
 // One short search for each of RAGFS_STRESS_SEEDS consecutive seeds.
-TEST(RandomScripts, FindNothingFromManySeeds_SEEDED_ASANFULL_TSANFULL) {
+TEST(RandomScripts, FindNothingFromManySeeds_SEEDED_TSANFULL) {
   uint64_t seeds =
       std::getenv("RAGFS_TEST_FULL") != nullptr && std::getenv("RAGFS_TEST_SANITIZER") == nullptr ? 2'000 : 5;
   if (const char* given = std::getenv("RAGFS_STRESS_SEEDS")) seeds = std::strtoull(given, nullptr, 10);
@@ -150,7 +150,7 @@ TEST(RandomScripts, FindNothingWhileAllRulesHold_TSANFULL) {
 
 class RandomScriptsWithoutARule : public ::testing::TestWithParam<NamedScript> {};
 
-TEST_P(RandomScriptsWithoutARule, FindAViolationAndMinimizeIt_ASANFULL_TSANFULL) {
+TEST_P(RandomScriptsWithoutARule, FindAViolationAndMinimizeIt_TSANFULL) {
   const Rule rule = *find_rule(GetParam().name);
   std::optional<RuleSwitch> off(rule);
   SearchConfig config;

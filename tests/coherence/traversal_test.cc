@@ -152,7 +152,7 @@ class CachedTraversal : public HookedFixture {
   int writes = 0;
 };
 
-TEST_F(CachedTraversal, MatchesLocalfs_ASANFULL_TSANFULL) {
+TEST_F(CachedTraversal, MatchesLocalfs_TSANFULL) {
   open_over_directory(cached_grep_config());
   run_random_rounds();
 }
@@ -175,7 +175,7 @@ TEST_F(CachedTraversal, LocalGrepUsesHitsButDoesNotFill) {
   EXPECT_EQ(std::ranges::count(grep_text(*cached, path_of("/d"), {.pattern = "needle", .recursive = true}), '\n'), 2);
 }
 
-TEST_F(CachedTraversal, MatchesMemfs_ASANFULL_TSANFULL) {
+TEST_F(CachedTraversal, MatchesMemfs_TSANFULL) {
   open_hooked({}, cached_grep_config());
   run_random_rounds();
 }
@@ -249,7 +249,7 @@ TEST_F(CachedTraversal, CachedGrepDecidesWhetherGrepFills) {
   }
 }
 
-TEST_F(CachedTraversal, RepeatedGrepOfATreeLargerThanTheCacheHits) {
+TEST_F(CachedTraversal, RepeatedGrepOfATreeLargerThanTheCacheHits_TSANFULL) {
   constexpr int kFiles = 1'440;  // 1.2 times the cache
   open_hooked({}, cached_grep_config());
   domain = std::make_shared<CoherenceDomain>(CoherenceConfig{}, *EmbeddedProvider::create({.dram_bytes = 16 << 20}));
@@ -265,7 +265,7 @@ TEST_F(CachedTraversal, RepeatedGrepOfATreeLargerThanTheCacheHits) {
 }
 
 // The working set stays cached although grep reads twenty times the cache's capacity.
-TEST_F(CachedTraversal, ScanDoesNotEvictTheWorkingSet) {
+TEST_F(CachedTraversal, ScanDoesNotEvictTheWorkingSet_TSANFULL) {
   for (const bool prefetch : {false, true}) {
     SCOPED_TRACE(prefetch ? "with prefetching" : "without");
     open_hooked({}, cached_grep_config());

@@ -92,8 +92,8 @@ def test_newer_release_with_the_same_interface_gets_a_warning(tmp_path):
     "old, new",
     [
         (b"copy_within_mount", b"copy_across_mount"),
-        (b"directories_only=", b"directories_last="),
-        (b"after_context=0", b"after_context=2"),
+        pytest.param(b"directories_only=", b"directories_last=", marks=pytest.mark.full),
+        pytest.param(b"after_context=0", b"after_context=2", marks=pytest.mark.full),
     ],
 )
 def test_newer_release_with_another_interface_uses_its_own_module(tmp_path, old, new):

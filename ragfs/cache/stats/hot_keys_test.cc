@@ -27,7 +27,7 @@ TEST(HotKeysTest, RanksKeysByReadsAndSeparatesScopes) {
 }
 
 // A hundred hot files among a hundred thousand that are read once.
-TEST(HotKeysTest, FindsHotKeysAmongManyColdOnes) {
+TEST(HotKeysTest, FindsHotKeysAmongManyColdOnes_TSANFULL) {
   HotKeys keys;
   std::mt19937_64 random(7);
   constexpr int kReads = 200'000;

@@ -29,7 +29,7 @@ size_t resident_bytes() {
   return (resident - shared) * static_cast<size_t>(::sysconf(_SC_PAGESIZE));
 }
 
-TEST(MemoryTier, ResidentMemoryStaysInBudgetWithChangingSizesAndPins_INTEGRATION_ASANFULL_TSANFULL) {
+TEST(MemoryTier, ResidentMemoryStaysInBudgetWithChangingSizesAndPins_INTEGRATION_TSANFULL) {
   constexpr size_t kCapacity = kRssIsAccurate ? 64 << 20 : 16 << 20;
   const size_t before = resident_bytes();
   auto tier = make_tier({.capacity_bytes = kCapacity});

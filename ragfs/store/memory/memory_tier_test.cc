@@ -137,7 +137,7 @@ TEST(CaseB07, ObjectLimitEvictsInsteadOfRejecting) {
   EXPECT_GE(tier->stats().evictions, 19'000U);
 }
 
-TEST(CaseB11, NewObjectIsReadableInAFullTier) {
+TEST(CaseB11, NewObjectIsReadableInAFullTier_TSANFULL) {
   auto tier = make_tier({.capacity_bytes = 4 << 20});
   for (int i = 0; i < 20'000; ++i) {
     const std::string key = fmt::format("k{}", i);
@@ -147,7 +147,7 @@ TEST(CaseB11, NewObjectIsReadableInAFullTier) {
   EXPECT_GT(tier->stats().evictions, 0U);
 }
 
-TEST(CaseC10, NewestObjectsOfABurstAreKept) {
+TEST(CaseC10, NewestObjectsOfABurstAreKept_TSANFULL) {
   auto tier = make_tier({.capacity_bytes = 16 << 20});
   // Establish a hot working set, so that the burst is confined to S3-FIFO's small queue for new objects (s3_fifo.h).
   for (int i = 0; i < 8000; ++i) ASSERT_TRUE(put(*tier, fmt::format("hot{}", i), std::string(1000, 'h')));
@@ -217,7 +217,7 @@ TEST(MemoryTier, OwnerAboveItsShareSkipsTheBlocksOfOthersQuickly_TSANFULL) {
   for (int i = 0; i < 128; ++i) EXPECT_TRUE(get(*tier, fmt::format("large:f-{}", i))) << i;
 }
 
-TEST(MemoryTier, WithoutSharesTheBusiestOwnerTakesAllMemory) {
+TEST(MemoryTier, WithoutSharesTheBusiestOwnerTakesAllMemory_TSANFULL) {
   auto tier = make_tier({.capacity_bytes = 16 << 20, .owner_of = owner_before_colon, .owner_share_percent = 100});
   const std::string value(1000, 'v');
   for (int i = 0; i < 4'000; ++i) ASSERT_TRUE(put(*tier, fmt::format("small:{}", i), value));

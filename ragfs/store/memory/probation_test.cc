@@ -27,7 +27,7 @@ size_t fill_with_used(MemoryTier& tier) {
   return count_cached(tier, "used", 0, 10'000);
 }
 
-TEST(Probation, PrefetchingDisplacesFewOtherObjects) {
+TEST(Probation, PrefetchingDisplacesFewOtherObjects_TSANFULL) {
   auto tier = make_tier({.capacity_bytes = 4 << 20});
   const size_t before = fill_with_used(*tier);
   for (int i = 0; i < 50'000; ++i) ASSERT_TRUE(put(*tier, fmt::format("ahead{}", i), kValue, kProbation));
