@@ -383,8 +383,11 @@ Result<void> RedisLockStore::renew_batch(std::span<const Renewal> batch, std::st
     // An earlier reply that reported a stale token may have been lost, so the local time counts too.
     const bool is_overdue = !token.empty() && before[i].renewed_ns < Clock::system().wall_ns() - expire_ms_ * kNsPerMs;
     const bool was_stale = results.items[2 * i + 1].integer == 1 || is_overdue;
-    // After an error, the token is given up too. It then expires.
-    if (was_stale && !is_free(drop_if_contested({{batch[i].path, before[i].tree, {}}}, batch[i].owner))) token.clear();
+    if (was_stale) {
+      const Requests renewed = {{batch[i].path, before[i].tree, {}}};
+      // After an error, the token is given up too. It then expires.
+      if (!is_free(drop_if_contested(renewed, batch[i].owner))) token.clear();
+    }
     record_renewal(batch[i], before[i], std::move(token), start_ns);
   }
   return {};
