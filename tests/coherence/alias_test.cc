@@ -139,7 +139,7 @@ TEST_F(AliasTest, OverwrittenValueIsNotCached) {
 TEST_F(AliasTest, HardLinksAreNeverCached) {
   ASSERT_TRUE(write("/a", "one"));
   std::filesystem::create_hard_link(root + "/a", root + "/b");
-  cached->invalidate(ctx, path_of("/"));
+  ASSERT_TRUE(cached->invalidate(ctx, path_of("/")));
   EXPECT_EQ(read("/a"), "one");
   EXPECT_EQ(read("/b"), "one");
   EXPECT_EQ(list("/"), "a b");

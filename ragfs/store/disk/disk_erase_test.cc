@@ -58,7 +58,7 @@ TEST_F(DiskErase, ObjectErasedDuringEvictionStaysDeleted) {
   const auto paused = PausePoints::arm("disk.evict");
   ASSERT_TRUE(write({record("gone", "old")}).has_value());
   std::jthread writer([&] {
-    for (int i = 0; i < 5; ++i) write({record(fmt::format("k{}", i), std::string(900'000, 'x'))});
+    for (int i = 0; i < 5; ++i) EXPECT_TRUE(write({record(fmt::format("k{}", i), std::string(900'000, 'x'))}));
   });
   ASSERT_TRUE(paused->wait_for_arrival());
   EXPECT_TRUE(tier_->erase(hash64(std::string_view("gone")), generation_, Deadline::in_ms(10'000)));
