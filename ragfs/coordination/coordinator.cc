@@ -114,7 +114,7 @@ std::unique_ptr<IntentLock> Coordinator::lock_of(Intent& intent, LockedObjects o
   return std::make_unique<IntentLock>(parts_->announcer, *intent.state_, std::move(objects));
 }
 
-Deadline Coordinator::deferred_wait_end() const { return parts_->announcer.deferred_wait().end(); }
+Deadline Coordinator::deferred_wait_end() const { return parts_->follower.deferred_wait().end_of_stay(); }
 
 Result<Coordinator::Committed> Coordinator::commit(Intent intent, std::span<const ObjectId> discovered,
                                                    int64_t may_land_for_ms, int64_t timeout_ms) {

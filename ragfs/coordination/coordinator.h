@@ -47,6 +47,9 @@ struct CoordinationStatus {
   CoordinationMode mode = CoordinationMode::revalidate;
   std::string reason;                         // for the mode `revalidate`: the cause and the remedy
   StartupPhase startup = StartupPhase::none;  // if it is the cause
+  // In the last five minutes, and since this node has begun to write, another host or container has named its own log
+  // in the epoch record. So has a process with other settings. Hosts that share a Redis leave no such sign.
+  bool has_foreign_user = false;
   uint64_t epoch_changes = 0;
   uint64_t gaps = 0;
   uint64_t polls = 0;

@@ -1,7 +1,9 @@
-// DeferredWait: the time until which a request of an acknowledged mutation may still reach the backend.
+// DeferredWait: the time until which a request of a finished mutation may still reach the backend.
 //
-// A kept IntentLock guards such a request, but a ring is lost with its last process and at a change of the epoch. This
-// process therefore waits for that time before it leaves the ring, and before it writes in another epoch.
+// A kept IntentLock guards such a request, but only within its log:
+// - Any log is lost at a change of the epoch. Every process that has seen the lock therefore waits for its expiry
+//   before it writes in another epoch.
+// - A ring is also lost with its last process. The process that has kept the lock therefore stays until its expiry.
 // Thread safety: all methods may be called concurrently.
 #pragma once
 
@@ -14,30 +16,38 @@ namespace ragfs {
 
 class DeferredWait {
  public:
-  // `epoch`: the one whose log has the kept lock.
-  void extend(uint64_t epoch, Deadline end) {
+  // For a kept lock of any process, in the log of `epoch`.
+  void on_kept_lock(uint64_t epoch, Deadline expiry) {
     const MutexLock lock(mutex_);
     if (epoch != epoch_) end_of_earlier_epochs_ = end_;
     epoch_ = epoch;
-    if (end.at_monotonic_ns() > end_.at_monotonic_ns()) end_ = end;
+    end_ = later(end_, expiry);
   }
-
-  // Both return a time in the past if there is nothing to wait for.
-  Deadline end() const {
-    const MutexLock lock(mutex_);
-    return end_;
-  }
-  // Considers only the requests that the log of `epoch` does not guard.
+  // The expiry of the locks that the log of `epoch` lacks. It is in the past if there are none.
   Deadline end_in(uint64_t epoch) const {
     const MutexLock lock(mutex_);
     return epoch == epoch_ ? end_of_earlier_epochs_ : end_;
   }
 
+  // For a lock that this process has kept in a ring.
+  void stay_until(Deadline expiry) {
+    const MutexLock lock(mutex_);
+    end_of_stay_ = later(end_of_stay_, expiry);
+  }
+  // It is in the past if the process may leave the ring.
+  Deadline end_of_stay() const {
+    const MutexLock lock(mutex_);
+    return end_of_stay_;
+  }
+
  private:
+  static Deadline later(Deadline a, Deadline b) { return a.at_monotonic_ns() > b.at_monotonic_ns() ? a : b; }
+
   mutable Mutex mutex_;
-  uint64_t epoch_ RAGFS_GUARDED_BY(mutex_) = 0;  // of the last extend()
+  uint64_t epoch_ RAGFS_GUARDED_BY(mutex_) = 0;  // of the last on_kept_lock()
   Deadline end_ RAGFS_GUARDED_BY(mutex_) = Deadline::at_ns(0);
   Deadline end_of_earlier_epochs_ RAGFS_GUARDED_BY(mutex_) = Deadline::at_ns(0);
+  Deadline end_of_stay_ RAGFS_GUARDED_BY(mutex_) = Deadline::at_ns(0);
 };
 
 }  // namespace ragfs

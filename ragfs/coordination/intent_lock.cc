@@ -90,6 +90,7 @@ bool IntentLock::may_enter(State next) const {
 void IntentLock::enter(State next) {
   RAGFS_DCHECK(may_enter(next));
   state_ = next;
+  if (has_exclusive_intent()) has_been_exclusive_ = true;
 }
 
 void IntentLock::lose() {
@@ -136,20 +137,24 @@ bool IntentLock::can_defer_wait() const {
 Deadline IntentLock::guard_late_requests(Wait wait) {
   const Deadline at_once = Deadline::at_ns(0);
   if (kept_ == Kept::no) return at_once;
-  if (is_lost()) return Deadline::in_ms(kExpiryMs);
+  const Deadline expiry = Deadline::in_ms(kExpiryMs);
+  // Other processes learn this from the log, if the append succeeds.
+  if (!only_lock_files_) announcer_.follower().deferred_wait().on_kept_lock(intent_.session->grant.epoch, expiry);
+  if (is_lost()) return expiry;
   LogEntry kept = intent_.entry;
   kept.id = announcer_.follower().next_id();
   kept.ttl_ms = kExpiryMs;
-  const bool is_kept_exclusive = kept_ == Kept::exclusive || (kept_ == Kept::as_held && has_exclusive_intent());
+  const bool is_kept_exclusive = kept_ == Kept::exclusive || (kept_ == Kept::as_held && has_been_exclusive_);
   kept.objects = changed_;
-  announcer_.add_objects(kept.objects, is_kept_exclusive ? exclusive_ : forbidden_);
-  const Deadline expiry = Deadline::in_ms(kExpiryMs);
+  std::vector<ObjectId> further = is_kept_exclusive ? exclusive_ : forbidden_;
+  if (!only_lock_files_) further.push_back(kKeptLockObject);
+  announcer_.add_objects(kept.objects, further);
   if (!exchange(&kept)) return expiry;
   if (intent_.session->grant.mode == CoordinationMode::redis) return at_once;
 
   // A ring ends with the last process of its host, and other hosts do not see it.
   if (wait == Wait::by_caller || !can_defer_wait()) return expiry;
-  announcer_.deferred_wait().extend(intent_.session->grant.epoch, expiry);
+  announcer_.follower().deferred_wait().stay_until(expiry);
   return at_once;
 }
 
@@ -231,7 +236,7 @@ void IntentLock::wait_for(const std::vector<uint64_t>& blockers, Deadline deadli
 }
 
 Result<void> IntentLock::finish_deferred_wait(Deadline deadline) {
-  const Deadline end = announcer_.deferred_wait().end_in(intent_.session->grant.epoch);
+  const Deadline end = announcer_.follower().deferred_wait().end_in(intent_.session->grant.epoch);
   if (only_lock_files_ || end.expired()) return {};
   close(intent_.entry.id);
   while (!end.expired() && !caller_gave_up(deadline)) sleep_interruptibly(Deadline::earlier(end, deadline));
@@ -292,11 +297,19 @@ Result<void> IntentLock::renew() {
   return lock_lost();
 }
 
+Result<void> IntentLock::wait_for_epoch_lease(Deadline deadline) {
+  deadline = Deadline::earlier(deadline, Deadline::in_ms(kMaxLockWaitMs));
+  while (!announcer_.confirm_session(Deadline::earlier(deadline, Deadline::in_ms(kIntentRenewalMs)))) {
+    if (caller_gave_up(deadline)) lose();
+    RAGFS_RETURN_IF_ERROR(renew());
+  }
+  return {};
+}
+
 Result<void> IntentLock::confirm(Deadline deadline) {
   // A writer with another log waits only until the epoch lease has ended.
   if (on_loss_ == OnLoss::stop && has_exclusive_intent() && intent_.session->grant.log != nullptr) {
-    const Deadline limit = Deadline::earlier(deadline, Deadline::in_ms(kIntentRenewalMs));
-    if (!announcer_.confirm_session(limit)) lose();
+    RAGFS_RETURN_IF_ERROR(wait_for_epoch_lease(deadline));
   }
   if (Result<void> renewed = renew(); !renewed || !is_lost()) return renewed;
   close(intent_.entry.id);

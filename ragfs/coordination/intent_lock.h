@@ -43,7 +43,7 @@ enum class Excluded : uint8_t {
 class IntentLock {
  public:
   // Other processes ignore an intent that they have seen open for this long, so a dead holder blocks nobody for longer.
-  static constexpr int64_t kExpiryMs = 12'000;
+  static constexpr int64_t kExpiryMs = kIntentLockExpiryMs;
   // Marks the intent that stands for a call with an unknown outcome. Such an intent is not a lock.
   static constexpr ObjectId kLateCallObject = 2;
 
@@ -132,7 +132,10 @@ class IntentLock {
   // Returns the intents for which this mutation must give way, or nullopt if the log cannot tell.
   std::optional<std::vector<uint64_t>> find_blockers(Deadline deadline);
   void wait_for(const std::vector<uint64_t>& blockers, Deadline deadline);
-  // Waits, without the lock, for this process's late requests from an earlier epoch. Errors: as acquire().
+  // Renews the required lock while the epoch record cannot be read.
+  // Errors: lock_conflict at the deadline, or after 30 s.
+  Result<void> wait_for_epoch_lease(Deadline deadline);
+  // Waits, without the lock, for the late requests from an earlier epoch. Errors: as acquire().
   Result<void> finish_deferred_wait(Deadline deadline);
   // Whether the lock that has just been kept in a ring can replace the caller's wait.
   bool can_defer_wait() const;
@@ -146,6 +149,7 @@ class IntentLock {
   std::vector<ObjectId> overlapping_;      // sorted; named by all intents that overlap this one
   const bool only_lock_files_;
   State state_ = State::shared;
+  bool has_been_exclusive_ = false;  // a lost lock is taken again as a shared one
   OnLoss on_loss_ = OnLoss::take_again;
   Kept kept_ = Kept::no;
   std::vector<ObjectId> forbidden_;     // the further objects of the kept intent; bounded

@@ -21,6 +21,7 @@ using ObjectId = uint64_t;
 
 inline constexpr size_t kMaxLogObjects = 500;  // per entry
 inline constexpr int64_t kIntentTtlMs = 30'000;
+inline constexpr int64_t kIntentLockExpiryMs = 12'000;  // see IntentLock
 // The length of epoch and presence leases. All nodes must agree on it, so it is not a setting.
 inline constexpr int64_t kLeaseMs = 2'000;
 
@@ -47,6 +48,12 @@ struct LogEntry {
 inline constexpr ObjectId kOutsideChangeObject = 10;
 inline bool reports_outside_change(const LogEntry& entry) {
   return entry.kind == LogEntryKind::mark && !entry.objects.empty() && entry.objects.back() == kOutsideChangeObject;
+}
+
+// An intent with this object is a lock that is kept for a request which may still be in transit.
+inline constexpr ObjectId kKeptLockObject = 12;
+inline bool is_kept_lock(const LogEntry& entry) {
+  return entry.kind == LogEntryKind::intent && !entry.objects.empty() && entry.objects.back() == kKeptLockObject;
 }
 
 struct LogReply {

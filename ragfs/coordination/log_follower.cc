@@ -97,6 +97,7 @@ std::shared_ptr<LogSession> LogFollower::adopt(LogGrant grant) {
   const MutexLock lock(mutex_);
   if (grant.valid_until_ns != INT64_MAX) ++reported_.record_reads;
   if (grant.has_unannounced_writes) has_unannounced_writes_ = true;
+  foreign_user_until_ns_ = grant.foreign_user_until_ns;
   set_problem(problems_.source, "");
   if (grant.log != nullptr) {
     set_problem(problems_.grant, "");
@@ -194,6 +195,9 @@ Result<LogReply> LogFollower::exchange(const LogSession& session, const LogEntry
   if (!reply) {
     if (!caller_gave_up(deadline)) note_log_failure(session, reply.error());
     return reply;
+  }
+  if (std::ranges::any_of(reply->entries, is_kept_lock)) {
+    deferred_wait_.on_kept_lock(session.grant.epoch, Deadline::in_ms(kIntentLockExpiryMs));
   }
   RAGFS_PAUSE_POINT("log.before_apply");
   const MutexLock lock(mutex_);
@@ -394,6 +398,7 @@ CoordinationStatus LogFollower::current_status() const {
   CoordinationStatus status = reported_;
   status.reason = problems_.first();
   status.startup = problems_.startup_of_first();
+  status.has_foreign_user = clock_.monotonic_ns() < foreign_user_until_ns_;
   status.mode = status.reason.empty() ? session_->grant.mode : CoordinationMode::revalidate;
   return status;
 }

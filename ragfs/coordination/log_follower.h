@@ -12,6 +12,7 @@
 
 #include "ragfs/base/sync.h"
 #include "ragfs/coordination/coordinator.h"
+#include "ragfs/coordination/deferred_wait.h"
 #include "ragfs/coordination/outside_change_history.h"
 #include "ragfs/coordination/rules.h"
 
@@ -103,6 +104,7 @@ class LogFollower {
   // --- Changes that are not in the log ---
 
   const UnknownOutcomes& unknown_outcomes() const { return unknown_outcomes_; }
+  DeferredWait& deferred_wait() { return deferred_wait_; }
   OutsideChangeHistory& outside_changes() { return outside_changes_; }
   bool has_unannounced_writes() const noexcept { return has_unannounced_writes_.load(std::memory_order_relaxed); }
   bool has_presence_lease(int64_t at_ns) const;
@@ -190,6 +192,7 @@ class LogFollower {
   std::atomic<Deadline> unwatched_until_{Deadline::never()};  // written under mutex_
   UnknownOutcomes unknown_outcomes_{clock_};
   OutsideChangeHistory outside_changes_{clock_};
+  DeferredWait deferred_wait_;
 
   mutable Mutex mutex_;
   std::shared_ptr<LogSession> session_ RAGFS_GUARDED_BY(mutex_);
@@ -207,6 +210,7 @@ class LogFollower {
   std::vector<Difference> differences_ RAGFS_GUARDED_BY(mutex_);
   int64_t epoch_is_new_until_ns_ RAGFS_GUARDED_BY(mutex_) = INT64_MIN;
   int64_t missed_writes_until_ns_ RAGFS_GUARDED_BY(mutex_) = INT64_MIN;
+  int64_t foreign_user_until_ns_ RAGFS_GUARDED_BY(mutex_) = INT64_MIN;
   bool log_is_lost_ RAGFS_GUARDED_BY(mutex_) = false;
   Problems problems_ RAGFS_GUARDED_BY(mutex_);
   CoordinationStatus reported_ RAGFS_GUARDED_BY(mutex_);  // the last reported mode and reason; the current counters

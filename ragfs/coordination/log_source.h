@@ -45,7 +45,8 @@ struct LogGrant {
   // Without `log`: a log that readers must not rely on, but in which writers take their IntentLocks. May be nullptr.
   std::shared_ptr<InvalidationLog> lock_log = {};
   bool renews_soon = false;  // the nodes are choosing a log, so even an idle one reads the record twice a second
-  bool has_unannounced_writes = false;  // some RAGFS processes are known to write this tree without its log
+  bool has_unannounced_writes = false;        // some RAGFS processes are known to write this tree without its log
+  int64_t foreign_user_until_ns = INT64_MIN;  // on boot_clock(); see CoordinationStatus::has_foreign_user
 };
 
 // Who asks for a grant: a reader, the background thread of LeaseRenewer, or a writer.

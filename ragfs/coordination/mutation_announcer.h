@@ -11,7 +11,6 @@
 #include <unordered_map>
 #include <vector>
 
-#include "ragfs/coordination/deferred_wait.h"
 #include "ragfs/coordination/epoch_tracker.h"
 
 namespace ragfs {
@@ -48,7 +47,6 @@ class MutationAnnouncer {
   // --- For IntentLock ---
 
   LogFollower& follower() const { return follower_; }
-  DeferredWait& deferred_wait() { return deferred_wait_; }
   // These append the intent with a new ID: in the current epoch, and in the intent's own. Errors: as begin().
   Result<void> announce(IntentState& intent, Deadline deadline);
   Result<void> append_intent(IntentState& intent, Deadline deadline);
@@ -84,7 +82,6 @@ class MutationAnnouncer {
   const CoordinatorOptions& options_;
   LogFollower& follower_;
   EpochTracker& epochs_;
-  DeferredWait deferred_wait_;
   Mutex mutex_;
   std::unordered_map<uint64_t, int64_t> first_seen_ns_ RAGFS_GUARDED_BY(mutex_);  // by intent; bounded
 };

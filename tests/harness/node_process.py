@@ -9,10 +9,41 @@ from multiprocessing.connection import Connection
 
 from harness import stand_in
 from harness.call_context import WithContext
-from harness.workload import Workload
+from harness.workload import Workload, is_not_found
 
 stand_in.install()
 import ragfs_python  # noqa: E402
+
+
+class Unlocked:
+    """A client whose mutations take no path lock. Like a lock, it creates missing parents."""
+
+    def __init__(self, client):
+        self._client = client
+
+    def __getattr__(self, name: str):
+        method = getattr(self._client, name)
+        if name not in ("write", "create", "rm", "mv", "copy_within_mount"):
+            return method
+
+        def mutate(*arguments, ctx=None):
+            ctx = {**(ctx or {}), "disable_auto_pathlock": "true"}
+            try:
+                return method(*arguments, ctx=ctx)
+            except Exception as error:
+                if name == "rm" or not is_not_found(error):
+                    raise
+            self._client.ensure_parent_dirs(arguments[0 if name in ("write", "create") else 1])
+            return method(*arguments, ctx=ctx)
+
+        return mutate
+
+
+def new_client(options: dict, plugin: str, parameters: dict):
+    sections = {name: value for name, value in options.items() if name != "is_unlocked"}  # see nodes.UNLOCKED
+    client = ragfs_python.RAGFSBindingClient(config=sections)
+    client.mount(plugin, "/local", parameters)
+    return Unlocked(client) if options.get("is_unlocked") else client
 
 
 class Commands:
@@ -22,8 +53,11 @@ class Commands:
         self.connection, self.client, self.workload, self.running = connection, None, None, None
 
     def open(self, options: dict, plugin: str, parameters: dict) -> None:
-        self.client = ragfs_python.RAGFSBindingClient(config=options)
-        self.client.mount(plugin, "/local", parameters)
+        self._arguments = options, plugin, parameters
+        self.client = new_client(*self._arguments)
+
+    def write_with_another_client(self, path: str, data: bytes) -> None:
+        new_client(*self._arguments).write(path, data)
 
     def new_workload(self, *arguments) -> None:
         self.workload = Workload(WithContext(self.client), *arguments)

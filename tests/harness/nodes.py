@@ -25,8 +25,8 @@ from harness.workload import FILES
 TIMEOUT_S = 180
 MIN_HIT_RATIO = 0.6
 WINDOW_READS = 500
-# Without lock files, writers of one file really overlap, and a killed writer blocks nobody.
-UNLOCKED = {"pathlock": {"provider": "memory"}}
+# Without path locks, writers of one file really overlap, and a killed writer blocks nobody.
+UNLOCKED = {"is_unlocked": True}
 
 
 def wait_for(condition, describe, timeout_s: float = TIMEOUT_S, interval_s: float = 0.1) -> None:
@@ -112,7 +112,11 @@ class Node:
         with other_end:
             self._process = self.host.call(spawn) if self.host else spawn()
         self.pid = self._process.pid
-        self.call("open", self._options, *self.tree)
+        try:
+            self.call("open", self._options, *self.tree)
+        except RuntimeError:
+            self.kill()
+            raise
 
     def fork(self) -> "Node":
         """Returns a child of fork() that uses this node's client. Kill it before its parent."""

@@ -15,6 +15,7 @@ import pytest
 
 from harness.hosts import Host
 from harness.nodes import UNLOCKED, Node, concurrently, new_s3_tree, wait_for
+from harness.redis_server import RedisServer
 from harness.s3_deployed import objects_below, put_objects, send
 from harness.s3_proxy import DENIED, Request, S3Proxy, empty_reply
 from harness.support import FULL, stress_seed
@@ -44,8 +45,8 @@ class Gateway(contextlib.ExitStack):
             return self._reply
         return send(self.store, request)
 
-    def node(self, host: Host | None = None) -> Node:
-        return self.enter_context(Node(self.tree, host, options=UNLOCKED))
+    def node(self, host: Host | None = None, cache: dict | None = None) -> Node:
+        return self.enter_context(Node(self.tree, host, cache, UNLOCKED))
 
     def hold(self, mutation, *arguments) -> float:
         """Runs a mutation whose first change of the file is held back. Returns its duration in seconds."""
@@ -264,6 +265,47 @@ def test_a_process_that_leaves_the_log_waits(minio):
         "new epoch": (change_epoch,),
     }
     each(scenario, cases)
+
+
+def test_replicas_keep_the_guard_across_a_new_epoch(minio):
+    def scenario(change_epoch, next_writer: int):
+        with RedisServer() as redis, Gateway(minio, reply=empty_reply(504)) as gateway:
+            cache = {"provider": "redis", "redis": {"endpoints": [redis.url]}}
+            replicas = [gateway.node(cache=cache) for _ in range(2)]
+            write("old")(replicas[0])
+            replicas[1].wait_for_hit(FILE, b"old")
+            assert gateway.hold(remove, replicas[0]) < KEPT_S
+            delivery = threading.Timer(10, gateway.deliver)
+            delivery.start()
+            assert replicas[1].content(FILE) is None
+            change_epoch(gateway, redis)
+            write("new")(replicas[next_writer])
+            delivery.join()
+            assert gateway.files() == {"f": "new"} and replicas[next_writer].coordination()["epoch_changes"] > 0
+
+    causes = {
+        "emptied": lambda _gateway, redis: redis.succeed("FLUSHALL"),
+        "stopped": lambda _gateway, redis: redis.kill(),
+        "a writer without Redis": lambda gateway, _redis: write("", "/local/other")(gateway.node()),
+    }
+    each(scenario, {f"{name}, replica {n}": (cause, n) for name, cause in causes.items() for n in range(2)})
+
+
+def test_the_guard_outlasts_a_new_epoch_during_the_mutation(minio):
+    def empty_redis_once(request):
+        if request.method == "DELETE" and request.path.endswith("/f") and not delivery.is_alive():
+            redis.succeed("FLUSHALL")
+            time.sleep(4)  # the process notices, and takes its lock again before the retry
+            delivery.start()
+
+    with RedisServer() as redis, Gateway(minio, empty_redis_once, empty_reply(504)) as gateway:
+        delivery = threading.Timer(6, gateway.deliver)
+        node = gateway.node(cache={"provider": "redis", "redis": {"endpoints": [redis.url]}})
+        write("old")(node)
+        gateway.hold(remove, node)
+        write("new")(node)
+        delivery.join()
+        assert gateway.files() == {"f": "new"} and node.coordination()["epoch_changes"] > 0
 
 
 def test_a_write_that_outlives_its_mount_waits_itself(minio):

@@ -160,6 +160,12 @@ bool LogOpener::name_own_log(EpochRecord& record, Deadline deadline) {
   return true;
 }
 
+bool LogOpener::is_foreign(const EpochRecord& record) const {
+  if (record.tree_hash != options_.tree.tree_hash) return true;
+  if (record.log_id == host_id_ || record.log_id == EpochRecord().log_id) return false;
+  return record.log == LogKind::host || !options_.open_redis;  // any other ID may be that of this node's Redis
+}
+
 bool LogOpener::has_lost_log(const EpochRecord& record) const {
   return redis_.id == record.log_id && redis_.was_used && redis_.error && redis_.error->code == ErrorCode::not_found;
 }

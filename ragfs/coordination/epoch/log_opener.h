@@ -35,6 +35,8 @@ class LogOpener {
   // Makes `record` name this node's own log: the configured Redis, or else this host. Returns false, and leaves
   // `record` unchanged, if that log does not work.
   bool name_own_log(EpochRecord& record, Deadline deadline);
+  // True if the log or the claim in `record` is certainly that of another host, or of a process with other settings.
+  bool is_foreign(const EpochRecord& record) const;
   // The next two make no request. They rely on what the last open() of `record` found.
   // True if this node has used the log, and its Redis no longer has it.
   bool has_lost_log(const EpochRecord& record) const;

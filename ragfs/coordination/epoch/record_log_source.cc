@@ -126,6 +126,7 @@ class RecordLogSource final : public LogSource {
   int64_t now_ns() const { return options_.clock->monotonic_ns(); }
   int64_t now_unix_s() const { return options_.clock->wall_ns() / kNsPerSec; }
   bool is_writer() const { return now_ns() < written_at_ns_.load(std::memory_order_relaxed) + kRecentNs; }
+  bool has_written() const { return written_at_ns_.load(std::memory_order_relaxed) != kLongAgoNs; }
   bool is_unchanged_for(int64_t ns) const { return now_ns() >= seen_.first_seen_ns + ns; }
   // True while this node may have to answer or complete a change of the record.
   bool is_unsettled() const {
@@ -184,6 +185,7 @@ class RecordLogSource final : public LogSource {
     const bool is_same = stored->version == seen_.version && record == seen_.record;
     if (!record || !seen_.record || record->epoch != seen_.record->epoch || !name_same_log(*record, *seen_.record)) {
       claim_seen_ns_ = now_ns();
+      if (record && seen_.record && has_written() && logs_.is_foreign(*record)) foreign_seen_ns_ = now_ns();
     }
     if (record && record->challenged) contested_at_ns_ = now_ns();
     seen_ = {.version = std::move(stored->version),
@@ -230,6 +232,7 @@ class RecordLogSource final : public LogSource {
     if (grant.log == nullptr && grant.may_write && may_share_log) grant.lock_log = logs_.open_lock_log(deadline);
     warn_if_unannounced(deadline);
     grant.has_unannounced_writes = has_warned_of_denial_ || is_nested_;
+    grant.foreign_user_until_ns = foreign_seen_ns_ + kRecentNs;
     grant.renews_soon = is_unsettled();
     if (need == LogNeed::write) has_granted_write_ = true;
     return grant;
@@ -429,6 +432,7 @@ class RecordLogSource final : public LogSource {
   std::atomic<bool> has_granted_write_{false};
   int64_t contested_at_ns_ = kLongAgoNs;  // when this node last saw a challenge, or replaced another node's log
   int64_t claim_seen_ns_ = 0;             // when a reply first had the present claim
+  int64_t foreign_seen_ns_ = kLongAgoNs;  // when the record last changed to a foreign log or claim
   int64_t next_claim_test_ns_ = 0;
   int64_t next_challenge_ns_ = 0;
   int64_t next_swap_ns_ = 0;
