@@ -21,6 +21,7 @@ namespace {
 
 // How long readers without a stamp wait for an earlier flight, in order to share the next one.
 constexpr int64_t kMaxWaitForNextFlightNs = 250 * kNsPerMs;
+constexpr int kMaxRepeatedListings = 2;
 
 // False if the fill began without a current view of the log.
 bool has_stamp(const ReadStart& fill) { return fill.stamp.epoch != 0; }
@@ -29,11 +30,41 @@ bool has_uncacheable_entry(const std::vector<FileInfo>& entries) {
   return std::ranges::any_of(entries, [](const FileInfo& entry) { return !entry.is_cacheable(); });
 }
 
-// MinIO lists the name of a file as a directory while it creates or deletes that file. The intent of that mutation
-// keeps the listing out of the cache, but a read lease may hide it.
-void learn_running_mutations(const Context& ctx, MountState& mount, const std::vector<FileInfo>& entries) {
-  if (!mount.backend().traits().has_prefix_directories() || std::ranges::none_of(entries, &FileInfo::is_dir)) return;
+// MinIO lists the name of a file as a directory while it creates or deletes that file.
+bool may_have_transient_directory(MountState& mount, const std::vector<FileInfo>& entries) {
+  return mount.backend().traits().has_prefix_directories() && std::ranges::any_of(entries, &FileInfo::is_dir);
+}
+
+// A read lease may hide the intent of that mutation, which must also keep the listing out of the cache.
+void learn_running_mutations(const Context& ctx, MountState& mount) {
   (void)mount.identity()->coordinator->learn_all_intents(Deadline::earlier(ctx.deadline, Deadline::in_ms(kLeaseMs)));
+}
+
+// Looks up each directory whose name has changed since `start`, and removes it unless it exists.
+Result<void> correct_transient_directories(const Context& ctx, MountState& mount, const CachePath& listed, Stamp start,
+                                           std::vector<FileInfo>& entries) {
+  const auto is_doubtful = [&](const FileInfo& entry) {
+    if (!entry.is_dir()) return false;
+    const Result<Path> path = Path::join(listed.path, entry.name);
+    return path && listed.view().check(listed.backend->object_id(*path, ObjectKind::file), start) >= Validity::changed;
+  };
+  // One page can show the file, and the next one its directory. A lookup cannot tell that from a lasting conflict.
+  const auto is_listed_twice = [&](const FileInfo& entry) { return entry.hides_file && is_doubtful(entry); };
+  for (int attempt = 0; attempt < kMaxRepeatedListings && std::ranges::any_of(entries, is_listed_twice); ++attempt) {
+    RAGFS_ASSIGN_OR_RETURN(entries, mount.backend().read_dir(ctx, listed.path));
+  }
+  for (FileInfo& entry : entries) {
+    if (entry.hides_file || !is_doubtful(entry)) continue;
+    Result<FileInfo> info = mount.backend().stat(ctx, Path::join(listed.path, entry.name).value());
+    if (!info && !is_absence(info.error().code)) return std::unexpected(std::move(info.error()));
+    if (!info) {
+      entry.name.clear();
+    } else if (!info->is_dir()) {
+      entry = *std::move(info);
+    }
+  }
+  std::erase_if(entries, [](const FileInfo& entry) { return entry.name.empty(); });
+  return {};
 }
 
 // An interrupt concerns only the leader's caller. Followers that receive `cancelled` read the backend themselves.
@@ -69,6 +100,7 @@ void normalize_listing(std::vector<FileInfo>& entries) {
 // Outcome of single-flight admission: another caller's result, or permission to read the backend.
 template <typename T>
 struct FillCoordinator::FlightTicket {
+  Stamp start;                    // of this read
   std::optional<ReadStart> fill;  // absent: the result is not stored
   std::optional<typename InflightTable<T>::Lead> lead;
   DirectRead direct_read;
@@ -101,7 +133,7 @@ FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, cons
                                                         InflightTable<T>& flights, int64_t max_flight_age_ns,
                                                         uint64_t range_hash) {
   const ReadStart start = begin_fill(target, ctx.deadline);
-  FlightTicket<T> ticket{.fill = start};
+  FlightTicket<T> ticket{.start = start.stamp, .fill = start};
   // A flight also shares errors, so both records of the path count. For example, an implicitly created directory
   // changes only the listing's record, yet changes a file read from not_found to is_a_directory.
   const auto is_valid = [&](Stamp stamp) {
@@ -243,11 +275,15 @@ Result<SharedListing> FillCoordinator::load_listing(const Context& ctx, MountSta
   tiers_.provider().record_backend_read(elapsed_ns);
   RAGFS_PAUSE_POINT("fill.after_backend_list");
   bool aliased = flags_of(entries).aliased;
+  if (entries && ticket.start.epoch != 0 && may_have_transient_directory(mount, *entries)) {
+    learn_running_mutations(ctx, mount);
+    Result<void> corrected = correct_transient_directories(ctx, mount, target, ticket.start, *entries);
+    if (!corrected) entries = std::unexpected(std::move(corrected.error()));
+  }
   Result<SharedListing> listing;
   if (entries) {
     normalize_listing(*entries);
     aliased = aliased || has_uncacheable_entry(*entries);
-    if (ticket.fill && has_stamp(*ticket.fill)) learn_running_mutations(ctx, mount, *entries);
     listing = std::make_shared<const std::vector<FileInfo>>(*std::move(entries));
   } else {
     listing = std::unexpected(std::move(entries.error()));
@@ -269,7 +305,15 @@ std::vector<DirectoryListing> FillCoordinator::read_dirs_below(const Context& ct
   RAGFS_PAUSE_POINT("walk.after_backend_list");
   if (!listings) return {};
   if (flags_of(listings).aliased) fill.reset();
+  const auto is_doubtful = [&](const DirectoryListing& listing) {
+    return fill && has_stamp(*fill) && may_have_transient_directory(mount, listing.entries);
+  };
+  if (std::ranges::any_of(*listings, is_doubtful)) learn_running_mutations(ctx, mount);
   for (DirectoryListing& listing : *listings) {
+    if (is_doubtful(listing) &&
+        !correct_transient_directories(ctx, mount, mount.cache_path(listing.path), fill->stamp, listing.entries)) {
+      return {};
+    }
     normalize_listing(listing.entries);
     if (fill && mount.serves(listing.path) && !has_uncacheable_entry(listing.entries)) {
       store_listing(ctx, mount, mount.cache_path(listing.path), *fill, listing.entries);
