@@ -106,6 +106,11 @@ void PathLocks::stop_renewal() {
   if (State* const current = state_.load()) current->manager.stop_renewal();
 }
 
+bool PathLocks::has_lock_sets() const {
+  State* const current = state_.load();
+  return current != nullptr && current->manager.report().active > 0;
+}
+
 void PathLocks::shut_down() { std::unique_ptr<State>(state_.exchange(nullptr)).reset(); }
 
 }  // namespace ragfs

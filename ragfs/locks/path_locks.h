@@ -45,6 +45,8 @@ class PathLocks {
 
   // The first call in a process waits for the Guards that bypassed the LockManager; the caller must not own one.
   LockManager& manager() { return state().manager; }
+  // Unlike manager(), this never waits.
+  bool has_lock_sets() const;
   // Returns nullptr unless the provider is `filesystem`.
   FileLockStore* file_store() { return config_.make_store ? state().files : nullptr; }
 

@@ -12,6 +12,7 @@
 #include "ragfs/base/result_macros.h"
 #include "ragfs/clock.h"
 #include "ragfs/locks/manager/adoption.h"
+#include "ragfs/locks/manager/lock_steps.h"
 #include "ragfs/locks/manager/lock_store.h"
 #include "ragfs/locks/manager/lock_wait.h"
 
@@ -24,6 +25,7 @@ constexpr int64_t kMaxPollIntervalMs = 400;
 // While another thread polls the lock. It may have changed so that it only conflicts with that thread's request.
 constexpr int64_t kSharedPollIntervalMs = 2'000;
 constexpr size_t kMaxAdoptionsPerLockSet = 16;
+constexpr int64_t kFinalReleaseTimeoutMs = 3'000;  // for all lock sets together
 
 LockSetRef borrowed_ref(std::string_view lease_ref, const std::string& owner,
                         const std::vector<LockRequest>& requests) {
@@ -52,13 +54,16 @@ std::unexpected<Error> no_longer_owned(const LockHandoff& handoff) {
 LockManager::~LockManager() {
   if (store_ == nullptr) return;
   stop_renewal();
-  for (const auto& [ref, lock_set] : lock_sets_) {
-    if (lock_set.is_parked()) {
-      store_->stop_renewing(lock_set.requests, lock_set.owner_id);
-    } else {
-      store_->release(lock_set.requests, lock_set.owner_id);
-    }
-  }
+  const Deadline deadline = Deadline::in_ms(kFinalReleaseTimeoutMs);
+  const InterruptScope until_deadline([deadline] { return deadline.expired(); });
+  std::vector<const LockSet*> remaining;
+  for (const auto& [ref, lock_set] : lock_sets_) remaining.push_back(&lock_set);
+  run_lock_steps(remaining.size(), kMaxLockThreads, [&](size_t i) {
+    if (deadline.expired()) return;
+    const LockSet& lock_set = *remaining[i];
+    if (lock_set.is_parked()) return store_->stop_renewing(lock_set.requests, lock_set.owner_id);
+    store_->release(lock_set.requests, lock_set.owner_id);
+  });
 }
 
 Result<void> LockManager::start_renewal() {
@@ -137,7 +142,7 @@ LockSetRef LockManager::open_lock_set(const std::vector<LockRequest>& requests, 
 
 LockSetRef LockManager::open_adopted(const std::vector<LockRequest>& requests, const std::string& owner,
                                      std::vector<std::string> adoptions) {
-  if (store_ != nullptr && on_lock_set_) on_lock_set_(requests);
+  if (on_lock_set_) on_lock_set_(requests);
   return open_lock_set(requests, owner, std::move(adoptions));
 }
 
@@ -145,10 +150,11 @@ LockOutcome LockManager::attempt(std::vector<LockRequest>& requests, const std::
   {
     const MutexLock lock(mutex_);
     if (auto blocked = held_.conflict(requests, owner)) return blocked;
-    if (store_ == nullptr) {
-      held_.add(requests, owner);
-      return std::nullopt;
-    }
+    if (store_ == nullptr) held_.add(requests, owner);
+  }
+  if (store_ == nullptr) {
+    if (is_observed(requests)) on_lock_set_(requests);
+    return std::nullopt;
   }
   store_->begin_grant(requests);
   // Probe before held_.add(). While another process holds the lock, each poll would otherwise put the locks into held_
@@ -157,6 +163,10 @@ LockOutcome LockManager::attempt(std::vector<LockRequest>& requests, const std::
   if (is_free(found)) found = take_tokens(requests, owner);
   if (found && *found) (*found)->may_be_orphan = may_be_orphan(**found);
   return found;
+}
+
+bool LockManager::is_observed(const std::vector<LockRequest>& requests) const {
+  return on_lock_set_ && std::ranges::any_of(requests, &LockRequest::is_lock_set);
 }
 
 bool LockManager::may_be_orphan(const LockConflict& conflict) const {
@@ -172,9 +182,8 @@ LockOutcome LockManager::take_tokens(const std::vector<LockRequest>& requests, c
     if (auto blocked = held_.conflict(requests, owner)) return blocked;
     held_.add(requests, owner);
   }
-  const bool is_observed = on_lock_set_ && std::ranges::any_of(requests, &LockRequest::is_lock_set);
-  auto found = is_observed ? store_->acquire_and_read(requests, owner, [&] { on_lock_set_(requests); })
-                           : store_->acquire(requests, owner);
+  auto found = is_observed(requests) ? store_->acquire_and_read(requests, owner, [&] { on_lock_set_(requests); })
+                                     : store_->acquire(requests, owner);
   if (found && !*found) return std::nullopt;
   // Not counted in changes_: that would make polling waiters wake each other continuously.
   const MutexLock lock(mutex_);

@@ -75,7 +75,7 @@ class LockManager {
   static constexpr size_t kMaxLockSets = 65'536;
   static constexpr size_t kMaxConflicts = 256;
 
-  // Called with the locks of a new lock set before it is returned, if there is a store. No mutex is held. An
+  // Called with the locks of a new lock set before it is returned. It may do I/O; no mutex is held. With a store, an
   // acquisition calls it as the `read_ahead` of LockStore::acquire_and_read().
   using LockSetObserver = std::function<void(const std::vector<LockRequest>&)>;
 
@@ -84,7 +84,8 @@ class LockManager {
   explicit LockManager(int64_t expire_ms, LockStore* store = nullptr, LockSetObserver on_lock_set = {},
                        int64_t started_ns = 0)
       : expire_ms_(expire_ms), started_ns_(started_ns), store_(store), on_lock_set_(std::move(on_lock_set)) {}
-  // Releases all lock sets. The tokens of parked lock sets remain, so that another process can adopt them.
+  // Releases all lock sets, for at most 3 s; the remaining tokens expire. The tokens of parked lock sets always remain,
+  // so that another process can adopt them.
   ~LockManager();
   LockManager(const LockManager&) = delete;
   LockManager& operator=(const LockManager&) = delete;
@@ -153,7 +154,7 @@ class LockManager {
   // Called at shutdown, for example by the Python client's close().
   void stop_renewal();
   LockReport report();
-  // If true, acquiring a lock does I/O and must not run on an event loop.
+  // If true, other processes can hold locks, and their releases must be polled for.
   bool has_store() const { return store_ != nullptr; }
 
   // A counter that every release increments, for callers that retry try_acquire() (python/async_locks.cc).
@@ -190,6 +191,8 @@ class LockManager {
   Result<void> obtain(std::vector<LockRequest>& requests, const std::string& owner, int64_t timeout_ms);
   // One attempt of obtain().
   LockOutcome attempt(std::vector<LockRequest>& requests, const std::string& owner);
+  // Whether on_lock_set_ must be called for them.
+  bool is_observed(const std::vector<LockRequest>& requests) const;
   bool may_be_orphan(const LockConflict& conflict) const;
   // The part of an attempt that follows the probe. Requires store_.
   LockOutcome take_tokens(const std::vector<LockRequest>& requests, const std::string& owner);
