@@ -62,6 +62,14 @@ class KeyLister;
 class LocalRoot;
 class ObjectLockSupport;
 
+struct OutageStatus {
+  // A path lock may have only 17 s left when an outage begins, so calls can fail from about this time on.
+  static constexpr int64_t kLongMs = 15'000;
+
+  bool is_ongoing = false;  // the last request has failed
+  bool was_long = false;    // recently, the storage or one request has failed for kLongMs
+};
+
 // Features that only some kinds of storage have. Every member may be empty, and is valid as long as the backend. A
 // backend that wraps another one copies the members that also hold for itself.
 struct BackendServices {
@@ -81,6 +89,8 @@ struct BackendServices {
   std::function<std::vector<std::string>()> warnings = {};
   // For `ragfs doctor`: tests which conditional requests the storage enforces. Empty if it has never responded.
   std::function<Result<std::string>(const Context& ctx)> describe_conditions = {};
+  // For a backend whose calls wait for the end of an outage. Sends no request.
+  std::function<OutageStatus()> outage_status = {};
 };
 
 class Backend {

@@ -117,6 +117,8 @@ struct MountConfig {
   std::vector<std::string> bypass_prefixes;
   // Not in the file: this is the storage of OpenViking, which changes the default of `exclusive`.
   bool is_openviking_storage = false;
+  // Not in the file: calls wait for the end of a short outage of an s3fs. A backup is repeated later instead.
+  bool waits_for_outages = true;
   // Not in the file: the storage of a mount with the type "custom" (backend.h).
   std::shared_ptr<Backend> custom_backend;
 
@@ -320,6 +322,8 @@ struct PathLockConfig {
   double lock_timeout_secs = 10.0;  // how long a mutation waits for its lock
   double lock_expire_secs = 30.0;   // other processes may take a lock that was not renewed for this long
   std::string service_name;         // prefix of the keys in Redis; "" = CacheConfig::name_space
+  // Not a key. Set if OpenViking's configuration selects `memory`: only one process of a host may then write a mount.
+  bool refuses_second_writer = false;
 
   int64_t timeout_ms() const { return static_cast<int64_t>(lock_timeout_secs * 1000); }
 };

@@ -27,4 +27,15 @@ inline std::string_view shown_variable(std::string_view name) {
   return is_upper_case && (name.contains('_') || name.size() <= kMaxWordBytes) ? name : "***";
 }
 
+// Returns NAME if `text` contains `${NAME}` or is `$NAME`, as OpenViking leaves a variable that is not set.
+// Otherwise returns "".
+inline std::string_view unexpanded_variable(std::string_view text) {
+  if (text.starts_with('$') && shown_variable(text.substr(1)) == text.substr(1)) return text.substr(1);
+  const size_t start = text.find("${");
+  const size_t end = text.find('}', start);
+  if (end == text.npos) return "";
+  const std::string_view name = text.substr(start + 2, end - start - 2);
+  return shown_variable(name) == name ? name : "";
+}
+
 }  // namespace ragfs

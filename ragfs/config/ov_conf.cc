@@ -9,6 +9,7 @@
 #include <map>
 #include <utility>
 
+#include "ragfs/base/secret_text.h"
 #include "ragfs/config/field_text.h"
 #include "ragfs/config/fields.h"
 #include "ragfs/config/json_document.h"
@@ -69,6 +70,19 @@ KeyNames other_keys(const JsonDocument& conf, const std::string& section, const 
 bool uses_ov_provider(const JsonDocument& conf) {
   return conf.at("storage.agfs.cachefs.backend") == "cache" || conf.at("storage.agfs.queuefs.backend") == "cache" ||
          conf.at("storage.agfs.pathlock.provider") == "cache" || conf.at("storage.agfs.backups.provider") == "cache";
+}
+
+// OpenViking keeps `${NAME}` as it is if the variable is not set. The depth of a JsonDocument bounds the recursion.
+void warn_of_unset_variables(const JsonDocument& conf, const std::string& key, const nlohmann::json& value,
+                             ParseReport& report) {
+  if (value.is_structured()) {
+    for (const auto& entry : value.items()) {
+      warn_of_unset_variables(conf, key + "." + entry.key(), entry.value(), report);
+    }
+  }
+  const std::string_view name = value.is_string() ? unexpanded_variable(value.get_ref<const std::string&>()) : "";
+  if (name.empty()) return;
+  report.add_warning(conf.line(key), key, fmt::format("the environment variable {} is not set", name));
 }
 
 // Reads single values with OpenViking's conversions. An invalid value is reported, and then treated as absent.
@@ -197,6 +211,7 @@ class Translator {
     const std::string section = "storage.agfs.pathlock.";
     PathLockConfig& pathlock = out_.config.pathlock;
     pathlock.provider = values_.choice(section + "provider", {"filesystem", "memory", "cache"});
+    pathlock.refuses_second_writer = pathlock.provider == "memory";
     const std::string expire = section + "lock_expire_secs";
     values_.copy(conf_.has(expire) ? expire : "storage.transaction.lock_expire", expire);  // its former name
     values_.copy(section + "lock_timeout_secs", section + "lock_timeout_secs");
@@ -483,8 +498,10 @@ std::vector<std::string> ov_conf_warnings(const JsonDocument& conf) {
   const nlohmann::json& workers = conf.at("server.workers");
   warn_if(workers.is_number() && workers > 1 && conf.at(agfs + "pathlock.provider") == "memory",
           agfs + "pathlock.provider",
-          "with \"memory\", the workers do not wait for each other's locks and may lose updates; use \"filesystem\" "
-          "or \"cache\"");
+          "with \"memory\", the server cannot start with several workers; use \"filesystem\" or \"cache\"");
+  for (const char* section : {"storage", "cache", "encryption"}) {
+    warn_of_unset_variables(conf, section, conf.at(section), report);
+  }
   return std::move(report.warnings);
 }
 

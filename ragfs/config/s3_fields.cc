@@ -56,7 +56,8 @@ const Section& s3_fields() {  // NOLINT(readability-function-size): one table
               .range(1, 600'000, "ms"),
           field("attempts", &S3Section::attempts)
               .help("Maximum number of attempts of a request after transient errors, including the first. The delay "
-                    "between attempts grows. Throttled attempts do not count, unless this is 1.")
+                    "between attempts grows. During an outage, attempts count only after three times "
+                    "stall_timeout_ms, unless this is 1.")
               .range(1, 20),
           field("max_parallel", &S3Section::max_parallel)
               .help("Maximum number of concurrent requests per operation.")

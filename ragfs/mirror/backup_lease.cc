@@ -17,10 +17,10 @@ namespace {
 std::unexpected<Error> refuse_primary(std::string_view problem) {
   return fail(
       ErrorCode::invalid_operation,
-      fmt::format("the primary {}, so nothing is copied; to replace the backup's primary, run `ragfs backup restore / "
-                  "--no-trash` and then `ragfs backup take-over`, which needs every copy unchanged in the primary; "
-                  "`ragfs backup verify --repair --force` instead moves the copies that differ to the trash; "
-                  "in a trial restore, leave the backup as it is",
+      fmt::format("{}, so nothing is copied. In a trial restore, that is as it should be. Otherwise mount the "
+                  "primary's disk, or replace the previous primary: after a complete `ragfs backup restore / "
+                  "--no-trash`, run `ragfs backup take-over`. `ragfs backup verify --repair --force` instead moves the "
+                  "copies that differ to the trash",
                   problem));
 }
 
@@ -44,8 +44,9 @@ std::unexpected<Error> BackupLease::refuse(Standing standing) {
           "the backup is unmounted, emptied, replaced or not taken over, so nothing is written there; mount "
           "its disk, run `ragfs backup take-over` after a complete restore, or accept new storage with `ragfs backup "
           "verify NAME --repair --force`");
-    case Standing::rolled_back: return refuse_primary("is older than the backup, as after a restore or in a clone");
-    default: return refuse_primary("is empty, unmounted, or not the one that this backup was copied from");
+    case Standing::rolled_back:
+      return refuse_primary("the primary is older than the backup, as after a restore or in a clone");
+    default: return refuse_primary("the backup still belongs to another primary");
   }
 }
 
@@ -63,17 +64,21 @@ Result<BackupLease::Standing> BackupLease::standing_of(const OwnershipRecord& re
 }
 
 Result<BackupLease::Standing> BackupLease::read_standing(OwnershipRecord& record) {
-  const Deadline expiry = Deadline::in_ms(kLeaseMs);
+  Deadline expiry = Deadline::in_ms(kLeaseMs);
   Standing standing = Standing::current;
   // Another process may pair the two sides between our reads of them, so any other result is read twice.
   for (int attempt = 0; attempt < 2; ++attempt) {
     RAGFS_ASSIGN_OR_RETURN(record, read_ownership_record(trees_.ctx, *trees_.copies.raw));
     RAGFS_ASSIGN_OR_RETURN(standing, standing_of(record));
-    if (standing == Standing::current) {
-      expires_ns_ = expiry.at_monotonic_ns();
-      break;
-    }
+    if (standing == Standing::current) break;
   }
+  // The reads of the primary wait for the end of its outage, during which the backup may have been promoted.
+  if (standing == Standing::current && expiry.expired()) {
+    expiry = Deadline::in_ms(kLeaseMs);
+    RAGFS_ASSIGN_OR_RETURN(const OwnershipRecord latest, read_ownership_record(trees_.ctx, *trees_.copies.raw));
+    if (latest.header.role != BackupRole::backup) standing = Standing::promoted;
+  }
+  if (standing == Standing::current) expires_ns_ = expiry.at_monotonic_ns();
   ++trees_.counters.steps;
   return standing;
 }

@@ -1,14 +1,20 @@
 """The disasters that a backup is for, with default settings and the procedures of docs/operations/backup.md."""
 
 import contextlib
+import functools
+import itertools
 import os
 import sqlite3
 import subprocess
+import threading
+import time
 from types import SimpleNamespace
 
 import pytest
 
-from harness.mirrored import TIMEOUT_S, Directory, command, files_of
+from harness.mirrored import TIMEOUT_S, Directory, Prefix, command, files_of
+from harness.nodes import concurrently, port_of
+from harness.s3_proxy import S3Proxy, empty_reply
 from harness.support import FULL, run, wait_until
 
 pytestmark = pytest.mark.integration
@@ -88,6 +94,39 @@ def test_old_host_cannot_change_a_promoted_backup(pair, start):
     assert "removed" not in str(promoted("glob_directory", "/local", ".ragfs-trash/**", True))
     command([live], *RESTORE, "/local/acme/removed")
     assert promoted("read", "/local/acme/removed") == b"secret"
+
+
+def test_a_promotion_during_an_outage_of_the_primary(minio, start):
+    """The mirror waits for its primary while it renews its lease. Each scenario interrupts another renewal."""
+
+    def scenario(renewal: int) -> bool:
+        is_armed, is_down, has_returned = (threading.Event() for _ in range(3))
+        renewals = itertools.count()
+
+        def respond(request, forward):
+            if is_armed.is_set() and not has_returned.is_set() and request.path.endswith("/pairings"):
+                if is_down.is_set() or next(renewals) == renewal:
+                    is_down.set()
+                    return empty_reply(502)
+            if is_armed.is_set() and request.path.endswith("/acme/f"):
+                time.sleep(1.1)  # the lease ends
+            return forward(request)
+
+        with S3Proxy(minio, respond) as proxy:
+            live = Directory()
+            old = copied(start(Prefix(minio, SimpleNamespace(port=port_of(proxy.url))), live), {"acme/f": b"old"})
+            is_armed.set()
+            old("rm", "/local/acme/f")
+            if not wait_until(lambda: is_down.is_set() or not files_of(live), TIMEOUT_S) or not is_down.is_set():
+                return False
+            store(start(live), {"acme/f": b"new"})
+            has_returned.set()
+            old.wait_for_problem("was promoted")
+            assert files_of(live) == {"acme/f": b"new"}
+            return True
+
+    was_interrupted = concurrently({f"renewal {n}": functools.partial(scenario, n) for n in range(4)})
+    assert sum(was_interrupted.values()) >= 2
 
 
 @pytest.mark.parametrize(

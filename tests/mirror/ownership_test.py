@@ -46,7 +46,8 @@ def test_unrelated_data_stays(pair, start):
 )
 def test_lost_primary_leaves_the_backup(pair, start, loss):
     primary, backup = pair
-    process = start(*pair, backup_compare_ms=1000)
+    short_outage_budget = {"stall_timeout_ms": 2000} if primary.plugin == "s3fs" else {}
+    process = start(*pair, backup_compare_ms=1000, **short_outage_budget)
     process("mutate", stress_seed(1), 10)
     process.wait_until_copied()
     before = files_of(backup)

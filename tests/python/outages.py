@@ -77,6 +77,7 @@ with (
             "access_key_id": KEY,
             "secret_access_key": SECRET,
             "use_path_style": True,
+            "stall_timeout_ms": 3000,  # a write waits for three times as long
         },
     )
     requests = len(other_requests())

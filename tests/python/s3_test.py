@@ -69,7 +69,7 @@ def test_locks_and_directory_checks_send_few_requests_after_a_write(minio):
         return json.loads(run_python(SCRIPTS / "s3_write_requests.py", json.dumps(parameters), locks, config=EMBEDDED))
 
     sent = {step: methods for step, methods in requests("memory", "memory").items() if methods}
-    assert sent == {"write": ["PUT", "HEAD"], "mkdir creates": True}
+    assert sent == {"write": ["PUT", "HEAD"], "lock session": ["HEAD", "HEAD"], "mkdir creates": True}
     assert requests("unmarked", "memory", directory_marker_mode="none")["mkdir creates"] == "AGFSNotFoundError"
     # The GETs search for other locks, and check the token before its removal.
     assert [method for method in requests("files", "filesystem")["write"] if method != "GET"] == [

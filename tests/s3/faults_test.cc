@@ -110,6 +110,7 @@ TEST_F(S3Faults, HonorsTheCallersDeadline) {
 
 // The store fails after the first attempt, so nothing shows whether that was applied.
 TEST_F(S3Faults, LostResponseMakesTheOutcomeUnknown) {
+  config.stall_timeout_ms = 1'000;  // shortens the wait for the end of the outage
   open();
   put("/f", "old");
   for (const char* method : {"PUT", "DELETE"}) {

@@ -24,7 +24,8 @@ TEST_F(S3Layout, KeysMatchUpstream) {
 TEST_F(S3Layout, UnencodedListingsAreNotDecoded) {
   config.normalize_encoding_chars = "";
   open();
-  proxy.set_handler([&](const ProxyRequest&) {
+  proxy.set_handler([&](const ProxyRequest& request) {
+    if (!request.target.contains("list-type")) return ProxyAction();
     return ProxyAction::status(
         200, fmt::format("<ListBucketResult><IsTruncated>false</IsTruncated><Contents><Key>{}</Key><Size>1</"
                          "Size><ETag>e</ETag><LastModified>2020-01-01T00:00:00.000Z</LastModified></"

@@ -87,8 +87,8 @@ class Store:
         finally:
             released.set()
 
-    def serve(self, host: Host | None = None, **options) -> "Client":
-        options["mounts"] = [s3_mount(self.url, prefix="p", part_bytes="5MiB", attempts=2)]
+    def serve(self, host: Host | None = None, attempts: int = 2, **options) -> "Client":
+        options["mounts"] = [s3_mount(self.url, prefix="p", part_bytes="5MiB", attempts=attempts)]
         return Client(self.stack.enter_context(host.call(server, **options) if host else server(**options)))
 
     def files(self) -> dict:
@@ -233,9 +233,8 @@ def test_names_that_the_store_rejects_do_not_degrade_health(store):
 def test_an_upload_needs_proof_and_is_aborted_without_it(store):
     client = store.serve()
     assert client.write("f", "old") == "ok"
-    for _ in range(2):
-        store.fail("POST", "/f?uploadId", EMPTY_OK, is_applied=False)
-    assert "outcome unknown" in client.write("f", LARGE)
+    store.fail("POST", "/f?uploadId", EMPTY_OK, is_applied=False)
+    assert "outcome unknown" in store.serve(attempts=1).write("f", LARGE)
     assert store.files() == {"f": "old"} and not store.has_uploads()
     store.fail("POST", "/f?uploadId", EMPTY_OK, is_applied=True)
     assert client.write("f", LARGE) == "ok" and store.files() == {"f": LARGE}
@@ -280,10 +279,11 @@ def test_a_context_write_has_the_effect_of_all_its_files(store):
 
 
 def test_a_lock_file_with_an_unknown_outcome_is_no_effect_of_the_write(store):
-    node = store.stack.enter_context(Node(tree := new_s3_tree(store.url)))
+    tree = new_s3_tree(store.url)
+    tree[1]["attempts"] = 1
+    node = store.stack.enter_context(Node(tree))
     node.call("write", "/local/d/f", b"old")
-    for _ in range(20):  # more than the attempts of one request
-        store.fail("PUT", ".ovlock", (500, {}, b""), is_applied=False)
+    store.fail("PUT", ".ovlock", (500, {}, b""), is_applied=False)
     with pytest.raises(RuntimeError, match="(?s)^(?!.*outcome unknown).*500"):
         node.call("write", "/local/d/f", b"new")
     assert objects_below(store.direct, tree[1]["prefix"] + "/")["d/f"] == "old"

@@ -3,6 +3,7 @@
 import pytest
 
 from harness.command import try_ragfs
+from harness.config import agfs_config, config_text
 from harness.git_checks import MAIN, scenario
 from harness.levels import full
 from harness.s3_deployed import objects_below
@@ -112,11 +113,18 @@ def test_walks_find_every_file(store, filled, name):
     assert sorted(objects_below(store.endpoint, f"{filled}/")) == sorted(WALKED), "a probe has left an object"
 
 
+def run_impatiently(store, prefix: str, *arguments):
+    """A request that always fails is repeated for 4.5 s instead of 60 s."""
+    s3 = {"bucket": "tree", "prefix": prefix, "stall_timeout_ms": 1500}
+    config = agfs_config(mounts=[{"path": "/", "type": "s3fs", "s3": s3}]) | {"log": {"level": "error"}}
+    return try_ragfs("-c", "/dev/stdin", *arguments, stdin=config_text(config), env=store.variables())
+
+
 @pytest.mark.parametrize("name", REFUSALS)
 def test_unsafe_operation_fails_and_changes_nothing(store, filled, name):
     deviation, arguments, message = REFUSALS[name]
     with deviating(store, deviation) as proxy:
-        result = try_ragfs("--root", f"s3://tree/{filled}", *arguments.split(), env=proxy.variables())
+        result = run_impatiently(proxy, filled, *arguments.split())
     assert result.returncode != 0 and message in result.stderr, result
     assert exported(store, filled) == dict.fromkeys(WALKED, "x")
 
@@ -146,7 +154,7 @@ def move_with_refused_delete(store, deviation, before_delete, probes_fail: bool)
         return forward(request)
 
     with deviating(store, both(interfere, deviation)) as proxy:
-        result = try_ragfs("--root", f"s3://tree/{prefix}", "mv", "/a", "/b", env=proxy.variables())
+        result = run_impatiently(proxy, prefix, "mv", "/a", "/b")
     assert probes
     return result.returncode, result.stderr, exported(store, prefix)
 

@@ -12,6 +12,7 @@
 #include "ragfs/base/result_macros.h"
 #include "ragfs/base/secret_text.h"
 #include "ragfs/clients/s3/signature.h"
+#include "ragfs/clock.h"
 #include "ragfs/fs/utf8.h"
 
 namespace ragfs::s3 {
@@ -141,6 +142,7 @@ S3Backend::S3Backend(std::unique_ptr<Endpoint> endpoint)
   services_.object_locks = this;
   services_.proves_content = etag_proves_content;
   services_.is_unfinished_move = std::bind_front(&ObjectMover::is_unfinished_move, &mover_);
+  services_.outage_status = [this] { return bucket_.endpoint().outage.status(Clock::system().monotonic_ns()); };
   services_.warnings = [this] { return store_warnings(bucket_); };
   services_.describe_conditions = [this](const Context& ctx) {
     return bucket_.endpoint().has_responded ? describe_conditions(bucket_, ctx) : Result<std::string>();
@@ -289,7 +291,9 @@ std::vector<Result<WriteResult>> S3Backend::copy_many(const Context& ctx, std::s
 // missing key.
 Result<void> S3Backend::health(Deadline deadline) {
   const std::string key = fmt::format("{}{}health", codec_.base(), kReservedPrefix);
-  return drop_value(bucket_.parse_get(bucket_.send({.deadline = deadline}, Bucket::get_request(key, 0, 0))));
+  RAGFS_ASSIGN_OR_RETURN(RequestGroup group, RequestGroup::begin(bucket_.endpoint(), Context{.deadline = deadline}));
+  group.fail_fast();
+  return drop_value(bucket_.parse_get(group.run(Bucket::get_request(key, 0, 0))));
 }
 
 std::vector<BackendMetric> S3Backend::metrics() const {

@@ -22,7 +22,8 @@ struct S3Config : S3Section {
 
   uint64_t max_single_copy_bytes = 5ULL << 30;  // larger objects are copied in parts of copy_part_bytes
   uint64_t copy_part_bytes = 512ULL << 20;
-  bool confirm_writes = true;  // fetch the modification time after a write, so that the cache can store the file
+  bool confirm_writes = true;     // fetch the modification time after a write, so that the cache can store the file
+  bool waits_for_outages = true;  // see MountConfig
 
   // Errors: config, naming the field, its value and what is allowed.
   Result<void> validate() const;

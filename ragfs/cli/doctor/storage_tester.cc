@@ -199,6 +199,7 @@ void test_one_storage(Session& session, TestedStorage storage, const FindingSink
     return report({storage.subject, fmt::format("not tested, because this {} keeps no files in storage", config.type)});
   }
   config.s3.part_bytes = std::min(config.s3.part_bytes, kMaxTrialPartBytes);
+  config.waits_for_outages = false;
   const Result<std::shared_ptr<Backend>> first = open_backend(config, CacheConfig());
   const Result<std::shared_ptr<Backend>> second = first ? open_backend(config, CacheConfig()) : first;
   if (!second) {

@@ -160,6 +160,7 @@ Result<std::shared_ptr<Backend>> open_s3fs(const MountConfig& mount) {
                            read_secret("s3.session_token", section.session_token_env, "", section.given_session_token));
     s3::S3Config config{section, std::move(secret_key), token.value()};
     config.confirm_writes = mount.cache;  // only the cache needs it
+    config.waits_for_outages = mount.waits_for_outages;
     return s3::S3Backend::open(config);
   }
   return feature::kS3.missing();

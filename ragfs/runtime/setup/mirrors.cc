@@ -43,7 +43,8 @@ Result<std::shared_ptr<Backend>> open_other_storage(Backend& primary, const Moun
 }
 
 Result<std::shared_ptr<Backend>> open_backup(const PrimaryStore& primary, const MountConfig& mount,
-                                             const MountConfig& backup) {
+                                             MountConfig backup) {
+  backup.waits_for_outages = false;  // a request must not outlast the BackupLease under which it began
   RAGFS_ASSIGN_OR_RETURN(const bool overlaps, overlaps_through_alias(primary, mount, backup));
   if (!overlaps) return open_other_storage(primary.backend(), backup);
   return fail(ErrorCode::invalid_data,

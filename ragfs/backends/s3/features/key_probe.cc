@@ -139,6 +139,7 @@ bool sorts_keys(const Bucket& bucket, const Context& ctx) {
   if (!Deadline::at_ns(endpoint.features.order_probe_due_ns).expired()) return false;
   Result<RequestGroup> group = RequestGroup::begin(endpoint, ctx);
   if (!group) return false;
+  group->fail_fast();
   std::vector<std::string> written;
   const Result<bool> sorted = lists_new_keys_in_order(endpoint, *group, written);
   for (const std::string& key : written) group->run_cleanup({.method = "DELETE", .key = key, .is_probe = true});

@@ -213,7 +213,10 @@ OutcomeCheck delete_check(const Bucket& bucket, std::span<const ListedObject> ob
     RAGFS_ASSIGN_OR_RETURN(const bool has_remaining, has_undeleted(bucket, objects, group, attempts));
     if (!has_remaining) return applied();
     // If a second DELETE released the lock, the first one could arrive later and delete the next holder's file.
-    const bool releases_lock = objects.size() == 1 && is_lock_file_name(last_name(objects.front().key));
+    // The lock of a removed tree is followed by its directory markers.
+    const auto is_marker = [](const ListedObject& object) { return object.key.ends_with('/'); };
+    const bool releases_lock =
+        is_lock_file_name(last_name(objects.front().key)) && std::ranges::all_of(objects.subspan(1), is_marker);
     if (releases_lock && attempts.unanswered > 0) return fail(ErrorCode::network, "the lock file is left to expire");
     return NotApplied();
   };

@@ -28,38 +28,28 @@ class Pacer {
   }
 
   // True if the store has refused a request during the last few seconds.
-  bool has_refused_recently(int64_t now_ns) const { return increased_ns_ != 0 && now_ns - increased_ns_ < kIdleNs / 2; }
+  bool has_refused_recently(int64_t now_ns) const { return increased_ns_ != 0 && now_ns - increased_ns_ < kRecentNs; }
 
   void on_accepted() {
     if (const int64_t interval_ns = interval_ns_; interval_ns >= kNsPerMs) {
       interval_ns_ = interval_ns - interval_ns / 8;
-      refusing_since_ns_ = 0;
     }
   }
 
-  // Returns the time since which the store has refused every request.
-  int64_t on_refused(int64_t sent_ns, int64_t now_ns) {
-    const int64_t increased_ns = increased_ns_;
-    if (sent_ns >= increased_ns || interval_ns_ < kNsPerMs) {
-      interval_ns_ = std::clamp(interval_ns_ * 3 / 2, kFirstIntervalNs, kMaxIntervalNs);
-      increased_ns_ = now_ns;
-    }
-    const int64_t since_ns = refusing_since_ns_;
-    const bool was_idle = now_ns - increased_ns > kIdleNs;
-    if (since_ns != 0 && !was_idle) return since_ns;
-    refusing_since_ns_ = now_ns;
-    return now_ns;
+  void on_refused(int64_t sent_ns, int64_t now_ns) {
+    if (sent_ns < increased_ns_ && interval_ns_ >= kNsPerMs) return;
+    interval_ns_ = std::clamp(interval_ns_ * 3 / 2, kFirstIntervalNs, kMaxIntervalNs);
+    increased_ns_ = now_ns;
   }
 
  private:
   static constexpr int64_t kFirstIntervalNs = 4 * kNsPerMs;
   static constexpr int64_t kMaxIntervalNs = 100 * kNsPerMs;  // below that rate, the backoff of each request applies
-  static constexpr int64_t kIdleNs = 10 * kNsPerSec;
+  static constexpr int64_t kRecentNs = 5 * kNsPerSec;
 
   std::atomic<int64_t> interval_ns_{0};
   std::atomic<int64_t> last_turn_ns_{0};
   std::atomic<int64_t> increased_ns_{0};
-  std::atomic<int64_t> refusing_since_ns_{0};  // 0 if the last request was accepted
 };
 
 }  // namespace ragfs::s3

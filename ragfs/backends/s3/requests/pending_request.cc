@@ -31,7 +31,8 @@ void PendingRequest::end_attempt(AttemptEnd end) {
 }
 
 bool PendingRequest::needs_check_after(AttemptEnd end) const {
-  return request.check_outcome && end != AttemptEnd::succeeded && end != AttemptEnd::not_started;
+  if (!request.check_outcome || end == AttemptEnd::succeeded) return false;
+  return end != AttemptEnd::not_started || attempts_.unanswered > 0;
 }
 
 void PendingRequest::on_retry(AttemptEnd end, int64_t due_ns) {

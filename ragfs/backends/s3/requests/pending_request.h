@@ -16,6 +16,7 @@
 //   either check         on_given_up()     undecided            the same, but `done` if all attempts were rejected
 //
 // A check follows if the request has an OutcomeCheck, and the attempt's end is `rejected`, `throttled` or `unanswered`.
+// It also follows `not_started` after an unanswered attempt, which may have arrived since the last check.
 // If all attempts were rejected, a check that cannot tell counts as on_not_applied().
 // `done` and `undecided` are final. Only doubt() tells whether an attempt may still arrive. That is possible in `done`
 // too: after a successful retry, or after giving up in flight.
@@ -88,8 +89,8 @@ class PendingRequest {
 
   // The input of RequestGroup's choice between on_retry() and on_result().
   int stalled_attempts = 0;
-  int throttled_attempts = 0;  // those that do not count against S3Config::attempts
-  int64_t throttled_since_ns = 0;
+  int uncounted_attempts = 0;              // those that do not count against S3Config::attempts
+  std::optional<int64_t> first_outage_ns;  // see OutageTracker::on_failure()
   bool auth_corrected = false;
   Error last_error;
 

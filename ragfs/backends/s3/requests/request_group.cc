@@ -29,6 +29,7 @@ constexpr int64_t kMaxRetryAfterMs = 5'000;
 constexpr Backoff kRequestBackoff(/*first_ms=*/40, /*max_ms=*/4'000);
 constexpr int64_t kSlowTimeoutFactor = 15;  // multiplies the stall timeout of is_slow requests
 constexpr int kMaxStalledAttempts = 2;      // each one takes a whole stall timeout
+constexpr int64_t kOutageBudgetFactor = 3;  // multiplies the stall timeout
 constexpr int64_t kLockCheckMs = 250;
 constexpr int64_t kMaxClockSkewSeconds = 240;  // S3 rejects a skew of 900 s or more
 
@@ -70,6 +71,10 @@ void hide_session_token(const Credentials& credentials, S3Error& error) {
   if (at != std::string::npos) error.message.replace(at, std::string::npos, "***");
 }
 
+bool is_slow_down(const S3Response& response) {
+  return response.status == 503 && response.error && response.error->code.starts_with("SlowDown");
+}
+
 // The delay that the store asks for, or 0.
 int64_t retry_after_ms(const HttpResponse& http) {
   const std::string_view header = http.header("retry-after");
@@ -84,7 +89,8 @@ Endpoint::Endpoint(const S3Config& settings, std::unique_ptr<CredentialSource> s
     : config(settings),
       key_base(KeyCodec(settings.prefix, "").base()),
       credentials(std::move(source)),
-      sessions(std::move(limits), static_cast<size_t>(settings.max_calls)) {
+      sessions(std::move(limits), static_cast<size_t>(settings.max_calls)),
+      outage(settings.stall_timeout_ms * kOutageBudgetFactor) {
   std::string_view rest = config.endpoint;
   std::string scheme = config.disable_ssl ? "http://" : "https://";
   if (const size_t at = rest.find("://"); at != std::string_view::npos) {
@@ -122,6 +128,7 @@ RequestGroup::RequestGroup(Endpoint& endpoint, const Context& ctx, HttpSessionPo
       deadline_(ctx.deadline),
       cancellation_(ctx.cancellation),
       locks_(ctx.locks),
+      waits_for_outages_(endpoint.config.waits_for_outages),
       session_(std::move(session)) {}
 RequestGroup::RequestGroup(RequestGroup&&) noexcept = default;
 RequestGroup::~RequestGroup() = default;
@@ -166,17 +173,27 @@ bool RequestGroup::take_turn(int64_t now_ns) {
   return turn_ns_ == 0;
 }
 
-void RequestGroup::adjust_pace(PendingRequest& pending, const S3Response& response) {
-  if (response.status != 429 && response.status != 503) return endpoint_->pacer.on_accepted();
-  const int64_t now_ns = Clock::system().monotonic_ns();
-  const int64_t refusing_since_ns = endpoint_->pacer.on_refused(pending.sent_ns(), now_ns);
-  if (pending.throttled_since_ns == 0) pending.throttled_since_ns = refusing_since_ns;
-  // Any other 503 may also mean an outage, which should be reported soon. The response to a HEAD has no error code.
-  const bool is_rate_limit = response.status == 429 || pending.request.method == "HEAD" ||
-                             (response.error && response.error->code == "SlowDown");
-  const S3Config& config = endpoint_->config;
-  const int64_t limit_ms = is_rate_limit ? config.stall_timeout_ms * 3 : config.stall_timeout_ms / 4;
-  if (config.attempts > 1 && now_ns - pending.throttled_since_ns < limit_ms * kNsPerMs) ++pending.throttled_attempts;
+void RequestGroup::track_response(PendingRequest& pending, const S3Response& response) {
+  const bool is_busy = response.status == 429 || response.status == 503;
+  if (is_busy) {
+    endpoint_->pacer.on_refused(pending.sent_ns(), Clock::system().monotonic_ns());
+  } else {
+    endpoint_->pacer.on_accepted();
+  }
+  const bool is_failing = is_busy || (response.status >= 500 && is_transient(response.status, response.error));
+  if (!is_failing) return endpoint_->outage.on_response();
+  const bool is_rate_limit = response.status == 429 || is_slow_down(response);
+  if (is_rate_limit) endpoint_->outage.on_store_identified();
+  // The response to a HEAD has no error code.
+  track_failure(pending, is_rate_limit || (is_busy && pending.request.method == "HEAD"));
+}
+
+void RequestGroup::track_failure(PendingRequest& pending, bool is_rate_limit) {
+  OutageTracker& outage = endpoint_->outage;
+  const bool has_budget = outage.on_failure(Clock::system().monotonic_ns(), pending.first_outage_ns);
+  if (endpoint_->config.attempts == 1 || !outage.is_store_identified()) return;
+  if (cancellation_ != nullptr && cancellation_->is_requested()) return;
+  if (has_budget && (waits_for_outages_ || is_rate_limit)) ++pending.uncounted_attempts;
 }
 
 HttpRequest RequestGroup::signed_request(const PendingRequest& pending) const {
@@ -286,7 +303,7 @@ void RequestGroup::resolve_denial(const std::string& key, bool is_head, S3Respon
 void RequestGroup::retry_or_fail(PendingRequest& pending, AttemptEnd end, Error error, int64_t min_delay_ms) {
   pending.last_error = error;
   const int sent = pending.attempts().count;
-  const int counted = sent - pending.throttled_attempts;
+  const int counted = sent - pending.uncounted_attempts;
   const int64_t backoff_ns = kRequestBackoff.delay_ns(std::max(counted, std::min(sent, 5)));
   const int64_t wait_ms = std::max(backoff_ns / kNsPerMs, min_delay_ms);
   const bool exhausted = counted >= endpoint_->config.attempts || pending.stalled_attempts >= kMaxStalledAttempts;
@@ -306,7 +323,7 @@ void RequestGroup::finish(PendingRequest& pending, HttpResponse http) {
   if (http.fault != HttpFault::none) return on_transport_fault(pending, http);
 
   S3Response response = interpret(pending, std::move(http));
-  adjust_pace(pending, response);
+  track_response(pending, response);
   if (is_transient(response.status, response.error)) return on_transient_error(pending, response);
   if (response.status == 401 || response.status == 403) ++stats.denied;
   if (fall_back(pending, response) || correct_auth(pending, response)) {
@@ -348,13 +365,16 @@ void RequestGroup::on_transport_fault(PendingRequest& pending, const HttpRespons
     case HttpFault::unreadable: return pending.on_result(AttemptEnd::unanswered, fail(ErrorCode::config, message));
     case HttpFault::not_sent:
       ++stats.unreachable;
+      track_failure(pending, /*is_rate_limit=*/false);
       return retry_or_fail(pending, AttemptEnd::not_started, {ErrorCode::io, message}, /*min_delay_ms=*/0);
     case HttpFault::lost:
       ++stats.lost;
+      track_failure(pending, /*is_rate_limit=*/false);
       return retry_or_fail(pending, AttemptEnd::unanswered, {ErrorCode::network, message}, /*min_delay_ms=*/0);
     case HttpFault::stalled:
       ++stats.stalled;
       ++pending.stalled_attempts;
+      endpoint_->outage.on_silence(Clock::system().monotonic_ns());
       return retry_or_fail(pending, AttemptEnd::unanswered, {ErrorCode::timeout, message}, /*min_delay_ms=*/0);
   }
 }
@@ -365,12 +385,20 @@ void RequestGroup::on_transient_error(PendingRequest& pending, const S3Response&
   // Only these two show that the store has not started the request. Any other 5xx may come from a proxy that has
   // passed the request on.
   const bool is_refusal = response.status < 500;
-  const bool is_slow_down = is_busy && response.error && response.error->code.starts_with("SlowDown");
-  const AttemptEnd end = is_refusal || is_slow_down ? AttemptEnd::throttled : AttemptEnd::unanswered;
+  const AttemptEnd end = is_refusal || is_slow_down(response) ? AttemptEnd::throttled : AttemptEnd::unanswered;
 
   Error error = error_of(response, describe_request(pending.request), endpoint_->config);
   error.code = is_busy || is_refusal ? ErrorCode::io : ErrorCode::network;
   retry_or_fail(pending, end, std::move(error), retry_after_ms(response.http));
+}
+
+Error RequestGroup::abandonment_error(const PendingRequest& pending) const {
+  // Callers take a timeout for a silent store. Whether a retry was in flight at the deadline is a matter of chance.
+  const bool has_failed_before = pending.first_outage_ns.has_value() && deadline_.expired();
+  if (has_failed_before && !changes_objects(pending.request)) return pending.last_error;
+  const bool is_unsent = pending.attempts().count == 0 && !deadline_.expired();
+  return {is_unsent ? ErrorCode::would_block : ErrorCode::timeout,
+          fmt::format("s3 {}: no response before the deadline", describe_request(pending.request))};
 }
 
 int64_t RequestGroup::next_due_ns() const {
@@ -445,10 +473,9 @@ Result<S3Response> RequestGroup::wait(size_t id) {
   PendingRequest& pending = *it->second;
   while (!pending.is_final()) {
     if (deadline_.expired() || should_abandon_wait()) {
-      const std::string description = "s3 " + describe_request(pending.request);
-      const bool is_unsent = pending.attempts().count == 0 && !deadline_.expired();
-      pending.on_given_up({is_unsent ? ErrorCode::would_block : ErrorCode::timeout,
-                           fmt::format("{}: no response before the deadline", description)});
+      const bool is_unanswered = deadline_.expired() && pending.state() == PendingRequest::State::in_flight;
+      if (is_unanswered) endpoint_->outage.on_silence(Clock::system().monotonic_ns());
+      pending.on_given_up(abandonment_error(pending));
       break;
     }
     if (Result<void> held = check_locks(); !held) {
@@ -490,7 +517,9 @@ void RequestGroup::run_cleanup(S3Request request) {
   if (cancellation_ != nullptr && cancellation_->is_requested()) uninterrupted.emplace();
   if (uninterrupted || deadline_.remaining_ns() < kCleanupMs * kNsPerMs) deadline_ = Deadline::in_ms(kCleanupMs);
   const HeldLocks locks = std::exchange(locks_, {});
+  const bool waits_for_outages = std::exchange(waits_for_outages_, false);
   (void)run(std::move(request));
+  waits_for_outages_ = waits_for_outages;
   locks_ = locks;
   deadline_ = deadline;
 }

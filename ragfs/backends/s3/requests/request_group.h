@@ -2,7 +2,8 @@
 //
 // The caller starts any number of requests and waits for them in any order. Transient failures (429, 5xx, a lost
 // connection, a stall) are retried with exponential backoff and jitter, until the attempts are used up or the deadline
-// expires. Clock skew and renewed credentials are detected and applied to the next attempt. Responses are interpreted
+// expires. Attempts within the budget of an outage are not counted (outage_tracker.h).
+// Clock skew and renewed credentials are detected and applied to the next attempt. Responses are interpreted
 // in bucket.h. There is no background thread: responses are received, and retries sent, only during wait().
 //
 // A request that must not be applied twice is resent only if its OutcomeCheck finds that it has not been applied.
@@ -25,6 +26,7 @@
 #include <variant>
 
 #include "ragfs/backends/s3/features/store_features.h"
+#include "ragfs/backends/s3/requests/outage_tracker.h"
 #include "ragfs/backends/s3/requests/pacer.h"
 #include "ragfs/backends/s3/requests/s3_stats.h"
 #include "ragfs/backends/s3/requests/s3_xml.h"
@@ -52,6 +54,7 @@ struct Endpoint {
   WriteTimes write_times;
   HttpSessionPool sessions;
   Pacer pacer;
+  OutageTracker outage;
   S3Stats stats;
 };
 
@@ -161,6 +164,8 @@ class RequestGroup {
   // Runs a request that undoes earlier ones, and ignores the result. If all others have been waited for, it gets 3 s,
   // even if the call has been cancelled or its deadline or locks have expired.
   void run_cleanup(S3Request request);
+  // For work that is optional, or that reports an outage: from now on, only a rate limit is waited for.
+  void fail_fast() { waits_for_outages_ = false; }
   // Whether a lock of the call keeps the writers of other processes away from its paths.
   bool excludes_writers() const;
 
@@ -169,8 +174,10 @@ class RequestGroup {
   void send_due();
   // Whether the Pacer lets this group send a request now. Otherwise turn_ns_ is the time to ask again.
   bool take_turn(int64_t now_ns);
-  // Informs the Pacer. For a limited time, a throttled attempt does not count against S3Config::attempts.
-  void adjust_pace(PendingRequest& pending, const S3Response& response);
+  // Informs the Pacer and the OutageTracker.
+  void track_response(PendingRequest& pending, const S3Response& response);
+  // For an attempt that has met an outage. Within its budget, the attempt does not count against S3Config::attempts.
+  void track_failure(PendingRequest& pending, bool is_rate_limit);
   void send(size_t id, PendingRequest& pending);
   // Builds the next attempt, with the present time and the credentials in `pending`.
   HttpRequest signed_request(const PendingRequest& pending) const;
@@ -191,6 +198,8 @@ class RequestGroup {
   // Replaces the response to a denied GET or HEAD if a listing of `key` gives the answer.
   void resolve_denial(const std::string& key, bool is_head, S3Response& response);
   void retry_or_fail(PendingRequest& pending, AttemptEnd end, Error error, int64_t min_delay_ms);
+  // The result of a request at the deadline or after an interrupt.
+  Error abandonment_error(const PendingRequest& pending) const;
   int64_t next_due_ns() const;
   // Renews the locks of the call. Errors: lock_conflict.
   Result<void> check_locks();
@@ -206,6 +215,7 @@ class RequestGroup {
   Deadline deadline_;
   const Cancellation* cancellation_;  // Context::cancellation
   HeldLocks locks_;
+  bool waits_for_outages_;
   int prior_stalls_ = 0;  // of the request whose outcome is being checked
   HttpSessionPool::Loan session_;
   size_t last_id_ = 0;

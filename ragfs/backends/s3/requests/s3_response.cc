@@ -4,6 +4,7 @@
 #include <cerrno>
 
 #include "ragfs/backends/s3/requests/request_group.h"
+#include "ragfs/base/secret_text.h"
 
 namespace ragfs::s3 {
 namespace {
@@ -25,6 +26,12 @@ std::string_view authentication_advice(std::string_view code) {
   return "";
 }
 
+// The variable that ov.conf names for a key, if that was not set. Some stores accept any key, so it is no error itself.
+std::string unset_key_variable(const S3Config& config) {
+  const std::string_view variable = unexpanded_variable(config.access_key_id);
+  return std::string(variable.empty() ? unexpanded_variable(config.secret_access_key.value()) : variable);
+}
+
 std::string region_advice(const S3Response& response) {
   std::string region(response.http.header("x-amz-bucket-region"));
   if (region.empty() && response.error) region = response.error->region;
@@ -38,6 +45,9 @@ std::optional<ErrorDiagnosis> diagnose_setup(const S3Response& response, std::st
   const int status = response.status;
   if (code == "NoSuchBucket") {
     return ErrorDiagnosis{ErrorCode::config, fmt::format("bucket {} does not exist at this endpoint", config.bucket)};
+  }
+  if (const std::string variable = status == 403 ? unset_key_variable(config) : ""; !variable.empty()) {
+    return ErrorDiagnosis{ErrorCode::permission_denied, fmt::format("set the environment variable {}", variable)};
   }
   if (const std::string_view advice = authentication_advice(code); !advice.empty()) {
     return ErrorDiagnosis{ErrorCode::permission_denied, std::string(advice)};
