@@ -3,7 +3,6 @@
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <sys/sysmacros.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include <array>
@@ -41,27 +40,6 @@ uint64_t proc_field(const std::string& text, std::string_view name, int base = 1
   return at == std::string::npos ? 0 : std::strtoull(text.c_str() + at + label.size(), nullptr, base);
 }
 
-// Only for a thread that is exiting, because the file `stat` blocks during execve().
-int exit_status_of(pid_t thread) {
-  constexpr int kExitCodeField = 52;  // see proc_pid_stat(5)
-  const std::string stat = read_proc(fmt::format("/proc/{}/stat", thread));
-  size_t at = stat.rfind(')');  // ends the second field
-  for (int field = 2; field < kExitCodeField && at != std::string::npos; ++field) at = stat.find(' ', at + 1);
-  return at == std::string::npos ? 0 : static_cast<int>(std::strtol(stat.c_str() + at, nullptr, 10));
-}
-
-// SIGPIPE is the normal end of a program in a pipeline, as in `tee f | head`.
-ProcessState state_after(int exit_status) {
-  if (!WIFSIGNALED(exit_status)) return ProcessState::exiting;
-  switch (WTERMSIG(exit_status)) {
-    case SIGPIPE: return ProcessState::exiting;
-    case SIGTERM:
-    case SIGINT:
-    case SIGHUP: return ProcessState::terminated;
-    default: return ProcessState::killed;
-  }
-}
-
 // Two mounts of one tree have the same inode numbers. A line starts with "ID PARENT MAJOR:MINOR".
 bool is_mount_of(pid_t thread, uint64_t mount_id, dev_t device) {
   std::ifstream mounts(fmt::format("/proc/{}/mountinfo", thread));
@@ -96,27 +74,17 @@ FatalSignal fatal_signal_of(pid_t thread) {
 
 Process process_of(pid_t thread) {
   const std::string status = read_proc(fmt::format("/proc/{}/status", thread));
-  const bool is_exiting = status.contains("\nFDSize:\t0\n");
-  return {.id = static_cast<pid_t>(proc_field(status, "Tgid")),
-          .parent = static_cast<pid_t>(proc_field(status, "PPid")),
-          .state = is_exiting ? state_after(exit_status_of(thread)) : ProcessState::running};
+  return {.id = static_cast<pid_t>(proc_field(status, "Tgid")), .is_exiting = status.contains("\nFDSize:\t0\n")};
 }
 
-OpenCopies open_copies_of(pid_t thread, dev_t device, uint64_t inode_number) {
+bool has_writable_descriptor(pid_t thread, dev_t device, uint64_t inode_number) {
   constexpr int kMaxDescriptors = 256;
-  OpenCopies found = OpenCopies::none_known;
   std::error_code error;
   std::filesystem::directory_iterator it(fmt::format("/proc/{}/fdinfo", thread), error);
   for (int i = 0; i < kMaxDescriptors && !error && it != std::filesystem::end(it); ++i, it.increment(error)) {
-    if (!can_write_file(thread, read_proc(it->path()), device, inode_number)) continue;
-    if (it->path().filename() != "2") return OpenCopies::other;
-    found = OpenCopies::only_standard_error;
+    if (can_write_file(thread, read_proc(it->path()), device, inode_number)) return true;
   }
-  return found;
-}
-
-bool is_redirected_to(pid_t thread, dev_t device, uint64_t inode_number) {
-  return can_write_file(thread, read_proc(fmt::format("/proc/{}/fdinfo/1", thread)), device, inode_number);
+  return false;
 }
 
 }  // namespace ragfs::fuse

@@ -20,25 +20,13 @@ bool proc_shows_callers();
 enum class FatalSignal : uint8_t { none, pending, unknown };
 FatalSignal fatal_signal_of(pid_t thread);
 
-enum class ProcessState : uint8_t {
-  running,
-  exiting,     // the kernel is closing its files, and discards the errors
-  terminated,  // the same, because of SIGTERM, SIGINT or SIGHUP, with which a parent may end it on purpose
-  killed,      // the same, because of another signal
-};
-
 struct Process {
   pid_t id = kUnknownProcess;
-  pid_t parent = kUnknownProcess;
-  ProcessState state = ProcessState::running;
+  bool is_exiting = false;  // the kernel is closing its files, and discards the errors
 };
 Process process_of(pid_t thread);
 
-// The descriptors of a process that can write a file.
-enum class OpenCopies : uint8_t { none_known, only_standard_error, other };
-// Only the first 256 descriptors of `thread` are examined.
-OpenCopies open_copies_of(pid_t thread, dev_t device, uint64_t inode_number);
-// Whether its standard output is such a descriptor.
-bool is_redirected_to(pid_t thread, dev_t device, uint64_t inode_number);
+// Whether one of the first 256 descriptors of `thread` can write the file.
+bool has_writable_descriptor(pid_t thread, dev_t device, uint64_t inode_number);
 
 }  // namespace ragfs::fuse

@@ -61,10 +61,6 @@ bool File::has_pending_changes() const {
   return needs_upload(state_) || (!is_final(state_) && (pending_.mode || pending_.mtime_ns));
 }
 
-bool File::only_adds_data() const {
-  return state_ == FileState::appended || (needs_upload(state_) && unchanged_bytes_ >= stored_.info().size);
-}
-
 bool File::is_in_doubt() const {
   return stored_.expects_change() || stored_.expects_upload() || appender_.is_in_doubt();
 }
@@ -102,7 +98,8 @@ void File::update_status() {
              .stored_state = stored_.state(),
              .expects_change = stored_.expects_change(),
              .may_be_mapped = descriptors_.may_be_mapped(),
-             .unknown_appends = appender_.unknown_outcomes()};
+             .unknown_appends = appender_.unknown_outcomes(),
+             .is_failing = has_failed() || gap_ || state_ == FileState::conflicted};
 }
 
 // --- Descriptors ---
@@ -237,6 +234,7 @@ void File::open_gap(Range range, const Error& error) {
   if (!rewrites || range.begin == range.end) return;
   if (gap_) range = {std::min(range.begin, gap_->range.begin), std::max(range.end, gap_->range.end)};
   gap_ = {range, error};
+  update_status();
 }
 
 // A program recovers by repeating the write, or by cutting the file before it. A shorter write, such as the trailer of
@@ -458,12 +456,6 @@ Error File::refuse_incomplete(PathView path, FlushCause cause) {
     apply(FileEvent::conflict);
   }
   return gap_->error;
-}
-
-// Appends and edits in place are uploaded, because logs and databases rely on them after a crash.
-void File::on_killed_writer(PathView path) {
-  if (!replaces_stored_data() || descriptors_.writer_count() > 1 || gap_) return;
-  on_failed_upload(path, {ErrorCode::stale_handle, "its writer was killed, so the new content may be incomplete"});
 }
 
 void File::on_failed_upload(PathView path, const Error& error) {

@@ -30,9 +30,9 @@ struct FileServices {
 };
 
 enum class FlushCause : uint8_t {
-  close,     // if Writers cannot tell, that of a copy, after which the program goes on writing
+  close,     // possibly that of a copy, after which the program goes on writing
   sync,      // a program asks for the contents as they are
-  implicit,  // more may follow: an early close, a timer, a rename, RELEASE or the end of the mount
+  implicit,  // more may follow: a timer, a rename, RELEASE, the end of the mount, or the close of a known copy
 };
 
 enum class PathLeadsTo : uint8_t { this_file, another_or_none };
@@ -47,6 +47,7 @@ class File {
     bool expects_change = false;   // see StoredFile
     bool may_be_mapped = false;    // see Descriptors
     uint64_t unknown_appends = 0;  // see Appender
+    bool is_failing = false;       // flush() is likely to return an error
 
     // Whether a lookup may return this file if a stat of its path has `found` that result. If not, it may still do so
     // after match_lookup().
@@ -62,10 +63,8 @@ class File {
   bool has_pending_changes() const;
   // Whether the last upload has failed, so that the data is kept in the staging directory.
   bool has_failed() const { return contents_.is_kept(); }
-  // Whether flush() is likely to return an error.
-  bool is_failing() const { return has_failed() || gap_ || state_ == FileState::conflicted; }
-  // Whether there is data to upload, and that upload would keep every stored byte.
-  bool only_adds_data() const;
+  // Whether the contents lack the bytes of a failed write.
+  bool has_gap() const { return gap_.has_value(); }
   // Whether the next upload would discard stored data that a program has truncated.
   bool replaces_stored_data() const { return state_ == FileState::replaced && stored_.info().size > 0; }
   bool is_in_use() const { return descriptors_.any() || descriptors_.has_reservations() || has_pending_changes(); }
@@ -102,8 +101,6 @@ class File {
   Result<void> flush(PathView path, FlushCause cause, Deadline deadline);
   // Keeps and reports the changes, as after an upload that has failed with `error`.
   void on_failed_upload(PathView path, const Error& error);
-  // Precedes the flush() that follows a kill. Half a replacement of stored data is kept instead of uploaded.
-  void on_killed_writer(PathView path);
   // Gives up the changes of a closed file whose kept data the user has removed.
   void drop_if_abandoned(PathView path);
 

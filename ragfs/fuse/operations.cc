@@ -153,9 +153,9 @@ Result<Bytes> Operations::read(NodeId id, uint64_t offset, uint64_t size) {
 Result<void> Operations::write(NodeId id, uint64_t offset, std::string_view data, WriteKind kind, Caller caller) {
   RAGFS_ASSIGN_OR_RETURN(const LockedNode node, resolver_.lock(id));
   if (kind == WriteKind::mapped_page) {
-    writers_.on_mapped_change(node.inode_number);
+    writers_.on_mapped_write(node.inode_number);
   } else {
-    writers_.on_change(node.inode_number, caller);
+    writers_.on_write(node.inode_number, caller);
   }
   if (kind == WriteKind::append) return node.file->append(node.path, offset, data, caller.thread);
   Result<void> written = node.file->write(node.path, offset, data);
@@ -166,31 +166,47 @@ Result<void> Operations::write(NodeId id, uint64_t offset, std::string_view data
 
 Result<void> Operations::resize(NodeId id, uint64_t size, Caller caller) {
   RAGFS_ASSIGN_OR_RETURN(const LockedNode node, resolver_.lock(id));
-  writers_.on_change(node.inode_number, caller);
+  writers_.on_resize(node.inode_number, caller);
   return node.file->resize(node.path, size);
 }
 
-Result<void> Operations::flush(const LockedNode& node, FlushCause cause, Caller caller, Deadline deadline) {
-  RAGFS_RETURN_IF_ERROR(node.file->flush(node.path, cause, deadline));
-  if (cause == FlushCause::implicit) return {};  // dup2() would discard the error, and the last close would lack it
-  // As on a local disk, each writer learns of the failure, whichever upload has met it.
-  if (writers_.acknowledge(node.inode_number, caller.writer, node.file->status().unknown_appends) == 0) return {};
+// As on a local disk, each writer learns of the failure, whichever upload has met it.
+Result<void> Operations::report_unknown_appends(const Node& node, FlushCause cause, Caller caller) {
+  const uint64_t count = node.file->status().unknown_appends;
+  if (!writers_.has_unknown_appends(node.inode_number, caller.writer, count)) return {};
+  if (cause == FlushCause::sync || !writers_.may_lose_result(node.inode_number, caller)) {
+    writers_.acknowledge_appends(node.inode_number, caller.writer, count);
+  }
   return fail(ErrorCode::io, fmt::format("{}: the outcome of an append is unknown; search the log for append_unknown",
                                          node.path.text()));
 }
 
+Result<void> Operations::flush(const LockedNode& node, FlushCause cause, Caller caller, Deadline deadline) {
+  Result<void> flushed = node.file->flush(node.path, cause, deadline);
+  if (!flushed && !is_interrupted()) writers_.on_failure(node.inode_number, caller.writer, errno_of(flushed.error()));
+  return flushed ? report_unknown_appends(node, cause, caller) : flushed;
+}
+
+int Operations::earlier_errno(const Node& node, Caller caller) {
+  return node.file->status().is_failing ? writers_.last_errno(node.inode_number, caller.writer) : 0;
+}
+
 Result<void> Operations::close(NodeId id, Caller caller) {
   RAGFS_ASSIGN_OR_RETURN(const Node unlocked, nodes_.get(id));
-  const CloseKind kind = writers_.on_close(unlocked.inode_number, caller);
-  if (kind == CloseKind::copy) return {};
+  if (!writers_.uploads_at_close(unlocked.inode_number, caller)) {
+    // The process that has written may have missed the error, as under `timeout`, whose own close then reports it.
+    const int error_number = earlier_errno(unlocked, caller);
+    if (error_number != 0) return refuse(error_number);
+    return {};
+  }
   RAGFS_ASSIGN_OR_RETURN(const LockedNode node, resolver_.lock_between_appends(id, caller.thread));
-  if (kind == CloseKind::killed) node.file->on_killed_writer(node.path);
-  if (kind != CloseKind::early) return flush(node, FlushCause::close, caller, tree_.retry_deadline());
-
-  // One attempt, so that each command of a script does not wait out the same outage.
-  if (node.file->is_failing()) return flush(node, FlushCause::implicit, caller, Deadline::at_ns(0));
-  if (!node.file->only_adds_data() || !writers_.admit_early_upload(node.inode_number, caller.writer)) return {};
-  return flush(node, FlushCause::implicit, caller, tree_.retry_deadline());
+  // After a failure, one attempt, so that each command of a script does not wait out the same outage.
+  const Deadline deadline = earlier_errno(node, caller) == 0 ? tree_.retry_deadline() : Deadline::at_ns(0);
+  // FlushCause::close would drop an incomplete file, but a program with a copy can still repeat its write.
+  const bool keeps_gap = node.file->has_gap() && writers_.has_copy(node.inode_number, caller);
+  RAGFS_RETURN_IF_ERROR(flush(node, keeps_gap ? FlushCause::implicit : FlushCause::close, caller, deadline));
+  writers_.on_uploaded(node.inode_number, caller.writer);
+  return {};
 }
 
 Result<void> Operations::sync(NodeId id, Caller caller) {

@@ -45,11 +45,15 @@ class Operations {
   Result<void> resize(NodeId id, uint64_t size, Caller caller);
   // For close(2) of a writer, and for fsync(2), whose node may be a directory.
   // Errors: those of File::flush(); io, once for each open writer, if the outcome of an append is unknown.
+  // A close that does not upload (writers.h) repeats the error of an earlier one, while the file is failing.
   Result<void> close(NodeId id, Caller caller);
   Result<void> sync(NodeId id, Caller caller);
 
  private:
   Result<void> flush(const LockedNode& node, FlushCause cause, Caller caller, Deadline deadline);
+  // The errno of this writer's last failed close or sync, or 0 if the file has recovered.
+  int earlier_errno(const Node& node, Caller caller);
+  Result<void> report_unknown_appends(const Node& node, FlushCause cause, Caller caller);
   Result<Descriptor> open_locked(const Node& node, int flags, pid_t thread);
   bool stores_directory_attributes(const Node& node) const;
 

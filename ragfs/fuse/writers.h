@@ -3,22 +3,15 @@
 // A *writer* is the result of one open(2). The kernel sends FLUSH whenever any copy of its descriptor is closed, as
 // after dup() or fork(). RELEASE follows the last one, but no program waits for it or receives its error.
 //
-// A process that changes the file therefore becomes *responsible* for it; until one does, the opener is. Only the close
-// of a responsible process uploads, and only that of its last copy. If it has inherited the descriptor from a process
-// that still has it, that process becomes responsible instead. Whenever /proc gives no answer, the close uploads.
-//
-// The error of that last close may reach nobody: a shell ignores it, and the kernel discards it when a process exits
-// with a copy. So an *early* close uploads too, if that overwrites nothing: that of a command whose shell has made the
-// file its standard output, and that of a copy by a responsible process. The first process that writes the file is
-// usually the only one, as in dash's `cat x > f`. Its close uploads in any case, even if its standard error is a copy.
-// Thread safety: after start(), all methods may be called from any thread. No lock is held while /proc is read.
+// Every close by a process that has written uploads, however that process ends. The opener's does too, but only for
+// its last copy, so that `echo x > f` stores no empty file. Whenever /proc gives no answer, the close uploads.
+// Thread safety: after start(), all methods may be called from any thread. No mutex is held while /proc is read.
 #pragma once
 
 #include <sys/types.h>
 
 #include <cstdint>
 #include <map>
-#include <optional>
 #include <set>
 
 #include "ragfs/base/sync.h"
@@ -33,14 +26,8 @@ struct Caller {
   WriterId writer = kNoWriter;
 };
 
-enum class CloseKind : uint8_t {
-  copy,      // another close will upload, and report the result
-  early,     // another close will upload, but its error may be lost
-  finished,  // this one uploads
-  killed,    // the same, but the process that wrote last may not have written everything
-};
-
-// `inode` is the st_ino of the file. on_change() and acknowledge() also accept kNoWriter.
+// `inode` is the st_ino of the file. on_write(), on_resize(), on_failure() and the methods for appends also accept
+// kNoWriter.
 class Writers {
  public:
   // `device` is the st_dev of the mount. Without this call, every close uploads.
@@ -48,38 +35,46 @@ class Writers {
 
   // `flags` are those of open(2). `unknown_appends` is from File::Status.
   WriterId add(uint64_t inode, int flags, pid_t thread, uint64_t unknown_appends);
-  // Whether a responsible process has yet to upload.
+  // Whether a process has written since the last close that has uploaded.
   bool awaits_close(uint64_t inode, WriterId id);
   void remove(uint64_t inode, WriterId id);
 
-  void on_change(uint64_t inode, Caller caller);
-  // The kernel does not say who has changed a mapped page, so each opener that could have is responsible.
-  void on_mapped_change(uint64_t inode);
-  CloseKind on_close(uint64_t inode, Caller caller);
-  // Counts an upload by an early close. Returns false after a few, because each one may send the whole file.
-  bool admit_early_upload(uint64_t inode, WriterId id);
-  // Returns how much `unknown_appends` has risen since the writer was added, or since the previous call.
-  uint64_t acknowledge(uint64_t inode, WriterId id, uint64_t unknown_appends);
+  // These four need the lock of the file's path, which orders the changes and the uploads.
+  void on_write(uint64_t inode, Caller caller);
+  void on_resize(uint64_t inode, Caller caller);
+  // The kernel does not say who has changed a mapped page, so it counts for each opener that could have.
+  void on_mapped_write(uint64_t inode);
+  void on_uploaded(uint64_t inode, WriterId id);
+
+  // For a close or a sync that has returned that error. last_errno() is 0 before, and after on_uploaded().
+  void on_failure(uint64_t inode, WriterId id, int error_number);
+  int last_errno(uint64_t inode, WriterId id);
+
+  // Applies the rule above. It needs no lock of the path, so that other closes do not wait for an upload.
+  bool uploads_at_close(uint64_t inode, Caller caller);
+  // Whether the closing process is known to keep another descriptor of this writer.
+  bool has_copy(uint64_t inode, Caller caller);
+  // Whether the result of this close may reach nobody: at an exit, or in the dup2() of an opener.
+  bool may_lose_result(uint64_t inode, Caller caller);
+
+  // Whether `unknown_appends` has risen since the writer was added, or since acknowledge_appends().
+  bool has_unknown_appends(uint64_t inode, WriterId id, uint64_t unknown_appends);
+  void acknowledge_appends(uint64_t inode, WriterId id, uint64_t unknown_appends);
 
  private:
   struct Writer {
     pid_t opener = kUnknownProcess;
     int flags = 0;
     uint64_t unknown_appends = 0;
-    std::set<pid_t> responsible = {};       // each process leaves with its last close
-    std::optional<pid_t> sole_author = {};  // of all changes; kUnknownProcess once there are several, or it has closed
-    pid_t known_thread = -1;                // of a responsible process; saves reading /proc for each write
-    bool ends_with_kill = false;            // a responsible process was killed, and none has changed the file since
-    uint32_t early_uploads = 0;
+    bool has_changed_file = false;
+    int last_errno = 0;
+    std::set<pid_t> authors = {};  // the processes that have written since on_uploaded()
+    pid_t known_thread = -1;       // of an author; saves reading /proc for each write
   };
 
   Process find_process(pid_t thread) const { return device_ == 0 ? Process() : process_of(thread); }
-  bool has_file_open(pid_t process, uint64_t inode) const {
-    return open_copies_of(process, device_, inode) != OpenCopies::none_known;
-  }
   Writer& get(uint64_t inode, WriterId id) RAGFS_REQUIRES(mutex_);
-  // Makes the nearest ancestor that has the file open responsible, up to `opener`. Returns false if there is none.
-  bool pass_to_ancestor(uint64_t inode, WriterId id, Process process, pid_t opener);
+  static void add_author(Writer& writer, pid_t process);
 
   dev_t device_ = 0;
   Mutex mutex_;

@@ -9,6 +9,7 @@ import re
 import shutil
 import signal
 import sqlite3
+import subprocess
 import time
 from pathlib import Path
 
@@ -109,6 +110,23 @@ def test_append_without_a_response_is_not_repeated(s3, s3_root, mount, old, othe
     assert (b / "f").read_bytes() == old + other + b"12"
     assert a.stop() == b.stop() == 0
     assert raised.value.errno == errno.EIO and "action=append_unknown path=/f " in a.log()
+
+
+@pytest.mark.only_debug
+def test_one_command_learns_of_an_append_without_a_response(s3, s3_root, mount):
+    a, b = (mount(s3_root, env=s3.env) for _ in range(2))
+    (a / "f").write_bytes(b"old")
+    with open(a / "f", "ab", 0) as log:
+        (b / "f").write_bytes(b"old+")
+        log.write(b"1")
+        with s3.failing("deny", after_lost_reply=True), pytest.raises(OSError):
+            os.fsync(log)
+        commands = [
+            ["sh", "-c", "printf 2"],
+            ["printf", "3"],
+            ["printf", "4"],
+        ]  # the first leaves the close to its exit
+        assert [subprocess.call(command, stdout=log, stderr=log) for command in commands] == [0, 1, 0]
 
 
 @pytest.mark.only_debug

@@ -72,6 +72,7 @@ def test_command_gets_the_upload_error_although_it_does_not_close_last(m, s3, sh
     python = f"{sys.executable} -c 'import os; os.write(1, bytes(1)); %s; os.close(1)'"
     scripts = [
         "{ env echo; pause; env echo; } > $0",
+        "{ echo; pause; env echo; } > $0",
         "{ echo; pause; env echo; } > $0.new",
         "{ echo; pause; env echo; } >> $0",
         "{ pause; for i in $(seq 20); do env echo; done; } > $0",
@@ -90,6 +91,15 @@ def test_command_gets_the_upload_error_although_it_does_not_close_last(m, s3, sh
         for program in programs:
             program.communicate(b"\n", TIMEOUT_S)
     assert [script for script, program in zip(scripts, programs) if program.returncode != 7] == []
+
+
+def test_a_close_that_uploads_nothing_reports_an_earlier_failure(m, s3):
+    with open(m / "f", "wb", 0) as file:
+        with s3.failing("deny", only_puts=True):
+            assert subprocess.run(["echo"], stdout=file, check=False).returncode == 1
+            assert subprocess.run(["cat", "/dev/null"], stdout=file, check=False).returncode == 1
+        file.write(b"end")
+    assert m.ragfs("cat", "/f") == "\nend"
 
 
 def test_close_outlasts_an_outage_and_harmless_signals(m, s3):
@@ -227,6 +237,20 @@ def test_write_waits_for_a_path_lock(tmp_path, mount):
         holder.release(lease)
         shell.result()
     assert (tree / "d/f").read_text() == "new\n"
+
+
+@pytest.mark.full  # waits for the deadline
+def test_only_the_first_close_waits_for_the_storage(tmp_path, mount):
+    tree = tmp_path / "workspace/viking"
+    (tree / "d").mkdir(parents=True)
+    (tmp_path / "ov.conf").write_text(json.dumps({"storage": {"workspace": str(tree.parent)}}))
+    m = mount(["-c", tmp_path / "ov.conf"], "--read-write")
+    holder = Peer({"/local": ("localfs", {"local_dir": str(tree)})}, {})
+    with holder.process:
+        lease = holder.acquire("/local/d", "tree")
+        run(["sh", "-c", "{ ! env echo a && ! env echo b && ! env echo c; } > f"], cwd=m / "local/d", timeout=115)
+        holder.release(lease)
+    assert wait_until((tree / "d/f").exists, 30) and (tree / "d/f").read_text() == "a\nb\nc\n"
 
 
 def test_locked_file_does_not_delay_the_others_at_shutdown(tmp_path, mount):

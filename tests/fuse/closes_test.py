@@ -1,13 +1,14 @@
-"""The storage never loses its content to half a file through a copy of a descriptor, a failed write or a kill.
+"""Invariant: a close by a process that has written stores the file and returns the result, however the process ends.
 
 The tree is a local directory, so that a test sees the storage without starting a process.
 """
 
 import contextlib
 import errno
+import functools
 import os
 import random
-import signal
+import shlex
 import subprocess
 import sys
 import time
@@ -16,7 +17,7 @@ from pathlib import Path
 
 import pytest
 
-from harness.support import run, stress_seed, wait_until
+from harness.support import FULL, run, stress_seed, wait_until
 
 pytestmark = pytest.mark.integration
 
@@ -37,7 +38,7 @@ def on_thread(function, *arguments):
         return pool.submit(function, *arguments).result()
 
 
-def test_only_fsync_and_the_last_close_replace_stored_data(m, stored):
+def test_only_fsync_and_the_close_of_a_writer_or_the_opener_upload(m, stored):
     generator = random.Random(stress_seed(1))
 
     def call(function, *arguments):
@@ -46,44 +47,141 @@ def test_only_fsync_and_the_last_close_replace_stored_data(m, stored):
     for _ in range(30):
         flags = generator.choice([os.O_WRONLY | os.O_TRUNC, os.O_RDWR | os.O_TRUNC, os.O_WRONLY | os.O_APPEND])
         expected = stored.read_bytes()
-        written = b"" if flags & os.O_TRUNC else expected
-        may_grow = written == expected  # by an early close
+        written, has_written = b"" if flags & os.O_TRUNC else expected, False
         copies = [call(os.open, m / "f", flags)]
-        steps = generator.choices(["write", "dup", "close", "child", "writing child", "fsync", "read"], k=8)
+        kinds = ["write", "truncate", "dup", "close", "child", "writing child", "fsync", "read"]
+        steps = generator.choices(kinds, k=8)
         print(flags, steps)
         while copies:
             copy, data = generator.choice(copies), b"%d," % generator.randrange(1000)
             match steps.pop(0) if steps else "close":
                 case "write":
                     written += data[: call(os.write, copy, data)]
+                    has_written = True
+                case "truncate":
+                    call(os.ftruncate, copy, len(written))
                 case "dup":
                     copies.append(os.dup(copy))
                 case "close":
                     copies.remove(copy)
                     call(os.close, copy)
-                    if may_grow and stored.read_bytes() == written:
-                        expected = written
+                    expected = written if has_written or not copies else expected
                 case "child":
-                    subprocess.run(["true"], close_fds=generator.random() < 0.5, check=True)
+                    subprocess.run(["true"], stdout=copy, close_fds=generator.random() < 0.5, check=True)
                 case "writing child":
                     subprocess.run(["sh", "-c", "env printf $0; true", data], stdout=copy, check=True)
-                    written += data
+                    expected = written = written + data
                 case "fsync":
                     call(os.fsync, copy)
-                    expected, may_grow = written, True
+                    expected = written
                 case "read":
                     assert (m / "f").read_bytes() == written
-            assert stored.read_bytes() == (expected if copies else written)
+            assert stored.read_bytes() == expected
 
 
-@pytest.mark.parametrize(
-    "shell, script",
-    [("sh", "{ %s; } > f"), ("bash", "exec > f 2>&1; %s"), ("bash", "sh -c '%s' > f"), ("sh", "rm f; (%s) >> f")],
-)
-def test_commands_that_share_a_log_do_not_each_upload_it(m, stored, shell, script):
-    run([shell, "-c", script % "for i in $(seq 100); do head -c 9999 /dev/zero; echo; : > /dev/null; done"], cwd=m.path)
-    assert stored.stat().st_size == 1_000_000
-    assert m.json("stats")["fuse"]["ragfs_fuse_uploads_total"] <= 12  # 10, and one more every 15 s
+def generate_script(generator: random.Random, name: str) -> str:
+    """A script that writes the file `name`. Whenever a writer has ended, it copies that file from $STORE to $SEEN."""
+    look = f"{{ cat $STORE/{name}; echo '|'; }} >> $SEEN"
+
+    def writer() -> str:
+        text = f"{generator.randrange(1000)},"
+        ending = generator.choice(["KILL", "TERM", "INT", "HUP", "SEGV", "PIPE"])
+        return generator.choice(
+            [
+                f"env printf {text}",
+                f"(printf {text}; exit 3)",
+                f"sh -c 'printf {text}; kill -{ending} $$'",
+                f"timeout 100 sh -c 'printf {text}; kill -{ending} $$'",
+                f"printf {text} | cat",
+                f"sh -c 'printf {text}; (echo > $FIFO); exec sleep 100' & read go < $FIFO; kill $!; wait $!",
+            ]
+        )
+
+    def command(depth: int) -> str:
+        match generator.choice(["writer", "writer", "builtin", "bystander"] + ["group"] * depth):
+            case "writer":
+                return f"{writer()}; {look}"
+            case "builtin":
+                return f"printf {generator.randrange(1000)},"
+            case "bystander":
+                return generator.choice(["cat /dev/null", ": > /dev/null", "sh -c 'kill -KILL $$'", "exec 4>&1"])
+        return group(depth - 1)
+
+    def group(depth: int) -> str:
+        body = "; ".join(command(depth) for _ in range(generator.randint(1, 3)))
+        return generator.choice([f"{{ {body}; }}", f"( {body} )", f"sh -c {shlex.quote(body)}"])
+
+    def redirected() -> str:
+        redirection = f"{generator.choice(['>', '>', '>>', '1<>'])} {name}"
+        ending = generator.choice(["", "", "; kill -KILL $$", "; kill -TERM $$"])
+        in_own_shell = shlex.join([generator.choice(["dash", "bash"]), "-c", f"exec {redirection}; {group(1)}{ending}"])
+        return generator.choice([f"{group(1)} {redirection}", f"{{ {writer()}; }} {redirection}", in_own_shell])
+
+    return "ulimit -c 0; " + "; ".join(f"{redirected()}; {look}" for _ in range(3))
+
+
+def test_scripts_store_what_they_would_leave_on_a_disk(m, local_root, staging, tmp_path):
+    generator, disk = random.Random(stress_seed(1)), tmp_path / "disk"
+    disk.mkdir()
+    os.mkfifo(tmp_path / "fifo")
+
+    def contents_seen(shell: str, script: str, directory: Path, store: Path) -> list[str]:
+        seen = tmp_path / "seen"
+        seen.write_text("")
+        env = os.environ | {"STORE": str(store), "SEEN": str(seen), "FIFO": str(tmp_path / "fifo")}
+        subprocess.run(
+            [shell, "-c", script], cwd=directory, env=env, stderr=subprocess.DEVNULL, timeout=120, check=True
+        )
+        return seen.read_text().splitlines()
+
+    for number in range(1000 if FULL else 40):
+        name, shell = f"f{number}", generator.choice(["dash", "bash"])
+        if generator.random() < 0.7:
+            for directory in (disk, m):
+                (directory / name).write_text("the previous run")
+        script = generate_script(generator, name)
+        expected = contents_seen(shell, script, disk, disk)
+        assert contents_seen(shell, script, m.path, Path(local_root)) == expected, (shell, script)
+        assert (m / name).read_text() + "|" == expected[-1]
+    assert not list(staging.glob("unsaved-*"))
+
+
+@pytest.mark.parametrize("shell", ["dash", "bash"])
+def test_a_stopped_writer_leaves_what_it_wrote(m, stored, shell, tmp_path):
+    os.mkfifo(tmp_path / "fifo")
+    for script in (
+        "sh -c 'printf new; exec sleep 100' > f & until grep -q new f; do :; done; kill $!; wait",
+        "sh -c 'ulimit -c 0; printf new; kill -SEGV $$' > f; true",
+        "timeout 100 tee f < $0 & exec 3> $0; printf new >&3; until grep -q new f; do :; done; kill -ALRM $!; wait",
+    ):
+        (m / "f").write_text("old")
+        run([shell, "-c", script, tmp_path / "fifo"], cwd=m.path)
+        assert stored.read_text() == (m / "f").read_text() == "new", script
+
+
+def test_a_command_stores_its_lines_in_the_log_of_its_parent(m, stored):
+    with open(m / "f", "a") as log:
+        run_command = functools.partial(subprocess.run, stdout=log, check=True)
+        run_command(["printf", "1"])
+        assert stored.read_text() == "old1"
+        run_command([sys.executable, "-c", "print(end='2')"])  # it leaves the close to its exit
+        assert stored.read_text() == "old12"
+
+
+@pytest.mark.parametrize("shell", ["dash", "bash"])
+def test_a_redirection_stores_the_file_once(m, stored, shell):
+    """A second upload would have shown other hosts an empty file."""
+    scripts = {
+        "echo x > f": "x\n",
+        "env echo y > f 2>&1": "y\n",
+        "echo z | dd of=f": "z\n",
+        "sort -o f f": "z\n",
+        ": > f": "",
+    }
+    for uploads, (script, expected) in enumerate(scripts.items(), 1):
+        run([shell, "-c", script], cwd=m.path)
+        assert stored.read_text() == expected
+        assert m.json("stats")["fuse"]["ragfs_fuse_uploads_total"] == uploads, script
 
 
 @pytest.mark.parametrize("shell", ["dash", "bash"])
@@ -107,18 +205,6 @@ def test_redirected_command_reports_a_failed_upload(m, stored, shell):
             stored.with_name(name).touch()
             program.communicate(b"f\n")
         assert program.returncode == 7, command
-
-
-@pytest.mark.parametrize("first, seen", [("printf", "old"), ("env printf", "ab")])
-def test_later_commands_of_a_group_upload_only_if_that_replaces_nothing(m, stored, first, seen):
-    run(["sh", "-c", f"{{ {first} a; env printf b; cat $0; }} > f", stored], cwd=m.path)
-    assert stored.read_text() == "ab" + seen
-
-
-def test_messages_to_a_redirected_standard_error_do_not_each_upload_it(m, stored):
-    run(["sh", "-c", "exec 2> f; for i in $(seq 100); do echo >&2; done"], cwd=m.path)
-    assert stored.stat().st_size == 100
-    assert m.json("stats")["fuse"]["ragfs_fuse_uploads_total"] <= 12
 
 
 def test_last_process_gets_the_result_of_the_upload(m, stored):
@@ -147,31 +233,6 @@ def test_other_opens_neither_delay_nor_cause_the_upload(m, stored, local_root, m
 def test_exec_of_the_writer_closes_and_uploads(m, stored):
     script = "import os; f = open('f', 'wb', 0); f.write(b'new'); os.dup(f.fileno()); os.execlp('cat', 'cat', %r)"
     assert run([sys.executable, "-c", script % str(stored)], cwd=m.path) == "new"
-
-
-@pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGABRT])
-def test_killed_writer_replaces_nothing(m, stored, staging, number):
-    for name, redirection, expected in ("f", ">", "old"), ("f", ">>", "oldhalf"), ("new", ">", "half"):
-        script = f"ulimit -c 0; exec {redirection} {name}; printf half; kill -{number:d} $$"
-        assert subprocess.run(["sh", "-c", script], cwd=m.path, check=False).returncode == -number
-        assert stored.with_name(name).read_text() == (m / name).read_text() == expected
-    assert [kept.read_text() for kept in staging.glob("unsaved-*")] == ["half"]
-
-
-@pytest.mark.parametrize(
-    "script, expected",
-    [
-        ("{ sh -c 'printf half; kill -KILL $$'; true; } > f", "old"),
-        ("timeout 100 sh -c 'ulimit -c 0; printf half; kill -SEGV $$' > f; true", "old"),
-        ("{ sh -c 'printf half; kill -KILL $$'; printf +; } > f", "half+"),
-        ("{ printf all; sh -c 'kill -KILL $$'; true; } > f", "all"),
-        ("{ sh -c 'printf all; kill -TERM $$'; true; } > f", "all"),  # as in `timeout 5 tail -f log > f`
-    ],
-)
-def test_parent_does_not_store_the_half_file_of_a_killed_child(m, stored, staging, script, expected):
-    run(["sh", "-c", script], cwd=m.path)
-    assert stored.read_text() == (m / "f").read_text() == expected
-    assert [kept.read_text() for kept in staging.glob("unsaved-*")] == (["half"] if expected == "old" else [])
 
 
 @pytest.mark.full
@@ -223,6 +284,8 @@ def test_writer_can_recover_from_a_failed_write(small_staging, m, stored, stagin
             file.write(page)
             with pytest.raises(OSError):
                 file.write(bytes(100_000))
+            with pytest.raises(OSError) if mode == "wb" else contextlib.nullcontext():
+                os.close(os.dup(file.fileno()))
             (staging / "ballast").unlink()
             if repeats:
                 file.write(bytes(100_000))
