@@ -12,6 +12,9 @@
 namespace ragfs::python {
 namespace {
 
+using openviking::ClientResult;
+using openviking::to_lock_error;
+
 // Releases in other processes send no notification, and neither do failed attempts in this one.
 constexpr int64_t kStorePollMs = 50;
 
@@ -53,7 +56,7 @@ Registry& registry() {
 
 // Completes `future` with an owned lease dict or an exception. Runs on the event loop. If the waiter was cancelled in
 // the meantime, releases the lock set, because no caller will.
-void deliver(const std::weak_ptr<BoundClient>& weak, const py::object& future, const Result<LockSetRef>& result) {
+void deliver(const std::weak_ptr<BoundClient>& weak, const py::object& future, const ClientResult<LockSetRef>& result) {
   const bool done = future.attr("done")().cast<bool>();
   if (result && done) {
     if (const auto client = weak.lock()) {
@@ -65,7 +68,7 @@ void deliver(const std::weak_ptr<BoundClient>& weak, const py::object& future, c
   if (result) {
     call_python(future.attr("set_result"), lease_dict(*result, true));
   } else {
-    call_python(future.attr("set_exception"), exception_object(openviking::to_lock_error(result.error())));
+    call_python(future.attr("set_exception"), exception_object(result.error()));
   }
 }
 
@@ -73,7 +76,7 @@ void deliver(const std::weak_ptr<BoundClient>& weak, const py::object& future, c
 
 std::shared_ptr<AsyncLocks> make_async_locks(const std::shared_ptr<BoundClient>& client) {
   // A child of fork() leaks the parent's object: its mutex may be locked, and its waiters are not the child's.
-  std::shared_ptr<AsyncLocks> locks(std::make_unique<AsyncLocks>(client->lock_manager()).release(),
+  std::shared_ptr<AsyncLocks> locks(std::make_unique<AsyncLocks>(client->client->locks()).release(),
                                     [](AsyncLocks* unused) {
                                       if (!unused->is_inherited()) std::default_delete<AsyncLocks>()(unused);
                                     });
@@ -144,10 +147,9 @@ py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::
                                int64_t timeout_ms, const std::string& owner_lock_set) {
   const py::object loop = import_module("asyncio").attr("get_running_loop")();
   const py::object future = call_python(loop.attr("create_future"));
-  // With a LockStore, an attempt does I/O and would block the event loop, so another thread makes the first one too.
-  if (!manager_.has_store() || is_stopping()) {
-    const auto try_now = [&] { return manager_.try_acquire(requests, owner_lock_set); };
-    auto granted = manager_.has_store() ? without_gil_or_signals(try_now) : try_now();
+  // An attempt does I/O, so it runs on the event loop only after the helper threads have been stopped.
+  if (is_stopping()) {
+    auto granted = without_gil_or_signals([&] { return locks_.try_acquire(requests, owner_lock_set); });
     if (!granted) {
       deliver(client, future, std::unexpected(granted.error()));
       return future;
@@ -157,11 +159,11 @@ py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::
       return future;
     }
     if (timeout_ms == 0) {
-      deliver(client, future, std::unexpected(manager_.report_timeout(requests, 0)));
+      deliver(client, future, std::unexpected(to_lock_error(manager_.report_timeout(requests, 0))));
       return future;
     }
   }
-  const bool may_be_free = manager_.has_store() && !manager_.has_local_conflict(requests, owner_lock_set);
+  const bool may_be_free = !manager_.has_local_conflict(requests, owner_lock_set);
   Queue arrival{.requests = std::move(requests), .owner_lock_set = owner_lock_set};
   arrival.waiters.push_back(
       {timeout_ms, Clock::system().monotonic_ns(), LockTimeout(timeout_ms), loop.ptr(), future.ptr()});
@@ -181,7 +183,7 @@ py::object AsyncLocks::acquire(const std::shared_ptr<BoundClient>& client, std::
       ++waiter_count_;
     }
   }
-  if (refusal != nullptr) deliver(client, future, fail(ErrorCode::would_block, refusal));
+  if (refusal != nullptr) deliver(client, future, std::unexpected(to_lock_error({ErrorCode::would_block, refusal})));
   manager_.wake();
   return future;
 }
@@ -201,7 +203,7 @@ bool AsyncLocks::enqueue(Queue arrival, bool may_be_free) {
   return true;
 }
 
-void AsyncLocks::complete(Waiter& waiter, const Result<LockSetRef>& result) {
+void AsyncLocks::complete(Waiter& waiter, const ClientResult<LockSetRef>& result) {
   --waiter_count_;
   const py::gil_scoped_acquire gil;
   // The garbage collector must not destroy the client on this thread, which would then join itself.
@@ -219,7 +221,7 @@ void AsyncLocks::complete(Waiter& waiter, const Result<LockSetRef>& result) {
 }
 
 void AsyncLocks::run_attempts() {
-  // Lets stop() interrupt an attempt that is waiting for the server of the LockStore.
+  // Lets stop() interrupt an attempt that is waiting for a server.
   const InterruptScope until_stopped([this] { return is_stopping(); });
   while (true) {
     Attempt attempt;
@@ -231,7 +233,7 @@ void AsyncLocks::run_attempts() {
     }
     const Queue& queue = attempt.queue->second;
     attempt.start_ns = Clock::system().monotonic_ns();
-    attempt.result = manager_.try_acquire(queue.requests, queue.owner_lock_set);
+    attempt.result = locks_.try_acquire(queue.requests, queue.owner_lock_set);
     report(attempt);
   }
 }
@@ -265,7 +267,8 @@ void AsyncLocks::finish(const Attempt& attempt) {
     queue.waiters.remove_if([&](Waiter& waiter) {
       if (result) waiter.timeout.on_conflict(std::get<LockConflict>(*result));
       if (waiter.arrival_ns > attempt.start_ns || (result && !waiter.timeout.deadline().expired())) return false;
-      const Error error = result ? manager_.report_timeout(queue.requests, waiter.timeout_ms) : result.error();
+      const openviking::ClientError error =
+          result ? to_lock_error(manager_.report_timeout(queue.requests, waiter.timeout_ms)) : result.error();
       complete(waiter, std::unexpected(error));
       return true;
     });
@@ -302,19 +305,16 @@ Deadline AsyncLocks::start_attempts() {
     if (!Deadline::at_ns(time_ns).expired()) return Deadline::at_ns(time_ns);
     Queue& queue = at->second;
     if (queue.poll_ns != 0 && polls >= kMaxAttempts / 2) continue;
-    if (manager_.has_store()) {  // otherwise the attempts do no I/O, and run in order on this thread
-      const bool must_wait =
-          std::ranges::any_of(queue.requests, [&](const auto& one) { return earlier.overlaps(one); });
-      earlier.add(queue.requests);
-      if (must_wait) continue;
-    }
+    const bool must_wait = std::ranges::any_of(queue.requests, [&](const auto& one) { return earlier.overlaps(one); });
+    earlier.add(queue.requests);
+    if (must_wait) continue;
     queue.is_attempting = true;
     if (queue.poll_ns != 0) ++polls;
     {
       const MutexLock lock(mutex_);
       ready_.push_back({.queue = at});
     }
-    if (!manager_.has_store() || !attempts_.wake()) run_attempts();
+    if (!attempts_.wake()) run_attempts();
   }
   return Deadline::never();  // the end of an attempt wakes the scheduler
 }

@@ -10,10 +10,6 @@
 // A request that is alone goes straight to a helper, which also passes on the lock set. The scheduler starts only if
 // that attempt fails or another request arrives. A lock that is granted after its waiter was cancelled is released.
 //
-// The first attempt depends on whether the manager has a LockStore (lock files or Redis, to exclude other processes):
-// - Without a store, acquire() makes the first attempt itself. It queues the request only if it has to wait.
-// - With a store, an attempt does I/O, which would block the event loop. acquire() therefore queues every request.
-//
 // ragfs/locks/manager/lock_manager.h defines lock sets and their owners.
 // Thread-safety: acquire() needs the GIL; stop() must be called without it.
 #pragma once
@@ -39,8 +35,8 @@ class AsyncLocks {
   static constexpr size_t kMaxWaiters = 16'384;
   static constexpr size_t kMaxAttempts = 32;  // in parallel
 
-  // `manager` must outlive the object.
-  explicit AsyncLocks(LockManager& manager) : manager_(manager) {}
+  // `locks` must outlive the object.
+  explicit AsyncLocks(openviking::ClientLocks& locks) : locks_(locks), manager_(locks.manager()) {}
   ~AsyncLocks();
 
   // True in a child of fork(). No other method, not even the destructor, may be called then.
@@ -48,7 +44,7 @@ class AsyncLocks {
 
   // Returns an asyncio future of the running event loop. Its result is the new lock set as a dict, including the
   // ownership_ref that is needed to release it (lease_dict() in convert.h).
-  // `timeout_ms`, `owner_lock_set` and the future's errors are those of LockManager::acquire(). The future also fails,
+  // `timeout_ms`, `owner_lock_set` and the future's errors are those of ClientLocks::acquire(). The future also fails,
   // with would_block, if kMaxWaiters requests are queued, or if it would have to wait after stop().
   // Errors: RuntimeError `no running event loop`.
   py::object acquire(const std::shared_ptr<BoundClient>& client, std::vector<LockRequest> requests, int64_t timeout_ms,
@@ -75,7 +71,7 @@ class AsyncLocks {
   struct Attempt {
     Queues::iterator queue;
     int64_t start_ns = 0;  // monotonic
-    Result<LockManager::Attempted> result;
+    openviking::ClientResult<LockManager::Attempted> result;
 
     const LockSetRef* granted() const { return result ? std::get_if<LockSetRef>(&*result) : nullptr; }
   };
@@ -88,7 +84,7 @@ class AsyncLocks {
   // Completes the waiter if it is alone and has its lock set. Otherwise passes the attempt to the scheduler.
   void report(const Attempt& attempt);
   // Passes the result to the waiter's event loop and drops the waiter's references.
-  void complete(Waiter& waiter, const Result<LockSetRef>& result);
+  void complete(Waiter& waiter, const openviking::ClientResult<LockSetRef>& result);
 
   // The remaining methods run on the scheduler thread. schedule() returns when no waiter is left.
   void schedule();
@@ -112,6 +108,7 @@ class AsyncLocks {
   // The calls of complete() that are running, and the state before the first of them. Both need the GIL.
   size_t completions_ = 0;
   bool gc_was_enabled_ = false;
+  openviking::ClientLocks& locks_;
   LockManager& manager_;
   const pid_t owner_pid_ = ::getpid();
   ThreadPool attempts_{{.name = "ragfs-lock-try", .max_threads = kMaxAttempts}, [this] { run_attempts(); }};

@@ -42,26 +42,12 @@ T lock_value_or_throw(Result<T> result) {
   if constexpr (!std::is_void_v<T>) return std::move(*result);
 }
 
-// Validates the paths and returns their lock requests. Creates no directories (request_for() without `to_acquire`).
+// Validates the paths and returns their lock requests.
 std::vector<LockRequest> requests_of(BoundClient& self, const LockTargets& targets) {
   if (targets.empty()) throw_error({"ValueError", "pathlock request batch must not be empty"});
   std::vector<LockRequest> requests;
   for (const auto& [path, tree] : targets) {
-    requests.push_back(
-        value_or_throw(without_gil([&] { return self.client->locks().request_for(path, tree, false); })));
-  }
-  return requests;
-}
-
-// Like requests_of(), but also creates the directories of the lock files, unless the acquisition is certain to fail.
-std::vector<LockRequest> prepare_requests(BoundClient& self, LockTargets targets, int64_t timeout_ms,
-                                          const std::string& owner_lease) {
-  std::vector<LockRequest> requests = requests_of(self, targets);  // validates all paths before creating a directory
-  if (timeout_ms == 0 && self.lock_manager().has_local_conflict(requests, owner_lease)) return requests;
-  // Upstream creates the directories in name order. The same order gives the same error if several paths fail.
-  std::ranges::sort(targets);
-  for (const auto& [path, tree] : targets) {
-    (void)value_or_throw(without_gil([&] { return self.client->locks().request_for(path, tree, true); }));
+    requests.push_back(value_or_throw(without_gil([&] { return self.client->locks().request_for(path, tree); })));
   }
   return requests;
 }
@@ -96,10 +82,9 @@ py::object acquire(BoundClient& self, py::handle ctx, const LockTargets& targets
   (void)context_of(ctx);
   const int64_t timeout_ms = timeout_ms_of(timeout_secs);
   const std::string owner_lease = owner_lease_of(owner);
-  std::vector<LockRequest> requests = prepare_requests(self, targets, timeout_ms, owner_lease);
-  Result<LockSetRef> lease =
-      without_gil([&] { return self.lock_manager().acquire(std::move(requests), timeout_ms, owner_lease); });
-  return lease_dict(lock_value_or_throw(std::move(lease)), true);
+  std::vector<LockRequest> requests = requests_of(self, targets);
+  auto lease = without_gil([&] { return self.client->locks().acquire(std::move(requests), timeout_ms, owner_lease); });
+  return lease_dict(value_or_throw(std::move(lease)), true);
 }
 
 LockTargets targets_of(py::handle paths, const char* argument, bool tree) {
@@ -148,8 +133,7 @@ void bind_acquire(ClientClass& type) {
         const std::string owner_lease = owner_lease_of(owner);
         // A child of fork() does not inherit the threads, so it needs its own AsyncLocks.
         if (self->async_locks->is_inherited()) self->async_locks = make_async_locks(self);
-        return self->async_locks->acquire(self, prepare_requests(*self, targets, timeout_ms, owner_lease), timeout_ms,
-                                          owner_lease);
+        return self->async_locks->acquire(self, requests_of(*self, targets), timeout_ms, owner_lease);
       },
       arg("ctx"), arg("requests"), arg("timeout_secs") = 0.0, arg("owner_lease_ref") = none);
 }

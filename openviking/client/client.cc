@@ -20,7 +20,7 @@ Client::Client(Options options, std::unique_ptr<Instance> instance)
               [this] {
                 if (control_ != nullptr) control_->update_mounts();
               }),
-      locks_(instance_->table(), instance_->locks(), options_.pathlock),
+      locks_(*instance_),
       reader_(*instance_),
       writer_(instance_->table(), instance_->locks(), locks_) {}
 
@@ -60,6 +60,7 @@ ClientResult<std::unique_ptr<Client>> Client::open(Options options) {
     auto backend = open_backend(mount, client->options_.config.cache);
     if (!backend) return fail_with("RuntimeError", "Invalid git config: git.s3: " + backend.error().message);
     client->git_s3fs_ = *std::move(backend);
+    (void)client->git_s3fs_->health(Deadline::in_ms(1'000));  // only a store that has responded is waited for
   }
   RAGFS_ASSIGN_OR_RETURN(auto metrics, serve_metrics(*client->instance_));
   client->metrics_ = std::move(metrics);

@@ -2,6 +2,7 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <utility>
 
 #include "ragfs/base/result_macros.h"
@@ -11,16 +12,25 @@
 
 namespace ragfs::openviking {
 
-ClientResult<void> ClientLocks::make_lock_dir(const std::string& path, const ResolvedPath& location, bool is_dir) {
-  if (location.mount.file_system == nullptr || location.mount.file_system->traits().is_control()) return {};
-  if (location.path == location.mount.path) return {};
+ClientResult<void> ClientLocks::make_lock_dir(const LockRequest& request) {
+  const std::string& path = request.path;
+  ResolvedPath location;
+  if (!resolver_.resolve(path, ClientOp::other, location)) return {};  // it is outside all mounts
+  FileSystem& files = *location.mount.file_system;
+  if (files.traits().is_control() || location.path == location.mount.path) return {};
+  if (files.try_stat(Context(), location.in_mount())) return {};
   // Only the parent of `lock_file` matters. A directory contains its lock file; any other path has it as a sibling.
+  bool is_dir = false;
+  if (request.tree) {
+    const Result<FileInfo> info = files.stat(Context(), location.in_mount());
+    is_dir = !info || info->is_dir();
+  }
   const auto lock_file = Path::parse(is_dir ? directory_lock_path(path) : path);
   if (!lock_file) return {};
   const PathView in_mount = lock_file->view().relative_to(location.mount.path);
   // In an object store, ensure_parent_dirs() creates nothing, so the directory markers ("dir/" objects) are created
   // here. For all other backends, make_marker_parents() does nothing.
-  if (auto marked = make_marker_parents(*location.mount.file_system, Context(), in_mount); !marked) {
+  if (auto marked = make_marker_parents(files, Context(), in_mount); !marked) {
     return std::unexpected(to_client_error(marked.error(), location.plugin(), ClientOp::other));
   }
   auto created = table_.ensure_parent_dirs(Context(), *lock_file, kDefaultDirMode);
@@ -35,7 +45,7 @@ ClientResult<void> ClientLocks::make_lock_dir(const std::string& path, const Res
                   dir, location.in_mount().parent().text()));
 }
 
-ClientResult<LockRequest> ClientLocks::request_for(std::string_view path, bool tree, bool to_acquire) {
+ClientResult<LockRequest> ClientLocks::request_for(std::string_view path, bool tree) {
   std::string text(trim_path(path));
   while (text.size() > 1 && text.ends_with('/')) text.pop_back();
   if (!text.starts_with('/')) return fail_with("ValueError", "pathlock request.path must be an absolute path");
@@ -51,26 +61,72 @@ ClientResult<LockRequest> ClientLocks::request_for(std::string_view path, bool t
   // The name of a lock file depends on whether the path is a directory; a missing path counts as one for a tree lock.
   // If the lock gets a real file, the name returned here is provisional. FileLockStore::probe() corrects it before
   // each attempt, and FileLockStore::acquire() creates the directory.
-  const FileLockStore* const files = locks_.file_store();
-  if (files != nullptr && files->is_shared(normalized)) {
-    return LockRequest{normalized, tree, lock_set_file_path(normalized, tree)};
-  }
+  if (has_lock_file(normalized)) return LockRequest{normalized, tree, lock_set_file_path(normalized, tree)};
   // The lock is only in memory. Its holder still gets the name of the lock file that upstream would create.
   bool is_dir = tree;
   if (FileSystem* const fs = location.mount.file_system.get()) {
     const FileSystemTraits& traits = fs->traits();
-    if (!tree && traits.costs.at_least(CallCost::local_query) && !traits.process_local) {
-      // The name alone is not worth a request to an object store or a database, so an unknown path counts as a file.
+    if (traits.costs.at_least(tree ? CallCost::round_trip : CallCost::local_query) && !traits.process_local) {
+      // The name alone is not worth a request to an object store or a database, so an unknown path counts as missing.
       const std::optional<FileInfo> cached = fs->try_stat(Context(), location.in_mount());
-      is_dir = cached && cached->is_dir();
+      if (cached) is_dir = cached->is_dir();
     } else if (const auto info = fs->stat(Context(), location.in_mount())) {
       is_dir = info->is_dir();
     }
   }
-  if (to_acquire) {
-    RAGFS_RETURN_IF_ERROR(make_lock_dir(normalized, location, is_dir));
-  }
   return LockRequest{normalized, tree, lock_set_file_path(normalized, is_dir)};
+}
+
+bool ClientLocks::has_lock_file(const std::string& path) const {
+  const FileLockStore* const files = locks_.file_store();
+  return files != nullptr && files->is_shared(path);
+}
+
+ClientResult<void> ClientLocks::prepare_paths(std::vector<LockRequest> requests) {
+  if (in_redis_) return {};
+  // Upstream creates the directories in name order. The same order gives the same error if several paths fail.
+  std::ranges::sort(requests, {}, &LockRequest::path);
+  for (const LockRequest& request : requests) {
+    if (has_lock_file(request.path)) continue;
+    const Result<void> may_write = instance_.acquire_writer_locks(PathView::from_normal(request.path), {});
+    if (!may_write) return std::unexpected(to_lock_error(may_write.error()));
+    RAGFS_RETURN_IF_ERROR(make_lock_dir(request));
+  }
+  return {};
+}
+
+ClientResult<void> ClientLocks::prepare_or_release(const LockSetRef& lock_set) {
+  ClientResult<void> prepared = prepare_paths(lock_set.covered);
+  if (!prepared) (void)manager().release(lock_set.lease_ref, lock_set.ownership_ref);
+  return prepared;
+}
+
+// The grant makes the cache doubt the paths. It revalidates a batch at once, but a single path only at its next use.
+// A locked path is not prepared, because its holder may be removing the directory.
+bool ClientLocks::prepares_before_grant(const std::vector<LockRequest>& requests,
+                                        std::string_view owner_lock_set) const {
+  return requests.size() == 1 && !manager().has_local_conflict(requests, owner_lock_set);
+}
+
+ClientResult<LockSetRef> ClientLocks::acquire(std::vector<LockRequest> requests, int64_t timeout_ms,
+                                              std::string_view owner_lock_set) {
+  const bool prepares_first = prepares_before_grant(requests, owner_lock_set);
+  if (prepares_first) RAGFS_RETURN_IF_ERROR(prepare_paths(requests));
+  Result<LockSetRef> lock_set = manager().acquire(std::move(requests), timeout_ms, owner_lock_set);
+  if (!lock_set) return std::unexpected(to_lock_error(lock_set.error()));
+  if (!prepares_first) RAGFS_RETURN_IF_ERROR(prepare_or_release(*lock_set));
+  return *std::move(lock_set);
+}
+
+ClientResult<LockManager::Attempted> ClientLocks::try_acquire(const std::vector<LockRequest>& requests,
+                                                              std::string_view owner_lock_set) {
+  const bool prepares_first = prepares_before_grant(requests, owner_lock_set);
+  if (prepares_first) RAGFS_RETURN_IF_ERROR(prepare_paths(requests));
+  Result<LockManager::Attempted> attempted = manager().try_acquire(requests, owner_lock_set);
+  if (!attempted) return std::unexpected(to_lock_error(attempted.error()));
+  const auto* const lock_set = std::get_if<LockSetRef>(&*attempted);
+  if (lock_set != nullptr && !prepares_first) RAGFS_RETURN_IF_ERROR(prepare_or_release(*lock_set));
+  return *std::move(attempted);
 }
 
 ClientResult<LockManager::Hold> ClientLocks::hold(const Context& ctx, const std::vector<Target>& targets, ClientOp op,

@@ -16,25 +16,32 @@
 #include <vector>
 
 #include "openviking/client/path_resolver.h"
-#include "ragfs/config.h"
 #include "ragfs/locks/path_locks.h"
+#include "ragfs/runtime/instance.h"
 
 namespace ragfs::openviking {
 
 class ClientLocks {
  public:
-  ClientLocks(MountTable& table, PathLocks& locks, const PathLockConfig& config)
-      : table_(table),
-        resolver_(table),
-        locks_(locks),
-        in_redis_(config.provider == "cache"),
-        timeout_ms_(config.timeout_ms()) {}
+  // `instance` must outlive this object.
+  explicit ClientLocks(const Instance& instance)
+      : instance_(instance),
+        table_(instance.table()),
+        resolver_(table_),
+        locks_(instance.locks()),
+        in_redis_(instance.config().pathlock.provider == "cache"),
+        timeout_ms_(instance.config().pathlock.timeout_ms()) {}
 
   // The lock sets of this process. A child of fork() starts without any.
   LockManager& manager() const { return locks_.manager(); }
-  // Returns the request for a lock set on `path`, and with `tree` on its subtree. With `to_acquire`, also creates the
-  // directory of its lock file.
-  ClientResult<LockRequest> request_for(std::string_view path, bool tree, bool to_acquire);
+  // Returns the request for a lock set on `path`, and with `tree` on its subtree. Asks no object store.
+  ClientResult<LockRequest> request_for(std::string_view path, bool tree);
+  // As in LockManager. For a lock that is only in memory, they also take the SoleWriterLock, if there is one, and
+  // create the directory in which upstream would put the lock file.
+  ClientResult<LockSetRef> acquire(std::vector<LockRequest> requests, int64_t timeout_ms,
+                                   std::string_view owner_lock_set);
+  ClientResult<LockManager::Attempted> try_acquire(const std::vector<LockRequest>& requests,
+                                                   std::string_view owner_lock_set);
 
   struct Target {
     const ResolvedPath* location;
@@ -49,8 +56,14 @@ class ClientLocks {
  private:
   // Creates the directory that would contain the lock file of a lock set that is only in memory.
   // Errors: an ancestor is a file; a timeout or network error while creating directory markers.
-  ClientResult<void> make_lock_dir(const std::string& path, const ResolvedPath& location, bool is_dir);
+  ClientResult<void> make_lock_dir(const LockRequest& request);
+  bool has_lock_file(const std::string& path) const;
+  // The further steps of acquire().
+  ClientResult<void> prepare_paths(std::vector<LockRequest> requests);
+  ClientResult<void> prepare_or_release(const LockSetRef& lock_set);
+  bool prepares_before_grant(const std::vector<LockRequest>& requests, std::string_view owner_lock_set) const;
 
+  const Instance& instance_;
   MountTable& table_;
   const PathResolver resolver_;
   PathLocks& locks_;

@@ -21,6 +21,7 @@
 #include "ragfs/runtime/caching/cached_mount.h"
 #include "ragfs/runtime/setup/factories.h"
 #include "ragfs/runtime/setup/lock_advice.h"
+#include "ragfs/runtime/sole_writer_lock.h"
 
 namespace ragfs::openviking {
 namespace {
@@ -74,7 +75,8 @@ Result<bool> may_mark_unencrypted(FileSystem& backend) {
 // The file is optional, so a process that may only read continues without it. Invalid credentials are an error.
 Result<void> make_guard_file(FileSystem& file_system, FileSystem& backend) {
   const Path guard = Path::parse("/" + std::string(kStorageGuardName)).value();
-  const Result<FileInfo> existing = file_system.stat(Context(), guard);
+  // The cache would list the root, and then miss the files that another program uploads to a new tree.
+  const Result<FileInfo> existing = backend.stat(Context(), guard);
   if (existing) return {};
   // create() is tried after any error of stat(), except for these two:
   // - permission_denied without EACCES, such as for invalid credentials or from a database. It concerns all files.
@@ -157,6 +159,10 @@ ClientResult<ClientMounts::LogLines> ClientMounts::attach(OpenedMount& mount) {
   mount.upgrade_period_end = join_upgrade_period(options_, mount);
   Result<void> attached = instance_.add_cache(mount, warnings);
   for (const std::string& warning : warnings) warn(warning);
+  // A second server must fail now, and not accept requests whose writes are refused.
+  if (attached && mount.writer_lock != nullptr && options_.is_openviking) {
+    attached = mount.writer_lock->acquire(Deadline::never());
+  }
 
   // Selects the exception. A failure of the guard file is translated as a failed write, so that a missing S3 bucket
   // raises AGFSInternalError, as in upstream, instead of AGFSConfigError.

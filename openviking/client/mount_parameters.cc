@@ -170,7 +170,7 @@ void parse_s3fs(MountParameters& in, S3Section& s3) {
   in.read_fields(s3_fields(), &s3,
                  {"bucket", "region", "endpoint", "prefix", "profile", "ca_file", "normalize_encoding_chars",
                   "directory_marker_mode", "server_side_encryption", "sse_kms_key_id", "disable_ssl", "use_path_style",
-                  "disable_batch_delete", "auto_detect_content_type", "stall_timeout_ms"});
+                  "disable_batch_delete", "auto_detect_content_type", "stall_timeout_ms", "attempts"});
   bool use_ssl = !s3.disable_ssl;
   in.read("use_ssl", use_ssl);
   s3.disable_ssl = !use_ssl;

@@ -178,9 +178,9 @@ ClientResult<void> apply_ov_conf(const std::string& path, const Json& sections, 
   if (!conf.has("storage.agfs.pathlock.lock_timeout_secs")) options.pathlock.lock_timeout_secs = 0;
   // OpenViking always sends both keys, and its `enabled: false` means only that files are not kept in its provider.
   const Json cache = sections.value("cache", Json::object());
-  const bool is_openviking = cache.contains("runtime_enabled");
-  options.config.cache.enabled = cache.value("enabled", Json()) != false || is_openviking;
-  options.may_have_replicas = is_openviking && !holds_workspace_lock(conf);
+  options.is_openviking = cache.contains("runtime_enabled");
+  options.config.cache.enabled = cache.value("enabled", Json()) != false || options.is_openviking;
+  options.may_have_replicas = options.is_openviking && !holds_workspace_lock(conf);
   return load_keys(config.encryption, options);
 }
 

@@ -33,6 +33,7 @@ struct Options {
   std::vector<std::string> bypass_prefixes;
   // OpenViking's `traversal_mode: cached_traversal`: grep reads through the cache (MountConfig::cached_grep).
   bool cached_traversal = false;
+  bool is_openviking = false;  // the caller is OpenViking, and not a script
   // The caller is OpenViking, and nothing keeps a second server from running beside it (upgrade_period.h).
   bool may_have_replicas = false;
   std::shared_ptr<const KeyRing> keys;  // for all mounts except queues; nullptr = no encryption

@@ -427,6 +427,10 @@ ClientResult<RestoreResult> GitSnapshots::restore(const RestoreRequest& request)
     path.insert(0, prefix);
     changes[path] = std::nullopt;
   }
+  const Path root = Path::parse(client_path(directory)).value_or(Path());
+  if (Result<void> may_write = client_.instance().acquire_writer_locks(root, ctx_.deadline); !may_write) {
+    return std::unexpected(to_lock_error(may_write.error()));
+  }
   RAGFS_RETURN_IF_ERROR(check_unlocked(changes));
   const std::string message = request.message.value_or(fmt::format(
       "restore {} from {}", directory.empty() ? "full tree" : directory, source.oid.substr(0, kShortOidDigits)));

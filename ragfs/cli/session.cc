@@ -47,14 +47,19 @@ void choose_default_locks(Config& config) {
   if (std::ranges::any_of(config.mounts, needs_lock_files)) config.pathlock.provider = "filesystem";
 }
 
-// An ov.conf cannot say that other programs write the storage, so the module's file does. Its other cache settings
-// describe the module's own memory and disks.
-Result<void> adopt_shared_from_module(Config& config) {
+// Takes the settings on which all users of a tree must agree from the module's file, because an ov.conf cannot hold
+// them. Its other cache settings describe the module's own memory and disks.
+Result<void> adopt_coordination_from_module(Config& config) {
   const char* const file = std::getenv("RAGFS_CONFIG");
   if (!config.is_ov_conf || file == nullptr || *file == '\0' || file == config.source) return {};
   const Result<Config> overlay = load_overlay(file, config.cache);
   if (!overlay) return fail(ErrorCode::config, "RAGFS_CONFIG: " + overlay.error().message);
   config.cache.shared = overlay->cache.shared;
+  const RedisSection* server = overlay->cache.coordination_redis();
+  if (server == nullptr) server = config.cache.coordination_redis();
+  CoordinationSection coordination = overlay->cache.coordination;
+  if (server != nullptr) coordination.redis = *server;
+  config.cache.coordination = std::move(coordination);
   return {};
 }
 
@@ -88,8 +93,7 @@ std::string Session::command_prefix() const {
 Result<Config> Session::load(MountsNeeded mounts) const {
   Result<Config> config = load_without_overrides(mounts);
   if (config) choose_default_locks(*config);
-  // A single command revalidates each entry of an earlier process anyway.
-  if (config && (in_shell_ || is_long_running_)) RAGFS_RETURN_IF_ERROR(adopt_shared_from_module(*config));
+  if (config) RAGFS_RETURN_IF_ERROR(adopt_coordination_from_module(*config));
   if (config && !options_.log_format.empty()) config->log.format = options_.log_format;
   if (config && options_.exclusive) RAGFS_RETURN_IF_ERROR(override_exclusive(*config, *options_.exclusive));
   if (!config || options_.durability.empty()) return config;

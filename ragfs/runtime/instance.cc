@@ -23,6 +23,7 @@
 #include "ragfs/runtime/setup/factories.h"
 #include "ragfs/runtime/setup/mirrors.h"
 #include "ragfs/runtime/setup/private_files.h"
+#include "ragfs/runtime/sole_writer_lock.h"
 
 namespace ragfs {
 namespace {
@@ -88,9 +89,9 @@ Instance::Instance(Config config, std::shared_ptr<const KeyRing> keys, std::shar
                    std::shared_ptr<Log> log)
     : config_(std::move(config)), log_(std::move(log)), keys_(std::move(keys)), redis_(std::move(redis)) {
   PathLocksConfig locks = path_locks_config(config_, mounts_.table(), mounts_.shared_backends(), redis_);
-  // `make_store` is set if the locks are shared with other processes. The previous holder of a lock may have run
-  // upstream's module, which announces no mutations. With `cache.shared`, every hit is revalidated anyway.
-  if (locks.make_store && !config_.cache.shared) {
+  // A holder rewrites the files that it has read, which would erase a change by another program or by upstream's
+  // module. With `cache.shared`, every hit is revalidated anyway.
+  if (!config_.cache.shared) {
     locks.on_lock_set = [this](const std::vector<LockRequest>& requests) { suspect_locked(requests); };
   }
   locks_ = std::make_shared<PathLocks>(std::move(locks));
@@ -164,6 +165,11 @@ Result<void> Instance::add_cache(OpenedMount& mount, std::vector<std::string>& w
   if (config_.pathlock.provider == "filesystem" && services.check_lock_files) {
     RAGFS_RETURN_IF_ERROR(services.check_lock_files());
   }
+  const FileSystemTraits& traits = mount.backend->traits();
+  if (config_.pathlock.refuses_second_writer && !traits.process_local && !traits.identity.empty()) {
+    mount.writer_lock =
+        std::make_shared<SoleWriterLock>(host_tree_of(mount.config, *mount.backend), detail_of(mount.config));
+  }
   return cache()->wrap(mount, warnings);
 }
 
@@ -177,8 +183,10 @@ Result<void> Instance::publish(const OpenedMount& mount) {
   if (upstream_cache_ != nullptr) files = with_upstream_invalidation(std::move(files), upstream_cache_);
   const bool may_be_backup = mount.config.is_persistent() && mount.config.custom_backend == nullptr;
   if (may_be_backup || !mirrors.empty()) files = with_promotion(std::move(files), uncached);
+  files = with_mirrors(std::move(files), mirrors);
+  if (mount.writer_lock != nullptr) files = with_writer_lock(std::move(files), mount.writer_lock);
   cache()->add(mount);
-  Result<void> added = mounts_.add(mount, with_mirrors(std::move(files), mirrors), mirrors, upstream_cache_);
+  Result<void> added = mounts_.add(mount, std::move(files), mirrors, upstream_cache_);
   if (!added) cache()->remove(*mount.cache);
   if (added && mirror_start_ == MirrorStart::at_once) std::ranges::for_each(mirrors, &Mirror::start);
   return added;
@@ -204,6 +212,12 @@ Result<void> Instance::unmount(PathView path) {
   if (removed == nullptr) return {};
   cache()->remove(*removed);
   wait_for_late_requests();  // while `removed` keeps its log
+  return {};
+}
+
+Result<void> Instance::acquire_writer_locks(PathView path, Deadline deadline) const {
+  if (!config_.pathlock.refuses_second_writer) return {};
+  for (const auto& lock : mounts_.writer_locks(path)) RAGFS_RETURN_IF_ERROR(lock->acquire(deadline));
   return {};
 }
 
@@ -292,6 +306,10 @@ Result<void> Instance::close(Deadline deadline) {
   if (upstream_cache_ != nullptr) upstream_cache_->finish();
   Mirror::close(mirrors());
   wait_for_late_requests();
+  // The holder of a lock set may still write what it has read.
+  if (config_.pathlock.refuses_second_writer && !locks_->has_lock_sets()) {
+    for (const auto& lock : mounts_.writer_locks(PathView())) lock->release();
+  }
   return closed;
 }
 

@@ -88,6 +88,9 @@ class Instance {
   Result<void> mount(const MountConfig& config);
   // Calls in progress finish on the old mount. Errors: mount_point_not_found.
   Result<void> unmount(PathView path);
+  // Makes this process the only writer of `path` and the mounts below it, if the path locks need that. Each mutation
+  // does so itself; this is for work that reads first. Errors: those of SoleWriterLock::acquire().
+  Result<void> acquire_writer_locks(PathView path, Deadline deadline) const;
 
   // --- The steps of open() and mount(), for the Python module, which has its own validation and error messages ---
 
@@ -105,7 +108,7 @@ class Instance {
   // Opens the cache layer that all mounts share, with caching enabled if `first` asks for it.
   // Does nothing if the layer is already open or if `first` is a control backend. Errors: see CacheLayer::open().
   Result<void> start_cache(const OpenedMount& first, std::vector<std::string>& warnings);
-  // Checks that the backend supports the path locks, and calls CacheLayer::wrap(). Errors: config.
+  // Prepares the mount for the path locks, and calls CacheLayer::wrap(). Errors: config.
   Result<void> add_cache(OpenedMount& mount, std::vector<std::string>& warnings);
   // Adds the encryption and the mirrors, and makes the mount visible.
   // Errors: mount_point_exists; those of with_encryption() and open_mirrors().

@@ -71,11 +71,13 @@ Result<void> MountManager::add(const OpenedMount& mount, std::shared_ptr<FileSys
                            .cached = mount.uses_cache,
                            .storage = storage_profile(config),
                            .backend = mount.backend,
-                           .may_encrypt = config.encrypted},
+                           .may_encrypt = config.encrypted,
+                           .is_openviking_storage = config.is_openviking_storage},
                 .config = config,
                 .location = storage_location(config),
                 .backend = {path.text(), mount.backend, mount.backend_calls},
                 .cache = mount.cache,
+                .writer_lock = mount.writer_lock,
                 .mirrors = std::move(mirrors),
                 .top_layer = top_layer.get()};
   // The mount enters table_ last, so that every call finds its lock files and remove() finds its record.
@@ -117,6 +119,17 @@ std::vector<std::shared_ptr<Mirror>> MountManager::mirrors() const {
   const ForkSafeLock lock(mutex_);
   for (const Record& record : records_) all.insert(all.end(), record.mirrors.begin(), record.mirrors.end());
   return all;
+}
+
+std::vector<std::shared_ptr<SoleWriterLock>> MountManager::writer_locks(PathView path) const {
+  std::vector<std::shared_ptr<SoleWriterLock>> found;
+  const ForkSafeLock lock(mutex_);
+  for (const Record& record : records_) {
+    const PathView mount = PathView::from_normal(record.status.path);
+    const bool overlaps = path.is_within(mount) || mount.is_within(path);
+    if (overlaps && record.writer_lock != nullptr) found.push_back(record.writer_lock);
+  }
+  return found;
 }
 
 std::vector<MountStatus> MountManager::statuses() const {

@@ -31,6 +31,7 @@ struct MountStatus {
   uint64_t id = 0;                 // differs from that of every earlier mount of this instance; never 0
   std::weak_ptr<Backend> backend;  // without the layers around it
   bool may_encrypt = false;        // it is encrypted if the instance has a root key
+  bool is_openviking_storage = false;
 };
 
 // Statistics of the calls to one mount, including cache hits.
@@ -71,6 +72,8 @@ class MountManager {
   std::vector<MountConfig> configs() const;
   std::vector<MountedBackend> backends() const;
   std::vector<std::shared_ptr<Mirror>> mirrors() const;
+  // Those of the mounts at, above and below `path`.
+  std::vector<std::shared_ptr<SoleWriterLock>> writer_locks(PathView path) const;
 
  private:
   struct Record {
@@ -79,6 +82,7 @@ class MountManager {
     std::string location;  // storage_location()
     MountedBackend backend;
     std::shared_ptr<CachedMount> cache;
+    std::shared_ptr<SoleWriterLock> writer_lock;  // may be nullptr
     std::vector<std::shared_ptr<Mirror>> mirrors;
     const FileSystem* top_layer = nullptr;  // the entry in table_
   };

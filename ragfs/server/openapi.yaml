@@ -989,7 +989,11 @@ paths:
               properties:
                 path: {type: string, minLength: 1}
       responses:
-        '200': *message
+        '200':
+          description: The entries are invalid.
+          content:
+            application/json:
+              schema: {$ref: '#/components/schemas/Invalidation'}
         '501': *error
         <<: *common_errors
 
@@ -1316,6 +1320,13 @@ components:
       required: [message]
       properties:
         message: {type: string}
+    Invalidation:
+      type: object
+      additionalProperties: false
+      required: [message, is_missing]
+      properties:
+        message: {type: string}
+        is_missing: {type: boolean, description: The storage has nothing at this path.}
     HotKeys:
       type: object
       additionalProperties: false

@@ -185,5 +185,5 @@ def test_settings(minio, tmp_path):
     with S3Proxy(minio, lambda request, _: requests.append(request) or empty_reply(404)) as proxy:
         log(in_s3(proxy.url.replace("127.0.0.1", "localhost"), use_path_style=False, region="eu-west-9"))
     assert requests[0].headers["host"].startswith("tree.localhost:")
-    assert requests[0].target == "/.ovgit/acme/refs/heads/main"
+    assert requests[-1].target == "/.ovgit/acme/refs/heads/main"
     assert "/eu-west-9/" in requests[0].headers["authorization"]

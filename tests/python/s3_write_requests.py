@@ -24,6 +24,11 @@ with S3Proxy(parameters["endpoint"]) as proxy:
     def lock(acquire, path):
         client.pathlock_release({}, acquire({}, path, 0.0))
 
+    def lock_session():
+        directory = client.pathlock_acquire_exact({}, DIRECTORY, 0.0)
+        lock(client.pathlock_acquire_exact_batch, [FILE, f"{DIRECTORY}/meta"])
+        client.pathlock_release({}, directory)
+
     STEPS = {
         "write": lambda: client.write(FILE, b"second"),
         "lock file": lambda: lock(client.pathlock_acquire_exact, FILE),
@@ -32,6 +37,7 @@ with S3Proxy(parameters["endpoint"]) as proxy:
         "lock tree": lambda: lock(client.pathlock_acquire_tree, DIRECTORY),
         "ensure_parent_dirs": lambda: client.ensure_parent_dirs(FILE),
         "stat": lambda: client.stat(DIRECTORY),
+        "lock session": lock_session,
     }
     for name, step in STEPS.items():
         client.write(f"{DIRECTORY}/meta", b"invalidates all listings")

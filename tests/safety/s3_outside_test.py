@@ -8,8 +8,9 @@ import pytest
 
 from harness.command import PROGRAM
 from harness.deployed import server
-from harness.s3_deployed import cli, objects_below, put_objects, send, use_keys
-from harness.s3_proxy import DENIED, Request, endpoint
+from harness.nodes import Node, new_s3_tree
+from harness.s3_deployed import MEMORY_LOCKS, cli, objects_below, put_objects, send, use_keys
+from harness.s3_proxy import DENIED, Request, S3Proxy, endpoint
 from harness.shared_minio import minio  # noqa: F401 (a fixture)
 from harness.support import wait_until
 
@@ -87,6 +88,41 @@ def test_a_file_does_not_hide_the_new_directory_of_another_program(minio, kind, 
             put_objects(minio, {f"p/a/{name}/theirs": "kept"})
             assert served.request("PUT", file(f"a/{name}") + query, "ours", headers)[0] in (400, 409, 412)
             assert objects_below(minio, f"p/a/{name}") == {"/theirs": "kept"}
+
+
+def test_an_upload_just_after_the_first_mount_is_found(minio):
+    tree = new_s3_tree(minio)
+    with Node(tree, options={"cache": {"enabled": False, "runtime_enabled": False}}) as node:  # as OpenViking passes it
+        put_objects(minio, {f"{tree[1]['prefix']}/{name}": "theirs" for name in ("f", "d/f")})
+        assert node.content("/local/d/f") == node.content("/local/f") == b"theirs"
+
+
+@pytest.mark.parametrize("change", ["write", "write between pages", "rm"])
+def test_the_transient_directory_of_a_changing_file_is_never_listed(minio, change):
+    """MinIO shows it only by chance, so the proxy adds it to a listing that overlaps the change."""
+    changes = []
+
+    def list_as_directory(request, forward):
+        if not changes or not request.query.get("prefix", "").endswith("/d/"):
+            return forward(request)
+        changes.pop()()
+        status, headers, body = forward(request)
+        if change != "write between pages":
+            body = re.sub(rb"<Contents><Key>[^<]*/d/f</Key>.*?</Contents>", b"", body)
+        prefix = f"<CommonPrefixes><Prefix>{request.query['prefix']}f/</Prefix></CommonPrefixes></ListBucketResult>"
+        return status, headers, body.replace(b"</ListBucketResult>", prefix.encode())
+
+    with S3Proxy(minio, list_as_directory) as proxy:
+        tree = new_s3_tree(proxy.url)
+        with Node(tree, options=MEMORY_LOCKS) as writer, Node(tree) as reader:
+            for name in "fg":
+                writer.call("write", f"/local/d/{name}", b"old")
+            reader.wait_for_hit("/local/d/g", b"old")
+            writer.call("write", "/local/d/g", b"new")  # so that no listing is cached
+            call = ("rm", "/local/d/f") if change == "rm" else ("write", "/local/d/f", b"longer")
+            changes.append(lambda: writer.call(*call))
+            listed = {entry["name"]: (entry["isDir"], entry["size"]) for entry in reader.call("ls", "/local/d")}
+            assert not changes and listed == {"g": (False, 3)} | ({} if change == "rm" else {"f": (False, 6)})
 
 
 @pytest.mark.parametrize(

@@ -76,7 +76,7 @@ class WarmStatements : public ::testing::TestWithParam<std::string> {
   }
   void lock(const char* path, bool tree) {
     LockManager& manager = ours_->locks().manager();
-    const LockSetRef lock_set = manager.acquire({ours_->locks().request_for(path, tree, true).value()}, 0, "").value();
+    const LockSetRef lock_set = ours_->locks().acquire({ours_->locks().request_for(path, tree).value()}, 0, "").value();
     EXPECT_EQ(kind(manager.release(lock_set.lease_ref, lock_set.ownership_ref)), "ok");
   }
 
@@ -138,7 +138,8 @@ TEST_P(WarmStatements, MemoryLocksAndParentChecksRunNoneAfterAWrite) {
   EXPECT_EQ(count_statements([&] { ensure("/m/top"); }), 1U);
   for (const auto& [name, call] : calls) {
     for (const char* path : {"/m/a/d/f", "/m/a/beside", "/m/top"}) ASSERT_TRUE(ours_->writer().write(ctx_, path, "x"));
-    EXPECT_EQ(count_statements(call), 0U) << name;
+    // A lock set makes the cache doubt its path, so the next one checks the parent of a missing file again.
+    EXPECT_EQ(count_statements(call), name == "missing file" ? 1U : 0U) << name;
   }
 }
 

@@ -238,7 +238,9 @@ class RestoreReport {
       is_mirroring_ = false;
       console_.warn(kBackupRestore, fmt::format("{}: {}", subject_of(mirror->status()), resumed.error().message));
       if (sources.empty() || mirror == sources.front()) continue;
-      console_.warn(kBackupRestore, "that backup was not read, and may be newer; add --from " + mirror->status().name);
+      console_.warn(kBackupRestore, fmt::format("only the backup {} was read; to see whether this one is newer, repeat "
+                                                "the command with --dry-run --from {}",
+                                                sources.front()->status().name, mirror->status().name));
     }
   }
 
@@ -248,6 +250,11 @@ class RestoreReport {
     }
     const auto [restored, overwritten, kept, unrelated] = files_;
     if (kept + unrelated > 0 || is_incomplete_) code_ = first_failure(code_, ExitCode::negative);
+    if (restored + overwritten > 0 && !options_.dry_run && instance_.config().is_ov_conf) {
+      console_.warn(kBackupRestore,
+                    "OpenViking's vectors are not restored; if its search misses these files, reindex them with "
+                    "POST /api/v1/content/reindex, and check their ACLs");
+    }
     if (console_.json()) {
       paths_.finish({{"restored", restored},
                      {"overwritten", overwritten},
@@ -422,6 +429,8 @@ ExitCode run_backup_restore(Session& session, const BackupRestoreOptions& option
     const StopSignals signals;
     const Mirrors sources = mirrors_named(instance, options.name);
     if (options.name && sources.empty()) return report_no_backup(session, kBackupRestore, options.name);
+    const Result<void> may_write = options.dry_run ? Result<void>() : instance.acquire_writer_locks(path, ctx.deadline);
+    if (!may_write) return session.console().report(kBackupRestore, may_write.error());
     const Result<Mount> container = instance.table().mount_of(path);
     RestoreReport report(session.console(), instance, ctx, restore);
     for (const MountStatus& mount : mounts_with_files(instance)) {

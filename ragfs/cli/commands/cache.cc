@@ -205,8 +205,11 @@ ExitCode run_cache_flush(Session& session) {
 }
 
 ExitCode run_cache_invalidate(Session& session, const std::string& raw_path) {
-  const auto print = [&](Console& console, const Json&) {
+  const auto print = [&](Console& console, const Json& result) {
     console.line(fmt::format("invalidated {} and everything below it", console.name(raw_path)));
+    if (!result.value("is_missing", false)) return;
+    console.warn("cache invalidate",
+                 raw_path + " does not exist in the storage; unless it was removed, check the path");
   };
   return run_on_path(session, cache_command("invalidate", /*works_offline=*/true, print), raw_path);
 }

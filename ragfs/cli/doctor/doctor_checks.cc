@@ -55,7 +55,7 @@ Finding check_mount(Instance& instance, const MountStatus& mount) {
   const int64_t elapsed_ns = Clock::system().monotonic_ns() - start_ns;
   if (mount.storage.probe_checks_writes) {
     const Result<void> probed = backend_check(mount.backend)(Deadline::in_ms(kCheckTimeoutMs));
-    if (!probed) return finding_of(mount_health(mount, instance.cache_report(), probed.error(), /*is_blocked=*/false));
+    if (!probed) return finding_of(mount_health(mount, instance.cache_report(), probed.error(), {}));
   }
   return {subject,
           fmt::format("{}{}{} responds in {}: {}; {}", mount.type, mount.detail.empty() ? "" : " ", mount.detail,

@@ -145,6 +145,9 @@ ExitCode serve_mount(Session& session, fuse::MountOptions options, std::optional
   }
   if (!opened) return session.console().report("mount", opened.error());
   Instance& instance = **opened;
+  // Otherwise a refused upload would be repeated until it takes the place of a restarting server.
+  const Result<void> may_write = options.read_only ? Result<void>() : instance.acquire_writer_locks(PathView(), {});
+  if (!may_write) return report_mount_error(session, may_write.error());
   // Programs would see a wrong bucket or password only as EIO.
   for (const ComponentHealth& component : instance.health().check_now(Deadline::never()).components) {
     if (component.kind != ComponentKind::mount || component.state != HealthState::down) continue;

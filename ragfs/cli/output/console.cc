@@ -128,6 +128,7 @@ ExitCode Console::report(std::string_view command, const Error& error) {
   if (error.effect == Effect::unknown) {
     return report(command, error, "check the path before you repeat the command; `doctor` tests every mount");
   }
+  if (error.sys_errno == EUSERS) return report(command, error, /*hint=*/"");  // see SoleWriterLock
   return report(command, error, hint_for(error.code));
 }
 

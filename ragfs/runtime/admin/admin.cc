@@ -19,6 +19,7 @@ constexpr int64_t kDefaultHotKeys = 20;
 constexpr int64_t kMaxGraceMs = 3'600'000;
 constexpr int64_t kDrainWaitMs = 2'000;  // per call, so that a long grace period does not occupy a thread
 constexpr int64_t kHealthWaitMs = 5'000;
+constexpr int64_t kLookupTimeoutMs = 2'000;
 constexpr int64_t kFlushTimeoutMs = 10'000;  // unless the caller has a deadline
 
 // One call of an operation. The accessors fail with invalid_argument and name the argument.
@@ -95,7 +96,14 @@ Result<Json> admin_flush(const AdminCall& call) {
 
 Result<Json> admin_invalidate(const AdminCall& call) {
   RAGFS_ASSIGN_OR_RETURN(const auto path, call.path());
-  return reply_if_done(call.cache().invalidate(path), "invalidated");
+  if (!call.instance.table().mount_of(path) && call.instance.table().mounts_below(path).empty()) {
+    return fail(ErrorCode::mount_point_not_found, fmt::format("{} is not in any mount", path.text()));
+  }
+  RAGFS_RETURN_IF_ERROR(call.cache().invalidate(path));
+  // A missing path is no error, because another program may have removed it.
+  const Context lookup{.deadline = Deadline::earlier(call.ctx.deadline, Deadline::in_ms(kLookupTimeoutMs)),
+                       .bypass = {.cache = true}};
+  return Json{{"message", "invalidated"}, {"is_missing", !call.instance.fs().exists(lookup, path).value_or(true)}};
 }
 
 Result<Json> admin_verify(const AdminCall& call) {

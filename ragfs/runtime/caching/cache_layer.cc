@@ -447,6 +447,12 @@ void CacheLayer::report_mounts(ProcessCache& process, CacheReport& report) const
   }
 }
 
+bool CacheLayer::has_foreign_user(std::string_view path) const {
+  return std::ranges::any_of(mounts(), [&](const Mount& mount) {
+    return mount.path.text() == path && mount.file_system->cache()->coordinator().status().has_foreign_user;
+  });
+}
+
 void CacheLayer::set_on(bool on) {
   on_ = on;
   for (const Mount& mount : mounts()) {

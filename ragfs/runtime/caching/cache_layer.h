@@ -37,6 +37,7 @@ namespace ragfs {
 
 class CachedMount;
 class ProcessCache;
+class SoleWriterLock;
 struct CachedMountConfig;
 struct MountCache;
 
@@ -109,6 +110,8 @@ struct OpenedMount {
   std::shared_ptr<CachedMount> cache = {};
   std::shared_ptr<const OperationStats> backend_calls = {};
   bool uses_cache = false;
+  // Set by Instance::add_cache() if only one process may write the mount.
+  std::shared_ptr<SoleWriterLock> writer_lock = {};
 };
 
 class CacheLayer {
@@ -133,6 +136,8 @@ class CacheLayer {
   void remove(const CachedMount& wrapped);
 
   CacheReport report() const;
+  // CoordinationStatus::has_foreign_user of the mount at `path`, even if it is not cached.
+  bool has_foreign_user(std::string_view path) const;
   // Valid as long as this object, but not across fork().
   CacheProvider& provider() const;
   // Returns a health check of the provider that may outlive this object. If the provider responds, it also lets the

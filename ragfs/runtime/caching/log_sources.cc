@@ -22,6 +22,25 @@ namespace {
 
 constexpr int64_t kLogConnections = 4;
 
+// The log has its own connections, so that its requests never wait behind cached values.
+Result<void> add_redis_log([[maybe_unused]] const RedisSection& server, [[maybe_unused]] RecordLogOptions& options) {
+  if constexpr (feature::kRedis.built) {
+    CacheConfig settings;
+    settings.redis = server;
+    settings.redis.pool_size = kLogConnections;
+    settings.redis.read_from_replica = false;
+    auto client = open_shared_redis_client(settings);
+    RAGFS_RETURN_IF_ERROR(client);
+    options.open_redis = [client = *std::move(client), prefix = server.key_prefix, tree_hash = options.tree.tree_hash](
+                             std::string_view id, Deadline deadline) {
+      return open_redis_log(client, prefix, tree_hash, id, deadline);
+    };
+  }
+  return {};
+}
+
+}  // namespace
+
 // Another process may mount a parent directory or a shorter S3 prefix, and reach the same files under another identity.
 // The presence locks detect it through `enclosing`.
 HostTree host_tree_of(const MountConfig& config, const Backend& backend) {
@@ -55,25 +74,6 @@ HostTree host_tree_of(const MountConfig& config, const Backend& backend) {
   }
   return tree;
 }
-
-// The log has its own connections, so that its requests never wait behind cached values.
-Result<void> add_redis_log([[maybe_unused]] const RedisSection& server, [[maybe_unused]] RecordLogOptions& options) {
-  if constexpr (feature::kRedis.built) {
-    CacheConfig settings;
-    settings.redis = server;
-    settings.redis.pool_size = kLogConnections;
-    settings.redis.read_from_replica = false;
-    auto client = open_shared_redis_client(settings);
-    RAGFS_RETURN_IF_ERROR(client);
-    options.open_redis = [client = *std::move(client), prefix = server.key_prefix, tree_hash = options.tree.tree_hash](
-                             std::string_view id, Deadline deadline) {
-      return open_redis_log(client, prefix, tree_hash, id, deadline);
-    };
-  }
-  return {};
-}
-
-}  // namespace
 
 Result<std::unique_ptr<LogSource>> make_log_source(const MountedTree& tree, const Config& config,
                                                    std::shared_ptr<Log> log) {

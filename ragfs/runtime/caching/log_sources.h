@@ -9,7 +9,7 @@
 #include "ragfs/backend.h"
 #include "ragfs/base/log.h"
 #include "ragfs/config.h"
-#include "ragfs/coordination/log_source.h"
+#include "ragfs/coordination/host/host_log_source.h"
 #include "ragfs/error.h"
 
 namespace ragfs {
@@ -19,6 +19,9 @@ struct MountedTree {
   MountConfig config;
   std::shared_ptr<Backend> backend;
 };
+
+// Names the tree among the processes of this host. `backend` must have an identity.
+HostTree host_tree_of(const MountConfig& config, const Backend& backend);
 
 // Returns nullptr if no other process can reach the tree. Sends no request.
 // `log` receives a warning if writes cannot be announced to all hosts.

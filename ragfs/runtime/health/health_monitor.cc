@@ -55,6 +55,12 @@ uint64_t failed_calls(const Instance& instance, const std::string& path) {
   return total;
 }
 
+OutageStatus outage_of(const std::weak_ptr<Backend>& mounted) {
+  const std::shared_ptr<Backend> backend = mounted.lock();
+  if (backend == nullptr || !backend->services().outage_status) return {};
+  return backend->services().outage_status();
+}
+
 // A probe writes nothing, so only the clients' calls reveal storage that is full or rejects writes. Returns an error if
 // they do, and the last of them failed after the monotonic time `since_ns`.
 std::optional<Error> write_failure(const Instance& instance, const std::string& path, int64_t since_ns) {
@@ -88,6 +94,7 @@ class HealthMonitor::StateLog {
     }
     const auto provider = std::ranges::find(report.components, ComponentKind::provider, &ComponentHealth::kind);
     if (cache.configured && provider != report.components.end()) write_brief_changes(*provider, cache);
+    write_long_outage();
   }
 
  private:
@@ -103,6 +110,19 @@ class HealthMonitor::StateLog {
     }
   }
 
+  // OpenViking neither retries nor acknowledges a job whose failure it cannot record.
+  void write_long_outage() {
+    const std::vector<MountStatus> mounts = instance_.mounts();
+    const auto storage = std::ranges::find_if(mounts, &MountStatus::is_openviking_storage);
+    const bool is_long = storage != mounts.end() && outage_of(storage->backend).was_long;
+    if (std::exchange(is_in_long_outage_, is_long) || !is_long) return;
+    instance_.log()->write(
+        LogLevel::error,
+        fmt::format("action=long_outage mount={} reason=\"the storage has failed for {} s, so calls may fail too. "
+                    "OpenViking does not repeat its jobs, and may need a restart when the storage is back\"",
+                    storage->path, OutageStatus::kLongMs / 1'000));
+  }
+
   // A recovery is a warning too, so that it appears in every log that shows the degraded state.
   void write_change(const ComponentHealth& component) {
     std::string line = fmt::format("action=state_change kind={} name={} state={}", name_of(component.kind),
@@ -110,11 +130,13 @@ class HealthMonitor::StateLog {
     if (component.state != HealthState::ok) {
       line += fmt::format(" reason={} hint={}", dump(Json(component.cause())), dump(Json(component.hint)));
     }
-    instance_.log()->write(component.state == HealthState::down ? LogLevel::error : LogLevel::warn, line);
+    const bool is_error = component.state == HealthState::down || component.degradation == Degradation::second_writer;
+    instance_.log()->write(is_error ? LogLevel::error : LogLevel::warn, line);
   }
 
   const Instance& instance_;
   bool is_down_ = false;
+  bool is_in_long_outage_ = false;
   uint64_t breaker_openings_ = 0;
 };
 
@@ -151,8 +173,9 @@ struct HealthMonitor::Target {
                  fmt::format("Redis had no memory for an entry (OOM) in the last {} s", kFullWindowMs / 1'000)};
   }
 
-  const std::string name;  // a mount path, kProviderTarget or kLockServerTarget
-  uint64_t mount_id = 0;   // MountStatus::id; 0 = not a mount
+  const std::string name;          // a mount path, kProviderTarget or kLockServerTarget
+  uint64_t mount_id = 0;           // MountStatus::id; 0 = not a mount
+  std::weak_ptr<Backend> backend;  // of a mount
   Probing probing = Probing::regular;
   HealthProbe probe;
   uint64_t failures_seen = 0;  // failed calls at the start of the last probe; used only by the monitor's thread
@@ -205,6 +228,7 @@ HealthMonitor::Targets HealthMonitor::update_targets() {
     if (mount.storage.probing == Probing::never || keep(mount.path, mount.id)) continue;
     current.push_back(std::make_shared<Target>(mount.path, backend_check(mount.backend), kBackendProbeTimeoutMs));
     current.back()->mount_id = mount.id;
+    current.back()->backend = mount.backend;
     current.back()->probing = mount.storage.probing;
   }
   if (instance_.is_caching() && !keep(kProviderTarget, 0)) {
@@ -228,6 +252,13 @@ HealthReport HealthMonitor::report(const CacheReport& cache) const {
   std::vector<ComponentHealth> backups;
   for (const auto& mirror : instance_.mirrors()) backups.push_back(backup_health(mirror->status()));
 
+  std::set<std::string> contested;  // mount paths
+  if (instance_.config().pathlock.refuses_second_writer && instance_.cache() != nullptr) {
+    for (const MountStatus& mount : mounts) {
+      if (instance_.cache()->has_foreign_user(mount.path)) contested.insert(mount.path);
+    }
+  }
+
   HealthReport report;
   const ForkSafeLock lock(mutex_);
   const CacheConfig& config = instance_.config().cache;
@@ -236,7 +267,8 @@ HealthReport HealthMonitor::report(const CacheReport& cache) const {
   // In strict mode, reads do not fall back to the backend, so a failed provider also affects the mounts.
   const bool is_blocked = provider.state == HealthState::down && config.failure_mode == "strict" && cache.on;
   for (const MountStatus& mount : mounts) {
-    report.components.push_back(mount_health(mount, cache, failure_of(mount.path, mount.id, cache), is_blocked));
+    const MountTroubles troubles{.is_blocked = is_blocked, .may_have_second_writer = contested.contains(mount.path)};
+    report.components.push_back(mount_health(mount, cache, failure_of(mount.path, mount.id, cache), troubles));
   }
   report.components.insert(report.components.end(), backups.begin(), backups.end());
   if (has_provider) report.components.push_back(provider);
@@ -307,7 +339,9 @@ void HealthMonitor::start_due_probes(Polling polling) {
     uint64_t failures = 0;
     if (is_provider) failures = counter_of(cache, "error");
     if (target->mount_id != 0) failures = failed_calls(instance_, target->name);
-    const bool is_suspect = failures != target->failures_seen || (is_provider && is_cache_failing);
+    // Calls that wait for the end of an outage have not failed yet.
+    const bool is_failing = is_provider ? is_cache_failing : outage_of(target->backend).is_ongoing;
+    const bool is_suspect = failures != target->failures_seen || is_failing;
     const HealthProbe::Outcome latest = target->probe.latest();
     if (target->mount_id != 0) {
       if (latest.error) target->outage_ns = Clock::system().monotonic_ns();

@@ -30,7 +30,7 @@ std::string open_breaker_detail(const CacheReport& cache) {
 }  // namespace
 
 ComponentHealth mount_health(const MountStatus& mount, const CacheReport& cache, const std::optional<Error>& failure,
-                             bool is_blocked) {
+                             MountTroubles troubles) {
   using enum HealthState;
   ComponentHealth health{.kind = ComponentKind::mount, .name = mount.path, .type = mount.type};
   const auto as = state_setter(health);
@@ -38,7 +38,8 @@ ComponentHealth mount_health(const MountStatus& mount, const CacheReport& cache,
   const bool is_cached = cached != cache.mounts.end() && cached->coordination;
   if (is_cached) health.coordination = mode_name(cached->coordination->mode);
   if (is_cached) health.hint = cached->scan_warning;  // a large tree is no fault, so the state stays `ok`
-  if (failure && failure->code == ErrorCode::read_only && !(is_blocked && mount.cached)) {
+  const bool is_blocked = troubles.is_blocked && mount.cached;
+  if (failure && failure->code == ErrorCode::read_only && !is_blocked) {
     health.degradation = Degradation::failing_writes;
     return as(degraded, "writes are failing", failure->message,
               "check the storage's free space and permissions, and look for a stopped process that holds a lock");
@@ -48,8 +49,14 @@ ComponentHealth mount_health(const MountStatus& mount, const CacheReport& cache,
   if (failure && !is_restricted) {
     return as(down, "the backend fails its health check", failure->text(), mount.storage.hint(failure->code));
   }
-  if (is_blocked && mount.cached) {
+  if (is_blocked) {
     return as(down, "the cache provider is down, and failure_mode is strict", "", "restore the cache provider");
+  }
+  if (troubles.may_have_second_writer) {
+    health.degradation = Degradation::second_writer;
+    return as(degraded, "another host or container uses this storage, and updates can be lost",
+              "pathlock.provider \"memory\" allows only one writer",
+              "stop the other server, or give all of them the pathlock.provider \"filesystem\"");
   }
   if (is_restricted) {
     return as(degraded, "the credentials may not list the mount's root", failure->text(),

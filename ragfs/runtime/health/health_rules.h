@@ -20,9 +20,12 @@ namespace ragfs {
 
 // In these functions, `failure` is the error of the component's latest probe.
 
-// `is_blocked`: the provider is down in strict mode, so the reads of a cached mount fail.
+struct MountTroubles {
+  bool is_blocked = false;              // the provider is down in strict mode, so the reads of a cached mount fail
+  bool may_have_second_writer = false;  // although the path locks allow only one
+};
 ComponentHealth mount_health(const MountStatus& mount, const CacheReport& cache, const std::optional<Error>& failure,
-                             bool is_blocked);
+                             MountTroubles troubles);
 // `cache` must be configured.
 ComponentHealth provider_health(const CacheConfig& config, const CacheReport& cache,
                                 const std::optional<Error>& failure);

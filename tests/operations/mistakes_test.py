@@ -1,0 +1,31 @@
+"""A mistake that would otherwise look like success, or like another problem, is named."""
+
+import json
+
+import pytest
+
+from harness.command import PERMISSION, ragfs
+from harness.nodes import Node, local_tree
+from harness.openviking_server import s3_storage
+from harness.s3_servers import SECRET
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("key", ["${S3_ACCESS_KEY}", "$S3_ACCESS_KEY"], ids=["braces", "plain"])
+def test_unset_variable(minio, tmp_path, key):
+    storage = s3_storage(minio, key, SECRET) | {"workspace": str(tmp_path)}
+    (config := tmp_path / "ov.conf").write_text(json.dumps({"storage": storage}))
+    unset = {"S3_ACCESS_KEY": None}
+    assert "variable S3_ACCESS_KEY" in ragfs("-c", config, "ls", "/local", env=unset, code=PERMISSION).stderr
+    checked = ragfs("-c", config, "config", "check", env=unset)
+    assert "S3_ACCESS_KEY is not set" in checked.stdout + checked.stderr
+
+
+def test_invalidation_of_a_wrong_path(tmp_path):
+    (tmp_path / "viking/acme").mkdir(parents=True)
+    (config := tmp_path / "ov.conf").write_text(json.dumps({"storage": {"workspace": str(tmp_path)}}))
+    invalidate = ("-c", config, "cache", "invalidate")
+    with Node(local_tree(tmp_path / "viking")):
+        assert "does not exist" not in ragfs(*invalidate, "/local/acme").stderr
+        assert "/local/amce does not exist" in ragfs(*invalidate, "/local/amce").stderr
+        assert "/acme is not in any" in ragfs(*invalidate, "/acme", code=1).stderr
