@@ -1,24 +1,40 @@
-"""Runs one server of each set-up in docs/guides/production.md through a restore, and back to OpenViking's module."""
+"""Runs the set-ups of docs/guides/production.md with the guide's own files and commands."""
 
+import contextlib
+import itertools
 import json
 import re
 import shlex
 import subprocess
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 
 from harness.backup_guide import run_block
 from harness.command import ragfs, try_ragfs
 from harness.fake_models import FakeModels
+from harness.levels import full
 from harness.openviking_environment import Environment
 from harness.openviking_server import Api, Server, poll
-from harness.s3_servers import KEY, SECRET
-from harness.support import FULL, ROOT
+from harness.redis_server import RedisServer
+from harness.s3_deployed import objects_below
+from harness.s3_outages import Outage
+from harness.s3_proxy import S3Proxy
+from harness.s3_servers import KEY, SECRET, minio_process, responds
+from harness.support import FULL, ROOT, ServerProcess, reserved_port, server_directory, wait_until
+
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 GUIDE = ROOT / "docs/guides/production.md"
+DISK, S3, REPLICAS = "A server on a disk", "A server on S3", "Replicas with a shared cache"
 NOTE = "viking://resources/hello.md"
 VARIABLES = {"S3_ACCESS_KEY": KEY, "S3_SECRET_KEY": SECRET, "ROOT_API_KEY": "root-key", "REDIS_PASSWORD": "password"}
+WITH_MODULE_FILE = VARIABLES | {"RAGFS_CONFIG": "ragfs.yaml"}
 GATEWAY_HEADERS = {"X-API-Key": "root-key", "X-OpenViking-Account": "default", "X-OpenViking-User": "default"}
+LOCK_EXPIRY_S = 30
 
 
 def block(heading: str, language: str, number: int = 0) -> str:
@@ -26,47 +42,92 @@ def block(heading: str, language: str, number: int = 0) -> str:
     return re.findall(rf"```{language}\n(.*?)```", section, re.S)[number]
 
 
-@pytest.fixture
-def server(heading, tmp_path, minio, redis):
-    """A stopped server with the guide's two files, in which this machine's addresses replace the examples."""
-    replacements = {
-        "https://s3.eu-west-1.amazonaws.com": minio,
-        "my-agents": "tree",
-        '"my-backups", "prefix": "prod"': '"tree", "prefix": "backup"',
-        "redis://cache.internal:6379": redis.url,
-        "32GiB": "256MiB",
-        ":9464": ":0",
-    }
-    for path in ("/srv/openviking", "/mnt/backup", "/var/cache/ragfs"):
-        directory = tmp_path / path[1:]
-        directory.mkdir(0o700, parents=True)
-        replacements[path] = str(directory)
-    pattern = re.compile("|".join(map(re.escape, replacements)))
-    ov_conf, ragfs_yaml = (
-        pattern.sub(lambda found: replacements[found[0]], block(heading, kind)) for kind in ("json", "yaml")
-    )
-    settings = json.loads(ov_conf)
-    del settings["server"]["host"], settings["server"]["port"]
-    settings["storage"].pop("vectordb", None)  # one replica needs no remote store
-    redis.cli("CONFIG", "SET", "requirepass", VARIABLES["REDIS_PASSWORD"])
-    environment = Environment(tmp_path / "environment")
-    environment.install()
-    with (
-        FakeModels() as models,
-        Server(environment, tmp_path / "server", settings | models.settings(), **VARIABLES) as stopped,
-    ):
-        (stopped.folder / "ragfs.yaml").write_text(ragfs_yaml)
-        yield stopped
+class Site:
+    """The services of the guide on this machine. With `has_proxy`, the servers reach S3 through `outage`."""
+
+    def __init__(self, stack: contextlib.ExitStack, folder: Path, has_proxy: bool):
+        self._stack, self._folder, self._numbers = stack, folder, itertools.count()
+        port = stack.enter_context(reserved_port())
+        self.minio = stack.enter_context(minio_process(Path(stack.enter_context(server_directory())), port))
+        self.store, self.outage = f"http://127.0.0.1:{port}", Outage()
+        self._endpoint = stack.enter_context(S3Proxy(self.store, self.outage)).url if has_proxy else self.store
+        self._redis = stack.enter_context(RedisServer())
+        self._redis.require_password(VARIABLES["REDIS_PASSWORD"])
+        self._models = stack.enter_context(FakeModels())
+        self._environment = Environment(folder / "environment")
+        self._environment.install()
+
+    def start_vector_server(self) -> dict:
+        """Returns the section `vectordb` of ov.conf."""
+        port = self._stack.enter_context(reserved_port())
+        variables = self._environment.variables(self._folder) | {"VIKINGDB_PERSIST_PATH": self._folder / "vectors"}
+        command = ["env", "-i", "-C", self._folder, *(f"{name}={value}" for name, value in variables.items())]
+        command += [self._environment.python, "-m", "uvicorn", "--port", str(port), "--log-level", "warning"]
+        command += ["--app-dir", ROOT / "deploy/openviking", "vector_server:app"]
+        self._stack.enter_context(ServerProcess(command, lambda: responds(f"http://127.0.0.1:{port}/health")))
+        return {"backend": "http", "url": f"http://127.0.0.1:{port}"}
+
+    def server(self, heading: str, has_memory_locks: bool = False, vectors: dict | None = None) -> Server:
+        """A stopped server with the guide's two files, in which this machine's addresses replace the examples."""
+        home = self._folder / f"host{next(self._numbers)}"
+        replacements = {
+            "https://s3.eu-west-1.amazonaws.com": self._endpoint,
+            "my-agents": "tree",
+            '"my-backups", "prefix": "prod"': '"tree", "prefix": "backup"',
+            "redis://cache.internal:6379": self._redis.url,
+            "32GiB": "256MiB",
+            ":9464": ":0",
+        }
+        for path in ("/srv/openviking", "/mnt/backup", "/var/cache/ragfs"):
+            (home / path[1:]).mkdir(0o700, parents=True)
+            replacements[path] = str(home / path[1:])
+        pattern = re.compile("|".join(map(re.escape, replacements)))
+        ov_conf, ragfs_yaml = (
+            pattern.sub(lambda found: replacements[found[0]], block(heading, kind)) for kind in ("json", "yaml")
+        )
+        settings = json.loads(ov_conf)
+        del settings["server"]["host"], settings["server"]["port"]
+        settings["storage"].pop("vectordb", None)  # one process needs no remote store
+        if vectors:
+            settings["storage"]["vectordb"] = vectors
+        if has_memory_locks:
+            settings["storage"]["agfs"] |= json.loads(block(heading, "json", 1))["storage"]["agfs"]
+        server = Server(self._environment, home / "server", settings | self._models.settings(), **WITH_MODULE_FILE)
+        (server.folder / "ragfs.yaml").write_text(ragfs_yaml)
+        return self._stack.enter_context(server)
+
+    def fail_store(self, kind: str, seconds: float) -> None:
+        """`kind` is "restart", or one of s3_outages.py."""
+        if kind != "restart":
+            return self.outage.last(kind, seconds)
+        self.minio.stop()
+        time.sleep(seconds)
+        self.minio.start()
 
 
-def run_commands(server: Server, heading: str) -> None:
-    for line in block(heading, "sh").splitlines():
-        ragfs(*shlex.split(line)[1:], cwd=server.folder, env=VARIABLES | {"RAGFS_CONFIG": "ragfs.yaml"})
+@contextlib.contextmanager
+def running_site(folder: Path, has_proxy: bool = False):
+    with contextlib.ExitStack() as stack:
+        yield Site(stack, folder, has_proxy)
 
 
-def run_curl(server: Server, heading: str, headers: dict[str, str]) -> str:
+def headers_of(server: Server) -> dict[str, str]:
+    return GATEWAY_HEADERS if "root_api_key" in server.settings["server"] else {}
+
+
+def api_of(server: Server) -> Api:
+    return Api(server.port, headers_of(server))
+
+
+def run_commands(server: Server, heading: str) -> str:
+    """Runs the first shell block of a section. Returns its standard error."""
+    lines = block(heading, "sh").splitlines()
+    return "".join(ragfs(*shlex.split(line)[1:], cwd=server.folder, env=WITH_MODULE_FILE).stderr for line in lines)
+
+
+def run_curl(server: Server, heading: str) -> str:
     """Runs the second shell block of a section, which must print no error. Returns its output."""
-    options = shlex.join(["--no-progress-meter", *(f"-H{name}: {value}" for name, value in headers.items())])
+    options = shlex.join(["--no-progress-meter", *(f"-H{name}: {value}" for name, value in headers_of(server).items())])
     script = block(heading, "sh", 1).replace(":1933", f":{server.port}").replace("curl ", f"curl {options} ")
     done = subprocess.run(["sh", "-ec", script], capture_output=True, text=True, timeout=600, check=False)
     assert (done.returncode, done.stderr) == (0, ""), done.stdout
@@ -79,46 +140,131 @@ def is_found(api: Api) -> bool:
 
 
 def try_restore(server: Server) -> None:
-    run_block("Trying a restore", 1, server.folder, RAGFS_CONFIG="ragfs.yaml", **VARIABLES)
+    run_block("Trying a restore", 1, server.folder, **WITH_MODULE_FILE)
     assert (server.folder / "trial/viking/default/resources/hello.md").read_text() == "Hello"
 
 
-@pytest.mark.slow
-@pytest.mark.integration
-@pytest.mark.parametrize(
-    "heading",
-    [
-        pytest.param("A server on a disk", id="disk", marks=pytest.mark.full),
-        pytest.param("A server on S3", id="s3", marks=pytest.mark.full),
-        pytest.param("Replicas with a shared cache", id="replicas"),
-    ],
-)
-def test_restore_and_go_back(server):
-    headers = GATEWAY_HEADERS if "root_api_key" in server.settings["server"] else {}
-    api = Api(server.port, headers)
-    server.start(RAGFS_CONFIG="ragfs.yaml")
-    api.call("POST", "content/write", {"uri": NOTE, "content": "Hello", "mode": "create", "wait": True})
-    assert re.fullmatch(r"[0-9.]+ s\n", run_curl(server, "Confirm the gain", headers))
-    verify = ("--config", "ov.conf", "backup", "verify")
-    poll(lambda: try_ragfs(*verify, cwd=server.folder, env=VARIABLES).returncode == 0, "the backup")
-    api.call("DELETE", "fs", uri=NOTE)
-    assert api.request("GET", "content/read", uri=NOTE)[0] == 404
-    server.stop()
-    run_commands(server, "Restore a backup")
-    server.start(RAGFS_CONFIG="ragfs.yaml")
-    assert not is_found(api)
-    run_curl(server, "Restore a backup", headers)
-    assert is_found(api)
-    server.stop()
-
-    run_commands(server, "Go back")
-    try_restore(server)
-    server.environment.uninstall()
-    with_backups = server.settings["storage"]["agfs"]
-    without_backups = {key: value for key, value in with_backups.items() if key != "backups"}
-    variants = [without_backups, with_backups] if FULL else [with_backups]  # an operator may forget to remove them
-    for agfs in variants:
-        server.settings["storage"]["agfs"] = agfs
-        server.start(RAGFS_CONFIG="ragfs.yaml")
-        assert api.call("GET", "content/read", uri=NOTE) == "Hello"
+@pytest.mark.parametrize("heading", [full(DISK), full(S3), REPLICAS], ids=["disk", "s3", "replicas"])
+def test_restore_and_go_back(heading, tmp_path):
+    with running_site(tmp_path) as site:
+        server = site.server(heading)
+        api = api_of(server)
+        server.start()
+        api.call("POST", "content/write", {"uri": NOTE, "content": "Hello", "mode": "create", "wait": True})
+        assert re.fullmatch(r"[0-9.]+ s\n", run_curl(server, "Confirm the gain"))
+        verify = ("--config", "ov.conf", "backup", "verify")
+        poll(lambda: try_ragfs(*verify, cwd=server.folder, env=WITH_MODULE_FILE).returncode == 0, "the backup")
+        api.call("DELETE", "fs", uri=NOTE)
+        assert api.request("GET", "content/read", uri=NOTE)[0] == 404
+        poll(lambda: try_ragfs(*verify, cwd=server.folder, env=WITH_MODULE_FILE).returncode == 0, "the trash")
+        [warning] = run_commands(server, "Restore a backup").splitlines()
+        assert "content/reindex" in warning and "action=coordination" not in server.log()
+        assert not is_found(api)
+        run_curl(server, "Restore a backup")
+        assert is_found(api)
         server.stop()
+
+        run_commands(server, "Go back")
+        try_restore(server)
+        server.environment.uninstall()
+        with_backups = server.settings["storage"]["agfs"]
+        without_backups = {key: value for key, value in with_backups.items() if key != "backups"}
+        variants = [without_backups, with_backups] if FULL else [with_backups]  # an operator may forget to remove them
+        for agfs in variants:
+            server.settings["storage"]["agfs"] = agfs
+            server.start()
+            assert api.call("GET", "content/read", uri=NOTE) == "Hello"
+            server.stop()
+
+
+def check_outage(site: Site, apis: list[Api], kind: str, seconds: float, jobs: int, has_memory_locks: bool) -> None:
+    """The store fails while `jobs` imports and as many writes start, and while each server gets messages."""
+    name, has_ended = f"{kind}-{seconds}", threading.Event()
+
+    def chat(number: int) -> None:
+        api, session, sent = apis[number], f"sessions/{name}-{number}", []
+        for text in map(str, itertools.count()):
+            status, reply = api.request("POST", f"{session}/messages", {"role": "user", "content": text})
+            assert status == 200 or not has_memory_locks, reply
+            sent += [text] if status == 200 else []
+            if has_ended.wait(0.2):
+                break
+        messages = api.call("GET", f"{session}/context")["messages"]
+        assert [message["parts"][0]["text"] for message in messages] == sent
+
+    def submit(number: int) -> list[tuple[Api, str]]:
+        api, uri = apis[number % len(apis)], f"viking://resources/{name}-{number}"
+        written = api.call("POST", "content/write", {"uri": f"{uri}-note/a.md", "content": uri, "mode": "create"})
+        imported = api.start_import({"a.md": uri, "b/c.md": "Text."}, uri)
+        return [(api, task) for task in (written.get("task_id"), imported) if task]
+
+    with ThreadPoolExecutor(jobs + len(apis)) as pool:
+        try:
+            chats = [pool.submit(chat, number) for number in range(len(apis))]
+            tasks = list(itertools.chain(*pool.map(submit, range(jobs))))
+            site.fail_store(kind, seconds)
+        finally:
+            has_ended.set()
+    for ended in chats:
+        ended.result()
+    records = [api.finished_task(task) for api, task in tasks]
+    failed = [record for record in records if record["status"] != "completed"]
+    print(f"{kind} for {seconds} s: {len(failed)} of {len(records)} jobs failed")
+    assert not (failed and has_memory_locks), failed
+    for api in apis:
+        queues = api.call("POST", "system/wait", {})
+        assert not (has_memory_locks and any(queue["error_count"] for queue in queues.values())), queues
+
+    def is_unlocked() -> bool:
+        return apis[0].request("DELETE", "fs", uri=uri, recursive="true")[0] in (200, 404)
+
+    deadline = time.monotonic() + 2 * LOCK_EXPIRY_S
+    for uri in [f"viking://resources/{name}-{number}{suffix}" for number in range(jobs) for suffix in ("", "-note")]:
+        assert wait_until(is_unlocked, deadline - time.monotonic()), objects_below(site.store, "prod/default/resources")
+
+
+def check_that_other_writers_are_refused(site: Site, server: Server) -> None:
+    second = site.server(S3, has_memory_locks=True)
+    with pytest.raises(AssertionError, match="the server exited"):
+        second.start()
+    assert "allows only one" in second.log()
+    command = ("--config", "ov.conf", "write", "/local/default/resources/f.md", "text")
+    assert "allows only one" in ragfs(*command, cwd=server.folder, env=WITH_MODULE_FILE, code=7).stderr
+
+
+def test_a_server_with_locks_in_memory(tmp_path):
+    with running_site(tmp_path, has_proxy=True) as site:
+        server = site.server(S3, has_memory_locks=True)
+        server.start()
+        check_that_other_writers_are_refused(site, server)
+        check_outage(site, [server], "502", 5, jobs=6, has_memory_locks=True)
+
+
+@pytest.mark.full
+def test_a_second_worker_is_refused(tmp_path):
+    with running_site(tmp_path) as site:
+        server = site.server(S3, has_memory_locks=True, vectors=site.start_vector_server())
+        with contextlib.suppress(AssertionError):  # the first worker may be ready before the second one fails
+            server.start("--workers", "2")
+        server.process.wait(300)
+        assert "allows only one" in server.log()
+        server.start()
+        server.kill()
+        server.start()
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("kinds", [("502", "503", "reset"), ("restart",)], ids=["errors", "restart"])
+@pytest.mark.parametrize("set_up", ["lock_files", "memory_locks", "replicas"])
+def test_an_outage_strands_no_job(set_up, kinds, tmp_path):
+    has_memory_locks = set_up == "memory_locks"
+    with running_site(tmp_path, has_proxy="restart" not in kinds) as site:
+        if set_up == "replicas":
+            vectors = site.start_vector_server()
+            servers = [site.server(REPLICAS, vectors=vectors) for _ in range(2)]
+        else:
+            servers = [site.server(S3, has_memory_locks)]
+        for server in servers:
+            server.start()
+        for kind, seconds in itertools.product(kinds, (5, 10)):
+            check_outage(site, list(map(api_of, servers)), kind, seconds, 6, has_memory_locks)
