@@ -42,7 +42,7 @@ struct S3Section {
   int64_t stall_timeout_ms = 20'000;
   int64_t attempts = 5;
   int64_t max_parallel = 16;  // concurrent requests of one operation
-  int64_t max_calls = 64;     // concurrent operations
+  int64_t max_calls = 128;    // concurrent operations
   uint64_t part_bytes = 16ULL << 20;
   std::string server_side_encryption;  // "AES256", "aws:kms" or "aws:kms:dsse"; "" = the bucket's default
   std::string sse_kms_key_id;          // "" = the store's default key
@@ -109,9 +109,9 @@ struct MountConfig {
   // Storage that receives a copy of this mount in the background. Each element sets `name`, `type`, the section of that
   // type and `encrypted`.
   std::vector<MountConfig> backups;
-  std::string name;                     // of a backup
-  int64_t backup_compare_ms = 300'000;  // pause between two comparisons of the whole tree with a backup
-  int64_t backup_trash_days = 7;        // how long a backup keeps the copies that were removed; 0 erases them at once
+  std::string name;               // of a backup
+  int64_t backup_compare_ms = 0;  // pause between two comparisons of the whole tree with a backup; 0 = by its size
+  int64_t backup_trash_days = 7;  // how long a backup keeps the copies that were removed; 0 erases them at once
 
   // Not in the file: more subtrees that are never cached, relative to the mount point.
   std::vector<std::string> bypass_prefixes;

@@ -93,6 +93,7 @@ enum class PartialWrite : uint8_t {
 struct StorageCosts {
   CallCost call = CallCost::system_call;
   size_t background_requests = 2;  // that one background task may run at once without delaying other calls; at least 1
+  size_t bulk_calls = 8;           // that work on a whole tree, such as a restore, runs at once; at least 1
   bool lists_subtrees = false;     // one request lists many nested directories; see read_dirs_below()
   bool batched_reads = false;      // one request reads many files, or lists many sibling directories
   bool reads_whole = false;        // a range read costs as much as reading the whole file

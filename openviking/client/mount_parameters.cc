@@ -221,18 +221,20 @@ void parse_backups(MountParameters& in, MountConfig& mount) {
   if (provider != "filesystem" && provider != "cache") in.reject("backups provider must be 'filesystem' or 'cache'");
   for (const Json& item : backups["items"]) parse_backup(in, item, mount.backups.emplace_back());
   in.read("backup_compare_ms", mount.backup_compare_ms);
-  if (mount.backup_compare_ms < 100 || mount.backup_compare_ms > static_cast<int64_t>(kDayMs)) {
-    in.reject(fmt::format("backup_compare_ms must be between 100 and {}", kDayMs));
-  }
-  // This key is inside `backups`, because OpenViking passes that section of ov.conf on.
-  const Json trash_days = backups.value("trash_days", Json(mount.backup_trash_days));
-  if (!trash_days.is_number_integer() || trash_days < 0 || trash_days > kMaxTrashDays) {
-    return in.reject(fmt::format("backups trash_days must be an integer from 0 to {}", kMaxTrashDays));
-  }
-  mount.backup_trash_days = trash_days.get<int64_t>();
+  // These keys are inside `backups`, because OpenViking passes that section of ov.conf on.
+  const auto read_option = [&](const char* key, int64_t max, int64_t& value) {
+    const Json given = backups.value(key, Json(value));
+    if (!given.is_number_integer() || given < 0 || given > max) {
+      return in.reject(fmt::format("backups {} must be an integer from 0 to {}", key, max));
+    }
+    value = given.get<int64_t>();
+  };
+  read_option("compare_ms", static_cast<int64_t>(kDayMs), mount.backup_compare_ms);
+  read_option("trash_days", static_cast<int64_t>(kMaxTrashDays), mount.backup_trash_days);
   // The other keys configure upstream's log.
   const Json defaults = {{"provider", "filesystem"}, {"initial_partitions", 16}, {"checkpoint_interval_secs", 86'400}};
-  warn_unless_used(backups, "backups option ", {"items", "service_name", "trash_days"}, defaults, in.warnings());
+  warn_unless_used(backups, "backups option ", {"items", "service_name", "compare_ms", "trash_days"}, defaults,
+                   in.warnings());
 }
 
 }  // namespace

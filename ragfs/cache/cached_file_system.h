@@ -74,6 +74,13 @@ class CachedFileSystem final : public FileSystem {
     return batches_.read_dir_many(ctx, paths);
   }
 
+  // A walk that may use the cache has its own source (tree_walker.h), so only the others need this.
+  FlaggedResult<std::vector<DirectoryListing>> read_dirs_below(const Context& ctx, PathView path,
+                                                               const ListingRange& range) override {
+    if (!ctx.bypass.cache) return std::vector<DirectoryListing>();
+    return mount_.backend().read_dirs_below(ctx, path, range);
+  }
+
   Result<std::vector<TreeEntry>> tree(const Context& ctx, PathView path, const TreeOptions& options) override {
     RAGFS_RETURN_IF_ERROR(reads_.check_responsive(ctx));
     return walker_.tree(ctx, path, options);
@@ -173,8 +180,8 @@ class CachedFileSystem final : public FileSystem {
   void revalidate(const Context& ctx, std::span<const PathView> files) { batches_.revalidate(ctx, files); }
   void suspect(PathView subtree) { outside_changes_.suspect(subtree); }
   Result<void> invalidate(const Context& ctx, PathView path) { return writes_.invalidate(ctx, path); }
-  Result<void> verify(const Context& ctx, PathView path, VerifyReport& report) {
-    return verifier_.verify(ctx, path, report);
+  Result<void> verify(const Context& ctx, PathView path, VerifyReport& report, std::optional<PathView> after = {}) {
+    return verifier_.verify(ctx, path, report, after);
   }
   std::vector<HotKey> hot_keys(PathView path, size_t max_keys) const { return warmer_.hot_keys(path, max_keys); }
   Result<void> warm(const Context& ctx, PathView path, WarmReport& report) { return warmer_.warm(ctx, path, report); }

@@ -46,7 +46,6 @@ MountState::MountState(FileSystem& backend, const CachedMountConfig& config, Bac
       identity_(backends.attach(identity_of(config, backend), config.use)),
       cacheable_(config.cacheable && !identity_of(config, backend).empty()),
       tracks_hot_keys_(tracks_hot_keys && cacheable_),
-      has_backup_(config.has_backup),
       revalidate_ns_(due_age_ns(config)),
       max_age_ns_(std::min(limit_ns(config.revalidate_ms), limit_ns(clock.ttl_ms()))),
       ages_(clock, *identity_, revalidate_ns_, config.exclusive),

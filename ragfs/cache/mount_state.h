@@ -37,7 +37,6 @@ struct CachedMountConfig {
   bool cached_encrypted_grep = true;      // the same for a search with a decoder
   bool has_markers = false;               // mkdir() in an object store writes a key; otherwise it may create nothing
   bool checks_access = false;             // a listing may confirm a file that may not be read; see BackgroundChecker
-  bool has_backup = false;                // see WriteHints
   std::shared_ptr<KeyLister> key_lister;  // the backend, if the mount should scan it
   int64_t scan_requests_per_minute = 0;
   CachePolicyConfig policy;
@@ -88,7 +87,7 @@ class MountState {
     return ages_.relies_on_log(path, listed_at_ns);
   }
   // True if each entry that may answer a read also replaces the backend's checks before a write (WriteHints).
-  bool answers_write_checks() const { return !has_backup_ && ages_.is_exclusive(); }
+  bool answers_write_checks() const { return ages_.is_exclusive(); }
   // The worst validity with which an entry gives a hint.
   Validity oldest_for_writes() const { return answers_write_checks() ? Validity::old : Validity::valid; }
   // Older reads of `path` are not joined; INT64_MAX = no limit.
@@ -139,7 +138,6 @@ class MountState {
   const std::shared_ptr<BackendDomain> identity_;
   const bool cacheable_;
   const bool tracks_hot_keys_;
-  const bool has_backup_;
   const int64_t revalidate_ns_;
   const int64_t max_age_ns_;  // the shorter of `revalidate_ms` and the TTL
   AgePolicy ages_;

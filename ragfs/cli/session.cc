@@ -11,10 +11,12 @@
 
 #include "ragfs/backends/local/local_backend.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/cli/output/progress.h"
 #include "ragfs/cli/output/text.h"
 #include "ragfs/cli/stop_signals.h"
 #include "ragfs/config/loader.h"
 #include "ragfs/config/overlay.h"
+#include "ragfs/mirror/mirror.h"
 
 namespace ragfs::cli {
 namespace {
@@ -67,6 +69,10 @@ Result<void> adopt_coordination_from_module(Config& config) {
 
 Session::~Session() {
   if (instance_ == nullptr) return;
+  if (!is_long_running_) {
+    Progress progress(console_, "updating the backup:", /*total=*/0);
+    Mirror::close(instance_->mirrors(), [&](uint64_t files) { progress.advance(files, /*bytes=*/0); });
+  }
   const auto closed = instance_->close(Deadline::in_ms(kSessionCloseTimeoutMs));
   if (!closed) console_.warn("close", closed.error().text());
 }

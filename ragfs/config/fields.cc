@@ -83,8 +83,9 @@ const Section& mount_fields() {
           section_list("backups", &MountConfig::backups, backup_fields()),
           field("backup_compare_ms", &MountConfig::backup_compare_ms)
               .help("Pause between two comparisons of the whole mount with each backup. They find outside changes, and "
-                    "those of a process that was killed.")
-              .range(100, kDayMs, "ms"),
+                    "those of a process that was killed. With 0, it is 10 ms for each file and directory, from 5 "
+                    "minutes to a day.")
+              .range(0, kDayMs, "ms"),
           field("backup_trash_days", &MountConfig::backup_trash_days)
               .help("How long each backup keeps removed and replaced copies in its trash. 0 erases them at once.")
               .range(0, kMaxTrashDays, "days"),

@@ -192,7 +192,7 @@ const std::vector<Row>& rows() {
       {"storage.agfs.mounts[0].cached_grep", "true", "true", "2", "true or false", ""},
       {"storage.agfs.mounts[0].revalidate_ms", "1000", "1000", "0", "an integer from 1 to 86400000 (ms)", ""},
       {"storage.agfs.mounts[0].backup_trash_days", "0", "0", "-1", "an integer from 0 to 3650 (days)", ""},
-      {"storage.agfs.mounts[0].backup_compare_ms", "1000", "1000", "0", "an integer from 100 to 86400000 (ms)", ""},
+      {"storage.agfs.mounts[0].backup_compare_ms", "1000", "1000", "-1", "an integer from 0 to 86400000 (ms)", ""},
       {s3 + "bucket", "other", "\"other\"", "[]", "a list is not allowed", ""},
       {s3 + "region", "eu-west-1", "\"eu-west-1\"", "[]", "a list is not allowed", ""},
       {s3 + "endpoint", "h:1", "\"h:1\"", "[]", "a list is not allowed", ""},

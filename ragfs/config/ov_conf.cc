@@ -331,7 +331,9 @@ class Translator {
     const std::string items = section + ".items";
     if (conf_.has(items) && !conf_.at(items).is_array()) return values_.error(items, "must be a list");
     (void)values_.choice(section + ".provider", {"filesystem", "cache"});
-    if (!mount.backups.empty()) values_.copy(section + ".trash_days", "storage.agfs.mounts[0].backup_trash_days");
+    if (mount.backups.empty()) return;
+    values_.copy(section + ".trash_days", "storage.agfs.mounts[0].backup_trash_days");
+    values_.copy(section + ".compare_ms", "storage.agfs.mounts[0].backup_compare_ms");
     for (size_t i = 0; i < mount.backups.size(); ++i) {
       read_backup(fmt::format("{}.{}", items, i), fmt::format("storage.agfs.mounts[0].backups[{}]", i),
                   mount.backups[i]);
@@ -474,7 +476,7 @@ std::vector<std::string> ov_conf_warnings(const JsonDocument& conf) {
   const std::string agfs = "storage.agfs.";
   warn_unless_known(agfs + "cachefs", {"backend", "max_file_size_bytes", "traversal_mode", "bypass_prefixes"});
   warn_unless_known(agfs + "pathlock", {"provider", "lock_expire_secs", "lock_timeout_secs"});
-  for (const std::string& key : other_keys(conf, agfs + "backups", {"items"})) {
+  for (const std::string& key : other_keys(conf, agfs + "backups", {"items", "trash_days", "compare_ms"})) {
     warn_if(true, key, "has no effect, because RAGFS keeps no log for its backups");
   }
   for (size_t i = 0; i < conf.at(agfs + "backups.items").size(); ++i) {

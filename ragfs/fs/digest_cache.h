@@ -18,7 +18,7 @@ namespace ragfs {
 
 class DigestCache {
  public:
-  static constexpr size_t kMaxRecords = 2'000'000;  // about 60 bytes each; further files are read every time
+  static constexpr size_t kMaxRecords = 10'000'000;  // about 60 bytes each; further files are read every time
 
   // `file` identifies the tree and the path. Each file has at most one record.
   std::optional<uint64_t> find(uint64_t file, uint64_t version_hash);

@@ -1,8 +1,8 @@
 #include "ragfs/fs/tree_compare.h"
 
 #include <algorithm>
-#include <map>
 #include <memory>
+#include <new>
 #include <string>
 #include <utility>
 #include <vector>
@@ -10,6 +10,7 @@
 #include "ragfs/base/hash.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/fs/file_reader.h"
+#include "ragfs/fs/listing_stream.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/walk.h"
 
@@ -62,57 +63,107 @@ bool may_be_undecryptable(const Error& error) {
   return error.code == ErrorCode::invalid_data || (error.code == ErrorCode::permission_denied && error.sys_errno == 0);
 }
 
-// Walks the source, and keeps the target's listing of each directory on the path to the current entry.
+// Walks the source, and keeps the target's listing of each directory on the path to the current entry. Files that must
+// be read wait in a batch, and so do the findings after them, which keeps the order of the reports.
 class TreeComparison final : private WalkSource {
  public:
   TreeComparison(const Context& context, const ComparedTree& source, const ComparedTree& target,
                  const CompareOptions& options, const CompareVisitor& visit)
-      : WalkSource(source.fs(), context), source_(source), target_(target), options_(options), visit_(visit) {}
+      : WalkSource(source.fs(), context),
+        source_(source),
+        target_(target),
+        options_(options),
+        visit_(visit),
+        source_stream_(source.fs(), context),
+        target_stream_(target.fs(), context) {}
 
   Result<void> run(PathView root) {
-    Result<Listings> listings =
-        WalkSource(target_.fs(), ctx()).prefetch_root(root, WalkReach::all_listings, WalkExtent::unlimited);
-    if (!listings && !is_absence(listings.error().code)) return std::unexpected(listings.error());
-    if (listings) {
-      for (auto& [dir, entries] : *listings) prefetched_.try_emplace(dir.text(), std::move(entries));
-    }
-    const WalkRules rules{.reach = WalkReach::all_listings,
-                          .enter = [this](const WalkItem& item) { return !is_excluded(item.path); },
+    const WalkRules rules{.enter = [this](const WalkItem& item) { return !is_excluded(item.path); },
                           .on_listing = std::bind_front(&TreeComparison::on_listing, this)};
     const Result<void> walked = walk(*this, root, rules, [this](const WalkItem& item) -> Result<bool> {
       if (outcome_) compare_entry(item);
       return outcome_.has_value();
     });
+    if (walked) finish_batch();
     return outcome_ ? walked : outcome_;
   }
 
  private:
   using Listing = std::vector<FileInfo>;
 
-  bool is_excluded(PathView path) const { return options_.exclude && options_.exclude(path); }
+  struct Finding {
+    enum class Kind : uint8_t { compared, unread, skipped, vanished };
 
-  void report(const ComparedPath& compared) {
-    if (outcome_) outcome_ = visit_(compared);
+    Path path;
+    PathState state = PathState::equal;  // of the kind `compared`
+    std::optional<FileInfo> source = {};
+    std::optional<FileInfo> target = {};
+    std::optional<Error> error = {};
+    Kind kind = Kind::compared;
+  };
+
+  static Finding unreadable(PathView path, const Error& error) {
+    return {.path = Path(path), .state = PathState::unreadable, .error = error};
   }
 
-  void report_failure(PathView path, const Error& error) {
-    if (error.code == ErrorCode::network || error.code == ErrorCode::timeout) outcome_ = std::unexpected(error);
-    report({.path = path, .state = PathState::unreadable, .error = &error});
+  bool is_excluded(PathView path) const { return options_.exclude && options_.exclude(path); }
+
+  void add(Finding finding) {
+    const bool is_unread = finding.kind == Finding::Kind::unread;
+    if (!is_unread && batch_.empty()) return report(finding);
+    batch_size_.add(is_unread ? finding.source->size : 0, fs().traits(), target_.fs().traits());
+    const bool may_end_comparison = finding.error.has_value();
+    batch_.push_back(std::move(finding));
+    if (batch_size_.is_full() || may_end_comparison) finish_batch();
+  }
+
+  void finish_batch() {
+    std::vector<Finding> findings = std::exchange(batch_, {});
+    batch_size_ = {};
+    if (!outcome_) return;
+    std::vector<Finding*> unread;
+    for (Finding& finding : findings) {
+      if (finding.kind == Finding::Kind::unread) unread.push_back(&finding);
+    }
+    Concurrency concurrency = Concurrency::between(fs().traits(), target_.fs().traits());
+    concurrency.running = options_.running;
+    std::atomic<bool> is_down{false};  // the steps start in order, so a skipped one is never reported
+    run_in_parallel(ctx(), concurrency, unread.size(), [&](size_t i) {
+      Finding& finding = *unread[i];
+      finding =
+          is_down ? unreadable(finding.path, {ErrorCode::network, finding.path.text()}) : read_and_compare(finding);
+      if (ends_comparison(finding)) is_down = true;
+    });
+    for (const Finding& finding : findings) report(finding);
+  }
+
+  static bool ends_comparison(const Finding& finding) {
+    return finding.error && (finding.error->code == ErrorCode::network || finding.error->code == ErrorCode::timeout);
+  }
+
+  void report(const Finding& finding) {
+    if (!outcome_ || finding.kind == Finding::Kind::vanished) return;
+    if (finding.kind == Finding::Kind::skipped) return options_.on_skipped(finding.path, *finding.source);
+    if (ends_comparison(finding)) {
+      outcome_ = std::unexpected(*finding.error);
+      return;
+    }
+    const auto address = [](const auto& optional) { return optional ? &*optional : nullptr; };
+    outcome_ =
+        visit_({finding.path, finding.state, address(finding.source), address(finding.target), address(finding.error)});
   }
 
   // One unreadable directory must not end the walk, which skips a directory that is not found.
   Result<Listing> list(PathView dir) override {
-    Result<Listing> entries = WalkSource::list(dir);
+    Result<Listing> entries = source_stream_.list(dir);
     if (entries || target_listings_.empty() || is_absence(entries.error().code)) return entries;
-    report_failure(dir, entries.error());
+    add(unreadable(dir, entries.error()));
     return fail_at(ErrorCode::not_found, dir);
   }
 
   Result<Listing> list_target(PathView dir) {
     if (!target_has_directory_) return Listing();
-    auto prefetched = prefetched_.extract(std::string(dir.text()));
-    if (prefetched) return std::move(prefetched.mapped());
-    Result<Listing> entries = target_.fs().read_dir(ctx(), dir);
+    Result<Listing> entries = target_stream_.list(dir);
     if (!entries && is_absence(entries.error().code)) return Listing();
     return entries;
   }
@@ -121,7 +172,7 @@ class TreeComparison final : private WalkSource {
     Result<Listing> entries = list_target(dir);
     if (!entries) {
       if (target_listings_.empty()) return std::unexpected(entries.error());
-      report_failure(dir, entries.error());
+      add(unreadable(dir, entries.error()));
       return fail_at(ErrorCode::not_found, dir);
     }
     std::ranges::sort(*entries, {}, &FileInfo::name);
@@ -133,7 +184,7 @@ class TreeComparison final : private WalkSource {
     for (const FileInfo& info : *entries) {
       if (is_internal_name(info.name) || std::ranges::binary_search(names, std::string_view(info.name))) continue;
       const Result<Path> path = Path::join(dir, info.name);
-      if (path && !is_excluded(*path)) report({.path = *path, .state = PathState::extra, .target = &info});
+      if (path && !is_excluded(*path)) add({.path = *path, .state = PathState::extra, .target = info});
     }
     target_listings_.push_back(*std::move(entries));
     return {};
@@ -142,28 +193,50 @@ class TreeComparison final : private WalkSource {
   void compare_entry(const WalkItem& item) {
     target_listings_.resize(item.depth);
     if (item.info->kind == FileKind::other || is_excluded(item.path)) {
-      if (options_.on_skipped) options_.on_skipped(item.path, *item.info);
+      if (options_.on_skipped) add({.path = Path(item.path), .source = *item.info, .kind = Finding::Kind::skipped});
       return;
     }
     const Listing& listing = target_listings_.back();
     const auto found = std::ranges::lower_bound(listing, item.info->name, {}, &FileInfo::name);
     const FileInfo* const copy = found != listing.end() && found->name == item.info->name ? &*found : nullptr;
     target_has_directory_ = copy != nullptr && copy->is_dir();
-    if (copy == nullptr) return report({item.path, PathState::missing, item.info});
-    Result<bool> is_equal = copy->kind == item.info->kind;
-    if (*is_equal && !copy->is_dir()) is_equal = are_equal(item.path, *item.info, *copy);
+    if (copy == nullptr) return add({Path(item.path), PathState::missing, *item.info});
+    Finding finding{Path(item.path), PathState::equal, *item.info, *copy};
+    const std::optional<bool> is_equal = try_compare(item.path, *item.info, *copy);
+    if (!is_equal) finding.kind = Finding::Kind::unread;
+    if (is_equal == false) finding.state = PathState::different;
+    add(std::move(finding));
+  }
+
+  // Returns nullopt if the answer needs a request.
+  std::optional<bool> try_compare(PathView path, const FileInfo& original, const FileInfo& copy) const {
+    if (original.kind != copy.kind) return false;
+    if (original.is_dir()) return true;
+    // An encrypted mount lists a wrong size for a file that another program has stored unencrypted.
+    if (original.size != copy.size && !fs().traits().encrypted) return false;
+    if (options_.read_all || original.version_hash == 0 || copy.version_hash == 0) return std::nullopt;
+    const std::optional<uint64_t> source_digest = source_.known_digest(ctx(), path, original);
+    const std::optional<uint64_t> target_digest = target_.known_digest(ctx(), path, copy);
+    if (!source_digest || !target_digest) return std::nullopt;
+    return source_digest == target_digest;
+  }
+
+  // The remaining methods run on several threads.
+  Finding read_and_compare(const Finding& file) const try {
+    if (ctx().should_stop()) return unreadable(file.path, fail_at(ErrorCode::timeout, file.path).error());
+    const Result<bool> is_equal = are_equal(file.path, *file.source, *file.target);
     if (is_equal.has_value() || may_be_undecryptable(is_equal.error())) {
-      report({item.path, is_equal.value_or(false) ? PathState::equal : PathState::different, item.info, copy});
-    } else if (!is_absence(is_equal.error().code)) {
-      report_failure(item.path, is_equal.error());
-    } else if (fs().exists(ctx(), item.path).value_or(true)) {  // one side has lost the file since it was listed
-      report({item.path, PathState::missing, item.info});
+      return {file.path, is_equal.value_or(false) ? PathState::equal : PathState::different, file.source, file.target};
     }
+    if (!is_absence(is_equal.error().code)) return unreadable(file.path, is_equal.error());
+    // One side has lost the file since it was listed.
+    if (fs().exists(ctx(), file.path).value_or(true)) return {file.path, PathState::missing, file.source};
+    return {.path = file.path, .kind = Finding::Kind::vanished};
+  } catch (const std::bad_alloc&) {
+    return unreadable(file.path, {ErrorCode::too_large, file.path.text() + ": not enough memory to compare it"});
   }
 
   Result<bool> are_equal(PathView path, const FileInfo& original, const FileInfo& copy) const {
-    // An encrypted mount lists a wrong size for a file that another program has stored unencrypted.
-    if (original.size != copy.size && !fs().traits().encrypted) return false;
     if (options_.read_all) return have_same_bytes(source_.open(ctx(), path), target_.open(ctx(), path));
     const std::optional<uint64_t> source_digest = source_.known_digest(ctx(), path, original);
     const std::optional<uint64_t> target_digest = target_.known_digest(ctx(), path, copy);
@@ -185,10 +258,13 @@ class TreeComparison final : private WalkSource {
   const ComparedTree& target_;
   const CompareOptions& options_;
   const CompareVisitor& visit_;
-  std::map<std::string, Listing> prefetched_;  // of the target, by directory; the backend bounds their size
-  std::vector<Listing> target_listings_;       // by depth, each sorted by name
-  bool target_has_directory_ = true;           // at the current entry
-  Result<void> outcome_;                       // not passed through the walk, which ignores some errors
+  ListingStream source_stream_;
+  ListingStream target_stream_;
+  std::vector<Finding> batch_;
+  BatchSize batch_size_;
+  std::vector<Listing> target_listings_;  // by depth, each sorted by name
+  bool target_has_directory_ = true;      // at the current entry
+  Result<void> outcome_;                  // not passed through the walk, which ignores some errors
 };
 
 }  // namespace
@@ -241,15 +317,19 @@ Result<DataSource> ComparedTree::open(const Context& ctx, PathView path) const {
   const Result<FileContent> head =
       fs_.read_range(ctx, path, {.size = fs_.traits().costs.reads_whole ? 0 : kCompareChunkBytes});
   RAGFS_RETURN_IF_ERROR(head);
+  return open_rest(ctx, path, *head);
+}
+
+DataSource ComparedTree::open_rest(const Context& ctx, PathView path, const FileContent& head) const {
   const auto read = [&fs = fs_, &ctx, file = Path(path), head](uint64_t offset, uint64_t size) -> Result<Bytes> {
-    if (offset + size <= head->data.size()) return head->data.slice(offset, size);
+    if (offset + size <= head.data.size()) return head.data.slice(offset, size);
     FileReader reader(fs, file, offset, size);
-    reader.expect(head->meta);
+    reader.expect(head.meta);
     Result<Bytes> chunk = reader.next(ctx, size);
     if (chunk && chunk->size() != size) return fail(ErrorCode::io, file.text() + ": shorter than its size");
     return chunk;
   };
-  return with_digest({head->meta.size, read}, [*this, file = Path(path), meta = head->meta](uint64_t digest) {
+  return with_digest({head.meta.size, read}, [*this, file = Path(path), meta = head.meta](uint64_t digest) {
     remember_digest(file, meta, digest);
   });
 }

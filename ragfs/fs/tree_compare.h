@@ -11,6 +11,7 @@
 #include <string_view>
 
 #include "ragfs/file_system.h"
+#include "ragfs/fs/bulk_work.h"
 #include "ragfs/fs/digest_cache.h"
 
 namespace ragfs {
@@ -34,6 +35,8 @@ class ComparedTree {
   // cannot be read in parts, takes one request. The result borrows `ctx`, and fails with io if the file has changed.
   // Errors: those of FileSystem::read().
   Result<DataSource> open(const Context& ctx, PathView path) const;
+  // The same for a file whose first bytes are `head`.
+  DataSource open_rest(const Context& ctx, PathView path, const FileContent& head) const;
 
   // In these methods, `info` is the file's entry in a listing, or the result of stat().
   // Returns the digest if it is known without reading the file.
@@ -76,13 +79,16 @@ struct CompareOptions {
   bool read_all = false;
   // Optional. Receives the source's excluded paths, symlinks and special files.
   std::function<void(PathView, const FileInfo&)> on_skipped = {};
+  // Optional. See Concurrency::running.
+  std::atomic<size_t>* running = nullptr;
 };
 
-// An error ends the comparison. It may change the reported path in the target.
+// Runs on the caller's thread. An error ends the comparison. It may change the reported path in the target.
 using CompareVisitor = std::function<Result<void>(const ComparedPath&)>;
 
 // Reports every path below the directory `root` of either tree, parents first. Leaves out internal names, and symlinks
-// and special files of the source. A `root` that the target lacks counts as empty. Memory is bounded as in walk().
+// and special files of the source. A `root` that the target lacks counts as empty. Files are read concurrently.
+// Memory is bounded as in walk() and ListingStream.
 // The result is no snapshot: check the source again before removing an `extra` path.
 // Errors: those of listing `root`, and of `visit`; network and timeout, wherever they occur.
 Result<void> compare_trees(const Context& ctx, const ComparedTree& source, const ComparedTree& target, PathView root,

@@ -2,6 +2,7 @@
 
 #include <gtest/gtest.h>
 
+#include <atomic>
 #include <map>
 
 #include "ragfs/backends/mem/mem_backend.h"
@@ -29,7 +30,7 @@ class ObservedTree final : public FileSystemWrapper {
     return inner_->read_dir(ctx, path, options);
   }
 
-  int reads = 0;
+  std::atomic<int> reads = 0;
   std::string failing_directory;
 };
 

@@ -3,9 +3,11 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <new>
 #include <utility>
 
 #include "ragfs/base/check.h"
+#include "ragfs/base/interrupt.h"
 #include "ragfs/base/random.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/fs/names.h"
@@ -78,7 +80,7 @@ Result<BackupLease::Standing> BackupLease::read_standing(OwnershipRecord& record
     RAGFS_ASSIGN_OR_RETURN(const OwnershipRecord latest, read_ownership_record(trees_.ctx, *trees_.copies.raw));
     if (latest.header.role != BackupRole::backup) standing = Standing::promoted;
   }
-  if (standing == Standing::current) expires_ns_ = expiry.at_monotonic_ns();
+  expires_ns_ = standing == Standing::current ? expiry.at_monotonic_ns() : 0;
   ++trees_.counters.steps;
   return standing;
 }
@@ -101,12 +103,43 @@ Result<void> BackupLease::forbid_claim() {
 }
 
 Result<void> BackupLease::renew() {
+  constexpr int64_t kRenewAheadNs = kLeaseMs / 3 * kNsPerMs;
   RAGFS_DCHECK(state_ != State::not_acquired);
-  if (!Deadline::at_ns(expires_ns_).expired()) return {};
+  if (!Deadline::at_ns(expires_ns_ - kRenewAheadNs).expired()) return {};
+  {
+    const MutexLock lock(mutex_);
+    if (is_renewing_ && !Deadline::at_ns(expires_ns_).expired()) return {};
+    if (is_renewing_) {
+      for (const uint64_t seen = renewals_; renewals_ == seen;) {
+        if (!wait_interruptibly(renewal_ended_, mutex_, Deadline::never())) return fail(ErrorCode::timeout, "stopped");
+      }
+      return last_renewal_;
+    }
+    is_renewing_ = true;
+  }
+  const Result<void> checked = check_again();
+  const MutexLock lock(mutex_);
+  is_renewing_ = false;
+  ++renewals_;
+  last_renewal_ = checked;
+  renewal_ended_.notify_all();
+  return checked;
+}
+
+Result<void> BackupLease::check_again() try {
   OwnershipRecord record;
   RAGFS_ASSIGN_OR_RETURN(const Standing standing, read_standing(record));
   if (standing != Standing::current) return refuse(standing);
   return {};
+} catch (const std::bad_alloc&) {  // other threads wait for the result
+  return fail(ErrorCode::too_large, "not enough memory to check the backup");
+}
+
+bool BackupLease::has_checked(const BackupHeader& header) const {
+  const BackupHeader& checked = record_.header;
+  if (Deadline::at_ns(expires_ns_).expired() || header.role != BackupRole::backup) return false;
+  return header.primary_id == checked.primary_id && header.backup_id == checked.backup_id &&
+         header.generation <= checked.generation;
 }
 
 Result<void> BackupLease::acquire(Authority authority) {
@@ -188,6 +221,7 @@ Result<void> BackupLease::store_generation() {
 Result<void> BackupLease::update(const RecordEdit& edit) {
   RAGFS_DCHECK(state_ != State::not_acquired);
   return edit_record([&](OwnershipRecord& record) -> Result<void> {
+    if (has_checked(record.header)) return edit(record);
     RAGFS_ASSIGN_OR_RETURN(const Standing standing, standing_of(record));
     if (standing != Standing::current) return refuse(standing);
     return edit(record);

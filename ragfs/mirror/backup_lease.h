@@ -12,6 +12,7 @@
 #include <functional>
 #include <optional>
 
+#include "ragfs/base/sync.h"
 #include "ragfs/mirror/ownership_record.h"
 #include "ragfs/mirror/tree_pair.h"
 
@@ -49,7 +50,8 @@ class BackupLease {
 
   // The methods below require a successful acquire().
 
-  // Call this directly before each change. It sends no request while the last check is valid.
+  // Call this directly before each change. Shortly before the last check ends, one caller repeats it. The others wait
+  // for that only once it has ended.
   Result<void> renew();
   // Call this before each batch of changes. Only the first call raises the generation.
   Result<void> raise_generation();
@@ -74,6 +76,9 @@ class BackupLease {
   Result<Standing> standing_of(const OwnershipRecord& record) const;
   // Reads the record into `record`, and extends the lease if the result is `current`.
   Result<Standing> read_standing(OwnershipRecord& record);
+  Result<void> check_again();
+  // Whether the last check is still valid, and has accepted this pairing and generation.
+  bool has_checked(const BackupHeader& header) const;
   Result<bool> may_pair(Standing standing, Authority authority) const;
   Result<void> pair();
   Result<void> store_generation();
@@ -83,6 +88,11 @@ class BackupLease {
   OwnershipRecord record_;
   State state_ = State::not_acquired;
   std::atomic<int64_t> expires_ns_{0};  // monotonic
+  Mutex mutex_;
+  CondVar renewal_ended_;
+  bool is_renewing_ RAGFS_GUARDED_BY(mutex_) = false;
+  uint64_t renewals_ RAGFS_GUARDED_BY(mutex_) = 0;  // that have ended
+  Result<void> last_renewal_ RAGFS_GUARDED_BY(mutex_);
 };
 
 }  // namespace ragfs

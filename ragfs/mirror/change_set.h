@@ -9,6 +9,7 @@
 #include <functional>
 #include <map>
 #include <string>
+#include <utility>
 
 #include "ragfs/path.h"
 
@@ -65,6 +66,25 @@ class ChangeSet {
       if (above != paths_.end() && above->second.scope == ChangeScope::subtree) return true;
     }
     return false;
+  }
+
+  // Takes the changes that do not overlap those of `other`.
+  ChangeSet extract_unrelated(const ChangeSet& other) {
+    if (other.empty()) return std::exchange(*this, {});
+    ChangeSet unrelated;
+    for (auto next = paths_.begin(); next != paths_.end();) {
+      const auto change = next++;
+      if (!other.overlaps(PathView::from_normal(change->first))) unrelated.paths_.insert(paths_.extract(change));
+    }
+    if (!unrelated.empty()) unrelated.oldest_ns_ = oldest_ns_;
+    if (empty()) oldest_ns_ = INT64_MAX;
+    return unrelated;
+  }
+  // The set without the change that stands for a comparison of the whole trees.
+  ChangeSet without_root() const {
+    ChangeSet rest = *this;
+    rest.paths_.erase("/");
+    return rest;
   }
 
   // A directory comes before its entries.

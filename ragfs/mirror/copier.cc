@@ -9,14 +9,20 @@
 #include <set>
 #include <vector>
 
+#include "ragfs/base/hash.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/fs/bulk_work.h"
 #include "ragfs/mirror/changing_file.h"
 #include "ragfs/mirror/ownership.h"
-#include "ragfs/mirror/parallel.h"
 
 namespace ragfs {
 namespace {
+
+// All threads may hold such a file. A larger one needs up to 64 MiB for its upload, or its whole size if it is
+// encrypted.
+constexpr uint64_t kMaxSmallFileBytes = 1 << 20;
+constexpr size_t kMaxLargeFiles = 8;
 
 std::unexpected<Error> not_owned(PathView path) {
   return fail(ErrorCode::already_exists,
@@ -36,7 +42,9 @@ bool is_refusal_of_name(const Error& error) {
 
 bool is_same_state(const FileInfo& a, const std::optional<FileInfo>& b) {
   if (!b || a.kind != b->kind || a.mode != b->mode) return false;
-  return a.is_dir() || (a.size == b->size && a.mtime_ns == b->mtime_ns && a.version_hash == b->version_hash);
+  if (a.is_dir()) return true;
+  // With encryption, the size from a read and that from a stat() can differ.
+  return a.mtime_ns == b->mtime_ns && a.version_hash == b->version_hash && (a.version_hash != 0 || a.size == b->size);
 }
 
 // A task can fail because another process has changed its directory, or because it was created after the claim.
@@ -44,6 +52,12 @@ bool has_raced(const CopyTask& task) {
   if (task.outcome) return false;
   const ErrorCode code = task.outcome.error().code;
   return is_absence(code) || code == ErrorCode::already_exists || code == ErrorCode::is_a_directory;
+}
+
+std::vector<CopyTask*> addresses_of(std::span<CopyTask> tasks) {
+  std::vector<CopyTask*> addresses;
+  for (CopyTask& task : tasks) addresses.push_back(&task);
+  return addresses;
 }
 
 }  // namespace
@@ -69,16 +83,15 @@ Result<void> Copier::copy(std::span<CopyTask> tasks) {
   Ownership ownership(round_);
   RAGFS_RETURN_IF_ERROR(round_.begin_batch());
   RAGFS_RETURN_IF_ERROR(ownership.claim(paths));
-  copy_ancestors(paths);
-  run_in_parallel(trees_.ctx, tasks.size(), [&](size_t i) { run(tasks[i]); });
+  copy_ancestors(tasks);
+  run_all(addresses_of(tasks));
 
   if (std::ranges::any_of(tasks, has_raced)) {
+    for (CopyTask& task : tasks) task.is_new = task.is_new && !has_raced(task);
     RAGFS_RETURN_IF_ERROR(round_.begin_batch());
     RAGFS_RETURN_IF_ERROR(ownership.claim(paths));
-    copy_ancestors(paths);
-    for (CopyTask& task : tasks) {
-      if (has_raced(task)) run(task);
-    }
+    copy_ancestors(tasks);
+    repeat_raced(tasks);
   }
   for (CopyTask& task : std::views::reverse(tasks)) {  // a directory can be removed only after its entries
     check_new_name(task);
@@ -89,10 +102,11 @@ Result<void> Copier::copy(std::span<CopyTask> tasks) {
 
 // A directory gets its mode before its files arrive. A file in its place must go first, also in S3, which would accept
 // keys below it. Tasks do not create their owned parents, so that their names are checked.
-void Copier::copy_ancestors(std::span<const PathView> paths) {
+void Copier::copy_ancestors(std::span<const CopyTask> tasks) {
   std::set<PathView> owned;
-  for (const PathView path : paths) {
-    for (PathView dir = path.parent(); round_.record().owns(dir); dir = dir.parent()) owned.insert(dir);
+  for (const CopyTask& task : tasks) {
+    if (task.is_new) continue;
+    for (PathView dir = task.path.view().parent(); round_.record().owns(dir); dir = dir.parent()) owned.insert(dir);
   }
   // The tasks below an alias report it.
   std::erase_if(owned,
@@ -100,16 +114,39 @@ void Copier::copy_ancestors(std::span<const PathView> paths) {
   FileSystem& backup = trees_.target.fs();
   const std::vector<PathView> ancestors(owned.begin(), owned.end());
   const std::vector<Result<FileInfo>> copies = backup.stat_many(trees_.ctx, ancestors);
+  std::vector<PathView> missing;
   for (size_t i = 0; i < ancestors.size(); ++i) {
     const bool is_ready = copies[i] ? copies[i]->is_dir() : backup.traits().has_implicit_directories();
-    if (is_ready) continue;
-    CopyTask task{Path(ancestors[i])};
-    run(task);
-    if (has_raced(task)) run(task);
-    check_new_name(task);
-    if (task.repeat) round_.repeat(task.path, *task.repeat);
-    if (!task.outcome) round_.note_failure(task.path, task.change, task.outcome.error());
+    if (!is_ready) missing.push_back(ancestors[i]);
   }
+  for (const std::vector<size_t>& level : group_by_depth(missing)) {
+    std::vector<CopyTask> directories;
+    for (const size_t i : level) directories.push_back({Path(missing[i])});
+    run_all(addresses_of(directories));
+    repeat_raced(directories);
+    for (CopyTask& task : directories) {
+      check_new_name(task);
+      if (task.repeat) round_.repeat(task.path, *task.repeat);
+      if (!task.outcome) round_.note_failure(task.path, task.change, task.outcome.error());
+    }
+  }
+}
+
+void Copier::run_all(const std::vector<CopyTask*>& tasks) const {
+  std::vector<CopyTask*> large(tasks.size());
+  run_in_parallel(trees_.ctx, trees_.concurrency(), tasks.size(), [&](size_t i) {
+    if (!try_run(*tasks[i], kMaxSmallFileBytes)) large[i] = tasks[i];
+  });
+  std::erase(large, nullptr);
+  run_in_parallel(trees_.ctx, trees_.concurrency().at_most(kMaxLargeFiles), large.size(),
+                  [&](size_t i) { try_run(*large[i]); });
+}
+
+void Copier::repeat_raced(std::span<CopyTask> tasks) const {
+  std::vector<CopyTask*> raced = addresses_of(tasks);
+  std::erase_if(raced, [](const CopyTask* task) { return !has_raced(*task); });
+  if (!trees_.target_names.may_have_aliases()) return run_all(raced);
+  for (CopyTask* const task : raced) try_run(*task);  // colliding names would race again
 }
 
 void Copier::check_new_name(CopyTask& task) const {
@@ -130,20 +167,54 @@ void Copier::check_new_name(CopyTask& task) const {
   task.outcome = unstorable_name(task.path, "it lists another one instead");
 }
 
-void Copier::run(CopyTask& task) const try {
-  task.outcome = copy_and_recheck(task);
+bool Copier::try_run(CopyTask& task, uint64_t max_bytes) const try {
+  const auto is_too_large = [&](const std::optional<FileInfo>& info) {
+    return info && !info->is_dir() && info->size > max_bytes;
+  };
+  if (is_too_large(task.listed)) return false;
+  const Result<Original> original = open_original(task);
+  if (original && is_too_large(original->info)) return false;
+  task.outcome = original ? copy_and_recheck(task, *original) : std::unexpected(original.error());
   if (task.outcome) ++trees_.counters.steps;
+  return true;
 } catch (const std::bad_alloc&) {
   task.outcome = fail(ErrorCode::too_large, fmt::format("{}: not enough memory to copy it", task.path.text()));
+  return true;
 }
 
-Result<CopyOutcome> Copier::copy_and_recheck(CopyTask& task) const {
-  if (trees_.ctx.should_stop()) return fail_at(ErrorCode::timeout, task.path);
-  RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> before, trees_.find_original(task.path));
-  RAGFS_ASSIGN_OR_RETURN(task.copy, trees_.find_copy(task.path));
+// The response to a read has the version too, which saves an object store the stat().
+Result<Copier::Original> Copier::open_original(const CopyTask& task) const {
+  const Context& ctx = trees_.ctx;
+  if (ctx.should_stop()) return fail_at(ErrorCode::timeout, task.path);
+  FileSystem& primary = trees_.source.fs();
+  const StorageCosts& costs = primary.traits().costs;
+  const bool is_written_file = task.change.cause == ChangeCause::written && task.change.scope == ChangeScope::path;
+  const bool is_small_read = task.listed ? !task.listed->is_dir() && task.listed->size <= kMaxSmallFileBytes
+                                         : is_written_file && !costs.reads_whole;
+  if (is_small_read && costs.at_least(CallCost::high_latency) && !primary.traits().may_have_aliases()) {
+    const Result<FileContent> head =
+        primary.read_range(ctx, task.path, {.size = costs.reads_whole ? 0 : kMaxSmallFileBytes});
+    if (head && !head->meta.version.empty()) {
+      const FileMeta& meta = head->meta;
+      const FileInfo info{
+          .size = meta.size, .mode = meta.mode, .mtime_ns = meta.mtime_ns, .version_hash = hash64(meta.version)};
+      return Original{info, trees_.source.open_rest(ctx, task.path, *head)};
+    }
+    const bool is_down = !head && (head.error().code == ErrorCode::network || head.error().code == ErrorCode::timeout);
+    if (is_down) return std::unexpected(head.error());
+  }
+  RAGFS_ASSIGN_OR_RETURN(std::optional<FileInfo> info, trees_.find_original(task.path));
+  return Original{std::move(info)};
+}
+
+Result<CopyOutcome> Copier::copy_and_recheck(CopyTask& task, const Original& original) const {
+  const std::optional<FileInfo>& before = original.info;
+  if (!before || !task.is_new) {
+    RAGFS_ASSIGN_OR_RETURN(task.copy, trees_.find_copy(task.path));
+  }
   if (!before) return CopyOutcome::absent;
 
-  Result<CopyOutcome> stored = store(task, *before);
+  Result<CopyOutcome> stored = store(task, original);
   RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> after, trees_.find_original(task.path));
   if (is_same_state(*before, after)) return stored;
   if (after && after->kind == before->kind) {
@@ -156,7 +227,8 @@ Result<CopyOutcome> Copier::copy_and_recheck(CopyTask& task) const {
   return stored ? CopyOutcome::vanished : CopyOutcome::absent;
 }
 
-Result<CopyOutcome> Copier::store(CopyTask& task, const FileInfo& original) const {
+Result<CopyOutcome> Copier::store(CopyTask& task, const Original& opened) const {
+  const FileInfo& original = *opened.info;
   if (!task.copy) {
     RAGFS_ASSIGN_OR_RETURN(const std::optional<PathView> alias, trees_.target_names.find_alias(task.path));
     if (alias) {
@@ -190,7 +262,7 @@ Result<CopyOutcome> Copier::store(CopyTask& task, const FileInfo& original) cons
     return CopyOutcome::directory;
   }
   if (task.copy && task.copy->is_dir()) return CopyOutcome::blocked;
-  RAGFS_RETURN_IF_ERROR(store_file(task, original));
+  RAGFS_RETURN_IF_ERROR(store_file(task, opened));
   return CopyOutcome::file;
 }
 
@@ -208,7 +280,8 @@ Result<void> Copier::store_directory(const CopyTask& task, const FileInfo& origi
   if (!task.copy) {
     FileSystem& backup = trees_.target.fs();
     RAGFS_RETURN_IF_ERROR(round_.lease.renew());
-    Result<void> created = backup.mkdir(trees_.ctx, task.path, kDefaultDirMode);
+    const CreationHints hints{.is_absent = task.is_new, .has_parent = task.is_new};
+    Result<void> created = backup.mkdir(trees_.ctx, task.path, kDefaultDirMode, hints);
     if (!created && created.error().code != ErrorCode::already_exists) return created;
     // Another task may have created it under a colliding name.
     if (!created && trees_.target_names.may_have_aliases()) return created;
@@ -216,8 +289,9 @@ Result<void> Copier::store_directory(const CopyTask& task, const FileInfo& origi
   return store_attributes(task.path, original, /*is_plaintext=*/false);
 }
 
-Result<void> Copier::store_file(const CopyTask& task, const FileInfo& original) const {
-  const Result<DataSource> content = trees_.source.open(trees_.ctx, task.path);
+Result<void> Copier::store_file(const CopyTask& task, const Original& opened) const {
+  const FileInfo& original = *opened.info;
+  const Result<DataSource> content = opened.content ? *opened.content : trees_.source.open(trees_.ctx, task.path);
   RAGFS_PAUSE_POINT("mirror.read");
   Result<void> stored = content ? store_content(task, original, *content) : std::unexpected(content.error());
   if (stored || stored.error().code != ErrorCode::io) return stored;
@@ -289,9 +363,9 @@ Result<void> Copier::write(const CopyTask& task, const DataSource& content) cons
     return chunk;
   };
   // We have just looked at the path, so an object store need not repeat these checks.
-  const CreationHints hints{.is_not_directory = true, .has_parent = task.copy.has_value()};
-  // Another task may be creating a colliding name.
-  const bool is_exclusive = !task.copy && trees_.target_names.may_have_aliases();
+  const CreationHints hints{.is_not_directory = true, .has_parent = task.copy.has_value() || task.is_new};
+  // Another task may be creating a colliding name, and another process may have made a copy since the listing.
+  const bool is_exclusive = !task.copy && (trees_.target_names.may_have_aliases() || task.is_new);
   const WriteFlag flag = is_exclusive ? WriteFlag::create_new : WriteFlag::create;
   RAGFS_RETURN_IF_ERROR(trees_.target.write(trees_.ctx, task.path, {content.size, read}, hints, flag));
   ++trees_.counters.copied;

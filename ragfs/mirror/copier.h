@@ -10,6 +10,7 @@
 #include <cstdint>
 #include <optional>
 #include <span>
+#include <vector>
 
 #include "ragfs/mirror/round.h"
 
@@ -28,6 +29,9 @@ struct CopyTask {
   Path path;
   Change change = {};
   bool has_two_kinds = false;  // an S3 backup has both a file and a directory there
+  // What a comparison has listed. It may be outdated.
+  std::optional<FileInfo> listed = {};  // the original
+  bool is_new = false;                  // an object store has no copy, and no file in the place of an ancestor
 
   // Set by Copier:
   Result<CopyOutcome> outcome = CopyOutcome::absent;
@@ -49,18 +53,28 @@ class Copier {
   Result<void> copy(std::span<CopyTask> tasks);
 
  private:
-  void copy_ancestors(std::span<const PathView> paths);
+  struct Original {
+    std::optional<FileInfo> info;            // empty if it is absent
+    std::optional<DataSource> content = {};  // if `info` is from a read
+  };
+
+  void copy_ancestors(std::span<const CopyTask> tasks);
+  // Runs the tasks concurrently, but only a few of those with large files at once.
+  void run_all(const std::vector<CopyTask*>& tasks) const;
+  void repeat_raced(std::span<CopyTask> tasks) const;
   // Sets an error if the backup has refused or altered the name of a new copy.
   void check_new_name(CopyTask& task) const;
 
   // These run on several threads.
-  void run(CopyTask& task) const;
-  Result<CopyOutcome> copy_and_recheck(CopyTask& task) const;
-  Result<CopyOutcome> store(CopyTask& task, const FileInfo& original) const;
+  // Returns false, and changes nothing, if the original is a file of more than `max_bytes`.
+  bool try_run(CopyTask& task, uint64_t max_bytes = UINT64_MAX) const;
+  Result<Original> open_original(const CopyTask& task) const;
+  Result<CopyOutcome> copy_and_recheck(CopyTask& task, const Original& before) const;
+  Result<CopyOutcome> store(CopyTask& task, const Original& opened) const;
   // Errors: already_exists if the entry that `alias` reaches is the copy of another original.
   Result<void> check_no_collision(PathView alias) const;
   Result<void> store_directory(const CopyTask& task, const FileInfo& original) const;
-  Result<void> store_file(const CopyTask& task, const FileInfo& original) const;
+  Result<void> store_file(const CopyTask& task, const Original& opened) const;
   Result<void> store_content(const CopyTask& task, const FileInfo& original, const DataSource& content) const;
   Result<bool> is_old_copy_dispensable(const CopyTask& task, const DataSource& content) const;
   // Errors: invalid_data if unencrypted `content` would replace the copy of an encrypted file.

@@ -18,24 +18,38 @@ namespace {
 
 // Changes wait this long, so that they share the fixed requests of a round, and most writers wake no thread.
 constexpr int64_t kGatherMs = 200;
+constexpr int64_t kLongRoundMs = 1'000;  // then the auxiliary task starts
 constexpr int64_t kOperatorPollMs = 2'000;
 constexpr int64_t kFlushStallMs = 5'000;
 constexpr int64_t kFlushLimitMs = 60'000;
+constexpr int64_t kCommandStallMs = 60'000;  // a large listing reports no progress
+constexpr uint64_t kMaxCommandRounds = 8;    // a file that another process keeps writing never settles
 constexpr int64_t kFlushPollMs = 100;
 constexpr int64_t kStopLimitMs = 2'000;
 constexpr int kMaxRepairPasses = 5;  // a busy primary never settles
 
 }  // namespace
 
-Mirror::Mirror(std::shared_ptr<PrimaryStore> primary, BackupStore::Options backup, int64_t compare_ms,
-               std::shared_ptr<Log> log)
-    : primary_(std::move(primary)), backup_(std::move(backup)), compare_ms_(compare_ms), log_(std::move(log)) {
-  if (compare_ms_ == 0) comparer_.stop();
+// The listings of two buckets then cost less than $5 a month.
+int64_t comparison_pause_ms(uint64_t paths) {
+  constexpr int64_t kPausePerPathMs = 10;
+  constexpr int64_t kMinPauseMs = 300'000;
+  constexpr int64_t kMaxPauseMs = 86'400'000;
+  return std::clamp(static_cast<int64_t>(paths) * kPausePerPathMs, kMinPauseMs, kMaxPauseMs);
 }
 
-// The tasks wake each other, so both must end before either is destroyed.
+Mirror::Mirror(std::shared_ptr<PrimaryStore> primary, BackupStore::Options backup, std::optional<int64_t> compare_ms,
+               std::shared_ptr<Log> log)
+    : primary_(std::move(primary)), backup_(std::move(backup)), compare_ms_(compare_ms), log_(std::move(log)) {
+  if (!is_short_command()) return;
+  comparer_.stop();
+  auxiliary_.stop();
+}
+
+// The tasks wake each other, so all must end before any is destroyed.
 Mirror::~Mirror() {
   comparer_.stop();
+  auxiliary_.stop();
   copier_.stop();
 }
 
@@ -61,26 +75,33 @@ void Mirror::add_change(PathView path, Change change) {
   if (path.is_root() && change.scope == ChangeScope::path) return;
   if (restoring_ == Restoring::other_tree) return;
   if (restoring_ == Restoring::current_primary) change.cause = ChangeCause::unknown;
+  Deadline auxiliary_due;
   {
     const MutexLock lock(mutex_);
     state_.queued.add(path, change, Clock::system().monotonic_ns());
     state_.has_changes_since_close = true;
+    auxiliary_due = state_.auxiliary_due;
   }
-  (void)copier_.wake_at(Deadline::in_ms(kGatherMs));  // if no thread can start, the next change tries again
-  if (is_inherited_.exchange(false)) (void)comparer_.wake_at(Deadline::in_ms(compare_ms_));
+  const Deadline gathered = Deadline::in_ms(kGatherMs);
+  (void)copier_.wake_at(gathered);  // if no thread can start, the next change tries again
+  if (!auxiliary_due.is_never()) {
+    (void)auxiliary_.wake_at(Deadline::at_ns(std::max(gathered.at_monotonic_ns(), auxiliary_due.at_monotonic_ns())));
+  }
+  if (is_inherited_.exchange(false)) (void)comparer_.wake_at(next_comparison());
 }
 
 BackupStatus Mirror::status() const {
   const BackupStore::Options& backup = backup_.options();
   const int64_t now_ns = Clock::system().monotonic_ns();
   const MutexLock lock(mutex_);
-  const int64_t oldest_ns =
-      std::min({now_ns, state_.queued.oldest_ns(), state_.copying.oldest_ns, state_.comparing.oldest_ns});
+  const int64_t oldest_ns = std::min({now_ns, state_.queued.oldest_ns(), state_.taken_by_auxiliary.oldest_ns(),
+                                      state_.copying.oldest_ns, state_.comparing.oldest_ns});
   return {.mount = backup.mount.text(),
           .name = backup.name,
           .type = backup.type,
           .detail = backup.detail,
-          .pending = state_.queued.size() + state_.copying.paths + state_.comparing.paths,
+          .pending =
+              state_.queued.size() + state_.taken_by_auxiliary.size() + state_.copying.paths + state_.comparing.paths,
           .lag_seconds = static_cast<double>(now_ns - oldest_ns) / 1e9,
           .compared_at_secs = state_.compared_at_secs,
           .copied_files = counters_.copied,
@@ -120,10 +141,10 @@ Result<StoredTree> Mirror::open_for_round(const Context& ctx, Authority authorit
 }
 
 Mirror::RoundResult Mirror::run_round(const Context& ctx, Authority authority,
-                                      const std::function<Result<void>(Round&)>& body) {
+                                      const std::function<Result<void>(Round&)>& body, const FileSink& on_compared) {
   const Result<StoredTree> copies = open_for_round(ctx, authority);
   if (!copies) return {std::unexpected(copies.error())};
-  const TreePair trees{ctx, *primary_, backup_, counters_, *copies};
+  const TreePair trees{ctx, *primary_, backup_, counters_, *copies, on_compared};
   BackupLease lease(trees);
   if (const Result<void> acquired = lease.acquire(authority); !acquired) return {acquired};
   keep_private();
@@ -160,9 +181,10 @@ void Mirror::record_hold(const OwnershipRecord& record) {
   (void)comparer_.wake_at(Deadline::in_ms(kOperatorPollMs));  // to notice the end of the hold
 }
 
-Result<void> Mirror::compare_trees(Round& round, const ComparisonOptions& options) {
+Result<void> Mirror::compare_trees(Round& round, Reading reading) {
   Reconciler reconciler(round);
-  Result<void> compared = reconciler.apply_all(options);
+  Result<void> compared = reconciler.apply_all(reading);
+  if (compared) compared_paths_ = reconciler.compared_paths();
   const Pruner::Counts& counts = reconciler.counts();
   log(counts.lost_files > 0 ? LogLevel::warn : LogLevel::info, "backup_compared",
       fmt::format("removed={} lost={}", counts.removed_files, counts.lost_files));
@@ -172,7 +194,7 @@ Result<void> Mirror::compare_trees(Round& round, const ComparisonOptions& option
 // A removal can cause new differences in an object store: a directory disappears with its last object, and an object
 // can hide a directory of its name. The copying task must not get that work while a repair runs. It lacks the repair's
 // authority, and would take the copies that are not removed yet for a loss.
-Result<void> Mirror::compare_until_settled(const Round& round, ComparisonOptions options) {
+Result<void> Mirror::compare_until_settled(const Round& round, Reading reading) {
   for (int passes = 1;; ++passes) {
     ChangeSet remaining;
     const auto enqueue = [&](PathView path, Change change) {
@@ -182,26 +204,26 @@ Result<void> Mirror::compare_until_settled(const Round& round, ComparisonOptions
     };
     Round pass{round.trees, round.lease, removals_, round.authority, enqueue};
     const uint64_t removed_before = counters_.removed;
-    const Result<void> compared = compare_trees(pass, options);
+    const Result<void> compared = compare_trees(pass, reading);
     const bool is_settled = remaining.empty() && counters_.removed == removed_before;
     if (!compared || is_settled || passes == kMaxRepairPasses) {
       for (const auto& [path, change] : remaining.paths()) round.enqueue(PathView::from_normal(path), change);
       return compared ? pass.first_failure : compared;
     }
-    options.on_file = {};
-    if (pass.failed.empty()) options.read_all = false;
+    if (pass.failed.empty()) reading = Reading::changed_files;
   }
 }
 
-Result<void> Mirror::apply_changes(Round& round, ChangeSet& changes, const Removals& ended) {
+Result<void> Mirror::apply_changes(Round& round, ChangeSet& changes, const Removals& ended,
+                                   const ChangeSet& outstanding) {
   Reconciler reconciler(round);
   RAGFS_RETURN_IF_ERROR(reconciler.apply(changes));
   if (changes.paths().contains("/")) {
-    RAGFS_RETURN_IF_ERROR(compare_trees(round, {}));
+    RAGFS_RETURN_IF_ERROR(compare_trees(round, Reading::changed_files));
   } else if (reconciler.needs_comparison()) {
     add_change(PathView(), {.scope = ChangeScope::subtree});
   }
-  round.unfinished.merge(retry_.failed);
+  round.unfinished.merge(outstanding);
   removals_.retire(round.trees.ctx, ended, round.unfinished);
   const int64_t oldest_ns = std::exchange(changes, {}).oldest_ns();
   changes.merge(round.failed, oldest_ns);
@@ -228,19 +250,21 @@ Result<void> Mirror::verify(const Context& ctx, const BackupVerifySinks& sinks) 
   return verify_backup({ctx, *primary_, backup_, counters_, opened.tree}, sinks);
 }
 
-Result<void> Mirror::repair(const Context& ctx, Authority authority, const ComparisonOptions& options) {
+Result<void> Mirror::repair(const Context& ctx, Authority authority, Reading reading, const FileSink& on_file) {
   const RoundResult done =
-      run_round(ctx, authority, [&](Round& round) { return compare_until_settled(round, options); });
+      run_round(ctx, authority, [&](Round& round) { return compare_until_settled(round, reading); }, on_file);
   RAGFS_RETURN_IF_ERROR(done.result);
   return check(ctx);
 }
 
-Result<void> Mirror::synchronize(const Context& ctx, bool force, std::function<void(uint64_t bytes)> on_file) {
+Result<void> Mirror::synchronize(const Context& ctx, bool force, const FileSink& on_file) {
   const Authority authority = force ? Authority::forcing : Authority::repairing;
-  return repair(ctx, authority, {.read_all = true, .on_file = std::move(on_file)});
+  return repair(ctx, authority, Reading::all_files, on_file);
 }
 
-Result<void> Mirror::take_over(const Context& ctx) { return repair(ctx, Authority::taking_over, {}); }
+Result<void> Mirror::take_over(const Context& ctx, const FileSink& on_file) {
+  return repair(ctx, Authority::taking_over, Reading::changed_files, on_file);
+}
 
 Result<StoredTree> Mirror::open_backup(const Context& ctx) {
   RAGFS_ASSIGN_OR_RETURN(const BackupStore::Opened opened, open_stores(ctx));
@@ -263,7 +287,8 @@ bool Mirror::begin_restore(const Context& ctx) {
 Result<void> Mirror::end_restore(const Context& ctx, bool needs_trash) {
   Result<void> ready = check(ctx);
   const bool waits = !ready && ready.error().code == ErrorCode::invalid_operation;
-  if (waits && !needs_trash && restoring_ == Restoring::current_primary) ready = repair(ctx, Authority::repairing, {});
+  if (waits && !needs_trash && restoring_ == Restoring::current_primary)
+    ready = repair(ctx, Authority::repairing, Reading::changed_files);
   restoring_ = Restoring::no;
   (void)copier_.wake();
   return ready;
@@ -275,6 +300,7 @@ Deadline Mirror::copy_changes() {
   if (restoring_ != Restoring::no) return Deadline::never();
   const Removals ended = removals_.own_ended();  // first, so that the queue has their paths
   ChangeSet changes;
+  ChangeSet outstanding;
   bool is_flush = false;
   bool retries = false;
   {
@@ -282,18 +308,24 @@ Deadline Mirror::copy_changes() {
     is_flush = std::exchange(state_.is_flush_requested, false);
     retries = is_flush || retry_.failed.empty() || retry_.due.expired();
     if (retry_.is_down && !retries) return retry_.due;
-    changes = std::exchange(state_.queued, {});
+    changes = state_.queued.extract_unrelated(state_.taken_by_auxiliary.without_root());
+    outstanding = state_.queued;
+    outstanding.merge(state_.taken_by_auxiliary);
+    state_.taken = changes;
+    state_.taken.merge(retry_.failed);
+    if (!retry_.is_down) state_.auxiliary_due = Deadline::in_ms(kLongRoundMs);
     state_.copying.paths += changes.size();
     state_.copying.oldest_ns = std::min(state_.copying.oldest_ns, changes.oldest_ns());
     state_.copying.is_running = true;
   }
   if (retries) changes.merge(std::exchange(retry_.failed, {}));
+  outstanding.merge(retry_.failed);
   // A short command runs no comparison, but its own changes may be all that a new backup needs.
-  const auto may_have_filled = [&] { return is_flush && compare_ms_ == 0 && has_begun_backup_; };
+  const auto may_have_filled = [&] { return is_flush && is_short_command() && has_begun_backup_; };
   if (!changes.empty() || (is_flush && backup_.has_unsaved_digests()) || may_have_filled()) {
     const Context ctx{.cancellation = &copier_.cancellation()};
     const RoundResult done = run_round(ctx, Authority::copying, [&](Round& round) -> Result<void> {
-      RAGFS_RETURN_IF_ERROR(apply_changes(round, changes, ended));
+      RAGFS_RETURN_IF_ERROR(apply_changes(round, changes, ended, outstanding));
       if (may_have_filled()) RAGFS_RETURN_IF_ERROR(unmark_if_complete(round));
       if (is_flush && round.lease.renew()) backup_.save_digests(ctx, round.trees.target.fs());
       return {};
@@ -306,8 +338,50 @@ Deadline Mirror::copy_changes() {
   state_.copying.paths = retry_.failed.size();
   state_.copying.oldest_ns = retry_.failed.oldest_ns();
   state_.copying.is_running = false;
+  state_.taken = {};
+  state_.auxiliary_due = Deadline::never();
+  ++state_.rounds;
   round_ended_.notify_all();
   return retry_.failed.empty() ? Deadline::never() : retry_.due;
+}
+
+// The two copying tasks never take overlapping changes, so neither repeats the work of the other. This one passes its
+// failures to the other, which retries and reports them.
+Deadline Mirror::copy_unrelated_changes() {
+  if (restoring_ != Restoring::no) return Deadline::never();
+  Removals ended = removals_.own_ended();
+  ChangeSet changes;
+  ChangeSet outstanding;
+  {
+    const MutexLock lock(mutex_);
+    if (state_.queued.empty()) return Deadline::never();
+    if (!state_.auxiliary_due.expired()) return state_.auxiliary_due;
+    changes = state_.queued.extract_unrelated(state_.taken.without_root());
+    if (changes.empty()) return Deadline::never();
+    outstanding = state_.queued;
+    outstanding.merge(state_.taken);
+    state_.taken_by_auxiliary = changes;
+  }
+  // After an overflow, the root stands for the paths of other records, but not of those that this round applies.
+  outstanding = outstanding.without_root();
+  std::erase_if(ended, [&](const auto& record) {
+    const auto change = changes.paths().find(record.second.path.text());
+    return change == changes.paths().end() || change->second.scope < record.second.scope;
+  });
+  const Context ctx{.cancellation = &auxiliary_.cancellation()};
+  (void)run_round(ctx, Authority::copying,
+                  [&](Round& round) { return apply_changes(round, changes, ended, outstanding); });
+  const MutexLock lock(mutex_);
+  if (!changes.empty()) state_.auxiliary_due = Deadline::never();
+  state_.queued.merge(changes);
+  state_.taken_by_auxiliary = {};
+  if (!state_.queued.empty()) (void)copier_.wake();
+  round_ended_.notify_all();
+  return Deadline::never();
+}
+
+Deadline Mirror::next_comparison() const {
+  return Deadline::in_ms(compare_ms_ > 0 ? *compare_ms_ : comparison_pause_ms(compared_paths_));
 }
 
 Deadline Mirror::compare_or_poll() {
@@ -329,16 +403,19 @@ Deadline Mirror::compare_all(const Context& ctx) {
   const int64_t start_ns = Clock::system().monotonic_ns();
   const int64_t start_secs = std::time(nullptr);
   const auto [result, is_down] =
-      run_round(ctx, Authority::copying, [&](Round& round) { return compare_trees(round, {}); });
+      run_round(ctx, Authority::copying, [&](Round& round) { return compare_trees(round, Reading::changed_files); });
   const Deadline retry = ctx.should_stop() ? Deadline::never() : record_result(&State::comparing, result, is_down);
-  const Deadline next = Deadline::in_ms(compare_ms_);
+  const Deadline next = next_comparison();
   const MutexLock lock(mutex_);
   polls_until_.reset();
   if (state_.comparing.is_refused || (result && state_.held_files > 0)) polls_until_ = next;
   if (result) state_.compared_at_secs = start_secs;
   state_.comparing.paths = result ? 0 : 1;
   state_.comparing.oldest_ns = result ? INT64_MAX : std::min(state_.comparing.oldest_ns, start_ns);
-  return Deadline::earlier(retry, next);
+  if (retry.is_never() || is_down) return Deadline::earlier(retry, next);
+  // A path that keeps failing must not make a large tree be listed every minute.
+  const int64_t extra_pause_ms = comparison_pause_ms(compared_paths_) - comparison_pause_ms(0);
+  return Deadline::earlier(Deadline::in_ns(retry.remaining_ns() * (1 + extra_pause_ms / kMaxRetryMs)), next);
 }
 
 Deadline Mirror::record_result(TaskState State::* task, const Result<void>& result, bool is_down) {
@@ -375,45 +452,61 @@ bool Mirror::request_flush() {
   return true;
 }
 
-void Mirror::wait_for_flush(int64_t start_ns) {
-  const Deadline limit = Deadline::at_ns(start_ns + kFlushLimitMs * kNsPerMs);
+std::optional<uint64_t> Mirror::poll_flush() {
+  const MutexLock lock(mutex_);
+  if (!state_.is_flush_requested && !state_.copying.is_running && state_.taken_by_auxiliary.empty()) {
+    if (state_.queued.empty() || !state_.copying.error.empty()) return std::nullopt;
+    (void)copier_.wake();
+  }
+  round_ended_.wait_until(mutex_, Deadline::in_ms(kFlushPollMs));
+  return state_.rounds;
+}
+
+void Mirror::wait_for_flush(int64_t start_ns, const std::function<void(uint64_t files)>& on_progress) {
+  Deadline limit = Deadline::at_ns(start_ns + kFlushLimitMs * kNsPerMs);
+  const std::optional<uint64_t> first_round = poll_flush();
+  uint64_t steps = counters_.steps;
+  uint64_t files = counters_.copied + counters_.removed;
   int64_t stalled_ms = 0;  // counts waits, so that a pause of the whole process is no stall
-  for (uint64_t steps = counters_.steps; !limit.expired() && stalled_ms < kFlushStallMs && !is_interrupted();) {
-    const MutexLock lock(mutex_);
-    if (!state_.is_flush_requested && !state_.copying.is_running) {
-      if (state_.queued.empty() || !state_.copying.error.empty()) break;
-      (void)copier_.wake();
-    }
-    round_ended_.wait_until(mutex_, Deadline::in_ms(kFlushPollMs));
-    const uint64_t previous = std::exchange(steps, counters_.steps.load());
-    stalled_ms = steps == previous ? stalled_ms + kFlushPollMs : 0;
+  for (std::optional<uint64_t> round = first_round; round && !is_interrupted(); round = poll_flush()) {
+    const uint64_t previous_steps = std::exchange(steps, counters_.steps.load());
+    const uint64_t previous_files = std::exchange(files, counters_.copied + counters_.removed);
+    if (on_progress) on_progress(files - previous_files);
+    stalled_ms = steps == previous_steps ? stalled_ms + kFlushPollMs : 0;
+    const bool is_patient = is_short_command() && steps > 0 && *round - *first_round < kMaxCommandRounds;
+    if (is_patient) limit = Deadline::in_ms(kFlushLimitMs);
+    if (limit.expired() || stalled_ms >= (is_patient ? kCommandStallMs : kFlushStallMs)) break;
   }
   {
     const MutexLock lock(mutex_);
     state_.has_changes_since_close = false;  // do not wait for the same changes twice
-    if (state_.queued.empty() && state_.copying.paths == 0) return;
+    if (state_.queued.empty() && state_.copying.paths == 0 && state_.taken_by_auxiliary.empty()) return;
   }
   log(LogLevel::warn, "backup_incomplete",
       "some changes were not copied; the next comparison by a server, or `ragfs backup verify --repair`, copies them");
 }
 
-void Mirror::close(std::span<const std::shared_ptr<Mirror>> mirrors) {
+void Mirror::close(std::span<const std::shared_ptr<Mirror>> mirrors,
+                   const std::function<void(uint64_t files)>& on_progress) {
   const int64_t start_ns = Clock::system().monotonic_ns();
   std::vector<Mirror*> flushing;
   for (const auto& mirror : mirrors) {
     if (mirror->request_flush()) flushing.push_back(mirror.get());
   }
-  for (Mirror* const mirror : flushing) mirror->wait_for_flush(start_ns);
+  for (Mirror* const mirror : flushing) mirror->wait_for_flush(start_ns, on_progress);
 }
 
 void Mirror::stop(std::span<const std::shared_ptr<Mirror>> mirrors) {
   close(mirrors);
-  for (const auto& mirror : mirrors) mirror->copier_.request_stop();
+  for (const auto& mirror : mirrors) {
+    mirror->copier_.request_stop();
+    mirror->auxiliary_.request_stop();
+  }
   const Deadline limit = Deadline::in_ms(kStopLimitMs);
   for (const auto& each : mirrors) {
     Mirror& mirror = *each;
     const MutexLock lock(mirror.mutex_);
-    while ((mirror.state_.copying.is_running || mirror.state_.comparing.is_running) && mirror.leaked_ == nullptr) {
+    while (mirror.state_.is_any_task_running() && mirror.leaked_ == nullptr) {
       if (!mirror.round_ended_.wait_until(mirror.mutex_, limit)) mirror.leaked_ = each;
     }
   }
@@ -423,6 +516,7 @@ void Mirror::stop(std::span<const std::shared_ptr<Mirror>> mirrors) {
 void Mirror::reset_in_child() RAGFS_NO_THREAD_SAFETY_ANALYSIS {
   abandon(&mutex_, &round_ended_, &state_, &retry_);
   removals_.reset_in_child();
+  primary_->running() = 0;
   polls_until_.reset();
   is_inherited_ = true;
   // The child has its own copy of a primary in memory, which must not overwrite the parent's backup.

@@ -58,7 +58,9 @@ class MirroredFileSystem final : public FileSystemWrapper {
     return report(inner_->chmod(ctx, path, mode), path);
   }
   FlaggedResult<void> ensure_parent_dirs(const Context& ctx, PathView path, uint32_t mode) override {
-    return report(inner_->ensure_parent_dirs(ctx, path, mode), path.parent());
+    const bool creates_nothing = traits().has_implicit_directories() || inner_->try_stat(ctx, path.parent());
+    FlaggedResult<void> ensured = inner_->ensure_parent_dirs(ctx, path, mode);
+    return creates_nothing ? ensured : report(std::move(ensured), path.parent());
   }
   FlaggedResult<void> rename(const Context& ctx, PathView from, PathView to,
                              const VersionCondition& condition = {}) override {

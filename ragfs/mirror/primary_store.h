@@ -28,6 +28,8 @@ class PrimaryStore {
   Backend& backend() const { return *backend_; }
   const StoredTree& tree() const { return tree_; }
   FileSystem& files() const { return *tree_.plain; }
+  // The threads that all mirrors of this primary are using; see Concurrency::running.
+  std::atomic<size_t>& running() const { return running_; }
   // Makes files() show the local directory that is now at the configured path.
   void follow_root() const;
   // Whether `path` and everything below it are never copied.
@@ -54,6 +56,7 @@ class PrimaryStore {
   const StoredTree tree_;
   const bool has_accounts_;
   std::atomic<bool> is_upstream_log_invalid_{false};
+  mutable std::atomic<size_t> running_{0};
 };
 
 }  // namespace ragfs

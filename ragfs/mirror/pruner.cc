@@ -3,14 +3,15 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <ranges>
 #include <utility>
 
 #include "ragfs/backends/s3/keys/key_codec.h"
 #include "ragfs/base/check.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/fs/bulk_work.h"
 #include "ragfs/fs/walk.h"
-#include "ragfs/mirror/parallel.h"
 
 namespace ragfs {
 namespace {
@@ -85,12 +86,13 @@ Result<void> Pruner::classify(PathView path, bool is_directory) {
   // No call can remove an object whose key is not a path.
   if (trees_.target.fs().traits().has_prefix_directories() && path.name().starts_with(s3::kUnreadablePrefix)) return {};
   if (!is_directory) ++counts_.surplus_files;
+  Entry entry{.path = Path(path), .is_directory = is_directory, .is_root = !is_below_root(path)};
   if (!accepts_loss() && !explained_.explains(path)) {
-    add_lost({Path(path), is_directory});
+    add_lost(std::move(entry));
     return {};
   }
-  batch_.push_back({Path(path), is_directory});
-  return batch_.size() < kMirrorBatchPaths ? Result<void>() : remove_batch();
+  batch_.push_back(std::move(entry));
+  return batch_.size() < kMaxBatchPaths ? Result<void>() : remove_batch();
 }
 
 // No operator can reach a backup in the memory of a process, so it must not wait for one.
@@ -127,7 +129,8 @@ Result<void> Pruner::recheck_lost() {
 
 Result<void> Pruner::keep_lost_if(const ComparedTree& tree, bool is_present) {
   std::vector<Result<std::optional<FileInfo>>> found(lost_.size());
-  run_in_parallel(trees_.ctx, lost_.size(), [&](size_t i) { found[i] = trees_.find(tree, lost_[i].path); });
+  run_in_parallel(trees_.ctx, trees_.concurrency(), lost_.size(),
+                  [&](size_t i) { found[i] = trees_.find(tree, lost_[i].path); });
   std::vector<Entry> kept;
   for (size_t i = 0; i < lost_.size(); ++i) {
     RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> info, found[i]);
@@ -183,23 +186,39 @@ Result<void> Pruner::remove_entries(std::span<Entry> entries) {
   const auto is_lost = [&](const Entry& entry) { return entry.is_left_by_rename || !explained_.explains(entry.path); };
   RAGFS_DCHECK(!round_.record().is_held() || accepts_loss() || std::ranges::none_of(entries, is_lost));
   RAGFS_RETURN_IF_ERROR(round_.begin_batch());
-  run_in_parallel(trees_.ctx, entries.size(), [&](size_t i) {
-    Entry& entry = entries[i];
-    if (!entry.is_directory && entry.outcome.has_value()) entry.outcome = remove(entry);
-  });
-  for (Entry& entry : entries) {
-    if (entry.is_directory) entry.outcome = remove(entry);
+  remove_concurrently(entries);
+  for (const Entry& entry : entries) {
     if (entry.has_returned) round_.repeat(entry.path, {.scope = ChangeScope::subtree});
     if (!entry.outcome.has_value()) round_.note_failure(entry.path, kRemoved, entry.outcome.error());
     if (entry.outcome != Pruned::removed) continue;
     // In an object store, a directory can disappear with its last entry.
-    round_.enqueue(entry.path.view().parent(), {});
+    if (entry.is_root) round_.enqueue(entry.path.view().parent(), {});
     if (!entry.is_directory) {
       ++counts_.removed_files;
       ++trees_.counters.removed;
     }
   }
   return round_.end_batch();
+}
+
+void Pruner::remove_concurrently(std::span<Entry> entries) const {
+  std::vector<Entry*> files;
+  std::vector<Entry*> directories;
+  std::vector<PathView> paths;
+  for (Entry& entry : entries) {
+    if (entry.is_directory) {
+      directories.push_back(&entry);
+      paths.push_back(entry.path);
+    } else if (entry.outcome.has_value()) {
+      files.push_back(&entry);
+    }
+  }
+  const auto run = [&](Entry* entry) { entry->outcome = remove(*entry); };
+  run_in_parallel(trees_.ctx, trees_.concurrency(), files.size(), [&](size_t i) { run(files[i]); });
+  const std::vector<std::vector<size_t>> levels = group_by_depth(paths);
+  for (const std::vector<size_t>& level : std::views::reverse(levels)) {
+    run_in_parallel(trees_.ctx, trees_.concurrency(), level.size(), [&](size_t i) { run(directories[level[i]]); });
+  }
 }
 
 Result<void> Pruner::copy_destinations(std::span<Entry> entries) {

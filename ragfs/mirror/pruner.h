@@ -49,6 +49,7 @@ class Pruner {
     bool is_directory = false;
     Result<Pruned> outcome = Pruned::kept;
     bool is_left_by_rename = false;  // its directory was renamed, but it has not arrived at the destination
+    bool is_root = false;            // was passed to add()
     bool has_returned = false;       // the primary has the path again
   };
 
@@ -62,6 +63,8 @@ class Pruner {
   // Takes the files that a rename has left behind out of `entries`.
   Result<void> extract_lost(std::vector<Entry>& entries);
   Result<void> remove_entries(std::span<Entry> entries);
+  // Sets their outcomes: first those of the files, and then those of the directories from the deepest up.
+  void remove_concurrently(std::span<Entry> entries) const;
   // Sets an error in the entries whose destination could not be copied, and `is_left_by_rename`.
   Result<void> copy_destinations(std::span<Entry> entries);
   // Errors: already_exists unless the entry that `alias` reaches is about to be removed.

@@ -6,10 +6,10 @@
 #include "ragfs/base/check.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/base/sleep.h"
+#include "ragfs/fs/bulk_work.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/mirror/completeness.h"
 #include "ragfs/mirror/ownership.h"
-#include "ragfs/mirror/parallel.h"
 #include "ragfs/mirror/privacy.h"
 
 namespace ragfs {
@@ -21,6 +21,7 @@ constexpr uint64_t kMaxAcceptedLossFiles = 1'000;
 // A hold needs an operator, so a large loss is checked again after the rounds of other processes have had time to end.
 constexpr int kLossRechecks = 2;
 constexpr int64_t kLossRecheckPauseMs = 250;
+constexpr int64_t kMinCheckpointPauseMs = 10'000;
 
 }  // namespace
 
@@ -58,12 +59,13 @@ bool Reconciler::needs_comparison() const {
   return counts().lost_files > kMaxSmallLossFiles && !round_.record().is_held();
 }
 
-Result<void> Reconciler::apply_all(const ComparisonOptions& options) {
+Result<void> Reconciler::apply_all(Reading reading) {
   RAGFS_RETURN_IF_ERROR(load_attributes());
   const bool is_public_primary = is_public(trees_.backup.options().primary_host_path);
   round_.attributes.set(PathView(), is_public_primary ? CopyAttributes{.mode = kDefaultDirMode} : CopyAttributes());
   trees_.backup.load_digests(trees_.ctx, trees_.target.fs());
-  Result<void> compared = compare_and_prune(options);
+  next_checkpoint_ = Deadline::in_ms(kMinCheckpointPauseMs);
+  Result<void> compared = compare_and_prune(reading);
   if (compared && round_.failed.empty()) trees_.backup.digests().drop_unused();
   RAGFS_RETURN_IF_ERROR(round_.lease.renew());
   trees_.backup.save_digests(trees_.ctx, trees_.target.fs());
@@ -92,11 +94,11 @@ Result<void> Reconciler::load_attributes() {
   return round_.attributes.create(id.mode);
 }
 
-Result<void> Reconciler::compare_and_prune(const ComparisonOptions& options) {
+Result<void> Reconciler::compare_and_prune(Reading reading) {
   RAGFS_ASSIGN_OR_RETURN(const Removals ended, round_.removals.read_ended(trees_.ctx));
   Ownership ownership(round_);
   RAGFS_RETURN_IF_ERROR(ownership.claim_all());  // also the equal entries, so that their later changes are copied
-  RAGFS_RETURN_IF_ERROR(compare(PathView(), options));
+  RAGFS_RETURN_IF_ERROR(compare(PathView(), reading));
   RAGFS_RETURN_IF_ERROR(pruner_.remove_explained());
   RAGFS_RETURN_IF_ERROR(settle_loss());
   RAGFS_RETURN_IF_ERROR(copy_blocked());
@@ -106,12 +108,13 @@ Result<void> Reconciler::compare_and_prune(const ComparisonOptions& options) {
 
 // --- Copying ---
 
-Result<void> Reconciler::compare(PathView root, const ComparisonOptions& options) {
-  Result<void> compared = trees_.compare(root, {.read_all = options.read_all}, [&](const ComparedPath& item) {
+Result<void> Reconciler::compare(PathView root, Reading reading) {
+  const CompareOptions options{.read_all = reading == Reading::all_files};
+  Result<void> compared = trees_.compare(root, options, [&](const ComparedPath& item) {
+    if (++compared_paths_ % kMaxBatchPaths == 0) checkpoint();
     if (item.source != nullptr && !item.source->is_dir()) {
       ++primary_files_;
       if (item.target != nullptr) ++files_on_both_sides_;
-      if (options.on_file) options.on_file(item.source->size);
     }
     return add_difference(item);
   });
@@ -127,7 +130,7 @@ Result<void> Reconciler::compare(PathView root, const ComparisonOptions& options
 }
 
 Result<void> Reconciler::compare_subtrees() {
-  for (const Path& root : std::exchange(subtrees_, {})) RAGFS_RETURN_IF_ERROR(compare(root, {}));
+  for (const Path& root : std::exchange(subtrees_, {})) RAGFS_RETURN_IF_ERROR(compare(root, Reading::changed_files));
   return {};
 }
 
@@ -137,8 +140,14 @@ Result<void> Reconciler::add_difference(const ComparedPath& item) {
     has_unreadable_paths_ = true;
     return {};
   }
-  if (item.target == nullptr) return add_task({.path = Path(item.path)});
+  if (item.target == nullptr) {
+    const bool is_below_file = replaced_file_ && item.path.is_within(*replaced_file_);
+    const bool is_new = trees_.target.fs().traits().has_prefix_directories() && !is_below_file;
+    return add_task({.path = Path(item.path), .listed = *item.source, .is_new = is_new});
+  }
   const bool has_two_kinds = item.target->hides_file;
+  const bool needs_place = item.source != nullptr && item.source->is_dir() && (has_two_kinds || !item.target->is_dir());
+  if (needs_place && !(replaced_file_ && item.path.is_within(*replaced_file_))) replaced_file_ = Path(item.path);
   if (item.state == PathState::extra && !has_two_kinds) return pruner_.add(item.path, item.target->kind);
   if (item.state == PathState::equal && !has_two_kinds && trees_.has_same_mode(item, round_.attributes)) return {};
   return add_task({.path = Path(item.path), .has_two_kinds = has_two_kinds});
@@ -146,7 +155,7 @@ Result<void> Reconciler::add_difference(const ComparedPath& item) {
 
 Result<void> Reconciler::add_task(CopyTask task) {
   batch_.push_back(std::move(task));
-  return batch_.size() < kMirrorBatchPaths ? Result<void>() : copy_batch();
+  return batch_.size() < kMaxBatchPaths ? Result<void>() : copy_batch();
 }
 
 Result<void> Reconciler::copy_batch() {
@@ -154,6 +163,15 @@ Result<void> Reconciler::copy_batch() {
   RAGFS_RETURN_IF_ERROR(Copier(round_).copy(tasks));
   for (const CopyTask& task : tasks) RAGFS_RETURN_IF_ERROR(follow_up(task));
   return {};
+}
+
+void Reconciler::checkpoint() {
+  constexpr int64_t kPausePerSave = 20;  // the file grows with the tree
+  if (!next_checkpoint_.expired()) return;
+  const int64_t start_ns = Clock::system().monotonic_ns();
+  if (round_.lease.renew()) trees_.backup.save_digests(trees_.ctx, trees_.target.fs());
+  const int64_t save_ms = (Clock::system().monotonic_ns() - start_ns) / kNsPerMs;
+  next_checkpoint_ = Deadline::in_ms(std::max(kMinCheckpointPauseMs, save_ms * kPausePerSave));
 }
 
 Result<void> Reconciler::follow_up(const CopyTask& task) {
@@ -167,7 +185,11 @@ Result<void> Reconciler::follow_up(const CopyTask& task) {
     case CopyOutcome::directory:
       if (task.change.scope == ChangeScope::subtree) subtrees_.push_back(task.path);
       return {};
-    case CopyOutcome::blocked: blocked_.add(task.path, task.change); break;
+    case CopyOutcome::blocked:
+      blocked_.add(task.path, task.change);
+      // After an error, the pruner's own lookups protect those copies.
+      if (trees_.hides_originals(task.path).value_or(false)) return {};
+      break;
     case CopyOutcome::name_taken: blocked_.add(task.alias, {.scope = ChangeScope::subtree}); break;
     case CopyOutcome::vanished: pruner_.explain(task.path); break;
     case CopyOutcome::absent:

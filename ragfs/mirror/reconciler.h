@@ -31,10 +31,8 @@
 
 namespace ragfs {
 
-struct ComparisonOptions {
-  bool read_all = false;                             // as in CompareOptions
-  std::function<void(uint64_t bytes)> on_file = {};  // as in BackupVerifySinks
-};
+// As in CompareOptions::read_all.
+enum class Reading : uint8_t { changed_files, all_files };
 
 class Reconciler {
  public:
@@ -46,19 +44,23 @@ class Reconciler {
   // Copies and removes the paths of `changes`, except the root.
   Result<void> apply(const ChangeSet& changes);
   // Compares the whole trees, removes the differences, and expires the trash.
-  Result<void> apply_all(const ComparisonOptions& options);
+  Result<void> apply_all(Reading reading);
 
   const Pruner::Counts& counts() const { return pruner_.counts(); }
+  // Of both trees, counted once if both have them.
+  uint64_t compared_paths() const { return compared_paths_; }
   // Whether apply() has left lost files, which only a comparison can judge.
   bool needs_comparison() const;
 
  private:
   Result<void> load_attributes();
-  Result<void> compare_and_prune(const ComparisonOptions& options);
-  Result<void> compare(PathView root, const ComparisonOptions& options);
+  Result<void> compare_and_prune(Reading reading);
+  Result<void> compare(PathView root, Reading reading);
   Result<void> add_difference(const ComparedPath& item);
   Result<void> add_task(CopyTask task);
   Result<void> copy_batch();
+  // Saves the digests now and then, so that the next process does not read the same files again.
+  void checkpoint();
   Result<void> follow_up(const CopyTask& task);
   // Copies the paths whose place the pruner may have freed.
   Result<void> copy_blocked();
@@ -75,8 +77,11 @@ class Reconciler {
   const TreePair& trees_;
   Pruner pruner_;
   std::vector<CopyTask> batch_;
-  std::vector<Path> subtrees_;  // directories that are still to be compared
-  ChangeSet blocked_;           // paths that wait for the removal of another entry
+  std::vector<Path> subtrees_;         // directories that are still to be compared
+  ChangeSet blocked_;                  // paths that wait for the removal of another entry
+  std::optional<Path> replaced_file_;  // the last directory of the comparison that is a file in the backup
+  Deadline next_checkpoint_;           // never() unless the whole trees are compared
+  uint64_t compared_paths_ = 0;
   uint64_t primary_files_ = 0;
   uint64_t files_on_both_sides_ = 0;
   bool has_unreadable_paths_ = false;

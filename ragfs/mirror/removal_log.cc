@@ -10,8 +10,8 @@
 #include "ragfs/base/hash.h"
 #include "ragfs/base/random.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/fs/bulk_work.h"
 #include "ragfs/fs/names.h"
-#include "ragfs/mirror/parallel.h"
 #include "ragfs/mirror/record_file.h"
 
 namespace ragfs {
@@ -208,7 +208,8 @@ void RemovalLog::retire(const Context& ctx, const Removals& applied, ChangeSet u
       files.push_back(file_of(name));
     }
   }
-  run_in_parallel(ctx, files.size(), [&](size_t i) { (void)primary_.remove(ctx, files[i]); });
+  run_in_parallel(ctx, {primary_.traits().costs.bulk_calls}, files.size(),
+                  [&](size_t i) { (void)primary_.remove(ctx, files[i]); });
 }
 
 bool RemovalLog::try_forget(const std::string& name, const Removal& applied) {

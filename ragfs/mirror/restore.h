@@ -5,6 +5,7 @@
 
 #include <cstdint>
 #include <functional>
+#include <memory>
 #include <optional>
 #include <string>
 
@@ -36,11 +37,17 @@ struct RestoredPath {
   Result<RestoreAction> action = RestoreAction::equal;
 };
 
+// The Context::lease_ref of a lock set, which ends with the last copy of this pointer.
+using TreeLease = std::shared_ptr<const std::string>;
+
 struct RestoreTrees {
   FileSystem& target;  // the tree of all mounts, so that the writes take locks and reach the caches
   PathView mount;
   StoredTree primary;  // has trash of its own if it was a backup once
   std::optional<StoredTree> backup = {};
+  // Locks a subtree of `target` if that is possible at once, and otherwise returns nullptr. Called from several
+  // threads.
+  std::function<TreeLease(PathView)> try_lock_tree;
 };
 
 // Whether the last comparison found the primary open to every user. Errors: those of AttributeTable::load().

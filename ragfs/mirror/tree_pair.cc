@@ -29,13 +29,19 @@ Result<std::optional<FileInfo>> stat_without_symlinks(const Context& ctx, FileSy
 
 Result<void> TreePair::compare(PathView root, CompareOptions options, const CompareVisitor& visit) const {
   options.exclude = [&](PathView path) { return primary.is_excluded(path); };
+  options.running = &primary.running();
   return compare_trees(ctx, source, target, root, options, [&](const ComparedPath& item) -> Result<void> {
     ++counters.steps;
+    if (on_compared && item.source != nullptr && !item.source->is_dir()) on_compared(item.source->size);
     const bool is_missing_directory = item.state == PathState::missing && item.source->is_dir();
     if (!is_missing_directory || backup.options().has_empty_directories) return visit(item);
     if (options.on_skipped) options.on_skipped(item.path, *item.source);
     return {};
   });
+}
+
+Concurrency TreePair::concurrency() const {
+  return {Concurrency::between(source.fs().traits(), target.fs().traits()).max_steps, &primary.running()};
 }
 
 Result<bool> TreePair::has_copies(const OwnershipRecord& record, PathView root) const {
@@ -53,6 +59,22 @@ Result<bool> TreePair::has_copies(const OwnershipRecord& record, PathView root) 
   if (walked) return found;
   if (is_absence(walked.error().code)) return walked.error().code == ErrorCode::not_a_directory;
   return std::unexpected(walked.error());
+}
+
+Result<bool> TreePair::hides_originals(PathView dir) const {
+  constexpr int kMaxSamples = 16;  // the first originals may have been removed
+  if (!source.fs().traits().has_prefix_directories()) return false;
+  int samples = 0;
+  bool is_found = false;
+  WalkSource listings(target.fs(), ctx);
+  const Result<void> walked = walk(listings, dir, {}, [&](const WalkItem& item) -> Result<bool> {
+    if (item.info->is_dir()) return true;
+    RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> original, find_original(item.path));
+    is_found = original.has_value();
+    return !is_found && ++samples < kMaxSamples;
+  });
+  if (!walked && !is_absence(walked.error().code)) return std::unexpected(walked.error());
+  return is_found;
 }
 
 Result<bool> TreePair::primary_has_all_copies(const OwnershipRecord& record) const {

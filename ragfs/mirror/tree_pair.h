@@ -25,12 +25,17 @@ struct MirrorCounters {
   std::atomic<uint64_t> steps{0};  // grows while a copy or a comparison makes progress
 };
 
-// Borrows everything but `copies`.
+using FileSink = std::function<void(uint64_t bytes)>;
+
+// Borrows everything but `copies` and `on_compared`.
 struct TreePair {
   // compare_trees() without the excluded paths.
   Result<void> compare(PathView root, CompareOptions options, const CompareVisitor& visit) const;
+  Concurrency concurrency() const;
   // Whether the backup has an owned file at or below `root`.
   Result<bool> has_copies(const OwnershipRecord& record, PathView root) const;
+  // Whether the file `dir` of the primary hides the originals of the backup's directory, as it can in an object store.
+  Result<bool> hides_originals(PathView dir) const;
   // Whether the primary has every owned file of the backup, with the same contents. Compares both trees.
   Result<bool> primary_has_all_copies(const OwnershipRecord& record) const;
   // Whether a restore would give the original its mode. `item` must exist on both sides.
@@ -49,6 +54,7 @@ struct TreePair {
   BackupStore& backup;
   MirrorCounters& counters;
   const StoredTree copies;
+  const FileSink on_compared = {};  // optional; receives the primary's files in each comparison
   const ComparedTree source{primary.files(), backup.digests(), "primary"};
   const ComparedTree target{*copies.plain, backup.digests(), "backup"};
   mutable NameChecker source_names{ctx, *primary.tree().raw};

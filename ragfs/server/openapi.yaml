@@ -1089,6 +1089,9 @@ paths:
               required: [path]
               properties:
                 path: {type: string, minLength: 1}
+                token:
+                  type: string
+                  description: Makes it work in short steps. Empty at first, and then the `next_token` of the previous step.
       responses:
         '200':
           description: Success.
@@ -1371,14 +1374,14 @@ components:
     VerifyReport:
       type: object
       additionalProperties: false
-      required: [scanned_paths, objects, unreadable, skipped_directories, mismatches, mismatched_paths]
+      required: [scanned_paths, objects, unreadable, mismatches, mismatched_paths, next_token]
       properties:
         scanned_paths: {type: integer, minimum: 0}
         objects: {type: integer, minimum: 0}
         unreadable: {type: integer, minimum: 0}
-        skipped_directories: {type: integer, minimum: 0}
         mismatches: {type: integer, minimum: 0}
         mismatched_paths: {type: array, items: {type: string}}
+        next_token: {type: string, description: Empty after the last step.}
     Purged:
       type: object
       additionalProperties: false

@@ -94,22 +94,28 @@ TEST_F(CoherenceRegression, SampledChecksumsAreCheckedOnTheHitPath) {
   EXPECT_EQ(read("/d/f"), "right bytes");
 }
 
-// verify() did not invalidate a stale listing if its second listing of the directory failed.
+// verify() did not invalidate a stale listing if another listing failed afterwards.
 TEST_F(HookedFixture, VerifyInvalidatesAStaleListingDespiteABackendError) {
-  put_in_backend("/d/f", "text");
+  put_in_backend("/d/sub/f", "text");
   ASSERT_TRUE(cached->read_dir(ctx, path_of("/d")));
   put_in_backend("/d/behind", "text");
-  int listed = 0;
-  hooked->set_before([&](std::string_view called, PathView path) {
-    if (called != "read_dir" || path.text() != "/d" || ++listed < 2) return std::optional<Error>();
-    return std::optional(Error{ErrorCode::io, "/d"});
-  });
-  VerifyReport report;
-  ASSERT_TRUE(cached->verify(ctx, path_of("/d"), report));
-  EXPECT_EQ(report.mismatches, 1U);
-  EXPECT_EQ(report.unreadable, 1U);
-  EXPECT_EQ(listed, 2);
-  hooked->set_before({});
+  struct Failure {
+    std::string_view path;
+    int call;  // the walk lists a directory, and then the comparison does
+    uint64_t mismatches;
+  };
+  for (const Failure& failure : {Failure{"/d", 1, 0}, Failure{"/d", 2, 0}, Failure{"/d/sub", 1, 1}}) {
+    int listed = 0;
+    hooked->set_before([&](std::string_view called, PathView path) {
+      if (called != "read_dir" || path.text() != failure.path || ++listed != failure.call) return std::optional<Error>();
+      return std::optional(Error{ErrorCode::io, "failed"});
+    });
+    VerifyReport report;
+    ASSERT_TRUE(cached->verify(ctx, path_of("/d"), report));
+    hooked->set_before({});
+    EXPECT_EQ(report.mismatches, failure.mismatches);
+    EXPECT_EQ(report.unreadable, 1U);
+  }
   const auto entries = cached->read_dir(ctx, path_of("/d"));
   ASSERT_TRUE(entries);
   EXPECT_EQ(entries->size(), 2U);

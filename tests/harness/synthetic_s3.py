@@ -178,6 +178,10 @@ class SyntheticS3(LoopbackServer):
     def endpoint(self) -> str:
         return f"http://127.0.0.1:{self.port}"
 
+    def store(self, key: str, data: bytes) -> None:
+        """Only while no client is connected."""
+        self._objects.set(key, new_object(data, time.time()))
+
     async def serve(self, reader, writer) -> None:
         while True:
             first, *lines = (await reader.readuntil(b"\r\n\r\n")).decode().split("\r\n")[:-2]

@@ -263,5 +263,11 @@ TEST_F(Mirroring, ReadsTheKeysOfOvConf) {
   EXPECT_EQ(backups.at(1).s3.given_secret_access_key, "s");
 }
 
+TEST(ComparisonPause, GrowsWithTheTreeFromFiveMinutesToADay) {
+  EXPECT_EQ(comparison_pause_ms(0), 300'000);
+  EXPECT_EQ(comparison_pause_ms(1'000'000), 10'000'000);
+  EXPECT_EQ(comparison_pause_ms(1'000'000'000), 86'400'000);
+}
+
 }  // namespace
 }  // namespace ragfs

@@ -21,6 +21,15 @@ def test_unset_variable(minio, tmp_path, key):
     assert "S3_ACCESS_KEY is not set" in checked.stdout + checked.stderr
 
 
+def test_the_settings_of_backups_in_ov_conf_are_used(tmp_path):
+    backups = {"items": [{"name": "b", "backend": "local"}], "compare_ms": 1234, "trash_days": 56}
+    (config := tmp_path / "ov.conf").write_text(json.dumps({"storage": {"agfs": {"backups": backups}}}))
+    shown = ragfs("-c", config, "config", "show", cwd=tmp_path)
+    assert "backup_compare_ms: 1234" in shown.stdout and "backup_trash_days: 56" in shown.stdout
+    checked = ragfs("-c", config, "config", "check", cwd=tmp_path, code=None)
+    assert "no effect" not in checked.stdout + checked.stderr
+
+
 def test_invalidation_of_a_wrong_path(tmp_path):
     (tmp_path / "viking/acme").mkdir(parents=True)
     (config := tmp_path / "ov.conf").write_text(json.dumps({"storage": {"workspace": str(tmp_path)}}))

@@ -103,9 +103,7 @@ TEST_F(S3WriteHints, OtherMountsKeepTheListing) {
     expect_checks("LIST ", "LIST HEAD ");
   };
   expect_listings("upgrade period");
-  mount.has_backup = true;
-  expect_listings("backup");
-  mount.has_backup = mount.exclusive = false;
+  mount.exclusive = false;
   expect_listings("not exclusive");
 }
 

@@ -22,6 +22,8 @@ namespace {
 constexpr int64_t kLateApplyMs = 120'000;
 constexpr int64_t kClockSkewWarningSeconds = 60;
 constexpr int64_t kConditionProbeTimeoutMs = 5'000;
+constexpr int64_t kMaxBulkCalls =
+    56;  // with the minimum of its two other tasks, a mirror then has 64 changes in flight
 
 // Completes `config` from the environment and the AWS profile, and finds the credentials.
 Result<std::unique_ptr<Endpoint>> open_endpoint(S3Config config) {
@@ -131,11 +133,13 @@ S3Backend::S3Backend(std::unique_ptr<Endpoint> endpoint)
       .late_apply_bound_ms = kLateApplyMs,
       .durability = Durability::sync,  // the store acknowledges an object once it is stored
   };
-  traits_.costs = {.call = CallCost::high_latency,
-                   .background_requests = 8,
-                   .lists_subtrees = true,
-                   .streams_writes = true,
-                   .partial_write = PartialWrite::rewrites_file};
+  traits_.costs = {
+      .call = CallCost::high_latency,
+      .background_requests = 8,
+      .bulk_calls = static_cast<size_t>(std::clamp<int64_t>(bucket_.config().max_calls / 2, 1, kMaxBulkCalls)),
+      .lists_subtrees = true,
+      .streams_writes = true,
+      .partial_write = PartialWrite::rewrites_file};
 
   services_.epoch_store = &epoch_;
   services_.key_lister = &pager_;

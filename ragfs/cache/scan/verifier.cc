@@ -1,14 +1,45 @@
 #include "ragfs/cache/scan/verifier.h"
 
-#include <deque>
+#include <set>
 #include <utility>
 
 #include "ragfs/base/result_macros.h"
 #include "ragfs/cache/format/listing_codec.h"
 #include "ragfs/cache/read/fill_coordinator.h"
 #include "ragfs/cache/write/write_path.h"
+#include "ragfs/fs/bulk_work.h"
+#include "ragfs/fs/walk.h"
 
 namespace ragfs {
+namespace {
+
+// Counts a directory that cannot be listed, and lets the walk go on without it.
+class VerifiedListings final : public WalkSource {
+ public:
+  VerifiedListings(FileSystem& backend, const Context& context, VerifyReport& report)
+      : WalkSource(backend, context), report_(report) {}
+
+  Result<std::vector<FileInfo>> list(PathView dir) override {
+    Result<std::vector<FileInfo>> entries = WalkSource::list(dir);
+    if (entries || ctx().should_stop()) return entries;
+    if (entries.error().code != ErrorCode::not_found) ++report_.unreadable;
+    return fail_at(ErrorCode::not_found, dir);
+  }
+  Result<Listings> prefetch_root(PathView root, WalkReach reach, WalkExtent extent) override {
+    return WalkSource::prefetch_root(root, reach, extent).value_or(Listings());
+  }
+  Result<Listings> prefetch_siblings(std::span<const PathView> dirs) override {
+    return WalkSource::prefetch_siblings(dirs).value_or(Listings());
+  }
+  Result<Listings> prefetch_page(PathView dir, std::string_view first_child) override {
+    return WalkSource::prefetch_page(dir, first_child).value_or(Listings());
+  }
+
+ private:
+  VerifyReport& report_;
+};
+
+}  // namespace
 
 Result<std::string> Verifier::read_backend(const Context& ctx, PathView path, ObjectKind kind) {
   if (kind == ObjectKind::file) {
@@ -49,9 +80,9 @@ bool Verifier::verify_entry(const Context& ctx, PathView path, ObjectKind kind, 
   return false;
 }
 
-Result<void> Verifier::verify(const Context& ctx, PathView path, VerifyReport& report) {
+Result<void> Verifier::verify(const Context& ctx, PathView path, VerifyReport& report, std::optional<PathView> after) {
   if (!mount_.serves(path)) return {};
-  if (path.is_root()) return verify_subtree(ctx, path, report);
+  if (path.is_root()) return verify_subtree(ctx, path, report, after);
   const Result<FileInfo> top = mount_.backend().stat(ctx, path);
   if (!top) {
     // A file that another program has removed may still be cached.
@@ -61,48 +92,68 @@ Result<void> Verifier::verify(const Context& ctx, PathView path, VerifyReport& r
     ++report.scanned_paths;
     return writes_.invalidate(ctx, path);
   }
-  if (top->is_dir()) return verify_subtree(ctx, path, report);
+  if (top->is_dir()) return verify_subtree(ctx, path, report, after);
 
   ++report.scanned_paths;
   if (verify_entry(ctx, path, ObjectKind::file, report)) return {};
   return writes_.invalidate(ctx, path);
 }
 
-Result<void> Verifier::verify_subtree(const Context& ctx, PathView path, VerifyReport& report) {
-  std::deque<Path> directories{Path(path)};
-  while (!directories.empty()) {
-    if (ctx.should_stop()) return fail(ErrorCode::timeout, directories.front().text());
-    const Path directory = std::move(directories.front());
-    directories.pop_front();
-    if (verify_directory(ctx, directory, directories, report)) continue;
-    // One invalidation of the directory's subtree covers its listing and all files that differed.
-    RAGFS_RETURN_IF_ERROR(writes_.invalidate(ctx, directory));
-  }
-  return {};
+Result<void> Verifier::verify_subtree(const Context& ctx, PathView path, VerifyReport& report,
+                                      std::optional<PathView> after) {
+  constexpr int64_t kMinStepNs = kNsPerSec;
+  constexpr int64_t kStepPerResumption = 10;  // each step first walks to `after`
+  const int64_t began_ns = Clock::system().monotonic_ns();
+  const PathView done = after.value_or(PathView());
+  const auto is_new = [&](PathView visited) { return done.is_root() || is_walked_before(done.text(), visited.text()); };
+  std::vector<Entry> batch;
+  std::optional<Deadline> step_end;
+
+  WalkRules rules{.reach = WalkReach::all_listings, .may_end_early = true};
+  rules.enter = [&](const WalkItem& item) {
+    return mount_.serves(item.path) && (done.is_within(item.path) || is_new(item.path));
+  };
+  rules.on_listing = [&](PathView dir, const std::vector<FileInfo>&) -> Result<void> {
+    if (is_new(dir)) batch.push_back({Path(dir), ObjectKind::listing});
+    return {};
+  };
+  rules.on_unreadable = [](PathView) {};  // a path that is too long has no entry
+  VerifiedListings listings(mount_.backend(), ctx, report);
+  const Result<void> walked = walk(listings, path, rules, [&](const WalkItem& item) -> Result<bool> {
+    if (!is_new(item.path) || !mount_.serves(item.path)) return true;
+    const int64_t resumption_ns = Clock::system().monotonic_ns() - began_ns;
+    if (!step_end) step_end = Deadline::in_ns(std::max(kMinStepNs, resumption_ns * kStepPerResumption));
+    ++report.scanned_paths;
+    if (!item.info->is_dir()) batch.push_back({Path(item.path), ObjectKind::file});
+    if (batch.size() < kMaxBatchPaths) return true;
+    RAGFS_RETURN_IF_ERROR(verify_batch(ctx, std::exchange(batch, {}), report));
+    if (!after || item.info->is_dir() || !step_end->expired()) return true;
+    report.next = item.path.text();
+    return false;
+  });
+  if (!walked && walked.error().code != ErrorCode::not_found) return walked;
+  return verify_batch(ctx, batch, report);
 }
 
-bool Verifier::verify_directory(const Context& ctx, PathView directory, std::deque<Path>& queue, VerifyReport& report) {
-  const auto unreadable_before = report.unreadable;
-  bool matches = verify_entry(ctx, directory, ObjectKind::listing, report);
-  const Result<std::vector<FileInfo>> entries = mount_.backend().read_dir(ctx, directory);
-  if (!entries) {
-    // The cached files below it stay unverified. It counts once, whether or not its listing is cached.
-    if (entries.error().code != ErrorCode::not_found) report.unreadable = unreadable_before + 1;
-    return matches;
+Result<void> Verifier::verify_batch(const Context& ctx, const std::vector<Entry>& entries, VerifyReport& report) {
+  std::vector<VerifyReport> results(entries.size());
+  run_in_parallel(ctx, {mount_.backend().traits().costs.bulk_calls}, entries.size(), [&](size_t i) {
+    if (!ctx.should_stop()) verify_entry(ctx, entries[i].path, entries[i].kind, results[i]);
+  });
+  // One invalidation of a directory's subtree covers its listing and all files that differed.
+  std::set<PathView> directories;
+  for (size_t i = 0; i < entries.size(); ++i) {
+    const PathView path = entries[i].path;
+    report.objects += results[i].objects;
+    report.unreadable += results[i].unreadable;
+    if (results[i].mismatches == 0) continue;
+    ++report.mismatches;
+    if (report.mismatched_paths.size() < VerifyReport::kMaxPaths) report.mismatched_paths.emplace_back(path.text());
+    directories.insert(entries[i].kind == ObjectKind::file ? path.parent() : path);
   }
-  for (const FileInfo& entry : *entries) {
-    Result<Path> child = Path::join(directory, entry.name);
-    if (!child || !mount_.serves(*child)) continue;
-    ++report.scanned_paths;
-    if (!entry.is_dir()) {
-      matches = verify_entry(ctx, *child, ObjectKind::file, report) && matches;
-    } else if (queue.size() < VerifyReport::kMaxDirectories) {
-      queue.push_back(*std::move(child));
-    } else {
-      ++report.skipped_directories;
-    }
-  }
-  return matches;
+  for (const PathView directory : directories) RAGFS_RETURN_IF_ERROR(writes_.invalidate(ctx, directory));
+  if (ctx.should_stop()) return fail(ErrorCode::timeout, "the verification did not finish before the deadline");
+  return {};
 }
 
 }  // namespace ragfs

@@ -4,8 +4,9 @@
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
-#include <deque>
+#include <optional>
 #include <string>
+#include <vector>
 
 #include "ragfs/cache/coherence/cache_reader.h"
 #include "ragfs/cache/mount_state.h"
@@ -22,12 +23,18 @@ class Verifier {
 
   // Verifies everything at and below `path`, and adds to `report`.
   // Errors: not_found, timeout (the report is partial), those of WritePath::invalidate().
-  Result<void> verify(const Context& ctx, PathView path, VerifyReport& report);
+  // With `after`, it makes one step of about a second, which begins after that path; "/" begins the first one.
+  Result<void> verify(const Context& ctx, PathView path, VerifyReport& report, std::optional<PathView> after = {});
 
  private:
-  Result<void> verify_subtree(const Context& ctx, PathView path, VerifyReport& report);
-  // False if the listing or one of its files differs from the backend. Appends the subdirectories to `queue`.
-  bool verify_directory(const Context& ctx, PathView directory, std::deque<Path>& queue, VerifyReport& report);
+  struct Entry {
+    Path path;
+    ObjectKind kind;
+  };
+
+  Result<void> verify_subtree(const Context& ctx, PathView path, VerifyReport& report, std::optional<PathView> after);
+  // Verifies the entries concurrently, and invalidates the directories of those that differ.
+  Result<void> verify_batch(const Context& ctx, const std::vector<Entry>& entries, VerifyReport& report);
   // False if the entry differs from the backend.
   bool verify_entry(const Context& ctx, PathView path, ObjectKind kind, VerifyReport& report);
   // The payload that a fill would store now.

@@ -11,14 +11,13 @@ namespace ragfs {
 
 struct VerifyReport {
   static constexpr size_t kMaxPaths = 100;
-  static constexpr size_t kMaxDirectories = 1'000'000;  // limit on the directories that wait to be scanned
 
   uint64_t scanned_paths = 0;                 // backend paths visited
   uint64_t objects = 0;                       // cached entries found
   uint64_t unreadable = 0;                    // entries whose backend path could not be read
-  uint64_t skipped_directories = 0;           // directories skipped because of kMaxDirectories
   uint64_t mismatches = 0;                    // entries that differ from the backend
   std::vector<std::string> mismatched_paths;  // the first kMaxPaths of those
+  std::string next;                           // where the next step continues; empty after the last one
 };
 
 }  // namespace ragfs

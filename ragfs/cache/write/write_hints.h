@@ -3,11 +3,10 @@
 // Before it stores a key, the backend checks that the path is no directory and that no ancestor is a file. The hints
 // can only pass these checks. An entry that shows a conflict gives no hint, so only the backend refuses a mutation.
 //
-//   mount                            the path is no directory    the parent is a directory, the path is absent
-//   exclusive and without a backup   any entry that is served    any entry that is served
-//   any other                        never                       a recent entry
+//   mount       the path is no directory    the parent is a directory, the path is absent
+//   exclusive   any entry that is served    any entry that is served
+//   any other   never                       a recent entry
 //
-// A file can hide a directory of its name. A backup would then lose the copies of that directory.
 // Thread-safety: belongs to one thread.
 #pragma once
 

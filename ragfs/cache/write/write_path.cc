@@ -128,6 +128,7 @@ class WritePath::Write {
 
   // For the backend call: the argument, with what the cache knows about the changed paths.
   CreationHints hinted(CreationHints given, size_t change = 0) const {
+    if (ctx_.bypass.cache) return given;  // the caller knows more than the cache
     CreationHints hints = change < hints_.size() ? hints_[change].hints() : CreationHints();
     hints.is_not_directory |= given.is_not_directory;
     return hints;

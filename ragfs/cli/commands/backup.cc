@@ -13,9 +13,11 @@
 #include "ragfs/cli/commands/command_support.h"
 #include "ragfs/cli/commands/commands.h"
 #include "ragfs/cli/output/json_list_printer.h"
-#include "ragfs/cli/output/progress.h"
 #include "ragfs/cli/output/text.h"
+#include "ragfs/cli/output/tree_progress.h"
 #include "ragfs/cli/stop_signals.h"
+#include "ragfs/locks/manager/lock_names.h"
+#include "ragfs/locks/path_locks.h"
 #include "ragfs/mirror/completeness.h"
 #include "ragfs/mirror/mirror.h"
 #include "ragfs/mirror/privacy.h"
@@ -90,7 +92,8 @@ class BackupReport {
     const BackupStatus backup = mirror.status();
     const std::string subject = subject_of(backup);
     Result<void> done = options_.repair ? repair(mirror, subject) : Result<void>();
-    Progress progress(console_, "verifying " + subject, 0);
+    TreeProgress progress(console_, "verifying " + subject);
+    progress.count(mirror.primary_files(), PathView());
     uint64_t files = 0;
     uint64_t bytes = 0;
     uint64_t differences = 0;
@@ -144,7 +147,8 @@ class BackupReport {
 
  private:
   Result<void> repair(Mirror& mirror, const std::string& subject) {
-    Progress progress(console_, "repairing " + subject, 0);
+    TreeProgress progress(console_, "repairing " + subject);
+    progress.count(mirror.primary_files(), PathView());
     return mirror.synchronize(context_, options_.force, [&](uint64_t size) { progress.advance(1, size); });
   }
 
@@ -204,6 +208,18 @@ class PrivateUmask {
   const mode_t previous_ = ::umask(S_IRWXG | S_IRWXO);
 };
 
+TreeLease try_lock_tree(PathLocks& locks, PathView dir) {
+  LockManager& manager = locks.manager();
+  const LockRequest request{std::string(dir.text()), /*tree=*/true, lock_set_file_path(dir.text(), /*is_dir=*/true)};
+  const Result<LockManager::Attempted> attempted = manager.try_acquire({request}, /*owner_lock_set=*/"");
+  const LockSetRef* const granted = attempted ? std::get_if<LockSetRef>(&*attempted) : nullptr;
+  if (granted == nullptr) return nullptr;
+  const auto lease_ref = std::make_shared<const std::string>(granted->lease_ref);
+  return {lease_ref.get(), [&manager, lease_ref, secret = granted->ownership_ref](const std::string*) {
+            (void)manager.release(*lease_ref, secret);  // otherwise it expires
+          }};
+}
+
 // Restores a subtree of each mount, and prints the paths that it changes or keeps.
 class RestoreReport {
  public:
@@ -213,7 +229,7 @@ class RestoreReport {
         context_(context),
         options_(options),
         paths_(console, Json{{"dry_run", options.dry_run}}, "paths"),
-        progress_(console, "restoring", 0) {}
+        progress_(console, "restoring") {}
 
   // Reads the first of `sources`, if there is one.
   void restore(const MountStatus& mount, PathView root, const Mirrors& sources) {
@@ -278,7 +294,9 @@ class RestoreReport {
 
  private:
   Result<void> restore_mount(const MountStatus& mount, PathView root, const Mirrors& sources, bool is_new_tree) {
-    RestoreTrees trees{.target = instance_.fs(), .mount = PathView::from_normal(mount.path)};
+    RestoreTrees trees{.target = instance_.fs(),
+                       .mount = PathView::from_normal(mount.path),
+                       .try_lock_tree = std::bind_front(try_lock_tree, std::ref(instance_.locks()))};
     RAGFS_ASSIGN_OR_RETURN(trees.primary, instance_.stored_tree(mount));
     if (!sources.empty()) {
       RAGFS_ASSIGN_OR_RETURN(trees.backup, sources.front()->open_backup(context_));
@@ -286,9 +304,13 @@ class RestoreReport {
       if (is_new_tree)
         RAGFS_RETURN_IF_ERROR(restrict_tree(sources.front()->options().primary_host_path, *trees.backup));
       warn_of_other_owner(sources.front()->options().primary_host_path);
+      progress_.count(trees.backup->raw, root);
     }
     const PrivateUmask private_umask;
-    return restore_files(context_, trees, root, options_, [&](const RestoredPath& item) { print(mount, item); });
+    return restore_files(context_, trees, root, options_, [&](const RestoredPath& item) {
+      print(mount, item);
+      progress_.advance(item.copy.is_dir() ? 0 : 1, item.copy.is_dir() ? 0 : item.copy.size);
+    });
   }
 
   bool is_persistent(const MountStatus& mount) const {
@@ -333,7 +355,6 @@ class RestoreReport {
   }
 
   void print(const MountStatus& mount, const RestoredPath& item) {
-    if (!item.copy.is_dir()) progress_.advance(1, item.copy.size);
     if (item.action == RestoreAction::equal) return;
     progress_.clear();
     const std::string path = path_in_tree(mount.path, item.path);
@@ -361,7 +382,7 @@ class RestoreReport {
   const Context& context_;
   const RestoreOptions& options_;
   JsonListPrinter paths_;
-  Progress progress_;
+  TreeProgress progress_;
   std::array<uint64_t, 4> files_ = {};  // by RestoreAction
   bool has_found_backup_ = false;
   bool is_incomplete_ = false;  // files may be missing that no backup has
@@ -455,7 +476,11 @@ ExitCode run_backup_take_over(Session& session, const std::optional<std::string>
     Json taken = Json::array();
     for (const auto& mirror : mirrors) {
       const BackupStatus backup = mirror->status();
-      if (const Result<void> done = mirror->take_over(context); !done) {
+      TreeProgress progress(console, "comparing " + subject_of(backup));
+      progress.count(mirror->primary_files(), PathView());
+      const Result<void> done = mirror->take_over(context, [&](uint64_t size) { progress.advance(1, size); });
+      progress.clear();
+      if (!done) {
         code = first_failure(code, report_backup_error(console, kTakeOver, backup, done.error()));
         continue;
       }

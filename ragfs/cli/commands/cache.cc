@@ -78,15 +78,11 @@ void print_verify_report(Console& console, const Json& report) {
                            format_quantity(count_in(report, "objects"), "object", "objects"),
                            format_quantity(count_in(report, "scanned_paths"), "path", "paths"), mismatches,
                            count_in(report, "unreadable")));
-  if (const uint64_t skipped = count_in(report, "skipped_directories"); skipped > 0) {
-    console.line(
-        fmt::format("{} skipped, because the tree has too many", format_quantity(skipped, "directory", "directories")));
-  }
 }
 
 ExitCode verify_exit_code(const Json& report) {
   if (count_in(report, "mismatches") > 0) return ExitCode::negative;
-  return count_in(report, "unreadable") + count_in(report, "skipped_directories") == 0 ? ExitCode::ok : ExitCode::io;
+  return count_in(report, "unreadable") == 0 ? ExitCode::ok : ExitCode::io;
 }
 
 void print_hot_keys(Console& console, const Json& result) {
@@ -124,19 +120,42 @@ void print_subtree_report(Console& console, const Json& report) {
   warn_of_missing(console, report);
 }
 
+void add_counts(const Json& step, Json& sums) {
+  for (const auto& [name, value] : step.items()) {
+    if (value.is_number()) sums[name] = sums.value(name, uint64_t{0}) + value.get<uint64_t>();
+  }
+}
+
 // Calls cache/warm until its last step, and returns the sums of the counts.
 Result<Json> warm_in_steps(const AdminTarget& target, Json arguments, Deadline deadline, Progress& progress) {
   Json sums = Json::object();
   while (true) {
     RAGFS_ASSIGN_OR_RETURN(Json step, target.call("cache/warm", arguments, deadline));
     if (stop_requested()) return fail(ErrorCode::timeout, "interrupted");
-    for (const auto& [name, value] : step.items()) {
-      if (value.is_number()) sums[name] = sums.value(name, uint64_t{0}) + value.get<uint64_t>();
-    }
+    add_counts(step, sums);
     progress.advance(count_in(step, "keys"), count_in(step, "bytes"));
     if (step.at("next_token") == "") return sums;
     arguments["token"] = step.at("next_token");
   }
+}
+
+Result<Json> verify_in_steps(Console& console, const AdminTarget& target, Json arguments, Deadline deadline) {
+  Progress progress(console, "verifying", 0);
+  if (!progress.enabled()) return target.call("cache/verify", arguments, deadline);
+  const StopSignals signals;  // so that the progress line is erased
+  Json sums = {{"mismatched_paths", Json::array()}};
+  arguments["token"] = "";
+  do {
+    RAGFS_ASSIGN_OR_RETURN(const Json step, target.call("cache/verify", arguments, deadline));
+    if (stop_requested()) return fail(ErrorCode::timeout, "interrupted");
+    add_counts(step, sums);
+    for (const Json& path : step.at("mismatched_paths")) {
+      if (sums["mismatched_paths"].size() < VerifyReport::kMaxPaths) sums["mismatched_paths"].push_back(path);
+    }
+    progress.advance(count_in(step, "scanned_paths"), /*bytes=*/0);
+    arguments["token"] = step.at("next_token");
+  } while (arguments["token"] != "");
+  return sums;
 }
 
 Result<Json> load_subtree(Console& console, const AdminTarget& target, Json arguments, Deadline deadline) {
@@ -217,6 +236,9 @@ ExitCode run_cache_invalidate(Session& session, const std::string& raw_path) {
 ExitCode run_cache_verify(Session& session, const std::string& raw_path) {
   AdminCommand command = cache_command("verify", /*works_offline=*/true, print_verify_report);
   command.exit_code = verify_exit_code;
+  command.call = [&](const AdminTarget& target, const Json& arguments, Deadline deadline) {
+    return verify_in_steps(session.console(), target, arguments, deadline);
+  };
   return run_on_path(session, command, raw_path);
 }
 

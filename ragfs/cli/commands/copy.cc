@@ -142,8 +142,10 @@ class InTreeCopier final : public Copier {
   void list_reserved_names_in_bulk(Instance& instance, std::set<Path>& pending) {
     const Result<Mount> mount = instance.table().mount_of(root_);
     if (!mount) return;
+    Context uncached = context_;
+    uncached.bypass.cache = true;
     const Result<std::vector<DirectoryListing>> below =
-        mount->file_system->read_dirs_below(context_, root_.relative_to(mount->path), {.max_requests = pending.size()});
+        mount->file_system->read_dirs_below(uncached, root_.relative_to(mount->path), {.max_requests = pending.size()});
     if (!below) return;
     for (const auto& [within, entries] : *below) {
       const Result<Path> dir = Path::concat(mount->path, within);

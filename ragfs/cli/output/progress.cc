@@ -26,7 +26,9 @@ Progress::Progress(Console& console, std::string label, uint64_t total)
 Progress::~Progress() { clear(); }
 
 void Progress::clear() {
-  if (std::exchange(drawn_, false)) console_.err("\r\x1b[K");  // returns to column 1 and erases the line
+  if (!std::exchange(drawn_, false)) return;
+  console_.err("\r\x1b[K");  // returns to column 1 and erases the line
+  next_draw_ns_ = 0;        // the next message may be far off
 }
 
 void Progress::advance(uint64_t items, uint64_t bytes) {
@@ -47,8 +49,10 @@ void Progress::draw(int64_t now_ns) {
     text = fmt::format("[{:<{}}] {} of {} ({}%)", std::string(items_ * kBarColumns / total, '#'), kBarColumns, text,
                        format_count(total), items_ * 100 / total);
   }
+  if (bytes_ > 0) text += ", " + format_bytes(bytes_);
+  const auto rate = static_cast<uint64_t>(static_cast<double>(items_) / seconds);
   // Line wrapping is turned off for the text, because "\r" returns only to the start of the last row.
-  console_.err(fmt::format("\r\x1b[K\x1b[?7l{}, {}, {:.0f} s\x1b[?7h", text, format_bytes(bytes_), seconds));
+  console_.err(fmt::format("\r\x1b[K\x1b[?7l{}, {}/s, {:.0f} s\x1b[?7h", text, format_count(rate), seconds));
 }
 
 }  // namespace ragfs::cli

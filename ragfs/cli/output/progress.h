@@ -24,7 +24,7 @@ class Progress {
   bool enabled() const { return enabled_; }
   void set_total(uint64_t total) { total_ = total; }
   void advance(uint64_t items, uint64_t bytes);
-  // Erases the line, so that a message can be printed. A later advance() draws it again.
+  // Erases the line, so that a message can be printed. The next advance() draws it again.
   void clear();
 
  private:

@@ -108,9 +108,15 @@ Result<Json> admin_invalidate(const AdminCall& call) {
 
 Result<Json> admin_verify(const AdminCall& call) {
   RAGFS_ASSIGN_OR_RETURN(const auto path, call.path());
-  RAGFS_ASSIGN_OR_RETURN(const auto report, call.cache().verify(call.ctx, path));
+  std::optional<std::string> token;
+  if (call.arguments.value("token", Json()) == "") {
+    token = "";
+  } else if (call.arguments.contains("token")) {
+    RAGFS_ASSIGN_OR_RETURN(token, call.text("token"));
+  }
+  RAGFS_ASSIGN_OR_RETURN(const auto report, call.cache().verify(call.ctx, path, token));
   return Json{{"scanned_paths", report.scanned_paths}, {"objects", report.objects},
-              {"unreadable", report.unreadable},       {"skipped_directories", report.skipped_directories},
+              {"unreadable", report.unreadable},       {"next_token", report.next},
               {"mismatches", report.mismatches},       {"mismatched_paths", report.mismatched_paths}};
 }
 

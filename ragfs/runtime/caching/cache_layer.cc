@@ -237,7 +237,6 @@ CachedMountConfig CacheLayer::mount_config(const OpenedMount& mount) const {
     config.revalidate_ms = std::min(config.revalidate_ms, kUnwatchedRevalidateMs);
   }
   config.exclusive = mount.config.is_exclusive() && !config.use.shared && !traits.process_local;
-  config.has_backup = !mount.config.backups.empty();
   config.on_outside_change = log_outside_changes(log_, path);
   config.on_tree_scan_failure = log_tree_scan_failures(log_, path);
   if (config_.is_long_running) config.key_lister = std::shared_ptr<KeyLister>(mount.backend, services.key_lister);
@@ -507,17 +506,35 @@ Result<void> CacheLayer::invalidate(PathView path) {
   });
 }
 
-Result<VerifyReport> CacheLayer::verify(const Context& ctx, PathView path) {
+Result<void> CacheLayer::continue_in_mounts(PathView path, std::string_view token, std::string& next,
+                                            const MountStep& step) {
+  RAGFS_RETURN_IF_ERROR(for_each_mount(path, [&](const Mount& mount, PathView relative) -> Result<void> {
+    const std::string prefix = to_hex(mount.path.text()) + "-";
+    if (!next.empty() || (!token.empty() && !token.starts_with(prefix))) return {};
+    const std::string after = token.empty() ? "/" : from_hex(token.substr(prefix.size())).value_or("");
+    if (!PathView::is_normal(after)) return {};
+    token = {};
+    Result<void> done = step(mount, relative, PathView::from_normal(after));
+    if (!next.empty()) next = prefix + to_hex(next);
+    return done;
+  }));
+  if (token.empty()) return {};
+  return fail(ErrorCode::invalid_argument, "token is not valid for this path; start again without it");
+}
+
+Result<VerifyReport> CacheLayer::verify(const Context& ctx, PathView path, std::optional<std::string_view> token) {
   VerifyReport report;
-  auto done = for_each_mount(path, [&](const Mount& mount, PathView relative) {
-    const size_t first_new = report.mismatched_paths.size();
-    auto verified = mount.file_system->cache()->verify(ctx, relative, report);
-    for (size_t i = first_new; i < report.mismatched_paths.size() && !mount.path.view().is_root(); ++i) {
-      const std::string below = report.mismatched_paths[i] == "/" ? "" : report.mismatched_paths[i];
-      report.mismatched_paths[i] = mount.path.text() + below;
-    }
-    return verified;
-  });
+  auto done = continue_in_mounts(
+      path, token.value_or(""), report.next, [&](const Mount& mount, PathView relative, PathView after) {
+        const size_t first_new = report.mismatched_paths.size();
+        auto verified =
+            mount.file_system->cache()->verify(ctx, relative, report, token ? std::optional(after) : std::nullopt);
+        for (size_t i = first_new; i < report.mismatched_paths.size() && !mount.path.view().is_root(); ++i) {
+          const std::string below = report.mismatched_paths[i] == "/" ? "" : report.mismatched_paths[i];
+          report.mismatched_paths[i] = mount.path.text() + below;
+        }
+        return verified;
+      });
   RAGFS_RETURN_IF_ERROR(done);
   return report;
 }
@@ -551,22 +568,13 @@ Result<WarmReport> CacheLayer::warm(const Context& ctx, PathView path) {
 Result<WarmReport> CacheLayer::warm_subtree(const Context& ctx, PathView path, std::string_view token, WarmPass pass) {
   WarmReport report;
   Result<void> found = fail_at(ErrorCode::not_found, path);
-  auto done = for_each_mount(path, [&](const Mount& mount, PathView relative) -> Result<void> {
-    const std::string prefix = to_hex(mount.path.text()) + "-";
-    if (!report.next.empty() || (!token.empty() && !token.starts_with(prefix))) return {};
-    const std::string after = token.empty() ? "/" : from_hex(token.substr(prefix.size())).value_or("");
-    if (!PathView::is_normal(after)) return {};
-    token = {};
-    auto warmed = mount.file_system->cache()->warm_subtree(ctx, relative, PathView::from_normal(after), pass, report);
+  const auto step = [&](const Mount& mount, PathView relative, PathView after) -> Result<void> {
+    auto warmed = mount.file_system->cache()->warm_subtree(ctx, relative, after, pass, report);
     if (!warmed && warmed.error().code == ErrorCode::not_found) return {};  // `path` may still contain mount points
     found = {};
-    if (!report.next.empty()) report.next = prefix + to_hex(report.next);
     return warmed;
-  });
-  RAGFS_RETURN_IF_ERROR(done);
-  if (!token.empty()) {
-    return fail(ErrorCode::invalid_argument, "token is not valid for this path; start again without it");
-  }
+  };
+  RAGFS_RETURN_IF_ERROR(continue_in_mounts(path, token, report.next, step));
   RAGFS_RETURN_IF_ERROR(found);
   return report;
 }

@@ -157,8 +157,8 @@ class CacheLayer {
   // Revalidates the cached files among `paths` together, so that their reads need not do it one after the other.
   void revalidate(const std::vector<Path>& paths);
   // Compares the entries at and below `path` with the backends, and invalidates those that differ.
-  // Errors: not_found; timeout.
-  Result<VerifyReport> verify(const Context& ctx, PathView path);
+  // With a `token`, it makes one step, as warm_subtree() does. Errors: not_found; timeout; invalid_argument.
+  Result<VerifyReport> verify(const Context& ctx, PathView path, std::optional<std::string_view> token = {});
   // The most frequently read paths at and below `path`, hottest first. Reads of the previous run count less.
   std::vector<HotKey> hot_keys(PathView path, size_t limit);
   // Reads the hot keys that are not cached. Errors: timeout.
@@ -192,6 +192,10 @@ class CacheLayer {
   void report_mounts(ProcessCache& process, CacheReport& report) const;
   // Calls `visit` for the mount that contains `path`, with the relative path, and for each mount below, with its root.
   Result<void> for_each_mount(PathView path, const std::function<Result<void>(const Mount&, PathView)>& visit);
+  // One step of work on all mounts of `path`, from `token` on. `step` may end it by setting `next` to its last path,
+  // which becomes the token of the next step. Errors: invalid_argument; those of `step`.
+  using MountStep = std::function<Result<void>(const Mount& mount, PathView relative, PathView after)>;
+  Result<void> continue_in_mounts(PathView path, std::string_view token, std::string& next, const MountStep& step);
 
   const Config config_;
   const std::shared_ptr<Log> log_;

@@ -90,8 +90,8 @@ Result<std::vector<std::shared_ptr<Mirror>>> open_mirrors(const OpenedMount& mou
         .trash_days = config.backup_trash_days,
         .host_path = host_path_of(backup),
         .primary_host_path = host_path_of(config)};
-    mirrors.push_back(
-        std::make_shared<Mirror>(primary, std::move(options), is_long_running ? config.backup_compare_ms : 0, log));
+    const std::optional<int64_t> compare_ms = is_long_running ? std::optional(config.backup_compare_ms) : std::nullopt;
+    mirrors.push_back(std::make_shared<Mirror>(primary, std::move(options), compare_ms, log));
     if (!is_long_running) continue;  // a short command that only reads never opens its backups
     RAGFS_RETURN_IF_ERROR(mirrors.back()->check_storage(Deadline::in_ms(kCheckTimeoutMs)));
   }

@@ -94,7 +94,8 @@ FlaggedResult<std::vector<DirectoryListing>> DirectoryLister::read_dirs_below(co
     RAGFS_ASSIGN_OR_RETURN(after, codec_.file_key(child));
     // A directory with an escaped key is complete only in a listing of all its spellings.
     const bool is_escaped = after.find('!', codec_.base().size()) != std::string::npos;
-    if (is_escaped || !has_sorted_listings(bucket_, ctx)) {
+    // A hierarchical store would list the earlier children again.
+    if (is_escaped || bucket_.is_known_hierarchical() || !sorts_keys(bucket_, ctx)) {
       return read_dirs_below(ctx, child, {.max_requests = range.max_requests});
     }
   }
