@@ -299,23 +299,59 @@ class GitSnapshots::StallDetector {
   template <typename Step>
   std::optional<std::string> run(const Step& step) {
     constexpr int64_t kStallMs = 10'000;
-    if (stall_) return "not attempted after an earlier failure: " + *stall_;
+    if (std::optional<std::string> earlier = stall()) return "not attempted after an earlier failure: " + *earlier;
     const Deadline slow = Deadline::in_ms(kStallMs);
     const ClientResult<void> status = step();
     if (status) return std::nullopt;
+    const MutexLock lock(mutex_);
     if (slow.expired()) stall_ = status.error().message;
     return status.error().message;
   }
 
+  std::optional<std::string> stall() {
+    const MutexLock lock(mutex_);
+    return stall_;
+  }
+
  private:
-  std::optional<std::string> stall_;
+  Mutex mutex_;
+  std::optional<std::string> stall_ RAGFS_GUARDED_BY(mutex_);
 };
 
-ClientResult<void> GitSnapshots::restore_file(const std::string& file, const Oid& oid) {
-  RAGFS_ASSIGN_OR_RETURN(const auto content, store_.read_file(oid));
-  const auto written = client_.writer().write(ctx_, client_path(file), content);
-  if (!written) return vfs_error(written.error());
-  return {};
+void GitSnapshots::run_steps(size_t count, const std::function<void(size_t)>& step) {
+  const Result<Mount> mount = client_.instance().table().mount_of(Path::parse(client_path("")).value_or(Path()));
+  const bool waits = mount && mount->file_system->traits().costs.at_least(CallCost::high_latency);
+  parallel_for("ragfs-git-io", count, waits ? mount->file_system->traits().costs.bulk_calls : 1, step);
+}
+
+std::vector<std::optional<std::string>> GitSnapshots::restore_batch(std::span<const FileList::value_type> files,
+                                                                    StallDetector& steps, uint64_t& bytes) {
+  std::vector<Oid> oids;
+  for (const auto& [file, oid] : files) oids.push_back(oid);
+  std::vector<GitObject> blobs;
+  std::vector<std::optional<std::string>> errors(files.size());
+  if (files.size() == 1) {
+    errors.front() = steps.run([&]() -> ClientResult<void> {
+      RAGFS_ASSIGN_OR_RETURN(blobs, store_.storage().read_objects(oids, UINT64_MAX));
+      return {};
+    });
+    if (errors.front()) return errors;
+  } else if (!steps.stall()) {
+    blobs = store_.storage().read_objects(oids, kMaxReadBatchBytes / kParallelReads).value_or(std::vector<GitObject>());
+  }
+  if (blobs.empty()) {  // one of them is large, or missing
+    for (size_t i = 0; i < files.size(); ++i) errors[i] = restore_batch(files.subspan(i, 1), steps, bytes).front();
+    return errors;
+  }
+  for (const GitObject& blob : blobs) bytes += blob.data.size();
+  run_steps(files.size(), [&](size_t i) {
+    errors[i] = steps.run([&]() -> ClientResult<void> {
+      const auto written = client_.writer().write(ctx_, client_path(files[i].first), blobs[i].data);
+      if (!written) return vfs_error(written.error());
+      return {};
+    });
+  });
+  return errors;
 }
 
 ClientResult<void> GitSnapshots::delete_file(const std::string& file) {
@@ -324,39 +360,54 @@ ClientResult<void> GitSnapshots::delete_file(const std::string& file) {
   return {};
 }
 
-void GitSnapshots::remove_empty_ancestors(std::string_view path) {
-  while (path.contains('/')) {
-    path = path.substr(0, path.rfind('/'));
-    if (!is_directory(path)) return;  // a restored file may have replaced it
-    if (!client_.writer().remove(ctx_, client_path(path), /*recursive=*/false)) return;
+void GitSnapshots::remove_empty_ancestors(const std::vector<std::string>& deleted) {
+  std::map<ptrdiff_t, std::set<std::string>, std::greater<>> by_depth;
+  const auto add_parent = [&](const std::string& path) {
+    if (path.contains('/')) by_depth[std::ranges::count(path, '/')].insert(path.substr(0, path.rfind('/')));
+  };
+  std::ranges::for_each(deleted, add_parent);
+  while (!by_depth.empty()) {
+    const std::set<std::string> level = std::move(by_depth.extract(by_depth.begin()).mapped());
+    std::vector<std::string> removed(level.begin(), level.end());
+    run_steps(removed.size(), [&](size_t i) {
+      // A restored file may have replaced it.
+      if (!is_directory(removed[i]) || !client_.writer().remove(ctx_, client_path(removed[i]), /*recursive=*/false)) {
+        removed[i].clear();
+      }
+    });
+    std::ranges::for_each(removed, add_parent);
   }
 }
 
+// The size of a blob is known only after it was read, so the batches grow while their blobs are small.
 GitSnapshots::FileList GitSnapshots::restore_files(FileList files, StallDetector& steps, RestoreResult& result) {
   FileList failed;
   result.failed_writes.clear();
-  for (auto& file : files) {
-    const auto error = steps.run([&] { return restore_file(file.first, file.second); });
-    if (error) {
-      result.failed_writes.emplace_back(file.first, *error);
-      failed.push_back(std::move(file));
-      continue;
+  for (size_t first = 0, count = 1; first < files.size();) {
+    const std::span batch = std::span(files).subspan(first, std::min(count, files.size() - first));
+    uint64_t bytes = 0;
+    const std::vector<std::optional<std::string>> errors = restore_batch(batch, steps, bytes);
+    for (size_t i = 0; i < batch.size(); ++i) {
+      if (errors[i]) result.failed_writes.emplace_back(batch[i].first, *errors[i]);
+      (errors[i] ? failed : result.written).push_back(std::move(batch[i]));
     }
-    result.written.push_back(std::move(file));
+    first += batch.size();
+    count = bytes > kMaxReadBatchBytes ? 1 : std::min(2 * count, kParallelReads);
   }
   return failed;
 }
 
 void GitSnapshots::delete_files(std::vector<std::string> files, StallDetector& steps, RestoreResult& result) {
-  for (std::string& file : files) {
-    const auto error = steps.run([&] { return delete_file(file); });
-    if (error) {
-      result.failed_deletes.emplace_back(file, *error);
-      continue;
+  std::vector<std::optional<std::string>> errors(files.size());
+  run_steps(files.size(), [&](size_t i) { errors[i] = steps.run([&] { return delete_file(files[i]); }); });
+  for (size_t i = 0; i < files.size(); ++i) {
+    if (errors[i]) {
+      result.failed_deletes.emplace_back(files[i], *errors[i]);
+    } else {
+      result.deleted.push_back(std::move(files[i]));
     }
-    remove_empty_ancestors(file);
-    result.deleted.push_back(std::move(file));
   }
+  remove_empty_ancestors(result.deleted);
 }
 
 void GitSnapshots::write_back(RestoreResult& result) {

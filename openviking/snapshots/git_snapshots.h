@@ -116,9 +116,13 @@ class GitSnapshots {
   // These two record the outcome for each file in `result`. restore_files() also returns the files that failed.
   FileList restore_files(FileList files, StallDetector& steps, RestoreResult& result);
   void delete_files(std::vector<std::string> files, StallDetector& steps, RestoreResult& result);
-  ClientResult<void> restore_file(const std::string& file, const Oid& oid);
+  // Returns the error message for each file that has failed.
+  std::vector<std::optional<std::string>> restore_batch(std::span<const FileList::value_type> files,
+                                                        StallDetector& steps, uint64_t& bytes);
+  // Runs the steps concurrently if the files are in an object store.
+  void run_steps(size_t count, const std::function<void(size_t)>& step);
   ClientResult<void> delete_file(const std::string& file);
-  void remove_empty_ancestors(std::string_view path);
+  void remove_empty_ancestors(const std::vector<std::string>& deleted);
 
   Client& client_;
   Context ctx_;

@@ -19,8 +19,11 @@ class S3GitStorage final : public GitStorage {
     auto group = s3::RequestGroup::begin(bucket_.endpoint(), ctx_);
     if (!group) return object_store_error(group.error().text());
     std::vector<std::optional<s3::Bucket::Content>> contents(oids.size());
+    // A batch must not download large objects only to refuse them. Compression adds far less than this margin.
+    const uint64_t max_stored_bytes = oids.size() > 1 && max_bytes != UINT64_MAX ? 2 * max_bytes + 1024 : 0;
     const Result<void> fetched = s3::run_requests(
-        *group, oids.size(), [&](size_t i) { return get_request(object_path(oids[i])); },
+        *group, oids.size(),
+        [&](size_t i) { return s3::Bucket::get_request(key_prefix_ + object_path(oids[i]), 0, max_stored_bytes); },
         [&](size_t i, Result<s3::S3Response> response) -> Result<void> {
           RAGFS_ASSIGN_OR_RETURN(auto content, bucket_.parse_get(std::move(response)));
           contents[i] = std::move(content);
