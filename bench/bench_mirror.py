@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-# The lag of a backup in S3, and its effect on the latency of writes to a local directory.
-"""Usage: bench/run mirror [--quick]
+# The lag of a backup in S3, its effect on writes, and the requests of work on whole trees, beside rclone's.
+"""Measures backups. The part `writes` is here, and mirror_bulk.py describes the others.
 
 Two processes with default settings each write 20 files a second, and only one has a backup. They take turns of one
 second in shuffled order, so that the copying does not slow the other's writes. A last, longer pass measures the lag:
@@ -9,20 +9,22 @@ the time from the return of a write to the store's reply to its PUT.
 MinIO stores its data in memory, because a real backup does not share the primary's disk. It still shares the CPUs.
 """
 
+import argparse
 import json
 import os
 import random
+import signal
 import statistics
-import sys
 import tempfile
 import time
 from pathlib import Path
 from types import SimpleNamespace
 
-from delayed_s3 import BUCKET, LATENCY_MS, DelayedBucket
+from delayed_s3 import LATENCY_MS, DelayedBucket
 from harness.mirrored import Directory, Process
-from harness.s3_servers import KEY, SECRET
 from harness.support import ROOT
+from mirror_bulk import PARTS, s3_parameters, with_worst
+from paired import progress
 
 WRITES_PER_SECOND = 20
 FILES_PER_DIRECTORY = 5
@@ -72,36 +74,39 @@ def measure_lag(mirrored: Process, proxy, seconds: int) -> dict:
     }
 
 
+def measure_writing(bucket: DelayedBucket, quick: bool) -> dict:
+    rounds, seconds = (12, 20) if quick else (60, 120)
+    with Process() as mirrored, Process() as plain:
+        proxy = bucket.proxy()
+        parameters = s3_parameters(proxy.endpoint, "backup")
+        mirrored.mount(Directory(), SimpleNamespace(name="b", plugin="s3fs", encrypted=False, parameters=parameters))
+        plain.mount(Directory())
+        mirrored.wait_until_copied()
+        return {**measure_writes(mirrored, plain, rounds), **measure_lag(mirrored, proxy, seconds)}
+
+
 def main() -> None:
-    if sys.argv[1:] not in ([], ["--quick"]):
-        sys.exit(__doc__)
-    rounds, seconds = (12, 20) if sys.argv[1:] else (60, 120)
-    with tempfile.TemporaryDirectory(dir=ROOT / "build") as folder, tempfile.TemporaryDirectory(dir="/dev/shm") as s3:
-        tempfile.tempdir = os.environ["XDG_STATE_HOME"] = folder
-        with DelayedBucket(Path(s3)) as bucket, Process() as mirrored, Process() as plain:
-            proxy = bucket.proxy()
-            backup = SimpleNamespace(
-                name="b",
-                plugin="s3fs",
-                encrypted=False,
-                parameters={
-                    "bucket": BUCKET,
-                    "prefix": "backup",
-                    "region": "us-east-1",
-                    "endpoint": proxy.endpoint,
-                    "access_key_id": KEY,
-                    "secret_access_key": SECRET,
-                    "use_path_style": True,
-                },
-            )
-            mirrored.mount(Directory(), backup)
-            plain.mount(Directory())
-            mirrored.wait_until_copied()
-            print(f"measuring writes for {2 * rounds} s, and the lag for {seconds} s", file=sys.stderr)
-            result = {**measure_writes(mirrored, plain, rounds), **measure_lag(mirrored, proxy, seconds)}
-    for key, value in result.items():
-        print(f"{key:26}{value}")
-    print(json.dumps({"writes_per_second": WRITES_PER_SECOND, "latency_ms": LATENCY_MS, **result}))
+    parts = ["writes", *PARTS]
+    parser = argparse.ArgumentParser(prog="bench/run mirror", description=__doc__)
+    parser.add_argument("--quick", action="store_true", help="fewer writes, and no part `large`")
+    parser.add_argument("--parts", nargs="+", choices=parts)
+    options = parser.parse_args()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # stops the servers too
+    result = {}
+    for part in options.parts or [part for part in parts if part != "large" or not options.quick]:
+        progress(part)
+        # The many files of `large` would not fit into the memory.
+        store = ROOT / "build" if part == "large" else "/dev/shm"
+        with tempfile.TemporaryDirectory(dir=ROOT / "build") as folder, tempfile.TemporaryDirectory(dir=store) as s3:
+            tempfile.tempdir = os.environ["XDG_STATE_HOME"] = folder
+            with DelayedBucket(Path(s3)) as bucket:
+                measured = (
+                    measure_writing(bucket, options.quick) if part == "writes" else PARTS[part](bucket, Path(folder))
+                )
+        for key, value in measured.items():
+            print(f"{key:36}{value}", flush=True)
+        result |= measured
+    print(json.dumps({"writes_per_second": WRITES_PER_SECOND, "latency_ms": LATENCY_MS, **with_worst(result)}))
 
 
 if __name__ == "__main__":

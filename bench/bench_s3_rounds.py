@@ -3,7 +3,6 @@
 """Counts the rounds of S3 requests that openviking-server needs for its writes; see bench/README.md."""
 
 import argparse
-import bisect
 import contextlib
 import json
 import signal
@@ -14,7 +13,7 @@ from collections import Counter, defaultdict
 from pathlib import Path
 
 from bench_openviking import print_trace
-from delayed_s3 import KEY, SECRET, DelayedBucket
+from delayed_s3 import into_rounds, KEY, SECRET, DelayedBucket
 from fault_rows import FAULT_ROWS, measure_faults
 from harness.delaying_proxy import Request
 from harness.fake_models import FakeModels
@@ -36,19 +35,6 @@ LOCK_PROVIDERS = {"memory": "memory", "redis": "cache"}  # by server; the others
 def split_key(key: str) -> tuple[str, str]:
     server, _, operation = key.partition("_")
     return (server, operation) if server in LOCK_PROVIDERS else ("ours", key)
-
-
-def into_rounds(requests: list[Request]) -> list[list[Request]]:
-    """Puts each request in the round after the last one of which a reply had arrived when it was sent."""
-    rounds, first_replies_s = [], []
-    for request in sorted(requests, key=lambda request: request.time_s):
-        number = bisect.bisect_right(first_replies_s, request.time_s)
-        if number == len(rounds):
-            rounds.append([])
-            first_replies_s.append(request.reply_s)
-        rounds[number].append(request)
-        first_replies_s[number] = min(first_replies_s[number], request.reply_s)
-    return rounds
 
 
 def changes_data(request: Request) -> bool:

@@ -1,6 +1,7 @@
 """A MinIO bucket behind proxies that delay and record each request."""
 
 import asyncio
+import bisect
 import contextlib
 import os
 import shutil
@@ -8,7 +9,7 @@ import threading
 from pathlib import Path
 
 from harness.command import PROGRAM
-from harness.delaying_proxy import DelayingProxy
+from harness.delaying_proxy import DelayingProxy, Request
 from harness.s3_servers import KEY, SECRET, minio_process
 from harness.support import reserved_port, run
 
@@ -21,6 +22,19 @@ CREDENTIALS = {
     "AWS_REGION": "us-east-1",
     "AWS_EC2_METADATA_DISABLED": "true",
 }
+
+
+def into_rounds(requests: list[Request]) -> list[list[Request]]:
+    """Puts each request in the round after the last one of which a reply had arrived when it was sent."""
+    rounds, first_replies_s = [], []
+    for request in sorted(requests, key=lambda request: request.time_s):
+        number = bisect.bisect_right(first_replies_s, request.time_s)
+        if number == len(rounds):
+            rounds.append([])
+            first_replies_s.append(request.reply_s)
+        rounds[number].append(request)
+        first_replies_s[number] = min(first_replies_s[number], request.reply_s)
+    return rounds
 
 
 def clean_environment(home: Path | str, **more: str) -> list[str]:
