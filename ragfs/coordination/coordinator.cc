@@ -65,8 +65,13 @@ Coordinator::~Coordinator() {
 
 bool Coordinator::is_current() const noexcept { return parts_->follower.is_current(); }
 
-bool Coordinator::make_current(Deadline deadline) {
+bool Coordinator::try_make_current() {
   if (is_current()) return true;
+  return parts_->follower.is_only_behind_ring() ? parts_->renewer.try_poll_ring() : is_current();
+}
+
+bool Coordinator::make_current(Deadline deadline) {
+  if (is_current() && !parts_->follower.needs_expiry_poll()) return true;
   if (parts_->abandoned || !parts_->options.caches) return false;
   if (parts_->needs_thread) parts_->renewer.start();
   parts_->follower.expire_unwatched();

@@ -76,6 +76,8 @@ class Coordinator {
 
   // Whether view() may be used for a read that has already started. Takes no lock and makes no system call.
   bool is_current() const noexcept;
+  // Like is_current(), but applies what a ring has received meanwhile. Waits for no disk, server or other process.
+  bool try_make_current();
   // Like is_current(), but renews the leases and polls as necessary. If it returns false, the read must revalidate.
   bool make_current(Deadline deadline);
   const LogView& view() const;

@@ -105,6 +105,34 @@ TEST_F(CoordinatorTest, OnARingAWriteIsVisibleAtOnceAndHitsNeedNoRequest) {
   EXPECT_EQ(reader->view().check(kOtherFile, old), Validity::valid);
 }
 
+TEST_F(CoordinatorTest, OnARingNoWriterMakesAReaderBlock) {
+  is_ring = true;
+  Node& reader = add_node();
+  Node& other = add_node();
+  for (const Node* writer : {&reader, &other}) {
+    const Stamp old = reader.fill();
+    Coordinator::Intent intent = writer->begin();
+    for (int step = 0; step < 100; ++step) {
+      ASSERT_TRUE(reader->try_make_current());
+      EXPECT_EQ(reader->view().check(kFile, old), Validity::open_intent);
+      EXPECT_EQ(reader->view().check(kOtherFile, old), Validity::valid);
+      sleep_ms(17);
+    }
+    writer->commit(std::move(intent));
+    ASSERT_TRUE(reader->try_make_current());
+    EXPECT_EQ(reader->view().check(kFile, old), Validity::changed);
+  }
+}
+
+TEST_F(CoordinatorTest, TryingToBecomeCurrentNeverAsksAServer) {
+  Node& reader = add_node();
+  reader.fill();
+  pause_all_ms(2 * kReadLeaseMs);
+  const int requests = reader.exchanges + reader.record_reads;
+  EXPECT_FALSE(reader->try_make_current());
+  EXPECT_EQ(reader.exchanges + reader.record_reads, requests);
+}
+
 TEST_F(CoordinatorTest, AWriteOutlastsTheLeaseOfAReaderThatHearsNothing) {
   Node& writer = add_node();
   Node& reader = add_node();

@@ -53,6 +53,13 @@ bool LeaseRenewer::renew_for_read(int64_t ring_timeout_ms, Deadline deadline) {
   return follower_.covers(start_ns);
 }
 
+bool LeaseRenewer::try_poll_ring() {
+  const int64_t start_ns = options_.clock->monotonic_ns();
+  const std::shared_ptr<LogSession> session = follower_.session();
+  if (!session->is_ring) return false;
+  return follower_.poll(*session, /*ring_timeout_ms=*/0, Deadline::never()) && follower_.covers(start_ns);
+}
+
 void LeaseRenewer::catch_up(int64_t at_ns, int64_t ring_timeout_ms, Deadline wait, Deadline deadline) {
   poll_gate_.run(wait, [&] {
     const std::shared_ptr<LogSession> session = follower_.session();

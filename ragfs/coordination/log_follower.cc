@@ -14,7 +14,8 @@ namespace {
 
 constexpr size_t kMaxRecentRings = 8;
 constexpr size_t kMaxDifferences = 64;  // further ones are left to the next check of their entries
-// Only a request to the log expires an intent. Readers of a ring therefore poll this often while one is open.
+// Only a request to the log expires an intent, so blocking readers of a ring poll this often while one is open. No lease
+// depends on that: an overdue intent that is still open in the view only keeps its own paths from being served.
 constexpr int64_t kOpenIntentPollNs = 10 * kNsPerMs;
 
 // The part of a lease that its holder may use if clock rates differ by up to 1 %.
@@ -49,9 +50,8 @@ LogFollower::LogFollower(const CoordinatorOptions& options)
 // --- Reads ---
 
 int64_t LogFollower::read_lease_until_ns() const {
-  if (!rule_enabled(Rule::kReadLease)) return INT64_MAX;
-  if (!session_->is_ring) return synchronized_at_ns_ + usable_lease_ns(session_->grant.read_lease_ns);
-  return view_.has_open_intents() ? synchronized_at_ns_ + kOpenIntentPollNs : INT64_MAX;
+  if (!rule_enabled(Rule::kReadLease) || session_->is_ring) return INT64_MAX;
+  return synchronized_at_ns_ + usable_lease_ns(session_->grant.read_lease_ns);
 }
 
 int64_t LogFollower::other_leases_until_ns() const {
@@ -71,7 +71,7 @@ bool LogFollower::covers(int64_t start_ns) const {
 
 bool LogFollower::is_synchronized(int64_t start_ns) const {
   const MutexLock lock(mutex_);
-  return session_ != nullptr && problems_.log.empty() && has_read_lease(start_ns);
+  return session_ != nullptr && problems_.log.empty() && has_read_lease(start_ns) && start_ns < expiry_poll_ns_;
 }
 
 void LogFollower::publish() {
@@ -80,6 +80,8 @@ void LogFollower::publish() {
   current_until_ns_.store(until_ns == INT64_MIN ? until_ns : std::min(until_ns, read_lease_until_ns()),
                           std::memory_order_release);
   blocked_.store(!problems_.first().empty(), std::memory_order_release);
+  const bool polls_for_expiry = session_ != nullptr && session_->is_ring && view_.has_open_intents();
+  expiry_poll_ns_.store(polls_for_expiry ? synchronized_at_ns_ + kOpenIntentPollNs : INT64_MAX);
 }
 
 // --- The epoch lease ---

@@ -47,13 +47,15 @@ class LogFollower {
   // floor then rejects every entry whose fill began before this call.
   bool is_current() const noexcept {
     if (!was_read_.load(std::memory_order_relaxed)) was_read_.store(true, std::memory_order_relaxed);
-    const int64_t until_ns = current_until_ns_.load(std::memory_order_acquire);
-    if (until_ns != INT64_MAX && clock_.monotonic_ns() >= until_ns) return false;
-    return is_at_head();
+    return is_before(current_until_ns_) && is_at_head();
   }
+  // Whether a poll of a ring is all that is_current() lacks.
+  bool is_only_behind_ring() const noexcept { return is_before(current_until_ns_) && !is_at_head(); }
+  // Whether it is time for a poll that would expire an overdue intent.
+  bool needs_expiry_poll() const noexcept { return !is_before(expiry_poll_ns_); }
   // Whether all leases cover a read that started at `start_ns`.
   bool covers(int64_t start_ns) const;
-  // Whether the read lease alone covers it.
+  // Whether such a read needs no poll.
   bool is_synchronized(int64_t start_ns) const;
   // Whether the mode is `revalidate`. Readers then leave all retries to the background thread.
   bool is_blocked() const { return blocked_.load(); }
@@ -152,6 +154,10 @@ class LogFollower {
     int64_t seen_ns;
   };
 
+  bool is_before(const std::atomic<int64_t>& time_ns) const noexcept {
+    const int64_t until_ns = time_ns.load(std::memory_order_acquire);
+    return until_ns == INT64_MAX || clock_.monotonic_ns() < until_ns;
+  }
   bool is_at_head() const noexcept {
     const std::atomic<uint64_t>* const head = shared_head_.load(std::memory_order_acquire);
     return head == nullptr || head->load(std::memory_order_acquire) == view_.position() ||
@@ -181,6 +187,7 @@ class LogFollower {
   const CoordinatorOptions& options_;
   const Clock& clock_;
   std::atomic<int64_t> current_until_ns_{INT64_MIN};
+  std::atomic<int64_t> expiry_poll_ns_{INT64_MAX};
   std::atomic<const std::atomic<uint64_t>*> shared_head_{nullptr};
   mutable std::atomic<bool> was_read_{false};
   std::atomic<bool> blocked_{true};

@@ -72,11 +72,12 @@ class CachePath {
       : backend(&backend_in), path(path_in), ages(&ages_in), confirmations(&confirmations_in), scanner(scanner_in) {}
 
   // True if the view shows every write that was acknowledged before this call began, so that it can validate entries.
-  // Otherwise only the backend can. is_current() never blocks. make_current() may renew leases and poll the log. It
+  // Otherwise only the backend can. The first two never block. make_current() may renew leases and poll the log. It
   // does so at most once per CachePath, because a lease also covers all earlier moments.
   bool is_current() const noexcept { return !is_shared() && backend->coordinator->is_current(); }
+  bool try_make_current() const { return !is_shared() && backend->coordinator->try_make_current(); }
   bool make_current(Deadline deadline) const {
-    if (!renewal_) renewal_ = is_current() ? Renewal{.is_current = true} : renew_leases(deadline);
+    if (!renewal_) renewal_ = renew_leases(deadline);
     return renewal_->is_current;
   }
   // True if make_current() had to read the epoch record.

@@ -133,7 +133,7 @@ void CacheReader::drop_damaged(const CacheKey& key, Tier tier, Deadline deadline
 // expire are left to lookup(), which also counts rejections.
 bool CacheReader::try_find(const CachePath& at, ObjectKind kind, Bytes& object, PeekedHeader& header,
                            Validity& validity) {
-  if (!tiers_.has_memory_tier() || !at.is_current()) return false;
+  if (!tiers_.has_memory_tier() || !at.try_make_current()) return false;
   const uint64_t key_hash = tiers_.key_hash(at, kind);
   RAGFS_PAUSE_POINT("lookup.before_get");
   object = near_ ? near_->get_by_hash(key_hash) : tiers_.provider().get_by_hash(key_hash);
