@@ -4,48 +4,19 @@ Thread safety: an AsyncClient may be used by several event loops at once.
 """
 
 import asyncio
-import contextlib
-import contextvars
 import functools
-import threading
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from ragfs_python import RAGFSBindingClient
 
-from ._inline import try_inline
+from ._inline import run_method
 
 __all__ = ["AsyncClient"]
 
 _P = ParamSpec("_P")
 _R = TypeVar("_R")
-
-# These run even if they are cancelled while queued, because the lease would otherwise be renewed forever.
-_NEVER_DROPPED = ("pathlock_release", "pathlock_release_selected")
-
-
-async def _call(client: RAGFSBindingClient, name: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
-    """Runs the method `name` on the event loop if it is a memory hit, and otherwise in the default executor."""
-    result = await try_inline(client, name, args, kwargs)
-    if result is not None:
-        return result
-    call = functools.partial(contextvars.copy_context().run, getattr(client, name), *args, **kwargs)
-    claim = threading.Lock()  # taken by whichever comes first: the thread or the cancellation
-    work = asyncio.get_running_loop().run_in_executor(None, lambda: call() if claim.acquire(blocking=False) else None)
-    try:
-        await asyncio.wait([work])
-    except asyncio.CancelledError:
-        if name not in _NEVER_DROPPED and claim.acquire(blocking=False):
-            work.cancel()
-            raise
-        # The thread cannot be stopped. Without this wait, the caller could release a lock before its write has ended.
-        while not work.done():
-            with contextlib.suppress(asyncio.CancelledError):
-                await asyncio.wait([work])
-        work.exception()  # otherwise asyncio would log it
-        raise
-    return work.result()
 
 
 async def _acquire(client: RAGFSBindingClient, name: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
@@ -69,7 +40,7 @@ async def _acquire(client: RAGFSBindingClient, name: str, args: tuple[Any, ...],
 
 def _method(
     method: Callable[Concatenate[RAGFSBindingClient, _P], _R],
-    runner: Callable[..., Coroutine[Any, Any, Any]] = _call,
+    runner: Callable[..., Coroutine[Any, Any, Any]] = run_method,
 ) -> Callable[Concatenate["AsyncClient", _P], Coroutine[Any, Any, _R]]:
     """Turns a method of RAGFSBindingClient into a coroutine method of AsyncClient, which `runner` executes."""
     name = method.__name__

@@ -1,9 +1,15 @@
 """Answers reads from the memory cache on the event loop's thread, without starving other tasks or threads.
 
+The remaining reads have threads of their own. In the default executor, a hit on a cache disk or in Redis would wait
+behind writes, each of which occupies a thread for several requests to the backend.
+
 Thread safety: each thread has its own state.
 """
 
 import asyncio
+import contextlib
+import contextvars
+import functools
 import heapq
 import itertools
 import threading
@@ -21,6 +27,9 @@ _ATTEMPTS = {
     "ls": "_try_ls",
     "tree_directory": "_try_tree_directory",
 }
+# These run even if they are cancelled while queued, because the lease would otherwise be renewed forever.
+_NEVER_DROPPED = ("pathlock_release", "pathlock_release_selected")
+_MAX_READ_THREADS = 64  # of each event loop; they start on demand
 _BUDGET = 64  # small hits between two pauses
 # A large result counts as one more hit per this many bytes or entries.
 _UNITS_PER_HIT: dict[type, int] = {bytes: 16 * 1024, list: 16}
@@ -78,24 +87,28 @@ class _Pacer:
 _thread_state = threading.local()
 
 
-def _pacer() -> _Pacer:
+def _loop_state() -> Any:
+    """Has the `pacer` and the `read_executor` of the running loop."""
     loop = asyncio.get_running_loop()
     pacer = getattr(_thread_state, "pacer", None)
-    if pacer is None or pacer.loop is not loop:  # also in a child of fork(), which lacks the executor's thread
-        pacer = _thread_state.pacer = _Pacer(loop)
-    return pacer
+    if pacer is None or pacer.loop is not loop:  # also in a child of fork(), which lacks the executors' threads
+        _thread_state.pacer = _Pacer(loop)
+        _thread_state.read_executor = ThreadPoolExecutor(_MAX_READ_THREADS, "ragfs-read")
+    return _thread_state
+
+
+def is_cached_read(client: object, name: str) -> bool:
+    """Whether the cache may answer the method `name` of `client`. A subclass or proxy may have overridden it."""
+    return name in _ATTEMPTS and type(client) is RAGFSBindingClient
 
 
 async def try_inline(client: object, name: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
-    """Returns the result of the method `name` of `client`, or None if the caller must call it on a thread."""
-    attempt = _ATTEMPTS.get(name)
-    if attempt is None or type(client) is not RAGFSBindingClient:  # a subclass or proxy may override the method
-        return None
-    pacer = _pacer()
+    """Returns the result of a call for which is_cached_read() holds, or None if it needs a thread."""
+    pacer = _loop_state().pacer
     if pacer.budget <= 0:
         await pacer.pause()
     try:
-        result = getattr(client, attempt)(*args, **kwargs)
+        result = getattr(client, _ATTEMPTS[name])(*args, **kwargs)
     except TypeError:  # wrong arguments: let the real method raise it, so that the message has its name
         return None
     except Exception:
@@ -105,3 +118,32 @@ async def try_inline(client: object, name: str, args: tuple[Any, ...], kwargs: d
         units = _UNITS_PER_HIT.get(type(result))
         pacer.budget -= 1 + (len(result) // units if units else 0)
     return result
+
+
+async def run_method(client: object, name: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
+    """Calls the method `name` of `client`: inline if it is a memory hit, and otherwise on a thread."""
+    executor = None
+    if is_cached_read(client, name):
+        result = await try_inline(client, name, args, kwargs)
+        if result is not None:
+            return result
+        executor = _loop_state().read_executor
+    call = functools.partial(contextvars.copy_context().run, getattr(client, name), *args, **kwargs)
+    claim = threading.Lock()  # taken by whichever comes first: the thread or the cancellation
+    loop = asyncio.get_running_loop()
+    work = loop.run_in_executor(executor, lambda: call() if claim.acquire(blocking=False) else None)
+    try:
+        await asyncio.wait([work])
+        return work.result()
+    except asyncio.CancelledError:
+        if name not in _NEVER_DROPPED and claim.acquire(blocking=False):
+            work.cancel()
+            raise
+        # The thread cannot be stopped. Without this wait, the caller could release a lock before its write has ended.
+        while not work.done():
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.wait([work])
+        work.exception()  # otherwise asyncio would log it
+        raise
+    finally:
+        del work  # an exception refers to this frame, and the cycle would keep the caller's request alive

@@ -9,7 +9,7 @@ from harness.support import installed_tool, run
 from harness.workers import EMBEDDED, NO_CACHE, SCRIPTS, run_script, worker_env
 
 
-@pytest.mark.parametrize("scenario", ["plain", "encrypted", "fairness", "locks"])
+@pytest.mark.parametrize("scenario", ["plain", "encrypted", "fairness", "busy_executor", "locks"])
 def test_async_client(scenario):
     run_script("async_client_worker.py", scenario, config=EMBEDDED)
 
@@ -28,6 +28,12 @@ def test_event_loop_does_not_wait_for_a_stalled_disk():
 @pytest.mark.parametrize("server", ["s3", "redis_log", "redis_cache"])
 def test_event_loop_does_not_wait_for_a_stalled_server(server, minio, redis):
     run_script("stalled_loop_worker.py", server, minio.rpartition(":")[2], str(redis.port))
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("storage", ["s3", "redis_cache"])
+def test_hits_stay_inline_beside_a_writer(storage, minio, redis):
+    run_script("stalled_loop_worker.py", f"writer_{storage}", minio.rpartition(":")[2], str(redis.port))
 
 
 ADAPTER = """

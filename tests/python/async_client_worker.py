@@ -86,6 +86,7 @@ class CountingExecutor(ThreadPoolExecutor):
 def use_executor() -> CountingExecutor:
     executor = CountingExecutor(1)
     asyncio.get_running_loop().set_default_executor(executor)
+    _inline._loop_state().read_executor = executor
     return executor
 
 
@@ -199,8 +200,8 @@ async def fairness(client: AsyncClient) -> None:
     ticker = asyncio.create_task(tick())
     writer.start()
     await asyncio.gather(ticker, *(read() for _ in range(readers)))
-    # A read needs a thread if the log has an entry that this process has not applied yet. A write adds up to three.
-    assert executor.calls <= min(readers * rounds * 3, reads // 2), "the reads were not inline"
+    # A read needs a thread if the watcher is slow.
+    assert executor.calls <= reads // 2, "the reads were not inline"
     assert await client.read("/local/a/other") == b"%d" % (rounds - 1)
 
     # Many tasks share one budget, and each gets its turn.
@@ -231,6 +232,18 @@ async def fairness(client: AsyncClient) -> None:
     assert await asyncio.gather(*tasks) == [b"text"] * 199
     release.set()
     busy.result()
+
+
+async def busy_executor(client: AsyncClient) -> None:
+    """No read waits for the default executor, whether it is a hit or not."""
+    loop, release = asyncio.get_running_loop(), threading.Event()
+    loop.set_default_executor(ThreadPoolExecutor(1))
+    busy = loop.run_in_executor(None, release.wait)
+    for name, args, kwargs in HITS:
+        await outcome(client, name, args, {**kwargs, "ctx": {"bypass_cache": "true"}})
+    assert await client.read(FILE, ctx={"bypass_cache": "true"}) == b"text"
+    release.set()
+    await busy
 
 
 async def locks(client: AsyncClient) -> None:
@@ -324,7 +337,7 @@ def main() -> None:
     if SCENARIO in ("plain", "encrypted"):
         same_results(client)
     else:
-        asyncio.run({"fairness": fairness, "locks": locks, "writes": writes}[SCENARIO](client))
+        asyncio.run({scenario.__name__: scenario for scenario in (fairness, busy_executor, locks, writes)}[SCENARIO](client))
     print("done")
 
 

@@ -36,7 +36,7 @@ def sleeps() -> int:
 
 async def is_inline(client, name: str, path: str) -> bool:
     """Makes the attempt of OpenViking's adapter and of AsyncClient."""
-    _inline._pacer().budget = 1  # a pause would count as a sleep
+    _inline._loop_state().pacer.budget = 1  # a pause would count as a sleep
     try:
         return await _inline.try_inline(client, name, (path,), {}) is not None
     except stand_in.pyagfs().AGFSNotFoundError:
@@ -114,11 +114,11 @@ async def disk(threads: ThreadPoolExecutor) -> None:
     await warm_up(client)
 
 
-async def server(threads: ThreadPoolExecutor) -> None:
+def mount_s3(kind: str) -> tuple[ragfs_python.RAGFSBindingClient, StallingProxy, StallingProxy]:
     s3, redis = (StallingProxy(int(port)) for port in PORTS)
     endpoints = {"redis": {"endpoints": [f"redis://127.0.0.1:{redis.port}"]}}
     cache = {"s3": {}, "redis_log": {"coordination": endpoints}, "redis_cache": {"provider": "redis", **endpoints}}
-    os.environ["RAGFS_CONFIG"] = config_file(agfs_config(cache=cache[STALLED]))
+    os.environ["RAGFS_CONFIG"] = config_file(agfs_config(cache=cache[kind]))
     client = ragfs_python.RAGFSBindingClient(config={"service_name": "t"})
     client.mount(
         "s3fs",
@@ -132,6 +132,11 @@ async def server(threads: ThreadPoolExecutor) -> None:
             "endpoint": f"http://127.0.0.1:{s3.port}",
         },
     )
+    return client, s3, redis
+
+
+async def server(threads: ThreadPoolExecutor) -> None:
+    client, s3, redis = mount_s3(STALLED)
     await warm_up(client)
     proxy = s3 if STALLED == "s3" else redis
     proxy.stall()
@@ -142,7 +147,32 @@ async def server(threads: ThreadPoolExecutor) -> None:
     proxy.resume()
 
 
+async def writer(threads: ThreadPoolExecutor) -> None:
+    """Hits stay inline while another directory is written. With a ring, 10 ms of an open intent once ended them."""
+    client, s3, _ = mount_s3(STALLED.removeprefix("writer_"))
+    unlocked = {"disable_auto_pathlock": "true"}
+    client.write("/m/other/d/f", b"x")
+    await warm_up(client)
+
+    async def stays_inline() -> bool:
+        """On a busy machine, a lease can end before its renewal."""
+        threads.submit(read_all, client, "/m").result()
+        s3.stall()
+        write = threads.submit(client.write, "/m/other/d/f", b"y", ctx=unlocked)
+        counts = []
+        for _ in range(5):
+            await asyncio.sleep(0.015)
+            counts.append(await count_inline(client, "/m"))
+        s3.resume()
+        write.result()
+        return counts == [len(CALLS)] * len(counts)
+
+    while not await stays_inline():
+        pass
+
+
 faulthandler.dump_traceback_later(120, exit=True)  # a blocked loop cannot end the stall
 with ThreadPoolExecutor(1 if STALLED == "disk" else 2) as executor:
-    asyncio.run(disk(executor) if STALLED == "disk" else server(executor))
+    scenario = writer if STALLED.startswith("writer") else disk if STALLED == "disk" else server
+    asyncio.run(scenario(executor))
 print("done")

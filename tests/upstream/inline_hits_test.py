@@ -12,18 +12,20 @@ pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.wheel]
 
 ROUNDS = 30
 FOLDER = "viking://resources/watched"
-# Records the name and the path of each call that the server sends to a thread.
+# Records the name and the path of each blocking call, which the server makes on a thread.
 OBSERVER = """
-import asyncio, os
-to_thread = asyncio.to_thread
+import os, ragfs_python
 
-def observed(function, /, *args, **kwargs):
-    if args and isinstance(args[0], str):
+def observe(name, method):
+    def observed(self, path, *args, **kwargs):
         with open(os.environ["THREAD_CALLS"], "a") as file:
-            print(getattr(function, "__name__", ""), args[0], file=file)
-    return to_thread(function, *args, **kwargs)
+            print(name, path, file=file)
+        return method(self, path, *args, **kwargs)
 
-asyncio.to_thread = observed
+    setattr(ragfs_python.RAGFSBindingClient, name, observed)
+
+for name in ("read", "cat", "stat", "ls", "tree_directory", "write"):
+    observe(name, getattr(ragfs_python.RAGFSBindingClient, name))
 """
 
 
@@ -31,7 +33,7 @@ def test_warm_requests_use_no_thread_and_see_writes(tmp_path):
     environment = Environment(tmp_path / "venv")
     environment.install_wheel()
     (site_packages(environment.folder) / "observer.py").write_text(OBSERVER)
-    (site_packages(environment.folder) / "observer.pth").write_text("import observer\n")
+    (site_packages(environment.folder) / "z_observer.pth").write_text("import observer\n")
     calls, note = tmp_path / "calls", f"{FOLDER}/note.md"
 
     def thread_calls() -> list[str]:
