@@ -161,6 +161,9 @@ struct DiskSection {
 
 // The provider that caches in this process.
 struct EmbeddedSection {
+  // While all cached mounts are local, the default is at most this, because the kernel caches their files too.
+  static constexpr uint64_t kLocalDramBytes = 64ULL << 20;
+
   uint64_t dram_bytes = 0;  // 0 = see effective_dram_bytes()
   int64_t account_share_percent = 80;
   DiskSection disk;

@@ -164,7 +164,7 @@ const Section& embedded_fields() {
       {
           field("dram_bytes", &EmbeddedSection::dram_bytes)
               .help("Memory for cached objects, at least 1 MiB. 0: a quarter of the machine's memory or of the cgroup "
-                    "limit, clamped to 8 to 256 MiB.")
+                    "limit, clamped to 8 to 256 MiB; at most 64 MiB while all cached mounts are local directories.")
               .range(0, kTiB / 2),
           field("account_share_percent", &EmbeddedSection::account_share_percent)
               .help("Share of memory that one account (the first directory below its mount) may use when memory is "

@@ -13,7 +13,9 @@
 #include <system_error>
 #include <thread>
 
+#include "ragfs/base/memory_limit.h"
 #include "ragfs/config/loader.h"
+#include "ragfs/providers/embedded/embedded_provider.h"
 #include "ragfs/runtime/admin/admin.h"
 #include "ragfs/runtime/metrics/metrics_page.h"
 #include "tests/support/hooks/pause_points.h"
@@ -170,6 +172,22 @@ TEST_F(InstanceHotKeys, CanBeDisabled) {
   EXPECT_TRUE(cache().hot_keys(P("/"), 10).empty());
   end_run();
   EXPECT_FALSE(std::filesystem::exists(home_ + "/state/hot_keys"));
+}
+
+using InstanceMemory = InstanceHotKeys;  // for its directory
+
+TEST_F(InstanceMemory, DefaultIsSmallUntilAMountIsNotLocal) {
+  const std::string local = "      - {path: /a, type: localfs, local_dir: " + home_ + "/tree}\n";
+  const std::string database = "      - {path: /b, type: sqlfs, sql: {db_path: " + home_ + "/tree.db}}\n";
+  const auto capacity_bytes = [&](const std::string& mounts, const std::string& settings = "") {
+    opened_ = nullptr;
+    start(mounts, settings);
+    return dynamic_cast<EmbeddedProvider&>(cache().provider()).memory().capacity_bytes();
+  };
+  const uint64_t default_bytes = EmbeddedSection().effective_dram_bytes(memory_limit_bytes());
+  EXPECT_EQ(capacity_bytes(local), std::min(default_bytes, EmbeddedSection::kLocalDramBytes));
+  EXPECT_EQ(capacity_bytes(local + database), default_bytes);
+  EXPECT_EQ(capacity_bytes(local, "      embedded: {dram_bytes: 100MiB}\n"), 100U << 20);
 }
 
 TEST_F(InstanceTest, CacheCanBeDisabledPerMount) {

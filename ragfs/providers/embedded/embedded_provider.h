@@ -56,7 +56,7 @@ class EmbeddedProvider final : public CacheProvider {
   // Frees all memory except the objects that readers still hold.
   Result<void> close(Deadline deadline) override;
 
-  const MemoryTier& memory() const { return *memory_; }
+  MemoryTier& memory() const { return *memory_; }
   // Returns nullptr if no disks are configured.
   SecondTier* second() const { return second_.get(); }
 

@@ -285,6 +285,7 @@ MountCache CacheLayer::open_mount(const MountPlan& plan, std::unique_ptr<LogSour
                    .is_non_local = !config.cacheable};
   CachedFileSystem& cache = *parts.file_system;
   if (!config.enabled) return parts;
+  process->size_memory_for(*plan.tree.backend);
   if (config.use.shared) {
     cache.coordinator().set_unwatched("cache.shared is set");
   } else if (plan.upgrade_period_end && !plan.upgrade_period_end->expired()) {

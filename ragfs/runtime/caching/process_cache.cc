@@ -14,6 +14,7 @@
 #include "ragfs/config/field_text.h"
 #include "ragfs/config/fields.h"
 #include "ragfs/providers/disabled/disabled_provider.h"
+#include "ragfs/providers/embedded/embedded_provider.h"
 #include "ragfs/runtime/caching/tree_watch.h"
 #include "ragfs/runtime/setup/factories.h"
 #include "ragfs/runtime/setup/same_storage.h"
@@ -185,6 +186,11 @@ Result<void> ProcessCache::start_provider(const Config& config, std::vector<std:
   }
   provider_ = std::move(*provider);
   is_engine_ = is_engine(cache);
+  const auto* embedded = dynamic_cast<const EmbeddedProvider*>(provider_.get());
+  if (embedded != nullptr && cache.custom_provider == nullptr && cache.embedded.dram_bytes == 0) {
+    default_memory_ = &embedded->memory();
+    default_memory_->set_capacity(EmbeddedSection::kLocalDramBytes);
+  }
   // In bypass mode, an unreachable provider is used as soon as it responds. Strict mode requires it at start-up.
   const Result<void> healthy = provider_->health(Deadline::in_ms(start_timeout_ms(config)));
   if (healthy) return {};
@@ -255,6 +261,11 @@ Result<void> ProcessCache::leave(Deadline deadline) {
   registry.slots.erase(registry_key_);
   registry.changed.notify_all();
   return closed;
+}
+
+void ProcessCache::size_memory_for(Backend& backend) {
+  const bool is_local = backend.services().local_root != nullptr || backend.traits().process_local;
+  if (default_memory_ != nullptr && !is_local) default_memory_->set_capacity(MemoryTierConfig::kMaxCapacityBytes);
 }
 
 std::shared_ptr<TreeWatch> ProcessCache::watch_of(const std::shared_ptr<Backend>& backend) {

@@ -25,6 +25,7 @@
 namespace ragfs {
 
 class Backend;
+class MemoryTier;
 class TreeWatch;
 
 class ProcessCache : public std::enable_shared_from_this<ProcessCache> {
@@ -50,6 +51,9 @@ class ProcessCache : public std::enable_shared_from_this<ProcessCache> {
   // itself, unless an earlier result still exists. Errors: config if the two are different copies of a database, whose
   // mounts would share their entries; those of the backends.
   Result<std::shared_ptr<Backend>> claim_identity(const std::shared_ptr<Backend>& backend);
+  // Raises the embedded provider's default memory from the size for local disks, unless the cached `backend` is local.
+  // OpenViking adds its mounts after the start, so the size cannot be derived from the configuration.
+  void size_memory_for(Backend& backend);
   // Seeds the hot keys (most read paths) of `backend` from the previous run, once. Returns false if there are none.
   bool restore_hot_keys(BackendDomain& backend);
 
@@ -81,6 +85,7 @@ class ProcessCache : public std::enable_shared_from_this<ProcessCache> {
   std::string state_dir_;                  // "" = none
   std::shared_ptr<Log> log_;
   std::shared_ptr<CacheProvider> provider_;
+  MemoryTier* default_memory_ = nullptr;  // of provider_, if it is embedded and its size is not configured
   std::unique_ptr<CoherenceDomain> domain_;
   Mutex mutex_;
   std::vector<HotKeysOfBackend> saved_hot_keys_ RAGFS_GUARDED_BY(mutex_);  // not yet restored

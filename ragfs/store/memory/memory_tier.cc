@@ -96,6 +96,12 @@ MemoryTier::MemoryTier(const MemoryTierConfig& config, SlabHeap::Ref heap)
 
 MemoryTier::~MemoryTier() { clear(); }
 
+void MemoryTier::set_capacity(uint64_t bytes) noexcept {
+  bytes = std::min(bytes, config_.capacity_bytes);
+  heap_->set_budget(bytes);
+  shares_.set_share(bytes / 100 * config_.owner_share_percent);
+}
+
 // --- time: milliseconds since the tier's start, plus 1. An entry stores 40 bits, and 0 means "never". ---
 
 uint64_t MemoryTier::now_ms() const noexcept {
@@ -187,21 +193,21 @@ Result<void> MemoryTier::reject(const Item& item, ErrorCode code) {
   }
   counters_.add(kRejectedFull);
   return fail(code, fmt::format("no memory for {} bytes: readers have pinned {} of {}",
-                                item.head.size() + item.tail.size(), heap_->detached_bytes(), config_.capacity_bytes));
+                                item.head.size() + item.tail.size(), heap_->detached_bytes(), capacity_bytes()));
 }
 
 void* MemoryTier::allocate(size_t bytes, std::string_view key) {
   // The index has grown in a full tier. Reusing the cells of victims would never return that memory.
-  if (heap_->resident_bytes() > config_.capacity_bytes) {
+  if (heap_->resident_bytes() > capacity_bytes()) {
     if (!drain_one_slab()) evict_some(bytes, key);
     heap_->purge_empty();
   }
   void* cell = heap_->allocate(bytes);
   // Freed cells of another size help only once their whole slab is empty. This limit allows for that even if the
   // victims are spread over many slabs. If it is reached, entries that readers pin are keeping the slabs in use.
-  const uint64_t max_evicted = 4 * bytes + config_.capacity_bytes / 4;
+  const uint64_t max_evicted = 4 * bytes + capacity_bytes() / 4;
   for (uint64_t evicted = 0; cell == nullptr && evicted <= max_evicted;) {
-    const bool fragmented = heap_->fragmented_bytes() > config_.capacity_bytes / kFragmentedShare;
+    const bool fragmented = heap_->fragmented_bytes() > capacity_bytes() / kFragmentedShare;
     if (!fragmented || !drain_one_slab()) {
       const size_t freed = evict_some(bytes, key);
       if (freed == 0 && !drain_one_slab()) return heap_->allocate(bytes);
@@ -475,7 +481,7 @@ size_t MemoryTier::evict_some(uint64_t want_bytes, std::string_view key) {
   std::array<Entry*, kMaxVictims> victims;
   const auto take = [&](const EvictionScope& scope) {
     const auto from = [&](EvictionPool pool) { return take_victims(pool, scope, want_bytes, victims); };
-    if (block_bytes_ > static_cast<int64_t>(config_.capacity_bytes / kBlockShare)) {
+    if (block_bytes_ > static_cast<int64_t>(capacity_bytes() / kBlockShare)) {
       const size_t taken = from(EvictionPool::blocks);
       // If readers have pinned all blocks, a further block is rejected.
       return taken != 0 || pool_of(key, want_bytes) == EvictionPool::blocks ? taken : from(EvictionPool::general);
@@ -559,7 +565,7 @@ MemoryTierStats MemoryTier::stats() const {
   stats.rejected_full = counters_.read(kRejectedFull);
   stats.relocations = counters_.read(kRelocations);
   stats.objects = static_cast<uint64_t>(std::max<int64_t>(objects_.load(std::memory_order_relaxed), 0));
-  stats.capacity_bytes = config_.capacity_bytes;
+  stats.capacity_bytes = capacity_bytes();
   stats.resident_bytes = heap_->resident_bytes();
   stats.index_bytes = static_cast<uint64_t>(index_bytes_.load(std::memory_order_relaxed));
   stats.detached_bytes = heap_->detached_bytes();

@@ -133,6 +133,9 @@ class MemoryTier {
   // Erases everything and frees all memory except the objects that readers still hold.
   void clear();
 
+  // Uses only `bytes` of the configured capacity, or again all of it. Later puts evict whatever exceeds the new limit.
+  void set_capacity(uint64_t bytes) noexcept;
+  uint64_t capacity_bytes() const noexcept { return heap_->budget_bytes(); }
   // The largest key plus value that put() accepts.
   uint64_t max_object_bytes() const noexcept { return max_object_bytes_; }
   MemoryTierStats stats() const;

@@ -29,11 +29,12 @@ class OwnerShare {
   bool enabled() const noexcept { return owner_of_ != nullptr; }
   static constexpr uint64_t memory_bytes() { return sizeof(Slots); }
 
+  void set_share(uint64_t bytes) noexcept { share_bytes_.store(static_cast<int64_t>(bytes), std::memory_order_relaxed); }
   void add(std::string_view key, int64_t bytes) noexcept {
     if (enabled()) cell(key).fetch_add(bytes, std::memory_order_relaxed);
   }
   bool exceeds_share(std::string_view key) const noexcept {
-    return enabled() && cell(key).load(std::memory_order_relaxed) > share_bytes_;
+    return enabled() && cell(key).load(std::memory_order_relaxed) > share_bytes_.load(std::memory_order_relaxed);
   }
   bool same_owner(std::string_view a, std::string_view b) const noexcept { return &cell(a) == &cell(b); }
 
@@ -43,7 +44,7 @@ class OwnerShare {
   std::atomic<int64_t>& cell(std::string_view key) const noexcept { return (*bytes_)[owner_of_(key) % kSlots]; }
 
   const OwnerOf owner_of_;
-  const int64_t share_bytes_;
+  std::atomic<int64_t> share_bytes_;
   std::unique_ptr<Slots> bytes_;
 };
 

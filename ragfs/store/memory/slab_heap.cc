@@ -43,7 +43,8 @@ Result<SlabHeap::Ref> SlabHeap::create(size_t budget_bytes, size_t max_cell_byte
 }
 
 SlabHeap::SlabHeap(size_t budget_bytes, size_t slab_bytes, size_t small_limit_bytes, size_t max_cell_bytes)
-    : budget_(budget_bytes),
+    : max_budget_(budget_bytes),
+      budget_(budget_bytes),
       slab_bytes_(slab_bytes),
       slab_shift_(static_cast<uint32_t>(std::countr_zero(slab_bytes))),
       sizes_(small_limit_bytes, max_cell_bytes),
@@ -53,7 +54,7 @@ Result<void> SlabHeap::initialize_classes() {
   size_t small_classes = 0;
   while (small_classes < sizes_.count() && !sizes_.is_large(small_classes)) ++small_classes;
   // Addresses never change class, so each small class may need enough of them for the whole budget.
-  slab_limit_ = static_cast<uint32_t>(small_classes * (budget_ / slab_bytes_ + kSlabsInTransit));
+  slab_limit_ = static_cast<uint32_t>(small_classes * (max_budget_ / slab_bytes_ + kSlabsInTransit));
   uint32_t records = slab_limit_;
   for (size_t i = 0; i < sizes_.count(); ++i) {
     SizeClass& size_class = classes_[i];
@@ -68,7 +69,7 @@ Result<void> SlabHeap::initialize_classes() {
       continue;
     }
     // A large cell fills more than half of its span, and at least one page.
-    size_class.span_limit = static_cast<uint32_t>(budget_ / std::max(size_class.cell_bytes / 2, page_bytes()));
+    size_class.span_limit = static_cast<uint32_t>(max_budget_ / std::max(size_class.cell_bytes / 2, page_bytes()));
     size_class.span_limit += kSlabsInTransit;
     size_class.first_span = records;
     size_class.spans = std::make_unique<GrowingRange>(std::max(size_class.cell_bytes, kHugePageBytes));
@@ -104,11 +105,17 @@ void SlabHeap::drop() noexcept {
 
 // --- the budget ---
 
+void SlabHeap::set_budget(size_t bytes) noexcept {
+  RAGFS_DCHECK(bytes <= max_budget_);
+  budget_.store(bytes, std::memory_order_relaxed);
+}
+
 bool SlabHeap::charge(size_t bytes) noexcept {
+  const size_t budget = budget_bytes();
   size_t seen = resident_.load(std::memory_order_relaxed);
   do {
     // A charge of 0 (a reused span that needs no more pages) succeeds even if charge_external() exceeded the limit.
-    if (bytes != 0 && seen + bytes > budget_ - budget_ / kHeadroomShare) return false;
+    if (bytes != 0 && seen + bytes > budget - budget / kHeadroomShare) return false;
   } while (!resident_.compare_exchange_weak(seen, seen + bytes, std::memory_order_relaxed));
   return true;
 }
@@ -164,7 +171,7 @@ size_t SlabHeap::reclaim(size_t bytes) {
 void SlabHeap::trim() {
   const size_t empty = empty_resident_.load(std::memory_order_relaxed);
   // Release down to half of the threshold, so that the next empty slab does not trigger another release.
-  if (empty > budget_ / 16) reclaim(empty - budget_ / 32);
+  if (empty > budget_bytes() / 16) reclaim(empty - budget_bytes() / 32);
 }
 
 void SlabHeap::add_fragmented(SizeClass& size_class, int64_t bytes) noexcept {
@@ -223,7 +230,7 @@ uint32_t SlabHeap::fresh_slab() {
   const MutexLock lock(fresh_mutex_);
   if (slabs_used_ >= slab_limit_) return kNone;
   const size_t needed = (size_t{slabs_used_} + 1) << slab_shift_;
-  const bool huge = needed > kHugeFromBytes && budget_ >= 2 * kHugeFromBytes;
+  const bool huge = needed > kHugeFromBytes && budget_bytes() >= 2 * kHugeFromBytes;
   if (needed > slabs_.committed_bytes() && !slabs_.grow(huge ? PageSize::huge : PageSize::small)) return kNone;
   return slabs_used_++;
 }

@@ -55,6 +55,9 @@ class SlabHeap {
   // Drops the index's reference on a removed entry. If readers still hold it, it counts as detached until they finish.
   void detach(Entry* entry) noexcept;
 
+  // Replaces the budget by one that is at most that of create(). If it is lower, memory in use stays until it is freed.
+  void set_budget(size_t bytes) noexcept;
+  size_t budget_bytes() const noexcept { return budget_.load(std::memory_order_relaxed); }
   // Charges memory outside the heap (the index) to the budget, even beyond the limit. A negative value is a refund.
   void charge_external(int64_t bytes) noexcept { resident_.fetch_add(static_cast<uint64_t>(bytes)); }
   // Releases the pages of empty slabs if they exceed a sixteenth of the budget.
@@ -153,7 +156,8 @@ class SlabHeap {
   void push(SizeClass& size_class, uint32_t number, uint8_t list) RAGFS_REQUIRES(size_class.lock);
   void add_fragmented(SizeClass& size_class, int64_t bytes) noexcept;
 
-  const size_t budget_;
+  const size_t max_budget_;
+  std::atomic<size_t> budget_;
   const size_t slab_bytes_;
   const uint32_t slab_shift_;
   const SizeClasses sizes_;
