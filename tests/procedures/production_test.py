@@ -2,7 +2,6 @@
 
 import contextlib
 import itertools
-import json
 import re
 import shlex
 import subprocess
@@ -19,27 +18,18 @@ from harness.fake_models import FakeModels
 from harness.levels import full
 from harness.openviking_environment import Environment
 from harness.openviking_server import Api, Server, poll
+from harness.production_guide import DISK, REPLICAS, S3, VARIABLES, WITH_MODULE_FILE, block, headers_of, set_up_files
 from harness.redis_server import RedisServer
 from harness.s3_deployed import objects_below
 from harness.s3_outages import Outage
 from harness.s3_proxy import S3Proxy
-from harness.s3_servers import KEY, SECRET, minio_process, responds
+from harness.s3_servers import minio_process, responds
 from harness.support import FULL, ROOT, ServerProcess, reserved_port, server_directory, wait_until
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
-GUIDE = ROOT / "docs/guides/production.md"
-DISK, S3, REPLICAS = "A server on a disk", "A server on S3", "Replicas with a shared cache"
 NOTE = "viking://resources/hello.md"
-VARIABLES = {"S3_ACCESS_KEY": KEY, "S3_SECRET_KEY": SECRET, "ROOT_API_KEY": "root-key", "REDIS_PASSWORD": "password"}
-WITH_MODULE_FILE = VARIABLES | {"RAGFS_CONFIG": "ragfs.yaml"}
-GATEWAY_HEADERS = {"X-API-Key": "root-key", "X-OpenViking-Account": "default", "X-OpenViking-User": "default"}
 LOCK_EXPIRY_S = 30
-
-
-def block(heading: str, language: str, number: int = 0) -> str:
-    section = GUIDE.read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
-    return re.findall(rf"```{language}\n(.*?)```", section, re.S)[number]
 
 
 class Site:
@@ -70,28 +60,9 @@ class Site:
     def server(self, heading: str, has_memory_locks: bool = False, vectors: dict | None = None) -> Server:
         """A stopped server with the guide's two files, in which this machine's addresses replace the examples."""
         home = self._folder / f"host{next(self._numbers)}"
-        replacements = {
-            "https://s3.eu-west-1.amazonaws.com": self._endpoint,
-            "my-agents": "tree",
-            '"my-backups", "prefix": "prod"': '"tree", "prefix": "backup"',
-            "redis://cache.internal:6379": self._redis.url,
-            "32GiB": "256MiB",
-            ":9464": ":0",
-        }
-        for path in ("/srv/openviking", "/mnt/backup", "/var/cache/ragfs"):
-            (home / path[1:]).mkdir(0o700, parents=True)
-            replacements[path] = str(home / path[1:])
-        pattern = re.compile("|".join(map(re.escape, replacements)))
-        ov_conf, ragfs_yaml = (
-            pattern.sub(lambda found: replacements[found[0]], block(heading, kind)) for kind in ("json", "yaml")
-        )
-        settings = json.loads(ov_conf)
-        del settings["server"]["host"], settings["server"]["port"]
-        settings["storage"].pop("vectordb", None)  # one process needs no remote store
+        settings, ragfs_yaml = set_up_files(heading, home, self._endpoint, self._redis.url, has_memory_locks)
         if vectors:
             settings["storage"]["vectordb"] = vectors
-        if has_memory_locks:
-            settings["storage"]["agfs"] |= json.loads(block(heading, "json", 1))["storage"]["agfs"]
         server = Server(self._environment, home / "server", settings | self._models.settings(), **WITH_MODULE_FILE)
         (server.folder / "ragfs.yaml").write_text(ragfs_yaml)
         return self._stack.enter_context(server)
@@ -111,12 +82,8 @@ def running_site(folder: Path, has_proxy: bool = False):
         yield Site(stack, folder, has_proxy)
 
 
-def headers_of(server: Server) -> dict[str, str]:
-    return GATEWAY_HEADERS if "root_api_key" in server.settings["server"] else {}
-
-
 def api_of(server: Server) -> Api:
-    return Api(server.port, headers_of(server))
+    return Api(server.port, headers_of(server.settings))
 
 
 def run_commands(server: Server, heading: str) -> str:
@@ -127,7 +94,7 @@ def run_commands(server: Server, heading: str) -> str:
 
 def run_curl(server: Server, heading: str) -> str:
     """Runs the second shell block of a section, which must print no error. Returns its output."""
-    options = shlex.join(["--no-progress-meter", *(f"-H{name}: {value}" for name, value in headers_of(server).items())])
+    options = shlex.join(["--no-progress-meter", *(f"-H{name}: {value}" for name, value in headers_of(server.settings).items())])
     script = block(heading, "sh", 1).replace(":1933", f":{server.port}").replace("curl ", f"curl {options} ")
     done = subprocess.run(["sh", "-ec", script], capture_output=True, text=True, timeout=600, check=False)
     assert (done.returncode, done.stderr) == (0, ""), done.stdout

@@ -1,0 +1,123 @@
+"""The requests of `bench/run agents`."""
+
+import itertools
+import json
+import random
+import statistics
+import threading
+import time
+from collections import Counter
+from collections.abc import Callable
+from pathlib import Path
+
+from harness.openviking_server import Api
+from openviking_rows import ABSTRACT, DIRECTORIES, PAGES, RESOURCES, WARM_TREE, create_session, page, write_tree
+from paired import in_parallel, progress
+
+READS, MESSAGES, TURNS_PER_COMMIT = 3, 2, 10
+REMOVED_FILES, REMOVING_CLIENTS = 30, 5
+CONFLICT = 409
+
+
+def write_resources(top: Path, removal_rounds: int) -> Path:
+    write_tree(top / WARM_TREE)
+    for number in range(removal_rounds):
+        folder = top / f"removed{number}"
+        folder.mkdir()
+        for name in (".abstract.md", ".overview.md", *(f"p{file}.md" for file in range(REMOVED_FILES))):
+            (folder / name).write_text(ABSTRACT)
+    return top
+
+
+class Tally:
+    """The outcomes of all requests to one server. Any thread may call request()."""
+
+    def __init__(self, name: str, api: Api):
+        self._name, self._api, self._lock = name, api, threading.Lock()
+        self.outcomes = Counter()  # "ok", "conflicts" and "failed"
+        self.times_ms: list[float] = []
+
+    def request(self, method: str, path: str, body: dict | None = None, /, expected: str | None = None, **query) -> int:
+        """Returns the status. A result other than `expected` counts as a failure."""
+        start_s = time.perf_counter()
+        status, text = self._api.request(method, path, body, **query)
+        took_ms = (time.perf_counter() - start_s) * 1000
+        is_ok = status == 200 and json.loads(text)["status"] == "ok" and expected in (None, json.loads(text)["result"])
+        outcome = "ok" if is_ok else "conflicts" if status == CONFLICT else "failed"
+        if outcome == "failed":
+            progress(f"{self._name}: {method} {path}: {status} {text[:300]!r}")
+        with self._lock:
+            self.outcomes[outcome] += 1
+            self.times_ms.append(took_ms)
+        return status
+
+    def read(self, directory: int, number: int) -> None:
+        uri = f"{RESOURCES}/{WARM_TREE}/d{directory:02}/p{number}.md"
+        self.request("GET", "content/read", expected=page(directory, number), uri=uri)
+
+
+class Agents:
+    """Agents with a session and a directory each. An agent sends its next request when it has the reply to the last."""
+
+    def __init__(self, name: str, api: Api, count: int):
+        self.tally = Tally(name, api)
+        self._turns = [itertools.count(agent) for agent in range(count)]  # offset, so that they do not commit together
+        create_session(api, "first")  # also creates the user's directories
+        for agent in range(count):
+            create_session(api, f"agent{agent}")
+        for directory, number in itertools.product(range(DIRECTORIES), range(PAGES)):
+            self.tally.read(directory, number)
+        self._take_turn(0, TURNS_PER_COMMIT - 1, "first")  # makes the server import the code of each request
+
+    def run(self, count: int, is_over: Callable[[], bool]) -> float:
+        """`count` agents take whole turns until is_over(). Returns the turns per second."""
+
+        def work(agent: int) -> int:
+            for done in itertools.count(1):
+                self._take_turn(agent, next(self._turns[agent]), f"agent{agent}")
+                if is_over():
+                    return done
+
+        start_s = time.monotonic()
+        return sum(in_parallel(work, range(count))) / (time.monotonic() - start_s)
+
+    def remove_files(self, directory: str) -> int:
+        """Several clients remove the files of one directory. Returns the number of conflicts."""
+
+        def work(client: int) -> list[int]:
+            names = (f"p{file}.md" for file in range(client, REMOVED_FILES, REMOVING_CLIENTS))
+            return [self.tally.request("DELETE", "fs", uri=f"{RESOURCES}/{directory}/{name}") for name in names]
+
+        return sum(statuses.count(CONFLICT) for statuses in in_parallel(work, range(REMOVING_CLIENTS)))
+
+    def beside(self, count: int, work: Callable[[], object]) -> tuple[float, object]:
+        """Calls work() while `count` agents take turns. Returns their turns per second, and its result."""
+        has_ended = threading.Event()
+
+        def bystander() -> object:
+            try:
+                return work()
+            finally:
+                has_ended.set()
+
+        return tuple(in_parallel(lambda call: call(), [lambda: self.run(count, has_ended.is_set), bystander]))
+
+    def median_read_ms(self, seconds: float) -> float:
+        """Reads one cached file at random times, about ten times a second."""
+        times_ms, end_s = [], time.monotonic() + seconds
+        while time.monotonic() < end_s:
+            time.sleep(random.uniform(0.05, 0.15))
+            start_s = time.perf_counter()
+            self.tally.read(0, 0)
+            times_ms.append((time.perf_counter() - start_s) * 1000)
+        return statistics.median(times_ms)
+
+    def _take_turn(self, agent: int, number: int, session: str) -> None:
+        for _ in range(READS):
+            self.tally.read(random.randrange(DIRECTORIES), random.randrange(PAGES))
+        for role in ("user", "assistant")[:MESSAGES]:
+            self.tally.request("POST", f"sessions/{session}/messages", {"role": role, "content": f"Turn {number}."})
+        if number % TURNS_PER_COMMIT == TURNS_PER_COMMIT - 1:
+            self.tally.request("POST", f"sessions/{session}/commit", {})
+            note = {"uri": f"{RESOURCES}/{session}/n{number}.md", "content": page(agent, number), "mode": "create"}
+            self.tally.request("POST", "content/write", note)

@@ -1,0 +1,124 @@
+"""The servers that `bench/run agents` compares. Those of one group run together, and take turns."""
+
+import contextlib
+import os
+import re
+import shutil
+import tempfile
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from delayed_s3 import LATENCY_MS, DelayedBucket
+from harness.cache_clusters import new_site
+from harness.config import agfs_config, write_config
+from harness.demo_engines import ENGINES, installed_package
+from harness.fake_models import FakeModels
+from harness.openviking_environment import Environment, site_packages
+from harness.openviking_server import Api
+from harness.production_guide import DISK, REPLICAS, S3, VARIABLES, WITH_MODULE_FILE, headers_of, set_up_files
+from harness.redis_server import RedisServer
+from openviking_servers import RESOURCES_PATH, BenchServer
+
+
+@dataclass(frozen=True)
+class Variant:
+    description: str
+    group: str
+    heading: str  # of the guide's section with its files
+    is_ours: bool = True
+    is_plain: bool = False  # without the guide's backup and ragfs.yaml
+    is_quick: bool = True  # part of --quick
+    engine: str = ""  # holds the cache instead of Redis, which keeps the log
+    server: dict = field(default_factory=dict)  # added to that section of ov.conf
+    variables: dict = field(default_factory=dict)
+
+
+UPSTREAM = {"is_ours": False, "is_plain": True}
+VARIANTS = {
+    "disk": Variant("the guide's server on a disk", "disk", DISK),
+    "disk_default": Variant("default settings, no backup", "disk", DISK, is_plain=True),
+    "disk_upstream": Variant("upstream on a disk", "disk", DISK, **UPSTREAM),
+    "s3": Variant("the guide's server on S3, with locks in memory", "s3", S3),
+    "s3_upstream": Variant("upstream on S3, with locks in memory", "s3", S3, **UPSTREAM),
+    "memfs": Variant("no storage: the limit", "s3", S3, is_plain=True),
+    "s3_threads": Variant("s3 with 64 executor threads", "s3", S3, is_quick=False, server={"executor_threads": 64}),
+    "s3_arenas": Variant("s3 with MALLOC_ARENA_MAX=2", "s3", S3, is_quick=False, variables={"MALLOC_ARENA_MAX": "2"}),
+    "replica": Variant("one of the guide's replicas", "replica", REPLICAS),
+    "replica_upstream": Variant("upstream on S3, with lock files", "replica", REPLICAS, **UPSTREAM),
+    "mooncake": Variant("a replica with Mooncake", "engines", REPLICAS, is_quick=False, engine="mooncake"),
+    "yuanrong": Variant("a replica with openYuanrong", "engines", REPLICAS, is_quick=False, engine="yuanrong"),
+}
+
+
+class Deployment(contextlib.ExitStack):
+    """One server with services of its own. It starts with the directories of `resources`, and runs until it is closed.
+
+    S3 has no delay outside delayed(), so that preparations take little time.
+    """
+
+    def __init__(self, name: str, work: Path, resources: Path):
+        super().__init__()
+        self.name, self._variant, self._home, self._resources = name, VARIANTS[name], work / name, resources
+        self._proxy = None
+
+    def start(self) -> None:
+        variant, redis = self._variant, self.enter_context(RedisServer())
+        redis.require_password(VARIABLES["REDIS_PASSWORD"])
+        if variant.heading != DISK and self.name != "memfs":
+            self._start_store()
+        endpoint = self._proxy.endpoint if self._proxy else ""
+        settings, ragfs_yaml = set_up_files(variant.heading, self._home, endpoint, redis.url, variant.heading == S3)
+        settings["server"] |= variant.server
+        settings |= self.enter_context(FakeModels()).settings()
+        storage = settings["storage"]
+        if variant.is_plain:
+            del storage["agfs"]["backups"]
+        if variant.heading == DISK:
+            shutil.copytree(self._resources, Path(storage["workspace"], "viking", RESOURCES_PATH))
+        if self.name == "memfs":
+            storage["agfs"] = {"backend": "memory", "pathlock": storage["agfs"]["pathlock"]}
+        variables = (VARIABLES if variant.is_plain else WITH_MODULE_FILE) | variant.variables
+        self.server = self.enter_context(BenchServer(self._environment(), self._home / "server", settings, **variables))
+        (self.server.folder / "ragfs.yaml").write_text(ragfs_yaml)
+        if variant.engine:
+            cache = ENGINES[variant.engine](self.enter_context(new_site())).caches[0]
+            log = {"redis": {"endpoints": [redis.url], "password_env": "REDIS_PASSWORD"}}
+            write_config(self.server.folder / "ragfs.yaml", agfs_config(cache=cache | {"coordination": log}))
+        self.server.start()
+        self.api = Api(self.server.port, headers_of(settings))
+        if self.name == "memfs":
+            self.server.command("load", str(self._resources), f"/local/{RESOURCES_PATH}")
+
+    @contextlib.contextmanager
+    def delayed(self, latency_ms: int = LATENCY_MS):
+        """Delays S3 during the block. Then waits for the background jobs, which would slow the next server."""
+        if self._proxy:
+            self._proxy.latency_ms = latency_ms
+        yield
+        if self._proxy:
+            self._proxy.latency_ms = 0
+        self.api.call("POST", "system/wait", {})
+
+    def cpu_s(self) -> float:
+        """The user and system time of the server's process."""
+        fields = Path(f"/proc/{self.server.process.pid}/stat").read_text().rpartition(")")[2].split()
+        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+    def resident_mib(self) -> int:
+        return int(re.search(r"VmRSS:\s*(\d+)", Path(f"/proc/{self.server.process.pid}/status").read_text())[1]) // 1024
+
+    def _start_store(self) -> None:
+        home = self.enter_context(tempfile.TemporaryDirectory(dir="/dev/shm"))  # a real store has disks of its own
+        bucket = self.enter_context(DelayedBucket(Path(home)))
+        bucket.upload(self._resources, "template")
+        bucket.clone("template", f"prod/{RESOURCES_PATH}")
+        self._proxy = bucket.proxy()
+        self._proxy.latency_ms = 0
+
+    def _environment(self) -> Environment:
+        environment = Environment(self._home / "venv")
+        if self._variant.is_ours:
+            environment.install()
+        if self._variant.engine == "yuanrong":  # as `pip install ragfs-python[yuanrong]` does
+            (site_packages(environment.folder) / "yr").symlink_to(installed_package("yr"))
+        return environment

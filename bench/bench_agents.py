@@ -1,0 +1,236 @@
+#!/usr/bin/env python3
+# Many agents at once on openviking-server, in the set-ups of the production guide, beside upstream's module.
+"""Measures openviking-server under 1, 16 and 64 agents; see bench/README.md."""
+
+import argparse
+import contextlib
+import json
+import os
+import random
+import signal
+import statistics
+import tempfile
+import time
+from pathlib import Path
+
+import openviking_rows
+from agents_load import Agents, write_resources
+from agents_servers import VARIANTS, Deployment
+from delayed_s3 import LATENCY_MS
+from harness.engine_servers import private_network
+from harness.openviking_environment import Environment
+from harness.support import ROOT, run
+from paired import in_parallel, print_table, progress
+
+PARTS = ("load", "slow_store", "removals", "inline", "local_pass")
+TARGET_AGENTS, SLOW_LATENCY_MS, REMOVAL_ROUNDS = 16, 250, 7
+RATIOS = {"s3_over_memfs": ("s3", "memfs"), "disk_over_upstream": ("disk_default", "disk_upstream")}
+TARGETS = {
+    "inline_beside_writer": ">= 0.95",
+    "bystander_over_idle": "<= 2",
+    "s3_over_memfs": ">= 0.7",
+    "disk_over_upstream": ">= 1",
+    "failed_requests": "0",
+    "local_pass_mib": "<= 100",
+}
+PASS_FILES, PASS_FILE_BYTES = 10_000, 30_000
+PASS_SCRIPT = """
+import pathlib, re, sys, ragfs_python
+client = ragfs_python.RAGFSBindingClient()
+client.mount("localfs", "/local", {"local_dir": sys.argv[1]})
+for file in pathlib.Path(sys.argv[1]).glob("*/*"):
+    assert client.read(f"/local/{file.parent.name}/{file.name}", ctx={"account_id": "default"}) == file.read_bytes()
+print(int(re.search(r"VmRSS:\\s*(\\d+)", pathlib.Path("/proc/self/status").read_text())[1]) // 1024)
+"""
+
+Group = dict[Deployment, Agents]
+
+
+def quartiles(values: list[float]) -> list[float]:
+    found = statistics.quantiles(values, method="inclusive") if len(values) > 1 else values * 3
+    return [round(value, 3) for value in found]
+
+
+def shuffled(group: Group) -> list[tuple[Deployment, Agents]]:
+    return random.sample(list(group.items()), len(group))
+
+
+def measure_load(group: Group, count: int, quick: bool) -> dict:
+    """The CPU time includes the background jobs that the requests cause. A row of slow turns has fewer rounds."""
+    rounds, pass_s, row_s = ((7, 5, 120) if count == TARGET_AGENTS else (3, 3, 40)) if quick else (7, 15, 600)
+    rates, cpu_s = {site: [] for site in group}, dict.fromkeys(group, 0.0)
+    for agents in group.values():
+        agents.tally.times_ms.clear()
+    row_end_s = time.monotonic() + row_s
+    for _ in range(rounds):
+        for site, agents in shuffled(group):
+            before_s, end_s = site.cpu_s(), time.monotonic() + pass_s
+            with site.delayed():
+                rates[site].append(round(agents.run(count, lambda: time.monotonic() > end_s), 3))
+            cpu_s[site] += site.cpu_s() - before_s
+        if time.monotonic() > row_end_s:
+            break
+    rows = {}
+    for site, agents in group.items():
+        percentiles = statistics.quantiles(agents.tally.times_ms, n=100, method="inclusive")
+        rows[site.name] = {
+            "turns_per_s": quartiles(rates[site])[1],
+            "median_ms": round(percentiles[49], 1),
+            "p99_ms": round(percentiles[98]),
+            "cpu_ms": round(1000 * cpu_s[site] / len(agents.tally.times_ms), 1),
+            "rss_mib": site.resident_mib(),
+            "rounds": rates[site],
+        }
+    return rows
+
+
+def measure_slow_store(site: Deployment, agents: Agents) -> dict:
+    with site.delayed(SLOW_LATENCY_MS):
+        idle_ms = agents.median_read_ms(5)
+        turns_per_s, busy_ms = agents.beside(TARGET_AGENTS, lambda: agents.median_read_ms(15))
+    return {"turns_per_s": round(turns_per_s, 2), "idle_ms": round(idle_ms, 1), "busy_ms": round(busy_ms, 1)}
+
+
+def measure_removals(group: Group) -> dict:
+    conflicts = {site.name: [] for site in group}
+    for number in range(REMOVAL_ROUNDS):
+        for site, agents in shuffled(group):
+            with site.delayed():
+                conflicts[site.name].append(agents.remove_files(f"removed{number}"))
+    return {name: {"conflicts": statistics.median(values), "rounds": values} for name, values in conflicts.items()}
+
+
+def measure_inline(site: Deployment, agents: Agents) -> dict:
+    """The share of the module's reading calls in the warm tree that need no thread. The server stays traced."""
+
+    def read_all(rounds: int = 25) -> None:
+        for _ in range(rounds):
+            for request in (openviking_rows.read, openviking_rows.abstract, openviking_rows.ls, openviking_rows.walk):
+                request(site.api, openviking_rows.WARM_TREE)
+                time.sleep(0.02)
+
+    read_all(2)
+    site.server.command("trace", "calls")
+    with site.delayed():
+        agents.beside(1, read_all)
+    calls = [json.loads(line)[2] for line in (site.server.folder / "calls").read_text().split("\n")[:-1]]
+    attempts = [call for call in calls if call.startswith("_try") and f"/{openviking_rows.WARM_TREE}" in call]
+    shares = {
+        method: statistics.fmean(not call.endswith("-> miss") for call in attempts if call.startswith(f"{method} "))
+        for method in {call.split()[0] for call in attempts}
+    }
+    return {"share": round(min(shares.values()), 3), "calls": len(attempts)}
+
+
+def measure_local_pass(work: Path) -> dict:
+    for number in range(PASS_FILES):
+        file = work / f"pass/d{number // 100}/f{number}.md"
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_bytes(os.urandom(PASS_FILE_BYTES))
+    ours, upstream = Environment(work / "ours"), Environment(work / "upstream")
+    ours.install()
+    upstream.expose_bundled_module()
+    return {
+        name: {"rss_mib": int(run([environment.python, "-I", "-c", PASS_SCRIPT, work / "pass"], timeout=600))}
+        for name, environment in (("ours", ours), ("upstream", upstream))
+    }
+
+
+def measure_group(names: list[str], work: Path, options, result: dict) -> None:
+    """Adds the rows of these servers to the tables in `result`."""
+    progress(f"starting {', '.join(names)}")
+    with contextlib.ExitStack() as stack:
+        sites = [stack.enter_context(Deployment(name, work, work / "resources")) for name in names]
+        in_parallel(Deployment.start, sites)
+        count = max(*options.agents, TARGET_AGENTS)
+        group = dict(zip(sites, in_parallel(lambda site: Agents(site.name, site.api, count), sites), strict=True))
+        for site in sites:
+            site.api.wait_for_queues()
+        for count in options.agents if "load" in options.parts else []:
+            progress(f"{count} agents")
+            result["load"].setdefault(str(count), {}).update(measure_load(group, count, options.quick))
+        for site, agents in group.items():
+            if "slow_store" in options.parts and site.name in ("s3", "s3_threads"):
+                result["slow_store"][site.name] = measure_slow_store(site, agents)
+        if "removals" in options.parts and VARIANTS[names[0]].group == "disk":
+            result["removals"] |= measure_removals(group)
+        for site, agents in group.items():
+            if "inline" in options.parts and VARIANTS[site.name].is_ours and not VARIANTS[site.name].is_plain:
+                result["inline"][site.name] = measure_inline(site, agents)
+            result["requests"][site.name] = {key: agents.tally.outcomes[key] for key in ("ok", "conflicts", "failed")}
+
+
+def summarize(result: dict) -> dict:
+    """The keys of TARGETS that were measured, and the spread of the ratios."""
+    ours = [row for name, row in result["requests"].items() if VARIANTS[name].is_ours]
+    summary, spread = {"failed_requests": sum(row["failed"] for row in ours)}, {}
+    if result["inline"]:
+        summary["inline_beside_writer"] = min(row["share"] for row in result["inline"].values())
+    if row := result["slow_store"].get("s3"):
+        summary["bystander_over_idle"] = round(row["busy_ms"] / row["idle_ms"], 2)
+    if result["local_pass"]:
+        summary["local_pass_mib"] = result["local_pass"]["ours"]["rss_mib"]
+    rows = result["load"].get(str(TARGET_AGENTS), {})
+    for key, pair in RATIOS.items():
+        if set(pair) <= set(rows):
+            low, summary[key], high = quartiles([a / b for a, b in zip(*(rows[name]["rounds"] for name in pair))])
+            spread[key] = [low, high]
+    return summary | {"spread": spread}
+
+
+def print_result(result: dict, summary: dict) -> None:
+    tables = {f"Agents: {count}; times and CPU per request": rows for count, rows in result["load"].items()} | {
+        f"A cached read without and with {TARGET_AGENTS} agents, at {SLOW_LATENCY_MS} ms": result["slow_store"],
+        "Conflicts when five clients remove 30 files of one directory": result["removals"],
+        "Cached reads that need no thread, beside one agent; the worst method": result["inline"],
+        "After reading 300 MB of local files once": result["local_pass"],
+        "All requests": result["requests"],
+    }
+    for title, rows in tables.items():
+        if rows:
+            print_table(title, {name: {k: v for k, v in row.items() if k != "rounds"} for name, row in rows.items()})
+    print()
+    for key, target in TARGETS.items():
+        print(f"{key:28}{summary.get(key, 'not run'):>9}  {target}")
+
+
+def parse_options():
+    parser = argparse.ArgumentParser(
+        prog="bench/run agents",
+        description=__doc__,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+        epilog="servers:\n" + "\n".join(f"  {name:18}{variant.description}" for name, variant in VARIANTS.items()),
+    )
+    parser.add_argument("--quick", action="store_true", help="shorter passes, and only the main servers")
+    parser.add_argument("--servers", nargs="*", choices=VARIANTS, metavar="NAME", help="only these; engines need root")
+    parser.add_argument("--agents", nargs="+", type=int, default=[1, TARGET_AGENTS, 64], metavar="COUNT")
+    parser.add_argument("--parts", nargs="+", choices=PARTS, default=PARTS)
+    options = parser.parse_args()
+    if options.servers is None:
+        options.servers = [name for name, variant in VARIANTS.items() if variant.is_quick or not options.quick]
+    return options
+
+
+def main() -> None:
+    options = parse_options()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # stops the servers too
+    result, groups = {name: {} for name in (*PARTS, "requests")}, {}
+    for name in options.servers:
+        groups.setdefault(VARIANTS[name].group, []).append(name)
+    with tempfile.TemporaryDirectory(dir=ROOT / "build") as folder, contextlib.ExitStack() as stack:
+        work = Path(folder)
+        os.environ["XDG_STATE_HOME"] = folder
+        write_resources(work / "resources", REMOVAL_ROUNDS)
+        if "engines" in groups:
+            stack.enter_context(private_network())
+        for names in groups.values():
+            measure_group(names, work, options, result)
+        if "local_pass" in options.parts:
+            result["local_pass"] = measure_local_pass(work)
+    summary = summarize(result)
+    print_result(result, summary)
+    print(json.dumps({"bench": "agents", **summary, "s3_latency_ms": LATENCY_MS, **result}))
+
+
+if __name__ == "__main__":
+    main()
