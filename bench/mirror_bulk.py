@@ -30,7 +30,7 @@ from harness.s3_servers import KEY, SECRET
 from harness.support import installed_tool, run, wait_until
 from harness.synthetic_s3 import GENERATED, SyntheticS3
 from openviking_rows import add_message, create_session
-from paired import in_parallel
+from paired import in_parallel, progress
 
 ROUND_LATENCY_MS = 80  # long enough that the CPUs keep up with all requests in flight
 FILES, SNAPSHOT_FILES, TRASH_FOLDERS, FILES_PER_DIRECTORY = 2_000, 889, 1_000, 3
@@ -107,6 +107,7 @@ class Meter:
 
     def add(self, key: str, value: float) -> None:
         self.figures[f"{self._label}_{key}"] = value
+        progress(f"{self._label}: {key} = {value}")
 
 
 class SetUp(contextlib.ExitStack):
@@ -186,8 +187,10 @@ def measure_commands(site: SetUp) -> None:
 def measure_snapshot(site: SetUp) -> None:
     site.bucket.upload(write_tree(site.work / "snapshot", SNAPSHOT_FILES), f"snapshots/{TREE}")
     git = {"enabled": True, "backend": "s3", "s3": s3_storage(site.endpoint, KEY, SECRET, "git")["agfs"]["s3"]}
+    del git["s3"]["use_ssl"]
     commit = {"account": "default", "branch": "main", "message": "m", "author_name": "a", "author_email": "a@b"}
     with site.module("snapshots", has_backup=False, git=git) as node:
+        node.call("write", "/local/default/kept.md", b"so that the account outlasts the removal")
         first = node.call("with_keywords", "git_commit", commit)["commit_oid"]
         node.call("rm", f"/local/{TREE}", True)
         node.call("with_keywords", "git_commit", commit)

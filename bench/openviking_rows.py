@@ -31,17 +31,20 @@ def write_tree(root: Path) -> None:
         (folder / ".overview.md").write_text(f"# Overview\n\n{ABSTRACT}\n")
 
 
-def read(api: Api, tree: str) -> None:
-    assert api.call("GET", "content/read", uri=f"{RESOURCES}/{tree}/d07/p1.md") == page(7, 1)
+def read(api: Api, tree: str) -> str:
+    text = api.call("GET", "content/read", uri=f"{RESOURCES}/{tree}/d07/p1.md")
+    assert text == page(7, 1)
+    return text
 
 
 def abstract(api: Api, tree: str) -> None:
     assert api.call("GET", "content/abstract", uri=f"{RESOURCES}/{tree}/d07") == ABSTRACT
 
 
-def ls(api: Api, tree: str) -> None:
+def ls(api: Api, tree: str) -> list:
     nodes = api.call("GET", "fs/ls", uri=f"{RESOURCES}/{tree}")
     assert [node["abstract"] for node in nodes] == [ABSTRACT] * DIRECTORIES, nodes
+    return nodes
 
 
 def walk(api: Api, tree: str) -> None:
@@ -53,17 +56,18 @@ def glob(api: Api, tree: str) -> None:
     assert len(found["matches"]) == DIRECTORIES, found
 
 
-def grep(api: Api, tree: str) -> None:
+def grep(api: Api, tree: str) -> dict:
     found = api.call("POST", "search/grep", {"uri": f"{RESOURCES}/{tree}", "pattern": "heron|egret"})
     assert len(found["matches"]) == DIRECTORIES, found
+    return found
 
 
 def create_session(api: Api, name: str) -> None:
     assert api.call("POST", "sessions", {"session_id": name})["session_id"] == name
 
 
-def add_message(api: Api, session: str) -> None:
-    api.call("POST", f"sessions/{session}/messages", {"role": "user", "content": "Where does the heron wade?"})
+def add_message(api: Api, session: str) -> dict:
+    return api.call("POST", f"sessions/{session}/messages", {"role": "user", "content": "Where does the heron wade?"})
 
 
 def list_sessions(api: Api, _name: str) -> None:
@@ -97,7 +101,7 @@ def import_files(api: Api, name: str, directories: int = IMPORTED_DIRECTORIES, p
 class Row:
     name: str
     kind: str  # "warm": repeats a read-only request; "cold": reads a new tree each time; "write"
-    request: Callable[[Api, str], None]  # its second argument is the result of target()
+    request: Callable[[Api, str], object]  # its second argument is the result of target()
     warm_up: Callable[[Api], None] | None = None  # instead of one request
     weight: int = 1  # its share of the time
 

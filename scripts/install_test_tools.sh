@@ -8,6 +8,7 @@
 #   prometheus  build/prometheus: prometheus and promtool from Debian, unless both are on the PATH
 #   etcd        build/etcd: etcd from Debian, unless it is on the PATH
 #   yuanrong    build/yuanrong: openYuanrong's SDK and worker, with any version of Python
+#   moto        build/moto: only the S3 server of build/venv, for `./run --demo openviking`
 #   cargo       build/cargo: the file system test suites fsx and pjdfstest from crates.io; needs Rust 1.85 or later
 #   rclone      build/rclone: a newer rclone than Debian's, from conda-forge, for `bench/run mount` and as an S3 store
 #   garage      build/garage: the S3 store Garage from conda-forge, for `./test storage_matrix`
@@ -52,16 +53,21 @@ install_compose() { install_from_conda build/compose docker-compose=5.5.1; }
 install_rclone() { install_from_conda build/rclone rclone=1.73; }
 install_garage() { install_from_conda build/garage garage=2.2; }
 
-install_venv() {
-  local marker=build/venv/requirements.sha256 digest
+# install_from_pypi FOLDER PATTERN
+# Installs the lines of tests/requirements.txt that match the pattern.
+install_from_pypi() {
+  local folder=$1 marker=$1/requirements.sha256 packages digest
+  mapfile -t packages < <(grep -E "$2" tests/requirements.txt)
   digest=$("$PYTHON" --version | cat - tests/requirements.txt | sha256sum | cut -d' ' -f1)
   up_to_date "$marker" "$digest" && return
-  echo "Installing the Python packages in tests/requirements.txt into build/venv"
-  "$PYTHON" -I -m venv --clear build/venv || die "cannot create build/venv. Install the package python3-venv."
-  build/venv/bin/python3 -I -m pip install --quiet --disable-pip-version-check --no-compile \
-    --requirement tests/requirements.txt
+  echo "Installing Python packages of tests/requirements.txt into $folder"
+  "$PYTHON" -I -m venv --clear "$folder" || die "cannot create $folder. Install the package python3-venv."
+  "$folder/bin/python3" -I -m pip install --quiet --disable-pip-version-check --no-compile "${packages[@]}"
   echo "$digest" >"$marker"
 }
+
+install_venv() { install_from_pypi build/venv '^[^#]'; }
+install_moto() { install_from_pypi build/moto '^(moto|flask)'; }
 
 # The SDK and the worker do not use Python, so the package for 3.11 also serves the versions that have none.
 install_yuanrong() {
@@ -199,7 +205,7 @@ flock 9
 for part in "$@"; do
   case $part in
     servers | venv | prometheus | etcd | yuanrong | cargo | rclone | compose | guest | sysroot) "install_$part" ;;
-    ceph | garage | volumes) "install_$part" ;;
+    ceph | garage | moto | volumes) "install_$part" ;;
     # The build string excludes the free-threaded interpreter, whose wheels are different.
     python3.*) install_from_conda "build/$part" "python=${part#python}" "python_abi=*=*_cp3${part#*.}" ;;
     *) die "unknown argument '$part'; the top of this script lists the parts" ;;

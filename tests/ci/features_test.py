@@ -13,7 +13,10 @@ pytestmark = pytest.mark.integration
 FEATURES = {
     "./run": r"run\.run\.serves_a_directory",
     "./run on S3": r"run\.run\.shows_the_requests_saved_on_s3",
-    **{f"./run --demo {name}": rf"run\.demos\.demo\.{name}" for name in ("redis", "mooncake", "yuanrong", "fence")},
+    **{
+        f"./run --demo {name}": rf"run\.demos\.demo\.{name}"
+        for name in ("openviking", "redis", "mooncake", "yuanrong", "fence")
+    },
     "the README's examples": r"docs\.examples\.page\.README",
     "the installed program": r"packaging\.install\.installed_build_works",
     "the server's image": r"containers\.server_image\.",

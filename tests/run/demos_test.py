@@ -30,7 +30,16 @@ def variables():
         assert os.listdir(folder) == []
 
 
-@pytest.mark.parametrize("name", ["redis", "mooncake", pytest.param("yuanrong", marks=pytest.mark.serial), "fence"])
+@pytest.mark.parametrize(
+    "name",
+    [
+        pytest.param("openviking", marks=pytest.mark.slow),
+        "redis",
+        "mooncake",
+        pytest.param("yuanrong", marks=pytest.mark.serial),
+        "fence",
+    ],
+)
 def test_demo(name, variables):
     output = run([ROOT / "run", "--demo", name], env=variables)
     print(output)

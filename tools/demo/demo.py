@@ -1,4 +1,4 @@
-"""Usage: demo.py PROGRAM redis|mooncake|yuanrong|fence. `./run --demo` installs what it needs, and starts it."""
+"""Usage: demo.py PROGRAM NAME. `./run --demo NAME` installs what it needs, and starts it."""
 
 import contextlib
 import os
@@ -16,8 +16,10 @@ from pathlib import Path
 from harness.demo_engines import ENGINES
 from harness.demo_nodes import Failure, Files, Node, Site, wait_for
 from harness.loop_disk import LoopDisk
+from openviking_demo import show_openviking
 
-LIMIT_S = 105  # leaves time to clean up within two minutes
+LIMIT_S = 165  # leaves time to clean up within three minutes
+GUIDES = {"openviking": "production", "fence": "disk-cache"}  # the other demos have the names of their guides
 FILES = 50
 MASTER_CLIENT_TTL_S = 10  # the default of mooncake_master
 MAX_FROM_BACKEND = 0.1  # on a busy machine, a few reads do not wait for the provider
@@ -198,7 +200,9 @@ def main() -> None:
     start_s = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="ragfs-") as home, Site(Path(home), Path(program).absolute()) as site:
         try:
-            if name == "fence":
+            if name == "openviking":
+                show_openviking(site)
+            elif name == "fence":
                 show_fence(site)
             else:
                 show_provider(site, name)
@@ -206,7 +210,7 @@ def main() -> None:
             sys.exit(f"demo: {failure}")
         finally:
             signal.alarm(0)
-    guide = "disk-cache" if name == "fence" else name
+    guide = GUIDES.get(name, name)
     print(f"\nAll results were correct ({time.monotonic() - start_s:.0f} s). To set this up: docs/guides/{guide}.md")
 
 
