@@ -56,10 +56,10 @@ def glob(api: Api, tree: str) -> None:
     assert len(found["matches"]) == DIRECTORIES, found
 
 
-def grep(api: Api, tree: str) -> dict:
+def grep(api: Api, tree: str) -> list:
     found = api.call("POST", "search/grep", {"uri": f"{RESOURCES}/{tree}", "pattern": "heron|egret"})
     assert len(found["matches"]) == DIRECTORIES, found
-    return found
+    return sorted(found["matches"], key=lambda match: match["uri"])  # upstream's order varies
 
 
 def create_session(api: Api, name: str) -> None:
