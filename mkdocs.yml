@@ -6,6 +6,7 @@ theme: {name: readthedocs, highlightjs: false}  # highlight.js would be loaded f
 hooks: [scripts/mkdocs_links.py]
 nav:
   - Overview: index.md
+  - scope.md
   - limits.md
   - Getting started:
       - getting-started/install.md

@@ -118,8 +118,8 @@ class Podman:
     def build_stand_in(self, image: str, dockerfile: str, context: Path = ROOT / "deploy") -> None:
         self.build("--file=-", f"--tag={image}", context, stdin=dockerfile)
 
-    def build_as_documented(self, page: str) -> None:
-        self.build(*documented_command(page, "docker build")[2:])
+    def build_as_documented(self, page: str, start: str = "docker build") -> None:
+        self.build(*documented_command(page, start)[2:])
 
     def import_debian(self) -> None:
         self.import_system(DEBIAN_IMAGE, lambda folder: Debian(folder, "bookworm"))

@@ -14,6 +14,7 @@ from harness.support import ROOT, build_package, installed_tool, run, wait_until
 from podman_engine import DEBIAN_IMAGE, documented_command, private_network
 
 PAGE = "docs/getting-started/packages.md"
+BUILD_COMMAND = "docker build --file deploy/Dockerfile"
 USER = 10001
 RUN = ["run", "--pull=never", "--network=none"]
 CURL = ["curl", "--fail", "--silent", "--show-error", "--noproxy", "*"]
@@ -65,7 +66,7 @@ def test_server_from_a_ready_package(podman, tmp_path):
     packages = tmp_path / "source/build/packages"
     packages.mkdir(parents=True)
     build_package("deb", packages)
-    podman.build(f"--build-context=build={tmp_path}", "--layers=false", *documented_command(PAGE, "docker build")[2:])
+    podman.build(f"--build-context=build={tmp_path}", "--layers=false", *documented_command(PAGE, BUILD_COMMAND)[2:])
     check_server_is_healthy_stops_and_keeps_its_volume(podman, tmp_path)
     podman.remove_containers()
     podman("rmi", "ragfs")
@@ -74,7 +75,7 @@ def test_server_from_a_ready_package(podman, tmp_path):
 @pytest.mark.full
 @pytest.mark.serial
 def test_server_from_source(podman, tmp_path):
-    podman.build_as_documented(PAGE)
+    podman.build_as_documented(PAGE, BUILD_COMMAND)
     check_server_is_healthy_stops_and_keeps_its_volume(podman, tmp_path)
 
 
@@ -82,7 +83,7 @@ def test_server_from_source(podman, tmp_path):
 @pytest.mark.serial
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL], ids=["stopped", "killed"])
 def test_import_completes_after_a_restart(podman, tmp_path, number):
-    podman.build_as_documented(PAGE)
+    podman.build_as_documented(PAGE, BUILD_COMMAND)
     source = make_tree(tmp_path / "source", {"big": b"", **{f"d/{i}.md": os.urandom(100) for i in range(100)}})
     os.truncate(source / "big", 64 << 30)  # sparse; only its beginning is ever copied
     target = make_tree(tmp_path / "target", {"big": b"old"})
