@@ -13,6 +13,7 @@ import pytest
 from harness.command import PROGRAM
 from harness.config import agfs_config, write_config
 from harness.mirrored import TIMEOUT_S, Directory, Prefix, assert_converges, command, files_of
+from harness.roots import make_tree
 from harness.s3_faults import RandomFaults
 from harness.s3_proxy import S3Proxy
 from harness.s3_servers import KEY, SECRET
@@ -154,6 +155,24 @@ def test_a_restore_locks_only_new_directories_and_replaces_nothing(store, tmp_pa
         assert restore.wait(TIMEOUT_S) == 1
     assert files_of(primary) == FILES | {"acme/mine": b"mine", taken: b"by another program"}
     assert not [name for name in primary.names() if "ovlock" in name]
+
+
+@pytest.mark.parametrize("how", ["cp", "import"])
+def test_a_copy_locks_only_a_new_directory_as_a_whole(store, tmp_path, how):
+    files = {f"d{n % 3}/f{n}.md": b"text %d" % n for n in range(9)}
+    primary, backup = store.prefix({f"acme/old/{name}": data for name, data in files.items()}), Directory()
+    source = ["cp", "-r", "-T", "/local/acme/old"] if how == "cp" else ["import", make_tree(tmp_path / "old", files)]
+    for expected in ({".path"}, {".exact"}):  # the directory exists the second time
+        first = len(store.proxy.requests)
+        with running(tmp_path, primary, backup, *source, "/local/acme/new") as copy:
+            assert copy.wait(TIMEOUT_S) == 0
+        stored = (request.path for request in store.proxy.requests[first:] if request.method == "PUT")
+        assert {found[1] for path in stored if (found := re.search(r"/(\.\w+)\.ovlock", path))} == expected
+        assert {name: data for name, data in files_of(primary).items() if "/new/" in name} == {
+            f"acme/new/{name}": data for name, data in files.items()
+        }
+        assert not [name for name in primary.names() if "ovlock" in name]
+        primary.put("acme/new/d0/f0.md", b"other")
 
 
 @pytest.mark.full  # waits for the expiry of the lock

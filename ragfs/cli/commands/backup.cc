@@ -16,8 +16,7 @@
 #include "ragfs/cli/output/text.h"
 #include "ragfs/cli/output/tree_progress.h"
 #include "ragfs/cli/stop_signals.h"
-#include "ragfs/locks/manager/lock_names.h"
-#include "ragfs/locks/path_locks.h"
+#include "ragfs/cli/transfer/tree_lease.h"
 #include "ragfs/mirror/completeness.h"
 #include "ragfs/mirror/mirror.h"
 #include "ragfs/mirror/privacy.h"
@@ -207,18 +206,6 @@ class PrivateUmask {
  private:
   const mode_t previous_ = ::umask(S_IRWXG | S_IRWXO);
 };
-
-TreeLease try_lock_tree(PathLocks& locks, PathView dir) {
-  LockManager& manager = locks.manager();
-  const LockRequest request{std::string(dir.text()), /*tree=*/true, lock_set_file_path(dir.text(), /*is_dir=*/true)};
-  const Result<LockManager::Attempted> attempted = manager.try_acquire({request}, /*owner_lock_set=*/"");
-  const LockSetRef* const granted = attempted ? std::get_if<LockSetRef>(&*attempted) : nullptr;
-  if (granted == nullptr) return nullptr;
-  const auto lease_ref = std::make_shared<const std::string>(granted->lease_ref);
-  return {lease_ref.get(), [&manager, lease_ref, secret = granted->ownership_ref](const std::string*) {
-            (void)manager.release(*lease_ref, secret);  // otherwise it expires
-          }};
-}
 
 // Restores a subtree of each mount, and prints the paths that it changes or keeps.
 class RestoreReport {

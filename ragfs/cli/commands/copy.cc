@@ -13,6 +13,7 @@
 #include "ragfs/cli/output/text.h"
 #include "ragfs/cli/stop_signals.h"
 #include "ragfs/cli/transfer/tree_copy.h"
+#include "ragfs/cli/transfer/tree_lease.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/runtime/setup/factories.h"
 
@@ -175,7 +176,7 @@ CopyCounts copy_file(Session& session, FileSystem& fs, const Context& context, P
   return {.failed = 1, .code = report_path_error(session, "cp", from, copied.error())};
 }
 
-CopyCounts copy_directory(Session& session, Instance& instance, const Context& context, const CopyEntry& root) {
+CopyCounts copy_directory(Session& session, Instance& instance, Context context, const CopyEntry& root) {
   const PathView from = root.from;
   const PathView to = root.to;
   if (to.is_within(from)) {
@@ -191,6 +192,7 @@ CopyCounts copy_directory(Session& session, Instance& instance, const Context& c
   }
   // A copy onto an ancestor can replace its own sources, so the order matters.
   const size_t jobs = from.is_within(to) ? 1 : default_write_jobs(instance, to);
+  const TreeLease lease = try_lock_new_tree(instance, context, to);
   return copy_tree(session, context, copier, root, {"cp", "copying", jobs});
 }
 

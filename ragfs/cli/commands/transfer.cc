@@ -18,6 +18,7 @@
 #include "ragfs/cli/transfer/host_directory.h"
 #include "ragfs/cli/transfer/stored_digests.h"
 #include "ragfs/cli/transfer/tree_copy.h"
+#include "ragfs/cli/transfer/tree_lease.h"
 #include "ragfs/encryption/encrypted_file_system.h"
 #include "ragfs/fs/data_source.h"
 #include "ragfs/fs/names.h"
@@ -328,7 +329,7 @@ ExitCode print_transfer(Console& console, std::string_view command, const std::s
 ExitCode run_import(Session& session, const TransferOptions& options) {
   return with_path(session, "import", options.path, [&](Instance& instance, const Context& base, PathView to) {
     const StopSignals signals;
-    const Context context = transfer_context(base);
+    Context context = transfer_context(base);
     const auto host = open_host_directory(session, instance.config(), to, options.directory, /*is_target=*/false);
     if (!host) return session.console().report("import", host.error());
     CopyEntry root{Path(), Path(to), {.kind = FileKind::directory}, {}};
@@ -343,6 +344,7 @@ ExitCode run_import(Session& session, const TransferOptions& options) {
     StoredDigests digests(instance);
     Importer importer(instance, context, **host, digests, to);
     const size_t jobs = options.jobs.value_or(default_write_jobs(instance, to));
+    const TreeLease lease = root.existing ? nullptr : try_lock_new_tree(instance, context, to);
     const CopyCounts counts = copy_tree(session, context, importer, std::move(root), {"import", "importing", jobs});
     digests.save();
     return print_transfer(session.console(), "import", "imported", options.directory, to.text(), counts);

@@ -28,7 +28,7 @@ Progress::~Progress() { clear(); }
 void Progress::clear() {
   if (!std::exchange(drawn_, false)) return;
   console_.err("\r\x1b[K");  // returns to column 1 and erases the line
-  next_draw_ns_ = 0;        // the next message may be far off
+  next_draw_ns_ = 0;         // the next message may be far off
 }
 
 void Progress::advance(uint64_t items, uint64_t bytes) {

@@ -1,0 +1,32 @@
+#include "ragfs/cli/transfer/tree_lease.h"
+
+#include <memory>
+#include <string>
+#include <variant>
+
+#include "ragfs/locks/manager/lock_names.h"
+#include "ragfs/locks/path_locks.h"
+
+namespace ragfs::cli {
+
+TreeLease try_lock_tree(PathLocks& locks, PathView dir) {
+  LockManager& manager = locks.manager();
+  const LockRequest request{std::string(dir.text()), /*tree=*/true, lock_set_file_path(dir.text(), /*is_dir=*/true)};
+  const Result<LockManager::Attempted> attempted = manager.try_acquire({request}, /*owner_lock_set=*/"");
+  const LockSetRef* const granted = attempted ? std::get_if<LockSetRef>(&*attempted) : nullptr;
+  if (granted == nullptr) return nullptr;
+  const auto lease_ref = std::make_shared<const std::string>(granted->lease_ref);
+  return {lease_ref.get(), [&manager, lease_ref, secret = granted->ownership_ref](const std::string*) {
+            (void)manager.release(*lease_ref, secret);  // otherwise it expires
+          }};
+}
+
+TreeLease try_lock_new_tree(Instance& instance, Context& context, PathView dir) {
+  if (instance.locks().file_store() == nullptr) return nullptr;
+  if (!instance.fs().mkdir(context, dir, kDefaultDirMode)) return nullptr;
+  TreeLease lease = try_lock_tree(instance.locks(), dir);
+  if (lease) context.lease_ref = *lease;
+  return lease;
+}
+
+}  // namespace ragfs::cli
