@@ -29,7 +29,7 @@ _ATTEMPTS = {
 }
 # These run even if they are cancelled while queued, because the lease would otherwise be renewed forever.
 _NEVER_DROPPED = ("pathlock_release", "pathlock_release_selected")
-_MAX_READ_THREADS = 64  # of each event loop; they start on demand
+_MAX_READ_THREADS = 32  # of each event loop, started on demand; a quarter of the default s3.max_calls
 _BUDGET = 64  # small hits between two pauses
 # A large result counts as one more hit per this many bytes or entries.
 _UNITS_PER_HIT: dict[type, int] = {bytes: 16 * 1024, list: 16}
@@ -97,13 +97,13 @@ def _loop_state() -> Any:
     return _thread_state
 
 
-def is_cached_read(client: object, name: str) -> bool:
+def has_inline_variant(client: object, name: str) -> bool:
     """Whether the cache may answer the method `name` of `client`. A subclass or proxy may have overridden it."""
     return name in _ATTEMPTS and type(client) is RAGFSBindingClient
 
 
 async def try_inline(client: object, name: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
-    """Returns the result of a call for which is_cached_read() holds, or None if it needs a thread."""
+    """Returns the result of a call for which has_inline_variant() holds, or None if it needs a thread."""
     pacer = _loop_state().pacer
     if pacer.budget <= 0:
         await pacer.pause()
@@ -123,7 +123,7 @@ async def try_inline(client: object, name: str, args: tuple[Any, ...], kwargs: d
 async def run_method(client: object, name: str, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
     """Calls the method `name` of `client`: inline if it is a memory hit, and otherwise on a thread."""
     executor = None
-    if is_cached_read(client, name):
+    if has_inline_variant(client, name):
         result = await try_inline(client, name, args, kwargs)
         if result is not None:
             return result
@@ -146,4 +146,4 @@ async def run_method(client: object, name: str, args: tuple[Any, ...], kwargs: d
         work.exception()  # otherwise asyncio would log it
         raise
     finally:
-        del work  # an exception refers to this frame, and the cycle would keep the caller's request alive
+        del work  # an exception refers to this frame, which would form a reference cycle with the future

@@ -1,7 +1,7 @@
 """Makes OpenViking answer memory hits on its event loops (docs/guides/openviking.md).
 
 OpenViking passes its file system calls to AsyncAGFSClient.run(), which always uses a thread. install() wraps that
-method. Every call that the cache could not answer, such as a write, still goes through OpenViking's code.
+method. Every call that has no inline variant, such as a write, still goes through OpenViking's code.
 """
 
 import functools
@@ -10,7 +10,7 @@ import logging
 import sys
 from typing import Any
 
-from ._inline import is_cached_read, run_method
+from ._inline import has_inline_variant, run_method
 
 __all__ = ["SUPPORTED_VERSIONS", "install"]
 
@@ -45,7 +45,7 @@ def install() -> bool:
 
     @functools.wraps(run_on_thread)
     async def run(self: Any, method_name: str, /, *args: Any, **kwargs: Any) -> Any:
-        if is_cached_read(self._client, method_name):
+        if has_inline_variant(self._client, method_name):
             return await run_method(self._client, method_name, args, kwargs)
         return await run_on_thread(self, method_name, *args, **kwargs)
 

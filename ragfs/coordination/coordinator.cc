@@ -67,7 +67,7 @@ bool Coordinator::is_current() const noexcept { return parts_->follower.is_curre
 
 bool Coordinator::try_make_current() {
   if (is_current()) return true;
-  return parts_->follower.is_only_behind_ring() ? parts_->renewer.try_poll_ring() : is_current();
+  return parts_->follower.is_just_behind_ring() && parts_->renewer.try_poll_ring();
 }
 
 bool Coordinator::make_current(Deadline deadline) {

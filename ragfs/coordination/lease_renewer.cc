@@ -57,7 +57,8 @@ bool LeaseRenewer::try_poll_ring() {
   const int64_t start_ns = options_.clock->monotonic_ns();
   const std::shared_ptr<LogSession> session = follower_.session();
   if (!session->is_ring) return false;
-  return follower_.poll(*session, /*ring_timeout_ms=*/0, Deadline::never()) && follower_.covers(start_ns);
+  poll_gate_.run(Deadline::in_ms(0), [&] { (void)follower_.poll(*session, /*ring_timeout_ms=*/0, Deadline::never()); });
+  return follower_.covers(start_ns);
 }
 
 void LeaseRenewer::catch_up(int64_t at_ns, int64_t ring_timeout_ms, Deadline wait, Deadline deadline) {

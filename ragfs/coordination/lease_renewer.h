@@ -35,7 +35,7 @@ class LeaseRenewer {
   void join_log();
   // Renews what is needed to cover a read that starts now. Returns false if that failed.
   bool renew_for_read(int64_t ring_timeout_ms, Deadline deadline);
-  // The same if that takes only a poll of a ring whose lock is free.
+  // The same if that takes only a poll of a ring whose lock is free, and no other thread is polling.
   bool try_poll_ring();
   // Keeps the epoch lease renewed until the idle timeout.
   void note_use() { was_used_.store(true, std::memory_order_relaxed); }

@@ -14,8 +14,8 @@ namespace {
 
 constexpr size_t kMaxRecentRings = 8;
 constexpr size_t kMaxDifferences = 64;  // further ones are left to the next check of their entries
-// Only a request to the log expires an intent, so blocking readers of a ring poll this often while one is open. No lease
-// depends on that: an overdue intent that is still open in the view only keeps its own paths from being served.
+// Only a request to the log expires an intent, so blocking readers of a ring poll this often while one is open. No
+// lease depends on that: an overdue intent that is still open in the view only keeps its own paths from being served.
 constexpr int64_t kOpenIntentPollNs = 10 * kNsPerMs;
 
 // The part of a lease that its holder may use if clock rates differ by up to 1 %.
@@ -48,6 +48,14 @@ LogFollower::LogFollower(const CoordinatorOptions& options)
 }
 
 // --- Reads ---
+
+bool LogFollower::is_just_behind_ring() const noexcept {
+  constexpr uint64_t kMaxLag = 4096;  // in positions of the ring
+  const std::atomic<uint64_t>* const head = shared_head_.load(std::memory_order_acquire);
+  if (head == nullptr || !is_before(current_until_ns_)) return false;
+  const uint64_t position = view_.position();
+  return head->load(std::memory_order_acquire) - position <= kMaxLag;
+}
 
 int64_t LogFollower::read_lease_until_ns() const {
   if (!rule_enabled(Rule::kReadLease) || session_->is_ring) return INT64_MAX;

@@ -49,8 +49,8 @@ class LogFollower {
     if (!was_read_.load(std::memory_order_relaxed)) was_read_.store(true, std::memory_order_relaxed);
     return is_before(current_until_ns_) && is_at_head();
   }
-  // Whether a poll of a ring is all that is_current() lacks.
-  bool is_only_behind_ring() const noexcept { return is_before(current_until_ns_) && !is_at_head(); }
+  // Whether is_current() lacks only a poll of a ring, and one short enough for an event loop.
+  bool is_just_behind_ring() const noexcept;
   // Whether it is time for a poll that would expire an overdue intent.
   bool needs_expiry_poll() const noexcept { return !is_before(expiry_poll_ns_); }
   // Whether all leases cover a read that started at `start_ns`.

@@ -107,7 +107,8 @@ TEST_F(HookedFixture, VerifyInvalidatesAStaleListingDespiteABackendError) {
   for (const Failure& failure : {Failure{"/d", 1, 0}, Failure{"/d", 2, 0}, Failure{"/d/sub", 1, 1}}) {
     int listed = 0;
     hooked->set_before([&](std::string_view called, PathView path) {
-      if (called != "read_dir" || path.text() != failure.path || ++listed != failure.call) return std::optional<Error>();
+      if (called != "read_dir" || path.text() != failure.path || ++listed != failure.call)
+        return std::optional<Error>();
       return std::optional(Error{ErrorCode::io, "failed"});
     });
     VerifyReport report;

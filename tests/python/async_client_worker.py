@@ -337,7 +337,9 @@ def main() -> None:
     if SCENARIO in ("plain", "encrypted"):
         same_results(client)
     else:
-        asyncio.run({scenario.__name__: scenario for scenario in (fairness, busy_executor, locks, writes)}[SCENARIO](client))
+        asyncio.run(
+            {scenario.__name__: scenario for scenario in (fairness, busy_executor, locks, writes)}[SCENARIO](client)
+        )
     print("done")
 
 

@@ -72,7 +72,7 @@ class CachePath {
       : backend(&backend_in), path(path_in), ages(&ages_in), confirmations(&confirmations_in), scanner(scanner_in) {}
 
   // True if the view shows every write that was acknowledged before this call began, so that it can validate entries.
-  // Otherwise only the backend can. The first two never block. make_current() may renew leases and poll the log. It
+  // Otherwise only the backend can. Only make_current() waits for I/O: it may renew leases and poll the log. It
   // does so at most once per CachePath, because a lease also covers all earlier moments.
   bool is_current() const noexcept { return !is_shared() && backend->coordinator->is_current(); }
   bool try_make_current() const { return !is_shared() && backend->coordinator->try_make_current(); }
