@@ -3,6 +3,7 @@
 import itertools
 import json
 import random
+import re
 import statistics
 import threading
 import time
@@ -16,7 +17,7 @@ from paired import in_parallel, progress
 
 READS, MESSAGES, TURNS_PER_COMMIT = 3, 2, 10
 REMOVED_FILES, REMOVING_CLIENTS = 30, 5
-CONFLICT = 409
+CONFLICT, LOCKED_PATH = 409, rb"(?i)path_busy|\block"
 
 
 def write_resources(top: Path, removal_rounds: int) -> Path:
@@ -43,7 +44,8 @@ class Tally:
         status, text = self._api.request(method, path, body, **query)
         took_ms = (time.perf_counter() - start_s) * 1000
         is_ok = status == 200 and json.loads(text)["status"] == "ok" and expected in (None, json.loads(text)["result"])
-        outcome = "ok" if is_ok else "conflicts" if status == CONFLICT else "failed"
+        is_conflict = status == CONFLICT and re.search(LOCKED_PATH, text)
+        outcome = "ok" if is_ok else "conflicts" if is_conflict else "failed"
         if outcome == "failed":
             progress(f"{self._name}: {method} {path}: {status} {text[:300]!r}")
         with self._lock:
@@ -70,16 +72,16 @@ class Agents:
         self._take_turn(0, TURNS_PER_COMMIT - 1, "first")  # makes the server import the code of each request
 
     def run(self, count: int, is_over: Callable[[], bool]) -> float:
-        """`count` agents take whole turns until is_over(). Returns the turns per second."""
+        """`count` agents take whole turns until is_over(). Returns the sum of their turns per second."""
 
-        def work(agent: int) -> int:
+        def work(agent: int) -> float:
             for done in itertools.count(1):
                 self._take_turn(agent, next(self._turns[agent]), f"agent{agent}")
                 if is_over():
-                    return done
+                    return done / (time.monotonic() - start_s)
 
         start_s = time.monotonic()
-        return sum(in_parallel(work, range(count))) / (time.monotonic() - start_s)
+        return sum(in_parallel(work, range(count)))
 
     def remove_files(self, directory: str) -> int:
         """Several clients remove the files of one directory. Returns the number of conflicts."""

@@ -59,7 +59,7 @@ class Deployment(contextlib.ExitStack):
     def __init__(self, name: str, work: Path, resources: Path):
         super().__init__()
         self.name, self._variant, self._home, self._resources = name, VARIANTS[name], work / name, resources
-        self._proxy = None
+        self._proxy, self.failed_jobs = None, 0
 
     def start(self) -> None:
         variant, redis = self._variant, self.enter_context(RedisServer())
@@ -97,7 +97,7 @@ class Deployment(contextlib.ExitStack):
         yield
         if self._proxy:
             self._proxy.latency_ms = 0
-        self.api.call("POST", "system/wait", {})
+        self.failed_jobs = sum(queue["error_count"] for queue in self.api.call("POST", "system/wait", {}).values())
 
     def cpu_s(self) -> float:
         """The user and system time of the server's process."""

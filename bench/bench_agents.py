@@ -158,6 +158,7 @@ def measure_group(names: list[str], work: Path, options, result: dict) -> None:
             if "inline" in options.parts and VARIANTS[site.name].is_ours and not VARIANTS[site.name].is_plain:
                 result["inline"][site.name] = measure_inline(site, agents)
             result["requests"][site.name] = {key: agents.tally.outcomes[key] for key in ("ok", "conflicts", "failed")}
+            result["requests"][site.name]["failed_jobs"] = site.failed_jobs
 
 
 def summarize(result: dict) -> dict:

@@ -94,7 +94,9 @@ def run_commands(server: Server, heading: str) -> str:
 
 def run_curl(server: Server, heading: str) -> str:
     """Runs the second shell block of a section, which must print no error. Returns its output."""
-    options = shlex.join(["--no-progress-meter", *(f"-H{name}: {value}" for name, value in headers_of(server.settings).items())])
+    options = shlex.join(
+        ["--no-progress-meter", *(f"-H{name}: {value}" for name, value in headers_of(server.settings).items())]
+    )
     script = block(heading, "sh", 1).replace(":1933", f":{server.port}").replace("curl ", f"curl {options} ")
     done = subprocess.run(["sh", "-ec", script], capture_output=True, text=True, timeout=600, check=False)
     assert (done.returncode, done.stderr) == (0, ""), done.stdout

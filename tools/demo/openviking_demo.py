@@ -111,4 +111,4 @@ def show_openviking(site: Site) -> None:
             for times in samples.values()
         )
         print(f"{label:16}{''.join(cells)}{samples[OURS].speedup_over(samples[UPSTREAM]):10.1f}x")
-    print("\nBoth servers gave the same answers.")
+    print("\nBoth servers gave the same answers. moto itself is slow, so see bench/RESULTS.md for exact figures.")

@@ -29,7 +29,9 @@ class OwnerShare {
   bool enabled() const noexcept { return owner_of_ != nullptr; }
   static constexpr uint64_t memory_bytes() { return sizeof(Slots); }
 
-  void set_share(uint64_t bytes) noexcept { share_bytes_.store(static_cast<int64_t>(bytes), std::memory_order_relaxed); }
+  void set_share(uint64_t bytes) noexcept {
+    share_bytes_.store(static_cast<int64_t>(bytes), std::memory_order_relaxed);
+  }
   void add(std::string_view key, int64_t bytes) noexcept {
     if (enabled()) cell(key).fetch_add(bytes, std::memory_order_relaxed);
   }
