@@ -11,6 +11,7 @@ from harness.levels import integration
 from harness.nodes import Node, concurrently, local_tree, new_s3_tree, wait_for
 from harness.openviking_server import s3_storage
 from harness.s3_deployed import MEMORY_LOCKS, put_objects
+from harness.s3_proxy import S3Proxy
 from harness.s3_servers import KEY, SECRET
 from harness.server import Server
 
@@ -179,3 +180,15 @@ def test_a_lock_set_sees_a_correction_by_another_program(minio, options):
             lease = node.call(f"pathlock_acquire_{method}", {}, path)
             assert node.content(FILE) == f"right{number}".encode()
             node.call("pathlock_release", {}, lease)
+
+
+@pytest.mark.integration
+def test_a_lock_set_keeps_the_listings_above_its_directory(minio):
+    """OpenViking keeps looking for files of its old layout, which the listing of the account answers."""
+    with S3Proxy(minio) as proxy, writer(new_s3_tree(proxy.url)) as node:
+        node.wait_for_hit(FILE, b"first")
+        names = node.call("ls", "/local")
+        node.call("pathlock_release", {}, node.call("pathlock_acquire_exact", {}, FILE))
+        first = len(proxy.requests)
+        assert node.call("ls", "/local") == names
+        assert [request.path for request in proxy.requests[first:] if "epoch" not in request.path] == []

@@ -478,7 +478,7 @@ void CacheLayer::revalidate(const std::vector<Path>& paths) {
 
 void CacheLayer::suspect_unless_watched(PathView path) {
   (void)for_each_mount(path, [](const Mount& mount, PathView relative) -> Result<void> {
-    if (mount.uses_cache && !mount.file_system->is_watched()) mount.file_system->cache()->suspect(relative);
+    if (mount.uses_cache && !mount.file_system->is_watched()) mount.file_system->cache()->suspect_contents(relative);
     return {};
   });
 }
