@@ -73,8 +73,10 @@ def measure_load(group: Group, count: int, quick: bool) -> dict:
     rows = {}
     for site, agents in group.items():
         percentiles = statistics.quantiles(agents.tally.times_ms, n=100, method="inclusive")
+        low, median, high = quartiles(rates[site])
         rows[site.name] = {
-            "turns_per_s": quartiles(rates[site])[1],
+            "turns_per_s": median,
+            "spread": [low, high],
             "median_ms": round(percentiles[49], 1),
             "p99_ms": round(percentiles[98]),
             "cpu_ms": round(1000 * cpu_s[site] / len(agents.tally.times_ms), 1),

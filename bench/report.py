@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Generates the pages of results and docs/img/openviking.png from bench/results.json. The chart needs matplotlib."""
+"""Generates the pages of results and the charts in docs/img from bench/results.json. The charts need matplotlib."""
 
 import argparse
 import json
@@ -14,6 +14,7 @@ from report_tables import number
 
 ROOT = Path(__file__).resolve().parents[1]
 RESULTS, CHART = ROOT / "bench/results.json", ROOT / "docs/img/openviking.png"
+AGENTS_CHART = ROOT / "docs/img/agents.png"
 MAIN_PAGE, MICRO_PAGE = ROOT / "bench/RESULTS.md", ROOT / "bench/MICROBENCHMARKS.md"
 INTRODUCTIONS = {
     MAIN_PAGE: (
@@ -135,11 +136,41 @@ def draw_chart(result: dict, file: Path) -> None:
     figure.savefig(file, dpi=200, metadata={"Software": None})
 
 
+def draw_agents_chart(result: dict, file: Path) -> None:
+    from matplotlib.figure import Figure
+
+    titles = {"disk": "A server on a disk", "s3": "A server on S3", "replica": "One replica"}
+    figure = Figure(figsize=(8, 3.4))
+    for axes, (name, title) in zip(figure.subplots(1, 3, sharey=True), titles.items(), strict=True):
+        for offset, server, label, colour in (
+            (-0.2, name, "RAGFS, with a backup", FASTER),
+            (0.2, f"{name}_upstream", "upstream, without one", "#9a9a9a"),
+        ):
+            rows = [by_server[server] for by_server in result["load"].values()]
+            rates = [row["turns_per_s"] for row in rows]
+            errors = [[abs(row["spread"][side] - row["turns_per_s"]) for row in rows] for side in (0, 1)]
+            positions = [position + offset for position in range(len(rows))]
+            bars = axes.bar(positions, rates, 0.4, yerr=errors, color=colour, label=label, error_kw={"linewidth": 0.8})
+            axes.bar_label(bars, [f"{rate:.2g}" for rate in rates], fontsize=8, padding=2)
+        axes.set_xticks(range(len(result["load"])), result["load"])
+        axes.set_xlabel("agents")
+        axes.set_title(title, fontsize=11)
+        axes.margins(y=0.12)
+        axes.spines[["top", "right"]].set_visible(False)
+    figure.axes[0].set_ylabel("turns per second")
+    figure.axes[-1].legend(frameon=False, fontsize=9)
+    figure.suptitle("Many agents in the production set-ups: medians and quartiles", fontweight="bold")
+    figure.tight_layout()
+    figure.savefig(file, dpi=200, metadata={"Software": None})
+
+
 def write(run: dict) -> None:
     for file in INTRODUCTIONS:
         file.write_text(page(run, file))
     if result := run["benchmarks"].get("openviking", {}).get("result"):
         draw_chart(result, CHART)
+    if result := run["benchmarks"].get("agents", {}).get("result"):
+        draw_agents_chart(result, AGENTS_CHART)
 
 
 if __name__ == "__main__":

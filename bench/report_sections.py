@@ -20,6 +20,20 @@ REQUESTS = {
     "session_create": "create a session",
     "import": "import",
 }
+AGENT_SERVERS = {
+    "disk": "disk: the guide's set-up",
+    "disk_default": "disk: default settings, no backup",
+    "disk_upstream": "disk: upstream",
+    "s3": "S3: the guide's set-up",
+    "s3_threads": "S3: the same with 64 executor threads",
+    "s3_arenas": "S3: the same with `MALLOC_ARENA_MAX=2`",
+    "s3_upstream": "S3: upstream",
+    "memfs": "no storage (the limit)",
+    "replica": "replica: the guide's set-up",
+    "mooncake": "replica: with Mooncake",
+    "yuanrong": "replica: with openYuanrong",
+    "replica_upstream": "replica: upstream",
+}
 RANGE_NOTE = "In this section, the spread is the whole range of the rounds."
 
 
@@ -132,6 +146,50 @@ def fleet(result: dict) -> list[str]:
     return [
         f"Objects: {result['keys']:,}, of which {result['files']:,} are read.",
         figures(result, *(row for row in FLEET_ROWS if row.key in result)),
+    ]
+
+
+def agents(result: dict) -> list[str]:
+    def load(rows: dict) -> str:
+        columns = {"median_ms": "median, ms", "p99_ms": "p99, ms", "cpu_ms": "CPU per request, ms"}
+        return table(
+            ["server", "turns per second", *columns.values()],
+            (
+                [label, with_spread(row["turns_per_s"], row["spread"]), *(row[key] for key in columns)]
+                for name, label in AGENT_SERVERS.items()
+                if (row := rows.get(name))
+            ),
+        )
+
+    slow = {"idle_ms": "cached read, idle, ms", "busy_ms": "beside the agents, ms", "turns_per_s": "turns per second"}
+    blocks = [
+        "![Turns per second with 1, 16 and 64 agents, in the three set-ups](../docs/img/agents.png)",
+        "A turn is three reads and two messages; one in ten adds a commit and a new file. "
+        f"S3 adds {result['s3_latency_ms']} ms per request. The single server on S3 has locks in memory, and a replica "
+        "has lock files. Upstream has the same locks, but no backup.",
+    ]
+    for count, rows in result["load"].items():
+        blocks += [f"With {count} {'agent' if count == '1' else 'agents'}:", load(rows)]
+    return [
+        *blocks,
+        "With 16 agents, and 250 ms per S3 request (one pass):",
+        table(
+            ["server", *slow.values()],
+            ([AGENT_SERVERS[name], *(row[key] for key in slow)] for name, row in result["slow_store"].items()),
+        ),
+        "Five clients remove 30 files of one directory. OpenViking answers some of them with 409:",
+        table(
+            ["server", "conflicts"],
+            ([AGENT_SERVERS[name], row["conflicts"]] for name, row in result["removals"].items()),
+        ),
+        figures(
+            result,
+            Row("turns with 16 agents, S3 / no storage", "s3_over_memfs"),
+            Row("turns with 16 agents on a disk, default settings / upstream", "disk_over_upstream"),
+            Row("share of cached reads that need no thread beside a writer, worst set-up", "inline_beside_writer"),
+            Row("our failed requests, without those 409s", "failed_requests"),
+            Row("memory of the module after reading 300 MB of local files, MiB", "local_pass_mib"),
+        ),
     ]
 
 
@@ -743,13 +801,50 @@ def volumes(result: dict) -> list[str]:
 
 
 def mirror(result: dict) -> list[str]:
+    work = {
+        "fill": "first fill",
+        "verify": "`backup verify`",
+        "restore": "`backup restore`",
+        "take_over": "`backup take-over`",
+        "removal": "the backup after `rm -r`",
+        "move": "the backup after `mv`",
+        "trash": "`restore --dry-run`, 1,000 trash folders",
+        "snapshot_restore": "snapshot restore, 889 files",
+        "copy": "`cp -r`",
+        "cache_verify": "`cache verify`",
+    }
+
+    def rounds(key: str) -> str:
+        if f"{key}_rounds" not in result:
+            return ""
+        return f"{result[f'{key}_rounds']:,} ({result[f'{key}_requests']:,})"
+
     return [
         figures(
             result,
             Row("lag at the 99th percentile, s", "lag_p99_seconds"),
             Row("write time, with / without a backup", "write_ratio_p50"),
             Row("requests to the backup per write", "requests_per_write"),
-        )
+        ),
+        "Work on 2,000 files in 667 directories, in sequential *rounds* of S3 requests (and all requests), from one "
+        "run. The single server has locks in memory and a backup on a disk. Replicas have lock files and a backup in "
+        "S3. rclone copies between two buckets, with 32 transfers.",
+        table(
+            ["work", "single server", "replicas", "rclone"],
+            (
+                [label, *(rounds(f"{set_up}_{name}") for set_up in ("single", "replicas", "rclone"))]
+                for name, label in work.items()
+            ),
+        ),
+        figures(
+            result,
+            Row("a message on the single server: rounds", "message_rounds"),
+            Row("the same: requests, with those of its copy", "message_requests"),
+            Row("longest lag of a new file while 20,000 are removed, s", "lag_behind_removal_s"),
+            Row("one comparison of a million files: requests", "compare_requests"),
+            Row("the same: peak memory, MiB", "compare_mib"),
+            Row("the same: dollars a month", "compare_dollars_month"),
+        ),
     ]
 
 

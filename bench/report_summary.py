@@ -24,6 +24,16 @@ RATIOS = [
     ),
     Ratio("openviking", "upstream", "OpenViking on a disk: import", "rows/local/import/ratios/default"),
     Ratio("openviking", "upstream", "OpenViking on a disk: first grep", "rows/local/cold_grep/ratios/default"),
+    *(
+        Ratio(
+            "agents",
+            "upstream without a backup",
+            f"16 agents, {label}, with a backup",
+            f"load/16/{name}/turns_per_s",
+            divisor_key=f"load/16/{name}_upstream/turns_per_s",
+        )
+        for name, label in (("disk", "a server on a disk"), ("s3", "a server on S3"), ("replica", "a replica"))
+    ),
     Ratio("python", "upstream", "Python on a disk: repeated read", "read_speedup"),
     Ratio("python", "upstream", "Python on a disk: first read", "first_read_speedup"),
     Ratio("python", "upstream", "Python on a disk: new file", "write_new_speedup"),
