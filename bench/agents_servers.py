@@ -41,7 +41,7 @@ VARIANTS = {
     "s3": Variant("the guide's server on S3, with locks in memory", "s3", S3),
     "s3_upstream": Variant("upstream on S3, with locks in memory", "s3", S3, **UPSTREAM),
     "memfs": Variant("no storage: the limit", "s3", S3, is_plain=True),
-    "s3_threads": Variant("s3 with 64 executor threads", "s3", S3, is_quick=False, server={"executor_threads": 64}),
+    "s3_threads": Variant("s3 with 64 executor threads", "s3", S3, server={"executor_threads": 64}),
     "s3_arenas": Variant("s3 with MALLOC_ARENA_MAX=2", "s3", S3, is_quick=False, variables={"MALLOC_ARENA_MAX": "2"}),
     "replica": Variant("one of the guide's replicas", "replica", REPLICAS),
     "replica_upstream": Variant("upstream on S3, with lock files", "replica", REPLICAS, **UPSTREAM),

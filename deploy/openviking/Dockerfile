@@ -15,6 +15,8 @@ FROM ${OPENVIKING_IMAGE}
 # uv has created /app/.venv without pip, so this is the system's pip.
 RUN --mount=from=build,source=/source/build/packages,target=/packages \
     pip --python /app/.venv/bin/python install --no-cache-dir --no-index --find-links /packages ragfs-python
+# Each further arena of glibc keeps freed memory, and makes this server no faster.
+ENV MALLOC_ARENA_MAX=2
 # OpenViking would use its own module if ours could not be loaded or did not support this version.
 RUN python -I -c "import sys; from openviking.pyagfs import RAGFSBindingClient as used; \
     sys.exit(0 if hasattr(used, 'cache_stats') else 'OpenViking does not load RAGFS')"
