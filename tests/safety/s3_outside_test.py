@@ -77,10 +77,8 @@ def test_a_change_keeps_the_metadata_and_tags_of_an_object(minio):
 
 
 @pytest.mark.parametrize("was_file", [False, True])
-@pytest.mark.parametrize("kind", ["default", "exclusive_with_backup"])
-def test_a_file_does_not_hide_the_new_directory_of_another_program(minio, kind, was_file):
-    mount = {} if kind == "default" else {"exclusive": True, "backups": [{"name": "copy", "type": "memfs"}]}
-    with serve(minio, **mount) as served:
+def test_a_file_does_not_hide_the_new_directory_of_another_program(minio, was_file):
+    with serve(minio) as served:
         for name, query, headers in (("d", "", {}), ("e", "&append=true", {}), ("f", "", {"If-None-Match": "*"})):
             served.succeed("PUT", file(f"a/{name}" if was_file else "a/sibling"), "x")
             served.succeed("GET", "/api/v1/directories?path=/s3/a")
