@@ -117,7 +117,8 @@ def generate_script(generator: random.Random, name: str) -> str:
         in_own_shell = shlex.join([generator.choice(["dash", "bash"]), "-c", f"exec {redirection}; {group(1)}{ending}"])
         return generator.choice([f"{group(1)} {redirection}", f"{{ {writer()}; }} {redirection}", in_own_shell])
 
-    return "ulimit -c 0; " + "; ".join(f"{redirected()}; {look}" for _ in range(3))
+    # A truncation alone is stored when the last copy of the descriptor closes, and a bystander may have made one.
+    return "ulimit -c 0; " + "; ".join(f"{redirected()}; exec 4>&-; {look}" for _ in range(3))
 
 
 def test_scripts_store_what_they_would_leave_on_a_disk(m, local_root, staging, tmp_path):
