@@ -9,25 +9,14 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable
-from pathlib import Path
 
 from harness.openviking_server import Api
-from openviking_rows import ABSTRACT, DIRECTORIES, PAGES, RESOURCES, WARM_TREE, create_session, page, write_tree
+from openviking_rows import DIRECTORIES, PAGES, RESOURCES, WARM_TREE, create_session, import_files, page
 from paired import in_parallel, progress
 
 READS, MESSAGES, TURNS_PER_COMMIT = 3, 2, 10
 REMOVED_FILES, REMOVING_CLIENTS = 30, 5
 CONFLICT, LOCKED_PATH = 409, rb"(?i)path_busy|\block"
-
-
-def write_resources(top: Path, removal_rounds: int) -> Path:
-    write_tree(top / WARM_TREE)
-    for number in range(removal_rounds):
-        folder = top / f"removed{number}"
-        folder.mkdir()
-        for name in (".abstract.md", ".overview.md", *(f"p{file}.md" for file in range(REMOVED_FILES))):
-            (folder / name).write_text(ABSTRACT)
-    return top
 
 
 class Tally:
@@ -62,7 +51,7 @@ class Agents:
     """Agents with a session and a directory each. An agent sends its next request when it has the reply to the last."""
 
     def __init__(self, name: str, api: Api, count: int):
-        self.tally = Tally(name, api)
+        self._api, self.tally = api, Tally(name, api)
         self._turns = [itertools.count(agent) for agent in range(count)]  # offset, so that they do not commit together
         create_session(api, "first")  # also creates the user's directories
         for agent in range(count):
@@ -84,11 +73,15 @@ class Agents:
         return sum(in_parallel(work, range(count)))
 
     def remove_files(self, directory: str) -> int:
-        """Several clients remove the files of one directory. Returns the number of conflicts."""
+        """Imports a directory, and has several clients remove its files. Returns the number of conflicts."""
+        import_files(self._api, directory, 1, REMOVED_FILES)  # OpenViking locks only summaries that it has generated
+        uris = self._api.call("POST", "search/glob", {"uri": f"{RESOURCES}/{directory}", "pattern": "**/p*.md"})[
+            "matches"
+        ]
+        assert len(uris) == REMOVED_FILES and len({uri.rpartition("/")[0] for uri in uris}) == 1, uris
 
         def work(client: int) -> list[int]:
-            names = (f"p{file}.md" for file in range(client, REMOVED_FILES, REMOVING_CLIENTS))
-            return [self.tally.request("DELETE", "fs", uri=f"{RESOURCES}/{directory}/{name}") for name in names]
+            return [self.tally.request("DELETE", "fs", uri=uri) for uri in uris[client::REMOVING_CLIENTS]]
 
         return sum(statuses.count(CONFLICT) for statuses in in_parallel(work, range(REMOVING_CLIENTS)))
 

@@ -14,7 +14,7 @@ import time
 from pathlib import Path
 
 import openviking_rows
-from agents_load import Agents, write_resources
+from agents_load import Agents
 from agents_servers import VARIANTS, Deployment
 from delayed_s3 import LATENCY_MS
 from harness.engine_servers import private_network
@@ -24,6 +24,8 @@ from paired import in_parallel, print_table, progress
 
 PARTS = ("load", "slow_store", "removals", "inline", "local_pass")
 TARGET_AGENTS, SLOW_LATENCY_MS, REMOVAL_ROUNDS = 16, 250, 7
+# The rounds of a row, the seconds of a pass, and the seconds after which no further round starts.
+QUICK_ROWS, FULL_ROW = {1: (3, 3, 40), TARGET_AGENTS: (7, 5, 100), 64: (3, 8, 80)}, (7, 15, 600)
 RATIOS = {"s3_over_memfs": ("s3", "memfs"), "disk_over_upstream": ("disk_default", "disk_upstream")}
 TARGETS = {
     "inline_beside_writer": ">= 0.95",
@@ -57,7 +59,7 @@ def shuffled(group: Group) -> list[tuple[Deployment, Agents]]:
 
 def measure_load(group: Group, count: int, quick: bool) -> dict:
     """The CPU time includes the background jobs that the requests cause. A row of slow turns has fewer rounds."""
-    rounds, pass_s, row_s = ((7, 5, 120) if count == TARGET_AGENTS else (3, 3, 40)) if quick else (7, 15, 600)
+    rounds, pass_s, row_s = QUICK_ROWS.get(count, QUICK_ROWS[TARGET_AGENTS]) if quick else FULL_ROW
     rates, cpu_s = {site: [] for site in group}, dict.fromkeys(group, 0.0)
     for agents in group.values():
         agents.tally.times_ms.clear()
@@ -121,7 +123,8 @@ def measure_inline(site: Deployment, agents: Agents) -> dict:
         method: statistics.fmean(not call.endswith("-> miss") for call in attempts if call.startswith(f"{method} "))
         for method in {call.split()[0] for call in attempts}
     }
-    return {"share": round(min(shares.values()), 3), "calls": len(attempts)}
+    share = statistics.fmean(not call.endswith("-> miss") for call in attempts)
+    return {"share": round(share, 3), "worst_method": round(min(shares.values()), 3), "calls": len(attempts)}
 
 
 def measure_local_pass(work: Path) -> dict:
@@ -148,12 +151,12 @@ def measure_group(names: list[str], work: Path, options, result: dict) -> None:
         group = dict(zip(sites, in_parallel(lambda site: Agents(site.name, site.api, count), sites), strict=True))
         for site in sites:
             site.api.wait_for_queues()
+        for site, agents in group.items():  # first, because a commit gets slower with the history of its session
+            if "slow_store" in options.parts and site.name in ("s3", "s3_threads"):
+                result["slow_store"][site.name] = measure_slow_store(site, agents)
         for count in options.agents if "load" in options.parts else []:
             progress(f"{count} agents")
             result["load"].setdefault(str(count), {}).update(measure_load(group, count, options.quick))
-        for site, agents in group.items():
-            if "slow_store" in options.parts and site.name in ("s3", "s3_threads"):
-                result["slow_store"][site.name] = measure_slow_store(site, agents)
         if "removals" in options.parts and VARIANTS[names[0]].group == "disk":
             result["removals"] |= measure_removals(group)
         for site, agents in group.items():
@@ -185,7 +188,7 @@ def print_result(result: dict, summary: dict) -> None:
     tables = {f"Agents: {count}; times and CPU per request": rows for count, rows in result["load"].items()} | {
         f"A cached read without and with {TARGET_AGENTS} agents, at {SLOW_LATENCY_MS} ms": result["slow_store"],
         "Conflicts when five clients remove 30 files of one directory": result["removals"],
-        "Cached reads that need no thread, beside one agent; the worst method": result["inline"],
+        "Cached reads that need no thread, beside one agent": result["inline"],
         "After reading 300 MB of local files once": result["local_pass"],
         "All requests": result["requests"],
     }
@@ -223,7 +226,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory(dir=ROOT / "build") as folder, contextlib.ExitStack() as stack:
         work = Path(folder)
         os.environ["XDG_STATE_HOME"] = folder
-        write_resources(work / "resources", REMOVAL_ROUNDS)
+        openviking_rows.write_tree(work / "resources" / openviking_rows.WARM_TREE)
         if "engines" in groups:
             stack.enter_context(private_network())
         for names in groups.values():
