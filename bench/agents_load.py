@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Callable
 
 from harness.openviking_server import Api
-from openviking_rows import DIRECTORIES, PAGES, RESOURCES, WARM_TREE, create_session, import_files, page
+from openviking_rows import DIRECTORIES, PAGES, RESOURCES, WARM_TREE, create_session, page
 from paired import in_parallel, progress
 
 READS, MESSAGES, TURNS_PER_COMMIT = 3, 2, 10
@@ -73,12 +73,13 @@ class Agents:
         return sum(in_parallel(work, range(count)))
 
     def remove_files(self, directory: str) -> int:
-        """Imports a directory, and has several clients remove its files. Returns the number of conflicts."""
-        import_files(self._api, directory, 1, REMOVED_FILES)  # OpenViking locks only summaries that it has generated
-        uris = self._api.call("POST", "search/glob", {"uri": f"{RESOURCES}/{directory}", "pattern": "**/p*.md"})[
-            "matches"
-        ]
-        assert len(uris) == REMOVED_FILES and len({uri.rpartition("/")[0] for uri in uris}) == 1, uris
+        """Writes a directory, and has several clients remove its files. Returns the number of conflicts."""
+        uris = [f"{RESOURCES}/{directory}/p{file}.md" for file in range(REMOVED_FILES)]
+        for uri in uris:  # OpenViking locks only summaries that it has generated
+            self._api.call(
+                "POST", "content/write", {"uri": uri, "content": "Text.", "mode": "create", "wait": uri == uris[0]}
+            )
+        self._api.call("POST", "system/wait", {})
 
         def work(client: int) -> list[int]:
             return [self.tally.request("DELETE", "fs", uri=uri) for uri in uris[client::REMOVING_CLIENTS]]
