@@ -66,7 +66,8 @@ def successes(directory: Path, s3, scripts: list[str]) -> set[tuple[str, str]]:
         command = [shell, "-ec", script, directory / str(number), __file__]
         return subprocess.run(command, capture_output=True, timeout=TIMEOUT_S, check=False).returncode == 0
 
-    with s3.failing("deny", only_puts=True):
+    # Otherwise s3fs would fail at each open(), because it stores the truncated file at once.
+    with s3.failing("deny", only_puts=True, spares_empty=True):
         return {case for number, case in enumerate(cases) if succeeds(number, *case)}
 
 

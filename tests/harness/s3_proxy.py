@@ -103,6 +103,7 @@ def endpoint(respond, pem: Path | None = None):
 class _Fault:
     kind: str
     only_puts: bool
+    spares_empty: bool
     after_lost_reply: bool
     remaining_requests: int
     ended: threading.Event = field(default_factory=threading.Event)
@@ -134,15 +135,16 @@ class S3Proxy(contextlib.AbstractContextManager):
         self._server.close()
 
     @contextlib.contextmanager
-    def failing(self, kind: str, *, only_puts=False, after_lost_reply=False, requests=-1):
+    def failing(self, kind: str, *, only_puts=False, spares_empty=False, after_lost_reply=False, requests=-1):
         """Fails the given number of requests, or all of them, except those for the epoch record. The kinds:
 
         deny: the status 403, which is not retried    busy: the status 503    away: the connection is closed
         hang: no reply until the block ends
 
         With `after_lost_reply`, the fault begins when the store has applied the next PUT.
+        With `spares_empty`, requests without a body succeed.
         """
-        self._fault = fault = _Fault(kind, only_puts, after_lost_reply, requests)
+        self._fault = fault = _Fault(kind, only_puts, spares_empty, after_lost_reply, requests)
         try:
             yield
         finally:
@@ -166,6 +168,8 @@ class S3Proxy(contextlib.AbstractContextManager):
             if not fault or fault.remaining_requests == 0 or ".ragfs" in request.target:
                 return None, None
             if (fault.only_puts or fault.after_lost_reply) and request.method != "PUT":
+                return None, None
+            if fault.spares_empty and not request.body:
                 return None, None
             kind = "lose" if fault.after_lost_reply else fault.kind
             fault.after_lost_reply = False
