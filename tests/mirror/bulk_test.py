@@ -186,6 +186,31 @@ def test_a_killed_restore_continues(store, tmp_path):
     assert files_of(primary) == FILES and store.uploads(primary) <= len(FILES) + len(held)
 
 
+@pytest.mark.full  # waits for the expiry of the lock
+@pytest.mark.parametrize("how", ["cp", "import"])
+def test_a_killed_copy_continues(store, tmp_path, how):
+    files = {name.removeprefix("acme/r/"): data for name, data in FILES.items()}
+    old = {f"old/{name}": data for name, data in files.items()}
+    primary, backup = store.prefix(old), Directory()
+    source = ["cp", "-r", "-T", "/local/old"] if how == "cp" else ["import", make_tree(tmp_path / "old", files)]
+    with store.holding(is_upload_to(primary), after=len(FILES) // 2) as held:
+        with running(tmp_path, primary, backup, *source, "/local/acme/r"):
+            assert wait_until(lambda: held, TIMEOUT_S)
+    with running(tmp_path, primary, backup, *source, "/local/acme/r") as copy:
+        assert copy.wait(600) == 0
+    assert files_of(primary) == FILES | old and files_of(backup) == FILES
+
+
+@pytest.mark.parametrize("target", ["", "/acme"])
+def test_a_resumed_import_completes_the_backup(store, tmp_path, target):
+    primary, backup = store.prefix({"acme/d/first": b"of the interrupted run"}), Directory()
+    files = {"acme/d/first": b"of the interrupted run", "acme/second": b"new"}
+    source = f"{make_tree(tmp_path / 'source', files)}{target}"
+    with running(tmp_path, primary, backup, "import", source, f"/local{target}") as resumed:
+        assert resumed.wait(TIMEOUT_S) == 0
+    assert files_of(backup) == files
+
+
 def test_a_large_removal_does_not_hold_up_other_changes(store, start):
     primary, backup = store.prefix(FILES | {"acme/old": b"old"}), store.prefix()
     process = start(primary, backup)

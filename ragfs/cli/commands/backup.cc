@@ -433,6 +433,7 @@ ExitCode run_backup_restore(Session& session, const BackupRestoreOptions& option
     if (!session.in_shell()) prepare_missing_directories(config, options.dry_run);
   });
   if (!opened) return session.console().report(kBackupRestore, opened.error());
+  wait_for_killed_run(session, **opened);
   return with_path(session, kBackupRestore, options.path, [&](Instance& instance, const Context& ctx, PathView path) {
     const StopSignals signals;
     const Mirrors sources = mirrors_named(instance, options.name);

@@ -192,6 +192,7 @@ CopyCounts copy_directory(Session& session, Instance& instance, Context context,
   }
   // A copy onto an ancestor can replace its own sources, so the order matters.
   const size_t jobs = from.is_within(to) ? 1 : default_write_jobs(instance, to);
+  wait_for_killed_run(session, instance);
   const TreeLease lease = try_lock_new_tree(instance, context, to);
   return copy_tree(session, context, copier, root, {"cp", "copying", jobs});
 }

@@ -22,6 +22,7 @@
 #include "ragfs/encryption/encrypted_file_system.h"
 #include "ragfs/fs/data_source.h"
 #include "ragfs/fs/names.h"
+#include "ragfs/mirror/mirror.h"
 
 namespace ragfs::cli {
 namespace {
@@ -324,11 +325,27 @@ ExitCode print_transfer(Console& console, std::string_view command, const std::s
   return counts.code;
 }
 
+// An interrupted import may have written files without copying them to the backups.
+void compare_with_backups(Instance& instance, PathView dir) {
+  const Change subtree{.scope = ChangeScope::subtree};
+  for (const std::shared_ptr<Mirror>& mirror : instance.mirrors()) {
+    const Path mount = Path::parse(mirror->status().mount).value();
+    if (dir.is_within(mount) && dir != mount.view()) {
+      mirror->add_change(dir.relative_to(mount), subtree);
+    } else if (mount.view().is_within(dir)) {  // a change of the root itself would be ignored
+      for (const FileInfo& entry : instance.fs().read_dir(Context(), mount).value_or(std::vector<FileInfo>())) {
+        if (const Result<Path> path = Path::join(PathView(), entry.name)) mirror->add_change(*path, subtree);
+      }
+    }
+  }
+}
+
 }  // namespace
 
 ExitCode run_import(Session& session, const TransferOptions& options) {
   return with_path(session, "import", options.path, [&](Instance& instance, const Context& base, PathView to) {
     const StopSignals signals;
+    wait_for_killed_run(session, instance);
     Context context = transfer_context(base);
     const auto host = open_host_directory(session, instance.config(), to, options.directory, /*is_target=*/false);
     if (!host) return session.console().report("import", host.error());
@@ -346,6 +363,7 @@ ExitCode run_import(Session& session, const TransferOptions& options) {
     const size_t jobs = options.jobs.value_or(default_write_jobs(instance, to));
     const TreeLease lease = root.existing ? nullptr : try_lock_new_tree(instance, context, to);
     const CopyCounts counts = copy_tree(session, context, importer, std::move(root), {"import", "importing", jobs});
+    if (counts.skipped > 0) compare_with_backups(instance, to);
     digests.save();
     return print_transfer(session.console(), "import", "imported", options.directory, to.text(), counts);
   });

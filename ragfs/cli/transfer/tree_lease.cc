@@ -9,6 +9,10 @@
 
 namespace ragfs::cli {
 
+void wait_for_killed_run(const Session& session, Instance& instance) {
+  if (!session.in_shell()) instance.locks().wait_for_orphans();  // a shell may have locked before
+}
+
 TreeLease try_lock_tree(PathLocks& locks, PathView dir) {
   LockManager& manager = locks.manager();
   const LockRequest request{std::string(dir.text()), /*tree=*/true, lock_set_file_path(dir.text(), /*is_dir=*/true)};
