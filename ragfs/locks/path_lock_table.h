@@ -11,6 +11,7 @@
 // deadlock. Locks are not reentrant, and deadlocks are not detected.
 //
 // Thread-safety: all methods may be called from any thread. The table's mutex is not held while the caller runs.
+// A child of fork() must abandon() an inherited table.
 #pragma once
 
 #include <cstdint>

@@ -32,7 +32,7 @@ PathLocks::PathLocks(PathLocksConfig config)
     : config_(std::move(config)), fork_guard_([this] {
         // The parent's state is leaked: its mutexes may be locked, its thread is gone, and its lock sets are not ours.
         state_.store(nullptr);
-        std::construct_at(&queue_, PathLockLimits());
+        abandon(&queue_);
       }) {}
 
 PathLocks::~PathLocks() { shut_down(); }

@@ -46,8 +46,11 @@ def mount(request, tmp_path, monkeypatch):
             },
         ]
     (tmp_path / "root").mkdir()
+    (tmp_path / "backup").mkdir()
+    backup = {"name": "b", "backend": "localfs", "params": {"local_dir": f"{tmp_path}/backup"}}
     return {
         "localfs": ["localfs", {"local_dir": f"{tmp_path}/root"}],
+        "backed_up": ["localfs", {"local_dir": f"{tmp_path}/root", "backups": {"items": [backup]}}],
         "memfs": ["memfs", {}],
         "sqlite": ["sqlfs", {"db_path": "tree.db"}],
         "sqlite_memory": ["sqlfs", {"db_path": ":memory:"}],
@@ -151,7 +154,9 @@ def test_children_open_their_own_redis_connections(mount, redis_tls):
 
 
 @CACHES
-@pytest.mark.parametrize("mount", [*MOUNTS, pytest.param("sqlite_memory", marks=pytest.mark.full)], indirect=True)
+@pytest.mark.parametrize(
+    "mount", [*MOUNTS, "backed_up", pytest.param("sqlite_memory", marks=pytest.mark.full)], indirect=True
+)
 def test_fork_while_threads_are_busy(mount, cached):
     scenario("busy_threads", mount, cached, {}, config=EMBEDDED if cached else NO_CACHE)
 

@@ -21,12 +21,12 @@ stand_in.install()
 import ragfs_python  # noqa: E402
 
 TIMEOUT_S = 60
-FILES = {f"/m/d/f{number}": str(number).encode() * (1000 + number) for number in range(4)}
+FILES = {f"/local/d/f{number}": str(number).encode() * (1000 + number) for number in range(4)}
 
 
 def open_client(mount: list, **sections):
     client = ragfs_python.RAGFSBindingClient(config={"service_name": "s", **sections})
-    client.mount(mount[0], "/m", mount[1])
+    client.mount(mount[0], "/local", mount[1])
     return client
 
 
@@ -118,7 +118,7 @@ def own_files(mount: list, cached: bool, sections: dict) -> None:
 
     ends = [
         lambda: clients[0].close(),
-        lambda: clients[0].unmount("/m"),
+        lambda: clients[0].unmount("/local"),
         lambda: (clients.clear(), gc.collect()),
         lambda: None,
     ]
@@ -146,7 +146,7 @@ def busy_threads(mount: list, cached: bool, sections: dict) -> None:
 
     def use(name: str) -> None:
         assert client.read_many(list(FILES)) == list(FILES.values())
-        assert len(client.ls("/m/d")) == len(client.tree_directory("/m/d")) == len(FILES)
+        assert len(client.ls("/local/d")) == len(client.tree_directory("/local/d")) == len(FILES)
         client.mount("memfs", f"/{name}")
         client.cache_stats()
         client.metrics()
@@ -155,7 +155,7 @@ def busy_threads(mount: list, cached: bool, sections: dict) -> None:
     def loop(name: str) -> None:
         try:
             while not stop.is_set():
-                client.write(f"/m/{name}", name.encode() * 100_000)
+                client.write(f"/local/{name}", name.encode() * 100_000)
                 use(name)
                 working.add(name)
         except Exception as error:
@@ -163,9 +163,15 @@ def busy_threads(mount: list, cached: bool, sections: dict) -> None:
 
     def child(name: str) -> None:
         use(name)
-        check_write(client, f"/m/{name}", cached)
-        client.unmount("/m")
+        check_write(client, f"/local/{name}", cached)
+        client.unmount("/local")
         client.close()
+
+    def succeed_threads(turn) -> None:
+        """Needs the locks that the threads held at the time of fork()."""
+        turn.wait()
+        for name in working:
+            check_write(client, f"/local/{name}", cached)
 
     threads = [threading.Thread(target=loop, args=(f"t{number}",), daemon=True) for number in range(3)]
     for thread in threads:
@@ -173,10 +179,15 @@ def busy_threads(mount: list, cached: bool, sections: dict) -> None:
     assert wait_until(lambda: len(working) == len(threads)), errors
     for number in range(20):
         join(fork(child, f"c{number}"))
+    turns = [multiprocessing.Event() for _ in range(5)]
+    successors = [fork(succeed_threads, turn) for turn in turns]
     stop.set()
     for thread in threads:
         thread.join()
     assert not errors, errors
+    for turn, pid in zip(turns, successors):
+        turn.set()
+        join(pid)
 
 
 def daemon(mount: list) -> None:
@@ -185,10 +196,10 @@ def daemon(mount: list) -> None:
     def work(client) -> None:
         os.chdir("/")
         assert client.read_many(list(FILES)) == list(FILES.values())
-        client.write("/m/orphan", b"kept")
+        client.write("/local/orphan", b"kept")
 
     after_parent(lambda: filled_client(mount), work)
-    assert open_client(mount).read("/m/orphan") == b"kept"
+    assert open_client(mount).read("/local/orphan") == b"kept"
 
 
 def parent_unmounts_first(mount: list) -> None:
@@ -197,18 +208,18 @@ def parent_unmounts_first(mount: list) -> None:
     parent_end, child_end = multiprocessing.Pipe()
 
     def child() -> None:
-        client.write("/m/first", b"1")
+        client.write("/local/first", b"1")
         child_end.send(None)
         child_end.recv()
-        client.write("/m/second", b"2")
+        client.write("/local/second", b"2")
 
     pid = fork(child)
     child_end.close()
     parent_end.recv()
-    client.unmount("/m")
+    client.unmount("/local")
     parent_end.send(None)
     join(pid)
-    assert open_client(mount).read_many(["/m/first", "/m/second"]) == [b"1", b"2"]
+    assert open_client(mount).read_many(["/local/first", "/local/second"]) == [b"1", b"2"]
 
 
 def write_and_read(path: str) -> bytes:
@@ -238,20 +249,20 @@ def closed_cache(mount: list) -> None:
 
 def encryption_keys(mount: list) -> None:
     client = filled_client(mount, encryption={"root_key": b"k" * 32, "provider_type": 1})
-    join(*[fork(client.write, f"/m/a/{number}", b"same") for number in range(3)])
-    client.write("/m/a/parent", b"same")
+    join(*[fork(client.write, f"/local/a/{number}", b"same") for number in range(3)])
+    client.write("/local/a/parent", b"same")
     assert len({file.read_bytes() for file in Path(mount[1]["local_dir"], "a").iterdir()}) == 4
 
 
 def dequeue(client) -> dict:
-    return json.loads(client.read("/m/q/dequeue"))
+    return json.loads(client.read("/local/q/dequeue"))
 
 
 def filled_queue(mount: list, messages: list, **sections):
     client = open_client(mount, **sections)
-    client.mkdir("/m/q")
+    client.mkdir("/local/q")
     for message in messages:
-        client.write("/m/q/enqueue", message.encode())
+        client.write("/local/q/enqueue", message.encode())
     return client
 
 
@@ -265,17 +276,17 @@ def queue_consumers(mount: list, sections: dict) -> None:
     def consume() -> None:
         while message := dequeue(client):
             (received / message["data"]).touch(exist_ok=False)
-            client.write("/m/q/ack", message["id"].encode())
+            client.write("/local/q/ack", message["id"].encode())
 
     def consume_and_unmount() -> None:
         consume()
-        client.unmount("/m")
+        client.unmount("/local")
 
     children = [fork(consume_and_unmount, finalize=True) for _ in range(3)]
     assert wait_until(lambda: os.listdir(received)), "no child received a message"
     consume()
     join(*children)
-    client.unmount("/m")  # only now, because the children would recover the message that it holds
+    client.unmount("/local")  # only now, because the children would recover the message that it holds
     assert sorted([held["data"], *os.listdir(received)]) == sorted(messages)
 
 
@@ -292,9 +303,9 @@ def redis_queue_identity(mount: list, sections: dict, port: int) -> None:
     def child() -> None:
         assert dequeue(client)["data"] == "b"
         assert heartbeats() > parent_heartbeats
-        client.unmount("/m")
+        client.unmount("/local")
 
-    join(fork(child), fork(client.unmount, "/m"))
+    join(fork(child), fork(client.unmount, "/local"))
     assert heartbeats() == parent_heartbeats and len(parent_heartbeats) == 1
 
 
@@ -307,9 +318,9 @@ def queue_recovery(mount: list) -> None:
         return client
 
     def work(inherited) -> None:
-        assert open_client(mount).read("/m/q/size") == b"1"
+        assert open_client(mount).read("/local/q/size") == b"1"
         assert dequeue(inherited)["data"] == "a"
-        assert open_client(mount).read("/m/q/size") == b"0"
+        assert open_client(mount).read("/local/q/size") == b"0"
 
     after_parent(setup, work)
 
@@ -349,14 +360,14 @@ def engine_host(mount: list, pid_file: str) -> None:
 
     def setup():
         client = filled_client(mount)
-        assert wait_until(lambda: client.read("/m/d/f0") and client.cache_stats()["hits"])
-        join(fork(client.close), fork(client.unmount, "/m"))
+        assert wait_until(lambda: client.read("/local/d/f0") and client.cache_stats()["hits"])
+        join(fork(client.close), fork(client.unmount, "/local"))
         assert running() and len(hosts()) == 1
         return client
 
     def work(client) -> None:
         assert wait_until(lambda: not running(), TIMEOUT_S / 2)
-        assert client.read("/m/d/f0") == FILES["/m/d/f0"]
+        assert client.read("/local/d/f0") == FILES["/local/d/f0"]
 
     after_parent(setup, work)
 
@@ -374,10 +385,10 @@ def async_waiters(mount: list) -> None:
         client.pathlock_release({}, await waiter)
 
     async def child() -> None:
-        await finish(*await wait_for("/m/child"))
+        await finish(*await wait_for("/local/child"))
 
     loop = asyncio.new_event_loop()
-    waiting = loop.run_until_complete(wait_for("/m/parent"))
+    waiting = loop.run_until_complete(wait_for("/local/parent"))
     join(fork(lambda: asyncio.run(child()), finalize=True))
     loop.run_until_complete(finish(*waiting))
 

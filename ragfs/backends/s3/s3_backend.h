@@ -21,6 +21,7 @@
 #include "ragfs/backends/s3/objects/object_mover.h"
 #include "ragfs/backends/s3/objects/object_remover.h"
 #include "ragfs/backends/s3/objects/object_writer.h"
+#include "ragfs/base/fork_guard.h"
 #include "ragfs/locks/manager/object_lock_support.h"
 #include "ragfs/locks/path_lock_table.h"
 
@@ -98,6 +99,7 @@ class S3Backend final : public Backend, private ObjectLockSupport {
   EpochObject epoch_{bucket_, codec_};
   KeyPager pager_{bucket_, codec_};
   PathLockTable locks_;
+  const ForkGuard fork_guard_{[this] { abandon(&locks_); }};  // their holders do not exist in a child
 };
 
 }  // namespace ragfs::s3
