@@ -154,7 +154,7 @@ class Server(Api):
     def __exit__(self, error_type, *_error):
         if self.process:
             self.kill()
-            if error_type:
+            if error_type and error_type is not SystemExit:  # a demo exits with a message of its own
                 print(f"The end of {self._log}:\n{self.log()[-20000:]}")
         self._resources.close()
 

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import re
 import subprocess
 import tempfile
 from pathlib import Path
@@ -44,6 +45,9 @@ def test_demo(name, variables):
     output = run([ROOT / "run", "--demo", name], env=variables)
     print(output)
     assert "its own network namespace" in output and "All results were correct" in output
+    if name == "openviking":
+        counts = re.findall(r"(\d+) S3 requests .* (\d+) S3 requests", output)
+        assert len(counts) == 4 and all(int(ours) < int(upstream) / 2 for upstream, ours in counts)
 
 
 def test_wrong_result_fails_the_demo(variables, tmp_path):

@@ -91,8 +91,9 @@ def compare(label: str, servers: dict[str, Server], proxies: dict[str, DelayingP
     in_parallel(call, servers)
     logs = {name: proxy.requests for name, proxy in proxies.items()}
     samples = measure(call, logs, warm=False, rounds=range(ROUNDS, ROUNDS), seconds=0, control=(UPSTREAM, OURS))
-    if without_times(answers[OURS]) != without_times(answers[UPSTREAM]):
-        raise Failure(f"the answers to '{label}' differ: {answers}")
+    for ours, upstream in zip(answers[OURS], answers[UPSTREAM], strict=True):
+        if without_times(ours) != without_times(upstream):
+            raise Failure(f"the answers to '{label}' differ\n{UPSTREAM}: {upstream}\n{OURS}: {ours}")
     return samples
 
 
