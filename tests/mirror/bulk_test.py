@@ -23,6 +23,7 @@ pytestmark = pytest.mark.integration
 
 FILES = {f"acme/r/s{n % 3}/d{n // 9}/f{n}.md": b"text %d" % n for n in range(2500 if FULL else 90)}
 LOCK_FILES = {"pathlock": {"provider": "filesystem"}}
+DENIED = 4  # the exit code
 
 
 class Store(contextlib.ExitStack):
@@ -299,3 +300,20 @@ def test_a_restore_names_the_backup_that_it_has_read():
     shown = command([new, first, second], "backup", "restore", "/")
     assert f"only the backup {first.name} was read" in shown and f"--dry-run --from {second.name}" in shown
     assert "still belongs to another primary" in shown and "is empty" not in shown
+
+
+def test_an_archived_copy_fails_the_restore(store):
+    backup, new, name = backed_up(store), store.prefix(), next(iter(FILES))
+
+    def archived(request, forward):
+        source = request.path if request.method == "GET" else request.headers.get("x-amz-copy-source", "")
+        if source.endswith(f"{backup.name}/{name}"):
+            return 403, {}, b"<Error><Code>InvalidObjectState</Code></Error>"
+        return forward(request)
+
+    store.faults = archived
+    output = command([new, backup], "backup", "restore", "/", "--no-trash", code=DENIED)
+    assert name in output and "InvalidObjectState" in output
+    store.faults = RandomFaults(0)
+    command([new, backup], "backup", "restore", "/", "--no-trash")
+    assert files_of(new) == FILES
