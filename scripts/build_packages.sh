@@ -28,7 +28,8 @@ build_wheel() {
   tag=$("$1" -I -c 'import sys; print("cp%d%d" % sys.version_info[:2])')
   work=$(mktemp -d -p "$scratch")
   if [[ ! -d $tools ]]; then
-    scripts/install_test_tools.sh yuanrong  # pip finds no SDK for Python 3.13 and later
+    # pip finds no SDK for Python 3.13 and later. The machines are those of pyproject.toml.
+    [[ $(uname -m) != x86_64 ]] || scripts/install_test_tools.sh yuanrong
     scripts/build.sh release ragfs ragfs_openviking_client  # for cmake/ReleaseLibraries.cmake
     "$1" -I -m venv "$scratch/tools"
     "$tools/pip" install --quiet --disable-pip-version-check 'auditwheel>=6.4' patchelf 'pip>=22.3' 'wheel>=0.45'
@@ -36,7 +37,8 @@ build_wheel() {
   # Without CXX, the build would use the compiler command with which the interpreter was built.
   CXX=${CXX:-c++} "$tools/pip" --python "$(command -v "$1")" wheel --verbose --disable-pip-version-check --no-deps \
     --wheel-dir "$work" --config-settings=build-dir="build/wheel/$tag" .
-  # Copies the shared libraries into the wheel, and tags it with the oldest glibc that it runs on.
+  # Copies the shared libraries into the wheel, and tags it with the oldest glibc that it runs on. Debian's ICU
+  # and spdlog need GLIBCXX_3.4.30, which manylinux_2_34 lacks, and its static ICU is not position-independent.
   PATH=$tools:$PATH auditwheel repair --exclude libdatasystem.so --wheel-dir "$work/repaired" "$work"/*.whl
   "$tools/wheel" unpack --dest "$work/unpacked" "$work"/repaired/*.whl
   "$tools/python3" scripts/add_wheel_licenses.py "$work"/unpacked/*
