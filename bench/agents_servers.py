@@ -28,6 +28,7 @@ class Variant:
     is_ours: bool = True
     is_plain: bool = False  # without the guide's backup and ragfs.yaml
     is_quick: bool = True  # part of --quick
+    has_lock_files: bool = False  # the single server on S3 otherwise takes the guide's optional step
     engine: str = ""  # holds the cache instead of Redis, which keeps the log
     server: dict = field(default_factory=dict)  # added to that section of ov.conf
     variables: dict = field(default_factory=dict)
@@ -43,6 +44,7 @@ VARIANTS = {
     "memfs": Variant("no storage: the limit", "s3", S3, is_plain=True),
     "s3_threads": Variant("s3 with 64 executor threads", "s3", S3, server={"executor_threads": 64}),
     "s3_arenas": Variant("s3 with MALLOC_ARENA_MAX=2", "s3", S3, is_quick=False, variables={"MALLOC_ARENA_MAX": "2"}),
+    "s3_lock_files": Variant("the guide's server on S3", "replica", S3, has_lock_files=True),
     "replica": Variant("one of the guide's replicas", "replica", REPLICAS),
     "replica_upstream": Variant("upstream on S3, with lock files", "replica", REPLICAS, **UPSTREAM),
     "mooncake": Variant("a replica with Mooncake", "engines", REPLICAS, is_quick=False, engine="mooncake"),
@@ -67,7 +69,8 @@ class Deployment(contextlib.ExitStack):
         if variant.heading != DISK and self.name != "memfs":
             self._start_store()
         endpoint = self._proxy.endpoint if self._proxy else ""
-        settings, ragfs_yaml = set_up_files(variant.heading, self._home, endpoint, redis.url, variant.heading == S3)
+        has_memory_locks = variant.heading == S3 and not variant.has_lock_files
+        settings, ragfs_yaml = set_up_files(variant.heading, self._home, endpoint, redis.url, has_memory_locks)
         settings["server"] |= variant.server
         settings |= self.enter_context(FakeModels()).settings()
         storage = settings["storage"]

@@ -139,12 +139,11 @@ def draw_chart(result: dict, file: Path) -> None:
 def draw_agents_chart(result: dict, file: Path) -> None:
     from matplotlib.figure import Figure
 
-    titles = {"disk": "A server on a disk", "s3": "A server on S3", "replica": "One replica"}
-    figure = Figure(figsize=(8, 3.4))
-    for axes, (name, title) in zip(figure.subplots(1, 3, sharey=True), titles.items(), strict=True):
+    figure, set_ups = Figure(figsize=(9.5, 3.4)), report_sections.AGENT_SET_UPS
+    for axes, (title, name, upstream) in zip(figure.subplots(1, len(set_ups), sharey=True), set_ups, strict=True):
         for offset, server, label, colour in (
             (-0.2, name, "RAGFS, with a backup", FASTER),
-            (0.2, f"{name}_upstream", "upstream, without one", "#9a9a9a"),
+            (0.2, upstream, "upstream, without one", "#9a9a9a"),
         ):
             rows = [by_server[server] for by_server in result["load"].values()]
             rates = [row["turns_per_s"] for row in rows]
@@ -154,7 +153,7 @@ def draw_agents_chart(result: dict, file: Path) -> None:
             axes.bar_label(bars, [f"{rate:.2g}" for rate in rates], fontsize=8, padding=2)
         axes.set_xticks(range(len(result["load"])), result["load"])
         axes.set_xlabel("agents")
-        axes.set_title(title, fontsize=11)
+        axes.set_title(title[0].upper() + title[1:], fontsize=11)
         axes.margins(y=0.12)
         axes.spines[["top", "right"]].set_visible(False)
     figure.axes[0].set_ylabel("turns per second")

@@ -24,16 +24,24 @@ AGENT_SERVERS = {
     "disk": "disk: the guide's set-up",
     "disk_default": "disk: default settings, no backup",
     "disk_upstream": "disk: upstream",
-    "s3": "S3: the guide's set-up",
-    "s3_threads": "S3: the same with 64 executor threads",
-    "s3_arenas": "S3: the same with `MALLOC_ARENA_MAX=2`",
-    "s3_upstream": "S3: upstream",
+    "s3_lock_files": "S3: the guide's set-up",
+    "replica": "S3: one of the guide's replicas",
+    "mooncake": "S3: a replica with Mooncake",
+    "yuanrong": "S3: a replica with openYuanrong",
+    "replica_upstream": "S3: upstream",
+    "s3": "S3, locks in memory: the guide's optional step",
+    "s3_threads": "S3, locks in memory: with 64 executor threads",
+    "s3_arenas": "S3, locks in memory: with `MALLOC_ARENA_MAX=2`",
+    "s3_upstream": "S3, locks in memory: upstream",
     "memfs": "no storage (the limit)",
-    "replica": "replica: the guide's set-up",
-    "mooncake": "replica: with Mooncake",
-    "yuanrong": "replica: with openYuanrong",
-    "replica_upstream": "replica: upstream",
 }
+# For each set-up: its title, our server, and upstream's with the same locks.
+AGENT_SET_UPS = [
+    ("a server on a disk", "disk", "disk_upstream"),
+    ("a server on S3", "s3_lock_files", "replica_upstream"),
+    ("S3, locks in memory", "s3", "s3_upstream"),
+    ("a replica", "replica", "replica_upstream"),
+]
 RANGE_NOTE = "In this section, the spread is the whole range of the rounds."
 
 
@@ -165,8 +173,8 @@ def agents(result: dict) -> list[str]:
     blocks = [
         "![Turns per second with 1, 16 and 64 agents, in the three set-ups](../docs/img/agents.png)",
         "A turn is three reads and two messages; one in ten adds a commit and a new file. "
-        f"S3 adds {result['s3_latency_ms']} ms per request. The single server on S3 has locks in memory, and a replica "
-        "has lock files. Upstream has the same locks, but no backup.",
+        f"S3 adds {result['s3_latency_ms']} ms per request. The locks are files, unless a row says otherwise. "
+        "Upstream has no backup.",
     ]
     for count, rows in result["load"].items():
         blocks += [f"With {count} {'agent' if count == '1' else 'agents'}:", load(rows)]
@@ -184,7 +192,7 @@ def agents(result: dict) -> list[str]:
         ),
         figures(
             result,
-            Row("turns with 16 agents, S3 / no storage", "s3_over_memfs"),
+            Row("turns with 16 agents, S3 with locks in memory / no storage", "s3_over_memfs"),
             Row("turns with 16 agents on a disk, default settings / upstream", "disk_over_upstream"),
             Row("share of cached reads that need no thread beside a writer, worst set-up", "inline_beside_writer"),
             Row("our failed requests, without those 409s", "failed_requests"),

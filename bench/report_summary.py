@@ -2,6 +2,7 @@
 
 from typing import NamedTuple
 
+from report_sections import AGENT_SET_UPS
 from report_tables import number, table
 
 
@@ -30,9 +31,9 @@ RATIOS = [
             "upstream without a backup",
             f"16 agents, {label}, with a backup",
             f"load/16/{name}/turns_per_s",
-            divisor_key=f"load/16/{name}_upstream/turns_per_s",
+            divisor_key=f"load/16/{upstream}/turns_per_s",
         )
-        for name, label in (("disk", "a server on a disk"), ("s3", "a server on S3"), ("replica", "a replica"))
+        for label, name, upstream in AGENT_SET_UPS
     ),
     Ratio("python", "upstream", "Python on a disk: repeated read", "read_speedup"),
     Ratio("python", "upstream", "Python on a disk: first read", "first_read_speedup"),
