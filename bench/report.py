@@ -157,7 +157,7 @@ def draw_agents_chart(result: dict, file: Path) -> None:
         axes.margins(y=0.12)
         axes.spines[["top", "right"]].set_visible(False)
     figure.axes[0].set_ylabel("turns per second")
-    figure.axes[-1].legend(frameon=False, fontsize=9)
+    figure.axes[-1].legend(frameon=False, fontsize=9, handlelength=0.8)
     figure.suptitle("Many agents in the production set-ups: medians and quartiles", fontweight="bold")
     figure.tight_layout()
     figure.savefig(file, dpi=200, metadata={"Software": None})
