@@ -296,10 +296,13 @@ class Restorer {
   bool is_empty(PathView dir) const {
     constexpr size_t kMaxOwnEntries = 32;
     const auto entries = trees_.primary.raw->read_dir(ctx_, dir, {.max_entries = kMaxOwnEntries, .names_only = true});
-    return entries && std::ranges::all_of(*entries, [&](const FileInfo& entry) {
-             const Result<Path> path = Path::join(dir, entry.name);
-             return path && (is_reserved_path(*path) || path->text() == "/lost+found");
-           });
+    if (!entries) return false;
+    for (const FileInfo& entry : *entries) {
+      if (dir.is_root() && entry.name == "lost+found") continue;
+      const Result<Path> path = Path::join(dir, entry.name);
+      if (!path || !is_reserved_path(*path)) return false;
+    }
+    return true;
   }
 
   TreeLease try_lock(PathView dir) const {
