@@ -19,11 +19,17 @@ namespace {
 std::unexpected<Error> refuse_primary(std::string_view problem) {
   return fail(
       ErrorCode::invalid_operation,
-      fmt::format("{}, so nothing is copied. In a trial restore, that is as it should be. Otherwise mount the "
+      fmt::format("{}, so no change is copied. In a trial restore, that is as it should be. Otherwise mount the "
                   "primary's disk, or replace the previous primary: after a complete `ragfs backup restore / "
                   "--no-trash`, run `ragfs backup take-over`. `ragfs backup verify --repair --force` instead moves the "
                   "copies that differ to the trash",
                   problem));
+}
+
+std::unexpected<Error> refuse_incomplete_restore() {
+  return fail(ErrorCode::invalid_operation,
+              "the backup has files that the primary lacks or that differ there, so it was not taken over. "
+              "Complete the restore with `ragfs backup restore / --no-trash`, which names them, and try again");
 }
 
 }  // namespace
@@ -147,6 +153,8 @@ Result<void> BackupLease::acquire(Authority authority) {
   RAGFS_ASSIGN_OR_RETURN(const Standing standing, read_standing(record_));
   if (standing != Standing::current) {
     RAGFS_ASSIGN_OR_RETURN(const bool is_accepted, may_pair(standing, authority));
+    const bool is_replaceable = standing == Standing::other_primary || standing == Standing::rolled_back;
+    if (!is_accepted && is_replaceable && authority == Authority::taking_over) return refuse_incomplete_restore();
     if (!is_accepted) return refuse(standing);
   }
   state_ = State::acquired;

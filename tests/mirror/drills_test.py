@@ -202,7 +202,7 @@ def test_older_dump_is_refused(pair, start, tmp_path):
     assert "older than the backup" in command(pair, *REPAIR, code=1)
     assert "50 files restored, 0 overwritten, 1 kept" in command(pair, *RESTORE, "/", "--no-trash", code=1)
     assert files_of(pair[1]) == newer
-    assert "older than the backup" in command(pair, "backup", "take-over", code=1)
+    assert "Complete the restore" in command(pair, "backup", "take-over", code=1)
     assert '"mirroring":false' in command(pair, "--json", *RESTORE, "/", "--overwrite")
     command(pair, "backup", "take-over")
     process.wait_until_healthy()

@@ -124,7 +124,7 @@ def test_only_take_over_gives_the_backup_to_a_restored_tree(new, kind):
         server.mount(*trial)
         server.wait_for_problem("take-over")
     command(trial, "write", "/local/kept", "test")
-    command(trial, *TAKE_OVER, code=1)
+    assert "Complete the restore" in command(trial, *TAKE_OVER, code=1)
     assert "1 kept" in command(trial, *RESTORE, "--no-trash", code=1)
     command(trial, *RESTORE, "--no-trash", "--overwrite")
     command(production, *VERIFY)
