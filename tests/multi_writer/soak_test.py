@@ -39,12 +39,14 @@ BACKUP_DELAY_S = 600 if IS_LONG else 120
 MIN_HIT_RATIO = 0.5
 MAX_FAILED = {"reads": 0.05, "mutations": 0.3}  # the share on each node; all moves fail while the log is suspended
 # The allowed growth from the second to the last quarter of the run. A short run ends before all pools are full.
-# The S3 pools open and close dozens of sockets with each burst of requests.
 MAX_GROWTH = (
-    {"RSS, MiB": 12, "threads": 8, "sockets": 40, "other descriptors": 8}
+    {"RSS, MiB": 12, "threads": 8, "other descriptors": 8}
     if IS_LONG
     else {"RSS, MiB": 32, "threads": 32, "sockets": 128, "other descriptors": 48}
 )
+# A backup that catches up opens about 200 sockets, which stay for two minutes. The count of a round therefore depends
+# on the last fault, so a long run compares the first round with the quiet time after the last one.
+MAX_SOCKET_GROWTH, SOCKETS_CLOSE_S = 40, 420
 ENVIRONMENT = {"S3_SECRET": SECRET}
 SERIES = {
     "hits": "ragfs_cache_file_hit_total",
@@ -261,6 +263,19 @@ def growing_resources(node_names, samples: list[list[dict]]) -> list[str]:
     return growing
 
 
+def leaked_sockets(deployment: Deployment, first: list[dict]) -> dict[str, int]:
+    """Continues the load without faults. Returns the counts of the nodes that never get back near those in `first`."""
+    limits = {name: sample["sockets"] + MAX_SOCKET_GROWTH for name, sample in zip(deployment.nodes, first)}
+    counts, deadline = dict.fromkeys(limits), time.monotonic() + SOCKETS_CLOSE_S
+    while counts and time.monotonic() < deadline:
+        with deployment.load.running():
+            time.sleep(5)
+        counts = {name: resources(deployment.nodes[name])["sockets"] for name in counts}
+        print(f"sockets without faults: {counts}; limits: {limits}", flush=True)
+        counts = {name: count for name, count in counts.items() if count > limits[name]}
+    return counts
+
+
 def run_rounds(deployment: Deployment) -> list[list[dict]]:
     """Returns resources() by round and node."""
     load, backup_link, samples = deployment.load, deployment.backup.link, []
@@ -293,8 +308,10 @@ def soak(deployment: Deployment) -> None:
     load.populate(deployment.servers[0])
     deployment.wait_for_hits()
     started = time.monotonic()
-    growing = growing_resources(nodes, run_rounds(deployment))
+    samples = run_rounds(deployment)
+    growing = growing_resources(nodes, samples)
     deployment.wait_for_hits()
+    leaked = leaked_sockets(deployment, samples[0]) if IS_LONG else {}
     counters, mount_stats = deployment.counters(), deployment.mount.json("stats")
     cached, unchecked = hit_ratios(counters)
     print(f"servers: hit ratio {cached:.3f}, without a version check {unchecked:.3f}; {dict(counters)}")
@@ -308,7 +325,7 @@ def soak(deployment: Deployment) -> None:
 
     assert [node.stop() for node in nodes.values()] == [0, 0, 0]
     assert not load.unexpected
-    assert not growing
+    assert not growing and not leaked
     assert (unchecked if IS_LONG else cached) >= MIN_HIT_RATIO
     assert mount_stats["hit_ratio"] >= MIN_HIT_RATIO or not IS_LONG
     for counts, (kind, share) in itertools.product(load.counts.values(), MAX_FAILED.items()):
