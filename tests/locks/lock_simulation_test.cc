@@ -57,12 +57,18 @@ struct SimulatedProcess {
 
 class LockSimulation : public testing::TestWithParam<EnforcedConditions> {
  protected:
-  // Runs `work` in three processes at once, in many rounds with a new bucket each.
-  void simulate(int rounds_per_seed, const std::function<void(SimulatedProcess&, int)>& work) {
+  // Runs `work` in three processes at once, in many rounds with a new bucket each. Adds seeds until each kind of fault
+  // has occurred, and `late_requests` requests have arrived late.
+  void simulate(int rounds_per_seed, const std::function<void(SimulatedProcess&, int)>& work,
+                uint64_t late_requests = 0) {
     const uint64_t first_seed = seed_of_run();
     const uint64_t seeds = run_length(10, 200);
     bucket_.conditions = GetParam();
-    for (uint64_t seed = first_seed; seed < first_seed + seeds; ++seed) {
+    const auto has_all_faults = [&] {
+      return bucket_.lost > 0 && bucket_.repeated > 0 && bucket_.arrived_late >= late_requests;
+    };
+    for (uint64_t seed = first_seed; seed < first_seed + seeds || !has_all_faults(); ++seed) {
+      ASSERT_LT(seed - first_seed, 20 * seeds) << "a kind of fault never occurs";
       const DeterministicScheduler scheduler(seed);
       const auto log = std::make_shared<stress::SharedLog>();
       SimulatedProcess processes[] = {{bucket_, log}, {bucket_, log}, {bucket_, log}};
@@ -77,8 +83,6 @@ class LockSimulation : public testing::TestWithParam<EnforcedConditions> {
       ASSERT_FALSE(HasFailure()) << "RAGFS_STRESS_SEED=" << seed;
     }
     EXPECT_GT(successes_, 100U);
-    EXPECT_GT(bucket_.lost, 0U);
-    EXPECT_GT(bucket_.repeated, 0U);
   }
 
   // Tries to take the automatic lock, and checks that no overlapping one is held while `work` runs.
@@ -125,7 +129,7 @@ TEST_P(LockSimulation, OnlyOneOfSeveralCompareAndSwapsSucceeds) {
 TEST_P(LockSimulation, ALockSetExcludesOthersFromTheTimeOfItsReadAhead) {
   const LockRequest locks[] = {of_lock_set("/m/a/d/f", false), of_lock_set("/m/a/d", true), of_lock_set("/m/a", true)};
   uint64_t changes = 0;
-  simulate(/*rounds_per_seed=*/3, [&](SimulatedProcess& process, int number) {
+  const auto take_turns = [&](SimulatedProcess& process, int number) {
     LockManager& manager = process.locks.manager();
     for (int turn = 0; turn < 20; ++turn) {
       sleep_until(Deadline::in_ms(static_cast<int64_t>(random_u64() % 600)));
@@ -150,8 +154,8 @@ TEST_P(LockSimulation, ALockSetExcludesOthersFromTheTimeOfItsReadAhead) {
       held_.erase(entry);
       EXPECT_TRUE(manager.release(lock_set->lease_ref, lock_set->ownership_ref));
     }
-  });
-  EXPECT_GT(bucket_.arrived_late, 0U);
+  };
+  simulate(/*rounds_per_seed=*/3, take_turns, /*late_requests=*/1);
 }
 
 constexpr const char* kStoreNames[] = {"without_conditions", "with_put_conditions", "with_all_conditions"};
