@@ -62,3 +62,22 @@ def test_wrong_result_fails_the_demo(variables, tmp_path):
         check=False,
     )
     assert done.returncode == 1 and "returned wrong content for /files0/7.md" in done.stderr
+
+
+@pytest.mark.full
+def test_different_answers_fail_the_openviking_demo(variables):
+    script = """
+import demo, openviking_demo
+put = openviking_demo.put
+openviking_demo.put = lambda moto, key, data: put(moto, key, data.upper() if key.startswith("/ours/") else data)
+demo.main()
+"""
+    modules = os.pathsep.join(str(ROOT / folder) for folder in ("tests", "bench", "tools/demo"))
+    done = subprocess.run(
+        ["/usr/bin/python3", "-B", "-c", script, PROGRAM, "openviking"],
+        env={**os.environ, **variables, "PYTHONPATH": modules},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert done.returncode == 1 and "the answers to 'read a file' differ" in done.stderr, done.stderr
