@@ -35,6 +35,7 @@ class Variant:
 
 
 UPSTREAM = {"is_ours": False, "is_plain": True}
+THREADS = {"executor_threads": 64}
 VARIANTS = {
     "disk": Variant("the guide's server on a disk", "disk", DISK),
     "disk_default": Variant("default settings, no backup", "disk", DISK, is_plain=True),
@@ -42,9 +43,10 @@ VARIANTS = {
     "s3": Variant("the guide's server on S3, with locks in memory", "s3", S3),
     "s3_upstream": Variant("upstream on S3, with locks in memory", "s3", S3, **UPSTREAM),
     "memfs": Variant("no storage: the limit", "s3", S3, is_plain=True),
-    "s3_threads": Variant("s3 with 64 executor threads", "s3", S3, server={"executor_threads": 64}),
+    "s3_threads": Variant("s3 with 64 executor threads", "s3", S3, server=THREADS),
     "s3_arenas": Variant("s3 with MALLOC_ARENA_MAX=2", "s3", S3, is_quick=False, variables={"MALLOC_ARENA_MAX": "2"}),
     "s3_lock_files": Variant("the guide's server on S3", "replica", S3, has_lock_files=True),
+    "s3_files_threads": Variant("the same with 64 threads", "replica", S3, has_lock_files=True, server=THREADS),
     "replica": Variant("one of the guide's replicas", "replica", REPLICAS),
     "replica_upstream": Variant("upstream on S3, with lock files", "replica", REPLICAS, **UPSTREAM),
     "mooncake": Variant("a replica with Mooncake", "engines", REPLICAS, is_quick=False, engine="mooncake"),

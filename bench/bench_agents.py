@@ -24,6 +24,7 @@ from paired import in_parallel, print_table, progress
 
 PARTS = ("load", "slow_store", "removals", "inline", "local_pass")
 TARGET_AGENTS, SLOW_LATENCY_MS, REMOVAL_ROUNDS = 16, 250, 7
+SLOW_STORE_SERVERS = ("s3", "s3_threads", "s3_lock_files", "s3_files_threads")
 # The rounds of a row, the seconds of a pass, and the seconds after which no further round starts.
 QUICK_ROWS, FULL_ROW = {1: (3, 3, 40), TARGET_AGENTS: (7, 5, 100), 64: (3, 8, 80)}, (7, 15, 600)
 RATIOS = {"s3_over_memfs": ("s3", "memfs"), "disk_over_upstream": ("disk_default", "disk_upstream")}
@@ -152,7 +153,7 @@ def measure_group(names: list[str], work: Path, options, result: dict) -> None:
         for site in sites:
             site.api.wait_for_queues()
         for site, agents in group.items():  # first, because a commit gets slower with the history of its session
-            if "slow_store" in options.parts and site.name in ("s3", "s3_threads"):
+            if "slow_store" in options.parts and site.name in SLOW_STORE_SERVERS:
                 result["slow_store"][site.name] = measure_slow_store(site, agents)
         for count in options.agents if "load" in options.parts else []:
             progress(f"{count} agents")

@@ -25,6 +25,7 @@ AGENT_SERVERS = {
     "disk_default": "disk: default settings, no backup",
     "disk_upstream": "disk: upstream",
     "s3_lock_files": "S3: the guide's set-up",
+    "s3_files_threads": "S3: the guide's set-up, with 64 executor threads",
     "replica": "S3: one of the guide's replicas",
     "mooncake": "S3: a replica with Mooncake",
     "yuanrong": "S3: a replica with openYuanrong",
