@@ -116,7 +116,7 @@ def test_wheel_needs_nothing_but_python(tmp_path):
     assert "manylinux" in wheel.name
     system.sh(f"{APT} update; {APT} install python3-venv")
     system.assert_has_no_compiler()
-    [install] = commands_of_page("pip install")
+    [install] = commands_of_page("--find-links build/packages")
     system.sh(f"python3 -m venv venv; . venv/bin/activate; export PIP_NO_INDEX=1; {install}; mkdir files", "me")
     system.sh(f"venv/bin/python3 -c {shlex.quote(USE_MODULE)}", "me")
     assert system.sh("venv/bin/ragfs --root files cat /note.md", "me") == "hello"
