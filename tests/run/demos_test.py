@@ -66,10 +66,11 @@ def test_wrong_result_fails_the_demo(variables, tmp_path):
 
 @pytest.mark.full
 def test_different_answers_fail_the_openviking_demo(variables):
+    """One word differs, which the benchmark's own checks of each answer do not notice."""
     script = """
 import demo, openviking_demo
 put = openviking_demo.put
-openviking_demo.put = lambda moto, key, data: put(moto, key, data.upper() if key.startswith("/ours/") else data)
+openviking_demo.put = lambda moto, key, data: put(moto, key, data.replace(b"marsh", b"swamp") if "/ours/" in key else data)
 demo.main()
 """
     modules = os.pathsep.join(str(ROOT / folder) for folder in ("tests", "bench", "tools/demo"))
@@ -80,4 +81,4 @@ demo.main()
         text=True,
         check=False,
     )
-    assert done.returncode == 1 and "the answers to 'read a file' differ" in done.stderr, done.stderr
+    assert done.returncode == 1 and "the answers to 'search for text' differ" in done.stderr, done.stderr
