@@ -69,8 +69,9 @@ def test_different_answers_fail_the_openviking_demo(variables):
     """One word differs, which the benchmark's own checks of each answer do not notice."""
     script = """
 import demo, openviking_demo
-put = openviking_demo.put
-openviking_demo.put = lambda moto, key, data: put(moto, key, data.replace(b"marsh", b"swamp") if "/ours/" in key else data)
+def put(moto, key, data, real_put=openviking_demo.put):
+    real_put(moto, key, data.replace(b"marsh", b"swamp") if key.startswith("/ours/") else data)
+openviking_demo.put = put
 demo.main()
 """
     modules = os.pathsep.join(str(ROOT / folder) for folder in ("tests", "bench", "tools/demo"))
