@@ -162,9 +162,7 @@ TEST_P(CaseF11, LostGenerationKeyDoesNotRevalidateEntries) {
   ASSERT_TRUE(cached->rename(ctx, path_of("/d"), path_of("/e")));
   ASSERT_TRUE(mkdir("/d"));
   ASSERT_TRUE(write("/d/f", "new"));
-  for (const std::string& key : provider->keys()) {
-    if (key.starts_with("subtree:") || key.starts_with("epoch:")) provider->poke_erase(key);
-  }
+  provider->wipe();
   for (const auto& [key, stored] : before) provider->poke(key, stored.value.view());
   expect_read("/d/f", "new");
   provider->wipe();

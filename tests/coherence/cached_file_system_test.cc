@@ -97,21 +97,25 @@ TEST_F(CachedFileSystemTest, DirectoryRenameInvalidatesSourceAndTarget) {
   EXPECT_EQ(stat_size("/old"), "ERROR not_found");
 }
 
-// The RFC's two generation metrics count entries rejected by a subtree record, and failed puts of `subtree:` keys.
-TEST_F(CachedFileSystemTest, CountsSubtreeRejectionsAndFailedSubtreeKeys) {
+// The RFC's generation metrics count the commits of subtree mutations, and the entries that those commits invalidate.
+TEST_F(CachedFileSystemTest, CountsSubtreeCommitsAndRejections) {
   ProviderCapabilities capabilities = ScriptedProvider::all_capabilities();
   capabilities.enumerates = false;  // so that no sweep deletes the entries
   provider->set_capabilities(capabilities);
   put_in_backend("/d/f.md", "one");
   EXPECT_EQ(read("/d/f.md"), "one");
   const auto count = [&](CacheCounter counter) { return domain->counters().read(counter); };
-  provider->add_rule(
-      {.op = ScriptedProvider::Op::put, .key_prefix = "subtree:", .action = ScriptedProvider::Action::fail});
   ASSERT_TRUE(cached->rename(ctx, path_of("/d"), path_of("/e")));
-  EXPECT_EQ(count(CacheCounter::subtree_generation_bump_failed), 2U) << "source and target";
+  EXPECT_EQ(count(CacheCounter::subtree_generation_bump), 1U);
   EXPECT_EQ(count(CacheCounter::stale_generation), 0U);
   EXPECT_EQ(read("/d/f.md"), "ERROR not_found");
   EXPECT_EQ(count(CacheCounter::stale_generation), 1U);
+
+  ASSERT_TRUE(write("/e/g.md", "two"));
+  ASSERT_TRUE(cached->remove_all(ctx, path_of("/e")));
+  EXPECT_EQ(count(CacheCounter::subtree_generation_bump), 2U);
+  EXPECT_EQ(count(CacheCounter::subtree_generation_bump_failed), 0U);
+  for (const std::string& key : provider->keys()) EXPECT_FALSE(key.starts_with("subtree:")) << key;
 }
 
 TEST_F(CachedFileSystemTest, MkdirReplacesARemovedFile) {

@@ -31,7 +31,7 @@ void CacheTiers::clear_near() {
 
 Result<uint64_t> CacheTiers::purge_account(std::string_view account, Deadline deadline) {
   ++purges_;
-  const std::array<std::string, 2> prefixes = keys_.object_prefixes(account);
+  const std::array<std::string, 3> prefixes = keys_.account_prefixes(account);
   Result<uint64_t> erased = provider_.erase_prefixes(prefixes, deadline);
   // The near cache is purged even if the provider failed, and last, so that readers cannot copy the entries back.
   if (near_) near_->erase_if([&](std::string_view key, std::string_view) { return begins_with_any(key, prefixes); });

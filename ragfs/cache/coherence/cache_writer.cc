@@ -1,7 +1,5 @@
 #include "ragfs/cache/coherence/cache_writer.h"
 
-#include <cstring>
-
 namespace ragfs {
 
 EnvelopeInfo describe_entry(const CachePath& at, ObjectKind kind, const FileMeta& meta, const ReadStart& start,
@@ -28,6 +26,10 @@ Result<void> CacheWriter::check_available() {
 
 Result<void> CacheWriter::publish(const MutationPlan& plan, Stamp commit, std::span<const NewValue> values,
                                   Deadline deadline) {
+  if (!plan.directories().empty()) {
+    const bool is_in_log = commit.epoch != 0;
+    counters_.add(is_in_log ? CacheCounter::subtree_generation_bump : CacheCounter::subtree_generation_bump_failed);
+  }
   if (stopped_.load()) return {};
   Update update{plan, commit, deadline};
   update.outdated.reserve(plan.objects().size());
@@ -43,7 +45,6 @@ Result<void> CacheWriter::publish(const MutationPlan& plan, Stamp commit, std::s
   if (!values.empty()) put(update, values);
   erase_outdated(update);
   for (const PathView directory : plan.directories()) {
-    put_subtree_generation(update, CachePath(plan.backend(), directory));
     worker_.sweep_later(plan.backend().object_id(directory, ObjectKind::subtree));
   }
   if (!update.failed || failure_mode_ == FailureMode::bypass) return {};
@@ -96,24 +97,6 @@ void CacheWriter::erase_outdated(Update& update) {
     worker_.retry_delete(update.outdated[i]);
     update.failed = true;
   }
-}
-
-void CacheWriter::put_subtree_generation(const Update& update, const CachePath& directory) {
-  const uint64_t position = update.commit.position;
-  EnvelopeInfo info;
-  info.kind = ObjectKind::subtree;
-  info.identity_hash = directory.backend->identity_hash;
-  info.epoch = update.commit.epoch;
-  info.stamp = position;
-  info.filled_at_ns = clock_.now_ns();
-  info.scope_generation = position;
-  info.path = directory.path.text();
-  char generation[sizeof position];
-  std::memcpy(generation, &position, sizeof position);
-  const std::string_view payload(generation, sizeof generation);
-  const Result<void> stored = tiers_.provider().put(tiers_.key(directory, ObjectKind::subtree),
-                                                    {encode_envelope(info, payload), payload}, {}, update.deadline);
-  counters_.add(stored ? CacheCounter::subtree_generation_bump : CacheCounter::subtree_generation_bump_failed);
 }
 
 }  // namespace ragfs

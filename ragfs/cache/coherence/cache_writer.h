@@ -48,8 +48,8 @@ class CacheWriter {
   Result<void> check_available();
   // For a provider that is being closed: later mutations no longer call it, and so cannot fail because of it.
   void stop() { stopped_.store(true); }
-  // `commit` is the stamp of the mutation's commit. Several `values` are stored atomically if the provider supports
-  // that. Errors: cache_not_updated, in strict mode.
+  // `commit` is the stamp of the mutation's commit; its epoch is 0 if the commit did not reach a log. Several `values`
+  // are stored atomically if the provider supports that. Errors: cache_not_updated, in strict mode.
   Result<void> publish(const MutationPlan& plan, Stamp commit, std::span<const NewValue> values, Deadline deadline);
 
  private:
@@ -66,8 +66,6 @@ class CacheWriter {
   PutItem encode(const Update& update, const NewValue& value, std::string& header) const;
   void put(Update& update, std::span<const NewValue> values);
   void erase_outdated(Update& update);
-  // Stores the commit's position under the cache RFC's `subtree:` key. Only external tools read these keys.
-  void put_subtree_generation(const Update& update, const CachePath& directory);
 
   const FailureMode failure_mode_;
   const DomainClock& clock_;

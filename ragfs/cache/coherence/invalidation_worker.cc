@@ -16,6 +16,7 @@ namespace {
 // True if a sweep should delete the entry. The view cannot judge an entry of another epoch, or any entry without a log.
 // Those are deleted only if they lie in one of the `removed` subtrees.
 bool is_garbage(const CachePath& at, const EnvelopeInfo& entry, const std::unordered_set<ObjectId>& removed) {
+  if (entry.kind == ObjectKind::subtree) return true;  // Version 0.6 stored such entries, and nothing reads them.
   const Validity validity = at.check_entry(entry.kind, stamp_of(entry));
   if (validity == Validity::valid) return false;
   if (validity == Validity::changed) return true;
@@ -111,7 +112,7 @@ Result<uint64_t> InvalidationWorker::sweep() {
   const auto should_erase = [&](std::string_view key, std::string_view value) {
     if (!tiers_.keys().owns(key)) return false;
     const std::optional<DecodedEnvelope> decoded = decode_envelope(value, /*verify=*/false);
-    if (!decoded || decoded->info.kind == ObjectKind::subtree || !PathView::is_normal(decoded->info.path)) return false;
+    if (!decoded || !PathView::is_normal(decoded->info.path)) return false;
     const EnvelopeInfo& entry = decoded->info;
     return std::ranges::any_of(backends, [&](const std::shared_ptr<BackendDomain>& backend) {
       return backend->identity_hash == entry.identity_hash &&

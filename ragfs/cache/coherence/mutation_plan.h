@@ -36,8 +36,8 @@ class MutationPlan {
   // Affects the listings of all ancestors of `path`. Ancestors may be created by the operation, or disappear with their
   // last file in a backend with implicit directories.
   void affect_ancestors(PathView path);
-  // Declares that the affected subtree at `path` probably has entries. It then gets a `subtree:` key, and a sweep
-  // deletes its entries. Validity depends on neither, so the caller may use a lookup to decide.
+  // Declares that the affected subtree at `path` probably has entries. A sweep then deletes them.
+  // Their validity does not depend on the sweep, so the caller may use a lookup to decide.
   void expect_entries_below(PathView path) { directories_.push_back(path); }
   // Declares that the operation removes nothing, so that all directories above its paths remain.
   void declare_no_removal() { effect_on_ancestors_ = ChainMarker::child_may_appear; }

@@ -2,7 +2,6 @@
 
 #include <bit>
 #include <cstring>
-#include <utility>
 
 #include "ragfs/base/check.h"
 #include "ragfs/base/hash.h"
@@ -30,7 +29,7 @@ struct Header {
   uint64_t stamp;
   int64_t filled_at_ns;
   int64_t expires_at_ns;
-  uint64_t scope_generation;  // or the offset of a block
+  uint64_t block_offset;
   uint64_t size;
   int64_t mtime_ns;
   uint32_t mode;
@@ -77,7 +76,7 @@ std::string encode_envelope(const EnvelopeInfo& info, std::string_view payload) 
   header.stamp = info.stamp;
   header.filled_at_ns = info.filled_at_ns;
   header.expires_at_ns = info.expires_at_ns;
-  header.scope_generation = info.part == FilePart::block ? info.block_offset : info.scope_generation;
+  header.block_offset = info.block_offset;
   header.size = info.size;
   header.mtime_ns = info.mtime_ns;
   header.mode = info.mode;
@@ -113,7 +112,6 @@ std::optional<DecodedEnvelope> decode_envelope(std::string_view object, bool ver
       .stamp = header.stamp,
       .filled_at_ns = header.filled_at_ns,
       .expires_at_ns = header.expires_at_ns,
-      .scope_generation = header.scope_generation,
       .size = header.size,
       .mtime_ns = header.mtime_ns,
       .mode = header.mode,
@@ -123,7 +121,7 @@ std::optional<DecodedEnvelope> decode_envelope(std::string_view object, bool ver
   if (header.kind >= kAttributesKind) {
     decoded.info.kind = ObjectKind::file;
     decoded.info.part = header.kind == kBlockKind ? FilePart::block : FilePart::attributes;
-    decoded.info.block_offset = std::exchange(decoded.info.scope_generation, 0);
+    decoded.info.block_offset = header.block_offset;
   }
   decoded.payload = object.substr(head_size);
   return decoded;

@@ -2,7 +2,6 @@
 //
 // An envelope consists of a fixed header, the path, the backend version and the payload (a file's bytes or a packed
 // listing). One checksum covers all of them. Decoding neither copies nor allocates: its views point into the input.
-// An envelope of kind `subtree` holds only a log position for external tools (cache_writer.h); lookups ignore it.
 // Thread-safety: pure functions.
 #pragma once
 
@@ -32,7 +31,6 @@ struct EnvelopeInfo {
   uint64_t stamp = 0;          // log position at the start of the fill, or that of the write's commit
   int64_t filled_at_ns = 0;
   int64_t expires_at_ns = 0;      // logical expiry; 0 = never
-  uint64_t scope_generation = 0;  // equals `stamp` for the kind `subtree`, otherwise 0
   uint64_t size = 0;              // size, mtime_ns and mode describe the file
   int64_t mtime_ns = 0;
   uint32_t mode = 0;

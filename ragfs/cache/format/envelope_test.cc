@@ -14,7 +14,6 @@ EnvelopeInfo sample_info() {
           .stamp = 42,
           .filled_at_ns = 1'700'000'000'000'000'001,
           .expires_at_ns = 1'700'000'060'000'000'001,
-          .scope_generation = 7,
           .size = 5,
           .mtime_ns = -1,
           .mode = 0640,
@@ -41,7 +40,6 @@ TEST(Envelope, RoundTrips) {
     EXPECT_EQ(decoded->info.stamp, info.stamp);
     EXPECT_EQ(decoded->info.filled_at_ns, info.filled_at_ns);
     EXPECT_EQ(decoded->info.expires_at_ns, info.expires_at_ns);
-    EXPECT_EQ(decoded->info.scope_generation, info.scope_generation);
     EXPECT_EQ(decoded->info.size, info.size);
     EXPECT_EQ(decoded->info.mtime_ns, info.mtime_ns);
     EXPECT_EQ(decoded->info.mode, info.mode);

@@ -117,13 +117,12 @@ bool KeySpace::is_block_key(const CacheKey& key) {
   return text.substr(text.rfind(':') + 1).contains('-');  // other keys end in a hexadecimal hash
 }
 
-std::array<std::string, 2> KeySpace::object_prefixes(std::string_view account) const {
+std::array<std::string, 3> KeySpace::account_prefixes(std::string_view account) const {
   const std::string part = encode_key_part(account);
-  std::array<std::string, 2> out;
-  for (size_t i = 0; const ObjectKind kind : {ObjectKind::file, ObjectKind::listing}) {
-    const Prefix& prefix = prefixes_[static_cast<size_t>(kind) - 1];
-    out[i++] = std::string(prefix.text.data(), prefix.size) + part + ":";
-  }
+  std::array<std::string, 3> out;
+  std::ranges::transform(prefixes_, out.begin(), [&](const Prefix& prefix) {
+    return std::string(prefix.text.data(), prefix.size) + part + ":";
+  });
   return out;
 }
 

@@ -21,9 +21,8 @@
 
 namespace ragfs {
 
-// The kind of an object; its key begins with "file", "dir" or "subtree". A `subtree:` key tells other tools the
-// log position of the last mutation of that subtree as a whole; lookups never read it. Envelopes store these
-// enum values, so never renumber them.
+// The kind of an object. The key of a file begins with "file", and that of a listing with "dir". A subtree is named
+// only in the invalidation log, and has no entry in a provider. Envelopes store these values, so never renumber them.
 enum class ObjectKind : uint8_t { file = 1, listing = 2, subtree = 3 };
 
 // Derives a separate hash for each kind from `text_hash`, a hash of the path, so that the path is hashed only once.
@@ -54,8 +53,9 @@ class KeySpace {
   static CacheKey block_key(const CacheKey& file, uint64_t index);
   static uint64_t block_key_hash(const CacheKey& file, uint64_t index) { return mix64(file.hash() + index + 1); }
   static bool is_block_key(const CacheKey& key);
-  // The key prefixes of an account's files and listings. `subtree:` keys hold no user data and are excluded.
-  std::array<std::string, 2> object_prefixes(std::string_view account) const;
+  // The prefixes of all keys of an account. They include "subtree:", because version 0.6 stored the paths of removed
+  // directories under such keys, without an expiry.
+  std::array<std::string, 3> account_prefixes(std::string_view account) const;
   bool owns(std::string_view key) const;  // true for the keys of this namespace
 
  private:

@@ -90,16 +90,15 @@ TEST(KeySpace, OwnsOnlyKeysOfItsNamespace) {
 TEST(KeySpace, AccountPrefixesMatchOnlyThatAccount) {
   const KeySpace keys("ns");
   const auto has_prefix = [&](ObjectKind kind, std::string_view account, const char* path) {
-    return begins_with_any(keys.key(kind, 7, PathView::from_normal(path)).text(), keys.object_prefixes(account));
+    return begins_with_any(keys.key(kind, 7, PathView::from_normal(path)).text(), keys.account_prefixes(account));
   };
-  for (const ObjectKind kind : {ObjectKind::file, ObjectKind::listing}) {
+  for (const ObjectKind kind : {ObjectKind::file, ObjectKind::listing, ObjectKind::subtree}) {
     EXPECT_TRUE(has_prefix(kind, "acct", "/acct/f"));
     EXPECT_TRUE(has_prefix(kind, "acct", "/acct"));
     EXPECT_FALSE(has_prefix(kind, "acct", "/acct2/f"));
     EXPECT_FALSE(has_prefix(kind, "acct", "/other/acct"));
     EXPECT_TRUE(has_prefix(kind, "a name with spaces", "/a name with spaces/f"));
   }
-  EXPECT_FALSE(has_prefix(ObjectKind::subtree, "acct", "/acct")) << "subtree keys are excluded";
 }
 
 // A name that looks like an encoded one is hashed too.

@@ -50,7 +50,7 @@ enum class CacheCounter : uint8_t {
   invalidation,             // entries invalidated by mutations
   delete_,                  // deletes confirmed at the first attempt
   delete_failed,            // failed deletes, queued for a retry
-  subtree_generation_bump,  // puts of a subtree's log position (the RFC's "generation") to the provider
+  subtree_generation_bump,  // commits of subtree mutations, which replace the RFC's "generations"
   subtree_generation_bump_failed,
   new_epoch,
   revalidated,          // entries whose version the backend confirmed
