@@ -60,7 +60,7 @@ FlaggedResult<void> CachedFileSystem::mkdir(const Context& ctx, PathView path, u
   FlaggedResult<void> made = writes_.mkdir(ctx, path, mode, hints);
   // The error does not say whether the path is a directory. The stat finds out, for the next call.
   const bool exists = !made && made.error().code == ErrorCode::already_exists;
-  if (may_skip && exists && mount_.serves(path)) (void)reads_.stat(ctx, path);
+  if (may_skip && exists && mount_.serves(path, ObjectKind::listing)) (void)reads_.stat(ctx, path);
   return made;
 }
 

@@ -73,8 +73,8 @@ class MountState {
   void set_enabled(bool enabled) { enabled_.store(enabled); }
   bool enabled() const { return enabled_.load(std::memory_order_relaxed); }
   bool uses_cache() const { return enabled() && cacheable_; }
-  // True if `path` may be served and filled.
-  bool serves(PathView path) const { return uses_cache() && !policy_.bypasses(path); }
+  // True if the cache may serve and store `path` as an object of this kind; see MountPolicy::bypasses().
+  bool serves(PathView path, ObjectKind kind) const { return uses_cache() && !policy_.bypasses(path, kind); }
   // A cheaper serves() for hits. It omits the test for lock and control files, which are never stored.
   bool may_hit(PathView path) const { return uses_cache() && !policy_.is_excluded(path); }
 

@@ -102,9 +102,10 @@ MountPolicy::MountPolicy(const CachePolicyConfig& config, PathView mount_path)
   }
 }
 
-bool MountPolicy::always_bypasses(std::string_view name) {
+bool MountPolicy::always_bypasses(std::string_view name, ObjectKind kind) {
+  if (is_lock_name(name)) return true;
   // No control name has more than nine characters.
-  return name.size() <= 9 ? is_control_name(name) || is_lock_name(name) : is_lock_name(name);
+  return kind == ObjectKind::file && name.size() <= 9 && is_control_name(name);
 }
 
 bool MountPolicy::matches_glob(PathView path) const {
@@ -122,8 +123,8 @@ CacheClass MountPolicy::class_by_rules(PathView path) const {
   return is_below_any(negative_only_, path) ? CacheClass::negative_only : CacheClass::cacheable;
 }
 
-CacheClass MountPolicy::class_of(PathView path) const {
-  if (always_bypasses(path.name())) return CacheClass::bypass;
+CacheClass MountPolicy::class_of(PathView path, ObjectKind kind) const {
+  if (always_bypasses(path.name(), kind)) return CacheClass::bypass;
   return has_rules_ ? class_by_rules(path) : CacheClass::cacheable;
 }
 
@@ -132,7 +133,7 @@ CacheDecision MountPolicy::cache_policy(PathView path, CacheOp op, const Context
     return std::ranges::find(names, name) != names.end();
   };
   CacheDecision decision;
-  decision.path_class = class_of(path);
+  decision.path_class = class_of(path, op == CacheOp::list ? ObjectKind::listing : ObjectKind::file);
   const bool reads = op == CacheOp::read || op == CacheOp::list;
   if (decision.path_class == CacheClass::negative_only) {
     decision.may_hit = op == CacheOp::read && !ctx.bypass.cache;

@@ -9,6 +9,7 @@
 #include <string_view>
 #include <vector>
 
+#include "ragfs/cache/format/key_space.h"
 #include "ragfs/context.h"
 #include "ragfs/error.h"
 #include "ragfs/fs/search/glob_pattern.h"
@@ -63,8 +64,12 @@ class MountPolicy {
   // `config` must be valid; `mount_path` is where the backend is mounted.
   MountPolicy(const CachePolicyConfig& config, PathView mount_path);
 
-  // True if neither the content nor the listing of `path` may be cached.
-  bool bypasses(PathView path) const { return always_bypasses(path.name()) || is_excluded(path); }
+  // True if `path` may not be cached as an object of this kind. The kind `file` stands for the content, the stat result
+  // and the absence of the path. The other kinds mean that the caller uses the path as a directory. The answers differ
+  // only for the names of control files, because a directory such as "messages" is not a control file.
+  bool bypasses(PathView path, ObjectKind kind) const {
+    return always_bypasses(path.name(), kind) || is_excluded(path);
+  }
   // The part of bypasses() that a hit needs. Lock and control files are never stored, so a hit need not test for them.
   bool is_excluded(PathView path) const { return has_rules_ && class_by_rules(path) != CacheClass::cacheable; }
   // The caller must also apply the mount's own settings (cache off, shared backend).
@@ -74,11 +79,11 @@ class MountPolicy {
   const CachePolicyConfig& config() const { return config_; }
 
  private:
-  static bool always_bypasses(std::string_view name);
+  static bool always_bypasses(std::string_view name, ObjectKind kind);
   // Considers only the configured prefixes and globs.
   CacheClass class_by_rules(PathView path) const;
   bool matches_glob(PathView path) const;
-  CacheClass class_of(PathView path) const;
+  CacheClass class_of(PathView path, ObjectKind kind) const;
 
   const CachePolicyConfig config_;
   const Path mount_path_;

@@ -10,7 +10,9 @@ MountPolicy policy_of(CachePolicyConfig config, std::string_view mount = "/local
   return MountPolicy(config, PathView::from_normal(mount));
 }
 
-bool bypasses(const MountPolicy& policy, std::string_view path) { return policy.bypasses(PathView::from_normal(path)); }
+bool bypasses(const MountPolicy& policy, std::string_view path, ObjectKind kind = ObjectKind::file) {
+  return policy.bypasses(PathView::from_normal(path), kind);
+}
 
 TEST(MountPolicy, LockAndControlFilesAreAlwaysBypassed) {
   const MountPolicy policy = policy_of({});
@@ -23,6 +25,15 @@ TEST(MountPolicy, LockAndControlFilesAreAlwaysBypassed) {
     EXPECT_FALSE(bypasses(policy, "/a/" + std::string(name))) << name;
   }
   EXPECT_FALSE(bypasses(policy, "/"));
+}
+
+TEST(MountPolicy, OnlyTheNamesOfControlFilesAreCachedAsDirectories) {
+  const MountPolicy policy = policy_of({.bypass_prefixes = {"/local/tmp"}});
+  for (const ObjectKind kind : {ObjectKind::listing, ObjectKind::subtree}) {
+    EXPECT_FALSE(bypasses(policy, "/a/status", kind));
+    EXPECT_TRUE(bypasses(policy, "/a/x.lock", kind));
+    EXPECT_TRUE(bypasses(policy, "/tmp/status", kind));
+  }
 }
 
 TEST(MountPolicy, PrefixesAreAbsoluteAndEndAtASlash) {

@@ -30,8 +30,8 @@ struct EnvelopeInfo {
   uint64_t epoch = 0;          // with `stamp`, the entry's Stamp (coordination/log_view.h); 0 = none
   uint64_t stamp = 0;          // log position at the start of the fill, or that of the write's commit
   int64_t filled_at_ns = 0;
-  int64_t expires_at_ns = 0;      // logical expiry; 0 = never
-  uint64_t size = 0;              // size, mtime_ns and mode describe the file
+  int64_t expires_at_ns = 0;  // logical expiry; 0 = never
+  uint64_t size = 0;          // size, mtime_ns and mode describe the file
   int64_t mtime_ns = 0;
   uint32_t mode = 0;
   std::string_view path;     // relative to the backend's root

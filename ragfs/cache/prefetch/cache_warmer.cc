@@ -24,7 +24,7 @@ struct CacheWarmer::Batch {
   Batch(MountState& mount, std::span<const HotKey> hot_keys) {
     for (const HotKey& key : hot_keys) {
       const PathView path = PathView::from_normal(key.path);
-      if (mount.serves(path)) keys.push_back({&targets.emplace_back(mount.cache_path(path)), key.kind});
+      if (mount.serves(path, key.kind)) keys.push_back({&targets.emplace_back(mount.cache_path(path)), key.kind});
     }
   }
 
@@ -41,7 +41,8 @@ class CacheWarmer::FileBatcher {
   void add(PathView file, const FileInfo& info) {
     if (info.kind != FileKind::file) return;
     const MountState& mount = warmer_.mount_;
-    if (!mount.serves(file) || !info.is_cacheable() || info.size > mount.policy().config().max_file_size_bytes) {
+    if (!mount.serves(file, ObjectKind::file) || !info.is_cacheable() ||
+        info.size > mount.policy().config().max_file_size_bytes) {
       ++report_.skipped;
       return;
     }

@@ -75,7 +75,7 @@ bool ReadAhead::can_fill() const {
 
 bool ReadAhead::may_read(PathView path, ObjectKind kind) const {
   const CacheOp op = kind == ObjectKind::listing ? CacheOp::list : CacheOp::read;
-  return mount_.serves(path) && mount_.policy().cache_policy(path, op, Context()).may_prefetch;
+  return mount_.serves(path, kind) && mount_.policy().cache_policy(path, op, Context()).may_prefetch;
 }
 
 bool ReadAhead::try_trigger(Trigger trigger, PathView path) {

@@ -79,7 +79,7 @@ AncestorListings::Search AncestorListings::search(PathView path, const Find& fin
   PathView child = path;
   for (size_t i = 0; i < kMaxAncestors && !child.is_root(); ++i, child = child.parent()) {
     const PathView dir = child.parent();
-    if (!mount_.serves(dir)) break;
+    if (!mount_.serves(dir, ObjectKind::listing)) break;
     const std::optional<CacheHit> listing = find_listing(dir);
     if (!listing) continue;
     const std::optional<ListingView> view = ListingView::parse(listing->envelope.payload);
@@ -143,7 +143,8 @@ CachedStat AncestorListings::fetch(const Context& ctx, const CachePath& target) 
   // Start above the ancestors that were missing last time. The hint is restored if they still are.
   PathView dir = found.to_fetch;
   PathView above = dir;
-  for (size_t i = 1; i < kMaxAncestors && !above.is_root() && mount_.serves(above); ++i, above = above.parent()) {
+  for (size_t i = 1; i < kMaxAncestors && !above.is_root() && mount_.serves(above, ObjectKind::listing);
+       ++i, above = above.parent()) {
     if (hints_.get(history_key(above)) != kAbsentAncestor) continue;
     hints_.set(history_key(above), kNothing);
     dir = above.parent();
@@ -161,7 +162,7 @@ CachedStat AncestorListings::fetch(const Context& ctx, const CachePath& target) 
 
 CachedStat AncestorListings::fetch_upward(const Context& ctx, PathView path, PathView dir) {
   CachedStat answer;
-  for (; path.depth() - dir.depth() <= kMaxAncestors && mount_.serves(dir); dir = dir.parent()) {
+  for (; path.depth() - dir.depth() <= kMaxAncestors && mount_.serves(dir, ObjectKind::listing); dir = dir.parent()) {
     const Result<SharedListing> listing = fetch_listing(ctx, dir, path);
     if (!listing) {
       if (!is_absence(listing.error().code) || dir.is_root()) return answer;

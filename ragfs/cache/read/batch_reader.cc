@@ -81,7 +81,7 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
 
   // Step 1: serve from memory.
   for (size_t i = 0; i < paths.size(); ++i) {
-    if (ctx.bypass.cache || !mount_.serves(paths[i])) {
+    if (ctx.bypass.cache || !mount_.serves(paths[i], ObjectKind::file)) {
       for_backend.push_back(i);
     } else if (std::optional<Bytes> payload = reads_.try_payload(mount_.cache_path(paths[i]))) {
       serve(i, *std::move(payload), /*waited=*/false);
@@ -130,7 +130,7 @@ void BatchReader::revalidate(const Context& ctx, std::span<const PathView> paths
   Lookups lookups(mount_, reads_);
   std::vector<size_t> slots;
   for (const PathView path : paths) {
-    if (mount_.serves(path)) slots.push_back(lookups.add(path, ObjectKind::file));
+    if (mount_.serves(path, ObjectKind::file)) slots.push_back(lookups.add(path, ObjectKind::file));
   }
   lookups.run(reader_, ctx.deadline);
   std::erase_if(slots, [&](size_t slot) { return !lookups.needs_revalidation(slot); });
@@ -148,7 +148,7 @@ class BatchReader::StatLookups {
   void add(size_t i) {
     slots_[i].file = lookups_.add(paths_[i], ObjectKind::file);
     const PathView parent = paths_[i].parent();
-    if (!mount_.serves(parent)) return;
+    if (!mount_.serves(parent, ObjectKind::listing)) return;
     const auto [slot, is_new] = listing_slots_.try_emplace(parent.text(), 0);
     if (is_new) slot->second = lookups_.add(parent, ObjectKind::listing);
     slots_[i].listing = slot->second;
@@ -196,7 +196,7 @@ std::vector<Result<FileInfo>> BatchReader::stat_many(const Context& ctx, std::sp
   // Step 1: serve from memory.
   for (size_t i = 0; i < paths.size(); ++i) {
     const PathView path = paths[i];
-    if (path.is_root() || ctx.bypass.cache || !mount_.serves(path)) {
+    if (path.is_root() || ctx.bypass.cache || !mount_.serves(path, ObjectKind::file)) {
       for_backend.push_back(i);
     } else if (std::optional<FileInfo> info = reads_.try_stat(ctx, path)) {
       results[i] = *std::move(info);
@@ -234,7 +234,7 @@ std::vector<std::optional<std::vector<FileInfo>>> BatchReader::cached_listings(c
     results[i] = view->entries();
   };
   for (size_t i = 0; i < paths.size(); ++i) {
-    if (!mount_.serves(paths[i])) continue;
+    if (!mount_.serves(paths[i], ObjectKind::listing)) continue;
     if (const auto hit = reads_.try_find(mount_.cache_path(paths[i]), ObjectKind::listing)) {
       serve(i, *hit, /*waited=*/false);
     }
@@ -262,7 +262,7 @@ std::vector<Result<std::vector<FileInfo>>> BatchReader::read_dir_many(const Cont
     }
   }
   load_all(executor_, mount_, for_backend, results, [&](size_t i) {
-    if (ctx.bypass.cache || !mount_.serves(paths[i])) {
+    if (ctx.bypass.cache || !mount_.serves(paths[i], ObjectKind::listing)) {
       results[i] = reads_.read_dir(ctx, paths[i], /*triggers_read_ahead=*/false);
     } else if (const Result<SharedListing> listing = reads_.load_listing(ctx, mount_.cache_path(paths[i]))) {
       results[i] = **listing;

@@ -297,7 +297,7 @@ Result<SharedListing> FillCoordinator::load_listing(const Context& ctx, MountSta
 std::vector<DirectoryListing> FillCoordinator::read_dirs_below(const Context& ctx, MountState& mount, PathView dir,
                                                                const ListingRange& range) {
   std::optional<ReadStart> fill;
-  if (mount.serves(dir)) fill = begin_fill(mount.cache_path(dir), ctx.deadline);
+  if (mount.serves(dir, ObjectKind::listing)) fill = begin_fill(mount.cache_path(dir), ctx.deadline);
   const Result<DirectRead> direct_read = begin_direct_read(ctx.deadline);
   if (!direct_read) return {};
   RAGFS_PAUSE_POINT("walk.before_backend_list");
@@ -315,7 +315,7 @@ std::vector<DirectoryListing> FillCoordinator::read_dirs_below(const Context& ct
       return {};
     }
     normalize_listing(listing.entries);
-    if (fill && mount.serves(listing.path) && !has_uncacheable_entry(listing.entries)) {
+    if (fill && mount.serves(listing.path, ObjectKind::listing) && !has_uncacheable_entry(listing.entries)) {
       store_listing(ctx, mount, mount.cache_path(listing.path), *fill, listing.entries);
     }
   }

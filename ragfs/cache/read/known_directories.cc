@@ -79,7 +79,9 @@ Validity KnownDirectories::expectation_of(PathView path) {
 }
 
 void KnownDirectories::add(PathView path, const FileInfo& info, Stamp stamp, int64_t time_ns) {
-  if (!is_enabled() || stamp.epoch == 0 || (path.is_root() && !includes_root()) || !mount_.serves(path)) return;
+  if (!is_enabled() || stamp.epoch == 0 || (path.is_root() && !includes_root()) ||
+      !mount_.serves(path, ObjectKind::listing))
+    return;
   mount_.report_cached(path, ObjectKind::subtree);
   Shard& shard = shard_of(path);
   const MutexLock lock(shard.mutex);
@@ -89,7 +91,11 @@ void KnownDirectories::add(PathView path, const FileInfo& info, Stamp stamp, int
 }
 
 void KnownDirectories::on_written(PathView path, Stamp commit, int64_t began_ns) {
-  if (!needs_known_paths_ || path.is_root() || !mount_.serves(path)) return;
+  if (mount_.serves(path, ObjectKind::file)) add_known_path(path, commit, began_ns);
+}
+
+void KnownDirectories::add_known_path(PathView path, Stamp commit, int64_t began_ns) {
+  if (!needs_known_paths_ || path.is_root()) return;
   for (PathView dir = path.parent(); !dir.is_root(); dir = dir.parent()) {
     Shard& shard = shard_of(dir);
     const MutexLock lock(shard.mutex);
@@ -104,7 +110,8 @@ void KnownDirectories::on_written(PathView path, Stamp commit, int64_t began_ns)
     }
   }
   const PathView parent = path.parent();
-  if (parent.is_root() || !mount_.serves(parent) || !mount_.cache_path(parent).is_current()) return;
+  if (parent.is_root() || !mount_.serves(parent, ObjectKind::listing) || !mount_.cache_path(parent).is_current())
+    return;
   if (is_lock_file_name(path.name())) return;  // the backend does not check a lock's parent
   // An entry that has answered the check keeps its age.
   if (expectation_of(parent) <= mount_.oldest_for_writes()) return;
@@ -116,9 +123,9 @@ void KnownDirectories::on_written(PathView path, Stamp commit, int64_t began_ns)
 }
 
 void KnownDirectories::on_mkdir(PathView path, Stamp commit, int64_t began_ns) {
-  if (!has_markers_) return;
+  if (!has_markers_ || !mount_.serves(path, ObjectKind::listing)) return;
   add(path, FileInfo{.name = {}, .mode = kDefaultDirMode}, commit, began_ns);
-  on_written(path, commit, began_ns);
+  add_known_path(path, commit, began_ns);
 }
 
 }  // namespace ragfs

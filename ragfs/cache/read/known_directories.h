@@ -79,6 +79,7 @@ class KnownDirectories {
 
   Shard& shard_of(PathView path);
   std::optional<Found> look_up(PathView path);
+  void add_known_path(PathView path, Stamp commit, int64_t began_ns);
   bool is_valid(PathView path, const Entry& entry) const;
   // Returns a valid entry if a scan has found the directory. `old` is its invalid entry, or nullptr.
   std::optional<Entry> from_scan(PathView path, const Entry* old) const;

@@ -64,7 +64,8 @@ bool may_pass_recheck(const CachePath& dir, Stamp stamp) { return children_chang
 
 std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountState& mount, CacheTiers& tiers,
                                                 const CachePath& dir, size_t max_stats, size_t max_entries) {
-  if (!mount.backend().traits().has_prefix_directories() || ctx.bypass.cache || !mount.serves(dir.path)) {
+  if (!mount.backend().traits().has_prefix_directories() || ctx.bypass.cache ||
+      !mount.serves(dir.path, ObjectKind::listing)) {
     return std::nullopt;
   }
   const std::optional<CacheHit> cached = listing_in_memory(tiers, dir);

@@ -56,7 +56,7 @@ std::optional<Bytes> ReadPath::try_read(const Context& ctx, PathView path, uint6
 
 Result<FileContent> ReadPath::read_blocking(const Context& ctx, PathView path, const ReadRange& range) {
   const CachePath target = mount_.cache_path(path);
-  if (!mount_.serves(path)) return read_uncached(ctx, target, range);
+  if (!mount_.serves(path, ObjectKind::file)) return read_uncached(ctx, target, range);
   if (ctx.bypass.cache) {
     mount_.counters().add(CacheCounter::bypass);
     return load_range(ctx, target, range);
@@ -159,7 +159,7 @@ Result<FileContent> ReadPath::load_range(const Context& ctx, const CachePath& ta
 
 Result<void> ReadPath::check_responsive(const Context& ctx, const CachePath& target) {
   if (!mount_.backend().traits().costs.at_least(CallCost::round_trip) || ctx.bypass.cache ||
-      !mount_.serves(target.path))
+      !mount_.serves(target.path, ObjectKind::listing))
     return {};
   if (target.make_current(ctx.deadline) || !mount_.identity()->coordinator->is_record_overdue()) return {};
   Context bounded = ctx;
@@ -228,7 +228,7 @@ std::optional<ReadPath::ListedVersion> ReadPath::listed_version(const Context& c
   const PathView path = target.path;
   // Fetching a listing from a remote provider may cost more than asking the backend for one version.
   const bool is_cheap = mount_.backend().traits().guarantees.listings_include_versions && reader_.has_memory_tier();
-  if (!is_cheap || path.is_root() || !mount_.serves(path.parent())) return std::nullopt;
+  if (!is_cheap || path.is_root() || !mount_.serves(path.parent(), ObjectKind::listing)) return std::nullopt;
   if (!target.make_current(ctx.deadline)) return std::nullopt;
   const std::optional<CacheHit> listing =
       reader_.lookup(mount_.cache_path(path.parent()), ObjectKind::listing, ctx.deadline).hit;
@@ -283,7 +283,7 @@ void ReadPath::count_miss(PathView path, bool triggers_read_ahead) {
 
 Result<std::vector<FileInfo>> ReadPath::read_dir(const Context& ctx, PathView path, bool triggers_read_ahead,
                                                  const ReadDirOptions& options) {
-  if (!mount_.serves(path)) {
+  if (!mount_.serves(path, ObjectKind::listing)) {
     mount_.counters().add(CacheCounter::bypass);
     Result<std::vector<FileInfo>> entries = mount_.backend().read_dir(ctx, path, options);
     if (entries) std::erase_if(*entries, [](const FileInfo& entry) { return is_lock_file_name(entry.name); });
@@ -299,7 +299,7 @@ Result<std::vector<FileInfo>> ReadPath::read_dir(const Context& ctx, PathView pa
 
 std::optional<std::vector<FileInfo>> ReadPath::try_read_dir(const Context& ctx, PathView path,
                                                             const ReadDirOptions& options) {
-  if (ctx.bypass.cache || !mount_.serves(path)) return std::nullopt;
+  if (ctx.bypass.cache || !mount_.serves(path, ObjectKind::listing)) return std::nullopt;
   const std::optional<CacheHit> hit = try_find(mount_.cache_path(path), ObjectKind::listing);
   if (!hit) return std::nullopt;
   const std::optional<ListingView> view = ListingView::parse(hit->envelope.payload);
@@ -331,7 +331,9 @@ Result<SharedListing> ReadPath::list(const Context& ctx, PathView path) {
 }
 
 Result<SharedListing> ReadPath::load_listing(const Context& ctx, const CachePath& target) {
-  if (is_unlisted(ctx, target, /*waited=*/false, CacheCounter::directory_miss)) {
+  // Only the backend may say that a control file is absent, even to a caller that expects a directory.
+  const bool caches_absence = mount_.serves(target.path, ObjectKind::file);
+  if (caches_absence && is_unlisted(ctx, target, /*waited=*/false, CacheCounter::directory_miss)) {
     return fail_at(ErrorCode::not_found, target.path);
   }
   if (std::optional<RecheckedListing> rechecked = fills_.recheck_listing(ctx, mount_, target)) {
@@ -341,7 +343,8 @@ Result<SharedListing> ReadPath::load_listing(const Context& ctx, const CachePath
   mount_.counters().add(CacheCounter::directory_miss);
   if (read_ahead_ != nullptr) read_ahead_->on_listing_miss(target.path);
   Result<SharedListing> listing = replies_.read_dir(ctx, target);
-  if (!listing && listing.error().code == ErrorCode::not_found) ancestors_.on_not_found(ctx, target);
+  const bool is_absent = !listing && listing.error().code == ErrorCode::not_found;
+  if (is_absent && caches_absence) ancestors_.on_not_found(ctx, target);
   return listing;
 }
 
@@ -417,7 +420,7 @@ Result<bool> ReadPath::exists(const Context& ctx, PathView path) {
 }
 
 bool ReadPath::is_known_directory(const Context& ctx, PathView path) {
-  if (!ancestors_.lists_at_first_miss() || !may_answer_stat(ctx, path)) return false;
+  if (!ancestors_.lists_at_first_miss() || !may_describe(ctx, path, ObjectKind::listing)) return false;
   const CachePath target = mount_.cache_path(path);
   const CachedStat listed = ancestors_.find(ctx, target);  // first, because it adds to KnownDirectories
   if (listed && *listed && (*listed)->is_dir()) {

@@ -133,9 +133,11 @@ class ReadPath {
   // The file's version according to its parent's cached listing, if that is known. Revalidation uses it to avoid one
   // backend call per file.
   std::optional<ListedVersion> listed_version(const Context& ctx, const CachePath& target);
-  bool may_answer_stat(const Context& ctx, PathView path) const {
-    return (!path.is_root() || directories_.includes_root()) && !ctx.bypass.cache && mount_.serves(path);
+  // True if cached entries may tell this call whether `path` exists as an object of this kind.
+  bool may_describe(const Context& ctx, PathView path, ObjectKind kind) const {
+    return (!path.is_root() || directories_.includes_root()) && !ctx.bypass.cache && mount_.serves(path, kind);
   }
+  bool may_answer_stat(const Context& ctx, PathView path) const { return may_describe(ctx, path, ObjectKind::file); }
 
   MountState& mount_;
   CacheReader& reader_;

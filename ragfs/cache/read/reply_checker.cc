@@ -59,7 +59,8 @@ ReadStart ReplyChecker::begin(const Context& ctx, const CachePath& target) const
   // A miss in a local directory is too cheap for the comparison, and inotify reports the changes there.
   const FileSystemTraits& traits = mount_.backend().traits();
   const bool is_worthwhile = ctx.bypass.cache || traits.costs.at_least(CallCost::local_query);
-  if (!is_worthwhile || !mount_.serves(target.path)) return {};
+  // A reply about a control file is compared too, because a directory of that name may be cached.
+  if (!is_worthwhile || !mount_.serves(target.path, ObjectKind::listing)) return {};
   return domain_.fills().begin_fill(target, ctx.deadline);
 }
 

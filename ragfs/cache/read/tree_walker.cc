@@ -101,7 +101,7 @@ class PinnedTree {
   }
 
   bool enter(std::vector<Level>& levels, Path dir) {
-    if (listings_.size() == kMaxListings || !mount_.serves(dir)) return false;
+    if (listings_.size() == kMaxListings || !mount_.serves(dir, ObjectKind::listing)) return false;
     std::optional<CacheHit> hit = reads_.try_find(mount_.cache_path(dir), ObjectKind::listing);
     if (!hit) return false;
     const std::optional<ListingView> view = ListingView::parse(hit->envelope.payload);
@@ -163,7 +163,7 @@ class TreeWalker::CachedSource : public WalkSource {
  private:
   // True once per root, if the walk uses the cache.
   bool begins_first_walk(PathView root) {
-    if (ctx().bypass.cache || !mount_.serves(root)) return false;
+    if (ctx().bypass.cache || !mount_.serves(root, ObjectKind::listing)) return false;
     const CachePath target = mount_.cache_path(root);
     const uint64_t key = hash64(target.path.text(), ~target.backend->absence_seed);
     if (walker_.hints_.get(key) != 0) return false;
@@ -194,7 +194,8 @@ class TreeWalker::CachedSource : public WalkSource {
   Listings fetch_below(PathView dir, const ListingRange& range) {
     Listings listings = walker_.fills_.read_dirs_below(ctx(), mount_, dir, range);
     for (const DirectoryListing& listing : listings) {
-      if (!ctx().bypass.cache && mount_.serves(listing.path)) mount_.counters().add(CacheCounter::directory_miss);
+      if (!ctx().bypass.cache && mount_.serves(listing.path, ObjectKind::listing))
+        mount_.counters().add(CacheCounter::directory_miss);
     }
     return listings;
   }
@@ -341,7 +342,8 @@ Result<GlobPage> TreeWalker::glob(const Context& ctx, PathView path, std::string
 Result<void> TreeWalker::grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) {
   const FileSystemTraits& traits = mount_.backend().traits();
   // A fill takes one statement per file, so a database's batches are faster if the cache cannot be used.
-  const bool prefers_backend = traits.costs.batched_reads && (ctx.bypass.cache || !mount_.serves(path));
+  const bool prefers_backend =
+      traits.costs.batched_reads && (ctx.bypass.cache || !mount_.serves(path, ObjectKind::listing));
   if ((options.decoder != nullptr ? cached_encrypted_grep_ : cached_grep_) && !prefers_backend) {
     SearchSource source(*this, ctx, SearchSource::Mode::fill);
     return walk_grep(source, path, options, sink);

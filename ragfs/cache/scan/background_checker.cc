@@ -158,7 +158,7 @@ Context BackgroundChecker::check_context() const {
 }
 
 void BackgroundChecker::check_file(PathView path) {
-  if (!mount_.serves(path)) return;
+  if (!mount_.serves(path, ObjectKind::file)) return;
   const Context ctx = check_context();
   const CachePath target = mount_.cache_path(path);
   const auto find_old = [&] {
@@ -195,7 +195,7 @@ std::optional<int64_t> BackgroundChecker::pages_of_old_listing(const CachePath& 
 }
 
 void BackgroundChecker::check_listing(PathView path) {
-  if (!mount_.serves(path)) return;
+  if (!mount_.serves(path, ObjectKind::listing)) return;
   const CachePath target = mount_.cache_path(path);
   const std::optional<int64_t> cached_pages = pages_of_old_listing(target);
   if (!cached_pages) return;

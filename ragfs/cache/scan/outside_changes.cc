@@ -74,7 +74,7 @@ void OutsideChanges::erase_mutated(std::vector<Path>& paths, Stamp since) const 
 bool OutsideChanges::is_own_file(PathView path) const {
   // This is the default place of OpenViking's snapshots. Any other is excluded from the cache.
   if (path.name() == ".ovgit" || path.text().contains("/.ovgit/")) return true;
-  return is_reserved_path(path) || !mount_.serves(path);
+  return is_reserved_path(path) || !mount_.serves(path, ObjectKind::file);
 }
 
 void OutsideChanges::announce(const CacheHit& entry, std::span<const Path> changed, Deadline deadline) {

@@ -69,7 +69,7 @@ void PageConfirmer::confirm_listing(PathView directory, const ListingVersion& ve
 }
 
 bool PageConfirmer::confirm(PathView path, ObjectKind kind, uint64_t version_hash, const ReadStart& start) {
-  if (!mount_.serves(path)) return false;
+  if (!mount_.serves(path, kind)) return false;
   const CachePath target = mount_.cache_path(path);
   if (mode_ == Mode::bulk) {
     if (!target.confirmations->add_bulk(target, kind, version_hash)) outcome_.is_full = true;

@@ -81,7 +81,7 @@ bool Verifier::verify_entry(const Context& ctx, PathView path, ObjectKind kind, 
 }
 
 Result<void> Verifier::verify(const Context& ctx, PathView path, VerifyReport& report, std::optional<PathView> after) {
-  if (!mount_.serves(path)) return {};
+  if (!mount_.serves(path, ObjectKind::listing)) return {};
   if (path.is_root()) return verify_subtree(ctx, path, report, after);
   const Result<FileInfo> top = mount_.backend().stat(ctx, path);
   if (!top) {
@@ -111,7 +111,7 @@ Result<void> Verifier::verify_subtree(const Context& ctx, PathView path, VerifyR
 
   WalkRules rules{.reach = WalkReach::all_listings, .may_end_early = true};
   rules.enter = [&](const WalkItem& item) {
-    return mount_.serves(item.path) && (done.is_within(item.path) || is_new(item.path));
+    return mount_.serves(item.path, ObjectKind::listing) && (done.is_within(item.path) || is_new(item.path));
   };
   rules.on_listing = [&](PathView dir, const std::vector<FileInfo>&) -> Result<void> {
     if (is_new(dir)) batch.push_back({Path(dir), ObjectKind::listing});
@@ -120,11 +120,12 @@ Result<void> Verifier::verify_subtree(const Context& ctx, PathView path, VerifyR
   rules.on_unreadable = [](PathView) {};  // a path that is too long has no entry
   VerifiedListings listings(mount_.backend(), ctx, report);
   const Result<void> walked = walk(listings, path, rules, [&](const WalkItem& item) -> Result<bool> {
-    if (!is_new(item.path) || !mount_.serves(item.path)) return true;
+    const ObjectKind kind = item.info->is_dir() ? ObjectKind::listing : ObjectKind::file;
+    if (!is_new(item.path) || !mount_.serves(item.path, kind)) return true;
     const int64_t resumption_ns = Clock::system().monotonic_ns() - began_ns;
     if (!step_end) step_end = Deadline::in_ns(std::max(kMinStepNs, resumption_ns * kStepPerResumption));
     ++report.scanned_paths;
-    if (!item.info->is_dir()) batch.push_back({Path(item.path), ObjectKind::file});
+    if (kind == ObjectKind::file) batch.push_back({Path(item.path), kind});
     if (batch.size() < kMaxBatchPaths) return true;
     RAGFS_RETURN_IF_ERROR(verify_batch(ctx, std::exchange(batch, {}), report));
     if (!after || item.info->is_dir() || !step_end->expired()) return true;

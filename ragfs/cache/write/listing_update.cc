@@ -65,11 +65,13 @@ void store_updated_listing(const Context& ctx, CoherenceDomain& domain, const Mo
 
 }  // namespace
 
-ListingUpdate::ListingUpdate(MountState& mount, CoherenceDomain& domain, PathView path)
+ListingUpdate::ListingUpdate(MountState& mount, CoherenceDomain& domain, PathView path, ObjectKind kind)
     : mount_(mount), domain_(domain), path_(path), log_(mount.identity()->coordinator->view()) {
   const FileSystemTraits& traits = mount.backend().traits();
   if (!traits.has_prefix_directories() || !domain.tiers().has_memory_tier() || path.is_root()) return;
-  if (!mount.serves(is_lock_file_name(path.name()) ? path.parent() : path)) return;
+  const bool is_served =
+      is_lock_file_name(path.name()) ? mount.serves(path.parent(), ObjectKind::listing) : mount.serves(path, kind);
+  if (!is_served) return;
   if (traits.is_unlistable(path)) return;
   // The read lease of a Redis log ends soon after the last read, and the lookups below would then miss.
   if (!mount.identity()->coordinator->needs_epoch_lease() && may_hold_listing_above(mount, domain, path)) {
@@ -95,7 +97,7 @@ bool ListingUpdate::collect() {
 
 bool ListingUpdate::collect_parent_of(PathView child) {
   const PathView dir = child.parent();
-  if (!mount_.serves(dir)) {
+  if (!mount_.serves(dir, ObjectKind::listing)) {
     found_.absent_at_ns.reset();
     return true;
   }

@@ -33,7 +33,8 @@ class ListingUpdate {
   };
 
   // Call with the mutation's locks, before its intent. May poll the log. The arguments must outlive this object.
-  ListingUpdate(MountState& mount, CoherenceDomain& domain, PathView path);
+  // `kind` is `listing` if the mutation creates a directory, and otherwise `file`.
+  ListingUpdate(MountState& mount, CoherenceDomain& domain, PathView path, ObjectKind kind);
 
   const Findings& findings() const { return found_; }
 

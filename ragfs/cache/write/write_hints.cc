@@ -9,7 +9,7 @@ constexpr int64_t kHintPollTimeoutMs = 100;
 
 // Also returns an entry that needs revalidation. A hint is not worth a request to the backend or a remote provider.
 std::optional<CacheHit> peek_target(MountState& mount, CacheReader& reader, PathView path) {
-  if (!mount.serves(path) || mount.identity()->coordinator->needs_epoch_lease()) return std::nullopt;
+  if (!mount.serves(path, ObjectKind::file) || mount.identity()->coordinator->needs_epoch_lease()) return std::nullopt;
   return reader.peek(mount.cache_path(path), ObjectKind::file, Reach::memory, Deadline::in_ms(kHintPollTimeoutMs));
 }
 
@@ -22,7 +22,7 @@ WriteHints::WriteHints(const Context& ctx, MountState& mount, CacheReader& reade
   if (is_exclusive) target_.state = CachedTarget::State::unknown;
   if (ctx.bypass.cache) return;
 
-  const bool is_absent = listed.absent_at_ns && mount.serves(path) &&
+  const bool is_absent = listed.absent_at_ns && mount.serves(path, ObjectKind::file) &&
                          mount.backend().traits().guarantees.listings_prove_absence &&
                          mount.trusts_absence(path, *listed.absent_at_ns);
   const std::optional<CacheHit> file = is_absent ? std::nullopt : peek_target(mount, reader, path);

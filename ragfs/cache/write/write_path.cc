@@ -183,7 +183,8 @@ class WritePath::Write {
     RAGFS_RETURN_IF_ERROR(mutation_.lock(deadline));
     is_lock_file_ = changes.size() == 1 && is_lock_file_name(changes.front().path.name());
     if (adds_entry || (is_lock_file_ && writes_.directories_.uses_known_paths())) {
-      listings_.emplace(writes_.mount_, writes_.domain_, changes.front().path);
+      const ObjectKind kind = changes.front().is_mkdir ? ObjectKind::listing : ObjectKind::file;
+      listings_.emplace(writes_.mount_, writes_.domain_, changes.front().path, kind);
     }
     if (adds_entry) add_hints(changes.front().path, *listings_);
     if (proves_existence && changes.size() > 1 && writes_.mount_.answers_write_checks()) add_batch_hints(changes);
@@ -199,7 +200,7 @@ class WritePath::Write {
   void add_batch_hints(std::span<const Change> changes) {
     for (const Change& change : changes) {
       if (!writes_.mount_.cache_path(change.path).is_current()) return;  // each item could wait for the log
-      add_hints(change.path, ListingUpdate(writes_.mount_, writes_.domain_, change.path));
+      add_hints(change.path, ListingUpdate(writes_.mount_, writes_.domain_, change.path, ObjectKind::file));
     }
   }
 
@@ -501,7 +502,7 @@ std::optional<NewValue> WritePath::value_to_store(const Context& ctx, const Chan
   const PathView target = change.path;
   const std::string_view data = *change.content;
   const CacheDecision policy = mount_.policy().cache_policy(target, CacheOp::write, ctx);
-  const bool allowed = mount_.serves(target) && policy.may_fill && data.size() <= policy.max_bytes;
+  const bool allowed = mount_.serves(target, ObjectKind::file) && policy.may_fill && data.size() <= policy.max_bytes;
   // The backend must confirm that the file consists of exactly these bytes.
   const bool complete = written.bytes == data.size() && written.meta.size == data.size();
   if (!allowed || !complete || !written.meta.is_exact) return std::nullopt;
