@@ -3,10 +3,12 @@
 import contextlib
 import json
 import os
+import signal
 from pathlib import Path
 
 import pytest
 
+from harness import sandbox
 from harness.command import try_ragfs
 from harness.config import agfs_config, write_config
 from harness.loop_disk import LoopDisk
@@ -26,7 +28,7 @@ needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="mounting a loop devic
 class DiskServer(Server):
     """A server with one cache disk."""
 
-    def __init__(self, directory, has_tokens=True):
+    def __init__(self, directory, has_tokens=True, **options):
         self.directory = str(directory)
         disk = {"directories": [directory], "capacity_bytes": "16MiB", "min_free_bytes": 0}
         super().__init__(
@@ -34,6 +36,7 @@ class DiskServer(Server):
             ["--durability", "none"],
             {"TOKENS": TOKENS},
             cache={"provider": "embedded", "embedded": {"dram_bytes": "1MiB", "disk": disk}},
+            **options,
         )
         assert self.url, self.start_error
 
@@ -142,6 +145,80 @@ def test_doctor_fails_for_a_missing_disk_but_not_for_one_in_use(tmp_path):
     with DiskServer(disk):
         in_use = try_ragfs("-c", config, "doctor")
     assert in_use.returncode == 0 and "in use by another process" in in_use.stdout, in_use.stdout
+
+
+def delete_all_but_buckets(directory):
+    """Acts as a job that deletes old files. The buckets are the newest files."""
+    for name in ("OWNER", "LOCK", "TOMBSTONES"):
+        (directory / name).unlink()
+    assert list(directory.glob("*.meta"))
+
+
+def test_disk_returns_after_a_cleaning_job_and_a_crash(tmp_path):
+    with DiskServer(tmp_path) as server:
+        server.write_all(b"a")
+        server.expect_disk_hits(b"a")
+        delete_all_but_buckets(tmp_path)
+        server.stop(signal.SIGKILL)
+    with DiskServer(tmp_path) as server:
+        assert server.state() == "serving"
+        assert wait_until(lambda: sorted(os.listdir(tmp_path)) == ["LOCK", "OWNER", "TOMBSTONES"])
+        assert server.must("list")["disks"][0]["objects"] == 0
+        assert "action=disk_owner_missing" in server.stderr()
+        server.write_all(b"b")
+        server.expect_disk_hits(b"b")
+
+
+def test_cleaned_directory_stays_with_its_process_until_that_ends(tmp_path):
+    with DiskServer(tmp_path) as first:
+        first.write_all(b"a")
+        first.expect_disk_hits(b"a")
+        delete_all_but_buckets(tmp_path)
+        with DiskServer(tmp_path) as second:
+            assert second.state() == "absent"
+            assert "in use by another process" in second.disk("attach", tmp_path).stderr
+            doctor = try_ragfs("-c", first.config, "doctor", env={"TOKENS": TOKENS})
+            assert doctor.returncode == 0 and "in use by another process" in doctor.stdout, doctor
+            assert not (tmp_path / "OWNER").exists() and not (tmp_path / "LOCK").exists()
+            first.expect_disk_hits(b"a")
+
+            first.stop(signal.SIGKILL)
+            assert wait_until(lambda: second.state() == "serving")
+
+
+def test_cleaned_directory_stays_drained_and_keeps_foreign_files(tmp_path):
+    with DiskServer(tmp_path) as first:
+        first.write_all(b"a")
+        first.expect_disk_hits(b"a")
+        first.must("drain", tmp_path)
+        delete_all_but_buckets(tmp_path)
+        with DiskServer(tmp_path) as second:
+            assert second.state() == "drained"
+            (tmp_path / "notes.tmp").write_text("not ours")
+            before = sorted(os.listdir(tmp_path))
+            assert 'do not belong to RAGFS, such as "notes.tmp"' in second.disk("attach", tmp_path).stderr
+            assert sorted(os.listdir(tmp_path)) == before
+            (tmp_path / "notes.tmp").unlink()
+            assert second.must("attach", tmp_path)["state"] == "serving"
+
+
+@pytest.mark.integration
+def test_lock_file_decides_if_the_directory_cannot_be_locked(tmp_path):
+    def start():
+        return DiskServer(tmp_path, prefix=sandbox.prefix("flock=ENOLCK"))
+
+    with start() as first:
+        assert first.state() == "serving"
+        (tmp_path / "OWNER").unlink()
+        with start() as second:
+            assert "in use by another process" in second.disk("list").stdout
+            first.stop(signal.SIGKILL)
+            assert wait_until(lambda: second.state() == "serving")
+            (tmp_path / "OWNER").unlink()
+            (tmp_path / "LOCK").unlink()
+            with start() as third:
+                assert third.state() == "absent"
+                assert "another process may still use it" in third.disk("list").stdout
 
 
 @pytest.mark.integration

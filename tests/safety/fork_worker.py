@@ -329,7 +329,8 @@ def cache_resources(mount: list, directory: str, port: int) -> None:
     """A child keeps neither the cache directory nor the metrics port of its dead parent."""
 
     def locked() -> bool:
-        return f":{os.stat(f'{directory}/LOCK').st_ino} " in Path("/proc/locks").read_text()
+        locks = Path("/proc/locks").read_text()
+        return any(f":{os.stat(path).st_ino} " in locks for path in (directory, f"{directory}/LOCK"))
 
     def listening() -> bool:
         with socket.socket() as probe:

@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <cerrno>
 
-#include "ragfs/store/disk/bucket_set.h"
+#include "ragfs/store/disk/file_names.h"
 
 namespace ragfs {
 namespace {

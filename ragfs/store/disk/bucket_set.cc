@@ -2,24 +2,11 @@
 
 #include <algorithm>
 #include <cerrno>
-#include <string_view>
 
 #include "ragfs/base/check.h"
+#include "ragfs/store/disk/file_names.h"
 
 namespace ragfs {
-
-namespace {
-// For example "0000002a.data". Avoids fmt because it runs for every read.
-std::string bucket_file_name(uint32_t id, std::string_view suffix) {
-  std::string name(8, '0');
-  for (size_t at = 8; id != 0; id >>= 4) name[--at] = "0123456789abcdef"[id & 15];
-  return name.append(suffix);
-}
-}  // namespace
-
-std::string bucket_data_name(uint32_t id) { return bucket_file_name(id, ".data"); }
-std::string bucket_meta_name(uint32_t id) { return bucket_file_name(id, ".meta"); }
-std::string bucket_temporary_name(uint32_t id) { return bucket_file_name(id, ".tmp"); }
 
 DiskIndexEntry to_index_entry(const MetaEntry& entry, uint32_t bucket) {
   return {.hash = entry.hash,

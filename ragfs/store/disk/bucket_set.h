@@ -22,10 +22,6 @@
 
 namespace ragfs {
 
-std::string bucket_data_name(uint32_t id);
-std::string bucket_meta_name(uint32_t id);
-std::string bucket_temporary_name(uint32_t id);  // the meta file while it is being written
-
 DiskIndexEntry to_index_entry(const MetaEntry& entry, uint32_t bucket);
 
 struct Bucket {

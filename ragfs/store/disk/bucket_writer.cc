@@ -10,6 +10,7 @@
 #include "ragfs/base/check.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/store/disk/data_writer.h"
+#include "ragfs/store/disk/file_names.h"
 
 namespace ragfs {
 

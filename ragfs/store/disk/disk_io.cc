@@ -2,6 +2,7 @@
 
 #include <dirent.h>
 #include <fcntl.h>
+#include <sys/file.h>
 #include <sys/uio.h>
 
 #include <algorithm>
@@ -228,6 +229,11 @@ int DiskIo::set_lock(int fd, short type) {
   lock.l_type = type;
   lock.l_whence = SEEK_SET;
   return retry_interrupted([&] { return files_.try_lock(fd, &lock); });
+}
+
+// Does not use invoke(), for the same reasons as set_lock().
+int DiskIo::set_directory_lock(int fd, int operation) {
+  return retry_interrupted([&] { return ::flock(fd, operation | LOCK_NB) == 0 ? 0 : -errno; });
 }
 
 int DiskIo::replace_file(const std::string& name, const std::string& temporary, std::string_view data) {

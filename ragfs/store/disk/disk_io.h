@@ -72,6 +72,8 @@ class DiskIo {
   int free_bytes(uint64_t& bytes);
   // Sets the whole file's F_OFD_SETLK lock to `type` (F_WRLCK or F_UNLCK), without waiting.
   int set_lock(int fd, short type);
+  // Calls flock() with `operation` (LOCK_EX or LOCK_UN) on the directory `fd`, without waiting. Bypasses PosixFiles.
+  int set_directory_lock(int fd, int operation);
   // Atomically and durably replaces `name` with `data`, by way of the file `temporary`.
   int replace_file(const std::string& name, const std::string& temporary, std::string_view data);
 

@@ -9,11 +9,11 @@
 #include "ragfs/base/hash.h"
 #include "ragfs/base/random.h"
 #include "ragfs/store/disk/aligned_buffer.h"
+#include "ragfs/store/disk/file_names.h"
 
 namespace ragfs {
 namespace {
 
-constexpr const char* kProbeName = "PROBE";
 constexpr size_t kProbeBytes = 64 * 1024;
 constexpr uint32_t kBadReadsBeforeProbe = 8;
 constexpr int kProbeAttempts = 3;
@@ -29,17 +29,17 @@ int probe_once(DiskIo& io, bool direct_io) {
   const int direct = direct_io ? O_DIRECT : 0;
   OwnedFd fd;
   const auto read_back = [&] {
-    const ssize_t got = io.read(fd.get(), in.data(), kProbeBytes, 0, kProbeName);
+    const ssize_t got = io.read(fd.get(), in.data(), kProbeBytes, 0, kProbeFileName);
     if (got < 0) return static_cast<int>(got);
     const bool same = got == static_cast<ssize_t>(kProbeBytes) && std::memcmp(in.data(), out.data(), kProbeBytes) == 0;
     return same ? 0 : -EBADMSG;
   };
-  int result = io.open(kProbeName, O_RDWR | O_CREAT | O_TRUNC | direct, fd);
-  if (result == 0) result = io.write(fd.get(), {out.data(), kProbeBytes}, 0, kProbeName);
-  if (result == 0) result = io.fdatasync(fd.get(), kProbeName);
+  int result = io.open(kProbeFileName, O_RDWR | O_CREAT | O_TRUNC | direct, fd);
+  if (result == 0) result = io.write(fd.get(), {out.data(), kProbeBytes}, 0, kProbeFileName);
+  if (result == 0) result = io.fdatasync(fd.get(), kProbeFileName);
   if (result == 0) result = read_back();
   fd.close();
-  io.unlink(kProbeName);
+  io.unlink(kProbeFileName);
   return result;
 }
 

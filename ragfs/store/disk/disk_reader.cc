@@ -11,6 +11,7 @@
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/sleep.h"
 #include "ragfs/store/disk/aligned_buffer.h"
+#include "ragfs/store/disk/file_names.h"
 
 namespace ragfs {
 namespace {

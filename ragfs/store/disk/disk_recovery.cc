@@ -12,6 +12,7 @@
 
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/result_macros.h"
+#include "ragfs/store/disk/file_names.h"
 
 namespace ragfs {
 namespace {
@@ -49,10 +50,16 @@ std::optional<uint32_t> incomplete_bucket_id(std::string_view name, const std::s
 // --- before the first request ---
 
 Result<uint32_t> DiskRecovery::prepare(OwnedDirectory& directory, TombstoneLog& tombstones, DiskProber& prober) {
+  had_owner_ = directory.had_owner();
   Result<uint32_t> next_id = scan_directory();
   if (!next_id) return next_id;
   RAGFS_RETURN_IF_ERROR(begin_run(directory, prober));
   RAGFS_RETURN_IF_ERROR(open_log(tombstones));
+  if (!had_owner_ && !bucket_ids_.empty()) {
+    store_log(log_, fmt::format("action=disk_owner_missing dir={} buckets={} - the file OWNER was deleted, so the disk "
+                                "starts empty. Exclude this directory from jobs that delete old files.",
+                                config_.directory, bucket_ids_.size()));
+  }
   return next_id;
 }
 
@@ -82,6 +89,7 @@ Result<uint32_t> DiskRecovery::scan_directory() {
 }
 
 // An attach or an unclean shutdown may follow a disk failure, so the disk must then pass a write and read-back test.
+// Without an owner record, it is unknown how the previous run ended.
 Result<void> DiskRecovery::begin_run(OwnedDirectory& directory, DiskProber& prober) {
   Result<void> begun = directory.begin_run(io_);
   while (!begun && begun.error().code == ErrorCode::full && free_some_space()) begun = directory.begin_run(io_);
@@ -89,14 +97,15 @@ Result<void> DiskRecovery::begin_run(OwnedDirectory& directory, DiskProber& prob
   const int probed = prober.probe();
   // The class `ignore` contains success (0) and the errors that do not indicate a disk failure, such as ENOSPC.
   if (errno_class(-probed) == ErrnoClass::ignore) return {};
+  const bool follows_crash = had_owner_ && !config_.attach;
   return fail(ErrorCode::io,
               fmt::format("{}: the disk failed a write and read-back test{} ({}); repair or replace the disk",
-                          config_.directory, config_.attach ? "" : " after an unclean shutdown", errno_name(-probed)),
+                          config_.directory, follows_crash ? " after an unclean shutdown" : "", errno_name(-probed)),
               -probed);
 }
 
 Result<void> DiskRecovery::open_log(TombstoneLog& tombstones) {
-  RAGFS_ASSIGN_OR_RETURN(TombstoneLog::Loaded loaded, config_.attach ? TombstoneLog::Loaded() : tombstones.load());
+  RAGFS_ASSIGN_OR_RETURN(TombstoneLog::Loaded loaded, discards_buckets() ? TombstoneLog::Loaded() : tombstones.load());
   if (loaded.damaged || (loaded.missing && !bucket_ids_.empty())) {
     // Any bucket may contain deleted records. Quarantine them all before a new log exists, or the next run would trust
     // them.
@@ -147,6 +156,8 @@ void DiskRecovery::join() {
 // The newest buckets come first because they are the most likely to be read.
 void DiskRecovery::run() {
   const int64_t began_ns = config_.clock->monotonic_ns();
+  while (!had_owner_ && !status_.closing_or_fenced() && files_.remove_one_quarantined()) {
+  }
   auto id = bucket_ids_.rbegin();
   while (id != bucket_ids_.rend() && !status_.closing_or_fenced()) recover_bucket(*id++);
   // The remaining buckets are not in the index, but the next run may recover them.
@@ -158,7 +169,7 @@ void DiskRecovery::run() {
 
 void DiskRecovery::recover_bucket(uint32_t id) {
   RAGFS_PAUSE_POINT("disk.recover");
-  if (config_.attach) return files_.remove(id);
+  if (discards_buckets()) return files_.remove(id);
   std::optional<BucketMeta> meta;
   const int result = files_.read_meta(id, meta);
   uint64_t data_bytes = 0;

@@ -7,7 +7,8 @@
 // recover it. While a stray exists, every erase therefore logs a tombstone, even for a key that is not in the index.
 //
 // With DiskTierConfig::attach, the background thread deletes the buckets instead. Keys may have been erased while the
-// disk was out of service, and the directory has no tombstones for them.
+// disk was out of service, and the directory has no tombstones for them. The thread also deletes the buckets, and the
+// quarantined files, of a directory without an owner record, because the ID that validates them is lost.
 //
 // Thread-safety: duration_ns() may be called from any thread. The other methods are called once each, in order.
 #pragma once
@@ -56,12 +57,13 @@ class DiskRecovery {
  private:
   // Fills bucket_ids_ and deletes the files of interrupted writes. Returns the first unused bucket ID.
   Result<uint32_t> scan_directory();
-  // Records the start of this run. After an attach or an unclean shutdown, also tests the disk with `prober`.
+  // Records the start of this run. Also tests the disk with `prober`, except for a restart after a clean shutdown.
   Result<void> begin_run(OwnedDirectory& directory, DiskProber& prober);
   // Loads the logged tombstones and starts the log. If the log is damaged or missing, quarantines all buckets.
   Result<void> open_log(TombstoneLog& tombstones);
   // For a full disk: deletes a quarantined file, or else the oldest bucket. Returns false if neither exists.
   bool free_some_space();
+  bool discards_buckets() const { return config_.attach || !had_owner_; }
   void run();
   void recover_bucket(uint32_t id);
 
@@ -74,6 +76,7 @@ class DiskRecovery {
   BucketSet& buckets_;
   BucketFiles& files_;
 
+  bool had_owner_ = false;            // set by prepare()
   std::vector<uint32_t> bucket_ids_;  // to recover, oldest first
   // Keeps deleted records out of the index, whether they were deleted in an earlier run or during recovery.
   std::unique_ptr<PendingTombstones::Window> window_;

@@ -1,6 +1,7 @@
 #include "ragfs/store/disk/owned_directory.h"
 
 #include <fmt/format.h>
+#include <sys/file.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -9,13 +10,11 @@
 #include <vector>
 
 #include "ragfs/base/random.h"
+#include "ragfs/base/result_macros.h"
+#include "ragfs/store/disk/file_names.h"
 
 namespace ragfs {
 namespace {
-
-constexpr const char* kLockName = "LOCK";
-constexpr const char* kOwnerName = "OWNER";
-constexpr const char* kOwnerTemporary = "OWNER.tmp";
 
 Hash128 random_id() { return {random_u64(), random_u64()}; }
 
@@ -32,66 +31,121 @@ std::unexpected<Error> step_failed(int result, const std::string& path, std::str
   return std::unexpected<Error>(std::move(error));
 }
 
-bool allowed_in_new_directory(const std::string& name) {
-  return name == kLockName || name == kOwnerTemporary || name == "lost+found";
+std::unexpected<Error> directory_in_use(int result, const std::string& path) {
+  return fail(ErrorCode::already_exists, fmt::format("{} is in use by another process", path), -result);
+}
+
+bool is_foreign_name(const std::string& name) { return !is_cache_file_name(name) && name != "lost+found"; }
+
+// Decides whether a directory that contains `names`, but no owner record, may be emptied and used. `locked` is the
+// result of locking the directory itself.
+Result<void> check_directory_without_owner(const std::string& path, const std::vector<std::string>& names, int locked) {
+  if (const auto foreign = std::ranges::find_if(names, is_foreign_name); foreign != names.end()) {
+    return fail(ErrorCode::invalid_data,
+                fmt::format("{} contains files that do not belong to RAGFS, such as {:?}; specify an empty directory",
+                            path, *foreign));
+  }
+  const bool can_detect_user = locked == 0 || std::ranges::count(names, kLockFileName) != 0;
+  if (can_detect_user || std::ranges::none_of(names, is_cache_file_name)) return {};
+  return fail(ErrorCode::io,
+              fmt::format("{} has lost its files OWNER and LOCK, and the directory itself cannot be locked ({}), so "
+                          "another process may still use it; if none does, empty the directory",
+                          path, errno_name(-locked)));
 }
 
 }  // namespace
 
+// A forked child must not keep the lock. fork() is not blocked (DeferFork) during the open(), because a disk can hang.
+// A child that is forked before the guard exists therefore keeps the descriptor, which release() unlocks explicitly.
+int OwnedDirectory::LockHandle::open(DiskIo& io, const std::string& name, int flags) {
+  if (const int result = io.open(name, flags, fd); result < 0) return result;
+  guard = close_on_fork(fd.get());
+  return 0;
+}
+
+void OwnedDirectory::LockHandle::close() {
+  fd.close();
+  guard = {};
+}
+
 Result<OwnedDirectory> OwnedDirectory::open(DiskIo& io, const std::string& path) {
   if (const int result = io.open_directory(path); result < 0) return step_failed(result, path, "opening the directory");
   OwnedDirectory opened;
+  opened.locked_by_ = ::getpid();
+  RAGFS_ASSIGN_OR_RETURN(const int locked, opened.lock_directory(io, path));
   std::vector<std::string> names;
   if (const int result = io.list(names); result < 0) return step_failed(result, path, "listing the directory");
-  const bool has_owner = std::ranges::find(names, kOwnerName) != names.end();
-  if (!has_owner && !std::ranges::all_of(names, allowed_in_new_directory)) {
-    return fail(ErrorCode::invalid_data,
-                fmt::format("{} contains files that do not belong to RAGFS; specify an empty directory", path));
+  const Result<void> usable_without_owner = check_directory_without_owner(path, names, locked);
+  // Reject the directory before LOCK is created, so that it stays unchanged.
+  const bool lists_owner = std::ranges::count(names, kOwnerFileName) != 0;
+  if (!lists_owner) RAGFS_RETURN_IF_ERROR(usable_without_owner);
+  RAGFS_RETURN_IF_ERROR(opened.lock_file(io, path));
+  if (lists_owner) RAGFS_RETURN_IF_ERROR(opened.read_owner(io, path));
+  if (!opened.had_owner_) {
+    RAGFS_RETURN_IF_ERROR(usable_without_owner);  // the record may have been deleted after the listing
+    opened.disown_contents();
   }
-  if (const int result = io.open(kLockName, O_RDWR | O_CREAT, opened.lock_); result < 0) {
-    return step_failed(result, path, "opening LOCK");
-  }
-  // A forked child must not keep the lock. fork() is not blocked (DeferFork) during the open(), because a disk can
-  // hang. A child that is forked before this line therefore keeps the descriptor, which release() unlocks explicitly.
-  opened.lock_guard_ = close_on_fork(opened.lock_.get());
-  if (const int result = io.set_lock(opened.lock_.get(), F_WRLCK); result < 0) {
-    if (result != -EAGAIN && result != -EACCES) return step_failed(result, path, "locking LOCK");
-    return fail(ErrorCode::already_exists, fmt::format("{} is in use by another process", path), -result);
-  }
-  opened.locked_by_ = ::getpid();
-  if (has_owner) {
-    std::string bytes;
-    if (const int result = io.read_file(kOwnerName, kBlockBytes, bytes); result < 0) {
-      return step_failed(result, path, "reading OWNER");
-    }
-    const auto owner = decode_owner(bytes);
-    if (!owner) {
-      return fail(ErrorCode::invalid_data,
-                  fmt::format("{}/OWNER is damaged or has an unsupported version; empty the directory", path));
-    }
-    opened.owner_ = *owner;
-  } else {
-    opened.owner_.store = random_id();
-    opened.owner_.clean = 1;  // no earlier run can have failed
-  }
-  opened.was_clean_ = opened.owner_.clean == 1;
   opened.owner_.boot_hash = boot_hash();  // informational; recovery does not use it
   opened.owner_.clean = 0;
   ++opened.owner_.start_number;  // puts the generations of this run above those of earlier runs
   return opened;
 }
 
+// The lock has its own descriptor, because DiskIo's stays open in a child of fork(), and while a system call hangs.
+Result<int> OwnedDirectory::lock_directory(DiskIo& io, const std::string& path) {
+  if (const int result = directory_lock_.open(io, ".", O_RDONLY | O_DIRECTORY); result < 0) {
+    return step_failed(result, path, "opening the directory");
+  }
+  const int result = io.set_directory_lock(directory_lock_.fd.get(), LOCK_EX);
+  if (result == -EWOULDBLOCK) return directory_in_use(result, path);
+  return result;
+}
+
+Result<void> OwnedDirectory::lock_file(DiskIo& io, const std::string& path) {
+  if (const int result = file_lock_.open(io, kLockFileName, O_RDWR | O_CREAT); result < 0) {
+    return step_failed(result, path, "opening LOCK");
+  }
+  const int result = io.set_lock(file_lock_.fd.get(), F_WRLCK);
+  if (result == -EAGAIN || result == -EACCES) return directory_in_use(result, path);
+  if (result < 0) return step_failed(result, path, "locking LOCK");
+  return {};
+}
+
+Result<void> OwnedDirectory::read_owner(DiskIo& io, const std::string& path) {
+  std::string bytes;
+  const int result = io.read_file(kOwnerFileName, kBlockBytes, bytes);
+  if (result == -ENOENT) return {};
+  if (result < 0) return step_failed(result, path, "reading OWNER");
+  const auto owner = decode_owner(bytes);
+  if (!owner) {
+    return fail(ErrorCode::invalid_data,
+                fmt::format("{}/OWNER is damaged or has an unsupported version; empty the directory", path));
+  }
+  owner_ = *owner;
+  had_owner_ = true;
+  was_clean_ = owner_.clean == 1;
+  return {};
+}
+
 void OwnedDirectory::disown_contents() { owner_.store = random_id(); }
 
-// Unlocks explicitly: a child that was just forked may not have closed its copy of the descriptor yet.
+// Unlocks explicitly: a child that was just forked may not have closed its copies of the descriptors yet.
 void OwnedDirectory::release(DiskIo& io) {
-  if (lock_.get() >= 0 && locked_by_ == ::getpid()) (void)io.set_lock(lock_.get(), F_UNLCK);
+  if (locked_by_ == ::getpid()) {
+    if (file_lock_.fd) (void)io.set_lock(file_lock_.fd.get(), F_UNLCK);
+    if (directory_lock_.fd) (void)io.set_directory_lock(directory_lock_.fd.get(), LOCK_UN);
+  }
   close();
 }
 
+void OwnedDirectory::close() {
+  file_lock_.close();
+  directory_lock_.close();
+}
+
 Result<void> OwnedDirectory::write(DiskIo& io) {
-  const int result = io.replace_file(kOwnerName, kOwnerTemporary, encode_owner(owner_));
-  if (result < 0) return step_failed(result, kOwnerName, "writing");
+  const int result = io.replace_file(kOwnerFileName, kOwnerTemporaryName, encode_owner(owner_));
+  if (result < 0) return step_failed(result, kOwnerFileName, "writing");
   return {};
 }
 

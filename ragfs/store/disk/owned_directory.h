@@ -1,9 +1,16 @@
-// OwnedDirectory: holds the exclusive lock on a cache directory and maintains its owner record.
+// OwnedDirectory: holds the exclusive locks on a cache directory and maintains its owner record.
 //
-// The lock keeps other processes out. The owner record (the file OWNER) holds the directory's ID and shows whether the
-// previous run shut down cleanly. A non-empty directory without an owner record is rejected and left unchanged.
+// The owner record (the file OWNER) holds the directory's random ID, which ties buckets and tombstones to this
+// directory. It also shows whether the previous run shut down cleanly.
 //
-// The random ID (OwnerRecord::store) ties buckets and tombstones to this directory.
+// A job that deletes old files can remove the record. A directory without one is therefore accepted if every name in
+// it is one of ours (file_names.h). It gets a new ID, and counts as not shut down cleanly. If such a directory contains
+// any other name, it is rejected and left unchanged.
+//
+// Two locks keep other processes out:
+// - An flock() on the directory itself stays effective whichever files are deleted.
+// - An OFD lock on the file LOCK excludes RAGFS 0.6, which takes only that lock. It also excludes the other hosts of a
+//   network file system, where the lock of a directory usually applies to one host only.
 //
 // Thread-safety: one thread at a time.
 #pragma once
@@ -32,26 +39,41 @@ class OwnedDirectory {
   void disown_contents();
 
   const OwnerRecord& owner() const { return owner_; }
-  // True if the previous run shut down cleanly.
+  // False if the directory is new, or if its owner record was deleted.
+  bool had_owner() const { return had_owner_; }
+  // True if the owner record shows that the previous run shut down cleanly.
   bool was_clean() const { return was_clean_; }
-  // Unlocks the directory and calls close(). A child of fork() skips the unlock, so that the parent keeps the lock.
+  // Unlocks the directory and calls close(). A child of fork() skips the unlock, so that the parent keeps the locks.
   void release(DiskIo& io);
-  // Closes the lock file without any other system call. Used after a fence, so that the disk can be unmounted.
-  // The lock ends when no process has the descriptor open.
-  void close() {
-    lock_guard_ = {};
-    lock_.close();
-  }
+  // Closes the descriptors of both locks without any other system call. Used after a fence, so that the disk can be
+  // unmounted. A lock ends when no process has its descriptor open.
+  void close();
   // Records a clean shutdown. Nothing may be written to the directory afterwards.
   Result<void> mark_clean(DiskIo& io);
 
  private:
+  // The descriptor of a lock, which a child of fork() does not keep.
+  struct LockHandle {
+    // Returns 0 or a negated errno.
+    int open(DiskIo& io, const std::string& name, int flags);
+    void close();
+
+    ForkGuard guard;  // declared first, so that it lasts until `fd` is closed
+    OwnedFd fd;
+  };
+
+  // Returns 0, or the negated errno if the file system cannot lock directories. Errors: as for open().
+  Result<int> lock_directory(DiskIo& io, const std::string& path);
+  Result<void> lock_file(DiskIo& io, const std::string& path);
+  // Sets had_owner_. A missing record is not an error.
+  Result<void> read_owner(DiskIo& io, const std::string& path);
   Result<void> write(DiskIo& io);
 
-  OwnedFd lock_;
-  ForkGuard lock_guard_;  // in a child of fork(), replaces the inherited copy of lock_ with /dev/null
-  pid_t locked_by_ = 0;   // only this process may unlock
+  LockHandle directory_lock_;
+  LockHandle file_lock_;
+  pid_t locked_by_ = 0;  // only this process may unlock
   OwnerRecord owner_;
+  bool had_owner_ = false;
   bool was_clean_ = false;
 };
 

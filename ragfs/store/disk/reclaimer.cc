@@ -13,6 +13,7 @@
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/store/disk/aligned_buffer.h"
+#include "ragfs/store/disk/file_names.h"
 #include "ragfs/store/index/change_tracker.h"
 
 namespace ragfs {

@@ -6,12 +6,11 @@
 #include <utility>
 
 #include "ragfs/base/pause_point.h"
+#include "ragfs/store/disk/file_names.h"
 
 namespace ragfs {
 namespace {
 
-constexpr const char* kName = "TOMBSTONES";
-constexpr const char* kTemporary = "TOMBSTONES.tmp";
 constexpr size_t kMaxLogBytes = size_t{1} << 30;
 constexpr size_t kMaxPending = 1 << 20;
 constexpr int64_t kRetryMs = 200;
@@ -27,9 +26,9 @@ TombstoneLog::~TombstoneLog() { close(Deadline::in_ms(0)); }
 Result<TombstoneLog::Loaded> TombstoneLog::load() {
   Loaded loaded;
   std::string bytes;
-  const int result = io_.read_file(kName, kMaxLogBytes, bytes);
+  const int result = io_.read_file(kTombstoneFileName, kMaxLogBytes, bytes);
   loaded.missing = result == -ENOENT;
-  if (result < 0 && !loaded.missing) return std::unexpected(error_from_errno(-result, kName));
+  if (result < 0 && !loaded.missing) return std::unexpected(error_from_errno(-result, kTombstoneFileName));
   if (result == 0) {
     DecodedTombstones decoded = decode_tombstones(bytes, store_);
     loaded.damaged = decoded.state == TombstoneLogState::damaged;
@@ -40,7 +39,8 @@ Result<TombstoneLog::Loaded> TombstoneLog::load() {
 
 Result<void> TombstoneLog::start(const std::vector<Tombstone>& kept) {
   // Always write a new file, so that records are never appended after a torn tail.
-  if (const int result = rewrite_file(kept); result < 0) return std::unexpected(error_from_errno(-result, kName));
+  if (const int result = rewrite_file(kept); result < 0)
+    return std::unexpected(error_from_errno(-result, kTombstoneFileName));
   thread_ = Thread("ragfs-tombstone", [this] { run(); });
   return {};
 }
@@ -49,10 +49,10 @@ int TombstoneLog::rewrite_file(const std::vector<Tombstone>& kept) {
   const TombstoneHeader header = make_tombstone_header(store_);
   std::string data(reinterpret_cast<const char*>(&header), sizeof header);
   data.append(bytes_of(kept));
-  const int replaced = io_.replace_file(kName, kTemporary, data);
+  const int replaced = io_.replace_file(kTombstoneFileName, kTombstoneTemporaryName, data);
   // Reopen even after an error: the rename may have succeeded, and appends to the old file would be lost.
   OwnedFd fd;
-  const int opened = io_.open(kName, O_WRONLY | O_APPEND, fd);
+  const int opened = io_.open(kTombstoneFileName, O_WRONLY | O_APPEND, fd);
   fd_ = std::move(fd);
   if (replaced < 0) return replaced;
   if (opened < 0) return opened;
@@ -121,7 +121,7 @@ void TombstoneLog::run() {
 bool TombstoneLog::write_batch(const std::vector<Tombstone>& batch) {
   RAGFS_PAUSE_POINT("disk.tombstone");
   const std::string_view data = bytes_of(batch);
-  if (io_.append(fd_.get(), data, kName) == static_cast<ssize_t>(data.size())) {
+  if (io_.append(fd_.get(), data, kTombstoneFileName) == static_cast<ssize_t>(data.size())) {
     records_.fetch_add(batch.size(), std::memory_order_relaxed);
     return true;
   }
@@ -163,7 +163,7 @@ bool TombstoneLog::close(Deadline deadline) {
     changed_.notify_all();
   }
   thread_.join();
-  if (all) all = io_.fdatasync(fd_.get(), kName) == 0;
+  if (all) all = io_.fdatasync(fd_.get(), kTombstoneFileName) == 0;
   fd_.close();
   return all;
 }

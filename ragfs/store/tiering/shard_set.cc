@@ -113,9 +113,15 @@ Result<void> ShardSet::reopen(Slot& slot, Deadline deadline) {
   config.disk.attach = true;  // discards the objects on the disk, which may be stale
   const std::shared_ptr<DiskShard> shard = DiskShard::open(std::move(config), shared_, files_, deadline);
   if (shard->disk() == nullptr) {
+    const auto is_released = [](const auto& failed) { return failed->wait_released(Deadline::in_ms(0)); };
     const MutexLock lock(slot.mutex);
     slot.failed_attaches.push_back(shard);
-    std::erase_if(slot.failed_attaches, [](const auto& failed) { return failed->wait_released(Deadline::in_ms(0)); });
+    std::erase_if(slot.failed_attaches, is_released);
+    // An attempt to open the disk keeps the directory's lock while it hangs, so do not blame another process then.
+    const bool open_hangs = !slot.failed_attaches.empty() || (old->disk() == nullptr && !is_released(old));
+    if (shard->found_in_use() && open_hangs) {
+      return fail(ErrorCode::unavailable, fmt::format("{}: the disk does not respond; check it", old->directory()));
+    }
     return fail(ErrorCode::unavailable, shard->reason());
   }
   if (!replace(slot, shard)) {

@@ -200,6 +200,19 @@ TEST_F(DiskReplacement, DrainWaitsForATimedOutAttachWhichLeavesTheDiskDrained) {
   EXPECT_TRUE(attach());
 }
 
+TEST_F(DiskReplacement, AttachBehindAHungOneBlamesNoOtherProcess) {
+  start();
+  ASSERT_TRUE(drain());
+  const auto hung = hang("openat", "LOCK");
+  ASSERT_FALSE(tier_->disks().attach(directory_, Deadline::in_ms(0)));
+  ASSERT_TRUE(hung->wait_for_arrival());
+  const Result<void> second = attach();
+  hung->release();
+  ASSERT_TRUE(drain());
+  ASSERT_FALSE(second);
+  EXPECT_TRUE(second.error().message.contains("does not respond")) << second.error().message;
+}
+
 TEST_F(DiskReplacement, DrainThatAnAttachOvertakesFails) {
   start();
   ASSERT_TRUE(drain());

@@ -1,0 +1,29 @@
+// The names of all files that the disk tier keeps in a cache directory (docs/internals/formats.md).
+//
+// A new kind of file must be added to is_cache_file_name(). Otherwise a directory that contains such a file is
+// rejected after it has lost its owner record.
+//
+// Thread-safety: pure functions.
+#pragma once
+
+#include <cstdint>
+#include <string>
+#include <string_view>
+
+namespace ragfs {
+
+inline constexpr const char* kLockFileName = "LOCK";
+inline constexpr const char* kOwnerFileName = "OWNER";
+inline constexpr const char* kOwnerTemporaryName = "OWNER.tmp";
+inline constexpr const char* kTombstoneFileName = "TOMBSTONES";
+inline constexpr const char* kTombstoneTemporaryName = "TOMBSTONES.tmp";
+inline constexpr const char* kProbeFileName = "PROBE";
+
+std::string bucket_data_name(uint32_t id);
+std::string bucket_meta_name(uint32_t id);
+std::string bucket_temporary_name(uint32_t id);  // the meta file while it is being written
+
+// True only if the disk tier can create a file with exactly this name. That includes DRAIN and quarantined buckets.
+bool is_cache_file_name(std::string_view name);
+
+}  // namespace ragfs
