@@ -153,13 +153,19 @@ void DiskRecovery::join() {
   if (thread_.joinable()) thread_.join();
 }
 
+// A directory without an owner record is emptied even if the tier is closing. After a short command such as
+// `ragfs doctor`, the next run would otherwise report the remaining buckets as damaged, and keep them in quarantine.
+bool DiskRecovery::should_stop() const {
+  return had_owner_ ? status_.closing_or_fenced() : status_.state() == DiskState::fenced;
+}
+
 // The newest buckets come first because they are the most likely to be read.
 void DiskRecovery::run() {
   const int64_t began_ns = config_.clock->monotonic_ns();
-  while (!had_owner_ && !status_.closing_or_fenced() && files_.remove_one_quarantined()) {
+  while (!had_owner_ && files_.remove_one_quarantined()) {
   }
   auto id = bucket_ids_.rbegin();
-  while (id != bucket_ids_.rend() && !status_.closing_or_fenced()) recover_bucket(*id++);
+  while (id != bucket_ids_.rend() && !should_stop()) recover_bucket(*id++);
   // The remaining buckets are not in the index, but the next run may recover them.
   for (; id != bucket_ids_.rend(); ++id) files_.add_stray(*id);
   window_.reset();

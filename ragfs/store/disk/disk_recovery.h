@@ -48,7 +48,7 @@ class DiskRecovery {
   Result<uint32_t> prepare(OwnedDirectory& directory, TombstoneLog& tombstones, DiskProber& prober);
   // Starts the thread, which calls `on_finished` at its end.
   void start(std::function<void()> on_finished);
-  // Waits for the thread, which exits early if the tier is closing or fenced.
+  // Waits for the thread, which exits early if the tier is fenced, or if it is closing and had an owner record.
   void join();
 
   // 0 until recovery has finished.
@@ -64,6 +64,7 @@ class DiskRecovery {
   // For a full disk: deletes a quarantined file, or else the oldest bucket. Returns false if neither exists.
   bool free_some_space();
   bool discards_buckets() const { return config_.attach || !had_owner_; }
+  bool should_stop() const;
   void run();
   void recover_bucket(uint32_t id);
 

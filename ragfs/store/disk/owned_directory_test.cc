@@ -185,6 +185,16 @@ TEST_F(CleanedDirectory, OwnerRecordMayBeDeletedDuringTheStart) {
   EXPECT_TRUE(names().contains("notes.bad"));
 }
 
+TEST_F(CleanedDirectory, IsEmptiedEvenIfItIsClosedAtOnce) {
+  Files files;
+  for (int id = 0; id < 100; ++id) {
+    for (const char* suffix : {"data", "meta"}) files[fmt::format("{:08x}.{}", id, suffix)] = "old";
+  }
+  restore(files);
+  ASSERT_TRUE(DiskTier::open(config(), {}));
+  EXPECT_EQ(names(), empty_cache_);
+}
+
 TEST_F(CleanedDirectory, DiskMustPassAProbe) {
   Files files = fill();
   files.erase("OWNER");
