@@ -13,6 +13,7 @@
 #include "ragfs/base/result_macros.h"
 #include "ragfs/runtime/setup/private_files.h"
 #include "ragfs/server/http/connection.h"
+#include "ragfs/server/http/handshakes.h"
 
 namespace ragfs::server {
 
@@ -25,6 +26,7 @@ namespace {
 constexpr int64_t kMaxLoops = 8;
 constexpr int kBacklog = 1024;
 constexpr int64_t kAcceptRetryMs = 50;
+constexpr int64_t kTcpHandshakeTimeoutMs = 4'000;  // at shutdown; a lost packet is sent again after 1 s and after 3 s
 
 // A pipe was emptied when it was first read, so a reload keeps what it delivered.
 bool is_drained_pipe(const std::string& file, const std::string& previous_file) {
@@ -85,6 +87,8 @@ struct HttpServer::Impl {
   void accept();
   void add_connection(Loop& loop, tcp::socket socket);
   void run_periodic_tasks();
+  // Closes the port without resetting a connection. No connection is added after it has returned.
+  void stop_listening(Deadline deadline);
   void drain_backlog_and_close_acceptor();
   void revoke(const std::vector<size_t>& callers);
 
@@ -200,13 +204,29 @@ void HttpServer::Impl::run_periodic_tasks() {
   });
 }
 
+void HttpServer::Impl::stop_listening(Deadline deadline) {
+  const Deadline handshake_deadline = Deadline::earlier(deadline, Deadline::in_ms(kTcpHandshakeTimeoutMs));
+  if (const auto finished = finish_handshakes(acceptor->native_handle(), handshake_deadline); !finished) {
+    services.instance.log()->write(
+        LogLevel::info, "closing the port may reset clients that are still connecting: " + finished.error().message);
+  }
+  std::promise<void> closed;
+  loops.front()->post([this, &closed] {
+    drain_backlog_and_close_acceptor();
+    // The handler of a completed async_accept() may still be queued. It must add its connection before stop() counts
+    // the connections, so report the end from behind that handler.
+    loops.front()->post([&closed] { closed.set_value(); });
+  });
+  closed.get_future().wait();  // takes a few system calls
+}
+
 // Accepts the connections in the listen backlog, so that their clients get a 503. After a TCP reset, a client could not
 // know whether its request was executed.
 void HttpServer::Impl::drain_backlog_and_close_acceptor() {
   error_code ec;
   acceptor->cancel(ec);
   acceptor->non_blocking(true, ec);
-  for (int accepted = 0; accepted < kBacklog; ++accepted) {
+  for (int accepted = 0; accepted <= kBacklog; ++accepted) {  // Linux queues one more than the backlog
     Loop& loop = *loops[next_loop++ % loops.size()];
     tcp::socket socket(loop.io());
     acceptor->accept(socket, ec);
@@ -305,12 +325,7 @@ bool HttpServer::stop(Deadline deadline) {
   server.services.draining = true;
   // Keep accepting for a grace period, so that new requests get a 503 before the port closes.
   (void)connections.wait_until_empty(Deadline::earlier(deadline, Deadline::in_ms(Loop::kGraceMs)));
-  std::promise<void> closed;
-  server.loops.front()->post([&server, &closed] {
-    server.drain_backlog_and_close_acceptor();
-    closed.set_value();
-  });
-  closed.get_future().wait();  // takes a few system calls; no connections are added afterwards
+  server.stop_listening(deadline);
   for (const auto& loop : server.loops) loop->post([&loop] { loop->close_idle(); });
   const bool drained = connections.wait_until_empty(deadline);
   for (const auto& loop : server.loops) loop->post([&loop] { loop->close_all(); });

@@ -1,13 +1,14 @@
 """Load tests: malformed requests, many connections, slow readers, memory bounds, and SIGTERM under load."""
 
 import concurrent.futures
+import errno
 import hashlib
-import http.client
 import itertools
 import json
 import os
 import random
 import resource
+import select
 import signal
 import socket
 import threading
@@ -245,37 +246,42 @@ def test_download_is_truncated_if_the_file_changes(server):
     assert b"b" not in rest and len(rest) < 40 << 20, f"{len(rest)} bytes; versions must not be mixed"
 
 
-def write_until_refused(server, worker, outcomes):
-    """Writes new files until the port is closed. Adds the name and the body of each to one of the `outcomes`."""
+def write_until_refused(server, worker, accepted, rejected):
+    """Writes new files until the port is closed. Adds the name and the body of each to `accepted` or `rejected`."""
     grace_s = 0.5  # a draining server closes a connection that has been idle for this long
-    connection, previous_start = server.connection(), time.monotonic()
+    connection, previous_start = server.connection(), None
     for number in itertools.count():
         name, start = f"w{worker}-{number}", time.monotonic()
         body = f"{name} ".encode() * random.Random(number).randrange(1, 3000)
+        is_new = connection.sock is None
+        if is_new:
+            try:
+                connection.connect()
+            except ConnectionRefusedError:
+                return
+        sent = None
         try:
             connection.request("PUT", f"/api/v1/files?path=/local/{name}", body=body)
+            sent = time.monotonic()
             response = connection.getresponse()
             response.read()
             assert response.status in (200, 503)
-            outcomes["accepted" if response.status == 200 else "rejected"][name] = body
-        except ConnectionRefusedError:
-            outcomes["rejected"][name] = body
-            return
-        except (http.client.HTTPException, OSError):
-            may_have_been_idle = time.monotonic() - previous_start >= grace_s
-            outcomes["rejected" if may_have_been_idle else "unknown"][name] = body
+            (accepted if response.status == 200 else rejected)[name] = body
+        except ConnectionError as error:
+            # Only a client that was itself delayed for the whole grace period may find its connection closed.
+            delay_s = (sent or time.monotonic()) - (start if is_new else previous_start)
+            assert delay_s >= grace_s, f"{name} got no reply on a {'new' if is_new else 'used'} connection: {error!r}"
+            rejected[name] = body
             connection.close()
         previous_start = start
 
 
-@pytest.mark.serial  # connections are reset if the server is preempted between its last accept() and close()
 def test_sigterm_under_load():
-    """Accepted writes are on disk, rejected writes are not, and no file is partially written."""
+    """Each request gets a reply or a refused connection. Accepted writes are on disk, and rejected writes are not."""
     for _ in range(5 if FULL else 2):
         with concurrent.futures.ThreadPoolExecutor(16) as pool, Server() as server:
-            accepted, rejected, unknown = {}, {}, {}
-            outcomes = {"accepted": accepted, "rejected": rejected, "unknown": unknown}
-            writers = [pool.submit(write_until_refused, server, number, outcomes) for number in range(16)]
+            accepted, rejected = {}, {}
+            writers = [pool.submit(write_until_refused, server, number, accepted, rejected) for number in range(16)]
             assert wait_until(lambda: len(accepted) > 500 or any(writer.done() for writer in writers), 120)
             assert server.stop(signal.SIGTERM) == 0, f"unclean exit: {server.stderr()}"
             for writer in writers:
@@ -286,10 +292,32 @@ def test_sigterm_under_load():
                 assert file.exists() and file.read_bytes() == body, f"{name} was accepted"
             for name in rejected:
                 assert not (server.data / name).exists(), f"{name} was rejected but exists"
-            for name, body in unknown.items():
-                content = (server.data / name).read_bytes() if (server.data / name).exists() else body
-                assert content == body, f"{name} is partially written"
-            assert len(unknown) <= 1, f"{len(unknown)} were neither accepted nor rejected"
+
+
+def test_sigterm_answers_a_client_that_is_still_connecting(server):
+    """The client loses the server's first SYN-ACK, so its handshake ends only after new connections are refused."""
+    ip_minttl = 21  # this socket option drops the packets with a lower TTL
+
+    def refuses_connections():
+        try:
+            server.socket().close()
+        except ConnectionRefusedError:
+            return True
+        return False
+
+    with socket.socket() as sock:
+        sock.setsockopt(socket.IPPROTO_IP, ip_minttl, 255)
+        sock.setblocking(False)
+        assert sock.connect_ex((server.host, server.port)) == errno.EINPROGRESS
+        server.succeed("GET", "/ready")  # the kernel has received the earlier SYN too
+        server.process.send_signal(signal.SIGTERM)
+        assert wait_until(refuses_connections)
+        assert select.select([], [sock], [], 0)[1] == [], "the handshake is still incomplete"
+        sock.setsockopt(socket.IPPROTO_IP, ip_minttl, 0)
+        sock.settimeout(server.timeout_s)
+        sock.sendall(b"PUT /api/v1/files?path=/local/f HTTP/1.1\r\n" + HOST + b"Content-Length: 1\r\n\r\nx")
+        assert read_all(sock).startswith(b"HTTP/1.1 503")
+    assert server.process.wait(server.timeout_s) == 0
 
 
 @pytest.mark.smoke

@@ -59,6 +59,7 @@ SLEEPS = {
     "ragfs/fuse/write_back.cc": "pause between rounds of uploads",
     "ragfs/locks/manager/adoption.cc": "polls the lock of another process",
     "ragfs/locks/manager/lock_file_io.cc": "backoff after a lost race for a lock file",
+    "ragfs/server/http/handshakes.cc": "nothing reports the end of the last TCP handshake",
     "ragfs/cli/doctor/storage_trials.cc": "backoff after a busy compare-and-swap",
     "ragfs/mirror/name_checker.cc": "no event tells when the kernel drops a cached lookup",
     "ragfs/mirror/promotion.cc": "waits until the lease of another process has ended",

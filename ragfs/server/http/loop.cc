@@ -54,8 +54,11 @@ void Loop::sweep() {
   const int64_t now_ns = Clock::system().monotonic_ns();
   for (Connection* connection : connections_) {
     connection->check(now_ns);  // closes the connection if it has timed out
-    if (closing_ == Closing::idle) connection->close_if_idle_since(now_ns - kGraceMs * 1'000'000);
+    // Measure the idle time up to the previous sweep, because the loop has read all input that had arrived by then.
+    // If this thread was delayed, a connection that seems idle now may have an unread request.
+    if (closing_ == Closing::idle) connection->close_if_idle_since(previous_sweep_ns_ - kGraceMs * 1'000'000);
   }
+  previous_sweep_ns_ = now_ns;
   if (!guard_.owns_work()) return;  // stop() was called
   timer_.expires_after(std::chrono::milliseconds(kSweepMs));
   timer_.async_wait([this](const boost::system::error_code& ec) {

@@ -59,6 +59,7 @@ class Loop {
   enum class Closing : uint8_t { none, idle, all };
   std::set<Connection*> connections_;
   Closing closing_ = Closing::none;
+  int64_t previous_sweep_ns_ = 0;
   Thread thread_;
 };
 
