@@ -36,11 +36,11 @@ TEST_F(MooncakeDiskReplacement, DrainsAndAttaches_FULL) {
 
   ASSERT_TRUE(disk_->mount());
   std::ofstream(directory + "/notes.meta") << "not an object";
-  const int hung_probe = ::open(directory.c_str(), O_RDONLY | O_CLOEXEC);
-  ASSERT_EQ(::flock(hung_probe, LOCK_EX), 0);
+  const int other_node = ::open(directory.c_str(), O_RDONLY | O_CLOEXEC);
+  ASSERT_EQ(::flock(other_node, LOCK_EX), 0);
   EXPECT_FALSE(owner_->attach_disk(directory, Deadline::in_ms(200)));
-  EXPECT_EQ(state(), State::drained) << "no attach without a probe";
-  ::close(hung_probe);
+  EXPECT_EQ(state(), State::drained) << "no attach without the lock";
+  ::close(other_node);
 
   const int64_t start_ns = Clock::system().monotonic_ns();
   const Result<void> attached = owner_->attach_disk(directory, soon());

@@ -64,6 +64,7 @@ def cache(request, tmp_path):
         yield {"provider": "redis", "redis": {"endpoints": [request.getfixturevalue("redis").url]}}
     else:
         with getattr(engine_servers, request.param)(tmp_path) as section:
+            section[request.param].pop("ssd_dir", None)  # two servers cannot share it
             yield section
 
 

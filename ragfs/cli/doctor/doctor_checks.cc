@@ -126,8 +126,8 @@ bool check_backends(const Config& config, std::vector<Finding>& findings) {
 void check_disks(const Instance& instance, std::vector<Finding>& findings) {
   for (const ProviderDisk& disk : instance.cache_report().disks) {
     // The provider's warnings cover a drained disk, and one that belongs to a running server.
-    const ComponentHealth health = disk_health(disk);
-    if (!health.is_problem()) continue;
+    const ComponentHealth health = disk_health(disk, instance.config().cache.provider);
+    if (disk.is_used_elsewhere || !health.is_problem()) continue;
     findings.push_back({health.subject(), health.cause(),
                         "mount or replace the disk, or remove it from the configuration", ExitCode::cache});
   }

@@ -11,6 +11,7 @@
 #include <filesystem>
 #include <utility>
 
+#include "ragfs/base/fork_guard.h"
 #include "ragfs/base/thread.h"
 #include "ragfs/store/disk/disk_config.h"
 #include "ragfs/store/disk/disk_io.h"
@@ -23,6 +24,7 @@ constexpr int64_t kStatIntervalMs = 100;
 constexpr int64_t kDiskProbeIntervalMs = 500;
 constexpr int64_t kEarlyProbeIntervalMs = 200;  // after check_soon()
 constexpr int64_t kMinCheckIntervalMs = 5;
+constexpr int64_t kDirectoryLockWaitMs = 3'000;  // for a predecessor that is still exiting
 constexpr int kCountedFilesPerCheck = 250;
 constexpr int64_t kCountPauseMs = 1'000;
 constexpr int64_t kCountPausePerStepMs = 4 * kStatIntervalMs;  // a large disk is counted a fifth of the time
@@ -57,8 +59,12 @@ class DiskMonitor::Directory {
     int result = io_.open_directory(path_);
     if (result == 0) result = io_.open(".", O_RDONLY | O_DIRECTORY, lock_fd_);
     if (result == 0) result = files_.fstat(lock_fd_.get(), &identity_);
-    // An attach must not skip the probe: the lock's holder may be an earlier monitor whose probe hangs.
-    if (result == 0) result = probe(/*wait_for_lock=*/attach);
+    if (result == 0) result = lock();
+    if (result == -EWOULDBLOCK) {
+      return fail(ErrorCode::would_block,
+                  fmt::format("another process uses {}; give each storage node its own ssd_dir", path_));
+    }
+    if (result == 0) result = probe();
     if (result == -ENOSPC || result == -EDQUOT) result = 0;  // the host may be able to free space
     if (result == 0 && attach) result = delete_old_files();
     if (result == 0) {
@@ -93,7 +99,7 @@ class DiskMonitor::Directory {
     // (ErrnoClass::check), DiskFence fences only if an fstat() of the directory fails too. That fstat() can succeed on
     // a disk that loses writes or fails all file I/O (disk_prober.h). So fence here if the probe read back other data
     // (EBADMSG), or if all its attempts failed with such an errno. DiskFence ignores or fences on any other errno.
-    const int result = probe(/*wait_for_lock=*/false);
+    const int result = probe();
     if (result == -EBADMSG) {
       fence_.fence("probe: data read back differs", DiskOp::read, EBADMSG);
     } else if (result == -EDQUOT) {  // statvfs() does not show a user's quota, so the host frees no space for it
@@ -171,11 +177,20 @@ class DiskMonitor::Directory {
   }
 
   // Returns 0 or a negated errno.
-  int probe(bool wait_for_lock) {
-    // Another process with the same configuration, such as `ragfs doctor`, would overwrite the probe's file.
-    if (::flock(lock_fd_.get(), LOCK_EX | (wait_for_lock ? 0 : LOCK_NB)) != 0 && errno == EWOULDBLOCK) return 0;
+  int lock() {
+    lock_guard_ = close_on_fork(lock_fd_.get());  // a forked child must not keep the lock
+    const Deadline deadline = Deadline::in_ms(kDirectoryLockWaitMs);
+    while (::flock(lock_fd_.get(), LOCK_EX | LOCK_NB) != 0) {
+      const int error = errno;
+      if (error != EWOULDBLOCK || deadline.expired()) return -error;
+      if (!monitor_.pause_until(Deadline::in_ms(kStatIntervalMs))) return -ECANCELED;
+    }
+    return 0;
+  }
+
+  // Returns 0 or a negated errno.
+  int probe() {
     const int result = probe_disk(io_, /*direct_io=*/true);
-    ::flock(lock_fd_.get(), LOCK_UN);
     next_probe_ = Deadline::in_ms(kDiskProbeIntervalMs);
     next_early_probe_ = Deadline::in_ms(kEarlyProbeIntervalMs);
     return result;
@@ -206,7 +221,8 @@ class DiskMonitor::Directory {
   HangWatch hang_watch_;  // required by DiskIo; the monitor times whole checks instead
   DiskFence fence_;
   DiskIo io_;
-  OwnedFd lock_fd_;            // the directory, for flock() during a probe
+  OwnedFd lock_fd_;  // the directory, for flock()
+  ForkGuard lock_guard_;
   struct stat identity_ = {};  // of the directory when it was opened
   Deadline next_probe_ = Deadline::in_ms(0);
   Deadline next_early_probe_ = Deadline::in_ms(0);
@@ -239,6 +255,7 @@ void DiskMonitor::run() {
   if (!opened) return;
   while (const std::optional<bool> requested = wait_for_next_check(directory.stats())) {
     create_requested_drain_file(directory);
+    if (failure()) continue;  // keep the lock until stop(), because the host still uses the directory
     directory.check(*requested);
     if (directory.has_drain_file()) found_drain_file_ = true;
     if (!failure()) directory.count_some_files();
@@ -287,6 +304,13 @@ std::optional<bool> DiskMonitor::wait_for_next_check(const FenceStats& stats) {
   return std::exchange(check_requested_, false);
 }
 
+bool DiskMonitor::pause_until(Deadline time) {
+  const MutexLock lock(mutex_);
+  while (!stopping_ && changed_.wait_until(mutex_, time)) {
+  }
+  return !stopping_;
+}
+
 void DiskMonitor::check_soon() {
   const MutexLock lock(mutex_);
   if (!std::exchange(check_requested_, true)) changed_.notify_all();
@@ -297,7 +321,6 @@ void DiskMonitor::fail_with(FenceReason reason) {
     const MutexLock lock(mutex_);
     failure_ = std::move(reason);
   }
-  stop();
   changed_callback_.invoke();
 }
 

@@ -6,9 +6,11 @@
 // (probe_disk()). DiskFence classifies the errors of both. A file system that is too full for offloading, even
 // without Mooncake's files, also counts as failed.
 //
-// A monitor ends at the first failure or at stop(), and cannot be restarted. OffloadDisk starts a new one when the disk
-// is attached again. A running monitor keeps the directory open, so the operator cannot unmount the file system until
-// closed() is true.
+// A monitor locks the directory with flock() before it writes there, so that only one storage node uses it. The lock is
+// on the directory itself, because a cleaning job could delete a lock file.
+//
+// The checks end at the first failure, but the lock is held until stop(). A monitor cannot be restarted; OffloadDisk
+// starts a new one when the disk is attached again. The operator cannot unmount the file system until closed() is true.
 //
 // All disk I/O runs on a detached thread that shares ownership of the monitor, because a hung disk can block it
 // indefinitely.
@@ -54,7 +56,7 @@ class DiskMonitor {
   explicit DiskMonitor(Config config) : config_(std::move(config)) {}  // for start()
 
   // Waits for the mount check and the first probe. Errors: config (the directory is missing or not writable);
-  // unavailable (the disk is not mounted, is full or has failed); timeout.
+  // would_block (another monitor has locked it); unavailable (the disk is not mounted, is full or has failed); timeout.
   Result<void> wait_until_open(Deadline deadline);
   // Runs the next check early, for example after a read error. It includes a probe only if none has run recently.
   void check_soon();
@@ -83,6 +85,8 @@ class DiskMonitor {
   void finish_opening(Result<void> result);
   // Waits until the next check is due, and returns whether check_soon() was called. Returns nullopt after stop().
   std::optional<bool> wait_for_next_check(const FenceStats& stats);
+  // Returns false after stop().
+  bool pause_until(Deadline time);
   void fail_with(FenceReason reason);
 
   const Config config_;

@@ -362,7 +362,8 @@ Result<uint64_t> EngineProvider::erase_prefixes(std::span<const std::string> pre
   for (const std::string& prefix : prefixes) batch.add(stored_key(prefix), /*hash=*/0);
   RAGFS_ASSIGN_OR_RETURN(const std::string message, channel_->call(Op::erase_prefix, batch.items, deadline));
   for (const ProviderDisk& disk : disks()) {
-    if (disk.state == ProviderDisk::State::serving) continue;
+    // If another node uses the directory, the host has asked that node to delete the files.
+    if (disk.state == ProviderDisk::State::serving || disk.is_used_elsewhere) continue;
     return fail(ErrorCode::unavailable,
                 fmt::format("{} is {}, so its files cannot be purged; `ragfs disk attach` deletes all of them",
                             disk.directory, disk.state_name()));
@@ -398,6 +399,13 @@ std::vector<std::string> EngineProvider::warnings(Deadline deadline) {
   std::vector<std::string> out = channel_->warnings(deadline);
   for (const ProviderDisk& disk : disks()) {
     if (disk.state == ProviderDisk::State::serving) continue;
+    if (disk.is_used_elsewhere) {
+      out.push_back(
+          fmt::format("another process uses {}, so this one caches only in memory; unless that process is "
+                      "the running node of this configuration, give each storage node its own ssd_dir",
+                      disk.directory));
+      continue;
+    }
     out.push_back(fmt::format("disk directory {} is {} ({}); when the disk is ready, run `ragfs disk attach`",
                               disk.directory, disk.state_name(), disk.reason));
   }

@@ -47,16 +47,25 @@ Result<std::shared_ptr<DiskMonitor>> OffloadDisk::open_monitor(bool attach, Dead
 
 Result<void> OffloadDisk::open() {
   auto monitor = open_monitor(/*attach=*/false, Deadline::in_ms(std::min(kDiskOpenMs, config_.timeout_ms)));
-  if (!monitor) {
-    if (monitor.error().code == ErrorCode::config) return std::unexpected(monitor.error());
-    store_log(log_, fmt::format("action=disk_absent dir={} - {}. Serving from memory until `ragfs disk attach`.",
-                                config_.directory, monitor.error().message));
+  if (monitor) {
+    const MutexLock lock(mutex_);
+    state_ = State::serving;
+    monitor_ = *std::move(monitor);
+    return {};
   }
-  const MutexLock lock(mutex_);
-  state_ = monitor ? State::serving : State::absent;
-  reason_ = monitor ? "" : monitor.error().message;
-  monitor_ = monitor.value_or(nullptr);
+  if (monitor.error().code == ErrorCode::config) return std::unexpected(monitor.error());
+  {
+    const MutexLock lock(mutex_);
+    explain_absence(monitor.error());
+  }
+  store_log(log_, fmt::format("action=disk_absent dir={} - {}. Serving from memory until `ragfs disk attach`.",
+                              config_.directory, monitor.error().message));
   return {};
+}
+
+void OffloadDisk::explain_absence(const Error& error) {
+  reason_ = error.message;
+  is_used_elsewhere_ = error.code == ErrorCode::would_block;
 }
 
 void OffloadDisk::start(HostChannel& host) {
@@ -133,9 +142,9 @@ void OffloadDisk::update_state() {
   if (state_ == State::serving && monitor_->found_drain_file()) {
     take_out_of_service(State::draining, "it contains the file DRAIN", Deadline::in_ms(0));
   }
-  // Keep monitoring during a drain's grace period, while the host still uses the disk. Then stop the monitor, because
-  // its open descriptors would keep the operator from unmounting the file system.
-  if (monitor_ != nullptr && state_ != State::serving && (unmount_at_.expired() || !mounted_)) monitor_->stop();
+  // Keep the monitor and its lock while the host still uses the disk. Then stop the monitor, because its open
+  // descriptors would keep the operator from unmounting the file system.
+  if (monitor_ != nullptr && state_ != State::serving && !mounted_) monitor_->stop();
   if (state_ == State::draining && released()) state_ = State::drained;
 }
 
@@ -209,7 +218,8 @@ void OffloadDisk::restart_host(std::string_view why) {
 
 ProviderDisk OffloadDisk::describe() const {
   const MutexLock lock(mutex_);
-  ProviderDisk disk{.directory = config_.directory, .state = state_, .reason = reason_};
+  ProviderDisk disk{
+      .directory = config_.directory, .state = state_, .reason = reason_, .is_used_elsewhere = is_used_elsewhere_};
   if (state_ != State::serving && state_ != State::draining) return disk;
   const DiskMonitor::Usage usage = monitor_->usage();
   disk.objects = usage.objects;
@@ -253,6 +263,17 @@ Result<void> OffloadDisk::begin_attach() {
   return {};
 }
 
+Error OffloadDisk::abandon_attach(const Error& error) {
+  const MutexLock lock(mutex_);
+  attaching_ = false;
+  // An earlier monitor of this process keeps its lock while it hangs.
+  if (error.code == ErrorCode::would_block && !released()) {
+    return {ErrorCode::timeout, fmt::format("{} does not respond; repair or replace the disk", config_.directory)};
+  }
+  if (state_ == State::absent) explain_absence(error);
+  return {error.code == ErrorCode::timeout ? ErrorCode::timeout : ErrorCode::unavailable, error.message};
+}
+
 Result<void> OffloadDisk::attach(Deadline deadline) {
   {
     const MutexLock lock(mutex_);
@@ -260,12 +281,7 @@ Result<void> OffloadDisk::attach(Deadline deadline) {
   }
   RAGFS_RETURN_IF_ERROR(begin_attach());
   auto monitor = open_monitor(/*attach=*/true, deadline);
-  if (!monitor) {
-    const MutexLock lock(mutex_);
-    attaching_ = false;
-    const bool timed_out = monitor.error().code == ErrorCode::timeout;
-    return fail(timed_out ? ErrorCode::timeout : ErrorCode::unavailable, monitor.error().message);
-  }
+  if (!monitor) return std::unexpected(abandon_attach(monitor.error()));
   std::shared_ptr<DiskMonitor> previous;
   {
     const MutexLock lock(mutex_);
@@ -273,6 +289,7 @@ Result<void> OffloadDisk::attach(Deadline deadline) {
     failed_monitors_.clear();  // this disk responds, so any that still hang are on the one that it replaces
     state_ = State::serving;
     reason_.clear();
+    is_used_elsewhere_ = false;
     fence_reason_.reset();
     unmount_at_ = restart_at_ = Deadline::never();
   }

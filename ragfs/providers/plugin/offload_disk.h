@@ -2,7 +2,7 @@
 //
 //   serving --DiskMonitor fails--> fenced --------------.
 //      '-----drain()--> draining --> drained -----------+--attach()--> serving
-//   absent (it failed at startup) ----------------------'
+//   absent (failed or in use at startup) ---------------'
 //
 // Here, "unmount" is Mooncake's operation that removes the disk from its store. It does not unmount a file system.
 // The "master" is the Mooncake server that tracks the location of every object. Each client, such as our host
@@ -13,6 +13,10 @@
 // in the state `serving`. In any other state, a thread asks the running host to unmount the disk until the master
 // confirms it. If the unmount keeps failing for `timeout_ms`, the thread restarts the host, which also releases the
 // disk. Mooncake's client cannot undo an unmount, so attach() restarts the host too.
+//
+// The monitor's lock keeps other nodes out of the directory. It is held across restarts of the host, and is released
+// after the unmount. A node that finds the directory locked never takes it over by itself, because the owner would then
+// lose its disk at every restart.
 //
 // Objects that are still queued at the unmount stay in the segment, and the master does not evict them for up to 20
 // minutes. The host removes the objects that it put itself when it needs their space. Those of other clients can still
@@ -45,7 +49,7 @@ class OffloadDisk {
   OffloadDisk(const OffloadDisk&) = delete;
   OffloadDisk& operator=(const OffloadDisk&) = delete;
 
-  // Tests the disk. If it is not mounted, has failed or hangs, it is absent.
+  // Tests the disk. If it is not mounted, has failed, hangs or is used by another process, it is absent.
   // Errors: config if the directory is missing or not writable.
   Result<void> open();
   // Starts the thread. `host` must stay valid until close().
@@ -75,6 +79,10 @@ class OffloadDisk {
   // and the file DRAIN. Errors: those of DiskMonitor::wait_until_open().
   Result<std::shared_ptr<DiskMonitor>> open_monitor(bool attach, Deadline deadline);
   Result<void> begin_attach();
+  // Ends an attach whose monitor has failed to open with `error`. Returns the error for the operator.
+  Error abandon_attach(const Error& error);
+  // Sets the reason why the disk is absent. `error` comes from open_monitor().
+  void explain_absence(const Error& error) RAGFS_REQUIRES(mutex_);
   // Updates the state until there is a call to make to the host.
   Task wait_for_task();
   void update_state() RAGFS_REQUIRES(mutex_);
@@ -101,6 +109,7 @@ class OffloadDisk {
   std::shared_ptr<DiskMonitor> monitor_ RAGFS_GUARDED_BY(mutex_);  // nullptr if the disk was never opened
   bool mounted_ RAGFS_GUARDED_BY(mutex_) = false;                  // the latest host may still use the disk
   bool unmounting_ RAGFS_GUARDED_BY(mutex_) = false;               // the thread is in unmount()
+  bool is_used_elsewhere_ RAGFS_GUARDED_BY(mutex_) = false;        // it is absent because another process has locked it
   bool attaching_ RAGFS_GUARDED_BY(mutex_) = false;
   bool closing_ RAGFS_GUARDED_BY(mutex_) = false;
   // Monitors that failed to open. One that has timed out keeps its descriptors until the disk responds.

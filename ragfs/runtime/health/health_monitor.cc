@@ -276,7 +276,7 @@ HealthReport HealthMonitor::report(const CacheReport& cache) const {
     report.components.push_back(lock_server_health(failure_of(kLockServerTarget, 0, cache)));
   }
   if (has_provider) {
-    for (const ProviderDisk& disk : cache.disks) report.components.push_back(disk_health(disk));
+    for (const ProviderDisk& disk : cache.disks) report.components.push_back(disk_health(disk, cache.provider));
   }
   add_times(report);
   return report;

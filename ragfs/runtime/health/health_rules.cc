@@ -115,10 +115,15 @@ ComponentHealth lock_server_health(const std::optional<Error>& failure) {
                               failure->text(), provider_hint("redis"));
 }
 
-ComponentHealth disk_health(const ProviderDisk& disk) {
+ComponentHealth disk_health(const ProviderDisk& disk, std::string_view provider) {
   using enum ProviderDisk::State;
   ComponentHealth health{.kind = ComponentKind::disk, .name = disk.directory, .type = "disk"};
   if (disk.state == serving) return health;
+  // A storage node of Mooncake does not take its disk over later, so the operator must act.
+  if (disk.is_used_elsewhere && provider == "mooncake") {
+    return state_setter(health)(HealthState::down, "the disk is absent", disk.reason,
+                                "change ssd_dir, or stop the other process and restart this one");
+  }
   if (disk.is_used_elsewhere) {
     return state_setter(health)(HealthState::degraded, "another process uses the disk", "",
                                 "this process caches in memory, and takes the disk over when it is released");

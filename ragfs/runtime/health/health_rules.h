@@ -31,7 +31,7 @@ ComponentHealth provider_health(const CacheConfig& config, const CacheReport& ca
                                 const std::optional<Error>& failure);
 // The Redis server that holds the path locks.
 ComponentHealth lock_server_health(const std::optional<Error>& failure);
-ComponentHealth disk_health(const ProviderDisk& disk);
+ComponentHealth disk_health(const ProviderDisk& disk, std::string_view provider);
 ComponentHealth backup_health(const BackupStatus& backup);
 
 // Says what the operator should check after a failure. The text names no host path or server address.
