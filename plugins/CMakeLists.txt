@@ -16,7 +16,8 @@ ragfs_engine_plugin(example example/example_engine.cc)
 install(TARGETS ragfs_engine_example DESTINATION ${RAGFS_PLUGIN_DIR})
 
 # The Mooncake host that uses the client from the Python wheel.
-foreach(script mooncake_host.py mooncake_adapter.py mooncake_disk.py mooncake_network.py mooncake_purge.py)
+foreach(script mooncake_host.py mooncake_adapter.py mooncake_disk.py mooncake_network.py mooncake_purge.py
+               mooncake_restart.py)
   configure_file(mooncake/${script} ${PROJECT_BINARY_DIR}/${script} COPYONLY)
   install(FILES mooncake/${script} DESTINATION ${RAGFS_PLUGIN_DIR})
   install(FILES mooncake/${script} DESTINATION ragfs COMPONENT python EXCLUDE_FROM_ALL)

@@ -23,21 +23,26 @@ import sys
 import threading
 import time
 import uuid
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
 import mooncake_disk
 import mooncake_purge
+import mooncake_restart
 from mooncake_network import (
     LEASE_EXPIRED,
     NO_SPACE,
     NO_TRANSFER,
     PEER_TO_PEER,
+    RPC_FAILED,
     NodeProbe,
     Unreachable,
     captured_errors,
     check_servers,
+    device_problem,
+    master_error,
+    metadata_problem,
 )
 
 # The values of ragfs_engine_v1_status.
@@ -60,7 +65,7 @@ SPACE_PROBE_VALUE_BYTES = 4 << 10
 # tests/engine_host/mooncake_mapping_test.cc compares the two. Codes missing from STATUS map to INTERNAL.
 NOT_FOUND, BAD_PARAMETERS, NO_OFFLOAD = -704, -600, -1300
 HAS_TASK = -708  # the object is being copied, or is queued for offloading
-RPC_FAILED, READ_FAILED = -900, -1102
+READ_FAILED = -1102
 SSD_UNREADABLE = {-1101, READ_FAILED}  # the object is listed, but its SSD copy cannot be read
 BUSY = {-703, -706, HAS_TASK, -714}  # transient: the object is being copied, is leased, or is incomplete
 STATUS = {
@@ -101,38 +106,6 @@ class InvalidOptions(Exception):
 
 class FilesRemain(Exception):
     """A purge could not delete the files of the objects that it has removed."""
-
-
-def metadata_problem(server: str, client: str) -> str:
-    """Returns why the client library cannot use `server`, or "". The client itself would exit without a message."""
-    if not server.startswith("redis://") or b"RedisStoragePlugin" in Path(client).read_bytes():
-        return ""
-    return f"metadata_server {server}: this client is built without redis; use P2PHANDSHAKE, http://... or etcd://..."
-
-
-def device_problem(protocol: str, device: str, classes: str = "/sys/class") -> str:
-    """Returns why this machine cannot use `protocol`, or "" if no problem is found. There is no fallback to tcp."""
-    kind = {"rdma": "infiniband", "ub": "ubcore"}.get(protocol)  # ub is UnifiedBus; ubshmem needs no device
-    if kind is None:
-        return ""
-    folder = f"{classes}/{kind}"
-    for name in device.split(","):
-        if not Path(folder, name).exists():
-            return f"protocol {protocol}: there is no device {name} in {folder}"
-    if protocol != "ub":
-        return ""
-    try:
-        library = ctypes.CDLL("liburma.so.0")
-    except OSError as error:
-        return f"protocol ub: {error}"
-    # Builds for machines without the hardware ship a mock library that reports no devices.
-    count = ctypes.c_int(0)
-    try:
-        library.urma_get_device_list.restype = ctypes.c_void_p
-        found = library.urma_get_device_list(ctypes.byref(count))
-    except AttributeError as error:
-        return f"protocol ub: liburma is not complete: {error}"
-    return "" if found and count.value > 0 else "protocol ub: liburma finds no device; it may be a mock"
 
 
 class Expiry:
@@ -242,7 +215,7 @@ class Store:
                 raise InvalidOptions(f"ssd_dir: {self.ssd_dir} is not a directory")
             self.real_ssd_dir = os.path.realpath(self.ssd_dir)  # resolved now, because a failed disk may hang
             mooncake_disk.configure(self.ssd_dir, ssd_bytes, buffer_bytes)
-            self.crash_marker = mooncake_disk.CrashMarker(self.ssd_dir)
+            self.handover = mooncake_restart.Handover(self.ssd_dir)
             self.reclaimer = mooncake_disk.SpaceReclaimer(self.ssd_dir, self.force_remove)
         self.store_module = self.load()
         if problem := metadata_problem(self.metadata, self.store_module.__file__):
@@ -255,6 +228,8 @@ class Store:
         self.connect(host, setup_bytes, buffer_bytes, protocol, device)
         self.segment_ids = self.mount_segment(segment_bytes, protocol) if segment_bytes > setup_bytes else []
         self.has_segment = segment_bytes > 0
+        if self.ssd_dir:
+            self.keep_sentinel()
         self.scratch = ctypes.create_string_buffer(64)  # for announce_segment()
         storage = "disk" if self.ssd_dir else "memory"
         self.nodes = NodeProbe(
@@ -277,22 +252,37 @@ class Store:
     def connect(self, host: str, segment_bytes: int, buffer_bytes: int, protocol: str, device: str) -> None:
         routed = check_servers(self.master, self.metadata)
         if self.ssd_dir:
+            self.handover.take_over(lambda: self.temporary_client(routed))
             mooncake_disk.prepare_files(self.ssd_dir)
-            self.crash_marker.wait_after_crash()
-            self.crash_marker.create()
+            self.handover.write_marker("")
         disk = {"enable_ssd_offload": True, "ssd_offload_path": self.ssd_dir} if self.ssd_dir else {}
+        self.set_up(self.client, host or routed, self.metadata, segment_bytes, buffer_bytes, protocol, device, **disk)
+
+    def set_up(self, client, *arguments, **disk) -> None:
+        """`arguments` are those of the client's setup() that precede the master's address."""
         try:
             with captured_errors() as errors:
-                code = self.client.setup(
-                    host or routed, self.metadata, segment_bytes, buffer_bytes, protocol, device, self.master, **disk
-                )
+                code = client.setup(*arguments, self.master, **disk)
         except ValueError as error:
             raise InvalidOptions(f"the store's client rejected its configuration: {[*errors, error][0]}") from error
         if code == NO_OFFLOAD:
-            self.crash_marker.remove()
+            self.handover.remove_marker()
             raise Unreachable(f"ssd_dir needs offloading; start the master at {self.master} with --enable_offload=true")
         if code != 0:
             raise Unreachable(f"cannot join the store at {self.master} (error {code}): {'; '.join(errors[:2])}")
+
+    @contextlib.contextmanager
+    def temporary_client(self, host: str) -> Iterator:
+        """Yields a client that only talks to the master."""
+        client = self.store_module.MooncakeDistributedStore()
+        self.set_up(client, host, PEER_TO_PEER, 0, 0, "tcp", "")
+        yield client
+        client.close()  # after an error, the host exits
+
+    def keep_sentinel(self) -> None:
+        config = self.config(1, self.client.get_hostname(), False)
+        config.with_hard_pin = True
+        self.handover.keep_sentinel(self.client, config)
 
     def announce_segment(self) -> None:
         """Restores the segment's address in a metadata server that has lost its data, for clients that start later.
@@ -347,7 +337,7 @@ class Store:
         has_disk = self.candidates and not self.candidates.unmounted
         is_master_up = not has_disk or self.client.unmount_local_disk_segment(0) == 0
         if has_disk and is_master_up:
-            self.crash_marker.remove()
+            self.handover.remove_marker()
         if self.segment_ids and is_master_up:
             self.client.unmount_and_free_segment(self.segment_ids)
         if not (self.abort_guard and self.abort_guard.has_blocked_thread):  # close() would wait for that thread
@@ -504,7 +494,7 @@ class Store:
         deadline = min(deadline, time.monotonic() + mooncake_purge.MAX_WAIT_S)
         counts = [self.client.remove_by_regex(f"^{re.escape(prefix)}", True) for prefix in items.keys]
         if min(counts) < 0:
-            raise Unreachable(f"the master returned error {min(counts)}")
+            raise master_error(min(counts))
         if self.candidates and not self.candidates.unmounted:  # EngineProvider reports a disk that is out of service
             if not any(counts) and mooncake_disk.has_only_other_namespaces(self.ssd_dir, items.keys):
                 raise FilesRemain(
@@ -536,6 +526,7 @@ class Store:
         if self.ssd_dir:
             tasks += [
                 (self.reclaimer.INTERVAL_S, self.reclaimer.reclaim),
+                (mooncake_restart.REFRESH_S, self.keep_sentinel),
                 (mooncake_purge.POLL_S, lambda: mooncake_purge.answer(self.client, self.erase_files)),
             ]
         return tasks
@@ -556,7 +547,7 @@ class Store:
         self.candidates.unmounted = True
         self.abort_guard.on_unmount()
         self.reclaimer.stopped.set()
-        self.crash_marker.release()
+        self.handover.release()
         for descriptor in os.listdir("/proc/self/fd"):
             with contextlib.suppress(OSError):
                 if (path := os.readlink(f"/proc/self/fd/{descriptor}")).startswith(self.real_ssd_dir + "/"):

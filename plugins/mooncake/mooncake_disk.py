@@ -6,7 +6,6 @@ from any thread. One thread at a time may use a SpaceReclaimer.
 
 import contextlib
 import ctypes
-import fcntl
 import glob
 import itertools
 import math
@@ -50,53 +49,6 @@ def configure(directory: str, capacity_bytes: int, buffer_bytes: int) -> None:
             raise ValueError(f"{variable} conflicts with ssd_dir and ssd_capacity_bytes; unset that variable")
 
 
-class CrashMarker:
-    """A file that exists while the master may list the objects of this disk. A running host holds a lock on it.
-
-    The master keeps one SSD copy of an object. While it lists those of a crashed client, it ignores those that the
-    successor reports at its start, which would leave the whole disk unused.
-    """
-
-    EXPIRY_S = 13  # the master's default --client_ttl of 10 s, and the delays of its checks
-
-    def __init__(self, directory: str):
-        self.mounted, self.crashed = Path(directory, "MOUNTED"), Path(directory, "CRASHED")
-        self.directory = directory
-        self.file = None
-
-    def wait_after_crash(self) -> None:
-        """The wait counts from the first start that noticed the crash, so that interrupted starts make progress."""
-        with contextlib.suppress(OSError), self.mounted.open("rb") as file:
-            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)  # fails in a `ragfs doctor` beside the running node
-            self.mounted.touch()
-            self.mounted.replace(self.crashed)
-        with contextlib.suppress(FileNotFoundError):
-            elapsed_s = max(0, time.time() - self.crashed.stat().st_mtime)
-            if any(object_files(self.directory)):
-                time.sleep(max(0, self.EXPIRY_S - elapsed_s))
-            self.crashed.unlink()
-
-    def create(self) -> None:
-        try:
-            self.file = self.mounted.open("xb")
-            fcntl.flock(self.file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except OSError:
-            self.release()
-
-    def release(self) -> None:
-        """Leaves the file, because the disk may hang."""
-        if self.file:
-            with contextlib.suppress(OSError):
-                self.file.close()
-        self.file = None
-
-    def remove(self) -> None:
-        if self.file:
-            with contextlib.suppress(OSError):
-                self.mounted.unlink()
-        self.release()
-
-
 class SpaceReclaimer:
     """Deletes the oldest files before the file system runs out of space or inodes.
 
@@ -138,8 +90,7 @@ class SpaceReclaimer:
         cutoff = sample[int(self.share * (len(sample) - 1))]
         oldest = (file for file, written in self.write_times() if written <= cutoff)
         while batch := list(itertools.islice(oldest, 256)):
-            keys = [key_of(file).partition(b"\0")[2].decode(errors="replace") for file in batch]
-            self.remove([key for key in keys if key and not key.startswith(INTERNAL_PREFIX)])
+            self.remove(entry_keys(batch))
             for file in batch:
                 file.unlink(missing_ok=True)
 
@@ -211,10 +162,16 @@ def key_of(path: Path) -> bytes:
     return b""
 
 
-def is_intact(file: Path) -> bool:
+def entry_keys(files: list[Path]) -> list[str]:
+    """Returns the keys of the files that are intact and hold cache entries."""
+    keys = [key_of(file).partition(b"\0")[2].decode(errors="replace") for file in files]
+    return [key for key in keys if key and not key.startswith(INTERNAL_PREFIX)]
+
+
+def is_intact_entry(file: Path) -> bool:
     """Reads the whole file, which takes as long as it will take Mooncake."""
     with contextlib.suppress(OSError):
-        return bool(key_of(file) and file.read_bytes())
+        return bool(entry_keys([file]) and file.read_bytes())
     return False
 
 
@@ -222,10 +179,11 @@ def prepare_files(directory: str, limit_s: float = READ_LIMIT_S) -> None:
     """Deletes the files that would prevent the start, at which Mooncake reads all of them.
 
     These are the damaged ones, since Mooncake does not sync its files, and those that cannot be read within `limit_s`.
+    Also deletes the internal objects of earlier hosts, which would otherwise accumulate.
     """
     deadline = time.monotonic() + limit_s
     for file in object_files(directory):
-        if time.monotonic() >= deadline or not is_intact(file):
+        if time.monotonic() >= deadline or not is_intact_entry(file):
             file.unlink(missing_ok=True)
 
 

@@ -267,7 +267,8 @@ def main() -> int:
 
     def send_hello_reply(status: int, abilities: tuple, text: str) -> None:
         body = HELLO_REPLY.pack(*abilities) + text.encode()
-        connection.send(make_frame(HELLO, hello[0][3], 0, status, body))
+        with contextlib.suppress(BrokenPipeError):  # the parent has exited; an open store must still be closed
+            connection.send(make_frame(HELLO, hello[0][3], 0, status, body))
 
     try:
         store = Store(options, arena, len(memory))

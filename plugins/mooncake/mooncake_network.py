@@ -12,6 +12,7 @@ import threading
 import time
 import urllib.parse
 from collections.abc import Iterator
+from pathlib import Path
 from typing import NamedTuple
 
 from mooncake_disk import INTERNAL_PREFIX
@@ -20,12 +21,51 @@ PEER_TO_PEER = "P2PHANDSHAKE"  # the metadata_server that needs no server
 CONNECT_S = 1
 OUTAGE_S = 10  # a failed node is avoided for this long, unless another check has ended by then
 NO_SPACE, LEASE_EXPIRED, NO_TRANSFER = -200, -707, -800
-MASTER_FAILED = (-900, -901)
+RPC_FAILED = -900
+MASTER_FAILED = (RPC_FAILED, -901)
 ABSENT = (-702, -703, -704, -710, -712)  # the object has just been removed, or is being written
 
 
 class Unreachable(Exception):
     """The store cannot be reached. A retry may succeed."""
+
+
+def metadata_problem(server: str, client: str) -> str:
+    """Returns why the client library cannot use `server`, or "". The client itself would exit without a message."""
+    if not server.startswith("redis://") or b"RedisStoragePlugin" in Path(client).read_bytes():
+        return ""
+    return f"metadata_server {server}: this client is built without redis; use P2PHANDSHAKE, http://... or etcd://..."
+
+
+def device_problem(protocol: str, device: str, classes: str = "/sys/class") -> str:
+    """Returns why this machine cannot use `protocol`, or "" if no problem is found. There is no fallback to tcp."""
+    kind = {"rdma": "infiniband", "ub": "ubcore"}.get(protocol)  # ub is UnifiedBus; ubshmem needs no device
+    if kind is None:
+        return ""
+    folder = f"{classes}/{kind}"
+    for name in device.split(","):
+        if not Path(folder, name).exists():
+            return f"protocol {protocol}: there is no device {name} in {folder}"
+    if protocol != "ub":
+        return ""
+    try:
+        library = ctypes.CDLL("liburma.so.0")
+    except OSError as error:
+        return f"protocol ub: {error}"
+    # Builds for machines without the hardware ship a mock library that reports no devices.
+    count = ctypes.c_int(0)
+    try:
+        library.urma_get_device_list.restype = ctypes.c_void_p
+        found = library.urma_get_device_list(ctypes.byref(count))
+    except AttributeError as error:
+        return f"protocol ub: liburma is not complete: {error}"
+    return "" if found and count.value > 0 else "protocol ub: liburma finds no device; it may be a mock"
+
+
+def master_error(code: int) -> Unreachable:
+    """A master of an unsupported version accepts the client, and then fails its calls just as a dead master does."""
+    advice = "; if it is running, its version may be the cause: RAGFS supports the masters 0.3.13 and 0.3.14"
+    return Unreachable(f"the master returned error {code}{advice if code == RPC_FAILED else ''}")
 
 
 def route_to(role: str, address: str) -> str:
@@ -75,6 +115,15 @@ def captured_errors() -> Iterator[list[str]]:
             original.write(text)
             lines = re.findall(r"^E\d+ .*?\] (.*)", text.decode(errors="replace"), re.MULTILINE)
             errors += [line for line in lines if line != "Local segment descriptor not found"]  # logged at every start
+
+
+def locate(client, keys: list[str]) -> dict[str, list[str]]:
+    """Returns the addresses of the segments that hold each key. Omits the keys that are in none."""
+    found = {}
+    for key, replicas in (client.batch_get_replica_desc(keys) if keys else {}).items():
+        for replica in filter(lambda one: one.is_memory_replica(), replicas):
+            found.setdefault(key, []).append(replica.get_memory_descriptor().buffer_descriptor.transport_endpoint)
+    return found
 
 
 class Writer(NamedTuple):
@@ -149,15 +198,8 @@ class NodeProbe:
 
     def lost_keys(self, keys: list[str], outage: Outage) -> set[str]:
         """Returns the keys whose copies in memory are all on failed nodes."""
-        return {key for key, addresses in self.locate(list(set(keys))).items() if outage.failed.issuperset(addresses)}
-
-    def locate(self, keys: list[str]) -> dict[str, list[str]]:
-        """Returns the addresses of the segments that hold each key. Omits the keys that are in none."""
-        found = {}
-        for key, replicas in (self.client.batch_get_replica_desc(keys) if keys else {}).items():
-            for replica in filter(lambda one: one.is_memory_replica(), replicas):
-                found.setdefault(key, []).append(replica.get_memory_descriptor().buffer_descriptor.transport_endpoint)
-        return found
+        located = locate(self.client, list(set(keys)))
+        return {key for key, addresses in located.items() if outage.failed.issuperset(addresses)}
 
     def key_to_store(self, nodes: dict[str, str], writers: dict[str, Writer]) -> str:
         """Returns "" if this client need not store a test object, or if no key is free."""
@@ -183,9 +225,9 @@ class NodeProbe:
         """Returns the address of the segment of each test object. A copy on an SSD may be left from an earlier run."""
         codes = self.client.batch_is_exist(self.KEYS)
         if min(codes) < 0:
-            raise Unreachable(f"the master returned error {min(codes)}")
+            raise master_error(min(codes))
         keys = [key for key, code in zip(self.KEYS, codes) if code > 0]
-        return {key: addresses[-1] for key, addresses in self.locate(keys).items()}
+        return {key: addresses[-1] for key, addresses in locate(self.client, keys).items()}
 
     def read(self, nodes: dict[str, str]) -> tuple[dict[str, Writer], dict[str, int]]:
         """Returns the writer of each key, and the error code for the address of each node that has failed."""
@@ -212,6 +254,6 @@ class NodeProbe:
         if code == NO_TRANSFER:
             raise Unreachable("a storage node cannot be written (TRANSFER_FAIL); check its address and firewall")
         if code in MASTER_FAILED:
-            raise Unreachable(f"the master returned error {code}")
+            raise master_error(code)
         if code == NO_SPACE and not nodes:
             raise Unreachable("the store has no writable segment; start a storage node, or set global_segment_size")

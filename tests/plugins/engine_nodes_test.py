@@ -17,6 +17,7 @@ from harness.config import agfs_config, write_config
 from harness.demo_engines import MASTER_FLAGS, WORKER_FLAGS, MooncakeMaster, Worker, installed_package, start_etcd
 from harness.demo_nodes import Failure, Node, Site, wait_for
 from harness.engine_servers import private_network, yuanrong
+from harness.levels import full
 from harness.loop_disk import LoopDisk
 from harness.openviking_environment import site_packages
 from harness.support import BUILD, ROOT, build_lock, run
@@ -121,19 +122,81 @@ def test_ssd_keeps_rewritten_files_across_restarts_until_a_purge(site):
     wait_for("the eviction", lambda: 48 <= len(stored_files(site)) <= 64)
 
 
-def test_ssd_is_served_after_a_crash_and_an_immediate_restart(site):
-    master = MooncakeMaster(site)
+@pytest.mark.parametrize(
+    ("client_ttl_s", "victims"),
+    [
+        (20, "node and host"),  # the master 0.3.14 likewise remembers a client for longer than the pinned one
+        full(20, "host"),
+        full(20, "node"),
+        full(3600, "node and host"),
+    ],
+)
+def test_ssd_is_served_after_a_crash_and_an_immediate_restart(site, client_ttl_s, victims):
+    master = MooncakeMaster(site, [*MASTER_FLAGS, f"--client_ttl={client_ttl_s}"])
     storage = master.storage_node().healthy()
     first, second = (Node(site, name, master.cache()) for name in ("first", "second"))
     fill(first.healthy(), files := site.add_files(30))
+    (marker := site.home / "storage-ssd/MOUNTED").unlink()  # as a cleaning job would
     fill(first, site.add_files(1))  # the master has been told of the earlier offload
+    wait_for("the marker", lambda: marker.exists() and marker.read_text())
+    crashed = host_pid(storage)
+    if "host" in victims:
+        os.kill(crashed, signal.SIGKILL)
+    if "node" in victims:
+        storage.process.kill()
+        storage.restart()
+    wait_for("a new host", lambda: storage.get("cache/stats")["provider_metrics"].get("host_pid", crashed) != crashed)
+    if client_ttl_s < 3600:  # otherwise the health check keeps reporting the segment of the crashed host
+        storage.healthy()
+        assert_engine_has(second, files)
+    else:
+        assert second.read(files) < 0.5
+    storage.kill()
+    assert not marker.exists(), "after an orderly stop, the next start need not ask the master"
+
+
+@pytest.mark.full
+def test_crash_after_a_restart_of_the_master_costs_no_objects_of_other_nodes(site):
+    master = MooncakeMaster(site)
+    storage = master.storage_node().healthy()
+    application = Node(site, "application", master.cache()).healthy()
+    fill(application, files := site.add_files(30))
+    master.restart()
+    other = master.storage_node("other").healthy()
+    storage.healthy()
+    files = {path: content[::-1] for path, content in files.items()}  # `storage` keeps the old files of some
+    fill(application.healthy(), files)
+    fill(application, site.add_files(1))
     os.kill(host_pid(storage), signal.SIGKILL)
     storage.process.kill()
     storage.restart()
-    storage.healthy()
-    assert_engine_has(second, files)
-    storage.kill()
-    assert not list(site.home.glob("storage-ssd/[MC]*ED")), "after an orderly stop, the next start would wait too"
+    storage.healthy(), other.healthy()
+    assert_engine_has(Node(site, "reader", master.cache()), files)
+
+
+def test_second_node_leaves_an_ssd_that_is_in_use(site):
+    master = MooncakeMaster(site)
+    first, ssd = master.storage_node().healthy(), site.home / "storage-ssd"
+    cache = master.cache(global_segment_size="16MiB", ssd_dir=str(ssd))
+    fill(Node(site, "application", master.cache()).healthy(), site.add_files(5))
+    files = set(stored_files(site))
+    second = Node(site, "second", cache, {"path": "/", "type": "memfs"})
+    assert f"another process uses {ssd}" in site.ragfs("-c", first.config, "doctor")
+
+    disk = disk_of(second.healthy())
+    assert disk["state"] == "absent" and "another process uses" in disk["reason"]
+    assert second.get("health")["status"] == "degraded"
+    with pytest.raises(Failure, match="another process uses"):
+        second.ragfs("disk", "attach", ssd)
+    second.ragfs("disk", "drain", ssd)
+    assert set(stored_files(site)) >= files and not (ssd / "DRAIN").exists()
+    assert disk_of(first.healthy())["state"] == "serving"
+
+    second.ragfs("cache", "purge", "--account", "files0")  # the first node deletes the files
+    assert not stored_files(site)
+    first.ragfs("disk", "drain", ssd)
+    second.ragfs("disk", "attach", ssd)
+    assert disk_of(second)["state"] == "serving"
 
 
 def test_one_purge_deletes_the_files_of_all_nodes_or_names_the_rest(site):

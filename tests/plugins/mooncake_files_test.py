@@ -7,6 +7,10 @@ import sys
 import types
 from pathlib import Path
 
+import mooncake_network
+import mooncake_restart
+import pytest
+
 from harness.support import ROOT
 
 SOURCE = ROOT / "plugins/mooncake/mooncake_disk.py"
@@ -39,23 +43,30 @@ def test_start_deletes_files_that_it_cannot_read_in_time(tmp_path):
     assert not file.exists()
 
 
-def test_only_a_crash_delays_the_start(tmp_path, monkeypatch):
-    monkeypatch.setattr("time.sleep", (waits := []).append)
+def test_start_deletes_the_internal_objects_of_earlier_hosts(tmp_path):
+    file = store(tmp_path, f"{disk.INTERNAL_PREFIX}sentinel:1")
+    disk.prepare_files(tmp_path)
+    assert not file.exists()
+
+
+def test_new_host_leaves_the_disk_to_one_that_is_still_running(tmp_path, monkeypatch):
+    monkeypatch.setattr(mooncake_restart, "LOCK_WAIT_S", 0.5)
     store(tmp_path, "file:n:a:1")
+    earlier, later = (mooncake_restart.Handover(tmp_path) for _ in range(2))
+    earlier.take_over(connect=None)  # without a crash, the master is not asked
+    with pytest.raises(mooncake_network.Unreachable, match="an earlier process still uses"):
+        later.take_over(connect=None)
+    later.release()
+    earlier.release()
+    later.take_over(connect=None)
+    later.release()
 
-    def start():
-        marker = disk.CrashMarker(tmp_path)
-        marker.wait_after_crash()
-        marker.create()
-        return marker
 
-    start().remove()
-    node = start()
-    start().remove()  # `ragfs doctor` beside the node
-    assert not waits
-    node.release()
-    start().remove()
-    assert len(waits) == 1 and waits[0] > 0
+def test_failed_calls_name_the_version_of_the_master():
+    """The client is a stand-in with the replies that it gets from the master 0.3.12."""
+    client = types.SimpleNamespace(get_hostname=str, batch_is_exist=lambda keys: [-900] * len(keys))
+    with pytest.raises(mooncake_network.Unreachable, match=r"its version may be the cause.* 0\.3\.13 and 0\.3\.14"):
+        mooncake_network.NodeProbe(client, types.SimpleNamespace(), "nothing").check()
 
 
 def test_purge_request_cannot_name_other_files(tmp_path):
