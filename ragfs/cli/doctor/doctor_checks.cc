@@ -203,6 +203,10 @@ void check_coordination_redis([[maybe_unused]] Instance& instance, [[maybe_unuse
     const auto log = open_redis_log(*client, server->key_prefix, /*tree_hash=*/0, "doctor",
                                     Deadline::in_ms(kCheckTimeoutMs), kCheckTimeoutMs);
     if (log || log.error().code == ErrorCode::not_found) return findings.push_back({"coordination Redis", "works"});
+    if (log.error().code == ErrorCode::not_supported) {
+      return findings.push_back({"coordination Redis", log.error().message,
+                                 "see \"Managed and restricted servers\" in docs/guides/redis.md", ExitCode::cache});
+    }
     findings.push_back({"coordination Redis", log.error().text(),
                         "check that the server of cache.coordination.redis is running, and its password and ACL",
                         ExitCode::cache});
@@ -311,7 +315,11 @@ bool apply_overlay(Config& config, std::vector<Finding>& findings) {
   }
   findings.push_back({"RAGFS_CONFIG", fmt::format("{} is valid and takes precedence", file)});
   for (const std::string& warning : overlay->warnings) findings.push_back(Finding::warning("RAGFS_CONFIG", warning));
-  config.cache = overlay->cache;
+  CacheConfig cache = overlay->cache;
+  // The module still uses the Redis of ov.conf for its locks, and for the log unless the file names another server.
+  cache.coordination = config.cache.coordination;  // Session::load() has merged the two files
+  if (config.pathlock.provider == "cache" && cache.provider != "redis") cache.redis = config.cache.redis;
+  config.cache = std::move(cache);
   return true;
 }
 
