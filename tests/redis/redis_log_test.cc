@@ -141,7 +141,9 @@ TEST(RedisInvalidationLog, IsBoundedAndNeedsFewPermissions) {
   EXPECT_LE(std::stoi(server.cli({"XLEN", kLogStreamKey})), 10'100);
 
   server.cli({"ACL", "SETUSER", "log", "-info"});
-  EXPECT_EQ(open_log(config).error().code, ErrorCode::unavailable);
+  EXPECT_EQ(open_log(config).error().code, ErrorCode::not_supported);
+  EXPECT_EQ(open_log(config, log->id()).error().code, ErrorCode::not_supported);
+  EXPECT_EQ(poll_log(*log, 11'000), "unavailable");
 }
 
 TEST(RedisInvalidationLog, ASilentServerTimesOutWithoutADeadline) {

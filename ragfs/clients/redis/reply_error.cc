@@ -39,6 +39,8 @@ constexpr Kind kKinds[] = {
      "raise maxclients or lower redis.pool_size"},
     {"ERR unknown command", ReplyError::unknown_command, "unknown_command", ErrorCode::internal, ""},
     {"ERR unknown subcommand", ReplyError::unknown_command, "unknown_command", ErrorCode::internal, ""},
+    // Redis itself has no such code. A script of RAGFS replies with it if it cannot use INFO.
+    {"NOINFO", ReplyError::other, "other", ErrorCode::not_supported, ""},
 };
 constexpr Kind kOther{"", ReplyError::other, "other", ErrorCode::internal, ""};
 // Redis 5 and older report a wrong password as a generic ERR.

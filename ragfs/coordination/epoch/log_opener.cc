@@ -25,6 +25,7 @@ Result<void> test_append(InvalidationLog& log, Deadline deadline) {
 }
 
 std::string describe_redis_error(const Error& error) {
+  if (error.code == ErrorCode::not_supported) return error.message;  // it already names the remedies
   const char* const advice = error.code == ErrorCode::not_found
                                  ? "If that server has restarted or was flushed, caching resumes by itself. Otherwise "
                                    "give all hosts the same cache.coordination.redis"

@@ -21,14 +21,20 @@ namespace {
 //
 // The field `version` names the format of both keys. A log of another version counts as lost.
 //
+// Each kind of server refuses INFO with another text, and some do not name the command. The script therefore catches
+// that error, and replies with its own error code, NOINFO.
+//
 // ARGV: 'open', 16 random hexadecimal digits                 -> the log's ID
 // ARGV: log ID, after, entry or '', the intent's TTL in ms   -> {head, intent was open, gap, entries}, or {} if lost
 constexpr std::string_view kLogScript = R"lua(
 local state, stream = KEYS[1], KEYS[2]
-local info = redis.call('INFO', 'replication')
+local info = redis.pcall('INFO', 'replication')
+local incarnation = type(info) == 'string' and string.match(info, 'master_replid:(%x+)')
+if not incarnation then
+  local cause = type(info) == 'table' and info.err or 'its output has no master_replid'
+  return redis.error_reply('NOINFO the invalidation log needs INFO in scripts to detect failovers: ' .. cause)
+end
 if not string.find(info, 'role:master', 1, true) then return redis.error_reply('READONLY not a primary') end
-local incarnation = string.match(info, 'master_replid:(%x+)')
-if not incarnation then return redis.error_reply('ERR the server hides its replication ID') end
 local version, id, head, due = unpack(redis.call('HMGET', state, 'version', 'id', 'head', 'due'))
 local alive = version == '1' and id and head and due and string.sub(id, 17) == incarnation
 if ARGV[1] == 'open' then
@@ -95,6 +101,10 @@ each_intent(function(_, _, intent) entries[#entries + 1] = intent end)
 return {head, was_open, 1, entries}
 )lua";
 
+constexpr std::string_view kRemediesWithoutInfo =
+    ". Either allow the command (ACL: +info +role), or keep the cache entries in that Redis and set "
+    "cache.coordination.redis to a small ordinary one";
+
 // An entry is its kind as a digit, its ID in 16 hexadecimal digits, and 8 little-endian bytes per object.
 constexpr size_t kEntryHeaderBytes = 17;
 
@@ -149,7 +159,7 @@ class RedisLog final : public InvalidationLog {
   Result<void> open(std::string_view id, Deadline deadline) {
     id_ = id;
     if (!id.empty()) {
-      const Result<LogReply> polled = exchange(0, nullptr, deadline);
+      const Result<LogReply> polled = run_exchange(0, nullptr, deadline);
       return polled ? Result<void>() : std::unexpected(polled.error());
     }
     // A second copy of this request could create the log again, with the same ID, after it was lost.
@@ -165,6 +175,14 @@ class RedisLog final : public InvalidationLog {
   bool is_replaced() const override { return false; }
 
   Result<LogReply> exchange(uint64_t after, const LogEntry* entry, Deadline deadline) override {
+    Result<LogReply> reply = run_exchange(after, entry, deadline);
+    // For the users of an open log, a revoked permission is an outage. The next attempt to open it reports the cause.
+    if (!reply && reply.error().code == ErrorCode::not_supported) reply.error().code = ErrorCode::unavailable;
+    return reply;
+  }
+
+ private:
+  Result<LogReply> run_exchange(uint64_t after, const LogEntry* entry, Deadline deadline) {
     const bool appends = entry != nullptr;
     const std::array<std::string, 4> arguments = {id_, std::to_string(after), appends ? encode_redis_entry(*entry) : "",
                                                   std::to_string(appends ? entry->ttl_ms : 0)};
@@ -175,11 +193,16 @@ class RedisLog final : public InvalidationLog {
     return fail(ErrorCode::not_found, fmt::format("redis does not have the invalidation log {} in {}", id_, keys_[0]));
   }
 
- private:
   Result<redis::RespValue> run(std::span<const std::string> arguments, redis::Repeat repeat, Deadline deadline) {
     deadline = Deadline::earlier(deadline, Deadline::in_ms(timeout_ms_));
     Result<redis::RespValue> reply = client_->run(script_, keys_, arguments, repeat, deadline);
-    if (!reply && reply.error().code != ErrorCode::timeout) reply.error().code = ErrorCode::unavailable;
+    if (reply) return reply;
+    Error& error = reply.error();
+    if (error.code == ErrorCode::not_supported) {
+      error.message += kRemediesWithoutInfo;
+    } else if (error.code != ErrorCode::timeout) {
+      error.code = ErrorCode::unavailable;
+    }
     return reply;
   }
 

@@ -23,7 +23,8 @@ inline constexpr int64_t kRedisLogTimeoutMs = 1'000;
 // Opens the tree's log `id`. With `id` empty, returns the server's current log and creates one if needed.
 // `key_prefix` is RedisConfig::key_prefix. `timeout_ms` limits each request of the log, so that a caller with a distant
 // deadline notices a silent server.
-// Errors: not_found (the server does not have `id`), timeout, unavailable (also if the server rejects the script).
+// Errors: not_found (the server does not have `id`), not_supported (scripts cannot read the replication ID with INFO;
+// the message names the remedies), timeout, unavailable (also if the server rejects the script for another reason).
 Result<std::shared_ptr<InvalidationLog>> open_redis_log(std::shared_ptr<redis::RedisClient> client,
                                                         std::string_view key_prefix, uint64_t tree_hash,
                                                         std::string_view id, Deadline deadline,
