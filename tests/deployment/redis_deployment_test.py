@@ -112,7 +112,7 @@ def test_the_cache_works_through_a_proxy(tmp_path, redis, password):
         assert http.json("POST", "/api/v1/context", batch)[0] == 200
         wait_for_file_events(http.process.pid)
         assert get(http, "d/.abstract.md") == b"three" and is_hit(http, "d/.abstract.md")
-        assert counters(http)["breaker_opened"] == counters(http)["delete_failed"] == 0
+        assert counters(http)["breaker_opened"] == counters(http)["delete_failed"] == counters(http)["set_failed"] == 0
 
 
 def test_a_restart_behind_a_proxy_serves_nothing_stale(tmp_path, redis):

@@ -70,10 +70,12 @@ void CacheWriter::put(Update& update, std::span<const NewValue> values) {
     tiers_.put_near(update.commit, items[i].key, items[i].value, items[i].options);
   }
   GuardedProvider& provider = tiers_.provider();
+  // The guard's copy of the capabilities is older than the first connection, which can reveal a Redis proxy.
+  const uint32_t max_atomic_items = provider.provider().capabilities().atomic_put;
   std::vector<Result<void>> results;
   if (items.size() == 1) {
     results.push_back(provider.put(items[0].key, items[0].value, items[0].options, update.deadline));
-  } else if (items.size() <= provider.capabilities().atomic_put) {
+  } else if (items.size() <= max_atomic_items) {
     results.assign(items.size(), provider.put_atomic(items, update.deadline));
   } else {
     results = provider.put_many(items, update.deadline);

@@ -17,8 +17,8 @@ std::optional<std::string> eviction_warning(const ClientContext& context, NodePo
   if (policy == "noeviction") return std::nullopt;
   if (policy.empty()) {
     return fmt::format(
-        "redis {} does not report its memory, so a cache can leave no room there for queues and path "
-        "locks; use maxmemory-policy noeviction, and another server for the cache",
+        "redis {}: without INFO and ROLE, RAGFS cannot measure the memory, so a cache can leave no room there for "
+        "queues and path locks; use maxmemory-policy noeviction, and keep the cache elsewhere",
         pool.name());
   }
   // The volatile-* policies are not safe either, because locks and heartbeats have TTLs.

@@ -25,6 +25,9 @@ constexpr uint32_t kMaxAtomicItems = 8;
 constexpr size_t kMaxValueBytes = (512U << 20) - 1024;  // just below the Redis limit for a string
 constexpr size_t kSmallLimitBytes = 8U << 20;           // `ragfs doctor` warns about a lower limit for values
 
+constexpr const char* kUnidentifiedEffect =
+    "the cache works, but RAGFS uses one connection and cannot check the server's memory limit";
+
 using Trailer = std::array<char, kTrailerBytes>;
 
 // Returns the key's hash in little-endian byte order. This is a stored format (docs/guides/redis.md).
@@ -53,6 +56,11 @@ ProviderCapabilities redis_capabilities(const RedisConfig& config) {
           .max_batch_keys = static_cast<size_t>(config.max_batch_keys)};
 }
 
+ProviderCapabilities without_transactions(ProviderCapabilities capabilities) {
+  capabilities.atomic_put = 0;
+  return capabilities;
+}
+
 // Escapes glob characters, which the configured key prefix may contain.
 std::string scan_pattern_for_prefix(std::string_view prefix) {
   std::string pattern;
@@ -67,19 +75,21 @@ std::string scan_pattern_for_prefix(std::string_view prefix) {
 // Reads the memory and persistence settings of one server, and reports those that do not suit a cache.
 void add_setting_warnings(NodePool& pool, ServerUse use, Deadline deadline, std::vector<std::string>& out) {
   const std::string commands = encode_command({"INFO", "memory"}) + encode_command({"INFO", "persistence"}) +
-                               encode_command({"CONFIG", "GET", "save"});
-  auto replies = pool.run(commands, 3, deadline, /*repeatable=*/true);
+                               encode_command({"CONFIG", "GET", "save"}) + encode_command({"ROLE"});
+  auto replies = pool.run(commands, 4, deadline, /*repeatable=*/true);
   if (!replies) return;
   const RespValue& memory = (*replies)[0];
   const RespValue& persistence = (*replies)[1];
   const RespValue& save = (*replies)[2];
+  const RespValue& role = (*replies)[3];
 
   const std::string server = "redis " + pool.name();
   const bool holds_only_cache = use == ServerUse::cache_only;
   if (memory.is_error()) {
-    out.push_back(server + " denies INFO: RAGFS uses one connection; allow +info and +role");
+    out.push_back(server + " denies INFO: " + kUnidentifiedEffect + "; if you can, allow +info and +role");
     return;
   }
+  if (role.is_error()) out.push_back(server + " denies ROLE: RAGFS uses one connection; if you can, allow +role");
   if (info_field(memory.text.view(), "maxmemory") == "0") {
     out.push_back(server + " has no maxmemory: the cache will grow until the host runs out of memory");
   } else if (holds_only_cache && info_field(memory.text.view(), "maxmemory_policy") == "noeviction") {
@@ -136,6 +146,7 @@ RedisProvider::RedisProvider(RedisConfig config, ServerUse use, std::shared_ptr<
       executor_(context_, *router_),
       key_base_(base_of(context_.config)),
       capabilities_(redis_capabilities(context_.config)),
+      proxy_capabilities_(without_transactions(capabilities_)),
       memory_(context_, *router_, key_base_, use),
       tokens_(random_u64() & ~uint64_t{0xffffffff}) {}  // random high bits keep the tokens of clients distinct
 
@@ -533,7 +544,8 @@ std::vector<std::string> RedisProvider::warnings(Deadline deadline) {
       if (auto warning = eviction_warning(context_, *pool, deadline)) out.push_back(*std::move(warning));
     }
     if (is_behind_proxy()) {
-      out.push_back(server + " hides its identity, as proxies do: RAGFS uses one connection; see docs/guides/redis.md");
+      out.push_back(fmt::format("{} lacks INFO or ROLE, as proxies and some managed services do: {}; see {}", server,
+                                kUnidentifiedEffect, "docs/guides/redis.md"));
       continue;
     }
     const auto limit = executor_.value_limit().configured_limit(*pool, deadline).value_or(std::nullopt);

@@ -30,7 +30,10 @@ class RedisProvider final : public CacheProvider {
   ~RedisProvider() override;
 
   std::string_view name() const override { return "redis"; }
-  const ProviderCapabilities& capabilities() const override { return capabilities_; }
+  // A proxy is recognized only while connecting. From then on, `atomic_put` is 0.
+  const ProviderCapabilities& capabilities() const override {
+    return is_behind_proxy() ? proxy_capabilities_ : capabilities_;
+  }
   std::string node_of(const CacheKey& key) const override { return router_->owner_name(slot_of(key)); }
   GetResult get(const CacheKey& key, Deadline deadline) override;
   Result<void> put(const CacheKey& key, const ValueParts& value, const PutOptions& options, Deadline deadline) override;
@@ -99,6 +102,7 @@ class RedisProvider final : public CacheProvider {
   Executor executor_;
   const std::string key_base_;  // hash tag and key prefix
   const ProviderCapabilities capabilities_;
+  const ProviderCapabilities proxy_capabilities_;
   MemoryGuard memory_;
   std::atomic<uint64_t> tokens_{0};
   std::atomic<bool> closed_{false};
