@@ -1,4 +1,4 @@
-"""A private redis-server on a free loopback port. It is killed at the end of the `with` block."""
+"""A private Redis or Valkey server on a free loopback port. It is killed at the end of the `with` block."""
 
 import contextlib
 import os
@@ -9,12 +9,13 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from harness.support import reserved_port, wait_until
+from harness.support import installed_tool, reserved_port, wait_until
 
 
 class RedisServer:
-    def __init__(self, *arguments: str, config: str = ""):
+    def __init__(self, *arguments: str, config: str = "", is_valkey: bool = False):
         """`arguments` are further options of the server. `config` is the text of its configuration file."""
+        self._program = installed_tool("servers/bin/valkey-server") if is_valkey else "redis-server"
         self._arguments, self._config = arguments, config
 
     def __enter__(self):
@@ -36,7 +37,7 @@ class RedisServer:
         config.write_text(self._config)
         self.process = subprocess.Popen(
             [
-                "redis-server",
+                self._program,
                 config,
                 "--port",
                 str(self.port),
@@ -54,7 +55,7 @@ class RedisServer:
         )
         if not wait_until(lambda: self.cli("PING") == "PONG"):
             self.kill()
-            raise RuntimeError("redis-server did not respond to PING")
+            raise RuntimeError(f"{self._program} did not respond to PING")
 
     def require_password(self, password: str) -> None:
         self.succeed("CONFIG", "SET", "requirepass", password)

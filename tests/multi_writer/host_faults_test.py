@@ -1,16 +1,18 @@
-"""Three hosts read and write one bucket while processes, Redis and the network fail. An oracle checks every read.
+"""Three hosts read and write one bucket while processes, Redis or Valkey, and the network fail.
 
+An oracle checks every read.
 Each fault has its own tree, because repeated failures of one tree lengthen its backoff to minutes.
 """
 
 import contextlib
 import functools
+import itertools
 import time
 from collections import Counter
 
 import pytest
 
-from failover_groups import ClusterGroup, SentinelGroup
+from failover_groups import ClusterGroup, SentinelGroup, ShardedCluster, expect
 from harness import engine_servers, history
 from harness.hosts import Host
 from harness.nodes import UNLOCKED, Node, Run, concurrently, new_s3_tree, port_of, summary
@@ -25,8 +27,8 @@ PAST_INTENTS_S = 32 if FULL else PAST_LEASES_S
 
 
 class Standalone:
-    def __init__(self, stack: contextlib.ExitStack):
-        self.server = stack.enter_context(RedisServer())
+    def __init__(self, stack: contextlib.ExitStack, is_valkey: bool):
+        self.server = stack.enter_context(RedisServer(is_valkey=is_valkey))
         self.servers, self.settings = [self.server], {"endpoints": [self.server.url]}
 
 
@@ -83,6 +85,35 @@ def failover(run: Run, redis: SentinelGroup | ClusterGroup) -> None:
             link.heal()
 
 
+def shard_failover(run: Run, redis: ShardedCluster) -> None:
+    """The primary of the log's shard hangs, and the others elect its replica. It then resumes with an old log."""
+    old, log_key = redis.find_log()
+    redis.add_replica(old)
+    run.advance()
+    assert redis.spare.cli("KEYS", log_key) == log_key
+    old.suspend()
+    expect(redis.spare, "role:master", "INFO", "replication")
+    run.advance()
+    old.resume()
+    expect(old, "role:slave", "INFO", "replication")
+
+
+def slot_migration(run: Run, redis: ShardedCluster) -> None:
+    """The slots of the log and of some entries move to another shard. For a while, each node has one key of the log."""
+    source, log_key = redis.find_log()
+    target = next(server for server in redis.primaries if server is not source)
+    keys = [log_key, *source.cli("KEYS", "*:file:*").split()[:4]]
+    slots = {source.cli("CLUSTER", "KEYSLOT", key) for key in keys}
+    for slot in slots:
+        redis.begin_migration(slot, source, target)
+    run.advance()
+    redis.move_keys([log_key], source, target)
+    run.advance()
+    for slot in slots:
+        redis.finish_migration(slot, source, target)
+    assert redis.find_log() == (target, log_key)
+
+
 def partitions(run: Run, redis: Standalone) -> None:
     """One host at a time loses one direction of one link. The held data arrives late."""
     first, second, third = run.nodes
@@ -103,22 +134,41 @@ def partitions(run: Run, redis: Standalone) -> None:
 
 # The slowest come first. The last column says whether the fault must end the epoch.
 FAULTS = {
+    "failover of a shard": (ShardedCluster, shard_failover, True),
+    "slot migration": (ShardedCluster, slot_migration, True),
     "Sentinel failover": (SentinelGroup, failover, True),
     "Cluster failover": (ClusterGroup, failover, True),
     "partitions": (Standalone, partitions, True),
-    "Redis restart": (Standalone, restart, True),
+    "restart": (Standalone, restart, True),
     "kill and stop": (Standalone, kill_and_stop, False),
     "FLUSHALL": (Standalone, flush, True),
 }
+# A case is a fault, a cache provider, and the kind of server.
+ALL_CASES = list(itertools.product(FAULTS, ("embedded", "redis"), ("Redis", "Valkey")))
+SHORT_CASES = [
+    ("failover of a shard", "redis", "Redis"),
+    ("slot migration", "redis", "Redis"),
+    ("Sentinel failover", "embedded", "Redis"),
+    ("partitions", "embedded", "Redis"),
+    ("kill and stop", "embedded", "Redis"),
+    ("restart", "redis", "Valkey"),
+    ("FLUSHALL", "redis", "Redis"),
+]
 
 
 def run_fault(
-    name: str, provider: str, endpoint: str, seed: int, operations: int, engine: dict | None = None
+    name: str,
+    provider: str,
+    endpoint: str,
+    seed: int,
+    operations: int,
+    engine: dict | None = None,
+    is_valkey: bool = False,
 ) -> Counter:
     group, inject, ends_epoch = FAULTS[name]
     started = time.monotonic()
     with contextlib.ExitStack() as stack:
-        redis, tree = group(stack), new_s3_tree(endpoint)
+        redis, tree = group(stack, is_valkey), new_s3_tree(endpoint)
         cache = (
             {"provider": "redis", "redis": redis.settings}
             if provider == "redis"
@@ -139,19 +189,13 @@ def run_fault(
 
 def test_no_stale_read_and_no_lost_write(minio):
     seed = stress_seed(1)
-    providers = ("embedded", "redis")
-    cases = [
-        (name, provider)
-        for number, name in enumerate(FAULTS)
-        for provider in providers
-        if FULL or provider == providers[number % 2]
-    ]
+    cases = ALL_CASES if FULL else SHORT_CASES
     results = concurrently(
         {
-            f"{name}, {provider} cache": functools.partial(
-                run_fault, name, provider, minio, seed, OPERATIONS // len(cases) + 1
+            f"{server}, {name}, {provider} cache": functools.partial(
+                run_fault, name, provider, minio, seed, OPERATIONS // len(cases) + 1, is_valkey=server == "Valkey"
             )
-            for name, provider in cases
+            for name, provider, server in cases
         },
         jobs=3,
     )
