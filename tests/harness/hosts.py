@@ -93,6 +93,7 @@ class Link:
     Each HTTP request is delayed by `delay_s`. The share `error_ratio` of them gets status 503 instead.
     A request whose first line matches the pattern `no_space_for` gets status 507.
     The replies of any protocol are delayed by `reply_delay_s`.
+    `replacement` is a pair of byte strings. In the requests of any protocol, the second one replaces the first.
     """
 
     def __init__(self, server_port: int, listener: socket.socket | None = None, delay_s: float = 0):
@@ -101,7 +102,7 @@ class Link:
         self.requests = Counter()
         self.random = random.Random(1)  # selects the requests that fail
         self._server_port, self.delay_s, self.error_ratio = server_port, delay_s, 0
-        self.no_space_for, self.reply_delay_s = None, 0
+        self.no_space_for, self.reply_delay_s, self.replacement = None, 0, None
         self._changed = threading.Condition()
         self._held = {}  # direction -> the first bytes of the data to hold
         self._is_cut = False
@@ -181,6 +182,8 @@ class Link:
                 if is_http_request and (pattern := self.no_space_for) and re.match(pattern, data):
                     source.sendall(HTTP_ERROR.replace(b"503", b"507"))
                     break
+                if direction == "requests" and self.replacement:
+                    data = data.replace(*self.replacement)
                 target.sendall(data)
         with contextlib.suppress(OSError):
             target.shutdown(socket.SHUT_WR)

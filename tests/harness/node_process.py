@@ -40,8 +40,10 @@ class Unlocked:
 
 
 def new_client(options: dict, plugin: str, parameters: dict):
-    sections = {name: value for name, value in options.items() if name != "is_unlocked"}  # see nodes.UNLOCKED
-    client = ragfs_python.RAGFSBindingClient(config=sections)
+    sections = {
+        name: value for name, value in options.items() if name not in ("is_unlocked", "ov_conf")
+    }  # see nodes.py
+    client = ragfs_python.RAGFSBindingClient(options.get("ov_conf"), sections)
     client.mount(plugin, "/local", parameters)
     return Unlocked(client) if options.get("is_unlocked") else client
 

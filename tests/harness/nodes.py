@@ -72,6 +72,7 @@ class Node:
     """A process that mounts `tree` at /local. It is killed at the end of the `with` block.
 
     `cache` is the section of a RAGFS_CONFIG file; without it, there is no such file. `options` go to the constructor.
+    The option `ov_conf` is the path of that file.
     """
 
     def __init__(
