@@ -22,11 +22,13 @@ CoherenceConfig config_with_long_timeout() {
 }
 
 struct Mount {
-  std::shared_ptr<FileSystem> backend = as_file_system(MemBackend::open({})).value();
+  std::shared_ptr<FileSystem> backend;
   std::shared_ptr<CachedFileSystem> cached;
   Context ctx;
 
-  Mount(const std::shared_ptr<CoherenceDomain>& domain, std::string mount_path) {
+  Mount(const std::shared_ptr<CoherenceDomain>& domain, std::string mount_path,
+        std::shared_ptr<FileSystem> files = as_file_system(MemBackend::open({})).value())
+      : backend(std::move(files)) {
     CachedMountConfig config;
     config.mount_path = std::move(mount_path);
     cached = std::make_shared<CachedFileSystem>(backend, domain, config);
@@ -79,6 +81,8 @@ TEST_P(ProviderUnderTheCache, MountsSharingAProviderAreIsolated) {
   }
 }
 
+// Both mounts show the same backend, so only the namespace distinguishes their keys. With equal keys, each mount would
+// reject and replace the other's entry, and neither would have a hit.
 TEST_P(ProviderUnderTheCache, NamespacesSharingAProviderAreIsolated) {
   CoherenceConfig first_config = config_with_long_timeout();
   first_config.name_space = "one";
@@ -87,12 +91,15 @@ TEST_P(ProviderUnderTheCache, NamespacesSharingAProviderAreIsolated) {
   const auto first = std::make_shared<CoherenceDomain>(first_config, harness_.provider);
   const auto second = std::make_shared<CoherenceDomain>(second_config, harness_.provider);
   Mount first_mount(first, "/");
-  Mount second_mount(second, "/");
-  ASSERT_TRUE(first_mount.write("/f", "first") && second_mount.write("/f", "second"));
+  Mount second_mount(second, "/", first_mount.backend);
+  ASSERT_TRUE(first_mount.backend->write(Context(), path("/f"), "data", 0, WriteFlag::create));
   for (int pass = 0; pass < 2; ++pass) {
-    EXPECT_EQ(first_mount.read("/f"), "first");
-    EXPECT_EQ(second_mount.read("/f"), "second");
+    EXPECT_EQ(first_mount.read("/f"), "data");
+    EXPECT_EQ(second_mount.read("/f"), "data");
   }
+  const uint64_t hits = GetParam().name == "disabled" ? 0 : 1;
+  EXPECT_EQ(first_mount.cached->count(CacheCounter::file_hit), hits);
+  EXPECT_EQ(second_mount.cached->count(CacheCounter::file_hit), hits);
 }
 
 TEST_P(ProviderUnderTheCache, ConcurrentReadsStayWithinTheConcurrencyLimit) {
