@@ -209,6 +209,17 @@ TEST_F(Batches, ListingsOfManyDirectoriesComeInOneRoundTrip) {
   EXPECT_EQ(hooked->calls("read_dir"), 1U) << "only that parent";
 }
 
+// The cache stores the raw listing, so the options of its first caller must not affect later callers.
+TEST_F(Batches, OneCachedListingServesCallersWithDifferentOptions) {
+  put_in_backend("/d/.abstract.md", "x");
+  put_in_backend("/d/page.md", "x");
+  EXPECT_EQ(cached->tree(ctx, path_of("/d"), {}).value().size(), 1U);
+  hooked->forget_calls();
+  EXPECT_EQ(cached->tree(ctx, path_of("/d"), {.show_hidden = true}).value().size(), 2U);
+  EXPECT_EQ(list("/d"), ".abstract.md page.md");
+  EXPECT_EQ(hooked->calls("read_dir"), 0U);
+}
+
 TEST_F(Batches, BypassCacheReadsTheBackend) {
   const std::vector<Path> paths = files(3);
   put_all(paths);

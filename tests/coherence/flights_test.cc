@@ -7,6 +7,7 @@
 
 #include "tests/coherence/hooked_fixture.h"
 #include "tests/support/catch_exceptions.h"
+#include "tests/support/eventually.h"
 
 namespace ragfs {
 namespace {
@@ -51,6 +52,21 @@ TEST_F(FlightsTest, ConcurrentMissesShareOneBackendRead) {
   EXPECT_EQ(read("/f.md"), "shared");
   EXPECT_EQ(hooked->calls("read_file"), 1U) << "it was filled";
   EXPECT_EQ(domain->fills().file_flights().active(), 0U);
+}
+
+TEST_F(FlightsTest, ConcurrentListingsShareOneBackendCall) {
+  constexpr size_t kReaders = 8;
+  put_in_backend("/d/f.md", "x");
+  hooked->set_before([hook = gate.hook()](std::string_view operation, PathView path) -> std::optional<Error> {
+    if (operation == "read_dir") hook(path.text());
+    return std::nullopt;
+  });
+  std::vector<std::jthread> readers;
+  for (size_t i = 0; i < kReaders; ++i) readers.emplace_back([&] { EXPECT_EQ(list("/d"), "f.md"); });
+  EXPECT_TRUE(eventually([&] { return domain->fills().listing_flights().counts().followers.load() == kReaders - 1; }));
+  gate.open();
+  readers.clear();
+  EXPECT_EQ(hooked->calls("read_dir"), 1U);
 }
 
 TEST_F(FlightsTest, ConcurrentMissesShareTheError) {
@@ -152,7 +168,9 @@ TEST_F(FlightsTest, FollowerTimesOutWithoutASecondRead) {
   ASSERT_TRUE(gate.wait_for_arrivals());
   Context short_deadline;
   short_deadline.deadline = Deadline::in_ms(20);
+  const Deadline default_timeout = Deadline::in_ms(InflightLimits().follower_timeout_ms);
   EXPECT_EQ(text_of(cached->read(short_deadline, path_of("/f.md"), 0, 0)), "ERROR timeout");
+  EXPECT_FALSE(default_timeout.expired()) << "the follower ignored its deadline";
   EXPECT_EQ(hooked->calls("read_file"), 1U);
   EXPECT_EQ(domain->fills().file_flights().counts().follower_timeouts.load(), 1U);
   gate.open();
