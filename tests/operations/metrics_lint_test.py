@@ -155,6 +155,38 @@ def test_redis(redis):
     check_provider({"provider": "redis", "redis": {"endpoints": [redis.url]}}, {*CACHE_SECTIONS, "Near cache", "Redis"})
 
 
+def test_series_of_the_rfc_count_their_events(redis):
+    # These need concurrent misses, or a failure at one particular moment.
+    rare = ("inflight_", "subtree_generation_")
+    series = {name for name, row in documented().items() if row[0] == "Cache metrics defined by the RFC"}
+    expected = {name for name in series if not name.removeprefix("ragfs_cache_").startswith(rare)}
+    expected.add("ragfs_cache_inflight_leader_total")
+    failures = {name for name in expected if re.search("failed|error", name)}
+    cache = {"provider": "redis", "near_cache_bytes": 0, "redis": {"endpoints": [redis.url]}}
+    with Server(cache={**cache, "failure_mode": "strict", "operation_timeout_ms": 20_000}) as server:
+
+        def above_zero() -> set[str]:
+            samples = re.findall(r"^(\w+?)(?:_count)?(?:{.*})? (\S+)$", server.fetch("/metrics"), re.MULTILINE)
+            return {name for name, value in samples if float(value) > 0}
+
+        def use_the_cache() -> set[str]:
+            server.request("POST", "/api/v1/directories?path=/memfs/d")
+            for name in ("f", "a.lock"):
+                server.request("PUT", f"/api/v1/files?path=/memfs/d/{name}", b"x")
+                server.request("GET", f"/api/v1/files?path=/memfs/d/{name}")
+            for old, new in (("d", "e"), ("e", "d")):  # invalidates the entry of /memfs/d/f
+                server.request("POST", f"/api/v1/rename?path=/memfs/{old}", json.dumps({"newPath": f"/memfs/{new}"}))
+            for target in ["files?path=/memfs/d/f", "directories?path=/memfs/d"] * 2:
+                server.succeed("GET", f"/api/v1/{target}")
+            return above_zero()
+
+        assert above_zero() & (expected - failures) == set()
+        # On a busy machine, the cache may abandon a lookup, so a single round does not always have a hit.
+        assert wait_until(lambda: use_the_cache() >= expected - failures), expected - failures - above_zero()
+        redis.succeed("ACL", "SETUSER", "default", "-set", "-del")
+        assert wait_until(lambda: use_the_cache() >= failures), failures - above_zero()
+
+
 @pytest.mark.integration
 def test_dynamic(tmp_path, redis):
     (tmp_path / "params.json").write_text(json.dumps({"redis": redis.url}))

@@ -1,4 +1,4 @@
-// Tests Redis through the configuration file: password sources, a server that starts late, and queue mounts.
+// Tests Redis through the configuration file: its settings, a server that starts late, and queue mounts.
 #include <stdlib.h>
 
 #include <fstream>
@@ -9,6 +9,7 @@
 #include "ragfs/config/loader.h"
 #include "ragfs/runtime/instance.h"
 #include "ragfs/runtime/setup/factories.h"
+#include "tests/contract/measuring_provider.h"
 #include "tests/redis/redis_fixture.h"
 
 namespace ragfs::redis_test {
@@ -48,6 +49,55 @@ TEST(RedisConfigured, ReadsThePasswordFromTheEnvironmentOrAFile) {
   const std::string wrong = try_put("password_file: '" + file + "'");
   EXPECT_NE(wrong.find("WRONGPASS"), std::string::npos) << wrong;
   EXPECT_EQ(wrong.find("another"), std::string::npos) << "the message must not contain the password";
+}
+
+Result<WriteResult> write_file(Instance& instance, const std::string& path) {
+  return instance.fs().write(Context(), PathView::from_normal(path), "text", 0, WriteFlag::create);
+}
+
+TEST(RedisConfigured, EntriesHaveTheNamespaceAndTheTtl) {
+  const RedisServer server;
+  Config config = configured("endpoints: ['" + server.endpoint() + "'], key_prefix: p, default_ttl_seconds: 3600");
+  config.cache.name_space = "mine";
+  config.cache.failure_mode = "strict";  // so that the write waits for its put
+  const std::unique_ptr<Instance> instance = Instance::open(config).value();
+  ASSERT_TRUE(write_file(*instance, "/m/f"));
+  const std::string key = server.cli({"KEYS", "p:file:*"});
+  ASSERT_TRUE(key.starts_with("p:file:mine:")) << key;
+  const int ttl_s = std::stoi(server.cli({"TTL", key}));
+  EXPECT_GT(ttl_s, 3'000);
+  EXPECT_LE(ttl_s, 3'600);
+}
+
+// The server has no replica, so it can confirm no put.
+TEST(RedisConfigured, UnconfirmedPutFailsTheWriteOnlyInStrictMode) {
+  const RedisServer server;
+  Config config = configured("endpoints: ['" + server.endpoint() + "'], wait_replicas: 1");
+  EXPECT_TRUE(write_file(*Instance::open(config).value(), "/m/f"));
+  config.cache.failure_mode = "strict";
+  const Result<WriteResult> written = write_file(*Instance::open(config).value(), "/m/f");
+  ASSERT_FALSE(written);
+  EXPECT_EQ(written.error().code, ErrorCode::cache_not_updated);
+}
+
+// Each call waits for a third concurrent one, which must never come. That wait is longer than the default timeout.
+TEST(RedisConfigured, CallsUseTheConcurrencyLimitAndTheTimeout) {
+  const RedisServer server;
+  Config config = configured("endpoints: ['" + server.endpoint() + "']");
+  const auto measured = std::make_shared<contract::MeasuringProvider>(open_provider(config.cache).value(),
+                                                                      /*target=*/3, /*max_wait_ms=*/100);
+  config.cache.custom_provider = measured;
+  config.cache.failure_mode = "strict";
+  config.cache.sdk_concurrency = 2;
+  config.cache.operation_timeout_ms = 20'000;
+  const std::unique_ptr<Instance> instance = Instance::open(config).value();
+  std::vector<std::jthread> writers;
+  for (int i = 0; i < 4; ++i) {
+    writers.emplace_back([&, i] { EXPECT_TRUE(write_file(*instance, "/m/f" + std::to_string(i))); });
+  }
+  writers.clear();
+  EXPECT_GE(measured->calls(), 4U);
+  EXPECT_LE(measured->peak_concurrency(), 2U);
 }
 
 TEST(CaseF17, ServesWithoutRedisAndCachesOnceItIsUp) {
