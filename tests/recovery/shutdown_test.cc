@@ -54,6 +54,24 @@ TEST_F(Shutdown, DoesNotWaitForAHungMutation) {
   EXPECT_EQ(read(*next, "/f"), "new");
 }
 
+// A listing queues two prefetch tasks. The only thread hangs in the first one, so the second one is still queued.
+TEST_F(Shutdown, DropsQueuedPrefetches) {
+  std::filesystem::create_directory(root + "/files/d");
+  put("d/.abstract.md", "abstract");
+  auto instance = open(config("      prefetch: {enabled: true, concurrency: 1}\n      hot_keys: false\n"));
+  ASSERT_TRUE(instance && hits_eventually(*instance, "/f"));
+  const auto dropped = [&] {
+    return instance->cache_report().counters.at(static_cast<size_t>(CacheCounter::prefetch_dropped)).second;
+  };
+  const auto paused = PausePoints::arm("prefetch.before_read");
+  ASSERT_TRUE(instance->fs().read_dir(Context(), PathView()));
+  ASSERT_TRUE(paused->wait_for_arrival());
+  EXPECT_EQ(dropped(), 0U);
+  (void)instance->close(Deadline::in_ms(200));
+  EXPECT_EQ(dropped(), 1U);
+  paused->release();
+}
+
 TEST_F(Shutdown, WriteAfterCloseReachesTheNextClient) {
   auto first = open(config());
   ASSERT_TRUE(first && close(*first));
