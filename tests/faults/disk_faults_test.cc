@@ -12,6 +12,7 @@
 #include <set>
 #include <thread>
 
+#include "ragfs/providers/embedded/embedded_provider.h"
 #include "ragfs/store/disk/aligned_buffer.h"
 #include "ragfs/store/disk/bucket_format.h"
 #include "tests/faults/disk_faults_fixture.h"
@@ -51,6 +52,28 @@ TEST_F(DiskFaults, XfsShutdownFencesAtTheFirstFailingCall_INTEGRATION_SERIAL) {
   EXPECT_EQ(files_.calls_except("close"), 0);
   EXPECT_TRUE(wait_until([&] { return files_.open_fds() == 0; }, 5'000)) << files_.open_fds();
   EXPECT_TRUE(disk_->unmount()) << "the file system can be unmounted while the process runs";
+}
+
+TEST_F(DiskFaults, ProviderReportsTheFenceAndServesFromMemory_INTEGRATION) {
+  NEEDS_DISK({});
+  const auto provider = EmbeddedProvider::create({.dram_bytes = 4 << 20, .disk = config()}).value();
+  const auto fenced_gauge = [&] {
+    const std::vector<ProviderMetric> metrics = provider->metrics();
+    const auto found = std::ranges::find(metrics, "disk_fenced", &ProviderMetric::name);
+    return found == metrics.end() ? -1 : found->value;
+  };
+  const CacheKey key("file:n:a:1");
+  ASSERT_TRUE(wait_until([&] { return provider->disks().at(0).state == ProviderDisk::State::serving; }));
+  EXPECT_EQ(fenced_gauge(), 0);
+  ASSERT_TRUE(provider->put(key, {"", "before"}, {}, Deadline::in_ms(20'000)));
+  ASSERT_TRUE(disk_->shut_down());
+  provider->offload({&key, 1}, Deadline::in_ms(20'000));
+  ASSERT_TRUE(wait_until([&] { return fenced_gauge() == 1; }));
+
+  const auto stored_value = [&] { return provider->get(key, Deadline::in_ms(20'000)).value().value_or(Bytes()).str(); };
+  EXPECT_EQ(stored_value(), "before");
+  EXPECT_TRUE(provider->put(key, {"", "after"}, {}, Deadline::in_ms(20'000)));
+  EXPECT_EQ(stored_value(), "after");
 }
 
 // A fence discards the objects that are queued or being written, so each key can be overwritten and evicted at once.

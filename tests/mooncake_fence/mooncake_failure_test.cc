@@ -108,7 +108,7 @@ TEST_F(MooncakeDiskFailure, BadFilesCauseNoFence_FULL) {
   EXPECT_EQ(hits(*peer_, on_disk_, '2'), on_disk_);
 }
 
-TEST_F(MooncakeDiskFailure, FenceOutlastsUnmountTimeoutAndHostRestart_FULL) {
+TEST_F(MooncakeDiskFailure, FenceOutlastsUnmountTimeout_FULL) {
   ASSERT_NO_FATAL_FAILURE(start_with_objects());
   cluster_.pause();
   ASSERT_TRUE(disk_->shut_down());
@@ -120,13 +120,21 @@ TEST_F(MooncakeDiskFailure, FenceOutlastsUnmountTimeoutAndHostRestart_FULL) {
   wait_ms(3'000);  // three heartbeats, each of which could mount the disk again
   EXPECT_FALSE(advertised());
   EXPECT_EQ(hits(*peer_, in_memory_), in_memory_);
+}
 
-  // With the file system repaired, a host that mounted the disk would advertise its objects.
+// The file system is repaired, so a new host that mounted the disk would offload objects to it.
+TEST_F(MooncakeDiskFailure, FenceOutlastsHostRestart) {
+  ASSERT_NO_FATAL_FAILURE(make_disk());
+  start_owner();
+  ASSERT_TRUE(disk_->shut_down());
+  ASSERT_TRUE(eventually([&] { return unmounted(); }));
   ASSERT_TRUE(owner_->drain_disk(disk_->directory(), 0, soon()));
   ASSERT_TRUE(disk_->unmount() && disk_->mount());
   signal_host(*owner_, SIGKILL);
   ASSERT_TRUE(wait_for_new_host(1));
-  EXPECT_FALSE(advertised());
+  for (const std::string& key : keys("later", 20)) ASSERT_TRUE(put_when_there_is_room(key)) << key;
+  wait_ms(3'000);  // three offload intervals
+  EXPECT_TRUE(object_files().empty());
   EXPECT_EQ(state(), State::fenced);
 }
 
