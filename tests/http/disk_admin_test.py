@@ -177,6 +177,8 @@ def test_cleaned_directory_stays_with_its_process_until_that_ends(tmp_path):
         with DiskServer(tmp_path) as second:
             assert second.state() == "absent"
             assert "in use by another process" in second.disk("attach", tmp_path).stderr
+            drained = second.disk("drain", tmp_path).stdout
+            assert "in use by another process" in drained and "can be unmounted" not in drained
             doctor = try_ragfs("-c", first.config, "doctor", env={"TOKENS": TOKENS})
             assert doctor.returncode == 0 and "in use by another process" in doctor.stdout, doctor
             assert not (tmp_path / "OWNER").exists() and not (tmp_path / "LOCK").exists()

@@ -68,8 +68,16 @@ ExitCode run_disk_list(Session& session) {
 
 ExitCode run_disk_drain(Session& session, const std::string& directory, double grace_s) {
   const auto print = [&](Console& console, const Json& reply) {
-    console.line(fmt::format("{} is {} and can be unmounted", console.name(directory),
-                             disk_field(console, reply.at("disk"), "state")));
+    const std::string state = disk_field(console, reply.at("disk"), "state");
+    if (state != "absent") {
+      console.line(fmt::format("{} is {} and can be unmounted", console.name(directory), state));
+      return;
+    }
+    // Do not say that an absent disk can be unmounted, because another process may be using it. The command still
+    // succeeds, because it also reaches each of several workers that have the same directory.
+    console.line(fmt::format("{} is absent, so this process does not use it", console.name(directory)));
+    const std::string reason = disk_field(console, reply.at("disk"), "reason");
+    if (!reason.empty()) console.line("  " + reason);
   };
   return run_admin_command(
       session, {.name = "disk drain", .print = print, .call = drain_and_wait},
