@@ -145,6 +145,7 @@ def test_ssd_is_served_after_a_crash_and_an_immediate_restart(site, client_ttl_s
     if "node" in victims:
         storage.process.kill()
         storage.restart()
+        wait_for("the reason for the wait", lambda: "forget the old process" in json.dumps(storage.get("health")))
     wait_for("a new host", lambda: storage.get("cache/stats")["provider_metrics"].get("host_pid", crashed) != crashed)
     if client_ttl_s < 3600:  # otherwise the health check keeps reporting the segment of the crashed host
         storage.healthy()
@@ -188,7 +189,8 @@ def test_second_node_leaves_an_ssd_that_is_in_use(site):
     assert second.get("health")["status"] == "degraded"
     with pytest.raises(Failure, match="another process uses"):
         second.ragfs("disk", "attach", ssd)
-    second.ragfs("disk", "drain", ssd)
+    drained = second.ragfs("disk", "drain", ssd)
+    assert "another process uses" in drained and "can be unmounted" not in drained
     assert set(stored_files(site)) >= files and not (ssd / "DRAIN").exists()
     assert disk_of(first.healthy())["state"] == "serving"
 

@@ -72,7 +72,7 @@ std::string LogOpener::describe_missing_log() const {
   constexpr std::string_view kState = "the writers of this backend share no working log, and will try again";
   if (own_log_error_) return fmt::format("{}. Last cause: {}", kState, describe_redis_error(*own_log_error_));
   if (!last_cause_.empty()) return fmt::format("{}. Last cause: {}", kState, last_cause_);
-  return fmt::format("{}. Another process gave up the previous one, and has logged the cause", kState);
+  return fmt::format("{}. Another process stopped using the previous log, and has reported the cause", kState);
 }
 
 Result<LogGrant> LogOpener::open_ring(uint64_t record_epoch, LogNeed need, uint64_t failed, Deadline deadline) {

@@ -401,8 +401,8 @@ std::vector<std::string> EngineProvider::warnings(Deadline deadline) {
     if (disk.state == ProviderDisk::State::serving) continue;
     if (disk.is_used_elsewhere) {
       out.push_back(
-          fmt::format("another process uses {}, so this one caches only in memory; unless that process is "
-                      "the running node of this configuration, give each storage node its own ssd_dir",
+          fmt::format("another process uses {}, so this process caches only in memory. This is expected if you run "
+                      "`ragfs doctor` beside a running node. Otherwise, give each storage node its own ssd_dir",
                       disk.directory));
       continue;
     }

@@ -164,7 +164,10 @@ ComponentHealth backup_health(const BackupStatus& backup) {
 
 std::string provider_hint(std::string_view provider) {
   if (provider == "redis") return std::string(kRedisFailureHint);
-  if (provider == "mooncake") return "check that Mooncake's master, storage nodes and metadata server are reachable";
+  if (provider == "mooncake") {
+    return "check that Mooncake's master, storage nodes and metadata server are reachable; after a crash, a storage "
+           "node first waits up to a minute for the master to forget the old process";
+  }
   if (provider == "yuanrong") return "check that the worker at yuanrong.host, the other workers and etcd are running";
   if (provider == "embedded") return "check embedded.dram_bytes and the memory limit of this process";
   return "check the provider's settings, and the store that it connects to";
