@@ -127,7 +127,10 @@ Result<std::unique_ptr<SqlDatabase>> SqlDatabase::open(const SqlConfig& config) 
   const int64_t connections = in_memory ? 1 : config.pool_size;
   // Writers that wait for a lock must leave a connection for reads.
   const int64_t writers = embedded ? 1 : std::max<int64_t>(1, connections - std::max<int64_t>(1, connections / 4));
-  const sql::PoolConfig pool{.connections = connections, .writers = writers, .embedded = embedded};
+  const sql::PoolConfig pool{.connections = connections,
+                             .writers = writers,
+                             .embedded = embedded,
+                             .reconnect_ms = embedded ? 0 : config.server.stall_timeout_ms};
   const Dialect& dialect = dialect_of(config.database);
   std::unique_ptr<SqlDatabase> db(new SqlDatabase(config, dialect, pool, std::move(connect)));
   db->traits_.process_local = in_memory;

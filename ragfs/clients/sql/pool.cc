@@ -42,9 +42,16 @@ bool Pool::is_free(bool for_writing) const {
 
 Result<Pool::Loan> Pool::take(Deadline deadline, bool for_writing) {
   deadline = Deadline::earlier(deadline, Deadline::in_ms(kMaxWaitMs));
+  const Deadline reconnect_end = Deadline::earlier(deadline, Deadline::in_ms(config_.reconnect_ms));
   while (true) {
     auto loan = take_until(next_interrupt_check(deadline), deadline, for_writing);
-    if (loan) return *std::move(loan);
+    if (loan) {
+      // One call that gives up on a silent server closes all idle connections. The other calls must still wait for
+      // that server as long as they would on an open connection.
+      const bool is_silent = !*loan && loan->error().code == ErrorCode::timeout && has_connected_;
+      if (is_silent && !reconnect_end.expired() && !is_interrupted()) continue;
+      return *std::move(loan);
+    }
     // An interrupt check may take Python's GIL, which is forbidden inside a DeferFork. take_until() holds one for an
     // embedded pool, so it waits in short periods and the check runs here between them.
     if (deadline.expired() || should_abandon_wait()) {
@@ -75,6 +82,7 @@ std::optional<Result<Pool::Loan>> Pool::take_until(Deadline wait_end, Deadline d
       return Result<Loan>(std::unexpected(std::move(opened.error())));
     }
     connection = std::move(*opened);
+    has_connected_ = true;
   }
   return Result<Loan>(Loan(*this, std::move(connection), for_writing));
 }

@@ -7,6 +7,7 @@
 // pool.
 #pragma once
 
+#include <atomic>
 #include <cstdint>
 #include <functional>
 #include <memory>
@@ -23,6 +24,8 @@ struct PoolConfig {
   int64_t connections = 8;  // maximum number of connections
   int64_t writers = 8;      // maximum number lent for writing; 1 for a single-writer database
   bool embedded = false;    // SQLite: the database engine runs in this process
+  // For this long, take() repeats an attempt to connect that has timed out, if the server has responded before.
+  int64_t reconnect_ms = 0;
 
   // Errors: config.
   Result<void> validate() const;
@@ -72,6 +75,7 @@ class Pool {
 
   const PoolConfig config_;
   const Open open_;
+  std::atomic<bool> has_connected_{false};  // until then, silence more likely means a wrong address than an outage
   Mutex mutex_;
   CondVar freed_;
   std::vector<std::unique_ptr<Connection>> idle_ RAGFS_GUARDED_BY(mutex_);
