@@ -12,6 +12,8 @@ namespace ragfs::fuse {
 namespace {
 
 constexpr size_t kMaxThreadRecords = 4096;  // a thread that is killed leaves its record behind
+// The kernel sends the next request of a system call at once. A later request belongs to another system call.
+constexpr int64_t kDirectoryErrorMs = 1'000;
 
 }  // namespace
 
@@ -104,7 +106,8 @@ std::optional<NodeInfo> Resolver::reuse(const std::optional<Node>& node, const R
 
 Result<NodeInfo> Resolver::look_up(Name name, pid_t thread) {
   RAGFS_ASSIGN_OR_RETURN(const Path path, path_of(name));
-  Result<NodeInfo> found = find(name, path, thread);
+  const Result<void> parent = take_lookup_error(name.parent, thread);
+  Result<NodeInfo> found = parent ? find(name, path, thread) : std::unexpected(parent.error());
   if (found || errno_of(found.error()) == ENOENT) {
     const MutexLock lock(mutex_);
     lookup_errors_.erase(thread);
@@ -112,18 +115,28 @@ Result<NodeInfo> Resolver::look_up(Name name, pid_t thread) {
   }
   const std::optional<Node> known = nodes_.newest(path);
   if (!known || !nodes_.add_reference(known->id)) return found;
-  // Every request for a directory or a symlink asks the storage anyway.
-  if (!known->file) return NodeInfo{*known, {.kind = known->kind}, /*is_confirmed=*/false};
+  if (known->file) {
+    record_lookup_error(thread, {known->id, found.error(), Deadline::never()});
+    return NodeInfo{*known, known->file->status().shown, /*is_confirmed=*/false};
+  }
+  // Every request for a directory or a symlink asks the storage anyway. Only a timeout is passed on, because a silent
+  // storage would otherwise cost one timeout for each directory of the path.
+  if (known->kind == FileKind::directory && found.error().code == ErrorCode::timeout) {
+    record_lookup_error(thread, {known->id, found.error(), Deadline::in_ms(kDirectoryErrorMs)});
+  }
+  return NodeInfo{*known, {.kind = known->kind}, /*is_confirmed=*/false};
+}
+
+void Resolver::record_lookup_error(pid_t thread, LookupError error) {
   const MutexLock lock(mutex_);
   if (lookup_errors_.size() == kMaxThreadRecords) lookup_errors_.clear();
-  lookup_errors_.insert_or_assign(thread, LookupError{known->id, found.error()});
-  return NodeInfo{*known, known->file->status().shown, /*is_confirmed=*/false};
+  lookup_errors_.insert_or_assign(thread, std::move(error));
 }
 
 Result<void> Resolver::take_lookup_error(NodeId id, pid_t thread) {
   const MutexLock lock(mutex_);
   const auto found = lookup_errors_.find(thread);
-  if (found == lookup_errors_.end() || found->second.id != id) return {};
+  if (found == lookup_errors_.end() || found->second.id != id || found->second.expiry.expired()) return {};
   return std::unexpected(std::move(lookup_errors_.extract(found).mapped().error));
 }
 

@@ -67,6 +67,7 @@ class Resolver {
   struct LookupError {
     NodeId id = 0;
     Error error;
+    Deadline expiry;
   };
   struct Retry {
     Path path;
@@ -74,6 +75,7 @@ class Resolver {
   };
 
   Result<NodeInfo> find(Name name, PathView path, pid_t thread);
+  void record_lookup_error(pid_t thread, LookupError error);
   Result<Path> path_of(Name name) const;
   Result<PathLockTable::Held> acquire(std::span<const PathLockRequest> requests);
   bool is_retrying(PathView path, pid_t thread);
