@@ -59,18 +59,13 @@ class CachedFileSystem final : public FileSystem {
   Result<bool> exists(const Context& ctx, PathView path) override { return reads_.exists(ctx, path); }
 
   std::vector<Result<Bytes>> read_many(const Context& ctx, std::span<const PathView> paths) override {
-    if (auto ok = reads_.check_responsive(ctx); !ok) return repeat_error<Bytes>(paths.size(), ok.error());
     return batches_.read_many(ctx, paths);
   }
   std::vector<Result<FileInfo>> stat_many(const Context& ctx, std::span<const PathView> paths) override {
-    if (auto ok = reads_.check_responsive(ctx); !ok) return repeat_error<FileInfo>(paths.size(), ok.error());
     return batches_.stat_many(ctx, paths);
   }
   std::vector<Result<std::vector<FileInfo>>> read_dir_many(const Context& ctx,
                                                            std::span<const PathView> paths) override {
-    if (auto ok = reads_.check_responsive(ctx); !ok) {
-      return repeat_error<std::vector<FileInfo>>(paths.size(), ok.error());
-    }
     return batches_.read_dir_many(ctx, paths);
   }
 
@@ -82,7 +77,6 @@ class CachedFileSystem final : public FileSystem {
   }
 
   Result<std::vector<TreeEntry>> tree(const Context& ctx, PathView path, const TreeOptions& options) override {
-    RAGFS_RETURN_IF_ERROR(reads_.check_responsive(ctx));
     return walker_.tree(ctx, path, options);
   }
   bool try_tree(const Context& ctx, PathView path, const TreeOptions& options, const TreeSink& sink) override {
@@ -90,11 +84,9 @@ class CachedFileSystem final : public FileSystem {
   }
   Result<GlobPage> glob(const Context& ctx, PathView path, std::string_view pattern,
                         const GlobOptions& options) override {
-    RAGFS_RETURN_IF_ERROR(reads_.check_responsive(ctx));
     return walker_.glob(ctx, path, pattern, options);
   }
   Result<void> grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) override {
-    RAGFS_RETURN_IF_ERROR(reads_.check_responsive(ctx));
     return walker_.grep(ctx, path, options, sink);
   }
 
@@ -205,11 +197,6 @@ class CachedFileSystem final : public FileSystem {
   LatencySnapshot backend_listings() const { return mount_.list_latency().snapshot(); }
 
  private:
-  template <typename T>
-  static std::vector<Result<T>> repeat_error(size_t count, const Error& error) {
-    return std::vector<Result<T>>(count, Result<T>(std::unexpected(error)));
-  }
-
   const std::shared_ptr<FileSystem> backend_;
   const std::shared_ptr<CoherenceDomain> domain_;
   MountState mount_;

@@ -157,8 +157,6 @@ void Coordinator::set_unwatched(std::string reason, Deadline until, StartupPhase
 
 CoordinationStatus Coordinator::status() const { return parts_->follower.status(); }
 
-bool Coordinator::is_record_overdue() const { return parts_->epochs.is_overdue(); }
-
 void Coordinator::abandon_in_child() noexcept {
   parts_->abandoned = true;
   parts_->follower.abandon_in_child();

@@ -154,8 +154,6 @@ class Coordinator {
   void set_unwatched(std::string reason, Deadline until = Deadline::never(), StartupPhase startup = StartupPhase::none);
   bool is_in_upgrade_period() const noexcept;
   CoordinationStatus status() const;
-  // True if a read of the epoch record has timed out or is taking unusually long, so that the backend may hang.
-  bool is_record_overdue() const;
   // For a child of fork(). Afterwards, is_current() and make_current() return false, and no other method may be
   // called. The destructor then frees nothing.
   void abandon_in_child() noexcept;

@@ -9,11 +9,8 @@ namespace {
 constexpr int64_t kReaderRenewalTimeoutMs = kLeaseMs;
 // A reader revalidates instead of waiting longer for another thread, which may be a writer in a pending epoch.
 constexpr int64_t kReaderGateTimeoutMs = 250;
-constexpr int64_t kOverdueMs = 200;  // has passed when a reader gives up at the gate
 // Includes the attempts to open a log and to change the record.
 constexpr int64_t kBackgroundRenewalTimeoutMs = 5'000;
-// After a timeout, a longer wait tells a slow backend from one that hangs. It also delays the recovery from a hang.
-constexpr int64_t kOverdueRenewalTimeoutMs = 9'000;
 
 }  // namespace
 
@@ -35,7 +32,7 @@ void EpochTracker::renew_for_read(int64_t at_ns, Deadline deadline) {
 
 void EpochTracker::renew_in_background() {
   gate_.run(Deadline::in_ms(0), [&] {
-    const Deadline timeout = Deadline::in_ms(is_overdue() ? kOverdueRenewalTimeoutMs : kBackgroundRenewalTimeoutMs);
+    const Deadline timeout = Deadline::in_ms(kBackgroundRenewalTimeoutMs);
     (void)acquire(LogNeed::background, follower_.lost_epoch(), timeout, Deadline::never());
   });
 }
@@ -70,11 +67,7 @@ Result<std::shared_ptr<LogSession>> EpochTracker::session_for_write(int64_t at_n
 
 Result<std::shared_ptr<LogSession>> EpochTracker::acquire(LogNeed need, uint64_t failed, Deadline timeout,
                                                           Deadline deadline) {
-  if (overdue_at_ns_ == INT64_MAX) overdue_at_ns_ = Deadline::in_ms(kOverdueMs).at_monotonic_ns();
-  const Deadline prompt_until = Deadline::in_ms(kLeaseMs);
   Result<LogGrant> grant = source_->acquire(need, failed, Deadline::earlier(timeout, deadline));
-  if (grant || grant.error().code != ErrorCode::timeout) overdue_at_ns_ = INT64_MAX;
-  if (grant) was_prompt_ = !prompt_until.expired();
   renews_soon_ = grant && grant->renews_soon;
   if (grant) return follower_.adopt(*std::move(grant));
   if (!caller_gave_up(deadline)) follower_.note_source_failure(grant.error());

@@ -27,9 +27,6 @@ class EpochTracker {
   // has just failed, or nullptr; it is returned only if the source grants that log again.
   // Errors: timeout, unavailable, the source's.
   Result<std::shared_ptr<LogSession>> session_for_write(int64_t at_ns, const LogSession* failed, Deadline deadline);
-  // True if the last request for a grant has timed out, or is taking unusually long. Never true for a source that
-  // was slow when it last answered.
-  bool is_overdue() const { return was_prompt_ && Deadline::at_ns(overdue_at_ns_.load()).expired(); }
   // LogGrant::renews_soon of the last grant.
   bool renews_soon() const { return renews_soon_.load(); }
 
@@ -40,8 +37,6 @@ class EpochTracker {
   const std::unique_ptr<LogSource> source_;
   LogFollower& follower_;
   SerialGate gate_;
-  std::atomic<int64_t> overdue_at_ns_{INT64_MAX};  // on the clock of Deadline
-  std::atomic<bool> was_prompt_{false};
   std::atomic<bool> renews_soon_{false};
 };
 

@@ -178,6 +178,25 @@ TEST_F(FlightsTest, FollowerTimesOutWithoutASecondRead) {
   EXPECT_EQ(leader_result, "late");
 }
 
+TEST_F(FlightsTest, FollowerDoesNotInheritTheDeadlineOfItsLeader) {
+  put_in_backend("/f.md", "late");
+  const Context short_deadline{.deadline = Deadline::in_ms(20)};
+  std::atomic<int> reads{0};
+  hooked->set_before([&, hook = gate.hook()](std::string_view operation, PathView path) -> std::optional<Error> {
+    if (operation != "read_file" || reads.fetch_add(1) != 0) return std::nullopt;
+    hook(path.text());
+    return Error{ErrorCode::timeout, "no response before the deadline"};
+  });
+  std::jthread leader(
+      [&] { EXPECT_EQ(text_of(cached->read(short_deadline, path_of("/f.md"), 0, 0)), "ERROR timeout"); });
+  ASSERT_TRUE(gate.wait_for_arrivals());
+  std::jthread follower([&] { EXPECT_EQ(read("/f.md"), "late"); });
+  EXPECT_TRUE(eventually([&] {
+    return domain->fills().file_flights().counts().followers.load() == 1 && short_deadline.deadline.expired();
+  }));
+  gate.open();
+}
+
 TEST_F(FlightsTest, FollowerWithoutADeadlineUsesTheDefaultTimeout) {
   CoherenceConfig config;
   config.inflight.follower_timeout_ms = 20;

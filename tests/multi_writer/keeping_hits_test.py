@@ -2,7 +2,6 @@
 
 import contextlib
 import json
-import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -125,36 +124,6 @@ def test_a_command_that_only_reads_creates_nothing(minio, tmp_path):
         for verb in ("ls", "tree", "stat"):
             assert command(tmp_path, prefix_mount(store, "mistyped"), verb, "/t") == ""
         assert requests and all(request.startswith(("GET", "HEAD")) for request in requests)
-
-
-def test_cached_reads_fail_soon_while_the_store_hangs(minio):
-    responds = threading.Event()
-    responds.set()
-
-    def intercept(request, forward):
-        if responds.is_set():
-            return forward(request)
-        responds.wait(120)
-        return None
-
-    targets = [f"/api/v1/{target}" for target in ("files?path=/t/d/f", "stat?path=/t/d/f", "directories?path=/t")]
-    with S3Proxy(minio, intercept) as proxy, serve(prefix_mount(proxy.url)) as server, ThreadPoolExecutor() as pool:
-
-        def statuses() -> set:
-            return set(pool.map(lambda target: server.request("GET", target)[0], targets))
-
-        call(server, "files", "/d/f", b"x")
-        assert statuses() == {200}
-        responds.clear()
-        try:
-            time.sleep(2.1)  # the epoch lease
-            start = time.monotonic()
-            assert statuses() == {504}
-            print(f"failed after {time.monotonic() - start:.1f} s")
-            assert time.monotonic() - start < 15, "one stalled attempt takes 20 s"
-        finally:
-            responds.set()
-        assert statuses() == {200}
 
 
 @pytest.mark.full

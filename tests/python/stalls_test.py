@@ -36,6 +36,16 @@ def test_silent_server(server):
 
 
 @pytest.mark.integration
+def test_cached_reads_wait_for_a_silent_server(server):
+    run_scenario("delay_cached_reads", server, EMBEDDED)
+
+
+@pytest.mark.full
+def test_cached_reads_time_out(server):
+    run_scenario("time_out_cached_reads", server, EMBEDDED)
+
+
+@pytest.mark.integration
 def test_silent_mariadb_with_tls(mariadb_with_tls):
     run_scenario("interrupt_every_call", mariadb_with_tls, EMBEDDED)
 

@@ -1,5 +1,6 @@
 """Calls that stall, and are interrupted or time out. Arguments: a directory, a function below, its argument as JSON."""
 
+import asyncio
 import contextlib
 import json
 import mmap
@@ -17,6 +18,7 @@ from harness.stalling_proxy import StallingProxy
 from harness.support import wait_until
 
 stand_in.install()
+import ragfs_asyncio  # noqa: E402
 import ragfs_python  # noqa: E402
 
 ROOT = sys.argv[1]
@@ -200,6 +202,60 @@ def time_out_only_in_silence(server: dict) -> None:
         results = client.read_many([f"/m/{number}" for number in range(2000)])
         assert {type(result).__name__ for result in results} == {"AGFSTimeoutError"}
         assert time.monotonic() - start < 15
+
+
+def stall_beyond_the_lease(mount: Proxied) -> dict:
+    """Caches /m, and silences its server until hits have ended. Returns each kind of read, with its arguments."""
+    reads = {"read": ["/m/f"], "stat": ["/m/f"], "ls": ["/m"], "read_many": [["/m/f"]], "tree_directory": ["/m"]}
+    reads["grep"] = ["/m", "old", True]
+    for name, arguments in reads.items():
+        getattr(mount.client, name)(*arguments)
+    mount.proxy.stall()
+    time.sleep(2.1)  # the epoch lease
+    return reads
+
+
+def delay_cached_reads(server: dict) -> None:
+    mount = Proxied(server)
+    client = mount.client
+    client.mount("localfs", "/other", {"local_dir": ROOT})
+    client.write("/other/f", b"other")
+    reads = stall_beyond_the_lease(mount)
+    expect_interrupt(client.read, "/m/f")
+
+    async def wait_without_blocking_the_loop():
+        async_client, end = ragfs_asyncio.AsyncClient(client), time.monotonic() + 8
+        waiting = [asyncio.create_task(getattr(async_client, name)(*arguments)) for name, arguments in reads.items()]
+        await asyncio.sleep(0)
+        assert await async_client.read("/other/f") == b"other"
+        assert client.health()["status"] != "healthy"
+        await asyncio.sleep(end - time.monotonic())
+        assert not any(task.done() for task in waiting), waiting
+        mount.proxy.resume()
+        return await asyncio.gather(*waiting)
+
+    results = asyncio.run(wait_without_blocking_the_loop())
+    assert results == [getattr(client, name)(*arguments) for name, arguments in reads.items()]
+
+
+def time_out_cached_reads(server: dict) -> None:
+    """A cached file costs the timeout of its version check, and not a second one for its content."""
+    mount = Proxied(server)
+    reads = stall_beyond_the_lease(mount)
+
+    def seconds_until_timeout(name: str, *arguments, **keywords) -> float:
+        start = time.monotonic()
+        with contextlib.suppress(stand_in.pyagfs().AGFSTimeoutError):
+            [result] = getattr(mount.client, name)(*arguments, **keywords)
+            assert isinstance(result, stand_in.pyagfs().AGFSTimeoutError), result
+        return time.monotonic() - start
+
+    with ThreadPoolExecutor(len(reads)) as pool:
+        waits = {name: pool.submit(seconds_until_timeout, name, *arguments) for name, arguments in reads.items()}
+    seconds = {name: wait.result() for name, wait in waits.items()}
+    print(seconds, file=sys.stderr)
+    assert max(seconds[name] for name in ("read", "stat", "ls", "read_many")) < 60, seconds
+    assert max(seconds.values()) < 120, seconds  # a walk first tries a recursive listing
 
 
 def time_out_by_default(server: dict) -> None:

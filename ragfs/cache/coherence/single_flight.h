@@ -32,8 +32,10 @@ namespace ragfs {
 
 struct InflightLimits {
   size_t max_flights = 4096;
-  int64_t leader_timeout_ms = 30'000;    // a leader older than this is replaced
-  int64_t follower_timeout_ms = 30'000;  // maximum wait of a follower
+  int64_t leader_timeout_ms = 30'000;  // a leader older than this is replaced
+  // The maximum wait of a follower. It exceeds the time for which a backend waits for the end of an outage by default,
+  // so that a follower does not fail while its leader can still succeed.
+  int64_t follower_timeout_ms = 90'000;
 };
 
 struct InflightCounts {

@@ -115,6 +115,10 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
     }
     ReadPath::Found found = lookups.accept(ctx, slots[i]);
     if (found.entry) return serve(i, std::move(*found.entry).payload(), found.waited);
+    if (found.timeout) {
+      results[i] = std::unexpected(*std::move(found.timeout));
+      return;
+    }
     if (reads_.is_unlisted(ctx, lookups.target(slots[i]), found.waited)) {
       results[i] = fail_at(ErrorCode::not_found, paths[i]);
       return;
@@ -135,7 +139,10 @@ void BatchReader::revalidate(const Context& ctx, std::span<const PathView> paths
   lookups.run(reader_, ctx.deadline);
   std::erase_if(slots, [&](size_t slot) { return !lookups.needs_revalidation(slot); });
   if (slots.size() < 2) return;
-  executor_.for_each_read(mount_, slots.size(), [&](size_t i) { (void)lookups.accept(ctx, slots[i]); });
+  std::atomic<bool> has_timed_out{false};  // a silent backend would otherwise cost one timeout per file
+  executor_.for_each_read(mount_, slots.size(), [&](size_t i) {
+    if (!has_timed_out && lookups.accept(ctx, slots[i]).timeout) has_timed_out = true;
+  });
 }
 
 // The lookups of stat_many(). A path is answered by its own entry, or else by its parent's listing.
@@ -161,7 +168,9 @@ class BatchReader::StatLookups {
   // Sets `result`, or returns false if neither entry can answer. May call the backend if needs_revalidation().
   bool serve(const Context& ctx, size_t i, Result<FileInfo>& result) {
     const ReadPath::Found file = lookups_.accept(ctx, slots_[i].file);
-    if (file.entry) {
+    if (file.timeout) {
+      result = std::unexpected(*file.timeout);
+    } else if (file.entry) {
       result = ReadPath::stat_from_file(paths_[i], *file.entry);
     } else {
       const CacheHit* const listing = lookups_.hit(slots_[i].listing);

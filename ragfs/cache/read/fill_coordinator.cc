@@ -67,10 +67,12 @@ Result<void> correct_transient_directories(const Context& ctx, MountState& mount
   return {};
 }
 
-// An interrupt concerns only the leader's caller. Followers that receive `cancelled` read the backend themselves.
+// An interrupt or a deadline concerns only the leader's caller. Followers that receive `cancelled` read the backend
+// themselves.
 template <typename Lead, typename T>
-void publish_to_followers(Lead& lead, const Result<T>& result, bool aliased) {
-  if (!result && is_interrupted()) return lead.publish(fail(ErrorCode::cancelled, "the read was interrupted"));
+void publish_to_followers(const Context& ctx, Lead& lead, const Result<T>& result, bool aliased) {
+  const bool was_abandoned = !result && (ctx.deadline.expired() || is_interrupted());
+  if (was_abandoned) return lead.publish(fail(ErrorCode::cancelled, "the read was abandoned"));
   lead.publish(result, aliased);
 }
 
@@ -79,7 +81,7 @@ template <typename T>
 bool answers_follower(const Context& ctx, const Flight<T>& flight, const Result<T>& result, Stamp start,
                       bool wants_all) {
   const auto failed_with = [&](ErrorCode code) { return !result && result.error().code == code; };
-  if (failed_with(ErrorCode::cancelled)) return false;               // only the leader was interrupted
+  if (failed_with(ErrorCode::cancelled)) return false;               // only the leader has given up
   if (wants_all && failed_with(ErrorCode::too_large)) return false;  // the leader had a lower limit on the size
   if (!flight.aliased()) return true;
 
@@ -248,7 +250,7 @@ Result<FileContent> FillCoordinator::load_file(const Context& ctx, MountState& m
   RAGFS_PAUSE_POINT("fill.after_backend_read");
   // An aliased path can change or appear without a mutation of that path, so nothing about it is stored.
   const bool aliased = flags_of(content).aliased;
-  if (ticket.lead) publish_to_followers(*ticket.lead, content, aliased);
+  if (ticket.lead) publish_to_followers(ctx, *ticket.lead, content, aliased);
   if (!ticket.fill) return content;
   if (content) mount.counters().add(CacheCounter::bytes_from_backend, content->data.size());
   if (aliased || (content && !content->meta.is_exact)) return content;
@@ -289,7 +291,7 @@ Result<SharedListing> FillCoordinator::load_listing(const Context& ctx, MountSta
     listing = std::unexpected(std::move(entries.error()));
   }
   ticket.aliased = aliased;
-  if (ticket.lead) publish_to_followers(*ticket.lead, listing, aliased);
+  if (ticket.lead) publish_to_followers(ctx, *ticket.lead, listing, aliased);
   if (listing && ticket.fill && !aliased) store_listing(ctx, mount, target, *ticket.fill, **listing, ticket.fill_kind);
   return listing;
 }

@@ -15,7 +15,7 @@
 namespace ragfs {
 namespace {
 
-constexpr int64_t kResponseTimeoutMs = 5'000;
+constexpr int64_t kOptionalCheckTimeoutMs = 5'000;  // of a check without whose answer the read still succeeds
 
 Bytes slice_to_range(Bytes file, uint64_t offset, uint64_t size) {
   return std::move(file).slice(offset, size == 0 ? SIZE_MAX : size);
@@ -62,7 +62,8 @@ Result<FileContent> ReadPath::read_blocking(const Context& ctx, PathView path, c
     return load_range(ctx, target, range);
   }
 
-  RAGFS_ASSIGN_OR_RETURN(Found found, find_for_read(ctx, target, range));
+  Found found = find_for_read(ctx, target, range);
+  if (found.timeout) return std::unexpected(*std::move(found.timeout));
   if (found.entry && found.entry->has_content()) return serve(path, std::move(found), range);
   if (found.entry) return read_blocks(ctx, target, found, range);
   if (is_known_absent(ctx, target) || is_unlisted(ctx, target, found.waited)) {
@@ -84,9 +85,8 @@ Result<FileContent> ReadPath::read_uncached(const Context& ctx, const CachePath&
   return fills_.read_caching_absence(ctx, target, policy.negative_ttl_ms, read_backend);
 }
 
-Result<ReadPath::Found> ReadPath::find_for_read(const Context& ctx, const CachePath& target, const ReadRange& range) {
+ReadPath::Found ReadPath::find_for_read(const Context& ctx, const CachePath& target, const ReadRange& range) {
   if (reader_.is_certain_miss(target, ObjectKind::file)) return Found();
-  RAGFS_RETURN_IF_ERROR(check_responsive(ctx, target));
   LookupResult lookup = reader_.lookup(target, ObjectKind::file, ctx.deadline);
   // A caller that names the version of a large file has found it with an earlier read. Revalidating each further part
   // would cost a mount without a log one request per part.
@@ -137,7 +137,7 @@ Result<FileContent> ReadPath::read_blocks(const Context& ctx, const CachePath& t
 // False in an outage, because the cached part of the file may be all that the caller needs.
 bool ReadPath::is_version_gone(const Context& ctx, const CachePath& target, std::string_view version) {
   Context bounded = ctx;
-  bounded.deadline = Deadline::earlier(ctx.deadline, Deadline::in_ms(kResponseTimeoutMs));
+  bounded.deadline = Deadline::earlier(ctx.deadline, Deadline::in_ms(kOptionalCheckTimeoutMs));
   bounded.bypass.cache = true;  // so that the reply is also compared with the entry in a remote provider
   const FlaggedResult<std::string> current = replies_.version(bounded, target);
   if (current) return *current != version;
@@ -155,22 +155,6 @@ Result<FileContent> ReadPath::load_range(const Context& ctx, const CachePath& ta
   Result<FileContent> content = ranges_.load(ctx, target, range);
   replies_.check_read(ctx, target, pending, content);
   return content;
-}
-
-Result<void> ReadPath::check_responsive(const Context& ctx, const CachePath& target) {
-  if (!mount_.backend().traits().costs.at_least(CallCost::round_trip) || ctx.bypass.cache ||
-      !mount_.serves(target.path, ObjectKind::listing))
-    return {};
-  if (target.make_current(ctx.deadline) || !mount_.identity()->coordinator->is_record_overdue()) return {};
-  Context bounded = ctx;
-  bounded.deadline = Deadline::earlier(ctx.deadline, Deadline::in_ms(kResponseTimeoutMs));
-  // Any answer is enough, but the root needs no request.
-  const auto version =
-      mount_.backend().version(bounded, target.path.is_root() ? PathView::from_normal("/probe") : target.path);
-  if (version || version.error().code != ErrorCode::timeout) return {};
-  if (!mount_.identity()->coordinator->is_record_overdue()) return {};  // it has arrived, so the backend is only slow
-  return fail(ErrorCode::timeout,
-              "the backend does not respond, so cached content cannot be confirmed: " + version.error().message);
 }
 
 // --- Lookups ---
@@ -216,8 +200,10 @@ ReadPath::Found ReadPath::revalidate(const Context& ctx, const CachePath& target
   if (const std::optional<ListedVersion> listed = listed_version(ctx, target)) {
     is_current = fills_.renew(ctx, mount_, target, entry, listed->version_hash, listed->start);
   } else {
-    is_current = replies_.revalidate(ctx, target, entry) == Revalidation::renewed;
+    const Result<Revalidation> checked = replies_.revalidate(ctx, target, entry);
+    is_current = checked == Revalidation::renewed;
     found.waited = true;
+    if (!checked && checked.error().code == ErrorCode::timeout) found.timeout = checked.error();
   }
   if (is_current) found.entry = std::move(entry);
   return found;
@@ -319,7 +305,6 @@ Result<SharedListing> ReadPath::list(const Context& ctx, PathView path) {
     mount_.counters().add(CacheCounter::bypass);
     return replies_.read_dir(ctx, target);
   }
-  RAGFS_RETURN_IF_ERROR(check_responsive(ctx, target));
   mount_.track_read(path, ObjectKind::listing);
   if (const Found found = find(ctx, target, ObjectKind::listing); found.entry) {
     if (const auto view = ListingView::parse(found.entry->envelope.payload)) {
@@ -368,6 +353,7 @@ FileInfo ReadPath::stat_from_file(PathView path, const CacheHit& file) {
 ReadPath::FoundStat ReadPath::stat_from_cache(const Context& ctx, const CachePath& target) {
   if (!may_answer_stat(ctx, target.path)) return {};
   const Found file = find(ctx, target, ObjectKind::file);
+  if (file.timeout) return {std::nullopt, file.waited, file.timeout};
   if (file.entry) return {CachedStat(std::in_place, stat_from_file(target.path, *file.entry)), file.waited};
   return {ancestors_.find(ctx, target), file.waited};
 }
@@ -383,8 +369,8 @@ std::optional<FileInfo> ReadPath::try_stat(const Context& ctx, PathView path) {
 
 Result<FileInfo> ReadPath::stat(const Context& ctx, PathView path) {
   const CachePath target = mount_.cache_path(path);
-  RAGFS_RETURN_IF_ERROR(check_responsive(ctx, target));
   FoundStat cached = stat_from_cache(ctx, target);
+  if (cached.timeout) return std::unexpected(*std::move(cached.timeout));
   if (!cached.answer) return load_stat(ctx, path);
   count_served_stat(cached.waited);
   return *std::move(cached.answer);
@@ -407,8 +393,9 @@ Result<bool> ReadPath::exists(const Context& ctx, PathView path) {
     return true;
   }
   const CachePath target = mount_.cache_path(path);
-  RAGFS_RETURN_IF_ERROR(check_responsive(ctx, target));
-  if (const FoundStat cached = stat_from_cache(ctx, target); cached.answer) {
+  const FoundStat cached = stat_from_cache(ctx, target);
+  if (cached.timeout) return std::unexpected(*cached.timeout);
+  if (cached.answer) {
     count_served_stat(cached.waited);
     return cached.answer->has_value();
   }

@@ -25,13 +25,17 @@ class ReadAhead;
 class ReadPath {
  public:
   // The results of blocking lookups. `waited`: for a version check or the epoch record, so that it counts as a miss.
+  // `timeout`: the version check has timed out. The caller fails with it, because loading the file instead would wait
+  // for the silent backend a second time.
   struct Found {
     std::optional<CacheHit> entry;  // it may be served
     bool waited = false;
+    std::optional<Error> timeout = {};
   };
   struct FoundStat {
     CachedStat answer;
     bool waited = false;
+    std::optional<Error> timeout = {};
   };
 
   // `read_ahead` may be nullptr.
@@ -58,11 +62,6 @@ class ReadPath {
   std::optional<FileInfo> try_stat(const Context& ctx, PathView path);
   bool try_not_found(const Context& ctx, PathView path, ReadCall call);
   Result<bool> exists(const Context& ctx, PathView path);
-
-  // Fails with timeout if neither the epoch record nor another small request gets an answer. A read would otherwise
-  // wait for the backend's much longer timeouts. Sends no request of its own while the record is read in time.
-  Result<void> check_responsive(const Context& ctx, const CachePath& target);
-  Result<void> check_responsive(const Context& ctx) { return check_responsive(ctx, mount_.cache_path(PathView())); }
 
   // Ends the listings that stats have started in the background. Final.
   void stop_listings() { ancestors_.stop(); }
@@ -118,8 +117,7 @@ class ReadPath {
   // A read that this process's memory could not answer.
   Result<FileContent> read_blocking(const Context& ctx, PathView path, const ReadRange& range);
   Result<FileContent> read_uncached(const Context& ctx, const CachePath& target, const ReadRange& range);
-  // Errors: those of check_responsive().
-  Result<Found> find_for_read(const Context& ctx, const CachePath& target, const ReadRange& range);
+  Found find_for_read(const Context& ctx, const CachePath& target, const ReadRange& range);
   // These two answer from the entry of a small or of a large file, and count the hit or miss.
   FileContent serve(PathView path, Found found, const ReadRange& range);
   Result<FileContent> read_blocks(const Context& ctx, const CachePath& target, const Found& found,

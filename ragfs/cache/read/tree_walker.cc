@@ -367,6 +367,7 @@ Result<Bytes> TreeWalker::read_for_grep(const Context& ctx, PathView path, uint6
   const CachePath target = mount_.cache_path(path);
   // The size usually comes from the cached listing that led to this file.
   const auto stat = offset == 0 && size != 0 ? reads_.stat_from_cache(ctx, target) : ReadPath::FoundStat();
+  if (stat.timeout) return std::unexpected(*stat.timeout);
   const CachedStat& info = stat.answer;
   const bool is_small_file =
       info && *info && (*info)->kind == FileKind::file && (*info)->size <= mount_.policy().config().max_file_size_bytes;
@@ -374,6 +375,7 @@ Result<Bytes> TreeWalker::read_for_grep(const Context& ctx, PathView path, uint6
   std::optional<Bytes> payload = reads_.try_payload(target);
   ReadPath::Found found;
   if (!payload) found = reads_.find_file(ctx, target);
+  if (found.timeout) return std::unexpected(*std::move(found.timeout));
   if (found.entry) payload = std::move(*found.entry).payload();
   if (payload) {
     reads_.count_served_file(path, *payload, stat.waited || found.waited, /*triggers_read_ahead=*/false);
