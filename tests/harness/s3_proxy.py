@@ -6,6 +6,8 @@ Faults of the network, below HTTP, come from hosts.Link and from StallingProxy.
 
 import contextlib
 import http.client
+import select
+import socket
 import ssl
 import sys
 import threading
@@ -26,6 +28,13 @@ class Request:
     query: dict
     headers: dict  # names in lower case
     body: bytes = b""
+    connection: socket.socket | None = field(default=None, compare=False, repr=False)  # to the sender
+
+    def is_abandoned(self) -> bool:
+        """Whether the sender has closed its connection."""
+        poller = select.poll()
+        poller.register(self.connection, select.POLLRDHUP)
+        return bool(poller.poll(0))
 
     @property
     def target(self) -> str:
@@ -65,6 +74,7 @@ def endpoint(respond, pem: Path | None = None):
                     dict(urllib.parse.parse_qsl(query, keep_blank_values=True)),
                     {name.lower(): value for name, value in self.headers.items()},
                     self.rfile.read(int(self.headers["Content-Length"] or 0)),
+                    self.connection,
                 )
             )
             if response is None:

@@ -19,7 +19,7 @@ from harness.nodes import Node, concurrently, new_s3_tree, wait_for
 from harness.s3_deployed import MEMORY_LOCKS, cli, objects_below, use_keys
 from harness.s3_deviations import both
 from harness.s3_faults import AllConditions
-from harness.s3_outages import REPLIES, Outage
+from harness.s3_outages import REFUSALS, REPLIES, Outage
 from harness.s3_proxy import S3Proxy
 from harness.s3_servers import minio_process
 from harness.support import FULL, reserved_port, stress_seed
@@ -89,7 +89,7 @@ def test_a_short_outage_is_only_a_delay(minio):
                 model = Model(node, "d", seed)
                 model.run_through(lambda: outage.last(kind, OUTAGE_S))
                 model.check_stored(minio)
-                assert "long_outage" not in node.log()
+                assert "the storage has failed for" not in node.log()
 
     seeds = random.Random(stress_seed(1))
     concurrently(
@@ -164,8 +164,23 @@ def test_the_limits_of_the_wait(minio, tmp_path, monkeypatch):
             assert seconds_until_failure(node, "write", "/local/f", b"new") >= 17
             assert seconds_until_failure(node, "write", "/local/f", b"new") < 17
             assert seconds_until_failure(node, "read", "/local/g") < 17
-            wait_for(lambda: "may need a restart" in node.log(), node.log)
+            wait_for(lambda: "the storage has failed for 15 s" in node.log(), node.log)
             assert node.log().count("action=long_outage") == 1
+
+    def a_refusal_is_not_repeated_but_reported(kind: str):
+        outage = Outage()
+        with S3Proxy(minio, outage) as proxy, Node(new_s3_tree(proxy.url)) as node:
+            node.call("write", "/local/f", b"old")
+            with outage.ongoing(kind):
+                started = time.monotonic()
+                with pytest.raises(RuntimeError):
+                    node.call("write", "/local/f", b"new")
+                assert time.monotonic() - started < PROMPT_S
+                wait_for(lambda: "name=/local state=down" in node.log(), node.log, PROMPT_S)
+                assert "long_outage" not in node.log()
+            wait_for(lambda: "action=long_outage" in node.log(), node.log)
+            [line] = [line for line in node.log().splitlines() if "action=long_outage" in line]
+            assert "restart OpenViking" in line and "reindex" in line
 
     def one_attempt_is_one_attempt():
         with failing_node(attempts=1) as node:
@@ -208,7 +223,8 @@ def test_the_limits_of_the_wait(minio, tmp_path, monkeypatch):
         ctrl_c_ends_the_wait,
     ]
     at_start = {kind: functools.partial(a_wrong_endpoint_fails_at_the_start, kind) for kind in ("502", "503", "reset")}
-    concurrently({scenario.__name__: scenario for scenario in scenarios} | at_start)
+    refusals = {kind: functools.partial(a_refusal_is_not_repeated_but_reported, kind) for kind in REFUSALS}
+    concurrently({scenario.__name__: scenario for scenario in scenarios} | at_start | refusals)
 
 
 def test_an_exit_does_not_wait_for_its_locks(minio):

@@ -94,7 +94,7 @@ class HealthMonitor::StateLog {
     }
     const auto provider = std::ranges::find(report.components, ComponentKind::provider, &ComponentHealth::kind);
     if (cache.configured && provider != report.components.end()) write_brief_changes(*provider, cache);
-    write_long_outage();
+    write_long_outage(report);
   }
 
  private:
@@ -110,17 +110,35 @@ class HealthMonitor::StateLog {
     }
   }
 
-  // OpenViking neither retries nor acknowledges a job whose failure it cannot record.
-  void write_long_outage() {
+  // OpenViking neither retries nor acknowledges a job whose failure it cannot record, and it skips a file that it
+  // cannot read. A refusal, as of expired credentials, fails calls at once, so this reports every recovery from
+  // the state `down` as well.
+  void write_long_outage(const HealthReport& report) {
     const std::vector<MountStatus> mounts = instance_.mounts();
     const auto storage = std::ranges::find_if(mounts, &MountStatus::is_openviking_storage);
-    const bool is_long = storage != mounts.end() && outage_of(storage->backend).was_long;
-    if (std::exchange(is_in_long_outage_, is_long) || !is_long) return;
-    instance_.log()->write(
-        LogLevel::error,
-        fmt::format("action=long_outage mount={} reason=\"the storage has failed for {} s, so calls may fail too. "
-                    "OpenViking does not repeat its jobs, and may need a restart when the storage is back\"",
-                    storage->path, OutageStatus::kLongMs / 1'000));
+    if (storage == mounts.end()) return;
+    const auto write_advice = [&](std::string_view event) {
+      instance_.log()->write(
+          LogLevel::error,
+          fmt::format(
+              "action=long_outage mount={} reason=\"{}, so OpenViking's jobs may have failed or skipped files\" "
+              "hint=\"when the storage is back, restart OpenViking, and then reindex the paths that were "
+              "written around the outage (POST /api/v1/content/reindex)\"",
+              storage->path, event));
+    };
+
+    const bool is_long = outage_of(storage->backend).was_long;
+    const bool was_long = std::exchange(is_in_long_outage_, is_long);
+    if (is_long && !was_long) {
+      write_advice(fmt::format("the storage has failed for {} s", OutageStatus::kLongMs / 1'000));
+    }
+
+    const auto health = std::ranges::find_if(report.components, [&](const ComponentHealth& component) {
+      return component.kind == ComponentKind::mount && component.name == storage->path;
+    });
+    if (health == report.components.end()) return;
+    const bool was_down = std::exchange(is_storage_down_, health->state == HealthState::down);
+    if (was_down && !is_storage_down_) write_advice("the storage was down and has recovered");
   }
 
   // A recovery is a warning too, so that it appears in every log that shows the degraded state.
@@ -136,6 +154,7 @@ class HealthMonitor::StateLog {
 
   const Instance& instance_;
   bool is_down_ = false;
+  bool is_storage_down_ = false;
   bool is_in_long_outage_ = false;
   uint64_t breaker_openings_ = 0;
 };
@@ -339,10 +358,11 @@ void HealthMonitor::start_due_probes(Polling polling) {
     uint64_t failures = 0;
     if (is_provider) failures = counter_of(cache, "error");
     if (target->mount_id != 0) failures = failed_calls(instance_, target->name);
-    // Calls that wait for the end of an outage have not failed yet.
-    const bool is_failing = is_provider ? is_cache_failing : outage_of(target->backend).is_ongoing;
-    const bool is_suspect = failures != target->failures_seen || is_failing;
     const HealthProbe::Outcome latest = target->probe.latest();
+    // The count lacks the calls that wait for the end of an outage, and those that fail while they take a path lock.
+    const bool has_unconfirmed_outage = outage_of(target->backend).is_ongoing && !latest.error;
+    const bool is_failing = is_provider ? is_cache_failing : has_unconfirmed_outage;
+    const bool is_suspect = failures != target->failures_seen || is_failing;
     if (target->mount_id != 0) {
       if (latest.error) target->outage_ns = Clock::system().monotonic_ns();
       std::optional<Error> failing_writes = write_failure(instance_, target->name, target->outage_ns);

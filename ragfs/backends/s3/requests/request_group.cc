@@ -71,6 +71,12 @@ void hide_session_token(const Credentials& credentials, S3Error& error) {
   if (at != std::string::npos) error.message.replace(at, std::string::npos, "***");
 }
 
+bool rejects_credentials(const S3Response& response) {
+  if (!response.error) return false;
+  const std::string& code = response.error->code;
+  return code == "InvalidAccessKeyId" || code == "SignatureDoesNotMatch" || is_token_error(code);
+}
+
 bool is_slow_down(const S3Response& response) {
   return response.status == 503 && response.error && response.error->code.starts_with("SlowDown");
 }
@@ -262,8 +268,7 @@ bool RequestGroup::correct_auth(PendingRequest& pending, const S3Response& respo
   }
   const std::string code = response.error ? response.error->code : "";
   // Without an error code, as for a HEAD, the credentials may be at fault. refresh() is told whether that is certain.
-  const bool is_credential_error =
-      code.empty() || code == "InvalidAccessKeyId" || code == "SignatureDoesNotMatch" || is_token_error(code);
+  const bool is_credential_error = code.empty() || rejects_credentials(response);
   if (!is_credential_error || !endpoint_->credentials->refresh(*pending.signed_with, !code.empty(), deadline_)) {
     return false;
   }
@@ -326,6 +331,7 @@ void RequestGroup::finish(PendingRequest& pending, HttpResponse http) {
   track_response(pending, response);
   if (is_transient(response.status, response.error)) return on_transient_error(pending, response);
   if (response.status == 401 || response.status == 403) ++stats.denied;
+  if (rejects_credentials(response)) endpoint_->outage.on_credentials_rejected();
   if (fall_back(pending, response) || correct_auth(pending, response)) {
     return pending.on_retry(AttemptEnd::not_started, /*due_ns=*/0);  // the cause is removed, so it needs no backoff
   }
