@@ -73,6 +73,7 @@ class Deployment(contextlib.ExitStack):
         endpoint = self._proxy.endpoint if self._proxy else ""
         has_memory_locks = variant.heading == S3 and not variant.has_lock_files
         settings, ragfs_yaml = set_up_files(variant.heading, self._home, endpoint, redis.url, has_memory_locks)
+        settings["server"].pop("executor_threads", None)  # the variants with THREADS measure this setting by itself
         settings["server"] |= variant.server
         settings |= self.enter_context(FakeModels()).settings()
         storage = settings["storage"]

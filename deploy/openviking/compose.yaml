@@ -9,7 +9,7 @@ x-openviking: &openviking
 x-replica: &replica
   <<: *openviking
   command: [openviking-server, --host, 0.0.0.0, --port, "1933"]
-  stop_grace_period: 60s
+  stop_grace_period: 90s  # a stop during an outage of the store takes over a minute
   env_file: .env
   environment: {OPENVIKING_CONFIG_FILE: /etc/ov.conf, RAGFS_CONFIG: /etc/ragfs.yaml}
   configs: [{source: openviking, target: /etc/ov.conf}, {source: ragfs, target: /etc/ragfs.yaml}]

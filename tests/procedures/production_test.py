@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import json
 import re
 import shlex
 import subprocess
@@ -43,7 +44,7 @@ class Site:
         self._endpoint = stack.enter_context(S3Proxy(self.store, self.outage)).url if has_proxy else self.store
         self._redis = stack.enter_context(RedisServer())
         self._redis.require_password(VARIABLES["REDIS_PASSWORD"])
-        self._models = stack.enter_context(FakeModels())
+        self.models = stack.enter_context(FakeModels())
         self._environment = Environment(folder / "environment")
         self._environment.install()
 
@@ -63,7 +64,9 @@ class Site:
         settings, ragfs_yaml = set_up_files(heading, home, self._endpoint, self._redis.url, has_memory_locks)
         if vectors:
             settings["storage"]["vectordb"] = vectors
-        server = Server(self._environment, home / "server", settings | self._models.settings(), **WITH_MODULE_FILE)
+        settings |= self.models.settings()
+        settings["vlm"]["max_concurrent"] = 4  # an import then reads most files while earlier ones are summarized
+        server = Server(self._environment, home / "server", settings, **WITH_MODULE_FILE)
         (server.folder / "ragfs.yaml").write_text(ragfs_yaml)
         return self._stack.enter_context(server)
 
@@ -92,12 +95,12 @@ def run_commands(server: Server, heading: str) -> str:
     return "".join(ragfs(*shlex.split(line)[1:], cwd=server.folder, env=WITH_MODULE_FILE).stderr for line in lines)
 
 
-def run_curl(server: Server, heading: str) -> str:
-    """Runs the second shell block of a section, which must print no error. Returns its output."""
+def run_curl(server: Server, heading: str, number: int = 1) -> str:
+    """Runs a shell block of a section, which must print no error. Returns its output."""
     options = shlex.join(
         ["--no-progress-meter", *(f"-H{name}: {value}" for name, value in headers_of(server.settings).items())]
     )
-    script = block(heading, "sh", 1).replace(":1933", f":{server.port}").replace("curl ", f"curl {options} ")
+    script = block(heading, "sh", number).replace(":1933", f":{server.port}").replace("curl ", f"curl {options} ")
     done = subprocess.run(["sh", "-ec", script], capture_output=True, text=True, timeout=600, check=False)
     assert (done.returncode, done.stderr) == (0, ""), done.stdout
     return done.stdout
@@ -106,6 +109,12 @@ def run_curl(server: Server, heading: str) -> str:
 def is_found(api: Api) -> bool:
     found = api.call("POST", "search/find", {"query": "Hello", "limit": 20})["resources"]
     return NOTE in [resource["uri"] for resource in found]
+
+
+def unindexed(api: Api, uris: list[str]) -> list[str]:
+    """Returns the files that search does not find."""
+    found = api.call("POST", "search/find", {"query": "Text", "limit": 1000})["resources"]
+    return sorted({*uris} - {resource["uri"] for resource in found})
 
 
 def try_restore(server: Server) -> None:
@@ -183,6 +192,9 @@ def check_outage(site: Site, apis: list[Api], kind: str, seconds: float, jobs: i
     for api in apis:
         queues = api.call("POST", "system/wait", {})
         assert not (has_memory_locks and any(queue["error_count"] for queue in queues.values())), queues
+    if has_memory_locks or kind == "silence":
+        files = ("-note/a.md", "/a/a.md", "/b/c/c.md")
+        assert not unindexed(apis[0], [f"viking://resources/{name}-{n}{file}" for n in range(jobs) for file in files])
 
     def is_unlocked() -> bool:
         return apis[0].request("DELETE", "fs", uri=uri, recursive="true")[0] in (200, 404)
@@ -190,6 +202,22 @@ def check_outage(site: Site, apis: list[Api], kind: str, seconds: float, jobs: i
     deadline = time.monotonic() + 2 * LOCK_EXPIRY_S
     for uri in [f"viking://resources/{name}-{number}{suffix}" for number in range(jobs) for suffix in ("", "-note")]:
         assert wait_until(is_unlocked, deadline - time.monotonic()), objects_below(site.store, "prod/default/resources")
+
+
+def check_import_in_silence(site: Site, server: Server) -> None:
+    """The store is silent for 18 s while the pages of an import are summarized, which reads them from the cache."""
+    api, uri = api_of(server), "viking://resources/book"
+    pages = {f"page{number}": f"Text {number}." for number in range(16)}
+    with contextlib.ExitStack() as stack:
+        with site.models.stalled() as is_summarizing:
+            task = api.start_import({f"{page}.md": text for page, text in pages.items()}, uri)
+            assert is_summarizing.wait(300)
+            stack.enter_context(site.outage.ongoing("silence"))
+            time.sleep(2.5)  # the epoch lease ends
+        time.sleep(15.5)
+    api.wait_for_task(task)
+    api.wait_for_queues()
+    assert not unindexed(api, [f"{uri}/{page}/{page}.md" for page in pages])
 
 
 def check_that_other_writers_are_refused(site: Site, server: Server) -> None:
@@ -207,6 +235,7 @@ def test_a_server_with_locks_in_memory(tmp_path):
         server.start()
         check_that_other_writers_are_refused(site, server)
         check_outage(site, [server], "502", 5, jobs=6, has_memory_locks=True)
+        check_import_in_silence(site, server)
 
 
 @pytest.mark.full
@@ -237,3 +266,51 @@ def test_an_outage_strands_no_job(set_up, kinds, tmp_path):
             server.start()
         for kind, seconds in itertools.product(kinds, (5, 10)):
             check_outage(site, list(map(api_of, servers)), kind, seconds, 6, has_memory_locks)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("has_memory_locks", [False, True], ids=["lock_files", "memory_locks"])
+def test_silence_is_only_a_delay(has_memory_locks, tmp_path):
+    with running_site(tmp_path, has_proxy=True) as site:
+        server = site.server(S3, has_memory_locks)
+        server.start()
+        check_import_in_silence(site, server)
+        check_outage(site, [server], "silence", 20, 9, has_memory_locks)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(("kind", "seconds"), [("502", 90), ("ExpiredToken", 20)])
+def test_the_advice_after_a_long_outage(kind, seconds, tmp_path):
+    with running_site(tmp_path, has_proxy=True) as site:
+        server = site.server(S3)
+        server.start()
+        uris = [f"viking://resources/note{number}/a.md" for number in range(6)]
+        with ThreadPoolExecutor(len(uris)) as pool:
+            writes = [{"uri": uri, "content": f"Text of {uri}", "mode": "create"} for uri in uris]
+            list(pool.map(lambda write: server.call("POST", "content/write", write), writes))
+        site.fail_store(kind, seconds)
+        poll(lambda: "the storage was down and has recovered" in server.log(), "the advice")
+        server.stop()
+        server.start()
+        server.call("POST", "system/wait", {})
+        print(f"not found after the restart: {unindexed(server, uris)}")
+        reply = json.loads(run_curl(server, "When the store fails", 0))
+        print(reply)
+        assert reply["result"]["failed_records"] == 0 and not unindexed(server, uris)
+
+
+@pytest.mark.full
+def test_searches_continue_while_only_writes_fail(tmp_path):
+    with running_site(tmp_path, has_proxy=True) as site, ThreadPoolExecutor(8) as pool:
+        server = site.server(S3)
+        server.start()
+        server.call("POST", "content/write", {"uri": NOTE, "content": "Hello", "mode": "create", "wait": True})
+        message = {"role": "user", "content": "Text."}
+        for number in range(8):
+            server.call("POST", f"sessions/agent{number}/messages", message)
+        with site.outage.ongoing("writes"):
+            writes = [pool.submit(server.request, "POST", f"sessions/agent{n}/messages", message) for n in range(8)]
+            assert wait_until(lambda: site.outage.failed > 40)
+            assert is_found(server)
+            assert server.call("POST", "search/grep", {"uri": "viking://resources", "pattern": "Hello"})["matches"]
+            assert not any(write.done() for write in writes)
