@@ -140,6 +140,15 @@ void AttributeTable::set_retry_folder(PathView path, const std::optional<Path>& 
   if (folder) set(key_of(*folder), {.mode = 0});
 }
 
+bool AttributeTable::has_retry_folders() const {
+  const MutexLock lock(mutex_);
+  auto at = file_.by_path.lower_bound(kRetryKeyPrefix);
+  for (; at != file_.by_path.end() && at->first.starts_with(kRetryKeyPrefix); ++at) {
+    if (at->second.mode) return true;
+  }
+  return false;
+}
+
 uint32_t AttributeTable::implied_mode(const FileInfo& copy) const {
   if (stores_modes(raw_)) return copy.mode & kCopiedModeBits;
   const MutexLock lock(mutex_);

@@ -55,6 +55,7 @@ class AttributeTable {
   // The folder of the trash that a failed attempt to discard `path` has used. erase_subtree() of it ends the entry.
   std::optional<Path> retry_folder(PathView path) const;
   void set_retry_folder(PathView path, const std::optional<Path>& folder);
+  bool has_retry_folders() const;
 
   // The mode that `copy` stands for if it has no entry.
   uint32_t implied_mode(const FileInfo& copy) const;

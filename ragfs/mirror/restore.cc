@@ -7,6 +7,7 @@
 #include <deque>
 #include <map>
 #include <ranges>
+#include <set>
 #include <unordered_map>
 #include <utility>
 #include <vector>
@@ -18,30 +19,10 @@
 #include "ragfs/fs/reserved_paths.h"
 #include "ragfs/fs/tree_compare.h"
 #include "ragfs/fs/walk.h"
-#include "ragfs/mirror/attribute_table.h"
-#include "ragfs/mirror/name_checker.h"
-#include "ragfs/mirror/ownership_record.h"
-#include "ragfs/mirror/trash.h"
+#include "ragfs/mirror/copy_folders.h"
 
 namespace ragfs {
 namespace {
-
-// Storage that holds copies, with its records.
-struct CopyStore {
-  CopyStore(const Context& ctx, const StoredTree& stored)
-      : tree(stored), attributes(ctx, *stored.raw), names(ctx, *stored.raw) {}
-
-  const StoredTree& tree;
-  AttributeTable attributes;
-  mutable NameChecker names;
-  OwnershipRecord record;
-};
-
-// One tree of copies: the backup's root, or a folder of the trash.
-struct CopyFolder {
-  const CopyStore* store;
-  Path root;
-};
 
 // The start of a folder's walk, which is read for several folders at once.
 class FolderSource final : public WalkSource {
@@ -57,11 +38,12 @@ class FolderSource final : public WalkSource {
 };
 
 struct RestoreTask {
-  const CopyStore* store;
+  CopyFolder folder;
   RestoredPath item;
-  TreeLease lease = {};      // of a directory above it, which was empty
-  TreeLease own_lease = {};  // for the entries of this directory
-  bool is_dropped = false;   // its parent has turned out to be no directory of the primary
+  TreeLease lease = {};       // of a directory above it, which was empty
+  TreeLease own_lease = {};   // for the entries of this directory
+  bool is_dropped = false;    // its parent has turned out to be no directory of the primary
+  bool has_vanished = false;  // the copy was listed, but was gone when it was read
 
   // See LockManager::check_covers().
   bool has_lost_lease() const { return lease && !item.action && item.action.error().code == ErrorCode::internal; }
@@ -72,13 +54,14 @@ struct RestoreTask {
   }
 };
 
-std::string digits_of(std::string text) {
-  std::erase_if(text, [](char c) { return c < '0' || c > '9'; });
-  return text;
-}
+// Whether a read has failed because the file is no longer at its path.
+bool is_gone(const Error& error) { return is_absence(error.code) || error.code == ErrorCode::is_a_directory; }
 
 // Visits the folders in the order of their precedence. The first one that has a path decides it. The paths are restored
 // in batches: the directories from the top down, and then the files.
+//
+// A mirror puts a copy into the trash before it removes the copy, or in the same step. A copy that the walk of the
+// backup's root misses, or cannot read any more, is therefore in a listing of the trash that begins after those reads.
 //
 // A directory that is missing or empty gets a tree lock. The paths below it then need neither a lookup nor a lock of
 // their own. They are still created exclusively, because the lock does not bind other programs.
@@ -97,25 +80,16 @@ class Restorer {
   }
 
   Result<void> run() {
-    RAGFS_ASSIGN_OR_RETURN(const std::vector<CopyFolder> folders, list_folders());
-    std::vector<Result<FileInfo>> roots(folders.size());
-    run_in_parallel(ctx_, concurrency_, folders.size(), [&](size_t i) { roots[i] = stat_copy(folders[i], root_); });
+    RAGFS_RETURN_IF_ERROR(folders_.open());
     // A user who asks to overwrite one file wants other contents, and the mirror may have copied the bad ones. If the
     // trash has the present contents, they are the result of this very command.
-    wants_older_ = options_.overwrite && !options_.trash_since;
-    for (size_t i = 0; i < folders.size() && wants_older_; ++i) {
-      if (roots[i] && is_restored_from_trash(folders[i], *roots[i])) wants_older_ = false;
-    }
-    const bool has_copy = std::ranges::any_of(roots, [](const Result<FileInfo>& root) { return root.has_value(); });
-    if (root_.is_root() && has_copy && is_empty(root_)) add_lease(root_, try_lock(root_));
-    Result<void> restored;
-    for (size_t first = 0; first < folders.size() && restored; first += concurrency_.max_steps) {
-      const size_t count = std::min(concurrency_.max_steps, folders.size() - first);
-      restored = restore_folders(std::span(folders).subspan(first, count), std::span(roots).subspan(first, count));
-    }
-    restore_batch();
+    wants_older_ = options_.overwrite && !options_.trash_since && !root_.is_root() && !is_restored_from_trash();
+    const bool has_folders = trees_.backup || !folders_.initial_trash().empty();
+    if (root_.is_root() && has_folders && is_empty(root_)) add_lease(root_, try_lock(root_));
+    const Result<void> restored = restore_all_folders();
     release_leases();  // a read-only directory would keep its lock file
     RAGFS_RETURN_IF_ERROR(restored);
+    for (const auto& [path, item] : vanished_) report_(item);
     for (const auto& [dir, mode] : std::views::reverse(final_modes_)) {
       RAGFS_RETURN_IF_ERROR(set_mode(dir, mode, RestoreAction::restored));
     }
@@ -125,73 +99,75 @@ class Restorer {
 
  private:
   enum class Lookup : uint8_t { needed, skipped };
+  enum class Decided : uint8_t { file, directory, unusable_directory };
 
-  Result<void> add_trash(const StoredTree& tree, std::vector<CopyFolder>& folders) {
-    CopyStore& store = stores_.emplace_back(ctx_, tree);
-    RAGFS_RETURN_IF_ERROR(store.attributes.load());
-    RAGFS_ASSIGN_OR_RETURN(store.record, read_ownership_record(ctx_, *tree.raw));
+  Result<void> restore_all_folders() {
+    if (options_.trash_since) RAGFS_RETURN_IF_ERROR(restore_in_order(folders_.initial_trash()));
+    RAGFS_RETURN_IF_ERROR(restore_in_order(folders_.current()));
     if (!options_.uses_trash) return {};
-    RAGFS_ASSIGN_OR_RETURN(const std::vector<Path> roots, list_trash_folders(ctx_, *tree.raw));
-    for (const Path& root : roots) {
-      if (digits_of(root.text()) >= options_.trash_since.value_or("")) folders.push_back({&store, root});
+    RAGFS_RETURN_IF_ERROR(restore_from_present_trash());
+    // A retry moves a copy once more, from the folder of its first attempt to a new one.
+    return folders_.has_retries() ? restore_from_present_trash() : Result<void>();
+  }
+
+  Result<void> restore_from_present_trash() {
+    RAGFS_ASSIGN_OR_RETURN(const std::vector<CopyFolder> folders, folders_.list_trash_again());
+    return restore_in_order(folders);
+  }
+
+  // Returns only after it has read all copies that it has chosen.
+  Result<void> restore_in_order(std::span<const CopyFolder> folders) {
+    Result<void> restored;
+    for (size_t first = 0; first < folders.size() && restored; first += concurrency_.max_steps) {
+      restored = restore_folders(folders.subspan(first, std::min(concurrency_.max_steps, folders.size() - first)));
     }
-    return {};
+    restore_batch();
+    return restored;
   }
 
-  Result<std::vector<CopyFolder>> list_folders() {
-    std::vector<CopyFolder> folders;
-    RAGFS_RETURN_IF_ERROR(add_trash(trees_.primary, folders));
-    if (trees_.backup) RAGFS_RETURN_IF_ERROR(add_trash(*trees_.backup, folders));
-    std::ranges::sort(folders, {}, &CopyFolder::root);
-    if (trees_.backup) folders.push_back({&stores_.back(), Path()});
-    if (!options_.trash_since) std::ranges::reverse(folders);
-    return folders;
-  }
-
-  // Data that the mirror does not own may still be an older backup, so it is restored if the user names it.
-  bool is_unrelated(const CopyFolder& folder, PathView path) const {
-    return root_.is_root() && folder.root.view().is_root() && !folder.store->record.is_restorable(path);
-  }
-
-  Result<FileInfo> stat_copy(const CopyFolder& folder, PathView path) const {
-    const Result<Path> stored = Path::concat(folder.root, path);
-    if (!stored || is_reserved_path(path)) return fail_at(ErrorCode::not_found, path);
-    RAGFS_ASSIGN_OR_RETURN(FileInfo info, folder.store->tree.plain->stat(ctx_, *stored));
-    RAGFS_ASSIGN_OR_RETURN(const std::optional<PathView> alias, folder.store->names.find_alias(*stored));
-    if (alias) return fail_at(ErrorCode::not_found, path);
-    return info;
-  }
-
-  // `roots` are the copies of `root_`.
-  Result<void> restore_folders(std::span<const CopyFolder> folders, std::span<const Result<FileInfo>> roots) {
+  Result<void> restore_folders(std::span<const CopyFolder> folders) {
+    std::vector<Result<FileInfo>> roots(folders.size());  // the copies of `root_`
     std::deque<FolderSource> sources;
     for (const CopyFolder& folder : folders) sources.emplace_back(*folder.store->tree.plain, ctx_);
     run_in_parallel(ctx_, concurrency_, folders.size(), [&](size_t i) {
-      const bool is_small = !folders[i].root.view().is_root();  // a folder of the trash has one batch of the mirror
+      roots[i] = folders_.stat(folders[i], root_);
+      const bool is_small = folders[i].is_trash();  // a folder of the trash has one batch of the mirror
       if (!is_small || !roots[i] || !roots[i]->is_dir()) return;
       const Path stored = *Path::concat(folders[i].root, root_);
       sources[i].first_listings = sources[i].prefetch_root(stored, WalkReach::all_listings, WalkExtent::unlimited);
     });
     for (size_t i = 0; i < folders.size(); ++i) {
+      const CopyFolder& folder = folders[i];
       if (!roots[i] && is_absence(roots[i].error().code)) continue;
-      Result<void> done =
-          roots[i] ? restore_from(folders[i], *roots[i], sources[i]) : std::unexpected(roots[i].error());
+      Result<void> done = roots[i] ? restore_from(folder, *roots[i], sources[i]) : std::unexpected(roots[i].error());
       if (done) continue;
-      const bool is_other_users_trash = done.error().sys_errno == EACCES && !folders[i].root.view().is_root();
+      if (is_absence(done.error().code) && tolerate_vanished_root(folder, *roots[i])) continue;
+      const bool is_other_users_trash = done.error().sys_errno == EACCES && folder.is_trash();
       if (!is_other_users_trash) return done;
-      report_({.path = Path(root_), .folder = folders[i].root, .action = std::unexpected(done.error())});
+      if (!denied_folders_.insert(folder.root).second) continue;
+      report_({.path = Path(root_), .folder = folder.root, .action = std::unexpected(done.error())});
     }
     return {};
   }
 
+  // For a copy of `root_` that has vanished since its lookup. Returns false if the restore must fail.
+  bool tolerate_vanished_root(const CopyFolder& folder, const FileInfo& copy) {
+    if (!folders_.is_selected(folder)) return true;
+    if (!folders_.may_move(folder)) return false;
+    if (root_.is_root()) return folder.is_trash();  // in an object store, a folder disappears with its last file
+    add_vanished({Path(root_), folder.root, copy});
+    return true;
+  }
+
+  void add_vanished(RestoredPath item) {
+    item.action = fail(ErrorCode::not_found,
+                       "its copy was removed during the restore, and is not in the trash; repeat the command");
+    const Path path = item.path;
+    vanished_.insert_or_assign(path, std::move(item));
+  }
+
   Result<void> restore_from(const CopyFolder& folder, const FileInfo& root_info, WalkSource& listings) {
-    for (size_t depth = 1; depth < root_.depth(); ++depth) {
-      const PathView path = PathView::from_normal(root_.text().substr(0, root_.prefix_bytes(depth)));
-      if (is_directory_.contains(hash64(path.text()))) continue;
-      RAGFS_ASSIGN_OR_RETURN(const FileInfo info, stat_copy(folder, path));
-      add(folder, path, info);
-    }
-    if (!root_.is_root()) add(folder, root_, root_info);
+    if (!root_.is_root()) RAGFS_RETURN_IF_ERROR(add_if_selected(folder, root_, root_info));
     Result<void> walked = root_info.is_dir() ? add_subtree(folder, listings) : Result<void>();
     // Of two names that a disk cannot tell apart, that of the earlier folder must win.
     const bool affects_next_folder = primary_names_.may_have_aliases() || (wants_older_ && !root_info.is_dir());
@@ -202,30 +178,68 @@ class Restorer {
   Result<void> add_subtree(const CopyFolder& folder, WalkSource& listings) {
     WalkRules rules{.reach = WalkReach::all_listings};
     rules.enter = [&](const WalkItem& item) {
-      return item.path.text() != "/lost+found" && !is_unrelated(folder, item.path.relative_to(folder.root));
+      return item.path.text() != "/lost+found" && !folders_.is_unrelated(folder, item.path.relative_to(folder.root));
+    };
+    rules.on_listing = [&](PathView dir, const std::vector<FileInfo>& entries) {
+      return folders_.on_listing(folder, dir, entries);
     };
     return walk(listings, *Path::concat(folder.root, root_), rules, [&](const WalkItem& item) -> Result<bool> {
-      add(folder, item.path.relative_to(folder.root), *item.info);
+      RAGFS_RETURN_IF_ERROR(add_if_selected(folder, item.path.relative_to(folder.root), *item.info));
       return true;
     });
   }
 
-  bool has_parent(PathView path) const {
-    const auto parent = is_directory_.find(hash64(path.parent().text()));
-    return parent != is_directory_.end() && parent->second;
+  // A copy that was current at the start is restored even if the mirror has moved it into a folder that is too old.
+  Result<void> add_if_selected(const CopyFolder& folder, PathView path, const FileInfo& copy) {
+    const bool is_in_selected_folder = folders_.is_selected(folder);
+    if (!is_in_selected_folder && !folders_.has_arrived(folder, path) && !vanished_.contains(Path(path))) return {};
+    if (path == root_ || !is_in_selected_folder) RAGFS_RETURN_IF_ERROR(add_ancestors(folder, path));
+    add(folder, path, copy);
+    return {};
   }
+
+  Result<void> add_ancestors(const CopyFolder& folder, PathView path) {
+    for (size_t depth = 1; depth < path.depth(); ++depth) {
+      const PathView dir = PathView::from_normal(path.text().substr(0, path.prefix_bytes(depth)));
+      if (decided(dir) == Decided::directory) continue;
+      RAGFS_ASSIGN_OR_RETURN(const FileInfo info, folders_.stat(folder, dir));
+      add(folder, dir, info);
+    }
+    return {};
+  }
+
+  std::optional<Decided> decided(PathView path) const {
+    const auto found = decided_.find(hash64(path.text()));
+    return found == decided_.end() ? std::nullopt : std::optional(found->second);
+  }
+
+  bool has_parent(PathView path) const { return decided(path.parent()) == Decided::directory; }
 
   void add(const CopyFolder& folder, PathView path, const FileInfo& copy) {
     if (copy.kind == FileKind::other || is_reserved_path(path) || path.text() == "/lost+found") return;
     has_found_copy_ = true;
-    if (is_unrelated(folder, path)) return report_({Path(path), folder.root, copy, RestoreAction::unrelated});
-    if (!has_parent(path) || !is_directory_.emplace(hash64(path.text()), copy.is_dir()).second) return;
-
     RestoredPath item{Path(path), folder.root, copy};
-    item.copy.mode = folder.store->attributes.mode_of(*Path::concat(folder.root, path), copy);
-    batch_.push_back({folder.store, std::move(item)});
+    if (folders_.is_unrelated(folder, path)) return report_as(RestoreAction::unrelated, std::move(item));
+    const auto vanished = vanished_.find(item.path);
+    if (vanished != vanished_.end() && vanished->second.copy.kind == copy.kind) vanished_.erase(vanished);
+    if (!has_parent(path)) return;
+    if (const std::optional<Decided> earlier = decided(path)) {
+      // A file has replaced a directory during the restore, or a directory a file. Only one of them can be restored.
+      const bool is_other_kind = *earlier == (copy.is_dir() ? Decided::file : Decided::directory);
+      if (is_other_kind && folders_.has_arrived(folder, path)) report_as(RestoreAction::kept, std::move(item));
+      return;
+    }
+
+    decided_.emplace(hash64(path.text()), copy.is_dir() ? Decided::directory : Decided::file);
+    item.copy.mode = folders_.mode_of(folder, path, copy);
+    batch_.push_back({folder, std::move(item)});
     batch_size_.add(copy.is_dir() ? 0 : copy.size, folder.store->tree.plain->traits(), trees_.primary.plain->traits());
     if (batch_size_.is_full()) restore_batch();
+  }
+
+  void report_as(RestoreAction action, RestoredPath item) const {
+    item.action = action;
+    report_(item);
   }
 
   void restore_batch() {
@@ -252,8 +266,13 @@ class Restorer {
     for (const RestoreTask& task : tasks) {
       const RestoredPath& item = task.item;
       if (task.is_dropped) continue;
+      if (task.has_vanished && folders_.may_move(task.folder)) {
+        decided_.erase(hash64(item.path.text()));
+        add_vanished(item);
+        continue;
+      }
       const bool is_equal_file = !item.copy.is_dir() && item.action == RestoreAction::equal;
-      if (wants_older_ && item.path.view() == root_ && is_equal_file) is_directory_.erase(hash64(item.path.text()));
+      if (wants_older_ && item.path.view() == root_ && is_equal_file) decided_.erase(hash64(item.path.text()));
       report_(item);
     }
   }
@@ -283,7 +302,7 @@ class Restorer {
   void on_directory(RestoreTask& task) {
     const RestoredPath& item = task.item;
     const bool is_usable = !task.is_dropped && item.action && *item.action != RestoreAction::kept;
-    is_directory_[hash64(item.path.text())] = is_usable;
+    if (!is_usable) decided_[hash64(item.path.text())] = Decided::unusable_directory;
     add_lease(item.path, std::move(task.own_lease));
     const bool was_changed = is_usable && *item.action != RestoreAction::equal && !options_.dry_run;
     if (was_changed && stores_modes(*trees_.primary.raw) && (item.copy.mode & 0700) != 0700) {
@@ -407,10 +426,18 @@ class Restorer {
     return have_same_bytes(primary.open(ctx_, path), content).value_or(false);
   }
 
-  bool is_restored_from_trash(const CopyFolder& folder, const FileInfo& copy) {
-    if (copy.is_dir() || folder.root.view().is_root()) return false;
+  // Whether the primary's file at `root_` equals one of its copies in the trash.
+  bool is_restored_from_trash() {
+    const std::vector<CopyFolder>& trash = folders_.initial_trash();
+    std::vector<Result<FileInfo>> copies(trash.size());
+    run_in_parallel(ctx_, concurrency_, trash.size(), [&](size_t i) { copies[i] = folders_.stat(trash[i], root_); });
     const Context as_owner = context_for(root_);
-    return has_content(root_, open_copy(as_owner, *folder.store, {Path(root_), folder.root, copy}));
+    for (size_t i = 0; i < trash.size(); ++i) {
+      if (!copies[i] || copies[i]->is_dir()) continue;
+      const RestoredPath item{Path(root_), trash[i].root, *copies[i]};
+      if (has_content(root_, open_copy(as_owner, *trash[i].store, item))) return true;
+    }
+    return false;
   }
 
   // The result borrows `ctx`.
@@ -428,7 +455,20 @@ class Restorer {
                 "the copy has lost its encryption header; try --trash-since or another backup");
   }
 
-  Result<RestoreAction> restore_file(const RestoreTask& task, Lookup lookup) {
+  // Like open_copy(), but sets `task.has_vanished` if the copy is gone, also between two parts of a large file.
+  Result<DataSource> open_listed_copy(const Context& ctx, RestoreTask& task) {
+    Result<DataSource> content = open_copy(ctx, *task.folder.store, task.item);
+    task.has_vanished = !content && is_gone(content.error());
+    if (!content) return content;
+    content->read = [&task, read = std::move(content->read)](uint64_t offset, uint64_t size) {
+      Result<Bytes> part = read(offset, size);
+      if (!part && is_gone(part.error())) task.has_vanished = true;
+      return part;
+    };
+    return content;
+  }
+
+  Result<RestoreAction> restore_file(RestoreTask& task, Lookup lookup) {
     const RestoredPath& item = task.item;
     if (ctx_.should_stop()) return fail_at(ErrorCode::timeout, item.path);
     RAGFS_ASSIGN_OR_RETURN(const Path target, Path::concat(trees_.mount, item.path));
@@ -438,7 +478,7 @@ class Restorer {
     if (existing && existing->kind != FileKind::file) return RestoreAction::kept;
     if (!existing && options_.dry_run) return RestoreAction::restored;
     const Context as_owner = context_for(item.path);
-    RAGFS_ASSIGN_OR_RETURN(const DataSource content, open_copy(as_owner, *task.store, item));
+    RAGFS_ASSIGN_OR_RETURN(const DataSource content, open_listed_copy(as_owner, task));
     if (!existing) {
       RAGFS_RETURN_IF_ERROR(write(target, content, task, RestoreAction::restored));
       return RestoreAction::restored;
@@ -467,10 +507,12 @@ class Restorer {
   const RestoreOptions& options_;
   const std::function<void(const RestoredPath&)>& report_;
   const Concurrency concurrency_;
-  std::deque<CopyStore> stores_;
+  CopyFolders folders_{ctx_, trees_, root_, options_, concurrency_};
   NameChecker primary_names_{ctx_, *trees_.primary.raw};
   DigestCache digests_;
-  std::unordered_map<uint64_t, bool> is_directory_ = {{hash64("/"), true}};  // of the decided paths, by their hash
+  std::unordered_map<uint64_t, Decided> decided_ = {{hash64("/"), Decided::directory}};  // by the hash of the path
+  std::map<Path, RestoredPath> vanished_;  // each is an error unless the trash has its path
+  std::set<Path> denied_folders_;          // have been reported
   std::vector<RestoreTask> batch_;
   BatchSize batch_size_;
   std::map<Path, TreeLease> leases_;                    // by directory; at most one batch and one more

@@ -55,6 +55,7 @@ Result<bool> had_public_primary(const Context& ctx, const StoredTree& backup);
 
 // Restores `root`, which is relative to the mount, with everything below it. Reports each path that has a copy to
 // `report`, on the caller's thread, and continues after one has failed. Needs some 40 bytes of memory for each path.
+// A copy that a mirror moves to the trash meanwhile is taken from there, if the options allow the trash.
 // Errors: not_found if `root` has no copy; those of listing the backup.
 Result<void> restore_files(const Context& ctx, const RestoreTrees& trees, PathView root, const RestoreOptions& options,
                            const std::function<void(const RestoredPath&)>& report);
