@@ -7,22 +7,41 @@
 #include "ragfs/base/result_macros.h"
 #include "ragfs/encryption/encrypted_file_system.h"
 #include "ragfs/fs/backend_file_system.h"
+#include "ragfs/fs/file_system_wrapper.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/mirror/record_file.h"
 
 namespace ragfs {
+namespace {
 
-Result<std::shared_ptr<Backend>> BackupStore::backend() {
+// Sends the mutations to one file system, and all other calls to another one over the same storage.
+class SplitFileSystem final : public ForwardingFileSystem<SplitFileSystem> {
+ public:
+  SplitFileSystem(std::shared_ptr<FileSystem> reader, std::shared_ptr<FileSystem> writer)
+      : ForwardingFileSystem(std::move(reader)), writer_(std::move(writer)) {}
+
+  auto forward(Operation operation, const Context&, const auto& call) {
+    return call(is_mutation(operation) ? *writer_ : *inner_);
+  }
+
+ private:
+  const std::shared_ptr<FileSystem> writer_;
+};
+
+}  // namespace
+
+Result<std::shared_ptr<Backend>> BackupStore::backend(OnOutage on_outage) {
+  const size_t index = std::to_underlying(on_outage);
   std::shared_ptr<Backend> current;
   {
     const ForkSafeLock lock(mutex_);
-    current = backend_;
+    current = backends_[index];
   }
   if (current == nullptr) {
-    RAGFS_ASSIGN_OR_RETURN(const std::shared_ptr<Backend> opened, options_.open_backend());
+    RAGFS_ASSIGN_OR_RETURN(const std::shared_ptr<Backend> opened, options_.open_backend(on_outage));
     const ForkSafeLock lock(mutex_);
-    if (backend_ == nullptr) backend_ = opened;
-    current = backend_;
+    if (backends_[index] == nullptr) backends_[index] = opened;
+    current = backends_[index];
   }
   if (LocalRoot* const root = current->services().local_root) root->follow();
   return current;
@@ -30,17 +49,24 @@ Result<std::shared_ptr<Backend>> BackupStore::backend() {
 
 Result<void> BackupStore::create() {
   if (options_.open_placeholder() == nullptr) return {};
-  RAGFS_RETURN_IF_ERROR(backend());
+  RAGFS_RETURN_IF_ERROR(backend(OnOutage::fail));
   if (options_.open_placeholder() == nullptr) return {};
   return fail(ErrorCode::io, options_.host_path + " was removed while it was open; bring it back, and restart");
 }
 
-Result<BackupStore::Opened> BackupStore::open(const Context& ctx) {
+Result<std::shared_ptr<FileSystem>> BackupStore::open_raw(OnOutage on_outage) {
   std::shared_ptr<Backend> opened = options_.open_placeholder();
   if (opened == nullptr) {
-    RAGFS_ASSIGN_OR_RETURN(opened, backend());
+    RAGFS_ASSIGN_OR_RETURN(opened, backend(OnOutage::fail));
   }
-  const std::shared_ptr<FileSystem> raw = std::make_shared<BackendFileSystem>(opened);
+  const std::shared_ptr<FileSystem> failing = std::make_shared<BackendFileSystem>(opened);
+  if (on_outage == OnOutage::fail || !options_.can_wait_for_outages) return failing;
+  RAGFS_ASSIGN_OR_RETURN(const std::shared_ptr<Backend> waiting, backend(OnOutage::wait));
+  return std::make_shared<SplitFileSystem>(std::make_shared<BackendFileSystem>(waiting), failing);
+}
+
+Result<BackupStore::Opened> BackupStore::open(const Context& ctx, OnOutage on_outage) {
+  RAGFS_ASSIGN_OR_RETURN(const std::shared_ptr<FileSystem> raw, open_raw(on_outage));
   const bool is_encrypted = options_.keys != nullptr;
   RAGFS_ASSIGN_OR_RETURN(const std::optional<Bytes> guard, read_if_present(ctx, *raw, *Path::parse(kStorageGuardName)));
   if (guard && is_sealed(guard->view()) != is_encrypted) {

@@ -4,6 +4,7 @@
 // Thread safety: all methods may be called from any thread, also in a child of fork().
 #pragma once
 
+#include <array>
 #include <atomic>
 #include <functional>
 #include <memory>
@@ -18,6 +19,13 @@
 
 namespace ragfs {
 
+// What a read of a backup does during an outage of its store. A change always fails after a few attempts, because it
+// must not outlast the BackupLease under which it began.
+enum class OnOutage : uint8_t {
+  fail,  // for background work, which is repeated later, and for checks that report an outage
+  wait,  // for an operator's command; as long as a read of a primary waits
+};
+
 class BackupStore {
  public:
   struct Options {
@@ -25,7 +33,8 @@ class BackupStore {
     std::string name;
     std::string type = {};
     std::string detail = {};
-    std::function<Result<std::shared_ptr<Backend>>()> open_backend;
+    std::function<Result<std::shared_ptr<Backend>>(OnOutage)> open_backend;
+    bool can_wait_for_outages = false;  // if not, open_backend() is only called with OnOutage::fail
     // Returns an empty tree if open_backend() would create the storage, and otherwise nullptr.
     std::function<std::shared_ptr<Backend>()> open_placeholder;
     std::shared_ptr<const KeyRing> keys = {};  // nullptr = store plaintext
@@ -47,7 +56,7 @@ class BackupStore {
   DigestCache& digests() { return digests_; }
 
   // Changes nothing. Errors: invalid_data if the guard file disagrees with Options::keys; those of the storage.
-  Result<Opened> open(const Context& ctx);
+  Result<Opened> open(const Context& ctx, OnOutage on_outage);
 
   // Creates a missing SQLite file, which open() shows as an empty tree. Errors: those of the storage.
   Result<void> create();
@@ -63,13 +72,14 @@ class BackupStore {
   bool has_unsaved_digests() const { return has_loaded_digests_ && digests_.is_dirty(); }
 
  private:
-  Result<std::shared_ptr<Backend>> backend();
+  Result<std::shared_ptr<Backend>> backend(OnOutage on_outage);
+  Result<std::shared_ptr<FileSystem>> open_raw(OnOutage on_outage);
 
   const Options options_;
   DigestCache digests_;
   std::atomic<bool> has_loaded_digests_{false};
   Mutex mutex_;
-  std::shared_ptr<Backend> backend_ RAGFS_GUARDED_BY(mutex_);
+  std::array<std::shared_ptr<Backend>, 2> backends_ RAGFS_GUARDED_BY(mutex_);  // by OnOutage
 };
 
 }  // namespace ragfs

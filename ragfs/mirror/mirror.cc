@@ -55,7 +55,7 @@ Mirror::~Mirror() {
 
 Result<void> Mirror::check_storage(Deadline deadline) {
   const InterruptScope until_deadline([&] { return deadline.expired(); });
-  const auto opened = backup_.open({.deadline = deadline});
+  const auto opened = backup_.open({.deadline = deadline}, OnOutage::fail);
   if (opened || opened.error().code != ErrorCode::invalid_data) return {};
   return fail(ErrorCode::config, fmt::format("backup {}: {}", backup_.options().name, opened.error().message));
 }
@@ -120,16 +120,17 @@ void Mirror::log(LogLevel level, std::string_view action, std::string_view messa
 
 // --- Rounds ---
 
-Result<BackupStore::Opened> Mirror::open_stores(const Context& ctx) {
+Result<BackupStore::Opened> Mirror::open_stores(const Context& ctx, OnOutage on_outage) {
   primary_->follow_root();
-  return backup_.open(ctx);
+  return backup_.open(ctx, on_outage);
 }
 
 Result<StoredTree> Mirror::open_for_round(const Context& ctx, Authority authority) {
+  const OnOutage on_outage = authority == Authority::copying ? OnOutage::fail : OnOutage::wait;
   primary_->follow_root();
   RAGFS_RETURN_IF_ERROR(primary_->invalidate_upstream_log(ctx));
   RAGFS_RETURN_IF_ERROR(backup_.create());
-  RAGFS_ASSIGN_OR_RETURN(BackupStore::Opened opened, open_stores(ctx));
+  RAGFS_ASSIGN_OR_RETURN(BackupStore::Opened opened, open_stores(ctx, on_outage));
   if (opened.has_guard) return opened.tree;
   // Not even the guard file may be written to a bare mount point.
   const TreePair trees{ctx, *primary_, backup_, counters_, opened.tree};
@@ -137,7 +138,7 @@ Result<StoredTree> Mirror::open_for_round(const Context& ctx, Authority authorit
   RAGFS_RETURN_IF_ERROR(mark_incomplete(ctx, *opened.tree.raw));
   has_begun_backup_ = true;
   RAGFS_RETURN_IF_ERROR(backup_.create_guard(ctx, *opened.tree.raw));
-  return open_backup(ctx);
+  return open_decrypted(ctx, on_outage);
 }
 
 Mirror::RoundResult Mirror::run_round(const Context& ctx, Authority authority,
@@ -232,8 +233,8 @@ Result<void> Mirror::apply_changes(Round& round, ChangeSet& changes, const Remov
 
 // --- Commands ---
 
-Result<void> Mirror::check(const Context& ctx) {
-  RAGFS_ASSIGN_OR_RETURN(const BackupStore::Opened opened, open_stores(ctx));
+Result<void> Mirror::check(const Context& ctx, OnOutage on_outage) {
+  RAGFS_ASSIGN_OR_RETURN(const BackupStore::Opened opened, open_stores(ctx, on_outage));
   const TreePair trees{ctx, *primary_, backup_, counters_, opened.tree};
   BackupLease lease(trees);
   RAGFS_RETURN_IF_ERROR(lease.check());
@@ -246,7 +247,7 @@ Result<void> Mirror::check_privacy() const {
 }
 
 Result<void> Mirror::verify(const Context& ctx, const BackupVerifySinks& sinks) {
-  RAGFS_ASSIGN_OR_RETURN(const BackupStore::Opened opened, open_stores(ctx));
+  RAGFS_ASSIGN_OR_RETURN(const BackupStore::Opened opened, open_stores(ctx, OnOutage::wait));
   return verify_backup({ctx, *primary_, backup_, counters_, opened.tree}, sinks);
 }
 
@@ -254,7 +255,7 @@ Result<void> Mirror::repair(const Context& ctx, Authority authority, Reading rea
   const RoundResult done =
       run_round(ctx, authority, [&](Round& round) { return compare_until_settled(round, reading); }, on_file);
   RAGFS_RETURN_IF_ERROR(done.result);
-  return check(ctx);
+  return check(ctx, OnOutage::wait);
 }
 
 Result<void> Mirror::synchronize(const Context& ctx, bool force, const FileSink& on_file) {
@@ -266,8 +267,8 @@ Result<void> Mirror::take_over(const Context& ctx, const FileSink& on_file) {
   return repair(ctx, Authority::taking_over, Reading::changed_files, on_file);
 }
 
-Result<StoredTree> Mirror::open_backup(const Context& ctx) {
-  RAGFS_ASSIGN_OR_RETURN(const BackupStore::Opened opened, open_stores(ctx));
+Result<StoredTree> Mirror::open_decrypted(const Context& ctx, OnOutage on_outage) {
+  RAGFS_ASSIGN_OR_RETURN(const BackupStore::Opened opened, open_stores(ctx, on_outage));
   if (opened.has_guard || backup_.options().keys == nullptr) return opened.tree;
   return fail(ErrorCode::not_found, "the backup has no backend_meta.json; check that its disk is mounted");
 }
@@ -275,7 +276,7 @@ Result<StoredTree> Mirror::open_backup(const Context& ctx) {
 bool Mirror::begin_restore(const Context& ctx) {
   restoring_ = Restoring::other_tree;
   // If the backup is down, the next comparison by its primary finds the restored files.
-  const Result<BackupStore::Opened> opened = open_stores(ctx);
+  const Result<BackupStore::Opened> opened = open_stores(ctx, OnOutage::wait);
   if (!opened) return false;
   const TreePair trees{ctx, *primary_, backup_, counters_, opened->tree};
   BackupLease lease(trees);
@@ -285,7 +286,7 @@ bool Mirror::begin_restore(const Context& ctx) {
 }
 
 Result<void> Mirror::end_restore(const Context& ctx, bool needs_trash) {
-  Result<void> ready = check(ctx);
+  Result<void> ready = check(ctx, OnOutage::wait);
   const bool waits = !ready && ready.error().code == ErrorCode::invalid_operation;
   if (waits && !needs_trash && restoring_ == Restoring::current_primary)
     ready = repair(ctx, Authority::repairing, Reading::changed_files);
@@ -390,7 +391,7 @@ Deadline Mirror::compare_or_poll() {
     state_.comparing.is_running = true;
   }
   const Context ctx{.cancellation = &comparer_.cancellation()};
-  const bool still_waits = polls_until_ && !polls_until_->expired() && !check(ctx);
+  const bool still_waits = polls_until_ && !polls_until_->expired() && !check(ctx, OnOutage::fail);
   Deadline next = still_waits ? *polls_until_ : compare_all(ctx);
   if (polls_until_) next = Deadline::earlier(*polls_until_, Deadline::in_ms(kOperatorPollMs));
   const MutexLock lock(mutex_);

@@ -57,9 +57,12 @@ class Mirror {
   BackupStatus status() const;
 
   // Changes nothing. Errors: invalid_operation if the backup refuses this primary or is held; those of the storage.
-  Result<void> check(const Context& ctx);
+  Result<void> check(const Context& ctx, OnOutage on_outage);
   // Changes nothing. Errors: invalid_operation if the backup admits users that the primary does not.
   Result<void> check_privacy() const;
+
+  // The methods below are an operator's commands, so they read the backup with OnOutage::wait.
+
   // See verify_backup().
   Result<void> verify(const Context& ctx, const BackupVerifySinks& sinks);
   // Like verify(), but removes the differences. For `force`, see Authority::forcing. Errors: those of check().
@@ -68,7 +71,7 @@ class Mirror {
   // of both comparisons to `on_file`. Errors: those of check().
   Result<void> take_over(const Context& ctx, const FileSink& on_file = {});
   // Returns the backup for restore_files(). Errors: not_found if it cannot be decrypted; those of BackupStore::open().
-  Result<StoredTree> open_backup(const Context& ctx);
+  Result<StoredTree> open_backup(const Context& ctx) { return open_decrypted(ctx, OnOutage::wait); }
   // Pauses the copying. The writes until end_restore() are copied only if this is the backup's current primary, and
   // the copies that they replace go to the trash. Returns whether it is.
   bool begin_restore(const Context& ctx);
@@ -129,7 +132,9 @@ class Mirror {
     bool is_down = true;  // the backup could not be opened, or has refused the round
   };
 
-  Result<BackupStore::Opened> open_stores(const Context& ctx);
+  Result<BackupStore::Opened> open_stores(const Context& ctx, OnOutage on_outage);
+  // Errors: as open_backup().
+  Result<StoredTree> open_decrypted(const Context& ctx, OnOutage on_outage);
   // Acquires the lease, and runs `body`. Returns its error, or else that of the first path that has failed.
   RoundResult run_round(const Context& ctx, Authority authority, const std::function<Result<void>(Round&)>& body,
                         const FileSink& on_compared = {});

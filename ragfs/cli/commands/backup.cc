@@ -120,7 +120,7 @@ class BackupReport {
                                 format_quantity(differences, "difference", "differences"),
                                 skipped > 0 ? fmt::format(", {} skipped", skipped) : ""));
     }
-    if (done) done = mirror.check(context_);
+    if (done) done = mirror.check(context_, OnOutage::wait);
     if (done) done = mirror.check_privacy();
     summaries_.push_back({{"mount", backup.mount},
                           {"name", backup.name},
@@ -398,7 +398,9 @@ void prepare_missing_directories(Config& config, bool dry_run) {
 Result<size_t> empty_trash_of(const Context& context, Mirror& mirror, bool force) {
   RAGFS_ASSIGN_OR_RETURN(const StoredTree backup, mirror.open_backup(context));
   RAGFS_ASSIGN_OR_RETURN(const OwnershipRecord record, read_ownership_record(context, *backup.raw));
-  if (!force || record.header.role != BackupRole::backup) RAGFS_RETURN_IF_ERROR(mirror.check(context));
+  if (!force || record.header.role != BackupRole::backup) {
+    RAGFS_RETURN_IF_ERROR(mirror.check(context, OnOutage::wait));
+  }
   return expire_trash(context, *backup.raw, /*retention_days=*/0);
 }
 

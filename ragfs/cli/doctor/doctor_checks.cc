@@ -66,7 +66,7 @@ Finding check_mount(Instance& instance, const MountStatus& mount) {
 Finding check_mirror(Mirror& mirror) {
   const BackupStatus backup = mirror.status();
   const std::string subject = fmt::format("backup {}:{}", backup.mount, backup.name);
-  const Result<void> checked = mirror.check({.deadline = Deadline::in_ms(kCheckTimeoutMs)});
+  const Result<void> checked = mirror.check({.deadline = Deadline::in_ms(kCheckTimeoutMs)}, OnOutage::fail);
   if (!checked) return {subject, checked.error().message, "", ExitCode::io};
   if (const Result<void> is_private = mirror.check_privacy(); !is_private) {
     return Finding::warning(subject, is_private.error().message);

@@ -42,9 +42,9 @@ Result<std::shared_ptr<Backend>> open_other_storage(Backend& primary, const Moun
   return backend;
 }
 
-Result<std::shared_ptr<Backend>> open_backup(const PrimaryStore& primary, const MountConfig& mount,
-                                             MountConfig backup) {
-  backup.waits_for_outages = false;  // a request must not outlast the BackupLease under which it began
+Result<std::shared_ptr<Backend>> open_backup(const PrimaryStore& primary, const MountConfig& mount, MountConfig backup,
+                                             OnOutage on_outage) {
+  backup.waits_for_outages = on_outage == OnOutage::wait;
   RAGFS_ASSIGN_OR_RETURN(const bool overlaps, overlaps_through_alias(primary, mount, backup));
   if (!overlaps) return open_other_storage(primary.backend(), backup);
   return fail(ErrorCode::invalid_data,
@@ -82,7 +82,9 @@ Result<std::vector<std::shared_ptr<Mirror>>> open_mirrors(const OpenedMount& mou
         .name = backup.name,
         .type = backup.type,
         .detail = detail_of(backup),
-        .open_backend = [primary, config, backup] { return open_backup(*primary, config, backup); },
+        .open_backend = [primary, config,
+                         backup](OnOutage on_outage) { return open_backup(*primary, config, backup, on_outage); },
+        .can_wait_for_outages = backup.type == "s3fs",
         .open_placeholder = [database] { return placeholder_for_missing(database); },
         .keys = backup.encrypted ? keys : nullptr,
         .has_empty_directories = backup.s3.directory_marker_mode != "none",
