@@ -92,7 +92,7 @@ class TreeComparison final : private WalkSource {
   using Listing = std::vector<FileInfo>;
 
   struct Finding {
-    enum class Kind : uint8_t { compared, unread, skipped, vanished };
+    enum class Kind : uint8_t { compared, unread, skipped, vanished, fatal };
 
     Path path;
     PathState state = PathState::equal;  // of the kind `compared`
@@ -102,7 +102,16 @@ class TreeComparison final : private WalkSource {
     Kind kind = Kind::compared;
   };
 
-  static Finding unreadable(PathView path, const Error& error) {
+  static Finding fatal(PathView path, const Error& error) {
+    return {.path = Path(path), .error = error, .kind = Finding::Kind::fatal};
+  }
+
+  // If a storage is down, every further path would wait for its own timeout, so the comparison ends.
+  Finding unreadable(PathView path, const Error& error) const {
+    const bool may_be_down = error.code == ErrorCode::network || error.code == ErrorCode::timeout;
+    if (may_be_down && (ctx().should_stop() || !options_.are_reachable || !options_.are_reachable())) {
+      return fatal(path, error);
+    }
     return {.path = Path(path), .state = PathState::unreadable, .error = error};
   }
 
@@ -130,21 +139,16 @@ class TreeComparison final : private WalkSource {
     std::atomic<bool> is_down{false};  // the steps start in order, so a skipped one is never reported
     run_in_parallel(ctx(), concurrency, unread.size(), [&](size_t i) {
       Finding& finding = *unread[i];
-      finding =
-          is_down ? unreadable(finding.path, {ErrorCode::network, finding.path.text()}) : read_and_compare(finding);
-      if (ends_comparison(finding)) is_down = true;
+      finding = is_down ? fatal(finding.path, {ErrorCode::network, finding.path.text()}) : read_and_compare(finding);
+      if (finding.kind == Finding::Kind::fatal) is_down = true;
     });
     for (const Finding& finding : findings) report(finding);
-  }
-
-  static bool ends_comparison(const Finding& finding) {
-    return finding.error && (finding.error->code == ErrorCode::network || finding.error->code == ErrorCode::timeout);
   }
 
   void report(const Finding& finding) {
     if (!outcome_ || finding.kind == Finding::Kind::vanished) return;
     if (finding.kind == Finding::Kind::skipped) return options_.on_skipped(finding.path, *finding.source);
-    if (ends_comparison(finding)) {
+    if (finding.kind == Finding::Kind::fatal) {
       outcome_ = std::unexpected(*finding.error);
       return;
     }

@@ -81,6 +81,9 @@ struct CompareOptions {
   std::function<void(PathView, const FileInfo&)> on_skipped = {};
   // Optional. See Concurrency::running.
   std::atomic<size_t>* running = nullptr;
+  // Optional. Tests both trees after a path has failed with network or timeout. If they respond, only that path is
+  // reported as unreadable. It is called from several threads.
+  std::function<bool()> are_reachable = {};
 };
 
 // Runs on the caller's thread. An error ends the comparison. It may change the reported path in the target.
@@ -90,7 +93,7 @@ using CompareVisitor = std::function<Result<void>(const ComparedPath&)>;
 // and special files of the source. A `root` that the target lacks counts as empty. Files are read concurrently.
 // Memory is bounded as in walk() and ListingStream.
 // The result is no snapshot: check the source again before removing an `extra` path.
-// Errors: those of listing `root`, and of `visit`; network and timeout, wherever they occur.
+// Errors: those of listing `root`, and of `visit`; network and timeout, unless `are_reachable` returns true.
 Result<void> compare_trees(const Context& ctx, const ComparedTree& source, const ComparedTree& target, PathView root,
                            const CompareOptions& options, const CompareVisitor& visit);
 

@@ -339,6 +339,7 @@ Deadline Mirror::copy_changes() {
   state_.copying.paths = retry_.failed.size();
   state_.copying.oldest_ns = retry_.failed.oldest_ns();
   state_.copying.is_running = false;
+  state_.is_down = retry_.is_down;
   state_.taken = {};
   state_.auxiliary_due = Deadline::never();
   ++state_.rounds;
@@ -456,7 +457,7 @@ bool Mirror::request_flush() {
 std::optional<uint64_t> Mirror::poll_flush() {
   const MutexLock lock(mutex_);
   if (!state_.is_flush_requested && !state_.copying.is_running && state_.taken_by_auxiliary.empty()) {
-    if (state_.queued.empty() || !state_.copying.error.empty()) return std::nullopt;
+    if (state_.queued.empty() || state_.is_down) return std::nullopt;  // the failed paths are not in the queue
     (void)copier_.wake();
   }
   round_ended_.wait_until(mutex_, Deadline::in_ms(kFlushPollMs));

@@ -110,6 +110,7 @@ class Mirror {
     ChangeSet taken;                  // by the copying task: those of its round, and its failed ones
     ChangeSet taken_by_auxiliary;     // not empty during its round
     Deadline auxiliary_due;           // never() unless the copying task runs, and until the auxiliary one fails
+    bool is_down = false;             // in the last round of the copying task
     uint64_t rounds = 0;              // of the copying task
     bool is_flush_requested = false;  // the next round of copying includes the failed paths
     bool has_changes_since_close = false;

@@ -71,6 +71,21 @@ TEST_F(Mirroring, RepairsItsLateCopyOfAnOldState) {
   EXPECT_EQ(host_read(backup / "f"), "newer");
 }
 
+TEST_F(Mirroring, PathThatKeepsFailingDoesNotEndTheWaitForTheOthers) {
+  plant(backup, {{"taken", "unrelated"}});
+  const auto instance = command();
+  ASSERT_TRUE(store(*instance, "/taken", "x"));
+  ASSERT_TRUE(reports(*instance, "move that away"));
+  std::atomic<int> changes{0};
+  PausePoints::set_handler("mirror.read", [&] {  // each change needs another round
+    if (++changes <= 4) host_write(root / "f", std::string(changes, 'x'));
+  });
+  EXPECT_TRUE(store(*instance, "/f", "first"));
+  Mirror::close(instance->mirrors());
+  PausePoints::clear();
+  EXPECT_EQ(host_read(backup / "f"), "xxxx");
+}
+
 TEST_F(Mirroring, FillsANewBackupButAnEmptiedOneOnlyOnRequest) {
   host::remove(backup);
   const auto instance = server();
