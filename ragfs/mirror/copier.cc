@@ -204,6 +204,8 @@ Result<Copier::Original> Copier::open_original(const CopyTask& task) const {
     if (is_down) return std::unexpected(head.error());
   }
   RAGFS_ASSIGN_OR_RETURN(std::optional<FileInfo> info, trees_.find_original(task.path));
+  // A file that is listed, but whose path the primary rejects, must be reported instead of skipped.
+  if (!info && task.listed) RAGFS_RETURN_IF_ERROR(trees_.find(trees_.source, task.path));
   return Original{std::move(info)};
 }
 
@@ -214,6 +216,7 @@ Result<CopyOutcome> Copier::copy_and_recheck(CopyTask& task, const Original& ori
   }
   if (!before) return CopyOutcome::absent;
 
+  const bool has_earlier_copy = task.copy.has_value();
   Result<CopyOutcome> stored = store(task, original);
   RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> after, trees_.find_original(task.path));
   if (is_same_state(*before, after)) return stored;
@@ -223,6 +226,7 @@ Result<CopyOutcome> Copier::copy_and_recheck(CopyTask& task, const Original& ori
     return stored;
   }
   task.repeat = {.scope = ChangeScope::subtree};
+  if (has_earlier_copy) task.found_copy_at = round_.trash.folder();
   RAGFS_ASSIGN_OR_RETURN(task.copy, trees_.find_copy(task.path));
   return stored ? CopyOutcome::vanished : CopyOutcome::absent;
 }
@@ -364,9 +368,8 @@ Result<void> Copier::write(const CopyTask& task, const DataSource& content) cons
   };
   // We have just looked at the path, so an object store need not repeat these checks.
   const CreationHints hints{.is_not_directory = true, .has_parent = task.copy.has_value() || task.is_new};
-  // Another task may be creating a colliding name, and another process may have made a copy since the listing.
-  const bool is_exclusive = !task.copy && (trees_.target_names.may_have_aliases() || task.is_new);
-  const WriteFlag flag = is_exclusive ? WriteFlag::create_new : WriteFlag::create;
+  // Another task may be creating a colliding name, and another process may have made a copy since the lookup.
+  const WriteFlag flag = task.copy ? WriteFlag::create : WriteFlag::create_new;
   RAGFS_RETURN_IF_ERROR(trees_.target.write(trees_.ctx, task.path, {content.size, read}, hints, flag));
   ++trees_.counters.copied;
   return {};

@@ -38,6 +38,8 @@ struct CopyTask {
   std::optional<FileInfo> copy = {};  // the previous one; for `vanished`, the new one
   std::optional<Change> repeat = {};
   Path alias = {};  // for `name_taken`
+  // For `vanished`, if the task has found an earlier copy: the trash folder of its batch, whose name is a time.
+  std::optional<Path> found_copy_at = {};
 };
 
 // The errors for the outcomes `blocked` and `name_taken`, if the obstacle stays.

@@ -29,6 +29,30 @@ Result<void> Pruner::add(PathView root, FileKind kind) {
   return roots_.size() < kMaxSurplusRoots ? Result<void>() : remove_explained();
 }
 
+void Pruner::note_vanished(const CopyTask& task) {
+  if (task.found_copy_at) {
+    overwritten_.emplace(task.path, *task.found_copy_at);
+  } else {
+    late_.insert(task.path.text());
+  }
+}
+
+// If another round removes the earlier copy while our write is in flight, that write creates a new one. An object store
+// does not report this, and MinIO ignores If-Match for a missing key. The only evidence is therefore the earlier copy,
+// in a trash folder that is newer than our batch. Without that evidence, as after an error, the file counts as lost.
+void Pruner::find_late_overwrites() {
+  std::map<Path, Path> overwritten = std::exchange(overwritten_, {});
+  std::erase_if(overwritten, [&](const auto& file) { return explained_.explains(file.first); });
+  if (overwritten.empty()) return;
+  const std::vector<Path> folders = list_trash_folders(trees_.ctx, *trees_.copies.raw).value_or(std::vector<Path>());
+  for (const auto& [path, own_folder] : overwritten) {
+    for (const Path& folder : std::views::reverse(folders)) {
+      if (folder.text() <= own_folder.text() || late_.contains(path.text())) break;
+      if (round_.trash.has_copy(folder, path).value_or(false)) late_.insert(path.text());
+    }
+  }
+}
+
 bool Pruner::is_below_root(PathView path) const {
   for (PathView dir = path.parent(); !dir.is_root(); dir = dir.parent()) {
     const auto root = roots_.find(dir.text());
@@ -41,6 +65,7 @@ Result<void> Pruner::remove_explained() {
   if (roots_.empty()) return {};
   RAGFS_PAUSE_POINT("mirror.prune");
   RAGFS_RETURN_IF_ERROR(round_.removals.read_into(trees_.ctx, explained_));
+  find_late_overwrites();
   for (const auto& [text, kind] : roots_) {
     const PathView root = PathView::from_normal(text);
     if (is_below_root(root)) continue;
@@ -58,14 +83,16 @@ Result<void> Pruner::classify_subtree(PathView root) {
     }
     return {};
   };
-  const auto visit = [&](const WalkItem& item) -> Result<bool> {
+  const auto classify_item = [&](const WalkItem& item) -> Result<void> {
     RAGFS_RETURN_IF_ERROR(close_directories(item.depth));
-    if (item.info->is_dir()) {
-      open_directories.emplace_back(item.path);
-    } else {
-      RAGFS_RETURN_IF_ERROR(classify(item.path, /*is_directory=*/false));
-    }
-    return true;
+    if (!item.info->is_dir()) return classify(item.path, /*is_directory=*/false);
+    open_directories.emplace_back(item.path);
+    return {};
+  };
+  Result<void> classified;  // concerns the whole round, unlike an error of the walk
+  const auto visit = [&](const WalkItem& item) -> Result<bool> {
+    classified = classify_item(item);
+    return classified.has_value();
   };
   WalkRules rules{.reach = WalkReach::all_listings};
   rules.enter = [&](const WalkItem& item) {
@@ -75,8 +102,13 @@ Result<void> Pruner::classify_subtree(PathView root) {
     round_.note_failure(dir, kRemoved, fail_at(ErrorCode::permission_denied, dir).error());
   };
   WalkSource listings(*trees_.copies.raw, trees_.ctx);
-  Result<void> walked = walk(listings, root, rules, visit);  // removes only entries that it has passed
-  if (!walked && !is_absence(walked.error().code)) return walked;
+  const Result<void> walked = walk(listings, root, rules, visit);  // removes only entries that it has passed
+  RAGFS_RETURN_IF_ERROR(classified);
+  if (!walked && !is_absence(walked.error().code)) {
+    round_.note_failure(root, kRemoved, walked.error());
+    counts_.is_partial = true;
+    return {};
+  }
   return close_directories(0);
 }
 
@@ -87,7 +119,7 @@ Result<void> Pruner::classify(PathView path, bool is_directory) {
   if (trees_.target.fs().traits().has_prefix_directories() && path.name().starts_with(s3::kUnreadablePrefix)) return {};
   if (!is_directory) ++counts_.surplus_files;
   Entry entry{.path = Path(path), .is_directory = is_directory, .is_root = !is_below_root(path)};
-  if (!accepts_loss() && !explained_.explains(path)) {
+  if (!accepts_loss() && !is_explained(path)) {
     add_lost(std::move(entry));
     return {};
   }
@@ -106,6 +138,32 @@ void Pruner::add_lost(Entry entry) {
   // Directories get only half of the room, so that a loss within the limits is always listed completely.
   const size_t room = entry.is_directory ? kMaxLostEntries / 2 : kMaxLostEntries;
   if (lost_.size() < room) lost_.push_back(std::move(entry));
+}
+
+Result<void> Pruner::add_lost_directories() {
+  std::set<Path> checked;
+  std::set<Path> missing;
+  for (const Entry& entry : lost_) {
+    if (entry.is_directory) continue;
+    for (PathView dir = entry.path.view().parent(); !dir.is_root() && checked.emplace(dir).second; dir = dir.parent()) {
+      const Result<std::optional<FileInfo>> original = trees_.find_original(dir);
+      if (!original || original->has_value()) break;
+      missing.emplace(dir);
+    }
+  }
+  // The walks of these directories find their lost entries again.
+  for (Entry& entry : std::exchange(lost_, {})) {
+    PathView at = entry.path;
+    while (!at.is_root() && !missing.contains(Path(at))) at = at.parent();
+    if (at.is_root()) {
+      lost_.push_back(std::move(entry));
+    } else if (!entry.is_directory) {
+      --counts_.lost_files;
+      --counts_.surplus_files;
+    }
+  }
+  for (const Path& dir : missing) RAGFS_RETURN_IF_ERROR(add(dir, FileKind::directory));
+  return remove_explained();
 }
 
 // The order matters. A record is stored before its file is removed, and retired after the copy is. A file that is
@@ -144,7 +202,7 @@ Result<void> Pruner::keep_lost_if(const ComparedTree& tree, bool is_present) {
 
 Result<void> Pruner::remove_lost() {
   RAGFS_DCHECK(roots_.empty() && batch_.empty());  // the whole loss is known
-  if (lost_.empty()) return {};
+  if (lost_.empty() || counts_.is_partial) return {};
   RAGFS_RETURN_IF_ERROR(round_.lease.check());  // files are also absent from a disk that has just been unmounted
   if (round_.record().is_held()) return {};     // by another process, since this round began
   std::vector<Entry> entries = std::exchange(lost_, {});
@@ -158,7 +216,7 @@ Result<void> Pruner::remove_batch() {
   return remove_entries(entries);
 }
 
-// Such a file was lost before the rename, unless it is being renamed or removed again right now.
+// Such a file was lost before or after the rename, unless it is being renamed or removed again right now.
 Result<void> Pruner::extract_lost(std::vector<Entry>& entries) {
   if (std::ranges::none_of(entries, &Entry::is_left_by_rename)) return {};
   RemovalIndex current;
@@ -168,8 +226,9 @@ Result<void> Pruner::extract_lost(std::vector<Entry>& entries) {
     const FileTrace trace = current.trace(entry.path);
     bool is_changing = trace != explained_.trace(entry.path);
     for (const Path& destination : trace.destinations) {
-      RAGFS_ASSIGN_OR_RETURN(const std::optional<FileInfo> original, trees_.find_original(destination));
-      if (original && !original->is_dir()) is_changing = true;
+      // After an error, the next round looks at the destination again, and reports it.
+      const Result<std::optional<FileInfo>> original = trees_.find_original(destination);
+      if (!original || (*original && !(*original)->is_dir())) is_changing = true;
     }
     if (is_changing) {
       round_.repeat(entry.path, kRemoved);
@@ -183,7 +242,7 @@ Result<void> Pruner::extract_lost(std::vector<Entry>& entries) {
 
 Result<void> Pruner::remove_entries(std::span<Entry> entries) {
   if (entries.empty()) return {};
-  const auto is_lost = [&](const Entry& entry) { return entry.is_left_by_rename || !explained_.explains(entry.path); };
+  const auto is_lost = [&](const Entry& entry) { return entry.is_left_by_rename || !is_explained(entry.path); };
   RAGFS_DCHECK(!round_.record().is_held() || accepts_loss() || std::ranges::none_of(entries, is_lost));
   RAGFS_RETURN_IF_ERROR(round_.begin_batch());
   remove_concurrently(entries);
@@ -221,14 +280,16 @@ void Pruner::remove_concurrently(std::span<Entry> entries) const {
   }
 }
 
-Result<void> Pruner::copy_destinations(std::span<Entry> entries) {
+Result<void> Pruner::copy_destinations(std::vector<Entry>& entries) {
   std::map<Path, std::vector<Entry*>> sources;  // by destination
   for (Entry& entry : entries) {
-    if (entry.is_directory) continue;
+    if (entry.is_directory || !explained_.explains(entry.path)) continue;
     const FileTrace trace = explained_.trace(entry.path);
     entry.is_left_by_rename = trace.needs_arrival;
     for (const Path& destination : trace.destinations) {
-      if (trees_.primary.is_excluded(destination)) {
+      // A rename to an alias has stored the file under another spelling, which the Reconciler copies.
+      const bool is_alias = trees_.source_names.find_alias(destination).value_or(std::nullopt).has_value();
+      if (is_alias || trees_.primary.is_excluded(destination)) {
         entry.is_left_by_rename = false;
       } else {
         sources[destination].push_back(&entry);
@@ -247,11 +308,17 @@ Result<void> Pruner::copy_destinations(std::span<Entry> entries) {
     }
     // The old copy may itself have the name, or that of another destination, so it goes first.
     if (task.outcome == CopyOutcome::name_taken) round_.repeat(task.alias, {.scope = ChangeScope::subtree});
+    const bool is_missing = task.outcome == CopyOutcome::absent || task.outcome == CopyOutcome::vanished;
     for (Entry* const entry : sources[task.path]) {
-      if (task.outcome != CopyOutcome::absent) entry->is_left_by_rename = false;
+      if (!is_missing) entry->is_left_by_rename = false;
       const Result<void> moved = check_moved(entry->path, task);
       if (!moved) entry->outcome = std::unexpected(moved.error());
     }
+  }
+  for (const CopyTask& task : tasks) {
+    if (task.outcome != CopyOutcome::vanished || task.found_copy_at || !task.copy) continue;
+    note_vanished(task);
+    entries.push_back({.path = task.path, .is_directory = task.copy->is_dir(), .is_root = true});
   }
   return {};
 }

@@ -40,8 +40,15 @@ Result<void> Reconciler::apply(const ChangeSet& changes) {
   RAGFS_RETURN_IF_ERROR(compare_subtrees());
 
   RAGFS_RETURN_IF_ERROR(pruner_.remove_explained());
-  if (counts().lost_files <= kMaxSmallLossFiles && !has_uncopied_paths_) RAGFS_RETURN_IF_ERROR(pruner_.remove_lost());
+  const bool is_comparison_next = changes.paths().contains("/");  // which sees the whole loss
+  if (!is_comparison_next && !has_uncopied_paths_) RAGFS_RETURN_IF_ERROR(remove_small_loss());
   return copy_blocked();
+}
+
+Result<void> Reconciler::remove_small_loss() {
+  if (counts().lost_files > kMaxSmallLossFiles || round_.record().is_held()) return {};
+  RAGFS_RETURN_IF_ERROR(pruner_.add_lost_directories());
+  return counts().lost_files > kMaxSmallLossFiles ? Result<void>() : pruner_.remove_lost();
 }
 
 void Reconciler::enqueue_real_path(PathView path, Change change) {
@@ -100,8 +107,9 @@ Result<void> Reconciler::compare_and_prune(Reading reading) {
   RAGFS_RETURN_IF_ERROR(ownership.claim_all());  // also the equal entries, so that their later changes are copied
   RAGFS_RETURN_IF_ERROR(compare(PathView(), reading));
   RAGFS_RETURN_IF_ERROR(pruner_.remove_explained());
-  RAGFS_RETURN_IF_ERROR(settle_loss());
+  const Result<void> settled = settle_loss();  // fails if a single lost file cannot be looked up
   RAGFS_RETURN_IF_ERROR(copy_blocked());
+  RAGFS_RETURN_IF_ERROR(settled);
   round_.removals.retire(trees_.ctx, ended, round_.unfinished);
   return round_.failed.empty() ? ownership.release_unused() : Result<void>();
 }
@@ -109,7 +117,8 @@ Result<void> Reconciler::compare_and_prune(Reading reading) {
 // --- Copying ---
 
 Result<void> Reconciler::compare(PathView root, Reading reading) {
-  const CompareOptions options{.read_all = reading == Reading::all_files};
+  const CompareOptions options{.read_all = reading == Reading::all_files,
+                               .are_reachable = [this] { return BackupLease(trees_).check().has_value(); }};
   Result<void> compared = trees_.compare(root, options, [&](const ComparedPath& item) {
     if (++compared_paths_ % kMaxBatchPaths == 0) checkpoint();
     if (item.source != nullptr && !item.source->is_dir()) {
@@ -191,7 +200,7 @@ Result<void> Reconciler::follow_up(const CopyTask& task) {
       if (trees_.hides_originals(task.path).value_or(false)) return {};
       break;
     case CopyOutcome::name_taken: blocked_.add(task.alias, {.scope = ChangeScope::subtree}); break;
-    case CopyOutcome::vanished: pruner_.explain(task.path); break;
+    case CopyOutcome::vanished: pruner_.note_vanished(task); break;
     case CopyOutcome::absent:
       // In an object store, a directory can disappear with its last entry.
       if (!task.copy) round_.enqueue(task.path.view().parent(), {});
@@ -241,7 +250,8 @@ Result<void> Reconciler::settle_loss() {
   RAGFS_DCHECK(counts().lost_files <= counts().surplus_files);
   if (round_.record().is_held()) {
     if (round_.authority < Authority::repairing) return {};
-    if (has_unreadable_paths_ && round_.authority != Authority::forcing) return {};  // they may hide the loss
+    const bool may_hide_loss = has_unreadable_paths_ || counts().is_partial;
+    if (may_hide_loss && round_.authority != Authority::forcing) return {};
     RAGFS_RETURN_IF_ERROR(pruner_.recheck_lost());
     RAGFS_RETURN_IF_ERROR(set_hold(counts().lost_files));
     return pruner_.remove_lost();  // only directories are left if the hold has ended
@@ -249,6 +259,7 @@ Result<void> Reconciler::settle_loss() {
   // On a busy primary, concurrent removals make a few files appear lost in most comparisons. If this check fails, only
   // the count is too high: remove_lost() looks at each file again, and reports errors per path.
   if (counts().lost_files > 0 && !is_large_loss()) (void)pruner_.recheck_lost();
+  if (!is_large_loss()) RAGFS_RETURN_IF_ERROR(pruner_.add_lost_directories());  // lost after they were compared
   for (int i = 0; i < kLossRechecks && is_large_loss(); ++i) {
     sleep_until(Deadline::in_ms(kLossRecheckPauseMs));
     RAGFS_RETURN_IF_ERROR(pruner_.recheck_lost());

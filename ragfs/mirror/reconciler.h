@@ -7,7 +7,7 @@
 // 3. A removed copy goes to the Trash. So does a replaced one, unless a write through RAGFS has replaced it. With
 //    `trash_days: 0`, the Trash erases it.
 // 4. An explained copy is removed without an operator. After a rename, the new name is copied first; a file that
-//    is missing there counts as lost.
+//    is missing there counts as lost. A copy that this round has created for a file that has vanished is removed too.
 // 5. Lost files are removed last, and only if every new file could be copied. apply() removes them if there are at
 //    most 10, and otherwise leaves all to apply_all(). Only a file whose name a directory needs is removed at once,
 //    even during a hold.
@@ -69,6 +69,7 @@ class Reconciler {
   // Queues the stored path of a change that was made through a symlink or an alias.
   void enqueue_real_path(PathView path, Change change);
   bool is_large_loss() const;
+  Result<void> remove_small_loss();
   // Removes the copies of lost files, or begins, continues or ends a hold.
   Result<void> settle_loss();
   Result<void> set_hold(uint64_t lost_files);

@@ -23,6 +23,48 @@ constexpr size_t kMaxDestinations = 64;
 constexpr int64_t kRemovalSkewNs = 60'000 * kNsPerMs;    // between the clocks of two hosts
 constexpr int64_t kMaxRemovalNs = 3'600'000 * kNsPerMs;  // after this time, a removal is assumed to have ended
 
+using NamedRemoval = Removals::value_type;
+
+// For records of overlapping paths. The order of two series is unknown, because the clocks of the hosts differ.
+bool is_known_earlier(const NamedRemoval& a, const NamedRemoval& b) {
+  const auto series = [](std::string_view name) { return name.substr(name.find('-') + 1); };
+  return series(a.first) == series(b.first) && a.first < b.first;
+}
+
+// A name that a file may have had, and the renames that lead there.
+struct Route {
+  // A rename happens only once, and no mutation concerns a file that has arrived after it.
+  bool may_continue_with(const NamedRemoval* next) const {
+    if (renames.empty()) return true;
+    return std::ranges::count(renames, next) == 0 && !is_known_earlier(*next, *renames.back());
+  }
+
+  Path name;
+  std::vector<const NamedRemoval*> renames = {};
+};
+
+// Whether one of `records`, which all cover `file`, may have removed it. A removal does not concern a file that had
+// been moved away before it, as in `mv dir/* elsewhere; rm -r dir`.
+bool may_be_removed(PathView file, const std::vector<const NamedRemoval*>& records) {
+  const NamedRemoval* first_move = nullptr;
+  for (const NamedRemoval* record : records) {
+    const bool moves_file = record->second.moved_to && record->second.path.view() == file;
+    if (moves_file && first_move == nullptr) first_move = record;
+  }
+  return std::ranges::any_of(records, [&](const NamedRemoval* record) {
+    return !record->second.moved_to && (first_move == nullptr || !is_known_earlier(*first_move, *record));
+  });
+}
+
+bool have_overlapping_paths(const Removal& a, const Removal& b) {
+  for (const PathView first : {a.path.view(), a.moved_to ? a.moved_to->view() : a.path.view()}) {
+    for (const PathView second : {b.path.view(), b.moved_to ? b.moved_to->view() : b.path.view()}) {
+      if (first.is_within(second) || second.is_within(first)) return true;
+    }
+  }
+  return false;
+}
+
 }  // namespace
 
 Result<Removal> Removal::decode(std::string_view bytes) {
@@ -45,31 +87,48 @@ std::string Removal::encode() const {
   return file.encode(kRemovalFormat);
 }
 
-std::vector<const Removal*> RemovalIndex::covering(PathView path) const {
-  std::vector<const Removal*> found;
+std::vector<const NamedRemoval*> RemovalIndex::covering(PathView path) const {
+  std::vector<const NamedRemoval*> found;
   for (PathView at = path;; at = at.parent()) {
-    for (auto [each, end] = by_path_.equal_range(at.text()); each != end; ++each) {
-      if (at == path || each->second.scope == ChangeScope::subtree) found.push_back(&each->second);
+    if (const auto records = by_path_.find(at.text()); records != by_path_.end()) {
+      for (const NamedRemoval& record : records->second) {
+        if (at == path || record.second.scope == ChangeScope::subtree) found.push_back(&record);
+      }
     }
     if (at.is_root()) return found;
   }
 }
 
-// The order of the renames is ignored, because the clocks of the hosts differ. A surplus result only costs a stat().
+// The records do not say which files they have moved, so every possible route is followed. A surplus name only costs
+// a stat(). Of several routes to one name, the earliest is followed, because it has not used any later rename.
 FileTrace RemovalIndex::trace(PathView file) const {
   FileTrace trace;
-  std::vector<Path> names = {Path(file)};
-  for (size_t i = 0; i < names.size(); ++i) {
-    for (const Removal* removal : covering(names[i])) {
-      trace.latest_ns = std::max(trace.latest_ns, removal->began_at_ns);
-      const bool is_followed = removal->moved_to && names.size() <= kMaxDestinations;
-      if (!is_followed || removal->path == names[i]) trace.needs_arrival = false;
-      if (!is_followed) continue;
-      const Result<Path> moved = Path::concat(*removal->moved_to, names[i].view().relative_to(removal->path));
-      if (moved && std::ranges::count(names, *moved) == 0) names.push_back(*moved);
+  std::multimap<int64_t, Route> routes;  // by the time of their latest rename
+  routes.emplace(0, Route{Path(file)});
+  std::set<Path> visited;
+  while (!routes.empty()) {
+    const auto earliest = routes.extract(routes.begin());
+    const Route& route = earliest.mapped();
+    if (!visited.insert(route.name).second) continue;
+    if (trace.destinations.size() == kMaxDestinations) {
+      trace.needs_arrival = false;  // the file may have arrived at a further name
+      break;
+    }
+    if (!route.renames.empty()) trace.destinations.push_back(route.name);
+
+    std::vector<const NamedRemoval*> records = covering(route.name);
+    std::erase_if(records, [&](const NamedRemoval* record) { return !route.may_continue_with(record); });
+    if (may_be_removed(route.name, records)) trace.needs_arrival = false;
+    for (const NamedRemoval* record : records) {
+      const Removal& removal = record->second;
+      trace.latest_ns = std::max(trace.latest_ns, removal.began_at_ns);
+      if (!removal.moved_to) continue;
+      const Result<Path> moved = Path::concat(*removal.moved_to, route.name.view().relative_to(removal.path));
+      if (!moved) continue;
+      const auto next = routes.emplace(std::max(earliest.key(), removal.began_at_ns), Route{*moved, route.renames});
+      next->second.renames.push_back(record);
     }
   }
-  trace.destinations.assign(names.begin() + 1, names.end());
   return trace;
 }
 
@@ -78,10 +137,16 @@ RemovalLog::RemovalLog(FileSystem& primary, std::string_view backup_name)
       directory_(*Path::parse(fmt::format("{}/removals-{:016x}", kMirrorStatePath, hash64(backup_name)))) {}
 
 Result<std::string> RemovalLog::begin(const Context& ctx, Removal removal) {
-  const int64_t now_ns = Clock::system().wall_ns();
-  std::string name = fmt::format("{:016x}-{:016x}", now_ns, random_u64());
+  std::string name;
   {
     const MutexLock lock(mutex_);
+    latest_ns_ = std::max(latest_ns_ + 1, Clock::system().wall_ns());  // the clock may have been set back
+    const int64_t now_ns = latest_ns_;
+    if (series_ == 0) series_ = random_u64();
+    // The order of overlapping mutations is unknown, so the later one gets a series of its own. So does the overflow
+    // record, which stands for mutations of any time.
+    const bool is_ordered = own_.size() < kMaxOwnRemovals && !overlaps_running(removal);
+    name = fmt::format("{:016x}-{:016x}", now_ns, is_ordered ? series_ : random_u64());
     if (own_.size() >= kMaxOwnRemovals) {
       if (const auto overflow = own_.find(overflow_name_); overflow != own_.end()) {
         ++overflow->second.running;
@@ -93,12 +158,21 @@ Result<std::string> RemovalLog::begin(const Context& ctx, Removal removal) {
     }
     removal.began_at_ns = now_ns;
     own_.emplace(name, OwnRecord{removal});
+    running_.insert(name);
   }
   const Result<void> stored = store(ctx, name, removal);
   if (stored || (stored.error().code != ErrorCode::network && stored.error().code != ErrorCode::timeout)) return name;
   const MutexLock lock(mutex_);
   own_.erase(name);
+  running_.erase(name);
   return std::unexpected(stored.error());
+}
+
+bool RemovalLog::overlaps_running(const Removal& removal) const {
+  for (const std::string& name : running_) {
+    if (have_overlapping_paths(own_.at(name).removal, removal)) return true;
+  }
+  return false;
 }
 
 Result<void> RemovalLog::store(const Context& ctx, const std::string& name, const Removal& removal) const {
@@ -117,6 +191,7 @@ Result<void> RemovalLog::store(const Context& ctx, const std::string& name, cons
 
 void RemovalLog::end(const std::string& name) {
   const MutexLock lock(mutex_);
+  running_.erase(name);
   const auto found = own_.find(name);
   if (found == own_.end()) return;
   RAGFS_DCHECK(found->second.running > 0);
@@ -159,7 +234,7 @@ Result<Removals> RemovalLog::read(const Context& ctx) const {
 
 Result<void> RemovalLog::read_into(const Context& ctx, RemovalIndex& index) const {
   RAGFS_ASSIGN_OR_RETURN(const Removals removals, read(ctx));
-  for (const auto& [name, removal] : removals) index.add(removal);
+  for (const auto& [name, removal] : removals) index.add(name, removal);
   return {};
 }
 
@@ -221,6 +296,9 @@ bool RemovalLog::try_forget(const std::string& name, const Removal& applied) {
   return true;
 }
 
-void RemovalLog::reset_in_child() RAGFS_NO_THREAD_SAFETY_ANALYSIS { abandon(&mutex_, &own_, &overflow_name_); }
+void RemovalLog::reset_in_child() RAGFS_NO_THREAD_SAFETY_ANALYSIS {
+  abandon(&mutex_, &own_, &running_, &overflow_name_);
+  series_ = 0;
+}
 
 }  // namespace ragfs

@@ -8,6 +8,7 @@
 #include <cstdint>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -29,11 +30,13 @@ struct Removal {
   int64_t began_at_ns = 0;  // since 1970-01-01 UTC
 };
 
-using Removals = std::map<std::string, Removal>;  // by file name, which sorts them by time
+// By file name, which is TIME-SERIES and sorts them by time. The records of a series are from one process. If two of
+// them concern overlapping paths, the earlier mutation had returned before the later one began.
+using Removals = std::map<std::string, Removal>;
 
 struct FileTrace {
   std::vector<Path> destinations = {};  // the names that it may have now
-  bool needs_arrival = true;            // only its directories were renamed, so it is lost unless a destination exists
+  bool needs_arrival = true;            // it was only renamed, so it is lost unless a destination exists
   int64_t latest_ns = 0;                // the start of the last of these mutations
   friend bool operator==(const FileTrace&, const FileTrace&) = default;
 };
@@ -41,15 +44,16 @@ struct FileTrace {
 // Finds the removals of a path. A value type.
 class RemovalIndex {
  public:
-  void add(const Removal& removal) { by_path_.emplace(removal.path.text(), removal); }
+  // Ignores a record that it has already.
+  void add(const std::string& name, const Removal& removal) { by_path_[removal.path.text()].emplace(name, removal); }
   bool explains(PathView path) const { return !covering(path).empty(); }
   // Follows a file through the renames of itself and of its directories.
   FileTrace trace(PathView file) const;
 
  private:
-  std::vector<const Removal*> covering(PathView path) const;
+  std::vector<const Removals::value_type*> covering(PathView path) const;
 
-  std::multimap<std::string, Removal, std::less<>> by_path_;
+  std::map<std::string, Removals, std::less<>> by_path_;
 };
 
 class RemovalLog {
@@ -85,6 +89,7 @@ class RemovalLog {
   };
 
   Path file_of(std::string_view name) const { return *Path::join(directory_, name); }
+  bool overlaps_running(const Removal& removal) const RAGFS_REQUIRES(mutex_);
   Result<Removals> read(const Context& ctx) const;
   Result<void> store(const Context& ctx, const std::string& name, const Removal& removal) const;
   // Returns false if a mutation of this process still needs the record.
@@ -94,7 +99,10 @@ class RemovalLog {
   const Path directory_;
   mutable Mutex mutex_;
   std::map<std::string, OwnRecord> own_ RAGFS_GUARDED_BY(mutex_);
-  std::string overflow_name_ RAGFS_GUARDED_BY(mutex_);  // a full log records the subtree of the root instead
+  std::set<std::string> running_ RAGFS_GUARDED_BY(mutex_);  // the keys of `own_` whose mutations have not returned
+  uint64_t series_ RAGFS_GUARDED_BY(mutex_) = 0;            // 0 until the first record of this process
+  int64_t latest_ns_ RAGFS_GUARDED_BY(mutex_) = 0;          // the time of its latest record
+  std::string overflow_name_ RAGFS_GUARDED_BY(mutex_);      // a full log records the subtree of the root instead
 };
 
 }  // namespace ragfs

@@ -208,6 +208,11 @@ Result<void> Trash::remove_directory(PathView path) const {
   return {};
 }
 
+Result<bool> Trash::has_copy(const Path& folder, PathView path) const {
+  RAGFS_ASSIGN_OR_RETURN(const Path kept, Path::concat(folder, place_of(path)));
+  return raw_.exists(ctx_, kept);
+}
+
 Result<std::vector<Path>> Trash::select_expired(std::vector<Path> days) const {
   if (retention_days_ == 0 || days.empty()) return days;
   const Path file = *Path::join(PathView::from_normal(kMirrorStatePath), "calendar");

@@ -33,6 +33,7 @@ class Trash {
 
   // Chooses a new folder. A batch must not discard two versions of one path.
   void begin_batch();
+  const Path& folder() const { return folder_; }
 
   // All methods below fail with the errors of the storage and of the Permission.
 
@@ -41,6 +42,8 @@ class Trash {
   Result<void> remove_directory(PathView path) const;
   // Keeps the file `path`, which has the state `info`, and then calls `write`. Errors: also those of `write`.
   Result<void> overwrite_file(PathView path, const FileInfo& info, const std::function<Result<void>()>& write) const;
+  // Whether `folder`, which is one of list_trash_folders(), has a copy of `path`.
+  Result<bool> has_copy(const Path& folder, PathView path) const;
   // Erases the days whose retention has ended, and returns their number.
   Result<size_t> expire() const;
 

@@ -96,8 +96,9 @@ bool TreePair::has_same_mode(const ComparedPath& item, const AttributeTable& att
 }
 
 Result<std::optional<FileInfo>> TreePair::find_original(PathView path) const {
-  RAGFS_ASSIGN_OR_RETURN(std::optional<FileInfo> original, find(source, path));
-  if (original && original->kind == FileKind::other) original.reset();
+  Result<std::optional<FileInfo>> original = find(source, path);
+  if (!original && original.error().code == ErrorCode::invalid_path) return std::optional<FileInfo>();
+  if (original && *original && (*original)->kind == FileKind::other) original->reset();
   return original;
 }
 

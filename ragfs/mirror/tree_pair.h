@@ -42,7 +42,7 @@ struct TreePair {
   bool has_same_mode(const ComparedPath& item, const AttributeTable& attributes) const;
   // Like stat(), but returns nullopt for a missing path or an alias, and FileKind::other for a path with a symlink.
   Result<std::optional<FileInfo>> find(const ComparedTree& tree, PathView path) const;
-  // find() in the primary. Symlinks and special files count as missing.
+  // find() in the primary. Symlinks, special files and a path that it cannot store count as missing.
   Result<std::optional<FileInfo>> find_original(PathView path) const;
   // find() in the backup. A path that it cannot store counts as missing.
   Result<std::optional<FileInfo>> find_copy(PathView path) const;

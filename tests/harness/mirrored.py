@@ -157,6 +157,9 @@ class Directory(Storage):
     def delete(self, name: str) -> None:
         (self.path / name).unlink()
 
+    def delete_tree(self, folder: str) -> None:
+        shutil.rmtree(self.path / folder)
+
     def clear(self) -> None:
         trash = Path(tempfile.mkdtemp())
         for entry in list(self.path.iterdir()):
@@ -218,6 +221,11 @@ class Prefix(Storage):
 
     def delete(self, name: str) -> None:
         self._request("DELETE", name)
+
+    def delete_tree(self, folder: str) -> None:
+        for name in self._names():
+            if name.startswith(f"{folder}/"):
+                self.delete(name)
 
     def clear(self) -> None:
         for name in self._names():

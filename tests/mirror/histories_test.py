@@ -41,17 +41,40 @@ class Writer:
             self.replaced |= self._ever_at[name]
             process("store", f"/local/{name}", self.new_content(name))
 
+    def rename_in_a_chain(self, process, folder: str, context: dict | None) -> None:
+        """The names are long, and recur, so that the records of the renames form circles."""
+        base, spare = (f"/local/acme/chain{next(self._numbers)}" for _ in range(2))
+        inner = "n" * self.rng.choice([33, 60, 130])
+        process("mv", f"/local/acme/{folder}", base, context)
+        depth = 0
+        for step in ["wrap", *self.rng.choices(["wrap", "unwrap", "return", "replace"], k=self.rng.randint(0, 2))]:
+            if step == "unwrap" and depth > 0:
+                process("mv", f"{base}/{inner}", spare, context)
+                process("rm", base, True, context)
+                process("mv", spare, base, context)
+                depth -= 1
+                continue
+            process("mv", base, spare, context)
+            if step != "return":
+                process("mkdir", base)
+            if step == "replace":
+                process("rm", base, True, context)
+            process("mv", spare, f"{base}/{inner}" if step == "wrap" else base, context)
+            depth += step == "wrap"
+
     def change(self, process, primary) -> None:
         folder = self.rng.choice("abc")
         self.write(process, folder, self.rng.choice([2, 12]))
         names = [name for name in files_of(primary) if name.startswith(f"acme/{folder}/")]
-        action = self.rng.choice(["keep", "remove", "remove_each", "move", "move_each"])
+        action = self.rng.choice(["keep", "remove", "remove_each", "move", "move_each", "chain"])
         target = f"/local/acme/moved{next(self._numbers)}"
         move_context = None if primary.plugin == "s3fs" else UNLOCKED  # on MinIO, several hosts need a lock to rename
         if action == "remove":
             process("rm", f"/local/acme/{folder}", True, UNLOCKED)
         elif action == "move":
             process("mv", f"/local/acme/{folder}", target, move_context)
+        elif action == "chain":
+            self.rename_in_a_chain(process, folder, move_context)
         for number, name in enumerate(names):
             if action == "remove_each":
                 process("rm", f"/local/{name}", False, UNLOCKED)
@@ -191,6 +214,32 @@ def test_no_copied_content_becomes_unrecoverable(pair, start, minio, link):
     assert_converges(tree.primary, tree.backup)
     tree.settle()
     assert len(tree.copied - tree.writer.replaced) >= 25
+
+
+@pytest.mark.parametrize("pair", ["s3-local", pytest.param("local-s3", marks=pytest.mark.full)], indirect=True)
+@pytest.mark.parametrize("history", range(40 if FULL else 2))
+def test_chains_of_renames_converge_and_hide_no_loss(pair, start, link, history):
+    """In every other history, another program deletes the account at a random moment of the mirror's round."""
+    primary, backup = pair
+    rng = random.Random(f"{stress_seed(1)} {history}")
+    writer, process = Writer(rng), start(*pair)
+    writer.write(process, "a", 12)
+    process.wait_until_copied()
+    contents = set(files_of(primary).values())
+    with contextlib.ExitStack() as outage:  # puts all renames into one round
+        with process.paused():
+            outage.enter_context(backup.outage())
+        writer.rename_in_a_chain(process, "a", None)
+        loss_at = link.requests.total() + rng.randrange(150)
+    if history % 2 == 0:
+        process.wait_until_healthy()
+        assert files_of(backup) == files_of(primary)
+        return
+    assert wait_until(lambda: link.requests.total() >= loss_at or not process.metric("pending_events"), TIMEOUT_S)
+    with process.paused():
+        primary.delete_tree("acme")
+    process.wait_until_copied()
+    assert set(files_of(backup).values()) == contents, "a restore without the trash would lack files"
 
 
 @pytest.mark.parametrize("pair", ["local-s3", pytest.param("s3-local", marks=pytest.mark.full)], indirect=True)

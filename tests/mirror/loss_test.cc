@@ -69,6 +69,24 @@ class MirrorLoss : public Mirroring {
     EXPECT_EQ(std::ssize(trash()), is_held ? 0 : lost);
     return is_held;
   }
+  // Runs `change` on a tree with 11 files in /d, and loses the directory `lost` before the mirror's next round.
+  void expect_hold_after(const std::function<void(FileSystem&)>& change, const std::string& lost) {
+    plant_copies("d", 11);
+    plant_copies("kept", 1);
+    host::create_directory(root / "e");
+    ASSERT_EQ(repair(), "ok");
+    const auto instance = command();
+    mirror_of(*instance).begin_restore(ctx);  // pauses its copying
+    change(instance->fs());
+    host::remove_all(root / lost);
+    ASSERT_TRUE(mirror_of(*instance).end_restore(ctx));
+    ASSERT_TRUE(catches_up(*instance));
+    EXPECT_EQ(mirror_of(*instance).status().held_files, 11U);
+    EXPECT_EQ(trash(), Contents());
+  }
+  void move_each_file(FileSystem& fs) {
+    for (int i = 0; i < 11; ++i) ASSERT_TRUE(fs.rename(ctx, P(fmt::format("/d/{}", i)), P(fmt::format("/e/{}", i))));
+  }
 };
 
 TEST_F(MirrorLoss, TenFilesAreRemoved_INTEGRATION) { EXPECT_FALSE(holds_after_losing(10, 1)); }
@@ -200,6 +218,54 @@ TEST_F(MirrorLoss, RenameExplainsOnlyTheFilesThatArrive_INTEGRATION) {
   ASSERT_TRUE(catches_up(*mover));
   EXPECT_EQ(mirror_of(*mover).status().held_files, 11U);
   EXPECT_EQ(files_in(backup / "d").size(), 11U);
+}
+
+TEST_F(MirrorLoss, RenameOfAFileDoesNotExplainItsLoss_INTEGRATION) {
+  expect_hold_after([&](FileSystem& fs) { move_each_file(fs); }, "e");
+}
+
+TEST_F(MirrorLoss, RemovalOfAnEmptiedDirectoryExplainsNoLoss_INTEGRATION) {
+  const auto change = [&](FileSystem& fs) {
+    move_each_file(fs);
+    ASSERT_TRUE(fs.remove_all(ctx, P("/d")));
+  };
+  expect_hold_after(change, "e");
+}
+
+TEST_F(MirrorLoss, RemovalThatMakesRoomForARenameExplainsNoLoss_INTEGRATION) {
+  const auto change = [&](FileSystem& fs) {
+    ASSERT_TRUE(fs.remove_all(ctx, P("/e")));
+    ASSERT_TRUE(fs.rename(ctx, P("/d"), P("/e")));
+  };
+  expect_hold_after(change, "e");
+}
+
+TEST_F(MirrorLoss, CircleOfRenamesExplainsNoLoss_INTEGRATION) {
+  const auto change = [&](FileSystem& fs) {
+    ASSERT_TRUE(fs.rename(ctx, P("/d"), P("/tmp")));
+    ASSERT_TRUE(fs.mkdir(ctx, P("/d"), kDefaultDirMode));
+    ASSERT_TRUE(fs.rename(ctx, P("/tmp"), P("/d/inner")));
+  };
+  expect_hold_after(change, "d/inner");
+}
+
+TEST_F(MirrorLoss, RoundThatSeesOneFileOfALargeLossRemovesNothing_INTEGRATION) {
+  expect_hold_after([&](FileSystem& fs) { ASSERT_TRUE(fs.write(ctx, P("/d/0"), "y", 0, WriteFlag::create)); }, "d");
+}
+
+TEST_F(MirrorLoss, FilesThatAreMovedAndThenRemovedAreNoLoss_INTEGRATION) {
+  plant_copies("d", 11);
+  plant_copies("e", 1);
+  plant_copies("kept", 1);
+  ASSERT_EQ(repair(), "ok");
+  const auto mover = command();
+  mirror_of(*mover).begin_restore(ctx);  // pauses its copying
+  move_each_file(mover->fs());
+  ASSERT_TRUE(command()->fs().remove_all(ctx, P("/e")));
+  ASSERT_TRUE(mirror_of(*mover).end_restore(ctx));
+  ASSERT_TRUE(catches_up(*mover));
+  EXPECT_EQ(mirror_of(*mover).status().held_files, 0U);
+  EXPECT_EQ(files_in(backup), files_in(root));
 }
 
 TEST_F(MirrorLoss, DirectoryThatBecomesASymlinkIsLost_INTEGRATION) {
