@@ -136,7 +136,10 @@ class MirroredFileSystem final : public FileSystemWrapper {
     const ChangeCause cause = result.has_value() ? ChangeCause::written : ChangeCause::unknown;
     if (removal.moved_to) enqueue(*removal.moved_to, {removal.scope, cause});
     enqueue(removal.path, {removal.scope, ChangeCause::removed});
-    for (const auto& [log, name] : records) log->end(name);
+    for (const auto& [log, name] : records) {
+      if (!result.has_value()) log->end_series();
+      log->end(name);
+    }
     return result;
   }
 

@@ -20,6 +20,7 @@ namespace {
 constexpr std::string_view kRemovalFormat = "ragfs-removal 1";
 constexpr size_t kMaxOwnRemovals = ChangeSet::kMaxPaths;
 constexpr size_t kMaxDestinations = 64;
+constexpr size_t kMaxRoutes = 4 * kMaxDestinations;
 constexpr int64_t kRemovalSkewNs = 60'000 * kNsPerMs;    // between the clocks of two hosts
 constexpr int64_t kMaxRemovalNs = 3'600'000 * kNsPerMs;  // after this time, a removal is assumed to have ended
 
@@ -33,27 +34,35 @@ bool is_known_earlier(const NamedRemoval& a, const NamedRemoval& b) {
 
 // A name that a file may have had, and the renames that lead there.
 struct Route {
-  // A rename happens only once, and no mutation concerns a file that has arrived after it.
-  bool may_continue_with(const NamedRemoval* next) const {
-    if (renames.empty()) return true;
-    return std::ranges::count(renames, next) == 0 && !is_known_earlier(*next, *renames.back());
-  }
+  const NamedRemoval* last() const { return renames.empty() ? nullptr : renames.back(); }
 
   Path name;
   std::vector<const NamedRemoval*> renames = {};
 };
 
-// Whether one of `records`, which all cover `file`, may have removed it. A removal does not concern a file that had
-// been moved away before it, as in `mv dir/* elsewhere; rm -r dir`.
-bool may_be_removed(PathView file, const std::vector<const NamedRemoval*>& records) {
-  const NamedRemoval* first_move = nullptr;
-  for (const NamedRemoval* record : records) {
-    const bool moves_file = record->second.moved_to && record->second.path.view() == file;
-    if (moves_file && first_move == nullptr) first_move = record;
-  }
-  return std::ranges::any_of(records, [&](const NamedRemoval* record) {
-    return !record->second.moved_to && (first_move == nullptr || !is_known_earlier(*first_move, *record));
+// Selects those of `records`, which cover the name of `route`, that may have moved or removed the file from there.
+std::vector<const NamedRemoval*> select_next(const Route& route, std::vector<const NamedRemoval*> records) {
+  const NamedRemoval* const arrival = route.last();
+  // A rename happens only once, and a mutation does not concern a file that arrives after it.
+  std::erase_if(records, [&](const NamedRemoval* record) {
+    return arrival != nullptr && (std::ranges::count(route.renames, record) > 0 || is_known_earlier(*record, *arrival));
   });
+
+  // Nor does it concern a file that has left before it, as in `mv dir/* elsewhere; rm -r dir`.
+  const NamedRemoval* departure = nullptr;
+  for (const NamedRemoval* record : records) {
+    const bool renames_file = record->second.moved_to && record->second.path == route.name;
+    const bool follows_arrival = arrival != nullptr && is_known_earlier(*arrival, *record);
+    if (!renames_file && !follows_arrival) continue;
+    if (departure == nullptr || record->first < departure->first) departure = record;
+  }
+  if (departure == nullptr) return records;
+  std::erase_if(records, [&](const NamedRemoval* record) {
+    // The copy may be that of a later file with the same name, whose destination must be copied first too.
+    const bool may_rename_later_file = arrival == nullptr && record->second.moved_to;
+    return !may_rename_later_file && is_known_earlier(*departure, *record);
+  });
+  return records;
 }
 
 bool have_overlapping_paths(const Removal& a, const Removal& b) {
@@ -100,29 +109,30 @@ std::vector<const NamedRemoval*> RemovalIndex::covering(PathView path) const {
 }
 
 // The records do not say which files they have moved, so every possible route is followed. A surplus name only costs
-// a stat(). Of several routes to one name, the earliest is followed, because it has not used any later rename.
+// a stat(). Of several routes that end alike, the earliest is followed, because it has not used any later rename.
 FileTrace RemovalIndex::trace(PathView file) const {
   FileTrace trace;
   std::multimap<int64_t, Route> routes;  // by the time of their latest rename
   routes.emplace(0, Route{Path(file)});
-  std::set<Path> visited;
+  std::set<std::pair<Path, const NamedRemoval*>> visited;
   while (!routes.empty()) {
     const auto earliest = routes.extract(routes.begin());
     const Route& route = earliest.mapped();
-    if (!visited.insert(route.name).second) continue;
-    if (trace.destinations.size() == kMaxDestinations) {
+    if (!visited.emplace(route.name, route.last()).second) continue;
+    if (trace.destinations.size() == kMaxDestinations || visited.size() > kMaxRoutes) {
       trace.needs_arrival = false;  // the file may have arrived at a further name
       break;
     }
-    if (!route.renames.empty()) trace.destinations.push_back(route.name);
+    const bool is_new_name = route.name.view() != file && std::ranges::count(trace.destinations, route.name) == 0;
+    if (is_new_name) trace.destinations.push_back(route.name);
 
-    std::vector<const NamedRemoval*> records = covering(route.name);
-    std::erase_if(records, [&](const NamedRemoval* record) { return !route.may_continue_with(record); });
-    if (may_be_removed(route.name, records)) trace.needs_arrival = false;
-    for (const NamedRemoval* record : records) {
+    for (const NamedRemoval* record : select_next(route, covering(route.name))) {
       const Removal& removal = record->second;
       trace.latest_ns = std::max(trace.latest_ns, removal.began_at_ns);
-      if (!removal.moved_to) continue;
+      if (!removal.moved_to) {
+        trace.needs_arrival = false;
+        continue;
+      }
       const Result<Path> moved = Path::concat(*removal.moved_to, route.name.view().relative_to(removal.path));
       if (!moved) continue;
       const auto next = routes.emplace(std::max(earliest.key(), removal.began_at_ns), Route{*moved, route.renames});
@@ -198,6 +208,11 @@ void RemovalLog::end(const std::string& name) {
   --found->second.running;
 }
 
+void RemovalLog::end_series() {
+  const MutexLock lock(mutex_);
+  series_ = 0;
+}
+
 void RemovalLog::cancel(const Context& ctx, const std::string& name) {
   end(name);
   {
@@ -205,7 +220,7 @@ void RemovalLog::cancel(const Context& ctx, const std::string& name) {
     if (name == overflow_name_) return;
     own_.erase(name);
   }
-  (void)primary_.remove(ctx, file_of(name));
+  if (!primary_.remove(ctx, file_of(name))) end_series();
 }
 
 Result<Removals> RemovalLog::read(const Context& ctx) const {

@@ -31,7 +31,7 @@ struct Removal {
 };
 
 // By file name, which is TIME-SERIES and sorts them by time. The records of a series are from one process. If two of
-// them concern overlapping paths, the earlier mutation had returned before the later one began.
+// them concern overlapping paths, the earlier mutation had succeeded before the later one began.
 using Removals = std::map<std::string, Removal>;
 
 struct FileTrace {
@@ -66,6 +66,8 @@ class RemovalLog {
   Result<std::string> begin(const Context& ctx, Removal removal);
   // The mutation has returned, and its paths are queued.
   void end(const std::string& name);
+  // Call this before end() if the mutation has failed, because it may have left files at its path.
+  void end_series();
   // The mutation was rejected.
   void cancel(const Context& ctx, const std::string& name);
 
@@ -100,7 +102,7 @@ class RemovalLog {
   mutable Mutex mutex_;
   std::map<std::string, OwnRecord> own_ RAGFS_GUARDED_BY(mutex_);
   std::set<std::string> running_ RAGFS_GUARDED_BY(mutex_);  // the keys of `own_` whose mutations have not returned
-  uint64_t series_ RAGFS_GUARDED_BY(mutex_) = 0;            // 0 until the first record of this process
+  uint64_t series_ RAGFS_GUARDED_BY(mutex_) = 0;            // 0 if the next record begins a new one
   int64_t latest_ns_ RAGFS_GUARDED_BY(mutex_) = 0;          // the time of its latest record
   std::string overflow_name_ RAGFS_GUARDED_BY(mutex_);      // a full log records the subtree of the root instead
 };

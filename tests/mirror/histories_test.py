@@ -217,7 +217,7 @@ def test_no_copied_content_becomes_unrecoverable(pair, start, minio, link):
 
 
 @pytest.mark.parametrize("pair", ["s3-local", pytest.param("local-s3", marks=pytest.mark.full)], indirect=True)
-@pytest.mark.parametrize("history", range(40 if FULL else 2))
+@pytest.mark.parametrize("history", range(40 if FULL else 4))
 def test_chains_of_renames_converge_and_hide_no_loss(pair, start, link, history):
     """In every other history, another program deletes the account at a random moment of the mirror's round."""
     primary, backup = pair

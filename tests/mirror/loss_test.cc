@@ -253,6 +253,21 @@ TEST_F(MirrorLoss, RoundThatSeesOneFileOfALargeLossRemovesNothing_INTEGRATION) {
   expect_hold_after([&](FileSystem& fs) { ASSERT_TRUE(fs.write(ctx, P("/d/0"), "y", 0, WriteFlag::create)); }, "d");
 }
 
+TEST_F(MirrorLoss, FilesThatReturnAndAreThenRemovedAreNoLoss_INTEGRATION) {
+  plant_copies("d", 11);
+  plant_copies("e", 1);
+  ASSERT_EQ(repair(), "ok");
+  const auto mover = command();
+  mirror_of(*mover).begin_restore(ctx);  // pauses its copying
+  move_each_file(mover->fs());
+  ASSERT_TRUE(mover->fs().remove_all(ctx, P("/d")));
+  ASSERT_TRUE(mover->fs().rename(ctx, P("/e"), P("/d")));
+  ASSERT_TRUE(mover->fs().remove_all(ctx, P("/d")));
+  ASSERT_TRUE(mirror_of(*mover).end_restore(ctx));
+  ASSERT_TRUE(catches_up(*mover));
+  EXPECT_EQ(files_in(backup), HostFiles());
+}
+
 TEST_F(MirrorLoss, FilesThatAreMovedAndThenRemovedAreNoLoss_INTEGRATION) {
   plant_copies("d", 11);
   plant_copies("e", 1);
