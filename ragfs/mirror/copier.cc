@@ -95,7 +95,14 @@ Result<void> Copier::copy(std::span<CopyTask> tasks) {
   }
   for (CopyTask& task : std::views::reverse(tasks)) {  // a directory can be removed only after its entries
     check_new_name(task);
-    if (task.repeat) round_.repeat(task.path, *task.repeat);
+    if (!task.repeat) continue;
+    // A file has existed after the earlier removals of its path. Their records must not be kept for the next round,
+    // because they would explain a loss of that file. A directory may still have copies that need these records.
+    if (task.has_two_kinds || (task.copy && task.copy->is_dir())) {
+      round_.repeat(task.path, *task.repeat);
+    } else {
+      round_.enqueue(task.path, *task.repeat);
+    }
   }
   return round_.end_batch();
 }

@@ -117,6 +117,8 @@ Result<void> Pruner::classify(PathView path, bool is_directory) {
   if (!round_.record().owns(path)) return {};
   // No call can remove an object whose key is not a path.
   if (trees_.target.fs().traits().has_prefix_directories() && path.name().starts_with(s3::kUnreadablePrefix)) return {};
+  // add_lost_directories() removes nothing, because this round may have made a copy after the removal that covers it.
+  if (counted_ && (counted_->contains(Path(path)) || is_explained(path))) return {};
   if (!is_directory) ++counts_.surplus_files;
   Entry entry{.path = Path(path), .is_directory = is_directory, .is_root = !is_below_root(path)};
   if (!accepts_loss() && !is_explained(path)) {
@@ -151,19 +153,13 @@ Result<void> Pruner::add_lost_directories() {
       missing.emplace(dir);
     }
   }
-  // The walks of these directories find their lost entries again.
-  for (Entry& entry : std::exchange(lost_, {})) {
-    PathView at = entry.path;
-    while (!at.is_root() && !missing.contains(Path(at))) at = at.parent();
-    if (at.is_root()) {
-      lost_.push_back(std::move(entry));
-    } else if (!entry.is_directory) {
-      --counts_.lost_files;
-      --counts_.surplus_files;
-    }
-  }
+  if (missing.empty()) return {};
+  counted_.emplace();
+  for (const Entry& entry : lost_) counted_->insert(entry.path);
   for (const Path& dir : missing) RAGFS_RETURN_IF_ERROR(add(dir, FileKind::directory));
-  return remove_explained();
+  RAGFS_RETURN_IF_ERROR(remove_explained());
+  counted_.reset();
+  return {};
 }
 
 // The order matters. A record is stored before its file is removed, and retired after the copy is. A file that is

@@ -8,6 +8,7 @@
 
 #include <cstdint>
 #include <map>
+#include <optional>
 #include <set>
 #include <span>
 #include <string>
@@ -39,7 +40,7 @@ class Pruner {
   void note_vanished(const CopyTask& task);
   // Call this after the last add().
   Result<void> remove_explained();
-  // Adds the directories above the lost files that the primary lacks too. The round may have seen only a few files of
+  // Adds the lost copies in the missing directories above the lost files. The round may have seen only a few files of
   // a large loss. Call this after remove_explained(), and only for a small loss.
   Result<void> add_lost_directories();
   // Looks at the lost files again, and drops those that only a concurrent change made appear lost.
@@ -89,7 +90,8 @@ class Pruner {
   std::map<std::string, FileKind, std::less<>> roots_;
   RemovalIndex explained_;
   std::set<std::string, std::less<>> late_;
-  std::map<Path, Path> overwritten_;  // the other vanished paths, each with its CopyTask::found_copy_at
+  std::map<Path, Path> overwritten_;       // the other vanished paths, each with its CopyTask::found_copy_at
+  std::optional<std::set<Path>> counted_;  // during add_lost_directories(), the paths that were lost before
   std::vector<Entry> batch_;
   std::vector<Entry> lost_;  // bounded; `counts_` includes the rest
   Counts counts_;

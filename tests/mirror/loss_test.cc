@@ -240,6 +240,25 @@ TEST_F(MirrorLoss, RemovalThatMakesRoomForARenameExplainsNoLoss_INTEGRATION) {
   expect_hold_after(change, "e");
 }
 
+TEST_F(MirrorLoss, EarlierRemovalExplainsNoCopyThatTheRoundHasMade_INTEGRATION) {
+  plant_copies("d", 11);
+  host::create_directory(root / "e");
+  ASSERT_EQ(repair(), "ok");
+  const auto mover = command();
+  mirror_of(*mover).begin_restore(ctx);  // pauses its copying
+  ASSERT_TRUE(mover->fs().remove_all(ctx, P("/e")));
+  ASSERT_TRUE(mover->fs().rename(ctx, P("/d"), P("/e")));
+  std::atomic<int> reads{0};
+  PausePoints::set_handler("mirror.read", [&] {  // the round copies each file, and then checks each destination
+    if (++reads == 2 * 11) host::rename(root / "e", base / "lost");
+  });
+  EXPECT_TRUE(mirror_of(*mover).end_restore(ctx));
+  EXPECT_TRUE(catches_up(*mover));
+  PausePoints::clear();
+  EXPECT_GE(mirror_of(*mover).status().held_files, 11U);
+  EXPECT_EQ(files_in(backup / "e").size(), 11U);
+}
+
 TEST_F(MirrorLoss, CircleOfRenamesExplainsNoLoss_INTEGRATION) {
   const auto change = [&](FileSystem& fs) {
     ASSERT_TRUE(fs.rename(ctx, P("/d"), P("/tmp")));
