@@ -146,7 +146,7 @@ py::object as_borrowed(BoundClient& self, py::handle, py::handle owned) {
 py::object to_handoff(BoundClient& self, py::handle, py::handle owned) {
   const LeaseArgument argument = owned_lease_of(owned);
   const LockSetRef lease =
-      lock_value_or_throw(self.lock_manager().describe(argument.lease_ref, argument.ownership_ref));
+      lock_value_or_throw(self.lock_manager().describe_for_handoff(argument.lease_ref, argument.ownership_ref));
   py::dict out;
   out["lease_ref"] = lease.lease_ref;
   out["owner_id"] = lease.owner_id;

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <filesystem>
 #include <nlohmann/json.hpp>
 #include <utility>
 
@@ -151,11 +152,22 @@ ClientResult<void> load_keys(const EncryptionConfig& encryption, Options& option
 }
 
 // OpenViking takes `.openviking.lock` only to protect an embedded vector store.
-bool holds_workspace_lock(const JsonDocument& conf) {
+bool uses_workspace_lock(const JsonDocument& conf) {
   const Json& backend = conf.at("storage.vectordb.backend");
   if (!backend.is_null() && backend != "local" && backend != "cuvs") return false;
   const Json& skips = conf.at("storage.skip_process_lock");
   return parse_ov_boolean(skips.is_string() ? skips.get<std::string>() : skips.dump()) != true;
+}
+
+// A script can create OpenViking's client from a server's ov.conf, and then takes no lock. The server keeps the lock's
+// file open exactly as long as it holds the lock, so the open files tell the two cases apart.
+bool has_open_workspace_lock() {
+  std::error_code error;
+  for (std::filesystem::directory_iterator at("/proc/self/fd", error), end; !error && at != end; at.increment(error)) {
+    std::error_code closed;
+    if (std::filesystem::read_symlink(at->path(), closed).filename() == ".openviking.lock") return true;
+  }
+  return false;
 }
 
 // Applies ov.conf and the sections that replace parts of it. Sets `options.cache_enabled` to whether OpenViking keeps
@@ -180,7 +192,8 @@ ClientResult<void> apply_ov_conf(const std::string& path, const Json& sections, 
   const Json cache = sections.value("cache", Json::object());
   options.is_openviking = cache.contains("runtime_enabled");
   options.config.cache.enabled = cache.value("enabled", Json()) != false || options.is_openviking;
-  options.may_have_replicas = options.is_openviking && !holds_workspace_lock(conf);
+  options.may_have_replicas = options.is_openviking && !uses_workspace_lock(conf);
+  options.holds_workspace_lock = options.is_openviking && uses_workspace_lock(conf) && has_open_workspace_lock();
   return load_keys(config.encryption, options);
 }
 

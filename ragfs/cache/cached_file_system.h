@@ -14,6 +14,7 @@
 
 #include "ragfs/base/result_macros.h"
 #include "ragfs/cache/coherence_domain.h"
+#include "ragfs/cache/known_lock_files.h"
 #include "ragfs/cache/mount_state.h"
 #include "ragfs/cache/prefetch/cache_warmer.h"
 #include "ragfs/cache/read/batch_reader.h"
@@ -161,6 +162,7 @@ class CachedFileSystem final : public FileSystem {
   void on_unmounted() { mount_.on_unmounted(); }
 
   BackendDomain& identity() const { return *mount_.identity(); }
+  LockFileCache& lock_files() { return lock_files_; }
   Coordinator& coordinator() const { return *identity().coordinator; }
 
   // See OutsideChanges, WritePath, Verifier and CacheWarmer.
@@ -201,6 +203,7 @@ class CachedFileSystem final : public FileSystem {
   const std::shared_ptr<CoherenceDomain> domain_;
   MountState mount_;
   KnownDirectories directories_;
+  KnownLockFiles lock_files_;
   OutsideChanges outside_changes_;
   ReplyChecker replies_;
   std::unique_ptr<BackgroundChecker> checker_;  // nullptr unless the mount is exclusive or checks access

@@ -23,6 +23,7 @@
 namespace ragfs {
 
 class BackgroundChecker;
+class ObjectLockSupport;
 
 struct CachedMountConfig {
   std::string mount_path = "/";  // policy prefixes are resolved against it
@@ -39,6 +40,9 @@ struct CachedMountConfig {
   bool checks_access = false;             // a listing may confirm a file that may not be read; see BackgroundChecker
   std::shared_ptr<KeyLister> key_lister;  // the backend, if the mount should scan it
   int64_t scan_requests_per_minute = 0;
+  // Set if the backend is an object store in which every creator of lock files uses the invalidation log. While the
+  // mount is exclusive, KnownLockFiles then answers the searches for lock files.
+  std::shared_ptr<ObjectLockSupport> logged_locks;
   CachePolicyConfig policy;
   BlockConfig blocks;
   // Called from any thread when an exclusive mount finds a change of another program. May be empty.

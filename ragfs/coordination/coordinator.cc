@@ -92,8 +92,10 @@ void Coordinator::set_idle_timeout_ms(int64_t timeout_ms) { parts_->renewer.set_
 
 bool Coordinator::may_have_missed_write(int64_t age_ns) const { return parts_->follower.may_have_missed_write(age_ns); }
 
-bool Coordinator::learn_all_intents(Deadline deadline) {
-  if (!make_current(deadline) || parts_->follower.is_epoch_new()) return false;
+bool Coordinator::learn_all_intents(Deadline deadline) { return poll(deadline) && !parts_->follower.is_epoch_new(); }
+
+bool Coordinator::poll(Deadline deadline) {
+  if (!make_current(deadline)) return false;
   const std::shared_ptr<LogSession> session = parts_->follower.session();
   if (session->grant.log == nullptr) return false;
   return parts_->follower.poll(*session, LeaseRenewer::kMarkRingTimeoutMs, deadline).has_value();

@@ -88,8 +88,10 @@ class Coordinator {
   // Sets for how long after a use the epoch lease is renewed. The default is one minute.
   void set_idle_timeout_ms(int64_t timeout_ms);
 
-  // Polls the log, even within a read lease. True if the view then shows the intent of every mutation that has
-  // reached the backend so far, including the running ones.
+  // Like make_current(), but polls the log even within a read lease. If it returns true, the view shows every mutation
+  // that has returned, and the intent of every running one that has reached the backend in this epoch.
+  bool poll(Deadline deadline);
+  // Like poll(), but also returns false while a mutation of the previous epoch may still be running.
   bool learn_all_intents(Deadline deadline);
   // Whether a write whose intent this node missed, in a gap or with a previous log, may have taken effect during the
   // last `age_ns`. A start does not count.

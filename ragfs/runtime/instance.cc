@@ -92,7 +92,7 @@ Instance::Instance(Config config, std::shared_ptr<const KeyRing> keys, std::shar
   // A holder rewrites the files that it has read, which would erase a change by another program or by upstream's
   // module. With `cache.shared`, every hit is revalidated anyway.
   if (!config_.cache.shared) {
-    locks.on_lock_set = [this](const std::vector<LockRequest>& requests) { suspect_locked(requests); };
+    locks.on_lock_set = [this](const std::vector<LockRequest>& requests) { return refresh_of(requests); };
   }
   locks_ = std::make_shared<PathLocks>(std::move(locks));
   auto locked = std::make_shared<PathLockFileSystem>(mounts_.table(), locks_, config_.pathlock.timeout_ms());
@@ -119,7 +119,10 @@ Result<OpenedMount> Instance::open_mount(const MountConfig& mount) const {
     RAGFS_RETURN_IF_ERROR(check_durability(backend->traits(), durability));
   }
   RAGFS_ASSIGN_OR_RETURN(auto path, Path::parse(mount.path));
-  return OpenedMount{mount, std::move(path), std::move(backend)};
+  return OpenedMount{.config = mount,
+                     .path = std::move(path),
+                     .backend = std::move(backend),
+                     .excludes_upstream = mount.exclusive == true};
 }
 
 Result<void> Instance::open_cache(const Config& config, std::vector<std::string>& warnings) {
@@ -221,13 +224,18 @@ Result<void> Instance::acquire_writer_locks(PathView path, Deadline deadline) co
   return {};
 }
 
-void Instance::suspect_locked(const std::vector<LockRequest>& requests) {
-  if (!caching_) return;
+CacheRefresh Instance::refresh_of(const std::vector<LockRequest>& requests) {
   std::vector<Path> paths;
   for (const LockRequest& request : requests) {
-    if (auto path = Path::parse(request.path)) cache()->suspect_unless_watched(paths.emplace_back(*std::move(path)));
+    if (auto path = Path::parse(request.path); path && caching_) paths.push_back(*std::move(path));
   }
-  if (paths.size() > 1) cache()->revalidate(paths);
+  const auto suspect = [this, paths] {
+    for (const Path& path : paths) cache()->suspect_unless_watched(path);
+  };
+  const auto revalidate = [this, paths] {
+    if (paths.size() > 1) cache()->revalidate(paths);
+  };
+  return {suspect, revalidate};
 }
 
 std::vector<MountStatus> Instance::mounts() const { return mounts_.statuses(); }

@@ -17,6 +17,7 @@
 #include "ragfs/error.h"
 #include "ragfs/file_system.h"
 #include "ragfs/path.h"
+#include "ragfs/locks/manager/lock_store.h"
 #include "ragfs/runtime/caching/cache_layer.h"
 #include "ragfs/runtime/health/health_monitor.h"
 #include "ragfs/runtime/mount_manager.h"
@@ -138,8 +139,8 @@ class Instance {
   Result<void> open_cache(const Config& config, std::vector<std::string>& warnings);
   // The steps after open_mount(). Errors and warnings start with `subject`.
   Result<void> attach(OpenedMount& mount, const std::string& subject);
-  // Revalidates the cached objects that the previous holder of a lock may have changed.
-  void suspect_locked(const std::vector<LockRequest>& requests);
+  // The steps that revalidate the cached objects which the previous holder of these locks may have changed.
+  CacheRefresh refresh_of(const std::vector<LockRequest>& requests);
   void add_warnings(const std::vector<std::string>& warnings);
 
   const Config config_;

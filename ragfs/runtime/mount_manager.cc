@@ -13,13 +13,20 @@
 #include "ragfs/fs/stats_file_system.h"
 #include "ragfs/locks/manager/local_lock_storage.h"
 #include "ragfs/mirror/mirror.h"
+#include "ragfs/runtime/caching/cached_mount.h"
 #include "ragfs/runtime/caching/upstream_cache.h"
 
 namespace ragfs {
 namespace {
 
-std::shared_ptr<FileSystem> lock_storage_of(const std::shared_ptr<Backend>& backend,
-                                            std::shared_ptr<UpstreamCache> upstream) {
+std::shared_ptr<FileSystem> lock_storage_of(const OpenedMount& mount, std::shared_ptr<UpstreamCache> upstream) {
+  const std::shared_ptr<Backend>& backend = mount.backend;
+  if (mount.excludes_upstream && backend->services().object_locks != nullptr) {
+    return std::make_shared<CachedLockStorage>(backend, [cached_mount = mount.cache] {
+      const std::shared_ptr<CachedFileSystem> cache = cached_mount->cache();
+      return std::shared_ptr<LockFileCache>(cache, &cache->lock_files());
+    });
+  }
   const LocalRoot* const root = backend->services().local_root;
   if (root == nullptr) return std::make_shared<BackendFileSystem>(backend);
   // Upstream searches its cached listings for the locks in a subtree. On S3, lock files pass through the mount's
@@ -83,7 +90,7 @@ Result<void> MountManager::add(const OpenedMount& mount, std::shared_ptr<FileSys
   // The mount enters table_ last, so that every call finds its lock files and remove() finds its record.
   const bool is_shared = !mount.backend->traits().is_control() && !mount.backend->traits().process_local;
   if (is_shared) {
-    RAGFS_RETURN_IF_ERROR(shared_backends_->mount(path, lock_storage_of(mount.backend, std::move(upstream))));
+    RAGFS_RETURN_IF_ERROR(shared_backends_->mount(path, lock_storage_of(mount, std::move(upstream))));
   }
   {
     const ForkSafeLock lock(mutex_);

@@ -52,7 +52,7 @@ struct SimulatedProcess {
   std::function<void()> read_ahead = [] {};
   PathLocks locks{{.expire_ms = kTokenLifetimeMs,
                    .make_store = [this] { return std::make_unique<FileLockStore>(table, backends, kTokenLifetimeMs); },
-                   .on_lock_set = [this](const std::vector<LockRequest>&) { read_ahead(); }}};
+                   .on_lock_set = [this](const std::vector<LockRequest>&) { return CacheRefresh{[] {}, read_ahead}; }}};
 };
 
 class LockSimulation : public testing::TestWithParam<EnforcedConditions> {

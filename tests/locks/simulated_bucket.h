@@ -103,9 +103,7 @@ class SimulatedBucket final : public Backend, private ObjectLockSupport {
     if (replacement) return put_if(ctx, path, expected, *replacement);
     if (enforces_removal_condition()) return erase_if_unchanged(ctx, path, expected);
     if (Result<bool> same = has_content(ctx, path, expected); !same || !*same) return same;
-    const auto erase_any = [&objects = objects_, key = std::string(path.text())] { objects.erase(key); };
-    if (auto sent = send(ctx, erase_any, erase_any); !sent) return std::unexpected(sent.error());
-    return true;
+    return remove_known_token(ctx, path, expected);
   }
 
   FlaggedResult<void> remove_all(const Context& ctx, PathView path,
@@ -141,6 +139,13 @@ class SimulatedBucket final : public Backend, private ObjectLockSupport {
     return kind;
   }
   bool enforces_removal_condition() const override { return state_.conditions == EnforcedConditions::all; }
+
+  FlaggedResult<bool> remove_known_token(const Context& ctx, PathView file, std::string_view token) override {
+    if (enforces_removal_condition()) return erase_if_unchanged(ctx, file, token);
+    const auto erase_any = [&objects = objects_, key = std::string(file.text())] { objects.erase(key); };
+    if (auto sent = send(ctx, erase_any, erase_any); !sent) return std::unexpected(sent.error());
+    return true;
+  }
 
   static std::vector<size_t> shuffled(size_t count) {
     std::vector<size_t> order(count);

@@ -229,7 +229,13 @@ FlaggedResult<bool> S3Backend::compare_and_swap(const Context& ctx, PathView pat
                                                 const VersionCondition& condition) {
   return mutate<FlaggedResult<bool>>(ctx, {{path, PathLockKind::exact}}, condition, [&](TrackedCall& call) {
     return replacement ? writer_.compare_and_write(call, path, expected, *replacement)
-                       : remover_.compare_and_remove(call, path, expected);
+                       : remover_.compare_and_remove(call, path, expected, ObjectRemover::Content::unknown);
+  });
+}
+
+FlaggedResult<bool> S3Backend::remove_known_token(const Context& ctx, PathView file, std::string_view token) {
+  return mutate<FlaggedResult<bool>>(ctx, {{file, PathLockKind::exact}}, [&](TrackedCall& call) {
+    return remover_.compare_and_remove(call, file, token, ObjectRemover::Content::known_to_match);
   });
 }
 

@@ -121,10 +121,14 @@ class WritePath::Write {
       return result;
     }
 
-    if (listings_ && results.front().has_value() && outcome.is_cacheable()) update_listings(results.front(), began_ns);
+    if (results.front().has_value() && outcome.is_cacheable()) final_commit_ = mutation_.undisturbed_commit();
+    if (listings_ && final_commit_) update_listings(results.front(), *final_commit_, began_ns);
     for (const WriteHints& one : hints_) one.check_old_listing();
     return result;
   }
+
+  // After run(): the stamp of the commit, if it has succeeded and the changed paths are certainly as it has left them.
+  std::optional<Stamp> final_commit() const { return final_commit_; }
 
   // For the backend call: the argument, with what the cache knows about the changed paths.
   CreationHints hinted(CreationHints given, size_t change = 0) const {
@@ -244,15 +248,13 @@ class WritePath::Write {
   }
 
   template <typename R>
-  void update_listings([[maybe_unused]] const R& result, [[maybe_unused]] int64_t began_ns) {
-    const std::optional<Stamp> commit = mutation_.undisturbed_commit();
-    if (!commit) return;
+  void update_listings([[maybe_unused]] const R& result, Stamp commit, [[maybe_unused]] int64_t began_ns) {
     constexpr bool kWroteFile = std::same_as<R, Result<WriteResult>>;
-    if (is_lock_file_) return listings_->on_lock_file(ctx_, *commit, /*exists=*/kWroteFile);
+    if (is_lock_file_) return listings_->on_lock_file(ctx_, commit, /*exists=*/kWroteFile);
     if constexpr (kWroteFile) {
-      listings_->on_written(ctx_, result->meta, *commit);
+      listings_->on_written(ctx_, result->meta, commit);
     } else {
-      listings_->on_mkdir(ctx_, *commit, began_ns);
+      listings_->on_mkdir(ctx_, commit, began_ns);
     }
   }
 
@@ -279,6 +281,7 @@ class WritePath::Write {
   std::optional<ListingUpdate> listings_;  // for one file write, mkdir or lock file in an object store
   std::vector<WriteHints> hints_;          // of the first changes
   bool is_lock_file_ = false;
+  std::optional<Stamp> final_commit_;
 };
 
 // --- Operations on one path ---
@@ -300,9 +303,11 @@ Result<WriteResult> WritePath::write(const Context& ctx, PathView path, std::str
   const bool whole_file = flag == WriteFlag::create || flag == WriteFlag::create_new || flag == WriteFlag::truncate;
   const Change change{path, whole_file ? std::optional(data) : std::nullopt};
   Write write(*this, ctx, plan_file(path));
-  return write.run(std::span(&change, 1), [&](const Context& locked) {
+  Result<WriteResult> written = write.run(std::span(&change, 1), [&](const Context& locked) {
     return backend_.write(locked, path, data, offset, flag, write.hinted(options));
   });
+  if (flag == WriteFlag::create_new && write.final_commit()) lock_files_.on_created(path, data, *write.final_commit());
+  return written;
 }
 
 Result<WriteResult> WritePath::write_from(const Context& ctx, PathView path, const DataSource& source, WriteFlag flag,
@@ -356,8 +361,12 @@ FlaggedResult<void> WritePath::chmod(const Context& ctx, PathView path, uint32_t
 FlaggedResult<bool> WritePath::compare_and_remove(const Context& ctx, PathView path, std::string_view expected,
                                                   const VersionCondition& condition) {
   Write write(*this, ctx, plan_path(path));
-  return write.run(
-      path, [&](const Context& locked) { return backend_.compare_and_remove(locked, path, expected, condition); });
+  FlaggedResult<bool> removed = write.run(path, [&](const Context& locked) {
+    if (lock_files_.covers(path) && !condition.is_set()) return lock_files_.compare_and_remove(locked, path, expected);
+    return backend_.compare_and_remove(locked, path, expected, condition);
+  });
+  if (removed.value_or(false) && write.final_commit()) lock_files_.on_removed(path, *write.final_commit());
+  return removed;
 }
 
 FlaggedResult<void> WritePath::remove(const Context& ctx, PathView path, const VersionCondition& condition) {

@@ -13,6 +13,7 @@
 
 #include "ragfs/cache/coherence/mutation.h"
 #include "ragfs/cache/coherence_domain.h"
+#include "ragfs/cache/known_lock_files.h"
 #include "ragfs/cache/mount_state.h"
 #include "ragfs/cache/read/known_directories.h"
 
@@ -23,8 +24,14 @@ class ReadAhead;
 class WritePath {
  public:
   // `read_ahead` may be nullptr.
-  WritePath(MountState& mount, CoherenceDomain& domain, KnownDirectories& directories, ReadAhead* read_ahead)
-      : mount_(mount), backend_(mount.backend()), domain_(domain), directories_(directories), read_ahead_(read_ahead) {}
+  WritePath(MountState& mount, CoherenceDomain& domain, KnownDirectories& directories, KnownLockFiles& lock_files,
+            ReadAhead* read_ahead)
+      : mount_(mount),
+        backend_(mount.backend()),
+        domain_(domain),
+        directories_(directories),
+        lock_files_(lock_files),
+        read_ahead_(read_ahead) {}
 
   // As in FileSystem, with the additional errors of Mutation.
   FlaggedResult<void> create(const Context& ctx, PathView path);
@@ -86,6 +93,7 @@ class WritePath {
   FileSystem& backend_;
   CoherenceDomain& domain_;
   KnownDirectories& directories_;
+  KnownLockFiles& lock_files_;
   ReadAhead* const read_ahead_;
 };
 

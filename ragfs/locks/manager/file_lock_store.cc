@@ -47,7 +47,6 @@ LockOutcome FileLockStore::probe(Requests& requests, const std::string& owner) {
 
 LockOutcome FileLockStore::create_all(std::vector<LockTarget>& targets, const std::string& owner, size_t threads,
                                       References& references) {
-  RAGFS_RETURN_IF_ERROR(planner_.make_directories(targets, threads));
   const auto create_one = [&](size_t i) -> LockOutcome {
     if (references[i].file != nullptr) return std::nullopt;
     const auto file = attach(targets[i], owner);
@@ -68,8 +67,29 @@ LockOutcome FileLockStore::create_all(std::vector<LockTarget>& targets, const st
   return outcome;
 }
 
-LockOutcome FileLockStore::acquire_and_read(const Requests& requests, const std::string& owner,
-                                            const std::function<void()>& read_ahead) {
+LockOutcome FileLockStore::create_and_confirm(std::vector<LockTarget>& targets, const std::string& owner,
+                                              size_t threads, const CacheRefresh* refresh, References& references) {
+  RAGFS_RETURN_IF_ERROR(planner_.make_directories(targets, threads));
+  std::function<void()> late_refresh;
+  LockOutcome created;
+  const auto is_cached = [&](const LockTarget& target) { return io_.is_cached(target.file); };
+  if (refresh != nullptr && std::ranges::all_of(targets, is_cached)) {
+    // Every previous holder announces its changes in the log, so the refresh need not wait for the lock. Its mark must
+    // precede the creation, because a later mark would keep the LockFileCache from answering for our own tokens.
+    refresh->suspect();
+    run_lock_steps(2, threads, [&](size_t step) {
+      if (step == 0) created = create_all(targets, owner, threads, references);
+      if (step == 1) refresh->revalidate();
+    });
+  } else {
+    if (refresh != nullptr) late_refresh = [refresh] { refresh->run(); };
+    created = create_all(targets, owner, threads, references);
+  }
+  return is_free(created) ? planner_.confirm(targets, owner, threads, late_refresh) : created;
+}
+
+LockOutcome FileLockStore::acquire_files(const Requests& requests, const std::string& owner,
+                                         const CacheRefresh* refresh) {
   std::vector<LockTarget> targets;
   std::vector<size_t> request_of;  // for each target
   for (size_t i = 0; i < requests.size(); ++i) {
@@ -79,8 +99,7 @@ LockOutcome FileLockStore::acquire_and_read(const Requests& requests, const std:
   }
   const size_t threads = planner_.threads_for(requests);
   References references(targets.size());
-  LockOutcome outcome = create_all(targets, owner, threads, references);
-  if (is_free(outcome)) outcome = planner_.confirm(targets, owner, threads, read_ahead);
+  LockOutcome outcome = create_and_confirm(targets, owner, threads, refresh, references);
   if (!is_free(outcome)) {
     std::erase_if(references, [](const Reference& reference) { return reference.file == nullptr; });
     run_lock_steps(references.size(), threads, [&](size_t i) { detach(references[i], /*parked=*/false); });
@@ -306,27 +325,30 @@ Result<LockStatus> FileLockStore::rewrite(File& file, const std::string& token_o
   // Upstream adopts a token without changing its owner, so any change to an offered token counts as an adoption.
   RAGFS_ASSIGN_OR_RETURN(const Update updated,
                          io_.replace(file.name, file.stored, next, /*exact=*/file.is_offered(), stop));
-  if (updated == Update::done) return confirm(file);
+  if (updated == Update::done) return confirm(file, Written::replaced);
   if (updated == Update::foreign || !file.may_be_missing()) return lose(file);
 
   file.on_found_missing(start_ns);
   RAGFS_ASSIGN_OR_RETURN(const Restored restored, restore(file, next));
   switch (restored) {
-    case Restored::written: return confirm(file);
+    case Restored::written: return confirm(file, Written::created);
     case Restored::no_place_yet: return LockStatus::held;
     case Restored::taken_by_other: return lose(file);
   }
   std::unreachable();
 }
 
-LockStatus FileLockStore::confirm(File& file) {
+LockStatus FileLockStore::confirm(File& file, Written written) {
   RAGFS_PAUSE_POINT("lock_files.renewed");
   // Another process may have taken a conflicting lock during a gap, so search again. Neither of these rules it out:
   // - Our token was unchanged. Upstream can take a conflicting lock without removing a stale token.
   // - A guard held the lock. Upstream does not read the sidecars of ancestors, so it can lock a path below ours.
   if (file.has_gap(Clock::system().wall_ns(), io_.expire_ms())) {
     const LockTarget target{.path = file.path, .file = file.name, .tree = file.stored.tree, .is_created = true};
-    if (!is_free(planner_.confirm({&target, 1}, file.owner, /*threads=*/1))) {  // an error also loses the lock
+    // On MinIO, a renewal creates the file again if another process has just removed it as stale. A process that has
+    // seen the file absent in between would never read it again (KnownLockFiles), so the log must learn of it first.
+    const bool is_announced = written == Written::created || io_.announce(file.name, file.stored);
+    if (!is_announced || !is_free(planner_.confirm({&target, 1}, file.owner, /*threads=*/1))) {  // also after an error
       (void)io_.remove(file.name, file.stored);
       return lose(file);
     }
@@ -415,6 +437,18 @@ int64_t FileLockStore::renewed_at_ns(const Requests& requests, const std::string
 }
 
 // --- handoff ---
+
+// An adopter can also take over the owner's nested locks; see create().
+void FileLockStore::expect_adoption(const std::string& owner) {
+  std::vector<std::string> names;
+  {
+    const MutexLock lock(mutex_);
+    for (const auto& [key, file] : files_) {
+      if (file->owner == owner) names.push_back(file->name);
+    }
+  }
+  for (const std::string& name : names) io_.forget_token(name);
+}
 
 LockStore::Parked FileLockStore::park_reference(File& file) {
   // An offer would let another process take the token from a job that is still running here.

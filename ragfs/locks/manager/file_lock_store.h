@@ -64,10 +64,12 @@ class FileLockStore final : public LockStore {
   LockOutcome probe(Requests& requests, const std::string& owner) override;
   // Also returns the backend's error if the lock file cannot be created.
   LockOutcome acquire(const Requests& requests, const std::string& owner) override {
-    return acquire_and_read(requests, owner, {});
+    return acquire_files(requests, owner, /*refresh=*/nullptr);
   }
-  LockOutcome acquire_and_read(const Requests& requests, const std::string& owner,
-                               const std::function<void()>& read_ahead) override;
+  LockOutcome acquire_and_refresh(const Requests& requests, const std::string& owner,
+                                  const CacheRefresh& refresh) override {
+    return acquire_files(requests, owner, &refresh);
+  }
   void release(const Requests& requests, const std::string& owner) override;
   Result<bool> is_locked(const std::string& path, bool ignore_stale) override;
   LockOutcome find_holder(const Requests& requests) override;
@@ -77,6 +79,7 @@ class FileLockStore final : public LockStore {
   LockStatus renew(const Requests& requests, const std::string& owner) override;
   Result<LockStatus> verify(const Requests& requests, const std::string& owner) override;
   int64_t renewed_at_ns(const Requests& requests, const std::string& owner) const override;
+  void expect_adoption(const std::string& owner) override;
   Parked park(const Requests& requests, const std::string& owner) override;
   Result<LockStatus> resume(const Requests& requests, const std::string& owner) override;
   void stop_renewing(const Requests& requests, const std::string& owner) override;
@@ -132,11 +135,20 @@ class FileLockStore final : public LockStore {
     no_place_yet,  // no directory or no room; the file stays displaced, and the next renewal tries again
     taken_by_other,
   };
+  enum class Written : uint8_t {
+    replaced,  // by a renewal, which is not in the invalidation log
+    created,
+  };
   using GrantKey = std::tuple<std::string, uint64_t, std::string, bool, std::string>;  // owner and request
 
   static GrantKey key_of(const LockRequest& request, const std::string& owner);
   // Resets the hints of `requests` to what this store knows: a directory exists if it contains a held lock file.
   void reset_hints(Requests& requests) const;
+  // `refresh` may be nullptr.
+  LockOutcome acquire_files(const Requests& requests, const std::string& owner, const CacheRefresh* refresh);
+  // Creates the files of `targets`, and searches for conflicts. Sets `references` as create_all() does.
+  LockOutcome create_and_confirm(std::vector<LockTarget>& targets, const std::string& owner, size_t threads,
+                                 const CacheRefresh* refresh, References& references);
   // Creates the files of `targets`. Sets an element of `references` for each file that it has attached, even if it
   // fails.
   LockOutcome create_all(std::vector<LockTarget>& targets, const std::string& owner, size_t threads,
@@ -193,7 +205,7 @@ class FileLockStore final : public LockStore {
   // Creates a displaced file again, which rewrite() has found missing.
   Result<Restored> restore(File& file, const LockToken& token);
   // The last step of rewrite(), after the token was written.
-  LockStatus confirm(File& file);
+  LockStatus confirm(File& file, Written written);
   // Calls forget(), and returns `lost`.
   LockStatus lose(File& file);
   // Releases the guard of `file`, if any: the second lock file that a Removal creates beside the directory.

@@ -112,6 +112,7 @@ FileSystem& LockFileIo::Location::writer() const {
 
 FlaggedResult<bool> LockFileIo::Location::compare_and_write(const Context& ctx, std::string_view expected,
                                                             const LockToken& next) const {
+  if (const auto known = cache()) known->forget_token(within());
   const std::string text = lock_token_text(next);
   FlaggedResult<bool> swapped = backend->compare_and_write(ctx, within(), expected, text);
   if (swapped.has_value() || swapped.error().code != ErrorCode::not_supported) return swapped;
@@ -127,6 +128,16 @@ std::shared_ptr<KernelLocks> LockFileIo::Location::kernel_locks() const {
 const ObjectLockSupport* LockFileIo::Location::object_locks() const {
   const auto* const storage = dynamic_cast<const BackendFileSystem*>(backend.get());
   return storage != nullptr ? storage->backend().services().object_locks : nullptr;
+}
+
+std::shared_ptr<LockFileCache> LockFileIo::Location::cache() const {
+  const auto* const storage = dynamic_cast<const CachedLockStorage*>(backend.get());
+  return storage != nullptr ? storage->cache() : nullptr;
+}
+
+std::vector<Result<Bytes>> LockFileIo::Location::read_many(std::span<const PathView> files) const {
+  const std::shared_ptr<LockFileCache> known = cache();
+  return known != nullptr ? known->read_many(*backend, files) : backend->read_many(Context(), files);
 }
 
 bool LockFileIo::Location::enforces_removal_condition() const {
@@ -169,6 +180,38 @@ Result<std::optional<FileKind>> LockFileIo::kind_of(std::string_view path, bool 
   if (info) return info->kind;
   if (is_absence(info.error().code)) return std::nullopt;
   return lock_io_error(info.error());
+}
+
+bool LockFileIo::is_cached(std::string_view file) const {
+  const auto location = locate(file);
+  const auto cache = location ? location->cache() : nullptr;
+  return cache != nullptr && cache->covers(location->within());
+}
+
+bool LockFileIo::is_new(std::string_view file) const {
+  const auto location = locate(file);
+  const auto cache = location ? location->cache() : nullptr;
+  return cache != nullptr && cache->is_new(location->within());
+}
+
+std::optional<std::optional<FileKind>> LockFileIo::last_known_kind(std::string_view path) const {
+  const auto location = locate(path);
+  const auto cache = location ? location->cache() : nullptr;
+  return cache != nullptr ? cache->last_known_kind(location->within()) : std::nullopt;
+}
+
+void LockFileIo::forget_token(const std::string& file) const {
+  const auto location = locate(file);
+  if (const auto cache = location ? location->cache() : nullptr) cache->forget_token(location->within());
+}
+
+bool LockFileIo::announce(const std::string& file, const LockToken& stored) {
+  const auto location = locate(file);
+  if (!location || location->object_locks() == nullptr) return true;
+  const std::string text = lock_token_text(stored);
+  const FlaggedResult<bool> written = location->writer().compare_and_write(Context(), location->within(), text, text);
+  if (flags_of(written).may_apply_late) watch(file);
+  return written.value_or(false);
 }
 
 Result<std::vector<std::string>> LockFileIo::list(std::string_view dir) const {
@@ -363,7 +406,7 @@ LockOutcome LockFileIo::check_batch(std::span<const Candidate> candidates, std::
     for (size_t i = next; i < files.size() && files[i].first.backend == backend; ++i) {
       paths.push_back(files[i].first.within());
     }
-    for (const Result<Bytes>& content : backend->read_many(Context(), paths)) {
+    for (const Result<Bytes>& content : files[next].first.read_many(paths)) {
       const auto& [file, candidate] = files[next++];
       LockOutcome found = check(file, content, candidate->trees_only, owner, stale);
       // A link that loops or leaves the mount has no lock file inside it, and it must remain removable.
@@ -403,7 +446,7 @@ LockOutcome LockFileIo::find_at_or_above(std::span<const LockTarget> targets, st
                                          StaleTokens stale) {
   std::vector<Candidate> candidates;
   std::map<std::string_view, size_t> first_candidates;  // of each path
-  std::set<std::string_view> created;
+  std::set<std::string_view> skipped;
   for (const LockTarget& target : targets) {
     for (std::string_view at = target.path; first_candidates.emplace(at, candidates.size()).second;
          at = parent_of_locked(at)) {
@@ -415,9 +458,9 @@ LockOutcome LockFileIo::find_at_or_above(std::span<const LockTarget> targets, st
     for (Candidate& own : std::span(candidates).subspan(first_candidates[target.path], target.path == "/" ? 1 : 2)) {
       own.trees_only = false;
     }
-    if (target.is_created) created.insert(target.file);
+    if (target.is_created || target.is_presumed_absent) skipped.insert(target.file);
   }
-  std::erase_if(candidates, [&](const Candidate& candidate) { return created.contains(candidate.file); });
+  std::erase_if(candidates, [&](const Candidate& candidate) { return skipped.contains(candidate.file); });
   // Files outside the shared mounts would take up places in the batches.
   if (candidates.size() > kLockFilesPerBatch) {
     std::erase_if(candidates, [&](const Candidate& candidate) { return !is_shared(candidate.file); });
@@ -466,7 +509,7 @@ Result<std::optional<LockToken>> LockFileIo::read(const std::string& file) const
   const PathView path = location->within();
   // On S3, read() would need a second request to tell a missing file from a directory.
   const Result<Bytes> content = location->backend->traits().has_prefix_directories()
-                                    ? location->backend->read_many(Context(), {&path, 1}).front()
+                                    ? location->read_many({&path, 1}).front()
                                     : location->backend->read(Context(), path, 0, 0);
   if (!content && !is_absence(content.error().code)) return lock_io_error(content.error());
   auto token = parse_lock_token(content ? content->view() : "");

@@ -3,6 +3,7 @@
 // Lock files are accessed directly in the backend, below the cache and the encryption. There is one exception: in a
 // backend with implicit directories (S3), creating or removing a lock file can make its parent directories appear or
 // disappear. These two operations then pass through the mount's cache, which invalidates the affected listings.
+// If the mount has a LockFileCache, that cache answers most reads of lock files without a request.
 // All paths are absolute paths of the mount table. FileLockStore, not this class, remembers which locks are held.
 // A tree lock covers a path and everything below it. An exact lock covers the path alone.
 //
@@ -24,6 +25,7 @@
 #include "ragfs/fs/mount_table.h"
 #include "ragfs/locks/manager/abandoned_tokens.h"
 #include "ragfs/locks/manager/kernel_locks.h"
+#include "ragfs/locks/manager/lock_file_cache.h"
 #include "ragfs/locks/manager/lock_request.h"
 #include "ragfs/locks/manager/lock_token.h"
 #include "ragfs/locks/manager/object_lock_support.h"
@@ -40,6 +42,8 @@ struct LockTarget {
   bool has_directory = false;  // the directory of `file` is known to exist
   bool of_lock_set = false;
   bool is_created = false;  // this process has created `file`
+  // The first search does not read `file`, because the conditional PUT that follows reveals another holder anyway.
+  bool is_presumed_absent = false;
 };
 
 // Unless stated otherwise, the error of a method is internal `lock I/O error: ...`.
@@ -66,6 +70,10 @@ class LockFileIo {
   std::vector<Mount> mounts_below(PathView path) const { return backends_->mounts_below(path); }
   // Returns nothing if `path` is missing. Without `follow_link`, a symbolic link is FileKind::other.
   Result<std::optional<FileKind>> kind_of(std::string_view path, bool follow_link) const;
+  // These three use the LockFileCache of the mount. They return false or nothing if it has none.
+  bool is_cached(std::string_view file) const;
+  bool is_new(std::string_view file) const;
+  std::optional<std::optional<FileKind>> last_known_kind(std::string_view path) const;
   // Names of all entries of a directory, including lock files.
   Result<std::vector<std::string>> list(std::string_view dir) const;
   // These two are for object stores, and return false if in doubt. The first asks only the cache and does no I/O. The
@@ -107,6 +115,11 @@ class LockFileIo {
   // `stop` is a cancellation flag or nullptr. Once it is true, the call stops retrying and returns an error.
   Result<Update> replace(const std::string& file, LockToken& stored, const LockToken& next, bool exact,
                          const Cancellation* stop);
+  // Makes the next read of `file` ask the storage. Call it before another process can adopt the token in that file.
+  void forget_token(const std::string& file) const;
+  // Tells the invalidation log that `file` exists, so that other processes no longer presume its absence. In an object
+  // store, this rewrites the token `stored` as a mutation. Returns false if that fails or the file has another token.
+  bool announce(const std::string& file, const LockToken& stored);
   // Removes the file if it still belongs to the owner of `stored`.
   Result<Update> remove(const std::string& file, LockToken stored);
   // Declares that `token` holds no lock of `file` any more, and is stale if a late PUT brings it back.
@@ -127,6 +140,9 @@ class LockFileIo {
     FlaggedResult<bool> compare_and_write(const Context& ctx, std::string_view expected, const LockToken& next) const;
     std::shared_ptr<KernelLocks> kernel_locks() const;
     const ObjectLockSupport* object_locks() const;  // or nullptr
+    std::shared_ptr<LockFileCache> cache() const;   // or nullptr
+    // Reads lock files of this mount, through its LockFileCache if it has one.
+    std::vector<Result<Bytes>> read_many(std::span<const PathView> files) const;
     // Whether compare_and_remove() is known never to remove another token.
     bool enforces_removal_condition() const;
   };

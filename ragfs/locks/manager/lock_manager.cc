@@ -142,7 +142,7 @@ LockSetRef LockManager::open_lock_set(const std::vector<LockRequest>& requests, 
 
 LockSetRef LockManager::open_adopted(const std::vector<LockRequest>& requests, const std::string& owner,
                                      std::vector<std::string> adoptions) {
-  if (on_lock_set_) on_lock_set_(requests);
+  if (on_lock_set_) on_lock_set_(requests).run();
   return open_lock_set(requests, owner, std::move(adoptions));
 }
 
@@ -153,7 +153,7 @@ LockOutcome LockManager::attempt(std::vector<LockRequest>& requests, const std::
     if (store_ == nullptr) held_.add(requests, owner);
   }
   if (store_ == nullptr) {
-    if (is_observed(requests)) on_lock_set_(requests);
+    if (is_observed(requests)) on_lock_set_(requests).run();
     return std::nullopt;
   }
   store_->begin_grant(requests);
@@ -182,7 +182,7 @@ LockOutcome LockManager::take_tokens(const std::vector<LockRequest>& requests, c
     if (auto blocked = held_.conflict(requests, owner)) return blocked;
     held_.add(requests, owner);
   }
-  auto found = is_observed(requests) ? store_->acquire_and_read(requests, owner, [&] { on_lock_set_(requests); })
+  auto found = is_observed(requests) ? store_->acquire_and_refresh(requests, owner, on_lock_set_(requests))
                                      : store_->acquire(requests, owner);
   if (found && !*found) return std::nullopt;
   // Not counted in changes_: that would make polling waiters wake each other continuously.
@@ -392,6 +392,12 @@ Result<LockSetRef> LockManager::describe(std::string_view lease_ref, std::string
   const MutexLock lock(mutex_);
   RAGFS_ASSIGN_OR_RETURN(auto lock_set, find_owned(lease_ref, ownership_ref));
   return borrowed_ref(lease_ref, lock_set->owner_id, lock_set->requests);
+}
+
+Result<LockSetRef> LockManager::describe_for_handoff(std::string_view lease_ref, std::string_view ownership_ref) {
+  Result<LockSetRef> described = describe(lease_ref, ownership_ref);
+  if (described && store_ != nullptr) store_->expect_adoption(described->owner_id);
+  return described;
 }
 
 Result<void> LockManager::hand_off(std::string_view lease_ref, std::string_view ownership_ref) {

@@ -11,11 +11,11 @@
 // messages.
 //
 // A handoff transfers a lock set to another thread or process without releasing its locks. The holder sends the
-// receiver a LockHandoff, built from describe(), and calls hand_off(). The lock set is then "parked": locked, but not
-// usable. The receiver calls adopt() and gets a new lock set with the same owner and locks. Only one adoption per
-// handoff succeeds. Old OpenViking versions skip hand_off(), and their LockHandoff has no lease_ref. Such a handoff may
-// adopt a lock set of this process that is not parked. The original lock set then stays usable beside the new one, and
-// both must be released.
+// receiver a LockHandoff, built from describe_for_handoff(), and calls hand_off(). The lock set is then "parked":
+// locked, but not usable. The receiver calls adopt() and gets a new lock set with the same owner and locks. Only one
+// adoption per handoff succeeds. Old OpenViking versions skip hand_off(), and their LockHandoff has no lease_ref. Such
+// a handoff may adopt a lock set of this process that is not parked. The original lock set then stays usable beside the
+// new one, and both must be released.
 //
 // An in-memory table excludes the other owners in this process. With a LockStore, a lock also needs a token: a value
 // in a lock file or in Redis that names the owner and excludes other processes. A background thread renews the tokens,
@@ -44,12 +44,11 @@
 #include "ragfs/error.h"
 #include "ragfs/fs/lock_expiry.h"
 #include "ragfs/locks/manager/lock_request.h"
+#include "ragfs/locks/manager/lock_store.h"
 #include "ragfs/locks/manager/lock_timeout.h"
 #include "ragfs/locks/manager/owner_lock_table.h"
 
 namespace ragfs {
-
-class LockStore;
 
 // Identifies a lock set to its holder.
 struct LockSetRef {
@@ -75,9 +74,8 @@ class LockManager {
   static constexpr size_t kMaxLockSets = 65'536;
   static constexpr size_t kMaxConflicts = 256;
 
-  // Called with the locks of a new lock set before it is returned. It may do I/O; no mutex is held. With a store, an
-  // acquisition calls it as the `read_ahead` of LockStore::acquire_and_read().
-  using LockSetObserver = std::function<void(const std::vector<LockRequest>&)>;
+  // Returns the refresh for the locks of a new lock set, which runs before the lock set is returned. No mutex is held.
+  using LockSetObserver = std::function<CacheRefresh(const std::vector<LockRequest>&)>;
 
   // `store` must outlive the object; with nullptr, other processes are not excluded. Tokens expire after `expire_ms`.
   // Acquisitions wait for the tokens from before the wall clock time `started_ns` (lock_timeout.h); 0 = for none.
@@ -138,6 +136,8 @@ class LockManager {
   Result<LockStatus> refresh(std::string_view lease_ref, std::string_view ownership_ref);
   // Returns a borrowed reference to the lock set: a LockSetRef without its ownership_ref.
   Result<LockSetRef> describe(std::string_view lease_ref, std::string_view ownership_ref);
+  // Like describe(), for a LockHandoff. From then on, another process may adopt the locks.
+  Result<LockSetRef> describe_for_handoff(std::string_view lease_ref, std::string_view ownership_ref);
   // Parks the lock set. It keeps its locks, but cannot be used until it is adopted.
   Result<void> hand_off(std::string_view lease_ref, std::string_view ownership_ref);
   // Takes over a lock set that this or another process has handed off. The result has a new lease_ref and

@@ -11,6 +11,29 @@
 #include "ragfs/locks/manager/lock_steps.h"
 
 namespace ragfs {
+namespace {
+
+bool file_depends_on_kind(const LockRequest& request) { return request.is_lock_set() || request.tree; }
+
+// `kind` is empty if the path is missing.
+void set_kind(LockRequest& request, std::optional<FileKind> kind) {
+  const bool is_directory = kind == FileKind::directory;
+  request.hints.is_directory = is_directory;
+  request.hints.has_parent = request.hints.has_parent || kind.has_value();
+  // A tree lock of a lock set treats a missing path as a directory.
+  if (request.is_lock_set()) request.lock_path = lock_set_file_path(request.path, kind ? is_directory : request.tree);
+}
+
+// Among automatic locks, only a tree lock of an existing directory uses the file inside the directory. In the other
+// cases that file would create a missing path, keep an empty directory from being removed, or be written through a
+// symbolic link, so they use the sidecar.
+std::string lock_file_of(const LockRequest& request) {
+  if (request.is_lock_set()) return normalized_lock_path(request.lock_path);
+  const bool is_inside = request.tree && request.hints.is_directory == true;
+  return is_inside ? directory_lock_path(request.path) : sidecar_lock_path(request.path);
+}
+
+}  // namespace
 
 size_t LockPlanner::threads_for(std::span<const LockRequest> requests) const {
   const auto is_slow = [&](const LockRequest& request) { return io_.has_high_latency(request.path); };
@@ -18,24 +41,34 @@ size_t LockPlanner::threads_for(std::span<const LockRequest> requests) const {
 }
 
 LockOutcome LockPlanner::choose_file(LockRequest& request) const {
-  if ((!request.is_lock_set() && !request.tree) || !io_.is_shared(request.path)) return std::nullopt;
+  if (!file_depends_on_kind(request) || !io_.is_shared(request.path)) return std::nullopt;
   RAGFS_ASSIGN_OR_RETURN(const auto kind, io_.kind_of(request.path, /*follow_link=*/request.is_lock_set()));
-  const bool is_directory = kind == FileKind::directory;
-  request.hints.is_directory = is_directory;
-  request.hints.has_parent = request.hints.has_parent || kind.has_value();
-  // A tree lock of a lock set treats a missing path as a directory.
-  if (request.is_lock_set()) request.lock_path = lock_set_file_path(request.path, kind ? is_directory : request.tree);
+  set_kind(request, kind);
   return std::nullopt;
 }
 
+// An outdated kind does no harm, because every search reads both of the files that can lock a path.
+bool LockPlanner::try_choose_file(LockRequest& request) const {
+  if (!file_depends_on_kind(request)) return true;
+  const auto kind = io_.last_known_kind(request.path);
+  if (kind) set_kind(request, *kind);
+  return kind.has_value();
+}
+
 LockOutcome LockPlanner::probe(std::span<LockRequest> requests, std::string_view owner) const {
-  std::vector<LockTarget> locked;            // without files, which are not chosen yet
+  std::vector<LockTarget> locked;            // some of their files are not chosen yet
   std::vector<std::string> trees;            // those that are known to be directories
   std::map<std::string_view, bool> parents;  // whether each exists
   std::vector<std::function<LockOutcome()>> steps;
   for (LockRequest& request : requests) {
-    steps.emplace_back([this, &request] { return choose_file(request); });
-    if (io_.is_shared(request.path)) locked.push_back({.path = request.path});
+    LockTarget target{.path = request.path};
+    if (try_choose_file(request)) {
+      target.file = lock_file_of(request);
+      target.is_presumed_absent = io_.is_new(target.file);
+    } else {
+      steps.emplace_back([this, &request] { return choose_file(request); });
+    }
+    if (io_.is_shared(request.path)) locked.push_back(std::move(target));
     add_mounts_below(request, locked);
     if (request.tree && io_.is_known_directory(request.path)) trees.push_back(request.path);
     if (!request.tree && request.make_parents && !request.hints.has_parent && io_.has_high_latency(request.path)) {
@@ -94,11 +127,7 @@ Result<std::vector<LockTarget>> LockPlanner::targets_of(const LockRequest& reque
     }
     const bool is_directory = chosen.hints.is_directory == true;
     const std::string inner = directory_lock_path(request.path);
-    std::string file = normalized_lock_path(request.lock_path);
-    // Among automatic locks, only a tree lock of an existing directory uses the file inside the directory. In the other
-    // cases that file would create a missing path, keep an empty directory from being removed, or be written through a
-    // symbolic link, so they use the sidecar.
-    if (file.empty()) file = request.tree && is_directory ? inner : sidecar_lock_path(request.path);
+    const std::string file = lock_file_of(chosen);
     if (!Path::parse(file)) return fail(ErrorCode::invalid_path, fmt::format("{}: too long to lock", request.path));
     // The sidecar of a mount point is in the enclosing mount. If that mount is not shared, the path gets no lock file,
     // and only LockManager's in-memory table holds the lock.

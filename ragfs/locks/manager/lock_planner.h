@@ -48,6 +48,8 @@ class LockPlanner {
  private:
   // Finds out whether the path is a directory, if the name of its lock file depends on that.
   LockOutcome choose_file(LockRequest& request) const;
+  // The same without a request. Returns false if that is not possible.
+  bool try_choose_file(LockRequest& request) const;
   void add_mounts_below(const LockRequest& request, std::vector<LockTarget>& targets) const;
 
   LockFileIo& io_;

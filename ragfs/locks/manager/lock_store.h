@@ -20,6 +20,18 @@
 
 namespace ragfs {
 
+// The two steps with which a new lock set makes the cache compare the locked files with the storage. The holder would
+// otherwise rewrite a cached file, and erase a change that a program without the invalidation log has made to it.
+struct CacheRefresh {
+  std::function<void()> suspect;     // requires a revalidation of the files; sends no request to the storage
+  std::function<void()> revalidate;  // does that revalidation ahead of the holder's reads
+
+  void run() const {
+    suspect();
+    revalidate();
+  }
+};
+
 class LockStore {
  public:
   using Requests = std::vector<LockRequest>;
@@ -45,12 +57,13 @@ class LockStore {
   // Takes all locks, or takes none and returns a conflict. Tokens of the same owner are reference-counted.
   // Errors: internal `lock I/O error: ...`.
   virtual LockOutcome acquire(const Requests& requests, const std::string& owner) = 0;
-  // Like acquire(). If it succeeds, `read_ahead` has run after the last change by any previous holder. It may run on
-  // another thread, at the same time as the last request. It may therefore have run after a failure too.
-  virtual LockOutcome acquire_and_read(const Requests& requests, const std::string& owner,
-                                       const std::function<void()>& read_ahead) {
+  // Like acquire(). If it succeeds, `refresh` has run after the last change by any previous holder that does not use
+  // the invalidation log. It may run on another thread, together with a request, and may therefore run despite a
+  // failure.
+  virtual LockOutcome acquire_and_refresh(const Requests& requests, const std::string& owner,
+                                          const CacheRefresh& refresh) {
     LockOutcome outcome = acquire(requests, owner);
-    if (is_free(outcome)) read_ahead();
+    if (is_free(outcome)) refresh.run();
     return outcome;
   }
   // Releases the locks of one acquire() or adopt(). A token that cannot be removed expires.
@@ -78,6 +91,8 @@ class LockStore {
   virtual int64_t renewed_at_ns(const Requests& requests, const std::string& owner) const = 0;
   bool holds(const Requests& requests, const std::string& owner) const { return renewed_at_ns(requests, owner) != 0; }
 
+  // Another process is about to learn how to adopt locks of `owner`, which it can do even before park().
+  virtual void expect_adoption(const std::string& /*owner*/) {}
   // Starts a handoff: offers the tokens to any process that wants to take over ("adopt") the lock set. They are renewed
   // until another process adopts them; holds() is false afterwards.
   virtual Parked park(const Requests& requests, const std::string& owner) = 0;

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <optional>
+#include <string_view>
 
 #include "ragfs/file_system.h"
 
@@ -16,6 +17,8 @@ class ObjectLockSupport {
   // Whether the store is known to enforce the condition of compare_and_remove(). A late or repeated request then cannot
   // remove another token. Sends no request.
   virtual bool enforces_removal_condition() const = 0;
+  // Like compare_and_remove(), for a caller that knows that the lock file holds `token`. It omits the GET if it can.
+  virtual FlaggedResult<bool> remove_known_token(const Context& ctx, PathView file, std::string_view token) = 0;
 
  protected:
   ~ObjectLockSupport() = default;

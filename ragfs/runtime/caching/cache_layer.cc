@@ -237,6 +237,8 @@ CachedMountConfig CacheLayer::mount_config(const OpenedMount& mount) const {
     config.revalidate_ms = std::min(config.revalidate_ms, kUnwatchedRevalidateMs);
   }
   config.exclusive = mount.config.is_exclusive() && !config.use.shared && !traits.process_local;
+  if (mount.excludes_upstream && services.object_locks != nullptr)
+    config.logged_locks = {mount.backend, services.object_locks};
   config.on_outside_change = log_outside_changes(log_, path);
   config.on_tree_scan_failure = log_tree_scan_failures(log_, path);
   if (config_.is_long_running) config.key_lister = std::shared_ptr<KeyLister>(mount.backend, services.key_lister);

@@ -105,6 +105,9 @@ struct OpenedMount {
   bool is_added_after_start = false;
   // Until then, OpenViking's own module may write the storage too, so every hit is revalidated.
   std::optional<Deadline> upgrade_period_end = {};
+  // OpenViking's own module, which does not use the invalidation log, cannot be writing the storage. Either the user
+  // has set `exclusive: true`, or this process holds the lock of OpenViking's workspace.
+  bool excludes_upstream = false;
 
   // Set by CacheLayer::wrap(), which a control backend skips.
   std::shared_ptr<CachedMount> cache = {};

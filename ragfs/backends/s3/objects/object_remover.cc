@@ -122,17 +122,20 @@ Result<ObjectRemover::Objects> ObjectRemover::list_with_file(const Context& ctx,
   return below;
 }
 
-std::string ObjectRemover::etag_of_token(PathView path, std::string_view token) const {
+std::string ObjectRemover::etag_of_token(PathView path, std::string_view token, Content content) const {
   const StoreFeatures& features = bucket_.endpoint().features;
-  if (!features.deletes_only_named_content() || features.etag_kind != EtagKind::md5) return "";
+  if (content == Content::unknown && !features.deletes_only_named_content()) return "";
+  if (features.etag_kind != EtagKind::md5) return "";
   // Only a read tells which spelling an escaped path has.
   return codec_.has_file_key(path) && !codec_.is_escaped(path) ? md5_hex(token) : "";
 }
 
-Result<bool> ObjectRemover::compare_and_remove(TrackedCall& call, PathView path, std::string_view expected) const {
+Result<bool> ObjectRemover::compare_and_remove(TrackedCall& call, PathView path, std::string_view expected,
+                                               Content content) const {
   if (!is_lock_file_name(path.name())) {  // nobody replaces a lock file while its token is valid
     RAGFS_RETURN_IF_ERROR(protect_conditional_removal(bucket_, call.ctx, codec_.file_key(path).value_or("")));
-  } else if (const std::string etag = etag_of_token(path, expected); !etag.empty() && !call.condition.is_set()) {
+  } else if (const std::string etag = etag_of_token(path, expected, content);
+             !etag.empty() && !call.condition.is_set()) {
     RAGFS_ASSIGN_OR_RETURN(const Precondition unchanged, bucket_.remove(call, *codec_.file_key(path), etag));
     if (unchanged == Precondition::met) return true;
     // The file may still have the token, if its writer has used another kind of encryption.

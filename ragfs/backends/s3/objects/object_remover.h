@@ -9,6 +9,9 @@ namespace ragfs::s3 {
 
 class ObjectRemover {
  public:
+  // What the caller of compare_and_remove() knows about a lock file.
+  enum class Content : uint8_t { unknown, known_to_match };
+
   // The arguments must outlive this object.
   ObjectRemover(const Bucket& bucket, const KeyCodec& codec) : bucket_(bucket), codec_(codec) {}
 
@@ -16,13 +19,13 @@ class ObjectRemover {
   Result<void> remove(TrackedCall& call, PathView path) const;
   Result<void> remove_all(TrackedCall& call, PathView path) const;
   // May also return true for a lock file that was already missing.
-  Result<bool> compare_and_remove(TrackedCall& call, PathView path, std::string_view expected) const;
+  Result<bool> compare_and_remove(TrackedCall& call, PathView path, std::string_view expected, Content content) const;
 
  private:
   using Objects = std::vector<ListedObject>;
 
-  // The ETag of the lock file `path` if it contains `token`; "" if a DELETE cannot rely on that.
-  std::string etag_of_token(PathView path, std::string_view token) const;
+  // The ETag of the lock file `path` if it contains `token`; "" if the DELETE needs a GET before it.
+  std::string etag_of_token(PathView path, std::string_view token, Content content) const;
 
   // The next two return objects that are deleted with an empty directory. Errors: directory_not_empty.
   // Internal objects (kReservedPrefix), such as those left by an interrupted move. Listings do not show them.

@@ -1,0 +1,160 @@
+#include "ragfs/cache/known_lock_files.h"
+
+#include <algorithm>
+#include <utility>
+#include <vector>
+
+#include "ragfs/cache/format/listing_codec.h"
+#include "ragfs/fs/names.h"
+#include "ragfs/locks/manager/object_lock_support.h"
+
+namespace ragfs {
+namespace {
+
+// If the log takes longer, reading the lock files is faster than waiting for it.
+constexpr int64_t kLockSearchPollTimeoutMs = 200;
+
+}  // namespace
+
+bool KnownLockFiles::covers(PathView file) const {
+  return store_ != nullptr && is_lock_file_name(file.name()) && mount_.ages().is_exclusive() &&
+         mount_.serves(file.parent(), ObjectKind::listing);
+}
+
+// --- Reads ---
+
+std::vector<Result<Bytes>> KnownLockFiles::read_many(FileSystem& storage, std::span<const PathView> files) {
+  Coordinator& log = *mount_.identity()->coordinator;
+  const bool may_answer = std::ranges::any_of(files, [&](PathView file) { return covers(file); });
+  if (!may_answer || !log.poll(Deadline::in_ms(kLockSearchPollTimeoutMs))) return storage.read_many(Context(), files);
+  const Stamp polled = log.view().now();
+
+  std::vector<Result<Bytes>> results(files.size());
+  std::vector<PathView> unknown;
+  std::vector<size_t> index_of_unknown;
+  for (size_t i = 0; i < files.size(); ++i) {
+    if (std::optional<Result<Bytes>> known = answer(files[i], polled)) {
+      results[i] = *std::move(known);
+    } else {
+      unknown.push_back(files[i]);
+      index_of_unknown.push_back(i);
+    }
+  }
+  if (unknown.empty()) return results;
+
+  std::vector<Result<Bytes>> contents = storage.read_many(Context(), unknown);
+  for (size_t n = 0; n < unknown.size(); ++n) {
+    const bool is_absent = !contents[n] && contents[n].error().code == ErrorCode::not_found;
+    store(unknown[n], {.state = is_absent ? State::absent : State::must_be_read, .stamp = polled});
+    results[index_of_unknown[n]] = std::move(contents[n]);
+  }
+  return results;
+}
+
+std::optional<Result<Bytes>> KnownLockFiles::answer(PathView file, Stamp polled) {
+  if (!covers(file)) return std::nullopt;
+  const CachePath target = mount_.cache_path(file);
+  const Entry entry = find(file);
+  if (entry.state == State::own_token && target.check_entry(ObjectKind::file, entry.stamp) == Validity::valid) {
+    return Bytes::from_string(entry.token);
+  }
+  if (entry.state == State::absent && target.check_own(ObjectKind::file, entry.stamp) == Validity::valid) {
+    return fail_at(ErrorCode::not_found, file);
+  }
+  if (!is_missing_directory(file.parent())) return std::nullopt;
+  // The entry is needed because the caller's own lock is about to invalidate that listing.
+  store(file, {.state = State::absent, .stamp = polled});
+  return fail_at(ErrorCode::not_found, file);
+}
+
+// A listed file proves nothing, because an object store can also have keys below the name of a file.
+bool KnownLockFiles::is_missing_directory(PathView dir) const {
+  const FileSystemTraits& traits = mount_.backend().traits();
+  if (!traits.guarantees.listings_prove_absence || traits.is_unlistable(dir)) return false;
+  for (PathView child = dir; !child.is_root(); child = child.parent()) {
+    if (!mount_.serves(child.parent(), ObjectKind::listing)) return false;
+    const std::optional<CacheHit> listing = reader_.try_lookup(mount_.cache_path(child.parent()), ObjectKind::listing);
+    if (!listing) continue;
+    const std::optional<ListingView> view = ListingView::parse(listing->envelope.payload);
+    return view && !view->find(child.name()) && mount_.trusts_absence(dir, listing->envelope.info.filled_at_ns);
+  }
+  return false;
+}
+
+// --- Removals ---
+
+FlaggedResult<bool> KnownLockFiles::compare_and_remove(const Context& ctx, PathView file, std::string_view token) {
+  if (has_kept_token(file, token)) return store_->remove_known_token(ctx, file, token);
+  return mount_.backend().compare_and_remove(ctx, file, token);
+}
+
+// The removal has appended its own intent for the file, so check_own() would always fail. That append has also brought
+// the view up to date, so no poll is needed.
+bool KnownLockFiles::has_kept_token(PathView file, std::string_view token) const {
+  if (!covers(file)) return false;
+  const Entry entry = find(file);
+  if (entry.state != State::own_token || entry.token != token) return false;
+  const CachePath target = mount_.cache_path(file);
+  return target.check_subtrees(entry.stamp) == Validity::valid &&
+         target.view().shows_no_change(mount_.identity()->object_id(file, ObjectKind::file), entry.stamp);
+}
+
+// --- Hints ---
+
+bool KnownLockFiles::is_new(PathView file) const {
+  if (!covers(file) || !mount_.cache_path(file).try_make_current()) return false;
+  const MutexLock lock(mutex_);
+  return !entries_.contains(file.text());
+}
+
+std::optional<std::optional<FileKind>> KnownLockFiles::last_known_kind(PathView path) const {
+  if (store_ == nullptr || !mount_.ages().is_exclusive() || !mount_.serves(path, ObjectKind::file)) return std::nullopt;
+  if (path.is_root() || directories_.validity_of(path) != Validity::due) return FileKind::directory;
+  const auto peek = [&](PathView at, ObjectKind kind) {
+    return reader_.peek(mount_.cache_path(at), kind, Reach::memory, Deadline::in_ms(kLockSearchPollTimeoutMs));
+  };
+  if (peek(path, ObjectKind::file)) return FileKind::file;
+  for (PathView child = path; !child.is_root(); child = child.parent()) {
+    const std::optional<CacheHit> listing = peek(child.parent(), ObjectKind::listing);
+    const std::optional<ListingView> view = listing ? ListingView::parse(listing->envelope.payload) : std::nullopt;
+    if (!view) continue;
+    const std::optional<FileInfo> listed = view->find(child.name());
+    if (!listed) return std::optional<FileKind>();
+    if (child == path) return listed->kind;
+    break;
+  }
+  return std::nullopt;
+}
+
+// --- The table ---
+
+void KnownLockFiles::on_created(PathView file, std::string_view token, Stamp commit) {
+  store(file, {.state = State::own_token, .stamp = commit, .token = std::string(token)});
+}
+
+void KnownLockFiles::on_removed(PathView file, Stamp commit) { store(file, {.state = State::absent, .stamp = commit}); }
+
+void KnownLockFiles::forget_token(PathView file) {
+  const MutexLock lock(mutex_);
+  const auto found = entries_.find(file.text());
+  if (found != entries_.end()) found->second = Entry();
+}
+
+KnownLockFiles::Entry KnownLockFiles::find(PathView file) const {
+  const MutexLock lock(mutex_);
+  const auto found = entries_.find(file.text());
+  return found != entries_.end() && mount_.ages().is_recent(found->second.time_ns) ? found->second : Entry();
+}
+
+void KnownLockFiles::store(PathView file, Entry entry) {
+  if (!covers(file)) return;
+  entry.time_ns = mount_.ages().clock().now_ns();
+  const MutexLock lock(mutex_);
+  if (entries_.size() >= kMaxEntries) entries_.clear();
+  Entry& stored = entries_[std::string(file.text())];
+  // A slow GET must not replace the result of a later creation or removal.
+  if (stored.stamp.epoch == entry.stamp.epoch && stored.stamp.position > entry.stamp.position) return;
+  stored = std::move(entry);
+}
+
+}  // namespace ragfs

@@ -1,0 +1,52 @@
+// LockFileCache: what one process knows about the lock files of an object store without sending a request.
+//
+// LockFileIo consults it, and KnownLockFiles (ragfs/cache/known_lock_files.h) implements it with the invalidation log.
+// All paths are relative to the mount.
+// Thread-safety: all methods may be called from any thread.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <optional>
+#include <span>
+#include <utility>
+#include <vector>
+
+#include "ragfs/fs/backend_file_system.h"
+
+namespace ragfs {
+
+class LockFileCache {
+ public:
+  // False while the log may miss the creation of `file`. The cache then knows nothing about that file. Does no I/O.
+  virtual bool covers(PathView file) const = 0;
+  // Returns the same as `storage.read_many()`, but reads only the files whose state is unknown. May poll the log.
+  virtual std::vector<Result<Bytes>> read_many(FileSystem& storage, std::span<const PathView> files) = 0;
+  // Stops answering reads of `file` with this process's token. Call it before the token can change without an item in
+  // the log: before a renewal, and before another process can adopt the token.
+  virtual void forget_token(PathView file) = 0;
+
+  // The next two results may be wrong, so exclusion must not depend on them. Neither method does I/O.
+  // True if the cache covers `file`, and this process has neither read nor created it recently.
+  virtual bool is_new(PathView file) const = 0;
+  // The outer value is empty if the cache has no entry for `path`. The inner one is empty if the path was missing.
+  virtual std::optional<std::optional<FileKind>> last_known_kind(PathView path) const = 0;
+
+ protected:
+  ~LockFileCache() = default;
+};
+
+// The storage of the lock files of a mount that has a LockFileCache.
+class CachedLockStorage final : public BackendFileSystem {
+ public:
+  // `cache` returns the mount's current cache, which is a new one in a child of fork().
+  CachedLockStorage(std::shared_ptr<Backend> backend, std::function<std::shared_ptr<LockFileCache>()> cache)
+      : BackendFileSystem(std::move(backend)), cache_(std::move(cache)) {}
+
+  std::shared_ptr<LockFileCache> cache() const { return cache_(); }
+
+ private:
+  const std::function<std::shared_ptr<LockFileCache>()> cache_;
+};
+
+}  // namespace ragfs
