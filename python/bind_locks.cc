@@ -80,9 +80,10 @@ LockTargets batch_of(py::handle batch) {
 py::object acquire(BoundClient& self, py::handle ctx, const LockTargets& targets, py::handle timeout_secs,
                    py::handle owner) {
   (void)context_of(ctx);
-  const int64_t timeout_ms = timeout_ms_of(timeout_secs);
+  const int64_t asked_ms = timeout_ms_of(timeout_secs);
   const std::string owner_lease = owner_lease_of(owner);
   std::vector<LockRequest> requests = requests_of(self, targets);
+  const int64_t timeout_ms = openviking::lock_set_timeout_ms(requests, asked_ms);
   auto lease = without_gil([&] { return self.client->locks().acquire(std::move(requests), timeout_ms, owner_lease); });
   return lease_dict(value_or_throw(std::move(lease)), true);
 }
@@ -129,11 +130,13 @@ void bind_acquire(ClientClass& type) {
          py::handle owner) {
         (void)context_of(ctx);
         const auto targets = batch_of(requests);
-        const int64_t timeout_ms = timeout_ms_of(timeout);
+        const int64_t asked_ms = timeout_ms_of(timeout);
         const std::string owner_lease = owner_lease_of(owner);
         // A child of fork() does not inherit the threads, so it needs its own AsyncLocks.
         if (self->async_locks->is_inherited()) self->async_locks = make_async_locks(self);
-        return self->async_locks->acquire(self, requests_of(*self, targets), timeout_ms, owner_lease);
+        std::vector<LockRequest> locks = requests_of(*self, targets);
+        const int64_t timeout_ms = openviking::lock_set_timeout_ms(locks, asked_ms);
+        return self->async_locks->acquire(self, std::move(locks), timeout_ms, owner_lease);
       },
       arg("ctx"), arg("requests"), arg("timeout_secs") = 0.0, arg("owner_lease_ref") = none);
 }

@@ -12,6 +12,14 @@
 
 namespace ragfs::openviking {
 
+int64_t lock_set_timeout_ms(const std::vector<LockRequest>& requests, int64_t timeout_ms) {
+  constexpr int64_t kMinSummaryTimeoutMs = 1'000;
+  const auto is_summary = [](const LockRequest& request) {
+    return !request.tree && (request.path.ends_with("/.abstract.md") || request.path.ends_with("/.overview.md"));
+  };
+  return std::ranges::all_of(requests, is_summary) ? std::max(timeout_ms, kMinSummaryTimeoutMs) : timeout_ms;
+}
+
 ClientResult<void> ClientLocks::make_lock_dir(const LockRequest& request) {
   const std::string& path = request.path;
   ResolvedPath location;

@@ -21,6 +21,13 @@
 
 namespace ragfs::openviking {
 
+// Returns the time in milliseconds for which a new lock set waits, if its caller has asked for `timeout_ms`.
+//
+// After a removal, OpenViking locks the two summaries of the parent directory with a timeout of zero. Concurrent
+// removals in one directory would then refuse each other, although each needs that lock only briefly. A lock set that
+// has only exact locks of `.abstract.md` and `.overview.md` therefore waits for at least 1 s.
+int64_t lock_set_timeout_ms(const std::vector<LockRequest>& requests, int64_t timeout_ms);
+
 class ClientLocks {
  public:
   // `instance` must outlive this object.
