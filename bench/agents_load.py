@@ -25,6 +25,7 @@ class Tally:
     def __init__(self, name: str, api: Api):
         self._name, self._api, self._lock = name, api, threading.Lock()
         self.outcomes = Counter()  # "ok", "conflicts" and "failed"
+        self.reads = 0
         self.times_ms: list[float] = []
 
     def request(self, method: str, path: str, body: dict | None = None, /, expected: str | None = None, **query) -> int:
@@ -45,6 +46,8 @@ class Tally:
     def read(self, directory: int, number: int) -> None:
         uri = f"{RESOURCES}/{WARM_TREE}/d{directory:02}/p{number}.md"
         self.request("GET", "content/read", expected=page(directory, number), uri=uri)
+        with self._lock:
+            self.reads += 1
 
 
 class Agents:
@@ -56,9 +59,12 @@ class Agents:
         create_session(api, "first")  # also creates the user's directories
         for agent in range(count):
             create_session(api, f"agent{agent}")
+        self.read_all()
+        self._take_turn(0, TURNS_PER_COMMIT - 1, "first")  # makes the server import the code of each request
+
+    def read_all(self) -> None:
         for directory, number in itertools.product(range(DIRECTORIES), range(PAGES)):
             self.tally.read(directory, number)
-        self._take_turn(0, TURNS_PER_COMMIT - 1, "first")  # makes the server import the code of each request
 
     def run(self, count: int, is_over: Callable[[], bool]) -> float:
         """`count` agents take whole turns until is_over(). Returns the sum of their turns per second."""
@@ -72,14 +78,18 @@ class Agents:
         start_s = time.monotonic()
         return sum(in_parallel(work, range(count)))
 
-    def remove_files(self, directory: str) -> int:
-        """Writes a directory, and has several clients remove its files. Returns the number of conflicts."""
+    def write_files(self, directory: str) -> list[str]:
+        """Writes a directory for remove_files(), and returns the URIs of its files."""
         uris = [f"{RESOURCES}/{directory}/p{file}.md" for file in range(REMOVED_FILES)]
         for uri in uris:  # OpenViking locks only summaries that it has generated
             self._api.call(
                 "POST", "content/write", {"uri": uri, "content": "Text.", "mode": "create", "wait": uri == uris[0]}
             )
         self._api.call("POST", "system/wait", {})
+        return uris
+
+    def remove_files(self, uris: list[str]) -> int:
+        """Has several clients remove the files. Returns the number of conflicts."""
 
         def work(client: int) -> list[int]:
             return [self.tally.request("DELETE", "fs", uri=uri) for uri in uris[client::REMOVING_CLIENTS]]

@@ -5,7 +5,7 @@ import os
 import re
 import shutil
 import tempfile
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
 
 from delayed_s3 import LATENCY_MS, DelayedBucket
@@ -17,7 +17,8 @@ from harness.openviking_environment import Environment, site_packages
 from harness.openviking_server import Api
 from harness.production_guide import DISK, REPLICAS, S3, VARIABLES, WITH_MODULE_FILE, headers_of, set_up_files
 from harness.redis_server import RedisServer
-from openviking_servers import RESOURCES_PATH, BenchServer
+from openviking_rows import WARM_TREE
+from openviking_servers import RESOURCES_PATH, UPSTREAM_CACHEFS, BenchServer, redis_section
 
 
 @dataclass(frozen=True)
@@ -27,30 +28,26 @@ class Variant:
     heading: str  # of the guide's section with its files
     is_ours: bool = True
     is_plain: bool = False  # without the guide's backup and ragfs.yaml
-    is_quick: bool = True  # part of --quick
     has_lock_files: bool = False  # the single server on S3 otherwise takes the guide's optional step
+    has_upstream_cache: bool = False
     engine: str = ""  # holds the cache instead of Redis, which keeps the log
-    server: dict = field(default_factory=dict)  # added to that section of ov.conf
-    variables: dict = field(default_factory=dict)
 
 
 UPSTREAM = {"is_ours": False, "is_plain": True}
-THREADS = {"executor_threads": 64}
+# Each server takes the section `server` of its ov.conf from the guide, and thus also its `executor_threads`.
 VARIANTS = {
     "disk": Variant("the guide's server on a disk", "disk", DISK),
     "disk_default": Variant("default settings, no backup", "disk", DISK, is_plain=True),
     "disk_upstream": Variant("upstream on a disk", "disk", DISK, **UPSTREAM),
-    "s3": Variant("the guide's server on S3, with locks in memory", "s3", S3),
+    "s3_lock_files": Variant("the guide's server on S3", "s3", S3, has_lock_files=True),
+    "s3": Variant("the same with locks in memory", "s3", S3),
+    "replica": Variant("one of the guide's replicas", "s3", REPLICAS),
+    "replica_upstream": Variant("upstream on S3, with lock files", "s3", REPLICAS, **UPSTREAM),
     "s3_upstream": Variant("upstream on S3, with locks in memory", "s3", S3, **UPSTREAM),
+    "s3_upstream_redis": Variant("the same with its Redis cache", "s3", S3, has_upstream_cache=True, **UPSTREAM),
     "memfs": Variant("no storage: the limit", "s3", S3, is_plain=True),
-    "s3_threads": Variant("s3 with 64 executor threads", "s3", S3, server=THREADS),
-    "s3_arenas": Variant("s3 with MALLOC_ARENA_MAX=2", "s3", S3, is_quick=False, variables={"MALLOC_ARENA_MAX": "2"}),
-    "s3_lock_files": Variant("the guide's server on S3", "replica", S3, has_lock_files=True),
-    "s3_files_threads": Variant("the same with 64 threads", "replica", S3, has_lock_files=True, server=THREADS),
-    "replica": Variant("one of the guide's replicas", "replica", REPLICAS),
-    "replica_upstream": Variant("upstream on S3, with lock files", "replica", REPLICAS, **UPSTREAM),
-    "mooncake": Variant("a replica with Mooncake", "engines", REPLICAS, is_quick=False, engine="mooncake"),
-    "yuanrong": Variant("a replica with openYuanrong", "engines", REPLICAS, is_quick=False, engine="yuanrong"),
+    "mooncake": Variant("a replica with Mooncake", "engines", REPLICAS, engine="mooncake"),
+    "yuanrong": Variant("a replica with openYuanrong", "engines", REPLICAS, engine="yuanrong"),
 }
 
 
@@ -73,17 +70,22 @@ class Deployment(contextlib.ExitStack):
         endpoint = self._proxy.endpoint if self._proxy else ""
         has_memory_locks = variant.heading == S3 and not variant.has_lock_files
         settings, ragfs_yaml = set_up_files(variant.heading, self._home, endpoint, redis.url, has_memory_locks)
-        settings["server"].pop("executor_threads", None)  # the variants with THREADS measure this setting by itself
-        settings["server"] |= variant.server
+        self.executor_threads = settings["server"].get("executor_threads")  # None selects OpenViking's default
         settings |= self.enter_context(FakeModels()).settings()
         storage = settings["storage"]
         if variant.is_plain:
             del storage["agfs"]["backups"]
+        if variant.has_upstream_cache:
+            settings["cache"], storage["agfs"]["cachefs"] = redis_section(redis), UPSTREAM_CACHEFS
+        if variant.heading == REPLICAS:
+            # A real replica has a remote vector store, so it takes no workspace lock. With that lock, our module would
+            # answer the searches for lock files from its log, as it does for a single server.
+            storage["skip_process_lock"] = True
         if variant.heading == DISK:
             shutil.copytree(self._resources, Path(storage["workspace"], "viking", RESOURCES_PATH))
         if self.name == "memfs":
             storage["agfs"] = {"backend": "memory", "pathlock": storage["agfs"]["pathlock"]}
-        variables = (VARIABLES if variant.is_plain else WITH_MODULE_FILE) | variant.variables
+        variables = VARIABLES if variant.is_plain else WITH_MODULE_FILE
         self.server = self.enter_context(BenchServer(self._environment(), self._home / "server", settings, **variables))
         (self.server.folder / "ragfs.yaml").write_text(ragfs_yaml)
         if variant.engine:
@@ -105,6 +107,10 @@ class Deployment(contextlib.ExitStack):
             self._proxy.latency_ms = 0
         self.failed_jobs = sum(queue["error_count"] for queue in self.api.call("POST", "system/wait", {}).values())
 
+    def warm_tree_requests(self) -> int:
+        """The number of S3 requests so far for the files that the agents read."""
+        return sum(f"/{WARM_TREE}/" in request.text for request in self._proxy.requests) if self._proxy else 0
+
     def cpu_s(self) -> float:
         """The user and system time of the server's process."""
         fields = Path(f"/proc/{self.server.process.pid}/stat").read_text().rpartition(")")[2].split()
@@ -118,6 +124,8 @@ class Deployment(contextlib.ExitStack):
         bucket = self.enter_context(DelayedBucket(Path(home)))
         bucket.upload(self._resources, "template")
         bucket.clone("template", f"prod/{RESOURCES_PATH}")
+        if self._variant.heading == REPLICAS:
+            bucket.set_object("prod/.ragfs-s3-takeover", b"")  # the upgrade period has ended
         self._proxy = bucket.proxy()
         self._proxy.latency_ms = 0
 

@@ -20,15 +20,28 @@ from delayed_s3 import LATENCY_MS
 from harness.engine_servers import private_network
 from harness.openviking_environment import Environment
 from harness.support import ROOT, run
-from paired import in_parallel, print_table, progress
+from paired import in_parallel, print_table, print_targets, progress
 
 PARTS = ("load", "slow_store", "removals", "inline", "local_pass")
-TARGET_AGENTS, SLOW_LATENCY_MS, REMOVAL_ROUNDS = 16, 250, 7
-SLOW_STORE_SERVERS = ("s3", "s3_threads", "s3_lock_files", "s3_files_threads")
+TARGET_AGENTS, SLOW_LATENCY_MS = 16, 250
+SLOW_STORE_SERVERS = ("s3_lock_files", "s3")
+REMOVAL_SERVERS = ("disk", "disk_default", "disk_upstream", "s3_lock_files", "replica")
 # The rounds of a row, the seconds of a pass, and the seconds after which no further round starts.
-QUICK_ROWS, FULL_ROW = {1: (3, 3, 40), TARGET_AGENTS: (7, 5, 100), 64: (3, 8, 80)}, (7, 15, 600)
-RATIOS = {"s3_over_memfs": ("s3", "memfs"), "disk_over_upstream": ("disk_default", "disk_upstream")}
+QUICK_ROWS, FULL_ROW = {1: (2, 3, 60), TARGET_AGENTS: (5, 5, 220), 64: (2, 8, 60)}, (7, 15, 900)
+# Each ratio is the rate of the first server divided by the rate of the second in the same round.
+RATIOS = {
+    "lock_files_over_memory": ("s3_lock_files", "s3"),
+    "lock_files_over_upstream": ("s3_lock_files", "replica_upstream"),
+    "lock_files_over_redis": ("s3_lock_files", "s3_upstream_redis"),
+    "lock_files_over_tuned": ("s3_lock_files", "s3_upstream"),
+    "s3_over_tuned": ("s3", "s3_upstream"),
+    "s3_over_redis": ("s3", "s3_upstream_redis"),
+    "s3_over_memfs": ("s3", "memfs"),
+    "disk_over_upstream": ("disk_default", "disk_upstream"),
+}
 TARGETS = {
+    "lock_files_over_memory": ">= 0.5",
+    "removal_conflicts": "<= 1",
     "inline_beside_writer": ">= 0.95",
     "bystander_over_idle": "<= 2",
     "s3_over_memfs": ">= 0.7",
@@ -58,12 +71,21 @@ def shuffled(group: Group) -> list[tuple[Deployment, Agents]]:
     return random.sample(list(group.items()), len(group))
 
 
+def check_upstream_cache(site: Deployment, agents: Agents) -> None:
+    """Upstream reads from S3 without an error if its cache does not work, which would make it look too slow."""
+    earlier_requests = site.warm_tree_requests()
+    agents.read_all()
+    assert site.warm_tree_requests() == earlier_requests, f"{site.name}: the Redis cache does not answer repeated reads"
+
+
 def measure_load(group: Group, count: int, quick: bool) -> dict:
     """The CPU time includes the background jobs that the requests cause. A row of slow turns has fewer rounds."""
     rounds, pass_s, row_s = QUICK_ROWS.get(count, QUICK_ROWS[TARGET_AGENTS]) if quick else FULL_ROW
     rates, cpu_s = {site: [] for site in group}, dict.fromkeys(group, 0.0)
+    earlier_requests = {site: site.warm_tree_requests() for site in group}
     for agents in group.values():
         agents.tally.times_ms.clear()
+        agents.tally.reads = 0
     row_end_s = time.monotonic() + row_s
     for _ in range(rounds):
         for site, agents in shuffled(group):
@@ -84,6 +106,7 @@ def measure_load(group: Group, count: int, quick: bool) -> dict:
             "p99_ms": round(percentiles[98]),
             "cpu_ms": round(1000 * cpu_s[site] / len(agents.tally.times_ms), 1),
             "rss_mib": site.resident_mib(),
+            "s3_per_read": round((site.warm_tree_requests() - earlier_requests[site]) / agents.tally.reads, 2),
             "rounds": rates[site],
         }
     return rows
@@ -96,12 +119,13 @@ def measure_slow_store(site: Deployment, agents: Agents) -> dict:
     return {"turns_per_s": round(turns_per_s, 2), "idle_ms": round(idle_ms, 1), "busy_ms": round(busy_ms, 1)}
 
 
-def measure_removals(group: Group) -> dict:
+def measure_removals(group: Group, quick: bool) -> dict:
     conflicts = {site.name: [] for site in group}
-    for number in range(REMOVAL_ROUNDS):
+    for number in range(3 if quick else 7):
         for site, agents in shuffled(group):
+            uris = agents.write_files(f"removed{number}")
             with site.delayed():
-                conflicts[site.name].append(agents.remove_files(f"removed{number}"))
+                conflicts[site.name].append(agents.remove_files(uris))
     return {name: {"conflicts": statistics.median(values), "rounds": values} for name, values in conflicts.items()}
 
 
@@ -150,16 +174,22 @@ def measure_group(names: list[str], work: Path, options, result: dict) -> None:
         in_parallel(Deployment.start, sites)
         count = max(*options.agents, TARGET_AGENTS)
         group = dict(zip(sites, in_parallel(lambda site: Agents(site.name, site.api, count), sites), strict=True))
-        for site in sites:
+        assert len({site.executor_threads for site in sites}) == 1, "the compared servers need equal executor_threads"
+        for site, agents in group.items():
             site.api.wait_for_queues()
+            result["executor_threads"][site.name] = site.executor_threads
+            if VARIANTS[site.name].has_upstream_cache:
+                check_upstream_cache(site, agents)
         for site, agents in group.items():  # first, because a commit gets slower with the history of its session
             if "slow_store" in options.parts and site.name in SLOW_STORE_SERVERS:
                 result["slow_store"][site.name] = measure_slow_store(site, agents)
         for count in options.agents if "load" in options.parts else []:
             progress(f"{count} agents")
             result["load"].setdefault(str(count), {}).update(measure_load(group, count, options.quick))
-        if "removals" in options.parts and VARIANTS[names[0]].group == "disk":
-            result["removals"] |= measure_removals(group)
+        if "removals" in options.parts:
+            progress("removals")
+            removing = {site: agents for site, agents in group.items() if site.name in REMOVAL_SERVERS}
+            result["removals"] |= measure_removals(removing, options.quick)
         for site, agents in group.items():
             if "inline" in options.parts and VARIANTS[site.name].is_ours and not VARIANTS[site.name].is_plain:
                 result["inline"][site.name] = measure_inline(site, agents)
@@ -171,6 +201,8 @@ def summarize(result: dict) -> dict:
     """The keys of TARGETS that were measured, and the spread of the ratios."""
     ours = [row for name, row in result["requests"].items() if VARIANTS[name].is_ours]
     summary, spread = {"failed_requests": sum(row["failed"] for row in ours)}, {}
+    if conflicts := [row["conflicts"] for name, row in result["removals"].items() if VARIANTS[name].is_ours]:
+        summary["removal_conflicts"] = max(conflicts)
     if result["inline"]:
         summary["inline_beside_writer"] = min(row["share"] for row in result["inline"].values())
     if row := result["slow_store"].get("s3"):
@@ -196,9 +228,7 @@ def print_result(result: dict, summary: dict) -> None:
     for title, rows in tables.items():
         if rows:
             print_table(title, {name: {k: v for k, v in row.items() if k != "rounds"} for name, row in rows.items()})
-    print()
-    for key, target in TARGETS.items():
-        print(f"{key:28}{summary.get(key, 'not run'):>9}  {target}")
+    print_targets(summary, TARGETS | {key: "" for key in RATIOS if key not in TARGETS})
 
 
 def parse_options():
@@ -208,20 +238,20 @@ def parse_options():
         formatter_class=argparse.RawDescriptionHelpFormatter,
         epilog="servers:\n" + "\n".join(f"  {name:18}{variant.description}" for name, variant in VARIANTS.items()),
     )
-    parser.add_argument("--quick", action="store_true", help="shorter passes, and only the main servers")
+    parser.add_argument("--quick", action="store_true", help="shorter passes, and no engines")
     parser.add_argument("--servers", nargs="*", choices=VARIANTS, metavar="NAME", help="only these; engines need root")
     parser.add_argument("--agents", nargs="+", type=int, default=[1, TARGET_AGENTS, 64], metavar="COUNT")
     parser.add_argument("--parts", nargs="+", choices=PARTS, default=PARTS)
     options = parser.parse_args()
     if options.servers is None:
-        options.servers = [name for name, variant in VARIANTS.items() if variant.is_quick or not options.quick]
+        options.servers = [name for name, variant in VARIANTS.items() if not (variant.engine and options.quick)]
     return options
 
 
 def main() -> None:
     options = parse_options()
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # stops the servers too
-    result, groups = {name: {} for name in (*PARTS, "requests")}, {}
+    result, groups = {name: {} for name in (*PARTS, "requests", "executor_threads")}, {}
     for name in options.servers:
         groups.setdefault(VARIANTS[name].group, []).append(name)
     with tempfile.TemporaryDirectory(dir=ROOT / "build") as folder, contextlib.ExitStack() as stack:

@@ -14,7 +14,7 @@ from pathlib import Path
 from delayed_s3 import LATENCY_MS
 from openviking_rows import ROWS, WARM_TREE, Row, create_sessions
 from openviking_servers import VARIANTS, BenchServer, Servers
-from paired import MIN_PLOTTED_ROUNDS, Samples, in_parallel, measure, print_table, progress, take_turn
+from paired import MIN_PLOTTED_ROUNDS, Samples, in_parallel, measure, print_table, print_targets, progress, take_turn
 
 # paired.py explains rows, rounds and the control. VARIANTS describes the servers; "floor" has no storage latency.
 # Each ratio is the time of the first server divided by the time of the second in the same round.
@@ -23,6 +23,7 @@ RATIOS = {
     "speedup": ("upstream", "ours"),
     "vs_redis": ("redis", "ours"),
     "default": ("upstream_default", "ours_default"),
+    "default_vs_redis": ("redis", "ours_default"),
     "over_floor": ("ours", "floor"),
 }
 TARGETS = {
@@ -36,6 +37,8 @@ TARGETS = {
     "worst_speedup": ">= 0.9",
     "worst_control_error": "<= 0.05",
 }
+# On S3, all servers form one group in these rows, so that upstream with its cache is also paired with our defaults.
+COMMON_ROWS = ("read", "ls", "session_add_message")
 PAUSE_S = 130  # more than twice revalidate_ms
 PAUSED_RATIOS = {"paused": ("upstream_default", "ours_default"), "paused_over_floor": ("ours_default", "floor")}
 PAUSED_TREES = 5  # for each row
@@ -84,8 +87,9 @@ def measure_paused(rows: list[Row], servers: Servers, results: dict, options) ->
 
 
 def measure_group(row: Row, backend: str, group: dict[str, BenchServer], options) -> dict:
-    """Times one row on the servers of `group`. On S3, those with default settings have no target and get less time."""
-    is_brief = backend == "s3" and any(VARIANTS[name].defaults for name in group)
+    """Times one row on the servers of `group`. On S3, a group with only default settings gets less time."""
+    has_defaults = [VARIANTS[name].defaults for name in group]
+    is_brief = backend == "s3" and all(has_defaults)
     in_parallel(row.prepare, group.values())
     if (backend, row.kind) == ("local", "cold"):
         for number in range(cold_rounds(backend, options)):
@@ -93,8 +97,10 @@ def measure_group(row: Row, backend: str, group: dict[str, BenchServer], options
                 server.load_page_cache(row.target(number))
     if is_brief:
         least = MIN_PLOTTED_ROUNDS
+    elif options.quick and backend == "s3":
+        least = MIN_PLOTTED_ROUNDS if any(has_defaults) else 2
     else:
-        least = 2 if options.quick and backend == "s3" else 7
+        least = 7
     seconds = row.weight * (4 if options.quick else 40) / (4 if is_brief else 1)
     pairs = [RATIOS[name] for name in ("control", "default") if RATIOS[name][1] in group]
     control = pairs[0] if pairs else RATIOS["over_floor"]  # the row ends when this ratio is precise
@@ -121,18 +127,21 @@ def count_rounds(samples: dict) -> int:
 
 
 def measure_row(row: Row, backend: str, servers: Servers, options) -> dict:
-    """Returns the row's JSON result. The servers with default settings are measured as a separate group."""
-    groups = {}  # by the name of the group's column in "rounds"
+    """Returns the row's JSON result. Except in COMMON_ROWS, the servers with default settings form a separate group."""
+    is_common = backend == "s3" and row.name in COMMON_ROWS
+    groups = {}
     for name, server in servers.by_name.items():
-        groups.setdefault("default_rounds" if VARIANTS[name].defaults else "rounds", {})[name] = server
+        groups.setdefault(is_common or VARIANTS[name].defaults, {})[name] = server
     # With lock files on S3, a write is very slow but uses little CPU time, so the other group runs meanwhile.
     apply = in_parallel if (backend, row.kind) == ("s3", "write") else map
-    results = apply(lambda group: measure_group(row, backend, group, options), groups.values())
-    samples, rounds = {}, {}
-    for label, measured in zip(groups, results, strict=True):
+    samples, quartiles = {}, {}
+    for measured in apply(lambda group: measure_group(row, backend, group, options), groups.values()):
         samples |= measured
-        rounds[label] = count_rounds(measured)
-    quartiles = speedups(samples)
+        quartiles |= speedups(measured)
+    rounds = {
+        "default_rounds" if VARIANTS[name].defaults else "rounds": len(times.rounds_s)
+        for name, times in samples.items()
+    }
     if "over_floor" in quartiles:
         rounds["floor_rounds"] = rounds["rounds"]
         if (backend, row.kind) == ("s3", "warm"):
@@ -151,6 +160,8 @@ def measure_row(row: Row, backend: str, servers: Servers, options) -> dict:
         result["requests"] = {
             name: times.requests_per_call(row.kind == "warm") for name, times in samples.items() if name != "floor"
         }
+        if row.name == "read" and "redis" in samples:
+            assert result["requests"]["redis"]["data"] == 0, "upstream's Redis cache does not answer a repeated read"
     return result
 
 
@@ -311,8 +322,7 @@ def main() -> None:
         return
     summary = summarize(results)
     print("\n" + "; ".join(f"{ratio} = {' / '.join(pair)}" for ratio, pair in (RATIOS | PAUSED_RATIOS).items()))
-    for key, value in summary.items():
-        print(f"{key:28}{'not run' if value is None else value:>9}  {TARGETS.get(key, '')}".rstrip())
+    print_targets(summary, {key: TARGETS.get(key, "") for key in summary})
     if (summary["worst_control_error"] or 0) > 0.05:
         print("Identical servers differ by more than 5 % in a row. Repeat it with --rows, idle and without --quick.")
     print(json.dumps({"bench": "openviking", **summary, "s3_latency_ms": LATENCY_MS, "rows": results}))

@@ -15,26 +15,45 @@ from pathlib import Path
 from bench_openviking import print_trace
 from delayed_s3 import into_rounds, KEY, SECRET, DelayedBucket
 from fault_rows import FAULT_ROWS, measure_faults
+from harness.config import agfs_config
 from harness.delaying_proxy import Request
 from harness.fake_models import FakeModels
 from harness.openviking_environment import Environment
 from harness.openviking_server import s3_storage
 from harness.redis_server import RedisServer
 from openviking_rows import RESOURCES, add_message, create_session, import_files, page
-from openviking_servers import RESOURCES_PATH, BenchServer
-from paired import in_parallel, print_table, progress
+from openviking_servers import RESOURCES_PATH, BenchServer, redis_section
+from paired import in_parallel, print_table, print_targets, progress
 
 LATENCY_MS = 40  # long enough that requests which are sent together also overlap on a busy machine
 FILES_PER_DIRECTORY = 25
 SNAPSHOT = "unchanged_snapshot_requests"
+WRITES = ["message", "session", "commit", "import"]
 # The key of each row has the server, unless that is "ours", and the operation.
-ROWS = [SNAPSHOT, *"message session import move memory_message memory_session memory_import redis_message".split()]
-LOCK_PROVIDERS = {"memory": "memory", "redis": "cache"}  # by server; the others have the default
+ROWS = [
+    SNAPSHOT,
+    *WRITES,
+    "move",
+    *(f"redis_log_{operation}" for operation in WRITES),
+    *"memory_message memory_session memory_import redis_message".split(),
+]
+LOCK_PROVIDERS = {"memory": "memory", "redis": "cache"}  # by server; the others have lock files
+REDIS_LOG = "redis_log"  # this server keeps the invalidation log in Redis; the server "redis" keeps its locks there
+LIMITS = {
+    "message": 7,
+    "message_requests": 12,
+    "session": 13,
+    "commit": 45,
+    "commit_requests": 100,
+    "import": 270,
+    "import_requests": 450,
+}
+TARGETS = {f"{prefix}{key}": f"<= {limit}" for prefix in ("", f"{REDIS_LOG}_") for key, limit in LIMITS.items()}
 
 
 def split_key(key: str) -> tuple[str, str]:
-    server, _, operation = key.partition("_")
-    return (server, operation) if server in LOCK_PROVIDERS else ("ours", key)
+    server, _, operation = key.rpartition("_")
+    return (server, operation) if server in (*LOCK_PROVIDERS, REDIS_LOG) else ("ours", key)
 
 
 def changes_data(request: Request) -> bool:
@@ -60,7 +79,7 @@ def write_files(root: Path, count: int) -> None:
 class Subject:
     """One server with its own prefix in `bucket`. `samples` has the S3 requests of each run of each operation."""
 
-    def __init__(self, name: str, work: Path, bucket: DelayedBucket, settings: dict, options):
+    def __init__(self, name: str, work: Path, bucket: DelayedBucket, settings: dict, ragfs_config: dict, options):
         self.name, self.samples = name, defaultdict(list)
         self._options, self._proxy = options, bucket.proxy()
         self._proxy.latency_ms = 0
@@ -72,7 +91,7 @@ class Subject:
         if name in LOCK_PROVIDERS:
             storage["agfs"]["pathlock"] = {"provider": LOCK_PROVIDERS[name]}
         git = {"s3": {"prefix": f"git-{name}"}}  # by default, the servers would share one repository
-        self.server = BenchServer(environment, work / name, {**settings, "storage": storage, "git": git})
+        self.server = BenchServer(environment, work / name, {**settings, "storage": storage, "git": git}, ragfs_config)
         self.server.requests = self._proxy.requests
         for tree in ("kept", "source"):
             bucket.clone("template", f"{name}/{RESOURCES_PATH}/{tree}")
@@ -80,6 +99,8 @@ class Subject:
     def start(self) -> None:
         self.server.start()
         self.server.wait_for_queues()
+        if self.name == REDIS_LOG:
+            assert "consistency=redis" in self.server.log(), "the server does not keep its log in Redis"
         if self._options.trace:
             self.server.command("trace", "calls")
 
@@ -88,6 +109,7 @@ class Subject:
             SNAPSHOT: self._snapshot,
             "message": self._message,
             "session": self._session,
+            "commit": self._commit,
             "import": self._import,
             "move": self._move,
         }
@@ -141,6 +163,24 @@ class Subject:
         for number in range(self._repeats):
             self._measure("session", lambda: create_session(self.server, f"s{number}"))
 
+    def _commit(self) -> None:
+        """Commits two messages of a new session. The extraction of memories follows the reply, so it does not count."""
+
+        def commit() -> None:
+            tasks.append(self.server.call("POST", f"sessions/{session}/commit", {})["task_id"])
+
+        tasks = []
+        for number in range(4 if self._options.quick else 8):
+            create_session(self.server, session := f"committed{number}")
+            for _ in range(2):
+                add_message(self.server, session)
+            if number == 0:
+                commit()  # makes the server import the code of a commit
+            else:
+                self._measure("commit", commit)
+            self.server.wait_for_task(tasks.pop())
+            self.server.wait_for_queues()
+
     def _import(self) -> None:
         import_files(self.server, "first", 1, 1)
         for number in range(1 if self._options.quick else 3):
@@ -158,7 +198,7 @@ class Subject:
 
 def parse_options():
     parser = argparse.ArgumentParser(prog="bench/run s3_rounds", description=__doc__)
-    parser.add_argument("--quick", action="store_true", help="fewer samples, and no import or move by upstream")
+    parser.add_argument("--quick", action="store_true", help="fewer samples, and no commit, import or move by upstream")
     parser.add_argument("--rows", nargs="+", choices=[*ROWS, *FAULT_ROWS], default=[*ROWS, *FAULT_ROWS])
     parser.add_argument("--files", type=int, default=500, help="in the moved tree and in the snapshot")
     parser.add_argument("--latency-ms", type=int, default=LATENCY_MS, help="the delay of each request")
@@ -172,7 +212,7 @@ def plan(rows: list[str], options) -> dict[str, list[str]]:
     operations = defaultdict(list)
     for server, operation in map(split_key, rows):
         operations[server].append(operation)
-        is_slow = options.quick and operation in ("import", "move")
+        is_slow = options.quick and operation in ("commit", "import", "move")
         if server == "ours" and not (options.trace or options.show_rounds or is_slow):
             operations["upstream"].append(operation)
     return operations
@@ -180,15 +220,15 @@ def plan(rows: list[str], options) -> dict[str, list[str]]:
 
 def summarize(rows: list[str], subjects: dict[str, Subject], options) -> dict:
     """Prints the table of rounds, and returns its part of the result."""
-    result, table = {"floor": {}, "requests": {}, "spread": {}}, {}
+    result, table = {"floor": {}, "spread": {}}, {}
     for key in rows:
         server, operation = split_key(key)
         counts, requests = subjects[server].counts(operation), subjects[server].median_run(operation)
         if options.show_rounds:
             print_rounds(key, into_rounds(requests))
         result[key], result["spread"][key] = statistics.median_high(counts), [min(counts), max(counts)]
-        result["requests"][key] = len(requests)
         if operation != SNAPSHOT:
+            result[f"{key}_requests"] = len(requests)
             result["floor"][key] = len(into_rounds(list(filter(changes_data, requests))))
         if "upstream" in subjects and (theirs := subjects["upstream"].counts(key)):
             result[f"upstream_{key}"] = statistics.median_high(theirs)
@@ -208,11 +248,13 @@ def measure_rounds(rows: list[str], work: Path, bucket: DelayedBucket, models: F
     bucket.upload(work / "template", "template")
     with contextlib.ExitStack() as stack:
         for name in operations:
-            settings = models.settings()
-            if name == "redis":  # the default timeout of 20 ms is too short for a busy host
-                parameters = {"endpoints": [stack.enter_context(RedisServer()).url], "command_timeout_ms": 1000}
-                settings["cache"] = {"provider": "redis", "params": parameters}
-            subjects[name] = Subject(name, work, bucket, settings, options)
+            settings, ragfs_config = models.settings(), {}
+            if name == "redis":
+                settings["cache"] = redis_section(stack.enter_context(RedisServer()))
+            if name == REDIS_LOG:
+                log = {"redis": {"endpoints": [stack.enter_context(RedisServer()).url]}}
+                ragfs_config = agfs_config(cache={"coordination": log})
+            subjects[name] = Subject(name, work, bucket, settings, ragfs_config, options)
             stack.enter_context(subjects[name].server)
         in_parallel(Subject.start, subjects.values())
         in_parallel(lambda subject: subject.run(operations[subject.name]), subjects.values())
@@ -230,6 +272,7 @@ def main() -> None:
             result |= measure_rounds(rows, work, bucket, models, options)
         if rows := [row for row in options.rows if row in FAULT_ROWS]:
             result |= measure_faults(rows, work / "faults", bucket.endpoint, models, options.quick)
+    print_targets(result, TARGETS)
     print(json.dumps(result))
 
 

@@ -18,6 +18,7 @@ from paired import in_parallel
 RESOURCES_PATH = "default/resources"  # of viking://resources, relative to the mount
 LOCAL_RESOURCES = f"workspace/viking/{RESOURCES_PATH}"  # relative to a server's folder
 NO_SYNC = {"python": {"durability": "none"}}
+UPSTREAM_CACHEFS = {"backend": "cache", "traversal_mode": "cached_traversal"}  # storage.agfs.cachefs of ov.conf
 
 
 @dataclass(frozen=True)
@@ -37,6 +38,15 @@ VARIANTS = {
     "upstream_default": Variant("upstream's module with default settings", defaults=True),
     "ours_default": Variant("our module with default settings", ours=True, defaults=True),
 }
+
+
+def redis_section(redis: RedisServer) -> dict:
+    """The section `cache` of ov.conf.
+
+    The default timeout of 20 ms is too short for a busy host. After one timeout, upstream no longer caches the path.
+    """
+    parameters = {"endpoints": [redis.url], "password": redis.password, "command_timeout_ms": 1000}
+    return {"provider": "redis", "params": parameters}
 
 
 class BenchServer(Server):
@@ -102,10 +112,7 @@ class Servers:
             proxy = self._bucket.proxy()
             agfs |= s3_storage(proxy.endpoint, KEY, SECRET, prefix=name)["agfs"]
         if name == "redis":
-            # After one timeout, upstream no longer caches the path. The default of 20 ms is too short for a busy host.
-            parameters = {"endpoints": [self._redis.url], "command_timeout_ms": 1000}
-            settings["cache"] = {"provider": "redis", "params": parameters}
-            agfs["cachefs"] = {"backend": "cache", "traversal_mode": "cached_traversal"}
+            settings["cache"], agfs["cachefs"] = redis_section(self._redis), UPSTREAM_CACHEFS
         server = BenchServer(
             self._environments[variant.ours],
             self._work / name,

@@ -118,6 +118,12 @@ def progress(text: str) -> None:
     print(f"{time.strftime('%T')} {text}", file=sys.stderr, flush=True)
 
 
+def print_targets(values: dict, targets: dict[str, str]) -> None:
+    print()
+    for key, target in targets.items():
+        print(f"{key:28}{'not run' if values.get(key) is None else values[key]:>9}  {target}".rstrip())
+
+
 def print_table(title: str, rows: dict[str, dict]) -> None:
     widths = {
         column: max(len(column), *(len(str(cells.get(column, ""))) for cells in rows.values())) + 2

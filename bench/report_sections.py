@@ -25,15 +25,13 @@ AGENT_SERVERS = {
     "disk_default": "disk: default settings, no backup",
     "disk_upstream": "disk: upstream",
     "s3_lock_files": "S3: the guide's set-up",
-    "s3_files_threads": "S3: the guide's set-up, with 64 executor threads",
     "replica": "S3: one of the guide's replicas",
     "mooncake": "S3: a replica with Mooncake",
     "yuanrong": "S3: a replica with openYuanrong",
     "replica_upstream": "S3: upstream",
     "s3": "S3, locks in memory: the guide's optional step",
-    "s3_threads": "S3, locks in memory: with 64 executor threads",
-    "s3_arenas": "S3, locks in memory: with `MALLOC_ARENA_MAX=2`",
     "s3_upstream": "S3, locks in memory: upstream",
+    "s3_upstream_redis": "S3, locks in memory: upstream with its Redis cache",
     "memfs": "no storage (the limit)",
 }
 # For each set-up: its title, our server, and upstream's with the same locks.
@@ -80,6 +78,28 @@ def openviking(result: dict) -> list[str]:
             ),
             f"{title}, with path locks in memory and without syncing:",
             requests(backend, tuned, "ours", "upstream", "rounds"),
+        ]
+    servers = {
+        "upstream_default": "upstream, defaults",
+        "upstream": "upstream, locks in memory",
+        "redis": "upstream, also with its Redis cache",
+        "ours_default": "RAGFS, defaults",
+        "ours": "RAGFS, locks in memory",
+    }
+    if common := {name: row for name, row in result["rows"]["s3"].items() if "default_vs_redis" in row["ratios"]}:
+        blocks += [
+            "S3, with default settings and at the best. These servers took turns in one group. Times are in ms:",
+            table(
+                ["request", *servers.values(), "speed-up of our defaults over upstream with its cache"],
+                (
+                    [
+                        REQUESTS[name],
+                        *(row["median_ms"][server] for server in servers),
+                        with_spread(row["ratios"]["default_vs_redis"], row["spread"]["default_vs_redis"]),
+                    ]
+                    for name, row in common.items()
+                ),
+            ),
         ]
     blocks += [
         "With default settings:",
@@ -160,16 +180,29 @@ def fleet(result: dict) -> list[str]:
 
 def agents(result: dict) -> list[str]:
     def load(rows: dict) -> str:
-        columns = {"median_ms": "median, ms", "p99_ms": "p99, ms", "cpu_ms": "CPU per request, ms"}
+        columns = {
+            "median_ms": "median, ms",
+            "p99_ms": "p99, ms",
+            "cpu_ms": "CPU per request, ms",
+            "s3_per_read": "S3 requests per read",
+        }
         return table(
             ["server", "turns per second", *columns.values()],
             (
-                [label, with_spread(row["turns_per_s"], row["spread"]), *(row[key] for key in columns)]
+                [label, with_spread(row["turns_per_s"], row["spread"]), *map(row.get, columns)]
                 for name, label in AGENT_SERVERS.items()
                 if (row := rows.get(name))
             ),
         )
 
+    s3_ratios = {
+        "lock_files_over_memory": "turns with 16 agents on S3, lock files / locks in memory",
+        "lock_files_over_upstream": "turns with 16 agents on S3, lock files / upstream with lock files",
+        "lock_files_over_tuned": "turns with 16 agents on S3, lock files / upstream with locks in memory",
+        "lock_files_over_redis": "turns with 16 agents on S3, lock files / upstream with its Redis cache",
+        "s3_over_tuned": "turns with 16 agents on S3, locks in memory / upstream with locks in memory",
+        "s3_over_redis": "turns with 16 agents on S3, locks in memory / upstream with its Redis cache",
+    }
     slow = {"idle_ms": "cached read, idle, ms", "busy_ms": "beside the agents, ms", "turns_per_s": "turns per second"}
     blocks = [
         "![Turns per second with 1, 16 and 64 agents, in the three set-ups](../docs/img/agents.png)",
@@ -177,6 +210,8 @@ def agents(result: dict) -> list[str]:
         f"S3 adds {result['s3_latency_ms']} ms per request. The locks are files, unless a row says otherwise. "
         "Upstream has no backup.",
     ]
+    if threads := result.get("executor_threads", {}).get("s3"):
+        blocks[-1] += f" All servers on S3, and the one without storage, have the guide's {threads} executor threads."
     for count, rows in result["load"].items():
         blocks += [f"With {count} {'agent' if count == '1' else 'agents'}:", load(rows)]
     return [
@@ -184,15 +219,16 @@ def agents(result: dict) -> list[str]:
         "With 16 agents, and 250 ms per S3 request (one pass):",
         table(
             ["server", *slow.values()],
-            ([AGENT_SERVERS[name], *(row[key] for key in slow)] for name, row in result["slow_store"].items()),
+            ([label, *map(result["slow_store"].get(name, {}).get, slow)] for name, label in AGENT_SERVERS.items()),
         ),
-        "Five clients remove 30 files of one directory. OpenViking answers some of them with 409:",
+        "Five clients remove 30 files of one directory. A conflict is a removal that OpenViking refuses with 409:",
         table(
             ["server", "conflicts"],
             ([AGENT_SERVERS[name], row["conflicts"]] for name, row in result["removals"].items()),
         ),
         figures(
             result,
+            *(Row(label, key) for key, label in s3_ratios.items() if key in result),
             Row("turns with 16 agents, S3 with locks in memory / no storage", "s3_over_memfs"),
             Row("turns with 16 agents on a disk, default settings / upstream", "disk_over_upstream"),
             Row("share of cached reads that need no thread beside a writer, worst set-up", "inline_beside_writer"),
@@ -731,9 +767,14 @@ def s3_rounds(result: dict) -> list[str]:
     rows = {
         "message": "add a message",
         "session": "create a session",
+        "commit": "commit a session",
         "import": "import four files",
         "move": f"move {result['files']} files",
         "unchanged_snapshot_requests": "requests for a snapshot of as many unchanged files",
+        "redis_log_message": "add a message, with the log in Redis",
+        "redis_log_session": "create a session, with the log in Redis",
+        "redis_log_commit": "commit a session, with the log in Redis",
+        "redis_log_import": "import four files, with the log in Redis",
         "memory_message": "add a message, with locks in memory",
         "memory_session": "create a session, with locks in memory",
         "memory_import": "import four files, with locks in memory",
@@ -754,9 +795,15 @@ def s3_rounds(result: dict) -> list[str]:
     return [
         f"The floor counts only the requests that store, copy or delete OpenViking's files. {RANGE_NOTE}",
         table(
-            ["rounds", "upstream", "RAGFS", "floor"],
+            ["rounds", "upstream", "RAGFS", "floor", "our requests"],
             (
-                [label, result.get(f"upstream_{key}"), cell(result, key), result.get("floor", {}).get(key)]
+                [
+                    label,
+                    result.get(f"upstream_{key}"),
+                    cell(result, key),
+                    result.get("floor", {}).get(key),
+                    result.get(f"{key}_requests"),
+                ]
                 for key, label in rows.items()
             ),
         ),

@@ -3,6 +3,8 @@
 import json
 
 import report
+import report_sections
+from agents_servers import VARIANTS
 from paired import MIN_PLOTTED_ROUNDS
 
 
@@ -11,6 +13,10 @@ def test_pages_are_generated():
     assert {report.page_of(name) for name in report.BENCHMARKS} == set(report.INTRODUCTIONS)
     for file in report.INTRODUCTIONS:
         assert file.read_text() == report.page(run, file), "run bench/report.py"
+
+
+def test_the_page_can_show_every_server_of_agents():
+    assert set(report_sections.AGENT_SERVERS) == set(VARIANTS)
 
 
 def test_each_value_of_the_chart_has_enough_samples():
