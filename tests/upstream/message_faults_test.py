@@ -16,8 +16,8 @@ from harness.support import FULL, stress_seed
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
-# The short run has more faults than the benchmark, so that several mutations fail.
-RATIO, MESSAGES = (0.005, 12) if FULL else (0.02, 2)
+# A message has about 10 requests, so both runs have about 40 faults.
+RATIO, MESSAGES = (0.02, 12) if FULL else (0.06, 4)
 LATE_REQUEST_S = 12  # for which a failed request may still arrive
 
 
