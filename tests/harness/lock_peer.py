@@ -6,8 +6,10 @@ Running this file starts the process. Tests start and control it through the Pee
 import asyncio
 import contextlib
 import ctypes
+import itertools
 import os
 import pickle
+import random
 import select
 import signal
 import subprocess
@@ -15,12 +17,29 @@ import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from typing import NamedTuple
 
 from harness import stand_in
 from harness.support import NEW_PID_NAMESPACE, only_child, wait_until
 from harness.workers import OURS, worker_env
 
 TIMEOUT_S = 120.0
+COUNTER = "/local/a/d/counter"
+# The turns of Scripts.take_turns(): the paths of a lock set, their kind, and what the holder does besides counting.
+TURNS = [
+    (["/local/a/d"], "tree", None),
+    ([COUNTER], "exact", None),
+    (["/local/a/d"], "tree", "removal"),
+    ([COUNTER, "/local/a/d/other"], "exact", None),
+    (["/local/a"], "tree", "handoff"),
+]
+
+
+class Turn(NamedTuple):
+    start_ns: int
+    end_ns: int
+    found: int  # the value of COUNTER at the start; 0 if it was missing
+    left: int  # the same at the end
 
 
 class PeerError(Exception):
@@ -54,6 +73,9 @@ class Peer:
         if not succeeded:
             raise PeerError(value)
         return value
+
+    def has_reply(self) -> bool:
+        return bool(select.select([self.process.stdout], [], [], 0)[0])
 
     def __getattr__(self, method: str):
         def call(*arguments, **keywords):
@@ -136,6 +158,34 @@ class Scripts:
             time.sleep(0.002)
             self.client.write(counter, b"%d" % (number + 1), ctx=lease_ctx(lease))
             self.client.pathlock_release({}, lease)
+
+    def take_turns(self, record: os.PathLike, stop: os.PathLike, first: int) -> None:
+        """Increments COUNTER until `stop` exists. Appends the fields of each Turn to `record`, as one line."""
+        for paths, kind, action in itertools.islice(itertools.cycle(TURNS), first, None):
+            while not (lease := self.try_acquire(paths, kind, random.uniform(0, 0.05))):
+                pass
+            start_ns, found = time.monotonic_ns(), 0
+            with contextlib.suppress(stand_in.pyagfs().AGFSNotFoundError):
+                found = int(self.client.read(COUNTER))
+            if action == "handoff":
+                handoff = self.client.pathlock_to_handoff({}, lease)
+                self.client.pathlock_handoff({}, lease)
+                lease = self.client.pathlock_adopt({}, handoff)
+            end_ns, left = time.monotonic_ns(), 0
+            if action == "removal":
+                self.client.rm(paths[0], True, ctx=lease_ctx(lease))
+            try:
+                self.client.write(COUNTER, b"%d" % (found + 1), ctx=lease_ctx(lease))
+                end_ns, left = time.monotonic_ns(), found + 1
+            except Exception as error:
+                # A contender's file in the removed tree ends the lock set; see "Removing a locked tree" in locks.md.
+                if action != "removal" or "was lost" not in str(error):
+                    raise
+            with open(record, "a") as file:
+                print(*Turn(start_ns, end_ns, found, left), file=file)
+            self.client.pathlock_release({}, lease)
+            if os.path.exists(stop):
+                return
 
     def acquire_each(self, paths: list) -> dict:
         leases = {}
