@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import re
 import sqlite3
 import tempfile
 import threading
@@ -18,6 +19,7 @@ from lock_stores import LONG_EXPIRE_S, D, Store, check_counter, check_exclusion,
 from lock_stores import store as store
 
 EXPIRE_S = 1.0
+SUMMARIES = [f"{D}/.abstract.md", f"{D}/.overview.md"]
 
 BACKENDS = ["localfs", "encrypted", "sqlite", integration("s3"), integration("postgresql"), full("mariadb")]
 SHARED_PROVIDERS = pytest.mark.parametrize("store", ["localfs", integration("redis")], indirect=True)
@@ -397,3 +399,27 @@ def test_child_renews_only_its_own_lease(store):
 def test_unknown_option_is_rejected(store):
     with pytest.raises(PeerError, match="unsupported pathlock field: shared"):
         store.start(shared=True)
+
+
+@pytest.mark.parametrize("store", ["localfs", full("s3")], indirect=True)
+def test_only_the_exact_locks_of_summaries_wait_without_a_timeout(store):
+    holder, waiter = store.start(), store.start()
+    lease = holder.acquire(D, "tree")
+
+    def waited_ms(method: str, *arguments) -> int:
+        start_s = time.monotonic()
+        with raises_conflict() as raised:
+            getattr(waiter, method)(*arguments)
+        reported_ms = int(re.search(r"after (\d+)ms", str(raised.value))[1])
+        assert (time.monotonic() - start_s) * 1000 >= 0.9 * reported_ms
+        return reported_ms
+
+    # `acquire` is the asynchronous call.
+    assert waited_ms("acquire", SUMMARIES[0], "exact") >= 1000
+    assert waited_ms("acquire_exact_batch", SUMMARIES) >= 1000
+    assert waited_ms("acquire", SUMMARIES[0], "tree") == 0
+    assert waited_ms("acquire_tree", SUMMARIES[1]) == 0
+    assert waited_ms("acquire", f"{D}/my.abstract.md", "exact") == 0
+    assert waited_ms("acquire_exact_batch", [*SUMMARIES, f"{D}/f"]) == 0
+    holder.release(lease)
+    waiter.release(waiter.acquire_exact_batch(SUMMARIES))
