@@ -13,6 +13,7 @@ from harness.fake_models import FakeModels
 from harness.hosts import Host
 from harness.openviking_environment import Environment
 from harness.openviking_server import Server, poll, s3_storage
+from harness.production_guide import with_fewer_lock_requests
 from harness.replica_traffic import ROOT_KEY, Ledger, Traffic
 from harness.s3_servers import KEY, SECRET, responds
 from harness.support import BUILD, ROOT, reserved_port, run
@@ -93,7 +94,7 @@ class Deployment:
         command = ["env", "-i", *map("=".join, variables.items()), "bash", "-ec", script]
         return self._hosts[server].call(run, command, cwd=server.folder)
 
-    def follow(self, server: Server, heading: str, block: int = 0) -> None:
+    def follow(self, server: Server, heading: str, block: int = 0, **variables: str) -> None:
         """Runs a block of the guide for a stopped server. pip would compile, so it selects a prepared environment."""
         *lines, start = guide_block(heading, block).splitlines()
         environments = {"pip install ~/ragfs": self.ours, "pip uninstall --yes ragfs-python": self.upstream}
@@ -103,14 +104,19 @@ class Deployment:
             else:
                 self.shell(server, "\n".join(commands))
         assignments, arguments = start.removeprefix("exec ").split("openviking-server --config ov.conf")
-        variables = dict(word.split("=") for word in assignments.split())
+        variables |= dict(word.split("=") for word in assignments.split())
         self._hosts[server].call(server.start, *arguments.split(), **variables)
 
-    def restart(self, traffic: Traffic, server: Server, heading: str, block: int = 0) -> None:
+    def restart(self, traffic: Traffic, server: Server, heading: str, block: int = 0, **variables: str) -> None:
         traffic.remove(server)
         server.stop()
-        self.follow(server, heading, block)
+        self.follow(server, heading, block, **variables)
         traffic.add(server)
+
+    def save_lock_requests(self, traffic: Traffic, server: Server) -> None:
+        """Takes the optional step of the production guide. "A long mixed period" replaces its file again."""
+        (server.folder / "ragfs.yaml").write_text(with_fewer_lock_requests())
+        self.restart(traffic, server, "An accidental fallback", RAGFS_CONFIG="ragfs.yaml")
 
     def roll_back(self, traffic: Traffic, server: Server) -> None:
         if server.process:
@@ -153,6 +159,7 @@ def test_rolling_upgrade_and_rollback(replicas, minio):
         old.stop()
         assert IN_PERIOD in new.log()
         complete_period(minio, "openviking")
+        replicas.save_lock_requests(traffic, new)
 
         replicas.restart(traffic, new, "A long mixed period")
         replicas.roll_back(traffic, last)
@@ -176,6 +183,9 @@ def test_two_replicas_are_upgraded_and_rolled_back_in_place(replicas, minio):
         assert (IN_PERIOD in first.log()) == (IN_PERIOD in second.log()) == replicas.is_on_s3
         if replicas.is_on_s3:
             complete_period(minio, "openviking")
+            for server in (first, second):
+                replicas.save_lock_requests(traffic, server)
+            traffic.write_in_turn()
 
         replicas.restart(traffic, second, "A long mixed period")
         replicas.roll_back(traffic, first)
