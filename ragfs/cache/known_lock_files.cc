@@ -4,7 +4,9 @@
 #include <utility>
 #include <vector>
 
+#include "ragfs/cache/coherence/mutation_plan.h"
 #include "ragfs/cache/format/listing_codec.h"
+#include "ragfs/coordination/intent_lock.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/locks/manager/object_lock_support.h"
 
@@ -13,6 +15,8 @@ namespace {
 
 // If the log takes longer, reading the lock files is faster than waiting for it.
 constexpr int64_t kLockSearchPollTimeoutMs = 200;
+// An announcement delays a renewal or a handoff, which must succeed even while the log does not work.
+constexpr int64_t kLockAnnouncementTimeoutMs = 1'000;
 
 }  // namespace
 
@@ -79,6 +83,40 @@ bool KnownLockFiles::is_missing_directory(PathView dir) const {
     return view && !view->find(child.name()) && mount_.trusts_absence(dir, listing->envelope.info.filled_at_ns);
   }
   return false;
+}
+
+// --- Renewals and adoptions ---
+
+FlaggedResult<bool> KnownLockFiles::replace_token(FileSystem& storage, const Context& ctx, PathView file,
+                                                  std::string_view expected, std::string_view replacement) {
+  forget_token(file);
+  Coordinator& log = *mount_.identity()->coordinator;
+  const Stamp before = log.view().now();
+  FlaggedResult<bool> swapped = storage.compare_and_write(ctx, file, expected, replacement);
+  const bool may_apply_late = flags_of(swapped).may_apply_late;
+  if (!may_apply_late && !swapped.value_or(false)) return swapped;
+
+  // If the PUT has created the file again, a process that saw it absent in between would not read it any more.
+  const bool is_removal_ruled_out = !may_apply_late && log.poll(Deadline::in_ms(kLockSearchPollTimeoutMs)) &&
+                                    mount_.cache_path(file).check_entry(ObjectKind::file, before) == Validity::valid;
+  if (!is_removal_ruled_out) announce(file, may_apply_late);
+  return swapped;
+}
+
+// This takes no IntentLock, because a long move above the file would otherwise delay the renewal until the lock
+// expires.
+void KnownLockFiles::announce(PathView file, bool may_apply_late) {
+  const FileSystemTraits& traits = mount_.backend().traits();
+  MutationPlan plan(*mount_.identity(), traits);
+  plan.affect_file(file);  // includes the listings above it, which may show its directory as missing
+  plan.declare_no_removal();
+  std::vector<ObjectId> objects = plan.log_objects();
+  objects.push_back(IntentLock::kLateCallObject);  // removals and moves need not wait for this intent
+  Coordinator& log = *mount_.identity()->coordinator;
+  auto intent = log.begin(std::move(objects), /*covering=*/{}, Deadline::in_ms(kLockAnnouncementTimeoutMs));
+  if (!intent) return;
+  const int64_t may_land_for_ms = may_apply_late ? traits.guarantees.late_apply_bound_ms : 0;
+  (void)log.commit(*std::move(intent), /*discovered=*/{}, may_land_for_ms, kLockAnnouncementTimeoutMs);
 }
 
 // --- Removals ---

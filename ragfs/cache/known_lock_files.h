@@ -16,8 +16,11 @@
 //   because a recursive removal or a move names only that subtree in the log.
 // - Renewals and adoptions replace a token without an item in the log. The tokens of other processes are therefore
 //   never remembered, and our own token is forgotten before it is renewed or offered to another process.
-// - On some stores, a renewal can create a file again that was just removed as stale. After a gap in its renewals, a
-//   holder therefore announces its file before it searches again; see FileLockStore::confirm().
+// - On some stores, a renewal or an adoption creates the file again if it was removed between their GET and their PUT.
+//   Every process therefore announces a replaced file, unless the log rules out such a removal. A failure to announce
+//   is ignored, so that locks survive an outage of the log.
+// - After a gap in its renewals, such a removal is likely. The holder then loses its lock unless it can announce its
+//   file before it searches again; see FileLockStore::confirm().
 //
 // Bounds: 16,384 lock files; a full table is cleared. An entry lasts for at most `revalidate_ms`.
 // Thread-safety: all methods may be called from any thread.
@@ -50,6 +53,8 @@ class KnownLockFiles final : public LockFileCache {
 
   bool covers(PathView file) const override;
   std::vector<Result<Bytes>> read_many(FileSystem& storage, std::span<const PathView> files) override;
+  FlaggedResult<bool> replace_token(FileSystem& storage, const Context& ctx, PathView file, std::string_view expected,
+                                    std::string_view replacement) override;
   void forget_token(PathView file) override;
   bool is_new(PathView file) const override;
   std::optional<std::optional<FileKind>> last_known_kind(PathView path) const override;
@@ -80,6 +85,8 @@ class KnownLockFiles final : public LockFileCache {
 
   // Returns the result of reading `file`, or nothing if it is unknown. The view must have been polled at `polled`.
   std::optional<Result<Bytes>> answer(PathView file, Stamp polled);
+  // Logs a mutation of `file` without sending a request for it. Ignores failures.
+  void announce(PathView file, bool may_apply_late);
   // True if the log shows that `file` has kept our `token` until the intent of its removal.
   bool has_kept_token(PathView file, std::string_view token) const;
   // True if a valid listing in memory shows that `dir` or one of its ancestors is missing.

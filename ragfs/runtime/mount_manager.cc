@@ -21,7 +21,7 @@ namespace {
 
 std::shared_ptr<FileSystem> lock_storage_of(const OpenedMount& mount, std::shared_ptr<UpstreamCache> upstream) {
   const std::shared_ptr<Backend>& backend = mount.backend;
-  if (mount.excludes_upstream && backend->services().object_locks != nullptr) {
+  if (backend->services().object_locks != nullptr) {
     return std::make_shared<CachedLockStorage>(backend, [cached_mount = mount.cache] {
       const std::shared_ptr<CachedFileSystem> cache = cached_mount->cache();
       return std::shared_ptr<LockFileCache>(cache, &cache->lock_files());

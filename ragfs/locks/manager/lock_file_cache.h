@@ -9,6 +9,7 @@
 #include <memory>
 #include <optional>
 #include <span>
+#include <string_view>
 #include <utility>
 #include <vector>
 
@@ -22,8 +23,12 @@ class LockFileCache {
   virtual bool covers(PathView file) const = 0;
   // Returns the same as `storage.read_many()`, but reads only the files whose state is unknown. May poll the log.
   virtual std::vector<Result<Bytes>> read_many(FileSystem& storage, std::span<const PathView> files) = 0;
-  // Stops answering reads of `file` with this process's token. Call it before the token can change without an item in
-  // the log: before a renewal, and before another process can adopt the token.
+  // Returns the same as `storage.compare_and_write()`. Every renewal and adoption must use it, even if `file` is not
+  // covered, because it may have to announce the file to the caches of other processes.
+  virtual FlaggedResult<bool> replace_token(FileSystem& storage, const Context& ctx, PathView file,
+                                            std::string_view expected, std::string_view replacement) = 0;
+  // Stops answering reads of `file` with this process's token. Call it before another process can adopt the token,
+  // because an adoption has no item in the log.
   virtual void forget_token(PathView file) = 0;
 
   // The next two results may be wrong, so exclusion must not depend on them. Neither method does I/O.
@@ -36,7 +41,7 @@ class LockFileCache {
   ~LockFileCache() = default;
 };
 
-// The storage of the lock files of a mount that has a LockFileCache.
+// The storage of the lock files of an object store.
 class CachedLockStorage final : public BackendFileSystem {
  public:
   // `cache` returns the mount's current cache, which is a new one in a child of fork().

@@ -112,9 +112,10 @@ FileSystem& LockFileIo::Location::writer() const {
 
 FlaggedResult<bool> LockFileIo::Location::compare_and_write(const Context& ctx, std::string_view expected,
                                                             const LockToken& next) const {
-  if (const auto known = cache()) known->forget_token(within());
   const std::string text = lock_token_text(next);
-  FlaggedResult<bool> swapped = backend->compare_and_write(ctx, within(), expected, text);
+  const std::shared_ptr<LockFileCache> known = cache();
+  FlaggedResult<bool> swapped = known != nullptr ? known->replace_token(*backend, ctx, within(), expected, text)
+                                                 : backend->compare_and_write(ctx, within(), expected, text);
   if (swapped.has_value() || swapped.error().code != ErrorCode::not_supported) return swapped;
   // A store without conditional writes needs the IntentLock that the cache provides.
   return writer().compare_and_write(ctx, within(), expected, text);
