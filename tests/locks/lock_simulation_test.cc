@@ -10,50 +10,12 @@
 #include <list>
 
 #include "ragfs/base/thread.h"
-#include "ragfs/cache/cached_file_system.h"
-#include "ragfs/fs/backend_file_system.h"
-#include "ragfs/fs/stats_file_system.h"
-#include "ragfs/locks/manager/lock_names.h"
-#include "ragfs/locks/path_locks.h"
-#include "tests/locks/simulated_bucket.h"
+#include "tests/locks/simulated_process.h"
 #include "tests/support/run_length.h"
 #include "tests/support/seed.h"
-#include "tools/stress/shared_log.h"
-#include "tools/stress/simulated_provider.h"
 
 namespace ragfs {
 namespace {
-
-constexpr int64_t kTokenLifetimeMs = 30'000;
-
-LockRequest of_lock_set(const std::string& path, bool tree) { return {path, tree, lock_set_file_path(path, tree)}; }
-
-bool overlap(const LockRequest& a, const LockRequest& b) {
-  return a.path == b.path || (a.tree && is_descendant(b.path, a.path)) || (b.tree && is_descendant(a.path, b.path));
-}
-
-// One process, with the bucket mounted at /m.
-struct SimulatedProcess {
-  SimulatedProcess(BucketState& bucket, const std::shared_ptr<stress::SharedLog>& log) {
-    const auto backend = std::make_shared<BackendFileSystem>(std::make_shared<SimulatedBucket>(bucket));
-    const auto no_fault = [](std::string_view) { return std::optional<stress::Effect>(); };
-    const auto provider = std::make_shared<stress::SimulatedProvider>(no_fault, ProviderCapabilities());
-    const auto domain = std::make_shared<CoherenceDomain>(CoherenceConfig(), provider, Clock::system(), nullptr);
-    CachedMountConfig mount;
-    mount.enabled = false;
-    mount.use.make_coordinator = std::bind_front(&stress::SharedLog::join, log);
-    const auto cached = std::make_shared<CachedFileSystem>(backend, domain, mount);
-    EXPECT_TRUE(table->mount(*Path::parse("/m"), std::make_shared<StatsFileSystem>(cached)));
-    EXPECT_TRUE(backends->mount(*Path::parse("/m"), backend));
-  }
-
-  const std::shared_ptr<MountTable> table = std::make_shared<MountTable>();
-  const std::shared_ptr<MountTable> backends = std::make_shared<MountTable>();
-  std::function<void()> read_ahead = [] {};
-  PathLocks locks{{.expire_ms = kTokenLifetimeMs,
-                   .make_store = [this] { return std::make_unique<FileLockStore>(table, backends, kTokenLifetimeMs); },
-                   .on_lock_set = [this](const std::vector<LockRequest>&) { return CacheRefresh{[] {}, read_ahead}; }}};
-};
 
 class LockSimulation : public testing::TestWithParam<EnforcedConditions> {
  protected:
@@ -70,8 +32,8 @@ class LockSimulation : public testing::TestWithParam<EnforcedConditions> {
     for (uint64_t seed = first_seed; seed < first_seed + seeds || !has_all_faults(); ++seed) {
       ASSERT_LT(seed - first_seed, 20 * seeds) << "a kind of fault never occurs";
       const DeterministicScheduler scheduler(seed);
-      const auto log = std::make_shared<stress::SharedLog>();
-      SimulatedProcess processes[] = {{bucket_, log}, {bucket_, log}, {bucket_, log}};
+      SimulatedLogs logs(bucket_);
+      SimulatedProcess processes[] = {{bucket_, logs, 0}, {bucket_, logs, 1}, {bucket_, logs, 2}};
       for (int round = 0; round < rounds_per_seed; ++round) {
         bucket_.in_transit.clear();
         bucket_.objects = {{"/a/d/f", "0"}, {"/a/e", "0"}};
@@ -158,7 +120,6 @@ TEST_P(LockSimulation, ALockSetExcludesOthersFromTheTimeOfItsReadAhead) {
   simulate(/*rounds_per_seed=*/3, take_turns, /*late_requests=*/1);
 }
 
-constexpr const char* kStoreNames[] = {"without_conditions", "with_put_conditions", "with_all_conditions"};
 INSTANTIATE_TEST_SUITE_P(Stores_INTEGRATION, LockSimulation,
                          testing::Values(EnforcedConditions::none, EnforcedConditions::of_puts,
                                          EnforcedConditions::all),
@@ -191,9 +152,9 @@ TEST(LockSimulationOfOneFault, StallsNoProcessIfTheStoreEnforcesAllConditions_IN
     for (uint64_t fault = 1, requests = 1; fault <= requests; ++fault) {
       const DeterministicScheduler scheduler(seed * 1'000 + fault);
       BucketState bucket{.conditions = EnforcedConditions::all, .only_fault = fault, .objects = {{"/a/d/f", "0"}}};
-      const auto log = std::make_shared<stress::SharedLog>();
-      SimulatedProcess first(bucket, log);
-      SimulatedProcess second(bucket, log);
+      SimulatedLogs logs(bucket);
+      SimulatedProcess first(bucket, logs, 0);
+      SimulatedProcess second(bucket, logs, 1);
       (void)lock_like_a_message(first, /*timeout_ms=*/0);
       requests = bucket.requests;
       // The process of the fault never waits. Another one waits until the first has noticed a late PUT.
@@ -224,8 +185,8 @@ class LockSimulationOfARestart : public testing::Test {
 
   const DeterministicScheduler scheduler_{seed_of_run()};
   BucketState bucket_{.only_fault = 0, .objects = {{"/a/f", "0"}}};
-  const std::shared_ptr<stress::SharedLog> log_ = std::make_shared<stress::SharedLog>();
-  SimulatedProcess restarted_{bucket_, log_};
+  SimulatedLogs logs_{bucket_};
+  SimulatedProcess restarted_{bucket_, logs_, 0};
 };
 
 TEST_F(LockSimulationOfARestart, AllWaitersGetTheLockOfAKilledProcessWhenItExpires_SEEDED) {
@@ -251,7 +212,7 @@ TEST_F(LockSimulationOfARestart, ATokenFromAfterTheStartFailsAtOnce_SEEDED) {
 }
 
 TEST_F(LockSimulationOfARestart, TheWaitEndsWhenTheHolderRenewsItsToken_SEEDED) {
-  SimulatedProcess running(bucket_, log_);
+  SimulatedProcess running(bucket_, logs_, 1);
   const auto hold = running.locks.manager().hold({{"/m/a", true}}, /*timeout_ms=*/0);
   ASSERT_TRUE(hold);
   restarted_.locks.wait_for_orphans();

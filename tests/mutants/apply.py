@@ -36,7 +36,7 @@ def patched(source: str) -> str:
         if len(matches) != 1:
             raise ValueError(f"{name}: this hunk matches {len(matches)} places in {source}, expected 1:\n{old}")
         text = text[: matches[0].start()] + new + text[matches[0].end() :]
-    return '#include "ragfs/coordination/rules.h"\n' + text
+    return '#include "ragfs/coordination/rules.h"\n#include "tests/mutants/named_mutant.h"\n' + text
 
 
 def check() -> list[str]:

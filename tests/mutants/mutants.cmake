@@ -37,7 +37,7 @@ endforeach()
 
 # The unmodified archives are still linked as dependencies. The mutated objects come first, so their definitions win.
 add_custom_target(mutants)
-foreach(program coherence store)
+foreach(program coherence locks store)
   add_executable(${program}_mutants EXCLUDE_FROM_ALL $<TARGET_OBJECTS:${program}_test>)
   get_target_property(dependencies ${program}_test LINK_LIBRARIES)
   target_link_libraries(${program}_mutants PRIVATE ${mutated_libraries} ${dependencies})

@@ -80,6 +80,7 @@ SLEEPS = {
     "tests/coherence/node_scenarios_test.cc": "lets leases end",
     "tests/locks/lock_simulation_test.cc": "passes virtual time",
     "tests/locks/simulated_bucket.h": "passes virtual time",
+    "tests/locks/simulated_process.h": "passes virtual time",
     "tests/support/eventually.h": "polls a condition",
     "tests/support/simulated_tree.h": "passes virtual time",
     "tools/stress/faulty_provider.cc": "simulates a slow provider",
