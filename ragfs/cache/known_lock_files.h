@@ -15,7 +15,8 @@
 // - Our token has the stamp of the commit that created it. It also ends with a mutation of an enclosing subtree,
 //   because a recursive removal or a move names only that subtree in the log.
 // - Renewals and adoptions replace a token without an item in the log. The tokens of other processes are therefore
-//   never remembered, and our own token is forgotten before it is renewed or offered to another process.
+//   never remembered, and our own token is forgotten before it is renewed or offered to another process. So is a
+//   new token of the same owner in a file that was offered, because the old handoff can adopt it too.
 // - On some stores, a renewal or an adoption creates the file again if it was removed between their GET and their PUT.
 //   Every process therefore announces a replaced file, unless the log rules out such a removal. A failure to announce
 //   is ignored, so that locks survive an outage of the log.

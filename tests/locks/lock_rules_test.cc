@@ -109,6 +109,16 @@ class LockScenario : public LockWorld {
     release(held);
   }
 
+  void old_handoff_adopts_a_file_that_was_created_anew() {
+    const Held outer = acquire(kA, {of_lock_set("/m/a/e", false)});
+    const Held offered = acquire(kA, file_lock_, outer);
+    const LockHandoff handoff = describe_for_handoff(offered);
+    release(offered);
+    const Held again = acquire(kA, file_lock_, outer);
+    EXPECT_TRUE(adopt(kB, handoff));
+    release(again);
+  }
+
   // --- Lock files that an If-Match PUT creates again ---
 
   void renewal_recreates_a_file_that_a_search_found_absent() {
@@ -267,6 +277,7 @@ std::vector<LockRule> lock_rules() {
        "",
        {&S::holder_checks_after_an_early_adoption, &S::holder_releases_after_an_early_adoption},
        Found::also_at_random},
+      {"offer_covers_new_token", "wrong delete", {&S::old_handoff_adopts_a_file_that_was_created_anew}},
       {"replacement_is_announced",
        "overlap",
        {&S::renewal_recreates_a_file_that_a_search_found_absent,

@@ -162,7 +162,7 @@ Result<FileLockStore::FilePtr> FileLockStore::attach_adopted(const LockTarget& t
 
 Result<LockStatus> FileLockStore::create(File& file, const LockTarget& target) {
   file.on_first_token({file.holder, Clock::system().wall_ns(), target.tree});
-  const Result<void> created = io_.create(file.name, file.stored, target.make_parents);
+  const Result<void> created = create_file(file, file.stored, target.make_parents);
   if (created) {
     file.on_confirmed();
     return LockStatus::held;
@@ -257,6 +257,7 @@ void FileLockStore::end_grants(const Requests& requests, const std::string& owne
     }
     for (const Reference& reference : references) detach(reference, parked);
   });
+  forget_offers_unless_granted(owner);
 }
 
 void FileLockStore::release(const Requests& requests, const std::string& owner) {
@@ -287,7 +288,7 @@ Result<FileLockStore::Restored> FileLockStore::restore(File& file, const LockTok
   RAGFS_ASSIGN_OR_RETURN(const auto dir,
                          io_.kind_of(PathView::from_normal(file.name).parent().text(), /*follow_link=*/true));
   if (dir != FileKind::directory) return Restored::no_place_yet;
-  const auto created = io_.create(file.name, token, /*make_parents=*/false);
+  const auto created = create_file(file, token, /*make_parents=*/false);
   if (created) {
     file.stored = token;
     return Restored::written;
@@ -438,18 +439,6 @@ int64_t FileLockStore::renewed_at_ns(const Requests& requests, const std::string
 
 // --- handoff ---
 
-// An adopter can also take over the owner's nested locks; see create().
-void FileLockStore::expect_adoption(const std::string& owner) {
-  std::vector<std::string> names;
-  {
-    const MutexLock lock(mutex_);
-    for (const auto& [key, file] : files_) {
-      if (file->owner == owner) names.push_back(file->name);
-    }
-  }
-  for (const std::string& name : names) io_.forget_token(name);
-}
-
 LockStore::Parked FileLockStore::park_reference(File& file) {
   // An offer would let another process take the token from a job that is still running here.
   const bool is_adopted = file.stored.suffix() == adopter_suffix_in(file.name);
@@ -586,6 +575,7 @@ Result<std::optional<FileLockStore::Requests>> FileLockStore::adopt(const LockHa
   }
   begin_grant(requests);
   add_grants(requests, handoff.owner_id, std::move(granted));
+  expect_adoption(handoff.owner_id);  // the handoff may be delivered again
   return requests;
 }
 

@@ -34,6 +34,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <tuple>
 #include <utility>
@@ -167,6 +168,13 @@ class FileLockStore final : public LockStore {
   void add_grants(const Requests& requests, const std::string& owner, std::vector<References> granted);
   // Erases one grant per request and detaches its references.
   void end_grants(const Requests& requests, const std::string& owner, bool parked);
+  // Returns a grant of a later owner, or the end, if `owner` has none.
+  std::map<GrantKey, References>::const_iterator first_grant_of(const std::string& owner) const RAGFS_REQUIRES(mutex_) {
+    return grants_.lower_bound({owner, 0, "", false, ""});
+  }
+  // Like LockFileIo::create(), but does not let the LockFileCache trust the token if a handoff names the file.
+  Result<void> create_file(const File& file, const LockToken& token, bool make_parents);
+  void forget_offers_unless_granted(const std::string& owner);
   // Returns the lock files of `requests`.
   References references_of(const Requests& requests, const std::string& owner) const;
   // Returns `held` if `test` does for all those files. In an object store, the calls run in parallel.
@@ -222,6 +230,8 @@ class FileLockStore final : public LockStore {
   // Both are bounded by the locks that LockManager has granted.
   std::map<std::pair<std::string, std::string>, FilePtr> files_ RAGFS_GUARDED_BY(mutex_);  // by name and owner
   std::map<GrantKey, References> grants_ RAGFS_GUARDED_BY(mutex_);  // the files of each granted request
+  // The lock files that a handoff may name, for each owner that still has a grant.
+  std::map<std::string, std::set<std::string>> offered_names_ RAGFS_GUARDED_BY(mutex_);
   RenewalQueue renewals_;
 };
 
