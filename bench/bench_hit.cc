@@ -90,7 +90,7 @@ class RagfsCache {
   void add_records() {
     for (uint32_t i = 0; i < kSubtreeRecords; ++i) {
       const std::string path = fmt::format("/acct{:02}/resources/old{:03}/x{:06}", i % 16, i / 16 % 64, i);
-      if (!stack_.cache().invalidate(PathView::from_normal(path))) die("an invalidation failed");
+      if (!stack_.cache().commands().invalidate(PathView::from_normal(path))) die("an invalidation failed");
     }
     for (uint32_t i = 0; i < kPathRecords; ++i) {
       const std::string path = fmt::format("/acct{:02}/resources/old{:03}/y{:06}", i % 16, i / 16 % 64, i);

@@ -73,7 +73,7 @@ int run(int argc, char** argv) {
   const auto measurements = alternate(
       passes, {[&] { return p50_ns(order, read_directly); }, [&] { return p50_ns(order, read_through(misses)); },
                [&] {
-                 if (!fills.cache().flush(Deadline::never())) std::abort();
+                 if (!fills.cache().commands().flush(Deadline::never())) std::abort();
                  return p50_ns(sequential, read_through(fills));
                }});
   Report report("miss");

@@ -41,6 +41,9 @@ struct ProviderCapabilities {
   bool outlives_process = true;  // stored objects may still exist after this process restarts
   size_t max_value_bytes = SIZE_MAX;
   size_t max_batch_keys = 1000;
+  // Set this if the store may be small, and a stream of new objects would evict all others. A sequential read of a
+  // large file then stores at most a quarter of this size.
+  uint64_t assumed_capacity_bytes = UINT64_MAX;
 };
 
 // A value to store: `header` followed by `payload`. Two parts save the caller a copy. Both are borrowed.

@@ -286,7 +286,7 @@ ClientResult<void> ClientMounts::invalidate(std::string_view path) {
   // Invalidate even if this client's cache is off: another client or process may cache the same files.
   CacheLayer* const cache = instance_.cache();
   if (cache == nullptr) return {};  // only control backends are mounted
-  return to_client_result(cache->invalidate(location.path), location, ClientOp::other);
+  return to_client_result(cache->commands().invalidate(location.path), location, ClientOp::other);
 }
 
 }  // namespace ragfs::openviking

@@ -13,7 +13,7 @@
 
 #include "openviking/client/options.h"
 #include "ragfs/base/periodic_task.h"
-#include "ragfs/runtime/caching/cache_layer.h"
+#include "ragfs/runtime/caching/opened_mount.h"
 
 namespace ragfs::openviking {
 

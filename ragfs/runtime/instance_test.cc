@@ -62,7 +62,7 @@ TEST_F(InstanceTest, CloseStopsPrefetchFirstAndMeetsItsDeadline) {
   for (const char* directory : {"/a/d", "/a/d/one", "/a/d/two"})
     ASSERT_TRUE(instance().fs().mkdir(ctx_, P(directory), 0755));
   for (const char* file : {"/a/d/one/.abstract.md", "/a/d/two/.abstract.md"}) ASSERT_TRUE(write(file, "abstract"));
-  ASSERT_TRUE(cache().flush(Deadline::never()));
+  ASSERT_TRUE(cache().commands().flush(Deadline::never()));
   const auto paused = PausePoints::arm("hung_prefetch");
   const auto resumed = std::make_shared<std::atomic<bool>>(false);
   PausePoints::set_handler("fill.after_backend_read", [resumed] {
@@ -116,17 +116,17 @@ TEST_F(InstanceHotKeys, AreCountedAndSurviveARestart) {
   start_run();
   for (int i = 0; i < 5; ++i) EXPECT_EQ(read("/t/docs/hot.md"), "hot.md");
   for (int i = 0; i < 3; ++i) EXPECT_EQ(read("/t/docs/warm.md"), "warm.md");
-  const auto keys = cache().hot_keys(P("/"), 10);
+  const auto keys = cache().commands().hot_keys(P("/"), 10);
   ASSERT_EQ(keys.size(), 2U);
   EXPECT_EQ(keys[0], (HotKey{"/t/docs/hot.md", ObjectKind::file, 5}));
   EXPECT_EQ(keys[1], (HotKey{"/t/docs/warm.md", ObjectKind::file, 3}));
-  EXPECT_EQ(cache().hot_keys(P("/t/docs"), 1).size(), 1U);
-  EXPECT_TRUE(cache().hot_keys(P("/t/other"), 1).empty());
+  EXPECT_EQ(cache().commands().hot_keys(P("/t/docs"), 1).size(), 1U);
+  EXPECT_TRUE(cache().commands().hot_keys(P("/t/other"), 1).empty());
   end_run();
   start_run();
-  EXPECT_EQ(cache().hot_keys(P("/"), 1)[0].path, "/t/docs/hot.md");
+  EXPECT_EQ(cache().commands().hot_keys(P("/"), 1)[0].path, "/t/docs/hot.md");
   std::filesystem::remove(home_ + "/tree/docs/warm.md");
-  const auto report = cache().warm(ctx_, P("/t"));
+  const auto report = cache().commands().warm(ctx_, P("/t"));
   ASSERT_TRUE(report);
   EXPECT_EQ(report->keys, 2U);
   EXPECT_EQ(report->read, 1U);
@@ -135,7 +135,7 @@ TEST_F(InstanceHotKeys, AreCountedAndSurviveARestart) {
   EXPECT_EQ(count("file_miss"), 0U) << "warming does not count as a miss";
   EXPECT_EQ(read("/t/docs/hot.md"), "hot.md");
   EXPECT_EQ(count("file_hit"), 1U);
-  EXPECT_EQ(cache().warm(ctx_, P("/t"))->cached, 1U);
+  EXPECT_EQ(cache().commands().warm(ctx_, P("/t"))->cached, 1U);
 }
 
 TEST_F(InstanceHotKeys, WarmOnStartLoadsThemInTheBackground) {
@@ -162,14 +162,14 @@ TEST_F(InstanceHotKeys, CorruptFileIsIgnored) {
             std::filesystem::perms::owner_read | std::filesystem::perms::owner_write);
   std::fstream(file, std::ios::in | std::ios::out | std::ios::binary).seekp(40).put('!');
   start_run();
-  EXPECT_TRUE(cache().hot_keys(P("/"), 10).empty());
+  EXPECT_TRUE(cache().commands().hot_keys(P("/"), 10).empty());
   EXPECT_EQ(read("/t/docs/hot.md"), "hot.md");
 }
 
 TEST_F(InstanceHotKeys, CanBeDisabled) {
   start_run("      hot_keys: false\n");
   (void)read("/t/docs/hot.md");
-  EXPECT_TRUE(cache().hot_keys(P("/"), 10).empty());
+  EXPECT_TRUE(cache().commands().hot_keys(P("/"), 10).empty());
   end_run();
   EXPECT_FALSE(std::filesystem::exists(home_ + "/state/hot_keys"));
 }
@@ -288,12 +288,12 @@ TEST_F(InstanceTest, PurgeErasesOnlyOneAccount) {
     EXPECT_TRUE(instance->fs().write(ctx, file, "data", 0, WriteFlag::create));
     EXPECT_TRUE(hits(std::string(file.text()).c_str()));
   }
-  EXPECT_EQ(instance->cache()->purge("acct").value(), 1U);
+  EXPECT_EQ(instance->cache()->commands().purge("acct").value(), 1U);
   EXPECT_TRUE(hits("/acct2/f"));
   EXPECT_FALSE(hits("/acct/f"));
   EXPECT_TRUE(hits("/acct/f")) << "the miss cached it again";
-  EXPECT_EQ(instance->cache()->purge("name with spaces that is longer than a key's part").value(), 1U);
-  EXPECT_EQ(instance->cache()->purge("nobody").value(), 0U);
+  EXPECT_EQ(instance->cache()->commands().purge("name with spaces that is longer than a key's part").value(), 1U);
+  EXPECT_EQ(instance->cache()->commands().purge("nobody").value(), 0U);
 }
 
 TEST_F(InstanceTest, LogsSlowBackendCalls) {
@@ -377,7 +377,7 @@ TEST_F(InstanceTest, NoStaleReadAfterTurningCacheOffAndOn) {
   EXPECT_EQ(read("/f"), "two");
   cache().set_on(true);
   EXPECT_EQ(read("/f"), "two");
-  ASSERT_TRUE(cache().flush(Deadline::never()));
+  ASSERT_TRUE(cache().commands().flush(Deadline::never()));
   EXPECT_EQ(read("/f"), "two");
   EXPECT_TRUE(cache().provider().health(Deadline::in_ms(20'000)));
   EXPECT_TRUE(instance().close(Deadline::in_ms(20'000)));

@@ -13,7 +13,7 @@
 #include "ragfs/fs/mount_table.h"
 #include "ragfs/fs/operation_stats.h"
 #include "ragfs/path.h"
-#include "ragfs/runtime/caching/cache_layer.h"
+#include "ragfs/runtime/caching/opened_mount.h"
 #include "ragfs/runtime/setup/storage_profile.h"
 
 namespace ragfs {

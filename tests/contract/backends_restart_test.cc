@@ -187,7 +187,7 @@ TEST_P(BackendRestarts, ReusesUnchangedEntriesAfterACleanShutdown) {
 TEST_P(BackendRestarts, NothingIsStaleAfterAKill) {
   first_run([](Instance& instance) {
     // Writes the entries to the disk.
-    if (!instance.cache()->warm_subtree(Context(), PathView(), "", WarmPass::load)) return 3;
+    if (!instance.cache()->commands().warm_subtree(Context(), PathView(), "", WarmPass::load)) return 3;
     return ::kill(::getpid(), SIGKILL);
   });
   ASSERT_EQ(exit_status_, -SIGKILL);

@@ -253,9 +253,9 @@ TEST_P(Killed, NextRunIsNeverStale) {
     if (!instance) return 1;
     (void)matches_backend(*instance);
     (void)write(*instance, "/f", "new");
-    (void)instance->cache()->invalidate(*Path::parse("/g"));
+    (void)instance->cache()->commands().invalidate(*Path::parse("/g"));
     (void)matches_backend(*instance);
-    (void)instance->cache()->flush(Deadline::in_ms(10'000));
+    (void)instance->cache()->commands().flush(Deadline::in_ms(10'000));
     (void)matches_backend(*instance);
     (void)write(*instance, "/g", "newer");
     (void)close(*instance);

@@ -13,12 +13,11 @@ struct BlockConfig {
   static constexpr uint64_t kDefaultBlockBytes = 256 << 10;
   // A batch of blocks has one timeout. Each block needs this much of it, while other workers use the network too.
   static constexpr int64_t kTimeoutPerBlockMs = 12;
-  static constexpr int64_t kMaxBlocksPerGet = 4;          // the rest of a long timeout is a reserve for a busy machine
-  static constexpr uint64_t kSmallPoolBytes = 256 << 20;  // assumed for a Mooncake Store of unknown size
+  static constexpr int64_t kMaxBlocksPerGet = 4;  // the rest of a long timeout is a reserve for a busy machine
 
   uint64_t block_bytes = 0;              // a power of two; 0 = the mount uses no blocks
   bool is_short_lived = false;           // a single command, which gains nothing from blocks in its own memory
-  uint64_t provider_bytes = UINT64_MAX;  // the capacity of a remote provider, as far as it is known
+  uint64_t provider_bytes = UINT64_MAX;  // ProviderCapabilities::assumed_capacity_bytes
   uint64_t blocks_per_get = 1;           // for a provider with the capability `batch_get`
 
   bool enabled() const { return block_bytes != 0; }

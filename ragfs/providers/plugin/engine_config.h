@@ -47,9 +47,10 @@ struct EngineConfig {
   std::string key_prefix;              // keys become "prefix:key"; "" = no prefix
   uint64_t arena_bytes = 64ULL << 20;  // size of the arena: the memory shared with the host for values
   uint64_t max_value_bytes = 8ULL << 20;
-  int64_t connect_timeout_ms = 10'000;  // for a host to start and connect to its engine
-  int64_t start_wait_ms = 2'000;        // how long create() waits for the first connection
-  int64_t first_pause_ms = 100;         // initial backoff before restarting a host
+  uint64_t assumed_capacity_bytes = UINT64_MAX;  // see ProviderCapabilities
+  int64_t connect_timeout_ms = 10'000;           // for a host to start and connect to its engine
+  int64_t start_wait_ms = 2'000;                 // how long create() waits for the first connection
+  int64_t first_pause_ms = 100;                  // initial backoff before restarting a host
   int64_t max_pause_ms = 5'000;
   int64_t hang_ms = 40'000;  // a host is killed if a request is pending for this long
   // The provider reports these abilities if the engine is not connected at startup. A host that connects later is

@@ -120,6 +120,7 @@ Result<void> EngineProvider::set_capabilities() {
   capabilities_.atomic_put = reported.atomic_put;
   capabilities_.outlives_process = reported.outlives_process;
   capabilities_.max_value_bytes = std::min(reported.max_value_bytes, config_.max_value_bytes) - kTagBytes;
+  capabilities_.assumed_capacity_bytes = config_.assumed_capacity_bytes;
   // The tag needs to hash the whole value only if a get can return a mixture of two concurrent puts (a torn value).
   tag_kind_ = reported.whole_values ? TagKind::key_and_size : TagKind::all_bytes;
   return {};

@@ -90,7 +90,7 @@ Result<void> invalidate_upstream_cache(const AdminCall& call) {
 }
 
 Result<Json> admin_flush(const AdminCall& call) {
-  RAGFS_RETURN_IF_ERROR(call.cache().flush(call.flush_deadline()));
+  RAGFS_RETURN_IF_ERROR(call.cache().commands().flush(call.flush_deadline()));
   return reply_if_done(invalidate_upstream_cache(call), "cache is empty");
 }
 
@@ -99,7 +99,7 @@ Result<Json> admin_invalidate(const AdminCall& call) {
   if (!call.instance.table().mount_of(path) && call.instance.table().mounts_below(path).empty()) {
     return fail(ErrorCode::mount_point_not_found, fmt::format("{} is not in any mount", path.text()));
   }
-  RAGFS_RETURN_IF_ERROR(call.cache().invalidate(path));
+  RAGFS_RETURN_IF_ERROR(call.cache().commands().invalidate(path));
   // A missing path is no error, because another program may have removed it.
   const Context lookup{.deadline = Deadline::earlier(call.ctx.deadline, Deadline::in_ms(kLookupTimeoutMs)),
                        .bypass = {.cache = true}};
@@ -114,7 +114,7 @@ Result<Json> admin_verify(const AdminCall& call) {
   } else if (call.arguments.contains("token")) {
     RAGFS_ASSIGN_OR_RETURN(token, call.text("token"));
   }
-  RAGFS_ASSIGN_OR_RETURN(const auto report, call.cache().verify(call.ctx, path, token));
+  RAGFS_ASSIGN_OR_RETURN(const auto report, call.cache().commands().verify(call.ctx, path, token));
   return Json{{"scanned_paths", report.scanned_paths}, {"objects", report.objects},
               {"unreadable", report.unreadable},       {"next_token", report.next},
               {"mismatches", report.mismatches},       {"mismatched_paths", report.mismatched_paths}};
@@ -123,7 +123,7 @@ Result<Json> admin_verify(const AdminCall& call) {
 Result<Json> admin_top(const AdminCall& call) {
   RAGFS_ASSIGN_OR_RETURN(const auto path, call.path());
   RAGFS_ASSIGN_OR_RETURN(const auto limit, call.integer("limit", 1, Admin::kMaxHotKeys, kDefaultHotKeys));
-  auto keys = call.cache().hot_keys(path, static_cast<size_t>(limit) + 1);
+  auto keys = call.cache().commands().hot_keys(path, static_cast<size_t>(limit) + 1);
   const bool more = keys.size() > static_cast<size_t>(limit);
   if (more) keys.pop_back();
   Json list = Json::array();
@@ -142,12 +142,12 @@ Result<WarmReport> load_selected(const AdminCall& call) {
                          call.arguments.contains("load") ? call.text("load") : Result<std::string>("hot_keys"));
   RAGFS_ASSIGN_OR_RETURN(const auto token,
                          call.arguments.contains("token") ? call.text("token") : Result<std::string>());
-  if (load == "subtree") return call.cache().warm_subtree(call.ctx, path, token, WarmPass::load);
-  if (load == "listings") return call.cache().warm_subtree(call.ctx, path, token, WarmPass::count);
-  if (load == "check") return call.cache().warm_subtree(call.ctx, path, token, WarmPass::check);
+  if (load == "subtree") return call.cache().commands().warm_subtree(call.ctx, path, token, WarmPass::load);
+  if (load == "listings") return call.cache().commands().warm_subtree(call.ctx, path, token, WarmPass::count);
+  if (load == "check") return call.cache().commands().warm_subtree(call.ctx, path, token, WarmPass::check);
   if (load != "hot_keys") return fail(ErrorCode::invalid_argument, "load must be hot_keys, subtree, listings or check");
   if (!token.empty()) return fail(ErrorCode::invalid_argument, "token requires load to be subtree, listings or check");
-  return call.cache().warm(call.ctx, path);
+  return call.cache().commands().warm(call.ctx, path);
 }
 
 Result<Json> admin_warm(const AdminCall& call) {
@@ -170,7 +170,7 @@ Result<Json> admin_purge(const AdminCall& call) {
   if (account.contains('/')) {
     return fail(ErrorCode::invalid_argument, "account must be a name, such as acme, not a path; nothing was erased");
   }
-  RAGFS_ASSIGN_OR_RETURN(const auto erased, call.cache().purge(account, call.ctx.deadline));
+  RAGFS_ASSIGN_OR_RETURN(const auto erased, call.cache().commands().purge(account, call.ctx.deadline));
   return Json{{"erased", erased}};
 }
 

@@ -5,7 +5,7 @@
 #include <cstdint>
 
 #include "ragfs/runtime/admin/admin.h"
-#include "ragfs/runtime/caching/cache_layer.h"
+#include "ragfs/runtime/caching/cache_report.h"
 
 namespace ragfs {
 

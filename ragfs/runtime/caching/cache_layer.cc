@@ -4,49 +4,20 @@
 
 #include <algorithm>
 #include <filesystem>
-#include <initializer_list>
 
 #include "ragfs/backends/local/local_backend.h"
-#include "ragfs/base/encoding.h"
 #include "ragfs/base/log_value.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/base/sleep.h"
-#include "ragfs/cache/coherence/invalidation_worker.h"
 #include "ragfs/fs/backend_file_system.h"
 #include "ragfs/runtime/caching/cached_mount.h"
 #include "ragfs/runtime/caching/mode_log.h"
+#include "ragfs/runtime/caching/mount_cache_config.h"
 #include "ragfs/runtime/caching/process_cache.h"
 
 namespace ragfs {
 namespace {
-
-constexpr int64_t kUnwatchedRevalidateMs = 1'000;
-
-CachePolicyConfig policy_config(const CacheConfig& cache) {
-  CachePolicyConfig out;
-  out.max_file_size_bytes = cache.max_file_size_bytes;
-  out.max_listing_bytes = cache.max_listing_bytes;
-  out.cacheable_prefixes = cache.cacheable_prefixes;
-  out.bypass_prefixes = cache.bypass_prefixes;
-  out.bypass_globs = cache.bypass_globs;
-  out.permission_dependent_prefixes = cache.permission_dependent_prefixes;
-  out.negative_only_prefixes = cache.negative_only_prefixes;
-  out.no_prefetch_prefixes = cache.no_prefetch_prefixes;
-  out.preferred_names = cache.preferred_names;
-  out.negative_names = cache.negative.names;
-  out.negative_ttl_ms = cache.negative.ttl_ms;
-  return out;
-}
-
-const char* breaker_state_name(BreakerState state) {
-  switch (state) {
-    case BreakerState::closed: return "closed";
-    case BreakerState::open: return "open";
-    case BreakerState::probing: return "probing";
-  }
-  return "closed";
-}
 
 // Only the Redis provider can be opened a second time. An engine's SDK or a program's own provider may have lost its
 // threads, so a child uses its own memory instead. No entry's validity depends on the provider.
@@ -97,23 +68,6 @@ SlowCalls log_slow_calls(const std::shared_ptr<Log>& log, int64_t threshold_ms, 
   return slow;
 }
 
-std::function<void(PathView)> log_outside_changes(const std::shared_ptr<Log>& log, const Path& mount) {
-  return [log, mount](PathView path) {
-    constexpr std::string_view kReason =
-        "another program has changed this exclusive mount, so reads may have been stale. All processes now check their "
-        "entries again. If that program is expected, set `exclusive: false`";
-    log->write_rate_limited(LogLevel::warn, fmt::format("action=outside_change mount={} path={} reason=\"{}\"",
-                                                        log_value(mount.text()), log_value(path.text()), kReason));
-  };
-}
-
-std::function<void(const Error&, int64_t)> log_tree_scan_failures(const std::shared_ptr<Log>& log, const Path& mount) {
-  return [log, mount](const Error& error, int64_t pause_ms) {
-    log->write_rate_limited(LogLevel::warn, fmt::format("action=tree_scan_failed mount={} retry_after_ms={} reason={}",
-                                                        log_value(mount.text()), pause_ms, log_value(error.text())));
-  };
-}
-
 // Grants no log, so that reads revalidate and mutations fail.
 class FailedLogSource final : public LogSource {
  public:
@@ -129,54 +83,7 @@ bool needs_warning(const CoordinationStatus& status) {
   return status.mode == CoordinationMode::revalidate && status.startup == StartupPhase::none;
 }
 
-// Adds the statistics of single-flight reads and of provider calls.
-void report_provider_calls(CoherenceDomain& domain, CacheReport& report) {
-  const auto count = [&](const char* name, uint64_t value) { report.counters.emplace_back(name, value); };
-  const auto sum_flights = [&](std::atomic<uint64_t> InflightCounts::* counter) {
-    return (domain.fills().file_flights().counts().*counter).load() +
-           (domain.fills().listing_flights().counts().*counter).load();
-  };
-  const uint64_t followers = sum_flights(&InflightCounts::followers);
-  const uint64_t timeouts = sum_flights(&InflightCounts::follower_timeouts);
-  count("inflight_leader", sum_flights(&InflightCounts::leaders));
-  count("inflight_follower", followers);
-  count("inflight_backend_saved", followers - std::min(followers, timeouts));
-  count("inflight_timeout", timeouts);
-  count("inflight_replaced", sum_flights(&InflightCounts::leaders_replaced));
-  count("inflight_aborted", sum_flights(&InflightCounts::leaders_aborted));
-  count("inflight_overflow", sum_flights(&InflightCounts::overflows));
-  const GuardCounts calls = domain.provider().counts();
-  uint64_t errors = 0;
-  for (size_t i = 0; i < kErrorCodeCount; ++i) {
-    if (calls.errors[i] == 0) continue;
-    errors += calls.errors[i];
-    report.provider_errors.emplace_back(kind_name(static_cast<ErrorCode>(i)), calls.errors[i]);
-  }
-  report.provider_trouble = domain.provider().trouble();
-  report.provider_hits = calls.hits;
-  report.provider_misses = calls.misses;
-  count("error", errors);
-  count("provider_bypassed", calls.shed);
-  count("breaker_opened", calls.opened);
-  count("bypass_ms", calls.open_ns / 1'000'000);
-  report.inflight_active = domain.fills().file_flights().active() + domain.fills().listing_flights().active();
-  report.retry_pending = domain.invalidation_worker().pending();
-  const GuardLatencies latencies = domain.provider().latencies();
-  report.latencies.push_back({"get", "", latencies.gets});
-  report.latencies.push_back({"set", "", latencies.puts});
-  report.latencies.push_back({"delete", "", latencies.erases});
-  LatencySnapshot waits = domain.fills().file_flights().counts().waits.snapshot();
-  waits += domain.fills().listing_flights().counts().waits.snapshot();
-  report.latencies.push_back({"inflight_wait", "", waits});
-}
-
 }  // namespace
-
-std::string_view mode_name(CoordinationMode mode) {
-  if (mode == CoordinationMode::host) return "host";
-  if (mode == CoordinationMode::redis) return "redis";
-  return "revalidate";
-}
 
 // Everything that a process needs to open the cache of a mount.
 struct CacheLayer::MountPlan {
@@ -207,6 +114,8 @@ Result<std::unique_ptr<CacheLayer>> CacheLayer::open(const Config& config, std::
   return std::unique_ptr<CacheLayer>(new CacheLayer(config, std::move(log), std::move(joined)));
 }
 
+bool CacheLayer::configured() const { return enables_cache(config_.cache); }
+
 std::shared_ptr<ProcessCache> CacheLayer::process() const {
   const MutexLock lock(process_mutex_);
   if (process_ != nullptr) return process_;
@@ -221,53 +130,6 @@ std::shared_ptr<ProcessCache> CacheLayer::process() const {
   }
   for (const std::string& warning : warnings) log_->write(LogLevel::warn, warning);
   return process_ = std::move(joined).value();
-}
-
-CachedMountConfig CacheLayer::mount_config(const OpenedMount& mount) const {
-  const Path& path = mount.path;
-  const BackendServices& services = mount.backend->services();
-  const FileSystemTraits& traits = mount.backend->traits();
-  CachedMountConfig config;
-  config.mount_path = path.text();
-  config.enabled = configured() && mount.config.cache && !traits.identity.empty();
-  config.cacheable = services.local_root == nullptr || services.local_root->is_local();
-  config.use = {.shared = config_.cache.shared && !traits.process_local, .process_local = traits.process_local};
-  config.revalidate_ms = traits.process_local ? 0 : mount.config.revalidate_ms;
-  if (services.local_root != nullptr && !config_.is_long_running) {
-    config.revalidate_ms = std::min(config.revalidate_ms, kUnwatchedRevalidateMs);
-  }
-  config.exclusive = mount.config.is_exclusive() && !config.use.shared && !traits.process_local;
-  if (mount.excludes_upstream && services.object_locks != nullptr)
-    config.logged_locks = {mount.backend, services.object_locks};
-  config.on_outside_change = log_outside_changes(log_, path);
-  config.on_tree_scan_failure = log_tree_scan_failures(log_, path);
-  if (config_.is_long_running) config.key_lister = std::shared_ptr<KeyLister>(mount.backend, services.key_lister);
-  config.scan_requests_per_minute = config_.cache.scan_requests_per_minute;
-  // A database's own search needs fewer statements than a single command's first one, or than a version check per file.
-  const bool repeats_hit = config_.is_long_running && !config.use.shared;
-  config.cached_grep = mount.config.cached_grep.value_or(traits.costs.at_least(CallCost::high_latency) ||
-                                                         (traits.costs.batched_reads && repeats_hit));
-  config.cached_encrypted_grep =
-      mount.config.cached_grep.value_or(config_.is_long_running || services.local_root == nullptr);
-  config.is_long_running = config_.is_long_running;
-  config.has_markers = mount.config.s3.directory_marker_mode != "none";
-  config.checks_access = config.key_lister != nullptr && config.revalidate_ms != 0;
-  config.policy = policy_config(config_.cache);
-  // The kernel caches local files. A limit below the default says that large files should stay out of the cache.
-  const BlockConfig blocks{.block_bytes = BlockConfig::kDefaultBlockBytes, .is_short_lived = !config_.is_long_running};
-  if (traits.costs.at_least(CallCost::local_query) && config.policy.max_file_size_bytes >= blocks.small_file_bytes()) {
-    config.blocks = blocks;
-    const int64_t count = config_.cache.effective_operation_timeout_ms() / BlockConfig::kTimeoutPerBlockMs;
-    config.blocks.blocks_per_get = static_cast<uint64_t>(std::clamp<int64_t>(count, 1, BlockConfig::kMaxBlocksPerGet));
-    // The size of the cluster is unknown, but it includes this process's segment.
-    const uint64_t segment_bytes = config_.cache.mooncake.global_segment_size;
-    const uint64_t pool_bytes = segment_bytes == 0 ? BlockConfig::kSmallPoolBytes : segment_bytes;
-    if (config_.cache.provider == "mooncake") config.blocks.provider_bytes = pool_bytes;
-  }
-  for (const std::string& prefix : mount.config.bypass_prefixes) {
-    config.policy.bypass_prefixes.push_back(path.text() + "/" + prefix);
-  }
-  return config;
 }
 
 MountCache CacheLayer::open_mount(const MountPlan& plan, std::unique_ptr<LogSource> source) {
@@ -328,7 +190,7 @@ Result<void> CacheLayer::wrap(OpenedMount& mount, std::vector<std::string>& warn
       mount.backend, log_slow_calls(log_, config_.log.slow_operation_ms, mount.path));
   const MountPlan plan{.backend = backend,
                        .tree = with_canonical_paths({mount.config, mount.backend}),
-                       .config = mount_config(mount),
+                       .config = make_mount_cache_config(mount, config_, provider().capabilities(), log_),
                        .watches = root != nullptr && config_.is_long_running,
                        .upgrade_period_end = mount.upgrade_period_end};
   RAGFS_RETURN_IF_ERROR(plan.config.validate());
@@ -363,8 +225,8 @@ void CacheLayer::add(const OpenedMount& mount) {
 }
 
 void CacheLayer::remove(const CachedMount& wrapped) {
-  const std::vector<Mount> before = mounts();  // keeps the mount alive until the lock is released
-  const auto is_it = [&](const Mount& mount) { return mount.file_system.get() == &wrapped; };
+  const std::vector<ManagedMount> before = mounts();  // keeps the mount alive until the lock is released
+  const auto is_it = [&](const ManagedMount& mount) { return mount.file_system.get() == &wrapped; };
   const auto found = std::ranges::find_if(before, is_it);
   if (found == before.end()) return;
   const std::shared_ptr<CachedFileSystem> cache = found->file_system->cache();
@@ -375,101 +237,39 @@ void CacheLayer::remove(const CachedMount& wrapped) {
   for (size_t i = 0; i < kCacheCounterCount; ++i) removed_counts_[i] += cache->count(static_cast<CacheCounter>(i));
 }
 
-std::vector<CacheLayer::Mount> CacheLayer::mounts() const {
+std::vector<ManagedMount> CacheLayer::mounts() const {
   const ForkSafeLock lock(mutex_);
   return mounts_;
 }
 
 CacheReport CacheLayer::report() const {
-  CacheReport report;
-  report.configured = configured();
-  if (!report.configured) return report;
+  if (!configured()) return {};
   const std::shared_ptr<ProcessCache> process = this->process();
-  CoherenceDomain& domain = process->domain();
-  report.on = on_;
-  report.provider = process->provider().name();
-  report.outlives_process = process->provider().capabilities().outlives_process;
-  if (closed_) {
-    report.availability = "closed";
-  } else {
-    report.availability = process->caches() ? "active" : "off";
-  }
-  report_mounts(*process, report);
-  const auto sum = [&](std::initializer_list<CacheCounter> counters) {
-    uint64_t total = 0;
-    for (const CacheCounter counter : counters) total += report.counters[static_cast<size_t>(counter)].second;
-    return total;
-  };
-  report.hits =
-      sum({CacheCounter::file_hit, CacheCounter::directory_hit, CacheCounter::stat_hit, CacheCounter::negative_hit});
-  report.misses = sum({CacheCounter::file_miss, CacheCounter::directory_miss, CacheCounter::stat_miss});
-  report.state = breaker_state_name(domain.provider().state());
-  report.provider_metrics = process->provider().metrics();
-  report.disks = process->provider().disks();
-  if (const NearTier* near = domain.near()) {
-    for (ProviderMetric& metric : near->metrics()) report.provider_metrics.push_back(std::move(metric));
-  }
-  report_provider_calls(domain, report);
-  return report;
-}
-
-void CacheLayer::report_mounts(ProcessCache& process, CacheReport& report) const {
-  std::vector<Mount> mounts;
-  std::vector<uint64_t> totals;
+  CacheSnapshot snapshot{.is_on = on_, .is_closed = closed_, .is_shared = config_.cache.shared};
   {
     const ForkSafeLock lock(mutex_);  // so that a concurrent remove() is counted exactly once
-    mounts = mounts_;
-    totals = removed_counts_;
+    snapshot.mounts = mounts_;
+    snapshot.removed_counts = removed_counts_;
   }
-  totals.resize(kCacheCounterCount);
-  for (const Mount& mount : mounts) {
-    const std::shared_ptr<CachedFileSystem> held = mount.file_system->cache();
-    CachedFileSystem& cache = *held;
-    CacheMountReport& own = report.mounts.emplace_back(CacheMountReport{.path = mount.path.text()});
-    own.is_non_local = mount.file_system->is_non_local();
-    if (mount.uses_cache && !own.is_non_local) {
-      own.coordination = cache.coordinator().status();
-      own.is_exclusive = cache.is_exclusive();
-      own.scan_warning = cache.scan_warning();
-      own.is_degraded = own.coordination->mode == CoordinationMode::revalidate && !config_.cache.shared &&
-                        !cache.coordinator().is_in_upgrade_period();
-    }
-    report.latencies.push_back({"backend_read", own.path, cache.backend_reads()});
-    report.latencies.push_back({"backend_list", own.path, cache.backend_listings()});
-    for (size_t i = 0; i < kCacheCounterCount; ++i) {
-      const auto counter = static_cast<CacheCounter>(i);
-      const uint64_t value = cache.count(counter);
-      totals[i] += value;
-      if (counter <= kLastMountCounter) own.counters.emplace_back(kCacheCounterNames[i], value);
-    }
-  }
-  for (size_t i = 0; i < kCacheCounterCount; ++i) {
-    const uint64_t shared = process.domain().counters().read(static_cast<CacheCounter>(i));
-    report.counters.emplace_back(kCacheCounterNames[i], totals[i] + shared);
-  }
+  return make_cache_report(*process, snapshot);
 }
 
 bool CacheLayer::has_foreign_user(std::string_view path) const {
-  return std::ranges::any_of(mounts(), [&](const Mount& mount) {
+  return std::ranges::any_of(mounts(), [&](const ManagedMount& mount) {
     return mount.path.text() == path && mount.file_system->cache()->coordinator().status().has_foreign_user;
   });
 }
 
 void CacheLayer::set_on(bool on) {
   on_ = on;
-  for (const Mount& mount : mounts()) {
+  for (const ManagedMount& mount : mounts()) {
     if (mount.uses_cache) mount.file_system->cache()->set_enabled(on && !closed_ && process()->caches());
   }
 }
 
-Result<void> CacheLayer::flush(Deadline deadline) {
-  for (const Mount& mount : mounts()) (void)mount.file_system->cache();  // a child has to mount them first
-  return process()->domain().flush(deadline);
-}
-
 void CacheLayer::revalidate(const std::vector<Path>& paths) {
   constexpr size_t kMaxFiles = 16;  // about one round trip; the caller may never read them
-  for (const Mount& mount : mounts()) {
+  for (const ManagedMount& mount : mounts()) {
     std::vector<PathView> files;
     for (const PathView path : paths) {
       if (files.size() < kMaxFiles && path.is_within(mount.path)) files.push_back(path.relative_to(mount.path));
@@ -479,111 +279,10 @@ void CacheLayer::revalidate(const std::vector<Path>& paths) {
 }
 
 void CacheLayer::suspect_unless_watched(PathView path) {
-  (void)for_each_mount(path, [](const Mount& mount, PathView relative) -> Result<void> {
+  (void)for_each_mount(mounts(), path, [](const ManagedMount& mount, PathView relative) -> Result<void> {
     if (mount.uses_cache && !mount.file_system->is_watched()) mount.file_system->cache()->suspect_contents(relative);
     return {};
   });
-}
-
-Result<void> CacheLayer::for_each_mount(PathView path,
-                                        const std::function<Result<void>(const Mount&, PathView)>& visit) {
-  const std::vector<Mount> mounts = this->mounts();
-  const Mount* containing = nullptr;
-  for (const Mount& mount : mounts) {
-    if (!path.is_within(mount.path)) continue;
-    if (containing == nullptr || mount.path.view().depth() > containing->path.view().depth()) containing = &mount;
-  }
-  if (containing != nullptr) {
-    RAGFS_RETURN_IF_ERROR(visit(*containing, path.relative_to(containing->path)));
-  }
-  for (const Mount& mount : mounts) {
-    if (&mount == containing || !mount.path.view().is_within(path)) continue;
-    RAGFS_RETURN_IF_ERROR(visit(mount, PathView()));
-  }
-  return {};
-}
-
-Result<void> CacheLayer::invalidate(PathView path) {
-  return for_each_mount(path, [](const Mount& mount, PathView relative) {
-    return mount.file_system->cache()->invalidate(Context(), relative);
-  });
-}
-
-Result<void> CacheLayer::continue_in_mounts(PathView path, std::string_view token, std::string& next,
-                                            const MountStep& step) {
-  RAGFS_RETURN_IF_ERROR(for_each_mount(path, [&](const Mount& mount, PathView relative) -> Result<void> {
-    const std::string prefix = to_hex(mount.path.text()) + "-";
-    if (!next.empty() || (!token.empty() && !token.starts_with(prefix))) return {};
-    const std::string after = token.empty() ? "/" : from_hex(token.substr(prefix.size())).value_or("");
-    if (!PathView::is_normal(after)) return {};
-    token = {};
-    Result<void> done = step(mount, relative, PathView::from_normal(after));
-    if (!next.empty()) next = prefix + to_hex(next);
-    return done;
-  }));
-  if (token.empty()) return {};
-  return fail(ErrorCode::invalid_argument, "token is not valid for this path; start again without it");
-}
-
-Result<VerifyReport> CacheLayer::verify(const Context& ctx, PathView path, std::optional<std::string_view> token) {
-  VerifyReport report;
-  auto done = continue_in_mounts(
-      path, token.value_or(""), report.next, [&](const Mount& mount, PathView relative, PathView after) {
-        const size_t first_new = report.mismatched_paths.size();
-        auto verified =
-            mount.file_system->cache()->verify(ctx, relative, report, token ? std::optional(after) : std::nullopt);
-        for (size_t i = first_new; i < report.mismatched_paths.size() && !mount.path.view().is_root(); ++i) {
-          const std::string below = report.mismatched_paths[i] == "/" ? "" : report.mismatched_paths[i];
-          report.mismatched_paths[i] = mount.path.text() + below;
-        }
-        return verified;
-      });
-  RAGFS_RETURN_IF_ERROR(done);
-  return report;
-}
-
-std::vector<HotKey> CacheLayer::hot_keys(PathView path, size_t limit) {
-  std::vector<HotKey> all;
-  (void)for_each_mount(path, [&](const Mount& mount, PathView relative) -> Result<void> {
-    for (HotKey& key : mount.file_system->cache()->hot_keys(relative, limit)) {
-      const Result<Path> absolute = Path::concat(mount.path, PathView::from_normal(key.path));
-      if (!absolute) continue;
-      key.path = absolute->text();
-      all.push_back(std::move(key));
-    }
-    return {};
-  });
-  std::ranges::stable_sort(all, std::ranges::greater(), &HotKey::reads);
-  if (all.size() > limit) all.resize(limit);
-  return all;
-}
-
-Result<WarmReport> CacheLayer::warm(const Context& ctx, PathView path) {
-  WarmReport report;
-  auto done = for_each_mount(path, [&](const Mount& mount, PathView relative) {
-    return mount.file_system->cache()->warm(ctx, relative, report);
-  });
-  RAGFS_RETURN_IF_ERROR(done);
-  return report;
-}
-
-// A token consists of the paths of a mount and of a file within it, in hexadecimal and separated by a hyphen.
-Result<WarmReport> CacheLayer::warm_subtree(const Context& ctx, PathView path, std::string_view token, WarmPass pass) {
-  WarmReport report;
-  Result<void> found = fail_at(ErrorCode::not_found, path);
-  const auto step = [&](const Mount& mount, PathView relative, PathView after) -> Result<void> {
-    auto warmed = mount.file_system->cache()->warm_subtree(ctx, relative, after, pass, report);
-    if (!warmed && warmed.error().code == ErrorCode::not_found) return {};  // `path` may still contain mount points
-    found = {};
-    return warmed;
-  };
-  RAGFS_RETURN_IF_ERROR(continue_in_mounts(path, token, report.next, step));
-  RAGFS_RETURN_IF_ERROR(found);
-  return report;
-}
-
-Result<uint64_t> CacheLayer::purge(std::string_view account, Deadline deadline) {
-  return process()->domain().tiers().purge_account(account, deadline);
 }
 
 CacheProvider& CacheLayer::provider() const { return process()->provider(); }
@@ -608,7 +307,7 @@ Result<void> CacheLayer::close(Deadline deadline) {
   constexpr int64_t kPrefetchDivisor = 4;
   const Deadline prefetch =
       deadline.is_never() ? deadline : Deadline::in_ns(deadline.remaining_ns() / kPrefetchDivisor);
-  for (const Mount& mount : mounts()) mount.file_system->stop_caching(prefetch);
+  for (const ManagedMount& mount : mounts()) mount.file_system->stop_caching(prefetch);
   RAGFS_PAUSE_POINT("close.prefetch_stopped");
   return process->leave(deadline);
 }

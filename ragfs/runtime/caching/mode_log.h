@@ -8,7 +8,7 @@
 #include <string>
 #include <utility>
 
-#include "ragfs/runtime/caching/cache_layer.h"
+#include "ragfs/runtime/caching/cache_report.h"
 
 namespace ragfs {
 

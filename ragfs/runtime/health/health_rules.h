@@ -12,7 +12,7 @@
 #include "ragfs/error.h"
 #include "ragfs/mirror/backup_status.h"
 #include "ragfs/provider.h"
-#include "ragfs/runtime/caching/cache_layer.h"
+#include "ragfs/runtime/caching/cache_report.h"
 #include "ragfs/runtime/health/health_report.h"
 #include "ragfs/runtime/mount_manager.h"
 

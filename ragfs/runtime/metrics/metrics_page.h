@@ -13,7 +13,7 @@
 #include <utility>
 #include <vector>
 
-#include "ragfs/runtime/caching/cache_layer.h"
+#include "ragfs/runtime/caching/cache_report.h"
 #include "ragfs/runtime/instance.h"
 
 namespace prometheus {

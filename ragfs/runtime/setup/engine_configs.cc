@@ -202,6 +202,9 @@ Result<engine::EngineConfig> mooncake_engine(const MooncakeSection& section, con
   add_option(config, "preferred_segment", section.preferred_segment);
   add_option(config, "pin", section.pin);
   config.disk = {.directory = section.ssd_dir, .state_dir = state_dir, .capacity_bytes = section.ssd_capacity_bytes};
+  // The size of the cluster is unknown, but it includes this process's segment. Without one, assume a small cluster.
+  constexpr uint64_t kSmallClusterBytes = 256 << 20;
+  config.assumed_capacity_bytes = section.global_segment_size == 0 ? kSmallClusterBytes : section.global_segment_size;
   config.connect_timeout_ms = 20'000;  // to start the host and connect to Mooncake; the section has no such setting
   if (!section.ssd_dir.empty()) config.connect_timeout_ms = 600'000;  // Mooncake first reads all files of the disk
   return config;

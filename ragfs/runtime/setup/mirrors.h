@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "ragfs/mirror/mirror.h"
-#include "ragfs/runtime/caching/cache_layer.h"
+#include "ragfs/runtime/caching/opened_mount.h"
 
 namespace ragfs {
 

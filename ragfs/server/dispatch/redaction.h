@@ -9,7 +9,7 @@
 
 #include "ragfs/base/log.h"
 #include "ragfs/error.h"
-#include "ragfs/runtime/caching/cache_layer.h"
+#include "ragfs/runtime/caching/cache_report.h"
 #include "ragfs/runtime/health/health_report.h"
 #include "ragfs/server/dispatch/caller.h"
 

@@ -1,0 +1,28 @@
+// ManagedMount: one mount in the list of a CacheLayer, which its reports and commands work on.
+//
+// Thread-safety: a value type. Its file system may be used from any thread.
+#pragma once
+
+#include <functional>
+#include <memory>
+#include <span>
+
+#include "ragfs/error.h"
+#include "ragfs/path.h"
+
+namespace ragfs {
+
+class CachedMount;
+
+struct ManagedMount {
+  Path path;
+  std::shared_ptr<CachedMount> file_system;
+  bool uses_cache = false;
+};
+
+// Calls `visit` for the mount that contains the absolute `path`, with the path relative to that mount. Then calls it
+// for each mount below `path`, with the root. Errors: the first one of `visit`, which ends the iteration.
+Result<void> for_each_mount(std::span<const ManagedMount> mounts, PathView path,
+                            const std::function<Result<void>(const ManagedMount&, PathView)>& visit);
+
+}  // namespace ragfs

@@ -1,0 +1,102 @@
+#include "ragfs/runtime/caching/mount_cache_config.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+
+#include "ragfs/backends/local/local_root.h"
+#include "ragfs/base/log_value.h"
+
+namespace ragfs {
+namespace {
+
+constexpr int64_t kUnwatchedRevalidateMs = 1'000;
+
+CachePolicyConfig policy_config(const CacheConfig& cache) {
+  CachePolicyConfig out;
+  out.max_file_size_bytes = cache.max_file_size_bytes;
+  out.max_listing_bytes = cache.max_listing_bytes;
+  out.cacheable_prefixes = cache.cacheable_prefixes;
+  out.bypass_prefixes = cache.bypass_prefixes;
+  out.bypass_globs = cache.bypass_globs;
+  out.permission_dependent_prefixes = cache.permission_dependent_prefixes;
+  out.negative_only_prefixes = cache.negative_only_prefixes;
+  out.no_prefetch_prefixes = cache.no_prefetch_prefixes;
+  out.preferred_names = cache.preferred_names;
+  out.negative_names = cache.negative.names;
+  out.negative_ttl_ms = cache.negative.ttl_ms;
+  return out;
+}
+
+// The kernel caches local files, so they get no blocks. Neither does a mount whose size limit is below the default,
+// because that limit says that large files should stay out of the cache.
+BlockConfig block_config(const Config& settings, const FileSystemTraits& traits, const ProviderCapabilities& provider) {
+  BlockConfig blocks{.block_bytes = BlockConfig::kDefaultBlockBytes, .is_short_lived = !settings.is_long_running};
+  if (!traits.costs.at_least(CallCost::local_query)) return {};
+  if (settings.cache.max_file_size_bytes < blocks.small_file_bytes()) return {};
+  const int64_t count = settings.cache.effective_operation_timeout_ms() / BlockConfig::kTimeoutPerBlockMs;
+  blocks.blocks_per_get = static_cast<uint64_t>(std::clamp<int64_t>(count, 1, BlockConfig::kMaxBlocksPerGet));
+  blocks.provider_bytes = provider.assumed_capacity_bytes;
+  return blocks;
+}
+
+std::function<void(PathView)> log_outside_changes(const std::shared_ptr<Log>& log, const Path& mount) {
+  return [log, mount](PathView path) {
+    constexpr std::string_view kReason =
+        "another program has changed this exclusive mount, so reads may have been stale. All processes now check their "
+        "entries again. If that program is expected, set `exclusive: false`";
+    log->write_rate_limited(LogLevel::warn, fmt::format("action=outside_change mount={} path={} reason=\"{}\"",
+                                                        log_value(mount.text()), log_value(path.text()), kReason));
+  };
+}
+
+std::function<void(const Error&, int64_t)> log_tree_scan_failures(const std::shared_ptr<Log>& log, const Path& mount) {
+  return [log, mount](const Error& error, int64_t pause_ms) {
+    log->write_rate_limited(LogLevel::warn, fmt::format("action=tree_scan_failed mount={} retry_after_ms={} reason={}",
+                                                        log_value(mount.text()), pause_ms, log_value(error.text())));
+  };
+}
+
+}  // namespace
+
+bool enables_cache(const CacheConfig& cache) { return cache.enabled && cache.provider != "disabled"; }
+
+CachedMountConfig make_mount_cache_config(const OpenedMount& mount, const Config& settings,
+                                          const ProviderCapabilities& provider, const std::shared_ptr<Log>& log) {
+  const Path& path = mount.path;
+  const BackendServices& services = mount.backend->services();
+  const FileSystemTraits& traits = mount.backend->traits();
+  CachedMountConfig config;
+  config.mount_path = path.text();
+  config.enabled = enables_cache(settings.cache) && mount.config.cache && !traits.identity.empty();
+  config.cacheable = services.local_root == nullptr || services.local_root->is_local();
+  config.use = {.shared = settings.cache.shared && !traits.process_local, .process_local = traits.process_local};
+  config.revalidate_ms = traits.process_local ? 0 : mount.config.revalidate_ms;
+  if (services.local_root != nullptr && !settings.is_long_running) {
+    config.revalidate_ms = std::min(config.revalidate_ms, kUnwatchedRevalidateMs);
+  }
+  config.exclusive = mount.config.is_exclusive() && !config.use.shared && !traits.process_local;
+  if (mount.excludes_upstream && services.object_locks != nullptr)
+    config.logged_locks = {mount.backend, services.object_locks};
+  config.on_outside_change = log_outside_changes(log, path);
+  config.on_tree_scan_failure = log_tree_scan_failures(log, path);
+  if (settings.is_long_running) config.key_lister = std::shared_ptr<KeyLister>(mount.backend, services.key_lister);
+  config.scan_requests_per_minute = settings.cache.scan_requests_per_minute;
+  // A database's own search needs fewer statements than a single command's first one, or than a version check per file.
+  const bool repeats_hit = settings.is_long_running && !config.use.shared;
+  config.cached_grep = mount.config.cached_grep.value_or(traits.costs.at_least(CallCost::high_latency) ||
+                                                         (traits.costs.batched_reads && repeats_hit));
+  config.cached_encrypted_grep =
+      mount.config.cached_grep.value_or(settings.is_long_running || services.local_root == nullptr);
+  config.is_long_running = settings.is_long_running;
+  config.has_markers = mount.config.s3.directory_marker_mode != "none";
+  config.checks_access = config.key_lister != nullptr && config.revalidate_ms != 0;
+  config.policy = policy_config(settings.cache);
+  config.blocks = block_config(settings, traits, provider);
+  for (const std::string& prefix : mount.config.bypass_prefixes) {
+    config.policy.bypass_prefixes.push_back(path.text() + "/" + prefix);
+  }
+  return config;
+}
+
+}  // namespace ragfs

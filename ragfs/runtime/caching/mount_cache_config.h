@@ -1,0 +1,23 @@
+// Derives the settings of one mount's CachedFileSystem from the user's configuration and the traits of its backend.
+//
+// Thread-safety: pure functions.
+#pragma once
+
+#include <memory>
+
+#include "ragfs/base/log.h"
+#include "ragfs/cache/mount_state.h"
+#include "ragfs/config.h"
+#include "ragfs/provider.h"
+#include "ragfs/runtime/caching/opened_mount.h"
+
+namespace ragfs {
+
+// False if the configuration disables the cache of all mounts.
+bool enables_cache(const CacheConfig& cache);
+
+// The result keeps the backend of `mount` and `log` alive, and its callbacks write their warnings to `log`.
+CachedMountConfig make_mount_cache_config(const OpenedMount& mount, const Config& settings,
+                                          const ProviderCapabilities& provider, const std::shared_ptr<Log>& log);
+
+}  // namespace ragfs

@@ -1,0 +1,41 @@
+// OpenedMount: a backend that is open but not yet mounted. The steps of the start-up add their results to it.
+//
+// Thread-safety: belongs to the thread that mounts the backend.
+#pragma once
+
+#include <memory>
+#include <optional>
+
+#include "ragfs/backend.h"
+#include "ragfs/config.h"
+#include "ragfs/context.h"
+#include "ragfs/fs/operation_stats.h"
+#include "ragfs/path.h"
+
+namespace ragfs {
+
+class CachedMount;
+class SoleWriterLock;
+
+struct OpenedMount {
+  MountConfig config;
+  Path path;
+  std::shared_ptr<Backend> backend;
+  // Its entries are then revalidated once: the cache may hold some from an earlier mount of the same storage, and other
+  // programs may have changed the files since then.
+  bool is_added_after_start = false;
+  // Until then, OpenViking's own module may write the storage too, so every hit is revalidated.
+  std::optional<Deadline> upgrade_period_end = {};
+  // OpenViking's own module, which does not use the invalidation log, cannot be writing the storage. Either the user
+  // has set `exclusive: true`, or this process holds the lock of OpenViking's workspace.
+  bool excludes_upstream = false;
+
+  // Set by CacheLayer::wrap(), which a control backend skips.
+  std::shared_ptr<CachedMount> cache = {};
+  std::shared_ptr<const OperationStats> backend_calls = {};
+  bool uses_cache = false;
+  // Set by Instance::add_cache() if only one process may write the mount.
+  std::shared_ptr<SoleWriterLock> writer_lock = {};
+};
+
+}  // namespace ragfs
