@@ -15,6 +15,7 @@
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/reserved_paths.h"
 #include "ragfs/fs/search/line_search.h"
+#include "ragfs/fs/stats_file_system.h"
 
 namespace ragfs {
 namespace {
@@ -162,6 +163,15 @@ MountTable::MountTable() : table_(std::make_shared<const Table>(std::vector<Moun
 MountTable::~MountTable() = default;
 
 Result<void> MountTable::mount(PathView path, std::shared_ptr<FileSystem> file_system) {
+  return add({.path = Path(path), .file_system = std::move(file_system)});
+}
+
+Result<void> MountTable::mount(PathView path, std::shared_ptr<StatsFileSystem> file_system) {
+  return add({.path = Path(path), .file_system = file_system, .counted = file_system.get()});
+}
+
+Result<void> MountTable::add(Mount added) {
+  const PathView path = added.path;
   const ForkSafeLock lock(mutex_);
   std::vector<Mount> mounts = table_.pin()->all();
   if (std::ranges::find(mounts, Path(path), &Mount::path) != mounts.end()) {
@@ -171,7 +181,8 @@ Result<void> MountTable::mount(PathView path, std::shared_ptr<FileSystem> file_s
     return fail(ErrorCode::full,
                 fmt::format("cannot mount {}: too many mounts (the limit is {})", path.text(), kMaxMounts));
   }
-  mounts.push_back({Path(path), std::move(file_system), Clock::system().wall_ns()});
+  added.mounted_at_ns = Clock::system().wall_ns();
+  mounts.push_back(std::move(added));
   table_.replace(std::make_shared<const Table>(std::move(mounts)));
   return {};
 }

@@ -19,10 +19,15 @@
 
 namespace ragfs {
 
+class StatsFileSystem;
+
 struct Mount {
   Path path;
   std::shared_ptr<FileSystem> file_system;
   int64_t mounted_at_ns = 0;  // wall clock
+  // The same object as `file_system` if that counts its calls, as it does in the table of an Instance; otherwise
+  // nullptr.
+  StatsFileSystem* counted = nullptr;
 };
 
 class MountTable final : public FileSystem {
@@ -34,6 +39,8 @@ class MountTable final : public FileSystem {
 
   // Errors: mount_point_exists (of concurrent calls with the same path, exactly one succeeds); full (kMaxMounts).
   Result<void> mount(PathView path, std::shared_ptr<FileSystem> file_system);
+  // The same, and also sets Mount::counted.
+  Result<void> mount(PathView path, std::shared_ptr<StatsFileSystem> file_system);
   // Returns the removed file system, which running calls may still be using. Errors: mount_point_not_found.
   Result<std::shared_ptr<FileSystem>> unmount(PathView path);
   // Returns all mounts, sorted by path.
@@ -98,6 +105,8 @@ class MountTable final : public FileSystem {
   Result<void> grep(const Context& ctx, PathView path, const GrepOptions& options, const GrepSink& sink) override;
 
  private:
+  Result<void> add(Mount added);
+
   class Table;
 
   // Calls `operation(mount, relative path)` for the mount that contains `path`.

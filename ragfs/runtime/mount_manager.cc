@@ -41,8 +41,9 @@ std::shared_ptr<FileSystem> lock_storage_of(const OpenedMount& mount, std::share
 }  // namespace
 
 MountOperations operations_of(const Mount& mount) {
-  const auto& counted = static_cast<const StatsFileSystem&>(*mount.file_system);
-  return {mount.path.text(), counted.traits().type, counted.stats().snapshot()};
+  MountOperations operations{.path = mount.path.text(), .type = mount.file_system->traits().type};
+  if (mount.counted != nullptr) operations.operations = mount.counted->stats().snapshot();
+  return operations;
 }
 
 Result<void> MountManager::reserve(const Path& path, const std::string& location) {
@@ -71,7 +72,7 @@ Result<void> MountManager::add(const OpenedMount& mount, std::shared_ptr<FileSys
                                std::vector<std::shared_ptr<Mirror>> mirrors, std::shared_ptr<UpstreamCache> upstream) {
   const MountConfig& config = mount.config;
   const Path& path = mount.path;
-  top_layer = std::make_shared<StatsFileSystem>(std::move(top_layer));
+  const auto counted = std::make_shared<StatsFileSystem>(std::move(top_layer));
   Record record{.status = {.path = path.text(),
                            .type = config.type,
                            .detail = detail_of(config),
@@ -86,7 +87,7 @@ Result<void> MountManager::add(const OpenedMount& mount, std::shared_ptr<FileSys
                 .cache = mount.cache,
                 .writer_lock = mount.writer_lock,
                 .mirrors = std::move(mirrors),
-                .top_layer = top_layer.get()};
+                .top_layer = counted.get()};
   // The mount enters table_ last, so that every call finds its lock files and remove() finds its record.
   const bool is_shared = !mount.backend->traits().is_control() && !mount.backend->traits().process_local;
   if (is_shared) {
@@ -97,9 +98,9 @@ Result<void> MountManager::add(const OpenedMount& mount, std::shared_ptr<FileSys
     record.status.id = ++last_id_;
     records_.push_back(std::move(record));
   }
-  Result<void> mounted = table_->mount(path, top_layer);
+  Result<void> mounted = table_->mount(path, counted);
   if (mounted) return mounted;
-  (void)extract(top_layer.get());
+  (void)extract(counted.get());
   if (is_shared) (void)shared_backends_->unmount(path);
   return mounted;
 }

@@ -98,7 +98,7 @@ class MountManager {
   std::vector<std::string> reserved_ RAGFS_GUARDED_BY(mutex_);
 };
 
-// `mount` must come from MountManager::table().
+// Returns no operations unless `mount` counts its calls, as those of MountManager::table() do.
 MountOperations operations_of(const Mount& mount);
 
 }  // namespace ragfs

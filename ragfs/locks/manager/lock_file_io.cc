@@ -107,7 +107,7 @@ void pause_before_retry(int attempt) {
 // Where directories are implicit, a lock file makes its parents appear and disappear, so the cache must see it.
 FileSystem& LockFileIo::Location::writer() const {
   if (!backend->traits().has_implicit_directories()) return *backend;
-  return static_cast<StatsFileSystem&>(*mount.file_system).inner();
+  return mount.counted != nullptr ? mount.counted->inner() : *mount.file_system;
 }
 
 FlaggedResult<bool> LockFileIo::Location::compare_and_write(const Context& ctx, std::string_view expected,

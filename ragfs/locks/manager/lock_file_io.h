@@ -54,9 +54,8 @@ class LockFileIo {
   // Result of replace() and remove(). `foreign`: the file holds another owner's token, or replace() rejects it.
   enum class Update : uint8_t { done, missing, foreign };
 
-  // `table` is the instance's mount table, used for the changes that the cache must see. Each of its mounts must be a
-  // StatsFileSystem, because Location::writer() casts to that type. `backends` maps the same mount points to the
-  // unwrapped backends. It contains only the shared mounts: those that other processes can reach.
+  // `table` is the instance's mount table, used for the changes that the cache must see. `backends` maps the same mount
+  // points to the unwrapped backends. It contains only the shared mounts: those that other processes can reach.
   LockFileIo(std::shared_ptr<MountTable> table, std::shared_ptr<MountTable> backends, int64_t expire_ms)
       : table_(std::move(table)), backends_(std::move(backends)), expire_ms_(expire_ms) {}
 

@@ -44,8 +44,8 @@ uint64_t counter_of(const CacheReport& cache, std::string_view name) {
 // Returns the number of calls on a mount whose error may come from an outage.
 uint64_t failed_calls(const Instance& instance, const std::string& path) {
   const Result<Mount> mount = instance.table().mount_of(PathView::from_normal(path));
-  if (!mount) return 0;
-  const OperationStats& stats = static_cast<const StatsFileSystem&>(*mount->file_system).stats();
+  if (!mount || mount->counted == nullptr) return 0;
+  const OperationStats& stats = mount->counted->stats();
   uint64_t total = 0;
   for (const ErrorCode code :
        {ErrorCode::io, ErrorCode::network, ErrorCode::timeout, ErrorCode::would_block, ErrorCode::unavailable,
@@ -65,8 +65,8 @@ OutageStatus outage_of(const std::weak_ptr<Backend>& mounted) {
 // they do, and the last of them failed after the monotonic time `since_ns`.
 std::optional<Error> write_failure(const Instance& instance, const std::string& path, int64_t since_ns) {
   const Result<Mount> mount = instance.table().mount_of(PathView::from_normal(path));
-  if (!mount) return std::nullopt;
-  const auto& failed = static_cast<const StatsFileSystem&>(*mount->file_system).failed_writes();
+  if (!mount || mount->counted == nullptr) return std::nullopt;
+  const StatsFileSystem::FailedWrites& failed = mount->counted->failed_writes();
   const uint64_t count = failed.count;
   since_ns = std::max(since_ns, Clock::system().monotonic_ns() - kFailedWritesWindowMs * kNsPerMs);
   if (count < kMinFailedWrites || failed.last_ns <= since_ns) return std::nullopt;
