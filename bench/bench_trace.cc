@@ -328,9 +328,9 @@ class PrefetchVariant {
  public:
   PrefetchVariant(const Tree& tree, uint64_t budget, bool prefetch)
       : files_(tree),
-        domain_(std::make_shared<CoherenceDomain>(domain_config(prefetch),
-                                                  EmbeddedProvider::create({.dram_bytes = budget}).value(), clock_)),
-        cached_(files_.backend(), domain_, CachedMountConfig()) {}
+        core_(std::make_shared<CacheCore>(core_config(prefetch),
+                                          EmbeddedProvider::create({.dram_bytes = budget}).value(), clock_)),
+        cached_(files_.backend(), core_, MountCacheConfig()) {}
 
   // Runs the calls of one agent turn, optionally with a pause before each call.
   void run_turn(const std::vector<Call>& calls, bool with_think_time) {
@@ -341,7 +341,7 @@ class PrefetchVariant {
       if (with_think_time) std::this_thread::sleep_for(kThinkTime);
     });
     // Pending prefetches must not disturb the next variant.
-    if (PrefetchExecutor* const executor = domain_->prefetch_executor())
+    if (PrefetchExecutor* const executor = core_->prefetch_executor())
       (void)executor->wait_until_idle(Deadline::in_ms(kTurnMs));
   }
   const Latencies& times() const { return times_; }
@@ -352,8 +352,8 @@ class PrefetchVariant {
   double count(CacheCounter counter) const { return static_cast<double>(cached_.count(counter)); }
 
  private:
-  static CoherenceConfig domain_config(bool prefetch) {
-    CoherenceConfig config;
+  static CacheCoreConfig core_config(bool prefetch) {
+    CacheCoreConfig config;
     config.prefetch.enabled = prefetch;
     config.invalidation.sweep_interval_ms = 0;  // in simulated time, sweeps would be far too frequent
     config.invalidation.sweep_records = SIZE_MAX;
@@ -361,7 +361,7 @@ class PrefetchVariant {
   }
   ManualClock clock_;
   TempTree files_;
-  std::shared_ptr<CoherenceDomain> domain_;
+  std::shared_ptr<CacheCore> core_;
   CachedFileSystem cached_;
   Latencies times_;
 };

@@ -27,7 +27,7 @@ class Stack {
   Stack(MountConfig mount, CacheConfig cache, bool is_long_running = true);
 
   FileSystem& fs() const { return instance_->fs(); }
-  CacheLayer& cache() const { return *instance_->cache(); }
+  CacheManager& cache() const { return *instance_->cache(); }
   // Returns a counter of cache_counters.h. Too slow for a timed loop.
   uint64_t count(std::string_view counter) const;
 

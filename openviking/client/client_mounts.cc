@@ -18,7 +18,7 @@
 #include "ragfs/encryption/sealed_file.h"
 #include "ragfs/encryption/storage_sample.h"
 #include "ragfs/fs/backend_file_system.h"
-#include "ragfs/runtime/caching/cached_mount.h"
+#include "ragfs/runtime/caching/reopening_file_system.h"
 #include "ragfs/runtime/setup/factories.h"
 #include "ragfs/runtime/setup/lock_advice.h"
 #include "ragfs/runtime/sole_writer_lock.h"
@@ -284,7 +284,7 @@ ClientResult<void> ClientMounts::invalidate(std::string_view path) {
     return found ? ClientResult<void>() : resolved;
   }
   // Invalidate even if this client's cache is off: another client or process may cache the same files.
-  CacheLayer* const cache = instance_.cache();
+  CacheManager* const cache = instance_.cache();
   if (cache == nullptr) return {};  // only control backends are mounted
   return to_client_result(cache->commands().invalidate(location.path), location, ClientOp::other);
 }

@@ -3,7 +3,7 @@
 #include <utility>
 
 #include "ragfs/cache/blocks/block_reader.h"
-#include "ragfs/cache/prefetch/read_ahead.h"
+#include "ragfs/cache/prefetch/prefetcher.h"
 #include "ragfs/cache/scan/background_checker.h"
 #include "ragfs/cache/scan/scanner.h"
 
@@ -11,42 +11,41 @@ namespace ragfs {
 namespace {
 
 // Returns nullptr if the mount does not prefetch.
-std::unique_ptr<ReadAhead> make_read_ahead(MountState& mount, CoherenceDomain& domain) {
-  PrefetchExecutor* const executor = domain.prefetch_executor();
+std::unique_ptr<Prefetcher> make_prefetcher(MountCacheState& mount, CacheCore& core) {
+  PrefetchExecutor* const executor = core.prefetch_executor();
   if (executor == nullptr || !mount.is_cacheable()) return nullptr;
-  if (!ReadAhead::predicts(mount, executor->config()) && !domain.config().warm_on_start) return nullptr;
-  return std::make_unique<ReadAhead>(mount, domain.clock(), domain.tiers(), domain.reader(), domain.fills(),
-                                     domain.path_hints(), *executor);
+  if (!Prefetcher::predicts(mount, executor->config()) && !core.config().warm_on_start) return nullptr;
+  return std::make_unique<Prefetcher>(mount, core.clock(), core.tiers(), core.reader(), core.fills(), core.path_hints(),
+                                      *executor);
 }
 
 }  // namespace
 
-CachedFileSystem::CachedFileSystem(std::shared_ptr<FileSystem> backend, std::shared_ptr<CoherenceDomain> domain,
-                                   const CachedMountConfig& config)
+CachedFileSystem::CachedFileSystem(std::shared_ptr<FileSystem> backend, std::shared_ptr<CacheCore> core,
+                                   const MountCacheConfig& config)
     : backend_(std::move(backend)),
-      domain_(std::move(domain)),
-      mount_(*backend_, config, domain_->backends(), domain_->clock(), domain_->config().hot_keys),
-      directories_(mount_, domain_->clock(), config.has_markers),
-      lock_files_(mount_, domain_->reader(), directories_, config.logged_locks),
+      core_(std::move(core)),
+      mount_(*backend_, config, core_->backends(), core_->clock(), core_->config().hot_keys),
+      directories_(mount_, core_->clock(), config.has_markers),
+      lock_files_(mount_, core_->reader(), directories_, config.logged_locks),
       outside_changes_(mount_, config.on_outside_change),
-      replies_(mount_, *domain_, directories_, outside_changes_),
-      read_ahead_(make_read_ahead(mount_, *domain_)),
-      writes_(mount_, *domain_, directories_, lock_files_, read_ahead_.get()),
-      verifier_(mount_, domain_->reader(), writes_),
-      blocks_(std::make_unique<BlockReader>(mount_, domain_->tiers(), domain_->clock(), domain_->fills())),
-      reads_(mount_, domain_->reader(), domain_->fills(), domain_->path_hints(), directories_, replies_, *blocks_,
-             read_ahead_.get()),
-      batches_(mount_, domain_->reader(), reads_, domain_->read_executor()),
-      walker_(*this, mount_, reads_, batches_, domain_->fills(), domain_->path_hints(), config,
-              domain_->tiers().has_memory_tier(), read_ahead_.get()),
-      warmer_(mount_, domain_->tiers(), domain_->reader(), domain_->fills(), reads_, walker_,
-              domain_->read_executor()) {
+      replies_(mount_, *core_, directories_, outside_changes_),
+      prefetcher_(make_prefetcher(mount_, *core_)),
+      writes_(mount_, *core_, directories_, lock_files_, prefetcher_.get()),
+      verifier_(mount_, core_->reader(), writes_),
+      blocks_(std::make_unique<BlockReader>(mount_, core_->tiers(), core_->clock(), core_->fills())),
+      reads_(mount_, core_->reader(), core_->fills(), core_->path_hints(), directories_, replies_, *blocks_,
+             prefetcher_.get()),
+      batches_(mount_, core_->reader(), reads_, core_->read_executor()),
+      walker_(*this, mount_, reads_, batches_, core_->fills(), core_->path_hints(), config,
+              core_->tiers().has_memory_tier(), prefetcher_.get()),
+      warmer_(mount_, core_->tiers(), core_->reader(), core_->fills(), reads_, walker_, core_->read_executor()) {
   if (config.checks_access || config.exclusive) {
-    checker_ = std::make_unique<BackgroundChecker>(mount_, *domain_, directories_, replies_, config);
+    checker_ = std::make_unique<BackgroundChecker>(mount_, *core_, directories_, replies_, config);
     mount_.set_checker(checker_.get());
   }
   if (Scanner::max_requests(config) == 0) return;
-  scanner_ = std::make_unique<Scanner>(mount_, domain_->clock(), domain_->fills(), config, domain_->active_scanners());
+  scanner_ = std::make_unique<Scanner>(mount_, core_->clock(), core_->fills(), config, core_->active_scanners());
   mount_.set_scanner(scanner_.get());
 }
 
@@ -80,7 +79,7 @@ std::vector<Result<WriteResult>> CachedFileSystem::copy_many(const Context& ctx,
 
 void CachedFileSystem::discard(PathView file) {
   constexpr int64_t kTimeoutMs = 100;
-  if (domain_->tiers().erase_file(mount_.cache_path(file), Deadline::in_ms(kTimeoutMs))) return;
+  if (core_->tiers().erase_file(mount_.cache_path(file), Deadline::in_ms(kTimeoutMs))) return;
   // The file's version would confirm the remaining entry after a mark, but not after a commit.
   const ObjectId object = identity().object_id(file, ObjectKind::file);
   auto intent = coordinator().begin({object}, /*covering=*/{}, Deadline::in_ms(kTimeoutMs));
@@ -88,7 +87,7 @@ void CachedFileSystem::discard(PathView file) {
 }
 
 void CachedFileSystem::warm_in_background() {
-  if (read_ahead_) read_ahead_->warm(mount_.identity()->hot.top(PathView(), CacheWarmer::kMaxKeys));
+  if (prefetcher_) prefetcher_->warm(mount_.identity()->hot.top(PathView(), CacheWarmer::kMaxKeys));
 }
 
 bool CachedFileSystem::stop_prefetch(Deadline deadline) {
@@ -96,7 +95,7 @@ bool CachedFileSystem::stop_prefetch(Deadline deadline) {
   blocks_->stop();
   if (scanner_) scanner_->stop();
   if (checker_) checker_->request_stop();
-  return !read_ahead_ || read_ahead_->stop(deadline);
+  return !prefetcher_ || prefetcher_->stop(deadline);
 }
 
 std::string CachedFileSystem::scan_warning() const { return scanner_ ? scanner_->warning() : std::string(); }

@@ -1,7 +1,7 @@
 // CachedFileSystem: one mount's backend with the cache in front of it.
 //
 // It returns the same results as the backend, only faster. This class is a facade: it builds the parts of the mount on
-// top of a CoherenceDomain and forwards each call to one of them. A mount whose cache is off is wrapped too, so that
+// top of a CacheCore and forwards each call to one of them. A mount whose cache is off is wrapped too, so that
 // its mutations are logged. Control file systems (queuefs, serverinfofs) are never wrapped.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
@@ -13,9 +13,9 @@
 #include <vector>
 
 #include "ragfs/base/result_macros.h"
-#include "ragfs/cache/coherence_domain.h"
+#include "ragfs/cache/cache_core.h"
 #include "ragfs/cache/known_lock_files.h"
-#include "ragfs/cache/mount_state.h"
+#include "ragfs/cache/mount_cache_state.h"
 #include "ragfs/cache/prefetch/cache_warmer.h"
 #include "ragfs/cache/read/batch_reader.h"
 #include "ragfs/cache/read/read_path.h"
@@ -33,8 +33,8 @@ class Scanner;
 class CachedFileSystem final : public FileSystem {
  public:
   // `config` must be valid. Joins the invalidation log of the backend, unless another mount has done so.
-  CachedFileSystem(std::shared_ptr<FileSystem> backend, std::shared_ptr<CoherenceDomain> domain,
-                   const CachedMountConfig& config);
+  CachedFileSystem(std::shared_ptr<FileSystem> backend, std::shared_ptr<CacheCore> core,
+                   const MountCacheConfig& config);
   ~CachedFileSystem() override;
 
   Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size) override {
@@ -46,7 +46,7 @@ class CachedFileSystem final : public FileSystem {
   }
   FlaggedResult<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path,
                                                 const ReadDirOptions& options = {}) override {
-    return reads_.read_dir(ctx, path, /*triggers_read_ahead=*/true, options);
+    return reads_.read_dir(ctx, path, /*triggers_prefetch=*/true, options);
   }
   Result<FileInfo> stat(const Context& ctx, PathView path) override { return reads_.stat(ctx, path); }
   std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path,
@@ -161,7 +161,7 @@ class CachedFileSystem final : public FileSystem {
   bool enabled() const { return mount_.enabled(); }
   void on_unmounted() { mount_.on_unmounted(); }
 
-  BackendDomain& identity() const { return *mount_.identity(); }
+  BackendCacheState& identity() const { return *mount_.identity(); }
   LockFileCache& lock_files() { return lock_files_; }
   Coordinator& coordinator() const { return *identity().coordinator; }
 
@@ -200,15 +200,15 @@ class CachedFileSystem final : public FileSystem {
 
  private:
   const std::shared_ptr<FileSystem> backend_;
-  const std::shared_ptr<CoherenceDomain> domain_;
-  MountState mount_;
+  const std::shared_ptr<CacheCore> core_;
+  MountCacheState mount_;
   KnownDirectories directories_;
   KnownLockFiles lock_files_;
   OutsideChanges outside_changes_;
   ReplyChecker replies_;
   std::unique_ptr<BackgroundChecker> checker_;  // nullptr unless the mount is exclusive or checks access
   std::unique_ptr<Scanner> scanner_;            // nullptr unless the mount scans
-  std::unique_ptr<ReadAhead> read_ahead_;       // nullptr if prefetching is off
+  std::unique_ptr<Prefetcher> prefetcher_;      // nullptr if prefetching is off
   WritePath writes_;
   Verifier verifier_;
   const std::unique_ptr<BlockReader> blocks_;

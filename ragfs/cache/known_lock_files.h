@@ -7,7 +7,7 @@
 // lock files (docs/internals/locks.md) therefore keeps all its steps, and excludes other processes as before.
 // Every creation and removal of a lock file is a mutation, whose intent is in the log before its request is sent.
 // These rules keep the invariant:
-// - The mount must be exclusive, and all its writers must use the log (CachedMountConfig::logged_locks).
+// - The mount must be exclusive, and all its writers must use the log (MountCacheConfig::logged_locks).
 // - Each call first polls the log. A read lease is not enough: a removal of a tree may have deleted our lock file
 //   although it has not returned yet, and the last step of an acquisition must notice that.
 // - An absence takes its stamp before its GET, and ends with any later intent for that file. The records of subtrees
@@ -37,7 +37,7 @@
 
 #include "ragfs/base/sync.h"
 #include "ragfs/cache/coherence/cache_reader.h"
-#include "ragfs/cache/mount_state.h"
+#include "ragfs/cache/mount_cache_state.h"
 #include "ragfs/cache/read/known_directories.h"
 #include "ragfs/locks/manager/lock_file_cache.h"
 
@@ -46,9 +46,9 @@ namespace ragfs {
 // Paths are relative to the mount.
 class KnownLockFiles final : public LockFileCache {
  public:
-  // The references must outlive this object. `store` is CachedMountConfig::logged_locks; with nullptr, no file is
+  // The references must outlive this object. `store` is MountCacheConfig::logged_locks; with nullptr, no file is
   // covered.
-  KnownLockFiles(const MountState& mount, CacheReader& reader, KnownDirectories& directories,
+  KnownLockFiles(const MountCacheState& mount, CacheReader& reader, KnownDirectories& directories,
                  std::shared_ptr<ObjectLockSupport> store)
       : mount_(mount), reader_(reader), directories_(directories), store_(std::move(store)) {}
 
@@ -80,7 +80,7 @@ class KnownLockFiles final : public LockFileCache {
   struct Entry {
     State state = State::must_be_read;
     Stamp stamp = {};
-    int64_t time_ns = 0;     // DomainClock::now_ns() at which it was stored
+    int64_t time_ns = 0;     // CacheClock::now_ns() at which it was stored
     std::string token = {};  // only in the state `own_token`
   };
 
@@ -96,7 +96,7 @@ class KnownLockFiles final : public LockFileCache {
   Entry find(PathView file) const;
   void store(PathView file, Entry entry);
 
-  const MountState& mount_;
+  const MountCacheState& mount_;
   CacheReader& reader_;
   KnownDirectories& directories_;
   const std::shared_ptr<ObjectLockSupport> store_;

@@ -8,7 +8,7 @@
 #include "ragfs/base/fork_guard.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/result_macros.h"
-#include "ragfs/cache/mount_state.h"
+#include "ragfs/cache/mount_cache_state.h"
 #include "ragfs/config/backup_rules.h"
 #include "ragfs/config/storage_location.h"
 #include "ragfs/config/unused_keys.h"
@@ -18,7 +18,7 @@
 #include "ragfs/locks/path_lock_file_system.h"
 #include "ragfs/mirror/mirrored_file_system.h"
 #include "ragfs/mirror/promotion.h"
-#include "ragfs/runtime/caching/cached_mount.h"
+#include "ragfs/runtime/caching/reopening_file_system.h"
 #include "ragfs/runtime/caching/upstream_cache.h"
 #include "ragfs/runtime/setup/factories.h"
 #include "ragfs/runtime/setup/mirrors.h"
@@ -126,8 +126,8 @@ Result<OpenedMount> Instance::open_mount(const MountConfig& mount) const {
 }
 
 Result<void> Instance::open_cache(const Config& config, std::vector<std::string>& warnings) {
-  RAGFS_ASSIGN_OR_RETURN(auto opened, CacheLayer::open(config, warnings, log_));
-  CacheLayer* expected = nullptr;
+  RAGFS_ASSIGN_OR_RETURN(auto opened, CacheManager::open(config, warnings, log_));
+  CacheManager* expected = nullptr;
   if (!cache_.compare_exchange_strong(expected, opened.get())) {
     // Another thread has opened the layer first and reports its warnings. Discard this layer and the duplicates.
     warnings.clear();
@@ -211,7 +211,7 @@ Result<void> Instance::mount(const MountConfig& config) {
 }
 
 Result<void> Instance::unmount(PathView path) {
-  RAGFS_ASSIGN_OR_RETURN(const std::shared_ptr<CachedMount> removed, mounts_.remove(path));
+  RAGFS_ASSIGN_OR_RETURN(const std::shared_ptr<ReopeningFileSystem> removed, mounts_.remove(path));
   if (removed == nullptr) return {};
   cache()->remove(*removed);
   wait_for_late_requests();  // while `removed` keeps its log

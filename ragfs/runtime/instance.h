@@ -16,9 +16,9 @@
 #include "ragfs/context.h"
 #include "ragfs/error.h"
 #include "ragfs/file_system.h"
-#include "ragfs/path.h"
 #include "ragfs/locks/manager/lock_store.h"
-#include "ragfs/runtime/caching/cache_layer.h"
+#include "ragfs/path.h"
+#include "ragfs/runtime/caching/cache_manager.h"
 #include "ragfs/runtime/health/health_monitor.h"
 #include "ragfs/runtime/mount_manager.h"
 
@@ -107,9 +107,9 @@ class Instance {
   // Errors: see ragfs::open_backend().
   Result<std::shared_ptr<Backend>> open_backend(const MountConfig& mount) const;
   // Opens the cache layer that all mounts share, with caching enabled if `first` asks for it.
-  // Does nothing if the layer is already open or if `first` is a control backend. Errors: see CacheLayer::open().
+  // Does nothing if the layer is already open or if `first` is a control backend. Errors: see CacheManager::open().
   Result<void> start_cache(const OpenedMount& first, std::vector<std::string>& warnings);
-  // Prepares the mount for the path locks, and calls CacheLayer::wrap(). Errors: config.
+  // Prepares the mount for the path locks, and calls CacheManager::wrap(). Errors: config.
   Result<void> add_cache(OpenedMount& mount, std::vector<std::string>& warnings);
   // Adds the encryption and the mirrors, and makes the mount visible.
   // Errors: mount_point_exists; those of with_encryption() and open_mirrors().
@@ -119,8 +119,8 @@ class Instance {
 
   // Returns nullptr before the layer is opened. The layer also exists with caching disabled, because others may cache
   // the same backend: mutations must still be announced.
-  CacheLayer* cache() const { return cache_.load(); }
-  // False if the cache is disabled, not yet opened, or closed. CacheLayer::set_on() does not change it.
+  CacheManager* cache() const { return cache_.load(); }
+  // False if the cache is disabled, not yet opened, or closed. CacheManager::set_on() does not change it.
   bool is_caching() const { return caching_.load(std::memory_order_relaxed); }
   CacheReport cache_report() const;
   // Returns nullptr unless ov.conf enables the cache of OpenViking's own module.
@@ -129,7 +129,7 @@ class Instance {
   // Finishes the cache's pending work within the deadline and closes the cache. Final and idempotent.
   // Then waits for the backups, for as long as Mirror::close() does, and for late requests.
   Result<void> close(Deadline deadline);
-  // For an exit without close(). See CacheLayer::wait_for_late_requests().
+  // For an exit without close(). See CacheManager::wait_for_late_requests().
   void wait_for_late_requests() const;
 
  private:
@@ -147,8 +147,8 @@ class Instance {
   const std::shared_ptr<Log> log_;
   const std::shared_ptr<const KeyRing> keys_;
   const std::shared_ptr<redis::RedisClient> redis_;  // for locks and queues; may be nullptr
-  std::unique_ptr<CacheLayer> cache_owner_;          // written only by the thread that sets cache_
-  std::atomic<CacheLayer*> cache_{nullptr};
+  std::unique_ptr<CacheManager> cache_owner_;        // written only by the thread that sets cache_
+  std::atomic<CacheManager*> cache_{nullptr};
   std::atomic<bool> caching_{false};
   std::atomic<bool> closed_{false};
   MirrorStart mirror_start_ = MirrorStart::at_once;

@@ -35,7 +35,7 @@ class InstanceTest : public ::testing::Test {
     opened_ = Instance::open(*config);
   }
   Instance& instance() { return **opened_; }
-  CacheLayer& cache() { return *instance().cache(); }
+  CacheManager& cache() { return *instance().cache(); }
   std::string read(std::string_view path) {
     const auto data = instance().fs().read(ctx_, P(path), 0, 0);
     return data ? data->str() : "<" + std::string(kind_name(data.error().code)) + ">";

@@ -13,7 +13,7 @@
 #include "ragfs/fs/stats_file_system.h"
 #include "ragfs/locks/manager/local_lock_storage.h"
 #include "ragfs/mirror/mirror.h"
-#include "ragfs/runtime/caching/cached_mount.h"
+#include "ragfs/runtime/caching/reopening_file_system.h"
 #include "ragfs/runtime/caching/upstream_cache.h"
 
 namespace ragfs {
@@ -114,7 +114,7 @@ MountManager::Record MountManager::extract(const FileSystem* top_layer) {
   return record;
 }
 
-Result<std::shared_ptr<CachedMount>> MountManager::remove(PathView path) {
+Result<std::shared_ptr<ReopeningFileSystem>> MountManager::remove(PathView path) {
   RAGFS_ASSIGN_OR_RETURN(const auto removed, table_->unmount(path));
   (void)shared_backends_->unmount(path);
   const Record record = extract(removed.get());

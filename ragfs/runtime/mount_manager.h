@@ -57,7 +57,7 @@ class MountManager {
                    std::shared_ptr<UpstreamCache> upstream = nullptr);
   // Stops the mount's mirrors, and returns its OpenedMount::cache. Calls in progress finish on the old mount.
   // Errors: mount_point_not_found.
-  Result<std::shared_ptr<CachedMount>> remove(PathView path);
+  Result<std::shared_ptr<ReopeningFileSystem>> remove(PathView path);
 
   // Claims a storage_location() for a mount that is being opened, so that a concurrent call cannot mount overlapping
   // storage before add() has recorded this mount. Call unreserve() after add(), even if that fails.
@@ -81,7 +81,7 @@ class MountManager {
     MountConfig config;
     std::string location;  // storage_location()
     MountedBackend backend;
-    std::shared_ptr<CachedMount> cache;
+    std::shared_ptr<ReopeningFileSystem> cache;
     std::shared_ptr<SoleWriterLock> writer_lock;  // may be nullptr
     std::vector<std::shared_ptr<Mirror>> mirrors;
     const FileSystem* top_layer = nullptr;  // the entry in table_

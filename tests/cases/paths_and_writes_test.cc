@@ -12,7 +12,7 @@ namespace {
 class CaseA01 : public CachedStack {};
 // Reported bug: bypass prefixes were matched against the mount-relative path, so a queue's size was cached as 0.
 TEST_P(CaseA01, BypassPrefixesMatchAbsolutePath) {
-  CachedMountConfig mount;
+  MountCacheConfig mount;
   mount.mount_path = "/local";
   mount.policy.bypass_prefixes = {"/queue", "/local/tmp"};
   open_stack({}, mount);
@@ -100,7 +100,7 @@ INSTANTIATE_TEST_SUITE_P(Stacks, CaseA04, all_stacks(), stack_name);
 class CaseA05 : public CachedStack {};
 // Reported bug: every hit extended the TTL, so a polling reader never saw another replica's change.
 TEST_P(CaseA05, HitsDoNotExtendTtl) {
-  CoherenceConfig config;
+  CacheCoreConfig config;
   config.default_ttl_ms = 60'000;
   open_stack(config, {}, clock);
   put_in_backend("/f", "old");
@@ -171,20 +171,20 @@ INSTANTIATE_TEST_SUITE_P(Stacks, CaseA23Cached, all_stacks(), stack_name);
 class CaseA26Cached : public CacheFixture {};
 // The namespaces `a` and `a:b` must not share keys, even with the same provider, backend identity and paths.
 TEST_F(CaseA26Cached, NamespacesAreIsolated) {
-  CoherenceConfig a;
+  CacheCoreConfig a;
   a.name_space = "a";
   open(a, {});
-  CoherenceConfig ab;
+  CacheCoreConfig ab;
   ab.name_space = "a:b";
-  auto other_domain = std::make_shared<CoherenceDomain>(ab, provider);
-  CachedFileSystem other(backend, other_domain, {});
+  auto other_core = std::make_shared<CacheCore>(ab, provider);
+  CachedFileSystem other(backend, other_core, {});
   put_in_backend("/b/f", "one");
   EXPECT_EQ(read("/b/f"), "one");
   EXPECT_EQ(text_of(other.read(ctx, path_of("/b/f"), 0, 0)), "one");
   const std::vector<std::string> keys = provider->keys();
   ASSERT_EQ(keys.size(), 2U);
   ASSERT_TRUE(other.invalidate(ctx, path_of("/")));
-  ASSERT_TRUE(other_domain->invalidation_worker().sweep());
+  ASSERT_TRUE(other_core->invalidation_worker().sweep());
   const uint64_t before = hits();
   EXPECT_EQ(read("/b/f"), "one");
   EXPECT_EQ(hits(), before + 1) << "clearing one namespace must keep the other's entry";
@@ -223,7 +223,7 @@ class CaseA38 : public CacheFixture {};
 // The provider is down at startup, recovers, and fails again. The file system works throughout, and caching resumes
 // automatically.
 TEST_F(CaseA38, WorksWhileProviderFailsAndRecovers) {
-  CoherenceConfig config;
+  CacheCoreConfig config;
   config.guard.first_pause_ms = 1;
   config.guard.max_pause_ms = 2;
   provider->set_down(true);
@@ -267,7 +267,7 @@ TEST_P(CaseA41Cached, CachesFilesOfZeroToFourBytes) {
     const std::string content(size, '\x07');
     ASSERT_TRUE(write("/f", content));
     expect_read("/f", content);
-    EXPECT_TRUE(domain->flush());
+    EXPECT_TRUE(core->flush());
     expect_read("/f", content);  // now cached by a fill instead of the write
     EXPECT_EQ(stat_size("/f"), std::to_string(size));
   }

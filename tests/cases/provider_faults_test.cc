@@ -33,7 +33,7 @@ INSTANTIATE_TEST_SUITE_P(Stacks, CaseE05Cached, scripted_stacks(), stack_name);
 // If an update exceeds the size limit of the cache, the older value must be invalidated.
 class CaseE05TooBig : public CachedStack {};
 TEST_P(CaseE05TooBig, OversizedUpdateIsServedFromBackend) {
-  CachedMountConfig mount;
+  MountCacheConfig mount;
   mount.policy.max_file_size_bytes = 100;
   open_stack({}, mount);
   ASSERT_TRUE(write("/f", "small"));
@@ -72,7 +72,7 @@ TEST_P(CaseE08, ExistsAndReadAgreeInEveryState) {
   (void)list("/");
   expect_consistent("/f", "in a cached listing");
   expect_consistent("/g", "absent from a cached listing");
-  EXPECT_TRUE(domain->flush());
+  EXPECT_TRUE(core->flush());
   expect_consistent("/f", "evicted");
   ASSERT_TRUE(cached->rename(ctx, path_of("/f"), path_of("/g")));
   expect_consistent("/f", "moved away");
@@ -91,13 +91,13 @@ TEST_P(CaseE11, BackendErrorDuringFillIsNotCached) {
     return Error{calls % 4 == 1 ? ErrorCode::io : ErrorCode::timeout, std::string(path.text())};
   });
   for (int i = 0; i < 4; ++i) {
-    EXPECT_TRUE(domain->flush());
+    EXPECT_TRUE(core->flush());
     const std::string text = read("/f");
     EXPECT_TRUE(text == std::string(5'000, 'x') || text == "ERROR io" || text == "ERROR timeout");
   }
   hooked->set_after({});
   expect_read("/f", std::string(5'000, 'x'));
-  EXPECT_EQ(domain->counters().read(CacheCounter::damaged), 0U);
+  EXPECT_EQ(core->counters().read(CacheCounter::damaged), 0U);
 }
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseE11, all_stacks(), stack_name);
 
@@ -118,22 +118,22 @@ TEST_P(CaseF01, ValueOfOtherKeyIsAMiss) {
     EXPECT_EQ(read("/d/b"), "value of b");
     EXPECT_EQ(list("/d"), "a b");
   }
-  EXPECT_GT(domain->counters().read(CacheCounter::damaged), 0U);
+  EXPECT_GT(core->counters().read(CacheCounter::damaged), 0U);
 }
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseF01, scripted_stacks(), stack_name);
 
 class CaseF07 : public CachedStack {};
 // Reported bug: an outage under load filled the connection pool with hung calls, and the client never recovered.
 TEST_P(CaseF07, HitsResumeAfterOutageUnderLoad) {
-  CoherenceConfig config;
+  CacheCoreConfig config;
   config.guard = {
       .operation_timeout_ms = 5, .concurrency = 4, .window_ms = 3'600'000, .first_pause_ms = 1, .max_pause_ms = 5};
   open_stack(config, {});
   ProviderCapabilities remote = ScriptedProvider::all_capabilities();
   remote.zero_copy = false;
   provider->set_capabilities(remote);
-  domain = std::make_shared<CoherenceDomain>(config, provider);
-  cached = std::make_shared<CachedFileSystem>(backend, domain, CachedMountConfig{});
+  core = std::make_shared<CacheCore>(config, provider);
+  cached = std::make_shared<CachedFileSystem>(backend, core, MountCacheConfig{});
   for (int i = 0; i < 16; ++i) put_in_backend("/f" + std::to_string(i), std::to_string(i));
   provider->add_rule({.delay_ms = 60'000});  // every call times out
   {
@@ -144,7 +144,7 @@ TEST_P(CaseF07, HitsResumeAfterOutageUnderLoad) {
       });
     }
   }
-  EXPECT_NE(domain->provider().state(), BreakerState::closed);
+  EXPECT_NE(core->provider().state(), BreakerState::closed);
   provider->clear_rules();
   const uint64_t before = hits();
   const Deadline deadline = Deadline::in_ms(10'000);
@@ -177,7 +177,7 @@ INSTANTIATE_TEST_SUITE_P(Stacks, CaseF11, scripted_stacks(), stack_name);
 
 class CaseF17 : public CachedStack {};
 TEST_P(CaseF17, UsesProviderThatStartsLate) {
-  CoherenceConfig config;
+  CacheCoreConfig config;
   config.guard.first_pause_ms = 1;
   config.guard.max_pause_ms = 2;
   provider->set_down(true);
@@ -196,7 +196,7 @@ INSTANTIATE_TEST_SUITE_P(Stacks, CaseF17, scripted_stacks(), stack_name);
 class CaseF19 : public CachedStack {};
 // Reported bug: the single-flight leader failed, and all waiting readers then called the backend concurrently.
 TEST_P(CaseF19, FailedLeaderCausesNoStampede) {
-  cached = std::make_shared<CachedFileSystem>(catching_exceptions(hooked), domain, CachedMountConfig());
+  cached = std::make_shared<CachedFileSystem>(catching_exceptions(hooked), core, MountCacheConfig());
   constexpr size_t kReaders = 500;
   put_in_backend("/f", "x");
   scripted::Gate gate;
@@ -216,7 +216,7 @@ TEST_P(CaseF19, FailedLeaderCausesNoStampede) {
       });
     }
     const Deadline deadline = Deadline::in_ms(20'000);
-    const auto& counts = domain->fills().file_flights().counts();
+    const auto& counts = core->fills().file_flights().counts();
     while (counts.followers.load() + counts.leaders.load() < kReaders && !deadline.expired()) std::this_thread::yield();
     gate.open();
   }
@@ -233,7 +233,7 @@ class CaseF20 : public CachedStack {};
 TEST_P(CaseF20, SlowReaderDoesNotCacheStaleData) {
   put_in_backend("/f", "old");
   for (const char* point : {"fill.after_backend_read", "fill.before_put"}) {
-    EXPECT_TRUE(domain->flush());
+    EXPECT_TRUE(core->flush());
     put_in_backend("/f", "old");
     auto armed = PausePoints::arm(point);
     std::jthread slow([this] { (void)read("/f"); });
@@ -243,7 +243,7 @@ TEST_P(CaseF20, SlowReaderDoesNotCacheStaleData) {
     slow.join();
     PausePoints::clear();
     expect_read("/f", "new");
-    EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(10'000)));
+    EXPECT_TRUE(core->invalidation_worker().drain(Deadline::in_ms(10'000)));
     expect_read("/f", "new");
   }
 }

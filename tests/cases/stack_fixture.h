@@ -54,10 +54,10 @@ class CachedStack : public HookedFixture, public ::testing::WithParamInterface<S
     HookedFixture::TearDown();
   }
 
-  void open_stack(CoherenceConfig config, CachedMountConfig mount, const Clock& cache_clock = Clock::system()) {
+  void open_stack(CacheCoreConfig config, MountCacheConfig mount, const Clock& cache_clock = Clock::system()) {
     second.reset();
     cached.reset();
-    domain.reset();
+    core.reset();
     std::shared_ptr<FileSystem> inner;
     if (GetParam().local) {
       dir = std::make_unique<contract::TempDir>();
@@ -72,10 +72,10 @@ class CachedStack : public HookedFixture, public ::testing::WithParamInterface<S
     if (GetParam().embedded)
       cache_provider = EmbeddedProvider::create({.dram_bytes = 16 << 20, .clock = &cache_clock}).value();
     ASSERT_TRUE(config.validate() && mount.validate());
-    domain = std::make_shared<CoherenceDomain>(std::move(config), std::move(cache_provider), cache_clock);
-    cached = std::make_shared<CachedFileSystem>(backend, domain, mount);
+    core = std::make_shared<CacheCore>(std::move(config), std::move(cache_provider), cache_clock);
+    cached = std::make_shared<CachedFileSystem>(backend, core, mount);
     mount.mount_path = "/second";
-    second = std::make_shared<CachedFileSystem>(backend, domain, mount);
+    second = std::make_shared<CachedFileSystem>(backend, core, mount);
   }
   std::string read_second(std::string_view path) { return text_of(second->read(ctx, path_of(path), 0, 0)); }
   // Reads twice through both mounts, so that each mount also sees the entries that the other one filled.

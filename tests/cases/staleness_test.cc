@@ -90,8 +90,8 @@ TEST_P(CaseD05, CorruptedByteIsAMissAndIsCounted) {
   ProviderCapabilities remote = ScriptedProvider::all_capabilities();
   remote.zero_copy = false;  // of the hits in this process's memory, only a sample is verified
   provider->set_capabilities(remote);
-  domain = std::make_shared<CoherenceDomain>(with_long_timeout({}), provider);
-  cached = std::make_shared<CachedFileSystem>(backend, domain, CachedMountConfig{});
+  core = std::make_shared<CacheCore>(with_long_timeout({}), provider);
+  cached = std::make_shared<CachedFileSystem>(backend, core, MountCacheConfig{});
   put_in_backend("/f", "0123456789");
   EXPECT_EQ(read("/f"), "0123456789");
   ASSERT_EQ(provider->keys().size(), 1U);
@@ -107,7 +107,7 @@ TEST_P(CaseD05, CorruptedByteIsAMissAndIsCounted) {
       EXPECT_EQ(text_of(cached->read(ctx, path_of("/f"), 2, 3)), "234") << offset;
     }
     EXPECT_EQ(stat_size("/f"), "10") << offset;
-    EXPECT_EQ(domain->counters().read(CacheCounter::damaged), offset + 1) << "dropped and counted once";
+    EXPECT_EQ(core->counters().read(CacheCounter::damaged), offset + 1) << "dropped and counted once";
   }
 }
 INSTANTIATE_TEST_SUITE_P(Stacks, CaseD05, scripted_stacks(), stack_name);
@@ -141,7 +141,7 @@ INSTANTIATE_TEST_SUITE_P(Stacks, CaseD10, all_stacks(), stack_name);
 
 class CaseD16Cached : public CachedStack {};
 TEST_P(CaseD16Cached, CreateInvalidatesNegativeEntry) {
-  CachedMountConfig mount;
+  MountCacheConfig mount;
   mount.policy.negative_ttl_ms = 1'000;
   open_stack({}, mount);
   for (int round = 0; round < 3; ++round) {
@@ -231,7 +231,7 @@ INSTANTIATE_TEST_SUITE_P(Stacks, CaseD26, all_stacks(), stack_name);
 class CaseD28 : public CachedStack {};
 // Reported bug: a listing refreshed the cached metadata, so stale data of the same size never expired.
 TEST_P(CaseD28, FreshMetadataDoesNotRevalidateOldData) {
-  CoherenceConfig config;
+  CacheCoreConfig config;
   config.default_ttl_ms = 1'000;
   open_stack(config, {}, clock);
   put_in_backend("/f", "old");
@@ -251,7 +251,7 @@ INSTANTIATE_TEST_SUITE_P(Stacks, CaseD28, all_stacks(), stack_name);
 
 class CaseD29 : public CachedStack {};
 TEST_P(CaseD29, ExternalDeleteIsVisibleAfterTtl) {
-  CoherenceConfig config;
+  CacheCoreConfig config;
   config.default_ttl_ms = 1'000;
   open_stack(config, {}, clock);
   put_in_backend("/f", "x");
@@ -338,7 +338,7 @@ TEST_P(CaseD44Cached, AllReadersSeeSameMtime) {
   EXPECT_EQ(mtime(*cached), written->meta.mtime_ns);
   EXPECT_EQ(mtime(*second), written->meta.mtime_ns);
   (void)list("/");
-  EXPECT_TRUE(domain->flush());  // as if evicted
+  EXPECT_TRUE(core->flush());  // as if evicted
   EXPECT_EQ(mtime(*cached), written->meta.mtime_ns);
   (void)list("/");
   EXPECT_EQ(mtime(*second), written->meta.mtime_ns);

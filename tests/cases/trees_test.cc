@@ -101,13 +101,13 @@ TEST_P(CaseD34Cached, InterruptedReadCachesNoPartialFile) {
   backend = as_file_system(LocalBackend::open(config, files)).value();
   second.reset();
   open_over({}, {});
-  second = std::make_shared<CachedFileSystem>(backend, domain, CachedMountConfig{});
+  second = std::make_shared<CachedFileSystem>(backend, core, MountCacheConfig{});
   std::string content;
   for (int piece = 0; piece < kPieces; ++piece)
     content += std::string(kPieceBytes, static_cast<char>('a' + piece % 26));
   put_in_backend("/f", content);
   for (const int percent : {10, 50, 99}) {
-    EXPECT_TRUE(domain->flush());
+    EXPECT_TRUE(core->flush());
     files.add(FaultyFiles::Fault("pread").times(percent).at_most(kPieceBytes));
     files.add(FaultyFiles::Fault("pread", EIO));  // fails after the short reads above
     EXPECT_TRUE(read("/f") == "ERROR io") << percent;
@@ -126,7 +126,7 @@ class CaseA43 : public CachedStack {};
 // Reported bug: files were removed although a secondary store still referenced them. Here the secondary store is the
 // cache. In strict mode, a removal is rejected if the cache is known to be down, and fails if invalidation fails.
 TEST_P(CaseA43, StrictRemovalFailsWhileProviderIsDownAndCanBeRetried) {
-  CoherenceConfig config;
+  CacheCoreConfig config;
   config.failure_mode = FailureMode::strict;
   config.guard.failures_to_open = 1;
   config.guard.first_pause_ms = 1;

@@ -27,7 +27,7 @@ class CachedAgentListing : public HookedFixture {
     capabilities.zero_copy = false;
     capabilities.max_batch_keys = max_batch_keys;
     provider->set_capabilities(capabilities);
-    CoherenceConfig config;
+    CacheCoreConfig config;
     config.batch_width = kWidth;
     config.guard.operation_timeout_ms = 5'000;
     open_over(config, {});

@@ -23,7 +23,7 @@ class AliasTest : public CacheFixture {
   }
   void TearDown() override {
     cached.reset();
-    domain.reset();
+    core.reset();
     std::filesystem::remove_all(root);
     CacheFixture::TearDown();
   }
@@ -39,7 +39,7 @@ class AliasTest : public CacheFixture {
   // Waits until `count` more readers have joined a flight.
   bool wait_for_followers(uint64_t count) const {
     const Deadline deadline = Deadline::in_ms(20'000);
-    while (domain->fills().file_flights().counts().followers.load() < followers_seen_ + count) {
+    while (core->fills().file_flights().counts().followers.load() < followers_seen_ + count) {
       if (deadline.expired()) return false;
       std::this_thread::yield();
     }
@@ -122,8 +122,8 @@ TEST_F(AliasTest, WriteThroughTwoSymlinksIsSeenAtTheTarget) {
 TEST_F(AliasTest, OverwrittenValueIsNotCached) {
   ASSERT_TRUE(mkdir("/real"));
   std::filesystem::create_directory_symlink("real", root + "/link");
-  const std::function<void()> interludes[] = {[&] { (void)domain->invalidation_worker().sweep(); },
-                                              [&] { EXPECT_TRUE(domain->flush()); }};
+  const std::function<void()> interludes[] = {[&] { (void)core->invalidation_worker().sweep(); },
+                                              [&] { EXPECT_TRUE(core->flush()); }};
   for (const auto& interlude : interludes) {
     auto paused = PausePoints::arm("mutation.after_backend");
     std::jthread writer([&] { EXPECT_TRUE(write("/real/f", "first")); });
@@ -197,7 +197,7 @@ TEST_F(AliasTest, RemountedDirectoryDoesNotSeeEntriesOfTheOldOne) {
   config.root_dir = name;
   auto other = as_file_system(LocalBackend::open(config));
   ASSERT_TRUE(other);
-  CachedFileSystem remounted(std::shared_ptr<FileSystem>(*std::move(other)), domain, {});
+  CachedFileSystem remounted(std::shared_ptr<FileSystem>(*std::move(other)), core, {});
   EXPECT_EQ(text_of(remounted.read(ctx, path_of("/f"), 0, 0)), "ERROR not_found");
   std::filesystem::remove_all(name);
 }

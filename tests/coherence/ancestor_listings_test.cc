@@ -16,16 +16,16 @@ namespace {
 class AncestorListingsTest : public HookedFixture {
  protected:
   void SetUp() override { open_remote({}); }
-  void open_remote(CachedMountConfig mount) {
+  void open_remote(MountCacheConfig mount) {
     open_hooked({}, mount, clock);
     hooked->mutable_traits().costs.call = CallCost::round_trip;
     open_in_memory(mount);
     put_in_backend("/a/file", "x");
   }
-  void open_in_memory(const CachedMountConfig& mount) {
+  void open_in_memory(const MountCacheConfig& mount) {
     cached.reset();
-    domain = std::make_shared<CoherenceDomain>(CoherenceConfig(), *EmbeddedProvider::create({}), clock);
-    cached = std::make_shared<CachedFileSystem>(backend, domain, mount);
+    core = std::make_shared<CacheCore>(CacheCoreConfig(), *EmbeddedProvider::create({}), clock);
+    cached = std::make_shared<CachedFileSystem>(backend, core, mount);
   }
   uint64_t backend_calls() const {
     return hooked->calls("stat") + hooked->calls("read_dir") + hooked->calls("read_file") + hooked->calls("exists");
@@ -81,7 +81,7 @@ TEST_F(AncestorListingsTest, ACreationDuringOrAfterTheFetchIsSeen) {
 }
 
 TEST_F(AncestorListingsTest, OutsideChangesAppearWithinTheBounds) {
-  CachedMountConfig mount;
+  MountCacheConfig mount;
   mount.revalidate_ms = 60'000;
   mount.policy.bypass_prefixes = {"/a/live"};
   open_remote(mount);
@@ -104,7 +104,7 @@ TEST_F(AncestorListingsTest, OutsideChangesAppearWithinTheBounds) {
 }
 
 TEST_F(AncestorListingsTest, AnUnusableDirectoryIsListedOnce) {
-  CachedMountConfig mount;
+  MountCacheConfig mount;
   mount.policy.max_listing_bytes = 1'000;
   open_remote(mount);
   for (int i = 0; i < 1'001; ++i) put_in_backend("/a/" + std::to_string(i), "x");

@@ -50,7 +50,7 @@ TEST_F(Batches, WarmReadTakesOneRoundTripPerProviderBatch) {
 }
 
 TEST_F(Batches, ColdReadUsesBoundedConcurrency) {
-  CoherenceConfig config;
+  CacheCoreConfig config;
   config.batch_width = 4;
   open_hooked(config, {});
   const std::vector<Path> paths = files(60);

@@ -48,7 +48,7 @@ class BlockReads : public HookedFixture {
     }
   }
 
-  CachedMountConfig mount;
+  MountCacheConfig mount;
   const PathView file = PathView::from_normal("/a/f");
   const std::string content = random_text(1);
   const std::string other = random_text(2);
@@ -93,7 +93,7 @@ TEST_F(BlockReads, SplitReadSharesTheCachedBlocks) {
 TEST_F(BlockReads, SegmentsAreFetchedInParallel) {
   cached.reset();
   hooked->mutable_traits().costs.background_requests = 8;
-  cached = std::make_unique<CachedFileSystem>(hooked, domain, mount);
+  cached = std::make_unique<CachedFileSystem>(hooked, core, mount);
   part(0, 1);
   std::atomic<int> running{0};
   hooked->set_before([&](std::string_view, PathView) {
@@ -106,7 +106,7 @@ TEST_F(BlockReads, SegmentsAreFetchedInParallel) {
 
 TEST_F(BlockReads, ConcurrentMissesShareOneRequest) {
   hooked->set_before([&](std::string_view, PathView) {
-    EXPECT_TRUE(eventually([&] { return domain->fills().file_flights().counts().followers == 3; }));
+    EXPECT_TRUE(eventually([&] { return core->fills().file_flights().counts().followers == 3; }));
     return std::nullopt;
   });
   for (const uint64_t offset : {kSegment, 5 * kSegment}) {  // without and with the file's entry
@@ -155,7 +155,7 @@ TEST_F(BlockReads, ReusedVersionDoesNotReviveBlocks) {
 TEST_F(BlockReads, RemovalAndPurgeDeleteBlocks) {
   ASSERT_TRUE(read("/a/f") == content);
   ASSERT_GT(provider->keys().size(), kSize / kBlock);
-  ASSERT_TRUE(domain->tiers().purge_account("a", Deadline::never()));
+  ASSERT_TRUE(core->tiers().purge_account("a", Deadline::never()));
   EXPECT_EQ(provider->keys().size(), 0U);
   ASSERT_TRUE(read("/a/f") == content);
   ASSERT_TRUE(cached->remove(ctx, file));
@@ -181,10 +181,10 @@ TEST_F(BlockReads, StreamDoesNotEvictSmallFiles_TSANFULL) {
   EmbeddedConfig memory;
   memory.dram_bytes = 16 << 20;
   cached.reset();
-  const CoherenceConfig patient{.guard = {.operation_timeout_ms = 60'000}};
-  domain = std::make_shared<CoherenceDomain>(patient, EmbeddedProvider::create(memory).value());
-  cached = std::make_shared<CachedFileSystem>(backend, domain,
-                                              CachedMountConfig{.blocks = {BlockConfig::kDefaultBlockBytes}});
+  const CacheCoreConfig patient{.guard = {.operation_timeout_ms = 60'000}};
+  core = std::make_shared<CacheCore>(patient, EmbeddedProvider::create(memory).value());
+  cached =
+      std::make_shared<CachedFileSystem>(backend, core, MountCacheConfig{.blocks = {BlockConfig::kDefaultBlockBytes}});
   put_in_backend("/a/f", std::string(32 << 20, 'x'));
   constexpr int kFiles = 500;
   for (int i = 0; i < kFiles; ++i) put_in_backend(fmt::format("/a/{}", i), content.substr(0, 4096));

@@ -40,12 +40,12 @@ class CacheRules : public WatchedFixture {
   void TestBody() override {}
   bool is_stale(std::string_view path) { return read(path) != read_backend(path); }
   // Starts over, with "old" in the backend's /d/f and an empty cache.
-  void begin(CoherenceConfig config = {}, CachedMountConfig mount = {}) {
+  void begin(CacheCoreConfig config = {}, MountCacheConfig mount = {}) {
     open_watched(std::move(config), std::move(mount), 60'000, clock_);
     put_in_backend("/d/f", "old");
   }
-  static CachedMountConfig revalidated() {
-    CachedMountConfig mount;
+  static MountCacheConfig revalidated() {
+    MountCacheConfig mount;
     mount.revalidate_ms = 1'000;
     return mount;
   }
@@ -109,7 +109,7 @@ bool CacheRules::filled_at_before_backend() {
 // The wall clock has stepped back since the fill, so the entry's age is unknown.
 bool CacheRules::future_expired() {
   ManualClock clock(1'700'000'000'000'000'000);
-  CoherenceConfig config;
+  CacheCoreConfig config;
   config.default_ttl_ms = 10'000;
   open_watched(config, {}, 60'000, clock);
   put_in_backend("/d/f", "old");
@@ -155,7 +155,7 @@ bool CacheRules::inherited_listings() {
 }
 
 bool CacheRules::shared_verifies() {
-  CachedMountConfig mount;
+  MountCacheConfig mount;
   mount.use.shared = true;
   begin({}, mount);
   (void)read("/d/f");

@@ -104,7 +104,7 @@ TEST_F(CachedFileSystemTest, CountsSubtreeCommitsAndRejections) {
   provider->set_capabilities(capabilities);
   put_in_backend("/d/f.md", "one");
   EXPECT_EQ(read("/d/f.md"), "one");
-  const auto count = [&](CacheCounter counter) { return domain->counters().read(counter); };
+  const auto count = [&](CacheCounter counter) { return core->counters().read(counter); };
   ASSERT_TRUE(cached->rename(ctx, path_of("/d"), path_of("/e")));
   EXPECT_EQ(count(CacheCounter::subtree_generation_bump), 1U);
   EXPECT_EQ(count(CacheCounter::stale_generation), 0U);
@@ -140,7 +140,7 @@ TEST_F(CachedFileSystemTest, LockAndControlFilesAlwaysBypass) {
 }
 
 TEST_F(CachedFileSystemTest, LargeFileIsNotCached) {
-  CachedMountConfig mount;
+  MountCacheConfig mount;
   mount.policy.max_file_size_bytes = 4;
   open({}, mount);
   ASSERT_TRUE(write("/big", "12345"));
@@ -237,7 +237,7 @@ TEST_F(CachedFileSystemTest, SweepDeletesTheEntriesOfARemovedDirectory) {
   ASSERT_TRUE(write("/kept", "x"));
   cached->suspect(path_of("/"));  // an entry that only needs revalidation is not garbage
   ASSERT_TRUE(cached->remove_all(ctx, path_of("/d")));
-  EXPECT_EQ(domain->invalidation_worker().sweep().value_or(0), 100U);
+  EXPECT_EQ(core->invalidation_worker().sweep().value_or(0), 100U);
   EXPECT_EQ(read("/d/f1"), "ERROR not_found");
 }
 

@@ -26,14 +26,14 @@ class CapabilityFallback : public CacheFixture {
 
 TEST_F(CapabilityFallback, WithoutBatchGetUsesSingleGets) {
   open_with_capabilities([](ProviderCapabilities& c) { c.batch_get = false; });
-  EXPECT_EQ(domain->provider().get_many(keys_, Deadline::never()).size(), 3U);
+  EXPECT_EQ(core->provider().get_many(keys_, Deadline::never()).size(), 3U);
   EXPECT_EQ(provider->calls(Op::get), 3U);
   EXPECT_EQ(provider->calls(Op::get_many), 0U);
 }
 
 TEST_F(CapabilityFallback, WithoutBatchPutUsesSinglePutsAndErases) {
   open_with_capabilities([](ProviderCapabilities& c) { c.batch_put = false; });
-  EXPECT_EQ(domain->provider().erase_many(keys_, Deadline::never()).size(), 3U);
+  EXPECT_EQ(core->provider().erase_many(keys_, Deadline::never()).size(), 3U);
   EXPECT_EQ(provider->calls(Op::erase), 3U);
   EXPECT_EQ(provider->calls(Op::erase_many), 0U);
   const std::vector<PutItem> items{{keys_[0], {"", "v"}, {}}, {keys_[1], {"", "w"}, {}}};
@@ -60,13 +60,13 @@ TEST_F(CapabilityFallback, RangeReadUsesTheWholeEntry) {
 
 TEST_F(CapabilityFallback, RemoteCallsHaveATimeoutAndAConcurrencyLimit) {
   open_with_capabilities([](ProviderCapabilities& c) { c.zero_copy = false; });
-  CoherenceConfig config;
+  CacheCoreConfig config;
   config.guard.operation_timeout_ms = 100;
   open_over(config, {});
   put_in_backend("/f", "from the backend");
   provider->add_rule({.op = Op::get, .times = 1, .delay_ms = 600'000});
   EXPECT_EQ(read("/f"), "from the backend") << "the read falls back after the provider's timeout";
-  EXPECT_GE(domain->provider().counts().errors[static_cast<size_t>(ErrorCode::timeout)], 1U);
+  EXPECT_GE(core->provider().counts().errors[static_cast<size_t>(ErrorCode::timeout)], 1U);
   provider->clear_rules();
   const auto measured = std::make_shared<contract::MeasuringProvider>(provider, 2, 100);
   GuardedProvider guarded(measured, {.operation_timeout_ms = 20'000, .concurrency = 1});
@@ -85,7 +85,7 @@ TEST_F(CapabilityFallback, WithoutEnumerationKeepsTheEntriesOfRemovedDirectories
     put_in_backend("/d/f", "old");
     EXPECT_EQ(read("/d/f"), "old");
     ASSERT_TRUE(cached->remove_all(ctx, path_of("/d")));
-    EXPECT_EQ(kind_of(domain->invalidation_worker().sweep()), enumerates ? "ok" : "not_supported");
+    EXPECT_EQ(kind_of(core->invalidation_worker().sweep()), enumerates ? "ok" : "not_supported");
     EXPECT_EQ(std::ranges::none_of(provider->keys(), [](const std::string& key) { return key.starts_with("file:"); }),
               enumerates);
     EXPECT_EQ(read("/d/f"), "ERROR not_found");

@@ -16,8 +16,7 @@ class ExclusiveNodes : public Scans {
   void skip_minutes(int64_t minutes) { scheduler.advance_ns(minutes * kMinuteMs * kNsPerMs); }
   std::unique_ptr<CachedFileSystem> join(
       std::shared_ptr<CacheProvider> entries = EmbeddedProvider::create({}).value()) {
-    return std::make_unique<CachedFileSystem>(store, std::make_shared<CoherenceDomain>(CoherenceConfig(), entries),
-                                              config);
+    return std::make_unique<CachedFileSystem>(store, std::make_shared<CacheCore>(CacheCoreConfig(), entries), config);
   }
   size_t count_old(CachedFileSystem& node, size_t files) {
     size_t old = 0;

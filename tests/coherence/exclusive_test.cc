@@ -52,7 +52,7 @@ class Exclusive : public Scans {
     traits.guarantees.atomic_mutations = false;
     traits.costs.call = CallCost::high_latency;
     cached.reset();
-    cached = std::make_unique<CachedFileSystem>(hooked, domain, config);
+    cached = std::make_unique<CachedFileSystem>(hooked, core, config);
     return hooked;
   }
   // The same, and delays each reply.

@@ -18,12 +18,12 @@ constexpr int64_t kTtlMs = 10'000;
 class ExpiryTest : public HookedFixture {
  protected:
   void SetUp() override { open_timed({}); }
-  void open_timed(CachedMountConfig mount) {
+  void open_timed(MountCacheConfig mount) {
     config.default_ttl_ms = kTtlMs;
     open_hooked(config, std::move(mount), clock);
   }
   ManualClock clock{1'700'000'000'000'000'000};
-  CoherenceConfig config;
+  CacheCoreConfig config;
 };
 
 TEST_F(ExpiryTest, FileEntryExpires) {
@@ -37,7 +37,7 @@ TEST_F(ExpiryTest, FileEntryExpires) {
   EXPECT_EQ(read("/f"), "one");
   clock.advance_ms(1);
   EXPECT_EQ(read("/f"), "behind");
-  EXPECT_EQ(domain->counters().read(CacheCounter::expired), 1U);
+  EXPECT_EQ(core->counters().read(CacheCounter::expired), 1U);
 }
 
 TEST_F(ExpiryTest, ListingExpires) {
@@ -126,7 +126,7 @@ TEST_F(ExpiryTest, LatePutWithoutATtlIsRejectedAfterAYear) {
   clock.advance_ms(365LL * 86'400'000);
   EXPECT_EQ(provider->land_all(), 1U);
   EXPECT_EQ(read("/f"), "ERROR not_found");
-  EXPECT_TRUE(domain->flush());
+  EXPECT_TRUE(core->flush());
   EXPECT_EQ(read("/f"), "ERROR not_found");
 }
 
@@ -137,7 +137,7 @@ TEST_F(ResurrectTest, RejectsAResurrectedEntry) {
   ASSERT_TRUE(write("/f", "old"));
   ScriptedProvider::State before = provider->snapshot();
   ASSERT_TRUE(cached->remove(ctx, path_of("/f")));
-  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(10'000)));
+  EXPECT_TRUE(core->invalidation_worker().drain(Deadline::in_ms(10'000)));
   provider->restore(before);
   EXPECT_EQ(read("/f"), "ERROR not_found");
   ASSERT_TRUE(write("/f", "new"));
@@ -150,7 +150,7 @@ TEST_F(ResurrectTest, RejectsAnEntryResurrectedAfterASweep) {
   EXPECT_EQ(read("/d/f"), "old");
   ScriptedProvider::State before = provider->snapshot();
   ASSERT_TRUE(cached->remove_all(ctx, path_of("/d")));
-  ASSERT_TRUE(domain->invalidation_worker().sweep());
+  ASSERT_TRUE(core->invalidation_worker().sweep());
   provider->restore(std::move(before));
   EXPECT_EQ(read("/d/f"), "ERROR not_found");
 }
@@ -175,7 +175,7 @@ class RevalidateTest : public CacheFixture {
     ASSERT_TRUE(local);
     backend = std::shared_ptr<FileSystem>(*std::move(local));
     provider = std::make_shared<ScriptedProvider>(clock);
-    CachedMountConfig mount;
+    MountCacheConfig mount;
     mount.revalidate_ms = 1'000;
     open_over({}, mount, clock);
   }
@@ -200,7 +200,7 @@ TEST_F(RevalidateTest, SeesAnExternalEditAfterTheInterval) {
   EXPECT_EQ(read("/f"), "one") << "within the interval the cache is trusted";
   clock.advance_ms(1'000);
   EXPECT_EQ(read("/f"), "two");
-  EXPECT_EQ(domain->counters().read(CacheCounter::revalidate_failed), 1U);
+  EXPECT_EQ(core->counters().read(CacheCounter::revalidate_failed), 1U);
 }
 
 TEST_F(RevalidateTest, DoesNotRereadAnUnchangedFile) {
@@ -210,9 +210,9 @@ TEST_F(RevalidateTest, DoesNotRereadAnUnchangedFile) {
   for (int i = 1; i <= 3; ++i) {
     clock.advance_ms(1'000);
     EXPECT_EQ(read("/f"), "one");
-    EXPECT_EQ(domain->counters().read(CacheCounter::revalidated), static_cast<uint64_t>(i));
+    EXPECT_EQ(core->counters().read(CacheCounter::revalidated), static_cast<uint64_t>(i));
     EXPECT_EQ(read("/f"), "one");
-    EXPECT_EQ(domain->counters().read(CacheCounter::revalidated), static_cast<uint64_t>(i))
+    EXPECT_EQ(core->counters().read(CacheCounter::revalidated), static_cast<uint64_t>(i))
         << "the revalidated entry was stored again";
   }
   EXPECT_EQ(cached->count(CacheCounter::bytes_from_backend), 3U);
@@ -225,7 +225,7 @@ TEST_F(RevalidateTest, DistrustsARacyTimestamp) {
   EXPECT_EQ(read("/f"), "one");
   clock.advance_ms(1'000);
   EXPECT_EQ(read("/f"), "one");
-  EXPECT_EQ(domain->counters().read(CacheCounter::revalidated), 0U);
+  EXPECT_EQ(core->counters().read(CacheCounter::revalidated), 0U);
   EXPECT_EQ(cached->count(CacheCounter::file_miss), 2U);
 }
 
@@ -240,7 +240,7 @@ TEST_F(RevalidateTest, DistrustsARacyTimestampAfterASlowFill) {
   reader.join();
   clock.advance_ms(1'000);
   EXPECT_EQ(read("/f"), "one");
-  EXPECT_EQ(domain->counters().read(CacheCounter::revalidated), 0U);
+  EXPECT_EQ(core->counters().read(CacheCounter::revalidated), 0U);
 }
 
 TEST_F(RevalidateTest, ListingsHaveNoVersionAndAreReadAgain) {

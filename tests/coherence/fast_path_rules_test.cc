@@ -36,10 +36,10 @@ class FastPathRules : public CacheFixture {
   void open_with_cached_file() {
     open({}, {});
     cached.reset();
-    CoherenceConfig config;
+    CacheCoreConfig config;
     config.invalidation.sweep_interval_ms = 0;
-    domain = std::make_shared<CoherenceDomain>(config, EmbeddedProvider::create({}).value());
-    cached = std::make_shared<CachedFileSystem>(backend, domain, CachedMountConfig{});
+    core = std::make_shared<CacheCore>(config, EmbeddedProvider::create({}).value());
+    cached = std::make_shared<CachedFileSystem>(backend, core, MountCacheConfig{});
     put_in_backend("/d/f", "old");
     EXPECT_EQ(read("/d/f"), "old");
     EXPECT_EQ(try_read(), "old");

@@ -26,7 +26,7 @@ namespace ragfs {
 inline Path path_of(std::string_view text) { return *Path::parse(text); }
 
 // Replaces the default provider timeout. A busy machine can exceed it, which would turn an expected hit into a miss.
-inline CoherenceConfig with_long_timeout(CoherenceConfig config) {
+inline CacheCoreConfig with_long_timeout(CacheCoreConfig config) {
   if (config.guard.operation_timeout_ms == GuardConfig().operation_timeout_ms)
     config.guard.operation_timeout_ms = 20'000;
   return config;
@@ -35,30 +35,30 @@ inline CoherenceConfig with_long_timeout(CoherenceConfig config) {
 class CacheFixture : public ::testing::Test {
  protected:
   void SetUp() override { open({}, {}); }
-  // Stops the domain's thread before a derived fixture's clock is destroyed.
+  // Stops the CacheCore's thread before a derived fixture's clock is destroyed.
   void TearDown() override {
     PausePoints::clear();
     cached.reset();
-    domain.reset();
+    core.reset();
   }
 
   // Starts over with an empty backend and provider.
-  void open(CoherenceConfig config, CachedMountConfig mount) {
+  void open(CacheCoreConfig config, MountCacheConfig mount) {
     cached.reset();
-    domain.reset();
+    core.reset();
     auto memory = as_file_system(MemBackend::open({}));
     ASSERT_TRUE(memory);
     backend = std::shared_ptr<FileSystem>(*std::move(memory));
     provider = std::make_shared<ScriptedProvider>();
     open_over(std::move(config), std::move(mount));
   }
-  // Creates a new domain and mount over the current backend and provider.
-  void open_over(CoherenceConfig config, CachedMountConfig mount, const Clock& clock = Clock::system()) {
+  // Creates a new CacheCore and mount over the current backend and provider.
+  void open_over(CacheCoreConfig config, MountCacheConfig mount, const Clock& clock = Clock::system()) {
     ASSERT_TRUE(config.validate());
     ASSERT_TRUE(mount.validate());
     cached.reset();
-    domain = std::make_shared<CoherenceDomain>(with_long_timeout(std::move(config)), provider, clock, near);
-    cached = std::make_shared<CachedFileSystem>(backend, domain, mount);
+    core = std::make_shared<CacheCore>(with_long_timeout(std::move(config)), provider, clock, near);
+    cached = std::make_shared<CachedFileSystem>(backend, core, mount);
   }
 
   // Returns the data, or "ERROR <kind>", so that one EXPECT_EQ covers both cases.
@@ -101,7 +101,7 @@ class CacheFixture : public ::testing::Test {
   std::shared_ptr<FileSystem> backend;
   std::shared_ptr<ScriptedProvider> provider;
   std::shared_ptr<CacheProvider> near;  // memory of a near tier; nullptr = none
-  std::shared_ptr<CoherenceDomain> domain;
+  std::shared_ptr<CacheCore> core;
   std::shared_ptr<CachedFileSystem> cached;
 };
 

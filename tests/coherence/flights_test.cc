@@ -35,7 +35,7 @@ class FlightsTest : public HookedFixture {
   // Waits until there is one leader and all other readers follow it.
   void wait_for_readers(size_t count) {
     ASSERT_TRUE(gate.wait_for_arrivals());
-    const auto& counts = domain->fills().file_flights().counts();
+    const auto& counts = core->fills().file_flights().counts();
     const Deadline until = Deadline::in_ms(20'000);
     while (counts.followers.load() + counts.leaders.load() < count && !until.expired()) std::this_thread::yield();
     ASSERT_EQ(counts.leaders.load(), 1U);
@@ -51,7 +51,7 @@ TEST_F(FlightsTest, ConcurrentMissesShareOneBackendRead) {
   EXPECT_EQ(hooked->calls("read_file"), 1U);
   EXPECT_EQ(read("/f.md"), "shared");
   EXPECT_EQ(hooked->calls("read_file"), 1U) << "it was filled";
-  EXPECT_EQ(domain->fills().file_flights().active(), 0U);
+  EXPECT_EQ(core->fills().file_flights().active(), 0U);
 }
 
 TEST_F(FlightsTest, ConcurrentListingsShareOneBackendCall) {
@@ -63,7 +63,7 @@ TEST_F(FlightsTest, ConcurrentListingsShareOneBackendCall) {
   });
   std::vector<std::jthread> readers;
   for (size_t i = 0; i < kReaders; ++i) readers.emplace_back([&] { EXPECT_EQ(list("/d"), "f.md"); });
-  EXPECT_TRUE(eventually([&] { return domain->fills().listing_flights().counts().followers.load() == kReaders - 1; }));
+  EXPECT_TRUE(eventually([&] { return core->fills().listing_flights().counts().followers.load() == kReaders - 1; }));
   gate.open();
   readers.clear();
   EXPECT_EQ(hooked->calls("read_dir"), 1U);
@@ -83,7 +83,7 @@ TEST_F(FlightsTest, ConcurrentMissesShareTheError) {
 }
 
 TEST_F(FlightsTest, LargeFileIsSharedButNotCached) {
-  CachedMountConfig mount;
+  MountCacheConfig mount;
   mount.policy.max_file_size_bytes = 4;
   open_hooked({}, mount);
   put_in_backend("/big", "12345");
@@ -95,7 +95,7 @@ TEST_F(FlightsTest, LargeFileIsSharedButNotCached) {
 
 // The leader and its followers get an error, and later reads of the key work.
 TEST_F(FlightsTest, BackendExceptionFailsAllReaders) {
-  cached = std::make_shared<CachedFileSystem>(catching_exceptions(hooked), domain, CachedMountConfig());
+  cached = std::make_shared<CachedFileSystem>(catching_exceptions(hooked), core, MountCacheConfig());
   put_in_backend("/f.md", "fine");
   hooked->set_before([hook = gate.hook()](std::string_view operation, PathView path) -> std::optional<Error> {
     if (operation != "read_file") return std::nullopt;
@@ -105,11 +105,11 @@ TEST_F(FlightsTest, BackendExceptionFailsAllReaders) {
   for (const std::string& result : read_by(50, "/f.md")) EXPECT_EQ(result, "ERROR internal");
   hooked->set_before({});
   EXPECT_EQ(read("/f.md"), "fine");
-  EXPECT_EQ(domain->fills().file_flights().active(), 0U);
+  EXPECT_EQ(core->fills().file_flights().active(), 0U);
 }
 
 TEST_F(FlightsTest, EveryOperationConvertsExceptionsToErrors) {
-  cached = std::make_shared<CachedFileSystem>(catching_exceptions(hooked), domain, CachedMountConfig());
+  cached = std::make_shared<CachedFileSystem>(catching_exceptions(hooked), core, MountCacheConfig());
   put_in_backend("/d/f.md", "x");
   EXPECT_EQ(read("/d/f.md"), "x");
   hooked->set_before(
@@ -144,12 +144,12 @@ TEST_F(FlightsTest, EveryOperationConvertsExceptionsToErrors) {
   hooked->set_before({});
   EXPECT_EQ(read("/d/f.md"), "x");
   EXPECT_EQ(list("/d"), "f.md");
-  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(5'000)));
+  EXPECT_TRUE(core->invalidation_worker().drain(Deadline::in_ms(5'000)));
 }
 
 // The backend throws after it has applied the write.
 TEST_F(FlightsTest, MutationThatThrowsStillInvalidates) {
-  cached = std::make_shared<CachedFileSystem>(catching_exceptions(hooked), domain, CachedMountConfig());
+  cached = std::make_shared<CachedFileSystem>(catching_exceptions(hooked), core, MountCacheConfig());
   put_in_backend("/f.md", "old");
   EXPECT_EQ(read("/f.md"), "old");
   hooked->set_after([](std::string_view operation, PathView) -> std::optional<Error> {
@@ -172,7 +172,7 @@ TEST_F(FlightsTest, FollowerTimesOutWithoutASecondRead) {
   EXPECT_EQ(text_of(cached->read(short_deadline, path_of("/f.md"), 0, 0)), "ERROR timeout");
   EXPECT_FALSE(default_timeout.expired()) << "the follower ignored its deadline";
   EXPECT_EQ(hooked->calls("read_file"), 1U);
-  EXPECT_EQ(domain->fills().file_flights().counts().follower_timeouts.load(), 1U);
+  EXPECT_EQ(core->fills().file_flights().counts().follower_timeouts.load(), 1U);
   gate.open();
   leader.join();
   EXPECT_EQ(leader_result, "late");
@@ -192,13 +192,13 @@ TEST_F(FlightsTest, FollowerDoesNotInheritTheDeadlineOfItsLeader) {
   ASSERT_TRUE(gate.wait_for_arrivals());
   std::jthread follower([&] { EXPECT_EQ(read("/f.md"), "late"); });
   EXPECT_TRUE(eventually([&] {
-    return domain->fills().file_flights().counts().followers.load() == 1 && short_deadline.deadline.expired();
+    return core->fills().file_flights().counts().followers.load() == 1 && short_deadline.deadline.expired();
   }));
   gate.open();
 }
 
 TEST_F(FlightsTest, FollowerWithoutADeadlineUsesTheDefaultTimeout) {
-  CoherenceConfig config;
+  CacheCoreConfig config;
   config.inflight.follower_timeout_ms = 20;
   open_hooked(config, {});
   put_in_backend("/f.md", "late");
@@ -210,7 +210,7 @@ TEST_F(FlightsTest, FollowerWithoutADeadlineUsesTheDefaultTimeout) {
 }
 
 TEST_F(FlightsTest, TimedOutLeaderIsReplaced) {
-  CoherenceConfig config;
+  CacheCoreConfig config;
   config.inflight.leader_timeout_ms = 1;
   open_hooked(config, {});
   put_in_backend("/f.md", "fine");
@@ -224,15 +224,15 @@ TEST_F(FlightsTest, TimedOutLeaderIsReplaced) {
   const Deadline until = Deadline::in_ms(2);
   while (!until.expired()) std::this_thread::yield();
   EXPECT_EQ(read("/f.md"), "fine");
-  EXPECT_EQ(domain->fills().file_flights().counts().leaders_replaced.load(), 1U);
+  EXPECT_EQ(core->fills().file_flights().counts().leaders_replaced.load(), 1U);
   gate.open();
   hung.join();
   EXPECT_EQ(read("/f.md"), "fine");
-  EXPECT_EQ(domain->fills().file_flights().active(), 0U);
+  EXPECT_EQ(core->fills().file_flights().active(), 0U);
 }
 
 TEST_F(FlightsTest, FullTableFallsBackToBoundedDirectReads) {
-  CoherenceConfig config;
+  CacheCoreConfig config;
   config.inflight.max_flights = 1;
   config.max_direct_reads = 1;
   open_hooked(config, {});
@@ -248,7 +248,7 @@ TEST_F(FlightsTest, FullTableFallsBackToBoundedDirectReads) {
   short_deadline.deadline = Deadline::in_ms(20);
   EXPECT_EQ(text_of(cached->read(short_deadline, path_of("/c"), 0, 0)), "ERROR timeout")
       << "the limit of direct reads is reached too";
-  EXPECT_EQ(domain->counters().read(CacheCounter::direct_read_timeout), 1U);
+  EXPECT_EQ(core->counters().read(CacheCounter::direct_read_timeout), 1U);
   gate.open();
   first.join();
   second.join();

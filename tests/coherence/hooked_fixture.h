@@ -16,9 +16,9 @@ class HookedFixture : public CacheFixture {
  protected:
   void SetUp() override { open_hooked({}, {}); }
 
-  void open_hooked(CoherenceConfig config, CachedMountConfig mount, const Clock& clock = Clock::system()) {
+  void open_hooked(CacheCoreConfig config, MountCacheConfig mount, const Clock& clock = Clock::system()) {
     cached.reset();
-    domain.reset();
+    core.reset();
     auto memory = as_file_system(MemBackend::open({}));
     ASSERT_TRUE(memory);
     hooked = std::make_shared<HookedFileSystem>(std::shared_ptr<FileSystem>(*std::move(memory)));

@@ -140,9 +140,9 @@ class ImplicitAncestors : public HookedFixture, public ::testing::WithParamInter
       memory.dram_bytes = uint64_t{1} << 20;
       near = EmbeddedProvider::create(memory).value();
     }
-    CoherenceConfig config;
+    CacheCoreConfig config;
     config.inflight.follower_timeout_ms = 1;  // a reader that joins the paused leader fails instead of waiting
-    CachedMountConfig mount;
+    MountCacheConfig mount;
     mount.cached_grep = true;
     mount.policy.negative_ttl_ms = 1'000;
     mount.policy.negative_names = {"a", "b", "c", "leaf"};

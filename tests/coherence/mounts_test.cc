@@ -32,7 +32,7 @@ class MountsTest : public CacheFixture {
 TEST_F(MountsTest, BackendsSharingAProviderAreIsolated) {
   auto memory = as_file_system(MemBackend::open({}));
   ASSERT_TRUE(memory);
-  CachedFileSystem other(std::shared_ptr<FileSystem>(*std::move(memory)), domain, {.mount_path = "/other"});
+  CachedFileSystem other(std::shared_ptr<FileSystem>(*std::move(memory)), core, {.mount_path = "/other"});
   ASSERT_TRUE(write("/f", "mine"));
   ASSERT_TRUE(write_to(other, "/f", "other's"));
   for (int i = 0; i < 2; ++i) {
@@ -45,7 +45,7 @@ TEST_F(MountsTest, BackendsSharingAProviderAreIsolated) {
 }
 
 TEST_F(MountsTest, TwoMountsOfOneBackendSeeEachOthersWrites) {
-  CachedFileSystem other(backend, domain, {.mount_path = "/again"});
+  CachedFileSystem other(backend, core, {.mount_path = "/again"});
   ASSERT_TRUE(mkdir("/d"));
   ASSERT_TRUE(write("/d/f", "one"));
   EXPECT_EQ(read_of(other, "/d/f"), "one");
@@ -60,7 +60,7 @@ TEST_F(MountsTest, TwoMountsOfOneBackendSeeEachOthersWrites) {
 }
 
 TEST_F(MountsTest, UncachedMountInvalidatesOtherMounts) {
-  CachedFileSystem off(backend, domain, {.mount_path = "/off", .enabled = false});
+  CachedFileSystem off(backend, core, {.mount_path = "/off", .enabled = false});
   ASSERT_TRUE(write("/f", "one"));
   EXPECT_EQ(read("/f"), "one");
   ASSERT_TRUE(write_to(off, "/f", "two"));

@@ -15,7 +15,7 @@ class NearTierTest : public WatchedFixture {
   void SetUp() override { begin({}, {}); }
 
   // Starts over with a remote provider, a near cache of `near_bytes`, and "old" in /d/f.
-  void begin(CoherenceConfig config, CachedMountConfig mount, uint64_t near_bytes = uint64_t{4} << 20,
+  void begin(CacheCoreConfig config, MountCacheConfig mount, uint64_t near_bytes = uint64_t{4} << 20,
              const Clock& clock = Clock::system()) {
     close_watched();
     open({}, {});
@@ -34,7 +34,7 @@ class NearTierTest : public WatchedFixture {
     const std::vector<ProviderMetric> metrics = near->metrics();
     return std::ranges::find(metrics, "dram_objects", &ProviderMetric::name)->value;
   }
-  uint64_t near_count(NearCounter counter) const { return domain->near()->read(counter); }
+  uint64_t near_count(NearCounter counter) const { return core->near()->read(counter); }
   // Returns the number of provider calls that `action` makes.
   template <typename Action>
   uint64_t count_provider_calls(const Action& action) {
@@ -72,7 +72,7 @@ TEST_F(NearTierTest, SupportsNonBlockingReads) {
 
 TEST_F(NearTierTest, CopiesProviderHits) {
   EXPECT_EQ(read("/d/f"), "old");
-  domain->near()->clear();
+  core->near()->clear();
   EXPECT_EQ(count_provider_calls([&] { EXPECT_EQ(read("/d/f"), "old"); }), 1U);
   EXPECT_EQ(near_objects(), 1);
   EXPECT_EQ(count_provider_calls([&] { EXPECT_EQ(read("/d/f"), "old"); }), 0U);
@@ -86,7 +86,7 @@ TEST_F(NearTierTest, PurgeWorksEvenIfTheProviderCannotEnumerate) {
     ProviderCapabilities capabilities = provider->capabilities();
     capabilities.enumerates = enumerates;
     provider->set_capabilities(capabilities);
-    const auto purged = domain->tiers().purge_account("d", Deadline::in_ms(5'000));
+    const auto purged = core->tiers().purge_account("d", Deadline::in_ms(5'000));
     if (enumerates) {
       EXPECT_EQ(purged.value(), 1U);
     } else {
@@ -137,7 +137,7 @@ TEST_F(NearTierTest, ServesDuringAProviderOutage) {
   provider->set_down(true);
   EXPECT_EQ(read("/d/f"), "old");
   for (int i = 0; i < 10; ++i) (void)read("/d/absent");
-  EXPECT_NE(domain->provider().state(), BreakerState::closed);
+  EXPECT_NE(core->provider().state(), BreakerState::closed);
   const uint64_t hits_before = near_count(NearCounter::hits);
   EXPECT_EQ(read("/d/f"), "old");
   EXPECT_EQ(near_count(NearCounter::hits), hits_before + 1);
@@ -149,9 +149,9 @@ TEST_F(NearTierTest, ServesDuringAProviderOutage) {
   EXPECT_EQ(read("/d/g"), "other");
   EXPECT_EQ(near_count(NearCounter::hits), hits_before + 3);
   provider->set_down(false);
-  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
+  EXPECT_TRUE(core->invalidation_worker().drain(Deadline::in_ms(20'000)));
   EXPECT_EQ(read("/d/f"), "new");
-  domain->near()->clear();
+  core->near()->clear();
   EXPECT_EQ(read("/d/f"), "new") << "the provider's old entry was deleted or is rejected";
 }
 
@@ -159,7 +159,7 @@ TEST_F(NearTierTest, NewEpochClearsIt) {
   EXPECT_EQ(read("/d/f"), "old");
   put_in_backend("/d/f", "changed past the cache");
   EXPECT_EQ(read("/d/f"), "old");
-  ASSERT_TRUE(domain->flush());
+  ASSERT_TRUE(core->flush());
   EXPECT_EQ(near_objects(), 0);
   EXPECT_EQ(read("/d/f"), "changed past the cache");
 }
@@ -180,13 +180,13 @@ TEST_F(NearTierTest, IsUnusedWhileHitsAreRevalidated) {
 
 TEST_F(NearTierTest, CopyExpiresWithTheProvidersEntry) {
   ManualClock clock(1'000'000'000'000'000'000);
-  CoherenceConfig config;
+  CacheCoreConfig config;
   config.default_ttl_ms = 10'000;
   begin(config, {}, uint64_t{4} << 20, clock);
   EXPECT_EQ(read("/d/f"), "old");
   put_in_backend("/d/f", "changed past the cache");
   clock.advance_ms(9'000);
-  domain->near()->clear();
+  core->near()->clear();
   EXPECT_EQ(read("/d/f"), "old");  // copied now, nine seconds old
   EXPECT_EQ(read("/d/f"), "old");
   clock.advance_ms(2'000);
@@ -196,7 +196,7 @@ TEST_F(NearTierTest, CopyExpiresWithTheProvidersEntry) {
 
 TEST_F(NearTierTest, RevalidationAppliesToCopies) {
   ManualClock clock(1'000'000'000'000'000'000);
-  CachedMountConfig mount;
+  MountCacheConfig mount;
   mount.revalidate_ms = 1'000;
   begin({}, mount, uint64_t{4} << 20, clock);
   EXPECT_EQ(read("/d/f"), "old");
@@ -210,7 +210,7 @@ TEST_F(NearTierTest, CorruptCopyFallsBackToTheProvider) {
   EXPECT_EQ(read("/d/f"), "old");
   ASSERT_TRUE(near->put(key_of("/d/f", ObjectKind::file), {"", "no envelope"}, {}, Deadline::never()));
   EXPECT_EQ(count_provider_calls([&] { EXPECT_EQ(read("/d/f"), "old"); }), 1U);
-  EXPECT_EQ(domain->counters().read(CacheCounter::damaged), 1U);
+  EXPECT_EQ(core->counters().read(CacheCounter::damaged), 1U);
   EXPECT_EQ(count_provider_calls([&] { EXPECT_EQ(read("/d/f"), "old"); }), 0U);
 }
 
@@ -225,7 +225,7 @@ TEST_F(NearTierTest, LargeEntryComesFromTheProvider) {
 
 TEST_F(NearTierTest, SkipsSharedBackends) {
   close_watched();
-  CachedMountConfig mount;
+  MountCacheConfig mount;
   mount.use.shared = true;
   open_watched_over({}, mount);
   EXPECT_EQ(read("/d/f"), "old");
@@ -235,7 +235,7 @@ TEST_F(NearTierTest, SkipsSharedBackends) {
 
 TEST_F(NearTierTest, WriteDuringACopyNeedsNoSecondProviderDelete) {
   EXPECT_EQ(read("/d/f"), "old");
-  domain->near()->clear();
+  core->near()->clear();
   auto copies = PausePoints::arm("near.before_copy");
   std::jthread reader([&] { (void)read("/d/f"); });
   ASSERT_TRUE(copies->wait_for_arrival());
@@ -244,7 +244,7 @@ TEST_F(NearTierTest, WriteDuringACopyNeedsNoSecondProviderDelete) {
   EXPECT_EQ(read("/d/f"), "new");
   copies->release();
   reader.join();
-  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(20'000)));
+  EXPECT_TRUE(core->invalidation_worker().drain(Deadline::in_ms(20'000)));
   EXPECT_EQ(read("/d/f"), "new");
   EXPECT_EQ(provider->key_calls(Op::erase, key_of("/d/f", ObjectKind::file).text()), erases);
 }
@@ -252,7 +252,7 @@ TEST_F(NearTierTest, WriteDuringACopyNeedsNoSecondProviderDelete) {
 TEST_F(NearTierTest, ReportsMetrics) {
   (void)read("/d/f");
   (void)read("/d/f");
-  const std::vector<ProviderMetric> metrics = domain->near()->metrics();
+  const std::vector<ProviderMetric> metrics = core->near()->metrics();
   const auto value = [&](std::string_view name) {
     const auto found = std::ranges::find_if(metrics, [&](const ProviderMetric& at) { return at.name == name; });
     return found == metrics.end() ? -1 : found->value;

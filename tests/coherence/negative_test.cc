@@ -19,13 +19,13 @@ class NegativeTest : public HookedFixture {
     open_without_listings(mount);
   }
   // Listings would otherwise answer in place of the negative cache.
-  void open_without_listings(const CachedMountConfig& config) {
+  void open_without_listings(const MountCacheConfig& config) {
     open_hooked({}, config, clock);
     hooked->mutable_traits().guarantees.listings_prove_absence = false;
   }
   uint64_t negative_hits() const { return cached->count(CacheCounter::negative_hit); }
   ManualClock clock;
-  CachedMountConfig mount;
+  MountCacheConfig mount;
 };
 
 TEST_F(NegativeTest, IsOffByDefault) {
@@ -70,9 +70,9 @@ TEST_F(NegativeTest, OtherErrorsAreNotCached) {
     fail_operation("read_file", code);
     EXPECT_EQ(read("/.abstract.md"), "ERROR " + std::string(kind_name(code)));
     hooked->set_before({});
-    EXPECT_TRUE(domain->flush());
+    EXPECT_TRUE(core->flush());
     EXPECT_EQ(read("/.abstract.md"), "there") << kind_name(code);
-    EXPECT_TRUE(domain->flush());
+    EXPECT_TRUE(core->flush());
   }
   EXPECT_EQ(negative_hits(), 0U);
 }
@@ -155,7 +155,7 @@ TEST_P(NegativeInvalidation, CreationInvalidatesTheEntryOfASlowRead) {
     reader.join();
     PausePoints::clear();
     EXPECT_NE(read(kPath), "ERROR not_found") << point;
-    EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(10'000)));
+    EXPECT_TRUE(core->invalidation_worker().drain(Deadline::in_ms(10'000)));
     EXPECT_NE(read(kPath), "ERROR not_found") << point;
   }
 }
@@ -169,7 +169,7 @@ TEST_F(NegativeTest, RejectsAnEntryOfAnOlderEpoch) {
   std::jthread reader([&] { (void)read("/.abstract.md"); });
   ASSERT_TRUE(armed->wait_for_arrival());
   ASSERT_TRUE(write("/.abstract.md", "there"));
-  EXPECT_TRUE(domain->flush());
+  EXPECT_TRUE(core->flush());
   armed->release();
   reader.join();
   EXPECT_EQ(read("/.abstract.md"), "there");

@@ -143,12 +143,12 @@ class TestCluster {
     return tree;
   }
   TestNode& start(TestNode& node, std::unique_ptr<LogSource> source) {
-    CachedMountConfig mount;
+    MountCacheConfig mount;
     mount.use.make_coordinator = [&](CoordinatorOptions options) {
       return std::make_shared<Coordinator>(std::move(source), std::move(options));
     };
-    const auto domain = std::make_shared<CoherenceDomain>(CoherenceConfig(), std::make_shared<ScriptedProvider>());
-    node.fs = std::make_shared<CachedFileSystem>(backend_, domain, mount);
+    const auto core = std::make_shared<CacheCore>(CacheCoreConfig(), std::make_shared<ScriptedProvider>());
+    node.fs = std::make_shared<CachedFileSystem>(backend_, core, mount);
     return node;
   }
 

@@ -19,10 +19,10 @@ class NonBlocking : public CacheFixture {
     CacheFixture::SetUp();
     open_embedded({});
   }
-  void open_embedded(const CachedMountConfig& mount, CoherenceConfig config = {}) {
+  void open_embedded(const MountCacheConfig& mount, CacheCoreConfig config = {}) {
     cached.reset();
-    domain = std::make_shared<CoherenceDomain>(std::move(config), *EmbeddedProvider::create({}));
-    cached = std::make_shared<CachedFileSystem>(backend, domain, mount);
+    core = std::make_shared<CacheCore>(std::move(config), *EmbeddedProvider::create({}));
+    cached = std::make_shared<CachedFileSystem>(backend, core, mount);
   }
   std::string read_nonblocking(std::string_view path) {
     const std::optional<Bytes> data = cached->try_read(ctx, path_of(path));
@@ -83,9 +83,9 @@ TEST_F(NonBlocking, DropsACorruptEntry) {
   for (int hits = 1; read_nonblocking("/a.md") != "(nothing)"; ++hits) {
     ASSERT_LT(hits, 1'024) << "one hit in 1,024 is verified";
   }
-  EXPECT_EQ(domain->counters().read(CacheCounter::damaged), 1U);
+  EXPECT_EQ(core->counters().read(CacheCounter::damaged), 1U);
   EXPECT_EQ(read("/a.md"), "hello");
-  EXPECT_EQ(domain->counters().read(CacheCounter::damaged), 1U) << "it was dropped";
+  EXPECT_EQ(core->counters().read(CacheCounter::damaged), 1U) << "it was dropped";
   EXPECT_EQ(read_nonblocking("/a.md"), "hello");
 }
 
@@ -117,7 +117,7 @@ TEST_F(NonBlocking, MissesIfTheCacheIsOffOrBypassed) {
 }
 
 TEST_F(NonBlocking, MissesAfterInvalidationOnARevalidatingMount) {
-  CachedMountConfig mount;
+  MountCacheConfig mount;
   mount.revalidate_ms = 1;
   open_embedded(mount);
   put_in_backend("/a.md", "hello");
@@ -168,7 +168,7 @@ TEST_F(NonBlocking, StatUsesTheFileEntryOrTheParentListing) {
 
 // Regression: the call used to block on the backend to revalidate the entry.
 TEST_F(NonBlocking, MissesOnASharedBackend) {
-  CachedMountConfig mount;
+  MountCacheConfig mount;
   mount.use.shared = true;
   open_embedded(mount);
   put_in_backend("/a.md", "hello");

@@ -22,8 +22,8 @@ class Outage : public HookedFixture {
     for (int i = 0; i < 200; ++i) put_in_backend("/d/f" + std::to_string(i), "data");
     provider->add_rule({.action = ScriptedProvider::Action::lose, .delay_ms = 60'000});
   }
-  static CoherenceConfig guard() {
-    CoherenceConfig config;
+  static CacheCoreConfig guard() {
+    CacheCoreConfig config;
     config.guard.operation_timeout_ms = 20;
     config.guard.failures_to_open = 1;
     config.guard.first_pause_ms = 60'000;
@@ -31,7 +31,7 @@ class Outage : public HookedFixture {
     config.invalidation.sweep_interval_ms = 0;
     return config;
   }
-  CoherenceConfig outage_config = guard();
+  CacheCoreConfig outage_config = guard();
   void read_files(int count) {
     for (int i = 0; i < count; ++i) EXPECT_EQ(read("/d/f" + std::to_string(i)), "data");
   }
@@ -44,7 +44,7 @@ TEST_F(Outage, CostsReadersOnlyOneTimeout) {
   EXPECT_GE(sent, 1U);
   read_files(200);
   EXPECT_EQ(provider->total_calls(), sent) << "the breaker rejects further calls";
-  EXPECT_EQ(domain->provider().state(), BreakerState::open);
+  EXPECT_EQ(core->provider().state(), BreakerState::open);
 }
 
 TEST_F(Outage, CostsWritersOnlyOneTimeout) {
@@ -61,11 +61,11 @@ TEST_F(Outage, EndsAfterASuccessfulProbe) {
   outage_config.guard.max_pause_ms = 50;
   open_hanging();
   (void)read("/d/f0");
-  ASSERT_EQ(domain->provider().state(), BreakerState::open);
+  ASSERT_EQ(core->provider().state(), BreakerState::open);
   provider->clear_rules();
   EXPECT_TRUE(eventually([&, before = hits()] {
     EXPECT_EQ(read("/d/f1"), "data");
-    return hits() > before && domain->provider().state() == BreakerState::closed;
+    return hits() > before && core->provider().state() == BreakerState::closed;
   }));
 }
 

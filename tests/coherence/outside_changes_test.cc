@@ -45,8 +45,8 @@ class OutsideChangesTest : public HookedFixture {
     backend = hooked;
     mount.revalidate_ms = kRevalidateMs;
     mount.policy.negative_ttl_ms = 1'000;
-    domain = std::make_shared<CoherenceDomain>(CoherenceConfig(), EmbeddedProvider::create({}).value(), clock);
-    cached = std::make_shared<CachedFileSystem>(backend, domain, mount);
+    core = std::make_shared<CacheCore>(CacheCoreConfig(), EmbeddedProvider::create({}).value(), clock);
+    cached = std::make_shared<CachedFileSystem>(backend, core, mount);
     put_in_backend("/d/f", "old");
     put_in_backend("/d/same", "same");
   }
@@ -56,11 +56,11 @@ class OutsideChangesTest : public HookedFixture {
   bool file_event(std::string_view path, bool renamed_into_place = false) {
     return cached->on_outside_change(path_of(path), /*is_directory=*/false, renamed_into_place);
   }
-  uint64_t revalidated() const { return domain->counters().read(CacheCounter::revalidated); }
+  uint64_t revalidated() const { return core->counters().read(CacheCounter::revalidated); }
 
   ManualClock clock{Clock::system().wall_ns() + 3'600 * kNsPerSec};
   contract::TempDir dir;
-  CachedMountConfig mount;
+  MountCacheConfig mount;
 };
 
 TEST_F(OutsideChangesTest, AbsenceOfASummaryIsTrustedForOneSecond) {
@@ -95,7 +95,7 @@ TEST_F(OutsideChangesTest, SlowReadDoesNotExtendAnAbsence) {
 }
 
 TEST_F(OutsideChangesTest, FileRevalidatedByAListingTakesItsAge) {
-  cached = std::make_shared<CachedFileSystem>(std::make_shared<VersionedListings>(backend), domain, mount);
+  cached = std::make_shared<CachedFileSystem>(std::make_shared<VersionedListings>(backend), core, mount);
   EXPECT_EQ(read("/d/f"), "old");
   clock.advance_ms(kRevalidateMs / 2);
   EXPECT_EQ(list("/d"), "f same");

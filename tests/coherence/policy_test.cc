@@ -12,7 +12,7 @@ namespace {
 class CachePolicyTest : public HookedFixture {
  protected:
   void open_with(CachePolicyConfig policy) {
-    CachedMountConfig mount;
+    MountCacheConfig mount;
     mount.policy = std::move(policy);
     open_hooked({}, mount, clock);
   }
@@ -31,8 +31,8 @@ class CachePolicyTest : public HookedFixture {
   }
   bool provider_holds(std::string_view path, ObjectKind kind) {
     const Path at = path_of(path);
-    const auto identity = domain->backends().get(backend->traits().identity);
-    const auto found = provider->get(domain->tiers().key(CachePath(*identity, at), kind), Deadline::never());
+    const auto identity = core->backends().get(backend->traits().identity);
+    const auto found = provider->get(core->tiers().key(CachePath(*identity, at), kind), Deadline::never());
     return found && found->has_value();
   }
   ManualClock clock;
@@ -139,8 +139,8 @@ TEST(AccountShare, ImportDoesNotEvictOtherAccounts_TSANFULL) {
     auto backend = std::shared_ptr<FileSystem>(as_file_system(MemBackend::open({})).value());
     auto provider = std::shared_ptr<CacheProvider>(
         EmbeddedProvider::create({.dram_bytes = 4 << 20, .account_share_percent = share_percent}).value());
-    auto domain = std::make_shared<CoherenceDomain>(CoherenceConfig{}, provider);
-    CachedFileSystem cached(backend, domain, {});
+    auto core = std::make_shared<CacheCore>(CacheCoreConfig{}, provider);
+    CachedFileSystem cached(backend, core, {});
     const Context ctx;
     const auto path = [](const char* account, int i) { return path_of(fmt::format("/{}/f{}", account, i)); };
     constexpr int kWorkingSet = 1'000;
@@ -157,7 +157,7 @@ TEST(AccountShare, ImportDoesNotEvictOtherAccounts_TSANFULL) {
     }
     // An entry whose record collides with that of an imported file is revalidated, but it was not evicted.
     const auto found = [&] {
-      return cached.count(CacheCounter::file_hit) + domain->counters().read(CacheCounter::revalidate_failed);
+      return cached.count(CacheCounter::file_hit) + core->counters().read(CacheCounter::revalidate_failed);
     };
     const uint64_t before = found();
     for (int i = 0; i < kWorkingSet; ++i) EXPECT_TRUE(cached.read(ctx, path("quiet", i), 0, 0));

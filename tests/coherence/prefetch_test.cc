@@ -27,7 +27,7 @@ class Prefetch : public HookedFixture {
 
   // Creates /r with three subdirectories, each with an abstract, an overview and a page. Hot keys are off, because they
   // would make every miss a trigger.
-  void begin(CoherenceConfig config, CachedMountConfig mount, PrefetchConfig prefetch = {},
+  void begin(CacheCoreConfig config, MountCacheConfig mount, PrefetchConfig prefetch = {},
              uint64_t busy_reads_per_second = 0) {
     prefetch.enabled = true;
     prefetch.busy_reads_per_second = busy_reads_per_second;
@@ -67,7 +67,7 @@ class Prefetch : public HookedFixture {
     return static_cast<size_t>(
         std::ranges::count_if(all, [&](const std::string& read) { return read.contains(part); }));
   }
-  bool idle() { return domain->prefetch_executor()->wait_until_idle(Deadline::in_ms(20'000)); }
+  bool idle() { return core->prefetch_executor()->wait_until_idle(Deadline::in_ms(20'000)); }
   uint64_t count(CacheCounter counter) const { return cached->count(counter); }
   uint64_t triggered() const { return count(CacheCounter::prefetch_triggered); }
 
@@ -155,7 +155,7 @@ TEST_F(Prefetch, OverviewHitPrefetchesTheNamedFilesInOrder) {
 }
 
 TEST_F(Prefetch, EnteringAScopeReadsItsHotKeys) {
-  CoherenceConfig config;
+  CacheCoreConfig config;
   config.prefetch.enabled = true;
   open_over(config, {}, clock);
   for (const char* file : {"hot.md", "warm.md", "cold.md", "door.md"}) {
@@ -254,7 +254,7 @@ class NoPrefetch : public Prefetch, public ::testing::WithParamInterface<NoPrefe
 
 // The excluded directory neither triggers prefetches nor is prefetched from its parent.
 TEST_P(NoPrefetch, ExcludedPathsAreNotPrefetched) {
-  CachedMountConfig mount;
+  MountCacheConfig mount;
   mount.policy = GetParam().policy;
   begin({}, mount);
   make_directory("/r/sensitive/inside");
@@ -314,8 +314,8 @@ TEST_F(Prefetch, StopsIfTheCacheIsOffOrTheProviderIsDown) {
   EXPECT_EQ(triggered(), 0U);
   cached->set_enabled(true);
   provider->set_down(true);
-  for (int i = 0; domain->provider().state() == BreakerState::closed && i < 1'000; ++i) (void)read("/r/a/page.md");
-  ASSERT_NE(domain->provider().state(), BreakerState::closed);
+  for (int i = 0; core->provider().state() == BreakerState::closed && i < 1'000; ++i) (void)read("/r/a/page.md");
+  ASSERT_NE(core->provider().state(), BreakerState::closed);
   (void)list("/r");
   ASSERT_TRUE(idle());
   EXPECT_EQ(triggered(), 0U) << "prefetched entries could not be stored";
@@ -323,7 +323,7 @@ TEST_F(Prefetch, StopsIfTheCacheIsOffOrTheProviderIsDown) {
 
 TEST_F(Prefetch, IsOffByDefault) {
   open_hooked({}, {});
-  EXPECT_EQ(domain->prefetch_executor(), nullptr);
+  EXPECT_EQ(core->prefetch_executor(), nullptr);
   make_directory("/r/a");
   (void)list("/r");
   EXPECT_EQ(read("/r/a/.abstract.md"), "abstract of /r/a");
@@ -401,9 +401,8 @@ TEST_F(Prefetch, ReaderJoinsARunningPrefetch) {
   std::string seen;
   std::jthread reader([&] { seen = read("/r/a/.abstract.md"); });
   const Deadline deadline = Deadline::in_ms(20'000);
-  while (domain->fills().file_flights().counts().followers.load() == 0 && !deadline.expired())
-    std::this_thread::yield();
-  EXPECT_EQ(domain->fills().file_flights().counts().followers.load(), 1U);
+  while (core->fills().file_flights().counts().followers.load() == 0 && !deadline.expired()) std::this_thread::yield();
+  EXPECT_EQ(core->fills().file_flights().counts().followers.load(), 1U);
   paused->release();
   reader.join();
   ASSERT_TRUE(idle());
@@ -458,12 +457,12 @@ TEST_F(Prefetch, FillsTheNearTierToo) {
   ProviderCapabilities capabilities = ScriptedProvider::all_capabilities();
   capabilities.zero_copy = false;
   provider->set_capabilities(capabilities);
-  CoherenceConfig config;
+  CacheCoreConfig config;
   config.prefetch.enabled = true;
   // One abstract is in the provider but not in the near cache; the others are not cached.
   open_over(config, {}, clock);
   (void)read("/r/a/.abstract.md");
-  domain->near()->clear();
+  core->near()->clear();
   (void)list("/r");
   ASSERT_TRUE(idle());
   provider->reset_counters();
@@ -478,7 +477,7 @@ TEST_F(Prefetch, MutationInvalidatesAPrefetchedNearCopy) {
   near = EmbeddedProvider::create({.dram_bytes = uint64_t{4} << 20}).value();
   begin({}, {}, {.concurrency = 1});
   (void)read("/r/a/.abstract.md");
-  domain->near()->clear();
+  core->near()->clear();
   const auto paused = PausePoints::arm("lookup_many.after_get");
   (void)list("/r");
   ASSERT_TRUE(paused->wait_for_arrival());
@@ -517,11 +516,11 @@ TEST_F(Prefetch, IsThrottledAtAHighReadRate) {
   }
   EXPECT_GT(count(CacheCounter::prefetch_throttled), 0U);
   // After a pause, reads trigger prefetches again.
-  while (domain->prefetch_executor()->busy() && !until.expired()) std::this_thread::yield();
-  EXPECT_FALSE(domain->prefetch_executor()->busy());
+  while (core->prefetch_executor()->busy() && !until.expired()) std::this_thread::yield();
+  EXPECT_FALSE(core->prefetch_executor()->busy());
   const auto filled = [&] { return count(CacheCounter::prefetch_filled); };
   while (filled() == 0 && !until.expired()) {
-    while (domain->prefetch_executor()->busy() && !until.expired()) std::this_thread::yield();
+    while (core->prefetch_executor()->busy() && !until.expired()) std::this_thread::yield();
     clock.advance_ms(10'000);  // past the cooldown
     list();
     EXPECT_TRUE(idle());

@@ -36,7 +36,7 @@ class CapabilityVariants : public CacheFixture, public ::testing::WithParamInter
     ProviderCapabilities capabilities = ScriptedProvider::all_capabilities();
     GetParam().modify(capabilities);
     provider->set_capabilities(capabilities);
-    CoherenceConfig config;
+    CacheCoreConfig config;
     config.default_ttl_ms = 3'600'000;
     open_over(config, {});
   }
@@ -80,13 +80,13 @@ TEST_P(CapabilityVariants, ResultsMatchTheBackend) {
   expect_matches_backend("rename");
   ASSERT_TRUE(cached->rename(ctx, path_of("/d"), path_of("/e")));
   expect_matches_backend("rename of the directory");
-  if (const auto swept = domain->invalidation_worker().sweep(); !swept) {
+  if (const auto swept = core->invalidation_worker().sweep(); !swept) {
     EXPECT_EQ(swept.error().code, ErrorCode::not_supported);
   }
   expect_matches_backend("sweep");
   ASSERT_TRUE(cached->remove_all(ctx, path_of("/e")));
   expect_matches_backend("remove_all");
-  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(10'000)));
+  EXPECT_TRUE(core->invalidation_worker().drain(Deadline::in_ms(10'000)));
   expect_matches_backend("drain");
 }
 
@@ -99,7 +99,7 @@ TEST_F(UnknownPutTest, LateWritePutIsNotServed) {
   provider->add_rule({.op = scripted::Op::put, .action = scripted::Action::land_late, .times = 1});
   ASSERT_TRUE(write("/f", "first"));
   ASSERT_TRUE(cached->remove(ctx, path_of("/f")));
-  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(10'000)));
+  EXPECT_TRUE(core->invalidation_worker().drain(Deadline::in_ms(10'000)));
   EXPECT_EQ(provider->land_all(), 1U);
   EXPECT_EQ(read("/f"), "ERROR not_found");
   ASSERT_TRUE(write("/f", "second"));
@@ -111,7 +111,7 @@ TEST_F(UnknownPutTest, LateFillPutIsNotServed) {
   provider->add_rule({.op = scripted::Op::put, .action = scripted::Action::land_late, .times = 1});
   EXPECT_EQ(read("/f"), "old");
   ASSERT_TRUE(cached->write(ctx, path_of("/f"), "+new", 0, WriteFlag::append));
-  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(10'000)));
+  EXPECT_TRUE(core->invalidation_worker().drain(Deadline::in_ms(10'000)));
   EXPECT_EQ(provider->land_all(), 1U);
   EXPECT_EQ(read("/f"), "old+new");
 }
@@ -121,7 +121,7 @@ TEST_F(UnknownPutTest, LatePutAfterASweepIsNotServed) {
   provider->add_rule({.op = scripted::Op::put, .action = scripted::Action::land_late, .times = 1});
   EXPECT_EQ(read("/d/f"), "old");
   ASSERT_TRUE(cached->remove_all(ctx, path_of("/d")));
-  ASSERT_TRUE(domain->invalidation_worker().sweep());
+  ASSERT_TRUE(core->invalidation_worker().sweep());
   EXPECT_EQ(provider->land_all(), 1U);
   EXPECT_EQ(read("/d/f"), "ERROR not_found");
 }

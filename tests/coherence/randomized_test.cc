@@ -59,8 +59,8 @@ TEST_P(RandomizedCoherence, EveryResultMatchesTheBackend_SLOW) {
     const bool any_late = GetParam().provider_faults.delay_write > 0;
     EXPECT_EQ(report->restarts.delayed_across_restarts > 0, any_late) << report->text();
   }
-  if (GetParam().domain.prefetch.enabled) {
-    EXPECT_GT(report->read_ahead, report->operations / 1'000) << report->text();
+  if (GetParam().core.prefetch.enabled) {
+    EXPECT_GT(report->prefetched, report->operations / 1'000) << report->text();
   }
   fmt::print("{}\n", report->text());
 }

@@ -84,13 +84,13 @@ TEST_F(CoherenceRegression, SampledChecksumsAreCheckedOnTheHitPath) {
   const std::shared_ptr<CacheProvider> embedded = EmbeddedProvider::create({}).value();
   put_in_backend("/d/f", "right bytes");
   cached.reset();
-  domain = std::make_shared<CoherenceDomain>(CoherenceConfig{}, embedded);
-  cached = std::make_shared<CachedFileSystem>(backend, domain, CachedMountConfig{});
+  core = std::make_shared<CacheCore>(CacheCoreConfig{}, embedded);
+  cached = std::make_shared<CachedFileSystem>(backend, core, MountCacheConfig{});
   EXPECT_EQ(read("/d/f"), "right bytes");
   const Bytes cached_bytes = cached->read(ctx, kFile, 0, 0).value();
   *const_cast<char*>(cached_bytes.data()) = 'R';  // simulates memory corruption
   for (int i = 0; i < 1'100; ++i) (void)read("/d/f");
-  EXPECT_EQ(domain->counters().read(CacheCounter::damaged), 1U);
+  EXPECT_EQ(core->counters().read(CacheCounter::damaged), 1U);
   EXPECT_EQ(read("/d/f"), "right bytes");
 }
 

@@ -121,8 +121,8 @@ class MutationFlags : public CacheFixture {
     for (const auto& [name, mutate] : mutations) {
       SCOPED_TRACE(name);
       open({}, {});
-      cached = std::make_shared<CachedFileSystem>(std::make_shared<FlaggingFileSystem>(backend, flags), domain,
-                                                  CachedMountConfig{});
+      cached = std::make_shared<CachedFileSystem>(std::make_shared<FlaggingFileSystem>(backend, flags), core,
+                                                  MountCacheConfig{});
       put_in_backend("/d/f", "x");
       put_in_backend("/other", "old");
       EXPECT_EQ(read("/other"), "old");

@@ -99,14 +99,14 @@ class Scans : public ::testing::Test {
   }
   void restart() {
     cached.reset();
-    domain = std::make_shared<CoherenceDomain>(CoherenceConfig(), provider);
+    core = std::make_shared<CacheCore>(CacheCoreConfig(), provider);
     cached = mount();
   }
   std::unique_ptr<CachedFileSystem> mount() {
     config.revalidate_ms = 60'000;
     config.key_lister = lister;
     config.scan_requests_per_minute = 60;
-    return std::make_unique<CachedFileSystem>(store, domain, config);
+    return std::make_unique<CachedFileSystem>(store, core, config);
   }
   void sleep_ms(int64_t ms) { (void)scheduler.wait_for(this, scheduler.monotonic_ns() + ms * kNsPerMs); }
   std::string content(size_t n) { return cached->read(ctx, file(n), 0, 0).value().str(); }
@@ -135,8 +135,8 @@ class Scans : public ::testing::Test {
   const std::shared_ptr<ScannedStore> store = std::make_shared<ScannedStore>();
   const std::shared_ptr<SlowKeyLister> lister = std::make_shared<SlowKeyLister>(store, 10);
   const std::shared_ptr<CacheProvider> provider = EmbeddedProvider::create(EmbeddedConfig()).value();
-  CachedMountConfig config;
-  std::shared_ptr<CoherenceDomain> domain;
+  MountCacheConfig config;
+  std::shared_ptr<CacheCore> core;
   std::unique_ptr<CachedFileSystem> cached;
 };
 

@@ -9,13 +9,13 @@ TEST_F(Scans, KeepFilesAndListingsValidWithoutStoringThem) {
   create_tree(200);  // 25 pages
   read_files(0, 200);
   walk_all();
-  const uint64_t fills = domain->counters().read(CacheCounter::fill);
+  const uint64_t fills = core->counters().read(CacheCounter::fill);
   sleep_ms(130'000);
   EXPECT_TRUE(cached->try_read(ctx, file(7)));
   EXPECT_EQ(read_files(0, 200), 0U);
   EXPECT_EQ(walk_all(), 0U);
   EXPECT_EQ(requests(), 2 * 25U);
-  EXPECT_EQ(domain->counters().read(CacheCounter::fill), fills);
+  EXPECT_EQ(core->counters().read(CacheCounter::fill), fills);
   EXPECT_EQ(cached->scan_warning(), "");
 }
 
@@ -169,10 +169,10 @@ TEST_F(Scans, AFailedScanIsRepeatedBeforeEntriesAreDue) {
 
 TEST_F(Scans, ConfirmationsAreBoundedAndTheirSlotsReused) {
   restart();
-  const AgePolicy ages(domain->clock(), cached->identity(), kNsPerSec, /*exclusive=*/false);
+  const AgePolicy ages(core->clock(), cached->identity(), kNsPerSec, /*exclusive=*/false);
   Confirmations table(*store, ages, 4'096);
   const auto add_many = [&](size_t from) {
-    const ReadStart start{cached->coordinator().view().now(), domain->clock().now_ns()};
+    const ReadStart start{cached->coordinator().view().now(), core->clock().now_ns()};
     size_t found = 0;
     for (size_t n = from; n < from + 5'000; ++n) table.add({cached->identity(), file(n)}, ObjectKind::file, n, start);
     for (size_t n = from; n < from + 5'000; ++n) {

@@ -1,4 +1,4 @@
-// Two coherence domains on one ring, as two processes on one host have. `cached` reads, and `other` writes.
+// Two CacheCores on one ring, as two processes on one host have. `cached` reads, and `other` writes.
 #include <gtest/gtest.h>
 
 #include "ragfs/coordination/ring_log.h"
@@ -29,17 +29,17 @@ class SharedLogTest : public HookedFixture {
 
   static std::shared_ptr<CacheProvider> memory() { return EmbeddedProvider::create({.dram_bytes = 16 << 20}).value(); }
   void open_pair(std::shared_ptr<CacheProvider> ours, std::shared_ptr<CacheProvider> theirs,
-                 const std::string& their_namespace = CoherenceConfig().name_space) {
+                 const std::string& their_namespace = CacheCoreConfig().name_space) {
     open_hooked({}, {});
-    CachedMountConfig mount;
+    MountCacheConfig mount;
     mount.policy.negative_ttl_ms = 1'000;
     mount.use.make_coordinator = [ring = private_ring()](CoordinatorOptions options) {
       return std::make_shared<Coordinator>(std::make_unique<OneRingSource>(ring), std::move(options));
     };
-    domain = std::make_shared<CoherenceDomain>(CoherenceConfig(), std::move(ours));
-    cached = std::make_shared<CachedFileSystem>(backend, domain, mount);
-    other_domain = std::make_shared<CoherenceDomain>(CoherenceConfig{.name_space = their_namespace}, std::move(theirs));
-    other = std::make_shared<CachedFileSystem>(backend, other_domain, mount);
+    core = std::make_shared<CacheCore>(CacheCoreConfig(), std::move(ours));
+    cached = std::make_shared<CachedFileSystem>(backend, core, mount);
+    other_core = std::make_shared<CacheCore>(CacheCoreConfig{.name_space = their_namespace}, std::move(theirs));
+    other = std::make_shared<CachedFileSystem>(backend, other_core, mount);
   }
   bool other_writes(std::string_view path, std::string_view data) {
     return other->write(ctx, path_of(path), data, 0, WriteFlag::create).has_value();
@@ -50,7 +50,7 @@ class SharedLogTest : public HookedFixture {
     EXPECT_EQ(cached->try_read(ctx, path_of(path)).value_or(Bytes()).view(), expected) << path;
   }
 
-  std::shared_ptr<CoherenceDomain> other_domain;
+  std::shared_ptr<CacheCore> other_core;
   std::shared_ptr<CachedFileSystem> other;
 };
 
@@ -82,7 +82,7 @@ TEST_F(SharedLogTest, EachMutationOfTheOtherProcessIsSeenAndTheRestStaysCached) 
   expect_cached("/kept/f", "kept");
   EXPECT_EQ(hooked->calls("read_file") + hooked->calls("version"), 0U);
   put_in_backend("/kept/f", "changed outside");
-  ASSERT_TRUE(other_domain->flush());
+  ASSERT_TRUE(other_core->flush());
   expect_cached("/kept/f", "changed outside");
 }
 
@@ -144,7 +144,7 @@ TEST_F(SharedLogTest, BatchBeyondOneLogEntryInvalidatesOnlyItsCommonAncestor) {
 
 TEST_F(SharedLogTest, LastUnmountLeavesTheLog) {
   const std::weak_ptr<Coordinator> coordinator = cached->identity().coordinator;
-  auto second = std::make_shared<CachedFileSystem>(backend, domain, CachedMountConfig());
+  auto second = std::make_shared<CachedFileSystem>(backend, core, MountCacheConfig());
   cached.reset();
   EXPECT_FALSE(coordinator.expired());
   second.reset();

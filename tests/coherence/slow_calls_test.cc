@@ -28,7 +28,7 @@ class SlowCallsTest : public HookedFixture {
       EXPECT_GE(took_ns, 2'000'000);
     };
     cached.reset();
-    domain.reset();
+    core.reset();
     backend = std::make_shared<BackendFileSystem>(std::make_shared<SlowReadBackend>(), slow_calls);
     open_over({}, {}, Clock::system());
     put_in_backend("/d/f", "data");

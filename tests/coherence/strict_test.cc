@@ -6,8 +6,8 @@
 namespace ragfs {
 namespace {
 
-CoherenceConfig strict_config() {
-  CoherenceConfig config;
+CacheCoreConfig strict_config() {
+  CacheCoreConfig config;
   config.failure_mode = FailureMode::strict;
   config.guard.failures_to_open = 1000;
   config.invalidation.retry_first_ms = 1;
@@ -27,9 +27,9 @@ TEST_F(StrictTest, FailedDeleteReturnsCacheNotUpdated) {
   EXPECT_EQ(kind_of(appended), "cache_not_updated");
   EXPECT_EQ(read_backend("/f"), "old+") << "the backend was changed";
   EXPECT_EQ(read("/f"), "old+");
-  EXPECT_EQ(domain->counters().read(CacheCounter::cache_not_updated), 1U);
+  EXPECT_EQ(core->counters().read(CacheCounter::cache_not_updated), 1U);
   provider->clear_rules();
-  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(10'000))) << "the delete is retried";
+  EXPECT_TRUE(core->invalidation_worker().drain(Deadline::in_ms(10'000))) << "the delete is retried";
   EXPECT_EQ(read("/f"), "old+");
 }
 
@@ -68,7 +68,7 @@ TEST_F(StrictTest, BackendErrorTakesPrecedence) {
 }
 
 TEST_F(StrictTest, OpenBreakerRejectsMutations) {
-  CoherenceConfig config = strict_config();
+  CacheCoreConfig config = strict_config();
   config.guard.failures_to_open = 1;
   config.guard.first_pause_ms = 60'000;
   config.guard.max_pause_ms = 60'000;
@@ -76,7 +76,7 @@ TEST_F(StrictTest, OpenBreakerRejectsMutations) {
   ASSERT_TRUE(write("/f", "old"));
   provider->set_down(true);
   (void)read("/f");
-  ASSERT_EQ(domain->provider().state(), BreakerState::open);
+  ASSERT_EQ(core->provider().state(), BreakerState::open);
   hooked->forget_calls();
   EXPECT_EQ(kind_of(cached->write(ctx, path_of("/f"), "new", 0, WriteFlag::create)), "unavailable");
   EXPECT_EQ(kind_of(cached->remove(ctx, path_of("/f"))), "unavailable");
@@ -87,7 +87,7 @@ TEST_F(StrictTest, OpenBreakerRejectsMutations) {
 
 // A process that only writes must recover too, so the availability check of a write has to probe the provider.
 TEST_F(StrictTest, WritesAloneCloseTheBreaker) {
-  CoherenceConfig config = strict_config();
+  CacheCoreConfig config = strict_config();
   config.guard.failures_to_open = 1;
   config.guard.first_pause_ms = 1;
   config.guard.max_pause_ms = 1;
@@ -96,13 +96,13 @@ TEST_F(StrictTest, WritesAloneCloseTheBreaker) {
   open_hooked(config, {});
   provider->set_down(true);
   EXPECT_EQ(kind_of(cached->write(ctx, path_of("/f"), "one", 0, WriteFlag::create)), "cache_not_updated");
-  ASSERT_EQ(domain->provider().state(), BreakerState::open);
+  ASSERT_EQ(core->provider().state(), BreakerState::open);
   provider->set_down(false);
   const Deadline until = Deadline::in_ms(10'000);
   while (!write("/f", "two") && !until.expired()) {
   }
   EXPECT_EQ(read("/f"), "two");
-  EXPECT_EQ(domain->provider().state(), BreakerState::closed);
+  EXPECT_EQ(core->provider().state(), BreakerState::closed);
 }
 
 class BypassTest : public HookedFixture {};
@@ -122,7 +122,7 @@ TEST_F(BypassTest, EveryOperationWorksWhileTheProviderIsDownFromTheStart) {
 }
 
 TEST_F(BypassTest, RecoveredProviderServesNoStaleData) {
-  CoherenceConfig config;
+  CacheCoreConfig config;
   config.guard.first_pause_ms = 1;
   config.guard.max_pause_ms = 1;
   config.invalidation.retry_first_ms = 1;
@@ -135,7 +135,7 @@ TEST_F(BypassTest, RecoveredProviderServesNoStaleData) {
   provider->set_down(false);  // the provider still has the old entry
   const uint64_t before = hits();
   for (int i = 0; i < 1'000 && hits() == before; ++i) EXPECT_EQ(read("/f"), "new");
-  EXPECT_TRUE(domain->invalidation_worker().drain(Deadline::in_ms(10'000)));
+  EXPECT_TRUE(core->invalidation_worker().drain(Deadline::in_ms(10'000)));
   const Deadline until = Deadline::in_ms(10'000);
   while (hits() == before && !until.expired()) EXPECT_EQ(read("/f"), "new");
   EXPECT_GT(hits(), before) << "the cache is in use again";
@@ -143,7 +143,7 @@ TEST_F(BypassTest, RecoveredProviderServesNoStaleData) {
 
 // Failed deletes wait in a bounded queue. Reads stay coherent when it overflows.
 TEST_F(BypassTest, OutageOverflowsTheRetryQueue) {
-  CoherenceConfig config;
+  CacheCoreConfig config;
   config.guard.failures_to_open = 2;
   config.guard.first_pause_ms = 60'000;
   config.guard.max_pause_ms = 60'000;
@@ -157,9 +157,9 @@ TEST_F(BypassTest, OutageOverflowsTheRetryQueue) {
     EXPECT_TRUE(write(path, "y"));
     EXPECT_EQ(read(path), "y");
   }
-  EXPECT_EQ(domain->invalidation_worker().pending(), 16U);
-  EXPECT_GT(domain->counters().read(CacheCounter::retry_queue_overflow), 0U);
-  EXPECT_EQ(domain->counters().read(CacheCounter::new_epoch), 0U);
+  EXPECT_EQ(core->invalidation_worker().pending(), 16U);
+  EXPECT_GT(core->counters().read(CacheCounter::retry_queue_overflow), 0U);
+  EXPECT_EQ(core->counters().read(CacheCounter::new_epoch), 0U);
 }
 
 }  // namespace

@@ -62,12 +62,12 @@ class CachedTraversal : public HookedFixture {
     HookedFixture::TearDown();
     if (!root.empty()) std::filesystem::remove_all(root);
   }
-  static CachedMountConfig cached_grep_config() {
-    CachedMountConfig mount;
+  static MountCacheConfig cached_grep_config() {
+    MountCacheConfig mount;
     mount.cached_grep = true;
     return mount;
   }
-  void open_over_directory(const CachedMountConfig& mount, std::shared_ptr<CacheProvider> custom_provider = nullptr) {
+  void open_over_directory(const MountCacheConfig& mount, std::shared_ptr<CacheProvider> custom_provider = nullptr) {
     root = (std::filesystem::temp_directory_path() / "ragfs_traversal_XXXXXX").string();
     ASSERT_NE(::mkdtemp(root.data()), nullptr);
     auto local = as_file_system(LocalBackend::open({.root_dir = root, .durability = Durability::none}));
@@ -78,8 +78,8 @@ class CachedTraversal : public HookedFixture {
     open_over({}, mount);
     if (custom_provider == nullptr) return;
     cached.reset();
-    domain = std::make_shared<CoherenceDomain>(CoherenceConfig(), std::move(custom_provider));
-    cached = std::make_shared<CachedFileSystem>(backend, domain, mount);
+    core = std::make_shared<CacheCore>(CacheCoreConfig(), std::move(custom_provider));
+    cached = std::make_shared<CachedFileSystem>(backend, core, mount);
   }
 
   // Makes one random mutation. Names that walks treat specially are as frequent as ordinary ones.
@@ -242,7 +242,7 @@ TEST_F(CachedTraversal, WarmGrepMakesNoBackendCalls) {
 
 TEST_F(CachedTraversal, CachedGrepDecidesWhetherGrepFills) {
   for (const bool fills : {false, true}) {
-    open_hooked({}, fills ? cached_grep_config() : CachedMountConfig());
+    open_hooked({}, fills ? cached_grep_config() : MountCacheConfig());
     put_in_backend("/d/f.md", "needle\n");
     for (int i = 0; i < 2; ++i) (void)grep_text(*cached, path_of("/d"), {.pattern = "needle"});
     EXPECT_EQ(cached->count(CacheCounter::file_hit), fills ? 1U : 0U);
@@ -252,8 +252,8 @@ TEST_F(CachedTraversal, CachedGrepDecidesWhetherGrepFills) {
 TEST_F(CachedTraversal, RepeatedGrepOfATreeLargerThanTheCacheHits_TSANFULL) {
   constexpr int kFiles = 1'440;  // 1.2 times the cache
   open_hooked({}, cached_grep_config());
-  domain = std::make_shared<CoherenceDomain>(CoherenceConfig{}, *EmbeddedProvider::create({.dram_bytes = 16 << 20}));
-  cached = std::make_shared<CachedFileSystem>(backend, domain, cached_grep_config());
+  core = std::make_shared<CacheCore>(CacheCoreConfig{}, *EmbeddedProvider::create({.dram_bytes = 16 << 20}));
+  cached = std::make_shared<CachedFileSystem>(backend, core, cached_grep_config());
   for (int i = 0; i < kFiles; ++i) put_in_backend(fmt::format("/acct/d{}/f{}.md", i / 50, i), std::string(14'000, 's'));
   const auto misses_of_grep = [&] {
     const uint64_t before = cached->count(CacheCounter::file_miss);
@@ -269,10 +269,10 @@ TEST_F(CachedTraversal, ScanDoesNotEvictTheWorkingSet_TSANFULL) {
   for (const bool prefetch : {false, true}) {
     SCOPED_TRACE(prefetch ? "with prefetching" : "without");
     open_hooked({}, cached_grep_config());
-    CoherenceConfig config;
+    CacheCoreConfig config;
     config.prefetch.enabled = prefetch;
-    domain = std::make_shared<CoherenceDomain>(config, *EmbeddedProvider::create({.dram_bytes = 2 << 20}));
-    cached = std::make_shared<CachedFileSystem>(backend, domain, cached_grep_config());
+    core = std::make_shared<CacheCore>(config, *EmbeddedProvider::create({.dram_bytes = 2 << 20}));
+    cached = std::make_shared<CachedFileSystem>(backend, core, cached_grep_config());
     constexpr int kWorkingSet = 100;
     for (int i = 0; i < kWorkingSet; ++i) put_in_backend(fmt::format("/acct/work/f{}.md", i), std::string(2'000, 'w'));
     for (int i = 0; i < 10'000; ++i) {

@@ -22,13 +22,13 @@ class WatchedFixture : public CacheFixture {
   using Fault = stress::WatchedFileSystem::Fault;
 
   // Starts over with an empty backend and provider. Timed-out calls take effect only when the test applies them.
-  void open_watched(CoherenceConfig config, CachedMountConfig mount, int64_t late_apply_bound_ms = 60'000,
+  void open_watched(CacheCoreConfig config, MountCacheConfig mount, int64_t late_apply_bound_ms = 60'000,
                     const Clock& clock = Clock::system()) {
     close_watched();
     open({}, {});
     open_watched_over(std::move(config), std::move(mount), late_apply_bound_ms, clock);
   }
-  void open_watched_over(CoherenceConfig config, CachedMountConfig mount, int64_t late_apply_bound_ms = 60'000,
+  void open_watched_over(CacheCoreConfig config, MountCacheConfig mount, int64_t late_apply_bound_ms = 60'000,
                          const Clock& clock = Clock::system()) {
     close_watched();
     stress::BackendFaults faults;
@@ -37,12 +37,12 @@ class WatchedFixture : public CacheFixture {
     faults.read_error = 1'000'000;
     watched = std::make_shared<stress::WatchedFileSystem>(backend, oracle, faults, 1);
     watched->set_faults_enabled(false);
-    domain = std::make_shared<CoherenceDomain>(with_long_timeout(std::move(config)), provider, clock, near);
-    cached = std::make_shared<CachedFileSystem>(watched, domain, mount);
+    core = std::make_shared<CacheCore>(with_long_timeout(std::move(config)), provider, clock, near);
+    cached = std::make_shared<CachedFileSystem>(watched, core, mount);
   }
   void close_watched() {
     cached.reset();
-    domain.reset();
+    core.reset();
     watched.reset();
   }
   void TearDown() override {
@@ -50,8 +50,8 @@ class WatchedFixture : public CacheFixture {
     close_watched();
   }
 
-  static CachedMountConfig with_negative(std::string name) {
-    CachedMountConfig mount;
+  static MountCacheConfig with_negative(std::string name) {
+    MountCacheConfig mount;
     mount.policy.negative_names = {std::move(name)};
     mount.policy.negative_ttl_ms = 1'000;
     return mount;
@@ -59,7 +59,7 @@ class WatchedFixture : public CacheFixture {
   bool append(std::string_view path, std::string_view data) { return write(path, data, WriteFlag::append); }
   CacheKey key_of(std::string_view path, ObjectKind kind) {
     const Path at = path_of(path);
-    return domain->tiers().key(CachePath(cached->identity(), at), kind);
+    return core->tiers().key(CachePath(cached->identity(), at), kind);
   }
   // Makes the next delete of this file's entry fail, and blocks the retries until the result is destroyed.
   std::unique_ptr<PausePoints::Armed> fail_next_erase(std::string_view path) {

@@ -60,8 +60,8 @@ class WriteContext : public HookedFixture {
   }
   std::string listing_key() {
     const Path at = path_of("/acct/d");
-    const auto identity = domain->backends().get(backend->traits().identity);
-    return std::string(domain->tiers().key(CachePath(*identity, at), ObjectKind::listing).text());
+    const auto identity = core->backends().get(backend->traits().identity);
+    return std::string(core->tiers().key(CachePath(*identity, at), ObjectKind::listing).text());
   }
 
   static constexpr const char* kPaths[] = {"/acct/d/content.md", "/acct/d/.abstract.md", "/acct/d/.overview.md"};
@@ -134,7 +134,7 @@ TEST_F(WriteContext, FailedAtomicPutLeavesNothingStale) {
 }
 
 TEST_F(WriteContext, StrictModeReportsAFailedPut) {
-  CoherenceConfig strict;
+  CacheCoreConfig strict;
   strict.failure_mode = FailureMode::strict;
   open_over(strict, {});
   provider->add_rule({.op = Op::put_atomic, .action = Action::lose, .times = 1});

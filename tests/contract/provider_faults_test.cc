@@ -85,14 +85,14 @@ TEST_P(ProviderFaults, RecoversWhenTheEngineDoes) {
 
 TEST_P(ProviderFaults, CacheFallsBackToTheBackend) {
   const std::shared_ptr<FileSystem> backend = as_file_system(MemBackend::open({})).value();
-  CoherenceConfig config;
+  CacheCoreConfig config;
   config.guard.operation_timeout_ms = kShortMs;
   config.guard.first_pause_ms = 1;
   config.guard.max_pause_ms = 10;
   config.invalidation.retry_first_ms = 1;
   config.invalidation.retry_max_ms = 10;
-  const auto domain = std::make_shared<CoherenceDomain>(config, harness_.provider);
-  CachedFileSystem cached(backend, domain, CachedMountConfig{});
+  const auto core = std::make_shared<CacheCore>(config, harness_.provider);
+  CachedFileSystem cached(backend, core, MountCacheConfig{});
   const Context ctx;
   const auto path = [](std::string_view name) { return PathView::from_normal(name); };
   const auto write = [&](std::string_view name, std::string_view data) {
@@ -117,7 +117,7 @@ TEST_P(ProviderFaults, CacheFallsBackToTheBackend) {
     EXPECT_EQ(read("/f"), "two");
     EXPECT_EQ(read("/g"), "<not_found>");
   }
-  EXPECT_TRUE(domain->invalidation_worker().drain(test_deadline())) << "failed erases are retried";
+  EXPECT_TRUE(core->invalidation_worker().drain(test_deadline())) << "failed erases are retried";
   EXPECT_EQ(read("/f"), "two");
   EXPECT_EQ(read("/g"), "<not_found>");
 }

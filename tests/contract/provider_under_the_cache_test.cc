@@ -15,8 +15,8 @@ namespace {
 PathView path(std::string_view text) { return PathView::from_normal(text); }
 
 // On a busy machine, the default timeout would make the cache bypass the provider under test.
-CoherenceConfig config_with_long_timeout() {
-  CoherenceConfig config;
+CacheCoreConfig config_with_long_timeout() {
+  CacheCoreConfig config;
   config.guard.operation_timeout_ms = 20'000;
   return config;
 }
@@ -26,12 +26,12 @@ struct Mount {
   std::shared_ptr<CachedFileSystem> cached;
   Context ctx;
 
-  Mount(const std::shared_ptr<CoherenceDomain>& domain, std::string mount_path,
+  Mount(const std::shared_ptr<CacheCore>& core, std::string mount_path,
         std::shared_ptr<FileSystem> files = as_file_system(MemBackend::open({})).value())
       : backend(std::move(files)) {
-    CachedMountConfig config;
+    MountCacheConfig config;
     config.mount_path = std::move(mount_path);
-    cached = std::make_shared<CachedFileSystem>(backend, domain, config);
+    cached = std::make_shared<CachedFileSystem>(backend, core, config);
   }
   bool write(std::string_view name, std::string_view data) {
     return cached->write(ctx, path(name), data, 0, WriteFlag::create).has_value();
@@ -47,8 +47,8 @@ struct Mount {
 };
 
 TEST_P(ProviderUnderTheCache, ResultsMatchTheBackend) {
-  const auto domain = std::make_shared<CoherenceDomain>(config_with_long_timeout(), harness_.provider);
-  Mount mount(domain, "/");
+  const auto core = std::make_shared<CacheCore>(config_with_long_timeout(), harness_.provider);
+  Mount mount(core, "/");
   ASSERT_TRUE(mount.cached->mkdir(mount.ctx, path("/d"), kDefaultDirMode));
   for (int pass = 0; pass < 3; ++pass) {
     const std::string content = "content " + std::to_string(pass);
@@ -68,10 +68,10 @@ TEST_P(ProviderUnderTheCache, ResultsMatchTheBackend) {
 }
 
 TEST_P(ProviderUnderTheCache, MountsSharingAProviderAreIsolated) {
-  const auto domain = std::make_shared<CoherenceDomain>(config_with_long_timeout(), harness_.provider);
+  const auto core = std::make_shared<CacheCore>(config_with_long_timeout(), harness_.provider);
   std::vector<Mount> mounts;
   mounts.reserve(4);
-  for (int i = 0; i < 4; ++i) mounts.emplace_back(domain, "/mount" + std::to_string(i));
+  for (int i = 0; i < 4; ++i) mounts.emplace_back(core, "/mount" + std::to_string(i));
   for (size_t i = 0; i < mounts.size(); ++i) ASSERT_TRUE(mounts[i].write("/f", "of mount " + std::to_string(i)));
   ASSERT_TRUE(mounts[2].cached->remove(mounts[2].ctx, path("/f")));
   for (int pass = 0; pass < 2; ++pass) {
@@ -84,12 +84,12 @@ TEST_P(ProviderUnderTheCache, MountsSharingAProviderAreIsolated) {
 // Both mounts show the same backend, so only the namespace distinguishes their keys. With equal keys, each mount would
 // reject and replace the other's entry, and neither would have a hit.
 TEST_P(ProviderUnderTheCache, NamespacesSharingAProviderAreIsolated) {
-  CoherenceConfig first_config = config_with_long_timeout();
+  CacheCoreConfig first_config = config_with_long_timeout();
   first_config.name_space = "one";
-  CoherenceConfig second_config = config_with_long_timeout();
+  CacheCoreConfig second_config = config_with_long_timeout();
   second_config.name_space = "two";
-  const auto first = std::make_shared<CoherenceDomain>(first_config, harness_.provider);
-  const auto second = std::make_shared<CoherenceDomain>(second_config, harness_.provider);
+  const auto first = std::make_shared<CacheCore>(first_config, harness_.provider);
+  const auto second = std::make_shared<CacheCore>(second_config, harness_.provider);
   Mount first_mount(first, "/");
   Mount second_mount(second, "/", first_mount.backend);
   ASSERT_TRUE(first_mount.backend->write(Context(), path("/f"), "data", 0, WriteFlag::create));
@@ -105,11 +105,11 @@ TEST_P(ProviderUnderTheCache, NamespacesSharingAProviderAreIsolated) {
 TEST_P(ProviderUnderTheCache, ConcurrentReadsStayWithinTheConcurrencyLimit) {
   constexpr uint32_t kLimit = 2;
   const auto measured = std::make_shared<MeasuringProvider>(harness_.provider, kLimit, 2'000);
-  CoherenceConfig config;
+  CacheCoreConfig config;
   config.guard.concurrency = kLimit;
   config.guard.operation_timeout_ms = 20'000;
-  const auto domain = std::make_shared<CoherenceDomain>(config, measured);
-  Mount mount(domain, "/");
+  const auto core = std::make_shared<CacheCore>(config, measured);
+  Mount mount(core, "/");
   for (int i = 0; i < 64; ++i)
     ASSERT_TRUE(mount.backend->write(mount.ctx, path("/f" + std::to_string(i)), "file " + std::to_string(i), 0,
                                      WriteFlag::create));

@@ -31,17 +31,17 @@ class TreeOverDisk : public DiskFaults {
     config.disk = std::move(disks);
     config.log = [lines = lines_](std::string_view line) { lines->append(line); };
     cached_.reset();
-    domain_.reset();
+    core_.reset();
     provider_.reset();
     provider_ = EmbeddedProvider::create(config, files_).value();
     if (backend_ == nullptr) {
       backend_ = std::shared_ptr<FileSystem>(as_file_system(MemBackend::open({})).value());
       for (int i = 0; i < kFiles; ++i) write(*backend_, i);
     }
-    CoherenceConfig coherence;
+    CacheCoreConfig coherence;
     coherence.guard.operation_timeout_ms = 5'000;
-    domain_ = std::make_shared<CoherenceDomain>(coherence, provider_);
-    cached_ = std::make_shared<CachedFileSystem>(backend_, domain_, CachedMountConfig{});
+    core_ = std::make_shared<CacheCore>(coherence, provider_);
+    cached_ = std::make_shared<CachedFileSystem>(backend_, core_, MountCacheConfig{});
   }
   SecondTier& second() { return *provider_->second(); }
 
@@ -78,7 +78,7 @@ class TreeOverDisk : public DiskFaults {
   std::vector<int> versions_ = std::vector<int>(kFiles);
   std::shared_ptr<FileSystem> backend_;
   std::shared_ptr<EmbeddedProvider> provider_;
-  std::shared_ptr<CoherenceDomain> domain_;
+  std::shared_ptr<CacheCore> core_;
   std::shared_ptr<CachedFileSystem> cached_;
 };
 

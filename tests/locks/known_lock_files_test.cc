@@ -16,7 +16,7 @@ class KnownLockFilesTest : public testing::Test {
  protected:
   static constexpr std::string_view kFile = "/a/d/.path.ovlock";
 
-  void restart(const std::function<void(CachedMountConfig&)>& adjust) {
+  void restart(const std::function<void(MountCacheConfig&)>& adjust) {
     process_.emplace(bucket_, logs_, 0, ProcessKind::fast, adjust);
   }
   CachedFileSystem& cache() { return *process_->cache; }
@@ -221,16 +221,16 @@ TEST_F(KnownLockFilesTest, CoversOnlyLockFiles) {
 }
 
 TEST_F(KnownLockFilesTest, DoesNotAnswerInABypassedDirectory) {
-  restart([](CachedMountConfig& mount) { mount.policy.bypass_prefixes = {"/a/d"}; });
+  restart([](MountCacheConfig& mount) { mount.policy.bypass_prefixes = {"/a/d"}; });
   expect_no_answers();
   (void)read("/a/.path.ovlock");
   EXPECT_EQ(read("/a/.path.ovlock"), "absent");
 }
 
 TEST_F(KnownLockFilesTest, DoesNotAnswerUnlessAllWritersUseTheLog) {
-  restart([](CachedMountConfig& mount) { mount.logged_locks = nullptr; });
+  restart([](MountCacheConfig& mount) { mount.logged_locks = nullptr; });
   expect_no_answers();
-  restart([](CachedMountConfig& mount) { mount.exclusive = false; });
+  restart([](MountCacheConfig& mount) { mount.exclusive = false; });
   expect_no_answers();
 }
 

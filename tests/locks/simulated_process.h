@@ -187,13 +187,13 @@ struct SimulatedProcess {
   static constexpr int64_t kRevalidateMs = 60'000;
 
   SimulatedProcess(BucketState& state, SimulatedLogs& logs, int number, ProcessKind kind = ProcessKind::uncached,
-                   const std::function<void(CachedMountConfig&)>& adjust = {})
+                   const std::function<void(MountCacheConfig&)>& adjust = {})
       : bucket(std::make_shared<SimulatedBucket>(state, number)),
         storage(std::make_shared<CachedLockStorage>(bucket, [this] { return lock_files; })) {
     EmbeddedConfig memory;
     memory.dram_bytes = uint64_t{1} << 20;
-    const auto domain = std::make_shared<CoherenceDomain>(CoherenceConfig(), EmbeddedProvider::create(memory).value());
-    CachedMountConfig mount;
+    const auto core = std::make_shared<CacheCore>(CacheCoreConfig(), EmbeddedProvider::create(memory).value());
+    MountCacheConfig mount;
     mount.enabled = kind != ProcessKind::uncached;
     mount.exclusive = mount.enabled;
     mount.revalidate_ms = kRevalidateMs;
@@ -203,7 +203,7 @@ struct SimulatedProcess {
       return std::make_shared<Coordinator>(logs.source_of(number), std::move(options));
     };
     if (adjust) adjust(mount);
-    cache = std::make_shared<CachedFileSystem>(std::make_shared<BackendFileSystem>(bucket), domain, mount);
+    cache = std::make_shared<CachedFileSystem>(std::make_shared<BackendFileSystem>(bucket), core, mount);
     lock_files = std::make_shared<CountingLockFileCache>(cache->lock_files(), *bucket);
     table->mount(PathView::from_normal(kBucketMount), std::make_shared<StatsFileSystem>(cache)).value();
     backends->mount(PathView::from_normal(kBucketMount), storage).value();

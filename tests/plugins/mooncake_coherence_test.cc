@@ -117,11 +117,11 @@ TEST_P(MooncakeCoherence, SegmentOwnerIsKilledWithItsSsd_FULL) {
 
 TEST(MooncakeSsdCoherence, RemovedFilesStayRemovedWhenObjectsReappear) {
   MooncakeWithSsd store;
-  CoherenceConfig config;
+  CacheCoreConfig config;
   config.guard = redis_test::default_guard("mooncake");
   config.default_ttl_ms = 600'000;
-  const auto domain = std::make_shared<CoherenceDomain>(config, store.provider());
-  CachedFileSystem files(as_file_system(MemBackend::open({})).value(), domain, {});
+  const auto core = std::make_shared<CacheCore>(config, store.provider());
+  CachedFileSystem files(as_file_system(MemBackend::open({})).value(), core, {});
   std::vector<Path> paths;
   for (int i = 0; i < 50; ++i) paths.push_back(Path::parse("/f" + std::to_string(i)).value());
   for (const Path& path : paths) ASSERT_TRUE(files.write(Context(), path, "removed", 0, WriteFlag::create));

@@ -84,8 +84,8 @@ void OutageRun::run() const {
   setting.near_bytes = near_tier ? uint64_t{1} << 20 : 0;
   setting.mount.use.process_local = true;
   setting.provider_faults = {};  // no simulated faults; the test injects real ones
-  setting.domain.guard = guard;
-  setting.domain.default_ttl_ms = default_ttl_ms;
+  setting.core.guard = guard;
+  setting.core.default_ttl_ms = default_ttl_ms;
   setting.workload.cold_files = 300;
   setting.workload.mutations_per_mille = 100;
   stress::StressConfig config;

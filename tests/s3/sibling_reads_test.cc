@@ -18,11 +18,11 @@ class S3SiblingReads : public S3TwoNodes {
   }
   void SetUp() override {
     S3TwoNodes::SetUp();
-    CoherenceConfig coherence;
+    CacheCoreConfig coherence;
     coherence.guard.operation_timeout_ms = 10'000;
     coherence.prefetch = {.enabled = true, .defaults_only = true, .max_objects = 4, .busy_reads_per_second = 0};
-    domain_ = std::make_shared<CoherenceDomain>(coherence, make_provider(), clock);
-    ours = std::make_unique<CachedFileSystem>(as_file_system(s3::S3Backend::open(config)).value(), domain_, mount);
+    core_ = std::make_shared<CacheCore>(coherence, make_provider(), clock);
+    ours = std::make_unique<CachedFileSystem>(as_file_system(s3::S3Backend::open(config)).value(), core_, mount);
     for (int i = 0; i < kFiles; ++i) {
       for (const char* dir : {"/a", "/b"}) put(file(dir, i), file(dir, i));
     }
@@ -32,11 +32,11 @@ class S3SiblingReads : public S3TwoNodes {
   void read(std::string_view dir, int number) {
     const std::string path = file(dir, number);
     EXPECT_EQ(ours->read_file(ctx, P(path)).value().data.view(), path);
-    ASSERT_TRUE(domain_->prefetch_executor()->wait_until_idle(Deadline::in_ms(60'000)));
+    ASSERT_TRUE(core_->prefetch_executor()->wait_until_idle(Deadline::in_ms(60'000)));
   }
 
  private:
-  std::shared_ptr<CoherenceDomain> domain_;
+  std::shared_ptr<CacheCore> core_;
 };
 
 TEST_F(S3SiblingReads, ArePrefetchedOnceInEitherDirection) {

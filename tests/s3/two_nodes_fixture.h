@@ -39,10 +39,10 @@ class S3TwoNodes : public S3Test {
   virtual LogGrant make_grant() { return {.epoch = 1, .mode = CoordinationMode::host, .log = private_ring()}; }
   virtual std::shared_ptr<CacheProvider> make_provider() = 0;
   std::unique_ptr<CachedFileSystem> open_node() {
-    CoherenceConfig coherence;
+    CacheCoreConfig coherence;
     coherence.guard.operation_timeout_ms = 10'000;
-    auto domain = std::make_shared<CoherenceDomain>(coherence, make_provider(), clock);
-    return std::make_unique<CachedFileSystem>(as_file_system(s3::S3Backend::open(config)).value(), std::move(domain),
+    auto core = std::make_shared<CacheCore>(coherence, make_provider(), clock);
+    return std::make_unique<CachedFileSystem>(as_file_system(s3::S3Backend::open(config)).value(), std::move(core),
                                               mount);
   }
   void write(FileSystem& node, std::string_view path) {
@@ -66,7 +66,7 @@ class S3TwoNodes : public S3Test {
 
   ManualClock clock;
   const Clock* lease_clock = &boot_clock();  // for the next open_node()
-  CachedMountConfig mount;
+  MountCacheConfig mount;
   std::unique_ptr<CachedFileSystem> ours;
   std::unique_ptr<CachedFileSystem> theirs;
 };

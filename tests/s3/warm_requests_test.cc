@@ -12,13 +12,13 @@ class S3WarmRequests : public S3Test {
  protected:
   void SetUp() override {
     open();
-    CoherenceConfig coherence;
+    CacheCoreConfig coherence;
     coherence.guard.operation_timeout_ms = 10'000;
-    CachedMountConfig mount;
+    MountCacheConfig mount;
     mount.cached_grep = true;  // the default for configured mounts
     cached = std::make_unique<CachedFileSystem>(
         as_file_system(s3::S3Backend::open(config)).value(),
-        std::make_shared<CoherenceDomain>(coherence, std::make_shared<ScriptedProvider>()), mount);
+        std::make_shared<CacheCore>(coherence, std::make_shared<ScriptedProvider>()), mount);
   }
 
   template <typename T>

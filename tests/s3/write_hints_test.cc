@@ -232,8 +232,8 @@ TEST_P(S3WriteHintsModel, NeverRefusesOrSkipsAMutation) {
   };
   const std::shared_ptr<FileSystem> backend = as_file_system(s3::S3Backend::open(config)).value();  // probes only once
   const auto restart = [&] {
-    auto domain = std::make_shared<CoherenceDomain>(CoherenceConfig(), make_provider(), clock);
-    ours = std::make_unique<CachedFileSystem>(backend, std::move(domain), mount);
+    auto core = std::make_shared<CacheCore>(CacheCoreConfig(), make_provider(), clock);
+    ours = std::make_unique<CachedFileSystem>(backend, std::move(core), mount);
   };
   start_over();
   std::mt19937 random(seed_of_run());

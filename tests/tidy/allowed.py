@@ -67,7 +67,7 @@ SLEEPS = {
     "ragfs/mirror/record_file.cc": "backoff after a lost compare-and-swap",
     "ragfs/runtime/sole_writer_lock.cc": "polls the lock of another process",
     "ragfs/providers/plugin/host_session.cc": "polls for the exit of the host and of its last reader",
-    "ragfs/runtime/caching/cache_layer.cc": "waits until a late request can no longer be applied",
+    "ragfs/runtime/caching/cache_manager.cc": "waits until a late request can no longer be applied",
     "ragfs/server/files/etag.cc": "waits for the next tick of the kernel's file-time clock",
     "ragfs/server/files/file_writes.cc": "backoff after a lost race for a file",
     "ragfs/store/disk/disk_reader.cc": "polls for abandoned reads at shutdown",

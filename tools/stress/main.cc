@@ -144,9 +144,9 @@ Result<StressSetting> setting_for_named_provider(const Options& options, const s
   RAGFS_ASSIGN_OR_RETURN(std::shared_ptr<CacheProvider> provider, open_provider(cache));
   RAGFS_RETURN_IF_ERROR(provider->health(Deadline::in_ms(kHealthTimeoutMs)));
   StressSetting setting = setting_for_provider(std::move(provider));
-  setting.domain.name_space = fmt::format("stress-{:016x}", seed);
-  setting.domain.guard.operation_timeout_ms = cache.effective_operation_timeout_ms();
-  setting.domain.default_ttl_ms = kEntryTtlMs;
+  setting.core.name_space = fmt::format("stress-{:016x}", seed);
+  setting.core.guard.operation_timeout_ms = cache.effective_operation_timeout_ms();
+  setting.core.default_ttl_ms = kEntryTtlMs;
   return setting;
 }
 

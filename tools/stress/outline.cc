@@ -16,7 +16,7 @@ uint32_t traits_of(const StressSetting& setting) {
   if (setting.limit_capabilities) setting.limit_capabilities(limited);
   set_if(Trait::remote, !limited.zero_copy || !limited.enumerates || setting.near_bytes > 0 || setting.persistent);
   set_if(Trait::near, setting.near_bytes > 0);
-  set_if(Trait::expires, setting.domain.default_ttl_ms > 0);
+  set_if(Trait::expires, setting.core.default_ttl_ms > 0);
   set_if(Trait::negative_cache, setting.mount.policy.negative_ttl_ms > 0);
   set_if(Trait::revalidate, setting.mount.revalidate_ms > 0);
   set_if(Trait::two_nodes, setting.nodes > 1);

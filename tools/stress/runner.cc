@@ -31,7 +31,7 @@ class Run {
         config_(config),
         stack_(stack),
         executor_(stack.oracle(), stack.mounts(), stack.backend().backend(), setting.backend_faults.any(),
-                  setting.domain.failure_mode == FailureMode::strict),
+                  setting.core.failure_mode == FailureMode::strict),
         logs_(config.threads),
         counts_(config.counts != nullptr ? *config.counts : own_counts_) {}
 
@@ -209,7 +209,7 @@ void StressReport::read_counters(Stack& stack) {
   provider_faults = stack.provider().injected();
   delayed_writes = stack.provider().delayed_writes() + stack.backend().delayed_writes();
   revalidated = stack.count(CacheCounter::revalidated);
-  read_ahead = stack.count(CacheCounter::prefetch_filled);
+  prefetched = stack.count(CacheCounter::prefetch_filled);
   restarts.delayed_across_restarts = stack.provider().delayed_across_restarts();
 }
 

@@ -63,7 +63,7 @@ struct StressReport {
   uint64_t provider_faults = 0;  // injected
   uint64_t delayed_writes = 0;   // provider and backend writes that took effect after a timeout
   uint64_t revalidated = 0;      // entries that were reused after a version check
-  uint64_t read_ahead = 0;       // prefetched entries
+  uint64_t prefetched = 0;       // prefetched entries
   RestartReport restarts;        // all zero unless this is a restart test
   int64_t elapsed_ms = 0;
   uint64_t violations = 0;

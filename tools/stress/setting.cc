@@ -116,16 +116,16 @@ StressSetting base(std::string name) {
   setting.provider = scripted;
   setting.provider_faults = kProviderFaults;
   setting.backend_faults = kBackendFaults;
-  setting.domain.guard.failures_to_open = 1'000'000;  // faults reach the protocol instead of opening the breaker
-  setting.domain.invalidation.retry_first_ms = 1;
-  setting.domain.invalidation.retry_max_ms = 20;
+  setting.core.guard.failures_to_open = 1'000'000;  // faults reach the protocol instead of opening the breaker
+  setting.core.invalidation.retry_first_ms = 1;
+  setting.core.invalidation.retry_max_ms = 20;
   return setting;
 }
 
 void add_remote_settings(std::vector<StressSetting>& settings) {
   StressSetting remote = base("remote-like");
   remote.limit_capabilities = remote_like;
-  remote.domain.default_ttl_ms = 300;
+  remote.core.default_ttl_ms = 300;
   settings.push_back(remote);
 
   // The backend never fails here, so any I/O error or timeout that reaches a caller is a violation.
@@ -161,9 +161,9 @@ void add_remote_settings(std::vector<StressSetting>& settings) {
   abandoning.limit_capabilities = remote_like;
   abandoning.provider_faults.slow = 3'000;
   abandoning.provider_faults.max_slow_us = 500'000;
-  abandoning.domain.guard.operation_timeout_ms = 400;
-  abandoning.domain.guard.concurrency = 64;
-  abandoning.domain.guard.abandon = Abandon::all;
+  abandoning.core.guard.operation_timeout_ms = 400;
+  abandoning.core.guard.concurrency = 64;
+  abandoning.core.guard.abandon = Abandon::all;
   settings.push_back(abandoning);
 }
 
@@ -192,7 +192,7 @@ void add_in_process_settings(std::vector<StressSetting>& settings) {
   StressSetting embedded = base("embedded");
   embedded.provider = small_embedded;
   embedded.provider_faults = {};
-  embedded.domain.invalidation.sweep_interval_ms = 50;
+  embedded.core.invalidation.sweep_interval_ms = 50;
   settings.push_back(embedded);
 
   StressSetting disk = embedded;
@@ -241,9 +241,9 @@ std::vector<StressSetting> make_settings() {
   // Prefetches as much as possible while directories are renamed and removed.
   StressSetting prefetching = base("prefetching");
   prefetching.provider = small_embedded;
-  prefetching.domain.prefetch.enabled = true;
-  prefetching.domain.prefetch.cooldown_ms = 1;
-  prefetching.domain.prefetch.busy_reads_per_second = 0;  // the workload would always count as busy
+  prefetching.core.prefetch.enabled = true;
+  prefetching.core.prefetch.cooldown_ms = 1;
+  prefetching.core.prefetch.busy_reads_per_second = 0;  // the workload would always count as busy
   settings.push_back(prefetching);
   StressSetting remote_prefetching = prefetching;
   remote_prefetching.name = "prefetching-near-tier";
@@ -264,19 +264,19 @@ std::vector<StressSetting> make_settings() {
   add_multi_node_settings(settings);
 
   StressSetting small = base("small-tables");
-  small.domain.max_direct_reads = 2;
-  small.domain.inflight.max_flights = 3;
-  small.domain.invalidation.max_pending = 32;
-  small.domain.invalidation.sweep_interval_ms = 20;
-  small.domain.invalidation.sweep_records = 8;
+  small.core.max_direct_reads = 2;
+  small.core.inflight.max_flights = 3;
+  small.core.invalidation.max_pending = 32;
+  small.core.invalidation.sweep_interval_ms = 20;
+  small.core.invalidation.sweep_records = 8;
   settings.push_back(small);
 
   StressSetting two = base("two-mounts-strict");
   two.workload.mounts = 2;
-  two.domain.failure_mode = FailureMode::strict;
-  two.domain.guard.failures_to_open = 50;
-  two.domain.guard.first_pause_ms = 1;
-  two.domain.guard.max_pause_ms = 5;
+  two.core.failure_mode = FailureMode::strict;
+  two.core.guard.failures_to_open = 50;
+  two.core.guard.first_pause_ms = 1;
+  two.core.guard.max_pause_ms = 5;
   settings.push_back(two);
 
   std::ranges::move(restart_settings(base("")), std::back_inserter(settings));
@@ -319,15 +319,15 @@ StressSetting with_backend(StressSetting setting, std::function<Result<std::shar
 Result<void> Stack::start_nodes(const StressSetting& setting) {
   for (uint32_t i = 0; i < setting.nodes; ++i) {
     RAGFS_ASSIGN_OR_RETURN(std::shared_ptr<CacheProvider> near, open_near_cache(setting.near_bytes));
-    domains_.push_back(std::make_shared<CoherenceDomain>(setting.domain, provider_, Clock::system(), std::move(near)));
+    cores_.push_back(std::make_shared<CacheCore>(setting.core, provider_, Clock::system(), std::move(near)));
   }
-  CachedMountConfig mount = setting.mount;
+  MountCacheConfig mount = setting.mount;
   if (setting.nodes > 1) {
     mount.use.make_coordinator =
         std::bind_front(&SharedLog::join, std::make_shared<SharedLog>(setting.log_trim_interval));
   }
   for (uint32_t i = 0; i < setting.workload.mounts; ++i) {
-    mounts_.push_back(std::make_shared<CachedFileSystem>(watched_, domains_[i % setting.nodes], mount));
+    mounts_.push_back(std::make_shared<CachedFileSystem>(watched_, cores_[i % setting.nodes], mount));
   }
   return {};
 }
@@ -348,7 +348,7 @@ Result<void> seed_files(const Oracle& oracle, const Layout& layout, FileSystem& 
 
 Result<std::unique_ptr<Stack>> Stack::build(const StressSetting& setting, uint64_t seed) {
   RAGFS_RETURN_IF_ERROR(setting.workload.validate());
-  RAGFS_RETURN_IF_ERROR(setting.domain.validate());
+  RAGFS_RETURN_IF_ERROR(setting.core.validate());
   RAGFS_RETURN_IF_ERROR(setting.mount.validate());
   auto stack = std::unique_ptr<Stack>(new Stack());
   stack->layout_ = std::make_unique<Layout>(setting.workload, stack->oracle_);
@@ -376,7 +376,7 @@ std::vector<FileSystem*> Stack::mounts() const {
 
 uint64_t Stack::count(CacheCounter counter) const {
   uint64_t sum = 0;
-  for (const auto& domain : domains_) sum += domain->counters().read(counter);
+  for (const auto& core : cores_) sum += core->counters().read(counter);
   for (const auto& mount : mounts_) sum += mount->count(counter);
   return sum;
 }

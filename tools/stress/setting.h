@@ -1,7 +1,7 @@
 // StressSetting: the provider, backend, faults and cache options of a stress run. Stack: the objects built from a
 // setting.
 //
-// From top to bottom, a stack has CachedFileSystem mounts, one CoherenceDomain per node, a FaultyProvider, and a
+// From top to bottom, a stack has CachedFileSystem mounts, one CacheCore per node, a FaultyProvider, and a
 // WatchedFileSystem that reports to the Oracle.
 // Thread safety: build and destroy a Stack on one thread. Its parts are thread-safe.
 #pragma once
@@ -43,8 +43,8 @@ struct StressSetting {
   std::string persistent_dir;  // the directory that the processes of a restart test share, or empty
   ProviderFaults provider_faults;
   BackendFaults backend_faults;
-  CoherenceConfig domain;
-  CachedMountConfig mount;
+  CacheCoreConfig core;
+  MountCacheConfig mount;
   WorkloadConfig workload;
 };
 
@@ -89,7 +89,7 @@ class Stack {
   std::unique_ptr<Layout> layout_;
   std::shared_ptr<WatchedFileSystem> watched_;
   std::shared_ptr<FaultyProvider> provider_;
-  std::vector<std::shared_ptr<CoherenceDomain>> domains_;
+  std::vector<std::shared_ptr<CacheCore>> cores_;
   std::vector<std::shared_ptr<CachedFileSystem>> mounts_;
 };
 

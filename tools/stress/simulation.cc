@@ -60,7 +60,7 @@ struct OverdueWrite {
 };
 
 struct Node {
-  std::shared_ptr<CoherenceDomain> domain;
+  std::shared_ptr<CacheCore> core;
   std::shared_ptr<CachedFileSystem> cached;
   std::unique_ptr<Executor> executor;
 };
@@ -84,8 +84,8 @@ ProviderCapabilities capabilities_of(const Script& script) {
   return capabilities;
 }
 
-CoherenceConfig domain_config(const Script& script) {
-  CoherenceConfig config;
+CacheCoreConfig core_config(const Script& script) {
+  CacheCoreConfig config;
   if (script.has(Trait::expires)) config.default_ttl_ms = kScriptAgeMs;
   config.guard.failures_to_open = 1'000'000;  // keep the circuit breaker closed, so that faults reach the protocol
   config.invalidation.sweep_interval_ms = 0;
@@ -94,8 +94,8 @@ CoherenceConfig domain_config(const Script& script) {
   return config;
 }
 
-CachedMountConfig mount_config(const Script& script) {
-  CachedMountConfig config;
+MountCacheConfig mount_config(const Script& script) {
+  MountCacheConfig config;
   if (script.revalidates()) config.revalidate_ms = kScriptAgeMs;
   config.exclusive = script.has(Trait::exclusive);
   if (script.has(Trait::negative_cache)) {
@@ -260,15 +260,15 @@ void Simulation::run_step(const Step& step, size_t reader) {
   switch (step.kind) {
     case StepKind::operation: return record_violation(node->executor->run(step.op, reader).violation);
     case StepKind::wait: return scheduler_.advance_ns(static_cast<int64_t>(number) * kNsPerMs);
-    case StepKind::drain: return (void)node->domain->invalidation_worker().drain(Deadline::in_ms(kDrainTimeoutMs));
-    case StepKind::sweep: return (void)node->domain->invalidation_worker().sweep();
+    case StepKind::drain: return (void)node->core->invalidation_worker().drain(Deadline::in_ms(kDrainTimeoutMs));
+    case StepKind::sweep: return (void)node->core->invalidation_worker().sweep();
     case StepKind::apply_delayed_writes: return provider_->apply_delayed();
     case StepKind::apply_delayed_mutations: return (void)backend_->apply_delayed();
     case StepKind::fail_over: return provider_->fail_over(number, false);
     case StepKind::lose_writes: return provider_->fail_over(number, true);
     case StepKind::resurrect: return provider_->resurrect(number);
     case StepKind::evict: return provider_->evict();
-    case StepKind::flush: return (void)node->domain->flush();
+    case StepKind::flush: return (void)node->core->flush();
     case StepKind::suspect: return node->cached->suspect(PathView());
     case StepKind::trim_log: return log_ ? log_->trim() : void();
     case StepKind::provider_down: return provider_->set_down(true);
@@ -326,7 +326,7 @@ Node Simulation::start_node(const ScriptRun& run) {
     memory.dram_bytes = uint64_t{1} << 20;
     near = EmbeddedProvider::create(memory).value();
   }
-  CachedMountConfig mount = mount_config(script_);
+  MountCacheConfig mount = mount_config(script_);
   mount.enabled = run.start_mode != StartMode::cache_off;
   mount.on_outside_change = [this](PathView path) {
     if (has_external_edit_) return;
@@ -338,8 +338,8 @@ Node Simulation::start_node(const ScriptRun& run) {
     mount.scan_requests_per_minute = 60;
   }
   Node node;
-  node.domain = std::make_shared<CoherenceDomain>(domain_config(script_), provider_, Clock::system(), near);
-  node.cached = std::make_shared<CachedFileSystem>(backend_, node.domain, mount);
+  node.core = std::make_shared<CacheCore>(core_config(script_), provider_, Clock::system(), near);
+  node.cached = std::make_shared<CachedFileSystem>(backend_, node.core, mount);
   node.executor = std::make_unique<Executor>(oracle_, std::vector<FileSystem*>{node.cached.get()}, backend_->backend(),
                                              /*backend_fails=*/true, /*strict=*/false);
   return node;
@@ -375,7 +375,7 @@ void Simulation::wait_for_threads() {
 
 void Simulation::verify_after_drain() {
   verify_all_paths();
-  for (const Node& node : nodes_) (void)node.domain->invalidation_worker().drain(Deadline::in_ms(kDrainTimeoutMs));
+  for (const Node& node : nodes_) (void)node.core->invalidation_worker().drain(Deadline::in_ms(kDrainTimeoutMs));
   verify_all_paths();
   provider_->apply_delayed();
   verify_all_paths();

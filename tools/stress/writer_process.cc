@@ -71,7 +71,7 @@ class WriterProcess {
 
 void ProcessCounts::begin_process() {
   phase.store(ProcessPhase::starting);
-  for (auto* count : {&hits, &provider_faults, &delayed_writes, &delayed_across_restarts, &revalidated, &read_ahead}) {
+  for (auto* count : {&hits, &provider_faults, &delayed_writes, &delayed_across_restarts, &revalidated, &prefetched}) {
     count->store(0);
   }
 }
@@ -84,7 +84,7 @@ void ProcessCounts::publish(Stack& stack) {
   delayed_writes.store(current.delayed_writes);
   delayed_across_restarts.store(current.restarts.delayed_across_restarts);
   revalidated.store(current.revalidated);
-  read_ahead.store(current.read_ahead);
+  prefetched.store(current.prefetched);
 }
 
 void ProcessCounts::add_to(StressReport& report) const {
@@ -94,7 +94,7 @@ void ProcessCounts::add_to(StressReport& report) const {
   report.provider_faults += provider_faults.load();
   report.delayed_writes += delayed_writes.load();
   report.revalidated += revalidated.load();
-  report.read_ahead += read_ahead.load();
+  report.prefetched += prefetched.load();
 }
 
 int run_writer_process(const StressSetting& setting, const StressConfig& config, const ProcessPlan& plan,

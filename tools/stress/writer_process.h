@@ -39,7 +39,7 @@ struct ProcessCounts {
   std::atomic<uint64_t> delayed_writes;
   std::atomic<uint64_t> delayed_across_restarts;
   std::atomic<uint64_t> revalidated;
-  std::atomic<uint64_t> read_ahead;
+  std::atomic<uint64_t> prefetched;
 
   void begin_process();
   void publish(Stack& stack);

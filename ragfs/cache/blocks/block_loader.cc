@@ -26,7 +26,7 @@ struct BlockLoader::ExtentLoad {
   bool was_abandoned = false;  // the error concerns only the thread that ran the load
 };
 
-BlockLoader::BlockLoader(MountState& mount)
+BlockLoader::BlockLoader(MountCacheState& mount)
     : mount_(mount),
       expiry_("ragfs-block-gc", [this] { return remove_unused(); }),
       workers_({.name = "ragfs-block", .max_threads = mount.backend().traits().costs.background_requests},

@@ -28,7 +28,7 @@ struct LoadedBlocks {
 
 class BlockLoader {
  public:
-  explicit BlockLoader(MountState& mount);
+  explicit BlockLoader(MountCacheState& mount);
   ~BlockLoader() { stop(); }
 
   // Discards the loads of this version that a mutation has invalidated. A read calls it first.
@@ -62,7 +62,7 @@ class BlockLoader {
   void work();
   Deadline remove_unused();
 
-  MountState& mount_;
+  MountCacheState& mount_;
   std::atomic<bool> ranges_ignored_{false};
   Cancellation stop_;
   Mutex mutex_;

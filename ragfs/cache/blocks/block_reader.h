@@ -22,7 +22,7 @@ struct BlockRead {
 
 class BlockReader {
  public:
-  BlockReader(MountState& mount, CacheTiers& tiers, const DomainClock& clock, FillCoordinator& fills)
+  BlockReader(MountCacheState& mount, CacheTiers& tiers, const CacheClock& clock, FillCoordinator& fills)
       : mount_(mount), tiers_(tiers), clock_(clock), fills_(fills), loader_(mount) {}
 
   // Reads `range` of the version `known.meta`, to which FileBlocks must apply. `known.data` is the beginning of the
@@ -43,9 +43,9 @@ class BlockReader {
   // Converts the errors that show an outside change to stale_handle.
   Error on_failure(const Context& ctx, const CachePath& target, Error error);
 
-  MountState& mount_;
+  MountCacheState& mount_;
   CacheTiers& tiers_;
-  const DomainClock& clock_;
+  const CacheClock& clock_;
   FillCoordinator& fills_;
   Mutex mutex_;
   std::array<Stream, kMaxStreams> streams_ RAGFS_GUARDED_BY(mutex_);  // the most recently used first

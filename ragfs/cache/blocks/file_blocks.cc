@@ -9,12 +9,12 @@
 
 namespace ragfs {
 
-bool FileBlocks::applies_to(const MountState& mount, const FileMeta& meta) {
+bool FileBlocks::applies_to(const MountCacheState& mount, const FileMeta& meta) {
   const BlockConfig& config = mount.blocks();
   return config.enabled() && meta.size > config.small_file_bytes() && !meta.version.empty();
 }
 
-FileBlocks::FileBlocks(const MountState& mount, CacheTiers& tiers, const DomainClock& clock, PathView path,
+FileBlocks::FileBlocks(const MountCacheState& mount, CacheTiers& tiers, const CacheClock& clock, PathView path,
                        FileMeta meta, const ReadStart& start)
     : mount_(mount),
       tiers_(tiers),

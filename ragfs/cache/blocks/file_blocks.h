@@ -16,17 +16,17 @@
 
 #include "ragfs/cache/coherence/cache_tiers.h"
 #include "ragfs/cache/format/envelope.h"
-#include "ragfs/cache/mount_state.h"
+#include "ragfs/cache/mount_cache_state.h"
 
 namespace ragfs {
 
 class FileBlocks {
  public:
   // True if `mount` can cache such a file in blocks. Without a version, blocks could come from different contents.
-  static bool applies_to(const MountState& mount, const FileMeta& meta);
+  static bool applies_to(const MountCacheState& mount, const FileMeta& meta);
 
   // `start` must precede the backend reads whose data is put. The first three arguments must outlive this object.
-  FileBlocks(const MountState& mount, CacheTiers& tiers, const DomainClock& clock, PathView path, FileMeta meta,
+  FileBlocks(const MountCacheState& mount, CacheTiers& tiers, const CacheClock& clock, PathView path, FileMeta meta,
              const ReadStart& start);
 
   PathView path() const { return path_; }
@@ -69,9 +69,9 @@ class FileBlocks {
   std::optional<Bytes> accept_from_provider(const CacheKey& key, const std::optional<Bytes>& object,
                                             uint64_t offset) const;
 
-  const MountState& mount_;
+  const MountCacheState& mount_;
   CacheTiers& tiers_;
-  const DomainClock& clock_;
+  const CacheClock& clock_;
   const Path path_;
   const FileMeta meta_;
   const ReadStart start_;

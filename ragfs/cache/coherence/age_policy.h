@@ -4,26 +4,26 @@
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
-#include "ragfs/cache/coherence/backend_domain.h"
-#include "ragfs/cache/coherence/domain_clock.h"
+#include "ragfs/cache/coherence/backend_cache_state.h"
+#include "ragfs/cache/coherence/cache_clock.h"
 #include "ragfs/coordination/unknown_outcomes.h"
 
 namespace ragfs {
 
-// Each `time_ns` is the DomainClock::now_ns() before a backend call.
+// Each `time_ns` is the CacheClock::now_ns() before a backend call.
 class AgePolicy {
  public:
   static constexpr int64_t kMaxUncheckedNs = 24 * 3600 * kNsPerSec;
 
   // The references must outlive this object, and `tree` must stay attached. `revalidate_ns`: 0 = entries stay recent.
-  AgePolicy(const DomainClock& clock, const BackendDomain& tree, int64_t revalidate_ns, bool exclusive)
+  AgePolicy(const CacheClock& clock, const BackendCacheState& tree, int64_t revalidate_ns, bool exclusive)
       : clock_(clock),
         tree_(tree),
         outside_changes_(tree.coordinator->outside_changes()),
         revalidate_ns_(revalidate_ns),
         is_configured_exclusive_(exclusive) {}
 
-  const DomainClock& clock() const { return clock_; }
+  const CacheClock& clock() const { return clock_; }
   bool is_recent(int64_t time_ns) const { return revalidate_ns_ == 0 || !clock_.has_age(time_ns, revalidate_ns_); }
   // Returns `valid`, `old` or `due`.
   Validity classify(PathView path, int64_t time_ns) const {
@@ -51,8 +51,8 @@ class AgePolicy {
   }
   bool may_be_unchecked(int64_t time_ns) const { return is_exclusive() && !clock_.has_age(time_ns, kMaxUncheckedNs); }
 
-  const DomainClock& clock_;
-  const BackendDomain& tree_;
+  const CacheClock& clock_;
+  const BackendCacheState& tree_;
   const OutsideChangeHistory& outside_changes_;
   const int64_t revalidate_ns_;
   const bool is_configured_exclusive_;

@@ -7,7 +7,7 @@
 
 namespace ragfs {
 
-std::shared_ptr<BackendDomain> BackendRegistry::get(std::string_view identity, bool process_local) {
+std::shared_ptr<BackendCacheState> BackendRegistry::get(std::string_view identity, bool process_local) {
   const uint64_t identity_hash = hash64(identity);
   const ForkSafeLock lock(mutex_);
   if (const auto found = entries_.find(identity_hash); found != entries_.end()) return found->second.backend;
@@ -15,10 +15,10 @@ std::shared_ptr<BackendDomain> BackendRegistry::get(std::string_view identity, b
     const Entry& entry = each.second;
     return entry.backend->process_local && entry.attachments == 0 && entry.backend.use_count() == 1;
   });
-  return entries_[identity_hash].backend = std::make_shared<BackendDomain>(identity_hash, process_local);
+  return entries_[identity_hash].backend = std::make_shared<BackendCacheState>(identity_hash, process_local);
 }
 
-std::shared_ptr<Coordinator> BackendRegistry::make_coordinator(const BackendDomain& backend,
+std::shared_ptr<Coordinator> BackendRegistry::make_coordinator(const BackendCacheState& backend,
                                                                const IdentityUse& use) const {
   CoordinatorOptions options;
   options.root = backend.object_id(PathView(), ObjectKind::subtree);
@@ -27,8 +27,8 @@ std::shared_ptr<Coordinator> BackendRegistry::make_coordinator(const BackendDoma
   return std::make_shared<Coordinator>(nullptr, std::move(options));
 }
 
-std::shared_ptr<BackendDomain> BackendRegistry::attach(std::string_view identity, const IdentityUse& use) {
-  const std::shared_ptr<BackendDomain> backend = get(identity, use.process_local);
+std::shared_ptr<BackendCacheState> BackendRegistry::attach(std::string_view identity, const IdentityUse& use) {
+  const std::shared_ptr<BackendCacheState> backend = get(identity, use.process_local);
   // Joining a log is I/O, so it happens between two attempts. If another mount was faster, its Coordinator is used.
   for (std::shared_ptr<Coordinator> joined;; joined = make_coordinator(*backend, use)) {
     const ForkSafeLock lock(mutex_);
@@ -43,9 +43,9 @@ std::shared_ptr<BackendDomain> BackendRegistry::attach(std::string_view identity
   }
 }
 
-std::shared_ptr<BackendDomain> BackendRegistry::add_attachment(Entry& entry) {
+std::shared_ptr<BackendCacheState> BackendRegistry::add_attachment(Entry& entry) {
   ++entry.attachments;
-  return {entry.backend.get(), [this](const BackendDomain* backend) { detach(backend->identity_hash); }};
+  return {entry.backend.get(), [this](const BackendCacheState* backend) { detach(backend->identity_hash); }};
 }
 
 void BackendRegistry::detach(uint64_t identity_hash) {
@@ -55,8 +55,8 @@ void BackendRegistry::detach(uint64_t identity_hash) {
   if (--entry.attachments == 0) last = std::move(entry.backend->coordinator);
 }
 
-std::vector<std::shared_ptr<BackendDomain>> BackendRegistry::attached() {
-  std::vector<std::shared_ptr<BackendDomain>> attached;
+std::vector<std::shared_ptr<BackendCacheState>> BackendRegistry::attached() {
+  std::vector<std::shared_ptr<BackendCacheState>> attached;
   const ForkSafeLock lock(mutex_);
   for (auto& [identity_hash, entry] : entries_) {
     if (entry.attachments > 0) attached.push_back(add_attachment(entry));
@@ -64,8 +64,8 @@ std::vector<std::shared_ptr<BackendDomain>> BackendRegistry::attached() {
   return attached;
 }
 
-std::vector<std::shared_ptr<BackendDomain>> BackendRegistry::all() const {
-  std::vector<std::shared_ptr<BackendDomain>> all;
+std::vector<std::shared_ptr<BackendCacheState>> BackendRegistry::all() const {
+  std::vector<std::shared_ptr<BackendCacheState>> all;
   const ForkSafeLock lock(mutex_);
   for (const auto& [identity_hash, entry] : entries_) all.push_back(entry.backend);
   return all;

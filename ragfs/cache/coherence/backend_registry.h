@@ -1,4 +1,4 @@
-// BackendRegistry: maps each backend identity to its BackendDomain, the coherence state that all its mounts share.
+// BackendRegistry: maps each backend identity to its BackendCacheState, the coherence state that all its mounts share.
 //
 // An identity has a Coordinator only while it is attached, so that an unmounted tree holds no locks and no thread. It
 // stays registered afterwards, for its hot keys. An unused process-local identity is dropped when another is added.
@@ -11,7 +11,7 @@
 #include <vector>
 
 #include "ragfs/base/sync.h"
-#include "ragfs/cache/coherence/backend_domain.h"
+#include "ragfs/cache/coherence/backend_cache_state.h"
 
 namespace ragfs {
 
@@ -22,25 +22,25 @@ class BackendRegistry {
 
   // Returns the state of `identity` with a Coordinator, and joins the tree's log if necessary. The identity stays
   // attached while the result exists, which must not outlive this object.
-  std::shared_ptr<BackendDomain> attach(std::string_view identity, const IdentityUse& use);
+  std::shared_ptr<BackendCacheState> attach(std::string_view identity, const IdentityUse& use);
   // The attached identities. The same holds for each element.
-  std::vector<std::shared_ptr<BackendDomain>> attached();
+  std::vector<std::shared_ptr<BackendCacheState>> attached();
 
   // The results of these two need not have a Coordinator. get() registers the identity if it is new.
-  std::shared_ptr<BackendDomain> get(std::string_view identity, bool process_local = false);
-  std::vector<std::shared_ptr<BackendDomain>> all() const;
+  std::shared_ptr<BackendCacheState> get(std::string_view identity, bool process_local = false);
+  std::vector<std::shared_ptr<BackendCacheState>> all() const;
 
   // For a child of fork(): releases the child's share of the parent's locks.
   void abandon_in_child() noexcept;
 
  private:
   struct Entry {
-    std::shared_ptr<BackendDomain> backend;
+    std::shared_ptr<BackendCacheState> backend;
     size_t attachments = 0;
   };
 
-  std::shared_ptr<Coordinator> make_coordinator(const BackendDomain& backend, const IdentityUse& use) const;
-  std::shared_ptr<BackendDomain> add_attachment(Entry& entry) RAGFS_REQUIRES(mutex_);
+  std::shared_ptr<Coordinator> make_coordinator(const BackendCacheState& backend, const IdentityUse& use) const;
+  std::shared_ptr<BackendCacheState> add_attachment(Entry& entry) RAGFS_REQUIRES(mutex_);
   void detach(uint64_t identity_hash);
 
   const Clock& clock_;

@@ -18,7 +18,7 @@ struct CacheHit {
   DecodedEnvelope envelope;
   Validity validity = Validity::valid;  // at the time of the lookup
 
-  // An old entry may answer a read (MountState::on_served()), but never refuses or skips a mutation.
+  // An old entry may answer a read (MountCacheState::on_served()), but never refuses or skips a mutation.
   bool is_old() const { return validity == Validity::old; }
   // False for a large file, whose entry has only its attributes. Non-blocking lookups never return such an entry.
   bool has_content() const { return envelope.info.part == FilePart::whole; }

@@ -71,7 +71,7 @@ bool settles_lookup(const LookupResult& near) {
 
 }  // namespace
 
-CacheReader::CacheReader(const DomainClock& clock, CacheTiers& tiers, NegativeCache& negatives, CacheCounters& counters)
+CacheReader::CacheReader(const CacheClock& clock, CacheTiers& tiers, NegativeCache& negatives, CacheCounters& counters)
     : clock_(clock), tiers_(tiers), near_(tiers.near()), negatives_(negatives), counters_(counters) {}
 
 template <typename Header>

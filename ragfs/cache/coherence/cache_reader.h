@@ -44,7 +44,7 @@ enum class Reach : uint8_t { memory, provider };
 
 class CacheReader {
  public:
-  CacheReader(const DomainClock& clock, CacheTiers& tiers, NegativeCache& negatives, CacheCounters& counters);
+  CacheReader(const CacheClock& clock, CacheTiers& tiers, NegativeCache& negatives, CacheCounters& counters);
 
   // Looks in the near cache, then in the provider. A provider error counts as a miss.
   LookupResult lookup(const CachePath& at, ObjectKind kind, Deadline deadline);
@@ -104,7 +104,7 @@ class CacheReader {
   bool should_verify_checksum(Tier tier) const;
   void drop_damaged(const CacheKey& key, Tier tier, Deadline deadline);
 
-  const DomainClock& clock_;
+  const CacheClock& clock_;
   CacheTiers& tiers_;
   NearTier* const near_;  // of tiers_; may be nullptr
   NegativeCache& negatives_;

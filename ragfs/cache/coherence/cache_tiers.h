@@ -10,7 +10,7 @@
 #include <string>
 #include <string_view>
 
-#include "ragfs/cache/coherence/backend_domain.h"
+#include "ragfs/cache/coherence/backend_cache_state.h"
 #include "ragfs/cache/format/key_space.h"
 #include "ragfs/cache/stats/path_hints.h"
 #include "ragfs/cache/tiers/guarded_provider.h"

@@ -3,7 +3,7 @@
 namespace ragfs {
 
 EnvelopeInfo describe_entry(const CachePath& at, ObjectKind kind, const FileMeta& meta, const ReadStart& start,
-                            const DomainClock& clock) {
+                            const CacheClock& clock) {
   EnvelopeInfo info;
   info.kind = kind;
   info.identity_hash = at.backend->identity_hash;

@@ -20,7 +20,7 @@ namespace ragfs {
 
 // The envelope fields of an entry. The result points into `at` and `meta`.
 EnvelopeInfo describe_entry(const CachePath& at, ObjectKind kind, const FileMeta& meta, const ReadStart& start,
-                            const DomainClock& clock);
+                            const CacheClock& clock);
 
 // What a mutation returns if the cache cannot be updated. Reads stay coherent in both modes.
 enum class FailureMode : uint8_t {
@@ -34,12 +34,12 @@ struct NewValue {
   std::string_view data;
   FileMeta meta;
   PutOptions options;
-  int64_t began_ns = 0;  // DomainClock::now_ns() before the backend call; the entry's age counts from there
+  int64_t began_ns = 0;  // CacheClock::now_ns() before the backend call; the entry's age counts from there
 };
 
 class CacheWriter {
  public:
-  CacheWriter(FailureMode failure_mode, const DomainClock& clock, CacheTiers& tiers, InvalidationWorker& worker,
+  CacheWriter(FailureMode failure_mode, const CacheClock& clock, CacheTiers& tiers, InvalidationWorker& worker,
               CacheCounters& counters)
       : failure_mode_(failure_mode), clock_(clock), tiers_(tiers), worker_(worker), counters_(counters) {}
 
@@ -68,7 +68,7 @@ class CacheWriter {
   void erase_outdated(Update& update);
 
   const FailureMode failure_mode_;
-  const DomainClock& clock_;
+  const CacheClock& clock_;
   CacheTiers& tiers_;
   InvalidationWorker& worker_;
   CacheCounters& counters_;

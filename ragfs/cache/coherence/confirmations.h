@@ -21,7 +21,7 @@
 namespace ragfs {
 
 // The moment before a backend read. The result includes every commit up to `stamp`, and its age counts from `time_ns`
-// (DomainClock::now_ns()), however slow the backend is.
+// (CacheClock::now_ns()), however slow the backend is.
 struct ReadStart {
   Stamp stamp;
   int64_t time_ns = 0;

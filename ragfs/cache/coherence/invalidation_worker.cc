@@ -28,7 +28,7 @@ bool is_garbage(const CachePath& at, const EnvelopeInfo& entry, const std::unord
 
 }  // namespace
 
-InvalidationWorker::InvalidationWorker(const InvalidationConfig& config, const DomainClock& clock, CacheTiers& tiers,
+InvalidationWorker::InvalidationWorker(const InvalidationConfig& config, const CacheClock& clock, CacheTiers& tiers,
                                        BackendRegistry& backends, CacheCounters& counters)
     : config_(config),
       clock_(clock),
@@ -108,13 +108,13 @@ Result<uint64_t> InvalidationWorker::sweep() {
     removed.swap(unswept_);
     swept_ns_ = clock_.monotonic_ns();
   }
-  const std::vector<std::shared_ptr<BackendDomain>> backends = backends_.attached();
+  const std::vector<std::shared_ptr<BackendCacheState>> backends = backends_.attached();
   const auto should_erase = [&](std::string_view key, std::string_view value) {
     if (!tiers_.keys().owns(key)) return false;
     const std::optional<DecodedEnvelope> decoded = decode_envelope(value, /*verify=*/false);
     if (!decoded || !PathView::is_normal(decoded->info.path)) return false;
     const EnvelopeInfo& entry = decoded->info;
-    return std::ranges::any_of(backends, [&](const std::shared_ptr<BackendDomain>& backend) {
+    return std::ranges::any_of(backends, [&](const std::shared_ptr<BackendCacheState>& backend) {
       return backend->identity_hash == entry.identity_hash &&
              is_garbage(CachePath(*backend, PathView::from_normal(entry.path)), entry, removed);
     });

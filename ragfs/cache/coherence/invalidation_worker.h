@@ -16,8 +16,8 @@
 #include "ragfs/base/periodic_task.h"
 #include "ragfs/base/sync.h"
 #include "ragfs/cache/coherence/backend_registry.h"
+#include "ragfs/cache/coherence/cache_clock.h"
 #include "ragfs/cache/coherence/cache_tiers.h"
-#include "ragfs/cache/coherence/domain_clock.h"
 #include "ragfs/cache/stats/cache_counters.h"
 
 namespace ragfs {
@@ -33,7 +33,7 @@ struct InvalidationConfig {
 class InvalidationWorker {
  public:
   // The references must outlive this object. Its destructor discards pending work.
-  InvalidationWorker(const InvalidationConfig& config, const DomainClock& clock, CacheTiers& tiers,
+  InvalidationWorker(const InvalidationConfig& config, const CacheClock& clock, CacheTiers& tiers,
                      BackendRegistry& backends, CacheCounters& counters);
 
   // Deletes `key` until the provider confirms it, with exponential backoff.
@@ -62,7 +62,7 @@ class InvalidationWorker {
   bool is_sweep_due();
 
   const InvalidationConfig& config_;
-  const DomainClock& clock_;
+  const CacheClock& clock_;
   CacheTiers& tiers_;
   BackendRegistry& backends_;
   CacheCounters& counters_;

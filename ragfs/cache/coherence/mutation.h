@@ -6,9 +6,9 @@
 //
 //   lock() -> begin() -> the caller's backend call -> commit() -> publish() -> the destructor unlocks
 //
-// The locks (BackendDomain::mutation_locks) keep this process's writes of one file apart, so that each can store its
-// value. Validity depends only on the log. If an exception skips commit(), the destructor commits.
-// Thread-safety: belongs to one thread.
+// The locks (BackendCacheState::mutation_locks) keep this process's writes of one file apart, so that each can store
+// its value. Validity depends only on the log. If an exception skips commit(), the destructor commits. Thread-safety:
+// belongs to one thread.
 #pragma once
 
 #include <memory>

@@ -9,7 +9,7 @@
 
 namespace ragfs {
 
-MutationPlan::MutationPlan(BackendDomain& backend, const FileSystemTraits& traits)
+MutationPlan::MutationPlan(BackendCacheState& backend, const FileSystemTraits& traits)
     : backend_(backend), traits_(traits) {
   objects_.reserve(4);
 }

@@ -9,7 +9,7 @@
 #include <span>
 #include <vector>
 
-#include "ragfs/cache/coherence/backend_domain.h"
+#include "ragfs/cache/coherence/backend_cache_state.h"
 #include "ragfs/cache/format/key_space.h"
 #include "ragfs/file_system.h"
 
@@ -25,7 +25,7 @@ struct AffectedObject {
 // Paths are relative to the backend's root. Their text, and the constructor's arguments, must outlive the plan.
 class MutationPlan {
  public:
-  MutationPlan(BackendDomain& backend, const FileSystemTraits& traits);
+  MutationPlan(BackendCacheState& backend, const FileSystemTraits& traits);
 
   void lock(PathView path, PathLockKind kind) { locks_.push_back({path, kind}); }
   // These three also affect the parent's listing. With POSIX directories, they affect the grandparent's
@@ -42,7 +42,7 @@ class MutationPlan {
   // Declares that the operation removes nothing, so that all directories above its paths remain.
   void declare_no_removal() { effect_on_ancestors_ = ChainMarker::child_may_appear; }
 
-  BackendDomain& backend() const { return backend_; }
+  BackendCacheState& backend() const { return backend_; }
   const FileSystemTraits& traits() const { return traits_; }
   const std::vector<PathLockRequest>& locks() const { return locks_; }
   std::span<const AffectedObject> objects() const { return objects_; }
@@ -69,7 +69,7 @@ class MutationPlan {
   // The listings at and above the common ancestor, with their markers.
   std::vector<ObjectId> chain() const;
 
-  BackendDomain& backend_;
+  BackendCacheState& backend_;
   const FileSystemTraits& traits_;
   std::vector<PathLockRequest> locks_;
   std::vector<AffectedObject> objects_;

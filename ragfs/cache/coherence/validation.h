@@ -19,9 +19,9 @@ Stamp stamp_of(const Header& entry) {
 // An entry with a TTL also counts as expired if its fill time is in the future, because its age is then unknown.
 template <typename Header>
 Validity validate_entry(const CachePath& at, const Header& entry, Validity by_log) {
-  const DomainClock& clock = at.ages->clock();
+  const CacheClock& clock = at.ages->clock();
   const bool expired = entry.expires_at_ns != 0 && (clock.now_ns() >= entry.expires_at_ns ||
-                                                    clock.age_ns(entry.filled_at_ns) == DomainClock::kUnknownAge);
+                                                    clock.age_ns(entry.filled_at_ns) == CacheClock::kUnknownAge);
   if (expired) return Validity::expired;
   return by_log == Validity::valid ? at.ages->classify(at.path, entry.filled_at_ns) : by_log;
 }

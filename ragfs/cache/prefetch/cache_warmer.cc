@@ -21,7 +21,7 @@ constexpr int64_t kWarmStepNs = 500 * kNsPerMs;
 
 // The keys of one lookup. It omits paths that may not be cached now, for example because they match a bypass rule.
 struct CacheWarmer::Batch {
-  Batch(MountState& mount, std::span<const HotKey> hot_keys) {
+  Batch(MountCacheState& mount, std::span<const HotKey> hot_keys) {
     for (const HotKey& key : hot_keys) {
       const PathView path = PathView::from_normal(key.path);
       if (mount.serves(path, key.kind)) keys.push_back({&targets.emplace_back(mount.cache_path(path)), key.kind});
@@ -40,7 +40,7 @@ class CacheWarmer::FileBatcher {
 
   void add(PathView file, const FileInfo& info) {
     if (info.kind != FileKind::file) return;
-    const MountState& mount = warmer_.mount_;
+    const MountCacheState& mount = warmer_.mount_;
     if (!mount.serves(file, ObjectKind::file) || !info.is_cacheable() ||
         info.size > mount.policy().config().max_file_size_bytes) {
       ++report_.skipped;

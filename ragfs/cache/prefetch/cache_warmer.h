@@ -2,7 +2,7 @@
 //
 // Those entries are the hot keys. Their read counts come from HotKeys, which is independent of the provider and can be
 // restored from the previous run (hot_keys_file.h). A hot key may therefore have no valid entry, for example
-// after an eviction, a mutation or a restart. Unlike ReadAhead::warm(), warm() waits until the entries are loaded.
+// after an eviction, a mutation or a restart. Unlike Prefetcher::warm(), warm() waits until the entries are loaded.
 // Thread-safety: all methods may be called from any thread.
 #pragma once
 
@@ -22,7 +22,7 @@ class CacheWarmer {
  public:
   static constexpr size_t kMaxKeys = 4096;  // the maximum number of keys that one warm() loads
 
-  CacheWarmer(MountState& mount, CacheTiers& tiers, CacheReader& reader, FillCoordinator& fills, ReadPath& reads,
+  CacheWarmer(MountCacheState& mount, CacheTiers& tiers, CacheReader& reader, FillCoordinator& fills, ReadPath& reads,
               TreeWalker& walker, ReadExecutor& executor)
       : mount_(mount),
         tiers_(tiers),
@@ -50,7 +50,7 @@ class CacheWarmer {
   // Returns the number of entries that are cached, including those that need a version check.
   size_t count_cached(const Context& ctx, std::span<const HotKey> hot_keys);
 
-  MountState& mount_;
+  MountCacheState& mount_;
   CacheTiers& tiers_;
   CacheReader& reader_;
   FillCoordinator& fills_;

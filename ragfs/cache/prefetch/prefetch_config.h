@@ -1,6 +1,6 @@
-// PrefetchConfig: the prefetch settings of one coherence domain, for PrefetchExecutor and ReadAhead.
+// PrefetchConfig: the prefetch settings of one CacheCore, for PrefetchExecutor and Prefetcher.
 //
-// A trigger is an access that starts a prefetch task, such as a listing; read_ahead.h lists the kinds. The read rate
+// A trigger is an access that starts a prefetch task, such as a listing; prefetcher.h lists the kinds. The read rate
 // counts the cache hits and misses of all mounts.
 // Thread-safety: a value type; concurrent reads are safe.
 #pragma once

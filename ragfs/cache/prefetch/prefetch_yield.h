@@ -1,6 +1,6 @@
-// PrefetchYield: tracks the yield (the share of prefetched entries that were used) of each ReadAhead::Reason.
+// PrefetchYield: tracks the yield (the share of prefetched entries that were used) of each Prefetcher::Reason.
 //
-// A reason is the heuristic that chose an entry for prefetching, such as a sequential read (read_ahead.h).
+// A reason is the heuristic that chose an entry for prefetching, such as a sequential read (prefetcher.h).
 // A reason with a low yield is suspended, except for occasional trials that let it recover when the workload changes.
 // The counts are halved whenever they reach kWindow prefetches.
 // Thread-safety: all methods may be called from any thread. Concurrent updates can make the counts slightly inexact.

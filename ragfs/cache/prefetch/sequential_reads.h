@@ -1,4 +1,4 @@
-// SequentialReads: remembers the last file read in each directory, so that ReadAhead can detect sequential reads.
+// SequentialReads: remembers the last file read in each directory, so that Prefetcher can detect sequential reads.
 //
 // The table has a fixed size. Directories that share a slot overwrite each other, which only delays the detection.
 // Thread-safety: all methods may be called from any thread.

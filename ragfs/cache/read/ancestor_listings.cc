@@ -40,8 +40,8 @@ PathView child_toward(PathView dir, PathView path) {
 
 }  // namespace
 
-AncestorListings::AncestorListings(MountState& mount, CacheReader& reader, FillCoordinator& fills, PathHints& hints,
-                                   KnownDirectories& directories)
+AncestorListings::AncestorListings(MountCacheState& mount, CacheReader& reader, FillCoordinator& fills,
+                                   PathHints& hints, KnownDirectories& directories)
     : mount_(mount),
       reader_(reader),
       fills_(fills),

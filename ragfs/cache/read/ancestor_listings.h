@@ -19,7 +19,7 @@
 #include <optional>
 
 #include "ragfs/cache/coherence/cache_reader.h"
-#include "ragfs/cache/mount_state.h"
+#include "ragfs/cache/mount_cache_state.h"
 #include "ragfs/cache/read/background_call.h"
 #include "ragfs/cache/read/fill_coordinator.h"
 #include "ragfs/cache/read/known_directories.h"
@@ -40,7 +40,7 @@ enum class Absence : uint8_t {
 // All methods require that the mount serves the path and that the call does not bypass the cache.
 class AncestorListings {
  public:
-  AncestorListings(MountState& mount, CacheReader& reader, FillCoordinator& fills, PathHints& hints,
+  AncestorListings(MountCacheState& mount, CacheReader& reader, FillCoordinator& fills, PathHints& hints,
                    KnownDirectories& directories);
 
   // These two use only listings in this process's memory, and never block.
@@ -97,7 +97,7 @@ class AncestorListings {
   CachedStat remember(const CachePath& target, CachedStat answer);
   uint64_t history_key(PathView path) const { return mount_.cache_path(path).absence_id(); }
 
-  MountState& mount_;
+  MountCacheState& mount_;
   CacheReader& reader_;
   FillCoordinator& fills_;
   // The key absence_id(), a hash of the path, holds its History. The key ~absence_id() of a directory holds the number

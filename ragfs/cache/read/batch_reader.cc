@@ -15,7 +15,7 @@ constexpr size_t kNoSlot = SIZE_MAX;  // the path has no lookup: it bypasses the
 // Calls `load(i)`, which sets `results[i]`, for each of `indices`. After a few timeouts, the remaining items fail
 // without being tried. Otherwise an unresponsive backend would cost one timeout per item.
 template <typename T, typename Load>
-void load_all(ReadExecutor& executor, const MountState& mount, const std::vector<size_t>& indices,
+void load_all(ReadExecutor& executor, const MountCacheState& mount, const std::vector<size_t>& indices,
               std::vector<Result<T>>& results, const Load& load) {
   constexpr int kMaxTimeouts = 4;
   std::atomic<int> timeouts{0};
@@ -35,7 +35,7 @@ void load_all(ReadExecutor& executor, const MountState& mount, const std::vector
 // The cache lookups of one batch. add() returns a slot, the index of its result; run() then fetches all entries.
 class BatchReader::Lookups {
  public:
-  Lookups(const MountState& mount, ReadPath& reads) : mount_(mount), reads_(reads) {}
+  Lookups(const MountCacheState& mount, ReadPath& reads) : mount_(mount), reads_(reads) {}
 
   size_t add(PathView path, ObjectKind kind) {
     keys_.push_back({&targets_.emplace_back(mount_.cache_path(path)), kind});
@@ -62,7 +62,7 @@ class BatchReader::Lookups {
   }
 
  private:
-  const MountState& mount_;
+  const MountCacheState& mount_;
   ReadPath& reads_;
   std::deque<CachePath> targets_;  // a deque, because `keys_` points into it
   std::vector<LookupKey> keys_;
@@ -75,7 +75,7 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
   std::vector<size_t> for_backend;
   Lookups lookups(mount_, reads_);
   const auto serve = [&](size_t i, Bytes payload, bool waited) {
-    reads_.count_served_file(paths[i], payload, waited, /*triggers_read_ahead=*/false);
+    reads_.count_served_file(paths[i], payload, waited, /*triggers_prefetch=*/false);
     results[i] = std::move(payload);
   };
 
@@ -123,7 +123,7 @@ std::vector<Result<Bytes>> BatchReader::read_many(const Context& ctx, std::span<
       results[i] = fail_at(ErrorCode::not_found, paths[i]);
       return;
     }
-    reads_.count_miss(paths[i], /*triggers_read_ahead=*/false);
+    reads_.count_miss(paths[i], /*triggers_prefetch=*/false);
     results[i] = reads_.load_file(ctx, lookups.target(slots[i]));
   });
   return results;
@@ -149,7 +149,7 @@ void BatchReader::revalidate(const Context& ctx, std::span<const PathView> paths
 // `i` is an index into `paths`. After run(), different paths may be served concurrently.
 class BatchReader::StatLookups {
  public:
-  StatLookups(const MountState& mount, ReadPath& reads, std::span<const PathView> paths)
+  StatLookups(const MountCacheState& mount, ReadPath& reads, std::span<const PathView> paths)
       : mount_(mount), reads_(reads), paths_(paths), slots_(paths.size()), lookups_(mount, reads) {}
 
   void add(size_t i) {
@@ -189,7 +189,7 @@ class BatchReader::StatLookups {
     size_t listing = kNoSlot;
   };
 
-  const MountState& mount_;
+  const MountCacheState& mount_;
   ReadPath& reads_;
   const std::span<const PathView> paths_;
   std::vector<Slots> slots_;
@@ -272,7 +272,7 @@ std::vector<Result<std::vector<FileInfo>>> BatchReader::read_dir_many(const Cont
   }
   load_all(executor_, mount_, for_backend, results, [&](size_t i) {
     if (ctx.bypass.cache || !mount_.serves(paths[i], ObjectKind::listing)) {
-      results[i] = reads_.read_dir(ctx, paths[i], /*triggers_read_ahead=*/false);
+      results[i] = reads_.read_dir(ctx, paths[i], /*triggers_prefetch=*/false);
     } else if (const Result<SharedListing> listing = reads_.load_listing(ctx, mount_.cache_path(paths[i]))) {
       results[i] = **listing;
     } else {

@@ -16,7 +16,7 @@ namespace ragfs {
 
 class BatchReader {
  public:
-  BatchReader(MountState& mount, CacheReader& reader, ReadPath& reads, ReadExecutor& executor)
+  BatchReader(MountCacheState& mount, CacheReader& reader, ReadPath& reads, ReadExecutor& executor)
       : mount_(mount), reader_(reader), reads_(reads), executor_(executor) {}
 
   std::vector<Result<Bytes>> read_many(const Context& ctx, std::span<const PathView> paths);
@@ -34,7 +34,7 @@ class BatchReader {
   class Lookups;  // collects the cache lookups of one batch and runs them together
   class StatLookups;
 
-  MountState& mount_;
+  MountCacheState& mount_;
   CacheReader& reader_;
   ReadPath& reads_;
   ReadExecutor& executor_;

@@ -11,7 +11,7 @@
 #include "ragfs/cache/blocks/file_blocks.h"
 #include "ragfs/cache/coherence/cache_writer.h"
 #include "ragfs/cache/format/listing_codec.h"
-#include "ragfs/cache/mount_state.h"
+#include "ragfs/cache/mount_cache_state.h"
 #include "ragfs/cache/scan/listing_version.h"
 #include "ragfs/coordination/rules.h"
 #include "ragfs/fs/names.h"
@@ -31,18 +31,18 @@ bool has_uncacheable_entry(const std::vector<FileInfo>& entries) {
 }
 
 // MinIO lists the name of a file as a directory while it creates or deletes that file.
-bool may_have_transient_directory(MountState& mount, const std::vector<FileInfo>& entries) {
+bool may_have_transient_directory(MountCacheState& mount, const std::vector<FileInfo>& entries) {
   return mount.backend().traits().has_prefix_directories() && std::ranges::any_of(entries, &FileInfo::is_dir);
 }
 
 // A read lease may hide the intent of that mutation, which must also keep the listing out of the cache.
-void learn_running_mutations(const Context& ctx, MountState& mount) {
+void learn_running_mutations(const Context& ctx, MountCacheState& mount) {
   (void)mount.identity()->coordinator->learn_all_intents(Deadline::earlier(ctx.deadline, Deadline::in_ms(kLeaseMs)));
 }
 
 // Looks up each directory whose name has changed since `start`, and removes it unless it exists.
-Result<void> correct_transient_directories(const Context& ctx, MountState& mount, const CachePath& listed, Stamp start,
-                                           std::vector<FileInfo>& entries) {
+Result<void> correct_transient_directories(const Context& ctx, MountCacheState& mount, const CachePath& listed,
+                                           Stamp start, std::vector<FileInfo>& entries) {
   const auto is_doubtful = [&](const FileInfo& entry) {
     if (!entry.is_dir()) return false;
     const Result<Path> path = Path::join(listed.path, entry.name);
@@ -112,7 +112,7 @@ struct FillCoordinator::FlightTicket {
   FillKind fill_kind = FillKind::ordinary;
 };
 
-FillCoordinator::FillCoordinator(const CoherenceConfig& config, const DomainClock& clock, CacheTiers& tiers,
+FillCoordinator::FillCoordinator(const CacheCoreConfig& config, const CacheClock& clock, CacheTiers& tiers,
                                  NegativeCache& negatives, CacheCounters& counters)
     : config_(config),
       clock_(clock),
@@ -130,7 +130,7 @@ ReadStart FillCoordinator::begin_fill(const CachePath& at, Deadline deadline) co
 }
 
 template <typename T>
-FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, const MountState& mount,
+FillCoordinator::FlightTicket<T> FillCoordinator::admit(const Context& ctx, const MountCacheState& mount,
                                                         const CachePath& target, ObjectKind kind,
                                                         InflightTable<T>& flights, int64_t max_flight_age_ns,
                                                         uint64_t range_hash) {
@@ -201,7 +201,7 @@ void FillCoordinator::ReleaseDirectRead::operator()(FillCoordinator* coordinator
 
 // --- Backend reads ---
 
-Result<FileContent> FillCoordinator::read_file(const Context& ctx, MountState& mount, const CachePath& target,
+Result<FileContent> FillCoordinator::read_file(const Context& ctx, MountCacheState& mount, const CachePath& target,
                                                const ReadRange& range) {
   // The secret seed keeps users from constructing ranges with equal hashes.
   const uint64_t range_hash = range.is_whole() ? 0 : mix64(range.offset ^ target.backend->absence_seed) + range.size;
@@ -209,13 +209,13 @@ Result<FileContent> FillCoordinator::read_file(const Context& ctx, MountState& m
   return load_file(ctx, mount, target, ticket, range);
 }
 
-Result<SharedListing> FillCoordinator::read_dir(const Context& ctx, MountState& mount, const CachePath& target) {
+Result<SharedListing> FillCoordinator::read_dir(const Context& ctx, MountCacheState& mount, const CachePath& target) {
   FlightTicket<SharedListing> ticket = admit(ctx, mount, target, ObjectKind::listing, listing_flights_);
   return load_listing(ctx, mount, target, ticket);
 }
 
-Result<SharedListing> FillCoordinator::read_ancestor(const Context& ctx, MountState& mount, const CachePath& target,
-                                                     PathView descendant, size_t max_entries) {
+Result<SharedListing> FillCoordinator::read_ancestor(const Context& ctx, MountCacheState& mount,
+                                                     const CachePath& target, PathView descendant, size_t max_entries) {
   // Only listings with the same limit share a flight, so that a stat never waits for all pages of a large directory.
   FlightTicket<SharedListing> ticket = admit(ctx, mount, target, ObjectKind::listing, listing_flights_,
                                              mount.max_flight_age_ns(descendant), mix64(max_entries));
@@ -224,7 +224,7 @@ Result<SharedListing> FillCoordinator::read_ancestor(const Context& ctx, MountSt
   return listing;
 }
 
-Result<Prefetched> FillCoordinator::prefetch(const Context& ctx, MountState& mount, const CachePath& target,
+Result<Prefetched> FillCoordinator::prefetch(const Context& ctx, MountCacheState& mount, const CachePath& target,
                                              ObjectKind kind, FillKind fill_kind) {
   if (kind == ObjectKind::file) {
     FlightTicket<FileContent> ticket = admit(ctx, mount, target, kind, file_flights_);
@@ -238,7 +238,7 @@ Result<Prefetched> FillCoordinator::prefetch(const Context& ctx, MountState& mou
   return Prefetched{pack_listing(*listing).size(), ticket.fill.has_value()};
 }
 
-Result<FileContent> FillCoordinator::load_file(const Context& ctx, MountState& mount, const CachePath& target,
+Result<FileContent> FillCoordinator::load_file(const Context& ctx, MountCacheState& mount, const CachePath& target,
                                                FlightTicket<FileContent>& ticket, const ReadRange& range) {
   if (ticket.result) return *std::move(ticket.result);
   RAGFS_DCHECK(ticket.lead.has_value() != (ticket.direct_read != nullptr));
@@ -265,7 +265,7 @@ Result<FileContent> FillCoordinator::load_file(const Context& ctx, MountState& m
   return content;
 }
 
-Result<SharedListing> FillCoordinator::load_listing(const Context& ctx, MountState& mount, const CachePath& target,
+Result<SharedListing> FillCoordinator::load_listing(const Context& ctx, MountCacheState& mount, const CachePath& target,
                                                     FlightTicket<SharedListing>& ticket,
                                                     const ReadDirOptions& options) {
   if (ticket.result) return *std::move(ticket.result);
@@ -296,7 +296,7 @@ Result<SharedListing> FillCoordinator::load_listing(const Context& ctx, MountSta
   return listing;
 }
 
-std::vector<DirectoryListing> FillCoordinator::read_dirs_below(const Context& ctx, MountState& mount, PathView dir,
+std::vector<DirectoryListing> FillCoordinator::read_dirs_below(const Context& ctx, MountCacheState& mount, PathView dir,
                                                                const ListingRange& range) {
   std::optional<ReadStart> fill;
   if (mount.serves(dir, ObjectKind::listing)) fill = begin_fill(mount.cache_path(dir), ctx.deadline);
@@ -333,7 +333,7 @@ Result<FileContent> FillCoordinator::read_caching_absence(const Context& ctx, co
   return result;
 }
 
-bool FillCoordinator::renew(const Context& ctx, MountState& mount, const CachePath& target, const CacheHit& entry,
+bool FillCoordinator::renew(const Context& ctx, MountCacheState& mount, const CachePath& target, const CacheHit& entry,
                             uint64_t version_hash, ReadStart fill) {
   const EnvelopeInfo& info = entry.envelope.info;
   const bool same = version_hash == hash64(info.version);
@@ -358,7 +358,7 @@ bool FillCoordinator::renew(const Context& ctx, MountState& mount, const CachePa
 
 // --- Storing ---
 
-void FillCoordinator::store_file(const Context& ctx, MountState& mount, const CachePath& target,
+void FillCoordinator::store_file(const Context& ctx, MountCacheState& mount, const CachePath& target,
                                  const FlightTicket<FileContent>& ticket, const ReadRange& range,
                                  const FileContent& content) {
   const CacheDecision policy = mount.policy().cache_policy(target.path, CacheOp::read, ctx);
@@ -383,7 +383,7 @@ void FillCoordinator::store_file(const Context& ctx, MountState& mount, const Ca
   store(target, ObjectKind::file, *ticket.fill, content.meta, "", {.preferred = true}, ctx.deadline);
 }
 
-void FillCoordinator::store_listing(const Context& ctx, const MountState& mount, const CachePath& target,
+void FillCoordinator::store_listing(const Context& ctx, const MountCacheState& mount, const CachePath& target,
                                     const ReadStart& fill, const std::vector<FileInfo>& entries, FillKind fill_kind) {
   const CacheDecision policy = mount.policy().cache_policy(target.path, CacheOp::list, ctx);
   const std::string packed = pack_listing(entries);
@@ -418,8 +418,8 @@ void FillCoordinator::store(const CachePath& at, ObjectKind kind, const ReadStar
   counters_.add(stored ? CacheCounter::fill : CacheCounter::fill_failed);
 }
 
-void FillCoordinator::restamp_listing(const Context& ctx, const MountState& mount, const CachePath& target, Stamp stamp,
-                                      const CacheHit& listing) {
+void FillCoordinator::restamp_listing(const Context& ctx, const MountCacheState& mount, const CachePath& target,
+                                      Stamp stamp, const CacheHit& listing) {
   store(target, ObjectKind::listing, {stamp, listing.envelope.info.filled_at_ns}, listing.meta(),
         listing.envelope.payload, {.preferred = mount.policy().cache_policy(target.path, CacheOp::list, ctx).preferred},
         ctx.deadline);

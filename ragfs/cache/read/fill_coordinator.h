@@ -21,12 +21,12 @@
 #include <utility>
 #include <vector>
 
+#include "ragfs/cache/cache_core_config.h"
+#include "ragfs/cache/coherence/cache_clock.h"
 #include "ragfs/cache/coherence/cache_hit.h"
 #include "ragfs/cache/coherence/cache_tiers.h"
 #include "ragfs/cache/coherence/confirmations.h"
-#include "ragfs/cache/coherence/domain_clock.h"
 #include "ragfs/cache/coherence/single_flight.h"
-#include "ragfs/cache/coherence_config.h"
 #include "ragfs/cache/read/listing_recheck.h"
 #include "ragfs/cache/stats/cache_counters.h"
 #include "ragfs/cache/tiers/negative_cache.h"
@@ -51,35 +51,35 @@ struct Prefetched {
 
 class FillCoordinator {
  public:
-  FillCoordinator(const CoherenceConfig& config, const DomainClock& clock, CacheTiers& tiers, NegativeCache& negatives,
+  FillCoordinator(const CacheCoreConfig& config, const CacheClock& clock, CacheTiers& tiers, NegativeCache& negatives,
                   CacheCounters& counters);
 
   // Only reads of equal ranges share a flight. A range has no expected version, and begins at a block. It is stored if
   // it is a whole small file, or a part of a file that is cached in blocks. Errors: timeout, the backend's.
-  Result<FileContent> read_file(const Context& ctx, MountState& mount, const CachePath& target,
+  Result<FileContent> read_file(const Context& ctx, MountCacheState& mount, const CachePath& target,
                                 const ReadRange& range = {});
-  Result<SharedListing> read_dir(const Context& ctx, MountState& mount, const CachePath& target);
+  Result<SharedListing> read_dir(const Context& ctx, MountCacheState& mount, const CachePath& target);
   // read_dir() in order to find `descendant`, whose limit on the age of a flight applies.
   // Errors: as read_dir(); not_supported if the listing is aliased; too_large (`max_entries`).
-  Result<SharedListing> read_ancestor(const Context& ctx, MountState& mount, const CachePath& target,
+  Result<SharedListing> read_ancestor(const Context& ctx, MountCacheState& mount, const CachePath& target,
                                       PathView descendant, size_t max_entries);
   // See listing_recheck.h. A result saves read_dir().
-  std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountState& mount, const CachePath& target,
+  std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountCacheState& mount, const CachePath& target,
                                                   size_t max_stats = SIZE_MAX, size_t max_entries = SIZE_MAX) {
     return ragfs::recheck_listing(ctx, mount, tiers_, target, max_stats, max_entries);
   }
   // Like read_file() or read_dir(), for a caller that does not need the data.
-  Result<Prefetched> prefetch(const Context& ctx, MountState& mount, const CachePath& target, ObjectKind kind,
+  Result<Prefetched> prefetch(const Context& ctx, MountCacheState& mount, const CachePath& target, ObjectKind kind,
                               FillKind fill_kind = FillKind::ordinary);
   // FileSystem::read_dirs_below() as one fill. Empty after an error.
-  std::vector<DirectoryListing> read_dirs_below(const Context& ctx, MountState& mount, PathView dir,
+  std::vector<DirectoryListing> read_dirs_below(const Context& ctx, MountCacheState& mount, PathView dir,
                                                 const ListingRange& range);
   // Calls `read_backend` and stores only a not_found, for `ttl_ms`.
   Result<FileContent> read_caching_absence(const Context& ctx, const CachePath& target, int64_t ttl_ms,
                                            const std::function<Result<FileContent>()>& read_backend);
   // Completes a revalidation: a backend read that began at `fill` has found the version with `version_hash`, or none
   // if that is 0. Returns true if that confirms the file `entry`, which then takes the stamp and the age of `fill`.
-  bool renew(const Context& ctx, MountState& mount, const CachePath& target, const CacheHit& entry,
+  bool renew(const Context& ctx, MountCacheState& mount, const CachePath& target, const CacheHit& entry,
              uint64_t version_hash, ReadStart fill);
 
   const CacheTiers& tiers() const { return tiers_; }
@@ -89,10 +89,10 @@ class FillCoordinator {
   // Step 1 of a fill.
   ReadStart begin_fill(const CachePath& at, Deadline deadline) const;
   // Step 3 of a fill, if the policy admits the listing. `entries` must be normalized.
-  void store_listing(const Context& ctx, const MountState& mount, const CachePath& target, const ReadStart& fill,
+  void store_listing(const Context& ctx, const MountCacheState& mount, const CachePath& target, const ReadStart& fill,
                      const std::vector<FileInfo>& entries, FillKind fill_kind = FillKind::ordinary);
   // Stores `listing` again with its old age. The caller knows that it includes every commit up to `stamp`.
-  void restamp_listing(const Context& ctx, const MountState& mount, const CachePath& target, Stamp stamp,
+  void restamp_listing(const Context& ctx, const MountCacheState& mount, const CachePath& target, Stamp stamp,
                        const CacheHit& listing);
 
  private:
@@ -107,23 +107,23 @@ class FillCoordinator {
   // the ticket permits a read, as a leader or directly, or holds a timeout. `range_hash` identifies a file's range or a
   // listing's limit, and is 0 for the whole object.
   template <typename T>
-  FlightTicket<T> admit(const Context& ctx, const MountState& mount, const CachePath& target, ObjectKind kind,
+  FlightTicket<T> admit(const Context& ctx, const MountCacheState& mount, const CachePath& target, ObjectKind kind,
                         InflightTable<T>& flights, int64_t max_flight_age_ns = INT64_MAX, uint64_t range_hash = 0);
   // Waits for one of the `max_direct_reads` permits, which the result holds. Errors: timeout.
   Result<DirectRead> begin_direct_read(Deadline deadline);
-  Result<FileContent> load_file(const Context& ctx, MountState& mount, const CachePath& target,
+  Result<FileContent> load_file(const Context& ctx, MountCacheState& mount, const CachePath& target,
                                 FlightTicket<FileContent>& ticket, const ReadRange& range = {});
-  Result<SharedListing> load_listing(const Context& ctx, MountState& mount, const CachePath& target,
+  Result<SharedListing> load_listing(const Context& ctx, MountCacheState& mount, const CachePath& target,
                                      FlightTicket<SharedListing>& ticket, const ReadDirOptions& options = {});
   // Step 3 for a `range` of a file: stores it as one entry or as blocks, if the policy admits it.
-  void store_file(const Context& ctx, MountState& mount, const CachePath& target,
+  void store_file(const Context& ctx, MountCacheState& mount, const CachePath& target,
                   const FlightTicket<FileContent>& ticket, const ReadRange& range, const FileContent& content);
   void store(const CachePath& at, ObjectKind kind, const ReadStart& fill, const FileMeta& meta,
              std::string_view payload, PutOptions options, Deadline deadline);
   void store_absence(const CachePath& at, const ReadStart& fill, int64_t ttl_ms);
 
-  const CoherenceConfig& config_;
-  const DomainClock& clock_;
+  const CacheCoreConfig& config_;
+  const CacheClock& clock_;
   CacheTiers& tiers_;
   NegativeCache& negatives_;
   CacheCounters& counters_;

@@ -5,7 +5,7 @@
 
 namespace ragfs {
 
-KnownDirectories::KnownDirectories(const MountState& mount, const DomainClock& clock, bool has_markers)
+KnownDirectories::KnownDirectories(const MountCacheState& mount, const CacheClock& clock, bool has_markers)
     : mount_(mount),
       clock_(clock),
       needs_known_paths_(mount.backend().traits().has_prefix_directories()),

@@ -24,7 +24,7 @@
 #include <string>
 
 #include "ragfs/base/sync.h"
-#include "ragfs/cache/mount_state.h"
+#include "ragfs/cache/mount_cache_state.h"
 
 namespace ragfs {
 
@@ -32,7 +32,7 @@ namespace ragfs {
 class KnownDirectories {
  public:
   // `has_markers`: mkdir() in the object store writes a marker key, so its success proves that the directory exists.
-  KnownDirectories(const MountState& mount, const DomainClock& clock, bool has_markers);
+  KnownDirectories(const MountCacheState& mount, const CacheClock& clock, bool has_markers);
 
   bool is_enabled() const { return (needs_known_paths_ || has_stable_directories_) && mount_.uses_cache(); }
   // True if the entries depend on known paths, which mutations should then report.
@@ -48,7 +48,7 @@ class KnownDirectories {
   // because the store may also have a file of that name.
   Validity expectation_of(PathView path);
 
-  // A backend read that started at `stamp` and `time_ns` (DomainClock::now_ns()) has found the directory `path`.
+  // A backend read that started at `stamp` and `time_ns` (CacheClock::now_ns()) has found the directory `path`.
   void add(PathView path, const FileInfo& info, Stamp stamp, int64_t time_ns);
   // Call these two after a successful mutation. They make `path` the known path of its ancestors; on_mkdir() also adds
   // it. `commit` must come from Mutation::undisturbed_commit().
@@ -84,8 +84,8 @@ class KnownDirectories {
   // Returns a valid entry if a scan has found the directory. `old` is its invalid entry, or nullptr.
   std::optional<Entry> from_scan(PathView path, const Entry* old) const;
 
-  const MountState& mount_;
-  const DomainClock& clock_;
+  const MountCacheState& mount_;
+  const CacheClock& clock_;
   const bool needs_known_paths_;
   const bool has_stable_directories_;
   const bool has_markers_;

@@ -62,7 +62,7 @@ bool are_still_directories(const Context& ctx, FileSystem& backend, const std::v
 
 bool may_pass_recheck(const CachePath& dir, Stamp stamp) { return children_changed_since(dir, stamp).has_value(); }
 
-std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountState& mount, CacheTiers& tiers,
+std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountCacheState& mount, CacheTiers& tiers,
                                                 const CachePath& dir, size_t max_stats, size_t max_entries) {
   if (!mount.backend().traits().has_prefix_directories() || ctx.bypass.cache ||
       !mount.serves(dir.path, ObjectKind::listing)) {

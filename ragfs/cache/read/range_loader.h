@@ -15,7 +15,7 @@ class BlockReader;
 class RangeLoader {
  public:
   // The arguments must outlive this object.
-  RangeLoader(MountState& mount, FillCoordinator& fills, PathHints& hints, AncestorListings& ancestors,
+  RangeLoader(MountCacheState& mount, FillCoordinator& fills, PathHints& hints, AncestorListings& ancestors,
               BlockReader& blocks)
       : mount_(mount), fills_(fills), hints_(hints), ancestors_(ancestors), blocks_(blocks) {}
 
@@ -31,7 +31,7 @@ class RangeLoader {
   // Stores nothing. One request always yields one version, so this can also read a file that keeps changing.
   Result<FileContent> read_exactly(const Context& ctx, const CachePath& target, const ReadRange& range);
 
-  MountState& mount_;
+  MountCacheState& mount_;
   FillCoordinator& fills_;
   PathHints& hints_;
   AncestorListings& ancestors_;

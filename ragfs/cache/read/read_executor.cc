@@ -2,13 +2,13 @@
 
 #include <algorithm>
 
-#include "ragfs/cache/mount_state.h"
+#include "ragfs/cache/mount_cache_state.h"
 
 namespace ragfs {
 
 // Only storage with high latency gets more than width_ reads. A database has a fixed pool of
 // connections, so more threads would only wait for it.
-void ReadExecutor::for_each_read(const MountState& mount, size_t count, const std::function<void(size_t)>& work) {
+void ReadExecutor::for_each_read(const MountCacheState& mount, size_t count, const std::function<void(size_t)>& work) {
   if (count <= width_ || !mount.backend().traits().costs.at_least(CallCost::high_latency)) {
     return loop_.for_each(count, width_, work);
   }

@@ -11,7 +11,7 @@
 
 namespace ragfs {
 
-class MountState;
+class MountCacheState;
 
 class ReadExecutor {
  public:
@@ -21,7 +21,7 @@ class ReadExecutor {
 
   // ParallelLoop::for_each() for reads from `mount`. For an object store with a high latency, up to
   // kMaxWidening * width reads run at once.
-  void for_each_read(const MountState& mount, size_t count, const std::function<void(size_t)>& work);
+  void for_each_read(const MountCacheState& mount, size_t count, const std::function<void(size_t)>& work);
 
  private:
   static constexpr size_t kMaxWidening = 3;  // 3 * 16 reads leave 16 of an S3 mount's 64 sessions to other calls

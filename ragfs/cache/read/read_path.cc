@@ -8,7 +8,7 @@
 #include "ragfs/base/result_macros.h"
 #include "ragfs/cache/blocks/block_reader.h"
 #include "ragfs/cache/format/listing_codec.h"
-#include "ragfs/cache/prefetch/read_ahead.h"
+#include "ragfs/cache/prefetch/prefetcher.h"
 #include "ragfs/coordination/rules.h"
 #include "ragfs/fs/names.h"
 
@@ -50,7 +50,7 @@ std::optional<Bytes> ReadPath::try_read(const Context& ctx, PathView path, uint6
   std::optional<Bytes> data = try_payload(mount_.cache_path(path));
   if (!data) return std::nullopt;
   if (offset != 0 || size != 0) data = slice_to_range(*std::move(data), offset, size);
-  count_served_file(path, *data, /*waited=*/false, /*triggers_read_ahead=*/true);
+  count_served_file(path, *data, /*waited=*/false, /*triggers_prefetch=*/true);
   return data;
 }
 
@@ -70,7 +70,7 @@ Result<FileContent> ReadPath::read_blocking(const Context& ctx, PathView path, c
     return fail_at(ErrorCode::not_found, path);
   }
 
-  count_miss(path, /*triggers_read_ahead=*/true);
+  count_miss(path, /*triggers_prefetch=*/true);
   return load_range(ctx, target, range);
 }
 
@@ -103,14 +103,14 @@ FileContent ReadPath::serve(PathView path, Found found, const ReadRange& range) 
   FileContent content;
   if (!range.data_only) content.meta = found.entry->meta();
   content.data = slice_to_range(std::move(*found.entry).payload(), range.offset, range.size);
-  count_served_file(path, content.data, found.waited, /*triggers_read_ahead=*/true);
+  count_served_file(path, content.data, found.waited, /*triggers_prefetch=*/true);
   return content;
 }
 
 Result<FileContent> ReadPath::read_blocks(const Context& ctx, const CachePath& target, const Found& found,
                                           const ReadRange& range) {
   const auto load = [&] {
-    count_miss(target.path, /*triggers_read_ahead=*/false);
+    count_miss(target.path, /*triggers_prefetch=*/false);
     return load_range(ctx, target, range);
   };
   FileMeta meta = found.entry->meta();
@@ -248,26 +248,26 @@ bool ReadPath::try_not_found(const Context& ctx, PathView path, ReadCall call) {
   return true;
 }
 
-void ReadPath::count_served_file(PathView path, const Bytes& payload, bool waited, bool triggers_read_ahead) {
+void ReadPath::count_served_file(PathView path, const Bytes& payload, bool waited, bool triggers_prefetch) {
   mount_.counters().add(waited ? CacheCounter::file_miss : CacheCounter::file_hit);
   mount_.counters().add(CacheCounter::bytes_from_cache, payload.size());
   mount_.track_read(path, ObjectKind::file);
-  if (read_ahead_ != nullptr) [[unlikely]] {
-    read_ahead_->on_hit(path, payload, triggers_read_ahead);
+  if (prefetcher_ != nullptr) [[unlikely]] {
+    prefetcher_->on_hit(path, payload, triggers_prefetch);
   }
 }
 
-void ReadPath::count_miss(PathView path, bool triggers_read_ahead) {
+void ReadPath::count_miss(PathView path, bool triggers_prefetch) {
   mount_.counters().add(CacheCounter::file_miss);
-  if (read_ahead_ != nullptr) [[unlikely]] {
-    read_ahead_->on_miss(path, triggers_read_ahead);
+  if (prefetcher_ != nullptr) [[unlikely]] {
+    prefetcher_->on_miss(path, triggers_prefetch);
   }
   mount_.track_read(path, ObjectKind::file);
 }
 
 // --- Listings ---
 
-Result<std::vector<FileInfo>> ReadPath::read_dir(const Context& ctx, PathView path, bool triggers_read_ahead,
+Result<std::vector<FileInfo>> ReadPath::read_dir(const Context& ctx, PathView path, bool triggers_prefetch,
                                                  const ReadDirOptions& options) {
   if (!mount_.serves(path, ObjectKind::listing)) {
     mount_.counters().add(CacheCounter::bypass);
@@ -277,8 +277,8 @@ Result<std::vector<FileInfo>> ReadPath::read_dir(const Context& ctx, PathView pa
   }
   // The listing is complete despite `options`, because other callers share it.
   RAGFS_ASSIGN_OR_RETURN(SharedListing listing, list(ctx, path));
-  if (read_ahead_ != nullptr && triggers_read_ahead && !ctx.bypass.cache) {
-    read_ahead_->on_listing(path, listing, options);
+  if (prefetcher_ != nullptr && triggers_prefetch && !ctx.bypass.cache) {
+    prefetcher_->on_listing(path, listing, options);
   }
   return *listing;
 }
@@ -293,8 +293,8 @@ std::optional<std::vector<FileInfo>> ReadPath::try_read_dir(const Context& ctx, 
   mount_.track_read(path, ObjectKind::listing);
   count_served_listing(path);
   std::vector<FileInfo> entries = view->entries();
-  if (read_ahead_ != nullptr) {
-    read_ahead_->on_listing(path, std::make_shared<const std::vector<FileInfo>>(entries), options);
+  if (prefetcher_ != nullptr) {
+    prefetcher_->on_listing(path, std::make_shared<const std::vector<FileInfo>>(entries), options);
   }
   return entries;
 }
@@ -326,7 +326,7 @@ Result<SharedListing> ReadPath::load_listing(const Context& ctx, const CachePath
     return std::make_shared<const std::vector<FileInfo>>(std::move(rechecked->entries));
   }
   mount_.counters().add(CacheCounter::directory_miss);
-  if (read_ahead_ != nullptr) read_ahead_->on_listing_miss(target.path);
+  if (prefetcher_ != nullptr) prefetcher_->on_listing_miss(target.path);
   Result<SharedListing> listing = replies_.read_dir(ctx, target);
   const bool is_absent = !listing && listing.error().code == ErrorCode::not_found;
   if (is_absent && caches_absence) ancestors_.on_not_found(ctx, target);
@@ -335,7 +335,7 @@ Result<SharedListing> ReadPath::load_listing(const Context& ctx, const CachePath
 
 void ReadPath::count_served_listing(PathView path, bool waited) {
   mount_.counters().add(waited ? CacheCounter::directory_miss : CacheCounter::directory_hit);
-  if (read_ahead_ != nullptr) read_ahead_->on_listing_hit(path);
+  if (prefetcher_ != nullptr) prefetcher_->on_listing_hit(path);
 }
 
 // --- Stat ---

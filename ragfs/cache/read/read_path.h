@@ -11,7 +11,7 @@
 #include <vector>
 
 #include "ragfs/cache/coherence/cache_reader.h"
-#include "ragfs/cache/mount_state.h"
+#include "ragfs/cache/mount_cache_state.h"
 #include "ragfs/cache/read/ancestor_listings.h"
 #include "ragfs/cache/read/fill_coordinator.h"
 #include "ragfs/cache/read/range_loader.h"
@@ -20,7 +20,7 @@
 namespace ragfs {
 
 class BlockReader;
-class ReadAhead;
+class Prefetcher;
 
 class ReadPath {
  public:
@@ -38,9 +38,9 @@ class ReadPath {
     std::optional<Error> timeout = {};
   };
 
-  // `read_ahead` may be nullptr.
-  ReadPath(MountState& mount, CacheReader& reader, FillCoordinator& fills, PathHints& hints,
-           KnownDirectories& directories, ReplyChecker& replies, BlockReader& blocks, ReadAhead* read_ahead)
+  // `prefetcher` may be nullptr.
+  ReadPath(MountCacheState& mount, CacheReader& reader, FillCoordinator& fills, PathHints& hints,
+           KnownDirectories& directories, ReplyChecker& replies, BlockReader& blocks, Prefetcher* prefetcher)
       : mount_(mount),
         reader_(reader),
         fills_(fills),
@@ -49,13 +49,13 @@ class ReadPath {
         ranges_(mount, fills, hints, ancestors_, blocks),
         replies_(replies),
         blocks_(blocks),
-        read_ahead_(read_ahead) {}
+        prefetcher_(prefetcher) {}
 
   // As in FileSystem.
   Result<Bytes> read(const Context& ctx, PathView path, uint64_t offset, uint64_t size);
   Result<FileContent> read_range(const Context& ctx, PathView path, const ReadRange& range);
   std::optional<Bytes> try_read(const Context& ctx, PathView path, uint64_t offset = 0, uint64_t size = 0);
-  Result<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path, bool triggers_read_ahead,
+  Result<std::vector<FileInfo>> read_dir(const Context& ctx, PathView path, bool triggers_prefetch,
                                          const ReadDirOptions& options = {});
   std::optional<std::vector<FileInfo>> try_read_dir(const Context& ctx, PathView path, const ReadDirOptions& options);
   Result<FileInfo> stat(const Context& ctx, PathView path);
@@ -99,10 +99,10 @@ class ReadPath {
   // a local directory, whose stat is as cheap.
   bool is_known_directory(const Context& ctx, PathView path);
 
-  // These update the counters and notify ReadAhead. `triggers_read_ahead` allows it to start a prefetch, and is false
+  // These update the counters and notify Prefetcher. `triggers_prefetch` allows it to start a prefetch, and is false
   // for batches and walks. "Served" means answered from an entry. That is a hit only if the call has not `waited`.
-  void count_served_file(PathView path, const Bytes& payload, bool waited, bool triggers_read_ahead);
-  void count_miss(PathView path, bool triggers_read_ahead);
+  void count_served_file(PathView path, const Bytes& payload, bool waited, bool triggers_prefetch);
+  void count_miss(PathView path, bool triggers_prefetch);
   void count_served_listing(PathView path, bool waited = false);
   void count_served_stat(bool waited) {
     mount_.counters().add(waited ? CacheCounter::stat_miss : CacheCounter::stat_hit);
@@ -137,7 +137,7 @@ class ReadPath {
   }
   bool may_answer_stat(const Context& ctx, PathView path) const { return may_describe(ctx, path, ObjectKind::file); }
 
-  MountState& mount_;
+  MountCacheState& mount_;
   CacheReader& reader_;
   FillCoordinator& fills_;
   KnownDirectories& directories_;
@@ -145,7 +145,7 @@ class ReadPath {
   RangeLoader ranges_;
   ReplyChecker& replies_;
   BlockReader& blocks_;
-  ReadAhead* const read_ahead_;
+  Prefetcher* const prefetcher_;
 };
 
 }  // namespace ragfs

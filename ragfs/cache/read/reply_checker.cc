@@ -61,7 +61,7 @@ ReadStart ReplyChecker::begin(const Context& ctx, const CachePath& target) const
   const bool is_worthwhile = ctx.bypass.cache || traits.costs.at_least(CallCost::local_query);
   // A reply about a control file is compared too, because a directory of that name may be cached.
   if (!is_worthwhile || !mount_.serves(target.path, ObjectKind::listing)) return {};
-  return domain_.fills().begin_fill(target, ctx.deadline);
+  return core_.fills().begin_fill(target, ctx.deadline);
 }
 
 ReplyChecker::Finding ReplyChecker::finding_of(const Error& error) {
@@ -130,10 +130,10 @@ void ReplyChecker::check_read(const Context& ctx, const CachePath& target, const
 // Revalidation is a fill too: it takes its stamp before it reads the version.
 Result<Revalidation> ReplyChecker::revalidate(const Context& ctx, const CachePath& target, const CacheHit& entry) {
   if (entry.envelope.info.version.empty()) return Revalidation::rejected;
-  const ReadStart start = domain_.fills().begin_fill(target, ctx.deadline);
+  const ReadStart start = core_.fills().begin_fill(target, ctx.deadline);
   const FlaggedResult<std::string> version = mount_.backend().version(ctx, target.path);
   const Reply reply = reply_of(start.stamp, version);
-  if (domain_.fills().renew(ctx, mount_, target, entry, reply.version_hash, start)) return Revalidation::renewed;
+  if (core_.fills().renew(ctx, mount_, target, entry, reply.version_hash, start)) return Revalidation::renewed;
   if (reply.finding == Finding::nothing) return std::unexpected(version.error());
   if (target.check_entry(ObjectKind::file, start.stamp) != Validity::valid) {
     const bool has_other_version = reply.version_hash != 0 && reply.version_hash != hash64(entry.envelope.info.version);
@@ -149,9 +149,9 @@ Result<Revalidation> ReplyChecker::revalidate(const Context& ctx, const CachePat
 
 Result<SharedListing> ReplyChecker::read_dir(const Context& ctx, const CachePath& target) {
   const Stamp start = begin(ctx, target).stamp;
-  if (start.epoch == 0) return domain_.fills().read_dir(ctx, mount_, target);
+  if (start.epoch == 0) return core_.fills().read_dir(ctx, mount_, target);
   const std::optional<CacheHit> cached = peek(ctx, target, ObjectKind::listing, reach_of(ctx));  // the fill replaces it
-  Result<SharedListing> listing = domain_.fills().read_dir(ctx, mount_, target);
+  Result<SharedListing> listing = core_.fills().read_dir(ctx, mount_, target);
   // A listing is stored despite mutations inside its subdirectories, so it must also be compared.
   const bool is_comparable =
       target.check_path(start) == Validity::valid || (listing && may_pass_recheck(target, start));
@@ -178,7 +178,7 @@ Result<SharedListing> ReplyChecker::read_dir(const Context& ctx, const CachePath
 
 std::optional<CacheHit> ReplyChecker::peek(const Context& ctx, const CachePath& at, ObjectKind kind,
                                            Reach reach) const {
-  std::optional<CacheHit> entry = domain_.reader().peek(at, kind, reach, ctx.deadline);
+  std::optional<CacheHit> entry = core_.reader().peek(at, kind, reach, ctx.deadline);
   if (entry && entry->validity == Validity::unconfirmed) entry.reset();
   return entry;
 }
@@ -188,12 +188,12 @@ void ReplyChecker::compare(const Context& ctx, const CachePath& target, const Re
   // After a concurrent mutation, each entry is either invalid or possibly newer than the reply.
   if (target.check_path(reply.start) != Validity::valid) return;
   Objects stale;
-  if (const auto file = domain_.reader().peek(target, ObjectKind::file, reach_of(ctx), ctx.deadline)) {
+  if (const auto file = core_.reader().peek(target, ObjectKind::file, reach_of(ctx), ctx.deadline)) {
     compare_file(ctx, target, reply, *file, stale);
   }
   compare_directory(ctx, target, reply, stale);
   compare_ancestors(ctx, target, reply, stale);
-  if (reply.finding == Finding::file && domain_.reader().is_known_absent(target, ctx.deadline)) {
+  if (reply.finding == Finding::file && core_.reader().is_known_absent(target, ctx.deadline)) {
     stale.push_back(target.backend->object_id(target.path, ObjectKind::file));
   }
   mark(target, stale);
@@ -209,7 +209,7 @@ void ReplyChecker::compare_file(const Context& ctx, const CachePath& target, con
   const bool is_denied = reply.finding == Finding::denied || (is_file && reply.version_hash == 0);
   if (!is_denied) announce_file_if_unexplained(ctx, target, entry, reply.start);
   // A listing could confirm a denied file again after the mark.
-  domain_.tiers().erase_file(target, ctx.deadline);
+  core_.tiers().erase_file(target, ctx.deadline);
   if (entry.validity != Validity::unconfirmed) {
     stale.push_back(target.backend->object_id(target.path, ObjectKind::file));
   }

@@ -12,7 +12,7 @@
 #include <string>
 #include <vector>
 
-#include "ragfs/cache/coherence_domain.h"
+#include "ragfs/cache/cache_core.h"
 #include "ragfs/cache/read/known_directories.h"
 #include "ragfs/cache/scan/outside_changes.h"
 
@@ -26,8 +26,8 @@ enum class Revalidation : uint8_t {
 class ReplyChecker {
  public:
   // The arguments must outlive this object.
-  ReplyChecker(MountState& mount, CoherenceDomain& domain, KnownDirectories& directories, OutsideChanges& outside)
-      : mount_(mount), domain_(domain), directories_(directories), outside_(outside) {}
+  ReplyChecker(MountCacheState& mount, CacheCore& core, KnownDirectories& directories, OutsideChanges& outside)
+      : mount_(mount), core_(core), directories_(directories), outside_(outside) {}
 
   // As the backend's methods. stat() adds a directory to KnownDirectories.
   Result<FileInfo> stat(const Context& ctx, const CachePath& target);
@@ -81,8 +81,8 @@ class ReplyChecker {
   bool has_foreign_content(const Context& ctx, std::vector<Path> directories) const;
   void mark(const CachePath& target, const Objects& stale) const;
 
-  MountState& mount_;
-  CoherenceDomain& domain_;
+  MountCacheState& mount_;
+  CacheCore& core_;
   KnownDirectories& directories_;
   OutsideChanges& outside_;
 };

@@ -8,7 +8,7 @@
 #include "ragfs/base/hash.h"
 #include "ragfs/base/result_macros.h"
 #include "ragfs/cache/format/listing_codec.h"
-#include "ragfs/cache/prefetch/read_ahead.h"
+#include "ragfs/cache/prefetch/prefetcher.h"
 #include "ragfs/fs/names.h"
 #include "ragfs/fs/search/glob.h"
 #include "ragfs/fs/search/grep.h"
@@ -22,7 +22,7 @@ namespace {
 // collects them before emit() starts, so that a miss leaves no partial output.
 class PinnedTree {
  public:
-  PinnedTree(MountState& mount, ReadPath& reads, const TreeOptions& options)
+  PinnedTree(MountCacheState& mount, ReadPath& reads, const TreeOptions& options)
       : mount_(mount), reads_(reads), options_(options) {}
 
   // False if a listing is not in memory or needs revalidation, or if the tree is too large.
@@ -113,7 +113,7 @@ class PinnedTree {
     return true;
   }
 
-  MountState& mount_;
+  MountCacheState& mount_;
   ReadPath& reads_;
   const TreeOptions& options_;
   std::vector<Listing> listings_;  // in depth-first order
@@ -129,7 +129,7 @@ class TreeWalker::CachedSource : public WalkSource {
       : WalkSource(walker.cached_, ctx), walker_(walker), mount_(walker.mount_) {}
 
   Result<std::vector<FileInfo>> list(PathView dir) override {
-    return walker_.reads_.read_dir(ctx(), dir, /*triggers_read_ahead=*/false);
+    return walker_.reads_.read_dir(ctx(), dir, /*triggers_prefetch=*/false);
   }
 
   // If the listing of `root` is not cached, a recursive listing replaces the request for it.
@@ -158,7 +158,7 @@ class TreeWalker::CachedSource : public WalkSource {
 
  protected:
   TreeWalker& walker_;
-  MountState& mount_;
+  MountCacheState& mount_;
 
  private:
   // True once per root, if the walk uses the cache.
@@ -261,9 +261,9 @@ class TreeWalker::SearchSource final : public CachedSource {
   const bool reads_batches_ = fs().traits().costs.at_least(CallCost::round_trip) && !fs().traits().ripgrep_semantics;
 };
 
-TreeWalker::TreeWalker(FileSystem& cached, MountState& mount, ReadPath& reads, BatchReader& batches,
-                       FillCoordinator& fills, PathHints& hints, const CachedMountConfig& config, bool has_memory_tier,
-                       ReadAhead* read_ahead)
+TreeWalker::TreeWalker(FileSystem& cached, MountCacheState& mount, ReadPath& reads, BatchReader& batches,
+                       FillCoordinator& fills, PathHints& hints, const MountCacheConfig& config, bool has_memory_tier,
+                       Prefetcher* prefetcher)
     : cached_(cached),
       mount_(mount),
       reads_(reads),
@@ -273,7 +273,7 @@ TreeWalker::TreeWalker(FileSystem& cached, MountState& mount, ReadPath& reads, B
       cached_grep_(config.cached_grep),
       cached_encrypted_grep_(config.cached_encrypted_grep),
       expects_memory_hits_(has_memory_tier && config.is_long_running),
-      read_ahead_(read_ahead) {}
+      prefetcher_(prefetcher) {}
 
 Result<std::vector<TreeEntry>> TreeWalker::tree(const Context& ctx, PathView path, const TreeOptions& options) {
   // The database lists sibling directories in one statement.
@@ -281,8 +281,8 @@ Result<std::vector<TreeEntry>> TreeWalker::tree(const Context& ctx, PathView pat
     return mount_.backend().tree(ctx, path, options);
   }
   CachedSource source(*this, ctx);
-  // ReadAhead prefetches the abstracts of the first `wanted` directories of the result.
-  const size_t wanted = read_ahead_ != nullptr && !ctx.bypass.cache ? read_ahead_->begin_tree(path) : 0;
+  // Prefetcher prefetches the abstracts of the first `wanted` directories of the result.
+  const size_t wanted = prefetcher_ != nullptr && !ctx.bypass.cache ? prefetcher_->begin_tree(path) : 0;
   if (wanted == 0) return walk_tree(source, path, options);
   std::vector<Path> directories;
   const auto note = [&](const TreeEntry& entry) {
@@ -298,7 +298,7 @@ Result<std::vector<TreeEntry>> TreeWalker::tree(const Context& ctx, PathView pat
   Result<std::vector<TreeEntry>> entries = walk_tree(source, path, noting);
   if (!entries) return entries;
   for (const TreeEntry& entry : *entries) note(entry);
-  read_ahead_->on_tree(std::move(directories));
+  prefetcher_->on_tree(std::move(directories));
   return entries;
 }
 
@@ -313,7 +313,7 @@ bool TreeWalker::try_tree(const Context& ctx, PathView path, const TreeOptions& 
   PinnedTree tree(mount_, reads_, options);
   if (!tree.pin(path)) return false;
   tree.count_hits();
-  const size_t wanted = read_ahead_ != nullptr ? read_ahead_->begin_tree(path) : 0;
+  const size_t wanted = prefetcher_ != nullptr ? prefetcher_->begin_tree(path) : 0;
   if (wanted == 0) {
     tree.emit(sink);
     return true;
@@ -327,7 +327,7 @@ bool TreeWalker::try_tree(const Context& ctx, PathView path, const TreeOptions& 
     }
     return sink(node);
   });
-  read_ahead_->on_tree(std::move(directories));
+  prefetcher_->on_tree(std::move(directories));
   return true;
 }
 
@@ -359,7 +359,7 @@ std::optional<Bytes> TreeWalker::try_read_for_grep(const Context& ctx, PathView 
   if (ctx.bypass.cache || !mount_.may_hit(path)) return std::nullopt;
   const CachePath target = mount_.cache_path(path);
   std::optional<Bytes> payload = reads_.try_payload(target);
-  if (payload) reads_.count_served_file(path, *payload, /*waited=*/false, /*triggers_read_ahead=*/false);
+  if (payload) reads_.count_served_file(path, *payload, /*waited=*/false, /*triggers_prefetch=*/false);
   return payload;
 }
 
@@ -378,10 +378,10 @@ Result<Bytes> TreeWalker::read_for_grep(const Context& ctx, PathView path, uint6
   if (found.timeout) return std::unexpected(*std::move(found.timeout));
   if (found.entry) payload = std::move(*found.entry).payload();
   if (payload) {
-    reads_.count_served_file(path, *payload, stat.waited || found.waited, /*triggers_read_ahead=*/false);
+    reads_.count_served_file(path, *payload, stat.waited || found.waited, /*triggers_prefetch=*/false);
     return std::move(*payload).slice(0, size);
   }
-  reads_.count_miss(path, /*triggers_read_ahead=*/false);
+  reads_.count_miss(path, /*triggers_prefetch=*/false);
   RAGFS_ASSIGN_OR_RETURN(Bytes data, reads_.load_file(ctx, target));
   return std::move(data).slice(0, size);
 }

@@ -20,9 +20,9 @@ namespace ragfs {
 class TreeWalker {
  public:
   // `cached`: this mount as a FileSystem. `has_memory_tier`: entries can be found in this process's memory, without
-  // blocking. `read_ahead` may be nullptr.
-  TreeWalker(FileSystem& cached, MountState& mount, ReadPath& reads, BatchReader& batches, FillCoordinator& fills,
-             PathHints& hints, const CachedMountConfig& config, bool has_memory_tier, ReadAhead* read_ahead);
+  // blocking. `prefetcher` may be nullptr.
+  TreeWalker(FileSystem& cached, MountCacheState& mount, ReadPath& reads, BatchReader& batches, FillCoordinator& fills,
+             PathHints& hints, const MountCacheConfig& config, bool has_memory_tier, Prefetcher* prefetcher);
 
   // As in FileSystem.
   Result<std::vector<TreeEntry>> tree(const Context& ctx, PathView path, const TreeOptions& options);
@@ -42,7 +42,7 @@ class TreeWalker {
   Result<Bytes> read_for_grep(const Context& ctx, PathView path, uint64_t offset, uint64_t size);
 
   FileSystem& cached_;
-  MountState& mount_;
+  MountCacheState& mount_;
   ReadPath& reads_;
   BatchReader& batches_;
   FillCoordinator& fills_;
@@ -50,7 +50,7 @@ class TreeWalker {
   const bool cached_grep_;  // grep reads files through the cache and fills it
   const bool cached_encrypted_grep_;
   const bool expects_memory_hits_;
-  ReadAhead* const read_ahead_;
+  Prefetcher* const prefetcher_;
   std::atomic<size_t> running_greps_{0};
 };
 

@@ -24,10 +24,10 @@ int64_t pages_for_entries(size_t entries) { return static_cast<int64_t>(1 + entr
 
 }  // namespace
 
-BackgroundChecker::BackgroundChecker(MountState& mount, CoherenceDomain& domain, KnownDirectories& directories,
-                                     ReplyChecker& replies, const CachedMountConfig& config)
+BackgroundChecker::BackgroundChecker(MountCacheState& mount, CacheCore& core, KnownDirectories& directories,
+                                     ReplyChecker& replies, const MountCacheConfig& config)
     : mount_(mount),
-      domain_(domain),
+      core_(core),
       directories_(directories),
       replies_(replies),
       checks_access_(config.checks_access),
@@ -162,7 +162,7 @@ void BackgroundChecker::check_file(PathView path) {
   const Context ctx = check_context();
   const CachePath target = mount_.cache_path(path);
   const auto find_old = [&] {
-    std::optional<CacheHit> entry = domain_.reader().peek(target, ObjectKind::file, Reach::provider, ctx.deadline);
+    std::optional<CacheHit> entry = core_.reader().peek(target, ObjectKind::file, Reach::provider, ctx.deadline);
     if (entry && !entry->is_old()) entry.reset();
     return entry;
   };
@@ -173,15 +173,15 @@ void BackgroundChecker::check_file(PathView path) {
   if (!checked) return pause(files_, Deadline::in_ms(kPauseAfterErrorMs));
   // An entry that was neither confirmed nor invalidated has no version, or a racy one. Only a new fill helps.
   if (*checked == Revalidation::rejected && find_old()) {
-    domain_.tiers().erase_file(target, ctx.deadline);
-    if (entry->has_content()) (void)domain_.fills().read_file(ctx, mount_, target);
+    core_.tiers().erase_file(target, ctx.deadline);
+    if (entry->has_content()) (void)core_.fills().read_file(ctx, mount_, target);
   }
   mount_.counters().add(CacheCounter::background_check);
 }
 
 std::optional<int64_t> BackgroundChecker::pages_of_old_listing(const CachePath& target) {
   Context ctx = check_context();
-  if (const auto entry = domain_.reader().peek(target, ObjectKind::listing, Reach::provider, ctx.deadline)) {
+  if (const auto entry = core_.reader().peek(target, ObjectKind::listing, Reach::provider, ctx.deadline)) {
     const std::optional<ListingView> view = ListingView::parse(entry->envelope.payload);
     if (!view || !entry->is_old()) return std::nullopt;
     return pages_for_entries(view->size());
@@ -189,7 +189,7 @@ std::optional<int64_t> BackgroundChecker::pages_of_old_listing(const CachePath& 
   // A write below the directory may have invalidated the listing while it was queued. Readers would still use it.
   // The recheck is not charged, because it saves that of the next reader.
   ctx.bypass.cache = false;
-  const std::optional<RecheckedListing> rechecked = domain_.fills().recheck_listing(ctx, mount_, target);
+  const std::optional<RecheckedListing> rechecked = core_.fills().recheck_listing(ctx, mount_, target);
   if (!rechecked || mount_.ages().is_recent(rechecked->listed_at_ns)) return std::nullopt;
   return pages_for_entries(rechecked->entries.size());
 }

@@ -27,8 +27,8 @@ namespace ragfs {
 class BackgroundChecker {
  public:
   // The references must outlive this object.
-  BackgroundChecker(MountState& mount, CoherenceDomain& domain, KnownDirectories& directories, ReplyChecker& replies,
-                    const CachedMountConfig& config);
+  BackgroundChecker(MountCacheState& mount, CacheCore& core, KnownDirectories& directories, ReplyChecker& replies,
+                    const MountCacheConfig& config);
   ~BackgroundChecker() { stop(); }
 
   // These two queue a path, at most once. The kind `subtree` stands for an entry of KnownDirectories.
@@ -90,8 +90,8 @@ class BackgroundChecker {
   // Empty unless an old listing of `target` may still be served.
   std::optional<int64_t> pages_of_old_listing(const CachePath& target);
 
-  MountState& mount_;
-  CoherenceDomain& domain_;
+  MountCacheState& mount_;
+  CacheCore& core_;
   KnownDirectories& directories_;
   ReplyChecker& replies_;
   const bool checks_access_;

@@ -136,7 +136,7 @@ void OutsideChanges::compare_page(const ReadStart& tree_scan, const KeyPage& pag
 }
 
 bool OutsideChanges::is_own_write(PathView path) const {
-  BackendDomain& identity = *mount_.identity();
+  BackendCacheState& identity = *mount_.identity();
   const FlaggedResult<std::string> version = mount_.backend().version(Context(), path);
   return version && identity.own_writes.contains(identity.object_id(path, ObjectKind::file), *version);
 }

@@ -12,15 +12,15 @@
 #include <vector>
 
 #include "ragfs/cache/coherence/mutation_plan.h"
-#include "ragfs/cache/mount_state.h"
+#include "ragfs/cache/mount_cache_state.h"
 #include "ragfs/fs/key_lister.h"
 
 namespace ragfs {
 
 class OutsideChanges {
  public:
-  // `warn`: see CachedMountConfig::on_outside_change.
-  OutsideChanges(MountState& mount, std::function<void(PathView)> warn) : mount_(mount), warn_(std::move(warn)) {}
+  // `warn`: see MountCacheConfig::on_outside_change.
+  OutsideChanges(MountCacheState& mount, std::function<void(PathView)> warn) : mount_(mount), warn_(std::move(warn)) {}
 
   // Handles an event of a DirectoryWatcher. Returns false, and does nothing, while `path` has an open intent: the event
   // may belong to that mutation. Reads bypass the cache until then, and the caller must repeat the call.
@@ -60,7 +60,7 @@ class OutsideChanges {
   bool is_own_write(PathView path) const;
   void mark(PathView path, bool with_subtree) const;
 
-  MountState& mount_;
+  MountCacheState& mount_;
   const std::function<void(PathView)> warn_;
 };
 

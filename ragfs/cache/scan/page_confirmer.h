@@ -10,7 +10,7 @@
 #include <string>
 #include <vector>
 
-#include "ragfs/cache/mount_state.h"
+#include "ragfs/cache/mount_cache_state.h"
 #include "ragfs/cache/scan/listing_version.h"
 #include "ragfs/fs/key_lister.h"
 
@@ -31,7 +31,7 @@ class PageConfirmer {
   // With `bulk`, all pages have the stamp that was passed to Confirmations::reset_bulk().
   enum class Mode : uint8_t { scan, bulk };
 
-  explicit PageConfirmer(const MountState& mount, Mode mode = Mode::scan) : mount_(mount), mode_(mode) {}
+  explicit PageConfirmer(const MountCacheState& mount, Mode mode = Mode::scan) : mount_(mount), mode_(mode) {}
 
   // `page` is the result of KeyLister::list_keys(after), and `start` the moment before that call.
   Outcome add_page(const std::string& after, const KeyPage& page, const ReadStart& start);
@@ -53,7 +53,7 @@ class PageConfirmer {
   // Returns whether the previous confirmation was used.
   bool confirm(PathView path, ObjectKind kind, uint64_t version_hash, const ReadStart& start);
 
-  const MountState& mount_;
+  const MountCacheState& mount_;
   const Mode mode_;
   std::vector<OpenDirectory> open_;  // the directories above the last key, from the root down
   std::string next_after_;           // of the last page

@@ -40,7 +40,7 @@ std::optional<std::string> shortest_key_between(std::string_view after, std::str
 
 }  // namespace
 
-ParallelListing::ParallelListing(const Context& ctx, MountState& mount, KeyLister& lister, const ReadStart& start,
+ParallelListing::ParallelListing(const Context& ctx, MountCacheState& mount, KeyLister& lister, const ReadStart& start,
                                  std::function<size_t()> allowed_workers, PageVisitor visitor)
     : ctx_(ctx),
       mount_(mount),

@@ -28,7 +28,7 @@ class ParallelListing {
   // The references must outlive this object. `start` was passed to Confirmations::reset_bulk().
   // `allowed_workers` says how many workers may send requests at present; it is called from any thread.
   // If `visitor` is set, it gets the pages, from several threads at once, and nothing is confirmed.
-  ParallelListing(const Context& ctx, MountState& mount, KeyLister& lister, const ReadStart& start,
+  ParallelListing(const Context& ctx, MountCacheState& mount, KeyLister& lister, const ReadStart& start,
                   std::function<size_t()> allowed_workers, PageVisitor visitor = {});
 
   // Sends at most `max_requests`, which must not exceed kMaxRequests.
@@ -62,7 +62,7 @@ class ParallelListing {
   void end_with(Error error);
 
   const Context& ctx_;
-  MountState& mount_;
+  MountCacheState& mount_;
   KeyLister& lister_;
   const ReadStart start_;
   const std::function<size_t()> allowed_workers_;

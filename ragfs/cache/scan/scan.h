@@ -15,7 +15,7 @@ namespace ragfs {
 class Scan {
  public:
   // The arguments must outlive this object. The scan ends when ctx.should_stop() holds.
-  Scan(const Context& ctx, MountState& mount, KeyLister& lister, const DomainClock& clock, ScanPlan& plan)
+  Scan(const Context& ctx, MountCacheState& mount, KeyLister& lister, const CacheClock& clock, ScanPlan& plan)
       : ctx_(ctx), mount_(mount), lister_(lister), clock_(clock), plan_(plan), confirmer_(mount) {}
 
   // Each of these stops at an error, or when requests() has reached `max_requests`.
@@ -46,9 +46,9 @@ class Scan {
   void record_listings(const PageConfirmer::Outcome& outcome);
 
   const Context& ctx_;
-  MountState& mount_;
+  MountCacheState& mount_;
   KeyLister& lister_;
-  const DomainClock& clock_;
+  const CacheClock& clock_;
   ScanPlan& plan_;
   PageConfirmer confirmer_;
   size_t requests_ = 0;

@@ -25,21 +25,21 @@ constexpr size_t kMaxTreeRequestsPerEntry = 2;
 constexpr int64_t kTypicalVersionCheckNs = 20 * kNsPerMs;
 
 // The last quarter of `revalidate_ms` is for scans that take longer than the previous one, and for a retry.
-int64_t scan_period_ns(const CachedMountConfig& config) {
+int64_t scan_period_ns(const MountCacheConfig& config) {
   return std::max(config.revalidate_ms * kNsPerMs / 4 * 3, kMinScanPeriodNs);
 }
 
 }  // namespace
 
-size_t Scanner::max_requests(const CachedMountConfig& config) {
+size_t Scanner::max_requests(const MountCacheConfig& config) {
   const bool may_confirm = config.enabled && config.revalidate_ms != 0 && !config.use.shared;
   if (config.key_lister == nullptr || !may_confirm) return 0;
   const int64_t seconds = std::max(scan_period_ns(config), kNsPerMinute) / kNsPerSec;
   return std::min(static_cast<size_t>(config.scan_requests_per_minute * seconds / 60), kMaxScanRequests);
 }
 
-Scanner::Scanner(MountState& mount, const DomainClock& clock, const FillCoordinator& fills,
-                 const CachedMountConfig& config, std::atomic<int>& active_scanners)
+Scanner::Scanner(MountCacheState& mount, const CacheClock& clock, const FillCoordinator& fills,
+                 const MountCacheConfig& config, std::atomic<int>& active_scanners)
     : mount_(mount),
       clock_(clock),
       fills_(fills),

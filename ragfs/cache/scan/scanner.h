@@ -24,7 +24,7 @@
 
 #include "ragfs/base/periodic_task.h"
 #include "ragfs/base/sync.h"
-#include "ragfs/cache/mount_state.h"
+#include "ragfs/cache/mount_cache_state.h"
 #include "ragfs/cache/read/fill_coordinator.h"
 #include "ragfs/cache/scan/outside_changes.h"
 #include "ragfs/cache/scan/parallel_listing.h"
@@ -40,11 +40,11 @@ class Scanner final : public ScanListener {
   static constexpr int64_t kInUseMs = 15 * 60'000;
 
   // The most requests of one scan. 0 if the mount does not scan.
-  static size_t max_requests(const CachedMountConfig& config);
+  static size_t max_requests(const MountCacheConfig& config);
 
   // The references must outlive this object. `active_scanners` counts the mounts in use, which share the budget
   // equally.
-  Scanner(MountState& mount, const DomainClock& clock, const FillCoordinator& fills, const CachedMountConfig& config,
+  Scanner(MountCacheState& mount, const CacheClock& clock, const FillCoordinator& fills, const MountCacheConfig& config,
           std::atomic<int>& active_scanners);
   ~Scanner() override;
 
@@ -84,9 +84,9 @@ class Scanner final : public ScanListener {
   Context scan_context(int64_t timeout_ns) const;
   void set_warning(std::string warning);
 
-  MountState& mount_;
+  MountCacheState& mount_;
   const OutsideChanges outside_{mount_, /*warn=*/{}};
-  const DomainClock& clock_;
+  const CacheClock& clock_;
   const FillCoordinator& fills_;
   const std::shared_ptr<KeyLister> lister_;
   const std::function<void(const Error&, int64_t pause_ms)> on_tree_scan_failure_;

@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "ragfs/cache/coherence/cache_reader.h"
-#include "ragfs/cache/mount_state.h"
+#include "ragfs/cache/mount_cache_state.h"
 #include "ragfs/cache/scan/verify_report.h"
 
 namespace ragfs {
@@ -18,7 +18,7 @@ class WritePath;
 
 class Verifier {
  public:
-  Verifier(MountState& mount, CacheReader& reader, WritePath& writes)
+  Verifier(MountCacheState& mount, CacheReader& reader, WritePath& writes)
       : mount_(mount), reader_(reader), writes_(writes) {}
 
   // Verifies everything at and below `path`, and adds to `report`.
@@ -40,7 +40,7 @@ class Verifier {
   // The payload that a fill would store now.
   Result<std::string> read_backend(const Context& ctx, PathView path, ObjectKind kind);
 
-  MountState& mount_;
+  MountCacheState& mount_;
   CacheReader& reader_;
   WritePath& writes_;
 };

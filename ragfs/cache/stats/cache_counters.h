@@ -1,5 +1,5 @@
-// CacheCounters: the event counters of the cache. Each mount and each coherence domain has one instance. Mounts count
-// the events up to kLastMountCounter, and the domain counts the others.
+// CacheCounters: the event counters of the cache. Each mount and each CacheCore has one instance. Mounts count
+// the events up to kLastMountCounter, and the CacheCore counts the others.
 //
 // The names follow the cache RFC; /metrics adds the prefix "ragfs_cache_" (docs/reference/metrics.md).
 // Thread-safety: all methods may be called from any thread. add() is one uncontended atomic addition.

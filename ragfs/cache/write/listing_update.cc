@@ -18,10 +18,10 @@ namespace {
 constexpr size_t kDropEveryEntries = 1'000;
 constexpr int64_t kListingPollTimeoutMs = 100;
 
-bool may_hold_listing_above(MountState& mount, CoherenceDomain& domain, PathView path) {
+bool may_hold_listing_above(MountCacheState& mount, CacheCore& core, PathView path) {
   while (!path.is_root()) {
     path = path.parent();
-    if (domain.tiers().may_hold_in_memory(mount.cache_path(path), ObjectKind::listing)) return true;
+    if (core.tiers().may_hold_in_memory(mount.cache_path(path), ObjectKind::listing)) return true;
   }
   return false;
 }
@@ -43,38 +43,38 @@ void insert_sorted(std::vector<FileInfo>& entries, FileInfo entry) {
 }
 
 // A remote provider gets no updated listings, because the write would wait for one round trip per ancestor.
-void store_near_listing(CoherenceDomain& domain, const CachePath& dir, const ReadStart& start, const FileMeta& meta,
+void store_near_listing(CacheCore& core, const CachePath& dir, const ReadStart& start, const FileMeta& meta,
                         std::string_view packed) {
   const std::string header =
-      encode_envelope(describe_entry(dir, ObjectKind::listing, meta, start, domain.clock()), packed);
+      encode_envelope(describe_entry(dir, ObjectKind::listing, meta, start, core.clock()), packed);
   PutOptions options{.preferred = true};
-  options.ttl_ms = domain.clock().ttl_ms();
-  domain.tiers().put_near(start.stamp, domain.tiers().key(dir, ObjectKind::listing), {header, packed}, options);
+  options.ttl_ms = core.clock().ttl_ms();
+  core.tiers().put_near(start.stamp, core.tiers().key(dir, ObjectKind::listing), {header, packed}, options);
 }
 
-void store_updated_listing(const Context& ctx, CoherenceDomain& domain, const MountState& mount, const CachePath& dir,
+void store_updated_listing(const Context& ctx, CacheCore& core, const MountCacheState& mount, const CachePath& dir,
                            const ReadStart& start, const std::vector<FileInfo>& entries) {
-  if (domain.near() == nullptr) return domain.fills().store_listing(ctx, mount, dir, start, entries);
+  if (core.near() == nullptr) return core.fills().store_listing(ctx, mount, dir, start, entries);
   const CacheDecision policy = mount.policy().cache_policy(dir.path, CacheOp::list, ctx);
   const std::string packed = pack_listing(entries);
   if (!policy.may_fill || packed.size() > policy.max_bytes) return;
   FileMeta meta;
   meta.version = ListingVersion(entries).text();
-  store_near_listing(domain, dir, start, meta, packed);
+  store_near_listing(core, dir, start, meta, packed);
 }
 
 }  // namespace
 
-ListingUpdate::ListingUpdate(MountState& mount, CoherenceDomain& domain, PathView path, ObjectKind kind)
-    : mount_(mount), domain_(domain), path_(path), log_(mount.identity()->coordinator->view()) {
+ListingUpdate::ListingUpdate(MountCacheState& mount, CacheCore& core, PathView path, ObjectKind kind)
+    : mount_(mount), core_(core), path_(path), log_(mount.identity()->coordinator->view()) {
   const FileSystemTraits& traits = mount.backend().traits();
-  if (!traits.has_prefix_directories() || !domain.tiers().has_memory_tier() || path.is_root()) return;
+  if (!traits.has_prefix_directories() || !core.tiers().has_memory_tier() || path.is_root()) return;
   const bool is_served =
       is_lock_file_name(path.name()) ? mount.serves(path.parent(), ObjectKind::listing) : mount.serves(path, kind);
   if (!is_served) return;
   if (traits.is_unlistable(path)) return;
   // The read lease of a Redis log ends soon after the last read, and the lookups below would then miss.
-  if (!mount.identity()->coordinator->needs_epoch_lease() && may_hold_listing_above(mount, domain, path)) {
+  if (!mount.identity()->coordinator->needs_epoch_lease() && may_hold_listing_above(mount, core, path)) {
     (void)mount.cache_path(path).make_current(Deadline::in_ms(kListingPollTimeoutMs));
   }
   before_ = log_.now();
@@ -101,7 +101,7 @@ bool ListingUpdate::collect_parent_of(PathView child) {
     found_.absent_at_ns.reset();
     return true;
   }
-  const std::optional<CacheHit> hit = domain_.reader().try_lookup(mount_.cache_path(dir), ObjectKind::listing);
+  const std::optional<CacheHit> hit = core_.reader().try_lookup(mount_.cache_path(dir), ObjectKind::listing);
   const bool is_usable = hit && may_update(hit->envelope.info);
   const std::optional<ListingView> view = is_usable ? ListingView::parse(hit->envelope.payload) : std::nullopt;
   if (!view) {
@@ -149,8 +149,8 @@ bool ListingUpdate::may_store(Stamp commit) const {
 void ListingUpdate::restamp(const Context& ctx, const Listing& listing, Stamp commit) {
   const CachePath dir = mount_.cache_path(listing.dir);
   const CacheHit& old = *listing.cached;
-  if (domain_.near() == nullptr) return domain_.fills().restamp_listing(ctx, mount_, dir, commit, old);
-  store_near_listing(domain_, dir, {commit, listing.time_ns}, old.meta(), old.envelope.payload);
+  if (core_.near() == nullptr) return core_.fills().restamp_listing(ctx, mount_, dir, commit, old);
+  store_near_listing(core_, dir, {commit, listing.time_ns}, old.meta(), old.envelope.payload);
 }
 
 bool ListingUpdate::store_ancestors(const Context& ctx, const FileInfo& entry, Stamp commit) {
@@ -171,7 +171,7 @@ bool ListingUpdate::store_ancestors(const Context& ctx, const FileInfo& entry, S
     std::vector<FileInfo> entries;
     if (listing.cached) entries = ListingView::parse(listing.cached->envelope.payload)->entries();
     insert_sorted(entries, listing.child == path_ ? entry : object_store_directory(listing.child));
-    store_updated_listing(ctx, domain_, mount_, dir, {commit, listing.time_ns}, entries);
+    store_updated_listing(ctx, core_, mount_, dir, {commit, listing.time_ns}, entries);
   }
   return true;
 }
@@ -190,8 +190,8 @@ void ListingUpdate::on_written(const Context& ctx, const FileMeta& meta, Stamp c
 void ListingUpdate::on_mkdir(const Context& ctx, Stamp commit, int64_t began_ns) {
   if (!store_ancestors(ctx, object_store_directory(path_), commit) || !was_alone_in(path_)) return;
   // With CreationHints::is_absent, the backend has not looked for keys below the path.
-  store_updated_listing(ctx, domain_, mount_, mount_.cache_path(path_),
-                        {commit, found_.absent_at_ns.value_or(began_ns)}, {});
+  store_updated_listing(ctx, core_, mount_, mount_.cache_path(path_), {commit, found_.absent_at_ns.value_or(began_ns)},
+                        {});
 }
 
 void ListingUpdate::on_lock_file(const Context& ctx, Stamp commit, bool exists) {

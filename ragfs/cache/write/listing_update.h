@@ -16,8 +16,8 @@
 #include <optional>
 #include <vector>
 
-#include "ragfs/cache/coherence_domain.h"
-#include "ragfs/cache/mount_state.h"
+#include "ragfs/cache/cache_core.h"
+#include "ragfs/cache/mount_cache_state.h"
 
 namespace ragfs {
 
@@ -34,13 +34,13 @@ class ListingUpdate {
 
   // Call with the mutation's locks, before its intent. May poll the log. The arguments must outlive this object.
   // `kind` is `listing` if the mutation creates a directory, and otherwise `file`.
-  ListingUpdate(MountState& mount, CoherenceDomain& domain, PathView path, ObjectKind kind);
+  ListingUpdate(MountCacheState& mount, CacheCore& core, PathView path, ObjectKind kind);
 
   const Findings& findings() const { return found_; }
 
   // These two follow Mutation::publish() after a success. `commit` must come from Mutation::undisturbed_commit().
   void on_written(const Context& ctx, const FileMeta& meta, Stamp commit);
-  // Also stores the empty listing of the new directory. `began_ns`: DomainClock::now_ns() before the backend call.
+  // Also stores the empty listing of the new directory. `began_ns`: CacheClock::now_ns() before the backend call.
   void on_mkdir(const Context& ctx, Stamp commit, int64_t began_ns);
   // Replaces these two after any mutation of a lock file. `exists`: the mutation has certainly left the file in place.
   void on_lock_file(const Context& ctx, Stamp commit, bool exists);
@@ -68,8 +68,8 @@ class ListingUpdate {
   // Returns false, and stores nothing, if the listings may be outdated. `entry` describes the path.
   bool store_ancestors(const Context& ctx, const FileInfo& entry, Stamp commit);
 
-  MountState& mount_;
-  CoherenceDomain& domain_;
+  MountCacheState& mount_;
+  CacheCore& core_;
   const PathView path_;
   const LogView& log_;
   Stamp before_;                   // all of `listings_` were valid at this stamp; empty if they are of no use

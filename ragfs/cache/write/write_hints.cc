@@ -8,14 +8,14 @@ namespace {
 constexpr int64_t kHintPollTimeoutMs = 100;
 
 // Also returns an entry that needs revalidation. A hint is not worth a request to the backend or a remote provider.
-std::optional<CacheHit> peek_target(MountState& mount, CacheReader& reader, PathView path) {
+std::optional<CacheHit> peek_target(MountCacheState& mount, CacheReader& reader, PathView path) {
   if (!mount.serves(path, ObjectKind::file) || mount.identity()->coordinator->needs_epoch_lease()) return std::nullopt;
   return reader.peek(mount.cache_path(path), ObjectKind::file, Reach::memory, Deadline::in_ms(kHintPollTimeoutMs));
 }
 
 }  // namespace
 
-WriteHints::WriteHints(const Context& ctx, MountState& mount, CacheReader& reader, KnownDirectories& directories,
+WriteHints::WriteHints(const Context& ctx, MountCacheState& mount, CacheReader& reader, KnownDirectories& directories,
                        PathView path, const ListingUpdate::Findings& listed)
     : mount_(mount), path_(path), before_(listed.stamp.value_or(mount.cache_path(path).view().now())) {
   const bool is_exclusive = mount.ages().is_exclusive();

@@ -21,8 +21,8 @@ class WriteHints {
  public:
   // Call with the mutation's locks, before its intent. May poll the log. `mount` and the text of `path` must outlive
   // this object.
-  WriteHints(const Context& ctx, MountState& mount, CacheReader& reader, KnownDirectories& directories, PathView path,
-             const ListingUpdate::Findings& listed);
+  WriteHints(const Context& ctx, MountCacheState& mount, CacheReader& reader, KnownDirectories& directories,
+             PathView path, const ListingUpdate::Findings& listed);
 
   // Call after the intent. Omits the facts that another mutation may have changed since the constructor; the intent
   // may have waited for a move to this path, for example.
@@ -34,7 +34,7 @@ class WriteHints {
   void check_old_listing() const;
 
  private:
-  MountState& mount_;
+  MountCacheState& mount_;
   PathView path_;
   Stamp before_;  // the facts were valid at this stamp
   CreationHints hints_;

@@ -9,7 +9,7 @@
 #include "ragfs/base/drop_value.h"
 #include "ragfs/base/pause_point.h"
 #include "ragfs/base/result_macros.h"
-#include "ragfs/cache/prefetch/read_ahead.h"
+#include "ragfs/cache/prefetch/prefetcher.h"
 #include "ragfs/cache/write/listing_update.h"
 #include "ragfs/cache/write/write_hints.h"
 #include "ragfs/fs/lock_expiry.h"
@@ -83,7 +83,7 @@ BackendOutcome summarize_results(R& result) {
 class WritePath::Write {
  public:
   Write(WritePath& writes, const Context& ctx, MutationPlan plan)
-      : writes_(writes), ctx_(ctx), mutation_(writes.domain_.gate(), writes.domain_.writer(), std::move(plan)) {}
+      : writes_(writes), ctx_(ctx), mutation_(writes.core_.gate(), writes.core_.writer(), std::move(plan)) {}
 
   // `call_backend(ctx)` returns a result, or a vector with one result per change.
   template <typename Call, typename R = std::invoke_result_t<const Call&, const Context&>>
@@ -96,7 +96,7 @@ class WritePath::Write {
     }
 
     // Step 2: change the backend.
-    const int64_t began_ns = writes_.domain_.clock().now_ns();
+    const int64_t began_ns = writes_.core_.clock().now_ns();
     RAGFS_PAUSE_POINT("mutation.before_backend");
     R result = call_under_locks<R>(changes, call_backend);
     RAGFS_PAUSE_POINT("mutation.after_backend");
@@ -180,7 +180,7 @@ class WritePath::Write {
   }
 
   Result<void> begin(std::span<const Change> changes, bool proves_existence) {
-    const Deadline deadline = writes_.domain_.config().mutation_deadline(ctx_.deadline);
+    const Deadline deadline = writes_.core_.config().mutation_deadline(ctx_.deadline);
     // Without directory markers, a mkdir stores nothing that a listing would show.
     const bool adds_entry =
         proves_existence && changes.size() == 1 && (!changes.front().is_mkdir || writes_.directories_.has_markers());
@@ -188,7 +188,7 @@ class WritePath::Write {
     is_lock_file_ = changes.size() == 1 && is_lock_file_name(changes.front().path.name());
     if (adds_entry || (is_lock_file_ && writes_.directories_.uses_known_paths())) {
       const ObjectKind kind = changes.front().is_mkdir ? ObjectKind::listing : ObjectKind::file;
-      listings_.emplace(writes_.mount_, writes_.domain_, changes.front().path, kind);
+      listings_.emplace(writes_.mount_, writes_.core_, changes.front().path, kind);
     }
     if (adds_entry) add_hints(changes.front().path, *listings_);
     if (proves_existence && changes.size() > 1 && writes_.mount_.answers_write_checks()) add_batch_hints(changes);
@@ -197,14 +197,13 @@ class WritePath::Write {
   }
 
   void add_hints(PathView path, const ListingUpdate& listings) {
-    hints_.emplace_back(ctx_, writes_.mount_, writes_.domain_.reader(), writes_.directories_, path,
-                        listings.findings());
+    hints_.emplace_back(ctx_, writes_.mount_, writes_.core_.reader(), writes_.directories_, path, listings.findings());
   }
 
   void add_batch_hints(std::span<const Change> changes) {
     for (const Change& change : changes) {
       if (!writes_.mount_.cache_path(change.path).is_current()) return;  // each item could wait for the log
-      add_hints(change.path, ListingUpdate(writes_.mount_, writes_.domain_, change.path, ObjectKind::file));
+      add_hints(change.path, ListingUpdate(writes_.mount_, writes_.core_, change.path, ObjectKind::file));
     }
   }
 
@@ -212,7 +211,7 @@ class WritePath::Write {
     for (const Change& change : changes) {
       // The change is also visible under another name, which the intent did not cover.
       if (outcome.aliased) mutation_.discover(writes_.real_directory(ctx_, change.path));
-      if (writes_.read_ahead_ != nullptr) writes_.read_ahead_->on_change(change.path);
+      if (writes_.prefetcher_ != nullptr) writes_.prefetcher_->on_change(change.path);
     }
     const bool defers = needs_late_request_wait(outcome) && writes_.mount_.ages().is_exclusive();
     mutation_.commit({.succeeded = outcome.succeeded,
@@ -261,7 +260,7 @@ class WritePath::Write {
   // Returns the values to store. Also notes the written versions, which OutsideChanges needs right after the commit.
   std::vector<NewValue> collect_values(std::span<const Change> changes, std::span<const Result<WriteResult>> results,
                                        int64_t began_ns) const {
-    BackendDomain& identity = *writes_.mount_.identity();
+    BackendCacheState& identity = *writes_.mount_.identity();
     std::vector<NewValue> values;
     for (size_t i = 0; i < results.size(); ++i) {
       if (!results[i]) continue;
@@ -390,7 +389,7 @@ FlaggedResult<void> WritePath::ensure_parent_dirs(const Context& ctx, PathView p
   if (backend_.traits().has_prefix_directories()) return backend_.ensure_parent_dirs(ctx, path, mode);
   // Usually the parent exists. That needs no mutation, which would invalidate the listings of all ancestors.
   const ReadStart start =
-      directories_.is_enabled() ? domain_.fills().begin_fill(mount_.cache_path(path), ctx.deadline) : ReadStart();
+      directories_.is_enabled() ? core_.fills().begin_fill(mount_.cache_path(path), ctx.deadline) : ReadStart();
   if (const Result<FileInfo> parent = backend_.stat(ctx, path.parent()); parent && parent->is_dir()) {
     directories_.add(path.parent(), *parent, start.stamp, start.time_ns);
     return {};

@@ -11,27 +11,27 @@
 #include <string_view>
 #include <vector>
 
+#include "ragfs/cache/cache_core.h"
 #include "ragfs/cache/coherence/mutation.h"
-#include "ragfs/cache/coherence_domain.h"
 #include "ragfs/cache/known_lock_files.h"
-#include "ragfs/cache/mount_state.h"
+#include "ragfs/cache/mount_cache_state.h"
 #include "ragfs/cache/read/known_directories.h"
 
 namespace ragfs {
 
-class ReadAhead;
+class Prefetcher;
 
 class WritePath {
  public:
-  // `read_ahead` may be nullptr.
-  WritePath(MountState& mount, CoherenceDomain& domain, KnownDirectories& directories, KnownLockFiles& lock_files,
-            ReadAhead* read_ahead)
+  // `prefetcher` may be nullptr.
+  WritePath(MountCacheState& mount, CacheCore& core, KnownDirectories& directories, KnownLockFiles& lock_files,
+            Prefetcher* prefetcher)
       : mount_(mount),
         backend_(mount.backend()),
-        domain_(domain),
+        core_(core),
         directories_(directories),
         lock_files_(lock_files),
-        read_ahead_(read_ahead) {}
+        prefetcher_(prefetcher) {}
 
   // As in FileSystem, with the additional errors of Mutation.
   FlaggedResult<void> create(const Context& ctx, PathView path);
@@ -89,12 +89,12 @@ class WritePath {
   // True if the last component of `path` is or may be a symlink. `real_parent` is its parent with symlinks resolved.
   bool ends_in_symlink(const Context& ctx, PathView path, PathView real_parent) const;
 
-  MountState& mount_;
+  MountCacheState& mount_;
   FileSystem& backend_;
-  CoherenceDomain& domain_;
+  CacheCore& core_;
   KnownDirectories& directories_;
   KnownLockFiles& lock_files_;
-  ReadAhead* const read_ahead_;
+  Prefetcher* const prefetcher_;
 };
 
 }  // namespace ragfs

@@ -30,7 +30,7 @@ struct AdminCall {
   HostDetails details;
   const FuseReports& fuse;
 
-  CacheLayer& cache() const { return *instance.cache(); }  // Admin::call() has checked it
+  CacheManager& cache() const { return *instance.cache(); }  // Admin::call() has checked it
 
   Result<std::string> text(const std::string& name) const {
     const auto found = arguments.find(name);
@@ -292,7 +292,7 @@ Result<Json> Admin::call(std::string_view operation, const Json& arguments, cons
     return fail(ErrorCode::not_supported,
                 fmt::format("unknown operation {}; use the same version of RAGFS as the process", operation));
   }
-  const CacheLayer* const cache = instance_.cache();
+  const CacheManager* const cache = instance_.cache();
   if (found->kind != AdminKind::report && (cache == nullptr || !cache->configured())) {
     return fail(ErrorCode::not_supported, "no cache is configured");
   }

@@ -4,14 +4,14 @@
 
 #include "ragfs/base/encoding.h"
 #include "ragfs/base/result_macros.h"
-#include "ragfs/runtime/caching/cached_mount.h"
 #include "ragfs/runtime/caching/process_cache.h"
+#include "ragfs/runtime/caching/reopening_file_system.h"
 
 namespace ragfs {
 
 Result<void> CacheCommands::flush(Deadline deadline) const {
   for (const ManagedMount& mount : mounts_) (void)mount.file_system->cache();  // a child has to mount them first
-  return process_->domain().flush(deadline);
+  return process_->core().flush(deadline);
 }
 
 Result<void> CacheCommands::invalidate(PathView path) const {
@@ -97,7 +97,7 @@ Result<WarmReport> CacheCommands::warm_subtree(const Context& ctx, PathView path
 }
 
 Result<uint64_t> CacheCommands::purge(std::string_view account, Deadline deadline) const {
-  return process_->domain().tiers().purge_account(account, deadline);
+  return process_->core().tiers().purge_account(account, deadline);
 }
 
 }  // namespace ragfs

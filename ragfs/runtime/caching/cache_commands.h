@@ -1,6 +1,6 @@
 // CacheCommands: the operator's commands on the cache of one Instance, such as `ragfs cache flush`.
 //
-// An object serves one command. It works on the mounts that existed when CacheLayer::commands() created it, and keeps
+// An object serves one command. It works on the mounts that existed when CacheManager::commands() created it, and keeps
 // them alive. All paths are absolute paths in the mount table.
 // Thread-safety: all methods may be called from any thread.
 #pragma once

@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <initializer_list>
 
-#include "ragfs/runtime/caching/cached_mount.h"
 #include "ragfs/runtime/caching/process_cache.h"
+#include "ragfs/runtime/caching/reopening_file_system.h"
 
 namespace ragfs {
 namespace {
@@ -43,17 +43,17 @@ void report_mounts(ProcessCache& process, const CacheSnapshot& snapshot, CacheRe
     }
   }
   for (size_t i = 0; i < kCacheCounterCount; ++i) {
-    const uint64_t shared = process.domain().counters().read(static_cast<CacheCounter>(i));
+    const uint64_t shared = process.core().counters().read(static_cast<CacheCounter>(i));
     report.counters.emplace_back(kCacheCounterNames[i], totals[i] + shared);
   }
 }
 
 // Adds the statistics of single-flight reads and of provider calls.
-void report_provider_calls(CoherenceDomain& domain, CacheReport& report) {
+void report_provider_calls(CacheCore& core, CacheReport& report) {
   const auto count = [&](const char* name, uint64_t value) { report.counters.emplace_back(name, value); };
   const auto sum_flights = [&](std::atomic<uint64_t> InflightCounts::* counter) {
-    return (domain.fills().file_flights().counts().*counter).load() +
-           (domain.fills().listing_flights().counts().*counter).load();
+    return (core.fills().file_flights().counts().*counter).load() +
+           (core.fills().listing_flights().counts().*counter).load();
   };
   const uint64_t followers = sum_flights(&InflightCounts::followers);
   const uint64_t timeouts = sum_flights(&InflightCounts::follower_timeouts);
@@ -64,28 +64,28 @@ void report_provider_calls(CoherenceDomain& domain, CacheReport& report) {
   count("inflight_replaced", sum_flights(&InflightCounts::leaders_replaced));
   count("inflight_aborted", sum_flights(&InflightCounts::leaders_aborted));
   count("inflight_overflow", sum_flights(&InflightCounts::overflows));
-  const GuardCounts calls = domain.provider().counts();
+  const GuardCounts calls = core.provider().counts();
   uint64_t errors = 0;
   for (size_t i = 0; i < kErrorCodeCount; ++i) {
     if (calls.errors[i] == 0) continue;
     errors += calls.errors[i];
     report.provider_errors.emplace_back(kind_name(static_cast<ErrorCode>(i)), calls.errors[i]);
   }
-  report.provider_trouble = domain.provider().trouble();
+  report.provider_trouble = core.provider().trouble();
   report.provider_hits = calls.hits;
   report.provider_misses = calls.misses;
   count("error", errors);
   count("provider_bypassed", calls.shed);
   count("breaker_opened", calls.opened);
   count("bypass_ms", calls.open_ns / 1'000'000);
-  report.inflight_active = domain.fills().file_flights().active() + domain.fills().listing_flights().active();
-  report.retry_pending = domain.invalidation_worker().pending();
-  const GuardLatencies latencies = domain.provider().latencies();
+  report.inflight_active = core.fills().file_flights().active() + core.fills().listing_flights().active();
+  report.retry_pending = core.invalidation_worker().pending();
+  const GuardLatencies latencies = core.provider().latencies();
   report.latencies.push_back({"get", "", latencies.gets});
   report.latencies.push_back({"set", "", latencies.puts});
   report.latencies.push_back({"delete", "", latencies.erases});
-  LatencySnapshot waits = domain.fills().file_flights().counts().waits.snapshot();
-  waits += domain.fills().listing_flights().counts().waits.snapshot();
+  LatencySnapshot waits = core.fills().file_flights().counts().waits.snapshot();
+  waits += core.fills().listing_flights().counts().waits.snapshot();
   report.latencies.push_back({"inflight_wait", "", waits});
 }
 
@@ -100,7 +100,7 @@ std::string_view mode_name(CoordinationMode mode) {
 CacheReport make_cache_report(ProcessCache& process, const CacheSnapshot& snapshot) {
   CacheReport report;
   report.configured = true;
-  CoherenceDomain& domain = process.domain();
+  CacheCore& core = process.core();
   report.on = snapshot.is_on;
   report.provider = process.provider().name();
   report.outlives_process = process.provider().capabilities().outlives_process;
@@ -118,13 +118,13 @@ CacheReport make_cache_report(ProcessCache& process, const CacheSnapshot& snapsh
   report.hits =
       sum({CacheCounter::file_hit, CacheCounter::directory_hit, CacheCounter::stat_hit, CacheCounter::negative_hit});
   report.misses = sum({CacheCounter::file_miss, CacheCounter::directory_miss, CacheCounter::stat_miss});
-  report.state = breaker_state_name(domain.provider().state());
+  report.state = breaker_state_name(core.provider().state());
   report.provider_metrics = process.provider().metrics();
   report.disks = process.provider().disks();
-  if (const NearTier* near = domain.near()) {
+  if (const NearTier* near = core.near()) {
     for (ProviderMetric& metric : near->metrics()) report.provider_metrics.push_back(std::move(metric));
   }
-  report_provider_calls(domain, report);
+  report_provider_calls(core, report);
   return report;
 }
 

@@ -48,7 +48,7 @@ struct CacheLatency {
 };
 
 // Three fields show whether the cache is in use:
-// - `on` is the operator's switch (CacheLayer::set_on()).
+// - `on` is the operator's switch (CacheManager::set_on()).
 // - `state` is the state of the provider's circuit breaker (guarded_provider.h).
 // - `availability` is "active", "off" if the provider could not be created, or "closed" after shutdown. set_on() does
 //   not change it.
@@ -74,7 +74,7 @@ struct CacheReport {
   std::string availability;
 };
 
-// What a CacheLayer contributes to its report.
+// What a CacheManager contributes to its report.
 struct CacheSnapshot {
   std::vector<ManagedMount> mounts;
   std::vector<uint64_t> removed_counts;  // of the mounts that no longer exist, by CacheCounter; may be empty

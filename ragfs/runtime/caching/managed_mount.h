@@ -1,4 +1,4 @@
-// ManagedMount: one mount in the list of a CacheLayer, which its reports and commands work on.
+// ManagedMount: one mount in the list of a CacheManager, which its reports and commands work on.
 //
 // Thread-safety: a value type. Its file system may be used from any thread.
 #pragma once
@@ -12,11 +12,11 @@
 
 namespace ragfs {
 
-class CachedMount;
+class ReopeningFileSystem;
 
 struct ManagedMount {
   Path path;
-  std::shared_ptr<CachedMount> file_system;
+  std::shared_ptr<ReopeningFileSystem> file_system;
   bool uses_cache = false;
 };
 

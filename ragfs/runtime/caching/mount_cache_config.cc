@@ -61,12 +61,12 @@ std::function<void(const Error&, int64_t)> log_tree_scan_failures(const std::sha
 
 bool enables_cache(const CacheConfig& cache) { return cache.enabled && cache.provider != "disabled"; }
 
-CachedMountConfig make_mount_cache_config(const OpenedMount& mount, const Config& settings,
-                                          const ProviderCapabilities& provider, const std::shared_ptr<Log>& log) {
+MountCacheConfig make_mount_cache_config(const OpenedMount& mount, const Config& settings,
+                                         const ProviderCapabilities& provider, const std::shared_ptr<Log>& log) {
   const Path& path = mount.path;
   const BackendServices& services = mount.backend->services();
   const FileSystemTraits& traits = mount.backend->traits();
-  CachedMountConfig config;
+  MountCacheConfig config;
   config.mount_path = path.text();
   config.enabled = enables_cache(settings.cache) && mount.config.cache && !traits.identity.empty();
   config.cacheable = services.local_root == nullptr || services.local_root->is_local();

@@ -6,7 +6,7 @@
 #include <memory>
 
 #include "ragfs/base/log.h"
-#include "ragfs/cache/mount_state.h"
+#include "ragfs/cache/mount_cache_state.h"
 #include "ragfs/config.h"
 #include "ragfs/provider.h"
 #include "ragfs/runtime/caching/opened_mount.h"
@@ -17,7 +17,7 @@ namespace ragfs {
 bool enables_cache(const CacheConfig& cache);
 
 // The result keeps the backend of `mount` and `log` alive, and its callbacks write their warnings to `log`.
-CachedMountConfig make_mount_cache_config(const OpenedMount& mount, const Config& settings,
-                                          const ProviderCapabilities& provider, const std::shared_ptr<Log>& log);
+MountCacheConfig make_mount_cache_config(const OpenedMount& mount, const Config& settings,
+                                         const ProviderCapabilities& provider, const std::shared_ptr<Log>& log);
 
 }  // namespace ragfs

@@ -14,7 +14,7 @@
 
 namespace ragfs {
 
-class CachedMount;
+class ReopeningFileSystem;
 class SoleWriterLock;
 
 struct OpenedMount {
@@ -30,8 +30,8 @@ struct OpenedMount {
   // has set `exclusive: true`, or this process holds the lock of OpenViking's workspace.
   bool excludes_upstream = false;
 
-  // Set by CacheLayer::wrap(), which a control backend skips.
-  std::shared_ptr<CachedMount> cache = {};
+  // Set by CacheManager::wrap(), which a control backend skips.
+  std::shared_ptr<ReopeningFileSystem> cache = {};
   std::shared_ptr<const OperationStats> backend_calls = {};
   bool uses_cache = false;
   // Set by Instance::add_cache() if only one process may write the mount.

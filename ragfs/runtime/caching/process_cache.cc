@@ -64,8 +64,8 @@ int64_t start_timeout_ms(const Config& config) {
   return std::clamp(kRoundTrips * cache.effective_operation_timeout_ms(), kMinMs, kStartTimeoutMs);
 }
 
-CoherenceConfig coherence_config(const CacheConfig& cache) {
-  CoherenceConfig out;
+CacheCoreConfig coherence_config(const CacheConfig& cache) {
+  CacheCoreConfig out;
   out.batch_width = 16;  // matches the parallel requests of one s3fs call
   out.name_space = cache.name_space;
   // Without a cache, invalidation cannot fail.
@@ -87,7 +87,7 @@ CoherenceConfig coherence_config(const CacheConfig& cache) {
   return out;
 }
 
-// Returns the settings of the provider, the domain and the logs as text. The others apply to each mount separately.
+// Returns the settings of the provider, the CacheCore and the logs as text. The others apply to each mount separately.
 std::string registry_key(const Config& config) {
   const CacheConfig& cache = config.cache;
   const std::string prefix = "storage.agfs.cache.";
@@ -95,11 +95,11 @@ std::string registry_key(const Config& config) {
   visit_fields(config_section(), &config, "", [&](const std::string& path, const Field& field, const void* owner) {
     if (!path.starts_with(prefix)) return;
     const std::string key = path.substr(prefix.size());
-    const bool domain = key == "namespace" || key == "provider" || key == "failure_mode" ||
-                        key == "default_ttl_seconds" || key == "near_cache_bytes" || key == "state_dir" ||
-                        key == "shared" || key == "hot_keys" || key == "warm_on_start" ||
-                        key == "operation_timeout_ms" || key == "sdk_concurrency";
-    if (domain || key.starts_with("prefetch.") || key.starts_with("coordination.") ||
+    const bool core = key == "namespace" || key == "provider" || key == "failure_mode" ||
+                      key == "default_ttl_seconds" || key == "near_cache_bytes" || key == "state_dir" ||
+                      key == "shared" || key == "hot_keys" || key == "warm_on_start" || key == "operation_timeout_ms" ||
+                      key == "sdk_concurrency";
+    if (core || key.starts_with("prefetch.") || key.starts_with("coordination.") ||
         key.starts_with(cache.provider + ".")) {
       text += fmt::format("{}={}\n", key, field_value_text(field, owner));
     }
@@ -207,7 +207,7 @@ Result<void> ProcessCache::check_health(Deadline deadline) {
   Result<void> healthy = provider_->health(Deadline::in_ns(deadline.remaining_ns() / 3 * 2));
   if (!healthy && !has_working_node(deadline)) return healthy;
   // A probe of the failed node would exceed the deadline, so it is sent only if the whole provider is bypassed.
-  GuardedProvider& guard = domain().provider();
+  GuardedProvider& guard = core().provider();
   if (healthy || guard.state() != BreakerState::closed) (void)guard.is_available();
   return with_effect(Effect::partial, std::move(healthy));
 }
@@ -226,7 +226,7 @@ bool ProcessCache::has_working_node(Deadline deadline) {
 }
 
 Result<void> ProcessCache::open(const Config& config, std::vector<std::string>& warnings) {
-  CoherenceConfig coherence = coherence_config(config.cache);
+  CacheCoreConfig coherence = coherence_config(config.cache);
   RAGFS_RETURN_IF_ERROR(coherence.validate());
   caches_ = wants_cache(config.cache);
   provider_ = std::make_shared<DisabledProvider>();
@@ -243,8 +243,8 @@ Result<void> ProcessCache::open(const Config& config, std::vector<std::string>& 
     const MutexLock lock(mutex_);
     saved_hot_keys_ = std::move(saved);
   }
-  domain_ = std::make_unique<CoherenceDomain>(std::move(coherence), provider_, Clock::system(), *std::move(near));
-  if (!caches_) domain_->writer().stop();  // otherwise every delete would fail, and close() would wait for its retries
+  core_ = std::make_unique<CacheCore>(std::move(coherence), provider_, Clock::system(), *std::move(near));
+  if (!caches_) core_->writer().stop();  // otherwise every delete would fail, and close() would wait for its retries
   return {};
 }
 
@@ -276,7 +276,7 @@ std::shared_ptr<TreeWatch> ProcessCache::watch_of(const std::shared_ptr<Backend>
     if (std::shared_ptr<TreeWatch> existing = watches_[identity].lock()) return existing;
   }
   // Concurrent mounts may each create one, which is harmless.
-  auto created = std::make_shared<TreeWatch>(backend, share_domain());
+  auto created = std::make_shared<TreeWatch>(backend, share_core());
   const MutexLock lock(mutex_);
   watches_[identity] = created;
   return created;
@@ -302,7 +302,7 @@ Result<std::shared_ptr<Backend>> ProcessCache::claim_identity(const std::shared_
 
 // Old counts are at least halved, so that this run's reads soon outweigh them. They are also scaled to a total of about
 // kMaxReads at most, well below HotKeys::kDecayEvery, so that restoring them does not trigger a decay.
-bool ProcessCache::restore_hot_keys(BackendDomain& backend) {
+bool ProcessCache::restore_hot_keys(BackendCacheState& backend) {
   HotKeysOfBackend saved;
   {
     const MutexLock lock(mutex_);
@@ -323,9 +323,9 @@ bool ProcessCache::restore_hot_keys(BackendDomain& backend) {
 
 // Best effort: a failure only affects the warm-up of the next run.
 void ProcessCache::save_hot_keys() const {
-  if (state_dir_.empty() || !domain_->config().hot_keys) return;
+  if (state_dir_.empty() || !core_->config().hot_keys) return;
   std::vector<HotKeysOfBackend> all;
-  for (const auto& backend : domain_->backends().all()) {
+  for (const auto& backend : core_->backends().all()) {
     std::vector<HotKey> keys = backend->hot.top(PathView(), HotKeysFile::kMaxKeys);
     if (!keys.empty()) all.push_back({backend->identity_hash, std::move(keys)});
   }
@@ -336,12 +336,12 @@ Result<void> ProcessCache::close(Deadline deadline) {
   if (caches_) save_hot_keys();
   // Draining gets 4/5 of the time, so that some remains for closing the provider.
   const Deadline drain = deadline.is_never() ? deadline : Deadline::in_ns(deadline.remaining_ns() / 5 * 4);
-  if (domain_->gate().wait_until_empty(drain)) {
+  if (core_->gate().wait_until_empty(drain)) {
     // These deletes have failed before, and their entries only take space. An outage must not delay every command.
     constexpr int64_t kRetriedDeletesMs = 250;
-    (void)domain_->invalidation_worker().drain(Deadline::earlier(drain, Deadline::in_ms(kRetriedDeletesMs)));
+    (void)core_->invalidation_worker().drain(Deadline::earlier(drain, Deadline::in_ms(kRetriedDeletesMs)));
   }
-  domain_->writer().stop();
+  core_->writer().stop();
   return provider_->close(deadline);
 }
 

@@ -1,8 +1,8 @@
-// ProcessCache: the provider and the coherence domain that the clients of a process share if their settings are equal.
+// ProcessCache: the provider and the CacheCore that the clients of a process share if their settings are equal.
 //
 // The first client opens it. Later clients find it in a process-wide registry and join it, so that they share its
 // memory and connections. The last client to leave closes it. It exists even if the cache is disabled, because
-// mutations must still be announced to other processes. A client is one Instance, through its CacheLayer. A child of
+// mutations must still be announced to other processes. A client is one Instance, through its CacheManager. A child of
 // fork() must not destroy its parent's object, and may call only is_inherited(). Thread-safety: all methods may be
 // called from any thread.
 #pragma once
@@ -16,7 +16,7 @@
 
 #include "ragfs/base/log.h"
 #include "ragfs/base/sync.h"
-#include "ragfs/cache/coherence_domain.h"
+#include "ragfs/cache/cache_core.h"
 #include "ragfs/cache/prefetch/hot_keys_file.h"
 #include "ragfs/config.h"
 #include "ragfs/context.h"
@@ -55,14 +55,14 @@ class ProcessCache : public std::enable_shared_from_this<ProcessCache> {
   // OpenViking adds its mounts after the start, so the size cannot be derived from the configuration.
   void size_memory_for(Backend& backend);
   // Seeds the hot keys (most read paths) of `backend` from the previous run, once. Returns false if there are none.
-  bool restore_hot_keys(BackendDomain& backend);
+  bool restore_hot_keys(BackendCacheState& backend);
 
   // False if the cache is disabled, or if its provider could not be created.
   bool caches() const { return caches_; }
-  bool is_inherited() const { return domain_->in_child(); }
-  CoherenceDomain& domain() { return *domain_; }
+  bool is_inherited() const { return core_->in_child(); }
+  CacheCore& core() { return *core_; }
   // The result keeps this object alive.
-  std::shared_ptr<CoherenceDomain> share_domain() { return {shared_from_this(), domain_.get()}; }
+  std::shared_ptr<CacheCore> share_core() { return {shared_from_this(), core_.get()}; }
   CacheProvider& provider() { return *provider_; }
 
   // Checks all nodes of the provider. `deadline` must be finite.
@@ -86,7 +86,7 @@ class ProcessCache : public std::enable_shared_from_this<ProcessCache> {
   std::shared_ptr<Log> log_;
   std::shared_ptr<CacheProvider> provider_;
   MemoryTier* default_memory_ = nullptr;  // of provider_, if it is embedded and its size is not configured
-  std::unique_ptr<CoherenceDomain> domain_;
+  std::unique_ptr<CacheCore> core_;
   Mutex mutex_;
   std::vector<HotKeysOfBackend> saved_hot_keys_ RAGFS_GUARDED_BY(mutex_);  // not yet restored
   std::map<std::string, std::weak_ptr<TreeWatch>> watches_ RAGFS_GUARDED_BY(mutex_);

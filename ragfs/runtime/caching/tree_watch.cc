@@ -18,7 +18,7 @@ WatchOptions watch_only(const std::string& identity) {
   }};
 }
 
-std::optional<Path> enclosing_subtree_with_intent(const BackendDomain& tree, PathView path) {
+std::optional<Path> enclosing_subtree_with_intent(const BackendCacheState& tree, PathView path) {
   while (!path.is_root()) {
     path = path.parent();
     const CachePath at(tree, path);
@@ -29,9 +29,9 @@ std::optional<Path> enclosing_subtree_with_intent(const BackendDomain& tree, Pat
 
 }  // namespace
 
-TreeWatch::TreeWatch(const std::shared_ptr<Backend>& backend, std::shared_ptr<CoherenceDomain> domain)
-    : root_(std::make_shared<CachedFileSystem>(std::make_shared<BackendFileSystem>(backend), std::move(domain),
-                                               CachedMountConfig())),
+TreeWatch::TreeWatch(const std::shared_ptr<Backend>& backend, std::shared_ptr<CacheCore> core)
+    : root_(std::make_shared<CachedFileSystem>(std::make_shared<BackendFileSystem>(backend), std::move(core),
+                                               MountCacheConfig())),
       directory_(backend->services().local_root->path()),
       watcher_(directory_, handlers(), watch_only(backend->traits().identity)),
       fork_guard_([this] { watcher_.abandon_in_child(); }) {

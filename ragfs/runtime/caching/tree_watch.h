@@ -18,7 +18,7 @@ namespace ragfs {
 class TreeWatch {
  public:
   // `backend` must have a local root.
-  TreeWatch(const std::shared_ptr<Backend>& backend, std::shared_ptr<CoherenceDomain> domain);
+  TreeWatch(const std::shared_ptr<Backend>& backend, std::shared_ptr<CacheCore> core);
 
   const std::string& directory() const { return directory_; }
   DirectoryWatcher::Progress catch_up(int64_t timeout_ms) { return watcher_.catch_up(timeout_ms); }

@@ -387,7 +387,7 @@ std::vector<ComponentHealth> HealthMonitor::record_changes(const HealthReport& r
   const ForkSafeLock lock(mutex_);
   for (const ComponentHealth& component : report.components) {
     KnownState& known = known_[*present.insert(component.subject()).first];
-    // CacheLayer logs each change of the coordination mode when it happens. Revalidation therefore keeps the previous
+    // CacheManager logs each change of the coordination mode when it happens. Revalidation therefore keeps the previous
     // reason, so that it is logged here only between an outage and its recovery.
     std::string reason = component.degradation == Degradation::revalidating ? known.reason : component.reason;
     const bool has_changed = known.state != component.state || known.reason != reason;

@@ -1,4 +1,4 @@
-#include "ragfs/cache/prefetch/read_ahead.h"
+#include "ragfs/cache/prefetch/prefetcher.h"
 
 #include <algorithm>
 #include <deque>
@@ -41,8 +41,8 @@ size_t find_name(std::string_view text, std::string_view name) {
 
 }  // namespace
 
-ReadAhead::ReadAhead(MountState& mount, const DomainClock& clock, CacheTiers& tiers, CacheReader& reader,
-                     FillCoordinator& fills, PathHints& hints, PrefetchExecutor& executor)
+Prefetcher::Prefetcher(MountCacheState& mount, const CacheClock& clock, CacheTiers& tiers, CacheReader& reader,
+                       FillCoordinator& fills, PathHints& hints, PrefetchExecutor& executor)
     : mount_(mount),
       clock_(clock),
       tiers_(tiers),
@@ -56,29 +56,29 @@ ReadAhead::ReadAhead(MountState& mount, const DomainClock& clock, CacheTiers& ti
       cooldown_(executor.config().cooldown_ms) {}
 
 // All mounts share the executor. It identifies the tasks of a mount (their owner) by that mount's counters.
-ReadAhead::~ReadAhead() {
+Prefetcher::~Prefetcher() {
   (void)stop(Deadline::never());
   executor_.remove_owner(mount_.counters());
 }
 
-bool ReadAhead::stop(Deadline deadline) {
+bool Prefetcher::stop(Deadline deadline) {
   stop_.request();
   return executor_.stop(mount_.counters(), deadline);
 }
 
-bool ReadAhead::can_fill() const {
+bool Prefetcher::can_fill() const {
   const BreakerState state = tiers_.provider().state();
-  const BackendDomain& backend = *mount_.identity();
+  const BackendCacheState& backend = *mount_.identity();
   const bool has_log = !backend.shared.load(std::memory_order_relaxed) && backend.coordinator->view().now().epoch != 0;
   return has_log && !backend.coordinator->is_in_upgrade_period() && state != BreakerState::open;
 }
 
-bool ReadAhead::may_read(PathView path, ObjectKind kind) const {
+bool Prefetcher::may_read(PathView path, ObjectKind kind) const {
   const CacheOp op = kind == ObjectKind::listing ? CacheOp::list : CacheOp::read;
   return mount_.serves(path, kind) && mount_.policy().cache_policy(path, op, Context()).may_prefetch;
 }
 
-bool ReadAhead::try_trigger(Trigger trigger, PathView path) {
+bool Prefetcher::try_trigger(Trigger trigger, PathView path) {
   if (!predicts_ || throttled() || !can_fill()) return false;
   // The hash seed depends on the trigger, so each trigger has its own cooldown for a path.
   if (!cooldown_.try_admit(hash64(path.text(), static_cast<uint64_t>(trigger) << 8), now_ms())) {
@@ -89,7 +89,7 @@ bool ReadAhead::try_trigger(Trigger trigger, PathView path) {
   return true;
 }
 
-void ReadAhead::submit(PrefetchPriority priority, std::function<void()> task) {
+void Prefetcher::submit(PrefetchPriority priority, std::function<void()> task) {
   executor_.submit(mount_.counters(), priority, [this, task = std::move(task)] {
     const InterruptScope scope(stop_);  // a stalled backend must not delay the shutdown
     task();
@@ -98,7 +98,7 @@ void ReadAhead::submit(PrefetchPriority priority, std::function<void()> task) {
 
 // --- Triggers ---
 
-void ReadAhead::count_use(PathView path, UnreadPrefetches::Note note, bool may_trigger) {
+void Prefetcher::count_use(PathView path, UnreadPrefetches::Note note, bool may_trigger) {
   count(CacheCounter::prefetch_hit);
   yield_.record_use(note.reason);
   if (note.marked && may_trigger) continue_sequence(path);
@@ -107,7 +107,7 @@ void ReadAhead::count_use(PathView path, UnreadPrefetches::Note note, bool may_t
   }
 }
 
-void ReadAhead::on_miss(PathView path, bool may_trigger) {
+void Prefetcher::on_miss(PathView path, bool may_trigger) {
   // If the file was prefetched, it was changed or evicted before this read.
   count_waste(path, ObjectKind::file);
   // A reader that joins a running prefetch counts as a miss, but the prediction was right.
@@ -118,11 +118,11 @@ void ReadAhead::on_miss(PathView path, bool may_trigger) {
   enter_scope(path);
 }
 
-void ReadAhead::on_listing_hit(PathView path) {
+void Prefetcher::on_listing_hit(PathView path) {
   if (const auto note = unread_.take(id_of(path, ObjectKind::listing))) count_use(path, *note, /*may_trigger=*/false);
 }
 
-void ReadAhead::on_listing(PathView path, const SharedListing& listing, const ReadDirOptions& options) {
+void Prefetcher::on_listing(PathView path, const SharedListing& listing, const ReadDirOptions& options) {
   if (!predicts_ || throttled()) return;
   if (predicts_siblings_) siblings_.on_listing(id_of(path, ObjectKind::listing));
   if (predicts_all_) enter_scope(path);
@@ -137,12 +137,12 @@ void ReadAhead::on_listing(PathView path, const SharedListing& listing, const Re
          [this, listed] { read_items(items_below(*listed, /*urgent=*/false), PrefetchPriority::low); });
 }
 
-size_t ReadAhead::begin_tree(PathView root) {
+size_t Prefetcher::begin_tree(PathView root) {
   if (!may_read(root, ObjectKind::listing) || !try_trigger(Trigger::tree, root)) return 0;
   return executor_.config().max_objects * kCandidatesPerObject;
 }
 
-void ReadAhead::on_tree(std::vector<Path> directories) {
+void Prefetcher::on_tree(std::vector<Path> directories) {
   if (directories.empty()) return;
   submit(PrefetchPriority::high, [this, directories = std::move(directories)] {
     if (!is_worthwhile(Reason::abstract)) return;
@@ -156,14 +156,14 @@ void ReadAhead::on_tree(std::vector<Path> directories) {
   });
 }
 
-void ReadAhead::on_overview(PathView path, const Bytes& payload) {
+void Prefetcher::on_overview(PathView path, const Bytes& payload) {
   if (!predicts_all_ || throttled()) return;
   const PathView directory = path.parent();
   if (!may_read(directory, ObjectKind::listing) || !try_trigger(Trigger::overview, directory)) return;
   submit(PrefetchPriority::normal, [this, at = Path(directory), text = payload] { read_below_overview(at, text); });
 }
 
-void ReadAhead::detect_sequence(PathView path) {
+void Prefetcher::detect_sequence(PathView path) {
   if (path.is_root() || path.name().starts_with('.')) return;
   const PathView directory = path.parent();
   std::string before = sequences_.record(id_of(directory, ObjectKind::listing), path.name());
@@ -172,7 +172,7 @@ void ReadAhead::detect_sequence(PathView path) {
                                   name = std::string(path.name())] { read_sequence(at, before, name); });
 }
 
-void ReadAhead::detect_siblings(PathView path, bool was_prefetched) {
+void Prefetcher::detect_siblings(PathView path, bool was_prefetched) {
   if (path.is_root() || path.name().starts_with('.')) return;
   const PathView directory = path.parent();
   const auto stride = static_cast<uint32_t>(executor_.config().max_objects / 2);
@@ -185,14 +185,14 @@ void ReadAhead::detect_siblings(PathView path, bool was_prefetched) {
          [this, at = Path(directory)] { read_around(at, ObjectKind::listing, Reason::listing); });
 }
 
-void ReadAhead::continue_sequence(PathView path) {
+void Prefetcher::continue_sequence(PathView path) {
   if (!may_read(path, ObjectKind::file) || !try_trigger(Trigger::sequence, path)) return;
   submit(PrefetchPriority::high,
          [this, at = Path(path.parent()), name = std::string(path.name())] { read_sequence(at, "", name); });
 }
 
 // Runs on every miss, so the cheap tests come first.
-void ReadAhead::enter_scope(PathView path) {
+void Prefetcher::enter_scope(PathView path) {
   if (!mount_.tracks_hot_keys() || !may_read(path, ObjectKind::file) || !can_fill()) return;
   const CachePath target = mount_.cache_path(path);
   const std::string_view scope = target.path.text().substr(0, scope_length(target.path));
@@ -200,13 +200,13 @@ void ReadAhead::enter_scope(PathView path) {
   submit(PrefetchPriority::normal, [this, at = Path(PathView::from_normal(scope))] { read_hot(at); });
 }
 
-std::vector<ReadAhead::Item> ReadAhead::items_of(const std::vector<HotKey>& keys, Reason reason) const {
+std::vector<Prefetcher::Item> Prefetcher::items_of(const std::vector<HotKey>& keys, Reason reason) const {
   std::vector<Item> items;
   for (const HotKey& key : keys) items.push_back({Path(PathView::from_normal(key.path)), key.kind, reason});
   return items;
 }
 
-void ReadAhead::warm(const std::vector<HotKey>& keys) {
+void Prefetcher::warm(const std::vector<HotKey>& keys) {
   std::vector<Item> all = items_of(keys, Reason::warm);
   const size_t batch_size = executor_.config().max_objects;
   for (size_t from = 0; from < all.size(); from += batch_size) {
@@ -219,13 +219,13 @@ void ReadAhead::warm(const std::vector<HotKey>& keys) {
 
 // --- Tasks ---
 
-bool ReadAhead::is_worthwhile(Reason reason) {
+bool Prefetcher::is_worthwhile(Reason reason) {
   if (yield_.should_prefetch(static_cast<size_t>(reason))) return true;
   count(CacheCounter::prefetch_low_yield);
   return false;
 }
 
-SharedListing ReadAhead::cached_listing(const CachePath& target) {
+SharedListing Prefetcher::cached_listing(const CachePath& target) {
   const LookupKey key{&target, ObjectKind::listing};
   const auto found = reader_.lookup_many({&key, 1}, Deadline::never(), NearCopy::prefetch);
   if (!found.front().hit) return nullptr;
@@ -233,7 +233,7 @@ SharedListing ReadAhead::cached_listing(const CachePath& target) {
   return view ? std::make_shared<const std::vector<FileInfo>>(view->entries()) : nullptr;
 }
 
-SharedListing ReadAhead::listing_of(const Path& directory, Reason reason) {
+SharedListing Prefetcher::listing_of(const Path& directory, Reason reason) {
   if (!may_read(directory, ObjectKind::listing)) return nullptr;
   const CachePath target = mount_.cache_path(directory);
   if (SharedListing listing = cached_listing(target)) return listing;
@@ -242,7 +242,7 @@ SharedListing ReadAhead::listing_of(const Path& directory, Reason reason) {
   return cached_listing(target);
 }
 
-std::vector<ReadAhead::Item> ReadAhead::items_below(const Listed& listed, bool urgent) {
+std::vector<Prefetcher::Item> Prefetcher::items_below(const Listed& listed, bool urgent) {
   const bool abstracts = urgent && is_worthwhile(Reason::abstract);
   const bool overviews = !urgent && is_worthwhile(Reason::overview);
   const bool listings = !urgent && is_worthwhile(Reason::listing);
@@ -264,7 +264,7 @@ std::vector<ReadAhead::Item> ReadAhead::items_below(const Listed& listed, bool u
   return items;
 }
 
-void ReadAhead::read_hot(const Path& scope) {
+void Prefetcher::read_hot(const Path& scope) {
   std::vector<HotKey> hot = mount_.identity()->hot.of_scope(scope, executor_.config().max_objects);
   std::erase_if(hot, [](const HotKey& key) { return key.reads < kMinHotReads; });
   if (hot.empty() || !is_worthwhile(Reason::hot)) return;
@@ -272,7 +272,7 @@ void ReadAhead::read_hot(const Path& scope) {
   read_items(items_of(hot, Reason::hot), PrefetchPriority::normal);
 }
 
-void ReadAhead::read_sequence(const Path& directory, const std::string& before, const std::string& name) {
+void Prefetcher::read_sequence(const Path& directory, const std::string& before, const std::string& name) {
   if (!is_worthwhile(Reason::sequence)) return;
   const SharedListing listing = listing_of(directory, Reason::sequence);
   if (listing == nullptr) return;
@@ -296,7 +296,7 @@ void ReadAhead::read_sequence(const Path& directory, const std::string& before, 
 }
 
 // Looks in both directions, because ripgrep reads a directory backward. The part that has been read is already cached.
-void ReadAhead::read_around(PathView path, ObjectKind kind, Reason reason) {
+void Prefetcher::read_around(PathView path, ObjectKind kind, Reason reason) {
   if (!is_worthwhile(reason)) return;
   const SharedListing listing = listing_of(Path(path.parent()), reason);
   if (listing == nullptr) return;
@@ -316,7 +316,7 @@ void ReadAhead::read_around(PathView path, ObjectKind kind, Reason reason) {
   read_items(items, wants_files ? PrefetchPriority::high : PrefetchPriority::normal);
 }
 
-void ReadAhead::read_below_overview(const Path& directory, const Bytes& overview) {
+void Prefetcher::read_below_overview(const Path& directory, const Bytes& overview) {
   if (!is_worthwhile(Reason::named)) return;
   const SharedListing listing = listing_of(directory, Reason::named);
   if (listing == nullptr) return;
@@ -336,7 +336,7 @@ void ReadAhead::read_below_overview(const Path& directory, const Bytes& overview
   read_items(items, PrefetchPriority::normal);
 }
 
-bool ReadAhead::is_futile(const Item& item) {
+bool Prefetcher::is_futile(const Item& item) {
   const PathView path = item.path;
   if (path.is_root()) return false;
   const CachePath parent = mount_.cache_path(path.parent());
@@ -349,13 +349,13 @@ bool ReadAhead::is_futile(const Item& item) {
 }
 
 // The items that need a lookup. All three members have one element per item.
-struct ReadAhead::Candidates {
+struct Prefetcher::Candidates {
   std::vector<const Item*> items;
   std::deque<CachePath> targets;  // a deque, because `keys` points into it
   std::vector<LookupKey> keys;
 };
 
-void ReadAhead::select_candidates(const std::vector<Item>& items, Candidates& candidates) {
+void Prefetcher::select_candidates(const std::vector<Item>& items, Candidates& candidates) {
   const size_t limit = executor_.config().max_objects * kCandidatesPerObject;
   for (const Item& item : items) {
     if (candidates.items.size() >= limit) break;
@@ -371,8 +371,8 @@ void ReadAhead::select_candidates(const std::vector<Item>& items, Candidates& ca
   }
 }
 
-std::vector<ReadAhead::Item> ReadAhead::select_missing(const Candidates& candidates,
-                                                       const std::vector<LookupResult>& found, Deadline deadline) {
+std::vector<Prefetcher::Item> Prefetcher::select_missing(const Candidates& candidates,
+                                                         const std::vector<LookupResult>& found, Deadline deadline) {
   const size_t limit = executor_.config().max_objects;
   std::vector<Item> missing;
   for (size_t i = 0; i < candidates.items.size(); ++i) {
@@ -390,7 +390,7 @@ std::vector<ReadAhead::Item> ReadAhead::select_missing(const Candidates& candida
   return missing;
 }
 
-void ReadAhead::read_items(const std::vector<Item>& items, PrefetchPriority priority) {
+void Prefetcher::read_items(const std::vector<Item>& items, PrefetchPriority priority) {
   expire_unread();
   if (!can_fill()) return count(CacheCounter::prefetch_dropped);
   Candidates candidates;
@@ -414,7 +414,7 @@ void ReadAhead::read_items(const std::vector<Item>& items, PrefetchPriority prio
   read_remaining(*reads);
 }
 
-void ReadAhead::read_remaining(Reads& reads) {
+void Prefetcher::read_remaining(Reads& reads) {
   for (size_t i = reads.next++; i < reads.items.size(); i = reads.next++) {
     if (!executor_.may_continue(mount_.counters())) return;
     const Item& item = reads.items[i];
@@ -425,7 +425,7 @@ void ReadAhead::read_remaining(Reads& reads) {
   }
 }
 
-bool ReadAhead::read_item(const Item& item, const CachePath& target) {
+bool Prefetcher::read_item(const Item& item, const CachePath& target) {
   RAGFS_PAUSE_POINT("prefetch.before_read");
   // The items of warm() are not predictions, but restore the working set.
   const FillKind fill_kind = item.reason == Reason::warm ? FillKind::ordinary : FillKind::speculative;
@@ -445,7 +445,7 @@ bool ReadAhead::read_item(const Item& item, const CachePath& target) {
   return true;
 }
 
-void ReadAhead::count_fill(const Item& item, uint64_t bytes) {
+void Prefetcher::count_fill(const Item& item, uint64_t bytes) {
   const uint64_t limit = item.kind == ObjectKind::file ? mount_.policy().config().max_file_size_bytes
                                                        : mount_.policy().config().max_listing_bytes;
   if (bytes > limit) return hints_.set(hint_key(item.path, item.kind), 1);  // too large to be cached
@@ -456,7 +456,7 @@ void ReadAhead::count_fill(const Item& item, uint64_t bytes) {
   if (wasted > 0) count(CacheCounter::prefetch_waste, wasted);
 }
 
-void ReadAhead::expire_unread() {
+void Prefetcher::expire_unread() {
   const int64_t now = now_ms();
   int64_t swept = swept_ms_.load(std::memory_order_relaxed);
   if (now - swept < kSweepEveryMs || !swept_ms_.compare_exchange_strong(swept, now)) return;

@@ -1,4 +1,4 @@
-#include "ragfs/runtime/caching/cache_layer.h"
+#include "ragfs/runtime/caching/cache_manager.h"
 
 #include <fmt/format.h>
 
@@ -11,10 +11,10 @@
 #include "ragfs/base/result_macros.h"
 #include "ragfs/base/sleep.h"
 #include "ragfs/fs/backend_file_system.h"
-#include "ragfs/runtime/caching/cached_mount.h"
 #include "ragfs/runtime/caching/mode_log.h"
 #include "ragfs/runtime/caching/mount_cache_config.h"
 #include "ragfs/runtime/caching/process_cache.h"
+#include "ragfs/runtime/caching/reopening_file_system.h"
 
 namespace ragfs {
 namespace {
@@ -45,7 +45,7 @@ MountedTree with_canonical_paths(MountedTree tree) {
 }
 
 // Gives `tree` and `config` the backend identity that `root` has now. Turns the cache off if there is none.
-void relocate_mount(const LocalRoot& root, MountedTree& tree, CachedMountConfig& config) {
+void relocate_mount(const LocalRoot& root, MountedTree& tree, MountCacheConfig& config) {
   auto opened = LocalBackend::open({.root_dir = root.path()});
   if (!opened || !root.check(PathView())) {
     config.enabled = false;
@@ -86,15 +86,15 @@ bool needs_warning(const CoordinationStatus& status) {
 }  // namespace
 
 // Everything that a process needs to open the cache of a mount.
-struct CacheLayer::MountPlan {
+struct CacheManager::MountPlan {
   std::shared_ptr<FileSystem> backend;
   MountedTree tree;
-  CachedMountConfig config;
+  MountCacheConfig config;
   bool watches = false;
   std::optional<Deadline> upgrade_period_end;
 };
 
-CacheLayer::CacheLayer(Config config, std::shared_ptr<Log> log, std::shared_ptr<ProcessCache> process)
+CacheManager::CacheManager(Config config, std::shared_ptr<Log> log, std::shared_ptr<ProcessCache> process)
     : config_(std::move(config)),
       log_(std::move(log)),
       process_(std::move(process)),
@@ -103,20 +103,20 @@ CacheLayer::CacheLayer(Config config, std::shared_ptr<Log> log, std::shared_ptr<
         removed_counts_.clear();
       }) {}
 
-CacheLayer::~CacheLayer() {
+CacheManager::~CacheManager() {
   constexpr int64_t kTimeoutMs = 1'000;
   (void)close(Deadline::in_ms(kTimeoutMs));
 }
 
-Result<std::unique_ptr<CacheLayer>> CacheLayer::open(const Config& config, std::vector<std::string>& warnings,
-                                                     std::shared_ptr<Log> log) {
+Result<std::unique_ptr<CacheManager>> CacheManager::open(const Config& config, std::vector<std::string>& warnings,
+                                                         std::shared_ptr<Log> log) {
   RAGFS_ASSIGN_OR_RETURN(auto joined, ProcessCache::join(config, log, warnings));
-  return std::unique_ptr<CacheLayer>(new CacheLayer(config, std::move(log), std::move(joined)));
+  return std::unique_ptr<CacheManager>(new CacheManager(config, std::move(log), std::move(joined)));
 }
 
-bool CacheLayer::configured() const { return enables_cache(config_.cache); }
+bool CacheManager::configured() const { return enables_cache(config_.cache); }
 
-std::shared_ptr<ProcessCache> CacheLayer::process() const {
+std::shared_ptr<ProcessCache> CacheManager::process() const {
   const MutexLock lock(process_mutex_);
   if (process_ != nullptr) return process_;
   Config config = config_for_child(config_);
@@ -132,11 +132,11 @@ std::shared_ptr<ProcessCache> CacheLayer::process() const {
   return process_ = std::move(joined).value();
 }
 
-MountCache CacheLayer::open_mount(const MountPlan& plan, std::unique_ptr<LogSource> source) {
+ReopenableParts CacheManager::open_mount(const MountPlan& plan, std::unique_ptr<LogSource> source) {
   const std::shared_ptr<ProcessCache> process = this->process();
-  const std::shared_ptr<CoherenceDomain> domain = process->share_domain();
+  const std::shared_ptr<CacheCore> core = process->share_core();
   const auto mode_log = std::make_shared<ModeLog>(log_, plan.config.mount_path);
-  CachedMountConfig config = plan.config;
+  MountCacheConfig config = plan.config;
   config.enabled = config.enabled && config.cacheable && process->caches() && !closed_;
   // The constructor below calls it if the tree has no other mount in this ProcessCache.
   config.use.make_coordinator = [&](CoordinatorOptions options) {
@@ -145,8 +145,8 @@ MountCache CacheLayer::open_mount(const MountPlan& plan, std::unique_ptr<LogSour
     options.on_floor_rise = [mode_log](FloorCause cause) { mode_log->write_floor_rise(cause); };
     return std::make_shared<Coordinator>(std::move(source), std::move(options));
   };
-  MountCache parts{.file_system = std::make_shared<CachedFileSystem>(plan.backend, domain, config),
-                   .is_non_local = !config.cacheable};
+  ReopenableParts parts{.file_system = std::make_shared<CachedFileSystem>(plan.backend, core, config),
+                        .is_non_local = !config.cacheable};
   CachedFileSystem& cache = *parts.file_system;
   if (!config.enabled) return parts;
   process->size_memory_for(*plan.tree.backend);
@@ -159,12 +159,12 @@ MountCache CacheLayer::open_mount(const MountPlan& plan, std::unique_ptr<LogSour
   }
   mode_log->start(/*is_quiet=*/!config_.is_long_running);
   // Hot keys are the paths that the previous run read most often. Warming prefetches them.
-  if (process->restore_hot_keys(cache.identity()) && domain->config().warm_on_start) cache.warm_in_background();
+  if (process->restore_hot_keys(cache.identity()) && core->config().warm_on_start) cache.warm_in_background();
   if (!on_) cache.set_enabled(false);
   return parts;
 }
 
-MountCache CacheLayer::reopen_mount(MountPlan plan, LocalRoot* root) {
+ReopenableParts CacheManager::reopen_mount(MountPlan plan, LocalRoot* root) {
   const uint64_t root_changes = root == nullptr ? 0 : root->changes();
   if (root_changes > 0) relocate_mount(*root, plan.tree, plan.config);
   if (root != nullptr && !root->is_local()) plan.config.cacheable = false;
@@ -175,7 +175,8 @@ MountCache CacheLayer::reopen_mount(MountPlan plan, LocalRoot* root) {
     plan.config.enabled = false;
     source = std::unexpected(claim.error());
   }
-  MountCache parts = open_mount(plan, source ? *std::move(source) : std::make_unique<FailedLogSource>(source.error()));
+  ReopenableParts parts =
+      open_mount(plan, source ? *std::move(source) : std::make_unique<FailedLogSource>(source.error()));
   parts.root_changes = root_changes;
   if (root_changes > 0) {
     parts.file_system->suspect(PathView());
@@ -184,7 +185,7 @@ MountCache CacheLayer::reopen_mount(MountPlan plan, LocalRoot* root) {
   return parts;
 }
 
-Result<void> CacheLayer::wrap(OpenedMount& mount, std::vector<std::string>& warnings) {
+Result<void> CacheManager::wrap(OpenedMount& mount, std::vector<std::string>& warnings) {
   LocalRoot* const root = mount.backend->services().local_root;
   const auto backend = std::make_shared<BackendFileSystem>(
       mount.backend, log_slow_calls(log_, config_.log.slow_operation_ms, mount.path));
@@ -196,7 +197,7 @@ Result<void> CacheLayer::wrap(OpenedMount& mount, std::vector<std::string>& warn
   RAGFS_RETURN_IF_ERROR(plan.config.validate());
   RAGFS_ASSIGN_OR_RETURN(const auto claim, process()->claim_identity(mount.backend));
   RAGFS_ASSIGN_OR_RETURN(auto source, make_log_source({plan.tree.config, claim}, config_, log_));
-  MountCache parts = open_mount(plan, std::move(source));
+  ReopenableParts parts = open_mount(plan, std::move(source));
 
   mount.uses_cache = plan.config.enabled && process()->caches() && !closed_;
   if (mount.uses_cache && parts.is_non_local) {
@@ -209,12 +210,12 @@ Result<void> CacheLayer::wrap(OpenedMount& mount, std::vector<std::string>& warn
   }
   if (mount.uses_cache && mount.is_added_after_start) parts.file_system->suspect(PathView());
   mount.backend_calls = std::shared_ptr<const OperationStats>(backend, &backend->stats());
-  mount.cache = std::make_shared<CachedMount>(backend, root, std::move(parts),
-                                              [this, plan, root] { return reopen_mount(plan, root); });
+  mount.cache = std::make_shared<ReopeningFileSystem>(backend, root, std::move(parts),
+                                                      [this, plan, root] { return reopen_mount(plan, root); });
   return {};
 }
 
-void CacheLayer::add(const OpenedMount& mount) {
+void CacheManager::add(const OpenedMount& mount) {
   {
     const ForkSafeLock lock(mutex_);
     mounts_.push_back({mount.path, mount.cache, mount.uses_cache});
@@ -224,7 +225,7 @@ void CacheLayer::add(const OpenedMount& mount) {
   if (closed_) mount.cache->stop_caching(Deadline::in_ms(0));
 }
 
-void CacheLayer::remove(const CachedMount& wrapped) {
+void CacheManager::remove(const ReopeningFileSystem& wrapped) {
   const std::vector<ManagedMount> before = mounts();  // keeps the mount alive until the lock is released
   const auto is_it = [&](const ManagedMount& mount) { return mount.file_system.get() == &wrapped; };
   const auto found = std::ranges::find_if(before, is_it);
@@ -237,12 +238,12 @@ void CacheLayer::remove(const CachedMount& wrapped) {
   for (size_t i = 0; i < kCacheCounterCount; ++i) removed_counts_[i] += cache->count(static_cast<CacheCounter>(i));
 }
 
-std::vector<ManagedMount> CacheLayer::mounts() const {
+std::vector<ManagedMount> CacheManager::mounts() const {
   const ForkSafeLock lock(mutex_);
   return mounts_;
 }
 
-CacheReport CacheLayer::report() const {
+CacheReport CacheManager::report() const {
   if (!configured()) return {};
   const std::shared_ptr<ProcessCache> process = this->process();
   CacheSnapshot snapshot{.is_on = on_, .is_closed = closed_, .is_shared = config_.cache.shared};
@@ -254,20 +255,20 @@ CacheReport CacheLayer::report() const {
   return make_cache_report(*process, snapshot);
 }
 
-bool CacheLayer::has_foreign_user(std::string_view path) const {
+bool CacheManager::has_foreign_user(std::string_view path) const {
   return std::ranges::any_of(mounts(), [&](const ManagedMount& mount) {
     return mount.path.text() == path && mount.file_system->cache()->coordinator().status().has_foreign_user;
   });
 }
 
-void CacheLayer::set_on(bool on) {
+void CacheManager::set_on(bool on) {
   on_ = on;
   for (const ManagedMount& mount : mounts()) {
     if (mount.uses_cache) mount.file_system->cache()->set_enabled(on && !closed_ && process()->caches());
   }
 }
 
-void CacheLayer::revalidate(const std::vector<Path>& paths) {
+void CacheManager::revalidate(const std::vector<Path>& paths) {
   constexpr size_t kMaxFiles = 16;  // about one round trip; the caller may never read them
   for (const ManagedMount& mount : mounts()) {
     std::vector<PathView> files;
@@ -278,16 +279,16 @@ void CacheLayer::revalidate(const std::vector<Path>& paths) {
   }
 }
 
-void CacheLayer::suspect_unless_watched(PathView path) {
+void CacheManager::suspect_unless_watched(PathView path) {
   (void)for_each_mount(mounts(), path, [](const ManagedMount& mount, PathView relative) -> Result<void> {
     if (mount.uses_cache && !mount.file_system->is_watched()) mount.file_system->cache()->suspect_contents(relative);
     return {};
   });
 }
 
-CacheProvider& CacheLayer::provider() const { return process()->provider(); }
+CacheProvider& CacheManager::provider() const { return process()->provider(); }
 
-std::function<Result<void>(Deadline)> CacheLayer::health_check() const {
+std::function<Result<void>(Deadline)> CacheManager::health_check() const {
   return [weak = std::weak_ptr<ProcessCache>(process())](Deadline deadline) -> Result<void> {
     const std::shared_ptr<ProcessCache> process = weak.lock();
     if (process == nullptr || process->is_inherited()) return {};
@@ -295,7 +296,7 @@ std::function<Result<void>(Deadline)> CacheLayer::health_check() const {
   };
 }
 
-Result<void> CacheLayer::close(Deadline deadline) {
+Result<void> CacheManager::close(Deadline deadline) {
   if (closed_.exchange(true)) return {};
   std::shared_ptr<ProcessCache> process;
   {
@@ -312,14 +313,14 @@ Result<void> CacheLayer::close(Deadline deadline) {
   return process->leave(deadline);
 }
 
-void CacheLayer::wait_for_late_requests() const {
+void CacheManager::wait_for_late_requests() const {
   std::shared_ptr<ProcessCache> process;
   {
     const MutexLock lock(process_mutex_);
     process = process_;
   }
   if (process == nullptr) return;  // a child of fork() that has made no call
-  for (const std::shared_ptr<BackendDomain>& backend : process->domain().backends().attached()) {
+  for (const std::shared_ptr<BackendCacheState>& backend : process->core().backends().attached()) {
     const Deadline end = backend->coordinator->deferred_wait_end();
     if (end.expired()) continue;
     log_->write(LogLevel::warn, fmt::format("waiting {} s before closing, because a request that got no reply from "

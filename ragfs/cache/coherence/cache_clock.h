@@ -1,4 +1,4 @@
-// DomainClock: the time base of cache entries, for their age and expiry.
+// CacheClock: the time base of cache entries, for their age and expiry.
 //
 // Thread-safety: immutable after construction.
 #pragma once
@@ -10,12 +10,12 @@
 
 namespace ragfs {
 
-class DomainClock {
+class CacheClock {
  public:
   static constexpr int64_t kUnknownAge = INT64_MAX;
 
   // `clock` must outlive this object. `ttl_ms`: the lifetime of entries; 0 = unlimited.
-  DomainClock(const Clock& clock, int64_t ttl_ms)
+  CacheClock(const Clock& clock, int64_t ttl_ms)
       : clock_(clock),
         coarse_(&clock == &Clock::system() ? Clock::system_coarse() : clock),
         wall_offset_ns_(clock.wall_ns() - clock.monotonic_ns()),

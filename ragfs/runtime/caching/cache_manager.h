@@ -1,10 +1,9 @@
-// CacheLayer: opens and closes the cache of one Instance, and keeps the list of its mounts. It lives as long as the
+// CacheManager: opens and closes the cache of one Instance, and keeps the list of its mounts. It lives as long as the
 // Instance.
 //
-// It wraps each backend in a CachedMount, with the settings from mount_cache_config.h. The statistics are collected in
-// cache_report.h, and the operator's commands are in CacheCommands.
-// The provider and the CoherenceDomain belong to the ProcessCache, which several instances can share. A child of fork()
-// joins a new ProcessCache at its first call.
+// It wraps each backend in a ReopeningFileSystem, with the settings from mount_cache_config.h. The statistics are
+// collected in cache_report.h, and the operator's commands are in CacheCommands. The provider and the CacheCore belong
+// to the ProcessCache, which several instances can share. A child of fork() joins a new ProcessCache at its first call.
 // Thread-safety: all methods may be called from any thread. Call close() last.
 #pragma once
 
@@ -34,21 +33,21 @@
 
 namespace ragfs {
 
-class CachedMount;
+class ReopeningFileSystem;
 class ProcessCache;
-struct MountCache;
+struct ReopenableParts;
 
-class CacheLayer {
+class CacheManager {
  public:
   // The layer is needed even if `config` disables the cache, because mutations must be visible to the caches of other
   // instances and processes. `log` must not be nullptr.
   // Errors: config, for a provider that is unknown or not in this build; in strict mode, those of the provider. In
   // bypass mode, a provider that fails to start only adds to `warnings`.
-  static Result<std::unique_ptr<CacheLayer>> open(const Config& config, std::vector<std::string>& warnings,
-                                                  std::shared_ptr<Log> log);
-  ~CacheLayer();
-  CacheLayer(const CacheLayer&) = delete;
-  CacheLayer& operator=(const CacheLayer&) = delete;
+  static Result<std::unique_ptr<CacheManager>> open(const Config& config, std::vector<std::string>& warnings,
+                                                    std::shared_ptr<Log> log);
+  ~CacheManager();
+  CacheManager(const CacheManager&) = delete;
+  CacheManager& operator=(const CacheManager&) = delete;
 
   // False if the configuration disables the cache.
   bool configured() const;
@@ -57,7 +56,7 @@ class CacheLayer {
   Result<void> wrap(OpenedMount& mount, std::vector<std::string>& warnings);
   // Includes a wrapped mount in the reports and commands. After remove(), its counters remain part of the totals.
   void add(const OpenedMount& mount);
-  void remove(const CachedMount& wrapped);
+  void remove(const ReopeningFileSystem& wrapped);
 
   CacheReport report() const;
   // CoordinationStatus::has_foreign_user of the mount at `path`, even if it is not cached.
@@ -84,13 +83,13 @@ class CacheLayer {
 
  private:
   struct MountPlan;
-  CacheLayer(Config config, std::shared_ptr<Log> log, std::shared_ptr<ProcessCache> process);
+  CacheManager(Config config, std::shared_ptr<Log> log, std::shared_ptr<ProcessCache> process);
   // Blocks at its first call in a child of fork().
   std::shared_ptr<ProcessCache> process() const;
   // `source` may be nullptr, as returned by make_log_source().
-  MountCache open_mount(const MountPlan& plan, std::unique_ptr<LogSource> source);
+  ReopenableParts open_mount(const MountPlan& plan, std::unique_ptr<LogSource> source);
   // For a child of fork(), or after `root` has changed. `root` is nullptr unless the backend has one.
-  MountCache reopen_mount(MountPlan plan, LocalRoot* root);
+  ReopenableParts reopen_mount(MountPlan plan, LocalRoot* root);
   std::vector<ManagedMount> mounts() const;
 
   const Config config_;

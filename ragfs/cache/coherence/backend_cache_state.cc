@@ -1,4 +1,4 @@
-#include "ragfs/cache/coherence/backend_domain.h"
+#include "ragfs/cache/coherence/backend_cache_state.h"
 
 #include <algorithm>
 

@@ -1,4 +1,4 @@
-#include "ragfs/runtime/caching/cached_mount.h"
+#include "ragfs/runtime/caching/reopening_file_system.h"
 
 #include <utility>
 
@@ -12,52 +12,52 @@ using WatchProgress = DirectoryWatcher::Progress;
 
 constexpr int64_t kCatchUpMs = 1'000;
 
-WatchProgress catch_up(const MountCache& parts) {
+WatchProgress catch_up(const ReopenableParts& parts) {
   return parts.watch == nullptr ? WatchProgress::unwatched : parts.watch->catch_up(kCatchUpMs);
 }
 
 // A watcher stops when its own path leads to another directory. A second mount may have another path.
-bool proves_same_root(const MountCache& parts, WatchProgress progress, const LocalRoot& root) {
+bool proves_same_root(const ReopenableParts& parts, WatchProgress progress, const LocalRoot& root) {
   return progress == WatchProgress::current && parts.watch->directory() == root.path();
 }
 
 }  // namespace
 
-CachedMount::CachedMount(std::shared_ptr<FileSystem> backend, LocalRoot* root, MountCache parts,
-                         std::function<MountCache()> reopen)
+ReopeningFileSystem::ReopeningFileSystem(std::shared_ptr<FileSystem> backend, LocalRoot* root, ReopenableParts parts,
+                                         std::function<ReopenableParts()> reopen)
     : ForwardingFileSystem(std::move(backend)),
       root_(root),
       reopen_(std::move(reopen)),
-      parts_(std::make_shared<const MountCache>(std::move(parts))),
+      parts_(std::make_shared<const ReopenableParts>(std::move(parts))),
       fork_guard_([this]() RAGFS_NO_THREAD_SAFETY_ANALYSIS {
         is_inherited_ = true;
         abandon(&mutex_);
-        std::construct_at(&parts_, std::make_shared<const MountCache>());
+        std::construct_at(&parts_, std::make_shared<const ReopenableParts>());
       }) {}
 
-bool CachedMount::is_outdated(const MountCache& parts) const {
+bool ReopeningFileSystem::is_outdated(const ReopenableParts& parts) const {
   if (parts.file_system == nullptr) return true;
   if (root_ == nullptr) return false;
   return root_->changes() != parts.root_changes || (is_non_local() && !parts.is_non_local);
 }
 
-bool CachedMount::is_non_local() const { return root_ != nullptr && !root_->is_local(); }
+bool ReopeningFileSystem::is_non_local() const { return root_ != nullptr && !root_->is_local(); }
 
-void CachedMount::reopen_if_outdated() {
+void ReopeningFileSystem::reopen_if_outdated() {
   if (!is_outdated(*parts_.pin())) return;
   const MutexLock lock(mutex_);
-  MountCache old = *parts_.pin();
+  ReopenableParts old = *parts_.pin();
   if (!is_outdated(old)) return;
   if (old.file_system != nullptr) {
     old.file_system->set_enabled(false);  // its keys name the previous directory
     old.watch = nullptr;                  // it has stopped, so the same directory must get a new one
-    parts_.replace(std::make_shared<const MountCache>(old));
+    parts_.replace(std::make_shared<const ReopenableParts>(old));
   }
-  parts_.replace(std::make_shared<const MountCache>(reopen_()));
+  parts_.replace(std::make_shared<const ReopenableParts>(reopen_()));
   is_inherited_.store(false, std::memory_order_release);
 }
 
-void CachedMount::prepare(Operation operation) {
+void ReopeningFileSystem::prepare(Operation operation) {
   if (root_ != nullptr) {
     const Pin parts = parts_.pin();
     // The event of a new directory covers its subtree. If it came after this write, the file's next read would miss.
@@ -69,7 +69,7 @@ void CachedMount::prepare(Operation operation) {
   reopen_if_outdated();
 }
 
-bool CachedMount::try_catch_up(const MountCache& parts) const {
+bool ReopeningFileSystem::try_catch_up(const ReopenableParts& parts) const {
   if (!parts.file_system->enabled()) return false;
   if (parts.watch != nullptr) {
     // Without the watcher's proof, the root must be looked up, which could block an event loop on a stalled disk.
@@ -81,31 +81,31 @@ bool CachedMount::try_catch_up(const MountCache& parts) const {
   return !is_outdated(parts);
 }
 
-std::shared_ptr<CachedFileSystem> CachedMount::cache() {
+std::shared_ptr<CachedFileSystem> ReopeningFileSystem::cache() {
   reopen_if_outdated();
   return parts_.pin()->file_system;
 }
 
-bool CachedMount::is_watched() {
+bool ReopeningFileSystem::is_watched() {
   const Pin parts = parts_.pin();
   return parts->watch != nullptr && parts->watch->is_watching();
 }
 
-void CachedMount::stop_caching(Deadline deadline) {
-  MountCache parts;  // the watch is destroyed after the lock is released
+void ReopeningFileSystem::stop_caching(Deadline deadline) {
+  ReopenableParts parts;  // the watch is destroyed after the lock is released
   {
     const MutexLock lock(mutex_);
     parts = *parts_.pin();
     if (parts.file_system == nullptr) return;
     parts.file_system->set_enabled(false);
     if (parts.watch != nullptr) {
-      parts_.replace(std::make_shared<const MountCache>(
-          MountCache{parts.file_system, nullptr, parts.root_changes, parts.is_non_local}));
+      parts_.replace(std::make_shared<const ReopenableParts>(
+          ReopenableParts{parts.file_system, nullptr, parts.root_changes, parts.is_non_local}));
     }
   }
   (void)parts.file_system->stop_prefetch(deadline);
 }
 
-template class ForwardingFileSystem<CachedMount>;
+template class ForwardingFileSystem<ReopeningFileSystem>;
 
 }  // namespace ragfs

@@ -1,4 +1,5 @@
-// CachedMount: forwards each call to the CachedFileSystem of one mount, and replaces that object when necessary.
+// ReopeningFileSystem: forwards each call to the CachedFileSystem of one mount, and replaces that object when
+// necessary.
 //
 // In a local directory, a read first waits for the queued inotify events. If another directory has taken the place of
 // the root, the call opens a cache for the new backend identity.
@@ -23,18 +24,18 @@ class LocalRoot;
 class TreeWatch;
 
 // The parts of a mount that belong to one process.
-struct MountCache {
+struct ReopenableParts {
   std::shared_ptr<CachedFileSystem> file_system;
   std::shared_ptr<TreeWatch> watch;  // nullptr unless the mount caches a watched local directory
   uint64_t root_changes = 0;         // LocalRoot::changes() before these parts were opened
-  bool is_non_local = false;         // CachedMount::is_non_local() at that time
+  bool is_non_local = false;         // ReopeningFileSystem::is_non_local() at that time
 };
 
-class CachedMount final : public ForwardingFileSystem<CachedMount> {
+class ReopeningFileSystem final : public ForwardingFileSystem<ReopeningFileSystem> {
  public:
   // `root` belongs to `backend`; nullptr unless that is a localfs.
-  CachedMount(std::shared_ptr<FileSystem> backend, LocalRoot* root, MountCache parts,
-              std::function<MountCache()> reopen);
+  ReopeningFileSystem(std::shared_ptr<FileSystem> backend, LocalRoot* root, ReopenableParts parts,
+                      std::function<ReopenableParts()> reopen);
 
   // Blocks if the cache must be opened again. Otherwise it makes no system call.
   std::shared_ptr<CachedFileSystem> cache();
@@ -47,7 +48,7 @@ class CachedMount final : public ForwardingFileSystem<CachedMount> {
 
  private:
   friend ForwardingFileSystem;  // its inner() is the backend, which supplies only traits() and proves_content()
-  using Pin = StripedSnapshot<MountCache>::Pin;
+  using Pin = StripedSnapshot<ReopenableParts>::Pin;
 
   auto forward(Operation operation, const Context&, const auto& call) {
     if (!may_hit(operation) || root_ != nullptr || is_inherited_.load(std::memory_order_acquire)) prepare(operation);
@@ -66,21 +67,21 @@ class CachedMount final : public ForwardingFileSystem<CachedMount> {
   }
   void prepare(Operation operation);
   // Whether a non-blocking call may use `parts`.
-  bool is_ready(const MountCache& parts) const {
+  bool is_ready(const ReopenableParts& parts) const {
     return parts.file_system != nullptr && (root_ == nullptr || try_catch_up(parts));
   }
-  bool try_catch_up(const MountCache& parts) const;
-  bool is_outdated(const MountCache& parts) const;
+  bool try_catch_up(const ReopenableParts& parts) const;
+  bool is_outdated(const ReopenableParts& parts) const;
   void reopen_if_outdated();
 
   LocalRoot* const root_;
-  const std::function<MountCache()> reopen_;
+  const std::function<ReopenableParts()> reopen_;
   Mutex mutex_;  // held while replacing the parts, so that concurrent calls open one cache
-  StripedSnapshot<MountCache> parts_;
+  StripedSnapshot<ReopenableParts> parts_;
   std::atomic<bool> is_inherited_{false};  // in a child before its first call; the parts are then empty
   const ForkGuard fork_guard_;
 };
 
-extern template class ForwardingFileSystem<CachedMount>;
+extern template class ForwardingFileSystem<ReopeningFileSystem>;
 
 }  // namespace ragfs

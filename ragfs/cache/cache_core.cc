@@ -1,4 +1,4 @@
-#include "ragfs/cache/coherence_domain.h"
+#include "ragfs/cache/cache_core.h"
 
 #include <utility>
 
@@ -7,7 +7,7 @@
 namespace ragfs {
 namespace {
 
-Result<void> commit_root(BackendDomain& backend, Deadline deadline) {
+Result<void> commit_root(BackendCacheState& backend, Deadline deadline) {
   const ObjectId root = backend.object_id(PathView(), ObjectKind::subtree);
   RAGFS_ASSIGN_OR_RETURN(Coordinator::Intent intent, backend.coordinator->begin({root}, {}, deadline));
   RAGFS_RETURN_IF_ERROR(backend.coordinator->commit(std::move(intent), {}, 0));
@@ -16,8 +16,8 @@ Result<void> commit_root(BackendDomain& backend, Deadline deadline) {
 
 }  // namespace
 
-CoherenceDomain::CoherenceDomain(CoherenceConfig config, std::shared_ptr<CacheProvider> provider, const Clock& clock,
-                                 std::shared_ptr<CacheProvider> near)
+CacheCore::CacheCore(CacheCoreConfig config, std::shared_ptr<CacheProvider> provider, const Clock& clock,
+                     std::shared_ptr<CacheProvider> near)
     : config_(std::move(config)),
       clock_(clock, config_.default_ttl_ms),
       tiers_(config_.name_space, std::move(provider), config_.guard, std::move(near)),
@@ -36,10 +36,10 @@ CoherenceDomain::CoherenceDomain(CoherenceConfig config, std::shared_ptr<CachePr
   }
 }
 
-Result<void> CoherenceDomain::flush(Deadline deadline) {
+Result<void> CacheCore::flush(Deadline deadline) {
   counters_.add(CacheCounter::new_epoch);
   Result<void> result;
-  for (const std::shared_ptr<BackendDomain>& backend : backends_.attached()) {
+  for (const std::shared_ptr<BackendCacheState>& backend : backends_.attached()) {
     if (Result<void> committed = commit_root(*backend, config_.mutation_deadline(deadline)); !committed) {
       result = std::move(committed);
     }

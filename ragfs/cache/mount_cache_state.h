@@ -1,4 +1,4 @@
-// MountState: the backend, cache settings and statistics of one cached mount.
+// MountCacheState: the backend, cache settings and statistics of one cached mount.
 //
 // Thread-safety: all methods may be called from any thread.
 #pragma once
@@ -12,9 +12,9 @@
 #include "ragfs/base/latency_histogram.h"
 #include "ragfs/cache/blocks/block_config.h"
 #include "ragfs/cache/coherence/backend_registry.h"
+#include "ragfs/cache/coherence/cache_clock.h"
 #include "ragfs/cache/coherence/cache_hit.h"
 #include "ragfs/cache/coherence/confirmations.h"
-#include "ragfs/cache/coherence/domain_clock.h"
 #include "ragfs/cache/policy.h"
 #include "ragfs/cache/stats/cache_counters.h"
 #include "ragfs/file_system.h"
@@ -25,7 +25,7 @@ namespace ragfs {
 class BackgroundChecker;
 class ObjectLockSupport;
 
-struct CachedMountConfig {
+struct MountCacheConfig {
   std::string mount_path = "/";  // policy prefixes are resolved against it
   std::string identity;          // of a local root that was replaced; "" = the backend's own
   bool enabled = true;
@@ -54,14 +54,14 @@ struct CachedMountConfig {
   Result<void> validate() const;
 };
 
-class MountState {
+class MountCacheState {
  public:
   // `config` must be valid. The other arguments must outlive this object. Joins the log of the identity.
-  MountState(FileSystem& backend, const CachedMountConfig& config, BackendRegistry& backends, const DomainClock& clock,
-             bool tracks_hot_keys);
+  MountCacheState(FileSystem& backend, const MountCacheConfig& config, BackendRegistry& backends,
+                  const CacheClock& clock, bool tracks_hot_keys);
 
   FileSystem& backend() const { return backend_; }
-  const std::shared_ptr<BackendDomain>& identity() const { return identity_; }
+  const std::shared_ptr<BackendCacheState>& identity() const { return identity_; }
   // The result belongs to one call, and borrows the text of `path`.
   CachePath cache_path(PathView path) const { return {*identity_, path, ages_, confirmations_, scanner_}; }
   const MountPolicy& policy() const { return policy_; }
@@ -138,8 +138,8 @@ class MountState {
   void add_hot_key(PathView path, ObjectKind kind, uint64_t reads);
 
   FileSystem& backend_;
-  const DomainClock& clock_;
-  const std::shared_ptr<BackendDomain> identity_;
+  const CacheClock& clock_;
+  const std::shared_ptr<BackendCacheState> identity_;
   const bool cacheable_;
   const bool tracks_hot_keys_;
   const int64_t revalidate_ns_;

@@ -1,4 +1,4 @@
-#include "ragfs/cache/mount_state.h"
+#include "ragfs/cache/mount_cache_state.h"
 
 #include <fmt/format.h>
 
@@ -12,26 +12,26 @@
 namespace ragfs {
 namespace {
 
-std::string_view identity_of(const CachedMountConfig& config, const FileSystem& backend) {
+std::string_view identity_of(const MountCacheConfig& config, const FileSystem& backend) {
   return config.identity.empty() ? std::string_view(backend.traits().identity) : config.identity;
 }
 
 int64_t limit_ns(int64_t ms) { return ms > 0 ? ms * kNsPerMs : INT64_MAX; }
 
 // With scans, an earlier limit costs nothing. The margin lets the read that finds a change end within `revalidate_ms`.
-int64_t due_age_ns(const CachedMountConfig& config) {
+int64_t due_age_ns(const MountCacheConfig& config) {
   const int64_t age_ns = config.revalidate_ms * kNsPerMs;
   return Scanner::max_requests(config) > 0 ? age_ns - age_ns / 50 : age_ns;
 }
 
 // A key may need further slots for its directory, and the table needs free slots.
-size_t max_confirmation_slots(const CachedMountConfig& config) {
+size_t max_confirmation_slots(const MountCacheConfig& config) {
   return std::max(Scanner::max_requests(config) * kKeysPerPage * 4, size_t{1} << 18);
 }
 
 }  // namespace
 
-Result<void> CachedMountConfig::validate() const {
+Result<void> MountCacheConfig::validate() const {
   if (!PathView::is_normal(mount_path)) {
     return fail(ErrorCode::config, fmt::format("mount path: '{}' is not a normalised absolute path", mount_path));
   }
@@ -39,8 +39,8 @@ Result<void> CachedMountConfig::validate() const {
   return policy.validate();
 }
 
-MountState::MountState(FileSystem& backend, const CachedMountConfig& config, BackendRegistry& backends,
-                       const DomainClock& clock, bool tracks_hot_keys)
+MountCacheState::MountCacheState(FileSystem& backend, const MountCacheConfig& config, BackendRegistry& backends,
+                                 const CacheClock& clock, bool tracks_hot_keys)
     : backend_(backend),
       clock_(clock),
       identity_(backends.attach(identity_of(config, backend), config.use)),
@@ -57,19 +57,19 @@ MountState::MountState(FileSystem& backend, const CachedMountConfig& config, Bac
   if (config.enabled && config.exclusive) identity_->coordinator->set_idle_timeout_ms(Scanner::kInUseMs);
 }
 
-void MountState::report_cached(PathView path, ObjectKind kind) const {
+void MountCacheState::report_cached(PathView path, ObjectKind kind) const {
   if (scanner_ != nullptr) scanner_->report(path, kind, Scanner::Event::stored);
 }
 
-void MountState::report_served_by_listing(PathView path) const {
+void MountCacheState::report_served_by_listing(PathView path) const {
   if (checker_ != nullptr) checker_->add_access_check(path);
 }
 
-[[gnu::noinline]] void MountState::check_later(PathView path, ObjectKind kind) const {
+[[gnu::noinline]] void MountCacheState::check_later(PathView path, ObjectKind kind) const {
   if (checker_ != nullptr) checker_->add_old_entry(path, kind);
 }
 
-void MountState::add_hot_key(PathView path, ObjectKind kind, uint64_t reads) {
+void MountCacheState::add_hot_key(PathView path, ObjectKind kind, uint64_t reads) {
   identity_->hot.record(path, kind, reads);
   if (scanner_ != nullptr) scanner_->report(path, kind, Scanner::Event::used);
 }

@@ -1,11 +1,11 @@
-#include "ragfs/cache/coherence_config.h"
+#include "ragfs/cache/cache_core_config.h"
 
 #include "ragfs/base/range_check.h"
 #include "ragfs/base/result_macros.h"
 
 namespace ragfs {
 
-Result<void> CoherenceConfig::validate() const {
+Result<void> CacheCoreConfig::validate() const {
   constexpr int64_t kDayMs = 86'400'000;
   if (name_space.empty()) return fail(ErrorCode::config, "namespace: must not be empty");
   RAGFS_RETURN_IF_ERROR(require_in_range("default_ttl_ms", default_ttl_ms, 0, 3650 * kDayMs));

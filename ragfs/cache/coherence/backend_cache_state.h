@@ -1,9 +1,9 @@
-// BackendDomain: the coherence state of one backend identity, shared by all its mounts. CachePath: a path in it.
+// BackendCacheState: the coherence state of one backend identity, shared by all its mounts. CachePath: a path in it.
 //
 // If the directory of one client contains that of another, they have separate identities and logs. Presence locks then
 // make them revalidate their hits (ragfs/coordination).
 //
-// Thread-safety: a BackendDomain may be used from any thread. A CachePath belongs to one call.
+// Thread-safety: a BackendCacheState may be used from any thread. A CachePath belongs to one call.
 #pragma once
 
 #include <atomic>
@@ -39,8 +39,8 @@ constexpr ObjectId object_id_of(uint64_t key_hash, ObjectKind kind) {
   return kind == ObjectKind::subtree ? key_hash | 1 : key_hash & ~uint64_t{1};
 }
 
-struct BackendDomain {
-  BackendDomain(uint64_t identity_hash_in, bool process_local_in)
+struct BackendCacheState {
+  BackendCacheState(uint64_t identity_hash_in, bool process_local_in)
       : identity_hash(identity_hash_in), process_local(process_local_in) {}
 
   ObjectId object_id(PathView path, ObjectKind kind) const {
@@ -66,8 +66,8 @@ struct BackendDomain {
 class CachePath {
  public:
   // A path outside a mount. It can be compared with the log, but not looked up.
-  CachePath(const BackendDomain& backend_in, PathView path_in) : backend(&backend_in), path(path_in) {}
-  CachePath(const BackendDomain& backend_in, PathView path_in, const AgePolicy& ages_in,
+  CachePath(const BackendCacheState& backend_in, PathView path_in) : backend(&backend_in), path(path_in) {}
+  CachePath(const BackendCacheState& backend_in, PathView path_in, const AgePolicy& ages_in,
             Confirmations& confirmations_in, ScanListener* scanner_in)
       : backend(&backend_in), path(path_in), ages(&ages_in), confirmations(&confirmations_in), scanner(scanner_in) {}
 
@@ -98,7 +98,7 @@ class CachePath {
 
   uint64_t absence_id() const { return hash64(path.text(), backend->absence_seed); }
 
-  const BackendDomain* backend;
+  const BackendCacheState* backend;
   PathView path;  // relative to the backend's root
   // These belong to the mount.
   const AgePolicy* ages = nullptr;

@@ -1,4 +1,4 @@
-// CoherenceDomain: creates and owns the parts that all cached mounts of one namespace share within a process.
+// CacheCore: creates and owns the parts that all cached mounts of one namespace share within a process.
 //
 // Each part uses only parts that are declared before it.
 //   BackendRegistry       the state of each backend identity, with the Coordinator of its invalidation log
@@ -6,7 +6,7 @@
 //   FillCoordinator       reads the backend after a miss and stores the result
 //   CacheWriter           stores and deletes entries after a Mutation
 //   InvalidationWorker    retries failed deletes and sweeps the provider
-// Thread-safety: all methods may be called from any thread. A child of fork() needs a domain of its own. It must
+// Thread-safety: all methods may be called from any thread. A child of fork() needs a CacheCore of its own. It must
 // neither use nor destroy an inherited one, or its mounts, except to call in_child().
 #pragma once
 
@@ -14,12 +14,12 @@
 #include <memory>
 
 #include "ragfs/base/fork_guard.h"
+#include "ragfs/cache/cache_core_config.h"
 #include "ragfs/cache/coherence/backend_registry.h"
 #include "ragfs/cache/coherence/cache_reader.h"
 #include "ragfs/cache/coherence/cache_writer.h"
 #include "ragfs/cache/coherence/invalidation_worker.h"
 #include "ragfs/cache/coherence/mutation_gate.h"
-#include "ragfs/cache/coherence_config.h"
 #include "ragfs/cache/prefetch/prefetch_executor.h"
 #include "ragfs/cache/read/fill_coordinator.h"
 #include "ragfs/cache/read/read_executor.h"
@@ -27,21 +27,21 @@
 
 namespace ragfs {
 
-class CoherenceDomain {
+class CacheCore {
  public:
-  // `config` must be valid. `clock` must outlive the domain. `near`: the memory for a near cache in front of a remote
-  // provider, or nullptr. All calls must have returned before the domain is destroyed.
-  CoherenceDomain(CoherenceConfig config, std::shared_ptr<CacheProvider> provider, const Clock& clock = Clock::system(),
-                  std::shared_ptr<CacheProvider> near = nullptr);
-  CoherenceDomain(const CoherenceDomain&) = delete;
-  CoherenceDomain& operator=(const CoherenceDomain&) = delete;
+  // `config` must be valid. `clock` must outlive the CacheCore. `near`: the memory for a near cache in front of a
+  // remote provider, or nullptr. All calls must have returned before the CacheCore is destroyed.
+  CacheCore(CacheCoreConfig config, std::shared_ptr<CacheProvider> provider, const Clock& clock = Clock::system(),
+            std::shared_ptr<CacheProvider> near = nullptr);
+  CacheCore(const CacheCore&) = delete;
+  CacheCore& operator=(const CacheCore&) = delete;
 
   // Invalidates every entry of the mounted backends, in all processes, by committing the root of each.
   // Errors: timeout, unavailable, cache_not_updated; the other backends are still invalidated.
   Result<void> flush(Deadline deadline = Deadline::never());
 
-  const CoherenceConfig& config() const { return config_; }
-  const DomainClock& clock() const { return clock_; }
+  const CacheCoreConfig& config() const { return config_; }
+  const CacheClock& clock() const { return clock_; }
   CacheCounters& counters() { return counters_; }
   const CacheCounters& counters() const { return counters_; }
   CacheTiers& tiers() { return tiers_; }
@@ -62,8 +62,8 @@ class CoherenceDomain {
   bool in_child() const { return in_child_.load(std::memory_order_relaxed); }
 
  private:
-  const CoherenceConfig config_;
-  const DomainClock clock_;
+  const CacheCoreConfig config_;
+  const CacheClock clock_;
   CacheCounters counters_;
   CacheTiers tiers_;
   NegativeCache negatives_;

@@ -1,4 +1,4 @@
-// CoherenceConfig: the settings that all cached mounts of one namespace share.
+// CacheCoreConfig: the settings that all cached mounts of one namespace share.
 //
 // Thread-safety: a value type; concurrent reads are safe.
 #pragma once
@@ -14,7 +14,7 @@
 
 namespace ragfs {
 
-struct CoherenceConfig {
+struct CacheCoreConfig {
   std::string name_space = "openviking";
   FailureMode failure_mode = FailureMode::bypass;
   int64_t default_ttl_ms = 0;                 // lifetime of entries; 0 = unlimited

@@ -1,4 +1,4 @@
-// ReadAhead: predicts which entries of one mount will be read next and prefetches them on the PrefetchExecutor.
+// Prefetcher: predicts which entries of one mount will be read next and prefetches them on the PrefetchExecutor.
 //
 // Readers report their accesses (on_*), which costs them a few loads. These accesses trigger a prefetch:
 // - a listing: the `.abstract.md` of its subdirectories, and at low priority their `.overview.md` and listings;
@@ -20,7 +20,7 @@
 #include <vector>
 
 #include "ragfs/cache/coherence/cache_reader.h"
-#include "ragfs/cache/mount_state.h"
+#include "ragfs/cache/mount_cache_state.h"
 #include "ragfs/cache/prefetch/cooldown_table.h"
 #include "ragfs/cache/prefetch/prefetch_executor.h"
 #include "ragfs/cache/prefetch/prefetch_yield.h"
@@ -32,17 +32,17 @@
 
 namespace ragfs {
 
-class ReadAhead {
+class Prefetcher {
  public:
-  ReadAhead(MountState& mount, const DomainClock& clock, CacheTiers& tiers, CacheReader& reader, FillCoordinator& fills,
-            PathHints& hints, PrefetchExecutor& executor);
+  Prefetcher(MountCacheState& mount, const CacheClock& clock, CacheTiers& tiers, CacheReader& reader,
+             FillCoordinator& fills, PathHints& hints, PrefetchExecutor& executor);
   // Waits for running tasks.
-  ~ReadAhead();
-  ReadAhead(const ReadAhead&) = delete;
-  ReadAhead& operator=(const ReadAhead&) = delete;
+  ~Prefetcher();
+  Prefetcher(const Prefetcher&) = delete;
+  Prefetcher& operator=(const Prefetcher&) = delete;
 
   // True if the accesses to `mount` trigger prefetches.
-  static bool predicts(const MountState& mount, const PrefetchConfig& config) {
+  static bool predicts(const MountCacheState& mount, const PrefetchConfig& config) {
     return config.enabled && (!config.defaults_only || mount.backend().traits().costs.at_least(CallCost::round_trip));
   }
 
@@ -175,8 +175,8 @@ class ReadAhead {
   void expire_unread();
   int64_t now_ms() const { return clock_.monotonic_ns() / kNsPerMs; }
 
-  MountState& mount_;
-  const DomainClock& clock_;
+  MountCacheState& mount_;
+  const CacheClock& clock_;
   CacheTiers& tiers_;
   CacheReader& reader_;
   FillCoordinator& fills_;
