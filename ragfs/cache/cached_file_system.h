@@ -172,8 +172,10 @@ class CachedFileSystem final : public FileSystem {
   // For a file that may have changed without getting a new version.
   void discard(PathView file);
   void revalidate(const Context& ctx, std::span<const PathView> files) { batches_.revalidate(ctx, files); }
-  void suspect(PathView subtree) { outside_changes_.suspect(subtree); }
-  void suspect_contents(PathView subtree) { outside_changes_.suspect_contents(subtree); }
+  void require_revalidation(PathView subtree) { outside_changes_.require_revalidation(subtree); }
+  void require_revalidation_of_contents(PathView subtree) {
+    outside_changes_.require_revalidation_of_contents(subtree);
+  }
   Result<void> invalidate(const Context& ctx, PathView path) { return writes_.invalidate(ctx, path); }
   Result<void> verify(const Context& ctx, PathView path, VerifyReport& report, std::optional<PathView> after = {}) {
     return verifier_.verify(ctx, path, report, after);

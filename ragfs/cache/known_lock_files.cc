@@ -147,7 +147,8 @@ bool KnownLockFiles::is_new(PathView file) const {
 
 std::optional<std::optional<FileKind>> KnownLockFiles::last_known_kind(PathView path) const {
   if (store_ == nullptr || !mount_.ages().is_exclusive() || !mount_.serves(path, ObjectKind::file)) return std::nullopt;
-  if (path.is_root() || directories_.validity_of(path) != Validity::due) return FileKind::directory;
+  if (path.is_root() || directories_.validity_of(path) != Validity::revalidate_before_serving)
+    return FileKind::directory;
   const auto peek = [&](PathView at, ObjectKind kind) {
     return reader_.peek(mount_.cache_path(at), kind, Reach::memory, Deadline::in_ms(kLockSearchPollTimeoutMs));
   };

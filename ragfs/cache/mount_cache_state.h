@@ -93,7 +93,9 @@ class MountCacheState {
   // True if each entry that may answer a read also replaces the backend's checks before a write (WriteHints).
   bool answers_write_checks() const { return ages_.is_exclusive(); }
   // The worst validity with which an entry gives a hint.
-  Validity oldest_for_writes() const { return answers_write_checks() ? Validity::old : Validity::valid; }
+  Validity worst_validity_for_writes() const {
+    return answers_write_checks() ? Validity::revalidate_after_serving : Validity::valid;
+  }
   // Older reads of `path` are not joined; INT64_MAX = no limit.
   int64_t max_flight_age_ns(PathView path) const {
     return has_short_absence(path) ? std::min(max_age_ns_, kSummaryAbsenceNs) : max_age_ns_;
@@ -107,7 +109,7 @@ class MountCacheState {
   void set_checker(BackgroundChecker* checker) { checker_ = checker; }
   // Must be called for each entry that answers a read.
   void on_served(PathView path, const CacheHit& entry) const {
-    if (entry.is_old()) check_later(path, entry.envelope.info.kind);
+    if (entry.needs_revalidation_after_serving()) check_later(path, entry.envelope.info.kind);
   }
   // Queues a check of an old entry. The kind `subtree` stands for a directory in KnownDirectories.
   void check_later(PathView path, ObjectKind kind) const;

@@ -143,8 +143,8 @@ void Coordinator::defer_outside_change(std::vector<ObjectId> covering, Stamp sta
   parts_->follower.defer_outside_change(std::move(covering), stamp);
 }
 
-void Coordinator::suspect(std::span<const ObjectId> objects) {
-  parts_->follower.suspect(objects, LeaseRenewer::kMarkRingTimeoutMs);
+void Coordinator::require_revalidation(std::span<const ObjectId> objects) {
+  parts_->follower.require_revalidation(objects, LeaseRenewer::kMarkRingTimeoutMs);
   parts_->follower.report_change();
 }
 

@@ -148,7 +148,7 @@ class Coordinator {
   OutsideChangeHistory& outside_changes();
   // Reports that `objects` may have changed outside the log. Appends a mark, so that this node revalidates their older
   // entries. If that fails, is_current() is false until the floor has been raised.
-  void suspect(std::span<const ObjectId> objects);
+  void require_revalidation(std::span<const ObjectId> objects);
   // While `reason` is not empty, every hit is revalidated. Clearing it raises the floor.
   // It is set while outside changes may go unnoticed: with `cache.shared`, or while a DirectoryWatcher may miss some.
   // With `until`, it starts an upgrade period: a time in which a program without the log is expected to write. The

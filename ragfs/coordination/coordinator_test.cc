@@ -38,7 +38,7 @@ TEST_F(CoordinatorTest, OnlyAFailedAppendIsReportedAsOne) {
   Node& reader = nodes.emplace_back();
   FloorRises expected = {};
   const auto suspect_and_recover = [&](FloorCause cause) {
-    reader->suspect({&kFile, 1});
+    reader->require_revalidation({&kFile, 1});
     reader.record_is_unreachable = false;
     reader.unreachable_log = nullptr;
     sleep_ms(10'000);
@@ -167,9 +167,9 @@ TEST_F(CoordinatorTest, AValueIsStoredOnlyIfNothingCoveredItDuringTheWrite) {
     return writer.commit(std::move(intent)).may_store;
   };
   EXPECT_FALSE(may_store([&] { other.write(); }));
-  EXPECT_FALSE(may_store([&] { other->suspect({&kFile, 1}); }));
+  EXPECT_FALSE(may_store([&] { other->require_revalidation({&kFile, 1}); }));
   EXPECT_FALSE(may_store([&] { add_node(); }));
-  EXPECT_TRUE(may_store([&] { other->suspect({&kOtherFile, 1}); }));
+  EXPECT_TRUE(may_store([&] { other->require_revalidation({&kOtherFile, 1}); }));
 }
 
 TEST_F(CoordinatorTest, AWriterCommitsAgainInANewEpochEvenIfTheOldLogStillAnswers) {
@@ -462,13 +462,13 @@ TEST_F(CoordinatorTest, ASuspicionReachesRunningFillsEvenIfTheMarkFails) {
   is_ring = true;
   Node& reader = add_node();
   const Stamp first = reader.fill();
-  reader->suspect({&kFile, 1});
+  reader->require_revalidation({&kFile, 1});
   EXPECT_EQ(reader->view().check(kFile, first), Validity::unconfirmed);
   EXPECT_EQ(reader->view().check(kOtherFile, first), Validity::valid);
 
   const Stamp second = reader.fill();
   reader.unreachable_log = record.log;
-  reader->suspect({&kFile, 1});
+  reader->require_revalidation({&kFile, 1});
   EXPECT_FALSE(reader->make_current({}));
   reader.unreachable_log = nullptr;
   EXPECT_FALSE(reader.serves(second));

@@ -352,7 +352,7 @@ bool LogFollower::raise_floor(const LogSession& session, int64_t ring_timeout_ms
   return true;
 }
 
-void LogFollower::suspect(std::span<const ObjectId> objects, int64_t ring_timeout_ms) {
+void LogFollower::require_revalidation(std::span<const ObjectId> objects, int64_t ring_timeout_ms) {
   if (!options_.caches || objects.empty()) return;
   const std::shared_ptr<LogSession> used = session();
   // While hits are revalidated anyway, one later mark can replace many, and nothing waits for a failing log.

@@ -119,7 +119,7 @@ class LogFollower {
   void defer_outside_change(std::vector<ObjectId> covering, Stamp stamp);
   // Appends a mark and raises the floor to it. Returns false if the log failed.
   bool raise_floor(const LogSession& session, int64_t ring_timeout_ms, Deadline deadline);
-  void suspect(std::span<const ObjectId> objects, int64_t ring_timeout_ms);
+  void require_revalidation(std::span<const ObjectId> objects, int64_t ring_timeout_ms);
   void set_unwatched(std::string reason, Deadline until, StartupPhase startup);
   Deadline unwatched_until() const noexcept { return unwatched_until_; }
   // Clears the reason if that time has passed.

@@ -1,4 +1,4 @@
-// The records form a set-associative table. A record is one word: the position in bits 16 to 63, the suspect flag in
+// The records form a set-associative table. A record is one word: the position in bits 16 to 63, the mark flag in
 // bit 15, and a part of the object's hash in bits 0 to 14. Objects of one set with equal tags share a record, whose
 // position only increases. A full set evicts its oldest record. The set's first word, its header, has the highest
 // evicted position, which bounds all objects without a record. Its open flag applies to all objects of the set.
@@ -26,8 +26,8 @@ constexpr size_t kRecordCount = kSetCount * kWordsPerSet;
 constexpr size_t kRecordTableBytes = kRecordCount * sizeof(uint64_t);
 constexpr int kRecordPositionShift = 16;
 constexpr uint64_t kSetOpenFlag = 1;
-constexpr uint64_t kSuspectFlag = uint64_t{1} << 15;  // the last change was a mark
-constexpr uint64_t kRecordTagMask = kSuspectFlag - 1;
+constexpr uint64_t kMarkFlag = uint64_t{1} << 15;  // the last change was a mark
+constexpr uint64_t kRecordTagMask = kMarkFlag - 1;
 constexpr size_t kSubtreeKind = 1;
 
 size_t object_kind(ObjectId object) { return object & 1; }
@@ -79,7 +79,7 @@ uint64_t LogView::find_record(ObjectId object) const noexcept {
     if (record == 0 || (record & kRecordTagMask) == record_tag(object)) return record;
   }
   // The header is read last, because an eviction raises it before it replaces the record.
-  return records_[header_index(object)].load(std::memory_order_acquire) | kSuspectFlag;
+  return records_[header_index(object)].load(std::memory_order_acquire) | kMarkFlag;
 }
 
 Validity LogView::check(ObjectId object, Stamp stamp) const noexcept {
@@ -96,7 +96,7 @@ Validity LogView::check(ObjectId object, Stamp stamp) const noexcept {
   if (stamp.epoch != epoch && rule_enabled(Rule::kEntryEpoch)) return Validity::unconfirmed;
   if (!rule_enabled(Rule::kStampCheck)) return Validity::valid;
   if (stamp.position < position_in(record)) {
-    return (record & kSuspectFlag) != 0 ? Validity::unconfirmed : Validity::changed;
+    return (record & kMarkFlag) != 0 ? Validity::unconfirmed : Validity::changed;
   }
   return stamp.position < floor ? Validity::unconfirmed : Validity::valid;
 }
@@ -160,7 +160,7 @@ void LogView::apply_mark(const LogEntry& mark) {
   const auto own = own_marks_.find(mark.id);
   if (own == own_marks_.end()) return gap_or_foreign_mark_.store(mark.position, std::memory_order_release);
   if (own->second) return floor_.store(mark.position, std::memory_order_release);
-  for (const ObjectId object : mark.objects) raise_record(object, mark.position, kSuspectFlag);
+  for (const ObjectId object : mark.objects) raise_record(object, mark.position, kMarkFlag);
 }
 
 void LogView::apply_gap(const LogReply& reply) {

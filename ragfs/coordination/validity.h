@@ -12,8 +12,8 @@ namespace ragfs {
 enum class Validity : uint8_t {
   valid,
   // By age:
-  old,  // may answer a read, which must queue a check; only in an exclusive mount
-  due,  // too old to be used without revalidation
+  revalidate_after_serving,   // only in an exclusive mount: may answer a read, which must queue a check
+  revalidate_before_serving,  // may answer a read only after the backend has confirmed its version
   // By the log:
   unconfirmed,  // a change may have been missed: a file needs revalidation, and a listing is read again
   changed,      // a miss
@@ -22,9 +22,9 @@ enum class Validity : uint8_t {
   expired,
 };
 
-constexpr bool is_servable(Validity validity) { return validity <= Validity::old; }
+constexpr bool is_servable(Validity validity) { return validity <= Validity::revalidate_after_serving; }
 constexpr bool needs_revalidation(Validity validity) {
-  return validity == Validity::due || validity == Validity::unconfirmed;
+  return validity == Validity::revalidate_before_serving || validity == Validity::unconfirmed;
 }
 
 }  // namespace ragfs

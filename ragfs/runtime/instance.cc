@@ -229,13 +229,13 @@ CacheRefresh Instance::refresh_of(const std::vector<LockRequest>& requests) {
   for (const LockRequest& request : requests) {
     if (auto path = Path::parse(request.path); path && caching_) paths.push_back(*std::move(path));
   }
-  const auto suspect = [this, paths] {
-    for (const Path& path : paths) cache()->suspect_unless_watched(path);
+  const auto require_revalidation = [this, paths] {
+    for (const Path& path : paths) cache()->require_revalidation_unless_watched(path);
   };
   const auto revalidate = [this, paths] {
     if (paths.size() > 1) cache()->revalidate(paths);
   };
-  return {suspect, revalidate};
+  return {require_revalidation, revalidate};
 }
 
 std::vector<MountStatus> Instance::mounts() const { return mounts_.statuses(); }

@@ -168,7 +168,7 @@ bool CacheRules::write_through_no_mark() {
   begin();
   PausePoints::set_handler("mutation.after_backend", [&] {
     put_in_backend("/d/f", "changed behind");
-    cached->suspect(path_of("/d"));
+    cached->require_revalidation(path_of("/d"));
   });
   EXPECT_TRUE(write("/d/f", "written"));
   return is_stale("/d/f");

@@ -235,7 +235,7 @@ TEST_F(CachedFileSystemTest, SweepDeletesTheEntriesOfARemovedDirectory) {
   ASSERT_TRUE(mkdir("/d"));
   for (int i = 0; i < 100; ++i) ASSERT_TRUE(write("/d/f" + std::to_string(i), "x"));
   ASSERT_TRUE(write("/kept", "x"));
-  cached->suspect(path_of("/"));  // an entry that only needs revalidation is not garbage
+  cached->require_revalidation(path_of("/"));  // an entry that only needs revalidation is not garbage
   ASSERT_TRUE(cached->remove_all(ctx, path_of("/d")));
   EXPECT_EQ(core->invalidation_worker().sweep().value_or(0), 100U);
   EXPECT_EQ(read("/d/f1"), "ERROR not_found");

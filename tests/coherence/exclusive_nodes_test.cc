@@ -204,7 +204,7 @@ TEST_F(ExclusiveNodes, OnlyAnotherProgramProlongsASuspension) {
 
   put(*join(), file(3), "new");
   const ObjectId written = cached->identity().object_id(file(3), ObjectKind::file);
-  cached->coordinator().suspect({&written, 1});  // replaces the record of the commit
+  cached->coordinator().require_revalidation({&written, 1});  // replaces the record of the commit
   EXPECT_EQ(content(3), "new");
   skip_minutes(11);
   EXPECT_TRUE(cached->is_exclusive());

@@ -342,13 +342,13 @@ TEST_F(Exclusive, AMarkOutranksTheTreeScan) {
   sleep_ms(20'000);
   const uint64_t pages = requests();
   put(*store, file(7), "new");
-  cached->suspect(file(7).view().parent());  // as a path lock does
+  cached->require_revalidation(file(7).view().parent());  // as a path lock does
   EXPECT_EQ(content(7), "new");
   sleep_ms(20'000);
   EXPECT_EQ(requests(), pages);
   for (int second = 0; second < 15; ++second, sleep_ms(1'000)) {
     put(*store, file(9), std::to_string(second));
-    cached->suspect(PathView());
+    cached->require_revalidation(PathView());
     EXPECT_EQ(content(9), std::to_string(second));
   }
   EXPECT_EQ(requests(), 3 * pages);
@@ -427,7 +427,7 @@ TEST_F(Exclusive, AFailedListingIsReportedAndRepeatedWithBackoff) {
 TEST_F(Exclusive, AMemoryCacheListsTheTreeOnlyForEnoughEntries) {
   create_tree(200);  // 25 pages
   const auto lose_the_log = [&] {
-    cached->suspect(PathView());
+    cached->require_revalidation(PathView());
     EXPECT_EQ(read_files(0, 1), 1U);
     sleep_ms(20'000);
   };

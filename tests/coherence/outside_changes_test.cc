@@ -168,7 +168,7 @@ TEST_F(OutsideChangesTest, SuspectedSubtreeIsRevalidatedOnce) {
   EXPECT_EQ(list("/d"), "f same");
   put_in_backend("/d/f", "edited");
   put_in_backend("/d/g", "added");
-  cached->suspect(path_of("/d"));
+  cached->require_revalidation(path_of("/d"));
   for (int i = 0; i < 3; ++i) {
     EXPECT_EQ(read("/d/same"), "same");
     EXPECT_EQ(read("/kept"), "kept");

@@ -49,7 +49,7 @@ TEST_F(Scans, StartAgainWhenTheFloorRises) {
   read_files(0, 100);
   sleep_ms(65'000);
   put(*store, file(50), "new");
-  cached->suspect(PathView());
+  cached->require_revalidation(PathView());
   EXPECT_EQ(content(50), "new");
   sleep_ms(3'000);
   EXPECT_EQ(read_files(0, 100), 0U);
@@ -79,7 +79,7 @@ TEST_F(Scans, AListingHasTheStampOfItsFirstPage) {
   lister->on_page = [&](Result<KeyPage>&) {
     if (requests() != 2) return;
     put(*store, at("/r/g00/a"), "new");  // belongs to the first page
-    cached->suspect(at("/r/g00"));
+    cached->require_revalidation(at("/r/g00"));
   };
   sleep_ms(50'000);
   EXPECT_EQ(cached->read_dir(ctx, at("/r/g00")).value().size(), 11U);

@@ -71,7 +71,7 @@ TEST_F(KnownLockFilesTest, RemembersAnAbsenceUntilAnotherProcessCreatesTheFile) 
 TEST_F(KnownLockFilesTest, AnAbsenceSurvivesOtherMutationsAndTheMarkOfALockSet) {
   expect_answers();
   create(other_, "theirs", "/a/d/.exact.ovlock.f");
-  cache().suspect_contents(P("/a/d"));
+  cache().require_revalidation_of_contents(P("/a/d"));
   EXPECT_TRUE(other_.cache->remove_all(Context(), P("/a/d")));
   EXPECT_EQ(read(), "absent");
 }

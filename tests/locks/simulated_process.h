@@ -214,7 +214,7 @@ struct SimulatedProcess {
     for (const LockRequest& request : requests) paths.push_back(*Path::parse(key_of_path(request.path)));
     const auto require_revalidation = [this, paths] {
       if (!cache->enabled()) return;
-      for (const Path& path : paths) cache->suspect_contents(path);
+      for (const Path& path : paths) cache->require_revalidation_of_contents(path);
     };
     const auto revalidate = [this, paths] {
       const std::vector<PathView> files(paths.begin(), paths.end());

@@ -95,7 +95,7 @@ TEST_F(S3KnownDirectories, ObeyTheRulesForOutsideChanges) {
   know_implicit("/locked");
   ASSERT_TRUE(fs->remove(ctx, P("/locked/f")));
   EXPECT_EQ(kind(ours->stat(Context{.bypass = {.cache = true}}, P("/locked"))), "not_found");
-  ours->suspect(P("/locked/f"));
+  ours->require_revalidation(P("/locked/f"));
   EXPECT_EQ(stat("/locked"), "not_found");
 
   mount.policy.bypass_prefixes = {"/d"};

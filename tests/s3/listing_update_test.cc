@@ -249,7 +249,7 @@ TEST_F(S3ListingUpdates, DoNotDelayOrOverwriteOutsideChanges) {
     EXPECT_EQ(get(path), content);
     ASSERT_TRUE(fs->remove(ctx, P(path)));
     EXPECT_EQ(kind(fs->stat(ctx, P(path))), "not_found") << "no marker remains";
-    ours->suspect(P("/d"));
+    ours->require_revalidation(P("/d"));
     compare({"/d"});
   }
   ASSERT_TRUE(fs->mkdir(ctx, P("/d/marked"), kDefaultDirMode));
@@ -258,7 +258,7 @@ TEST_F(S3ListingUpdates, DoNotDelayOrOverwriteOutsideChanges) {
 
   compare({"/d"});
   put("/d/locked", "x");
-  ours->suspect(P("/d"));
+  ours->require_revalidation(P("/d"));
   write(*ours, "/d/h");
   compare({"/d"});
 }
@@ -268,7 +268,7 @@ TEST_F(S3ListingUpdates, DoNotPassTheMarkOfAnotherNode) {
   write(*ours, "/d/f");
   compare({"/d"});
   put("/d/outside", "x");
-  theirs->suspect(P("/d"));
+  theirs->require_revalidation(P("/d"));
   (void)describe(*ours, "/d");  // applies the mark to our view
   write(*ours, "/d/g");
   EXPECT_EQ(compare({"/d"}), 1U);

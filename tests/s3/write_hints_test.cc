@@ -113,7 +113,7 @@ TEST_F(S3WriteHints, EntriesThatAnswerNoReadAnswerNoCheck) {
   };
   warm_up();
   EXPECT_EQ(overwrite({.bypass = {.cache = true}}), "LIST HEAD ");
-  ours->suspect(P("/a"));  // as a new path lock does
+  ours->require_revalidation(P("/a"));  // as a new path lock does
   EXPECT_EQ(overwrite(ctx), "LIST HEAD ");
   clock.advance_ms(AgePolicy::kMaxUncheckedNs / kNsPerMs);
   EXPECT_EQ(overwrite(ctx), "LIST HEAD ");

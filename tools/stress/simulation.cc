@@ -269,7 +269,7 @@ void Simulation::run_step(const Step& step, size_t reader) {
     case StepKind::resurrect: return provider_->resurrect(number);
     case StepKind::evict: return provider_->evict();
     case StepKind::flush: return (void)node->core->flush();
-    case StepKind::suspect: return node->cached->suspect(PathView());
+    case StepKind::suspect: return node->cached->require_revalidation(PathView());
     case StepKind::trim_log: return log_ ? log_->trim() : void();
     case StepKind::provider_down: return provider_->set_down(true);
     case StepKind::provider_up: return provider_->set_down(false);

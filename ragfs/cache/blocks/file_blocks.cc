@@ -46,7 +46,7 @@ bool FileBlocks::is_valid(const EnvelopeInfo& block) const {
   const Validity validity = validate_entry(mount_.cache_path(path_), block, check(stamp_of(block)));
   if (validity == Validity::valid) return true;
   // The file's own entry stands for the version, so a block is neither revalidated nor checked later.
-  if (validity != Validity::old && !needs_revalidation(validity)) return false;
+  if (validity != Validity::revalidate_after_serving && !needs_revalidation(validity)) return false;
   // Without the whole content, only a version that is never reused is a proof.
   return !is_racy(block) || mount_.backend().proves_content(block.version, "");
 }

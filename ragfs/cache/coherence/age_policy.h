@@ -25,12 +25,12 @@ class AgePolicy {
 
   const CacheClock& clock() const { return clock_; }
   bool is_recent(int64_t time_ns) const { return revalidate_ns_ == 0 || !clock_.has_age(time_ns, revalidate_ns_); }
-  // Returns `valid`, `old` or `due`.
+  // Returns `valid`, `revalidate_after_serving` or `revalidate_before_serving`.
   Validity classify(PathView path, int64_t time_ns) const {
-    if (is_recent(time_ns)) return needs_early_check(time_ns) ? Validity::old : Validity::valid;
-    return relies_on_log(path, time_ns) ? Validity::old : Validity::due;
+    if (is_recent(time_ns)) return needs_early_check(time_ns) ? Validity::revalidate_after_serving : Validity::valid;
+    return relies_on_log(path, time_ns) ? Validity::revalidate_after_serving : Validity::revalidate_before_serving;
   }
-  // True if classify() returns `due` for every path.
+  // True if classify() returns `revalidate_before_serving` for every path.
   bool is_expired(int64_t time_ns) const { return !is_recent(time_ns) && !may_be_unchecked(time_ns); }
   // True if the log is expected to show every change of `path` since `time_ns`.
   bool relies_on_log(PathView path, int64_t time_ns) const;

@@ -19,7 +19,7 @@ struct CacheHit {
   Validity validity = Validity::valid;  // at the time of the lookup
 
   // An old entry may answer a read (MountCacheState::on_served()), but never refuses or skips a mutation.
-  bool is_old() const { return validity == Validity::old; }
+  bool needs_revalidation_after_serving() const { return validity == Validity::revalidate_after_serving; }
   // False for a large file, whose entry has only its attributes. Non-blocking lookups never return such an entry.
   bool has_content() const { return envelope.info.part == FilePart::whole; }
   // The payload is the last part of `object`. The result shares its memory.

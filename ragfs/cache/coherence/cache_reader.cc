@@ -58,7 +58,7 @@ void report_to_scanner(const CachePath& at, const CacheHit& entry) {
   if (!needs_revalidation(entry.validity)) return;
   const EnvelopeInfo& info = entry.envelope.info;
   const bool is_shared_reason =
-      entry.validity == Validity::due
+      entry.validity == Validity::revalidate_before_serving
           ? at.ages->is_expired(info.filled_at_ns)
           : CachePath(*at.backend, PathView()).check_subtrees(stamp_of(info)) == Validity::unconfirmed;
   if (is_shared_reason) at.scanner->report(at.path, info.kind, ScanListener::Event::needs_revalidation);
@@ -66,7 +66,7 @@ void report_to_scanner(const CachePath& at, const CacheHit& entry) {
 
 // The provider may have a newer entry than one that the log cannot confirm.
 bool settles_lookup(const LookupResult& near) {
-  return near.hit || (near.unconfirmed && near.unconfirmed->validity == Validity::due);
+  return near.hit || (near.unconfirmed && near.unconfirmed->validity == Validity::revalidate_before_serving);
 }
 
 }  // namespace
@@ -85,11 +85,11 @@ inline Validity CacheReader::validate(const CachePath& at, ObjectId id, const By
 Validity CacheReader::apply_confirmation(const CachePath& at, Validity validity, DecodedEnvelope& entry) const {
   // In an object store, a write invalidates the listings of all its ancestors, although most of them stay the same.
   const bool may_confirm =
-      validity == Validity::old || needs_revalidation(validity) ||
+      validity == Validity::revalidate_after_serving || needs_revalidation(validity) ||
       (validity == Validity::changed && entry.info.kind == ObjectKind::listing && !has_changed_subtree(at, entry.info));
   const std::optional<ReadStart> start = may_confirm ? at.confirmations->find_for(at, entry) : std::nullopt;
   if (!start) return validity;
-  if (validity == Validity::old && start->time_ns <= entry.info.filled_at_ns) return validity;
+  if (validity == Validity::revalidate_after_serving && start->time_ns <= entry.info.filled_at_ns) return validity;
 
   EnvelopeInfo renewed = entry.info;
   renewed.epoch = start->stamp.epoch;
@@ -209,7 +209,7 @@ LookupResult CacheReader::evaluate(const Query& query, Tier tier, GetResult fetc
   const Validity validity = entry->validity;
   if (is_servable(validity)) return {.hit = std::move(entry)};
   if (query.at.scanner != nullptr && query.is_current) report_to_scanner(query.at, *entry);
-  if (validity == Validity::due) return {.unconfirmed = std::move(entry)};
+  if (validity == Validity::revalidate_before_serving) return {.unconfirmed = std::move(entry)};
 
   counters_.add(rejection_counter(query.at, *entry));
   if (tier == Tier::near) near_->count(NearCounter::stale);

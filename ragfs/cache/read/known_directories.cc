@@ -20,7 +20,7 @@ bool KnownDirectories::is_valid(PathView path, const Entry& entry) const {
   return directory.is_current() && directory.check_entry(ObjectKind::file, entry.stamp) == Validity::valid &&
          (has_stable_directories_ ||
           mount_.cache_path(entry.known_path).check_path(entry.known_path_stamp) == Validity::valid) &&
-         mount_.ages().classify(path, entry.time_ns) != Validity::due;
+         mount_.ages().classify(path, entry.time_ns) != Validity::revalidate_before_serving;
 }
 
 std::optional<KnownDirectories::Entry> KnownDirectories::from_scan(PathView path, const Entry* old) const {
@@ -55,27 +55,28 @@ std::optional<KnownDirectories::Found> KnownDirectories::look_up(PathView path) 
                 .mode = entry.mode,
                 .mtime_ns = entry.mtime_ns,
                 .kind = FileKind::directory};
-  return Found{std::move(info), mount_.ages().is_recent(entry.time_ns) ? Validity::valid : Validity::old};
+  return Found{std::move(info),
+               mount_.ages().is_recent(entry.time_ns) ? Validity::valid : Validity::revalidate_after_serving};
 }
 
 std::optional<FileInfo> KnownDirectories::find(PathView path) {
   std::optional<Found> found = look_up(path);
   if (!found) return std::nullopt;
-  if (found->validity == Validity::old) mount_.check_later(path, ObjectKind::subtree);
+  if (found->validity == Validity::revalidate_after_serving) mount_.check_later(path, ObjectKind::subtree);
   return std::move(found->info);
 }
 
 Validity KnownDirectories::validity_of(PathView path) {
   const std::optional<Found> found = look_up(path);
-  return found ? found->validity : Validity::due;
+  return found ? found->validity : Validity::revalidate_before_serving;
 }
 
 Validity KnownDirectories::expectation_of(PathView path) {
   Shard& shard = shard_of(path);
   const MutexLock lock(shard.mutex);
   const auto found = shard.entries.find(path.text());
-  if (found == shard.entries.end() || !is_valid(path, found->second)) return Validity::due;
-  return mount_.ages().is_recent(found->second.time_ns) ? Validity::valid : Validity::old;
+  if (found == shard.entries.end() || !is_valid(path, found->second)) return Validity::revalidate_before_serving;
+  return mount_.ages().is_recent(found->second.time_ns) ? Validity::valid : Validity::revalidate_after_serving;
 }
 
 void KnownDirectories::add(PathView path, const FileInfo& info, Stamp stamp, int64_t time_ns) {
@@ -114,7 +115,7 @@ void KnownDirectories::add_known_path(PathView path, Stamp commit, int64_t began
     return;
   if (is_lock_file_name(path.name())) return;  // the backend does not check a lock's parent
   // An entry that has answered the check keeps its age.
-  if (expectation_of(parent) <= mount_.oldest_for_writes()) return;
+  if (expectation_of(parent) <= mount_.worst_validity_for_writes()) return;
   Shard& shard = shard_of(parent);
   const MutexLock lock(shard.mutex);
   if (shard.entries.size() >= kMaxEntriesPerShard) shard.entries.clear();

@@ -42,7 +42,7 @@ class KnownDirectories {
   // The attributes of the directory `path`. Empty if it is unknown, or if the view of the log is not current.
   // Queues a check if the entry is old.
   std::optional<FileInfo> find(PathView path);
-  // Of the entry that find() would use; `due` if there is none.
+  // Of the entry that find() would use; `revalidate_before_serving` if there is none.
   Validity validity_of(PathView path);
   // Like validity_of(), but also knows the parent of a written file. That is only a hint (CreationHints::has_parent),
   // because the store may also have a file of that name.
@@ -81,7 +81,8 @@ class KnownDirectories {
   std::optional<Found> look_up(PathView path);
   void add_known_path(PathView path, Stamp commit, int64_t began_ns);
   bool is_valid(PathView path, const Entry& entry) const;
-  // Returns a valid entry if a scan has found the directory. `old` is its invalid entry, or nullptr.
+  // Returns a valid entry if a scan has found the directory. `revalidate_after_serving` is its invalid entry, or
+  // nullptr.
   std::optional<Entry> from_scan(PathView path, const Entry* old) const;
 
   const MountCacheState& mount_;

@@ -97,7 +97,7 @@ std::optional<RecheckedListing> recheck_listing(const Context& ctx, MountCacheSt
 
   // A confirmation saves storing megabytes again.
   (void)dir.confirmations->add(dir, ObjectKind::listing, hash64(info.version), {now, info.filled_at_ns});
-  if (by_age == Validity::old) mount.check_later(dir.path, ObjectKind::listing);
+  if (by_age == Validity::revalidate_after_serving) mount.check_later(dir.path, ObjectKind::listing);
   return RecheckedListing{
       .entries = listing->entries(), .listed_at_ns = info.filled_at_ns, .waited = !in_doubt->empty()};
 }

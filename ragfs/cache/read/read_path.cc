@@ -163,7 +163,7 @@ Result<FileContent> ReadPath::load_range(const Context& ctx, const CachePath& ta
 [[gnu::flatten]] std::optional<Bytes> ReadPath::try_payload(const CachePath& target) {
   Validity validity = Validity::valid;
   std::optional<Bytes> payload = reader_.try_payload(target, ObjectKind::file, validity);
-  if (validity == Validity::old) mount_.check_later(target.path, ObjectKind::file);
+  if (validity == Validity::revalidate_after_serving) mount_.check_later(target.path, ObjectKind::file);
   return payload;
 }
 
@@ -218,7 +218,7 @@ std::optional<ReadPath::ListedVersion> ReadPath::listed_version(const Context& c
   if (!target.make_current(ctx.deadline)) return std::nullopt;
   const std::optional<CacheHit> listing =
       reader_.lookup(mount_.cache_path(path.parent()), ObjectKind::listing, ctx.deadline).hit;
-  if (!listing || listing->is_old()) return std::nullopt;
+  if (!listing || listing->needs_revalidation_after_serving()) return std::nullopt;
   const CachedStat listed = stat_from_listing(path, *listing);
   if (!listed || !*listed || (*listed)->kind != FileKind::file || (*listed)->version_hash == 0) return std::nullopt;
   const ReadStart start{stamp_of(listing->envelope.info), listing->envelope.info.filled_at_ns};
@@ -415,7 +415,7 @@ bool ReadPath::is_known_directory(const Context& ctx, PathView path) {
   } else {
     const std::optional<CacheHit> listing = reader_.lookup(target, ObjectKind::listing, ctx.deadline).hit;
     if (!listing) return false;
-    if (!listing->is_old()) return true;
+    if (!listing->needs_revalidation_after_serving()) return true;
   }
   // The entry is old. A check is cheaper than the mutation, which would invalidate the listings above the path.
   const Result<FileInfo> info = replies_.stat(ctx, target);

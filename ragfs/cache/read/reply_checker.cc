@@ -217,7 +217,7 @@ void ReplyChecker::compare_file(const Context& ctx, const CachePath& target, con
 
 void ReplyChecker::compare_directory(const Context& ctx, const CachePath& target, const Reply& reply, Objects& stale) {
   if (reply.finding == Finding::directory || reply.finding == Finding::file_or_directory) return;
-  bool was_directory = directories_.validity_of(target.path) != Validity::due;
+  bool was_directory = directories_.validity_of(target.path) != Validity::revalidate_before_serving;
   // A file or a denial says nothing about a listing: an object store can have a file and a directory of one name.
   if (!was_directory && (reply.finding == Finding::absent || reply.finding == Finding::no_directory)) {
     was_directory = peek(ctx, target, ObjectKind::listing, reach_of(ctx)).has_value();
@@ -325,8 +325,8 @@ bool ReplyChecker::has_foreign_content(const Context& ctx, std::vector<Path> dir
 }
 
 void ReplyChecker::mark(const CachePath& target, const Objects& stale) const {
-  if (stale.size() > kMaxLogObjects) return outside_.suspect(target.path);
-  if (!stale.empty()) target.backend->coordinator->suspect(stale);
+  if (stale.size() > kMaxLogObjects) return outside_.require_revalidation(target.path);
+  if (!stale.empty()) target.backend->coordinator->require_revalidation(stale);
 }
 
 }  // namespace ragfs

@@ -163,7 +163,7 @@ void BackgroundChecker::check_file(PathView path) {
   const CachePath target = mount_.cache_path(path);
   const auto find_old = [&] {
     std::optional<CacheHit> entry = core_.reader().peek(target, ObjectKind::file, Reach::provider, ctx.deadline);
-    if (entry && !entry->is_old()) entry.reset();
+    if (entry && !entry->needs_revalidation_after_serving()) entry.reset();
     return entry;
   };
   const std::optional<CacheHit> entry = find_old();
@@ -183,7 +183,7 @@ std::optional<int64_t> BackgroundChecker::pages_of_old_listing(const CachePath& 
   Context ctx = check_context();
   if (const auto entry = core_.reader().peek(target, ObjectKind::listing, Reach::provider, ctx.deadline)) {
     const std::optional<ListingView> view = ListingView::parse(entry->envelope.payload);
-    if (!view || !entry->is_old()) return std::nullopt;
+    if (!view || !entry->needs_revalidation_after_serving()) return std::nullopt;
     return pages_for_entries(view->size());
   }
   // A write below the directory may have invalidated the listing while it was queued. Readers would still use it.
@@ -215,7 +215,8 @@ void BackgroundChecker::check_listing(PathView path) {
 void BackgroundChecker::check_directory(PathView path) {
   const Context ctx = check_context();
   const CachePath target = mount_.cache_path(path);
-  if (!target.make_current(ctx.deadline) || directories_.validity_of(path) != Validity::old) return;
+  if (!target.make_current(ctx.deadline) || directories_.validity_of(path) != Validity::revalidate_after_serving)
+    return;
   const Result<FileInfo> info = replies_.stat(ctx, target);
   charge(known_directories_, 1);
   if (!info && !is_absence(info.error().code)) return pause(known_directories_, Deadline::in_ms(kPauseAfterErrorMs));

@@ -35,13 +35,13 @@ bool OutsideChanges::on_event(PathView path, bool is_directory, bool renamed_int
   return true;
 }
 
-void OutsideChanges::suspect(PathView path) { mark(path, /*with_subtree=*/true); }
+void OutsideChanges::require_revalidation(PathView path) { mark(path, /*with_subtree=*/true); }
 
-void OutsideChanges::suspect_contents(PathView path) {
+void OutsideChanges::require_revalidation_of_contents(PathView path) {
   MutationPlan plan(*mount_.identity(), mount_.backend().traits());
   plan.affect_subtree(path);
   plan.declare_no_removal();
-  mount_.identity()->coordinator->suspect(plan.log_objects());
+  mount_.identity()->coordinator->require_revalidation(plan.log_objects());
 }
 
 std::vector<Path> OutsideChanges::unexplained(const CachePath& target, const CacheHit& entry, Stamp start,
@@ -148,7 +148,7 @@ void OutsideChanges::mark(PathView path, bool with_subtree) const {
   } else {
     plan.affect_path(path);
   }
-  mount_.identity()->coordinator->suspect(plan.log_objects());
+  mount_.identity()->coordinator->require_revalidation(plan.log_objects());
 }
 
 }  // namespace ragfs

@@ -26,10 +26,10 @@ class OutsideChanges {
   // may belong to that mutation. Reads bypass the cache until then, and the caller must repeat the call.
   bool on_event(PathView path, bool is_directory, bool renamed_into_place);
   // Revalidates everything at and below `path`, and reads the listings above it again.
-  void suspect(PathView path);
-  // Like suspect(), but trusts that the directories above `path` still exist. In an object store, the listings above
-  // its parent then need no request (listing_recheck.h).
-  void suspect_contents(PathView path);
+  void require_revalidation(PathView path);
+  // Like require_revalidation(), but trusts that the directories above `path` still exist. In an object store, the
+  // listings above its parent then need no request (listing_recheck.h).
+  void require_revalidation_of_contents(PathView path);
 
   // A backend read that began at `start` contradicts `entry` of `target` about `changed`: the file itself, or children
   // of the listing. Returns those for which no mutation can be the cause, and none unless the mount is meant to be

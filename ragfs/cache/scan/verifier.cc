@@ -57,7 +57,7 @@ bool Verifier::verify_entry(const Context& ctx, PathView path, ObjectKind kind, 
   // Each lookup has its own CachePath, so that the second one sees the mutations of other processes in between.
   const auto look_up = [&] {
     LookupResult found = reader_.lookup(mount_.cache_path(path), kind, ctx.deadline);
-    const bool is_due = found.unconfirmed && found.unconfirmed->validity == Validity::due;
+    const bool is_due = found.unconfirmed && found.unconfirmed->validity == Validity::revalidate_before_serving;
     return is_due ? std::move(found.unconfirmed) : std::move(found.hit);
   };
   const std::optional<CacheHit> before = look_up();

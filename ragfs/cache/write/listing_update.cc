@@ -117,7 +117,7 @@ bool ListingUpdate::collect_parent_of(PathView child) {
 
   // The deepest cached listing decides, so these replace the findings from further up.
   const int64_t time_ns = hit->envelope.info.filled_at_ns;
-  found_.old_listing = hit->is_old() ? std::optional(dir) : std::nullopt;
+  found_.old_listing = hit->needs_revalidation_after_serving() ? std::optional(dir) : std::nullopt;
   found_.has_parent = is_target || (entry && child == path_.parent());
   found_.kind = entry && is_target ? std::optional(entry->kind) : std::nullopt;
   found_.absent_at_ns = entry ? std::nullopt : std::optional(time_ns);

@@ -33,7 +33,7 @@ WriteHints::WriteHints(const Context& ctx, MountCacheState& mount, CacheReader& 
   }
 
   const bool answers_checks = mount.answers_write_checks();
-  const Validity max_age = mount.oldest_for_writes();
+  const Validity max_age = mount.worst_validity_for_writes();
   const bool uses_listing = answers_checks || !listed.old_listing;
   const bool is_file = listed.kind != FileKind::directory &&
                        ((uses_listing && listed.kind == FileKind::file) || (file && file->validity <= max_age));

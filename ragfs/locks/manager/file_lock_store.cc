@@ -76,7 +76,7 @@ LockOutcome FileLockStore::create_and_confirm(std::vector<LockTarget>& targets, 
   if (refresh != nullptr && std::ranges::all_of(targets, is_cached)) {
     // Every previous holder announces its changes in the log, so the refresh need not wait for the lock. Its mark must
     // precede the creation, because a later mark would keep the LockFileCache from answering for our own tokens.
-    refresh->suspect();
+    refresh->require_revalidation();
     run_lock_steps(2, threads, [&](size_t step) {
       if (step == 0) created = create_all(targets, owner, threads, references);
       if (step == 1) refresh->revalidate();

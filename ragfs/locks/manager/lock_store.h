@@ -23,11 +23,11 @@ namespace ragfs {
 // The two steps with which a new lock set makes the cache compare the locked files with the storage. The holder would
 // otherwise rewrite a cached file, and erase a change that a program without the invalidation log has made to it.
 struct CacheRefresh {
-  std::function<void()> suspect;     // requires a revalidation of the files; sends no request to the storage
-  std::function<void()> revalidate;  // does that revalidation ahead of the holder's reads
+  std::function<void()> require_revalidation;  // requires a revalidation of the files; sends no request to the storage
+  std::function<void()> revalidate;            // does that revalidation ahead of the holder's reads
 
   void run() const {
-    suspect();
+    require_revalidation();
     revalidate();
   }
 };

@@ -179,7 +179,7 @@ ReopenableParts CacheManager::reopen_mount(MountPlan plan, LocalRoot* root) {
       open_mount(plan, source ? *std::move(source) : std::make_unique<FailedLogSource>(source.error()));
   parts.root_changes = root_changes;
   if (root_changes > 0) {
-    parts.file_system->suspect(PathView());
+    parts.file_system->require_revalidation(PathView());
     root->follow();  // the directory may have been replaced again before it was watched
   }
   return parts;
@@ -208,7 +208,7 @@ Result<void> CacheManager::wrap(OpenedMount& mount, std::vector<std::string>& wa
       mount.uses_cache && !plan.config.use.shared && !plan.upgrade_period_end && needs_warning(status)) {
     warnings.push_back(fmt::format("{}: every cache hit is revalidated: {}", mount.path.text(), status.reason));
   }
-  if (mount.uses_cache && mount.is_added_after_start) parts.file_system->suspect(PathView());
+  if (mount.uses_cache && mount.is_added_after_start) parts.file_system->require_revalidation(PathView());
   mount.backend_calls = std::shared_ptr<const OperationStats>(backend, &backend->stats());
   mount.cache = std::make_shared<ReopeningFileSystem>(backend, root, std::move(parts),
                                                       [this, plan, root] { return reopen_mount(plan, root); });
@@ -279,9 +279,10 @@ void CacheManager::revalidate(const std::vector<Path>& paths) {
   }
 }
 
-void CacheManager::suspect_unless_watched(PathView path) {
+void CacheManager::require_revalidation_unless_watched(PathView path) {
   (void)for_each_mount(mounts(), path, [](const ManagedMount& mount, PathView relative) -> Result<void> {
-    if (mount.uses_cache && !mount.file_system->is_watched()) mount.file_system->cache()->suspect_contents(relative);
+    if (mount.uses_cache && !mount.file_system->is_watched())
+      mount.file_system->cache()->require_revalidation_of_contents(relative);
     return {};
   });
 }

@@ -73,7 +73,7 @@ class CacheManager {
 
   // The next two serve a new lock set, and take absolute paths in the mount table.
   // Makes this process revalidate its entries at and below `path` once, unless a watcher reports their changes.
-  void suspect_unless_watched(PathView path);
+  void require_revalidation_unless_watched(PathView path);
   // Revalidates the cached files among `paths` together, so that their reads need not do it one after the other.
   void revalidate(const std::vector<Path>& paths);
 

@@ -63,7 +63,7 @@ void ReopeningFileSystem::prepare(Operation operation) {
     // The event of a new directory covers its subtree. If it came after this write, the file's next read would miss.
     if (operation == Operation::write && root_->take_new_directory()) (void)catch_up(*parts);
     const WatchProgress progress = may_hit(operation) ? catch_up(*parts) : WatchProgress::unwatched;
-    if (progress == WatchProgress::behind) parts->file_system->suspect(PathView());
+    if (progress == WatchProgress::behind) parts->file_system->require_revalidation(PathView());
     if (!proves_same_root(*parts, progress, *root_)) root_->follow();
   }
   reopen_if_outdated();

@@ -35,7 +35,7 @@ TreeWatch::TreeWatch(const std::shared_ptr<Backend>& backend, std::shared_ptr<Ca
       directory_(backend->services().local_root->path()),
       watcher_(directory_, handlers(), watch_only(backend->traits().identity)),
       fork_guard_([this] { watcher_.abandon_in_child(); }) {
-  root_->suspect(PathView());  // files may have changed before the first watch was added
+  root_->require_revalidation(PathView());  // files may have changed before the first watch was added
 }
 
 WatchHandlers TreeWatch::handlers() {
@@ -43,7 +43,7 @@ WatchHandlers TreeWatch::handlers() {
   return {.on_change =
               [this](PathView path, WatchHandlers::Change change) {
                 if (change == directory_attributes) {
-                  root_->suspect(path);  // need not wait for an open intent
+                  root_->require_revalidation(path);  // need not wait for an open intent
                   return true;
                 }
                 if (!root_->on_outside_change(path, change == directory, change == renamed_into_place)) return false;
