@@ -28,7 +28,8 @@ Result<Appender::Request> Appender::next_request(PathView path) {
     RAGFS_ASSIGN_OR_RETURN(std::string version, stored_.version(path));
     return Request{data, Method::append, stored_.info(), std::move(version)};
   }
-  // Others write this file too. With a condition, a busy one of them would win every time.
+  // Other writers change this file too, so append without a condition. A conditional append could fail every time
+  // against a writer that changes the file frequently.
   const Result<FileInfo> found = tree_.stat_uncached(path);
   if (is_missing(found)) return Request{data, Method::create};
   RAGFS_RETURN_IF_ERROR(found);
@@ -43,7 +44,8 @@ Result<void> Appender::send(PathView path, const Request& request) {
   Result<WriteResult> written =
       tree_.fs().write(ctx, path, data, 0, creates ? WriteFlag::create_new : WriteFlag::append, options);
   if (written) {
-    // The encryption layer asks for the version after an append, so it may belong to a later write.
+    // Do not trust the version that an encrypted mount returns for an append. The encryption layer asks for the version
+    // in a separate call after the append, so the version may belong to another writer's later write.
     if (!creates && tree_.traits(path).costs.reads_whole) written->meta.version.clear();
     on_applied(path, data.size(), written->meta);
     return {};
@@ -67,7 +69,8 @@ void Appender::on_applied(PathView path, uint64_t bytes, const FileMeta& meta) {
   if (stored_.state() == StoredFile::State::superseded) return;
   if (!meta.version.empty() && meta.size != saved_bytes_) return stored_.on_superseded();
   Fingerprint written{.size = saved_bytes_};
-  // The hash of a large file would cost a download.
+  // Compute the hash of the new version only if all of its data is on this host, because it would otherwise need a
+  // download. Skip it for a large file too, unless the reply has no version by which to recognize the file.
   const bool is_at_hand = stored_.is_pinned() || contents_.is_all_staged();
   if (is_at_hand && (saved_bytes_ <= kMaxPinnedBytes || meta.version.empty())) {
     const Result<uint64_t> hash = hash_of(contents_.source(path, saved_bytes_));
@@ -89,7 +92,9 @@ Result<void> Appender::check_outcome(PathView path) {
     request.expected_version = tail->meta.version;
     return {};
   }
-  // The program's file must exist, so a creation is repeated. The path cannot get its data twice.
+  // The request was to create the file, and the path is missing. Repeat the request, because the program expects its
+  // file to exist. The path cannot get the data twice, because a creation fails if the file exists. The outcome is
+  // still reported as unknown, because another host may have moved away a file that the first request created.
   if (!tail && request.method == Method::create) {
     report_unknown(
         path, "the file is created again; if it was moved meanwhile, both have the kept data; remove the kept file");
@@ -97,14 +102,17 @@ Result<void> Appender::check_outcome(PathView path) {
   }
 
   const bool has_equal_data = tail && tail->data.view().starts_with(request.data.view());
-  if (!has_equal_data) request.is_reported = false;  // an earlier report has promised a repetition
+  // Report the request again even if it was reported above. That report said that the file would be created again,
+  // which is no longer true.
+  if (!has_equal_data) request.is_reported = false;
   report_unknown(path,
                  has_equal_data
                      ? "the path has the kept data, unless another host has appended the same; remove the kept file"
                      : "append the kept file, except what the path or a moved file already has, then remove it");
   saved_bytes_ += request.data.size();
   in_doubt_.reset();
-  // Not on_applied(), because the contents may have been edited since.
+  // Do not call on_applied() here. It would hash the present contents, which a program may have edited since the
+  // request.
   if (has_equal_data && tail->meta.size == saved_bytes_ && stored_.state() != StoredFile::State::superseded) {
     stored_.on_written(path, tail->meta, {.size = saved_bytes_});
   } else {
@@ -115,7 +123,7 @@ Result<void> Appender::check_outcome(PathView path) {
 
 bool Appender::is_unchanged(const Request& request, const FileInfo& now) const {
   if (request.method == Method::create || now.size != request.stored.size) return false;
-  // Our own change of attributes makes a new version too.
+  // A new version also counts as unchanged if this mount has caused it, by a change of the file's attributes.
   const bool is_own_version = stored_.expects_change() || is_same_version(stored_.info(), now);
   return is_same_version(request.stored, now) || is_own_version;
 }

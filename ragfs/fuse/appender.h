@@ -1,9 +1,12 @@
-// Appender: uploads the data at the end of a file. Each part is stored exactly once, or is reported as unknown.
+// Appender: uploads the data that programs have appended to a file, in one or more parts. Each part is either stored
+// exactly once, or its outcome is reported as unknown.
 //
-// After a request without a clear answer, only an unchanged version proves anything: the request has not been applied.
-// It is then sent again on the condition of that version, so that only one of the two succeeds if the first is late.
-// The stored bytes prove nothing, because another host may have appended equal ones, or moved ours away with the file.
-// In all other cases, the part is therefore kept in the staging directory, logged and counted. Later parts go on.
+// If a request gets no clear answer, the Appender looks at the stored file:
+// - If its version is unchanged, the request has not been applied so far. The part is sent again, on the condition that
+//   the file still has that version. If the first request arrives late, only one of the two can therefore succeed.
+// - If its version has changed, the outcome is unknown. The stored bytes prove nothing, because another host may have
+//   appended equal bytes, or may have moved the file away after our append. The part is not sent again. It is kept in
+//   the staging directory, logged and counted, and the upload continues with the next part.
 // Thread safety: not synchronized.
 #pragma once
 
@@ -16,7 +19,8 @@
 
 namespace ragfs::fuse {
 
-inline constexpr uint64_t kMaxAppendBytes = 64 << 20;  // of one call, which needs its data in memory
+// The largest part that one request appends. It is limited because the request needs all of its data in memory.
+inline constexpr uint64_t kMaxAppendBytes = 64 << 20;
 
 class Appender {
  public:
@@ -32,11 +36,14 @@ class Appender {
   bool is_in_doubt() const { return in_doubt_.has_value(); }
   uint64_t unknown_outcomes() const { return unknown_outcomes_; }
 
-  // Must precede upload_part() while is_in_doubt(). Errors: those of the storage.
+  // Finds out what happened to the request that got no clear answer; see the top of this file. While is_in_doubt() is
+  // true, call this before upload_part(). Errors: those of the storage.
   Result<void> check_outcome(PathView path);
-  // Until the stored file is superseded, it appends only to that version, so that the kernel's pages stay right.
-  // Errors: stale_handle, not_found or already_exists if that condition fails; afterwards, would_block for a lost race;
-  // those of the storage.
+  // Uploads the next part. Until another writer is known to have changed the stored file
+  // (StoredFile::State::superseded), the append is conditional on the known version, so that the kernel's cached pages
+  // still equal the stored file.
+  // Errors: stale_handle, not_found or already_exists if that condition fails. Once the file is superseded, a race with
+  // another writer gives would_block instead, so that the caller retries. Also any error of the storage.
   Result<void> upload_part(PathView path);
 
  private:
@@ -44,7 +51,7 @@ class Appender {
   struct Request {
     Bytes data;
     Method method = Method::create;
-    FileInfo stored = {};  // before the request
+    FileInfo stored = {};  // the attributes of the stored file before the request
     std::string expected_version = {};
     bool is_reported = false;
   };
@@ -61,7 +68,7 @@ class Appender {
   MountMonitor& monitor_;
   uint64_t unknown_outcomes_ = 0;
   uint64_t saved_bytes_ = 0;
-  std::optional<Request> in_doubt_;  // the repetition of a request whose outcome is unknown
+  std::optional<Request> in_doubt_;  // a request whose outcome is unknown, saved so that it can be sent again
 };
 
 }  // namespace ragfs::fuse

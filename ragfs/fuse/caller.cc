@@ -20,7 +20,7 @@ namespace {
 
 constexpr uint64_t signal_bit(int number) { return uint64_t{1} << (number - 1); }
 
-// By default, these are ignored or only stop the process.
+// The signals that do not kill a process: by default, they are ignored or only stop it.
 constexpr uint64_t kHarmlessSignals = signal_bit(SIGCHLD) | signal_bit(SIGCONT) | signal_bit(SIGURG) |
                                       signal_bit(SIGWINCH) | signal_bit(SIGSTOP) | signal_bit(SIGTSTP) |
                                       signal_bit(SIGTTIN) | signal_bit(SIGTTOU);
@@ -33,14 +33,17 @@ std::string read_proc(const std::string& path) {
   return {buffer.data(), size > 0 ? static_cast<size_t>(size) : 0};
 }
 
-// Returns the number in the line "NAME:", or 0. It must not be the first line.
+// Returns the number in the line of `text` that starts with `name` and a colon, or 0 if there is no such line. The
+// first line of `text` is not searched.
 uint64_t proc_field(const std::string& text, std::string_view name, int base = 10) {
   const std::string label = fmt::format("\n{}:", name);
   const size_t at = text.find(label);
   return at == std::string::npos ? 0 : std::strtoull(text.c_str() + at + label.size(), nullptr, base);
 }
 
-// Two mounts of one tree have the same inode numbers. A line starts with "ID PARENT MAJOR:MINOR".
+// Returns whether the mount with the ID `mount_id` has the device number `device`. The inode number alone does not
+// identify a file, because two mounts of one tree have the same inode numbers. Each line of mountinfo starts with "ID
+// PARENT MAJOR:MINOR".
 bool is_mount_of(pid_t thread, uint64_t mount_id, dev_t device) {
   std::ifstream mounts(fmt::format("/proc/{}/mountinfo", thread));
   uint64_t id = 0;
@@ -51,7 +54,9 @@ bool is_mount_of(pid_t thread, uint64_t mount_id, dev_t device) {
   return false;
 }
 
-// Unlike the links in `fd`, the files in `fdinfo` reach no file system. They have `ino` since Linux 5.14.
+// Returns whether `fdinfo`, the text of a file in /proc/PID/fdinfo, describes a writable descriptor of the given file.
+// We use fdinfo instead of the links in /proc/PID/fd, because reading it sends no request to any file system. It has
+// the field `ino` since Linux 5.14.
 bool can_write_file(pid_t thread, const std::string& fdinfo, dev_t device, uint64_t inode_number) {
   return proc_field(fdinfo, "ino") == inode_number &&
          (proc_field(fdinfo, "flags", /*base=*/8) & O_ACCMODE) != O_RDONLY &&
@@ -62,7 +67,7 @@ bool can_write_file(pid_t thread, const std::string& fdinfo, dev_t device, uint6
 
 bool proc_shows_callers() { return read_proc("/proc/self/status").contains(fmt::format("\nNSpid:\t{}\n", ::getpid())); }
 
-// The signal that has killed a process stays pending while that process closes its files.
+// This also detects a killed process that is already closing its files, because the fatal signal stays pending then.
 FatalSignal fatal_signal_of(pid_t thread) {
   const std::string status = read_proc(fmt::format("/proc/{}/status", thread));
   if (!status.contains("\nSigCgt:")) return FatalSignal::unknown;

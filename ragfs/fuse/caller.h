@@ -1,6 +1,8 @@
-// What /proc tells about the thread that has made a request. It does not show the threads of an outer PID namespace.
+// Functions that read from /proc about the thread that has made a FUSE request. They learn nothing about a thread of an
+// outer PID namespace, because /proc does not show it.
 //
-// That thread may be closing files in execve(), with locks that some files of /proc need. These functions avoid them.
+// The thread may be closing files inside execve(), where it holds kernel locks while it waits for our reply. Reading
+// some files of /proc needs the same locks and would deadlock, so these functions do not read those files.
 // Thread safety: the functions have no state.
 #pragma once
 
@@ -12,21 +14,24 @@ namespace ragfs::fuse {
 
 inline constexpr pid_t kUnknownProcess = 0;
 
-// False if /proc belongs to another PID namespace than the IDs in the requests.
+// Whether the thread IDs in FUSE requests can be looked up in /proc. False if /proc belongs to another PID namespace.
 bool proc_shows_callers();
 
-// The kernel cannot end a killed thread before it has our reply. It sends INTERRUPT, but for every signal, and a timer
-// must not make close() fail. It sends nothing for the files that a killed process closes.
+// fatal_signal_of() tells whether `thread` has been killed. The kernel cannot end a killed thread before it has our
+// reply, so a long request must notice the kill. The kernel's INTERRUPT request is not suitable for that. It is sent
+// for every signal, although a timer signal must not make close() fail, and it is not sent while a killed process
+// closes its files.
 enum class FatalSignal : uint8_t { none, pending, unknown };
 FatalSignal fatal_signal_of(pid_t thread);
 
 struct Process {
   pid_t id = kUnknownProcess;
-  bool is_exiting = false;  // the kernel is closing its files, and discards the errors
+  bool is_exiting = false;  // the kernel is closing the files of the process, and discards the errors of those closes
 };
 Process process_of(pid_t thread);
 
-// Whether one of the first 256 descriptors of `thread` can write the file.
+// Whether `thread` has the file with this device and inode number open for writing. Examines only its first 256
+// descriptors.
 bool has_writable_descriptor(pid_t thread, dev_t device, uint64_t inode_number);
 
 }  // namespace ragfs::fuse

@@ -1,4 +1,4 @@
-// Descriptors: what the kernel holds of one file: its open descriptors, and its cached pages.
+// Descriptors: counts the open descriptors of one file, and tracks whether the kernel may keep the file's cached pages.
 // Thread safety: not synchronized.
 #pragma once
 
@@ -15,7 +15,8 @@ namespace ragfs::fuse {
 
 enum class Access : uint8_t { read, write, read_write };
 
-// `flags` are those of open(2). O_TRUNC and O_CREAT make a writer of any descriptor, because its close must upload.
+// Returns the access for the `flags` of open(2). With O_TRUNC or O_CREAT, even an O_RDONLY descriptor counts as a
+// writer, because the open has changed the file and the close must upload that change.
 inline Access access_of(int flags) {
   if ((flags & O_ACCMODE) == O_RDWR) return Access::read_write;
   return (flags & (O_ACCMODE | O_TRUNC | O_CREAT)) == O_RDONLY ? Access::read : Access::write;
@@ -26,7 +27,7 @@ inline constexpr WriterId kNoWriter = 0;
 
 struct Descriptor {
   Access access = Access::read;
-  bool keeps_pages = true;  // otherwise the kernel must drop them
+  bool keeps_pages = true;  // if false, the reply to the open tells the kernel to drop the file's cached pages
   WriterId writer = kNoWriter;
 };
 
@@ -35,7 +36,8 @@ class Descriptors {
   bool any() const { return readers_ > 0 || has_writers(); }
   bool has_writers() const { return writers_ > 0 || read_writers_ > 0; }
   uint32_t writer_count() const { return writers_ + read_writers_; }
-  // For writing, so the kernel may have changes that it has not sent.
+  // Whether a program may have mapped the file for writing, which needs O_RDWR. The kernel may then hold changed pages
+  // that it has not sent to the mount yet.
   bool may_be_mapped() const { return read_writers_ > 0; }
 
   Descriptor add(Access access) {
@@ -47,14 +49,16 @@ class Descriptors {
   void remove(Access access) {
     RAGFS_DCHECK(count_of(access) > 0);
     --count_of(access);
-    // The kernel drops the pages some time after our reply, and only a close proves that it has.
+    // The kernel drops the cached pages at some time after our reply to an open, and only the close of that descriptor
+    // proves that it has done so. The pages therefore count as valid again only when all descriptors are closed.
     if (!any() && pages_ == Pages::dropping) pages_ = Pages::valid;
   }
 
-  // The cached pages may differ from the file, so the next open drops them.
+  // Call this if the kernel's cached pages may differ from the file. The next open then makes the kernel drop them.
   void suspect_pages() { pages_ = Pages::suspect; }
 
-  // A reservation announces an open by `thread`.
+  // A reservation means that a lookup by `thread` has read the file's data for the open that follows it. The File keeps
+  // that data until the open arrives; see Resolver::on_open().
   bool has_reservations() const { return !reserved_for_.empty(); }
   void reserve(pid_t thread) {
     if (std::ranges::count(reserved_for_, thread) == 0) reserved_for_.push_back(thread);

@@ -9,7 +9,9 @@
 namespace ragfs::fuse {
 namespace {
 
-constexpr int64_t kWalkIntervalMs = 1'000;  // a program opens a child this soon after its parent; a person does not
+// If a directory is listed within this time after its parent, assume that a program is walking the tree. A person who
+// types commands is slower.
+constexpr int64_t kWalkIntervalMs = 1'000;
 constexpr int64_t kPrefetchTimeoutMs = 3'000;
 constexpr size_t kMaxPrefetchedEntries = 10'000;
 
@@ -18,7 +20,9 @@ constexpr size_t kMaxPrefetchedEntries = 10'000;
 Result<uint64_t> DirectoryReader::open(NodeId id) {
   Result<Snapshot> snapshot = take_snapshot(id);
   if (is_missing(snapshot)) {
-    RAGFS_RETURN_IF_ERROR(resolver_.describe(id));  // the caller may want the file that has taken its place
+    // If a file has taken the directory's path, describe() returns ESTALE. The kernel then looks the name up again and
+    // finds that file, which the caller may want to open.
+    RAGFS_RETURN_IF_ERROR(resolver_.describe(id));
   }
   RAGFS_RETURN_IF_ERROR(snapshot);
   const MutexLock lock(mutex_);
@@ -47,7 +51,8 @@ Result<DirectoryReader::Snapshot> DirectoryReader::take_snapshot(NodeId id) {
   RAGFS_ASSIGN_OR_RETURN(const LockedNode node, resolver_.lock(id, PathLockKind::shared));
   if (node.is_unlinked) return std::make_shared<const std::vector<DirectoryEntry>>();
   const PathView path = node.path;
-  // In this order, a file that is uploaded meanwhile is in at least one of the two.
+  // Collect the nodes that exist only in this mount before listing the storage. A new file that is uploaded between the
+  // two steps is then in at least one of the two results.
   const std::vector<Node> unstored = nodes_.unstored_within(path);
   Result<std::vector<FileInfo>> listing = list(path);
   if (is_missing(listing) && unstored.empty()) return fail_at(ErrorCode::not_found, path);
@@ -83,7 +88,7 @@ bool DirectoryReader::exchange_recent(PathView path, Deadline until) {
   return old.path_hash == hash && !old.until.expired();
 }
 
-// Unlike tree(), glob() starts no read-ahead of files.
+// Fills the cache with the listings below `path`. It uses glob(), because tree() would also prefetch file contents.
 void DirectoryReader::prefetch_below(PathView path) {
   size_t entries = 0;
   const GlobOptions options{.show_hidden = true,

@@ -1,7 +1,7 @@
-// DirectoryReader: the open directories, each with a snapshot of its listing.
+// DirectoryReader: serves opendir() and readdir(). It keeps a snapshot of the listing for each open directory.
 //
-// It also notices a program that walks the tree, such as find. An object store can list many directories with one
-// request, so the reader then lets the library's walk fill the cache.
+// It also detects a program that walks the tree, such as `find`. If the backend can list many directories with one
+// request, as an object store can, the reader then lists the whole subtree in advance, which fills the cache.
 // Thread safety: all methods may be called from any thread.
 #pragma once
 
@@ -26,13 +26,16 @@ class DirectoryReader {
  public:
   using Snapshot = std::shared_ptr<const std::vector<DirectoryEntry>>;
 
-  // The references must outlive the object. Prefetching needs a cache.
+  // The references must outlive the object. `prefetches` enables the listing of subtrees in advance; set it only if the
+  // instance has a cache.
   DirectoryReader(ExportedTree& tree, NodeTable& nodes, Resolver& resolver, bool prefetches)
       : tree_(tree), nodes_(nodes), resolver_(resolver), prefetches_(prefetches) {}
 
-  // Returns a handle. Errors: those of Resolver::describe() if the directory is gone.
+  // Opens the directory, and returns a handle for read() and close().
+  // Errors: those of Resolver::describe() if the directory is gone.
   Result<uint64_t> open(NodeId id);
-  // Includes "." and "..". A second read `from_start` takes a new snapshot, as rewinddir() requires.
+  // Returns the snapshot, which includes "." and "..". Every read `from_start` except the handle's first read takes a
+  // new snapshot, as rewinddir() requires.
   // Errors: not_found if the directory is gone, which readdir() takes for the end of the listing.
   Result<Snapshot> read(NodeId id, uint64_t handle, bool from_start);
   void close(uint64_t handle);
@@ -60,7 +63,8 @@ class DirectoryReader {
   Mutex mutex_;
   uint64_t last_handle_ RAGFS_GUARDED_BY(mutex_) = 0;
   std::unordered_map<uint64_t, OpenDirectory> open_ RAGFS_GUARDED_BY(mutex_);
-  std::array<RecentListing, 256> recent_ RAGFS_GUARDED_BY(mutex_);  // direct-mapped
+  // The recently listed directories. The hash of a path selects its slot, and a collision overwrites the older entry.
+  std::array<RecentListing, 256> recent_ RAGFS_GUARDED_BY(mutex_);
 };
 
 }  // namespace ragfs::fuse

@@ -56,15 +56,16 @@ Result<void> DirectoryWriter::preserve_open_files(PathView path) {
   return {};
 }
 
-// If only the reply to a removal or a move was lost, the nodes must follow the storage.
+// Returns whether a removal or a move of `path` has taken effect although it returned `error`, as when only its reply
+// was lost. The caller then treats it as a success, so that the NodeTable agrees with the storage.
 bool DirectoryWriter::is_gone_despite(PathView path, const Error& error) {
   const FileSystemTraits& traits = tree_.traits(path);
   if (!may_be_applied(error)) return false;
   return is_missing(retry_until(tree_.retry_deadline(), traits, [&] { return tree_.stat_uncached(path); }));
 }
 
-// In an object store, a directory without a marker disappears with its last entry. `rm -r` and `git checkout` expect it
-// to stay.
+// Keeps the directory `path` in existence after one of its entries was removed or moved. In an object store, a
+// directory without a marker object disappears with its last entry, but `rm -r` and `git checkout` expect it to stay.
 void DirectoryWriter::keep_directory(NodeId id, PathView path) {
   if (!tree_.traits(path).has_implicit_directories() || !is_missing(tree_.stat(path))) return;
   (void)store_directory(path, kDefaultDirMode);
@@ -75,7 +76,8 @@ Result<void> DirectoryWriter::remove(Name name, bool is_directory) {
   RAGFS_ASSIGN_OR_RETURN(const LockedPaths locked, lock({name}));
   const Path& path = locked.paths[0];
   if (is_directory) {
-    // The kernel caches the names of directories, so another host may have put a file there.
+    // Check that the path is still a directory. The kernel caches the names of directories, so it may not have noticed
+    // that another host has put a file there.
     RAGFS_ASSIGN_OR_RETURN(const FileInfo info, resolver_.stat(path));
     if (!info.is_dir()) return refuse(ENOTDIR);
     if (has_unstored_children(path)) return refuse(ENOTEMPTY);
@@ -113,15 +115,19 @@ Result<void> DirectoryWriter::rename(Name from_name, Name to_name) {
   return {};
 }
 
-// The sooner, the less can another host's write be mistaken for the result of a move. A failure only postpones it.
+// Learns the versions that a move has given to the files in use at or below `path`. Doing so at once leaves less time
+// in which another host's write could be mistaken for the result of the move. A failure is harmless, because the next
+// lookup or upload repeats the check.
 void DirectoryWriter::check_open_files(PathView path) {
   for (const Node& node : nodes_.within(path)) {
     if (!node.file || !node.file->is_in_use()) continue;
-    if (!node.file->check_outcome(node.path)) return;  // in an outage, each file would wait for its own timeout
+    // Stop at the first error, because in an outage each further file would wait for its own timeout.
+    if (!node.file->check_outcome(node.path)) return;
   }
 }
 
-// Readers of the target must get complete files, also if they are still open or their last upload has failed.
+// Uploads the pending changes of all files at or below `from`, and tells each File to expect a new version. Readers of
+// the rename's target must get complete files, even if a file is still open or its last upload has failed.
 Result<void> DirectoryWriter::prepare_move(PathView from) {
   for (const Node& node : nodes_.within(from)) {
     if (!node.file) continue;
@@ -129,7 +135,8 @@ Result<void> DirectoryWriter::prepare_move(PathView from) {
     if (node.file->has_pending_changes()) {
       prepared = node.file->flush(node.path, FlushCause::implicit, tree_.retry_deadline());
     }
-    // After ESTALE, the kernel would repeat the rename, and move the other writer's file.
+    // If the upload conflicts with another writer, return EIO instead of ESTALE. After ESTALE, the kernel would repeat
+    // the rename, and would move the other writer's file.
     if (failed_with(prepared, ErrorCode::stale_handle)) return fail(ErrorCode::io, prepared.error().message);
     if (prepared) prepared = node.file->expect_change(node.path);
     if (!prepared) return prepared;
@@ -138,14 +145,17 @@ Result<void> DirectoryWriter::prepare_move(PathView from) {
 }
 
 Result<void> DirectoryWriter::move_stored(PathView from, PathView to) {
-  constexpr int64_t kDirectoryTimeoutMs = 3'600'000;  // an object store copies every file
+  constexpr int64_t kDirectoryTimeoutMs = 3'600'000;  // long, because an object store copies each file of a directory
   if (const std::optional<Node> source = nodes_.newest(from); source && source->file) {
-    // No reader can notice the gap, because that data is private to this process and both paths are locked.
+    // A backend with flat keys does not replace the target of a rename, so remove the target first. No reader can see
+    // that the target is briefly missing, because the backend's data is private to this process and both paths are
+    // locked.
     if (tree_.traits(to).directories == DirectoryModel::flat_keys) (void)tree_.fs().remove(call_context(), to);
     return tree_.fs().replace(call_context(source->file->status().shown.size), from, to);
   }
   Result<void> moved = tree_.fs().rename({.deadline = Deadline::in_ms(kDirectoryTimeoutMs)}, from, to);
-  // The files are encrypted for another account. After EXDEV, mv copies them.
+  // An encrypted mount refuses to move a non-empty directory to another account, because its files are encrypted for
+  // their present account. Return EXDEV, which makes `mv` copy the files instead.
   if (failed_with(moved, ErrorCode::invalid_operation) && moved.error().sys_errno != ENOLCK &&
       tree_.traits(from).costs.reads_whole) {
     return refuse(EXDEV);

@@ -8,7 +8,8 @@
 
 namespace ragfs::fuse {
 
-// Rejects a request by a rule of POSIX or of the mount. The application receives exactly this errno.
+// Returns an error for a request that POSIX or a rule of the mount forbids. The application receives exactly
+// `error_number` as its errno.
 inline std::unexpected<Error> refuse(int error_number) { return fail(ErrorCode::invalid_operation, "", error_number); }
 
 template <typename T>
@@ -21,14 +22,15 @@ bool is_missing(const Result<T>& result) {
   return !result && is_absence(result.error().code);
 }
 
-// Whether a conditional write has found the path in another state than it expected.
+// Whether a conditional write has failed because the file was missing, had another version, or already existed.
 template <typename T>
 bool has_lost_race(const Result<T>& result) {
   return is_missing(result) || failed_with(result, ErrorCode::stale_handle) ||
          failed_with(result, ErrorCode::already_exists);
 }
 
-// A failure of the storage is EIO, and never an errno that describes the path.
+// Returns the errno for `error`. A failure of the storage, such as a timeout, becomes EIO. It never becomes an errno
+// like ENOENT, which the application would take for a fact about the path.
 inline int errno_of(const Error& error) {
   switch (error.code) {
     case ErrorCode::not_found: return ENOENT;

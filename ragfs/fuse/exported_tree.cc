@@ -53,7 +53,8 @@ Result<FileInfo> ExportedTree::stat(PathView path) {
     return fail_at(ErrorCode::not_found, path);
   }
   Result<FileInfo> info = fs().stat(call_context(), path);
-  // If a symlink appeared as its target, `rm -r` would remove the contents of that target.
+  // The library's stat() follows symlinks, so find out whether the path is one, and report it as a symlink. If a
+  // symlink to a directory were shown as a directory, `rm -r` would remove the contents of its target.
   const bool may_be_symlink = flags_of(info).aliased || (!info && !is_missing(info));
   if (!traits(path).may_have_aliases() || !may_be_symlink) return info;
   const Result<std::string> target = read_link(path);
@@ -76,7 +77,8 @@ const LocalRoot* ExportedTree::local_root_of(PathView path) const {
   return nullptr;
 }
 
-// The kernel follows the link with the caller's rights, so its target may be anywhere.
+// The target is not checked, and may be outside the tree. That is safe, because the kernel, and not this process,
+// follows the link, with the permissions of the calling program.
 Result<std::string> ExportedTree::read_link(PathView path) {
   const LocalRoot* const root = local_root_of(path);
   if (root == nullptr) return refuse(EPERM);
@@ -99,7 +101,9 @@ Result<std::string> ExportedTree::read_link(PathView path) {
 }
 
 std::optional<std::vector<FileInfo>> ExportedTree::try_read_dir(PathView path) {
-  constexpr size_t kMaxEntries = 10'000;  // a larger listing would delay other requests
+  // This call runs on the thread that receives the requests, so copying a larger listing here would delay other
+  // requests.
+  constexpr size_t kMaxEntries = 10'000;
   if (has_mounts_below(path)) return std::nullopt;
   return instance_.table().try_read_dir(hit_context_, path, {.max_entries = kMaxEntries, .prefetch_abstracts = false});
 }

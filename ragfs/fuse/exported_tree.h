@@ -1,5 +1,6 @@
-// ExportedTree: the files of an Instance as the handlers use them. It hides control mounts, answers hits on the calling
-// thread, and tells the RequestLoop before every call that may block.
+// ExportedTree: gives the FUSE handlers access to the files of an Instance. It hides control mounts, such as message
+// queues, whose files are not stored data. It answers cache hits without blocking, and notifies the RequestLoop before
+// every call that may block.
 //
 // Thread safety: all methods may be called from any thread. The instance's mounts must not change.
 #pragma once
@@ -20,7 +21,8 @@ class LocalRoot;
 
 namespace ragfs::fuse {
 
-// The context of one call to the storage. Its deadline leaves time to transfer `bytes`.
+// Returns the context for one call to the storage. Its deadline is 60 s away, plus 10 s for each MB of `bytes`, the
+// amount that the call transfers.
 Context call_context(uint64_t bytes = 0);
 
 class ExportedTree {
@@ -31,23 +33,26 @@ class ExportedTree {
   // The time until which a request that starts now retries transient errors.
   Deadline retry_deadline() const { return Deadline::in_ms(retry_ms_); }
 
-  // For calls that may block.
+  // Returns the file system for a call that may block. It first calls RequestLoop::before_blocking().
   FileSystem& fs();
   void before_blocking() { loop_.before_blocking(); }
-  // The options of a write that must find `version`. They have no condition if the storage cannot check one.
+  // Returns the options for a write that succeeds only if the file still has `version`. The write is unconditional if
+  // `version` is empty, or if the storage cannot check conditions.
   WriteOptions if_unchanged(PathView path, std::string_view version) const;
 
-  // As in FileSystem, except that a symlink is not followed, and has the kind `other`.
+  // These methods behave like those of FileSystem, except that stat() does not follow a symlink, and reports it with
+  // the kind `other`.
   Result<FileInfo> stat(PathView path);
   Result<FileInfo> stat_uncached(PathView path);  // follows a symlink
   Result<std::vector<FileInfo>> read_dir(PathView path);
   std::optional<std::vector<FileInfo>> try_read_dir(PathView path);
   std::optional<Bytes> try_read(PathView path);
-  // Returns the text of a symlink. Errors: EPERM for a device, socket or pipe; those of the local directory.
+  // Returns the target of a symlink, exactly as it is stored.
+  // Errors: EPERM if the entry is not a symlink, such as a device, socket or pipe; any error of the local directory.
   Result<std::string> read_link(PathView path);
 
   const FileSystemTraits& traits(PathView path) const;
-  // Whether the backend stores modes and given times.
+  // Whether the backend stores modes, and modification times that the caller chooses.
   bool stores_attributes(PathView path) const {
     return mount_of(path) != nullptr && traits(path).guarantees.stores_attributes;
   }
@@ -57,9 +62,9 @@ class ExportedTree {
   Result<void> check_changeable(PathView path) const;
 
  private:
-  const Mount* mount_of(PathView path) const;  // nullptr above the mounts
+  const Mount* mount_of(PathView path) const;  // nullptr if `path` is in no mount
   bool has_mounts_below(PathView path) const;
-  const LocalRoot* local_root_of(PathView path) const;  // nullptr for other backends
+  const LocalRoot* local_root_of(PathView path) const;  // nullptr unless the backend is a local directory
 
   Instance& instance_;
   RequestLoop& loop_;

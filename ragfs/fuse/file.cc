@@ -17,15 +17,18 @@ namespace {
 
 constexpr uint32_t kFileModeBits = 01777;  // a local backend rejects set-user-ID and set-group-ID
 constexpr uint32_t kOwnerAccess = S_IRUSR | S_IWUSR;
-constexpr uint64_t kMaxComparedBytes = 64 << 20;  // of a file that is downloaded to recognize it after a rename
+// The largest file that expect_change() downloads and hashes in order to recognize the file after a rename.
+constexpr uint64_t kMaxComparedBytes = 64 << 20;
 
-// The kernel splits a write after its first page, if it covers only a part of that page and the rest is not cached.
+// Returns whether a write request may be only the first part of a write(2). The kernel ends a request after the first
+// page if the write covers only a part of that page, and the rest of the page is not cached.
 bool may_be_split(uint64_t offset, uint64_t size) {
   const auto page_bytes = static_cast<uint64_t>(::getpagesize());
   return size < page_bytes && (offset + size) % page_bytes == 0;
 }
 
-// Whether the path can no longer take the changes, however often the upload is repeated.
+// Whether an upload that has failed with `code` conflicts with the present state of the path, so that no retry can
+// help.
 bool is_conflict(ErrorCode code) {
   return code == ErrorCode::stale_handle || is_absence(code) || code == ErrorCode::already_exists ||
          code == ErrorCode::is_a_directory || code == ErrorCode::invalid_path;
@@ -65,8 +68,6 @@ bool File::is_in_doubt() const {
   return stored_.expects_change() || stored_.expects_upload() || appender_.is_in_doubt();
 }
 
-// Whether a program that has truncated the file may write its data only after this close, which can be that of a
-// duplicate or of a second such program.
 bool File::awaits_replacement() const {
   return contents_.size() == 0 || replacers_ > 1 || state_ == FileState::emptied;
 }
@@ -80,7 +81,6 @@ void File::apply(FileEvent event) {
   update_status();
 }
 
-// Ends every change of the members: frees the data that is no longer needed, and updates status().
 void File::update_status() {
   if (!is_in_use()) contents_.discard();
   RAGFS_DCHECK(!needs_upload(state_) || contents_.staged() != nullptr);
@@ -110,11 +110,11 @@ Descriptor File::add_descriptor(int flags) {
   return descriptor;
 }
 
-// An open through /dev/stdout or a bind mount has no lookup, so it may reach a node that the path no longer leads to.
 Result<void> File::check_open(PathView path, int flags) {
   if (access_of(flags) == Access::read) return {};
   if (state_ == FileState::conflicted) return fail_at(ErrorCode::stale_handle, path);
-  // A reservation proves a lookup, which the kernel would not repeat again.
+  // Skip the check if there is a reservation. The open then follows a fresh lookup, and is already the kernel's only
+  // retry, so another ESTALE would reach the program.
   const bool may_reopen_descriptor = descriptors_.any() && !descriptors_.has_reservations();
   if ((flags & O_TRUNC) == 0 || !may_reopen_descriptor || state_ == FileState::unlinked) return {};
   RAGFS_RETURN_IF_ERROR(match_path(path));
@@ -131,38 +131,41 @@ Result<Descriptor> File::open(PathView path, int flags, pid_t thread) {
 }
 
 Result<void> File::open_stored(PathView path, int flags) {
-  // This writer has not asked to replace the file.
+  // This writer has opened the file without O_TRUNC, so end the state that allows an unconditional upload.
   if (state_ == FileState::emptied && access_of(flags) != Access::read) apply(FileEvent::saved);
   if (contents_.is_all_staged()) return {};
   RAGFS_RETURN_IF_ERROR(check_outcome(path));
-  // A reader learns of an outage at once. A writer waits, because a shell would drop its output.
+  // In an outage, an open for reading is not retried. An open for writing is retried, because a shell would lose the
+  // output of the command if the open of a redirection failed.
   const Deadline deadline = access_of(flags) == Access::read ? Deadline::at_ns(0) : tree_.retry_deadline();
   const bool only_appends = (flags & (O_ACCMODE | O_APPEND)) == (O_WRONLY | O_APPEND);
-  // A reservation has just made the check, and the kernel would not repeat the open again.
+  // Do not check that the file is readable to its end if the lookup that made a reservation has just checked it. This
+  // open is then the kernel's only retry, so another ESTALE would reach the program.
   const bool skips_check = only_appends || descriptors_.has_reservations();
   const OpenCheck check = skips_check ? OpenCheck::version_known : OpenCheck::readable_to_end;
   Result<void> opened = retry_until(deadline, tree_.traits(path), [&] { return stored_.open(path, check); });
-  if (only_appends && failed_with(opened, ErrorCode::stale_handle)) return {};  // it can append to any version
+  if (only_appends && failed_with(opened, ErrorCode::stale_handle)) return {};  // appends work on any version
   return opened;
 }
 
 Result<Descriptor> File::create(PathView path, int flags, uint32_t mode) {
   if (tree_.stores_attributes(path)) pending_.mode = mode & kFileModeBits;
   const bool is_exclusive = (flags & O_EXCL) != 0;
-  // A private file must have its mode before it has data.
+  // If others must not read the file, store it empty and set its mode first, so that its data is never exposed.
   const bool is_private = pending_.mode && (*pending_.mode & S_IROTH) == 0;
   const Descriptor descriptor = add_descriptor(flags | O_CREAT);
 
   const FileEvent event = (flags & (O_EXCL | O_TRUNC)) != 0 ? FileEvent::truncate : FileEvent::append;
   Result<void> created = change(path, event, {}, [&] { return contents_.resize(path, 0); });
-  // O_EXCL gives no right to overwrite a lock file that another host has taken over since.
+  // After O_EXCL, the file becomes `clean`, so later uploads are conditional. Otherwise they could overwrite a lock
+  // file that another host has taken over in the meantime.
   const FileEvent on_stored = is_exclusive ? FileEvent::saved : FileEvent::saved_empty;
   if (created && (is_exclusive || is_private)) created = create_stored(path, on_stored);
   if (created && is_private) created = store_mode(path, *pending_.mode | kOwnerAccess);
   if (created) return descriptor;
 
   apply(FileEvent::unlink);
-  // The kernel then repeats the lookup, and opens the other host's file.
+  // Another host has created the file first. ESTALE makes the kernel repeat the lookup and open that host's file.
   if (!is_exclusive && failed_with(created, ErrorCode::already_exists)) return refuse(ESTALE);
   return std::unexpected(std::move(created.error()));
 }
@@ -190,7 +193,6 @@ void File::close(Access access) {
 
 // --- Changes ---
 
-// Records what a user needs to recover the staged data after a kill.
 Result<void> File::describe_changes(PathView path, FileState state) {
   if (state == FileState::appended) return contents_.mark_unsaved({Path(path), appender_.saved_bytes()});
   if (needs_upload(state)) return contents_.mark_unsaved({Path(path)});
@@ -198,7 +200,6 @@ Result<void> File::describe_changes(PathView path, FileState state) {
   return {};
 }
 
-// `stage` changes `range` of the contents, for which it may have to copy the stored file.
 Result<void> File::change(PathView path, FileEvent event, Range range, const std::function<Result<void>()>& stage) {
   if (!needs_upload(state_)) {
     appender_.reset();
@@ -209,13 +210,14 @@ Result<void> File::change(PathView path, FileEvent event, Range range, const std
     Result<void> done = describe_changes(path, next_state(state_, event));
     if (done) done = stage();
     if (!failed_with(done, ErrorCode::stale_handle)) return done;
-    // The new version may be the result of our own request, whose reply was lost.
+    // The stored version has changed. One of our own requests, whose reply was lost, may have changed it. In that case,
+    // check_outcome() adopts the new version, and a second attempt can succeed.
     done = check_outcome(path);
     return done ? stage() : done;
   });
   if (!staged) {
     (void)describe_changes(path, state_);
-    descriptors_.suspect_pages();  // they may have the rejected data
+    descriptors_.suspect_pages();  // the kernel's cached pages may contain the data of the failed write
     open_gap(range, staged.error());
     return staged;
   }
@@ -227,7 +229,6 @@ Result<void> File::change(PathView path, FileEvent event, Range range, const std
   return {};
 }
 
-// A log loses nothing by an upload of the lines that it has accepted, so it gets no gap.
 void File::open_gap(Range range, const Error& error) {
   const bool only_extends = unchanged_bytes_ > 0 && unchanged_bytes_ >= stored_.info().size;
   const bool rewrites = state_ == FileState::replaced || (state_ == FileState::edited && !only_extends);
@@ -237,8 +238,6 @@ void File::open_gap(Range range, const Error& error) {
   update_status();
 }
 
-// A program recovers by repeating the write, or by cutting the file before it. A shorter write, such as the trailer of
-// an archive, is not enough. A database rolls back in its own way, so any further change to a stored file counts.
 void File::fill_gap(Range range) {
   if (!gap_ || is_final(state_)) return;
   Range& missing = gap_->range;
@@ -274,7 +273,8 @@ Result<void> File::preserve(PathView path) {
   Result<void> copied = check_outcome(path);
   if (copied) copied = contents_.resize(path, contents_.size());
   if (copied || errno_of(copied.error()) == EIO) return copied;
-  // Without the copy, reads fail with ESTALE. That is no reason to refuse a removal that may be meant to free space.
+  // Let the removal proceed although the copy has failed, because the user may be removing the file to free space.
+  // Reads through the open descriptors will then fail with ESTALE.
   monitor_.on_failed_request(copied.error());
   return {};
 }
@@ -301,7 +301,7 @@ Result<void> File::set_mtime(PathView path, std::optional<int64_t> mtime_ns) {
   if (mtime_ns && !tree_.stores_attributes(path)) return {};
   const int64_t time_ns = mtime_ns.value_or(Clock::system().wall_ns());
   if (needs_upload(state_) || is_final(state_)) {
-    pending_.mtime_ns = mtime_ns;  // the upload would overwrite it
+    pending_.mtime_ns = mtime_ns;  // stored after the upload, because the upload sets a new time
   } else {
     Result<void> stored = match_path(path);
     if (stored && !has_lost_path()) stored = store_mtime(path, time_ns);
@@ -313,7 +313,6 @@ Result<void> File::set_mtime(PathView path, std::optional<int64_t> mtime_ns) {
   return {};
 }
 
-// Here and below: if check_outcome() fails, the next lookup or upload repeats it.
 Result<void> File::store_mode(PathView path, uint32_t mode) {
   RAGFS_RETURN_IF_ERROR(expect_change(path));
   Result<void> stored = tree_.fs().chmod(call_context(), path, mode);
@@ -330,9 +329,9 @@ Result<void> File::store_mtime(PathView path, int64_t mtime_ns) {
 }
 
 Result<void> File::store_pending_attributes(PathView path) {
-  // They were not meant for another writer's file.
+  // If another writer has replaced the file, drop the pending attributes, so that we do not change that writer's file.
   if (stored_.state() == StoredFile::State::superseded) pending_ = {};
-  // The time comes first, because the mode may deny access.
+  // Store the time before the mode, because the new mode may deny the access that setting the time needs.
   if (pending_.mtime_ns) {
     RAGFS_RETURN_IF_ERROR(store_mtime(path, *pending_.mtime_ns));
     pending_.mtime_ns.reset();
@@ -348,13 +347,14 @@ Result<void> File::store_pending_attributes(PathView path) {
 
 Result<void> File::expect_change(PathView path, std::optional<int64_t> new_mtime_ns) {
   if (is_final(state_) || stored_.state() == StoredFile::State::superseded) return {};
-  // Only its cached pages depend on the data of an unused file, and they can be dropped. So this needs no request.
+  // For a file that is not in use, expect only the same size, which needs no request. Mistaking another writer's
+  // version for ours is harmless here: only the kernel's cached pages have the old data, and the next open drops them.
   if (!is_in_use()) {
     stored_.expect_change({.size = stored_.info().size});
     update_status();
     return {};
   }
-  // An earlier write by another host must not pass for the result of our change.
+  // Check the stored version before our change, so that another host's earlier write is not mistaken for our result.
   Result<void> checked = check_outcome(path);
   if (checked && !stored_.content_hash()) checked = match_version(path, tree_.stat(path));
   if (!checked || stored_.state() != StoredFile::State::current) return checked;
@@ -363,7 +363,7 @@ Result<void> File::expect_change(PathView path, std::optional<int64_t> new_mtime
   if (tree_.stores_attributes(path)) {
     result.mtime_ns = new_mtime_ns.value_or(stored_.info().mtime_ns);
   } else if (result.size <= kMaxComparedBytes) {
-    // The storage chooses a new time, so only the data tells the result from another host's write.
+    // This storage sets the new time itself, so only a hash of the data can tell our result from another host's write.
     RAGFS_RETURN_IF_ERROR(stored_.learn_content_hash(path));
   }
   result.content_hash = stored_.content_hash();
@@ -378,11 +378,11 @@ Result<void> File::check_outcome(PathView path) {
   RAGFS_RETURN_IF_ERROR(appender_.check_outcome(path));
   if (follows_failure) return match_version(path, tree_.stat_uncached(path));
   const Result<FileInfo> found = tree_.stat(path);
-  // A cached listing may lack the version, which is all that a chmod to the same mode changes.
+  // A stat that was answered from a cached listing may have no version. Ask the backend in that case, because a chmod
+  // to the same mode changes only the version.
   return match_version(path, found && found->version_hash == 0 ? tree_.stat_uncached(path) : found);
 }
 
-// Updates has_lost_path() for a request that may have come through a descriptor, and so without a lookup.
 Result<void> File::match_path(PathView path) {
   if (!descriptors_.any() || claims_path(state_)) return {};
   const Result<FileInfo> found = tree_.stat(path);
@@ -398,7 +398,8 @@ Result<PathLeadsTo> File::match_lookup(PathView path, const Result<FileInfo>& fo
   if (is_in_doubt()) {
     checked = check_outcome(path);
   } else if (found && found->mode != known.mode && stored_.state() == StoredFile::State::current) {
-    // A chmod elsewhere is no reason to detach the bind mounts and watches of the file.
+    // The mode differs, so another host may only have run chmod. Keep this node if the file is otherwise unchanged,
+    // because a new node would detach the file's bind mounts and inotify watches.
     Fingerprint unchanged{.size = known.size, .mtime_ns = known.mtime_ns};
     if (is_in_use()) unchanged.content_hash = stored_.content_hash();
     stored_.expect_change(unchanged);
@@ -426,7 +427,8 @@ Result<void> File::match_version(PathView path, const Result<FileInfo>& found) {
 Result<void> File::flush(PathView path, FlushCause cause, Deadline deadline) {
   partial_appender_.reset();
   if (state_ == FileState::unlinked) return {};
-  if (cause == FlushCause::sync && state_ == FileState::edited) gap_.reset();  // a database decides what is complete
+  // An fsync of an edited file removes the gap, because a database uses fsync to declare its contents complete.
+  if (cause == FlushCause::sync && state_ == FileState::edited) gap_.reset();
   if (gap_) return std::unexpected(refuse_incomplete(path, cause));
   if (state_ == FileState::conflicted) return fail_at(ErrorCode::stale_handle, path);
   const FileSystemTraits& traits = tree_.traits(path);
@@ -446,8 +448,6 @@ Result<void> File::flush(PathView path, FlushCause cause, Deadline deadline) {
   return completed;
 }
 
-// The data is not kept, because the program has been told twice, and the staging disk is probably full. The exception
-// is data that an earlier failure has kept already.
 Error File::refuse_incomplete(PathView path, FlushCause cause) {
   const uint32_t closing_writers = cause == FlushCause::close ? 1 : 0;
   if (!is_final(state_) && descriptors_.writer_count() <= closing_writers) {
@@ -460,9 +460,10 @@ Error File::refuse_incomplete(PathView path, FlushCause cause) {
 
 void File::on_failed_upload(PathView path, const Error& error) {
   if (!needs_upload(state_)) return;
-  (void)describe_changes(path, state_);  // a part of the appended data may have been saved
+  (void)describe_changes(path, state_);  // updates the note, because a part of an append may have been uploaded
   const bool had_failed = has_failed();
-  const Result<std::string> kept = contents_.staged()->keep();  // after an earlier failure, this syncs the newer data
+  // Call keep() even if an earlier failure has already kept the file, because it also syncs the data written since.
+  const Result<std::string> kept = contents_.staged()->keep();
   // WriteBack also retries errors that are not transient, because an operator can free space or grant access.
   const bool will_retry = !is_conflict(error.code);
   if (had_failed && will_retry) {
@@ -480,13 +481,13 @@ void File::drop_if_abandoned(PathView path) {
   apply(FileEvent::conflict);
 }
 
-// One attempt.
 Result<void> File::upload(PathView path) {
   RAGFS_DCHECK(needs_upload(state_) && !gap_);
   RAGFS_RETURN_IF_ERROR(check_outcome(path));
   Result<void> sent = send_changes(path);
 
-  // A descriptor may write to a file whose mode forbids it, but a local backend opens the file again.
+  // POSIX lets an open descriptor write even if the file's mode forbids it, but a local backend opens the file again
+  // and is denied. So grant the owner access for this upload; store_pending_attributes() restores the mode afterwards.
   const uint32_t mode = stored_.info().mode;
   if (failed_with(sent, ErrorCode::permission_denied) && (mode & kOwnerAccess) != kOwnerAccess) {
     pending_.mode = pending_.mode.value_or(mode);
@@ -494,11 +495,12 @@ Result<void> File::upload(PathView path) {
   }
   if (!has_lost_race(sent) || stored_.state() == StoredFile::State::superseded) return sent;
 
-  // The other version may still have our data: after a touch elsewhere, or if a failed upload has arrived late.
+  // The upload has found an unexpected version. That version may still have our data, if another host has only touched
+  // the file, or if one of our failed uploads was applied late. So match the version, and send the changes again.
   RAGFS_RETURN_IF_ERROR(appender_.check_outcome(path));
   RAGFS_RETURN_IF_ERROR(match_version(path, tree_.stat_uncached(path)));
   sent = send_changes(path);
-  // It has changed again since it was identified, so that step must be repeated.
+  // The file has changed again since the match. Return a transient error, so that flush() repeats these steps.
   if (has_lost_race(sent) && stored_.state() == StoredFile::State::current && state_ == FileState::appended) {
     return fail_at(ErrorCode::would_block, path);
   }
@@ -510,7 +512,9 @@ Result<void> File::send_changes(PathView path) {
   const bool is_new = stored_.state() == StoredFile::State::absent;
   if (state_ == FileState::appended) {
     if (!is_new || contents_.size() <= kMaxAppendBytes) return send_appends(path);
-    apply(FileEvent::edit);  // a large new file is streamed, because S3 would rewrite it for each part
+    // Upload a large new file in one streamed write instead of several appends, because S3 would rewrite the whole
+    // object for each append.
+    apply(FileEvent::edit);
   }
   if (is_new) return send_whole(path, WriteFlag::create_new);
   RAGFS_ASSIGN_OR_RETURN(const std::string version, stored_.version(path));
@@ -519,7 +523,7 @@ Result<void> File::send_changes(PathView path) {
 
 Result<void> File::send_appends(PathView path) {
   while (!appender_.is_done()) {
-    // The condition of this part is the version that the previous one has produced.
+    // Each part is conditional on the version that the previous part has produced, so learn that version if necessary.
     if (stored_.state() == StoredFile::State::unnamed) {
       RAGFS_RETURN_IF_ERROR(check_outcome(path));
     }
@@ -543,7 +547,8 @@ Result<void> File::send_whole(PathView path, WriteFlag flag, std::string_view ex
   }
   if (!written && !may_be_applied(written.error())) return std::unexpected(written.error());
 
-  // Without a version, only the hash lets check_outcome() tell this upload from another writer's file.
+  // If the write has failed or has returned no version, compute the hash of the data. Only that hash lets
+  // check_outcome() tell the result of this upload from another writer's file.
   const bool has_version = written && !written->meta.version.empty();
   if (!has_version && !sent.content_hash) {
     RAGFS_ASSIGN_OR_RETURN(const uint64_t hash, hash_of(source));

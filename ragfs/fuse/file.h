@@ -1,10 +1,16 @@
-// File: a regular file's node, which all of its descriptors share. It is the state machine of file_state.h.
+// File: the mount's state of one regular file. It belongs to a node (node_table.h), and all descriptors of that node
+// share it. It collects the changes of programs in a local staged file, and uploads them to the storage. file_state.h
+// defines its states, and docs/internals/fuse.md explains the design.
 //
-// Two verbs relate it to the storage. To *check an outcome* is to ask what has become of our own request. To *match* is
-// to decide whether a stored version is this file or another writer's.
+// The methods use these terms:
+// - To *check an outcome* is to ask the storage for the result of an earlier request of this mount.
+// - To *match* a stored version is to decide whether it is still this file, or the file of another writer.
+// - A *gap* is a range of bytes that the contents lack, because a write to that range has failed.
+// - *Kept* data remains in the staging directory after a failed upload, so that it can be retried or recovered by hand.
 //
-// Thread safety: status() may be called from any thread. The other methods need the lock of the node's path
-// (resolver.h), which may be shared for read(). They receive that path, because a rename changes it.
+// Thread safety: status() may be called from any thread. For the other methods, the caller must hold the lock of the
+// node's path (resolver.h); a shared lock is enough for read(). The methods receive the path as an argument, because a
+// rename changes it.
 #pragma once
 
 #include <sys/types.h>
@@ -22,17 +28,20 @@
 
 namespace ragfs::fuse {
 
-// What all files of a mount use.
+// The objects that all files of a mount share.
 struct FileServices {
   ExportedTree& tree;
   const StagingArea& staging;
   MountMonitor& monitor;
 };
 
+// The reason for a call of File::flush().
 enum class FlushCause : uint8_t {
-  close,     // possibly that of a copy, after which the program goes on writing
-  sync,      // a program asks for the contents as they are
-  implicit,  // more may follow: a timer, a rename, RELEASE, the end of the mount, or the close of a known copy
+  close,  // close(2); the program may still have a duplicate of the descriptor, and go on writing
+  sync,   // fsync(2) or truncate(2); the program asks to store the contents as they are now
+  // No program has declared the contents complete, so more writes may follow. The cause is a timer, a rename, the
+  // kernel's RELEASE request, the end of the mount, or a close by a process that is known to have a duplicate.
+  implicit,
 };
 
 enum class PathLeadsTo : uint8_t { this_file, another_or_none };
@@ -40,7 +49,7 @@ enum class PathLeadsTo : uint8_t { this_file, another_or_none };
 class File {
  public:
   struct Status {
-    FileInfo shown;  // includes the changes
+    FileInfo shown;  // the attributes that programs see; they include the changes that are not uploaded yet
     FileState state = FileState::clean;
     FileInfo stored;
     StoredFile::State stored_state = StoredFile::State::absent;
@@ -49,12 +58,12 @@ class File {
     uint64_t unknown_appends = 0;  // see Appender
     bool is_failing = false;       // flush() is likely to return an error
 
-    // Whether a lookup may return this file if a stat of its path has `found` that result. If not, it may still do so
-    // after match_lookup().
+    // Returns whether a lookup may reply with this file's node, given that a stat of the path has returned `found`. If
+    // the result is false, match_lookup() may still find that the path leads to this file.
     bool matches(const Result<FileInfo>& found) const;
   };
 
-  // `info` is the result of a stat, or empty before create().
+  // `info` is the result of a stat of the stored file. It is empty for a new file, for which create() must follow.
   File(const FileServices& services, const std::optional<FileInfo>& info);
 
   Status status() const;
@@ -65,53 +74,62 @@ class File {
   bool has_failed() const { return contents_.is_kept(); }
   // Whether the contents lack the bytes of a failed write.
   bool has_gap() const { return gap_.has_value(); }
-  // Whether the next upload would discard stored data that a program has truncated.
+  // Whether a program has truncated a stored file that has data, so that the next upload would discard that data.
   bool replaces_stored_data() const { return state_ == FileState::replaced && stored_.info().size > 0; }
   bool is_in_use() const { return descriptors_.any() || descriptors_.has_reservations() || has_pending_changes(); }
-  // Whether the path is known to lead to another writer's file, or to none.
+  // Whether this mount knows that the path now leads to another writer's file, or to no file.
   bool has_lost_path() const { return stored_.state() == StoredFile::State::superseded && !claims_path(state_); }
 
-  // `flags` are those of open(2), and `thread` has called it. Errors: stale_handle if the version is gone.
+  // Opens the existing file. `flags` are those of open(2), and `thread` is the thread that has called open(2).
+  // Errors: stale_handle if the storage no longer has this file's version.
   Result<Descriptor> open(PathView path, int flags, pid_t thread);
-  // Opens a new file. Usually, the storage gets it with the first flush(). Errors: already_exists for O_EXCL.
+  // Opens a new file, which usually reaches the storage only with the first flush(). With O_EXCL, or with a mode that
+  // forbids others to read, an empty file is stored at once. Errors: already_exists for O_EXCL.
   Result<Descriptor> create(PathView path, int flags, uint32_t mode);
-  // Ensures that the next open() by `thread` has the data. `content` is a result of read_for_open().
+  // Holds on to `content`, a result of read_for_open(), until the next open() by `thread`. That open() then succeeds
+  // even if another writer has replaced the stored file in between. This is called a reservation.
   void reserve(const FileContent& content, pid_t thread);
   void suspect_pages() { descriptors_.suspect_pages(); }
-  // Does not upload. Pending changes stay.
+  // Removes one descriptor. It does not upload, so pending changes stay pending.
   void close(Access access);
 
-  // Errors: stale_handle if the stored version is gone; check_outcome() may cure that.
+  // Errors: stale_handle if the stored version is gone. If a request of this mount has replaced that version, the read
+  // can succeed after check_outcome().
   Result<Bytes> read(PathView path, uint64_t offset, uint64_t size) const { return contents_.read(path, offset, size); }
   Result<void> write(PathView path, uint64_t offset, std::string_view data);
-  // `offset` is where the kernel expects the end. `thread` has called write(2).
+  // Appends `data` to the contents. `offset` is the end of the file as the kernel knows it, and only serves to detect a
+  // split write. `thread` is the thread that has called write(2).
   Result<void> append(PathView path, uint64_t offset, std::string_view data, pid_t thread);
-  // Whether the last append may be only the first part of a write(2) that another thread than `thread` is making.
+  // The kernel may split one write(2) into two requests. Returns whether the last append may be the first part of such
+  // a write, and came from a thread other than `thread`.
   bool may_have_partial_append(pid_t thread) const { return partial_appender_ && *partial_appender_ != thread; }
   Result<void> resize(PathView path, uint64_t size);
-  // These two do nothing if the backend cannot store the value. An empty time means now.
-  // They never change the file of another writer; set_mode() then fails with stale_handle.
+  // set_mode() and set_mtime() do nothing if the backend cannot store the value. An empty `mtime_ns` means the current
+  // time. Neither changes the stored file if another writer has replaced it; set_mode() then fails with stale_handle.
   Result<void> set_mode(PathView path, uint32_t mode);
   Result<void> set_mtime(PathView path, std::optional<int64_t> mtime_ns);
 
-  // Uploads the changes, and retries transient errors until `deadline`. After an error, the changes are kept on disk.
-  // They also stay pending, unless the state is `conflicted`.
-  // Contents that lack a failed write are not uploaded: this returns the error of that write, and gives up the changes
-  // when the last writer closes the file.
+  // Uploads the changes, and retries transient errors until `deadline`. If the upload fails, the changes are kept in
+  // the staging directory. A later flush() tries again, unless the state has become `conflicted`.
+  // Contents with a gap are not uploaded. flush() then returns the error of the failed write, and discards the changes
+  // if the last writer is closing the file.
   Result<void> flush(PathView path, FlushCause cause, Deadline deadline);
-  // Keeps and reports the changes, as after an upload that has failed with `error`.
+  // Handles an upload that has failed with `error`: keeps the changes in the staging directory, and logs the failure.
   void on_failed_upload(PathView path, const Error& error);
-  // Gives up the changes of a closed file whose kept data the user has removed.
+  // Discards the pending changes if the file is closed and the user has removed its kept data.
   void drop_if_abandoned(PathView path);
 
-  // Call this before the stored file is removed or replaced. It copies the data that open descriptors may need.
+  // Call this before the stored file is removed or replaced. It copies the stored data to the staging directory if open
+  // descriptors may still need to read it.
   Result<void> preserve(PathView path);
   void on_unlinked();
   // Call this before a rename or a change of attributes, which may give the stored file a new version.
   Result<void> expect_change(PathView path, std::optional<int64_t> new_mtime_ns = {});
-  // Asks the storage what has become of expected changes and failed uploads, if there are any.
+  // If this mount has announced a change with expect_change(), or an upload has failed with an unknown outcome, asks
+  // the storage for the result. Otherwise it does nothing.
   Result<void> check_outcome(PathView path);
-  // For a lookup that has `found` a result that does not match.
+  // Decides whether the path still leads to this file. A lookup calls it if Status::matches() has rejected `found`, the
+  // result of its stat. It may send requests to the storage.
   Result<PathLeadsTo> match_lookup(PathView path, const Result<FileInfo>& found);
 
  private:
@@ -132,25 +150,51 @@ class File {
   };
 
   void apply(FileEvent event);
+  // Must follow every change of the members. It frees the data that is no longer needed, and updates status().
   void update_status();
+  // Whether the result of one of our own requests is still unknown, so that check_outcome() has work to do.
   bool is_in_doubt() const;
+  // Whether a program that has truncated the file may write its data only after the current close. This happens if a
+  // shell closes a duplicate of the descriptor before it writes, or if two programs have truncated the file.
   bool awaits_replacement() const;
   Descriptor add_descriptor(int flags);
+  // Rejects an open for writing with stale_handle if the file is conflicted, or if O_TRUNC would overwrite another
+  // writer's file. The second case can arise because the kernel sends no lookup before an open through /dev/stdout or a
+  // bind mount. Such an open may reach a node to which the path no longer leads.
   Result<void> check_open(PathView path, int flags);
   Result<void> open_stored(PathView path, int flags);
   Result<void> create_stored(PathView path, FileEvent on_success);
   Result<void> truncate(PathView path);
+  // Makes one change to `range` of the contents by calling `stage`, and then applies `event`. `stage` may first have to
+  // copy the stored file to the staging directory, so transient errors of the storage are retried.
   Result<void> change(PathView path, FileEvent event, Range range, const std::function<Result<void>()>& stage);
+  // Records a gap after a failed write to `range`, if the file is being rewritten. A file that only grows, such as a
+  // log, gets no gap, because uploading the lines that were accepted destroys no stored data.
   void open_gap(Range range, const Error& error);
+  // Shrinks or removes the gap after a successful change of `range`. A program removes the gap by repeating the failed
+  // write, or by truncating the file before the gap. A shorter write, such as the trailer of an archive, is not enough.
+  // In an edit of a stored file that has data, any further change removes the gap, because a database rolls back in its
+  // own way and need not repeat the write.
   void fill_gap(Range range);
+  // Handles a flush() of contents with a gap, and returns the error of the failed write. If no other writer remains, it
+  // discards the changes. They are not kept in the staging directory, because both the write and the close have
+  // reported the error to the program, and because the staging disk is probably full. Only data that an earlier failed
+  // upload has already kept stays there.
   Error refuse_incomplete(PathView path, FlushCause cause);
+  // Writes the note beside the staged file (staging.h) that tells the user how to recover the data if the mount is
+  // killed. Removes the note if a file in `state` has no changes to recover.
   Result<void> describe_changes(PathView path, FileState state);
+  // Asks the storage whether the path still leads to this file, which updates has_lost_path(). This is needed for a
+  // request that may have come through a descriptor, because no lookup precedes such a request.
   Result<void> match_path(PathView path);
   Result<void> match_version(PathView path, const Result<FileInfo>& found);
+  // Makes one attempt to upload the changes. flush() does the retries.
   Result<void> upload(PathView path);
   Result<void> send_changes(PathView path);
   Result<void> send_appends(PathView path);
   Result<void> send_whole(PathView path, WriteFlag flag, std::string_view expected_version = {});
+  // store_mode() and store_mtime() change the stored file, and then call check_outcome() to learn its new version. They
+  // ignore a failure of check_outcome(), because the next lookup or upload calls it again.
   Result<void> store_mode(PathView path, uint32_t mode);
   Result<void> store_mtime(PathView path, int64_t mtime_ns);
   Result<void> store_pending_attributes(PathView path);
@@ -158,15 +202,19 @@ class File {
   ExportedTree& tree_;
   MountMonitor& monitor_;
   FileState state_ = FileState::clean;
-  uint32_t replacers_ = 0;        // open descriptors that have truncated the file since it began to claim its path
-  uint64_t unchanged_bytes_ = 0;  // at the start of the contents, since the last upload
+  // The number of open descriptors that have truncated the file since it became `replaced` or `emptied`.
+  uint32_t replacers_ = 0;
+  // The number of bytes at the start of the contents that have not changed since the last upload.
+  uint64_t unchanged_bytes_ = 0;
   std::optional<Gap> gap_;
   StoredFile stored_;
   FileContents contents_;
   Appender appender_;
   Descriptors descriptors_;
   PendingAttributes pending_;
-  int64_t changed_at_ns_;  // the time that is shown while the stored one does not apply
+  // The modification time that programs see. It differs from the stored time while the contents differ from the
+  // storage.
+  int64_t changed_at_ns_;
   std::optional<pid_t> partial_appender_;
 
   mutable Mutex mutex_;

@@ -53,14 +53,16 @@ Result<void> FileContents::write_staged(uint64_t offset, std::string_view data) 
   if (written) {
     size_ = std::max(size_, offset + data.size());
   } else {
-    (void)staged_->resize(size_ - staged_from_);  // a later hole must read as zeros
+    // Cut off the bytes that the failed write has added. If the file is extended later, that range must read as zeros.
+    (void)staged_->resize(size_ - staged_from_);
   }
   return written;
 }
 
 Result<void> FileContents::resize(PathView path, uint64_t new_size) {
   constexpr uint64_t kCopyBytes = 16 << 20;
-  // In `cp KEPT PATH`, the kept file is the source of the program that truncates.
+  // Do not truncate a kept staged file to zero bytes; switch to a new staged file instead. The user may be restoring
+  // the data with `cp KEPT PATH`, which truncates PATH before it reads the kept file.
   const bool would_empty_kept_file = is_kept() && new_size == 0 && size_ > 0;
   if (is_all_staged() && !would_empty_kept_file) {
     Result<void> resized = staged_->resize(new_size);
@@ -78,12 +80,13 @@ Result<void> FileContents::resize(PathView path, uint64_t new_size) {
   return switched;
 }
 
-// The old file stays until the new one has its note, so a kill at any moment leaves the changes in one of them.
+// Replaces the staged file with `file`. The old staged file is removed only after the new one has its note. If the
+// process is killed at any moment, the next mount therefore finds the changes in at least one of the two.
 Result<void> FileContents::switch_to(std::unique_ptr<StagedFile> file, uint64_t staged_from, uint64_t size) {
   if (destination_) {
     RAGFS_RETURN_IF_ERROR(write_note(*file, destination_->path, remedy_for(*destination_, staged_from)));
   }
-  if (is_kept()) (void)file->keep();  // the next failed upload repeats it
+  if (is_kept()) (void)file->keep();  // an error is ignored, because the next failed upload calls keep() again
   if (staged_) staged_->mark_saved();
   staged_ = std::move(file);
   staged_from_ = staged_from;

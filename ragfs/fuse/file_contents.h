@@ -1,7 +1,8 @@
-// FileContents: the bytes of a file as this mount sees them: a stored version, overlaid with a staged file.
+// FileContents: the bytes of a file as this mount sees them. They come from a version in the storage (stored_file.h),
+// and from a local staged file (staging.h) that holds the changes.
 //
-// The staged file holds everything from some offset to the end. Appends stage only their own data. Any other change
-// first copies the rest from the storage.
+// The staged file holds all bytes from some offset to the end, and the bytes before that offset are read from the
+// storage. An append stages only its own data. Any other change first copies the stored bytes to the staged file.
 // Thread safety: not synchronized, except that const methods may run concurrently.
 #pragma once
 
@@ -16,10 +17,11 @@
 
 namespace ragfs::fuse {
 
-// Where the changes of a file belong.
+// The place in the storage where the staged changes belong. It is written to the note that helps a user recover them.
 struct Destination {
   Path path;
-  std::optional<uint64_t> appended_from = {};  // an offset in the contents; empty if they replace the file
+  // The offset in the contents at which the data to append begins. It is empty if the changes replace the whole file.
+  std::optional<uint64_t> appended_from = {};
   friend bool operator==(const Destination&, const Destination&) = default;
 };
 
@@ -35,22 +37,25 @@ class FileContents {
 
   // Returns fewer than `max_bytes` only at the end of the file.
   Result<Bytes> read(PathView path, uint64_t offset, uint64_t max_bytes) const;
-  // The first `size` bytes. `path` must outlive the result.
+  // Returns a source that reads the first `size` bytes of the contents. `path` must outlive the result.
   DataSource source(PathView path, uint64_t size) const;
   Result<void> append(PathView path, std::string_view data);
   Result<void> write(PathView path, uint64_t offset, std::string_view data);
   // Afterwards, the whole file is staged.
   Result<void> resize(PathView path, uint64_t new_size);
-  // Frees the pinned data, and the staged data unless it is unsaved.
+  // Frees the copy of the stored file in memory, and closes the staged file. The staged file is also removed from the
+  // disk, unless mark_unsaved() is in effect.
   void discard();
 
-  // From now until mark_saved(), the staged data outlives the process, with a note that names `destination`.
+  // Declares that the staged data has changes that the storage lacks. From now until mark_saved(), the staged file
+  // stays on disk even if the process ends, and a note beside it names `destination`.
   Result<void> mark_unsaved(Destination destination);
   void mark_saved();
   bool is_kept() const { return staged_ && staged_->is_kept(); }
-  // Tells the user how to restore the staged data. Requires mark_unsaved().
+  // Returns a hint that tells the user how to restore the staged data by hand. Requires an earlier mark_unsaved().
   std::string remedy() const;
-  // Keeps `data` in a staged file of its own, whose note has `hint`. Returns the host path of that file.
+  // Writes `data` to a separate `unsaved-*` file in the staging directory, with `hint` in its note. Returns the path of
+  // that file on this host.
   Result<std::string> keep_copy(PathView path, std::string_view data, std::string_view hint) const;
 
  private:

@@ -1,4 +1,5 @@
-// FileState: how a File differs from the storage, and so what its next upload does. docs/internals/fuse.md explains it.
+// FileState: says how a File differs from the stored file, and therefore what its next upload does. This header also
+// has the transitions between the states. docs/internals/fuse.md explains them in the section "Writes".
 // Thread safety: pure functions.
 #pragma once
 
@@ -8,28 +9,31 @@
 namespace ragfs::fuse {
 
 enum class FileState : uint8_t {
-  clean,       // there is nothing to upload
-  emptied,     // like `clean`, but the data of a replacement is still to come, as in the middle of `echo x > f`
-  appended,    // the upload adds to whatever is stored, or creates the file
-  edited,      // the upload replaces the version that the file is based on, but no other
+  clean,  // there is nothing to upload
+  // There is nothing to upload, as in `clean`. But a program has truncated the file and may not have written its data
+  // yet, as in the middle of `echo x > f`. The next write without O_APPEND therefore leads back to `replaced`.
+  emptied,
+  appended,    // the upload appends the new data to whatever is stored, or creates the file
+  edited,      // the upload succeeds only if the storage still has the version that the changes are based on
   replaced,    // the upload replaces whatever is stored
-  conflicted,  // the changes will never be uploaded; they are kept in the staging directory, or were given up
-  unlinked,    // this mount has removed the file, so its changes end with its last descriptor
+  conflicted,  // the changes will never be uploaded; they are kept in the staging directory, or were discarded
+  unlinked,    // this mount has removed the file; its changes are discarded when its last descriptor is closed
 };
 
 enum class FileEvent : uint8_t {
   append,       // a write with O_APPEND
   edit,         // any other write, or a new size
   truncate,     // an open with O_TRUNC
-  saved,        // the storage has all changes; also ends `emptied` when a second writer opens the file
-  saved_empty,  // the same, but a program that has emptied the file may not have written yet
+  saved,        // the storage has all changes; also used to end `emptied` when a second writer opens the file
+  saved_empty,  // like `saved`, but the program that has truncated the file may not have written its data yet
   failed,       // an upload has failed, and may succeed later
-  conflict,     // another writer prevents the upload, the file was left incomplete, or its kept data was removed
+  conflict,     // another writer prevents the upload, a failed write left a gap, or the user removed the kept data
   unlink,
 };
 
-// Only `truncate` leads to an unconditional upload, and `saved` and `failed` end that right. An old descriptor or a
-// late retry therefore never overwrites the work of another writer.
+// Returns the state after `event`. Only the event `truncate` gives a file the right to an unconditional upload (the
+// state `replaced`), and the events `saved` and `failed` end that right. A descriptor that has been open for long, or a
+// late retry, therefore never overwrites the changes of another writer.
 constexpr FileState next_state(FileState state, FileEvent event) {
   using enum FileState;
   // clang-format off
@@ -51,10 +55,10 @@ constexpr bool needs_upload(FileState state) {
   return state == FileState::appended || state == FileState::edited || state == FileState::replaced;
 }
 
-// Whether the file is about to take its path, whatever another writer has stored there.
+// Whether a program is replacing the file, so that its data will overwrite whatever another writer stores at the path.
 constexpr bool claims_path(FileState state) { return state == FileState::replaced || state == FileState::emptied; }
 
-// Whether the file has no further dealings with the storage.
+// Whether the file will never be uploaded again, whatever events follow.
 constexpr bool is_final(FileState state) { return state == FileState::conflicted || state == FileState::unlinked; }
 
 }  // namespace ragfs::fuse

@@ -27,7 +27,8 @@ std::string libfuse_options(const MountOptions& options) {
   }
   if (!options.kernel_options.empty()) text += "," + options.kernel_options;
   if (options.read_only) text += ",ro";
-  // default_permissions costs one request for each component of a path.
+  // default_permissions makes the kernel check the modes. Use it only if other users have access, because it costs one
+  // request for each component of a path.
   if (options.allow_other) text += ",allow_other,default_permissions";
   return text;
 }
@@ -43,21 +44,23 @@ fuse_session* new_session(MountParts& parts) {
   return session;
 }
 
-// Identifies the mount at `directory`, without a request to it. Returns 0 if that fails.
+// Returns the device number of the file system at `directory`, or 0 after an error. It sends no FUSE request.
 dev_t device_at(const std::string& directory) {
   struct statx status = {};
   if (::statx(AT_FDCWD, directory.c_str(), AT_STATX_DONT_SYNC, /*mask=*/0, &status) != 0) return 0;
   return makedev(status.stx_dev_major, status.stx_dev_minor);
 }
 
-// False once an unmount is complete. The kernel has then sent all pages, but perhaps not the last RELEASE.
+// Returns false once an unmount is complete. By then, the kernel has sent all changed pages, but it may have omitted
+// the RELEASE request for the last open file.
 bool is_connected(fuse_session* session) {
   pollfd device = {.fd = fuse_session_fd(session), .events = 0, .revents = 0};
   return ::poll(&device, 1, /*timeout=*/0) <= 0;
 }
 
-// Ends the connection. libfuse unmounts by name, unless poll() reports an error, as it does for a pipe without a
-// reader.
+// Ends the connection to the kernel, and keeps libfuse from unmounting the directory, which may belong to another mount
+// by now. fuse_session_unmount() unmounts by path, unless poll() reports an error for the session's descriptor. This
+// function therefore replaces that descriptor with a pipe that has no reader, for which poll() reports an error.
 bool disconnect(fuse_session* session) {
   std::array<int, 2> ends = {};
   if (::pipe2(ends.data(), O_CLOEXEC) != 0) return false;
@@ -71,31 +74,37 @@ struct MappedSyncResult {
   size_t failures = 0;
 };
 
-// Calls fsync() through the mount on each file that may be mapped. Needs its own thread, whose descriptors it closes.
+// Opens each file that a program may have mapped for writing, through the mount point, and calls fsync() on it. This
+// function must run on a thread of its own, because it closes that thread's copies of the process's descriptors.
 void fsync_through_mount(MountParts& parts, Deadline deadline, MappedSyncResult& result) {
-  // The wait for a reply is uninterruptible. If this thread kept /dev/fuse open, SIGKILL could not end the process.
+  // Give this thread a descriptor table without /dev/fuse. The thread waits uninterruptibly for replies from our own
+  // mount. After a SIGKILL, only the last close of /dev/fuse ends that wait, so a copy in this thread would keep the
+  // process from ever exiting.
   if (::close_range(STDERR_FILENO + 1, ~0U, CLOSE_RANGE_UNSHARE) != 0) return;
   for (const Node& node : parts.nodes.within(PathView())) {
     if (!node.file) continue;
     const File::Status status = node.file->status();
     if (!status.may_be_mapped) continue;
-    if (status.stored_state == StoredFile::State::superseded) continue;  // its path no longer leads to it
+    // Skip a file that another writer has replaced or removed, because opening its path would not reach this node.
+    if (status.stored_state == StoredFile::State::superseded) continue;
 
     const std::string path = fmt::format("{}{}", parts.options.directory, node.path.text());
     const OwnedFd file(PosixFiles::system(), ::open(path.c_str(), O_RDONLY | O_CLOEXEC));
-    if (!file && errno == EIO) return;  // in an outage, keeping the staged data is more urgent
+    // EIO indicates an outage. Give up, because it is more urgent that stop() saves the data that is already staged.
+    if (!file && errno == EIO) return;
     if (!file) continue;
-    // The lookup has led to another node if another host has changed the file.
+    // If the open has revealed that another host changed the file, it has opened a new node, and has missed this node.
     if (node.file->status().stored_state != StoredFile::State::superseded) result.reached.insert(node.id);
 
     if (::fsync(file.get()) == 0) continue;
-    // WriteBack::drain() retries and counts a file that still needs an upload.
+    // Do not count the failure if the file still needs an upload, because WriteBack::drain() retries and counts it.
     if (!needs_upload(node.file->status().state)) ++result.failures;
     if (deadline.expired()) return;
   }
 }
 
-// Reports a lost write for each file that may be mapped and was not reached. Returns their number.
+// Reports a lost write for each file that may be mapped for writing and whose node is not in `reached`, the nodes that
+// have received an fsync(). Returns the number of those files.
 size_t report_unreached_files(MountParts& parts, const std::unordered_set<NodeId>& reached) {
   size_t failures = 0;
   const auto missed = fail(ErrorCode::io, "the mount has stopped; changes through mmap(), if any, were not received");
@@ -107,8 +116,9 @@ size_t report_unreached_files(MountParts& parts, const std::unordered_set<NodeId
   return failures;
 }
 
-// Makes the kernel send the pages that were changed through mmap(). This takes an fsync() through the mount, because
-// syncfs() does not wait for FUSE. Returns the number of files that have failed for good, or were not reached.
+// Makes the kernel send the pages that programs have changed through mmap(). This needs an fsync() of each file through
+// the mount, because syncfs() does not wait for FUSE. Returns the number of files that could not be synced, except
+// those whose upload WriteBack::drain() will retry.
 size_t sync_mapped_files(MountParts& parts, bool is_at_mount_point) {
   const Deadline deadline = parts.tree.retry_deadline();
   MappedSyncResult result;
@@ -126,7 +136,8 @@ struct FuseMount::Impl : MountParts {
   std::unique_ptr<fuse_session, decltype(&fuse_session_destroy)> session{nullptr, fuse_session_destroy};
   dev_t device = 0;
 
-  // False after a lazy unmount, when the directory may belong to a successor.
+  // Whether this mount is still attached at its directory. After `umount --lazy` it is not, and another mount may be
+  // there.
   bool is_at_mount_point() const { return device_at(options.directory) == device; }
 };
 

@@ -26,16 +26,17 @@ namespace ragfs::fuse {
 struct MountOptions {
   std::string directory;         // the mount point: an absolute path
   std::string source = "ragfs";  // the first column of /proc/mounts; the type is always fuse.ragfs
-  // Holds the changes of open files, and keeps the data of failed uploads. Absolute, outside `directory`, and on a disk
-  // that survives a restart. Created with mode 0700 unless `read_only` is set. Several mounts may share it.
+  // The local directory that holds the changes of open files, and keeps the data of failed uploads. It must be an
+  // absolute path outside `directory`, on a disk that survives a restart. It is created with mode 0700 unless
+  // `read_only` is set. Several mounts may share it.
   std::string staging_directory;
   bool read_only = false;
   bool allow_other = false;    // also makes the kernel check the modes (default_permissions)
   std::string kernel_options;  // further options for libfuse, separated by commas, such as "noexec,noatime"
-  // The owner of all files; by default, that of the process.
+  // The owner and group that all files show. The defaults are the user and group of this process.
   std::optional<uid_t> uid;
   std::optional<gid_t> gid;
-  // These apply where the storage keeps no modes.
+  // The modes that files and directories show if their backend stores no modes.
   uint32_t file_mode = kDefaultFileMode;
   uint32_t dir_mode = kDefaultDirMode;
   int64_t retry_ms = 60'000;  // how long a request retries the transient errors of an upload
@@ -45,7 +46,8 @@ struct MountOptions {
 
 class FuseMount {
  public:
-  // Mounts, and serves requests on its own threads. The mount is usable on return. `instance` must outlive it.
+  // Mounts the tree, and starts the threads that serve its requests. The mount is usable when this function returns.
+  // `instance` must outlive the mount.
   // Errors: config if the staging directory is unusable or the mount fails; libfuse prints its reason to stderr.
   static Result<std::unique_ptr<FuseMount>> start(Instance& instance, MountOptions options);
   // Calls stop().
@@ -53,15 +55,16 @@ class FuseMount {
   FuseMount(const FuseMount&) = delete;
   FuseMount& operator=(const FuseMount&) = delete;
 
-  // Finishes the requests in progress, uploads all pending changes, and unmounts, even if the mount is busy. Each
-  // call to the storage has a deadline. Final and idempotent.
+  // Finishes the requests in progress, uploads all pending changes, and unmounts, even if programs still use the mount.
+  // Each call to the storage has a deadline. The mount cannot be started again, and further calls do nothing.
   // Errors: io if one of these uploads failed; the log says where its data is kept.
   Result<void> stop();
 
-  // Adds the series ragfs_fuse_*.
+  // Adds the metrics ragfs_fuse_* to `page`.
   void add_metrics(MetricsPage& page) const;
-  // A component of the kind `mount` and the type "fuse". It is degraded from a failed upload until the data that was
-  // kept has been uploaded or removed. Lists the staging directory.
+  // Returns the mount's health, as a component of the kind `mount` and the type "fuse". After a failed upload, the
+  // state is degraded until the data in the staging directory has been uploaded or removed. After a lost write, it
+  // stays degraded. Each call lists the staging directory.
   ComponentHealth health() const;
 
  private:

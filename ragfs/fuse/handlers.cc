@@ -14,8 +14,9 @@
 namespace ragfs::fuse {
 namespace {
 
-// The guarantee rests on two timeouts of 0: that of a file's name, and that of a directory's attributes. These are the
-// other two (docs/internals/fuse.md).
+// How long the kernel may cache the attributes of a file, and the name of a directory. It may not cache the name of a
+// file or the attributes of a directory at all. Those two timeouts of 0 make every open and stat ask this mount, which
+// prevents stale reads (docs/internals/fuse.md).
 constexpr double kFileAttributeTimeoutSeconds = 86'400;
 constexpr double kDirectoryNameTimeoutSeconds = 1;
 
@@ -25,7 +26,8 @@ Operations& operations_of(fuse_req_t request) { return parts_of(request).operati
 
 pid_t thread_of(fuse_req_t request) { return fuse_req_ctx(request)->pid; }
 
-// The kernel's handle of an open file holds its WriterId and its Access.
+// The handle that the kernel stores for an open file (`fh`) has the Access in its low bits, and the WriterId above
+// them.
 constexpr int kAccessBits = 2;
 
 Descriptor descriptor_of(const fuse_file_info* file) {
@@ -36,9 +38,12 @@ Caller caller_of(fuse_req_t request, const fuse_file_info* file) {
   return {thread_of(request), descriptor_of(file).writer};
 }
 
-// Runs `operation`, whose waits end if the caller is killed. It must not reply, because that frees the request.
+// Runs `operation`, and interrupts its waits if the process that made the request is killed. `operation` must not reply
+// to the request, because a reply frees the request, which the check for an interruption still uses.
 auto killable(fuse_req_t request, const auto& operation) {
-  constexpr int64_t kGraceMs = 1'000;  // with working storage, the files of a killed program are stored when it is gone
+  // Never interrupt during the first second. If the storage works, the uploads of a killed program then complete, so
+  // its files are already stored when the process is gone.
+  constexpr int64_t kGraceMs = 1'000;
   const Deadline grace = Deadline::in_ms(kGraceMs);
   const InterruptScope scope([request, grace] {
     if (!grace.expired()) return false;
@@ -73,7 +78,8 @@ fuse_entry_param entry_of(const MountParts& parts, const NodeInfo& found) {
   struct stat& status = entry.attr;
   status.st_ino = found.node.inode_number;
   status.st_mode = type_bits(found.node.kind) | parts.operations.mode_of(found);
-  status.st_nlink = found.node.is_unlinked ? 0 : 1;  // for a directory, 1 tells find that the count is unknown
+  // For a directory, a link count of 1 tells programs like `find` that the number of subdirectories is unknown.
+  status.st_nlink = found.node.is_unlinked ? 0 : 1;
   status.st_uid = parts.uid;
   status.st_gid = parts.gid;
   status.st_size = static_cast<off_t>(found.info.size);
@@ -82,7 +88,8 @@ fuse_entry_param entry_of(const MountParts& parts, const NodeInfo& found) {
   return entry;
 }
 
-// Here and below: if a reply fails, the kernel has not taken the reference or the descriptor.
+// If a reply cannot be delivered, the kernel has not received the node reference or the descriptor in it, and will
+// never release it. This function and the handlers below therefore release it themselves.
 void reply_entry(fuse_req_t request, const Result<NodeInfo>& found) {
   if (!found) return reply_error(request, found.error());
   MountParts& parts = parts_of(request);
@@ -110,7 +117,7 @@ void on_getattr(fuse_req_t request, fuse_ino_t id, fuse_file_info* file) {
   reply_attributes(request, id);
 }
 
-// Returns nothing for the current time.
+// Returns the modification time that the request asks for, or nullopt if it asks for the current time.
 std::optional<int64_t> wanted_mtime_ns(const struct stat& wanted, int fields) {
   constexpr int64_t kMaxSeconds = INT64_MAX / kNsPerSec - 1;
   if ((fields & FUSE_SET_ATTR_MTIME_NOW) != 0) return std::nullopt;
@@ -120,7 +127,8 @@ std::optional<int64_t> wanted_mtime_ns(const struct stat& wanted, int fields) {
 Result<void> set_attributes(fuse_req_t request, NodeId id, const struct stat& wanted, int fields,
                             const fuse_file_info* file) {
   MountParts& parts = parts_of(request);
-  // No backend stores owners. Root's chown succeeds, because tar and rsync fail otherwise.
+  // No backend stores owners, so a chown never has an effect. A change of the owner is refused, except that it reports
+  // success to root, because tar and rsync would otherwise fail when root runs them.
   const bool changes_user = (fields & FUSE_SET_ATTR_UID) != 0 && wanted.st_uid != parts.uid;
   if (changes_user && fuse_req_ctx(request)->uid != 0) return refuse(EPERM);
   const auto size = static_cast<uint64_t>(wanted.st_size);
@@ -144,7 +152,8 @@ void on_setattr(fuse_req_t request, fuse_ino_t id, struct stat* wanted, int fiel
   reply_attributes(request, id);
 }
 
-// The capacity of the storage is unknown, but every file must fit into the staging directory.
+// Reports the capacity of the staging directory's disk. The capacity of the storage is unknown, and every file that is
+// written must fit into the staging directory.
 void on_statfs(fuse_req_t request, fuse_ino_t /*id*/) {
   struct statvfs status = {};
   if (::statvfs(parts_of(request).staging.directory().c_str(), &status) != 0) status.f_bsize = S_BLKSIZE;
@@ -204,14 +213,17 @@ WriteKind write_kind_of(const fuse_file_info* file) {
 }
 
 void on_write(fuse_req_t request, fuse_ino_t id, const char* data, size_t size, off_t offset, fuse_file_info* file) {
-  constexpr size_t kSlowWriteBytes = 64 << 10;  // the kernel throttles a stream of such writes to the staging disk
+  // Let another thread receive requests during a large write. It may block, because the kernel throttles a stream of
+  // such writes to the staging disk.
+  constexpr size_t kSlowWriteBytes = 64 << 10;
   if (size >= kSlowWriteBytes) parts_of(request).loop.before_blocking();
   const WriteKind kind = write_kind_of(file);
   const auto write = [&] {
     return operations_of(request).write(id, static_cast<uint64_t>(offset), {data, size}, kind,
                                         caller_of(request, file));
   };
-  // The kernel does not send a mapped page again.
+  // Do not abort the write of a memory-mapped page when the caller is killed. The kernel does not resend the page, so
+  // its data would be lost.
   const Result<void> written = kind == WriteKind::mapped_page ? write() : killable(request, write);
   if (!written) return reply_error(request, written.error());
   fuse_reply_write(request, size);
@@ -219,8 +231,10 @@ void on_write(fuse_req_t request, fuse_ino_t id, const char* data, size_t size, 
 
 void on_flush(fuse_req_t request, fuse_ino_t id, fuse_file_info* file) {
   const Caller caller = caller_of(request, file);
-  if (caller.writer == kNoWriter) return reply_status(request, {});  // Linux before 5.16 ignores noflush
-  parts_of(request).loop.before_blocking();                          // reading the descriptors of a process takes time
+  // A read-only descriptor has nothing to upload. It gets here only because Linux before 5.16 ignores `noflush`.
+  if (caller.writer == kNoWriter) return reply_status(request, {});
+  // Let another thread receive requests, because close() may read the caller's descriptors from /proc, which is slow.
+  parts_of(request).loop.before_blocking();
   reply_status(request, killable(request, [&] { return operations_of(request).close(id, caller); }));
 }
 
@@ -266,7 +280,8 @@ void on_rmdir(fuse_req_t request, fuse_ino_t parent, const char* name) {
 
 void on_rename(fuse_req_t request, fuse_ino_t parent, const char* name, fuse_ino_t new_parent, const char* new_name,
                unsigned flags) {
-  // RENAME_NOREPLACE would not be atomic among hosts. Programs fall back after EINVAL, which NFS returns too.
+  // Reject all flags of renameat2(), because RENAME_NOREPLACE would not be atomic among hosts. NFS also returns EINVAL
+  // for them, and programs then fall back to a plain rename.
   if (flags != 0) return reply_status(request, refuse(EINVAL));
   const auto rename = [&] { return parts_of(request).writer.rename({parent, name}, {new_parent, new_name}); };
   reply_status(request, killable(request, rename));
@@ -315,9 +330,10 @@ void on_releasedir(fuse_req_t request, fuse_ino_t /*id*/, fuse_file_info* direct
 }
 
 void on_init(void* /*parts*/, fuse_conn_info* connection) {
-  // An upload changes the time of a file, but not its data.
+  // Do not let the kernel drop a file's cached pages when its modification time changes. Our own upload changes that
+  // time, but not the data.
   connection->want &= ~static_cast<unsigned>(FUSE_CAP_AUTO_INVAL_DATA);
-  // The parts of an append with O_DIRECT must arrive in order.
+  // Turn off asynchronous direct I/O, because the parts of an append with O_DIRECT must arrive in order.
   connection->want &= ~static_cast<unsigned>(FUSE_CAP_ASYNC_DIO);
   connection->max_write = kMaxWriteBytes;
   connection->max_background = RequestLoop::kMaxThreads / 2;
@@ -334,7 +350,8 @@ MountParts::MountParts(Instance& instance, MountOptions mount_options)
       monitor(*instance.log(), staging),
       reader(tree, nodes, resolver, instance.is_caching()) {}
 
-// Without handlers for locks, the kernel implements flock() and fcntl() for this mount alone.
+// There are no handlers for file locks. The kernel therefore implements flock() and fcntl() locks itself, and they
+// exclude only the processes that use this mount.
 fuse_lowlevel_ops request_handlers() {
   return {.init = on_init,
           .lookup = on_lookup,

@@ -17,7 +17,7 @@ struct MountParts {
   MountParts(Instance& instance, MountOptions mount_options);
 
   const MountOptions options;
-  const uid_t uid;  // these two own all files
+  const uid_t uid;  // `uid` and `gid` are shown as the owner of all files
   const gid_t gid;
   RequestLoop loop;  // must be stopped before the members below are destroyed
   ExportedTree tree;

@@ -1,7 +1,10 @@
-// InodeNumbers: assigns st_ino to paths, without memory for the paths that this mount has not renamed or removed.
+// InodeNumbers: assigns an inode number (st_ino) to each path. It needs memory only for the paths that this mount has
+// renamed or removed.
 //
-// By default, the number is a hash of the name and of the parent's number. A rename records two exceptions: the target
-// takes the number of the source, and the source's name gets a new one. Everything below a directory then follows it.
+// By default, the number is a hash of the name and of the parent's number. A rename records two exceptions to that
+// rule: the target path takes the number of the source, and the source path gets a new number. The entries below a
+// renamed directory keep their numbers without further exceptions, because those numbers derive from the directory's
+// number.
 // Thread safety: not synchronized.
 #pragma once
 
@@ -22,11 +25,13 @@ class InodeNumbers {
     return exception == exceptions_.end() ? number : exception->second;
   }
 
-  // The next file at `path` must differ from the removed one, which may still be open.
+  // Gives `path` a new number. A later file at that path must not have the number of the removed file, which a program
+  // may still have open.
   void on_unlink(PathView path) {
     exceptions_[default_of(path)] = ++last_number_;
     if (exceptions_.size() < kMaxExceptions) return;
-    // Every path gets a new number. Otherwise one could get the number of a renamed node that the kernel still has.
+    // The table is full, so clear it, and change the default number of every path. With the old default numbers, a new
+    // file could get the same number as a renamed file that the kernel still knows.
     exceptions_.clear();
     ++generation_;
   }
@@ -39,10 +44,10 @@ class InodeNumbers {
  private:
   static constexpr size_t kMaxExceptions = 1 << 20;
 
-  // 63 bits, because some programs store the number as a signed integer.
+  // The result has only 63 bits, because some programs store an inode number as a signed integer.
   uint64_t default_of(PathView path) const { return hash64(path.name(), mix64(of(path.parent())) + generation_) >> 1; }
 
-  std::unordered_map<uint64_t, uint64_t> exceptions_;  // by the default number
+  std::unordered_map<uint64_t, uint64_t> exceptions_;  // maps a path's default number to its actual number
   uint64_t last_number_ = 1;
   uint64_t generation_ = 0;
 };

@@ -36,7 +36,8 @@ void MountMonitor::on_failed_upload(PathView path, const Error& error, const Res
   const std::string_view proviso = will_retry ? "leave the kept file alone while this mount runs; afterwards, " : "";
   const std::string hint = fmt::format("{}{}", proviso, remedy);
   if (kept) line += fmt::format(" kept={} hint={}", log_value(*kept), log_value(hint));
-  log_.write(LogLevel::error, line);  // without a rate limit, because it says where the data belongs
+  // This line is not rate-limited, because the user needs it to learn where the kept data belongs.
+  log_.write(LogLevel::error, line);
   if (!kept) on_lost_write(path, kept.error());
 }
 

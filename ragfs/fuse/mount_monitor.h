@@ -27,19 +27,22 @@ class MountMonitor {
   // Logs the unsaved files that earlier processes have left.
   void on_start();
   void on_upload(PathView path, bool had_failed);
-  // `kept` is the result of StagedFile::keep(). `remedy` tells the user what to do with that file.
+  // Logs a failed upload. `kept` is the result of StagedFile::keep(): the path of the file in the staging directory
+  // that keeps the data. `remedy` tells the user what to do with that file.
   void on_failed_upload(PathView path, const Error& error, const Result<std::string>& kept, std::string_view remedy,
                         bool will_retry);
   void on_failed_retry(PathView path, const Error& error);
-  // The changes were given up, because a write had failed with `error`.
+  // Logs that the changes of a file were discarded, because a failed write had left it incomplete. `error` is the error
+  // of that write.
   void on_incomplete(PathView path, const Error& error);
-  // `kept` has the data of that append.
+  // Logs an append whose outcome is unknown. `kept` is the path of the file in the staging directory that has its data.
   void on_unknown_append(PathView path, const Result<std::string>& kept, std::string_view hint);
-  // The user has removed the kept file.
+  // Logs that the retries of an upload have ended, because the user has removed its data from the staging directory.
   void on_abandoned(PathView path);
-  // Data that the application had already handed over could not be staged or kept.
+  // Logs a loss of data: the application had already handed the data over, but the mount could not write it to the
+  // staging directory, or could not keep it there.
   void on_lost_write(PathView path, const Error& error);
-  // Logs the errors that their errno does not explain.
+  // Logs and counts a failed request if its errno alone, such as EIO, would not tell the user the cause.
   void on_failed_request(const Error& error);
 
   void add_metrics(MetricsPage& page) const;

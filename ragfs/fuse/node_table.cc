@@ -68,7 +68,9 @@ bool NodeTable::add_reference(NodeId id) {
 }
 
 void NodeTable::forget(NodeId id, uint64_t references) {
-  std::shared_ptr<File> file;  // destroyed after the lock is released, because that may remove a staged file
+  // Declared before the lock, so that the File is destroyed after the mutex is released. Its destructor may remove a
+  // staged file, which is I/O.
+  std::shared_ptr<File> file;
   const MutexLock lock(mutex_);
   const auto found = slots_.find(id);
   if (found == slots_.end() || id == kRootId) return;
@@ -90,8 +92,9 @@ void NodeTable::erase_path(const Node& node) {
 
 void NodeTable::unlink_nodes(PathView path) {
   for (const Node& node : within(path)) {
-    // The changes of a file that another host has moved must not vanish with what has taken its place. A directory was
-    // empty, so that applies to all nodes below it.
+    // Do not unlink a file that is in use if another host has already moved or replaced it. This removal applies to the
+    // entry that has taken the file's path, and must not discard the file's changes. The same holds for every file node
+    // below a removed directory: the directory was empty in the storage, so those files were no longer in it.
     const bool is_elsewhere = node.file && (node.path.view() != path || node.file->has_lost_path());
     if (is_elsewhere && node.file->is_in_use()) continue;
     if (node.file) node.file->on_unlinked();
@@ -114,7 +117,8 @@ void NodeTable::rename(PathView from, PathView to) {
   for (const NodeId id : ids_within(from)) {
     Node& node = slots_.at(id).node;
     Result<Path> moved = Path::concat(to, node.path.view().relative_to(from));
-    if (!moved) continue;  // too long; the node behaves as if another host had moved it
+    // If the new path is too long, the node keeps its old path, and behaves as if another host had moved it.
+    if (!moved) continue;
     erase_path(node);
     node.path = *std::move(moved);
     by_path_.emplace(node.path.text(), id);

@@ -1,8 +1,9 @@
-// NodeTable: the nodes that the kernel knows, by ID and by path, and their inode numbers.
+// NodeTable: holds the nodes that the kernel knows, finds them by ID and by path, and assigns their inode numbers.
 //
-// A node is a directory, a symlink or a file. A file gets a new node only if another writer changes it. Its path then
-// has several nodes while the kernel uses the older ones; lookups consider only the newest. A node stays until the
-// kernel forgets it and its changes are uploaded, so the kernel's inode cache bounds the table. IDs are never reused.
+// A *node* is a directory, a symlink or a file, which the kernel's requests name by its NodeId. IDs are never reused. A
+// file gets a new node only if another writer changes it. Its path then has several nodes for as long as the kernel
+// uses the older ones, and lookups consider only the newest. A node stays in the table until the kernel has forgotten
+// it and its changes are uploaded, so the size of the kernel's inode cache bounds the size of the table.
 // Thread safety: all methods may be called from any thread. To add, remove or move a path, hold its lock (resolver.h).
 #pragma once
 
@@ -23,14 +24,14 @@ namespace ragfs::fuse {
 
 using NodeId = uint64_t;
 
-// A copy of a node. Its path stays right only while that path is locked.
+// A copy of a node's fields. A rename can make `path` outdated, unless the caller holds the lock of that path.
 struct Node {
   NodeId id = 0;
   uint64_t inode_number = 0;
   Path path;
   FileKind kind = FileKind::directory;
-  std::shared_ptr<File> file;  // of the kind `file`
-  bool is_unlinked = false;    // by this mount; `path` is the last one
+  std::shared_ptr<File> file;  // null unless `kind` is FileKind::file
+  bool is_unlinked = false;    // this mount has removed the node; `path` is then the last path that it had
 };
 
 class NodeTable {
@@ -39,7 +40,7 @@ class NodeTable {
 
   NodeTable();
 
-  // Errors: stale_handle.
+  // Errors: stale_handle if no node has this ID.
   Result<Node> get(NodeId id) const;
   std::optional<Node> newest(PathView path) const;
   // The nodes at and below `path`.
@@ -47,18 +48,21 @@ class NodeTable {
   uint64_t inode_number(PathView path) const;
   size_t size() const;
 
-  // The kernel holds one reference for each reply that named the node. Each descriptor holds another.
+  // Nodes are reference-counted, and forget() removes a node with its last reference. The kernel holds one reference
+  // for each reply that named the node. Each open descriptor holds one too, and so does WriteBack while it tracks the
+  // node.
   // add() returns a node with one reference. add_reference() returns false if the node is gone.
   Node add(PathView path, FileKind kind, std::shared_ptr<File> file);
   bool add_reference(NodeId id);
   void forget(NodeId id, uint64_t references);
 
-  // These two also affect the nodes below the path. rename() unlinks `to`.
+  // unlink() and rename() also affect the nodes below the path. rename() first unlinks the nodes at `to`.
   void unlink(PathView path);
   void rename(PathView from, PathView to);
 
-  // An unstored node exists only in this mount: a new file before its upload, or an empty directory of a backend that
-  // cannot store one. A file loses the mark by itself.
+  // An *unstored* node exists only in this mount. It is a new file before its first upload, or an empty directory on a
+  // backend that cannot store empty directories. The caller need not reset this for a file: unstored_within() omits a
+  // file once it has been uploaded.
   void set_unstored(NodeId id, bool is_unstored);
   std::vector<Node> unstored_within(PathView path);
 
@@ -75,7 +79,8 @@ class NodeTable {
   mutable Mutex mutex_;
   NodeId next_id_ RAGFS_GUARDED_BY(mutex_) = kRootId;
   std::unordered_map<NodeId, Slot> slots_ RAGFS_GUARDED_BY(mutex_);
-  std::multimap<std::string, NodeId, std::less<>> by_path_ RAGFS_GUARDED_BY(mutex_);  // the newest is the last
+  // Among the nodes of one path, the newest is the last.
+  std::multimap<std::string, NodeId, std::less<>> by_path_ RAGFS_GUARDED_BY(mutex_);
   std::unordered_set<NodeId> unstored_ RAGFS_GUARDED_BY(mutex_);
   InodeNumbers numbers_ RAGFS_GUARDED_BY(mutex_);
 };

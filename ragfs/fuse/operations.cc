@@ -29,7 +29,8 @@ uint32_t Operations::mode_of(const NodeInfo& found) const {
   return found.info.is_dir() ? options_.dir_mode : options_.file_mode;
 }
 
-// With allow_other, the kernel has checked the mode. Otherwise the caller has mounted, and counts as the owner.
+// With allow_other, the kernel has already checked the mode, so it is not checked again. Without that option, only the
+// user who mounted can send requests, so the owner's permission bits apply.
 Result<void> Operations::check_access(NodeId id, int wanted, pid_t thread) {
   RAGFS_RETURN_IF_ERROR(resolver_.take_lookup_error(id, thread));
   RAGFS_ASSIGN_OR_RETURN(const NodeInfo found, resolver_.describe(id));
@@ -72,7 +73,8 @@ Result<void> Operations::truncate(NodeId id, uint64_t size, pid_t thread) {
   Result<void> done = node.file->resize(node.path, size);
   if (done) done = node.file->flush(node.path, FlushCause::sync, tree_.retry_deadline());
   node.file->close(descriptor.access);
-  if (!descriptor.keeps_pages) node.file->suspect_pages();  // the kernel has not seen this descriptor
+  // The kernel never receives this internal descriptor, so it has not dropped its pages. Leave that to the next open.
+  if (!descriptor.keeps_pages) node.file->suspect_pages();
   write_back_.update(node);
   return done;
 }
@@ -103,7 +105,8 @@ Result<Descriptor> Operations::open(NodeId id, int flags, pid_t thread) {
 }
 
 Result<CreatedFile> Operations::create(Name name, int flags, uint32_t mode, pid_t thread) {
-  // The storage would report a missing or protected parent only in close().
+  // Check the parent directory now. A new file usually reaches the storage only in close(), so the program would
+  // otherwise learn too late that the parent is missing or not writable.
   Result<void> allowed = check_access(name.parent, W_OK, thread);
   if (allowed) allowed = write_back_.check_backlog();
   RAGFS_RETURN_IF_ERROR(allowed);
@@ -117,13 +120,16 @@ Result<CreatedFile> Operations::create(Name name, int flags, uint32_t mode, pid_
 
 void Operations::release(NodeId id, Descriptor descriptor) {
   if (const Result<LockedNode> node = resolver_.lock(id)) {
-    // Removing a large staged file takes time. The lock comes first, so that the next open does not find this writer.
+    // Closing a writer may remove a large staged file, which is slow, so let another thread receive the next requests.
+    // Do that only after taking the lock, so that a following open of this file waits until this writer is removed.
     if (descriptor.access != Access::read) tree_.before_blocking();
     File& file = *node->file;
     file.close(descriptor.access);
     RAGFS_DCHECK((descriptor.access == Access::read) == (descriptor.writer == kNoWriter));
     if (descriptor.access != Access::read) {
-      // Changes through mmap() arrive after the last close(2). No program waits here, so WriteBack does the retries.
+      // Upload if this was the last writer, or if it has changes that no close has uploaded. The kernel can send
+      // changes through mmap() after the last close(2). Make only one attempt, because no program waits for the result
+      // of a RELEASE; WriteBack does the retries.
       const bool uploads =
           !file.descriptors().has_writers() || writers_.awaits_close(node->inode_number, descriptor.writer);
       writers_.remove(node->inode_number, descriptor.writer);
@@ -142,7 +148,8 @@ Result<Bytes> Operations::read(NodeId id, uint64_t offset, uint64_t size) {
   Result<Bytes> data = node->file->read(node->path, offset, size);
   if (!failed_with(data, ErrorCode::stale_handle)) return data;
 
-  // The new version may be the result of our own request, whose reply was lost.
+  // The stored version has changed. One of our own requests, whose reply was lost, may have changed it. In that case
+  // check_outcome(), which needs the exclusive lock, adopts the new version, and a second read can succeed.
   node->held.release();
   node = resolver_.lock(id);
   RAGFS_RETURN_IF_ERROR(node);
@@ -159,7 +166,7 @@ Result<void> Operations::write(NodeId id, uint64_t offset, std::string_view data
   }
   if (kind == WriteKind::append) return node.file->append(node.path, offset, data, caller.thread);
   Result<void> written = node.file->write(node.path, offset, data);
-  // There may be no msync() that would receive the error.
+  // Log and count the failed write of a mapped page, because the program may never call msync() and see the error.
   if (!written && kind == WriteKind::mapped_page) monitor_.on_lost_write(node.path, written.error());
   return written;
 }
@@ -170,7 +177,8 @@ Result<void> Operations::resize(NodeId id, uint64_t size, Caller caller) {
   return node.file->resize(node.path, size);
 }
 
-// As on a local disk, each writer learns of the failure, whichever upload has met it.
+// Returns an error if an append to the file has had an unknown outcome that this writer has not been told about. As
+// with write errors on a local disk, every writer of the file gets the error, no matter whose upload has failed.
 Result<void> Operations::report_unknown_appends(const Node& node, FlushCause cause, Caller caller) {
   const uint64_t count = node.file->status().unknown_appends;
   if (!writers_.has_unknown_appends(node.inode_number, caller.writer, count)) return {};
@@ -194,15 +202,18 @@ int Operations::earlier_errno(const Node& node, Caller caller) {
 Result<void> Operations::close(NodeId id, Caller caller) {
   RAGFS_ASSIGN_OR_RETURN(const Node unlocked, nodes_.get(id));
   if (!writers_.uploads_at_close(unlocked.inode_number, caller)) {
-    // The process that has written may have missed the error, as under `timeout`, whose own close then reports it.
+    // This close does not upload, but it repeats the writer's earlier error, which the writing process may have missed.
+    // For example, if `timeout` kills the writing process, only the close by `timeout` itself can report the error.
     const int error_number = earlier_errno(unlocked, caller);
     if (error_number != 0) return refuse(error_number);
     return {};
   }
   RAGFS_ASSIGN_OR_RETURN(const LockedNode node, resolver_.lock_between_appends(id, caller.thread));
-  // After a failure, one attempt, so that each command of a script does not wait out the same outage.
+  // If this writer's last close or fsync has failed, make only one attempt. Otherwise each command of a script that
+  // writes to this descriptor would wait for the whole retry period during the same outage.
   const Deadline deadline = earlier_errno(node, caller) == 0 ? tree_.retry_deadline() : Deadline::at_ns(0);
-  // FlushCause::close would drop an incomplete file, but a program with a copy can still repeat its write.
+  // After a failed write, FlushCause::close would discard the incomplete contents. Avoid that if the process has
+  // another copy of the descriptor, because it can still repeat the write through that copy.
   const bool keeps_gap = node.file->has_gap() && writers_.has_copy(node.inode_number, caller);
   RAGFS_RETURN_IF_ERROR(flush(node, keeps_gap ? FlushCause::implicit : FlushCause::close, caller, deadline));
   writers_.on_uploaded(node.inode_number, caller.writer);

@@ -1,4 +1,5 @@
-// Operations: the requests for attributes and open files, without libfuse. Each locks its node and calls its File.
+// Operations: implements the kernel's requests for attributes and open files, independently of libfuse. A typical
+// method locks the path of its node, and then calls the node's File.
 //
 // `thread` is the thread that has made the system call, and `flags` are those of open(2).
 // Thread safety: all methods may be called from any thread.
@@ -25,17 +26,18 @@ class Operations {
   Operations(const MountOptions& options, const FileServices& services, NodeTable& nodes, Resolver& resolver,
              DirectoryWriter& writer, WriteBack& write_back, Writers& writers);
 
-  // The permission bits that programs see.
+  // Returns the permission bits that programs see: the stored ones, or those of MountOptions if the backend has none.
   uint32_t mode_of(const NodeInfo& found) const;
-  // `wanted` combines R_OK, W_OK and X_OK.
+  // Checks the permissions as access(2) does. `wanted` combines R_OK, W_OK and X_OK.
   Result<void> check_access(NodeId id, int wanted, pid_t thread);
   Result<void> set_mode(NodeId id, uint32_t mode);
-  // An empty time means now.
+  // An empty `mtime_ns` means the current time.
   Result<void> set_mtime(NodeId id, std::optional<int64_t> mtime_ns);
-  // For truncate(2), which uploads at once because no close follows.
+  // Implements truncate(2). It uploads the file at once, because there is no descriptor whose close would upload it.
   Result<void> truncate(NodeId id, uint64_t size, pid_t thread);
 
-  // Each descriptor needs one release(). create() also returns a reference to the node.
+  // Call release() once for each descriptor that open() or create() returns. create() also gives the caller a reference
+  // to the new node, as a lookup does (node_table.h).
   Result<Descriptor> open(NodeId id, int flags, pid_t thread);
   Result<CreatedFile> create(Name name, int flags, uint32_t mode, pid_t thread);
   void release(NodeId id, Descriptor descriptor);
@@ -43,9 +45,10 @@ class Operations {
   Result<Bytes> read(NodeId id, uint64_t offset, uint64_t size);
   Result<void> write(NodeId id, uint64_t offset, std::string_view data, WriteKind kind, Caller caller);
   Result<void> resize(NodeId id, uint64_t size, Caller caller);
-  // For close(2) of a writer, and for fsync(2), whose node may be a directory.
-  // Errors: those of File::flush(); io, once for each open writer, if the outcome of an append is unknown.
-  // A close that does not upload (writers.h) repeats the error of an earlier one, while the file is failing.
+  // close() handles close(2) of a descriptor that is open for writing. sync() handles fsync(2) of a file or directory.
+  // Errors: those of File::flush(). If the outcome of an append is unknown, each open writer also gets `io` once.
+  // Some closes do not upload (writers.h). While the file still cannot be uploaded, such a close returns the error of
+  // the writer's last failed close or fsync.
   Result<void> close(NodeId id, Caller caller);
   Result<void> sync(NodeId id, Caller caller);
 

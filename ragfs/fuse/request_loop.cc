@@ -14,7 +14,8 @@ namespace ragfs::fuse {
 Result<void> RequestLoop::start(fuse_session* session, std::function<void()> on_unmount) {
   session_ = session;
   on_unmount_ = std::move(on_unmount);
-  // Only a signal could interrupt a blocking read of the device, so the leader waits in poll().
+  // Make the device non-blocking, and let the leader wait in poll() for either a request or `stop_event_`. stop() could
+  // not end a blocking read() of the device without sending a signal.
   stop_event_ = OwnedFd(PosixFiles::system(), ::eventfd(0, EFD_CLOEXEC));
   if (!stop_event_ || ::fcntl(fuse_session_fd(session), F_SETFL, O_NONBLOCK) != 0) {
     return std::unexpected(error_from_errno(errno, "cannot wait for FUSE requests"));
@@ -31,7 +32,8 @@ void RequestLoop::stop() {
 void RequestLoop::before_blocking() {
   if (leader_.load() != std::this_thread::get_id()) return;
   leader_ = std::thread::id();
-  (void)pool_.wake();  // fails only after stop(), because the pool has this thread
+  // The result is ignored. The pool already has a thread, namely this one, so wake() can fail only after stop().
+  (void)pool_.wake();
 }
 
 void RequestLoop::lead() {
@@ -53,7 +55,8 @@ size_t RequestLoop::receive(ByteBuffer& buffer) {
   while (!stopping_) {
     const ssize_t size = ::read(device, buffer.data(), buffer.capacity());
     if (size > 0) return static_cast<size_t>(size);
-    // ENOENT means that the request was interrupted. An unmount gives ENODEV.
+    // Go on after ENOENT, which only means that a request was interrupted before it was read. Any unexpected error ends
+    // the loop; after an unmount, that error is ENODEV.
     if (size == 0 || (errno != EAGAIN && errno != EINTR && errno != ENOENT)) {
       if (on_unmount_) on_unmount_();
       break;

@@ -1,8 +1,8 @@
 // RequestLoop: receives the kernel's requests and runs their handlers, in the leader/followers pattern.
 //
-// One thread, the leader, receives a request and handles it, so a hit needs no second thread. A handler that is about
-// to block calls before_blocking(). That makes another thread the leader, and the handler continues where it is. The
-// only queue is the kernel's: if all threads are blocked, requests wait there.
+// One thread, the leader, receives a request and handles it itself, so a cache hit needs no switch to another thread. A
+// handler that is about to block calls before_blocking(). That call makes another thread the leader, while the handler
+// continues on its own thread. This class has no queue: if all threads are blocked, requests wait in the kernel.
 // Thread safety: call start() and stop() from one thread; the other methods may be called from any thread.
 #pragma once
 
@@ -19,7 +19,7 @@ struct fuse_session;
 
 namespace ragfs::fuse {
 
-inline constexpr size_t kMaxWriteBytes = 1 << 20;  // of one WRITE request
+inline constexpr size_t kMaxWriteBytes = 1 << 20;  // the most data in one WRITE request
 
 class RequestLoop {
  public:
@@ -27,10 +27,11 @@ class RequestLoop {
 
   // `session` must be mounted, and stay so until stop() has returned. See MountOptions for `on_unmount`. Errors: io.
   Result<void> start(fuse_session* session, std::function<void()> on_unmount);
-  // Receives no further request, and waits for the handlers. Final and idempotent.
+  // Stops receiving requests, and waits for the running handlers. It cannot be undone, and further calls do nothing.
   void stop();
 
-  // Does nothing unless the calling thread is the leader.
+  // If the calling thread is the leader, makes another thread the leader, so that requests are still received while the
+  // caller blocks. Does nothing on any other thread.
   void before_blocking();
   uint64_t requests() const { return requests_.load(std::memory_order_relaxed); }
 

@@ -11,8 +11,10 @@
 namespace ragfs::fuse {
 namespace {
 
-constexpr size_t kMaxThreadRecords = 4096;  // a thread that is killed leaves its record behind
-// The kernel sends the next request of a system call at once. A later request belongs to another system call.
+// Limits the size of `retries_` and `lookup_errors_`. A killed thread sends no further request that removes its entry.
+constexpr size_t kMaxThreadRecords = 4096;
+// How long the postponed error of a directory's lookup stays valid. The kernel sends the next request of the same
+// system call at once, so a request that comes later belongs to another system call, and must not get the error.
 constexpr int64_t kDirectoryErrorMs = 1'000;
 
 }  // namespace
@@ -30,10 +32,11 @@ Result<Path> Resolver::path_of(Name name) const {
 Result<PathLockTable::Held> Resolver::acquire(std::span<const PathLockRequest> requests) {
   if (auto held = locks_.acquire(requests, Deadline::at_ns(0))) return held;
   loop_.before_blocking();
-  return locks_.acquire(requests, Deadline::never());  // the calls of the holders have deadlines
+  // This wait needs no deadline, because the calls that the holders of the locks make to the storage have deadlines.
+  return locks_.acquire(requests, Deadline::never());
 }
 
-// Both repeat if a rename has changed a path during the wait.
+// lock() and lock_names() start again if a rename has changed a path while they were waiting for its lock.
 Result<LockedNode> Resolver::lock(NodeId id, PathLockKind kind) {
   Result<Node> node = nodes_.get(id);
   while (node) {
@@ -63,8 +66,9 @@ Result<LockedPaths> Resolver::lock_names(std::initializer_list<Name> names, Path
   }
 }
 
-// If half of an append were uploaded, another host could append in the middle of it. The wait for the second half is
-// bounded, because an append that happens to end at a page boundary has none.
+// Waits for the second half of an append that the kernel has split at a page boundary. If only the first half were
+// uploaded, another host could append between the two halves. The wait is bounded, because a complete append that
+// happens to end at a page boundary looks the same, and has no second half.
 Result<LockedNode> Resolver::lock_between_appends(NodeId id, pid_t thread) {
   constexpr int kMaxWaitMs = 1'000;
   for (int waited_ms = 0;; ++waited_ms) {
@@ -119,8 +123,9 @@ Result<NodeInfo> Resolver::look_up(Name name, pid_t thread) {
     record_lookup_error(thread, {known->id, found.error(), Deadline::never()});
     return NodeInfo{*known, known->file->status().shown, /*is_confirmed=*/false};
   }
-  // Every request for a directory or a symlink asks the storage anyway. Only a timeout is passed on, because a silent
-  // storage would otherwise cost one timeout for each directory of the path.
+  // For a directory or a symlink, the error need not be recorded, because the next request asks the storage anyway. A
+  // directory's timeout is recorded nevertheless, so that the lookup of the next name in the path fails at once.
+  // Otherwise a storage that does not answer would cost one timeout for each directory of the path.
   if (known->kind == FileKind::directory && found.error().code == ErrorCode::timeout) {
     record_lookup_error(thread, {known->id, found.error(), Deadline::in_ms(kDirectoryErrorMs)});
   }
@@ -141,7 +146,8 @@ Result<void> Resolver::take_lookup_error(NodeId id, pid_t thread) {
 }
 
 Result<NodeInfo> Resolver::find(Name name, PathView path, pid_t thread) {
-  // A node that still matches needs no lock, so a long upload does not delay `ls -l`.
+  // First try without the path's lock, which is not needed if the known node still matches the storage. An upload holds
+  // that lock, and a long upload must not delay `ls -l`.
   if (const std::optional<Node> known = nodes_.newest(path); known && !is_retrying(path, thread)) {
     Result<FileInfo> found = stat(path);
     if (std::optional<NodeInfo> same = reuse(known, found)) return *std::move(same);
@@ -155,7 +161,8 @@ Result<NodeInfo> Resolver::look_up_locked(PathView path, pid_t thread) {
   Result<FileInfo> found = stat(path);
   std::optional<FileContent> content;
   if (found && found->kind == FileKind::file && is_retrying(path, thread)) {
-    // The kernel repeats a stale open only once, so this lookup reserves the data for it.
+    // This thread's open has just failed with ESTALE, and the kernel retries it only once. Read the data now and
+    // reserve it, so that the second open succeeds even if the file changes again.
     Result<FileContent> read = read_for_open(services_.tree, path, found->size, OpenCheck::readable_to_end);
     found = read ? Result<FileInfo>(file_info_of(read->meta)) : std::unexpected(read.error());
     if (read) content = *std::move(read);
@@ -169,7 +176,8 @@ Result<NodeInfo> Resolver::reuse_or_add(PathView path, const Result<FileInfo>& f
   const std::optional<Node> known = nodes_.newest(path);
   if (std::optional<NodeInfo> same = reuse(known, found)) return *std::move(same);
 
-  // This mount may have caused the difference itself, for example with a failed upload that was applied.
+  // The stored file differs from the known node, but this mount may have caused the difference itself, for example with
+  // an upload that was applied although it returned an error. Keep the node in that case.
   const bool storage_has_answered = found || is_missing(found);
   if (known && known->file && storage_has_answered) {
     RAGFS_ASSIGN_OR_RETURN(const PathLeadsTo target, known->file->match_lookup(path, found));
@@ -203,8 +211,9 @@ bool Resolver::is_retrying(PathView path, pid_t thread) {
   return found != retries_.end() && found->second.path.view() == path;
 }
 
-// If the lookup of a name that it knew fails, the kernel sends a second one, which may find a new file and be followed
-// by the open. So only a second failure ends the retry.
+// Ends a thread's retry of a stale open only after the second failed lookup. If the lookup of a name that the kernel
+// already knew fails, the kernel sends a second lookup. That lookup may find a new file, and the open then follows, so
+// it must still reserve the data.
 void Resolver::on_failed_lookup(pid_t thread) {
   const MutexLock lock(mutex_);
   const auto found = retries_.find(thread);

@@ -1,8 +1,9 @@
-// Resolver: finds the node for a name, and locks the path of a node.
+// Resolver: answers the kernel's lookups by finding the node (node_table.h) for a name, and locks the paths of nodes.
 //
-// The locks order the requests of this mount, so that the NodeTable and the storage change together. For example, a
-// lookup must not mistake a finished upload for another host's write. They are unrelated to the users' path locks.
-// Thread safety: all methods may be called from any thread. A thread holds one result of lock() at a time.
+// The locks order the requests within this mount. A request changes the storage and the NodeTable under one lock, so
+// the next holder of that lock sees both changes together. For example, a lookup must not mistake our own finished
+// upload for another host's write. These locks are unrelated to the path locks that users of the library take.
+// Thread safety: all methods may be called from any thread. A thread may hold only one result of lock() at a time.
 #pragma once
 
 #include <sys/types.h>
@@ -26,7 +27,8 @@ struct Name {
 struct NodeInfo {
   Node node;
   FileInfo info;
-  bool is_confirmed = true;  // otherwise, the kernel must not use `info`; see Resolver::look_up()
+  // False if the storage has failed during the lookup. The kernel must then not cache `info`; see Resolver::look_up().
+  bool is_confirmed = true;
 };
 
 struct LockedNode : Node {
@@ -44,22 +46,29 @@ class Resolver {
   Resolver(const FileServices& services, NodeTable& nodes, RequestLoop& loop)
       : services_(services), nodes_(nodes), loop_(loop) {}
 
-  // Returns the node of the current version, with a new reference. `thread` has made the system call.
-  // After an error, the kernel would drop the name and detach the bind mounts at and below it. So if the storage fails,
-  // this returns the known node as unconfirmed, and the thread's next request for that node gets the error.
+  // Returns the node for the current version of `name`, and adds a reference to it. `thread` has made the system call.
+  // If the storage fails and the name has a known node, this returns that node as unconfirmed instead of an error,
+  // because an error would make the kernel drop the name and detach the bind mounts at and below it. The thread's next
+  // request for that node gets the error instead.
   Result<NodeInfo> look_up(Name name, pid_t thread);
+  // Returns and forgets the error that look_up() has postponed for this node and thread. Succeeds if there is none.
   Result<void> take_lookup_error(NodeId id, pid_t thread);
-  // Errors: not_found for a directory that is gone. stale_handle if another kind of entry has taken its place, so that
-  // the kernel looks the name up again. It does so once per system call, and never for the fstat() in opendir().
+  // Returns the node with its current attributes.
+  // Errors: not_found for a directory that is gone. stale_handle if another kind of entry, such as a file, has taken
+  // its path; ESTALE makes the kernel look the name up again. A missing directory does not give stale_handle, because
+  // the kernel retries only once per system call, and never retries the fstat() in opendir().
   Result<NodeInfo> describe(NodeId id);
-  // Like ExportedTree::stat(), but includes the directories that have only unstored nodes.
+  // Like ExportedTree::stat(), but also finds a directory that the storage lacks because the directory, or everything
+  // in it, exists only in this mount so far (see NodeTable::set_unstored()).
   Result<FileInfo> stat(PathView path);
-  // Call this after each open. If it `is_stale`, the kernel repeats the lookup and the open, but only once. That lookup
-  // therefore reads the file, and reserves the data.
+  // Call this after each open. `is_stale` says that the open has failed with ESTALE, because the file changed after its
+  // lookup. The kernel then repeats the lookup and the open, but only once. To make the second open succeed, the
+  // thread's next lookup of `path` reads the file, and reserves the data for that open (File::reserve()).
   void on_open(PathView path, pid_t thread, bool is_stale);
 
   Result<LockedNode> lock(NodeId id, PathLockKind kind = PathLockKind::exact);
-  // For an upload by `thread`, which must not take only the first part of another thread's append.
+  // Like lock(), for an upload by `thread`. If the kernel may have sent only the first part of another thread's append,
+  // this first waits up to about 1 s for the second part, so that the upload does not store half of the append.
   Result<LockedNode> lock_between_appends(NodeId id, pid_t thread);
   Result<LockedPaths> lock_names(std::initializer_list<Name> names, PathLockKind kind);
 
@@ -82,7 +91,8 @@ class Resolver {
   void on_failed_lookup(pid_t thread);
   std::optional<NodeInfo> reuse(const std::optional<Node>& node, const Result<FileInfo>& found);
   Result<NodeInfo> look_up_locked(PathView path, pid_t thread);
-  // Returns the node for a stat of the locked `path` that has `found` this result.
+  // Returns the known node of `path` if it is still the same file or directory, and otherwise adds a new node. `found`
+  // is the result of a stat of `path`, whose lock the caller must hold.
   Result<NodeInfo> reuse_or_add(PathView path, const Result<FileInfo>& found, pid_t thread);
 
   const FileServices& services_;

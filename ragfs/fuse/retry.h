@@ -17,12 +17,15 @@ inline bool is_transient(const FileSystemTraits& traits, const Error& error) {
     case ErrorCode::would_block:
     case ErrorCode::lock_conflict: return true;
     case ErrorCode::io:
-      return traits.costs.at_least(CallCost::round_trip);  // such as the status 503; a disk does not recover that soon
+      // Retry an I/O error of a remote storage, such as the HTTP status 503. Do not retry that of a local disk, because
+      // a disk is unlikely to recover within the retry period.
+      return traits.costs.at_least(CallCost::round_trip);
     default: return false;
   }
 }
 
-// Whether all of a mutation may take effect despite `error`. A partial one is finished by repeating it.
+// Whether the whole mutation may have taken effect, or may still take effect, although it has returned `error`. A
+// mutation that is known to be only partly applied does not count, because repeating it finishes it.
 inline bool may_be_applied(const Error& error) {
   return error.flags.may_apply_late || error.effect == Effect::unknown || error.effect == Effect::complete;
 }
@@ -38,12 +41,14 @@ auto retry_while(Deadline deadline, const auto& may_repeat, const auto& attempt)
   }
 }
 
-// For an attempt that is idempotent, or that first checks whether an earlier one was applied.
+// Retries `attempt` after transient errors until `deadline`. The attempt must be idempotent, or must first check
+// whether an earlier attempt was applied.
 auto retry_until(Deadline deadline, const FileSystemTraits& traits, const auto& attempt) {
   return retry_while(deadline, [&](const Error& error) { return is_transient(traits, error); }, attempt);
 }
 
-// For a mutation that must not be applied twice: a second removal could hit another host's new file.
+// Like retry_until(), but stops if the failed attempt may have been applied. Use it for a mutation that must not be
+// applied twice. For example, a second removal could delete a file that another host has created in between.
 Result<void> retry_unless_applied(Deadline deadline, const FileSystemTraits& traits, const auto& attempt) {
   const auto may_repeat = [&](const Error& error) { return is_transient(traits, error) && !may_be_applied(error); };
   return retry_while(deadline, may_repeat, attempt);

@@ -21,8 +21,9 @@ constexpr std::string_view kNotePrefix = "note-";
 constexpr std::string_view kUnsavedPrefix = "unsaved-";
 constexpr size_t kMaxShownNameBytes = 200;
 
-// Other errnos, such as ENOENT, would seem to describe the application's own file. The code `io` would be retried,
-// like a failure of a server.
+// Converts the errno of a call on a staged file to the code `full` or `config`. The errno is not passed on, because an
+// application would take a value like ENOENT for a fact about its own file. The code `io` is not used either, because
+// it would be retried like a failure of a remote storage.
 std::unexpected<Error> staging_error(int error_number, std::string_view path) {
   const bool is_full = error_number == ENOSPC || error_number == EDQUOT || error_number == EFBIG;
   return fail(is_full ? ErrorCode::full : ErrorCode::config,
@@ -40,7 +41,8 @@ bool sync_path(const std::string& path) {
   return file && ::fsync(file.get()) == 0;
 }
 
-// The directory may also hold files of the user.
+// Returns whether `id` has the form that StagingArea::create() generates. The directory may also hold files of the
+// user, which must be left alone.
 bool is_generated_id(std::string_view id) {
   constexpr std::string_view kDigits = "0123456789abcdef";
   constexpr size_t kHashEnd = 8;
@@ -101,7 +103,7 @@ Result<void> StagedFile::resize(uint64_t size) {
   return {};
 }
 
-// Appending leaves the previous line intact if the process is killed.
+// The new note is appended to the note file, so that the previous note stays intact if the process is killed meanwhile.
 Result<void> StagedFile::mark_changed(std::string_view note) {
   const OwnedFd file = open_private(paths_.note, O_WRONLY | O_CREAT | O_APPEND | O_NOFOLLOW);
   if (!file) return staging_error(errno, paths_.note);
@@ -140,7 +142,9 @@ StagingArea::StagingArea(std::string directory, std::string mount_point)
 void StagingArea::recover(const std::string& id) {
   const StagedPaths paths(directory_, id);
   const OwnedFd file = open_private(paths.open, O_RDWR | O_NOFOLLOW);
-  if (!file || ::flock(file.get(), LOCK_EX | LOCK_NB) != 0) return;  // its process is alive
+  // Leave the file alone if it cannot be opened or locked. A lock means that the process that staged it is still
+  // running.
+  if (!file || ::flock(file.get(), LOCK_EX | LOCK_NB) != 0) return;
   if (!is_present(paths.note) && errno == ENOENT) {
     ::unlink(paths.open.c_str());
   } else if (::rename(paths.open.c_str(), paths.unsaved.c_str()) == 0) {
@@ -149,9 +153,9 @@ void StagingArea::recover(const std::string& id) {
 }
 
 Result<void> StagingArea::prepare() {
-  ::mkdir(directory_.c_str(), 0700);  // create() reports a failure
+  ::mkdir(directory_.c_str(), 0700);  // if this fails, create() below reports an error
   for (const std::string& id : ids_with_prefix(directory_, kOpenPrefix)) recover(id);
-  // The user has removed the data of these notes.
+  // Remove the notes whose data files the user has removed.
   for (const std::string& id : ids_with_prefix(directory_, kNotePrefix)) {
     const StagedPaths paths(directory_, id);
     if (!is_present(paths.open) && !is_present(paths.unsaved)) ::unlink(paths.note.c_str());
@@ -162,7 +166,8 @@ Result<void> StagingArea::prepare() {
 }
 
 Result<std::unique_ptr<StagedFile>> StagingArea::create(std::string_view name) const {
-  // A mount that is starting may remove the file before it is locked.
+  // Try several times. Another mount that shares the directory may be starting, and its recover() may remove our new
+  // file before we have locked it.
   constexpr int kAttempts = 3;
   for (int attempt = 0; attempt < kAttempts; ++attempt) {
     const std::string id = fmt::format("{}{:016x}-{}", id_prefix_, random_u64(), name.substr(0, kMaxShownNameBytes));

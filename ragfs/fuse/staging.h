@@ -1,11 +1,13 @@
-// StagingArea: the local directory that holds changes until they are uploaded. StagedFile: one file in it.
+// StagingArea: the local directory that holds the changes of files until they are uploaded. StagedFile: one data file
+// in that directory. The directory contains three kinds of files:
 //
 //   open-ID     the data of a file that is in use, locked with flock()
-//   note-ID     exists while that data has changes; its last line tells the user where they belong
-//   unsaved-ID  the data after a failed upload or a kill; once the retries have ended, only the user removes it
+//   note-ID     exists while that data has changes that are not uploaded; its last line says where they belong
+//   unsaved-ID  the data file after a failed upload, or after the mount was killed; a successful retry removes it,
+//               and otherwise it stays until the user removes it
 //
-// The ID consists of a hash of the mount point, a random number and the file's name. A note is text for the log, and is
-// never interpreted.
+// The ID consists of a hash of the mount point, a random number and the file's name. The mount only copies the text of
+// a note to the log, and never parses it.
 // Thread safety: a StagingArea may be used from any thread after prepare(). A StagedFile allows concurrent calls of its
 // const methods.
 #pragma once
@@ -36,7 +38,7 @@ struct StagedPaths {
 class StagedFile {
  public:
   StagedFile(OwnedFd fd, StagedPaths paths) : fd_(std::move(fd)), paths_(std::move(paths)) {}
-  // Removes the file unless it has changes.
+  // Removes the file from the disk, unless it has changes that were not uploaded.
   ~StagedFile();
   StagedFile(const StagedFile&) = delete;
   StagedFile& operator=(const StagedFile&) = delete;
@@ -47,14 +49,16 @@ class StagedFile {
   Result<void> write(uint64_t offset, std::string_view data);
   Result<void> resize(uint64_t size);
 
-  // Makes the file outlive the process. `note` is one line.
+  // Marks the file as having changes, so that it stays on disk after the process ends. `note` is one line of text that
+  // tells the user where the changes belong.
   Result<void> mark_changed(std::string_view note);
-  // Also makes it outlive a power failure, and count as unsaved. Returns its path.
+  // Call this after mark_changed(), when an upload has failed. It renames the file to unsaved-ID, and syncs the file
+  // and its note, so that they also survive a power failure. Returns the new path.
   Result<std::string> keep();
-  // Undoes both.
+  // Undoes mark_changed() and keep(), so that the destructor removes the file.
   void mark_saved();
   bool is_kept() const { return state_ == State::kept; }
-  // False if the user has removed it.
+  // Returns false if the user has removed the file from the staging directory.
   bool exists() const;
 
  private:
@@ -75,11 +79,14 @@ class StagingArea {
   // `mount_point` distinguishes the unsaved files of mounts that share the directory.
   StagingArea(std::string directory, std::string mount_point);
 
-  // Creates the directory and tests it. Of the files of killed processes, it keeps those with changes. Errors: config.
+  // Creates the directory, and tests that a file can be created in it. It also cleans up after killed processes: their
+  // files with changes are renamed to unsaved-ID, and their other files are removed. Errors: config.
   Result<void> prepare();
-  // Creates an empty file. `name` helps the user to recognize it if it is kept. Errors: full, config.
+  // Creates an empty staged file. `name` becomes a part of its ID, so that the user can recognize the file after a
+  // failed upload. Errors: full, config.
   Result<std::unique_ptr<StagedFile>> create(std::string_view name) const;
-  // Lists the directory. Includes the files of earlier mounts at the same mount point, and those that prepare() kept.
+  // Lists the directory, and returns the unsaved-ID files of this mount point, including those of earlier mounts there.
+  // It also returns the files that prepare() has recovered from killed processes, whatever their mount point was.
   std::vector<UnsavedFile> unsaved() const;
   const std::string& directory() const { return directory_; }
   const std::string& mount_point() const { return mount_point_; }

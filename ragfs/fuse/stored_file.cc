@@ -73,7 +73,8 @@ bool StoredFile::accept(const FileContent& content) {
 Result<void> StoredFile::open(PathView path, OpenCheck check) {
   if (pinned_) return {};
   const bool knows_version = !is_read_whole(tree_, path, info_.size) && !version_.empty() && !is_gone_;
-  // The cache may have only a part of a version that another program has replaced.
+  // Check a known version again. Another program may have replaced the file while the cache has only a part of the old
+  // version, and the reader would then fail in the middle of the file.
   const bool checks_again = check == OpenCheck::readable_to_end && state_ == State::current &&
                             tree_.traits(path).costs.at_least(CallCost::local_query);
   if (knows_version && !checks_again) return {};
@@ -85,7 +86,8 @@ Result<void> StoredFile::open(PathView path, OpenCheck check) {
   const Result<FileContent> content = read_for_open(tree_, path, info_.size, check);
   if (content && accept(*content)) return {};
   if (content || was_replaced(content)) return fail_at(ErrorCode::stale_handle, path);
-  if (knows_version) return {};  // in an outage, the kernel's pages may be enough
+  // Let the open succeed in an outage if the version is known, because the kernel's cached pages may serve the reads.
+  if (knows_version) return {};
   return std::unexpected(content.error());
 }
 
@@ -100,7 +102,7 @@ Result<Bytes> StoredFile::read(PathView path, uint64_t offset, uint64_t size) co
 Result<Bytes> StoredFile::read_version(PathView path, const FileInfo& wanted, const ReadRange& range) const {
   Result<FileContent> content = tree_.fs().read_range(call_context(range.size), path, range);
   if (!content && !was_replaced(content)) return std::unexpected(std::move(content.error()));
-  // The kernel would take a short read for the end of the file.
+  // Accept only a complete range, because the kernel would take a short read for the end of the file.
   if (content && is_same_version(wanted, file_info_of(content->meta)) && content->data.size() == range.size) {
     return std::move(content->data);
   }
@@ -159,7 +161,9 @@ void StoredFile::on_written(PathView path, const FileMeta& meta, const Fingerpri
 }
 
 void StoredFile::expect_upload(const Fingerprint& result) {
-  constexpr size_t kMaxExpectedUploads = 16;  // each upload follows a match_version(), so an old one would be very late
+  // Only the newest failed uploads are remembered. Each attempt starts with a match_version(), so a forgotten upload
+  // matters only if the storage applies it after this many further attempts.
+  constexpr size_t kMaxExpectedUploads = 16;
   std::erase(expected_uploads_, result);
   if (expected_uploads_.size() == kMaxExpectedUploads) expected_uploads_.erase(expected_uploads_.begin());
   expected_uploads_.push_back(result);
@@ -177,7 +181,8 @@ Result<StoredFile::Match> StoredFile::compare(PathView path, const std::optional
   if (!found) return state_ == State::absent ? Match::certain : Match::none;
   if (found->kind != FileKind::file) return Match::none;
   if (state_ == State::current && is_same_version(info_, *found)) {
-    // Only the attributes were compared, so the change may still have outdated `version_`.
+    // Without a version hash, is_same_version() has compared only the attributes. Our expected change may still have
+    // produced a new version, so call adopt(), which forgets the possibly outdated `version_`.
     if (expected_change_ && info_.version_hash == 0) adopt(*found, content_hash_);
     return Match::certain;
   }
@@ -199,14 +204,15 @@ StoredFile::Match StoredFile::compare_attributes(const FileInfo& found) {
 }
 
 Result<StoredFile::Match> StoredFile::compare_content(PathView path, const FileInfo& found) {
-  // The version is ours if it has the data of a failed upload, or unchanged data.
+  // The found version is ours if its data equals that of one of our failed uploads, or that of the known version.
   std::vector<Fingerprint> candidates = expected_uploads_;
   if (state_ != State::superseded && content_hash_) candidates.push_back({info_.size, content_hash_});
-  if (std::ranges::count(candidates, found.size, &Fingerprint::size) == 0) return Match::none;  // saves the read
+  // If no candidate has the found size, the file need not be read.
+  if (std::ranges::count(candidates, found.size, &Fingerprint::size) == 0) return Match::none;
 
   const Result<uint64_t> hash = hash_version(path, found);
   if (failed_with(hash, ErrorCode::stale_handle)) return Match::none;  // replaced again since the stat
-  // The new mode forbids reading the file.
+  // If the file's new mode forbids reading it, its hash cannot be computed, so compare only the attributes.
   if (failed_with(hash, ErrorCode::permission_denied) && tree_.stores_attributes(path)) {
     return compare_attributes(found);
   }

@@ -1,9 +1,11 @@
-// StoredFile: the version in the storage that a File is based on. It never returns the data of another writer.
+// StoredFile: the version of a file in the storage that a File is based on. Its reads return the data of that version
+// or fail; they never return the data of another writer.
 //
-// A small file is pinned in memory while it is open, so it stays readable after it is replaced. A large one is read in
-// ranges that name its version.
-// A rename, a change of attributes or a failed upload may produce a version without naming it. The caller describes
-// what it expects, and match_version() then tells that version from another writer's.
+// A small file is *pinned* while it is open: its data is held in memory, so it stays readable after another writer has
+// replaced it. A large file is read in ranges, and each request names the wanted version.
+// A rename, a change of attributes or a failed upload may give the file a new version without telling us that version.
+// The caller therefore describes the expected result with a Fingerprint. match_version() later uses the Fingerprint to
+// decide whether the version in the storage is our own or another writer's.
 // Thread safety: not synchronized, except that read() may run concurrently with itself.
 #pragma once
 
@@ -20,20 +22,22 @@ namespace ragfs::fuse {
 inline constexpr uint64_t kMaxPinnedBytes = 1 << 20;
 
 FileInfo file_info_of(const FileMeta& meta);
-// Compares the attributes if a version is unknown.
+// Compares the versions of `a` and `b`. If either version is unknown, compares the size, time and mode instead.
 bool is_same_version(const FileInfo& a, const FileInfo& b);
-// What an open ensures for a large file.
+// What an open must verify for a large file: only that its version is known, or also that the cache or the backend can
+// still deliver that version up to its end.
 enum class OpenCheck : uint8_t { version_known, readable_to_end };
-// Reads what StoredFile::open() needs from a file of about `size` bytes: all of a small one, else only its start.
+// Reads the data that StoredFile::open() needs: all of a small file, or only the first byte and the version of a large
+// file. `size` is the expected size of the file, in bytes.
 Result<FileContent> read_for_open(ExportedTree& tree, PathView path, uint64_t size, OpenCheck check);
 // Returns hash64() of all data.
 Result<uint64_t> hash_of(const DataSource& source, uint64_t part_bytes = 16 << 20);
 
-// What is known about an expected version.
+// The known properties of a version that one of our own requests is expected to produce.
 struct Fingerprint {
   uint64_t size = 0;
   std::optional<uint64_t> content_hash = {};
-  std::optional<int64_t> mtime_ns = {};  // counts only if the contents cannot be compared
+  std::optional<int64_t> mtime_ns = {};  // compared only if the contents cannot be compared by their hash
   friend bool operator==(const Fingerprint&, const Fingerprint&) = default;
 };
 
@@ -41,11 +45,12 @@ class StoredFile {
  public:
   enum class State : uint8_t {
     absent,      // a new file before its first upload
-    current,     // as far as this mount knows
+    current,     // the storage still has this version, as far as this mount knows
     unnamed,     // a write has succeeded without returning its version
-    superseded,  // another writer has replaced, moved or removed it
+    superseded,  // another writer has replaced, moved or removed the file
   };
-  // Whether a version has this file's data.
+  // Whether a version that was found in the storage has this file's data. `probable` means that only the attributes
+  // could be compared.
   enum class Match : uint8_t { certain, probable, none };
 
   // `info` is the result of a stat, or empty for a new file. `tree` must outlive the object.
@@ -56,35 +61,41 @@ class StoredFile {
   const std::optional<uint64_t>& content_hash() const { return content_hash_; }
   bool is_pinned() const { return pinned_.has_value(); }
 
-  // Errors of the next four: stale_handle if the version is gone; those of the storage.
+  // Errors of open(), read(), version() and learn_content_hash(): stale_handle if the storage no longer has this
+  // version, and any error of the storage.
 
-  // Prepares read().
+  // Prepares for read(): pins a small file, or learns the version of a large file.
   Result<void> open(PathView path, OpenCheck check);
   Result<Bytes> read(PathView path, uint64_t offset, uint64_t size) const;
-  // For a VersionCondition.
+  // Returns the version string that a conditional write needs (VersionCondition). Asks the storage if it is not known.
   Result<std::string> version(PathView path);
-  // Reads the whole file, unless content_hash() is known.
+  // Makes content_hash() available. Reads the whole file, unless the hash is already known.
   Result<void> learn_content_hash(PathView path);
-  // Like open(), with a result of read_for_open(). Returns false if it belongs to another version.
+  // Like open(), but uses `content`, a result of read_for_open(), instead of reading. Returns false if `content`
+  // belongs to another version.
   bool accept(const FileContent& content);
   void unpin() { pinned_.reset(); }
 
-  // Moves to the version that a write has produced. If `meta` lacks that version, it expects `written`.
+  // Adopts the version that our own write has produced. If `meta` has no version, the state usually becomes `unnamed`,
+  // and the next match_version() recognizes the new version by the fingerprint `written`.
   void on_written(PathView path, const FileMeta& meta, const Fingerprint& written);
   void on_superseded() { state_ = State::superseded; }
 
-  // Announces a change that keeps the data. It is expected until the next match_version().
+  // Announces a change that keeps the file's data, such as a rename. The next match_version() accepts a version that
+  // fits `result` as our own, and then forgets this expectation.
   void expect_change(const Fingerprint& result) { expected_change_ = result; }
   bool expects_change() const { return expected_change_.has_value(); }
-  // Announces that a failed upload may have been applied, or may still be. It is expected until on_written().
+  // Announces that a failed upload may have been applied, or may still be applied later. Until the next on_written(),
+  // match_version() accepts a version that fits `result` as our own.
   void expect_upload(const Fingerprint& result);
   bool expects_upload() const { return !expected_uploads_.empty(); }
-  // `found` is a stat of the path, or empty if it is missing. Moves to that version if it is an expected one, and
-  // otherwise to the state `superseded`. Errors: those of the storage; nothing has changed then.
+  // Decides whether the path still has our file. `found` is a stat of the path, or empty if the path is missing. If
+  // `found` is the known version or an expected one, this object adopts it. Otherwise the state becomes `superseded`.
+  // Errors: those of the storage; the object is then unchanged.
   Result<Match> match_version(PathView path, const std::optional<FileInfo>& found);
 
  private:
-  // These three adopt `found` if it matches.
+  // The three compare functions adopt `found` as the current version if it matches.
   Result<Match> compare(PathView path, const std::optional<FileInfo>& found);
   Match compare_attributes(const FileInfo& found);
   Result<Match> compare_content(PathView path, const FileInfo& found);
@@ -96,9 +107,12 @@ class StoredFile {
   ExportedTree& tree_;
   State state_ = State::absent;
   FileInfo info_ = {.mode = kDefaultFileMode};
-  std::string version_;                   // may be empty, because a stat returns only its hash
-  std::optional<uint64_t> content_hash_;  // also identifies the result of try_read(), which has no version
-  std::optional<Bytes> pinned_;           // lacks what this mount has appended since
+  // The version string. It may be empty, because a stat returns only a hash of the version.
+  std::string version_;
+  // The hash of the data. open() also uses it to verify a cache hit of try_read(), which comes without a version.
+  std::optional<uint64_t> content_hash_;
+  // The data of a pinned file. It does not include the bytes that this mount has appended since it was read.
+  std::optional<Bytes> pinned_;
   mutable std::atomic<bool> is_gone_{false};
   std::optional<Fingerprint> expected_change_;
   std::vector<Fingerprint> expected_uploads_;

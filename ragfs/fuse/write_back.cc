@@ -38,7 +38,8 @@ void WriteBack::update(const Node& node) {
   if (entry.due.is_never()) entry.size = node.file->status().shown.size;
   const Deadline due = is_closed ? Deadline::in_ns(entry.retries.next_ns()) : Deadline::in_ms(kIntervalMs);
   entry.due = Deadline::earlier(entry.due, due);
-  if (is_started_) (void)timer_.wake_at(entry.due);  // after stop(), drain() takes over
+  // An error is ignored: after stop(), the timer no longer runs, and drain() uploads the file instead.
+  if (is_started_) (void)timer_.wake_at(entry.due);
 }
 
 void WriteBack::erase(NodeId id) {
@@ -53,7 +54,9 @@ void WriteBack::erase(NodeId id) {
 }
 
 Result<void> WriteBack::check_backlog() const {
-  constexpr size_t kMaxClosedFiles = 1'000;  // each holds a descriptor, and may have pinned data
+  // The backlog is limited because each waiting file holds a descriptor of its staged file, and may hold data in
+  // memory.
+  constexpr size_t kMaxClosedFiles = 1'000;
   const MutexLock lock(mutex_);
   if (closed_entries_ < kMaxClosedFiles) return {};
   return fail(ErrorCode::io,
@@ -90,17 +93,21 @@ void WriteBack::upload_queued() {
 }
 
 void WriteBack::upload(NodeId id) {
-  constexpr int64_t kRetryMs = 1'000;  // enough for a lost race; programs wait for this, and for a hanging attempt
+  // Retry only briefly, which is enough after a lost race with another writer. The upload holds the path's lock, so
+  // programs that use the file wait during the retries, and also during an attempt that hangs.
+  constexpr int64_t kRetryMs = 1'000;
   const Result<LockedNode> node = resolver_.lock_between_appends(id, /*thread=*/-1);
-  if (!node) return;  // it was closed and forgotten, or the mount is stopping
+  if (!node) return;  // the node was closed and forgotten, or the mount is stopping
   node->file->drop_if_abandoned(node->path);
-  // The file reports a failure, and keeps its changes for the next flush.
+  // The result is ignored, because flush() itself logs a failure, and keeps the changes for the next attempt.
   if (!is_being_copied(*node)) (void)node->file->flush(node->path, FlushCause::implicit, Deadline::in_ms(kRetryMs));
   update(*node);
 }
 
-// Each upload sends the whole file, so uploads during a long copy would make its cost quadratic. They would also
-// replace the old content with a part of the new one. A slowly growing file may be a log, and must not wait.
+// Returns whether the file looks like the target of a running copy, so that its periodic upload should be skipped. Each
+// upload sends the whole file, so periodic uploads would make the cost of a long copy quadratic. They would also
+// replace the old content with only a part of the new content. A file that grows slowly never counts as a copy, because
+// it may be a log, whose lines must be stored soon.
 bool WriteBack::is_being_copied(const Node& node) const {
   constexpr uint64_t kMinFileBytes = 64 << 20;
   constexpr uint64_t kMinGrowthBytes = 4 << 20;
@@ -108,7 +115,8 @@ bool WriteBack::is_being_copied(const Node& node) const {
   const uint64_t size = status.shown.size;
   const bool rewrites_file = tree_.traits(node.path).costs.partial_write == PartialWrite::rewrites_file;
   if (status.state == FileState::appended && !rewrites_file) return false;
-  // An upload at each doubling keeps the cost linear.
+  // An upload counts as cheap if the file is small, or has doubled in size since its last upload. Uploading at each
+  // doubling keeps the total cost linear in the size of the file.
   const bool is_cheap = size <= kMinFileBytes || size >= 2 * status.stored.size;
   if (is_cheap && !node.file->replaces_stored_data()) return false;
   const MutexLock lock(mutex_);
@@ -119,14 +127,18 @@ bool WriteBack::is_being_copied(const Node& node) const {
 }
 
 size_t WriteBack::drain() {
-  constexpr int64_t kRetryMs = 30'000;  // for all files together; systemd kills a service after 90 s
+  // The retry period for all files together. It must be well below the 90 s after which systemd kills a stopping
+  // service.
+  constexpr int64_t kRetryMs = 30'000;
   constexpr int64_t kPauseMs = 500;
   const Deadline deadline = Deadline::in_ms(kRetryMs);
   std::vector<Node> waiting = nodes_.within(PathView());
   std::erase_if(waiting, [](const Node& node) { return !node.file; });
-  std::unordered_map<const FileSystemTraits*, Error> outages;  // of the backends that get no further attempt
+  // The backends that are considered down, each with its last error. Their remaining files are kept without an attempt.
+  std::unordered_map<const FileSystemTraits*, Error> outages;
   size_t failures = 0;
-  // Each round makes one attempt for each file, so that one that keeps failing does not use the time of the others.
+  // Each pass of this loop makes one attempt per file, so that a file that keeps failing cannot use up the retry period
+  // before the other files are tried.
   while (!waiting.empty()) {
     for (const Node& node : std::exchange(waiting, {})) {
       node.file->drop_if_abandoned(node.path);

@@ -1,5 +1,6 @@
-// WriteBack: uploads the changes that no program is waiting for: those of files that stay open, and those whose upload
-// has failed. It holds a reference to each such node, so the kernel cannot make the mount forget them.
+// WriteBack: uploads changes in the background when no program is waiting for them. It periodically uploads the files
+// that stay open for writing, and retries the uploads that have failed. It holds a reference to the node of each such
+// file, so that the node and its changes remain even if the kernel forgets the node.
 //
 // Thread safety: call stop() and drain() from one thread; the other methods may be called from any thread.
 #pragma once
@@ -22,27 +23,35 @@ class WriteBack {
       : tree_(tree), nodes_(nodes), resolver_(resolver) {}
   ~WriteBack() { stop(); }
 
-  // Without this call, only drain() uploads. Errors: io.
+  // Starts the background uploads. Without this call, only drain() uploads. Errors: io.
   Result<void> start();
-  // Interrupts the uploads in progress, and starts no more. Final and idempotent.
+  // Interrupts the uploads in progress, and starts no more. It cannot be undone, and further calls do nothing.
   void stop();
-  // Uploads or keeps all pending changes, and returns the number of files that were kept. No other thread may use them.
+  // Uploads all pending changes at the end of the mount. The data of a file that cannot be uploaded is kept in the
+  // staging directory, and the result is the number of such files. No other thread may use any File during this call.
   size_t drain();
 
   // Call this after a writer has opened or closed `node`, with its path locked.
   void update(const Node& node);
-  // Errors: io if so many closed files wait for their upload that no further file may be changed.
+  // Call this before opening a file for writing.
+  // Errors: io if 1,000 closed files are already waiting for their upload; the open must then be refused.
   Result<void> check_backlog() const;
 
  private:
-  static constexpr int64_t kIntervalMs = 15'000;         // half of the promised 30 s is left for the upload
-  static constexpr int64_t kMaxReplacementMs = 300'000;  // after that, a file that grows fast may be a busy log
+  // The interval between the uploads of an open file. A change should reach the storage within 30 s, and this interval
+  // leaves half of that time for the upload itself.
+  static constexpr int64_t kIntervalMs = 15'000;
+  // How long uploads are postponed to preserve the old content of a file that is being replaced. A file that still
+  // grows fast after this time may be a busy log, whose lines must be stored.
+  static constexpr int64_t kMaxReplacementMs = 300'000;
   static constexpr size_t kMaxThreads = 16;
 
   struct Entry {
-    Deadline due;                                                     // never() while it is queued or being uploaded
-    uint64_t size = 0;                                                // at the start of the interval
-    Deadline old_content_until = Deadline::in_ms(kMaxReplacementMs);  // see is_being_copied()
+    // The time of the next upload. It is never() while the file is queued or being uploaded.
+    Deadline due;
+    uint64_t size = 0;  // the file's size in bytes at the start of the current interval
+    // Until this time, is_being_copied() may postpone uploads in order to preserve the file's old content.
+    Deadline old_content_until = Deadline::in_ms(kMaxReplacementMs);
     bool is_closed = false;
     Backoff retries{/*first_ms=*/1'000, /*max_ms=*/kIntervalMs};
   };

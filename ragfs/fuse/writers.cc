@@ -33,7 +33,8 @@ void Writers::remove(uint64_t inode, WriterId id) {
 }
 
 void Writers::add_author(Writer& writer, pid_t process) {
-  constexpr size_t kMaxAuthors = 1'024;  // they accumulate while uploads fail
+  // The set grows while uploads fail, so it is bounded. Beyond the limit, kUnknownProcess makes every close upload.
+  constexpr size_t kMaxAuthors = 1'024;
   writer.authors.insert(writer.authors.size() < kMaxAuthors ? process : kUnknownProcess);
   writer.has_changed_file = true;
 }
@@ -51,7 +52,8 @@ void Writers::on_write(uint64_t inode, Caller caller) {
   writer.known_thread = caller.thread;
 }
 
-// The opener's ftruncate() is like its O_TRUNC: the data is still to come.
+// An ftruncate() by the opener does not count as a write. As after O_TRUNC, the opener has probably not written its
+// data yet, so closing one of several copies of its descriptor must not upload.
 void Writers::on_resize(uint64_t inode, Caller caller) {
   if (caller.writer == kNoWriter) return;
   const pid_t process = find_process(caller.thread).id;
@@ -96,7 +98,8 @@ bool Writers::uploads_at_close(uint64_t inode, Caller caller) {
     const Writer& writer = get(inode, caller.writer);
     if (writer.authors.contains(closer) || writer.authors.contains(kUnknownProcess)) return true;
     if (closer != writer.opener) return false;
-    // An opener that changes nothing, such as `touch`, must not upload the unfinished file of another writer.
+    // If nothing was changed through this writer, as with `touch`, and the file has another writer, do not upload. The
+    // upload would store that other writer's unfinished file.
     if (!writer.has_changed_file && by_inode_[inode].size() > 1) return false;
   }
   return !has_copy(inode, caller);
@@ -105,7 +108,8 @@ bool Writers::uploads_at_close(uint64_t inode, Caller caller) {
 bool Writers::has_copy(uint64_t inode, Caller caller) {
   {
     const MutexLock lock(mutex_);
-    if (by_inode_[inode].size() > 1) return false;  // a remaining descriptor may belong to another writer
+    // With several writers, /proc cannot show whether a remaining descriptor belongs to this writer or to another.
+    if (by_inode_[inode].size() > 1) return false;
   }
   return device_ != 0 && has_writable_descriptor(caller.thread, device_, inode);
 }

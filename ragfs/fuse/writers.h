@@ -1,10 +1,15 @@
-// Writers: the files that are open for writing, and the processes whose close(2) must upload them.
+// Writers: tracks the files that are open for writing, and decides which close(2) must upload a file.
 //
-// A *writer* is the result of one open(2). The kernel sends FLUSH whenever any copy of its descriptor is closed, as
-// after dup() or fork(). RELEASE follows the last one, but no program waits for it or receives its error.
+// A *writer* is the result of one open(2) for writing, and its *opener* is the process that made that call. dup() and
+// fork() create copies of the writer's descriptor, and the kernel sends a FLUSH request whenever any copy is closed. It
+// sends RELEASE after the last copy is closed, but no program waits for RELEASE or receives its error. The upload must
+// therefore happen in a FLUSH.
 //
-// Every close by a process that has written uploads, however that process ends. The opener's does too, but only for
-// its last copy, so that `echo x > f` stores no empty file. Whenever /proc gives no answer, the close uploads.
+// These rules select the closes that upload:
+// - If the closing process has written through the writer, its close uploads, even if the process is exiting or killed.
+// - Otherwise, a close by the opener uploads only if the opener has no other copy of the descriptor. In `echo x > f`,
+//   the shell closes one copy before it writes, and that close must not store an empty file.
+// - If /proc does not identify the closing process, the close uploads.
 // Thread safety: after start(), all methods may be called from any thread. No mutex is held while /proc is read.
 #pragma once
 
@@ -26,38 +31,45 @@ struct Caller {
   WriterId writer = kNoWriter;
 };
 
-// `inode` is the st_ino of the file. on_write(), on_resize(), on_failure() and the methods for appends also accept
-// kNoWriter.
+// In all methods, `inode` is the st_ino of the file. The writer's ID must come from add(), except that on_write(),
+// on_resize(), on_failure(), has_unknown_appends() and acknowledge_appends() also accept kNoWriter.
 class Writers {
  public:
   // `device` is the st_dev of the mount. Without this call, every close uploads.
   void start(dev_t device) { device_ = proc_shows_callers() ? device : 0; }
 
-  // `flags` are those of open(2). `unknown_appends` is from File::Status.
+  // Registers a new writer that `thread` has opened. `flags` are those of open(2). `unknown_appends` is the present
+  // count from File::Status, so that the writer is told only about later appends with an unknown outcome.
   WriterId add(uint64_t inode, int flags, pid_t thread, uint64_t unknown_appends);
-  // Whether a process has written since the last close that has uploaded.
+  // Whether any process has written through this writer since the writer's last close that uploaded the file.
   bool awaits_close(uint64_t inode, WriterId id);
   void remove(uint64_t inode, WriterId id);
 
-  // These four need the lock of the file's path, which orders the changes and the uploads.
+  // The caller of the next four methods must hold the lock of the file's path. That lock ensures that changes and
+  // uploads are recorded in the order in which they happen.
   void on_write(uint64_t inode, Caller caller);
   void on_resize(uint64_t inode, Caller caller);
-  // The kernel does not say who has changed a mapped page, so it counts for each opener that could have.
+  // Records the write of a memory-mapped page. The kernel does not say which process has changed the page, so the write
+  // is attributed to the opener of every writer with O_RDWR.
   void on_mapped_write(uint64_t inode);
   void on_uploaded(uint64_t inode, WriterId id);
 
-  // For a close or a sync that has returned that error. last_errno() is 0 before, and after on_uploaded().
+  // Records that a close or an fsync of this writer has failed with `error_number`. last_errno() returns that number.
+  // It returns 0 before the first failure, and again after on_uploaded().
   void on_failure(uint64_t inode, WriterId id, int error_number);
   int last_errno(uint64_t inode, WriterId id);
 
-  // Applies the rule above. It needs no lock of the path, so that other closes do not wait for an upload.
+  // Returns whether this close must upload, by the rules at the top of this file. The caller need not hold the lock of
+  // the path, so a close that does not upload never waits for an upload in progress.
   bool uploads_at_close(uint64_t inode, Caller caller);
   // Whether the closing process is known to keep another descriptor of this writer.
   bool has_copy(uint64_t inode, Caller caller);
-  // Whether the result of this close may reach nobody: at an exit, or in the dup2() of an opener.
+  // Whether the program may never see the result of this close. That is so if the process is exiting, or if the opener
+  // still has a copy of the descriptor, because the close may then be part of a dup2(), which discards errors.
   bool may_lose_result(uint64_t inode, Caller caller);
 
-  // Whether `unknown_appends` has risen since the writer was added, or since acknowledge_appends().
+  // `unknown_appends` is the file's count of appends with an unknown outcome (File::Status). Returns whether that count
+  // has risen since the writer was added, or since its last acknowledge_appends().
   bool has_unknown_appends(uint64_t inode, WriterId id, uint64_t unknown_appends);
   void acknowledge_appends(uint64_t inode, WriterId id, uint64_t unknown_appends);
 
@@ -69,7 +81,8 @@ class Writers {
     bool has_changed_file = false;
     int last_errno = 0;
     std::set<pid_t> authors = {};  // the processes that have written since on_uploaded()
-    pid_t known_thread = -1;       // of an author; saves reading /proc for each write
+    // A thread whose process is already in `authors`. Further writes by this thread need not read /proc.
+    pid_t known_thread = -1;
   };
 
   Process find_process(pid_t thread) const { return device_ == 0 ? Process() : process_of(thread); }
@@ -79,7 +92,8 @@ class Writers {
   dev_t device_ = 0;
   Mutex mutex_;
   WriterId last_id_ RAGFS_GUARDED_BY(mutex_) = kNoWriter;
-  // Not by node, because /proc does not tell the nodes of one path apart.
+  // The writers are grouped by inode number and not by node. One path can have several nodes with the same inode
+  // number, and /proc shows only that number.
   std::map<uint64_t, std::map<WriterId, Writer>> by_inode_ RAGFS_GUARDED_BY(mutex_);
 };
 
