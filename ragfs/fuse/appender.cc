@@ -102,8 +102,8 @@ Result<void> Appender::check_outcome(PathView path) {
   }
 
   const bool has_equal_data = tail && tail->data.view().starts_with(request.data.view());
-  // Report the request again even if it was reported above. That report said that the file would be created again,
-  // which is no longer true.
+  // An earlier call may have reported this request with the hint that the file is created again. That hint is wrong if
+  // the path now has other data, so report the request again.
   if (!has_equal_data) request.is_reported = false;
   report_unknown(path,
                  has_equal_data

@@ -7,6 +7,8 @@
 // - If its version has changed, the outcome is unknown. The stored bytes prove nothing, because another host may have
 //   appended equal bytes, or may have moved the file away after our append. The part is not sent again. It is kept in
 //   the staging directory, logged and counted, and the upload continues with the next part.
+// - If the request was to create the file and the path is missing, the outcome is reported as unknown too, but the
+//   request is sent again.
 // Thread safety: not synchronized.
 #pragma once
 

@@ -42,8 +42,8 @@ uint64_t proc_field(const std::string& text, std::string_view name, int base = 1
 }
 
 // Returns whether the mount with the ID `mount_id` has the device number `device`. The inode number alone does not
-// identify a file, because two mounts of one tree have the same inode numbers. Each line of mountinfo starts with "ID
-// PARENT MAJOR:MINOR".
+// identify a file, because two mounts of one tree have the same inode numbers.
+// Each line of mountinfo starts with "ID PARENT MAJOR:MINOR".
 bool is_mount_of(pid_t thread, uint64_t mount_id, dev_t device) {
   std::ifstream mounts(fmt::format("/proc/{}/mountinfo", thread));
   uint64_t id = 0;

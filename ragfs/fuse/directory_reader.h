@@ -1,7 +1,8 @@
 // DirectoryReader: serves opendir() and readdir(). It keeps a snapshot of the listing for each open directory.
 //
 // It also detects a program that walks the tree, such as `find`. If the backend can list many directories with one
-// request, as an object store can, the reader then lists the whole subtree in advance, which fills the cache.
+// request, as an object store can, the reader then lists up to 10,000 entries of the subtree in advance, which fills
+// the cache.
 // Thread safety: all methods may be called from any thread.
 #pragma once
 

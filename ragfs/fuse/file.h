@@ -40,7 +40,8 @@ enum class FlushCause : uint8_t {
   close,  // close(2); the program may still have a duplicate of the descriptor, and go on writing
   sync,   // fsync(2) or truncate(2); the program asks to store the contents as they are now
   // No program has declared the contents complete, so more writes may follow. The cause is a timer, a rename, the
-  // kernel's RELEASE request, the end of the mount, or a close by a process that is known to have a duplicate.
+  // kernel's RELEASE request, the end of the mount, or the close of a file with a gap by a process that is known to
+  // have a duplicate of the descriptor.
   implicit,
 };
 
@@ -158,9 +159,9 @@ class File {
   // shell closes a duplicate of the descriptor before it writes, or if two programs have truncated the file.
   bool awaits_replacement() const;
   Descriptor add_descriptor(int flags);
-  // Rejects an open for writing with stale_handle if the file is conflicted, or if O_TRUNC would overwrite another
-  // writer's file. The second case can arise because the kernel sends no lookup before an open through /dev/stdout or a
-  // bind mount. Such an open may reach a node to which the path no longer leads.
+  // Rejects an open for writing with stale_handle if the file is conflicted, or if the open has O_TRUNC and the path no
+  // longer leads to this file. The second case can arise because the kernel sends no lookup before an open through
+  // /dev/stdout or a bind mount.
   Result<void> check_open(PathView path, int flags);
   Result<void> open_stored(PathView path, int flags);
   Result<void> create_stored(PathView path, FileEvent on_success);
@@ -168,8 +169,9 @@ class File {
   // Makes one change to `range` of the contents by calling `stage`, and then applies `event`. `stage` may first have to
   // copy the stored file to the staging directory, so transient errors of the storage are retried.
   Result<void> change(PathView path, FileEvent event, Range range, const std::function<Result<void>()>& stage);
-  // Records a gap after a failed write to `range`, if the file is being rewritten. A file that only grows, such as a
-  // log, gets no gap, because uploading the lines that were accepted destroys no stored data.
+  // Records a gap after a failed write to `range`, if the file is `replaced` or `edited`. An `appended` file gets no
+  // gap, and neither does an `edited` file whose changes only extend the stored data. Such a file may be a log, and
+  // uploading the lines that were accepted destroys no stored data.
   void open_gap(Range range, const Error& error);
   // Shrinks or removes the gap after a successful change of `range`. A program removes the gap by repeating the failed
   // write, or by truncating the file before the gap. A shorter write, such as the trailer of an archive, is not enough.

@@ -14,9 +14,9 @@
 namespace ragfs::fuse {
 namespace {
 
-// How long the kernel may cache the attributes of a file, and the name of a directory. It may not cache the name of a
-// file or the attributes of a directory at all. Those two timeouts of 0 make every open and stat ask this mount, which
-// prevents stale reads (docs/internals/fuse.md).
+// How long the kernel may cache the attributes of a file, and the name of a directory. The other two timeouts, for the
+// name of a file and the attributes of a directory, are 0. Every open and stat therefore sends a request to this mount,
+// which prevents stale reads (docs/internals/fuse.md).
 constexpr double kFileAttributeTimeoutSeconds = 86'400;
 constexpr double kDirectoryNameTimeoutSeconds = 1;
 

@@ -203,7 +203,8 @@ Result<void> Operations::close(NodeId id, Caller caller) {
   RAGFS_ASSIGN_OR_RETURN(const Node unlocked, nodes_.get(id));
   if (!writers_.uploads_at_close(unlocked.inode_number, caller)) {
     // This close does not upload, but it repeats the writer's earlier error, which the writing process may have missed.
-    // For example, if `timeout` kills the writing process, only the close by `timeout` itself can report the error.
+    // For example, in `timeout 9 PROGRAM > f`, PROGRAM may exit without checking its close. `timeout` then gets the
+    // error when it closes its own copy of the descriptor, and reports it.
     const int error_number = earlier_errno(unlocked, caller);
     if (error_number != 0) return refuse(error_number);
     return {};

@@ -162,7 +162,7 @@ void StoredFile::on_written(PathView path, const FileMeta& meta, const Fingerpri
 
 void StoredFile::expect_upload(const Fingerprint& result) {
   // Only the newest failed uploads are remembered. Each attempt starts with a match_version(), so a forgotten upload
-  // matters only if the storage applies it after this many further attempts.
+  // matters only if the storage applies it very late: after this many further uploads with other data have failed.
   constexpr size_t kMaxExpectedUploads = 16;
   std::erase(expected_uploads_, result);
   if (expected_uploads_.size() == kMaxExpectedUploads) expected_uploads_.erase(expected_uploads_.begin());

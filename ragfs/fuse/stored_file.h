@@ -28,7 +28,7 @@ bool is_same_version(const FileInfo& a, const FileInfo& b);
 // still deliver that version up to its end.
 enum class OpenCheck : uint8_t { version_known, readable_to_end };
 // Reads the data that StoredFile::open() needs: all of a small file, or only the first byte and the version of a large
-// file. `size` is the expected size of the file, in bytes.
+// file. An encrypted mount always reads the whole file. `size` is the expected size of the file, in bytes.
 Result<FileContent> read_for_open(ExportedTree& tree, PathView path, uint64_t size, OpenCheck check);
 // Returns hash64() of all data.
 Result<uint64_t> hash_of(const DataSource& source, uint64_t part_bytes = 16 << 20);
@@ -90,7 +90,8 @@ class StoredFile {
   void expect_upload(const Fingerprint& result);
   bool expects_upload() const { return !expected_uploads_.empty(); }
   // Decides whether the path still has our file. `found` is a stat of the path, or empty if the path is missing. If
-  // `found` is the known version or an expected one, this object adopts it. Otherwise the state becomes `superseded`.
+  // `found` is the known version, an expected version, or a version with unchanged data, this object adopts it.
+  // Otherwise the state becomes `superseded`, except for a new file whose path is still missing.
   // Errors: those of the storage; the object is then unchanged.
   Result<Match> match_version(PathView path, const std::optional<FileInfo>& found);
 

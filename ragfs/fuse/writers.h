@@ -6,10 +6,12 @@
 // therefore happen in a FLUSH.
 //
 // These rules select the closes that upload:
-// - If the closing process has written through the writer, its close uploads, even if the process is exiting or killed.
+// - If the closing process has written through the writer since the writer's last close that uploaded, its close
+//   uploads, even if the process is exiting or killed.
 // - Otherwise, a close by the opener uploads only if the opener has no other copy of the descriptor. In `echo x > f`,
 //   the shell closes one copy before it writes, and that close must not store an empty file.
-// - If /proc does not identify the closing process, the close uploads.
+// - A close by any other process does not upload.
+// - Whenever /proc does not give the information that these rules need, the close uploads.
 // Thread safety: after start(), all methods may be called from any thread. No mutex is held while /proc is read.
 #pragma once
 
